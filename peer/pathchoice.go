@@ -6,7 +6,12 @@ import (
 	"time"
 )
 
-// interval returns the time between two heartbeats on a candidate.
+// interval returns the time between two heartbeats on a candidate. link is the result of Link.
+func (p *Paths) interval(s *candidateState, link Candidate) time.Duration {
+	return max(s.interval(s.candidate == p.best || s.candidate == link, p.active), 2*p.lagging)
+}
+
+// interval returns the time between two heartbeats while no host lags.
 func (s *candidateState) interval(used, active bool) time.Duration {
 	switch {
 	case !s.up && s.unanswered <= fastTries:
@@ -95,7 +100,7 @@ func (p *Paths) Pace() time.Duration {
 	pace := PaceIdle
 	link := p.Link()
 	for _, s := range p.candidates {
-		switch every := s.interval(s.candidate == p.best || s.candidate == link, p.active); {
+		switch every := p.interval(s, link); {
 		case every > heartbeatFast:
 		case s.up && s.unanswered == 1 && !p.active && s.MTU.Settled():
 			pace = min(pace, PaceWaiting)

@@ -57,7 +57,7 @@ const (
 	roamAfter = time.Second
 	// The first fastTries heartbeats on a candidate that is down are fast. Then the interval doubles, up to retryCandidate.
 	fastTries      = 6
-	retryCandidate = 30 * time.Second
+	retryCandidate = 20 * time.Second
 	// maxPathCandidates limits the candidates per peer.
 	maxPathCandidates = 24
 	// falseDownChance is the accepted probability that random loss alone makes a candidate count as down.
@@ -79,12 +79,17 @@ const (
 //	   │  tried often: slower                                                         ▲
 //	   └──────────────────────────────────────────────────────────────────────────────┘
 //
+// An overloaded host answers late, and more heartbeats or a change of path would only add to its load. While either end lags, heartbeats
+// are therefore rarer and may take longer, in proportion.
+//
 // A direct candidate beats a relay unless the relay is faster. A stream is used only if nothing else answers. Paths is pure and not safe
 // for concurrent use. The zero value has no candidates.
 type Paths struct {
 	candidates []*candidateState // in the order they became known
 	best       Candidate
 	active     bool
+	lag        lag
+	lagging    time.Duration // lag at the last Tick
 }
 
 // candidateState is the state of one candidate.
@@ -96,6 +101,7 @@ type candidateState struct {
 	least        least
 	loss         float64   // smoothed fraction of unanswered heartbeats
 	sent         time.Time // last heartbeat
+	asked        time.Time // first heartbeat since the last answer
 	answered     time.Time // last answer, or when it was seen to work
 	lastReceived time.Time // last message from the peer on this candidate
 	unanswered   int       // heartbeats since the last answer
@@ -152,6 +158,12 @@ func order(a, b bool) int {
 
 // ResetBackoff resets the back-off of all candidates, for a peer that may have moved or restarted. Working candidates stay up.
 func (p *Paths) ResetBackoff() {
+	if p.lagging > heartbeatFast { // routes change constantly between overloaded hosts
+		for _, s := range p.candidates {
+			s.unanswered = min(s.unanswered, fastTries)
+		}
+		return
+	}
 	for _, s := range p.candidates {
 		s.unanswered, s.sent = 0, time.Time{}
 	}
@@ -207,7 +219,14 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 	}
 	s.rtt += (rtt - s.rtt) / 8 // smoothed as in RFC 6298
 	s.rtt = max(s.rtt, time.Microsecond)
-	s.least.add(now, max(rtt, time.Microsecond))
+	delay := rtt - s.least.get()
+	if s.least.get() == 0 {
+		delay = rtt - lostAfter // the rest may be the network's
+	}
+	p.lag.add(now, delay)
+	if delay < lostAfter || now.Sub(s.least.since) > 2*leastWindow { // a longer delay is not the network's, unless it lasts
+		s.least.add(now, max(rtt, time.Microsecond))
+	}
 	for range s.unanswered - 1 { // the earlier heartbeats were lost
 		s.loss += (1 - s.loss) / 16
 	}
@@ -216,9 +235,15 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 	p.settleBest()
 }
 
+// Late records that this host was late by delay, so that answers may be waiting unread.
+func (p *Paths) Late(now time.Time, delay time.Duration) { p.lag.add(now, delay) }
+
 // Sent records that a heartbeat was sent on a candidate.
 func (p *Paths) Sent(now time.Time, w Candidate) {
 	if s := p.get(w); s != nil {
+		if s.unanswered == 0 {
+			s.asked = now
+		}
 		s.sent = now
 		s.unanswered++
 	}
@@ -227,9 +252,9 @@ func (p *Paths) Sent(now time.Time, w Candidate) {
 // Tick updates the candidates and returns those that are due for a heartbeat. active is set if frames are being exchanged with the peer or
 // relayed by it.
 func (p *Paths) Tick(now time.Time, active bool) []Candidate {
-	p.active = active
+	p.active, p.lagging = active, p.lag.get(now)
 	for _, s := range p.candidates {
-		if s.up && s.lost(now) {
+		if s.up && s.lost(now) && now.Sub(s.asked) >= 4*p.lagging {
 			s.up, s.unanswered = false, 0
 		}
 	}
@@ -240,7 +265,7 @@ func (p *Paths) Tick(now time.Time, active bool) []Candidate {
 	var due []Candidate
 	link := p.Link()
 	for _, s := range p.candidates {
-		if now.Sub(s.sent) >= s.interval(s.candidate == p.best || s.candidate == link, active)-tickSlack {
+		if now.Sub(s.sent) >= p.interval(s, link)-tickSlack {
 			due = append(due, s.candidate)
 		}
 	}

@@ -168,7 +168,7 @@ func TestPathsAreFrugal(t *testing.T) {
 	w.p.MTU(direct(1)).search = false // found
 	w.run(10 * time.Minute)
 	idle, spare, dead := w.heartbeats[direct(1)], w.heartbeats[direct(2)], w.heartbeats[direct(3)]
-	if idle > 125 || spare > 45 || dead > 35 {
+	if idle > 125 || spare > 45 || dead > 45 {
 		t.Errorf("%d heartbeats on the way in use, %d on a spare one, %d on a dead one in 10 min", idle, spare, dead)
 	}
 }

@@ -44,6 +44,7 @@
 //     may overtake all other messages.
 //   - AES-GCM is rekeyed after 2^26 messages and rejected after 2^32, because the paper's limits are safe only for ChaCha20-Poly1305; see
 //     Limits.
+//   - With Limits.RekeyTimeoutMax, repeated initiations back off, so that the late answer of an overloaded peer still counts.
 //   - Initiations carry strictly increasing timestamps, even if the wall clock is set back while the Machine runs.
 //
 // # Design notes

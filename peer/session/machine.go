@@ -32,6 +32,7 @@ type Limits struct {
 	RejectAfterTime     time.Duration // 180 s: a keypair no longer seals or opens
 	RekeyAttemptTime    time.Duration // 90 s: an unanswered handshake is abandoned
 	RekeyTimeout        time.Duration // 5 s, plus up to a third of a second: an initiation is repeated
+	RekeyTimeoutMax     time.Duration // RekeyTimeout: from the second repetition on, the wait doubles up to this; not in the paper
 	KeepaliveTimeout    time.Duration // 10 s: received data without a reply triggers a keepalive
 	CookieLifetime      time.Duration // 120 s
 	InitiationGap       time.Duration // 20 ms: minimum between two initiations from one peer
@@ -56,6 +57,7 @@ func (l Limits) withDefaults() Limits {
 	l.RejectAfterTime = cmp.Or(l.RejectAfterTime, 180*time.Second)
 	l.RekeyAttemptTime = cmp.Or(l.RekeyAttemptTime, 90*time.Second)
 	l.RekeyTimeout = cmp.Or(l.RekeyTimeout, 5*time.Second)
+	l.RekeyTimeoutMax = max(l.RekeyTimeoutMax, l.RekeyTimeout)
 	l.KeepaliveTimeout = cmp.Or(l.KeepaliveTimeout, 10*time.Second)
 	l.CookieLifetime = cmp.Or(l.CookieLifetime, 120*time.Second)
 	l.InitiationGap = cmp.Or(l.InitiationGap, 20*time.Millisecond)
@@ -223,6 +225,10 @@ func (t step) addPeer(in AddPeer) {
 		t.m.order = append(t.m.order, p)
 	}
 	p.psk, p.suite, p.clear = in.PSK, in.Suite, in.Clear
+	if a := &p.attempt; a.sent > 2 { // the peer may answer now, so end the back-off
+		a.sent, a.retry = 0, max(t.now, p.lastSent+int64(t.m.limits.RekeyTimeout))
+		t.service(p)
+	}
 	if tai64n.Timestamp(in.Newest).After(p.newest) {
 		p.newest = in.Newest
 	}

@@ -30,6 +30,7 @@ type peer struct {
 type attempt struct {
 	began     stamp // 0: no attempt is in progress
 	retry     stamp // when to send the next initiation
+	sent      int   // initiations
 	had       *Keypair
 	handshake *handshake // of the last initiation; nil before the first
 	index     uint32     // its sender index
@@ -140,7 +141,9 @@ func (t step) retry(p *peer) {
 func (t step) initiate(p *peer) {
 	a := &p.attempt
 	t.dropHandshake(p)
-	a.retry = t.now + int64(t.m.limits.RekeyTimeout) + t.jitter()
+	a.sent++
+	wait := min(t.m.limits.RekeyTimeout<<min(max(a.sent-2, 0), 8), t.m.limits.RekeyTimeoutMax)
+	a.retry = t.now + int64(wait) + t.jitter(wait)
 	p.lastSent = t.now
 	hs, err := t.m.noise.begin(p.suite, p.suite.prologue(), &p.key, &p.psk)
 	if err != nil {
@@ -179,14 +182,14 @@ func (t step) dropHandshake(p *peer) {
 	}
 }
 
-// jitter returns a random delay of up to RekeyTimeout/15, a third of a second by default. It desynchronises two peers that started at the
+// jitter returns a random delay of up to wait/15, a third of a second for RekeyTimeout. It desynchronises two peers that started at the
 // same moment.
-func (t step) jitter() int64 {
+func (t step) jitter(wait time.Duration) int64 {
 	var b [2]byte
 	if _, err := io.ReadFull(t.m.noise.rand, b[:]); err != nil {
 		return 0
 	}
-	return int64(t.m.limits.RekeyTimeout) / 15 * int64(binary.LittleEndian.Uint16(b[:])) >> 16
+	return int64(wait) / 15 * int64(binary.LittleEndian.Uint16(b[:])) >> 16
 }
 
 // nextService returns the earliest time at which service could have work. The data plane's activity is unpredictable, so a peer with

@@ -240,3 +240,28 @@ func TestClockSetBack(t *testing.T) {
 		t.Errorf("dropped for %v", b.dropped)
 	}
 }
+
+func TestInitiationsBackOff(t *testing.T) {
+	a, b := newEnds(t, SuiteWireGuard, Config{Limits: Limits{RekeyTimeoutMax: 15 * time.Second}})
+	a.step(Want{Key: b.m.PublicKey()})
+	if !a.sentInitiation() {
+		t.Fatal("the first initiation waits")
+	}
+	repeats := func(seconds ...time.Duration) {
+		t.Helper()
+		for _, want := range seconds {
+			want *= time.Second
+			began := a.now
+			for !a.sentInitiation() && a.now.Sub(began) < time.Minute {
+				advance(10*time.Millisecond, a)
+				a.step(Tick{})
+			}
+			if got := a.now.Sub(began); got < want || got > want+want/14 {
+				t.Fatalf("repeated after %v, want %v", got, want)
+			}
+		}
+	}
+	repeats(5, 5, 10, 15, 15)
+	a.step(AddPeer{Key: b.m.PublicKey()}) // as when the peer has restarted
+	repeats(5, 5, 5, 10)
+}

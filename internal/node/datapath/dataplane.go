@@ -79,6 +79,7 @@ type Datagram struct {
 	From  netip.AddrPort
 	To    netip.Addr // this host's address, if it has clients
 	Bytes []byte     // owned by the receiver of the message
+	At    time.Time  // when it was read
 }
 
 // moved reports that a peer's authenticated messages come from a new origin.

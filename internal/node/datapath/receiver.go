@@ -117,7 +117,7 @@ func (d *receiver) message(from netip.AddrPort, msg []byte, inner bool) {
 		d.dp.Counters.Add(DropShort, 1)
 		return
 	}
-	handshake := Datagram{From: from, To: d.local, Bytes: msg}
+	handshake := Datagram{From: from, To: d.local, Bytes: msg, At: time.Now()}
 	if d.table.stranger(from, nil) {
 		if !d.dp.OfferToClients(handshake) {
 			d.dp.Counters.Add(dropStranger, 1)

@@ -115,10 +115,10 @@ func newPathRig(outer *testing.T, t *rapid.T, aes, plain bool, mtu int) *pathRig
 		t.Fatalf("the twin refused the handshake: %+v", eff.Dropped)
 	}
 	r.twin = eff.Install[0].Keypair
-	r.b.sessions.handshake(initiation)
+	r.b.sessions.takeHandshakes(initiation)
 	r.b.sessions.Out.Flush()
 	r.toA(r.fromB())
-	r.a.sessions.handshake(<-r.a.dp.Handshakes)
+	r.a.sessions.takeHandshakes(<-r.a.dp.Handshakes)
 	r.a.sessions.Out.Flush()
 	if at := r.remoteOf(r.b).Path.Load(); at != nil {
 		t.Fatalf("b takes its answer for proof that %v works both ways", at.Candidate)

@@ -58,6 +58,8 @@ type SessionLoop struct {
 	Returning bool          // an earlier daemon had peers
 	Fast      *Fastdp
 
+	late        lateness
+	recent      answeredInitiations
 	probes      *rate.Limiter
 	aged, shown time.Time // when the switches were last aged, and the reports last updated
 	tickNow     bool      // a tick is due at once
@@ -113,6 +115,7 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 	pace := peer.PaceBusy
 	tick := ticker.New(pace)
 	defer tick.Stop()
+	l.late.reset(time.Now(), pace)
 	now := make(chan struct{}, 1) // a tick is due at once
 	queue.Wake(now)
 	for {
@@ -125,7 +128,7 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 				l.sync(ctx, l.now())
 			}
 		case d := <-l.DP.Handshakes:
-			l.handshake(d)
+			l.takeHandshakes(d)
 		case p := <-l.DP.Wants:
 			l.initiate(l.Book.ports[p], l.now())
 		case s := <-l.DP.Stagings:
@@ -148,12 +151,14 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 			ticked = true
 		case <-tick.C:
 			ticked = true
+			l.late.fired(time.Now(), pace)
 		}
-		if ticked {
+		if ticked && l.late.allows(time.Now()) {
 			l.tick(ctx, l.now())
 			if next := l.pace(time.Now()); next != pace {
 				pace = next
 				tick.Reset(pace)
+				l.late.reset(time.Now(), pace)
 			}
 		}
 		if l.tickNow {
@@ -206,11 +211,13 @@ func (l *SessionLoop) tick(ctx context.Context, now time.Time) {
 		l.answered(ctx, l.Book.ports[b.Port], b, now)
 	}
 	l.step(now, session.Tick{}, netip.AddrPort{})
+	late := l.late.at(now)
 	for _, p := range l.Book.peers {
 		if !p.gone.IsZero() && (now.Sub(p.gone) > lingering || l.scope().Excludes(p.Name)) {
 			l.remove(p, now)
 			continue
 		}
+		p.paths.Late(now, late)
 		l.tickPeer(ctx, p, now)
 	}
 	l.fastTick(ctx, now)
@@ -244,21 +251,9 @@ func (l *SessionLoop) initiate(p *peerState, now time.Time) {
 	l.step(now, session.Want{Key: p.Key}, netip.AddrPort{})
 }
 
-func (l *SessionLoop) handshake(d datapath.Datagram) {
-	if l.DP.OfferToClients(d) {
-		return
-	}
-	if typ, _, _ := wire.MessageType(d.Bytes); typ == wire.TypeProbe {
-		l.answerProbe(d)
-		return
-	}
-	l.step(l.now(), session.Datagram{
-		From: d.From, Bytes: d.Bytes, UnderLoad: len(l.DP.Handshakes) > loadThreshold,
-	}, d.From)
-}
-
-// step passes an input to the machine and performs the effects. from is the sender if the input is a datagram.
-func (l *SessionLoop) step(now time.Time, in session.Input, from netip.AddrPort) {
+// step passes an input to the machine and performs the effects. from is the sender if the input is a datagram. It reports whether
+// the input gave a new key.
+func (l *SessionLoop) step(now time.Time, in session.Input, from netip.AddrPort) bool {
 	eff := l.Machine.Step(now, in)
 	for _, i := range eff.Install {
 		l.install(i, from, now)
@@ -289,6 +284,7 @@ func (l *SessionLoop) step(now time.Time, in session.Input, from netip.AddrPort)
 	for _, d := range eff.Dropped {
 		l.DP.Counters.Handshakes[d.Reason].Add(1)
 	}
+	return len(eff.Install) > 0
 }
 
 // install adds a new key to the data plane's table. The response to this host's own initiation proves its path in both directions. The
