@@ -190,6 +190,7 @@ func (n *node) openData() error {
 	}
 	machine, err := session.New(session.Config{
 		Private: n.memory.Identity.X25519Private(), Rand: rand.Reader, Clock: clock, NoAES: !n.cfg.UsesAES(), StdAES: n.cfg.Cipher == config.CipherStdAES,
+		Limits: session.Limits{RekeyTimeoutMax: paths.HandshakeTimeoutMax},
 	})
 	if err != nil {
 		return err
