@@ -85,7 +85,7 @@ func (m *Mesh) compare(c *conn) {
 
 // compareInTurn starts a comparison with the next max(8, 2·log2 n) of n neighbours, which keeps the cost of a large mesh near linear.
 func (m *Mesh) compareInTurn() {
-	maps.DeleteFunc(m.gossip.asked, func(_ Name, until time.Time) bool { return m.now.After(until) })
+	maps.DeleteFunc(m.gossip.asked, func(_ Name, r request) bool { return m.now.After(r.until) })
 	all := m.conns.joined()
 	if len(all) == 0 {
 		return
@@ -181,22 +181,28 @@ func (m *Mesh) wantNewer(c *conn, entries []*wire.Digest_Entry) {
 	var names []Name
 	for _, e := range entries {
 		n, newer := m.newer(c, e)
-		if until, ok := m.gossip.asked[n]; newer && (!ok || m.now.After(until)) {
+		if r := m.gossip.asked[n]; newer && (m.conns.byID[r.conn] == nil || m.now.After(r.until)) {
 			names = append(names, n)
 		}
 	}
 	if len(names) > 0 {
-		m.send(c.id, &wire.Control{Kind: &wire.Control_Want{Want: &wire.Want{Names: m.ask(names)}}})
+		m.send(c.id, &wire.Control{Kind: &wire.Control_Want{Want: &wire.Want{Names: m.ask(c, names)}}})
 	}
 }
 
-// ask marks the names as requested and returns them in wire form.
-func (m *Mesh) ask(names []Name) [][]byte {
+// request is a request for a record. It is not repeated before until, unless its connection ends.
+type request struct {
+	conn  ConnID
+	until time.Time
+}
+
+// ask marks the names as requested from c and returns them in wire form.
+func (m *Mesh) ask(c *conn, names []Name) [][]byte {
 	g := &m.gossip
 	out := make([][]byte, 0, len(names))
 	for i := range names {
 		if len(g.asked) < maxListed {
-			g.asked[names[i]] = m.now.Add(askAgain)
+			g.asked[names[i]] = request{c.id, m.now.Add(askAgain)}
 		}
 		out = append(out, names[i][:])
 	}

@@ -42,10 +42,10 @@ type gossip struct {
 	flushedAt  time.Time
 	announceAt time.Time // zero if no lazy flow has pending records
 	digestAt   time.Time
-	turn       int                // index of the neighbour at which the next comparison round starts
-	missing    map[Name]absent    // announced but not received
-	graftAt    time.Time          // zero if nothing is missing
-	asked      map[Name]time.Time // requested records, and until when they are not requested again
+	turn       int              // index of the neighbour at which the next comparison round starts
+	missing    map[Name]absent  // announced but not received
+	graftAt    time.Time        // zero if nothing is missing
+	asked      map[Name]request // requested but not received
 	sums       sums
 }
 

@@ -78,7 +78,7 @@ func NewMesh(cfg Config) *Mesh {
 	m.topo = membership{trust: newTrust(cfg), lostAt: make(map[Name]time.Time), pace: make(map[Name]bucket)}
 	m.conns = connTable{byID: make(map[ConnID]*conn), byPeer: make(map[Name]*conn), paths: make(map[Name]path)}
 	m.overlay.observed = make(map[Name]addressList)
-	m.gossip.missing, m.gossip.asked = make(map[Name]absent), make(map[Name]time.Time)
+	m.gossip.missing, m.gossip.asked = make(map[Name]absent), make(map[Name]request)
 	m.messages.seen, m.messages.cut = make(map[Name]*window), make(map[Name]cut)
 	m.dialler = newDialler(cfg)
 	m.recallOriginal(cfg.Original)

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"weave.example/weave/peer/wire"
 )
 
 func TestDebounceStartsQuickly(t *testing.T) {
@@ -44,5 +46,25 @@ func TestFirstPathProbesTheOthers(t *testing.T) {
 	p.Seen(now, stream)
 	if due := p.Tick(now, true); p.Best() != stream || !slices.Contains(due, direct(1)) {
 		t.Errorf("best %v, due %v", p.Best(), due)
+	}
+}
+
+// A restarted host often connects twice to one peer. What it has requested on the connection that closes, it requests again.
+func TestRequestsEndWithTheirConnection(t *testing.T) {
+	b := newBench(t, testConfig(1))
+	far := Name{2, 0, 0, 0, 0, 9}
+	digest := &wire.Control{Kind: &wire.Control_Digest{Digest: &wire.Digest{Entries: []*wire.Digest_Entry{{Name: far[:], Version: 1}}}}}
+	asks := func(c ConnID) bool {
+		b.step(Received{Conn: c, Message: digest})
+		return len(sent[*wire.Control_Want](b.fx, c)) > 0
+	}
+	b.join(1, newRemote(2), "")
+	b.join(2, newRemote(3), "")
+	if !asks(1) || asks(2) {
+		t.Fatal("the record is not requested exactly once")
+	}
+	b.step(ConnDown{Conn: 1, Reason: "closed"})
+	if !asks(2) {
+		t.Error("the record is not requested again")
 	}
 }

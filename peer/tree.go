@@ -108,7 +108,7 @@ func (m *Mesh) graft() {
 		}
 		slices.SortFunc(names, Name.Compare)
 		c.flow.lazy = false
-		m.send(c.id, &wire.Control{Kind: &wire.Control_Graft{Graft: &wire.Graft{Names: m.ask(names)}}})
+		m.send(c.id, &wire.Control{Kind: &wire.Control_Graft{Graft: &wire.Graft{Names: m.ask(c, names)}}})
 		m.gossip.queue(m, c)
 	}
 }
