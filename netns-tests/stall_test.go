@@ -98,7 +98,9 @@ func TestNamesOfStoppedDaemon(t *testing.T) {
 		return nil
 	}
 	run(t, l.Hosts[1], "stop")
-	must(t, lab.Steadily(dns.Grace+2*time.Second, known), l.Hosts[1].Cut(true))
+	must(t, lab.Steadily(dns.Grace+2*time.Second, known))
+	shows(t, l.Hosts[0], soon, "no connection", "(host2) kernel", "its daemon does not answer")
+	must(t, l.Hosts[1].Cut(true))
 	eventually(t, settle, func() error {
 		if known() == nil {
 			return errors.New("web is still known")

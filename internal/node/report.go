@@ -116,7 +116,7 @@ func (n *node) meshReport(v *peer.View, nicks map[peer.Name]string) api.Mesh {
 	carried := n.mesh.Carried()
 	for _, name := range slices.SortedFunc(maps.Keys(carried), peer.Name.Compare) {
 		if carried[name] && v.Peer(name) == nil {
-			m.Paths = append(m.Paths, api.Path{Name: name.String(), Kind: api.PathKernel, Reason: paths.TextSilent})
+			m.Paths = append(m.Paths, api.Path{Name: name.String(), NickName: n.sessions.Fast.Carried.Nickname(name), Kind: api.PathKernel, Reason: paths.TextSilent})
 		}
 	}
 	return m

@@ -16,9 +16,10 @@ const maxKnocks = 4
 
 // Carried tells other loops which peers are on the kernel path. Their containers are reachable even if their daemons are not.
 type Carried struct {
-	Watchers []func() // called after a change; they must not block, and be added before the session loop runs
-	peers    atomic.Pointer[peer.Carried]
-	next     peer.Carried
+	Watchers  []func() // called after a change; they must not block, and be added before the session loop runs
+	peers     atomic.Pointer[peer.Carried]
+	next      peer.Carried
+	nicknames sync.Map // of the peers, by name
 
 	mu      sync.Mutex
 	removed []peer.Name // not yet passed to the core
@@ -49,6 +50,23 @@ func (c *Carried) Peers() peer.Carried {
 	return nil
 }
 
+// Nickname returns the nickname of one of the peers, or "" if this daemon has never met it. It is safe for concurrent use.
+func (c *Carried) Nickname(n peer.Name) string {
+	known, _ := c.nicknames.Load(n)
+	nickname, _ := known.(string)
+	return nickname
+}
+
+// note remembers the nickname of a peer that the view has.
+func (c *Carried) note(w *desired, n peer.Name) {
+	if w == nil || w.view == nil {
+		return
+	}
+	if p := w.view.Peer(n); p != nil && p.Nickname != c.Nickname(n) {
+		c.nicknames.Store(n, p.Nickname)
+	}
+}
+
 // fastHold passes what the core knows about the peers' daemons to the encryption manager and to the watchers.
 func (l *SessionLoop) fastHold(now time.Time) {
 	c := &l.Fast.Carried
@@ -59,6 +77,7 @@ func (l *SessionLoop) fastHold(now time.Time) {
 		l.Fast.Encryption.Hold(s.At, s.Acked, s.Welcome, now)
 		if s.On {
 			c.next[s.Name] = s.Lives
+			c.note(l.Desired.Load(), s.Name)
 		}
 		if p := l.named(s.Name); p != nil && s.Doubted { // user space must show soon whether it works, so it needs fast heartbeats
 			l.tickNow = l.tickNow || now.Sub(p.trafficAt) >= trafficFor
@@ -66,6 +85,11 @@ func (l *SessionLoop) fastHold(now time.Time) {
 		}
 	}
 	if !maps.Equal(c.next, c.Peers()) {
+		for n := range c.Peers() {
+			if _, stays := c.next[n]; !stays {
+				c.nicknames.Delete(n)
+			}
+		}
 		c.peers.Store(new(maps.Clone(c.next)))
 		for _, wake := range c.Watchers {
 			wake()
