@@ -12,7 +12,7 @@ previous=$(sed -n 's/^\tpreviousRelease *= "\(.*\)".*$/\1/p' netns-tests/release
 range=10.40.0.0/16 # not the default, so that a lost option shows
 
 # story_files writes the project and the policy. Both servers also listen on port 9000, which the policy denies.
-story_files() { # driver
+story_files() { # driver, more settings of the network back
   mkdir -p "$tmp/packages/shop"
   cat >"$tmp/packages/shop/compose.yaml" <<END
 x-service: &service {image: busybox, restart: always, stop_signal: SIGKILL}
@@ -22,7 +22,7 @@ services:
   db: {<<: *service, command: "sh -c 'httpd -p 9000 -h /www; exec httpd -f -p 5432 -h /www'", networks: [back], labels: {tier: db}}
 networks:
   front: {driver: $1}
-  back: {driver: $1}
+  back: {driver: $1, ${2:-}}
   weave: {external: true}
 END
   printf '%s\n' "group web label tier=web" "group db label tier=db" "allow * -> web tcp 80" "allow web -> db tcp 5432" "default deny" \
@@ -230,7 +230,7 @@ story() { # shell or anna
   if [ "$as" = shell ]; then
     # The kernel path then works also on a kernel without IPsec and WireGuard.
     engine=docker options="--ipalloc-range $range --trusted-subnets 10.99.0.0/24"
-    story_files weavemesh
+    story_files weavemesh 'ipam: {driver: weavemesh}' # Docker's own allocator would choose anew after a reboot
   else
     engine=podman options="--ipalloc-range $range --runtime=podman"
     story_files weave
