@@ -46,6 +46,7 @@ func TestDockerNetworksKeepAddresses(t *testing.T) {
 	prints(t, "^cc\nbb\naa$", h.client, "ps", "--format", "{{.Names}}")
 	good(t, h.client(words("run -d --name new --net weave --net front %s", lab.ImageName)...))
 	good(t, h.client(words("run -d --name newer --net weave %s", lab.ImageName)...))
+	good(t, h.weave("detach", "late")) // this does not concern its networks
 	good(t, h.client("start", "late", "plain"))
 	good(t, h.client("rm", "-f", "new", "newer"))
 	prints(t, want, h.weave, "status", "dns")

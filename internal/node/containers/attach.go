@@ -116,7 +116,8 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 		return api.AttachReply{}, err
 	}
 	if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil {
-		if r.Places.Drop(list); len(r.Places) == 0 && !slices.ContainsFunc(cs.Ports.Of(p.nameOwner), func(p ports.Port) bool { return p.Endpoint.ID != "" }) {
+		inNetwork := len(r.Had) > 0 || slices.ContainsFunc(cs.Ports.Of(p.nameOwner), func(p ports.Port) bool { return p.Endpoint.ID != "" })
+		if r.Places.Drop(list); len(r.Places) == 0 && !inNetwork {
 			cs.deleteRecord(p.nameOwner)
 		} else {
 			cs.saveRecord(p.nameOwner, r)
