@@ -68,16 +68,46 @@ func TestStalledDaemon(t *testing.T) {
 	p.reaches(t, 4*time.Second, "after the stalls")
 	answers("web.", 0)
 	onFast(t, one, two)
-	for _, h := range p.Hosts {
-		if strings.Contains(h.Log(), "off the kernel path") {
-			t.Errorf("host%d has left the kernel path", h.Index)
-		}
-	}
+	stayed(t, one, two)
 
 	resumeTwo, err = two.Stall()
 	must(t, err)
 	defer resumeTwo()
 	run(t, two, "stop")
+}
+
+// Trusted hosts keep their clear path over a restart, but not once one of them has withdrawn its trust:
+//
+//	host1 ═══ host2 (restarts) ═══ host3
+func TestFastdpTrustOverRestart(t *testing.T) {
+	t.Parallel()
+	trust := []string{"--password", "word", "--trusted-subnets", "10.99.0.0/24,fd99::/64"}
+	h := mesh(t, lab.Config{Hosts: 3}, trust...).Hosts
+	onFast(t, h...)
+	run(t, h[1], "stop")
+	launch(t, h[1], append(trust, h[0].IP)...)
+	onFast(t, h...)
+	stayed(t, h...)
+	run(t, h[1], "stop")
+	launch(t, h[1], "--password", "word", h[0].IP)
+	eventually(t, settle, func() error {
+		if !strings.Contains(h[0].Log(), leftPath) {
+			return errors.New("host1 keeps the clear path")
+		}
+		return nil
+	})
+}
+
+const leftPath = "off the kernel path"
+
+// stayed fails the test if one of the hosts has ever left the kernel path.
+func stayed(t *testing.T, hosts ...*lab.Host) {
+	t.Helper()
+	for _, h := range hosts {
+		if strings.Contains(h.Log(), leftPath) {
+			t.Errorf("host%d has left the kernel path", h.Index)
+		}
+	}
 }
 
 // The names of a host without a daemon stay while its kernel answers, and go when it dies:

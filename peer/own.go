@@ -169,6 +169,11 @@ func (m *Mesh) trustedBy(r *Record) bool {
 	return slices.ContainsFunc(r.Links.rows, func(l linkRow) bool { return l.peer == m.cfg.Name && l.is(linkTrusted) })
 }
 
+// lists reports whether the record r has a link with us. Only then does it say whether its peer trusts us.
+func (m *Mesh) lists(r *Record) bool {
+	return slices.ContainsFunc(r.Links.rows, func(l linkRow) bool { return l.peer == m.cfg.Name })
+}
+
 // observed returns the address at which we reach a peer, unless the peer's record lists it. Other peers may be able to use the same address
 // through its NAT.
 func (m *Mesh) observed(n Name, p path) string {

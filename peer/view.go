@@ -109,6 +109,7 @@ type Neighbour struct {
 	*PeerView                   // as its newest record describes it
 	Candidates []netip.AddrPort // UDP addresses to try, likeliest first
 	Clear      bool             // data may go unencrypted: each end is in a trusted subnet of the other
+	Undecided  bool             // Clear is not set only because its record does not show the connection yet
 	Dialled    string           // "host:port"; "" if the other end dialled
 	Conn       ConnID
 	Remote     netip.AddrPort // of the control connection
@@ -201,7 +202,7 @@ func (m *Mesh) neighbours() []Neighbour {
 		r := &c.record.Record
 		out = append(out, Neighbour{
 			PeerView: c.record.view, Candidates: m.udpCandidates(c, r), Conn: c.id, Remote: c.remote,
-			Dialled: c.dialled, Clear: m.trusts(c) && m.trustedBy(r),
+			Dialled: c.dialled, Clear: m.trusts(c) && m.trustedBy(r), Undecided: m.trusts(c) && !m.lists(r),
 		})
 	}
 	return out

@@ -315,7 +315,7 @@ func (l *SessionLoop) linkOf(p *peerState) linkState {
 		in.RTT = r.Least // the minimum is stable on busy hosts, and every reported change causes work on all peers
 	}
 	if on, _ := l.Fast.carries(p.Name); on {
-		in.Overlay, in.MTU, in.Clear = OverlayFast, l.Fast.Host.MTU(), p.desired.clear
+		in.Overlay, in.MTU, in.Clear = OverlayFast, l.Fast.Host.MTU(), l.fastTrusted(p)
 	}
 	return in
 }

@@ -97,6 +97,17 @@ func (l *SessionLoop) fastHold(now time.Time) {
 	}
 }
 
+// fastTrusted reports whether the kernel path to a peer may be clear despite a password. Trust is agreed on the control connection. A path
+// that is on keeps it until the next connection has decided otherwise, as it does over a restart of this daemon.
+func (l *SessionLoop) fastTrusted(p *peerState) bool {
+	if p.desired.clear || p.desired.conn != 0 && !p.desired.undecided {
+		return p.desired.clear
+	}
+	on, _ := l.Fast.state(p.Name)
+	at := l.Fast.Core.At(p.Name)
+	return on && !l.Fast.Encryption.Has(at) && l.Fast.clearAt(at, true)
+}
+
 // hosts returns the IPv4 addresses that a peer may have itself.
 func (p *peerState) hosts() (all []netip.Addr) {
 	for _, c := range p.desired.candidates {

@@ -23,7 +23,7 @@ func DesiredSessions(v *peer.View, before *desired) desired {
 		w.add(&neighbour{
 			name: n.Name, uid: n.Incarnation, key: n.X25519, aes: both(v, n.Capabilities, peer.CapAES), fast: both(v, n.Capabilities, peer.CapFast),
 			segments: both(v, n.Capabilities, peer.CapSegments), light: both(v, n.Capabilities, peer.CapLight), clear: n.Clear, conn: uint64(n.Conn), dialled: n.Dialled,
-			esp:     n.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6),
+			esp: n.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6), undecided: n.Undecided,
 			secrets: n.Secrets, via: routes[n.Name].Via, candidates: n.Candidates, mtu: mtus[n.Name], tunnel: n.TunnelKey,
 		}, before)
 	}
@@ -72,7 +72,7 @@ func (w *desired) add(n *neighbour, before *desired) {
 func (n *neighbour) same(o *neighbour) bool {
 	return n.name == o.name && n.uid == o.uid && n.key == o.key && n.aes == o.aes && n.fast == o.fast &&
 		n.segments == o.segments && n.light == o.light && n.esp == o.esp && n.tunnel == o.tunnel && n.mtu == o.mtu &&
-		n.clear == o.clear && n.conn == o.conn && n.dialled == o.dialled && n.distant == o.distant && n.via == o.via &&
+		n.clear == o.clear && n.undecided == o.undecided && n.conn == o.conn && n.dialled == o.dialled && n.distant == o.distant && n.via == o.via &&
 		slices.Equal(n.secrets, o.secrets) && slices.Equal(n.candidates, o.candidates)
 }
 
@@ -90,6 +90,7 @@ type neighbour struct {
 	mtu        int              // largest packet that its containers accept, in bytes; 0 if unknown
 	secrets    []peer.SecretID  // the secrets that it accepts
 	clear      bool             // data need not be encrypted
+	undecided  bool             // see peer.Neighbour
 	conn       uint64           // its control connection; 0 if there is none
 	dialled    string           // the address that this host dialled; "" if the peer dialled
 	distant    bool             // unconnected peer in a sparse network; gets a session on demand
