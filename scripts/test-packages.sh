@@ -423,6 +423,9 @@ boot_hosts 2
 test_readme
 [ "$mode" != readme ] || exit 0
 [ "$mode" != all ] || test_cgo
+# shellcheck source=scripts/test-boot.sh
+. scripts/test-boot.sh
+test_boot
 test_units
 test_image_and_plugin
 test_tex

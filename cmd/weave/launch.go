@@ -67,7 +67,7 @@ func (inv *invocation) start(c *cli.Context) error {
 		return inv.file.locate(err)
 	}
 	opts.Node.Doubts = append(opts.Node.Doubts, inv.file.doubts()...)
-	given := inv.givenOptions(c)
+	given := inv.givenOptions(c, opts.Node)
 	if c.Bool("foreground") {
 		if isService(c) {
 			inv.awaitAddress(c.Context, opts.Node.Host)

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/node/config"
 )
 
 // A launch that succeeds saves the options that it was given, by the names of their flags, so that any later release can read them.
@@ -102,7 +104,7 @@ func (inv *invocation) saveLaunch(launch savedLaunch, instance string, mark bool
 }
 
 // givenOptions returns what a launch saves.
-func (inv *invocation) givenOptions(c *cli.Context) (launch savedLaunch) {
+func (inv *invocation) givenOptions(c *cli.Context, cfg config.Config) (launch savedLaunch) {
 	if path := absolute(inv.file.path); isRereadable(path) {
 		launch.Config = path
 	}
@@ -131,6 +133,12 @@ func (inv *invocation) givenOptions(c *cli.Context) (launch savedLaunch) {
 			*list = append(*list, savedOption{name, value, weak})
 		}
 	}
+	// Listeners that made way for another daemon's must do so again at boot, when this one may start first.
+	for _, moved := range []savedOption{{"http-addr", cfg.Listeners.HTTP, true}, {"status-addr", cfg.Listeners.Status, true}} {
+		if moved.Value != c.String(moved.Name) {
+			launch.Options = append(launch.Options, moved)
+		}
+	}
 	return launch
 }
 
@@ -149,44 +157,44 @@ func isRereadable(path string) bool {
 		!slices.ContainsFunc([]string{"/dev/stdin", "/dev/fd/", "/proc/"}, func(own string) bool { return strings.HasPrefix(path, own) })
 }
 
-// recallOptions applies the options of the last launch, if this one has --resume or is a service that takes its place.
+// recallOptions applies the options of the last launch, if this one has --resume. A service also gets them while that launch is marked,
+// or if its own file has no options.
 func (inv *invocation) recallOptions(c *cli.Context) error {
 	service := isService(c)
-	if !service && !c.Bool("resume") {
-		return nil
-	}
 	if service {
 		inv.adoptLaunch()
+	}
+	path := c.String(configFlag)
+	marked := service && inv.dirs.marked() && c.NArg() == 0
+	empty := service && path != "" && !hasSettings(path, c)
+	if !marked && !empty && !c.Bool("resume") {
+		return nil
 	}
 	last, err := inv.dirs.lastLaunch()
 	if last == nil {
 		return err
 	}
-	config := c.String(configFlag)
-	switch {
-	case service && inv.dirs.marked() && c.NArg() == 0:
-		inv.file.inherited = true
-		if inv.file.continued = config == "" || config != last.Config; inv.file.continued {
-			if hasSettings(config, c) {
-				inv.warn("%s has no effect while the service continues 'weave launch'. To use it: weave stop; then start the service", config)
-			}
-			_ = c.Set("resume", "true") // the flag exists
+	ownFile := path != "" && path == last.Config // then the file decides on peers and passwords, as without a launch
+	inv.file.inherited, inv.file.continued = marked || empty && !ownFile, marked && !ownFile
+	if inv.file.continued {
+		if path != "" && !empty {
+			inv.warn("%s has no effect while the service continues 'weave launch'. To use it: weave stop; then start the service", path)
 		}
-	case service && config != "" && config != last.Config && !hasSettings(config, c):
-		inv.file.inherited = true
-	case !c.Bool("resume"):
+		_ = c.Set("resume", "true") // the flag exists
+	}
+	if !inv.file.inherited && !c.Bool("resume") {
 		return nil
 	}
 	options := last.Options
 	if inv.file.inherited || !c.IsSet(configFlag) {
-		if config = last.Config; !isRereadable(config) {
-			if config != "" {
-				inv.warn("%s is gone: weave uses the options that it had", config)
+		if path = last.Config; !isRereadable(path) {
+			if path != "" {
+				inv.warn("%s is gone: weave uses the options that it had", path)
 			}
-			config, options = "", slices.Concat(options, last.File)
+			path, options = "", slices.Concat(options, last.File)
 		}
 		inv.file.recalled = c.Bool("resume")
-		_ = c.Set(configFlag, config) // the flag exists
+		_ = c.Set(configFlag, path) // the flag exists
 	}
 	inv.applySaved(c, options)
 	return nil

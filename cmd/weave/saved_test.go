@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/node/config"
 )
 
 // launched reads a command line as launch does, and saves the options as after a launch that succeeded.
@@ -20,7 +22,7 @@ func launched(t *testing.T, d dirs, args ...string) (o options, inv *invocation,
 		if o, err = readOptions(c, d); err != nil || inv.file.inherited {
 			return err
 		}
-		return d.save(inv.givenOptions(c), !c.Bool("foreground"))
+		return d.save(inv.givenOptions(c, o.Node), !c.Bool("foreground"))
 	}}
 	if err := runCommand(t, launch, args...); err != nil {
 		t.Fatalf("launch %q: %v", args, err)
@@ -118,6 +120,20 @@ func TestResumePrecedence(t *testing.T) {
 	writeFile(t, d.optionsPath(), `{"Options": [{"Name": "teleport", "Value": "true"}, {"Name": "nickname", "Value": "kept"}]}`)
 	if o, _, said := launched(t, d, append(quiet, "--resume")...); o.Node.Nickname != "kept" || !strings.Contains(said, "--teleport=true of the last launch is ignored") {
 		t.Errorf("with an option of a later release: %s%s", said, o.pack())
+	}
+}
+
+// A daemon that shares its machine leaves the default listeners to the other one, even if it starts first at boot.
+func TestMovedListenersAreSaved(t *testing.T) {
+	d := launchDirs(t)
+	inv := &invocation{dirs: d}
+	if err := runCommand(t, &cli.Command{Name: "launch", Flags: launchFlags(), Action: func(c *cli.Context) error {
+		return d.save(inv.givenOptions(c, config.Config{Listeners: config.Listeners{HTTP: "127.0.0.1:6794", Status: "/s"}}), true)
+	}}, "--port=6793", "--status-addr=/s"); err != nil {
+		t.Fatal(err)
+	}
+	if o, _, _ := launched(t, d, "--resume"); o.Node.Listeners.HTTP != "127.0.0.1:6794" {
+		t.Errorf("resumed with %+v", o.Node.Listeners)
 	}
 }
 
