@@ -112,7 +112,9 @@ func TestReadOnlyDisk(t *testing.T) {
 	eventually(t, soon, func() error { return gone(h[0]) })
 	must(t, syscall.Mount("", h[0].StateDir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 
-	launch(t, h[0], h[1].IP)
+	if r := h[0].Weave("launch", h[1].IP); r.RC != 0 || !strings.Contains(r.Stderr, "cannot save this launch") {
+		t.Fatalf("want a daemon and a warning: %v", r)
+	}
 	waitMesh(t, h...)
 	pings(t, p.c1, "10.2.1.2", settle)
 	c, err := h[0].NewContainer()

@@ -98,7 +98,7 @@ func (inv *invocation) saveLaunch(launch savedLaunch, instance string, mark bool
 	launch.Instance = instance
 	err := inv.dirs.save(launch, mark)
 	if err != nil {
-		inv.warn("neither --resume nor a reboot will bring these options back: %v", inv.dirs.explain(err))
+		inv.warn("cannot save this launch for --resume and the next boot: %v", inv.dirs.explain(err))
 	}
 	return err == nil
 }
