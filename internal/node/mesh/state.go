@@ -74,6 +74,9 @@ func Recall(st *store.Store, cfg config.Config) (m Memory, err error) {
 
 // recallNetwork chooses the passwords, and leaves the state of their network in the store.
 func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
+	if m.Secrets = sameLaunchSecrets(st, cfg); len(m.Secrets) > 0 {
+		return nil
+	}
 	given, err := secretsOf(cfg.Passwords)
 	if err != nil {
 		return err
@@ -99,6 +102,18 @@ func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
 		m.note = textServiceKeeps
 	}
 	return nil
+}
+
+// sameLaunchSecrets returns the stored passwords if a daemon of this very launch has crashed, and otherwise nil. The launch's passwords
+// cannot have changed, and traffic would wait a tenth of a second for each to be derived again.
+func sameLaunchSecrets(st *store.Store, cfg config.Config) []peer.Secret {
+	running, _ := st.Get(keyRunning)
+	if len(running) == 0 || string(running) != cfg.Instance || len(cfg.Passwords) == 0 || len(cfg.Doubts) > 0 || cfg.KeepPasswords {
+		return nil
+	}
+	kept, _ := st.Get(keySecrets)
+	list, _ := peer.UnmarshalSecrets(kept) // recallSecrets reports damage
+	return list
 }
 
 // savedMesh returns what the mesh has saved under a prefix. It logs and skips unreadable entries.
