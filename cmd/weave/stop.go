@@ -15,9 +15,9 @@ import (
 
 const (
 	notRunning         = "Weave is not running."
-	exitPollInterval   = 20 * time.Millisecond
-	stopRequestTimeout = 5 * time.Second  // for the answer to the stop request
-	stopTimeout        = 10 * time.Second // after the stop request, and again after SIGTERM
+	exitPollInterval   = 5 * time.Millisecond // in an upgrade, traffic waits for the next launch
+	stopRequestTimeout = 5 * time.Second      // for the answer to the stop request
+	stopTimeout        = 10 * time.Second     // after the stop request, and again after SIGTERM
 	killTimeout        = 2 * time.Second
 	notInCluster       = "ERROR: weave is not running; unable to remove from cluster.\n" +
 		"Re-launch weave before reset or use --force to override."
