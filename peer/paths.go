@@ -238,6 +238,9 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 // Late records that this host was late by delay, so that answers may be waiting unread.
 func (p *Paths) Late(now time.Time, delay time.Duration) { p.lag.add(now, delay) }
 
+// Patience returns how long a message to or from the peer may be held up by the current lag.
+func (p *Paths) Patience(now time.Time) time.Duration { return 4 * p.lag.get(now) }
+
 // Sent records that a heartbeat was sent on a candidate.
 func (p *Paths) Sent(now time.Time, w Candidate) {
 	if s := p.get(w); s != nil {
@@ -254,7 +257,7 @@ func (p *Paths) Sent(now time.Time, w Candidate) {
 func (p *Paths) Tick(now time.Time, active bool) []Candidate {
 	p.active, p.lagging = active, p.lag.get(now)
 	for _, s := range p.candidates {
-		if s.up && s.lost(now) && now.Sub(s.asked) >= 4*p.lagging {
+		if s.up && s.lost(now) && now.Sub(s.asked) >= p.Patience(now) {
 			s.up, s.unanswered = false, 0
 		}
 	}

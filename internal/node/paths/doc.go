@@ -34,6 +34,12 @@
 // Segments have their own VXLAN devices (package fastdp). A peer's set and its encryption are the same for all segments. Peers that do not
 // support segments are flooded to on the common Ethernet only (Fastdp.share).
 //
+// # Overload
+//
+// Repair work shrinks under load, or it would keep up the overload that caused it. Heartbeats and their timeouts stretch with the lag of
+// either end (peer.Paths), and a loop that is late repeatedly ticks less often (lateness). Queued handshakes are taken newest first, and
+// unanswered ones back off.
+//
 // # MTU and flooding
 //
 // A peer's record states the largest packet that its containers accept: a fixed number or, with --mtu auto (links.MTU), the size that fits

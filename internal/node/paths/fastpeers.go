@@ -224,7 +224,10 @@ func (l *SessionLoop) fastReported(p *peerState, plain []byte, carried bool, now
 		l.DP.Counters.Add(datapath.DropShort, 1)
 		return
 	}
-	eff := f.Core.Step(now, peer.FastReported{Name: p.Name, Report: r, Carried: carried, RoundTrip: p.roundTrip})
+	// Between hosts that lag, a report may be older than a round trip that ended before it was read.
+	p.paths.Late(now, l.late.at(now))
+	roundTrip := p.roundTrip.Add(-p.paths.Patience(now))
+	eff := f.Core.Step(now, peer.FastReported{Name: p.Name, Report: r, Carried: carried, RoundTrip: roundTrip})
 	f.perform(l, eff)
 	l.tickNow = l.tickNow || eff.Changed
 }
