@@ -46,8 +46,9 @@ func (l *SessionLoop) fastNews(ctx context.Context) {
 
 // fastPeer describes a peer to the core: whether it may use the kernel path, and at which address.
 func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
+	trusted := l.fastTrusted(p)
 	in := peer.FastPeer{
-		Name: p.Name, Incarnation: p.desired.uid, Trusted: p.desired.clear, Encrypt: l.Sealed() && !p.desired.clear, Connected: p.gone.IsZero() && p.desired.conn != 0,
+		Name: p.Name, Incarnation: p.desired.uid, Trusted: trusted, Encrypt: l.Sealed() && !trusted, Connected: p.gone.IsZero() && p.desired.conn != 0,
 		Hosts: p.hosts(),
 		Tie:   peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
 	}
@@ -63,8 +64,6 @@ func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	default:
 		l.fastPlace(p, &in)
 	}
-	// Trust is agreed on the control connection. It outlasts the connection, as it does a restart of this daemon.
-	in.Trusted = in.Trusted || !in.Connected && l.Fast.clearAt(l.Fast.Core.At(p.Name), true)
 	return in
 }
 
