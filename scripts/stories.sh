@@ -134,7 +134,8 @@ only_real_problems() {
   $as host1 'weave status --all-hosts --json' >"$tmp/status"
   jq -c '.[] | [.NickName, .Problems]' "$tmp/status"
   jq -e --arg sick "${sick:-none}" --arg address "10.99.0.${sick#host}:" '
-    map(select(.NickName | contains($sick) | not)) | length >= 2 and (map(.Problems[]) | all(contains($sick) or contains($address)))' "$tmp/status"
+    map(select(.NickName | contains($sick) | not)) | length == (if $sick == "none" then 3 else 2 end)
+    and (map(.Problems[]) | all(contains($sick) or contains($address)))' "$tmp/status"
 }
 
 holds_now() {
