@@ -53,6 +53,8 @@ const (
 	lostAfter         = 1400 * time.Millisecond
 	// lostReceived replaces lostAfter while the peer's own messages still arrive on the candidate, because answers are late under load.
 	lostReceived = 4 * time.Second
+	// outageAfter is the silence after which the heartbeats of a candidate that is down do not count as loss when it returns.
+	outageAfter = lostHeartbeatsMax * heartbeatFast
 	// roamAfter is how long the candidate in use must be silent before an unmeasured address that the peer sends from replaces it.
 	roamAfter = time.Second
 	// The first fastTries heartbeats on a candidate that is down are fast. Then the interval doubles, up to retryCandidate.
@@ -227,8 +229,10 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 	if delay < lostAfter || now.Sub(s.least.since) > 2*leastWindow { // a longer delay is not the network's, unless it lasts
 		s.least.add(now, max(rtt, time.Microsecond))
 	}
-	for range s.unanswered - 1 { // the earlier heartbeats were lost
-		s.loss += (1 - s.loss) / 16
+	if now.Sub(s.answered) < outageAfter || s.up {
+		for range s.unanswered - 1 { // the earlier heartbeats were lost
+			s.loss += (1 - s.loss) / 16
+		}
 	}
 	s.loss -= s.loss / 16
 	s.up, s.unanswered, s.answered = true, 0, now

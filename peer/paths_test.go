@@ -266,3 +266,18 @@ func TestPathsInvariants(t *testing.T) {
 		}
 	})
 }
+
+// An outage is over when the candidate answers again. Status would otherwise report loss for minutes on an idle path.
+func TestOutageIsNoLoss(t *testing.T) {
+	w := newWorld(direct(1))
+	w.rtts[direct(1)] = time.Millisecond
+	w.run(5 * time.Second)
+	delete(w.rtts, direct(1))
+	w.run(30 * time.Second)
+	w.rtts[direct(1)] = time.Millisecond
+	w.active = false
+	w.run(retryCandidate)
+	if r, _ := w.p.Report(direct(1)); !r.Up || r.Loss != 0 {
+		t.Errorf("after an outage: up %v, loss %.2f; want up without loss", r.Up, r.Loss)
+	}
+}
