@@ -45,10 +45,13 @@ func EnterHost() (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l, enterHost(l.(*net.UnixListener))
+	return l, enterHost(l.(filer))
 }
 
-func enterHost(l *net.UnixListener) error {
+// A filer is a listener whose descriptor can be copied.
+type filer interface{ File() (*os.File, error) }
+
+func enterHost(l filer) error {
 	for _, ns := range []struct{ name, remedy string }{{"pid", `"pidhost": true`}, {"net", `"network": {"type": "host"}`}} {
 		same, err := sharedWithInit(ns.name)
 		if err != nil {
