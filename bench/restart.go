@@ -28,6 +28,7 @@ type restartCase struct {
 }
 
 func restartCases() (all []restartCase) {
+	password := []string{"--password", "a password for the bench"}
 	for _, c := range []restartCase{
 		{"direct", 2, 2, lab.LineConfig{}},
 		{"relayed, an end restarts", 3, 3, lab.LineConfig{}},
@@ -36,10 +37,10 @@ func restartCases() (all []restartCase) {
 		{"a user's, the receiver restarts", 2, 2, lab.LineConfig{User: true}},
 	} {
 		all = append(all, c)
-		c.title, c.line.Options = c.title+", password", []string{"--password", "a password for the bench"}
+		c.title, c.line.Options = c.title+", password", password
 		all = append(all, c)
 	}
-	return all
+	return append(all, restartCase{"direct, password given at each launch", 2, 2, lab.LineConfig{Options: password, Again: password}})
 }
 
 // restartWays are the ways in which a daemon restarts.

@@ -15,6 +15,7 @@ import (
 type Line struct {
 	*Lab
 	from    *NS
+	again   []string
 	daemons []lineDaemon
 }
 
@@ -22,7 +23,8 @@ type Line struct {
 type LineConfig struct {
 	User    bool     // the daemons run without root
 	Bin     string   // see Host.Bin
-	Options []string // of launch
+	Options []string // of the first launch
+	Again   []string // options of later launches, beside --resume
 }
 
 // lineDaemon is the daemon of one host of a Line.
@@ -38,7 +40,7 @@ const lineEnd = "10.31.0.2" // the address of the last container
 // Line launches the daemons of a Line on a lab of two or three hosts. The second of three is a relay that cannot dial the others, as if
 // they were behind NAT.
 func (l *Lab) Line(cfg LineConfig) (*Line, error) {
-	line := &Line{Lab: l}
+	line := &Line{Lab: l, again: cfg.Again}
 	return line, line.start(cfg)
 }
 
@@ -52,25 +54,25 @@ func (l *Line) start(cfg LineConfig) error {
 	for _, h := range l.Hosts {
 		h.Bin = cfg.Bin
 		d := lineDaemon{port: 6783, weave: h.Weave, pids: h.PIDs}
-		launch := func(args ...string) Result { return h.Weave(append([]string{"launch", "--no-fastdp"}, args...)...) }
+		d.launch = func(args ...string) Result { return h.Weave(append([]string{"launch", "--no-fastdp"}, args...)...) }
 		if cfg.User {
 			u, err := h.NewUser()
 			if err != nil {
 				return err
 			}
-			d, launch = lineDaemon{port: u.port, weave: u.Weave, pids: u.Daemons}, u.Launch
+			d = lineDaemon{port: u.port, weave: u.Weave, launch: u.Launch, pids: u.Daemons}
 		}
-		d.launch = func(args ...string) Result { return launch(slices.Concat(cfg.Options, args)...) }
 		l.daemons = append(l.daemons, d)
 	}
-	if err := failure(l.daemons[1].launch()); err != nil {
+	if err := failure(l.daemons[1].launch(cfg.Options...)); err != nil {
 		return err
 	}
 	for i, d := range l.daemons {
 		if i == 1 {
 			continue
 		}
-		if err := failure(d.launch(fmt.Sprintf("%s:%d", l.Hosts[1].IP, d.port))); err != nil {
+		target := fmt.Sprintf("%s:%d", l.Hosts[1].IP, d.port)
+		if err := failure(d.launch(append(slices.Clip(cfg.Options), target)...)); err != nil {
 			return err
 		}
 	}
@@ -109,7 +111,7 @@ func (l *Line) Restart(host int, crash bool, calm time.Duration) (time.Duration,
 		if err := failure(d.weave("stop")); err != nil {
 			return err
 		}
-		return failure(d.launch("--resume"))
+		return failure(d.launch(append([]string{"--resume"}, l.again...)...))
 	})
 }
 
