@@ -14,6 +14,9 @@
 //	at the relay         decrypt the outer message · look up the next hop · encrypt for that neighbour · send
 //	at the peer          decrypt the outer message · decrypt the inner one in place · deliver as usual
 //
+// A peer keeps its last hop while it has no route, so that a relay carries frames again as soon as its links are back. A handshake that
+// found no route is repeated when one appears.
+//
 // # The kernel path
 //
 // Two or three VXLAN devices are isolated bridge ports, like the TAP. At each end, a peer is in exactly one of two sets. In the kernel's
