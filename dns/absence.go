@@ -2,13 +2,14 @@ package dns
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/gossip"
 )
 
-// Away is the Record.Health of an entry that is kept from before its origin left or restarted. Its holder may be dead.
+// Away is the Record.Health of an entry that is kept from before its origin left or restarted, or whose origin is Silent. Its holder may be dead.
 const Away = "away"
 
 const (
@@ -46,6 +47,32 @@ func (c *Core) keep(now time.Time, ch gossip.Change[key, *Record]) bool {
 	a.kept[ch.Key], a.until, a.back = o, now.Add(Grace), false
 	c.index.add(o)
 	return true
+}
+
+// asHeard returns a record as the index has it: away if its origin is silent.
+func (c *Core) asHeard(origin peer.Name, r *Record) *Record {
+	if !slices.Contains(c.silent, origin) {
+		return r
+	}
+	away := *r
+	away.Health = Away
+	return &away
+}
+
+// silence replaces the silent peers, and updates the entries of those that have changed.
+func (c *Core) silence(peers []peer.Name) {
+	changed := map[peer.Name]map[key]*Record{}
+	for _, n := range slices.Concat(peers, c.silent) {
+		if slices.Contains(peers, n) != slices.Contains(c.silent, n) {
+			changed[n] = maps.Collect(c.log.Entries(n))
+		}
+	}
+	c.silent = peers
+	for _, o := range c.index.Entries() {
+		if records := changed[o.Origin]; records != nil && !o.Dead && records[o.key()] != nil {
+			c.index.add(Owned{o.Origin, &Entry{Record: c.asHeard(o.Origin, records[o.key()]), Version: o.Version}})
+		}
+	}
 }
 
 // meet records the reachable peers. A dismissal ends with the connection that it was meant for.

@@ -159,3 +159,18 @@ func TestNamesStayOnTheKernelPath(t *testing.T) {
 		})
 	}
 }
+
+// The replicas of a silent peer are avoided, also new ones, until it is heard again. Its other names stay.
+func TestNamesOfSilentPeer(t *testing.T) {
+	w := shared(t)
+	w.step(bob, Silent{Peers: []peer.Name{alice}})
+	w.step(alice, Add{Records: []Record{rec("both.weave.local", "d", "10.0.0.3")}})
+	w.pass(2 * Grace)
+	w.answers("both", "10.0.0.2")
+	w.answers("a", "10.0.0.1")
+	w.step(bob, Silent{})
+	if a := w.cores[bob].Index().Resolve(local, []byte("both"), TypeA); a.Fit != nil || len(a.Addrs) != 3*4 {
+		t.Errorf("once it is heard again: %+v", a)
+	}
+	w.verify("heard again")
+}

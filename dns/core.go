@@ -45,6 +45,7 @@ type Core struct {
 	absences   map[peer.Name]*absence
 	peers      map[peer.Name]uint64 // of the last Reachable
 	carried    peer.Carried
+	silent     []peer.Name
 	dismissed  map[peer.Name]uint64 // reachable peers that will get no grace, with their incarnations
 	shown      *View
 }
@@ -104,6 +105,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		fx.Reply = &Reply{}
 		fx.Send = append(fx.Send, peer.SendMessage{Data: gossip.Marshal(gossip.Message[key, *Record]{Gone: in.Peer}, writeEntry)})
 		fx.Dismissed = in.Peer
+	case Silent:
+		c.silence(in.Peers)
 	case Carried:
 		c.carried = in.Peers
 	case Reachable:
@@ -219,6 +222,7 @@ func (c *Core) apply(now time.Time, ch gossip.Change[key, *Record]) {
 	o := Owned{ch.Origin, &Entry{Record: ch.Value, Version: ch.Version, Dead: ch.Removed}}
 	switch {
 	case !ch.Removed:
+		o.Record = c.asHeard(ch.Origin, ch.Value)
 		c.index.add(o)
 	case ch.Version > 0:
 		o.Died = now

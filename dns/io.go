@@ -36,6 +36,9 @@ type Reachable struct{ Peers map[peer.Name]uint64 }
 // Carried lists the peers on the kernel path. The records of those whose hosts are known to run outlast the Grace.
 type Carried struct{ Peers peer.Carried }
 
+// Silent lists the reachable peers whose containers no path reaches. Their records count as Away.
+type Silent struct{ Peers []peer.Name }
+
 // Message is a message from another peer's Core.
 type Message struct {
 	From peer.Name
@@ -49,6 +52,7 @@ func (Restored) input()  {}
 func (Dismiss) input()   {}
 func (Reachable) input() {}
 func (Carried) input()   {}
+func (Silent) input()    {}
 func (Message) input()   {}
 
 // Effects are the results of a Step, which the driver performs in field order. The Index is already updated. Nothing is saved: after a

@@ -76,6 +76,31 @@ func TestStalledDaemon(t *testing.T) {
 	run(t, two, "stop")
 }
 
+// Without a kernel path, the containers of a stalled daemon are unreachable, and their replicas take over:
+//
+//	c1, web ── host1 ═══ host2 (stalled) ── web
+func TestStalledReplicaFailsOver(t *testing.T) {
+	t.Parallel()
+	h := mesh(t, lab.Config{Hosts: 2}, "--no-fastdp").Hosts
+	c1 := named(t, h[0], "10.2.1.1/24", "--name", "web")
+	named(t, h[1], "10.2.1.2/24", "--name", "web")
+	resolves(t, c1, "web.weave.local.", "10.2.1.1", "10.2.1.2")
+	resume, err := h[1].Stall()
+	must(t, err)
+	defer resume()
+	began := time.Now()
+	eventually(t, 25*time.Second, func() error { // sooner than the connection times out
+		if out := run(t, h[0], "status", "dns"); !strings.Contains(out, dns.Away) {
+			return fmt.Errorf("host1 has %s", out)
+		}
+		return nil
+	})
+	t.Logf("away after %v", time.Since(began).Round(100*time.Millisecond))
+	resolves(t, c1, "web.weave.local.", "10.2.1.1")
+	resume()
+	resolves(t, c1, "web.weave.local.", "10.2.1.1", "10.2.1.2")
+}
+
 // Trusted hosts keep their clear path over a restart, but not once one of them has withdrawn its trust:
 //
 //	host1 ═══ host2 (restarts) ═══ host3

@@ -9,7 +9,10 @@ import (
 // use, and the result must not be modified.
 func (l *Loop) Carried() peer.Carried { return l.carried().Peers() }
 
-// WatchCarried makes wake be called after each change of Carried. It must be called before the loops run.
+// Silent returns the peers of the view that no path reaches, like paths.Carried.Silent.
+func (l *Loop) Silent() []peer.Name { return l.carried().Silent() }
+
+// WatchCarried makes wake be called after each change of Carried or Silent. It must be called before the loops run.
 func (l *Loop) WatchCarried(wake func()) {
 	c := l.carried()
 	c.Watchers = append(c.Watchers, wake)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,6 +31,7 @@ type Loop struct {
 	index    *dns.Index
 	reported map[peer.Name]uint64
 	carried  peer.Carried
+	silent   []peer.Name
 	seen     seenPeers
 	server   *server.Server
 
@@ -119,10 +121,13 @@ func (l *Loop) Run(ctx context.Context) error {
 // Known reports whether the catalogue is complete enough to deny a name. That is soon after the start, and for good.
 func (l *Loop) Known() bool { return l.start.known.Load() }
 
-// look returns inputs for changes of the reachable peers and of the kernel path.
+// look returns inputs for changes of the reachable peers and of the paths to them.
 func (l *Loop) look() (all []dns.Input) {
 	if now := l.Mesh.Carried(); !maps.Equal(now, l.carried) {
 		l.carried, all = now, append(all, dns.Carried{Peers: now})
+	}
+	if now := l.Mesh.Silent(); !slices.Equal(now, l.silent) {
+		l.silent, all = now, append(all, dns.Silent{Peers: now})
 	}
 	v := l.Mesh.View.Load()
 	now := v.Incarnations()

@@ -19,6 +19,7 @@ type Carried struct {
 	Watchers  []func() // called after a change; they must not block, and be added before the session loop runs
 	peers     atomic.Pointer[peer.Carried]
 	next      peer.Carried
+	silent    atomic.Pointer[[]peer.Name]
 	nicknames sync.Map // of the peers, by name
 
 	mu      sync.Mutex
@@ -91,9 +92,13 @@ func (l *SessionLoop) fastHold(now time.Time) {
 			}
 		}
 		c.peers.Store(new(maps.Clone(c.next)))
-		for _, wake := range c.Watchers {
-			wake()
-		}
+		c.notify()
+	}
+}
+
+func (c *Carried) notify() {
+	for _, wake := range c.Watchers {
+		wake()
 	}
 }
 

@@ -57,6 +57,7 @@ func (s *shownPaths) Read() PathReports {
 
 // show updates the reports.
 func (l *SessionLoop) show(now time.Time) {
+	l.noteSilent(now)
 	s := &l.Reports
 	s.mu.Lock()
 	defer s.mu.Unlock()
