@@ -50,7 +50,13 @@ type owners struct {
 	ended   chan func()      // see later
 	tasks   sync.WaitGroup
 
-	of sync.Map // the owner's name by dialled address; the only field that other goroutines use
+	of sync.Map // an ownedDaemon by dialled address; the only field that other goroutines use
+}
+
+// An ownedDaemon is what has answered at an address. The key identifies it also if the connection that remains is one that it dialled.
+type ownedDaemon struct {
+	owner string
+	key   [32]byte
 }
 
 // A hold is the outcome of one dial, which the mesh has not seen yet.
@@ -120,7 +126,7 @@ func (l *Loop) screen(ctx context.Context, ev control.Event) {
 	message, _ := ev.(control.Message)
 	hello := message.Message.GetHello()
 	if hello != nil && address != "" {
-		l.noteOwner(address, control.Owner(hello))
+		l.noteOwner(address, ownedDaemon{control.Owner(hello), message.Conn.Static})
 	}
 	h := o.held[address]
 	if h == nil || !h.awaits(ev) {
@@ -333,20 +339,23 @@ func (l *Loop) current(v *peer.View, targets []string) []string {
 }
 
 // noteOwner records whose daemon has answered at an address, if that may be a target's without a port.
-func (l *Loop) noteOwner(address, owner string) {
+func (l *Loop) noteOwner(address string, d ownedDaemon) {
 	targets := l.View.Load().Targets
 	if portlessAt(targets, address, peer.DefaultPort) != "" || portlessAt(targets, address, l.owners.port) != "" {
-		l.owners.of.Store(address, owner)
+		l.owners.of.Store(address, d)
 	}
 }
 
 // ownerWarnings returns a warning for each target that has no port and has led to another user's daemon.
 func (l *Loop) ownerWarnings(v *peer.View) (warnings []string) {
-	for _, n := range v.Neighbours {
-		owner, _ := l.owners.of.Load(n.Dialled)
-		if target := portlessAt(v.Targets, n.Dialled, n.Remote.Port()); target != "" && owner != nil && owner != "" && owner != l.owners.user {
-			warnings = append(warnings, fmt.Sprintf("the weave at %s is %s's, and this host has joined its network. For another one there, name its port: %s:PORT",
-				n.Dialled, owner, strings.TrimSuffix(n.Dialled, fmt.Sprint(":", n.Remote.Port()))))
+	for _, target := range v.Targets {
+		for _, port := range slices.Compact([]uint16{l.owners.port, peer.DefaultPort}) {
+			address, _ := peer.ParseTarget(target, port)
+			known, _ := l.owners.of.Load(address)
+			if d, _ := known.(ownedDaemon); isPortless(target) && d.owner != "" && d.owner != l.owners.user && l.isNeighbour(d.key) {
+				warnings = append(warnings, fmt.Sprintf("the weave at %s is %s's, and this host has joined its network. For another one there, name its port: %s:PORT",
+					address, d.owner, strings.TrimSuffix(address, fmt.Sprint(":", port))))
+			}
 		}
 	}
 	return warnings
