@@ -10,9 +10,11 @@ import (
 
 	mdns "github.com/miekg/dns"
 
-	"weave.example/weave/dns"
 	"weave.example/weave/netns-tests/lab"
 )
+
+// namesGrace is how long the names of a host stay after it has gone.
+const namesGrace = 20 * time.Second
 
 // reaches checks for a while that c1 gets every answer from c2.
 func (p pair) reaches(t *testing.T, span time.Duration, when string) {
@@ -90,7 +92,7 @@ func TestStalledReplicaFailsOver(t *testing.T) {
 	defer resume()
 	began := time.Now()
 	eventually(t, 25*time.Second, func() error { // sooner than the connection times out
-		if out := run(t, h[0], "status", "dns"); !strings.Contains(out, dns.Away) {
+		if out := run(t, h[0], "status", "dns"); !strings.Contains(out, "away") {
 			return fmt.Errorf("host1 has %s", out)
 		}
 		return nil
@@ -153,7 +155,7 @@ func TestNamesOfStoppedDaemon(t *testing.T) {
 		return nil
 	}
 	run(t, l.Hosts[1], "stop")
-	must(t, lab.Steadily(dns.Grace+2*time.Second, known))
+	must(t, lab.Steadily(namesGrace+2*time.Second, known))
 	shows(t, l.Hosts[0], soon, "no connection", "(host2) kernel", "its daemon does not answer")
 	must(t, l.Hosts[1].Cut(true))
 	eventually(t, settle, func() error {
