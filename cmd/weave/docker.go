@@ -85,7 +85,11 @@ func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
 
 func (inv *invocation) whyNoProxy(err error) string {
 	if errors.Is(err, api.ErrNotRunning) {
-		return inv.absence() + "\nRun this command again when weave runs ('weave launch --resume')."
+		why := inv.absence()
+		if other := inv.otherDaemon(); os.Geteuid() != 0 && !strings.Contains(why, other) { // only root's daemon serves root's Docker
+			why += "\n" + other
+		}
+		return why + "\nRun this command again when weave runs ('weave launch --resume')."
 	}
 	if e, ok := errors.AsType[*api.StatusError](err); ok && !e.NoRoute {
 		return e.Text

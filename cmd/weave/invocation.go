@@ -191,12 +191,8 @@ func (inv *invocation) absence() string {
 	if holders, _ := inv.dirs.holders(); len(holders) > 0 {
 		return inv.describe(restarting)
 	}
-	other := inv.otherDaemonHint()
-	switch {
-	case !inv.dirs.launched():
-		return cmp.Or(other, inv.describe(notPresent))
-	case other != "":
-		return inv.describe(stopped) + "\n" + other
+	if !inv.dirs.launched() {
+		return cmp.Or(inv.otherDaemonHint(), inv.describe(notPresent))
 	}
 	return inv.describe(stopped)
 }

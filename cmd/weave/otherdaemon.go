@@ -17,13 +17,19 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// otherDaemonHint returns a hint about a daemon that the user may have meant: root's for an ordinary user, a user's for root. It returns ""
-// if no such daemon runs, and for an ordinary user who has state. The lock file counts as state, because it outlasts a daemon's reset.
+// otherDaemonHint is like otherDaemon, but returns "" for a user who has state and so means that. An ordinary user's lock file counts as
+// state, because it outlasts a daemon's reset.
 func (inv *invocation) otherDaemonHint() string {
-	own := os.Geteuid()
-	if own != 0 && (inv.dirs.launched() || exists(inv.dirs.stateLockPath())) {
+	if inv.dirs.launched() || os.Geteuid() != 0 && exists(inv.dirs.stateLockPath()) {
 		return ""
 	}
+	return inv.otherDaemon()
+}
+
+// otherDaemon names a running daemon that the user may have meant: root's for an ordinary user, a user's for root. It returns "" if there
+// is none.
+func (inv *invocation) otherDaemon() string {
+	own := os.Geteuid()
 	for _, dir := range activeRunDirs() {
 		owner, ok := ownerOf(dir)
 		if !ok || dir == inv.dirs.run || (own == 0) == (owner == 0) {
