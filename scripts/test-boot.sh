@@ -34,6 +34,11 @@ test_boot() {
   shell host1 'systemctl kill --kill-whom=main --signal=CONT weave'
   check "boot: the daemon then starts the container" await web_runs host1
 
+  check "boot: a container does not start while the daemon is stalled" shell host1 'systemctl kill --kill-whom=main --signal=STOP weave
+    ! docker restart web'
+  shell host1 'systemctl kill --kill-whom=main --signal=CONT weave'
+  check "boot: the daemon starts that one too" await web_runs host1
+
   check "boot: stop ends the unit, and the start at boot" shell host1 'weave stop; ! systemctl is-active weave && ! weave systemd at-boot'
   for h in host1 host2; do shell $h 'docker rm -f web; weave reset --force' >/dev/null; done
   check "boot: no process is left after a reset" await not on host1 pgrep -x weave

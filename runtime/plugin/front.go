@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// stallTimeout is how long a driver may take for a call that needs no work before it counts as stalled.
-	stallTimeout = 2 * time.Second
+	// StallTimeout is how long a driver may take for a call that needs no work before it counts as stalled.
+	StallTimeout = 2 * time.Second
 	// claimInterval is how often a Front checks that the socket is still its own.
 	claimInterval = 500 * time.Millisecond
 	// maxMissed limits the removals that a Front keeps for a stalled driver.
@@ -205,7 +205,7 @@ func (f *Front) awaitDriver(ctx context.Context, c call) bool {
 	f.mu.Unlock()
 	select {
 	case <-p.done:
-	case <-time.After(stallTimeout - time.Since(p.began)):
+	case <-time.After(StallTimeout - time.Since(p.began)):
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -68,7 +68,7 @@ func TestFront(t *testing.T) {
 			t.Errorf("leave: %s", reply)
 		}
 	}
-	if took := time.Since(began); took >= 5*stallTimeout {
+	if took := time.Since(began); took >= 5*StallTimeout {
 		t.Errorf("each request waits for the stalled driver: %v", took)
 	}
 	start(func(ctx context.Context) error { return New(second, log).Run(ctx, l) })

@@ -66,16 +66,7 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		if err := cs.writeDockerNote(); err != nil {
 			log.Warn("'weave reset' may not find Docker's networks", "err", err)
 		}
-		g.Go(func() error {
-			for {
-				select {
-				case <-ctx.Done():
-					return nil
-				case <-l.connects: // Docker may have restarted while this daemon was stalled
-					cs.startStranded(ctx, engine)
-				}
-			}
-		})
+		g.Go(func() error { cs.watchStranded(ctx, engine, l.connects); return nil })
 		return nets.Follow(ctx)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/plugin"
 )
@@ -20,6 +21,26 @@ const (
 
 // needsOther lists parts of Docker's errors for a container that shares a namespace with a stopped one, or is linked to it.
 var needsOther = []string{"non running container", "is not running"}
+
+// watchStranded calls startStranded whenever Docker connects, and after each stall of this process, until ctx ends.
+func (cs *Containers) watchStranded(ctx context.Context, engine *docker.Engine, connects <-chan struct{}) {
+	tick := ticker.New(plugin.StallTimeout / 2)
+	defer tick.Stop()
+	for last := time.Now(); ; {
+		due := true
+		select {
+		case <-ctx.Done():
+			return
+		case <-connects:
+		case <-tick.C:
+			due = time.Since(last) >= plugin.StallTimeout
+		}
+		if due {
+			cs.startStranded(ctx, engine)
+		}
+		last = time.Now()
+	}
+}
 
 // startStranded starts the containers that Docker failed to restart because weave was not running or has put them off, and then those that
 // depend on them. Docker does not retry.
