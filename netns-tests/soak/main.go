@@ -3,7 +3,7 @@
 // container must reach every other again. While daemons are stalled or starved, the kernel path must lose nothing. The command changes
 // nothing outside its own namespaces and cgroups.
 //
-//	soak [-for 10m] [-hosts 6] [-seed N] [-report FILE]
+//	soak [-for 10m] [-hosts 6] [-seed N] [-faults REGEXP] [-report FILE]
 package main
 
 import (
@@ -26,6 +26,7 @@ func run() int {
 	hosts := flag.Int("hosts", 6, "how many hosts, at least 4")
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano()), "of what happens when")
 	report := flag.String("report", "", "also append the summary to this file")
+	flag.Func("faults", "inject only the faults whose names match this regular expression", keepTroubles)
 	flag.Parse()
 	s := &soak{
 		began: time.Now(), length: *length, seed: *seed, out: os.Stdout,

@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -36,6 +38,18 @@ var troubles = []trouble{
 	{"daemon stalled", 8 * time.Second, stall, relieve},
 	{"daemon stalled for long", 45 * time.Second, stall, relieve},
 	{"all daemons starved", 45 * time.Second, starve, relieve},
+}
+
+// keepTroubles removes the troubles whose names do not match a pattern.
+func keepTroubles(pattern string) error {
+	wanted, err := regexp.Compile(pattern)
+	if err != nil {
+		return err
+	}
+	if troubles = slices.DeleteFunc(troubles, func(t trouble) bool { return !wanted.MatchString(t.name) }); len(troubles) == 0 {
+		return errors.New("no fault has such a name; see troubles.go")
+	}
+	return nil
 }
 
 func nothing(*soak, *lab.Host) error { return nil }
