@@ -3,8 +3,8 @@
 #
 #   readme   installs the .deb and types the README's examples, each command once
 #   stories  takes three hosts through reboots, an upgrade and faults; see stories.sh
-#   ci       does both, and tests the units, TeX's weave, upgrades and removals, the .rpm, the archive, the image and the plugin
-#   all      also builds for both architectures, twice, and types the examples for a build with cgo (the default)
+#   ci       is readme, and also tests the units, TeX's weave, upgrades and removals, the .rpm, the archive, the image and the plugin
+#   all      does all that, builds for both architectures, twice, and types the examples for a build with cgo (the default)
 #
 # ROUNDS repeats the examples from a fresh launch. JSON=yes prints the events of 'go test -json'. current-root.sh gives the hosts' files.
 # shellcheck disable=SC2016 # the hosts' shells expand what is in single quotes
@@ -17,7 +17,9 @@ all | ci | readme | stories) ;;
 *) echo "usage: test-packages.sh [all|ci|readme|stories]" >&2 && exit 1 ;;
 esac
 if [ "${JSON:-no}" = yes ]; then
-  JSON=text scripts/test-packages.sh "$mode" 2>&1 | CGO_ENABLED=0 "$GO" tool test2json -t -p "$("$GO" list -m)/packaging/installed"
+  suite=installed
+  [ "$mode" != stories ] || suite=stories
+  JSON=text scripts/test-packages.sh "$mode" 2>&1 | CGO_ENABLED=0 "$GO" tool test2json -t -p "$("$GO" list -m)/packaging/$suite"
   exit
 fi
 
@@ -417,7 +419,7 @@ chmod -R a+rX "$tmp/packages"
 
 # shellcheck source=scripts/stories.sh
 . scripts/stories.sh
-[ "$mode" = readme ] || test_stories
+[ "$mode" = readme ] || [ "$mode" = ci ] || test_stories
 [ "$mode" != stories ] || exit 0
 boot_hosts 2
 test_readme

@@ -22,6 +22,7 @@ basic='DockerReadme|^TestEngineNames$|^TestDocker(Proxy|ComposePage|Networks(Pag
 # Networks, names and the proxy are also tested on older engines. Podman before 4.5 joins by the hook, and only before 5 has it CNI.
 cni='^TestPodmanWithCNI'
 older="DockerNetworks|EngineNames|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
+newer='^TestDockerNetworksKeepAddresses$' # needs Docker 28
 # Cores use nothing outside their process, so the go command may reuse their results.
 cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')
 # The race detector finds nothing in packages that start no goroutine. It would make the tests of sizes and bounds ten times as slow.
@@ -102,7 +103,7 @@ netns-tests/current-more)
 netns-tests/older) # on the engines of this machine's distribution
   asRoot "the tests on the distribution's engines" || exit 0
   echo "Docker $(dockerd --version | cut -d' ' -f3) $(podman --version)" >&2
-  netns "$older" -test.parallel="$(($(nproc) * 2))"
+  netns "$older" -test.skip="$newer" -test.parallel="$(($(nproc) * 2))"
   ;;
 netns-tests/releases)
   netns "$release"
@@ -113,6 +114,10 @@ netns-tests/crowd)
 packaging/installed) # gets no second run: the README must work at the first try
   [ -z "$only" ] && asRoot "the tests of installed packages" || exit 0
   events scripts/test-packages.sh ci
+  ;;
+packaging/stories) # gets no second run either, because each step depends on the earlier ones
+  [ -z "$only" ] && asRoot "the stories of installed packages" || exit 0
+  events scripts/test-packages.sh stories
   ;;
 netns-tests/kube) # one cluster; make test-kube has the others
   asRoot "the tests of a Kubernetes cluster" || exit 0

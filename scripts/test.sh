@@ -38,8 +38,8 @@ echo "Building weave and its tests …"
 CGO_ENABLED=0 "$GO" build -o "$tmp/" ./scripts/testsummary ./cmd/weave || fail
 CGO_ENABLED=0 "$GO" test -c -vet=off -o "$NETNS_TESTS" ./netns-tests || fail
 
-# The suites of a lane run one after the other. Two lanes keep the processors busy while one of them waits.
-last=()
+# The suites of a lane run one after the other. Several lanes keep the processors busy while one of them waits.
+third=() last=()
 case ${1:-} in
 "")
   first=(netns-tests netns-tests/current netns-tests-race netns-tests-as-user) second=(units)
@@ -49,9 +49,11 @@ case ${1:-} in
   fi
   ;;
 more)
-  first=(netns-tests/current-more) second=(packaging/installed netns-tests/kube netns-tests/releases netns-tests/older)
+  first=(netns-tests/current-more) second=(packaging/installed netns-tests/kube netns-tests/older)
+  third=(packaging/stories netns-tests/releases)
   last=(netns-tests/crowd) # it leaves no processor time to others
-  [ "$(id -u)" -ne 0 ] || install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit
+  [ "$(id -u)" -ne 0 ] || install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit wireguard-go pkill
+  [ "$(id -u)" -ne 0 ] || command -v nfpm >/dev/null || scripts/gotool.sh "${NFPM:?}" >/dev/null # before two lanes need it at once
   # The tests' namespaces have no network to fetch modules from. The tests of a release that cannot be built are skipped.
   while read -r release; do
     scripts/release.sh "$release" >/dev/null
@@ -75,10 +77,11 @@ lane() {
     echo "done  $suite after $((SECONDS - began)) s"
   done
 }
-mkfifo "$tmp/second"
+mkfifo "$tmp/second" "$tmp/third"
 {
   lane "${second[@]}" >"$tmp/second" &
+  lane "${third[@]}" >"$tmp/third" &
   lane "${first[@]}"
   wait
   lane "${last[@]}"
-} | "$tmp/testsummary" "${strict[@]}" -again scripts/test-suite.sh /dev/stdin "$tmp/second"
+} | "$tmp/testsummary" "${strict[@]}" -again scripts/test-suite.sh /dev/stdin "$tmp/second" "$tmp/third"
