@@ -106,7 +106,7 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 			return err
 		}
 		cs.identify(c)
-		if p.Endpoint.Driver == ports.Docker && !p.Endpoint.OwnsAddresses { // otherwise Docker chooses them
+		if cs.canReturn(p.Endpoint) {
 			cs.keep(c.ID, p.Endpoint.Addresses)
 		}
 		cs.Ports.Assign(e.ID, c.ID)

@@ -41,6 +41,7 @@ type engine struct {
 	client   runtime.Engine
 	log      *slog.Logger
 	state    atomic.Pointer[engineState]
+	major    atomic.Int32 // of its version; set before its containers are listed
 	opened   time.Time
 	tried    chan struct{} // closed when the first attempt to connect has ended
 	reached  chan struct{} // closed at the first successful connection
@@ -186,6 +187,7 @@ func (e *engine) watch(ctx context.Context, es *Engines) error {
 
 // connected records that the engine is reachable, and passes its running containers to es.
 func (e *engine) connected(ctx context.Context, es *Engines, version string) error {
+	e.major.Store(majorOf(version))
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	running, err := e.client.List(ctx)

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"weave.example/weave/internal/node/config"
@@ -27,6 +28,19 @@ import (
 const restoreTimeout = time.Second
 
 var errStartsAlone = errors.New("weave starts this container in a moment, with its earlier address")
+
+// canReturn reports whether weave can give the addresses of Docker's endpoint back to its container. Others must not be kept: they would be
+// allocated last, so even a container that restarts alone would lose them.
+func (cs *Containers) canReturn(e ports.Endpoint) bool {
+	return e.Driver == ports.Docker && !e.OwnsAddresses && cs.engine(config.EngineDocker).major.Load() >= 28
+}
+
+// majorOf returns the first number of a version, or 0.
+func majorOf(version string) int32 {
+	first, _, _ := strings.Cut(version, ".")
+	n, _ := strconv.ParseInt(first, 10, 32)
+	return int32(n)
+}
 
 // hadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
 func (cs *Containers) hadByStarting(subnet netip.Prefix) []netip.Prefix {
