@@ -301,7 +301,7 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 	return p.state, "it is being tried"
 }
 
-// Carried holds the peers that are on the kernel path. The value tells whether the peer's host is known to run.
+// Carried maps each peer on the kernel path to whether its host is known to run.
 type Carried map[Name]bool
 
 // All returns the set of the peers. It is never nil.

@@ -26,8 +26,8 @@ func (inv *invocation) otherDaemonHint() string {
 	return inv.otherDaemon()
 }
 
-// otherDaemon names a running daemon that the user may have meant: root's for an ordinary user, a user's for root. It returns "" if there
-// is none.
+// otherDaemon names a running daemon that the user may have meant: root's for an ordinary user, a user's for root.
+// It returns "" if no such daemon runs.
 func (inv *invocation) otherDaemon() string {
 	own := os.Geteuid()
 	for _, dir := range activeRunDirs() {

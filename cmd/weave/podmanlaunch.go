@@ -71,8 +71,8 @@ func textOf(path string) string {
 	return string(text)
 }
 
-// preparePodman sets Podman up for the running daemon, and returns the line that says how containers join. It returns "" after a warning
-// if they cannot. subnet is that of the network weave, or "" if there is none. unit is as for prepareEngines.
+// preparePodman sets Podman up for the running daemon, and returns the line that says how containers join. If they cannot, it warns and
+// returns "". subnet is the subnet of the network weave; "" skips that network. unit is set under a systemd unit.
 func (inv *invocation) preparePodman(ctx context.Context, s podmanSetup, subnet string, unit bool) string {
 	version, err := installedPodman(ctx)
 	switch {

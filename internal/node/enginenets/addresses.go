@@ -231,9 +231,9 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	return nil
 }
 
-// pick chooses an address whose ticket this host owns. If there is none it asks the reachable hosts, then takes a kept address, and
-// last asks the unreachable hosts. It searches upwards from the middle of the subnet and then downwards, because users and Docker's own
-// allocator prefer low addresses.
+// pick chooses a free address. It tries this host's tickets, those of reachable hosts, kept addresses and the tickets of unreachable hosts,
+// in that order. It searches upwards from the middle of the subnet and then downwards, because users and Docker's own allocator prefer low
+// addresses.
 func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
