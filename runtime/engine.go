@@ -30,6 +30,7 @@ type Container struct {
 	Endpoints   []Endpoint
 
 	// Only Inspect and List report the following.
+	Runtime     string // the name that Docker gives its OCI runtime, such as "runc"
 	Health      Health
 	Started     time.Time     // of its first process
 	StopSignal  int           // by which the engine asks it to end; 0 if the engine does not report Signalled

@@ -149,7 +149,7 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 		}
 	}
 	if host := in.HostConfig; host != nil {
-		c.NetworkMode = string(host.NetworkMode)
+		c.NetworkMode, c.Runtime = string(host.NetworkMode), host.Runtime
 	}
 	if n := in.NetworkSettings; n != nil {
 		if c.Running {

@@ -106,7 +106,7 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 			return err
 		}
 		cs.identify(c)
-		if cs.canReturn(p.Endpoint) {
+		if cs.canReturn(c, p.Endpoint) {
 			cs.keep(c.ID, p.Endpoint.Addresses)
 		}
 		cs.Ports.Assign(e.ID, c.ID)

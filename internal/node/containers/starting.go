@@ -31,8 +31,14 @@ var errStartsAlone = errors.New("weave starts this container in a moment, with i
 
 // canReturn reports whether weave can give the addresses of Docker's endpoint back to its container. Others must not be kept: they would be
 // allocated last, so even a container that restarts alone would lose them.
-func (cs *Containers) canReturn(e ports.Endpoint) bool {
-	return e.Driver == ports.Docker && !e.OwnsAddresses && cs.engine(config.EngineDocker).major.Load() >= 28
+func (cs *Containers) canReturn(c runtime.Container, e ports.Endpoint) bool {
+	return e.Driver == ports.Docker && !e.OwnsAddresses && showsStart(cs.engine(config.EngineDocker).major.Load(), c.Runtime)
+}
+
+// showsStart reports whether startingContainers finds a container while this version of Docker requests its addresses. Docker reserves
+// both names of the runtime for runc.
+func showsStart(major int32, ociRuntime string) bool {
+	return major >= 28 && (ociRuntime == "runc" || ociRuntime == "io.containerd.runc.v2")
 }
 
 // majorOf returns the first number of a version, or 0.

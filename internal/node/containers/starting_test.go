@@ -35,3 +35,21 @@ func TestStartingContainers(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestShowsStart(t *testing.T) {
+	for _, c := range []struct {
+		version, runtime string
+		want             bool
+	}{
+		{"28.5.2", "runc", true},
+		{"29.0.0", "io.containerd.runc.v2", true},
+		{"28.5.2", "crun", false},
+		{"28.5.2", "runsc", false},
+		{"20.10.24+dfsg1", "runc", false},
+		{"dev", "runc", false},
+	} {
+		if got := showsStart(majorOf(c.version), c.runtime); got != c.want {
+			t.Errorf("Docker %s with %s: got %v", c.version, c.runtime, got)
+		}
+	}
+}
