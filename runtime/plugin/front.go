@@ -41,7 +41,8 @@ type Front struct {
 	path, behind string
 	log          *slog.Logger
 	client       *http.Client
-	standIn      http.Handler
+	absent       http.Handler
+	stalled      http.Handler
 	yield        chan struct{}
 
 	moving sync.RWMutex // held while the driver's socket is between two names
@@ -67,7 +68,7 @@ type call struct {
 func NewFront(path string, log *slog.Logger) *Front {
 	f := &Front{
 		path: path, behind: filepath.Join(filepath.Dir(path), ".weave", filepath.Base(path)), // dockerd does not look there
-		log: log, standIn: New(absent{}, log).routes(), yield: make(chan struct{}, 1),
+		log: log, absent: New(absent{ErrAbsent}, log).routes(), stalled: New(absent{errStalled}, log).routes(), yield: make(chan struct{}, 1),
 	}
 	f.client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		f.moving.RLock()
@@ -166,7 +167,11 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request) {
 		f.serveYield(w)
 		return
 	}
-	if f.awaitDriver(r.Context(), c) {
+	standIn := f.absent
+	switch err := f.awaitDriver(r.Context(), c); {
+	case errors.Is(err, errStalled):
+		standIn = f.stalled
+	case err == nil:
 		ctx, cancel := context.WithTimeout(r.Context(), startTimeout)
 		defer cancel()
 		if status, reply, err := f.ask(ctx, c); err == nil {
@@ -177,7 +182,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	f.standIn.ServeHTTP(w, r)
+	standIn.ServeHTTP(w, r)
 }
 
 // serveYield lets a new driver have the socket, unless the one behind the Front keeps it.
@@ -193,9 +198,9 @@ func (f *Front) serveYield(w http.ResponseWriter) {
 	w.WriteHeader(http.StatusAccepted)
 }
 
-// awaitDriver reports whether the driver answers. All requests share one probe, so a stall delays dockerd once. If c is a removal that a
+// awaitDriver returns nil if the driver answers. All requests share one probe, so a stall delays dockerd once. If c is a removal that a
 // stalled driver misses, the driver gets it when it goes on.
-func (f *Front) awaitDriver(ctx context.Context, c call) bool {
+func (f *Front) awaitDriver(ctx context.Context, c call) error {
 	f.mu.Lock()
 	if f.probe == nil {
 		f.probe = &probe{began: time.Now(), done: make(chan struct{})}
@@ -210,12 +215,12 @@ func (f *Front) awaitDriver(ctx context.Context, c call) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.probe != p {
-		return p.err == nil
+		return p.err
 	}
 	if removals[c.method] && len(f.missed) < maxMissed {
 		f.missed = append(f.missed, c)
 	}
-	return false
+	return errStalled
 }
 
 // runProbe waits until the driver has answered and has seen the missed removals, or is gone. A new driver finds out about them by itself.

@@ -53,13 +53,13 @@ func TestFront(t *testing.T) {
 	if _, err := Listen(path); err == nil || !strings.Contains(err.Error(), "another network driver") {
 		t.Errorf("a driver was ousted: %v", err)
 	}
-	if stopFirst(); !strings.Contains(join(), TextAbsent) {
+	if stopFirst(); !strings.Contains(join(), "--resume") {
 		t.Errorf("without a driver: %s", join())
 	}
 
 	// The next driver listens, but does not serve yet.
 	second, l := new(fakeDriver), listenAsDriver()
-	if <-claimed; !strings.Contains(join(), TextAbsent) {
+	if <-claimed; !strings.Contains(join(), TextAbsent+": its daemon does not answer") {
 		t.Errorf("with a stalled driver: %s", join())
 	}
 	began := time.Now()

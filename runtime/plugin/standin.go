@@ -18,7 +18,10 @@ const yieldPath = "/weave/yield"
 // ErrAbsent is the stand-in's answer to requests that need the driver.
 var ErrAbsent = errors.New(TextAbsent + "; start it with 'weave launch --resume'")
 
-// TextAbsent begins ErrAbsent in all releases.
+// errStalled is a Front's answer to those requests while the driver is stalled.
+var errStalled = errors.New(TextAbsent + ": its daemon does not answer; see 'weave status'")
+
+// TextAbsent begins both errors in all releases.
 const TextAbsent = "weave does not run on this host"
 
 // StandIn answers in place of a stopped driver, until ctx ends or the driver returns. It lets dockerd remove containers and networks
@@ -26,7 +29,7 @@ const TextAbsent = "weave does not run on this host"
 func StandIn(ctx context.Context, log *slog.Logger, sockets ...net.Listener) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
-	s := New(absent{}, log)
+	s := New(absent{ErrAbsent}, log)
 	s.yield = end
 	return s.Run(ctx, sockets...)
 }
@@ -67,22 +70,22 @@ func yields(path string) bool {
 	return true
 }
 
-// absent is the Driver of StandIn.
-type absent struct{}
+// absent is the Driver of StandIn. It refuses with err.
+type absent struct{ err error }
 
-func (absent) RequestPool(context.Context, PoolRequest) (Pool, error) { return Pool{}, ErrAbsent }
-func (absent) ReleasePool(context.Context, string) error              { return nil }
-func (absent) RequestAddress(context.Context, string, netip.Addr) (netip.Prefix, error) {
-	return netip.Prefix{}, ErrAbsent
+func (a absent) RequestPool(context.Context, PoolRequest) (Pool, error) { return Pool{}, a.err }
+func (absent) ReleasePool(context.Context, string) error                { return nil }
+func (a absent) RequestAddress(context.Context, string, netip.Addr) (netip.Prefix, error) {
+	return netip.Prefix{}, a.err
 }
 func (absent) ReleaseAddress(context.Context, string, netip.Addr) error { return nil }
-func (absent) CreateNetwork(context.Context, Network) error             { return ErrAbsent }
+func (a absent) CreateNetwork(context.Context, Network) error           { return a.err }
 func (absent) DeleteNetwork(context.Context, string) error              { return nil }
-func (absent) CreateEndpoint(context.Context, Endpoint) (runtime.MAC, error) {
-	return runtime.MAC{}, ErrAbsent
+func (a absent) CreateEndpoint(context.Context, Endpoint) (runtime.MAC, error) {
+	return runtime.MAC{}, a.err
 }
 func (absent) DeleteEndpoint(context.Context, string, string) error { return nil }
-func (absent) Join(context.Context, string, string, string) (Joined, error) {
-	return Joined{}, ErrAbsent
+func (a absent) Join(context.Context, string, string, string) (Joined, error) {
+	return Joined{}, a.err
 }
 func (absent) Leave(context.Context, string, string) error { return nil }
