@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"syscall"
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/mesh"
@@ -13,6 +14,14 @@ import (
 
 // socketBuffer is the buffer size requested for each UDP socket, in bytes. It holds two super-frames for each of a few dozen peers.
 const socketBuffer = 8 << 20
+
+// explainListen adds the remedy to the error of a peer port.
+func explainListen(err error) error {
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return fmt.Errorf("%w; --host must be an address of this host", err)
+	}
+	return fmt.Errorf("%w; is another weave running? --port chooses another port", err)
+}
 
 // listenUDP opens the UDP sockets: one per receiving worker and address family.
 func (n *node) listenUDP() error {
@@ -30,7 +39,7 @@ func (n *node) listenUDP() error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("%w; is another weave running? --port chooses another port", err)
+			return explainListen(err)
 		}
 		for j, s := range group {
 			n.dp.Sockets[j][i] = s
@@ -60,7 +69,7 @@ func (n *node) listenTCP() error {
 			continue
 		}
 		if _, err := n.transport.Listen(bind); err != nil && !errors.Is(err, control.ErrFamily) {
-			return fmt.Errorf("%w; is another weave running? --port chooses another port", err)
+			return explainListen(err)
 		}
 	}
 	return nil

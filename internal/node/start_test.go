@@ -74,6 +74,11 @@ func TestStartErrorsNameTheStep(t *testing.T) {
 		cfg.Invitation = "nonsense"
 		wantStep(t, Run(t.Context(), cfg), "use the invitation", "")
 	})
+	t.Run("host", func(t *testing.T) {
+		cfg := failingConfig(t)
+		cfg.Host = netip.MustParseAddr("192.0.2.77")
+		wantStep(t, Run(t.Context(), cfg), "open the data plane", "--host must be an address of this host")
+	})
 	t.Run("port", func(t *testing.T) {
 		err := Run(t.Context(), failingConfig(t))
 		wantStep(t, err, "open the data plane", "is another weave running?")
