@@ -115,7 +115,8 @@ type Core struct {
 	reservations []Entry               // space reserved for peers that were unreachable when this peer joined
 	out          output
 	now          time.Time
-	left         bool // all space was handed over
+	dropped      string // see DroppedRange
+	left         bool   // all space was handed over
 }
 
 // output collects the results of a Step.

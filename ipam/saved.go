@@ -113,6 +113,9 @@ func (s *Saved) restoreHolding(name string, value []byte) error {
 	return nil
 }
 
+// DroppedRange returns the earlier range if New has dropped addresses because the range has changed, or "".
+func (c *Core) DroppedRange() string { return c.dropped }
+
 // restore loads the saved state, unless it belongs to another peer name or range.
 func (c *Core) restore(s Saved) {
 	r, name, why := c.matches(s)
@@ -123,6 +126,9 @@ func (c *Core) restore(s Saved) {
 	}
 	if why != "" {
 		c.event(LevelWarn, "what was saved about addresses is dropped: "+why, "was", name+" "+r, "is", c.cfg.Name.String()+" "+c.cfg.Range.String())
+		if len(s.holdings) > 0 && r != c.cfg.Range.String() {
+			c.dropped = r
+		}
 		for _, k := range s.keys {
 			c.save(k, nil)
 		}

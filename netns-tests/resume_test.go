@@ -47,6 +47,15 @@ func TestResumeKeepsOptions(t *testing.T) {
 	}
 
 	run(t, h, "stop")
-	good(t, h.Weave("launch", "--nickname", "third", "--password", "s3cret-word"))
+	r := h.Weave("launch", "--nickname", "third", "--password", "s3cret-word")
+	if good(t, r); !strings.Contains(r.Stderr, "--ipalloc-range has changed from 10.50.0.0/16 to 10.32.0.0/12") {
+		t.Errorf("launch does not say that it drops the addresses: %s", r.Stderr)
+	}
 	has("third 10.32.0.0/12 true")
+
+	run(t, h, "stop")
+	good(t, h.Weave("launch", "--resume", "--ipalloc-range", "10.50.0.0/16")) // as the warning advises
+	if _, next := attached(t, h); next == address {
+		t.Errorf("%s is given out twice", address)
+	}
 }

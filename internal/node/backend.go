@@ -33,6 +33,7 @@ func (n *node) backends() api.Backends {
 	}
 	if n.ipam != nil {
 		b.Holders, b.Space = n.ipam, space{n.ipam, n.names}
+		b.Secrets = withWarnings{b.Secrets, n.ipam.Warnings}
 	}
 	if n.names != nil {
 		b.Names = nameServer{n.containers, n.names, n.exposure}
@@ -41,6 +42,16 @@ func (n *node) backends() api.Backends {
 		b.Proxies = n.proxy
 	}
 	return b
+}
+
+// withWarnings adds to the warnings for launch.
+type withWarnings struct {
+	api.Secrets
+	more []string
+}
+
+func (w withWarnings) LaunchWarnings(ctx context.Context) []string {
+	return append(w.Secrets.LaunchWarnings(ctx), w.more...)
 }
 
 // Connect implements api.Peers.

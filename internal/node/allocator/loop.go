@@ -3,6 +3,7 @@ package allocator
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net"
@@ -32,6 +33,8 @@ type Loop struct {
 	mesh     *mesh.Loop
 	log      *slog.Logger
 	reported ipam.Reachable
+
+	Warnings []string // for launch; set by Open
 
 	Callbacks
 	background sync.WaitGroup // followPods and calls of Readdress
@@ -67,6 +70,10 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 		Message: func(from peer.Name, data []byte) ipam.Input { return ipam.Message{From: from, Data: data} },
 		Cancel:  func(id uint64) ipam.Input { return ipam.Cancel{ID: ipam.ReqID(id)} },
 	}, m, peer.ChannelIPAM, st)
+	if was := l.core.DroppedRange(); was != "" {
+		l.Warnings = append(l.Warnings, fmt.Sprintf("--ipalloc-range has changed from %s to %s, and this host has dropped its allocations."+
+			" If that is a mistake: 'weave stop', then 'weave launch --resume --ipalloc-range %[1]s'", was, cfg.Range))
+	}
 	l.Feed(ipam.Tick{}) // publishes the first view
 	return l
 }
