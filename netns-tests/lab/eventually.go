@@ -5,17 +5,23 @@ import (
 	"time"
 )
 
-// Bounds of the interval between two checks of a condition.
+// Bounds of the pause between two checks of a condition.
 const (
 	pollEvery   = 20 * time.Millisecond
 	slowestPoll = 200 * time.Millisecond
+	longestRest = 500 * time.Millisecond
 )
 
-// Eventually polls check until it returns nil. After limit it gives up and returns the last error. Most checks start a process, so
-// the pause between them grows with the time already spent.
+// rest returns the least pause after a check. Most checks start a process, and on a busy machine they would take the processors from
+// what they wait for.
+func rest(began time.Time) time.Duration { return min(max(2*time.Since(began), pollEvery), longestRest) }
+
+// Eventually polls check until it returns nil. After limit it gives up and returns the last error. The pause between checks grows with the
+// time already spent.
 func Eventually(limit time.Duration, check func() error) error {
 	began := time.Now()
 	for {
+		at := time.Now()
 		err := check()
 		if err == nil {
 			return nil
@@ -24,20 +30,18 @@ func Eventually(limit time.Duration, check func() error) error {
 		if spent > limit {
 			return fmt.Errorf("not so within %v: %w", limit, err)
 		}
-		<-time.After(min(max(spent/4, pollEvery), slowestPoll))
+		<-time.After(max(min(spent/4, slowestPoll), rest(at)))
 	}
 }
 
 // Steadily polls check for the whole span and returns the first error. Use it to assert that something does not happen.
 func Steadily(span time.Duration, check func() error) error {
 	deadline := time.Now().Add(span)
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for time.Now().Before(deadline) {
+	for at := time.Now(); at.Before(deadline); at = time.Now() {
 		if err := check(); err != nil {
 			return err
 		}
-		<-tick.C
+		<-time.After(rest(at))
 	}
 	return nil
 }

@@ -2,8 +2,8 @@ package lab
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -23,7 +23,7 @@ type Transferred struct {
 func (t Transferred) Gbps() float64 { return float64(t.Bytes) * 8 / t.Took.Seconds() / 1e9 }
 
 // Transfer sends `size` random bytes over one TCP connection to a server it
-// starts in `to` on addr, and checks by SHA-256 that they arrived whole.
+// starts in `to` on addr, and checks by their CRC that they arrived whole.
 func Transfer(from, to *NS, addr string, size int64, limit time.Duration) (Transferred, error) {
 	ctx, cancel := context.WithTimeout(noContext(), limit)
 	defer cancel()
@@ -37,7 +37,7 @@ func Transfer(from, to *NS, addr string, size int64, limit time.Duration) (Trans
 	}
 	defer l.Close()
 	type outcome struct {
-		sum  [sha256.Size]byte
+		sum  uint32
 		size int64
 		err  error
 	}
@@ -64,7 +64,7 @@ func Transfer(from, to *NS, addr string, size int64, limit time.Duration) (Trans
 }
 
 // drain accepts one connection and reads it to its end.
-func drain(ctx context.Context, l net.Listener) (sum [sha256.Size]byte, size int64, err error) {
+func drain(ctx context.Context, l net.Listener) (sum uint32, size int64, err error) {
 	deadline, _ := ctx.Deadline()
 	_ = l.(*net.TCPListener).SetDeadline(deadline)
 	c, err := l.Accept()
@@ -73,13 +73,13 @@ func drain(ctx context.Context, l net.Listener) (sum [sha256.Size]byte, size int
 	}
 	defer c.Close()
 	_ = c.SetDeadline(deadline)
-	hash := sha256.New()
+	hash := crc32.NewIEEE()
 	size, err = io.CopyBuffer(hash, struct{ io.Reader }{c}, make([]byte, 1<<20))
-	return [sha256.Size]byte(hash.Sum(nil)), size, err
+	return hash.Sum32(), size, err
 }
 
 // pour connects to addr and writes size random bytes.
-func (n *NS) pour(ctx context.Context, addr string, size int64) (sum [sha256.Size]byte, err error) {
+func (n *NS) pour(ctx context.Context, addr string, size int64) (sum uint32, err error) {
 	var c net.Conn
 	err = n.Do(func() (err error) {
 		d := net.Dialer{Control: cubic}
@@ -92,10 +92,10 @@ func (n *NS) pour(ctx context.Context, addr string, size int64) (sum [sha256.Siz
 	defer c.Close()
 	deadline, _ := ctx.Deadline()
 	_ = c.SetDeadline(deadline)
-	hash := sha256.New()
+	hash := crc32.NewIEEE()
 	noise := io.LimitReader(rand.NewChaCha8([32]byte{1}), size)
 	_, err = io.CopyBuffer(struct{ io.Writer }{c}, io.TeeReader(noise, hash), make([]byte, 1<<20))
-	return [sha256.Size]byte(hash.Sum(nil)), err
+	return hash.Sum32(), err
 }
 
 // cubic selects the most common congestion control, so that results are comparable. A kernel without CUBIC keeps its default.
