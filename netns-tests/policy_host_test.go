@@ -49,7 +49,7 @@ func TestPolicySurvives(t *testing.T) {
 		still(fmt.Sprintf("host%d was killed", h.Index))
 	}
 	run(t, two, "stop")
-	launch(t, two, one.IP)
+	launch(t, two, "--resume")
 	waitMesh(t, hosts...)
 	still("host2 was launched again")
 	for _, h := range []*lab.Host{one, two} {
