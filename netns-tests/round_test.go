@@ -46,9 +46,9 @@ func same(t *testing.T, plain, woven side) {
 			}
 		})
 	}
+	whole := plain.engine == byDocker || os.Getenv("WEAVE_ROUND") == "all" && (plain.engine == byPodman || os.Getenv("FULL") == "yes")
 	for _, e := range exchanges {
-		wanted := plain.engine == byDocker || e.core || os.Getenv("WEAVE_ROUND") == "all"
-		if wanted && (e.on == "" || strings.Contains(e.on, plain.engine)) {
+		if (whole || e.core) && (e.on == "" || strings.Contains(e.on, plain.engine)) {
 			turns <- e
 		}
 	}

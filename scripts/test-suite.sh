@@ -6,6 +6,7 @@
 #   TEST_DIR      a directory for what is built
 #   NETNS_TESTS   the compiled netns-tests
 #   TEST_RACE     1 to use the race detector, or 0
+#   FULL          optional: yes to repeat far more tests on older engines and on Podman's socket for Docker's clients
 #   TEST_TIMEOUT  optional: how long one suite of netns-tests may run. The default leaves room for a busy machine
 set -uo pipefail
 GO=${GO:-go}
@@ -19,16 +20,23 @@ release=$(scripts/test-group.sh release)
 crowd=$(scripts/test-group.sh crowd)
 # make test runs these tests on current engines, and make test-more all others.
 basic='DockerReadme|^TestEngineNames$|^TestDocker(Proxy|ComposePage|Networks(Page|OfCompose)?)$|^TestPodman(Page|Hook|Launch(Invited)?|Networks(OfUser)?)$'
-# Networks, names and the proxy are also tested on older engines. Podman before 4.5 joins by the hook, and only before 5 has it CNI.
+# These run again on older engines, which differ: Docker before 28 creates a container after its endpoints, Docker before 26 cannot ask a
+# loopback resolver, Podman before 4.5 joins by the hook, and only Podman before 5 has CNI.
 cni='^TestPodmanWithCNI'
-older="DockerNetworks|EngineNames|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
+older='^TestDocker(Readme|Proxy|Networks(Page|BeforeWeave|SteadyRequests)?)$|^TestPodman(Hook|Launch|Page)$|^TestRootlessPodman$'
+older+="|^TestDockerNetworksWaysIn\$/^network\$|^TestEngineNames\$/^(CNI|docker_with_loopback)|$cni"
 newer='^TestDockerNetworksKeepAddresses$' # needs Docker 28
+if [ "${FULL:-}" = yes ]; then
+  older="DockerNetworks|EngineNames|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
+  older+='|^TestEngine.*Release'
+fi
 # Cores use nothing outside their process, so the go command may reuse their results.
 cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')
-# The race detector finds nothing in packages that start no goroutine. It would make the tests of sizes and bounds ten times as slow.
+# The race detector finds nothing in packages that start no goroutine. It would make the tests of sizes, bounds and texts ten times as slow.
 sequential='internal/sim|ipam|stack/policy'
 large='Test(TemplateMemory|ThousandContainers|ThreeHundredHosts|LargeClusterInTheKernel|LargeCatalogueArrives|FormingIsLinear|Memory'
-large+='|NoAllocationPerFrame|CacheIsBounded|SourceTableIsBounded|PolicyDifferences|GoInstall)'
+large+='|NoAllocationPerFrame|CacheIsBounded|SourceTableIsBounded|PolicyDifferences|GoInstall|PathEqualsSegmentation|PipeKeepsPackets'
+large+='|Arrows|MarkdownLinks|SecurityClaimsAreTested|ConfigFileErrorsHaveLines|ResumeKeepsEveryOption)'
 
 # gotest tests packages of the current directory's module. make lint runs go vet, so that the tests need not.
 gotest() { # race, flag or package…
@@ -85,6 +93,8 @@ events() {
 case $suite in
 units)
   packages | grep -Evx "\./($cores|$sequential)" | units -count=1
+  ;;
+cores)
   packages | grep -Ex "\./($cores|$sequential)" | units
   cd bench && gotest 1 -count=1 ./...
   ;;
@@ -105,8 +115,8 @@ netns-tests/older) # on the engines of this machine's distribution
   echo "Docker $(dockerd --version | cut -d' ' -f3) $(podman --version)" >&2
   netns "$older" -test.skip="$newer" -test.parallel="$(($(nproc) * 2))"
   ;;
-netns-tests/releases)
-  netns "$release"
+netns-tests/releases) # those with an engine belong to current-more
+  netns "$release" -test.skip="$engine"
   ;;
 netns-tests/crowd)
   netns "$crowd"

@@ -11,7 +11,7 @@ import (
 )
 
 // A pipe keeps packets whole and in order, refuses them only when it is full, and is readable exactly while some wait.
-func TestPipe(t *testing.T) {
+func TestPipeKeepsPackets(t *testing.T) {
 	buf := make([]byte, wire.MaxPacket)
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, err := NewPipe()
