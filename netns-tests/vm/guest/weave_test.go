@@ -128,7 +128,12 @@ func TestDebianEncryptedFastdp(t *testing.T) {
 			d.onFast(t)
 			d.replies(t)
 			d.travelIn(t, "ESP", func(c crossed) int { return c.esp })
-			d.a.has(2, 2)
+			must(t, lab.Eventually(timeout, func() error { // a slow guest makes two handshakes, and accepts the keys of both
+				if states, policies := d.a.left(); states < 2 || states > 3 || policies != 2 {
+					return fmt.Errorf("host1 has %d states and %d policies, want 2 or 3, and 2", states, policies)
+				}
+				return nil
+			}))
 			d.wire.neverClear(t)
 			for _, h := range d.h {
 				connections(t, h, timeout, "fastdp", "shield=ipsec")
