@@ -14,7 +14,9 @@ const (
 
 // rest returns the least pause after a check. Most checks start a process, and on a busy machine they would take the processors from
 // what they wait for.
-func rest(began time.Time) time.Duration { return min(max(2*time.Since(began), pollEvery), longestRest) }
+func rest(began time.Time) time.Duration {
+	return min(max(2*time.Since(began), pollEvery), longestRest)
+}
 
 // Eventually polls check until it returns nil. After limit it gives up and returns the last error. The pause between checks grows with the
 // time already spent.
