@@ -353,6 +353,14 @@ func (f *FastPaths) At(n Name) netip.Addr {
 	return netip.Addr{}
 }
 
+// Froms returns the addresses that a peer's datagrams may come from. The result must not be modified.
+func (f *FastPaths) Froms(n Name) []netip.Addr {
+	if p := f.peers[n]; p != nil && p.state != wire.FastOff {
+		return p.froms
+	}
+	return nil
+}
+
 // list fills in the effects Allow, Heartbeats and Save from the peers' states.
 func (f *FastPaths) list() {
 	var saved []fastSaved

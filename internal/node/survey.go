@@ -61,7 +61,7 @@ func (n *node) count() survey.Counts {
 		metered := n.bridge.Metered()
 		for name, r := range n.sessions.Reports.Read() {
 			if r.Kernel.IsValid() && metered != nil {
-				counts[survey.Counter{Peer: name.String(), Kernel: true}] = metered[r.Kernel]
+				counts[survey.Counter{Peer: name.String(), Kernel: true}] = r.KernelTraffic(metered)
 			}
 		}
 	}

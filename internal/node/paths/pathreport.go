@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/peer/wire"
+	"weave.example/weave/runtime"
 )
 
 const (
@@ -38,7 +39,20 @@ type pathReport struct {
 	suite  session.Suite // cipher of the daemon's packets
 	seal   string        // encryption in the kernel: "ipsec", "wireguard" or ""
 	Kernel netip.Addr    // the peer's address on the kernel path, while it is on it
+	froms  []netip.Addr  // the addresses that it may send from on that path
 	why    string        // why no better kind of path is in use, or ""
+}
+
+// KernelTraffic adds up the peer's traffic at all its addresses. The two ends may have chosen different IP versions, and the kernel sends
+// to the address that it has learnt.
+func (r pathReport) KernelTraffic(metered map[netip.Addr]runtime.Traffic) runtime.Traffic {
+	sum := metered[r.Kernel]
+	for _, a := range r.froms {
+		if a != r.Kernel {
+			sum.Sent, sum.Received = sum.Sent+metered[a].Sent, sum.Received+metered[a].Received
+		}
+	}
+	return sum
 }
 
 // shownPaths holds the reports for the API. The map is updated in place, because a new one every second would be most of an idle daemon's
@@ -103,7 +117,7 @@ func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
 	switch {
 	case on:
 		r.why, r.seal = "", l.Fast.Encryption.Kind(l.Fast.Core.At(p.Name))
-		r.mtu, r.Kernel = l.Fast.Host.MTU(), l.Fast.Core.At(p.Name)
+		r.mtu, r.Kernel, r.froms = l.Fast.Host.MTU(), l.Fast.Core.At(p.Name), l.Fast.Core.Froms(p.Name)
 	case r.Kind == peer.CandidateDirect && r.why == "" && why != "":
 		r.why = "no " + OverlayFast + ": " + why
 	}

@@ -8,6 +8,7 @@ import (
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
+	"weave.example/weave/runtime"
 )
 
 // Reports are updated in place. Those of removed peers disappear, a copy that was read does not change, and an update without changes
@@ -58,6 +59,18 @@ func TestSilenceOfANewPeer(t *testing.T) {
 	} {
 		if got := p.report(p.added.Add(after)).why; got != want {
 			t.Errorf("after %v: %q, want %q", after, got, want)
+		}
+	}
+}
+
+// A host that chose IPv6 sends most frames by IPv4 if its peer chose that.
+func TestKernelTrafficOfBothVersions(t *testing.T) {
+	v4, v6, other := netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("2001:db8::2"), netip.MustParseAddr("192.0.2.3")
+	metered := map[netip.Addr]runtime.Traffic{v4: {Sent: 1000, Received: 200}, v6: {Sent: 30, Received: 4}, other: {Sent: 7, Received: 7}}
+	for _, froms := range [][]netip.Addr{{v6, v4}, {v4}} {
+		r := pathReport{Kernel: v6, froms: froms}
+		if got, want := r.KernelTraffic(metered), (runtime.Traffic{Sent: 1030, Received: 204}); got != want {
+			t.Errorf("from %v: got %+v, want %+v", froms, got, want)
 		}
 	}
 }
