@@ -2,9 +2,11 @@ package paths
 
 import (
 	"bytes"
+	"net/netip"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/peer/wire"
@@ -29,6 +31,30 @@ func (r *recorder) count(by fastdp.Tunnel) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.got[by])
+}
+
+// The kernel path does not take IPv6 just because it answers first.
+func TestAwaitsIPv4(t *testing.T) {
+	v4, v6 := netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("2001:db8::2")
+	both, only6 := []netip.Addr{v6, v4}, []netip.Addr{v6}
+	for _, c := range []struct {
+		has, answered []netip.Addr
+		after         time.Duration
+		want          bool
+	}{
+		{both, only6, 0, true},
+		{both, only6, ipv4Wait, false},
+		{both, both, 0, false},
+		{only6, only6, 0, false},
+	} {
+		p := &peerState{added: time.Now()}
+		for _, a := range c.has {
+			p.desired.candidates = append(p.desired.candidates, netip.AddrPortFrom(a, 6783))
+		}
+		if got := p.awaitsIPv4(c.answered, p.added.Add(c.after)); got != c.want {
+			t.Errorf("%v of %v after %v: got %v", c.answered, c.has, c.after, got)
+		}
+	}
 }
 
 // Unicast frames for a peer on the kernel path go into the tunnel, whole and once. Broadcasts are left to the kernel. Drain returns only

@@ -26,7 +26,7 @@ func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 		f.Core.Step(now, peer.FastRemoved{Name: n})
 	}
 	for _, p := range l.Book.peers {
-		f.perform(l, f.Core.Step(now, l.fastPeer(p)))
+		f.perform(l, f.Core.Step(now, l.fastPeer(p, now)))
 	}
 	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope(), Secrets: peer.IDsOf(l.Secrets())}))
 	l.fastHold(now)
@@ -45,7 +45,7 @@ func (l *SessionLoop) fastNews(ctx context.Context) {
 }
 
 // fastPeer describes a peer to the core: whether it may use the kernel path, and at which address.
-func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
+func (l *SessionLoop) fastPeer(p *peerState, now time.Time) peer.FastPeer {
 	trusted := l.fastTrusted(p)
 	in := peer.FastPeer{
 		Name: p.Name, Incarnation: p.desired.uid, Trusted: trusted, Encrypt: l.Sealed() && !trusted, Connected: p.gone.IsZero() && p.desired.conn != 0,
@@ -62,7 +62,7 @@ func (l *SessionLoop) fastPeer(p *peerState) peer.FastPeer {
 	case p.desired.distant:
 		in.Why, in.Distant = "no neighbour, in a network of this size", true
 	default:
-		l.fastPlace(p, &in)
+		l.fastPlace(p, &in, now)
 	}
 	return in
 }
@@ -80,7 +80,7 @@ func (p *peerState) forEncryption() *manager.Peer {
 //
 // A peer on the path keeps its address. Its VXLAN heartbeats are better evidence than the session's path, which begins with TCP after a
 // restart.
-func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer) {
+func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer, now time.Time) {
 	best := p.paths.Best()
 	direct, ports, up := l.fastDirect(p)
 	var refused string
@@ -92,6 +92,8 @@ func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer) {
 		in.Pending = true
 	case on && (in.Encrypt && l.Fast.Encryption.Lasts(*p.forEncryption(), at) || l.Fast.clearAt(at, l.Sealed())):
 		in.At = at
+	case !at.IsValid() && p.awaitsIPv4(direct, now):
+		in.Pending = true
 	case len(in.Froms) > 0: // even if the session currently prefers a relay
 		in.At = l.fastAddress(p, in.Froms, best.Addr.Addr().Unmap())
 		if in.Encrypt {
@@ -106,6 +108,14 @@ func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer) {
 	default:
 		in.Why = "no VXLAN over this family of addresses here"
 	}
+}
+
+// ipv4Wait is how long a new peer has to answer by IPv4 before the kernel path takes IPv6.
+const ipv4Wait = 2 * time.Second
+
+// awaitsIPv4 reports whether only IPv6 has answered so far, and IPv4 still may. direct holds the addresses that have answered.
+func (p *peerState) awaitsIPv4(direct []netip.Addr, now time.Time) bool {
+	return len(direct) > 0 && !slices.ContainsFunc(direct, netip.Addr.Is4) && now.Sub(p.added) < ipv4Wait && len(p.hosts()) > 0
 }
 
 // fastDirect returns the addresses at which a peer answers on this host's port number, the other ports on which it answers, and whether any
