@@ -42,7 +42,7 @@ CGO_ENABLED=0 "$GO" test -c -vet=off -o "$NETNS_TESTS" ./netns-tests || fail
 third=() last=()
 case ${1:-} in
 "")
-  first=(netns-tests netns-tests/current netns-tests-race netns-tests-as-user) second=(units) third=(cores)
+  first=(netns-tests netns-tests/current netns-tests-race netns-tests-as-user cores) second=(units)
   # cnitool calls CNI plugins as a runtime does. If it cannot be installed, its tests are skipped.
   if CGO_ENABLED=0 GOBIN=$tmp "$GO" install "$(sed -n 's/^const cnitool = "\(.*\)"$/\1/p' netns-tests/cni_test.go)"; then
     export CNITOOL=$tmp/cnitool
