@@ -106,3 +106,15 @@ func TestCommandKeepsControl(t *testing.T) {
 		t.Errorf("%q, %v", got, err)
 	}
 }
+
+// The value of a switch after a space is a peer. It gets a warning and no error, because earlier releases launch with it.
+func TestValueOfSwitchAsPeer(t *testing.T) {
+	peers := []string{"192.0.2.1", "false"}
+	if err := checkPeers(peers, false); err != nil {
+		t.Error(err)
+	}
+	const want = "false counts as a peer: a switch takes its value after =, as in --no-dns=false"
+	if got := unresolved(t.Context(), peers); len(got) != 1 || got[0].Error() != want {
+		t.Errorf("got %v, want %q", got, want)
+	}
+}

@@ -335,6 +335,10 @@ func unresolved(ctx context.Context, peers []string) []error {
 	errs := make([]error, len(peers))
 	var lookups sync.WaitGroup
 	for i, peer := range peers {
+		if peer == "true" || peer == "false" {
+			errs[i] = fmt.Errorf("%s counts as a peer: a switch takes its value after =, as in --no-dns=%[1]s", peer)
+			continue
+		}
 		lookups.Go(func() { errs[i] = api.CheckTarget(ctx, nil, peer) })
 	}
 	lookups.Wait()

@@ -98,11 +98,6 @@ func oneOf(values ...string) func(string) bool {
 
 // checkPeers checks the peers that launch was given.
 func checkPeers(peers []string, resume bool) error {
-	for _, value := range []string{"true", "false"} {
-		if slices.Contains(peers, value) {
-			return fmt.Errorf("%s is not a peer: a switch takes its value after =, as in --no-dns=%[1]s", value)
-		}
-	}
 	if resume && len(peers) > 0 {
 		return &exitError{codeFailed, "You must not specify an initial peer list in conjunction with --resume"}
 	}
