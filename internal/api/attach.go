@@ -1,124 +1,127 @@
 package api
 
 import (
-	"cmp"
-	"context"
-	"errors"
-	"net/http"
+	"fmt"
+	"net"
 	"net/netip"
-	"net/url"
 	"strconv"
 	"strings"
 )
 
-// NoAllocation is the error text for an allocation request when the daemon has no address range.
-const NoAllocation = "IP address allocation must be enabled to use 'net:'"
+// The operations on containers' interfaces in the default network.
+var (
+	// Attach gives a network namespace an interface, or further addresses.
+	Attach = Op[AttachRequest, AttachReply]{Route: "POST /attach"}
+	// Detach removes addresses from a namespace. The interface is removed with the last one.
+	Detach = Op[AttachRequest, AttachReply]{Route: "DELETE /attach"}
+	// ListContainers lists the attached containers and the exposed host. An unknown name is a warning and no failure, because scripts ask
+	// this way whether a container is attached.
+	ListContainers = Op[ContainersRequest, ContainerList]{Route: "GET /ps"}
+)
+
+// AttachRequest names a network namespace and addresses for it.
+type AttachRequest struct {
+	// Target is an absolute path to a network namespace, a container's name or ID (prefixed with "ENGINE:" if ambiguous), a name under
+	// /run/netns, or a PID in the daemon's PID namespace.
+	Target           string        `form:"target,once"`
+	Addresses        []AddressSpec `form:"addr"`    // none means one from the default subnet
+	Network          uint16        `form:"network"` // the number of a separate network; 0 is the default network
+	MAC              string        `form:"mac"`     // as the user wrote it; "" = default
+	MTU              string        `form:"mtu"`     // likewise
+	NoMulticastRoute bool          `form:"no-multicast-route"`
+	Names            []string      `form:"name"`                // to register; if empty, the container's own name
+	WithoutDNS       bool          `form:"without-dns,loose"`   // register no names
+	RewriteHosts     bool          `form:"rewrite-hosts,loose"` // rewrite the container's /etc/hosts
+	AddHosts         []string      `form:"add-host"`            // NAME:ADDRESS entries for /etc/hosts
+}
 
 // lastNetwork is the highest network number.
 const lastNetwork = 4094
 
-func (s *Server) addAttachRoutes(mux router) {
-	mux.Handle("POST /attach", addressRoute(parseAttach, s.backends.Attacher.Attach))
-	mux.Handle("DELETE /attach", addressRoute(parseAttach, s.backends.Attacher.Detach))
-	mux.Handle("GET /ps", s.ps)
+// Complete checks the request and adds the default address.
+func (q *AttachRequest) Complete() error {
+	switch {
+	case q.Target == "":
+		return Invalid("error: must supply one target parameter")
+	case q.Network > lastNetwork:
+		return Invalid(fmt.Sprintf(`error: network is a number up to %d, not "%d"`, lastNetwork, q.Network))
+	}
+	q.Addresses = orDefault(q.Addresses)
+	return nil
 }
 
-// addressRoute returns a handler that adds or removes addresses and responds with them.
-func addressRoute[R any](parse func(url.Values) (R, error), act func(context.Context, R) (AttachReply, error)) handler {
-	return func(r *http.Request) (response, error) {
-		req, err := parse(r.Form)
-		if err != nil {
-			return response{}, err
-		}
-		reply, err := act(r.Context(), req)
-		return asText(renderAddresses(reply.Addresses)).with(reply.Warnings), err
-	}
+// AttachReply lists the addresses attached or detached.
+type AttachReply struct {
+	Addresses []netip.Prefix
+	Warnings
 }
 
-// containersNamed returns the containers of each name, and the reason for each name that is refused.
-func (s *Server) containersNamed(ctx context.Context, names []string) (all []Container, refusals []string, err error) {
-	if len(names) == 0 {
-		all, err = s.backends.Attacher.Containers(ctx, nil)
-		return all, nil, err
-	}
-	for _, name := range names {
-		found, err := s.backends.Attacher.Containers(ctx, []string{name})
-		if refusal, ok := errors.AsType[*StatusError](err); ok {
-			refusals = append(refusals, refusal.Text)
-		} else if err != nil {
-			return nil, nil, err
-		}
-		all = append(all, found...)
-	}
-	return all, refusals, nil
+// ContainersRequest selects containers.
+type ContainersRequest struct {
+	Names []string `form:"name"` // list only these, in this order and with the name as their ID
+	Show  string   `form:"show"` // "names" fills in Container.Name
 }
 
-// ps lists containers. An unknown name is a warning and no failure, because scripts ask this way whether a container is attached.
-func (s *Server) ps(r *http.Request) (response, error) {
-	names := r.Form["name"]
-	containers, refusals, err := s.containersNamed(r.Context(), names)
-	if r.Form.Get("show") != "names" {
-		for i := range containers {
-			containers[i].Name = ""
-		}
-	}
-	out := asText(RenderContainers(containers, len(names) > 0)).with(refusals)
-	if s.backends.Reporter != nil { // as warnings, because scripts parse the list
-		out.warnings = append(out.warnings, sharedTexts(s.backends.Reporter.Report().IPAM, names)...)
-	}
-	return out, err
+// ContainerList is the reply of ListContainers.
+type ContainerList struct {
+	Containers []Container
+	Warnings
 }
 
-// parseAttach parses the parameters of /attach.
-func parseAttach(form url.Values) (req AttachRequest, err error) {
-	req = AttachRequest{
-		Target: form.Get("target"), Names: form["name"], MAC: form.Get("mac"), MTU: form.Get("mtu"),
-		WithoutDNS: form.Get("without-dns") == "true", RewriteHosts: form.Get("rewrite-hosts") == "true", AddHosts: form["add-host"],
-	}
-	if req.Target == "" || len(form["target"]) != 1 {
-		return req, BadRequest("error: must supply one target parameter")
-	}
-	if req.NoMulticastRoute, err = parseBool(form, "no-multicast-route"); err != nil {
-		return req, err
-	}
-	if text := form.Get("network"); text != "" {
-		number, err := strconv.ParseUint(text, 10, 12)
-		if err != nil || number > lastNetwork {
-			return req, BadRequest("error: network is a number up to " + strconv.Itoa(lastNetwork) + ", not " + strconv.Quote(text))
-		}
-		req.Network = uint16(number)
-	}
-	req.Addresses, err = ParseAddresses(form["addr"])
-	return req, err
+// Container is an attached network namespace.
+type Container struct {
+	ID        string // a container ID, the requested name, or the namespace's identity
+	Name      string // the engine's name for it, if any
+	MAC       net.HardwareAddr
+	Addresses []netip.Prefix
+	Health    string // as in Interface
 }
 
-// parseBool parses a parameter that is false by default.
-func parseBool(form url.Values, key string) (bool, error) {
-	on, err := strconv.ParseBool(cmp.Or(form.Get(key), "false"))
-	if err != nil {
-		return false, BadRequest("error: " + key + " is true or false, not " + strconv.Quote(form.Get(key)))
-	}
-	return on, nil
+// AddressSpec is a user's request for one address.
+type AddressSpec struct {
+	// Allocate requests an address from the subnet Prefix, or from the default subnet if Prefix is invalid. Otherwise Prefix is the address
+	// itself, such as 10.2.1.1/24.
+	Allocate bool
+	Prefix   netip.Prefix
 }
 
-// parseEach parses texts in order and stops at the first error.
-func parseEach[T any](texts []string, parse func(string) (T, error)) (list []T, err error) {
-	for _, text := range texts {
-		v, err := parse(text)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, v)
+// String returns the address in the syntax of the command line.
+func (a AddressSpec) String() string {
+	switch {
+	case !a.Allocate:
+		return a.Prefix.String()
+	case a.Prefix.IsValid():
+		return "net:" + a.Prefix.String()
 	}
-	return list, nil
+	return "net:default"
 }
+
+// Set is the inverse of String.
+func (a *AddressSpec) Set(text string) (err error) {
+	*a, err = parseAddr(text)
+	return err
+}
+
+// orDefault replaces an empty list by one address from the default subnet.
+func orDefault(list []AddressSpec) []AddressSpec {
+	if len(list) == 0 {
+		return []AddressSpec{{Allocate: true}}
+	}
+	return list
+}
+
+// NoAllocation is the error text for an allocation request when the daemon has no address range.
+const NoAllocation = "IP address allocation must be enabled to use 'net:'"
 
 // ParseAddresses parses address arguments. An empty list requests one address from the default subnet.
 func ParseAddresses(texts []string) ([]AddressSpec, error) {
-	if len(texts) == 0 {
-		return []AddressSpec{{Allocate: true}}, nil
+	list := make([]AddressSpec, len(texts))
+	for i, text := range texts {
+		if err := list[i].Set(text); err != nil {
+			return nil, err
+		}
 	}
-	return parseEach(texts, parseAddr)
+	return orDefault(list), nil
 }
 
 // parseAddr parses one address argument: [ip:]ADDRESS/LENGTH, net:SUBNET or net:default.
@@ -129,16 +132,16 @@ func parseAddr(text string) (AddressSpec, error) {
 		}
 		prefix, err := netip.ParsePrefix(subnet)
 		if err != nil {
-			return AddressSpec{}, BadRequest("invalid subnet " + strconv.Quote(text) + ", should be net:default or net:ADDRESS/LENGTH")
+			return AddressSpec{}, Invalid("invalid subnet " + strconv.Quote(text) + ", should be net:default or net:ADDRESS/LENGTH")
 		}
 		return AddressSpec{Allocate: true, Prefix: prefix}, nil
 	}
 	prefix, err := netip.ParsePrefix(strings.TrimPrefix(text, "ip:"))
 	if err != nil {
-		return AddressSpec{}, BadRequest("invalid address " + strconv.Quote(text) + ", should be [ip:]ADDRESS/LENGTH")
+		return AddressSpec{}, Invalid("invalid address " + strconv.Quote(text) + ", should be [ip:]ADDRESS/LENGTH")
 	}
 	if a := prefix.Addr(); a.IsMulticast() || a.IsUnspecified() || a.IsLoopback() || a.Is4In6() {
-		return AddressSpec{}, BadRequest("invalid address " + strconv.Quote(text) + ", a container cannot own it")
+		return AddressSpec{}, Invalid("invalid address " + strconv.Quote(text) + ", a container cannot own it")
 	}
 	return AddressSpec{Prefix: prefix}, nil
 }

@@ -1,33 +1,64 @@
 package api
 
 import (
-	"context"
+	"cmp"
 	"net/netip"
 	"time"
 )
 
-// Clients manages the stock WireGuard clients of the network. Any host can change any client.
-type Clients interface {
+// The operations on the network's stock WireGuard clients. Any host can change any client. A client's name is no part of a route, because
+// net/http would rewrite a path with a name such as "..".
+var (
 	// AddClient gives a client its addresses and announces it to all hosts.
-	AddClient(ctx context.Context, req ClientRequest) (ClientConfig, error)
+	AddClient = Op[ClientRequest, ClientConfig]{Route: "POST /client"}
 	// RemoveClient cuts a client off and frees its name and addresses.
-	RemoveClient(ctx context.Context, name string) error
+	RemoveClient = Op[ClientName, None]{Route: "DELETE /client"}
 	// DisableClient cuts a client off until EnableClient.
-	DisableClient(ctx context.Context, name string) error
-	// EnableClient admits a disabled or expired client again. A non-nil lifetime replaces its expiry; zero means never.
-	EnableClient(ctx context.Context, name string, lifetime *time.Duration) error
+	DisableClient = Op[ClientName, None]{Route: "POST /client/disable"}
+	// EnableClient admits a disabled or expired client again.
+	EnableClient = Op[EnableRequest, None]{Route: "POST /client/enable"}
 	// ListClients returns all clients, sorted by name.
-	ListClients() []ClientStatus
+	ListClients = Op[None, []ClientStatus]{Route: "GET /client"}
+)
+
+// ClientName selects a client.
+type ClientName struct {
+	Name string `form:"name"`
 }
 
-// ClientRequest describes a new client. The server has checked the key; the backend checks the name, the subnet and the routes.
+// Complete checks that there is a name.
+func (q *ClientName) Complete() error {
+	if q.Name == "" {
+		return Invalid("the client's name is missing")
+	}
+	return nil
+}
+
+// EnableRequest is the request of EnableClient.
+type EnableRequest struct {
+	ClientName
+	Lifetime *Lifetime `form:"expires"` // replaces the client's expiry, unless it is nil
+}
+
+// ClientRequest describes a new client.
 type ClientRequest struct {
-	Name      string
-	PublicKey [32]byte
-	Subnet    netip.Prefix   // to allocate from; invalid selects the default subnet
-	Routes    []netip.Prefix // the subnets of a site behind the client
-	Exit      bool           // the client may reach the outside through its host
-	Lifetime  time.Duration  // until it expires; zero means never
+	Name      string         `form:"name"`
+	PublicKey PublicKey      `form:"public-key"`
+	Subnet    netip.Prefix   `form:"subnet"` // to allocate from; invalid selects the default subnet
+	Routes    []netip.Prefix `form:"route"`  // the subnets of a site behind the client
+	Exit      bool           `form:"exit"`   // the client may reach the outside through its host
+	Lifetime  Lifetime       `form:"expires"`
+}
+
+// Complete checks the form of the name, the key and the subnets.
+func (q *ClientRequest) Complete() error {
+	errs := []error{(&ClientName{q.Name}).Complete(), q.PublicKey.check()}
+	for _, p := range append([]netip.Prefix{q.Subnet}, q.Routes...) {
+		if p.IsValid() {
+			errs = append(errs, checkClientSubnet(p))
+		}
+	}
+	return cmp.Or(errs...)
 }
 
 // ClientConfig holds the values for a client's configuration file, except for its private key.
@@ -37,7 +68,7 @@ type ClientConfig struct {
 	DNS        netip.Addr     // invalid if names are off
 	Domain     string         // without a final dot; "" if names are off
 	MTU        int            // in bytes
-	HostKey    [32]byte       // the public key that the hosts answer with
+	HostKey    PublicKey      // the public key that the hosts answer with
 	Endpoint   string         // HOST:PORT at which this host is most likely reached; "" if it has no address
 	Port       uint16         // this host's port
 	AllowedIPs []netip.Prefix // without overlaps

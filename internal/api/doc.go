@@ -1,11 +1,9 @@
-// Package api implements the daemon's HTTP interface and its client.
+// Package api declares the daemon's operations, with their requests, replies and kinds of errors. It does no I/O.
 //
-// A Report describes a running daemon as plain data, and the Render functions turn it into the output of `weave status`. A Server serves
-// all routes on unix sockets, where it checks the caller's credentials. On TCP, which any local user can reach, it serves only the
-// read-only routes: status, report and metrics. Backends do the work behind the routes. A Client calls the unix socket.
+// Each operation is one [Op] value. The part of the daemon that implements it returns a [Handler]. Package server serves handlers over
+// HTTP, package client calls them, and internal/node/calls does both between hosts. Package render turns replies into text.
 //
-// A Server calls its Backends from many goroutines, so they must be safe for concurrent use. All goroutines of a Server end before Run
-// returns. A Client is safe for concurrent use.
+// A [Description] is what a host knows about itself. The status, the [Report], the [Survey] and the metrics of health are derived from it.
 //
-// Handlers make no decisions: they parse the request, call one backend method, and write the response.
+// Other releases and users' scripts read the JSON form of these types, so a field never changes its name or meaning.
 package api

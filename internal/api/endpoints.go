@@ -1,42 +1,35 @@
 package api
 
 import (
-	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
-	"errors"
-	"io/fs"
-	"net/http"
 	"net/netip"
-	"net/url"
-	"os"
-	"path/filepath"
 	"time"
 )
 
-// Endpoints gives containers interfaces on behalf of CNI and netavark plugins. A plugin is a short-lived process that runs as root and
-// calls the Client methods of the same names.
-//
-// When JoinEndpoint returns, the interface is up in the namespace with its addresses and routes, and its names resolve. JoinEndpoint and
-// LeaveEndpoint are idempotent, and LeaveEndpoint also works after the namespace is gone. The errors are those of any Client. A
-// *StatusError with a code below 500 means that retrying is useless.
-type Endpoints interface {
-	// JoinEndpoint gives a container an interface. With AddressOnly it only assigns addresses, for an interface that the caller creates.
-	JoinEndpoint(ctx context.Context, req EndpointRequest) (Endpoint, error)
-	// LeaveEndpoint removes an endpoint and releases its resources. A missing endpoint is not an error.
-	LeaveEndpoint(ctx context.Context, id EndpointID) error
-	// CheckEndpoint returns an endpoint, or an error that names its missing parts. mac is the MAC address that the runtime expects, or "".
-	// If the interface has that address, a later plugin has set it, and the endpoint adopts it.
-	CheckEndpoint(ctx context.Context, id EndpointID, mac string) (Endpoint, error)
+// The operations of CNI and netavark plugins. A plugin is a short-lived process that a runtime executes.
+var (
+	// JoinEndpoint gives a container an interface. When it returns, the interface is up with its addresses and routes, and its names
+	// resolve. With AddressOnly it only assigns addresses, for an interface that the caller creates. It is idempotent.
+	JoinEndpoint = Op[EndpointRequest, Endpoint]{Route: "POST /endpoint"}
+	// LeaveEndpoint removes an endpoint and releases its resources, also after the namespace is gone. A missing endpoint is no error.
+	LeaveEndpoint = Op[EndpointRef, None]{Route: "DELETE /endpoint"}
+	// CheckEndpoint returns an endpoint, or an error that names its missing parts.
+	CheckEndpoint = Op[EndpointRef, Endpoint]{Route: "GET /endpoint"}
 	// KeepEndpoints removes all of an owner's endpoints that are not listed.
-	KeepEndpoints(ctx context.Context, list EndpointList) error
+	KeepEndpoints = Op[EndpointList, None]{Route: "POST /endpoint/keep"}
+)
+
+// EndpointRef selects an endpoint.
+type EndpointRef struct {
+	EndpointID
+	// MAC is the address that the runtime expects, or "". If the interface has that address, a later plugin has set it, and CheckEndpoint
+	// adopts it.
+	MAC string `form:"mac"`
 }
 
 // EndpointID identifies an endpoint on its host.
 type EndpointID struct {
-	Container string // the container's ID
-	Interface string // the interface's name in the container
+	Container string `form:"container"` // the container's ID
+	Interface string `form:"interface"` // the interface's name in the container
 }
 
 // OwnerPodman is the Owner in requests of Podman's network driver.
@@ -111,98 +104,5 @@ type EndpointList struct {
 	Live  []EndpointID
 }
 
-func (s *Server) addEndpointRoutes(mux router) {
-	b := s.backends.Endpoints
-	mux.Handle("POST /endpoint", jsonRoute(b.JoinEndpoint))
-	mux.Handle("POST /endpoint/keep", jsonRoute(func(ctx context.Context, list EndpointList) (struct{}, error) {
-		return struct{}{}, b.KeepEndpoints(ctx, list)
-	}))
-	mux.Handle("GET /endpoint", func(r *http.Request) (response, error) {
-		reply, err := b.CheckEndpoint(r.Context(), endpointID(r), r.Form.Get("mac"))
-		return asJSON(reply, "\n"), err
-	})
-	mux.Handle("DELETE /endpoint", func(r *http.Request) (response, error) {
-		return asJSON(struct{}{}, "\n"), b.LeaveEndpoint(r.Context(), endpointID(r))
-	})
-}
-
-func endpointID(r *http.Request) EndpointID {
-	return EndpointID{Container: r.Form.Get("container"), Interface: r.Form.Get("interface")}
-}
-
-// JoinEndpoint gives a container an interface; see Endpoints.
-func (c *Client) JoinEndpoint(ctx context.Context, req EndpointRequest) (Endpoint, error) {
-	if end, ok := ctx.Deadline(); ok {
-		req.Wait = time.Until(end) * 4 / 5
-	}
-	return decode[Endpoint](c.sendJSON(ctx, "/endpoint", req))
-}
-
-// LeaveEndpoint removes an endpoint; see Endpoints.
-func (c *Client) LeaveEndpoint(ctx context.Context, id EndpointID) error {
-	return errorOf(c.do(ctx, http.MethodDelete, "/endpoint", id.query()))
-}
-
-// CheckEndpoint verifies an endpoint and returns it; see Endpoints.
-func (c *Client) CheckEndpoint(ctx context.Context, id EndpointID, mac string) (Endpoint, error) {
-	query := id.query()
-	query.Set("mac", mac)
-	return decode[Endpoint](c.do(ctx, http.MethodGet, "/endpoint", query))
-}
-
-// KeepEndpoints removes all of an owner's endpoints that are not listed.
-func (c *Client) KeepEndpoints(ctx context.Context, list EndpointList) error {
-	return errorOf(c.sendJSON(ctx, "/endpoint/keep", list))
-}
-
-func (id EndpointID) query() url.Values {
-	return url.Values{"container": {id.Container}, "interface": {id.Interface}}
-}
-
-// leftDir is a directory beside the socket, with one file for each endpoint that was left while no daemon ran.
-const leftDir = "left"
-
-// LeaveLater records that an endpoint was left, for the next daemon on the socket. It does nothing if no daemon has run since boot.
-func LeaveLater(socket string, id EndpointID) error {
-	run := filepath.Dir(socket)
-	if _, err := os.Stat(run); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	dir := filepath.Join(run, leftDir)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	text, _ := json.Marshal(id) // plain data
-	return os.WriteFile(filepath.Join(dir, id.note()), text, 0o600)
-}
-
-func (id EndpointID) note() string {
-	sum := sha256.Sum256([]byte(id.Container + "/" + id.Interface))
-	return hex.EncodeToString(sum[:])
-}
-
-// Rejoined deletes the record of LeaveLater for an endpoint that is being created again. run is the socket's directory.
-func Rejoined(run string, id EndpointID) { _ = os.Remove(filepath.Join(run, leftDir, id.note())) }
-
-// LeftMeanwhile calls leave for each record of LeaveLater, and deletes the record if leave succeeds.
-func LeftMeanwhile(run string, leave func(EndpointID) error) error {
-	dir := filepath.Join(run, leftDir)
-	list, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	errs := []error{err}
-	for _, entry := range list {
-		path := filepath.Join(dir, entry.Name())
-		var id EndpointID
-		text, err := os.ReadFile(path)
-		if err == nil && json.Unmarshal(text, &id) == nil {
-			err = leave(id)
-		}
-		if err == nil {
-			err = os.Remove(path)
-		}
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
-}
+// WaitWithin sets Wait so that the daemon's reason for a failure arrives before the time is up.
+func (q *EndpointRequest) WaitWithin(left time.Duration) { q.Wait = left * 4 / 5 }

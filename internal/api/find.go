@@ -157,7 +157,7 @@ func (s Survey) FindContainer(text string) (Placed, error) {
 		return found[0], nil
 	}
 	if len(found) > 1 {
-		return Placed{}, BadRequest(fmt.Sprintf("%q names %d containers; choose one of them, or give an address: %s", text, len(found), some(Texts(found))))
+		return Placed{}, Invalid(fmt.Sprintf("%q names %d containers; choose one of them, or give an address: %s", text, len(found), some(Texts(found))))
 	}
 	var silent []string
 	for _, h := range s.Hosts {
@@ -166,9 +166,9 @@ func (s Survey) FindContainer(text string) (Placed, error) {
 		}
 	}
 	if silent != nil {
-		return Placed{}, BadRequest(fmt.Sprintf("no container is called %q on the hosts that answer: %s", text, some(silent)))
+		return Placed{}, Invalid(fmt.Sprintf("no container is called %q on the hosts that answer: %s", text, some(silent)))
 	}
-	return Placed{}, BadRequest(fmt.Sprintf("no container is called %q; 'weave ps --all-hosts' lists them", text))
+	return Placed{}, Invalid(fmt.Sprintf("no container is called %q; 'weave ps --all-hosts' lists them", text))
 }
 
 // some joins the first few of a list.

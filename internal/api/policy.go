@@ -1,25 +1,34 @@
 package api
 
 import (
-	"context"
 	"fmt"
-	"net/http"
-	"net/url"
-	"slices"
-	"strings"
-	"text/tabwriter"
 	"time"
 )
 
-// Policies changes and explains the policy of the network.
-type Policies interface {
-	// SetPolicy sets the network's policy from its source text.
-	SetPolicy(ctx context.Context, text string) (warnings []string, err error)
+// The operations on the network's policy.
+var (
+	// SetPolicy sets the policy.
+	SetPolicy = Op[PolicySource, Warnings]{Route: "PUT /policy"}
 	// ClearPolicy removes the policy, which allows all traffic.
-	ClearPolicy(ctx context.Context) (warnings []string, err error)
-	PolicyStatus(ctx context.Context) (PolicyStatus, error)
-	// TestPolicy returns the policy's verdict on a connection. service is PORT, PROTOCOL/PORT, icmp, or "" for no particular one.
-	TestPolicy(ctx context.Context, from, to, service string) (PolicyVerdict, error)
+	ClearPolicy = Op[None, Warnings]{Route: "DELETE /policy"}
+	// GetPolicy returns the policy's source text.
+	GetPolicy = Op[None, string]{Route: "GET /policy"}
+	// GetPolicyStatus returns the policy's rules, with this host's counters.
+	GetPolicyStatus = Op[None, PolicyStatus]{Route: "GET /policy/status"}
+	// TestPolicy returns the policy's verdict on a flow.
+	TestPolicy = Op[Flow, PolicyVerdict]{Route: "GET /policy/test"}
+)
+
+// PolicySource is a policy as the user wrote it.
+type PolicySource struct {
+	Text string `form:"text"`
+}
+
+// Flow is traffic between two containers, as the user named them.
+type Flow struct {
+	From    string `form:"from"`
+	To      string `form:"to"`
+	Service string `form:"service"` // PORT, PROTOCOL/PORT, icmp, or "" for no particular one
 }
 
 // PolicyStatus is the state of the policy on this host. Default is empty if there is no policy.
@@ -90,145 +99,4 @@ type PolicyVerdict struct {
 type PolicyEnd struct {
 	Name, Address, Peer string
 	Groups              []string
-}
-
-// String explains a verdict.
-func (v PolicyVerdict) String() string {
-	var b strings.Builder
-	line := func(label string, e PolicyEnd) {
-		fmt.Fprintf(&b, "%-5s %s", label, e.Address)
-		if e.Peer != "" {
-			fmt.Fprintf(&b, ", %s on %s", e.Name, e.Peer)
-		} else if e.Name != "" {
-			fmt.Fprintf(&b, ", client %s", e.Name)
-		}
-		if len(e.Groups) == 0 {
-			b.WriteString(", in no group\n")
-		} else {
-			fmt.Fprintf(&b, ", in %s\n", strings.Join(e.Groups, ", "))
-		}
-	}
-	line("from", v.From)
-	line("to", v.To)
-	what := "denied"
-	if v.Allowed {
-		what = "allowed"
-	}
-	if v.Service != "" {
-		what = v.Service + " is " + what
-	}
-	denied := slices.ContainsFunc(v.Pods, func(p PodVerdict) bool { return !p.Allowed })
-	switch {
-	case v.Apart:
-		fmt.Fprintf(&b, "%s: they are in networks that are apart, whatever a policy says; connect both to one network\n", what)
-		return b.String()
-	case denied:
-		fmt.Fprintf(&b, "%s by network policies of Kubernetes\n", what)
-	case v.NoPolicy:
-		fmt.Fprintf(&b, "%s: there is no policy\n", what)
-	case v.Rule == "":
-		fmt.Fprintf(&b, "%s by default\n", what)
-	default:
-		fmt.Fprintf(&b, "%s by line %d: %s\n", what, v.Line, v.Rule)
-	}
-	for _, p := range v.Pods {
-		fmt.Fprintln(&b, p)
-	}
-	if v.Allowed && v.Routed {
-		b.WriteString("they are in different subnets, and reach each other only if both have a route\n")
-	}
-	return b.String()
-}
-
-// renderPolicy returns the part of `weave policy status` about weave's own policy.
-func renderPolicy(s PolicyStatus) string {
-	if s.Default == "" && s.Fault == "" {
-		return "no policy: everything is allowed\n" + renderOverruled(s)
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "version %d, set at %s on %s\n", s.Version, s.SetAt.UTC().Format(time.DateTime), s.Author)
-	if s.Fault != "" {
-		fmt.Fprintf(&b, "not enforced on this host: %s\n", s.Fault)
-	}
-	b.WriteString(renderOverruled(s) + "\n")
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, g := range s.Groups {
-		fmt.Fprintf(w, "group\t%s\t%d addresses\n", g.Name, g.Addresses)
-	}
-	_ = w.Flush() // to memory
-	if len(s.Groups) > 0 {
-		b.WriteByte('\n')
-	}
-	w = tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprint(w, "LINE\tRULE\tPACKETS\tBYTES\n")
-	for _, r := range s.Rules {
-		fmt.Fprintf(w, "%d\t%s\t%d\t%d\n", r.Line, r.Text, r.Packets, r.Bytes)
-	}
-	for _, c := range s.Other {
-		text := c.Text
-		if text == "default" {
-			text += " " + s.Default
-		}
-		fmt.Fprintf(w, "-\t%s\t%d\t%d\n", text, c.Packets, c.Bytes)
-	}
-	_ = w.Flush()
-	return b.String()
-}
-
-// renderOverruled returns a line for each overruled command.
-func renderOverruled(s PolicyStatus) string {
-	var b strings.Builder
-	for _, c := range s.Overruled {
-		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, PolicyCommand{s.Author, s.SetAt, s.Text == ""})
-	}
-	return b.String()
-}
-
-func (s *Server) addPolicyRoutes(mux router) {
-	b := s.backends.Policies
-	mux.Handle("PUT /policy", func(r *http.Request) (response, error) {
-		warnings, err := b.SetPolicy(r.Context(), r.Form.Get("text"))
-		return noContent.with(warnings), err
-	})
-	mux.Handle("DELETE /policy", func(r *http.Request) (response, error) {
-		warnings, err := b.ClearPolicy(r.Context())
-		return noContent.with(warnings), err
-	})
-	mux.Handle("GET /policy", func(r *http.Request) (response, error) {
-		status, err := b.PolicyStatus(r.Context())
-		return asRaw(status.Text), err
-	})
-	mux.Handle("GET /policy/status", func(r *http.Request) (response, error) {
-		status, err := b.PolicyStatus(r.Context())
-		return asText(renderPolicy(status) + renderPods(status.Pods)), err
-	})
-	mux.Handle("GET /policy/test", func(r *http.Request) (response, error) {
-		v, err := b.TestPolicy(r.Context(), r.Form.Get("from"), r.Form.Get("to"), r.Form.Get("service"))
-		return asJSON(v, "\n"), err
-	})
-}
-
-// SetPolicy sets the network's policy from its source text.
-func (c *Client) SetPolicy(ctx context.Context, text string) error {
-	return errorOf(c.submit(ctx, http.MethodPut, "/policy", url.Values{"text": {text}}))
-}
-
-// ClearPolicy removes the policy.
-func (c *Client) ClearPolicy(ctx context.Context) error {
-	return errorOf(c.do(ctx, http.MethodDelete, "/policy", nil))
-}
-
-// Policy fetches the policy's source text.
-func (c *Client) Policy(ctx context.Context) (string, error) {
-	return c.get(ctx, "/policy")
-}
-
-// PolicyStatus fetches the output of `weave policy status`.
-func (c *Client) PolicyStatus(ctx context.Context) (string, error) {
-	return c.get(ctx, "/policy/status")
-}
-
-// TestPolicy fetches the policy's verdict on a connection.
-func (c *Client) TestPolicy(ctx context.Context, from, to, service string) (PolicyVerdict, error) {
-	return decode[PolicyVerdict](c.do(ctx, http.MethodGet, "/policy/test", url.Values{"from": {from}, "to": {to}, "service": {service}}))
 }

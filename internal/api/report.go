@@ -20,6 +20,7 @@ type Report struct {
 	Policy       *PolicyStatus   `json:",omitempty"` // nil: no policy is set
 	DiskFault    string          `json:",omitempty"` // why the state cannot be saved, if it cannot
 	Spoofed      uint64          `json:",omitempty"` // frames from containers with a forged source address
+	Problems     []Problem       `json:",omitempty"` // all of the host's
 }
 
 // VersionCheck exists for Weave Net's scripts. The service behind it is gone, so Enabled is always false.
@@ -109,11 +110,16 @@ type Connection struct {
 	Address  string // host:port
 	Outbound bool
 	State    string // one of the State constants
-	// Info explains the state. It is ConnectionInfo for pending and established connections, and otherwise the error and the time of the
-	// next attempt.
+	// Info explains the state in Weave Net's words. It repeats the fields below.
 	Info  string
 	Attrs map[string]any // "name" (the overlay), "mtu", "encrypted"; nil when there is no data path
 	Path  *Path          `json:",omitempty"` // the data path to the remote peer; nil unless the connection is up
+
+	Peer, NickName string    `json:",omitempty"` // of a pending or established connection
+	Error          string    `json:",omitempty"` // why the last attempt failed
+	Retry          time.Time `json:",omitzero"`  // of the next attempt, if one is planned
+	Standby        bool      `json:",omitempty"` // the next attempt is made when no other way leads to the peer
+	Needless       bool      `json:",omitempty"` // the address is this host's own, or its peer is reached another way: its failure is no problem
 }
 
 // Path describes how frames reach a peer.

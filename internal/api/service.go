@@ -1,27 +1,34 @@
 package api
 
 import (
-	"cmp"
-	"context"
-	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// PortServices forwards ports of the host out of the network (import) or into it (export).
-type PortServices interface {
-	// AddService adds a service. It warns about targets that are currently unreachable.
-	AddService(ctx context.Context, s PortService) (warnings []string, err error)
+// The operations on services, which forward ports out of the network (import) or into it (export).
+var (
+	// AddService adds a service. It warns about targets that are unreachable at present.
+	AddService = Op[PortService, Warnings]{Route: "POST /service"}
 	// BindService replaces a service's targets. Existing connections are kept.
-	BindService(ctx context.Context, s PortService) (warnings []string, err error)
-	RemoveService(ctx context.Context, id ServiceID) error
-	// SurveyServices probes all targets. It warns about ports that cannot be forwarded at present.
-	SurveyServices(ctx context.Context) (list []ServiceTarget, warnings []string)
+	BindService = Op[PortService, Warnings]{Route: "PUT /service"}
+	// RemoveService removes a service.
+	RemoveService = Op[ServiceRef, None]{Route: "DELETE /service"}
+	// ListServices probes all targets. It warns about ports that cannot be forwarded at present.
+	ListServices = Op[None, ServiceList]{Route: "GET /service"}
+)
+
+// ServiceRef selects a service.
+type ServiceRef struct {
+	ID ServiceID `form:"service,required"`
+}
+
+// ServiceList is the reply of ListServices.
+type ServiceList struct {
+	Targets []ServiceTarget
+	Warnings
 }
 
 // ServiceID identifies a service of this host.
@@ -53,11 +60,33 @@ func (id ServiceID) String() string {
 	return text
 }
 
+// Set is like ParseServiceID.
+func (id *ServiceID) Set(text string) (err error) {
+	*id, err = ParseServiceID(text)
+	return err
+}
+
 // PortService is a service and its targets. A target is HOST:PORT, where HOST is a name, a container or an address.
 type PortService struct {
-	ServiceID
-	Targets   []string // at least one
+	ServiceID `form:"service,required"`
+	Targets   []string `form:"target"`     // at least one
 	Published bool     `json:",omitempty"` // created by `weave expose`, and removed with the host's last address
+}
+
+// Complete checks the targets.
+func (s *PortService) Complete() error {
+	if len(s.Targets) == 0 {
+		return Invalid("error: must supply a target parameter")
+	}
+	for i, text := range s.Targets {
+		if err := CheckServiceTarget(text); err != nil {
+			return err
+		}
+		if slices.Contains(s.Targets[:i], text) {
+			return Invalid("target " + text + " is given twice")
+		}
+	}
+	return nil
 }
 
 // ServiceTarget is a service and one of its target addresses, as shown by list and report.
@@ -72,7 +101,7 @@ type ServiceTarget struct {
 
 // ParseServiceID parses an export, [ADDRESS:]PORT[/udp], or an import, NAME[:PORT][/udp].
 func ParseServiceID(text string) (ServiceID, error) {
-	invalid := BadRequest("invalid service " + strconv.Quote(text) + ", should be [ADDRESS:]PORT[/udp] or NAME[:PORT][/udp]")
+	invalid := Invalid("invalid service " + strconv.Quote(text) + ", should be [ADDRESS:]PORT[/udp] or NAME[:PORT][/udp]")
 	rest, proto, given := strings.Cut(text, "/")
 	id := ServiceID{Proto: proto}
 	if !given {
@@ -107,77 +136,7 @@ func ParseServiceID(text string) (ServiceID, error) {
 func CheckServiceTarget(text string) error {
 	host, port, err := net.SplitHostPort(text)
 	if _, ok := parsePort(port); err != nil || !ok || !validHost(host) {
-		return BadRequest("invalid target " + strconv.Quote(text) + ", should be CONTAINER:PORT, NAME:PORT or ADDRESS:PORT")
+		return Invalid("invalid target " + strconv.Quote(text) + ", should be CONTAINER:PORT, NAME:PORT or ADDRESS:PORT")
 	}
 	return nil
-}
-
-// serviceRoute returns a handler that takes the parameters service and target (repeatable).
-func serviceRoute(change func(context.Context, PortService) ([]string, error)) handler {
-	return func(r *http.Request) (response, error) {
-		id, err := ParseServiceID(r.Form.Get("service"))
-		if err != nil {
-			return response{}, err
-		}
-		targets := r.Form["target"]
-		if len(targets) == 0 {
-			return response{}, BadRequest("error: must supply a target parameter")
-		}
-		for i, text := range targets {
-			if err := CheckServiceTarget(text); err != nil {
-				return response{}, err
-			}
-			if slices.Contains(targets[:i], text) {
-				return response{}, BadRequest("target " + text + " is given twice")
-			}
-		}
-		warnings, err := change(r.Context(), PortService{ServiceID: id, Targets: targets})
-		return noContent.with(warnings), err
-	}
-}
-
-func (s *Server) addServiceRoutes(mux router) {
-	b := s.backends.Services
-	mux.Handle("POST /service", serviceRoute(b.AddService))
-	mux.Handle("PUT /service", serviceRoute(b.BindService))
-	mux.Handle("DELETE /service", func(r *http.Request) (response, error) {
-		id, err := ParseServiceID(r.Form.Get("service"))
-		if err != nil {
-			return response{}, err
-		}
-		return noContent, b.RemoveService(r.Context(), id)
-	})
-	mux.Handle("GET /service", func(r *http.Request) (response, error) {
-		list, warnings := b.SurveyServices(r.Context())
-		return asText(RenderServices(list)).with(warnings), nil
-	})
-}
-
-// RenderServices returns the output of `weave service list`: kind, protocol, service, target, address, state.
-func RenderServices(list []ServiceTarget) string {
-	var b strings.Builder
-	for _, t := range list {
-		fmt.Fprintf(&b, "%s %s %s %s %s %s\n", t.Kind, t.Proto, t.At, t.Target, cmp.Or(t.Address, "-"), t.State)
-	}
-	return b.String()
-}
-
-// Services fetches the output of `weave service list`.
-func (c *Client) Services(ctx context.Context) (string, error) {
-	return c.get(ctx, "/service")
-}
-
-// AddService adds a service. service and targets use the syntax of the command line.
-func (c *Client) AddService(ctx context.Context, service string, targets []string) error {
-	return errorOf(c.post(ctx, "/service", url.Values{"service": {service}, "target": targets}))
-}
-
-// BindService replaces a service's targets.
-func (c *Client) BindService(ctx context.Context, service string, targets []string) error {
-	return errorOf(c.do(ctx, http.MethodPut, "/service", url.Values{"service": {service}, "target": targets}))
-}
-
-// RemoveService removes a service.
-func (c *Client) RemoveService(ctx context.Context, service string) error {
-	return errorOf(c.do(ctx, http.MethodDelete, "/service", url.Values{"service": {service}}))
 }

@@ -1,24 +1,28 @@
 package api
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 )
 
-// Surveyor describes the whole network. It asks the other hosts only while somebody looks.
-type Surveyor interface {
-	// Survey asks all hosts once. With rates set, it takes a second longer to measure them; otherwise they are zero.
-	Survey(ctx context.Context, rates bool) (Survey, error)
-	// WatchSurvey calls send with the whole survey and then with each change, until ctx ends or send fails.
-	WatchSurvey(ctx context.Context, send func(SurveyUpdate) error) error
+// The operations that describe the whole network. The daemon asks the other hosts only while somebody looks.
+var (
+	// GetSurvey asks all hosts once.
+	GetSurvey = Op[SurveyRequest, Survey]{Route: "GET /survey"}
+	// WatchSurvey sends the whole survey, and then each change.
+	WatchSurvey = Op[None, Events[SurveyUpdate]]{Route: "GET /survey/events"}
+)
+
+// SurveyRequest is the request of GetSurvey.
+type SurveyRequest struct {
+	Rates bool `form:"rates,loose"` // take a second longer to measure rates; otherwise they are zero
 }
 
-// CommonNetwork is the name of the network that containers join by default.
-const CommonNetwork = "weave"
+// DefaultNetwork is the name of the network that containers join by default.
+const DefaultNetwork = "weave"
 
 // Survey describes all hosts of the network. Its texts come from containers and other hosts, and must be escaped for display.
 type Survey struct {
@@ -37,7 +41,7 @@ type SurveyUpdate struct {
 
 // Catalogue is the part of a Survey that belongs to no host.
 type Catalogue struct {
-	Networks []SurveyNetwork `json:",omitempty"` // the common network first
+	Networks []SurveyNetwork `json:",omitempty"` // the default network first
 	Clients  []ClientStatus  `json:",omitempty"`
 }
 
@@ -97,6 +101,7 @@ type Link struct {
 	State      string
 	Path       string  `json:",omitempty"` // "kernel", "direct", "relayed", "tcp" or "none"
 	Via        string  `json:",omitempty"` // of a relayed path: the neighbour, as name(nickname)
+	Relay      string  `json:",omitempty"` // that neighbour's nickname, or else its name
 	Encryption string  `json:",omitempty"` // "ipsec", "wireguard", a cipher's name, or "none"
 	RTT        float64 `json:",omitempty"` // milliseconds; 0: not measured
 	Loss       float64 `json:",omitempty"` // percent of heartbeats
@@ -119,8 +124,7 @@ func (l Link) Trouble() string {
 	case l.Peer == "":
 		return ""
 	case l.Path == "relayed":
-		_, nick, _ := strings.Cut(strings.TrimSuffix(l.Via, ")"), "(")
-		text = "relayed by " + cmp.Or(nick, l.Via)
+		text = "relayed by " + l.Relay
 	case l.Path == "tcp":
 		text = "frames travel inside TCP"
 	case l.Path == "none" && l.Reason != "":
@@ -136,12 +140,6 @@ func (l Link) Trouble() string {
 	return text
 }
 
-// WhyFailed returns the error in a Connection's Info, without the time of the next attempt.
-func WhyFailed(info string) string {
-	why, _, _ := strings.Cut(info, retryMark)
-	return why
-}
-
 // HostedName is a name with one address.
 type HostedName struct {
 	Name    string // without the final dot
@@ -154,4 +152,19 @@ type HostedName struct {
 func SurveyInterval(hosts int) time.Duration {
 	const hostsPerSecond = 3
 	return time.Duration(max(1, (hosts+hostsPerSecond-1)/hostsPerSecond)) * time.Second
+}
+
+// With returns the survey after an update. It does not change s.
+func (s Survey) With(u SurveyUpdate) Survey {
+	replaced := map[string]bool{}
+	for _, h := range u.Hosts {
+		replaced[h.Name] = true
+	}
+	kept := slices.DeleteFunc(slices.Clone(s.Hosts), func(h Host) bool { return replaced[h.Name] || slices.Contains(u.Gone, h.Name) })
+	s.Self, s.Hosts = u.Self, append(kept, u.Hosts...)
+	slices.SortFunc(s.Hosts, func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
+	if u.Catalogue != nil {
+		s.Catalogue = *u.Catalogue
+	}
+	return s
 }

@@ -1,19 +1,8 @@
 package api
 
-import (
-	"context"
-	"fmt"
-	"net/http"
-	"net/url"
-	"strings"
-)
-
-// Tracer follows a packet between two containers.
-type Tracer interface {
-	// Trace sends a probe from a container and explains what happens to it. service is PORT, PROTOCOL/PORT, icmp, or "" for icmp. A packet
-	// that does not arrive is no error.
-	Trace(ctx context.Context, from, to, service string) (Trace, error)
-}
+// TraceFlow sends a probe from a container and explains what happens to it. Without a service the probe is an echo request. A packet that
+// does not arrive is no error.
+var TraceFlow = Op[Flow, Trace]{Route: "POST /trace"}
 
 // Trace is the way of one packet. Its texts come from containers and other hosts, and must be escaped for display.
 type Trace struct {
@@ -57,7 +46,7 @@ type TraceVerdict struct {
 // Cause is why a packet does not arrive. Scripts rely on its values.
 type Cause string
 
-// The causes. docs/trace.md describes them.
+// The causes. docs/see.md describes them.
 const (
 	CauseNone                Cause = "none"
 	CauseUnknownName         Cause = "unknown-name"
@@ -98,48 +87,4 @@ func (e TraceEnd) String() string {
 		text += " (" + e.Address + ")"
 	}
 	return text
-}
-
-// String returns the output of `weave trace`.
-func (t Trace) String() string {
-	var b strings.Builder
-	line := func(head, text string) { // a line break in a name must not pass for a step or a verdict
-		fmt.Fprintf(&b, "%s%s\n", head, Visible(strings.Join(strings.Fields(text), " ")))
-	}
-	line("", fmt.Sprintf("%s -> %s, %s", t.From, t.To, t.Service))
-	b.WriteByte('\n')
-	for _, s := range t.Steps {
-		result := "ok"
-		if s.Failed {
-			result = "FAIL"
-		} else if s.Basis == Unknown {
-			result = "?"
-		}
-		line(fmt.Sprintf("%-8s  %-4s  %-8s  ", s.Step, result, s.Basis), s.Text)
-	}
-	b.WriteByte('\n')
-	v := t.Verdict
-	if v.Disagreement != "" {
-		line("Note:    ", v.Disagreement)
-	}
-	switch {
-	case v.Arrives:
-		line("Verdict: ", v.Text)
-	default:
-		line("Verdict: ", fmt.Sprintf("%s [%s]", v.Text, v.Cause))
-		line("Remedy:  ", v.Remedy)
-	}
-	return b.String()
-}
-
-func (s *Server) addTraceRoutes(mux router) {
-	mux.Handle("POST /trace", func(r *http.Request) (response, error) {
-		t, err := s.backends.Tracer.Trace(r.Context(), r.Form.Get("from"), r.Form.Get("to"), r.Form.Get("service"))
-		return asJSON(t, "\n"), err
-	})
-}
-
-// Trace asks the daemon for a trace. See Tracer.Trace.
-func (c *Client) Trace(ctx context.Context, from, to, service string) (Trace, error) {
-	return decode[Trace](c.submit(ctx, http.MethodPost, "/trace", url.Values{"from": {from}, "to": {to}, "service": {service}}))
 }

@@ -1,0 +1,120 @@
+package api
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// Awaited reports whether a survey still waits for the host's first answer.
+func (h Host) Awaited() bool { return h.Silent == "" && h.Version == "" }
+
+// Label returns the name by which users know a link's other end.
+func (l Link) Label() string { return cmp.Or(l.NickName, l.Peer, l.Address) }
+
+// AllProblems lists why a host is silent, its own problems, and those of its links and services.
+func (h Host) AllProblems() []string {
+	list := []string{}
+	if h.Silent != "" {
+		list = append(list, h.Silent)
+	}
+	return append(append(list, h.Problems...), Texts(problemsOf(h.Links, h.Services))...)
+}
+
+// HostSummary is a row of `weave status --all-hosts`.
+type HostSummary struct {
+	Name, NickName string
+	Error          string `json:",omitempty"` // why the host has not described itself; the numbers are 0 then
+	Version        string
+	Rootless       bool
+	Containers     int
+	Links          int
+	Established    int // of the links
+	Problems       []string
+}
+
+// Summary counts a host's containers and links.
+func (h Host) Summary() HostSummary {
+	s := HostSummary{Name: h.Name, NickName: h.NickName, Error: h.absence(), Version: h.Version, Rootless: h.Rootless, Problems: h.AllProblems()}
+	if s.Error != "" {
+		return s
+	}
+	ids := map[string]bool{}
+	for _, c := range h.Containers {
+		ids[c.ID] = true
+	}
+	s.Containers, s.Links = len(ids), len(h.Links)
+	for _, l := range h.Links {
+		if l.State == StateEstablished {
+			s.Established++
+		}
+	}
+	return s
+}
+
+// absence says why a host has not described itself, or returns "".
+func (h Host) absence() string {
+	if h.Awaited() {
+		return h.Label() + " has not answered yet"
+	}
+	return h.Silent
+}
+
+// byLabel returns the hosts in the order of their nicknames.
+func (s Survey) byLabel() []Host {
+	return slices.SortedStableFunc(slices.Values(s.Hosts), func(a, b Host) int { return strings.Compare(a.Label(), b.Label()) })
+}
+
+// Summaries returns the data of `weave status --all-hosts`.
+func (s Survey) Summaries() []HostSummary {
+	list := []HostSummary{}
+	for _, h := range s.byLabel() {
+		list = append(list, h.Summary())
+	}
+	return list
+}
+
+// HostContainers is one host's part of `weave ps --all-hosts`.
+type HostContainers struct {
+	Name, NickName string
+	Error          string `json:",omitempty"` // why the host has not described itself
+	Containers     []ListedInterface
+}
+
+// ListedInterface is an Interface without its rate.
+type ListedInterface struct {
+	ID, Name, Network, MAC string
+	Addresses              []netip.Prefix
+	Health                 string `json:",omitempty"`
+}
+
+// ListContainers returns the containers of each host, sorted by name. With names, it returns only the containers that FindContainers finds,
+// and the names for which it finds none.
+func (s Survey) ListContainers(names []string) (list []HostContainers, unknown []string) {
+	type key struct{ host, id, mac string }
+	asked := map[key]bool{}
+	for _, name := range names {
+		found := s.FindContainers(name)
+		if found == nil {
+			unknown = append(unknown, name)
+		}
+		for _, p := range found {
+			for _, c := range p.Interfaces {
+				asked[key{p.Host.Name, c.ID, c.MAC}] = true
+			}
+		}
+	}
+	list = []HostContainers{}
+	for _, h := range s.byLabel() {
+		own := []ListedInterface{}
+		for _, c := range h.Containers {
+			if len(names) == 0 || asked[key{h.Name, c.ID, c.MAC}] {
+				own = append(own, ListedInterface{c.ID, c.Name, c.Network, c.MAC, append([]netip.Prefix{}, c.Addresses...), c.Health})
+			}
+		}
+		slices.SortStableFunc(own, func(a, b ListedInterface) int { return strings.Compare(a.Name, b.Name) })
+		list = append(list, HostContainers{h.Name, h.NickName, h.absence(), own})
+	}
+	return list, unknown
+}

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/ui"
+)
+
+// maxWatchers limits the concurrent surveys on the TCP listener, so that open pages leave connections for readers of the status.
+const maxWatchers = maxReaders / 4
+
+// addPage adds the page and the survey to the routes of the TCP listener at Config.HTTPAddr.
+func (s *Server) addPage(mux *http.ServeMux) {
+	surveys := http.NewServeMux()
+	for _, pattern := range []string{api.GetSurvey.Route, api.WatchSurvey.Route} {
+		surveys.Handle(pattern, s.serve(s.routes[pattern]))
+	}
+	limited := atMost(maxWatchers, surveys)
+	for pattern, h := range map[string]http.Handler{
+		"GET /{$}": http.HandlerFunc(ui.Serve), "GET /ui/": http.HandlerFunc(ui.Serve), api.GetSurvey.Route: limited, api.WatchSurvey.Route: limited,
+	} {
+		mux.Handle(pattern, withPageHeaders(onlyOwnSite(h)))
+	}
+}
+
+func withPageHeaders(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", ui.ContentSecurityPolicy)
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("X-Frame-Options", "DENY")
+		h.Set("Cross-Origin-Resource-Policy", "same-origin")
+		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("Connection", "close") // a browser would keep six of the listener's connections idle
+		next.ServeHTTP(w, r)
+	})
+}
+
+// atMost serves n requests at a time and refuses more.
+func atMost(n int, next http.Handler) http.Handler {
+	places := make(chan struct{}, n)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case places <- struct{}{}:
+			defer func() { <-places }()
+			next.ServeHTTP(w, r)
+		default:
+			http.Error(w, fmt.Sprintf("%d readers watch the network already; close a page, or use 'weave top'", n), http.StatusServiceUnavailable)
+		}
+	})
+}
+
+// pageAddress implements api.GetPage.
+func (s *Server) pageAddress(context.Context) (string, error) {
+	const remedy = "launch weave with a free address, such as --http-addr 127.0.0.1:6784"
+	switch {
+	case s.page != nil:
+		return pageURL(s.page.AddrPort()), nil
+	case s.httpErr != nil:
+		return "", api.Invalid(fmt.Sprintf("there is no page: %v; %s", s.httpErr, remedy))
+	case s.cfg.HTTPAddr == "":
+		return "", api.Invalid("there is no page, because --http-addr is empty; " + remedy)
+	}
+	return "", api.Invalid("there is no page, because --http-addr is a unix socket; " + remedy)
+}
+
+// pageURL returns the address at which a browser on this host reaches a listener.
+func pageURL(at netip.AddrPort) string {
+	addr := at.Addr().Unmap()
+	if addr.IsUnspecified() { // Go listens on both families
+		addr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	}
+	return (&url.URL{Scheme: "http", Host: netip.AddrPortFrom(addr, at.Port()).String(), Path: "/"}).String()
+}

@@ -1,0 +1,225 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/net/netutil"
+	"golang.org/x/sync/errgroup"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/diskfault"
+)
+
+const (
+	maxBody        = 1 << 20         // bytes of a request's body
+	maxHeader      = 64 << 10        // bytes of a request's header, query included
+	maxReaders     = 64              // concurrent connections per TCP listener
+	maxSocketPath  = 107             // bytes; sockaddr_un has 108 including the NUL, see unix(7)
+	headerTimeout  = 5 * time.Second // for the request's header
+	requestTimeout = 15 * time.Second
+	replyTimeout   = 30 * time.Second // TCP listeners only; other requests may wait for slow work
+	idleTimeout    = time.Minute
+	shutdownGrace  = 5 * time.Second // for requests in flight when the server ends
+)
+
+// Config says where a Server listens.
+type Config struct {
+	// Socket is the path of the control socket. Its directory exists and belongs to the daemon's user alone.
+	Socket string
+	// Spare is the control socket's path while the directory of Socket cannot be created. It may be empty.
+	Spare string
+	// HTTPAddr and StatusAddr are host:port for a read-only TCP listener, an absolute path for a unix socket, or "" for none. A unix socket
+	// at HTTPAddr serves all routes, and one at StatusAddr only the read-only routes. Only a TCP listener at HTTPAddr serves the page.
+	HTTPAddr   string
+	StatusAddr string
+	Instance   string       // the reply of api.GetInstance
+	Metrics    http.Handler // for GET /metrics; it may be nil
+	Log        *slog.Logger
+}
+
+// Server serves the daemon's API.
+type Server struct {
+	cfg       Config
+	routes    routes
+	frontends []frontend      // the control socket first
+	turn      chan struct{}   // semaphore for reports on TCP listeners
+	stopping  context.Context // ends when Run starts to shut down
+	page      *net.TCPAddr    // where the page is served; nil = nowhere
+	httpErr   error           // why the listener at HTTPAddr could not be opened
+}
+
+// frontend is a listener and its HTTP server.
+type frontend struct {
+	listener net.Listener
+	server   *http.Server
+}
+
+// Listen opens the sockets of cfg, to serve handlers. It fails if the control socket cannot be opened. Other listeners are logged and skipped on failure, so
+// that two daemons on one machine can both start. The caller must call Run, which closes the sockets.
+func Listen(cfg Config, handlers []api.Handler) (*Server, error) {
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	s := &Server{cfg: cfg, turn: make(chan struct{}, 1), stopping: context.Background()}
+	s.routes = s.newRoutes(append(slices.Clip(handlers),
+		api.Value(api.GetVersion, func() string { return api.Version }), api.Value(api.GetInstance, func() string { return cfg.Instance }), api.Query(api.GetPage, s.pageAddress)))
+	control, err := listenLasting(cfg.Socket, cfg.Spare)
+	if err != nil {
+		return nil, fmt.Errorf("api: %w", diskfault.Explain(err, cfg.Socket, "WEAVE_RUN_DIR"))
+	}
+	s.add(control, cfg.Socket, true)
+	s.httpErr = s.listenExtra("http-addr", cfg.HTTPAddr, true)
+	_ = s.listenExtra("status-addr", cfg.StatusAddr, false)
+	return s, nil
+}
+
+// listenExtra opens an optional listener, and logs the error that it returns.
+func (s *Server) listenExtra(flag, addr string, full bool) error {
+	var l net.Listener
+	var err error
+	switch {
+	case addr == "":
+		return nil
+	case strings.HasPrefix(addr, "/"):
+		l, err = listenUnix(addr)
+	default:
+		l, err = net.Listen("tcp", addr)
+	}
+	if err != nil {
+		s.cfg.Log.Warn("cannot listen; weave runs without this address", "flag", flag, "addr", addr, "err", err)
+		return err
+	}
+	s.add(l, addr, full)
+	return nil
+}
+
+// add creates the frontend for a listener. addr is the configured address. With full set, a unix socket serves all routes, and a TCP
+// listener serves the page besides the read-only routes.
+func (s *Server) add(l net.Listener, addr string, full bool) {
+	srv := &http.Server{
+		ReadHeaderTimeout: headerTimeout,
+		ReadTimeout:       requestTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    maxHeader,
+		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
+	}
+	switch {
+	case l.Addr().Network() != "unix":
+		routes := s.mux(false)
+		if full && s.routes[api.GetSurvey.Route] != nil {
+			s.addPage(routes)
+			s.page = l.Addr().(*net.TCPAddr)
+		}
+		l, srv.WriteTimeout = netutil.LimitListener(l, maxReaders), replyTimeout
+		srv.Handler = onlyOwnNames(addr, s.oneReport(s.guard(routes)))
+	default:
+		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.mux(full)))
+	}
+	s.frontends = append(s.frontends, frontend{listener: l, server: srv})
+}
+
+// oneReport serves one report at a time. Any local user can request one, and a large network or a template takes much memory.
+func (s *Server) oneReport(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/report" {
+			select {
+			case s.turn <- struct{}{}:
+				defer func() { <-s.turn }()
+			case <-r.Context().Done():
+				return
+			case <-time.After(requestTimeout):
+				http.Error(w, "busy with other reports; try again, or use the unix socket in the run directory", http.StatusServiceUnavailable)
+				return
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// Addrs returns the listeners' addresses, the control socket first.
+func (s *Server) Addrs() []net.Addr {
+	addrs := make([]net.Addr, len(s.frontends))
+	for i, f := range s.frontends {
+		addrs[i] = f.listener.Addr()
+	}
+	return addrs
+}
+
+// Run serves until ctx ends, then waits a few seconds for requests in flight. It returns an error only when the
+// control socket failed.
+func (s *Server) Run(ctx context.Context) error {
+	// Requests outlive ctx by the grace period, so that a stop is still answered.
+	base, abandon := context.WithCancel(context.WithoutCancel(ctx))
+	defer abandon()
+	g, ctx := errgroup.WithContext(ctx)
+	s.stopping = ctx
+	for i, f := range s.frontends {
+		f.server.BaseContext = func(net.Listener) context.Context { return base }
+		g.Go(func() error {
+			err := f.server.Serve(f.listener)
+			if errors.Is(err, http.ErrServerClosed) {
+				return nil
+			}
+			s.cfg.Log.Error("listener failed", "addr", f.listener.Addr().String(), "err", err)
+			if i > 0 { // the daemon can run without all but the control socket
+				return nil
+			}
+			return fmt.Errorf("api: serve %s: %w", f.listener.Addr(), err)
+		})
+		g.Go(func() error {
+			<-ctx.Done()
+			grace, done := context.WithTimeout(context.Background(), shutdownGrace)
+			defer done()
+			if f.server.Shutdown(grace) != nil {
+				abandon()
+				f.server.Close()
+			}
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+// listenUnix opens a socket that only the daemon's user and root can connect to. It replaces a stale socket, but not a live one or another
+// kind of file.
+func listenUnix(path string) (*net.UnixListener, error) {
+	if len(path) > maxSocketPath {
+		return nil, fmt.Errorf("socket path %s has %d bytes, the kernel takes %d: choose a shorter WEAVE_RUN_DIR",
+			path, len(path), maxSocketPath)
+	}
+	if info, err := os.Lstat(path); err == nil {
+		if info.Mode().Type() != fs.ModeSocket {
+			return nil, fmt.Errorf("%s is in the way and is not a socket: remove it", path)
+		}
+		conn, err := net.Dial("unix", path)
+		if err == nil {
+			conn.Close()
+		}
+		if err == nil || errors.Is(err, syscall.EAGAIN) { // EAGAIN: the listener's backlog is full
+			return nil, fmt.Errorf("another daemon answers on %s", path)
+		}
+		if err := os.Remove(path); err != nil {
+			return nil, err
+		}
+	}
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(path, 0o600); err != nil {
+		l.Close()
+		return nil, err
+	}
+	return l, nil
+}

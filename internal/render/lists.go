@@ -1,0 +1,66 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"weave.example/weave/internal/api"
+)
+
+// Names returns the output of `weave status dns`: one line per entry, sorted by name, without the domain.
+func Names(r api.Report) string {
+	if r.DNS == nil {
+		return ""
+	}
+	var b strings.Builder
+	for _, e := range r.DNS.Entries {
+		if e.Tombstone != 0 {
+			continue
+		}
+		host := strings.TrimSuffix(e.Hostname, ".")
+		if cut := len(host) + 1 - len(r.DNS.Domain); cut > 0 && strings.EqualFold(host[cut:]+".", r.DNS.Domain) {
+			host = host[:cut-1]
+		}
+		fmt.Fprintf(&b, "%-12s %-15s %-12.12s %s%s\n", host, e.Address, e.ContainerID, e.Origin, healthMark(e.Health))
+	}
+	return b.String()
+}
+
+// Networks returns the output of `weave status networks`.
+func Networks(r api.Report) string {
+	var t table
+	t.add("NETWORK", "SUBNET", "CONTAINERS", "HOSTS")
+	for _, n := range r.Networks {
+		hosts := list(n.Hosts)
+		if n.Fault != "" {
+			hosts += " - " + n.Fault
+		}
+		t.add(n.Name, strings.Join(n.Subnets, ","), n.Containers, hosts)
+	}
+	return t.String()
+}
+
+// Services returns the output of `weave service list`: kind, protocol, service, target, address, state.
+func Services(list []api.ServiceTarget) string {
+	var b strings.Builder
+	for _, t := range list {
+		fmt.Fprintf(&b, "%s %s %s %s %s %s\n", t.Kind, t.Proto, t.At, t.Target, cmp.Or(t.Address, "-"), t.State)
+	}
+	return b.String()
+}
+
+// Passwords returns the output of `weave password list`.
+func Passwords(all []api.Password) string {
+	var b strings.Builder
+	for _, p := range all {
+		fmt.Fprintf(&b, "%s accepted by %d of %d peers\n", p.ID, p.Accepted, p.Peers)
+	}
+	return b.String()
+}
+
+// Echo returns a line of `weave ping` and `weave dial`.
+func Echo(from any, took time.Duration) string {
+	return fmt.Sprintf("%s %.3f ms\n", from, float64(took)/float64(time.Millisecond))
+}

@@ -1,0 +1,139 @@
+package render
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/internal/api"
+)
+
+// Policy returns the output of `weave policy status`.
+func Policy(s api.PolicyStatus) string { return ownPolicy(s) + podPolicies(s.Pods) }
+
+// Verdict returns the output of `weave policy test`.
+func Verdict(v api.PolicyVerdict) string {
+	var b strings.Builder
+	line := func(label string, e api.PolicyEnd) {
+		fmt.Fprintf(&b, "%-5s %s", label, e.Address)
+		if e.Peer != "" {
+			fmt.Fprintf(&b, ", %s on %s", e.Name, e.Peer)
+		} else if e.Name != "" {
+			fmt.Fprintf(&b, ", client %s", e.Name)
+		}
+		if len(e.Groups) == 0 {
+			b.WriteString(", in no group\n")
+		} else {
+			fmt.Fprintf(&b, ", in %s\n", strings.Join(e.Groups, ", "))
+		}
+	}
+	line("from", v.From)
+	line("to", v.To)
+	what := "denied"
+	if v.Allowed {
+		what = "allowed"
+	}
+	if v.Service != "" {
+		what = v.Service + " is " + what
+	}
+	denied := slices.ContainsFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed })
+	switch {
+	case v.Apart:
+		fmt.Fprintf(&b, "%s: they are in networks that are apart, whatever a policy says; connect both to one network\n", what)
+		return b.String()
+	case denied:
+		fmt.Fprintf(&b, "%s by network policies of Kubernetes\n", what)
+	case v.NoPolicy:
+		fmt.Fprintf(&b, "%s: there is no policy\n", what)
+	case v.Rule == "":
+		fmt.Fprintf(&b, "%s by default\n", what)
+	default:
+		fmt.Fprintf(&b, "%s by line %d: %s\n", what, v.Line, v.Rule)
+	}
+	for _, p := range v.Pods {
+		fmt.Fprintln(&b, podVerdict(p))
+	}
+	if v.Allowed && v.Routed {
+		b.WriteString("they are in different subnets, and reach each other only if both have a route\n")
+	}
+	return b.String()
+}
+
+// ownPolicy returns the part of `weave policy status` about weave's own policy.
+func ownPolicy(s api.PolicyStatus) string {
+	if s.Default == "" && s.Fault == "" {
+		return "no policy: everything is allowed\n" + overruled(s)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "version %d, set at %s on %s\n", s.Version, s.SetAt.UTC().Format(time.DateTime), s.Author)
+	if s.Fault != "" {
+		fmt.Fprintf(&b, "not enforced on this host: %s\n", s.Fault)
+	}
+	b.WriteString(overruled(s) + "\n")
+	var groups, rules table
+	for _, g := range s.Groups {
+		groups.add("group", g.Name, fmt.Sprintf("%d addresses", g.Addresses))
+	}
+	if len(s.Groups) > 0 {
+		b.WriteString(groups.String() + "\n")
+	}
+	rules.add("LINE", "RULE", "PACKETS", "BYTES")
+	for _, r := range s.Rules {
+		rules.add(r.Line, r.Text, r.Packets, r.Bytes)
+	}
+	for _, c := range s.Other {
+		if c.Text == "default" {
+			c.Text += " " + s.Default
+		}
+		rules.add("-", c.Text, c.Packets, c.Bytes)
+	}
+	return b.String() + rules.String()
+}
+
+// overruled returns a line for each overruled command.
+func overruled(s api.PolicyStatus) string {
+	var b strings.Builder
+	for _, c := range s.Overruled {
+		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, api.PolicyCommand{Author: s.Author, SetAt: s.SetAt, Cleared: s.Text == ""})
+	}
+	return b.String()
+}
+
+func podVerdict(v api.PodVerdict) string {
+	list := strings.Join(v.Policies, ", ")
+	switch {
+	case len(v.Policies) == 0:
+		return fmt.Sprintf("%s of %s: no network policy selects it", v.Direction, v.Pod)
+	case v.Allowed:
+		return fmt.Sprintf("%s of %s: allowed by %s", v.Direction, v.Pod, list)
+	}
+	return fmt.Sprintf("%s of %s: denied, as it is selected by %s, and no rule there allows it", v.Direction, v.Pod, list)
+}
+
+// podPolicies returns the Kubernetes part of `weave policy status`.
+func podPolicies(s *api.PodPolicyStatus) string {
+	if s == nil {
+		return ""
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "\nnetwork policies of Kubernetes at %s\n", s.Server)
+	switch {
+	case s.Fault != "":
+		fmt.Fprintf(&b, "not enforced on this host: %s\n", s.Fault)
+	case s.Away != "":
+		fmt.Fprintf(&b, "the last state holds: %s\n", s.Away)
+	case s.Waiting:
+		b.WriteString("waiting for the API server; what was in force stays\n")
+	}
+	if len(s.Rules) == 0 {
+		b.WriteString("no pod of this host is selected by one\n")
+		return b.String()
+	}
+	var t table
+	t.add("DIRECTION", "RULE", "PACKETS", "BYTES", "POLICIES")
+	for _, r := range s.Rules {
+		t.add(r.Direction, r.Text, r.Packets, r.Bytes, strings.Join(r.Policies, ","))
+	}
+	return b.String() + t.String()
+}
