@@ -1,0 +1,111 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weave.example/weave/internal/api"
+)
+
+// A call waits for a daemon that answers other requests, and gives up on one that answers none.
+func TestClientNoticesStall(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "s")
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c := New(path)
+	c.lookAfter, c.silenceLimit = time.Millisecond, 50*time.Millisecond
+	if err := Do(t.Context(), c, api.Prime, api.None{}); !errors.Is(err, ErrStalled) {
+		t.Errorf("while nothing is answered: %v", err)
+	}
+
+	c = New(path)
+	c.lookAfter = time.Millisecond
+	var probes atomic.Int32
+	probed := make(chan struct{})
+	go http.Serve(l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/version" {
+			<-probed
+		} else if probes.Add(1) == 20 {
+			close(probed)
+		}
+	}))
+	if err := Do(t.Context(), c, api.Prime, api.None{}); err != nil {
+		t.Errorf("while other requests are answered: %v", err)
+	}
+}
+
+func TestWithoutDaemon(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), api.SocketName)
+	if _, err := Get(t.Context(), New(socket), api.GetVersion); !errors.Is(err, ErrNotRunning) {
+		t.Errorf("no socket: %v", err)
+	}
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket, Net: "unix"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.SetUnlinkOnClose(false)
+	l.Close()
+	if _, err := Get(t.Context(), New(socket), api.GetVersion); !errors.Is(err, ErrNotRunning) {
+		t.Errorf("socket of a dead daemon: %v", err)
+	}
+}
+
+// The daemon of an earlier release answers with text, and lacks routes. The client reads the values, and explains the rest.
+func TestEarlierDaemon(t *testing.T) {
+	mux := http.NewServeMux()
+	for route, text := range map[string]string{
+		"GET /version": "0.1.0\n", "GET /ipinfo/waiting": "a b\nc\n", "GET /dns-address-port": "10.0.0.1:53", "GET /ps": "c1 02:00\n", "POST /invite": "",
+	} {
+		mux.HandleFunc(route, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) })
+	}
+	mux.HandleFunc("GET /proxyaddrs", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no Docker", http.StatusNotFound) })
+	socket := filepath.Join(t.TempDir(), "s")
+	l, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: mux}
+	go func() { _ = server.Serve(l) }()
+	defer server.Close()
+	c, ctx := New(socket), t.Context()
+
+	shown := func(v any, err error) string { return fmt.Sprintf("%q %v", v, err) }
+	for got, want := range map[string]string{
+		shown(Get(ctx, c, api.GetVersion)):                               `"0.1.0" <nil>`,
+		shown(Get(ctx, c, api.GetWaiting)):                               `["a b" "c"] <nil>`,
+		shown(Get(ctx, c, api.GetNameServer)):                            `"10.0.0.1:53" <nil>`,
+		shown(Text(ctx, c, api.ListContainers, api.ContainersRequest{})): `"c1 02:00\n" <nil>`,
+	} {
+		if got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	_, noJSON := Call(ctx, c, api.ListContainers, api.ContainersRequest{})
+	for _, test := range []struct {
+		err  error
+		want string
+		kind api.Kind
+	}{
+		{noJSON, "older than this program", api.KindUnsupported},
+		{Do(ctx, c, api.Expel, api.PeerRef{Peer: "host3"}), "older than this program", api.KindUnsupported},
+		{Do(ctx, c, api.CancelInvitations, api.None{}), "older than this program", api.KindUnsupported}, // the path is served, the method is not
+		{Do(ctx, c, api.Prime, api.None{}), "--ipalloc-range", api.KindUnsupported},
+		{Do(ctx, c, api.GetDomain, api.None{}), "--no-dns", api.KindUnsupported},
+		{Do(ctx, c, api.Ping, api.Destination{}), "an argument is empty", api.KindUnsupported},
+		{Do(ctx, c, api.GetProxyAddresses, api.None{}), "no Docker", api.KindNotFound},
+	} {
+		if api.KindOf(test.err) != test.kind || !strings.Contains(test.err.Error(), test.want) {
+			t.Errorf("got %#v, want %q of kind %d", test.err, test.want, test.kind)
+		}
+	}
+}
