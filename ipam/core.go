@@ -152,8 +152,8 @@ func (c *Core) reincarnate() {
 	successor := c.ring.Successor(c.self)
 	c.self.Incarnation = c.ring.nextIncarnation(c.cfg.Name)
 	c.saveMeta()
-	c.event(LevelWarn, "this peer was removed from the network while it was away; it begins again without address space",
-		"heir", c.label(successor.Name), "addresses in use, claimed anew", fmt.Sprint(c.held.len()))
+	c.event(LevelWarn, "this peer was removed from the network while it was away; it starts again without address space",
+		"successor", c.label(successor.Name), "addresses to reclaim", fmt.Sprint(c.held.len()))
 }
 
 // mergeRing merges a delta that has the genesis of the current ring.

@@ -107,7 +107,7 @@ func (c *Core) electSeeds() {
 		}
 		slices.SortFunc(g.Seeds, peer.Name.Compare)
 		g.Seeds = slices.Compact(g.Seeds)
-		c.event(LevelInfo, "the network agreed on who shares the address range", "seeds", c.seedList(g))
+		c.event(LevelInfo, "the peers agreed on how to divide the address range", "seeds", c.seedList(g))
 		c.adopt(NewRing(g))
 		c.broadcast(c.ring.Snapshot())
 	}

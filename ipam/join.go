@@ -192,7 +192,7 @@ func (c *Core) finishJoin() {
 	}
 	c.peers.whole = c.now
 	c.adopt(j.ring)
-	c.event(LevelInfo, "two networks have met and are one: this host has taken over the other one's ring of addresses",
+	c.event(LevelInfo, "two networks have merged; this host has adopted the other network's division of the address range",
 		"it was seeded by", c.seedList(c.ring.genesis), "ours by", c.seedList(was))
 	for _, n := range sortedNames(c.peers.reachable) {
 		switch {

@@ -92,7 +92,7 @@ func (c *Core) runRemoval(gone Member, d *election) {
 		return
 	}
 	news := Delta{Genesis: c.ring.genesis, Tombs: map[Member]Member{gone: value[0]}}
-	c.event(LevelInfo, "a peer was removed; its addresses have an heir", "peer", c.label(gone.Name), "heir", c.label(value[0].Name))
+	c.event(LevelInfo, "a peer was removed; its addresses pass to a successor", "peer", c.label(gone.Name), "successor", c.label(value[0].Name))
 	c.mergeRing(c.cfg.Name, news)
 	part := c.ownPart() // the successor must know this peer's entries too
 	part.Tombs = news.Tombs
@@ -134,7 +134,7 @@ func (c *Core) endRemoval(gone Member, d *election, why string) {
 		c.fail(id, Fault(why))
 	}
 	d.requests = nil
-	c.event(LevelInfo, "a removal came to nothing", "peer", c.label(gone.Name), "reason", why)
+	c.event(LevelInfo, "cannot remove a peer; it keeps its addresses", "peer", c.label(gone.Name), "reason", why)
 }
 
 // removalVote processes a vote about the successor of gone.
@@ -257,9 +257,9 @@ func (c *Core) handOver(id ReqID) {
 		return
 	}
 	c.left = true
-	c.dropRequests(func(*request) bool { return true }, "this peer hands its addresses over; it is to be reset")
+	c.dropRequests(func(*request) bool { return true }, "this peer is handing its addresses over before a reset")
 	c.mergeRing(c.cfg.Name, Delta{Genesis: c.ring.genesis, Tombs: map[Member]Member{c.self: successor}})
-	c.event(LevelInfo, "handed all addresses over", "heir", c.label(successor.Name))
+	c.event(LevelInfo, "handed all addresses over", "successor", c.label(successor.Name))
 	c.sendAll()
 	c.work.handover = &handover{id: id, successor: successor, next: c.now, until: c.now.Add(handoverTime)}
 }
@@ -300,7 +300,7 @@ func (c *Core) runHandover() {
 		c.work.handover = nil
 		c.reply(Reply{ID: h.id, Text: h.successor.Name.String()})
 		if !done {
-			c.event(LevelWarn, "the heir has not said that it knows", "heir", c.label(h.successor.Name))
+			c.event(LevelWarn, "the successor has not confirmed the handover of addresses", "successor", c.label(h.successor.Name))
 		}
 		return
 	}

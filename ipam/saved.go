@@ -125,7 +125,7 @@ func (c *Core) restore(s Saved) {
 		}
 	}
 	if why != "" {
-		c.event(LevelWarn, "what was saved about addresses is dropped: "+why, "was", name+" "+r, "is", c.cfg.Name.String()+" "+c.cfg.Range.String())
+		c.event(LevelWarn, "dropping the saved address allocations: "+why, "was", name+" "+r, "is", c.cfg.Name.String()+" "+c.cfg.Range.String())
 		if len(s.holdings) > 0 && r != c.cfg.Range.String() {
 			c.dropped = r
 		}
@@ -190,7 +190,7 @@ func (c *Core) restoreRing(s Saved) {
 	}
 	r := emptyRing(Genesis{Range: c.cfg.Range, Seeds: seeds})
 	if _, err := r.Merge(Delta{Genesis: r.genesis, Entries: s.entries, Tombs: s.tombs, Settled: s.meta.GetSettled()}); err != nil {
-		c.event(LevelWarn, "part of what was saved about addresses is damaged and dropped", "err", err.Error())
+		c.event(LevelWarn, "dropping a damaged part of the saved address allocations", "err", err.Error())
 		return
 	}
 	c.ring = r

@@ -82,7 +82,7 @@ func (c *Core) answer(r *request, dry map[netip.Prefix]bool) bool {
 	case c.ring == nil:
 		r.reason = c.ringReason()
 	case c.left:
-		r.reason = "this peer has handed its addresses over; it is to be reset"
+		r.reason = "this peer has handed its addresses over and must be reset"
 	case c.fenced():
 		r.reason = "most peers have been out of reach for longer than --reclaim-after allows"
 	}

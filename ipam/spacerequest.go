@@ -298,7 +298,7 @@ func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 	case c.ring == nil:
 		refusal = "there is no ring yet"
 	case c.left || c.fenced():
-		refusal = "this peer gives nothing at the moment"
+		refusal = "this peer is not granting addresses at the moment"
 	case c.paused() && (target.Bits() != 32 || release > 0 && q.GetUser() == nil): // an address that the peer already uses is not deferred
 		c.work.deferred[from] = q
 		return

@@ -71,7 +71,7 @@ func (c *Core) paused() bool {
 // pauseReason explains why allocation is paused.
 func (c *Core) pauseReason() string {
 	if c.join != nil {
-		return "this network is becoming one with that of " + c.seedList(c.join.ring.genesis)
+		return "this network is merging with that of " + c.seedList(c.join.ring.genesis)
 	}
 	reason := "asking which addresses are in use at"
 	for i, n := range sortedNames(c.peers.awaited) {

@@ -311,7 +311,7 @@ func (c *Core) repair(id ReqID) {
 	}
 	for a, s := range c.work.conflicts {
 		if s.other == nil {
-			r.did = append(r.did, fmt.Sprintf("asking the owner of %s, in use by %s, for it again", a, s.hold.OwnerID))
+			r.did = append(r.did, fmt.Sprintf("claiming %s, in use by %s, from its owner again", a, s.hold.OwnerID))
 		}
 		s.reason = ""
 		delete(c.work.spaceRequests, s.target())

@@ -26,7 +26,7 @@ func ParseV6(text string) (netip.Prefix, error) {
 	case p.Bits() != 64 || p != p.Masked():
 		return netip.Prefix{}, fmt.Errorf("the IPv6 range %s has to be a /64, with all bits after the prefix zero", text)
 	case p.Addr().IsMulticast() || p.Addr().IsLinkLocalUnicast() || p.Addr().Is6() && p.Addr().As16()[0] == 0 && p.Addr().As16()[1] == 0:
-		return netip.Prefix{}, fmt.Errorf("the IPv6 range %s is none of unicast addresses", text)
+		return netip.Prefix{}, fmt.Errorf("the IPv6 range %s is not a unicast range", text)
 	}
 	return p, nil
 }

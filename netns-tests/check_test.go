@@ -49,7 +49,7 @@ func TestCheck(t *testing.T) {
 
 	system(t, h1.NS, "ip", "route", "add", "10.40.0.0/16", "dev", "eth0")
 	listens(t, h1.NS, "0.0.0.0:6783")
-	checked(t, h1, 1, nil, "problem ports: TCP port 6783: another program has it", "problem addresses: this host reaches 10.40.0.0/16 by another way")
+	checked(t, h1, 1, nil, "problem ports: TCP port 6783: another program has it", "problem addresses: this host's route to 10.40.0.0/16 overlaps the range")
 	checked(t, h1, 0, []string{"--port=7000", "--ipalloc-range=10.64.0.0/12"}, "ok ports: TCP and UDP 7000", "ok addresses: 10.64.0.0/12")
 
 	// A firewall that drops by default, as distributions ship it.
@@ -61,7 +61,7 @@ func TestCheck(t *testing.T) {
 		}
 	}
 	nft("tcp dport 22 accept")
-	checked(t, h3, 0, nil, "warning firewall: table inet filter, chain input: what no rule allows is dropped, and none allows TCP 6783")
+	checked(t, h3, 0, nil, "warning firewall: table inet filter, chain input: the firewall drops by default, and no rule allows TCP 6783")
 	checked(t, h1, 1, []string{"--port=7000", "--ipalloc-range=", h3.IP + ":6783"}, "problem 10.99.0.3:6783: no answer from TCP")
 
 	// With a running daemon, check examines that daemon and its peers.
@@ -156,8 +156,8 @@ func TestCheckFirewall(t *testing.T) {
 		{input + "tcp dport 6783 accept; tcp dport 6783 drop", "ok "},
 		{input + "tcp dport { 22, 6700-6782 } drop; ip saddr 192.0.2.1 drop; ct state invalid drop; iifname lo tcp dport 6783 drop", "ok "},
 		{input + "meta l4proto tcp socket transparent 0 drop", "ok "},
-		{input + "goto deny", "warning chain deny: what no rule allows is dropped"},
-		{shut + "tcp dport 6783 accept", "warning none allows UDP 6783 and UDP 6784:"},
+		{input + "goto deny", "warning chain deny: the firewall drops by default"},
+		{shut + "tcp dport 6783 accept", "warning no rule allows UDP 6783 and UDP 6784:"},
 		{shut + "ip saddr 10.0.0.0/8 meta l4proto { tcp, udp } th dport { 6783, 6784 } accept; meta nfproto ipv6 accept", "ok "},
 	} {
 		try("nft -f -", "flush ruleset\ntable inet f {\nchain deny { drop; }\nchain c { "+c[0]+"\n}\n}\n", c[1])
@@ -172,7 +172,7 @@ func TestCheckFirewall(t *testing.T) {
 			{"ACCEPT", "-A OUTPUT -p udp --dport 6783:6784 -j DROP", "warning drops UDP 6783 and UDP 6784:"},
 			{"ACCEPT", "-A INPUT -s 192.0.2.1 -p tcp --dport 6783 -j DROP", "warning drops TCP 6783 of some hosts"},
 			{"ACCEPT", "-A INPUT -p tcp ! --dport 6783 -j DROP\n-A INPUT -p udp --dport 6783 -j LOG\n-A own -p udp --dport 6783 -j DROP", "ok "},
-			{"DROP", "-A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT\n-A INPUT -p tcp --dport 16783 -j ACCEPT", "warning none allows TCP 6783"},
+			{"DROP", "-A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT\n-A INPUT -p tcp --dport 16783 -j ACCEPT", "warning no rule allows TCP 6783"},
 			{"DROP", "-A INPUT -p tcp --dport 6783 -m conntrack --ctstate NEW -j ACCEPT\n-A INPUT -p udp -m multiport --dports 6783,6784 -j ACCEPT", "ok "},
 		} {
 			try(program, "*filter\n:INPUT "+c[0]+" [0:0]\n:own - [0:0]\n"+c[1]+"\nCOMMIT\n", c[2])

@@ -195,7 +195,7 @@ func TestCNICalls(t *testing.T) {
 		}
 		good(t, ran(h.call(t, "weave-net", "CHECK", config("1.0.0", `,"prevResult":`+r.Stdout), env...)))
 		must(t, ns.DelAddr("eth0", got.IPs[0].Address))
-		fails(101, "has not the address 10.40.1.7/24", "CHECK", config("1.0.0", `,"prevResult":`+r.Stdout), env...)
+		fails(101, "no longer has the address 10.40.1.7/24", "CHECK", config("1.0.0", `,"prevResult":`+r.Stdout), env...)
 	})
 	t.Run("gc", func(t *testing.T) {
 		valid := `,"cni.dev/valid-attachments":[{"containerID":"c1","ifname":"eth0"}]`

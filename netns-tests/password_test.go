@@ -195,5 +195,5 @@ func TestPasswordRefusals(t *testing.T) {
 	for i := range 7 {
 		run(t, with, "password", "add", fmt.Sprint("more ", i))
 	}
-	refused(t, with, 1, "which is the most", "password", "add", "yet another")
+	refused(t, with, 1, "which is the limit", "password", "add", "yet another")
 }

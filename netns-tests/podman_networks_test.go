@@ -94,7 +94,7 @@ func TestPodmanNetworks(t *testing.T) {
 	t.Run("refused", func(t *testing.T) {
 		web := podmanAddress(t, one, "web", "shop")
 		bad(t, run(two, "shop", "--ip", web, lab.ImageName, "true"), "is in use")
-		bad(t, run(two, "shop", "--ip", "192.0.2.1", lab.ImageName, "true"), "is not of the network shop")
+		bad(t, run(two, "shop", "--ip", "192.0.2.1", lab.ImageName, "true"), "is outside the network shop")
 		bad(t, two.Podman("network", "create", "-d", "weave", "--subnet", subnet(two), "other"), "overlaps")
 		bad(t, two.Podman("network", "create", "-d", "weave", "--subnet", "10.0.0.0/10", "other"), "overlaps")
 		bad(t, one.Podman("network", "rm", "shop"), "being used")

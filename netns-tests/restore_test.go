@@ -63,10 +63,10 @@ func TestInterfacesAreFoughtFor(t *testing.T) {
 	launch(t, h)
 	eventually(t, settle, func() error {
 		system(t, h.NS, "ip", "link", "set", "weave", "down")
-		if !strings.Contains(h.Log(), "somebody keeps changing weave's interfaces") {
+		if !strings.Contains(h.Log(), "another program keeps changing weave's interfaces") {
 			return errors.New("the log does not say that somebody keeps interfering")
 		}
 		return nil
 	})
-	matches(t, h, nil, `Interference: somebody on this host keeps changing weave's interfaces`)
+	matches(t, h, nil, `Interference: another program on this host keeps changing weave's interfaces`)
 }

@@ -349,7 +349,7 @@ func TestServiceRefusals(t *testing.T) {
 		{"given twice", []string{"export", "80", ip + ":80", ip + ":80"}},
 		{"and not the name db", []string{"export", "db", ip + ":80"}},
 		{"has a name", []string{"import", "80", ip + ":80"}},
-		{"of weave itself", []string{"export", "6783", ip + ":80"}},
+		{"used by weave itself", []string{"export", "6783", ip + ":80"}},
 		{"in no subnet", []string{"export", "80", "10.99.0.1:80"}},
 		{"no service 80", []string{"bind", "80", ip + ":80"}},
 		{"no service db", []string{"remove", "db"}},
@@ -361,7 +361,7 @@ func TestServiceRefusals(t *testing.T) {
 		t.Error(r)
 	}
 	refused(t, one, 1, "'weave service bind'", "service", "export", "80", ip+":80")
-	refused(t, one, 1, "is that of service 80", "service", "export", one.IP+":80", ip+":80")
+	refused(t, one, 1, "is used by service 80", "service", "export", one.IP+":80", ip+":80")
 	lists(t, one, "export tcp 80 nobody:80 - down")
 	ctx, cancel := context.WithTimeout(t.Context(), soon)
 	defer cancel()

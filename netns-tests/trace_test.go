@@ -53,7 +53,7 @@ func traceCases(n *clientNet) []traceCase {
 		{name: "ping by IPv6", cause: "none", v6: true, port: "icmp", hosts: "31"},
 		{name: "ping is dropped and TCP is not", cause: "none", says: "mtu computed", hosts: "12", plant: destinationFilter("input", "meta l4proto icmp drop")},
 		{name: "TCP adapts to a small MTU", cause: "none", says: "packets of 1000 bytes pass", hosts: "12", plant: inDestination("ip link set ethwe mtu 1000")},
-		{name: "port is redirected", cause: "none", says: "the probe got past a step that fails", plant: func(p *tracePair) {
+		{name: "port is redirected", cause: "none", says: "the probe passed a step that was reported as failing", plant: func(p *tracePair) {
 			p.port = "82"
 			p.sh(p.to.NS, `nft "table ip t { chain c { type nat hook prerouting priority -100; tcp dport 82 redirect to 80; }; }"`)
 		}},

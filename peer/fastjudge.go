@@ -204,7 +204,7 @@ func (p *fastPeer) broken() bool { return p.missed > fastLost && p.denials >= fa
 func (f *FastPaths) watch(now time.Time, p *fastPeer, passed time.Duration) {
 	switch p.missed += passed; {
 	case p.Encrypt != p.encrypted:
-		f.fail(now, p, "it has to be protected otherwise")
+		f.fail(now, p, "its encryption has changed")
 	case p.at != p.At && !slices.Contains(p.Froms, p.at):
 		f.fail(now, p, "its address has changed")
 	case p.broken():

@@ -11,7 +11,7 @@ import (
 // Reasons for refusing a connection, shown to users.
 const (
 	textOurself = "cannot connect to ourself"
-	textNoKey   = "the record in its hello is not of the key its connection was made with"
+	textNoKey   = "the record in its hello does not match the key of its connection"
 	textShunned = " was launched without the network's password: 'weave stop' there, and launch it with the password"
 )
 

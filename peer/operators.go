@@ -147,7 +147,7 @@ func (m *Mesh) issue(n Name, all ...decision) RulingResult {
 	m.applyRulings(0, all...)
 	for _, d := range all {
 		if m.topo.rulings[d.key] != d.Ruling {
-			return RulingResult{Fault: fmt.Sprintf("%d hosts are expelled, which is the most: change the password instead", maxRulings)}
+			return RulingResult{Fault: fmt.Sprintf("%d hosts are expelled, which is the limit: change the password instead", maxRulings)}
 		}
 	}
 	return RulingResult{Peer: n}

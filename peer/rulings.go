@@ -95,7 +95,7 @@ func (m *Mesh) applyRulings(from ConnID, all ...decision) {
 		r := m.topo.rulings[k]
 		switch {
 		case !r.Refused:
-			m.event(LevelInfo, "peer "+Label(r.Name, r.Nickname)+" may be in the network again")
+			m.event(LevelInfo, "peer "+Label(r.Name, r.Nickname)+" may join the network again")
 		case k == m.cfg.Identity.PublicKey():
 			m.event(LevelWarn, "this host"+textExpelled)
 		default:

@@ -219,7 +219,7 @@ func TestTooManyNames(t *testing.T) {
 	}
 	b := newBench(t, cfg)
 	b.join(1, newRemote(2), "")
-	if !strings.Contains(b.closed(1), "names of peers are known here, which is the most") {
+	if !strings.Contains(b.closed(1), "names of peers are known here, which is the limit") {
 		t.Errorf("closed: %q", b.closed(1))
 	}
 }

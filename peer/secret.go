@@ -134,7 +134,7 @@ func AddSecret(list []Secret, s Secret) ([]Secret, error) {
 		return list, fmt.Errorf("password %s is accepted already", s.ID)
 	}
 	if len(list) >= maxSecrets {
-		return list, fmt.Errorf("%d passwords are accepted, which is the most: retire one first", len(list))
+		return list, fmt.Errorf("%d passwords are accepted, which is the limit: retire one first", len(list))
 	}
 	return append(slices.Clip(list), s), nil
 }
@@ -165,7 +165,7 @@ type Invitation struct {
 const invitationBytes = 16
 
 // ErrInvitation is returned for text that is not an invitation.
-var ErrInvitation = errors.New("this is no invitation: 'weave invite', on a host of the network, prints the whole command")
+var ErrInvitation = errors.New("this is not an invitation: 'weave invite', on a host of the network, prints the whole command")
 
 var invitationDigits = base32.StdEncoding.WithPadding(base32.NoPadding)
 

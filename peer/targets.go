@@ -14,7 +14,7 @@ const (
 	secondPort      = 2 * time.Second
 	secondPortLater = 30 * time.Second
 
-	textSecondDaemon = "the network there has another daemon of this machine: give the port if this one is to join it too"
+	textSecondDaemon = "another daemon of this machine is in that network already: give the port if this daemon should join it too"
 )
 
 // addressesOf returns the addresses, "host:port", at which a target is dialled, or nil if it is malformed.

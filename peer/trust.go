@@ -66,7 +66,7 @@ func (m *Mesh) pin(r *Record) string {
 	}
 	if len(m.topo.pins) >= maxPins {
 		m.counters.TooMany++
-		return fmt.Sprintf("%d names of peers are known here, which is the most: names are forgotten %d days after their last use",
+		return fmt.Sprintf("%d names of peers are known here, which is the limit: names are forgotten %d days after their last use",
 			maxPins, pinLife/day)
 	}
 	m.topo.pins[r.Name] = r.Key

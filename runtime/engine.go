@@ -167,7 +167,7 @@ func IsEngineID(id string) bool {
 const maxBacklog = 1 << 16
 
 var (
-	errSlow  = errors.New("too many events wait for their receiver")
+	errSlow  = errors.New("too many events are waiting to be processed")
 	errEnded = errors.New("the engine ended the stream of events")
 )
 

@@ -46,7 +46,7 @@ func (p *Planner) First(ctx context.Context) (Plan, error) {
 	case ctx.Err() != nil:
 		return Plan{}, ctx.Err()
 	case unavailable(err):
-		p.Log.Warn("the API server is away; going on with the nodes and the range of the last start", "err", err)
+		p.Log.Warn("cannot reach the API server; using the nodes and the range of the last start", "err", err)
 		p.saved = &last
 		return last, nil
 	}
@@ -64,7 +64,7 @@ func (p *Planner) Outdated(ctx context.Context) bool {
 	}
 	now, err := p.fetch(ctx, func(error) {})
 	if err != nil && ctx.Err() == nil {
-		p.Log.Warn("the ranges of the last start stay in use", "err", err)
+		p.Log.Warn("cannot read the cluster's address ranges; those of the last start stay in use", "err", err)
 	}
 	return err == nil && (now.Range != last.Range || now.Part != last.Part || now.V6() != last.V6())
 }
@@ -75,7 +75,7 @@ func (p *Planner) fetch(ctx context.Context, onRetry func(error)) (Plan, error) 
 		plan, err := p.Cluster.Plan(ctx, p.Wanted)
 		if err == nil {
 			if err := p.Cache.savePlan(plan); err != nil {
-				p.Log.Warn("without the API server this node will not start again", "err", err)
+				p.Log.Warn("cannot save the cluster's nodes and ranges; this node will need the API server to start again", "err", err)
 			}
 		}
 		if !unavailable(err) || ctx.Err() != nil {

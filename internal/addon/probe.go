@@ -54,7 +54,7 @@ func (p *Probe) Serve(ctx context.Context, path string) error {
 	_ = os.Remove(path)
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		return fmt.Errorf("the socket for probes: %w", err)
+		return fmt.Errorf("open the socket for probes: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	for {
@@ -63,7 +63,7 @@ func (p *Probe) Serve(ctx context.Context, path string) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			return fmt.Errorf("the socket for probes: %w", err)
+			return fmt.Errorf("open the socket for probes: %w", err)
 		}
 		go p.answer(ctx, conn)
 	}

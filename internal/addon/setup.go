@@ -45,14 +45,14 @@ func AwaitPeers(ctx context.Context, daemon *api.Client, count int) {
 // Run keeps the plugin and its configuration installed until ctx ends. It leaves them in place, because pods start and stop while weave
 // restarts.
 func (p *CNIInstaller) Run(ctx context.Context) {
-	p.Probe.Set("cni", "the plugin for containers is not installed yet")
+	p.Probe.Set("cni", "the CNI plugin is not installed yet")
 	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
 		switch err := p.ensure(ctx); {
 		case ctx.Err() != nil:
 		case err == nil && p.Probe.Set("cni", ""):
 			p.Log.Info("pods of this node get their network from weave")
 		case err != nil && p.Probe.Set("cni", err.Error()):
-			p.Log.Error("pods of this node get no network from weave", "err", err.Error())
+			p.Log.Error("cannot install the CNI plugin; pods of this node get no network from weave", "err", err.Error())
 		}
 	}
 }

@@ -76,9 +76,9 @@ func (w *Watch) followNodes(ctx context.Context) {
 		},
 		OnError: func(err error) {
 			if err != nil {
-				w.Log.Warn("the API server is away; everything stays as it is", "err", err)
+				w.Log.Warn("cannot reach the API server; keeping the last known state", "err", err)
 			} else {
-				w.Log.Info("the API server is back")
+				w.Log.Info("the API server is reachable again")
 			}
 		},
 	}
@@ -104,7 +104,7 @@ func (w *Watch) reconcile(ctx context.Context) {
 			w.Log.Warn("cannot pass all nodes to the daemon; trying again", "err", err)
 		}
 		if err := w.reclaim(ctx, nodes); err != nil && ctx.Err() == nil {
-			w.Log.Warn("the addresses of a deleted node are not taken over yet", "err", err)
+			w.Log.Warn("cannot reclaim the addresses of a deleted node; trying again", "err", err)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func (w *Watch) connect(ctx context.Context, nodes []*kubernetes.Node) error {
 		if !w.everSeen[n.Name] {
 			w.everSeen[n.Name] = true
 			if err := w.Cache.save(nodesFile, w.everSeen); err != nil {
-				w.Log.Warn("the names of nodes cannot be saved; after a restart the addresses of deleted ones may stay theirs", "err", err)
+				w.Log.Warn("cannot save the names of nodes; after a restart, the addresses of deleted nodes may not be reclaimed", "err", err)
 			}
 		}
 	}
@@ -233,7 +233,7 @@ func (w *Watch) followPasswords(ctx context.Context) {
 		case err != nil || slices.Equal(now, want):
 		case len(now) == 0:
 			want, settled = nil, true
-			w.Log.Warn("the Secret has no password any more: the one before stays, as a network does not go back to clear text")
+			w.Log.Warn("the Secret has no password any more; keeping the previous one, so that traffic stays encrypted")
 		default:
 			want, since, sent, settled = now, time.Now(), false, false
 		}
@@ -253,7 +253,7 @@ func (w *Watch) follow(ctx context.Context, want []string, only bool) (waiting s
 	defer cancel()
 	waiting, err = w.Daemon.FollowPasswords(call, want, only)
 	if err != nil && ctx.Err() == nil {
-		w.Log.Warn("the password is not changed yet", "err", err)
+		w.Log.Warn("cannot apply the Secret's password; trying again", "err", err)
 	}
 	return waiting, err
 }

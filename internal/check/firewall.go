@@ -81,7 +81,7 @@ func describe(t table, b block, packets []packet, port uint16) Finding {
 	remedy := fmt.Sprintf("allow TCP and UDP %d and UDP %d between the hosts", port, port+1)
 	switch {
 	case b.rule == "":
-		return Finding{Warning, topicFirewall, fmt.Sprintf("%s: what no rule allows is dropped, and none allows %s: %s", where, what, remedy)}
+		return Finding{Warning, topicFirewall, fmt.Sprintf("%s: the firewall drops by default, and no rule allows %s: %s", where, what, remedy)}
 	case b.sometimes:
 		return Finding{Warning, topicFirewall, fmt.Sprintf("%s, %s drops %s of some hosts or interfaces: %s", where, b.rule, what, remedy)}
 	}

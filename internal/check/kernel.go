@@ -26,7 +26,7 @@ func kernel(_ context.Context, asked Options) []Finding {
 	case len(missing) == 0:
 		return append(fine(topic, "bridges, veth pairs and VXLAN work"), queues()...)
 	}
-	text := fmt.Sprintf("it makes no interfaces of type %s: modprobe %[1]s, or install the package with all modules", strings.Join(missing, " "))
+	text := fmt.Sprintf("cannot create interfaces of type %s: modprobe %[1]s, or install the package with all modules", strings.Join(missing, " "))
 	if len(missing) == 1 && missing[0] == "vxlan" {
 		return warning(topic, text+". Until then traffic goes through user space")
 	}
@@ -63,7 +63,7 @@ func missingDevices() (missing []string, err error) {
 // queues checks that weave can get a container's DNS queries. It has no finding if so.
 func queues() []Finding {
 	if err := netlink.CheckIntercept(); err != nil {
-		return warning("kernel", fmt.Sprintf("%v. Until it is there, create containers with the options that 'weave dns-args' prints", err))
+		return warning("kernel", fmt.Sprintf("%v. Until that is fixed, create containers with the options that 'weave dns-args' prints", err))
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func userNamespaces() []Finding {
 	if err := sandbox.CheckNamespaces(); err != nil {
 		return problem(topic, oneLine(err))
 	}
-	return fine(topic, "users can have them")
+	return fine(topic, "unprivileged users can create them")
 }
 
 // oneLine joins the lines of an explanation from package sandbox, because scripts expect one line per finding.
@@ -99,7 +99,7 @@ func tunnels(_ context.Context, asked Options) []Finding {
 	defer h.Close()
 	ipsec, wireguard := h.IPsecSupport().IPv4, h.WireGuardSupport()
 	if ipsec != "" && wireguard != "" {
-		return append(found, Finding{Warning, "kernel path", "with a password traffic goes through user space: " + ipsec + "; " + wireguard +
+		return append(found, Finding{Warning, "kernel path", "encrypted traffic goes through user space: " + ipsec + "; " + wireguard +
 			". Load one of them for more speed"})
 	}
 	with := "IPsec"
@@ -116,11 +116,11 @@ func clock(context.Context, Options) []Finding {
 	state, err := unix.Adjtimex(&t)
 	switch {
 	case err != nil:
-		return warning(topic, fmt.Sprintf("cannot be asked: %v", err))
+		return warning(topic, fmt.Sprintf("cannot read its state: %v", err))
 	case t.Time.Sec < 1767225600: // 2026-01-01: older than this program
-		return problem(topic, "it is wrong: set it (timedatectl set-ntp true), as other hosts refuse one whose clock goes back")
+		return problem(topic, "it is wrong: set it (timedatectl set-ntp true). Other hosts refuse a host whose clock goes back")
 	case state == timeError || t.Status&unix.STA_UNSYNC != 0:
-		return warning(topic, "nobody keeps it right: timedatectl set-ntp true. Other hosts refuse one whose clock is set back")
+		return warning(topic, "it is not synchronised: run 'timedatectl set-ntp true'. Other hosts refuse a host whose clock goes back")
 	}
 	return fine(topic, "it is synchronised")
 }

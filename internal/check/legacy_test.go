@@ -30,7 +30,7 @@ func TestSavedRules(t *testing.T) {
 	const remedy = "allow TCP and UDP 6783 and UDP 6784 between the hosts"
 	want := []Finding{
 		{Problem, "firewall", "iptables, table filter, chain user, rule 2 drops TCP 6783: remove it, or before it " + remedy},
-		{Warning, "firewall", "iptables, table filter, chain INPUT: what no rule allows is dropped, and none allows UDP 6784: " + remedy},
+		{Warning, "firewall", "iptables, table filter, chain INPUT: the firewall drops by default, and no rule allows UDP 6784: " + remedy},
 	}
 	if diff := cmp.Diff(want, judge(parseSaved("iptables", saved), 6783)); diff != "" {
 		t.Error(diff)

@@ -51,7 +51,7 @@ func ports(ctx context.Context, asked Options) []Finding {
 		try(network, ":"+strconv.Itoa(asked.Port+i/2), "stop it, or launch with --port", Problem)
 	}
 	for _, at := range asked.Loopback {
-		try("tcp", at, "launch finds another one", Warning)
+		try("tcp", at, "'weave launch' will choose another port", Warning)
 	}
 	if found == nil {
 		return fine(topic, fmt.Sprintf("TCP and UDP %d and UDP %d are free", asked.Port, asked.Port+1))
@@ -68,11 +68,11 @@ func overlaps(_ context.Context, asked Options) []Finding {
 	route, err := config.OverlappingRoute(asked.Range)
 	switch {
 	case err != nil:
-		return warning(topic, fmt.Sprintf("the host's routes cannot be read: %v", err))
+		return warning(topic, fmt.Sprintf("cannot read the host's routes; the range may overlap them: %v", err))
 	case route != "":
-		return problem(topic, fmt.Sprintf("this host reaches %s by another way, which is in the range %s: launch all hosts with another --ipalloc-range", route, asked.Range))
+		return problem(topic, fmt.Sprintf("this host's route to %s overlaps the range %s: launch all hosts with another --ipalloc-range", route, asked.Range))
 	}
-	return fine(topic, fmt.Sprintf("%s leads nowhere else", asked.Range))
+	return fine(topic, fmt.Sprintf("%s overlaps no route of this host", asked.Range))
 }
 
 const engineTime = 3 * time.Second
@@ -88,7 +88,7 @@ func engines(ctx context.Context, asked Options) []Finding {
 		version, err := versionOf(ctx, path)
 		switch {
 		case errors.Is(err, os.ErrPermission):
-			found = append(found, Finding{Warning, name, fmt.Sprintf("this user may not use %s: without that its containers do not join by themselves", path)})
+			found = append(found, Finding{Warning, name, fmt.Sprintf("this user may not use %s, so weave cannot attach the engine's containers automatically", path)})
 		case err != nil:
 			found = append(found, Finding{Warning, name, fmt.Sprintf("it does not answer at %s: start it, or launch with --runtime=none", path)})
 		case older(version, e.Oldest):
@@ -138,7 +138,7 @@ func names(_ context.Context, asked Options) []Finding {
 	const topic = "DNS"
 	raw, err := os.ReadFile(asked.Resolv)
 	if err != nil {
-		return warning(topic, fmt.Sprintf("%v: containers find names of the network only. Name servers can be given by --dns-upstream", err))
+		return warning(topic, fmt.Sprintf("%v: containers can resolve only weave's names. Name servers can be given by --dns-upstream", err))
 	}
 	text, _ := textfile.Decode(raw)
 	var servers []string
@@ -150,7 +150,7 @@ func names(_ context.Context, asked Options) []Finding {
 		}
 	}
 	if len(servers) == 0 {
-		return warning(topic, asked.Resolv+" names no server: containers find names of the network only. Servers can be given by --dns-upstream")
+		return warning(topic, asked.Resolv+" names no server: containers can resolve only weave's names. Servers can be given by --dns-upstream")
 	}
-	return fine(topic, "other names are asked for at "+strings.Join(servers, ", "))
+	return fine(topic, "other names are forwarded to "+strings.Join(servers, ", "))
 }

@@ -54,7 +54,7 @@ func reach(ctx context.Context, asked Options, h Host) []Finding {
 	case errors.Is(err, syscall.ENETUNREACH):
 		return problem("", "no route leads to "+at.Addr().String())
 	case errors.Is(err, syscall.EHOSTUNREACH):
-		found = problem("", at.Addr().String()+" is not there, or a firewall refuses TCP "+strconv.Itoa(h.Port)+": allow it there and on the way")
+		found = problem("", at.Addr().String()+" is down, or a firewall refuses TCP "+strconv.Itoa(h.Port)+": allow it there and on the way")
 	default:
 		found = problem("", "no answer from TCP "+at.String()+": is the host up? Else allow TCP and UDP "+strconv.Itoa(h.Port)+" there and on the way")
 	}
@@ -79,7 +79,7 @@ func packets(ctx context.Context, at netip.AddrPort) []Finding {
 		try = func(size int) bool { _, ok := probe(ctx, at, size); return ok }
 	} else {
 		found = warning("", "no answer from UDP "+at.String()+": allow it there and on the way, or frames go by TCP, which is slower. "+
-			"An earlier release of weave does not answer: then 'weave status connections' tells after launch")
+			"An earlier release of weave ignores this probe; in that case, see 'weave status connections' after launch")
 	}
 	small, whole := try(64), try(mtu)
 	switch {
@@ -293,7 +293,7 @@ func password(ctx context.Context, asked Options, h Host, at netip.AddrPort) []F
 	case err == nil:
 		return fine("", "it needs no password")
 	case errors.Is(err, control.ErrPassword):
-		return problem("", "it refuses this host's password: use the same on both ('weave password add' changes a daemon that runs)")
+		return problem("", "it refuses this host's password: use the same on both ('weave password add' adds one to a running daemon)")
 	case errors.Is(err, control.ErrPeerHasPassword):
 		return problem("", "it refuses this host, which has no password: 'weave invite' there prints the command for this one, or launch with the same password")
 	case errors.Is(err, control.ErrPeerHasNoPassword):

@@ -80,7 +80,7 @@ func (p *Plugin) ensureDaemon(ctx context.Context) (ours bool) {
 			return true
 		}
 		if err != nil && ctx.Err() == nil {
-			p.Log.Error("weave does not start; trying again", "after", pollInterval, "err", err)
+			p.Log.Error("cannot start weave; trying again", "after", pollInterval, "err", err)
 			p.starting.Store(false) // do not hold requests for a daemon that may never start
 		}
 		p.wait(ctx)
@@ -104,7 +104,7 @@ func (p *Plugin) follow(ctx context.Context) {
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			p.Log.Warn("not connected to the swarm's managers", "err", err)
+			p.Log.Warn("cannot connect to the swarm's managers", "err", err)
 		}
 		cancel()
 	}

@@ -82,7 +82,7 @@ func check(path string, size int64) error {
 	}
 	d, values, err := openDatabase(path, lockTimeout, true)
 	if badHeader(err) {
-		return errors.New("it is no backup of weave, or its beginning is damaged")
+		return errors.New("it is not a backup of weave, or its beginning is damaged")
 	}
 	if err != nil {
 		return err

@@ -95,10 +95,10 @@ func TestBadBackups(t *testing.T) {
 	}
 	rotten := bytes.Replace(raw, []byte("longlong"), []byte("longlang"), 1)
 	for want, backup := range map[string][]byte{
-		"it is empty":              {},
-		"it is no backup of weave": []byte(strings.Repeat("some other file\n", 10000)),
-		"cut short":                raw[:len(raw)/2],
-		"wrong check sum":          rotten,
+		"it is empty":                 {},
+		"it is not a backup of weave": []byte(strings.Repeat("some other file\n", 10000)),
+		"cut short":                   raw[:len(raw)/2],
+		"wrong check sum":             rotten,
 		"it belongs to another": changed(func(tx *bbolt.Tx) error {
 			_ = tx.DeleteBucket(dataBucket)
 			_ = tx.DeleteBucket(metaBucket)

@@ -29,7 +29,7 @@ func Decode(raw []byte) (string, error) {
 	}
 	text := lineEnds.Replace(strings.TrimPrefix(string(raw), Mark))
 	if strings.Contains(text, "\x00") {
-		return text, errors.New("this is no text, or not in UTF-8: save it as UTF-8")
+		return text, errors.New("this is not UTF-8 text: save it as UTF-8")
 	}
 	line := 0
 	for l := range strings.Lines(text) {

@@ -47,7 +47,7 @@ func bigEndian(text string) string {
 // Decode does not guess at invalid text, but still returns its lines.
 func TestDecodeRefuses(t *testing.T) {
 	for raw, want := range map[string]string{
-		"one\r\ntwo\r\nB\xfcro\r\n": "line 3 is not in UTF-8", "one\x00\x00two": "no text",
+		"one\r\ntwo\r\nB\xfcro\r\n": "line 3 is not in UTF-8", "one\x00\x00two": "not UTF-8 text",
 	} {
 		got, err := Decode([]byte(raw))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "save") {

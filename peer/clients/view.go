@@ -31,7 +31,7 @@ func (s *Status) Admitted() bool { return !s.Disabled && !s.Expired && s.Fault =
 // Conflict tells users why a client with c's name, key, address or routes cannot be added. It returns "" if it can.
 func (v *View) Conflict(c *Client) string {
 	if len(v.Clients) >= MaxClients {
-		return fmt.Sprintf("the network has %d clients, which is the most: remove one first", len(v.Clients))
+		return fmt.Sprintf("the network has %d clients, which is the limit: remove one first", len(v.Clients))
 	}
 	var t taken
 	for i := range v.Clients {

@@ -72,7 +72,7 @@ func (t *Transport) watch(ctx context.Context) {
 	})
 	for ctx.Err() == nil {
 		if err := t.poller.wait(t.wakeConn); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.cfg.Log.Error("cannot wait for all control connections together", "err", err)
+			t.cfg.Log.Error("cannot poll the control connections", "err", err)
 			return
 		}
 	}

@@ -36,7 +36,7 @@ func ListenGroup(cfg Config, n int) ([]*Socket, error) {
 			s.closeLight()
 		}
 		if cfg.Log != nil {
-			cfg.Log.Info("light datagrams wait behind others", "network", cfg.Network, "err", err)
+			cfg.Log.Info("cannot open a separate socket for heartbeats and other small datagrams; they may queue behind data", "network", cfg.Network, "err", err)
 		}
 		return group, nil
 	}

@@ -170,7 +170,7 @@ func (c *Call) Expect(name string, addresses []netip.Prefix) error {
 		}
 		at := r.Interfaces[*ip.Interface]
 		if at.Name == name && at.Sandbox == c.Namespace && !slices.Contains(addresses, ip.Address) {
-			return Errorf(CodeChanged, "the interface %s has not the address %s any more", name, ip.Address)
+			return Errorf(CodeChanged, "the interface %s no longer has the address %s", name, ip.Address)
 		}
 	}
 	return nil

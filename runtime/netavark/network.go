@@ -66,7 +66,7 @@ func (n *Network) UnmarshalJSON(text []byte) error {
 	case len(w.Routes) > 0:
 		return errors.New("networks of weave have no routes of their own: leave out --route")
 	case len(w.DNSServers) > 0:
-		return errors.New("weave's name server asks those that the host asks: leave out --dns")
+		return errors.New("weave's name server forwards to the host's name servers: leave out --dns")
 	case w.Interface != "":
 		return errors.New("networks of weave have no interface of their own on the host: leave out --interface-name")
 	}
@@ -99,7 +99,7 @@ func (n *Network) CheckNew() error {
 // prefix converts the range back to the prefix of --ip-range. Podman leaves out its first address and, for IPv4, its last.
 func (r leaseRange) prefix(subnet netip.Prefix) (netip.Prefix, error) {
 	if r.Start == nil || r.End == nil {
-		return netip.Prefix{}, errors.New("a range of addresses has a first and a last one")
+		return netip.Prefix{}, errors.New("an address range needs a first and a last address")
 	}
 	first, last := r.Start.Unmap(), r.End.Unmap()
 	for bits := first.BitLen(); bits >= subnet.Bits(); bits-- {

@@ -180,7 +180,7 @@ func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment)
 		h.log.Info("cannot remove the flow cache of an earlier release", "err", err)
 	}
 	if err := h.GuardAll(wanted); err != nil {
-		h.log.Warn("ports of containers are not guarded", "err", err)
+		h.log.Warn("cannot guard containers' ports; containers can forge addresses", "err", err)
 	}
 	return h.ensureBridge(ctx)
 }
@@ -235,7 +235,7 @@ func (h *Host) repairPort(ctx context.Context, a runtime.Attachment) bool {
 	seen := runtime.State{Bridge: bridge, Seen: map[runtime.Identity]runtime.Seen{a.Target.ID: {Port: port}}}
 	steps := runtime.HostSide(runtime.Want{Bridge: bridge, Attachments: []runtime.Attachment{a}}, seen)
 	if _, err := h.perform(ctx, steps, nil, nil); err != nil {
-		h.log.Warn("cannot repair the host's side", "target", a.Target, "err", err)
+		h.log.Warn("cannot repair the host's end of a container's interface", "target", a.Target, "err", err)
 	}
 	return true
 }

@@ -31,7 +31,7 @@ func (h *Host) SetVirtualServices(t runtime.Target, services []runtime.VirtualSe
 		return i >= 0 && (target == to || f.UDP && !slices.Contains(services[i].Targets, target))
 	}
 	if err := errors.Join(s.DeleteFlows(unix.AF_INET, stale), s.releaseWaiting(services)); err != nil {
-		h.log.Debug("connections that began before their service was known will fail", "target", t.Text, "err", err)
+		h.log.Debug("cannot reset connections that began before their service was known; they will fail", "target", t.Text, "err", err)
 	}
 	return nil
 }

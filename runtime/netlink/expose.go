@@ -94,7 +94,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 			return nil, fmt.Errorf("add address %s: %w", p, err)
 		}
 		if err := h.ns.Send(link.Attrs().Index, runtime.Announcement(macOf(link), p.Addr())); err != nil {
-			h.log.Debug("an address was not announced", "address", p, "err", err)
+			h.log.Debug("cannot announce an address", "address", p, "err", err)
 		}
 	}
 	return append(warnings, h.overlaps(fresh)...), nil
@@ -126,11 +126,11 @@ func (h *Host) refuseConflicts(fresh []netip.Prefix) error {
 	for _, p := range fresh {
 		a, found := runtime.Conflict(p, h.cfg.Bridge, host)
 		if found && strings.HasPrefix(a.Device, "weave") && h.isBridge(a.Device) {
-			return fmt.Errorf("%w: %s, by %s of %s, which is of another weave on this host. If both networks have to have the same addresses, run one of the two as an ordinary "+
+			return fmt.Errorf("%w: %s, by %s of %s, which belongs to another weave on this host. If both networks need the same addresses, run one of the two as an ordinary "+
 				"user or in a network namespace of its own, and join them by 'weave service export' here and 'import' there", ErrConflict, a.Prefix.Masked(), a.Prefix.Addr(), a.Device)
 		}
 		if found {
-			return fmt.Errorf("%w: %s, by %s of %s; it would lose what it reaches there: choose an address of another subnet than %s",
+			return fmt.Errorf("%w: %s, by %s of %s; its routes there would break: choose an address outside %s",
 				ErrConflict, a.Prefix.Masked(), a.Prefix.Addr(), a.Device, p)
 		}
 	}
@@ -145,7 +145,7 @@ func (h *Host) tuneExposed(want []netip.Prefix) {
 	}
 	for _, k := range keys {
 		if err := h.ns.SetSysctl(strings.ReplaceAll(k[0], "%", h.cfg.Bridge), k[1]); err != nil {
-			h.log.Debug("a sysctl was not set", "key", k[0], "err", err)
+			h.log.Debug("cannot set a sysctl", "key", k[0], "err", err)
 		}
 	}
 }
@@ -190,7 +190,7 @@ func (h *Host) enableForwarding(want []netip.Prefix) []string {
 			err = errors.Join(f.first(), h.ns.SetSysctl(f.key, "1"))
 		}
 		if err != nil {
-			warnings = append(warnings, fmt.Sprintf("the host does not forward packets, so that containers reach no further than it: %v; set %s=1", err, f.key))
+			warnings = append(warnings, fmt.Sprintf("cannot enable IP forwarding, so containers reach nothing beyond this host: %v; set %s=1", err, f.key))
 			continue
 		}
 		h.log.Info("the host now forwards packets", "sysctl", f.key)

@@ -74,7 +74,7 @@ func (h *Host) cacheFlows(port string, station runtime.MAC) {
 	f := &h.flows
 	if f.cache == nil && f.refused == nil {
 		if f.refused = h.loadFlows(); f.refused != nil {
-			h.log.Info("all frames cross the bridge", "err", f.refused)
+			h.log.Info("cannot load the flow cache; all frames cross the bridge", "err", f.refused)
 		}
 		defer h.updateFlows()
 	}
@@ -86,7 +86,7 @@ func (h *Host) cacheFlows(port string, station runtime.MAC) {
 		err = f.cache.Add(link, station)
 	}
 	if err != nil && !netns.IsGone(err) {
-		h.log.Info("a container's frames all cross the bridge", "err", err)
+		h.log.Info("cannot add a container to the flow cache; all its frames cross the bridge", "err", err)
 	}
 }
 

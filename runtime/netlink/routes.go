@@ -46,7 +46,7 @@ func (h *Host) overlaps(addresses []netip.Prefix) []string {
 	}
 	routes, err := h.ns.routes()
 	if err != nil {
-		h.log.Warn("cannot tell whether addresses overlap with routes", "err", err)
+		h.log.Warn("cannot read the host's routes; new addresses may overlap them", "err", err)
 	}
 	return runtime.Overlaps(addresses, routes, h.cfg.Bridge)
 }

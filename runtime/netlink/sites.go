@@ -157,7 +157,7 @@ func (h *Host) safeSites(bridge vnl.Link, seen []runtime.Site) ([]runtime.Site, 
 			safe = append(safe, s.Site)
 		}
 		if why != "" && !s.refused {
-			h.log.Warn("this host gets no route to a site, but its containers do", "site", s.Subnet, "why", why)
+			h.log.Warn("cannot add the host's route to a site; only its containers reach the site", "site", s.Subnet, "why", why)
 		}
 		h.sites[i].refused = why != ""
 	}

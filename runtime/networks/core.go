@@ -347,9 +347,9 @@ func (c *Core) conflict(n *Network, others []*network) (winner, why string) {
 	switch whole := c.cfg.Range; {
 	case !whole.IsValid():
 	case n.Shared && !within(n.Subnet, whole):
-		return "", fmt.Sprintf("the subnet %v of a shared network should be part of %v, which its containers' addresses are from", n.Subnet, whole)
+		return "", fmt.Sprintf("the subnet %v of a shared network should be part of %v, the address range of the default network", n.Subnet, whole)
 	case !n.Shared && n.Subnet.Overlaps(whole):
-		return "", fmt.Sprintf("the subnet %v overlaps %v, which addresses on the common Ethernet are from", n.Subnet, whole)
+		return "", fmt.Sprintf("the subnet %v overlaps %v, the address range of the default network", n.Subnet, whole)
 	}
 	return "", ""
 }

@@ -148,11 +148,11 @@ func (n *Network) check() error {
 	case len(n.Name) > MaxName || !nameText.MatchString(n.Name):
 		return fmt.Errorf("the name %.140q should be 1 to %d letters, digits, dots, hyphens and underscores, beginning with a letter or digit", n.Name, MaxName)
 	case len(n.Engine) > MaxName || len(n.Host) > 256 || !utf8.ValidString(n.Engine+n.Host):
-		return errors.New("the names of the engine and the host are too long, or no text")
+		return errors.New("the names of the engine and the host are too long, or not valid text")
 	case !n.Subnet.Addr().Is4() || n.Subnet != n.Subnet.Masked() || n.Subnet.Bits() < 8 || n.Subnet.Bits() > 30:
-		return fmt.Errorf("the subnet %v should be of IPv4, with 8 to 30 bits and no address within, such as 10.48.0.0/20", n.Subnet)
+		return fmt.Errorf("the subnet %v should be IPv4, with 8 to 30 prefix bits and no host bits, such as 10.48.0.0/20", n.Subnet)
 	case n.Subnet6.IsValid() && (!n.Subnet6.Addr().Is6() || n.Subnet6.Addr().Is4In6() || n.Subnet6 != n.Subnet6.Masked() || n.Subnet6.Bits() < 8 || n.Subnet6.Bits() > 126):
-		return fmt.Errorf("the IPv6 subnet %v should have 8 to 126 bits and no address within, such as fd12:3456:789a::/64", n.Subnet6)
+		return fmt.Errorf("the IPv6 subnet %v should have 8 to 126 prefix bits and no host bits, such as fd12:3456:789a::/64", n.Subnet6)
 	case n.Range.IsValid() && (n.Range != n.Range.Masked() || !within(n.Range, n.Subnet)):
 		return fmt.Errorf("the address range %v should be part of the subnet %v", n.Range, n.Subnet)
 	case n.Gateway.IsValid() && !n.Subnet.Contains(n.Gateway):
@@ -167,7 +167,7 @@ func (n *Network) check() error {
 	for _, pairs := range []map[string]string{n.Options, n.Labels} {
 		for k, v := range pairs {
 			if size += len(k) + len(v); !utf8.ValidString(k + v) {
-				return fmt.Errorf("the option or label %q is no text", k)
+				return fmt.Errorf("the option or label %q is not valid text", k)
 			}
 		}
 		if len(pairs) > MaxPairs {

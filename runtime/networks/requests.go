@@ -48,7 +48,7 @@ func (c *Core) complete(n *Network, in Create, live []*network) (fault string) {
 	n.ID = hex.EncodeToString(id[:])
 	if n.Segment = 0; !n.Shared {
 		if n.Segment = freeSegment(n.Name, segments(live)); n.Segment == 0 {
-			return fmt.Sprintf("there are %d networks, and no more can be apart from others; remove one", LastSegment)
+			return fmt.Sprintf("there are %d isolated networks, which is the limit; remove one", LastSegment)
 		}
 	}
 	if in.IPv6 && !n.Subnet6.IsValid() {

@@ -193,7 +193,7 @@ func serve[Request, Reply any](s *Server, timeout time.Duration, do func(context
 			got.err = context.DeadlineExceeded
 		}
 		if errors.Is(got.err, context.DeadlineExceeded) || errors.Is(got.err, context.Canceled) {
-			got.err = fmt.Errorf("weave could not do it within %v; try again, and see 'weave status' (%w)", timeout, got.err)
+			got.err = fmt.Errorf("weave did not finish within %v; try again, and see 'weave status' (%w)", timeout, got.err)
 		}
 		if got.err != nil {
 			s.log.Info("refused a request of dockerd", "what", r.URL.Path, "err", got.err)

@@ -102,7 +102,7 @@ func (x *exchange) request(c runtime.Container, img image) runtime.Request {
 	x.warnings = runtime.IgnoredSettings(c, all)
 	request, err := runtime.RequestOf(c, all)
 	if err != nil {
-		x.cfg.Log.Warn("a container is left alone", "name", c.Name, "err", err)
+		x.cfg.Log.Warn("cannot read a container's network settings; weave will not attach it", "name", c.Name, "err", err)
 		x.warnings = append(x.warnings, "weave does not attach this container: "+err.Error())
 		return runtime.Request{}
 	}

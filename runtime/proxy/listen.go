@@ -181,7 +181,7 @@ func (t TLS) config() (*tls.Config, error) {
 	}
 	pem, err := textfile.PEM(t.CA)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the CA that clients' certificates are to be of: %w", err)
+		return nil, fmt.Errorf("cannot read the CA for client certificates: %w", err)
 	}
 	cfg.ClientCAs, cfg.ClientAuth = x509.NewCertPool(), tls.RequireAndVerifyClientCert
 	if !cfg.ClientCAs.AppendCertsFromPEM(pem) {

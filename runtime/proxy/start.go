@@ -80,11 +80,11 @@ func (p *Proxy) awaitAttach(ctx context.Context, c call, status int) *reply {
 		return nil
 	}
 	if limited.Err() != nil {
-		p.cfg.Log.Warn("a container that was started waits to be attached", "container", c.id, "since", p.cfg.AttachLimit)
+		p.cfg.Log.Warn("a started container is still waiting to be attached", "container", c.id, "since", p.cfg.AttachLimit)
 		return nil
 	}
 	text := fmt.Sprintf("weave cannot attach container %s: %v", c.id, err)
-	p.cfg.Log.Warn("a container that was started is not attached", "container", c.id, "err", err)
+	p.cfg.Log.Warn("cannot attach a started container", "container", c.id, "err", err)
 	if status != http.StatusNotModified {
 		if err := p.engine.end(ctx, c, "kill", "", http.StatusConflict); err != nil {
 			p.cfg.Log.Warn("cannot kill a container that is not attached", "container", c.id, "err", err)

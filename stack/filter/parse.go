@@ -101,7 +101,7 @@ func (p *parser) parse(text string) (*Document, error) {
 		return nil, Faults{{0, fmt.Sprintf("a policy has at most %d bytes, this one has %d", MaxText, len(text))}}
 	}
 	if !utf8.ValidString(text) {
-		return nil, Faults{{0, "a policy is a text in UTF-8, and this is none"}}
+		return nil, Faults{{0, "the policy is not UTF-8 text"}}
 	}
 	for line := range strings.Lines(text) {
 		p.line++
@@ -416,7 +416,7 @@ func (p *parser) operand(text string) (int, bool) {
 			o.Terms = append(o.Terms, Term{Subnets: []netip.Prefix{s}})
 		case part == "*":
 			good = false
-			p.fault("* stands for everybody, and alone")
+			p.fault("* matches everything and cannot be part of a list")
 		case strings.ContainsAny(part, "/:"):
 			good = false
 			p.fault("%v", err)

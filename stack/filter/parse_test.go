@@ -80,7 +80,7 @@ line 20: there is no group "client"; for WireGuard clients, define one: 'group N
 	}
 	for text, want := range map[string]string{
 		"":                                   "there is no 'default allow' or 'default deny'",
-		"default deny\xff":                   "a policy is a text in UTF-8, and this is none",
+		"default deny\xff":                   "the policy is not UTF-8 text",
 		strings.Repeat("#", MaxText+1):       "a policy has at most 196608 bytes, this one has 196609",
 		strings.Repeat("what\n", 30):         "and 11 more",
 		"default deny\nallow a/b -> *\n":     `line 2: invalid subnet "a/b", should be like 10.32.1.0/24 or fd00:1::/64`,

@@ -38,7 +38,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 	r, err := http.ReadRequest(b.r)
 	if err != nil {
 		if !errors.Is(err, io.EOF) {
-			refuseHTTP(b, http.StatusBadRequest, "the request makes no sense")
+			refuseHTTP(b, http.StatusBadRequest, "the request is malformed")
 		}
 		return
 	}

@@ -95,7 +95,7 @@ func (l *Loop) Inherit(ctx context.Context, port, ownerID string, places Places)
 			continue
 		}
 		if _, err := l.claim(ctx, ipam.Claim{OwnerID: ownerID, CIDR: f.Address, Container: true, Assume: true, From: f.ownerID()}); err != nil {
-			l.log.Debug("an address on an interface was not taken over", "address", f.Address, "ident", ownerID, "err", err)
+			l.log.Debug("cannot claim an address found on an interface", "address", f.Address, "owner", ownerID, "err", err)
 		}
 	}
 }

@@ -61,7 +61,7 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 	self.Range, self.Init, self.ReclaimAfter, self.Rand = cfg.Range, cfg.Init, cfg.ReclaimAfter, coreloop.NewRand()
 	for _, s := range st.List(ipamPrefix) {
 		if err := self.Saved.Restore(strings.TrimPrefix(s.Key, ipamPrefix), s.Value); err != nil {
-			log.Warn("part of what was saved about addresses is unreadable and ignored", "err", err)
+			log.Warn("cannot read part of the saved address allocations; ignoring it", "err", err)
 		}
 	}
 	l := &Loop{core: ipam.New(self), Cfg: cfg, mesh: m, log: log}

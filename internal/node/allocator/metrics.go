@@ -14,7 +14,7 @@ var (
 	descPendingClaims    = prometheus.NewDesc("weave_ipam_pending_claims", "Claims that wait.", nil, nil)
 	descStrays           = prometheus.NewDesc("weave_ipam_strays", "Addresses in use here that belong to other peers.", nil, nil)
 	descDisagreements    = prometheus.NewDesc("weave_ipam_disagreements", "Peers with another range or another ring.", nil, nil)
-	descIPAMDropped      = prometheus.NewDesc("weave_ipam_dropped_total", "Messages between allocators let go.", []string{"reason"}, nil)
+	descIPAMDropped      = prometheus.NewDesc("weave_ipam_dropped_total", "Messages between allocators that were dropped.", []string{"reason"}, nil)
 )
 
 // Metrics exports the allocator's view to Prometheus.

@@ -122,7 +122,7 @@ func (l *Loop) claimAgain(ctx context.Context, ownerID string, p Place) (netip.P
 	if refused, ok := errors.AsType[*api.StatusError](err); !ok || refused.Code >= 500 {
 		return p.Got, err
 	}
-	l.log.Info("an address that a container had is no longer free; it gets another", "address", p.Got, "ident", ownerID, "why", err)
+	l.log.Info("a container's previous address is no longer free; it gets another", "address", p.Got, "owner", ownerID, "why", err)
 	return l.AllocateFor(ctx, ownerID, p.Prefix, true)
 }
 
@@ -135,7 +135,7 @@ func (l *Loop) GiveBack(ctx context.Context, ownerID string, list []netip.Prefix
 	defer cancel()
 	for _, p := range list {
 		if err := l.Free(ctx, ownerID, p.Addr()); err != nil {
-			l.log.Debug("an address was not given back", "address", p, "ident", ownerID, "err", err)
+			l.log.Debug("cannot release an address", "address", p, "owner", ownerID, "err", err)
 		}
 	}
 }

@@ -204,7 +204,7 @@ func TestSourceEnforcesItsLimits(t *testing.T) {
 			go serve(other, minute, "", time.Minute)
 		}
 		synctest.Wait()
-		serve(other, minute, "runs 4 such captures already", 0)
+		serve(other, minute, "runs 4 captures for other hosts already", 0)
 		serve(self, minute, "", time.Minute)
 		synctest.Wait()
 		serve(other, endless, "after an hour", time.Hour)

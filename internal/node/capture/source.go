@@ -72,7 +72,7 @@ type Source struct {
 
 // Allow lets other hosts capture for a time from now. Their captures end with the permission.
 func (s *Source) Allow(d time.Duration) {
-	s.Log.Info("the time for which other hosts may capture here is set", "time", d)
+	s.Log.Info("other hosts may capture here for the given time", "time", d)
 	s.mu.Lock()
 	s.Always, s.until = false, time.Now().Add(d)
 	s.mu.Unlock()
@@ -112,7 +112,7 @@ func (s *Source) admit(c *session) error {
 		}
 	}
 	if alike >= most {
-		return fmt.Errorf("%s runs %d such captures already; end one, 'weave log' there lists them", s.Label(s.Self), most)
+		return fmt.Errorf("%s runs %d captures for other hosts already; end one, 'weave log' there lists them", s.Label(s.Self), most)
 	}
 	if s.running == nil {
 		s.running = map[*session]bool{}

@@ -59,7 +59,7 @@ func Open(host Host) *Catalogue {
 	c.live.Store(&map[string]hosting{})
 	for _, s := range c.Store.List(savePrefix) {
 		if err := c.core.Restore(s.Value); err != nil {
-			c.Log.Warn("a saved client is not used; other hosts may have it", "key", s.Key, "err", err)
+			c.Log.Warn("cannot restore a saved client; other hosts may still have it", "key", s.Key, "err", err)
 		}
 	}
 	c.loop = coreloop.New(coreloop.Driver[clients.Input, clients.View, clients.Reply]{

@@ -171,7 +171,7 @@ func (g *Gateway) admit(s *clients.Status) *guest {
 	if g.out == nil {
 		g.out = datapath.NewOutput(g.dp, g.dp.Sockets[0], datapath.ReplyArena, datapath.NumberSessions)
 		if err := g.dp.ReportDestinations(); err != nil {
-			g.Log.Warn("clients may be answered from another address than they contact", "err", err)
+			g.Log.Warn("cannot read the destination address of packets; replies to clients may come from another address", "err", err)
 		}
 	}
 	added := &guest{Client: &datapath.Client{Station: g.stations[s.ID]}, ID: s.ID, Name: s.Name, Key: s.Key, Era: s.Era, identity: id}

@@ -51,7 +51,7 @@ func (l *links) open(resolver netip.Addr) {
 		err = l.serveNames(resolver)
 	}
 	if err != nil {
-		l.log.Warn("clients cannot reach the network through this host", "err", err)
+		l.log.Warn("cannot connect clients to the switch; they cannot reach the network through this host", "err", err)
 		l.close()
 	}
 }
@@ -113,7 +113,7 @@ func (l *links) serveNames(at netip.Addr) error {
 	var server sync.WaitGroup
 	server.Go(func() {
 		if err := serve(ctx); err != nil && ctx.Err() == nil {
-			l.log.Warn("names are no longer served to clients", "err", err)
+			l.log.Warn("the name server for clients failed; they cannot resolve names", "err", err)
 		}
 	})
 	l.undo = append(l.undo, func() { cancel(); server.Wait() })

@@ -39,7 +39,7 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 		}
 		switch {
 		case s.Fault != "":
-			line.State, line.Fault = api.ClientUnusable, "it was added while hosts were apart, and "+s.Fault
+			line.State, line.Fault = api.ClientUnusable, "it was added during a network partition, and "+s.Fault
 		case s.Disabled:
 			line.State = api.ClientDisabled
 		case s.Expired:

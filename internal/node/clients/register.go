@@ -63,7 +63,7 @@ func (c *Catalogue) registerNames(ctx context.Context, all []clients.Status) {
 	}
 	// These names are not saved. After a restart, the catalogue says which are still wanted.
 	if r, err := c.Names.Call(ctx, dns.Add{Records: records}); err == nil && r.Fault != "" {
-		c.Log.Warn("the names of clients were not registered", "err", r.Fault)
+		c.Log.Warn("cannot register the names of clients", "err", r.Fault)
 	}
 }
 
@@ -81,7 +81,7 @@ func (c *Catalogue) freeAddresses(ctx context.Context) {
 	}
 	for owner := range gone {
 		if err := c.Addresses.Free(ctx, owner, netip.Addr{}); err != nil && ctx.Err() == nil {
-			c.Log.Warn("the address of a removed client was not freed", "ident", owner, "err", err)
+			c.Log.Warn("cannot release the address of a removed client", "owner", owner, "err", err)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func (c *Catalogue) check(client *clients.Client) error {
 	}
 	for _, subnet := range c.Subnets() {
 		if i := slices.IndexFunc(client.Routes, subnet.Overlaps); i >= 0 {
-			return fmt.Errorf("the route %s overlaps %s, which containers' addresses are from: a site needs other subnets", client.Routes[i], subnet)
+			return fmt.Errorf("the route %s overlaps %s, the address range of containers: a site needs other subnets", client.Routes[i], subnet)
 		}
 	}
 	return nil

@@ -361,7 +361,7 @@ func ipamOwner(c *cni.Call) string { return "cni-ipam/" + c.Config.Name }
 // Add implements cni.Plugin.
 func (p IPAM) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 	if !c.Config.IPAM.Ours() {
-		return cni.Result{}, cni.Errorf(cni.CodeConfig, "the addresses are %q's to give: \"ipam\" names the plugin that runs", c.Config.IPAM.Type)
+		return cni.Result{}, cni.Errorf(cni.CodeConfig, "\"ipam\" names the plugin %q, so weave's IPAM plugin cannot allocate the addresses", c.Config.IPAM.Type)
 	}
 	req := api.EndpointRequest{EndpointID: endpointID(c), Owner: ipamOwner(c), Namespace: c.Namespace, AddressOnly: true}
 	if err := addresses(c, &req); err != nil {

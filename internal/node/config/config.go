@@ -131,11 +131,11 @@ type PodConfig struct {
 func (c Config) WithDefaults() (Config, error) {
 	switch {
 	case c.AutoMTU && c.Rootless:
-		return c, errors.New("--mtu auto needs root: without it interfaces that are there cannot be changed")
+		return c, errors.New("--mtu auto needs root: a rootless daemon cannot change the MTU of existing interfaces")
 	case c.Pods.Node != "" && c.Rootless:
 		return c, errors.New("network policies of Kubernetes need root: without it there is no bridge to enforce them on")
 	case c.Egress && !c.Rootless:
-		return c, errors.New("--egress is for hosts without root: here 'weave expose' and the kernel lead containers out")
+		return c, errors.New("--egress is for hosts without root: with root, 'weave expose' gives containers a route to the outside")
 	}
 	c.Port = cmp.Or(c.Port, DefaultPort)
 	c.MTU = cmp.Or(c.MTU, DefaultMTU)

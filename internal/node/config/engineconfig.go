@@ -99,7 +99,7 @@ func ParseEngineFlags(choice string, typed map[string]string) (EngineConfig, err
 	for _, name := range wanted {
 		if name == "auto" || name == "none" {
 			if len(wanted) > 1 {
-				return c, fmt.Errorf("invalid --runtime %q: %s stands alone", choice, name)
+				return c, fmt.Errorf("invalid --runtime %q: %s cannot be combined with other values", choice, name)
 			}
 		} else if !slices.ContainsFunc(Engines, func(e Engine) bool { return e.Name == name }) {
 			return c, fmt.Errorf("invalid --runtime %q, should be %s, auto or none", choice, EngineChoices())

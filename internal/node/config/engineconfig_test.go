@@ -17,7 +17,7 @@ func TestParseEngineFlags(t *testing.T) {
 		{"podman,docker", "unix:///d", "unix:///p", "unix:///d unix:///p"},
 		{"docker", "", "", "--runtime=docker needs an endpoint in --docker-api"},
 		{"lxc", "", "", `invalid --runtime "lxc", should be docker, podman, docker,podman, auto or none`},
-		{"docker,auto", "", "", `invalid --runtime "docker,auto": auto stands alone`},
+		{"docker,auto", "", "", `invalid --runtime "docker,auto": auto cannot be combined with other values`},
 		{"auto", ssh, "", `invalid --docker-api "` + ssh + `", should be unix:///path or tcp://host:port`},
 		{"auto", "", "unix://p", `invalid --podman-api "unix://p", should be unix:///path or tcp://host:port`},
 		{"auto", "", "ssh://localhost", "invalid --podman-api: an ssh endpoint should be ssh://user@host[:port]/path/of/the.sock"},

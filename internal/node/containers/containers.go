@@ -85,7 +85,7 @@ func Open(host Host) (*Containers, error) {
 		case err == nil:
 			cs.engines = append(cs.engines, newEngine(kind, endpoint, client, cs.Cfg, cs.Log))
 		case cs.Cfg.Engines.Auto:
-			cs.Log.Info("container engine left out", "engine", kind.Name, "err", err)
+			cs.Log.Info("cannot use a container engine; continuing without it", "engine", kind.Name, "err", err)
 		default:
 			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
 		}
@@ -164,7 +164,7 @@ func UserError(err error) error {
 		}
 	}
 	if errors.Is(err, unix.EXFULL) {
-		return api.BadRequest("the bridge is full: Linux lets it have 1,024 ports, so that a host can have some 1,020 containers on the network")
+		return api.BadRequest("the bridge is full: Linux allows 1,024 ports, so a host can attach about 1,020 containers")
 	}
 	for _, known := range []error{netlink.ErrNoTarget, netlink.ErrForeign, netlink.ErrNoBridge, netlink.ErrConflict, errAmbiguous} {
 		if errors.Is(err, known) {

@@ -156,7 +156,7 @@ func (cs *Containers) awaitSandbox(ctx context.Context, p ports.Port, free strin
 		}
 		there, err := cs.Ports.Moved(ctx, p.Endpoint.ID, to)
 		if err != nil {
-			cs.Log.Info("an interface of Docker's is looked at again when its container runs", "err", err)
+			cs.Log.Info("cannot inspect a Docker endpoint; trying again when its container runs", "err", err)
 			return t, false
 		}
 		if there {
@@ -173,6 +173,6 @@ func (cs *Containers) announceMoved(ctx context.Context, t runtime.Target, mac r
 		err = cs.Bridge.AnnounceIn(t, mac)
 	}
 	if err != nil {
-		cs.Log.Debug("addresses were not announced", "target", t.Text, "err", err)
+		cs.Log.Debug("cannot announce a container's addresses", "target", t.Text, "err", err)
 	}
 }

@@ -149,7 +149,7 @@ func (e *engine) disconnected(err error) {
 	}
 	was := e.state.Load()
 	if e.NoService != nil && was.version == "" && e.absent() { // the usual way to run such an engine
-		e.state.Store(&engineState{reason: "its service is not started, which only 'weave attach NAME' needs"})
+		e.state.Store(&engineState{reason: "its service is not started; only 'weave attach NAME' needs it"})
 		return
 	}
 	if was.connected || (!e.quiet && was.reason != err.Error()) {

@@ -64,7 +64,7 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		}
 		cs.Store.Keep(store.Save{Key: keyDockerSeen, Value: []byte{1}})
 		if err := cs.writeDockerNote(); err != nil {
-			log.Warn("'weave reset' may not find Docker's networks", "err", err)
+			log.Warn("cannot record that Docker uses weave; 'weave reset' may not find Docker's networks", "err", err)
 		}
 		g.Go(func() error { cs.watchStranded(ctx, engine, l.connects); return nil })
 		return nets.Follow(ctx)
@@ -95,7 +95,7 @@ func (cs *Containers) serveNetworks(ctx context.Context, g *errgroup.Group, nets
 	for _, path := range cs.Cfg.Plugin.Sockets {
 		l, err := plugin.Listen(path)
 		if err != nil {
-			log.Warn("Docker does not find weave as a driver of networks", "socket", path, "err", err)
+			log.Warn("cannot open the plugin socket; Docker will not find weave's network driver", "socket", path, "err", err)
 			continue
 		}
 		sockets = append(sockets, l)
@@ -173,7 +173,7 @@ func (cs *Containers) StartSwarm(ctx context.Context, g *errgroup.Group) {
 	})
 	l, err := plugin.Listen(filepath.Join(cs.Cfg.Paths.Run, config.SwarmSocket))
 	if err != nil {
-		log.Warn("networks of a Docker swarm are left out", "err", err)
+		log.Warn("cannot open the swarm plugin's socket; swarm networks will not work", "err", err)
 		return
 	}
 	g.Go(func() error { return swarm.Run(ctx) })

@@ -77,7 +77,7 @@ func (es *Engines) Run(ctx context.Context) error {
 // Abandon lets the proxy's containers start without weave, which is being removed from this host. It must be called after Run has returned.
 func (es *Engines) Abandon() {
 	if err := shim.Release(es.cs.Cfg.Paths.State); err != nil {
-		es.log.Warn("containers of the proxy will wait in vain before they start", "err", err)
+		es.log.Warn("cannot release the wait shim; containers created through the proxy will start only after a timeout", "err", err)
 	}
 }
 
@@ -195,7 +195,7 @@ func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			es.log.Warn("a container cannot be looked at", "id", id, "err", err)
+			es.log.Warn("cannot inspect a container", "id", id, "err", err)
 		}
 		return err
 	}
@@ -206,7 +206,7 @@ func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 	case es.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since
 		return ctx.Err()
 	case c.Shimmed():
-		es.log.Warn("a container cannot be attached, and is killed: it waits for the network", "container", c.Name, "id", id, "err", err)
+		es.log.Warn("a container cannot be attached; killing it, because its command waits for the network", "container", c.Name, "id", id, "err", err)
 		es.killed.set(id, err)
 		if err := e.client.Kill(ctx, id); err != nil && !errors.Is(err, runtime.ErrNoContainer) {
 			es.log.Warn("a container cannot be killed", "container", c.Name, "id", id, "err", err)

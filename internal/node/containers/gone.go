@@ -96,7 +96,7 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 			settled, err = time.Now(), errors.Join(err, cs.settle(ctx))
 		}
 		if err != nil && ctx.Err() == nil {
-			cs.Log.Warn("containers that have ended may still have their addresses", "err", err)
+			cs.Log.Warn("cannot clean up after stopped containers; their addresses may stay allocated", "err", err)
 		}
 	}
 	return nil
@@ -135,7 +135,7 @@ func (cs *Containers) adoptRecorded(ctx context.Context, host string) error {
 				continue
 			}
 			if err := cs.Addresses.ClaimFor(ctx, at.OwnerID(), p, true, true); err != nil {
-				cs.Log.Warn("an attached address cannot be claimed", "address", p, "ident", at.OwnerID(), "err", err)
+				cs.Log.Warn("an attached address cannot be claimed", "address", p, "owner", at.OwnerID(), "err", err)
 			}
 		}
 	}

@@ -254,7 +254,7 @@ func (cs *Containers) watchCheck(ctx context.Context, id string) {
 		err = files.Add(dir)
 	}
 	if err != nil && ctx.Err() == nil {
-		cs.Log.Info("only Podman's service can report a container's health", "id", id, "err", err)
+		cs.Log.Info("cannot watch a container's health check files; its health is known only while Podman's service runs", "id", id, "err", err)
 	}
 	cs.readCheck(ctx, id)
 }
@@ -274,7 +274,7 @@ func (cs *Containers) healthFiles(ctx context.Context) (*podman.HealthWatcher, e
 	h.files = files
 	h.running.Go(func() {
 		if err := files.Run(ctx, func(id string) { cs.later(func(ctx context.Context) { cs.readCheck(ctx, id) }) }); err != nil {
-			cs.Log.Warn("only Podman's service can report containers' health", "err", err)
+			cs.Log.Warn("cannot watch Podman's health check files; health is known only while Podman's service runs", "err", err)
 		}
 	})
 	return files, nil

@@ -67,7 +67,7 @@ func (cs *Containers) inspect(ctx context.Context, onlyKnown bool) {
 			continue
 		}
 		if found[u] = true; !in.found[u] {
-			cs.Log.Info("an interface has an address without a record; it is not allocated while it is there", "address", u.Address, "port", u.Port, "segment", u.Segment)
+			cs.Log.Info("an interface has an address without a record; weave will not allocate it while it is in use", "address", u.Address, "port", u.Port, "segment", u.Segment)
 		}
 	}
 	in.found = found

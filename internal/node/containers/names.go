@@ -62,7 +62,7 @@ func (cs *Containers) register(ctx context.Context, owner string, c *runtime.Con
 func (cs *Containers) recordsOf(owner string, c *runtime.Container, names []string) (records []dns.Record) {
 	for _, name := range names {
 		if _, err := dns.ParseDomain(name); err != nil { // it must not keep the container from starting
-			cs.Log.Warn("a name of a container is left out", "id", owner, "err", err)
+			cs.Log.Warn("cannot register a container's name: it is not a valid DNS name", "id", owner, "err", err)
 		} else if cs.Cfg.Names.Domain.Holds(dns.Canonical(name)) {
 			records = append(records, dns.Record{Name: name, OwnerID: owner})
 		}
@@ -168,7 +168,7 @@ func (cs *Containers) aliasesOf(c runtime.Container, r record) (names []string) 
 	for _, alias := range r.aliases(c) {
 		name := cs.Cfg.Names.Domain.Complete(alias)
 		if _, err := dns.ParseDomain(name); err != nil {
-			cs.Log.Info("an alias of a container cannot be a name here", "container", c.Name, "alias", alias, "err", err)
+			cs.Log.Info("cannot register a container's alias: it is not a valid DNS name", "container", c.Name, "alias", alias, "err", err)
 			continue
 		}
 		names = append(names, name)
@@ -325,7 +325,7 @@ func (cs *Containers) followRename(ctx context.Context, e *engine, id, was strin
 		err = cs.rename(ctx, e, c, was)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {
-		cs.Log.Warn("a renamed container has not got its new name", "id", id, "err", err)
+		cs.Log.Warn("cannot register the new name of a renamed container", "id", id, "err", err)
 	}
 }
 

@@ -44,7 +44,7 @@ func OpenProxy(to *Engines) (*Proxy, error) {
 	case len(cs.Cfg.Proxy.Endpoints.List) == 0:
 		s.off = "weave was launched with --proxy=false"
 	case cs.Cfg.Engines.Auto && !listens(cs.Cfg.Proxy.Endpoints.Like), checkEngineOwner(cs.Cfg.Engines.Docker, cs.Cfg.Rootless) != nil:
-		cs.Log.Info("no Docker for us here yet: its API is proxied as soon as it is", "socket", cs.Cfg.Proxy.Endpoints.Like)
+		cs.Log.Info("Docker is not available to this user yet; the proxy starts when it is", "socket", cs.Cfg.Proxy.Endpoints.Like)
 	default:
 		return s, s.open()
 	}
@@ -77,7 +77,7 @@ func (s *Proxy) open() error {
 	cfg.Endpoints.HTTP2 = p.HTTP2
 	listeners, err := proxy.Listen(cfg.Endpoints)
 	if err != nil && cfg.Implied && !errors.Is(err, syscall.EADDRINUSE) { // the engine's address is not local
-		cs.Log.Info("the proxy listens on its socket, not beside the engine", "engine", cs.Cfg.Engines.Docker, "err", err)
+		cs.Log.Info("cannot listen at the engine's host address; the proxy listens only on its unix socket", "engine", cs.Cfg.Engines.Docker, "err", err)
 		cfg.Endpoints.List = []string{"unix://" + cfg.Endpoints.Socket}
 		listeners, err = proxy.Listen(cfg.Endpoints)
 	}
@@ -85,7 +85,7 @@ func (s *Proxy) open() error {
 		return err
 	}
 	for _, address := range cfg.Open() {
-		cs.Log.Warn("whoever reaches this address can be root on this host; --tlsverify asks for certificates", "address", address)
+		cs.Log.Warn("the proxy does not authenticate clients: anyone who reaches this address can be root on this host; use --tlsverify", "address", address)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +105,7 @@ func (s *Proxy) Run(ctx context.Context) error {
 		case <-s.engine.reached:
 		}
 		if err := s.open(); err != nil { // not fatal: the rest of the daemon works
-			s.cs.Log.Error("Docker's API is not proxied", "err", err)
+			s.cs.Log.Error("cannot start the proxy; Docker's API is not proxied", "err", err)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.off = err.Error()

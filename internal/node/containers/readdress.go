@@ -41,7 +41,7 @@ func (cs *Containers) giveUpShared(ctx context.Context, p location, r *record) {
 	}
 	for i, at := range r.Places {
 		if at.Allocate && at.Got.IsValid() && cs.Addresses.Yields(ctx, p.owner, at.Got) {
-			cs.Log.Info("a container gets another address: an older one elsewhere has the same", "address", at.Got, "ident", p.owner)
+			cs.Log.Info("an older container on another host has the same address; this container gets another address", "address", at.Got, "owner", p.owner)
 			r.Places[i].Got = netip.Prefix{}
 		}
 	}

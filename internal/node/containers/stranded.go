@@ -62,7 +62,7 @@ func (cs *Containers) startStranded(ctx context.Context, engine *docker.Engine) 
 		}
 	}
 	if err := errors.Join(errs...); err != nil && ctx.Err() == nil {
-		cs.Log.Warn("containers with a restart policy stay down: start them with 'docker start'", "err", err)
+		cs.Log.Warn("cannot start containers with a restart policy; start them with 'docker start'", "err", err)
 	}
 }
 

@@ -50,7 +50,7 @@ func (cs *Containers) nameUnnamed(ctx context.Context) {
 	}
 	for _, id := range cs.recordedIDs() {
 		if err := cs.nameContainer(ctx, id); err != nil && ctx.Err() == nil {
-			cs.Log.Warn("a container that was attached with --no-dns has not got its names", "id", id, "err", err)
+			cs.Log.Warn("cannot register the names of a container that was attached under --no-dns", "id", id, "err", err)
 		}
 	}
 }

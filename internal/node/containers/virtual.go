@@ -100,7 +100,7 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 				pause = sandboxRetry
 			}
 		default:
-			v.log.Warn("a container does not reach services by their virtual addresses", "namespace", path, "err", err)
+			v.log.Warn("cannot forward a container's virtual addresses; it cannot reach services by them", "namespace", path, "err", err)
 		}
 	}
 	return pause
@@ -126,7 +126,7 @@ func (v *virtual) query(ctx context.Context, sandboxes map[string][]string) {
 		addresses, err := v.engine.VirtualAddresses(limited, id)
 		cancel()
 		if err != nil { // keep the current rules
-			v.log.Debug("a network's services are not known", "network", id, "err", err)
+			v.log.Debug("cannot list a network's services; keeping the current rules", "network", id, "err", err)
 			continue
 		}
 		had := v.networks[id]

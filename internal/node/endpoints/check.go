@@ -46,7 +46,7 @@ func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expect
 	}
 	for _, a := range p.Endpoint.Addresses {
 		if a.Addr().Is4() && !slices.Contains(addresses, a) {
-			return fault(http.StatusConflict, "the interface %s has not the address %s any more", id.Interface, a)
+			return fault(http.StatusConflict, "the interface %s no longer has the address %s", id.Interface, a)
 		}
 	}
 	if mac != p.MAC {

@@ -205,7 +205,7 @@ func TestRefusals(t *testing.T) {
 		"id has up to":                   func(r *api.EndpointRequest) { r.Container = "../x" },
 		"namespace is missing":           func(r *api.EndpointRequest) { r.Namespace = "" },
 		"no namespace":                   func(r *api.EndpointRequest) { r.Namespace = "/x" },
-		"not of the network shop":        func(r *api.EndpointRequest) { r.Addresses = []netip.Addr{netip.MustParseAddr("10.8.0.1")} },
+		"outside the network shop":       func(r *api.EndpointRequest) { r.Addresses = []netip.Addr{netip.MustParseAddr("10.8.0.1")} },
 		"not within 10.9.0.0/24":         func(r *api.EndpointRequest) { r.Range = netip.MustParsePrefix("10.8.0.0/24") },
 	} {
 		r := request("d", "/b", "shop")

@@ -153,7 +153,7 @@ func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) 
 	case i >= 0:
 		return all[i], nil
 	case req.Network != "" && req.Network != enginenets.CommonName:
-		return enginenets.Common{}, api.BadRequest(fmt.Sprintf("there is no network %s: create it with its engine first, or leave the name out for the common Ethernet", req.Network))
+		return enginenets.Common{}, api.BadRequest(fmt.Sprintf("there is no network %s: create it with its engine first, or leave the name out for the default network", req.Network))
 	}
 	net := enginenets.Common{Network: runtime.Network{Name: enginenets.CommonName, Options: req.Options}}
 	if subnet := cmp.Or(req.Subnet, e.Default); subnet.IsValid() {
@@ -199,7 +199,7 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 		}
 	}
 	if len(wanted) > 0 {
-		return api.BadRequest(fmt.Sprintf("the address %s is not of the network %s, which has %s", wanted[0], network.Name, network.Subnets[0].Prefix))
+		return api.BadRequest(fmt.Sprintf("the address %s is outside the network %s, which has %s", wanted[0], network.Name, network.Subnets[0].Prefix))
 	}
 	if network.Segment == 0 {
 		reply.Addresses = e.Dual(reply.Addresses)

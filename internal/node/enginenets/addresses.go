@@ -139,7 +139,7 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 	if err != nil && ctx.Err() != nil {
 		what := "there is no address yet"
 		if want.IsValid() {
-			what = fmt.Sprintf("the address %s cannot be had now", want)
+			what = fmt.Sprintf("the address %s cannot be claimed now", want)
 		}
 		const remedy = "see 'weave status ipam': connect the missing hosts, or run 'weave rmpeer' for those that are gone for good"
 		err = &api.StatusError{Code: http.StatusServiceUnavailable, Text: fmt.Sprintf("%s: %v; %s", what, err, remedy)}
@@ -162,7 +162,7 @@ func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part ne
 		if cancel(); err == nil {
 			return got, nil
 		}
-		s.Log.Info("an address that a container had is no longer free; it gets another", "address", p, "why", err)
+		s.Log.Info("a container's previous address is no longer free; it gets another", "address", p, "why", err)
 	}
 	return s.Take(ctx, d, subnet, part, netip.Addr{})
 }

@@ -41,9 +41,9 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 		}
 		switch ours := n.cfg.Range.Overlaps(s); {
 		case shared && !ours:
-			return fmt.Errorf("a network on the common Ethernet (--opt %s) has addresses of %s: add --subnet %s, or a part of it", OptionShared, n.cfg.Range, n.cfg.Default)
+			return fmt.Errorf("a network with --opt %s shares the default network and its range %s: add --subnet %s, or a part of it", OptionShared, n.cfg.Range, n.cfg.Default)
 		case ours && s.Bits() < n.cfg.Range.Bits():
-			return fmt.Errorf("the subnet %s overlaps %s, which addresses on the common Ethernet are from: choose a part of that range, or one beside it", s, n.cfg.Range)
+			return fmt.Errorf("the subnet %s overlaps %s, the address range of the default network: choose a part of that range, or one beside it", s, n.cfg.Range)
 		}
 		for _, o := range n.cfg.Catalogue.List() {
 			for _, theirs := range o.Subnets {
@@ -85,7 +85,7 @@ func (n *Nets) DeleteNetwork(ctx context.Context, id string) error {
 	}
 	n.forget(id)
 	if err := n.cfg.Catalogue.Remove(ctx, k.Common); err != nil { // dockerd removes it regardless, and Sync restores it
-		n.cfg.Log.Warn("a network stays: others use it", "network", k.Name, "why", err)
+		n.cfg.Log.Warn("cannot remove a network from the other hosts; it will be recreated here", "network", k.Name, "why", err)
 	}
 	n.Poke()
 	return nil

@@ -113,7 +113,7 @@ func (n *Nets) Follow(ctx context.Context) error {
 			next.Reset(syncInterval)
 		default:
 			if !failing {
-				n.cfg.Log.Warn("Docker's networks and those of other hosts may differ; retrying", "err", err)
+				n.cfg.Log.Warn("cannot synchronise Docker's networks with other hosts; retrying", "err", err)
 			}
 			next.Reset(retryDelay)
 		}
@@ -132,7 +132,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 		return err
 	}
 	if err := n.makeGateway(ctx, all); err != nil { // Docker's own choice usually works
-		n.cfg.Log.Info("Docker chooses the subnet of its gateway for containers", "err", err)
+		n.cfg.Log.Info("cannot create Docker's gateway network; Docker will choose its subnet", "err", err)
 	}
 	var there []runtime.Network
 	others := map[string]string{} // the drivers of all other networks, by network name
@@ -152,7 +152,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 		}
 	}
 	if err := n.cfg.SetAside(subnets); err != nil {
-		n.cfg.Log.Warn("Docker may choose subnets that other hosts use", "err", err)
+		n.cfg.Log.Warn("cannot reserve the subnets of other hosts' networks; Docker may choose overlapping ones", "err", err)
 	}
 	var errs []error
 	has := map[string]bool{} // names that the engine still has
@@ -186,7 +186,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 func (n *Nets) shadowed(name string, others map[string]string) bool {
 	driver, yes := others[name]
 	if yes && !n.shadows[name] {
-		n.cfg.Log.Warn("containers of this host cannot be in a network of others: Docker has its own one of that name; remove that to have the common one",
+		n.cfg.Log.Warn("a local Docker network has the name of a weave network; remove it so that this host's containers can join the weave network",
 			"network", name, "driver", driver)
 	}
 	n.shadows[name] = yes
@@ -344,7 +344,7 @@ func (n *Nets) Withdraw(ctx context.Context) {
 			continue
 		}
 		if err := n.remove(ctx, id); err != nil {
-			n.cfg.Log.Warn("Docker keeps a network whose driver ends", "network", k.Name, "err", err)
+			n.cfg.Log.Warn("cannot remove a network from Docker; it stays there without its driver", "network", k.Name, "err", err)
 		}
 	}
 }

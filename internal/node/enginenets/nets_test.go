@@ -397,7 +397,7 @@ func TestRefusedNetworks(t *testing.T) {
 	one, _ := hosts(t)
 	one.create(t, "first", "weavemesh", "10.9.0.0/16")
 	for subnet, want := range map[string]string{
-		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "common Ethernet", "10.1.0.0/31": "too small",
+		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "default network", "10.1.0.0/31": "too small",
 	} {
 		n := runtime.Network{Name: "n", Driver: "weavemesh", IPAM: "weavemesh", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}}
 		if _, err := one.docker.CreateNetwork(t.Context(), n); err == nil || !strings.Contains(err.Error(), want) {

@@ -42,11 +42,11 @@ func (n *Nets) RequestPool(_ context.Context, r plugin.PoolRequest) (plugin.Pool
 	case r.V6 && !r.Subnet.IsValid():
 		p.subnet = randomSubnet6()
 	case r.V6 && p.subnet.Bits() > 64:
-		err = errors.New("an IPv6 subnet has a prefix of 64 bits at most: addresses are chosen at random, so that they are unique on all hosts")
+		err = errors.New("an IPv6 subnet must have a prefix of 64 bits at most: addresses are chosen at random and must not collide")
 	case !r.Subnet.IsValid():
 		p.subnet, err = n.choose()
 	case !r.V6 && p.subnet.Bits() > 30:
-		err = fmt.Errorf("the subnet %s is too small: it has no two addresses to give", p.subnet)
+		err = fmt.Errorf("the subnet %s is too small: it has fewer than two usable addresses", p.subnet)
 	}
 	if err != nil {
 		return plugin.Pool{}, err

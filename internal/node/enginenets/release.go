@@ -107,7 +107,7 @@ func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
 func (s *Subnets) FreeUnused(ctx context.Context) error {
 	freed, err := s.release(ctx, func(string) bool { return true })
 	for _, key := range freed {
-		s.Log.Info("an address of a container that has gone is free again", "address", key)
+		s.Log.Info("released the address of a container that is gone", "address", key)
 	}
 	return err
 }

@@ -127,7 +127,7 @@ func (s *Swarm) AllocateNetwork(ctx context.Context, n plugin.Network) (map[stri
 
 func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (Common, error) {
 	if IsShared(n.Options) {
-		return Common{}, fmt.Errorf("a swarm gives out addresses itself, so that its networks cannot be on the common Ethernet: create it again without --opt %s", OptionShared)
+		return Common{}, fmt.Errorf("a swarm allocates addresses itself, so its networks cannot share the default network: create it again without --opt %s", OptionShared)
 	}
 	_, exists := n.Options[optionSegment] // a new leader asks again, with the options that the last one returned
 	exists = exists || slices.ContainsFunc(s.cfg.Catalogue.List(), func(c Common) bool { return c.Swarm && c.Name == n.ID })
@@ -244,7 +244,7 @@ func (s *Swarm) Join(ctx context.Context, network, id, sandbox string) (plugin.J
 	return s.Lease(ctx, id, sandbox, n.Segment, n.Options)
 }
 
-var errAddresses = errors.New("a swarm's managers give out addresses of its networks: leave out --ipam-driver")
+var errAddresses = errors.New("a swarm's managers allocate the addresses of its networks: leave out --ipam-driver")
 
 // RequestPool implements plugin.Driver. It fails, like the other IPAM methods, because the managers allocate addresses.
 func (s *Swarm) RequestPool(context.Context, plugin.PoolRequest) (plugin.Pool, error) {

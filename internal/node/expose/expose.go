@@ -127,7 +127,7 @@ func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.Attac
 		return reply, nil
 	}
 	if _, again := e.hide(context.WithoutCancel(ctx), runtime.Remove(reply.Addresses, had)); again != nil {
-		e.Log.Warn("what was exposed before could not be restored", "err", again)
+		e.Log.Warn("cannot restore the host's previous exposed addresses", "err", again)
 	}
 	return api.AttachReply{}, err
 }
@@ -164,7 +164,7 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 		e.state = before
 		e.Addresses.GiveBack(ctx, OwnerID, fresh)
 		if _, again := e.apply(ctx); again != nil {
-			e.Log.Warn("what was exposed before could not be restored", "err", again)
+			e.Log.Warn("cannot restore the host's previous exposed addresses", "err", again)
 		}
 		return api.AttachReply{}, containers.UserError(err)
 	}
@@ -328,10 +328,10 @@ func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
 	}
 	got, err := change(ctx, h)
 	if err != nil {
-		e.Log.Warn("a container that shares its address with another could not get a new one", "address", h.CIDR, "ident", h.OwnerID, "err", err)
+		e.Log.Warn("cannot give a container a new address; it still shares its address with another", "address", h.CIDR, "owner", h.OwnerID, "err", err)
 		return
 	}
-	e.Log.Info("a container has another address: an older one elsewhere has the same", "ident", h.OwnerID, "was", h.CIDR, "is", got)
+	e.Log.Info("changed a container's address, because an older container on another host has the same one", "owner", h.OwnerID, "was", h.CIDR, "is", got)
 }
 
 // readdress implements Readdress for an address of the host.
@@ -396,7 +396,7 @@ func (e *Exposure) Restore(ctx context.Context) error {
 		return err
 	}
 	defer e.sem.Release(1)
-	if err := loadJSON(&e.Host, keyExpose, &e.state, "what was exposed is unreadable and forgotten"); err != nil {
+	if err := loadJSON(&e.Host, keyExpose, &e.state, "cannot read the saved exposed addresses; run 'weave expose' again"); err != nil {
 		return err
 	}
 	var err error
@@ -445,7 +445,7 @@ func (e *Exposure) watchRules(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		e.Log.Warn("cannot watch the rules; a flush will go unnoticed for now", "err", err)
+		e.Log.Warn("cannot watch the host's firewall rules; they will not be restored at once after a flush", "err", err)
 		select {
 		case <-ctx.Done():
 			return nil

@@ -66,7 +66,7 @@ func newServices(host *Exposure) *Services {
 func (s *Services) Restore() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := loadJSON(&s.host.Host, keyServices, &s.saved, "the services of this host are unreadable and forgotten"); err != nil {
+	if err := loadJSON(&s.host.Host, keyServices, &s.saved, "cannot read this host's saved services; export or import them again"); err != nil {
 		return err
 	}
 	if err := s.migratePublished(); err != nil {
@@ -103,7 +103,7 @@ func (s *Services) run(ctx context.Context) error {
 			text = err.Error()
 		}
 		if text != "" && text != reported && ctx.Err() == nil {
-			s.host.Log.Warn("services could not be brought up to date", "err", text)
+			s.host.Log.Warn("cannot update this host's services", "err", text)
 		}
 		reported = text
 		select {
@@ -225,16 +225,16 @@ func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.
 			return api.BadRequest(fmt.Sprintf("there is a service %s already: 'weave service bind' gives it other targets", id))
 		case had.Proto != id.Proto || portOf(had) != id.Port || had.Imported() != id.Imported():
 		case id.Imported() || !had.Addr.IsValid() || !id.Addr.IsValid():
-			return api.BadRequest(fmt.Sprintf("port %d is that of service %s", id.Port, had.ServiceID))
+			return api.BadRequest(fmt.Sprintf("port %d is used by service %s", id.Port, had.ServiceID))
 		}
 	}
 	switch {
 	case id.Name != "" && s.host.Names == nil:
-		return api.BadRequest("names are switched off (--no-dns): an imported service has one")
+		return api.BadRequest("names are switched off (--no-dns), and an imported service needs a name")
 	case id.Name != "":
 		return s.host.Names.Check([]string{id.Name})
 	case !id.Import && int(id.Port) == s.host.Cfg.Port:
-		return api.BadRequest(fmt.Sprintf("port %d is that of weave itself", id.Port))
+		return api.BadRequest(fmt.Sprintf("port %d is used by weave itself", id.Port))
 	case !id.Import && !slices.ContainsFunc(s.saved.Forwarded, func(f runtime.Forwarding) bool { return f.Proto == id.Proto && f.At.Port() == id.Port }):
 		return checkPortFree(ctx, id)
 	}
@@ -265,10 +265,10 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 	}
 	s.saved.List = before
 	if again := s.save(); again != nil {
-		s.host.Log.Warn("the services before could not be saved", "err", again)
+		s.host.Log.Warn("cannot save the previous services after a failed change", "err", again)
 	}
 	if again := s.reconcile(ctx, scope{}); again != nil {
-		s.host.Log.Warn("the services before could not be restored", "err", again)
+		s.host.Log.Warn("cannot restore the previous services after a failed change", "err", again)
 	}
 	return nil, err
 }
@@ -388,6 +388,6 @@ func (s *Services) nameConflicts(name string) []string {
 		return nil
 	}
 	slices.Sort(v4)
-	return []string{fmt.Sprintf("%s is the name of %s too, and containers find either: 'weave service remove %[1]s', and import it by another name, if that is not meant",
+	return []string{fmt.Sprintf("%s is the name of %s too, and containers find either: 'weave service remove %[1]s', and import it under another name, if that is not intended",
 		name, strings.Join(slices.Compact(v4), ", "))}
 }

@@ -337,7 +337,7 @@ func showTargets(s api.PortService, states []targetState) []api.ServiceTarget {
 }
 
 var descServiceTarget = prometheus.NewDesc("weave_service_target_up",
-	"Whether a target of a service took a connection when it was tried last; where that cannot be told there is no value.",
+	"Whether a service's target accepted the last connection attempt; absent if unknown.",
 	[]string{"kind", "protocol", "service", "target", "address"}, nil)
 
 // Metrics is the Prometheus collector for the health of service targets.

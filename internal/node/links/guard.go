@@ -86,7 +86,7 @@ func (g *Guard) Run(ctx context.Context) error {
 	changes := disturbances{pending: make(chan struct{}, 1)}
 	go func() {
 		if err := g.Bridge.WatchLinks(ctx, changes.add); err != nil && ctx.Err() == nil {
-			g.Log.Warn("changes of the host's interfaces are noticed late", "err", err)
+			g.Log.Warn("cannot watch the host's interfaces; changes will be repaired later than usual", "err", err)
 			changes.add(netlink.Disturbed{All: true})
 		}
 	}()
@@ -163,21 +163,21 @@ func (g *Guard) restore(ctx context.Context, c *contest, changes *disturbances) 
 	case errors.Is(err, netlink.ErrTorn):
 		return err
 	case err != nil:
-		g.Log.Warn("the host's interfaces are not as they should be", "err", err)
+		g.Log.Warn("cannot repair weave's interfaces on this host", "err", err)
 		changes.checkAll()
 	}
 	if len(did) == 0 {
 		if c.calm(time.Now()) {
 			g.interference.Store(nil)
-			g.Log.Info("nobody changes weave's interfaces any more")
+			g.Log.Info("other programs have stopped changing weave's interfaces")
 		}
 		return nil
 	}
-	g.Log.Warn("somebody has changed weave's interfaces on this host; restored", "what", strings.Join(did, ", "))
+	g.Log.Warn("another program has changed weave's interfaces on this host; restored", "what", strings.Join(did, ", "))
 	if pause := c.restored(time.Now()); pause > 0 {
-		text := fmt.Sprintf("somebody on this host keeps changing weave's interfaces; restored every %v, see the log", pause)
+		text := fmt.Sprintf("another program on this host keeps changing weave's interfaces; restored every %v, see the log", pause)
 		g.interference.Store(&text)
-		g.Log.Warn("somebody keeps changing weave's interfaces on this host: have NetworkManager, systemd-networkd or whoever it is leave them alone "+
+		g.Log.Warn("another program keeps changing weave's interfaces on this host: configure it (often NetworkManager or systemd-networkd) to ignore them "+
 			"(names that begin with weave and vethwe)", "restored again in", pause)
 	}
 	return nil

@@ -100,7 +100,7 @@ func (k *MTU) change(ctx context.Context, was, mtu int) {
 	}
 	k.Store.Keep(store.Save{Key: keyMTU, Value: []byte(strconv.Itoa(mtu))})
 	if err != nil {
-		k.Log.Warn("not every interface has the new MTU", "mtu", mtu, "err", err)
+		k.Log.Warn("cannot set the new MTU on every interface", "mtu", mtu, "err", err)
 	}
 	k.Log.Info("MTU of containers changed", "was", was, "is", mtu)
 }

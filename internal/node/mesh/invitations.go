@@ -53,7 +53,7 @@ func (s *Secrets) Invite(ctx context.Context, addresses []string, many time.Dura
 	}
 	open := slices.DeleteFunc(slices.Clone(s.invitations), func(i invitation) bool { return time.Now().After(i.Until) })
 	if len(open) >= maxInvitations {
-		return "", api.BadRequest(fmt.Sprintf("%d invitations are open, which is the most: 'weave invite --cancel' withdraws them", len(open)))
+		return "", api.BadRequest(fmt.Sprintf("%d invitations are open, which is the limit: 'weave invite --cancel' withdraws them", len(open)))
 	}
 	next := invitation{PSK: made.PSK(), Until: time.Now().Add(cmp.Or(many, invitationExpiry)), Many: many > 0}
 	return made.String(), s.keepInvitations(append(open, next))
@@ -95,7 +95,7 @@ func (s *Secrets) recallInvitations() {
 		return
 	}
 	if err := json.Unmarshal(value, &s.invitations); err != nil {
-		s.log.Warn("the invitations given out are unreadable and ignored", "err", err)
+		s.log.Warn("cannot read the saved invitations; they are no longer valid", "err", err)
 	}
 	s.publishInvitations()
 }
@@ -113,7 +113,7 @@ func (s *Secrets) Grant(psk, static [32]byte) []byte {
 	if !next[at].Many {
 		next[at].Guest = &static
 		if err := s.keepInvitations(next); err != nil {
-			s.log.Warn("a host with an invitation is refused, as it cannot be noted", "err", err)
+			s.log.Warn("cannot save the use of an invitation; refusing the invited host", "err", err)
 			return nil
 		}
 	}

@@ -119,7 +119,7 @@ func (s *Secrets) Run(ctx context.Context) error {
 		}
 		s.mu.Unlock()
 		if err != nil && ctx.Err() == nil {
-			s.log.Warn("the password that the network was given cannot be taken over yet", "err", err)
+			s.log.Warn("cannot adopt or pass on the network's new password; trying again", "err", err)
 		}
 		wait := resendMax
 		for _, t := range sent {

@@ -353,7 +353,7 @@ func (l *Loop) ownerWarnings(v *peer.View) (warnings []string) {
 			address, _ := peer.ParseTarget(target, port)
 			known, _ := l.owners.of.Load(address)
 			if d, _ := known.(ownedDaemon); isPortless(target) && d.owner != "" && d.owner != l.owners.user && l.isNeighbour(d.key) {
-				warnings = append(warnings, fmt.Sprintf("the weave at %s is %s's, and this host has joined its network. For another one there, name its port: %s:PORT",
+				warnings = append(warnings, fmt.Sprintf("the daemon at %s belongs to user %s, and this host has joined its network. To join another daemon there, name its port: %s:PORT",
 					address, d.owner, strings.TrimSuffix(address, fmt.Sprint(":", port))))
 			}
 		}

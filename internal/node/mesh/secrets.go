@@ -340,7 +340,7 @@ func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool
 	if slices.Equal(peer.IDsOf(next), peer.IDsOf(s.list)) {
 		return waiting, nil
 	}
-	s.log.Info("other passwords are accepted", "now", len(next), "before", len(s.list))
+	s.log.Info("the accepted passwords have changed", "now", len(next), "before", len(s.list))
 	return waiting, s.change(ctx, next, more...)
 }
 

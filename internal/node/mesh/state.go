@@ -120,7 +120,7 @@ func sameLaunchSecrets(st *store.Store, cfg config.Config) []peer.Secret {
 func savedMesh(st *store.Store, prefix string, log *slog.Logger) (saved peer.Saved) {
 	for _, s := range st.List(prefix) {
 		if err := saved.Restore(strings.TrimPrefix(s.Key, prefix), s.Value); err != nil {
-			log.Warn("part of the state is unreadable and ignored", "err", err)
+			log.Warn("cannot read part of the saved state; ignoring it", "err", err)
 		}
 	}
 	return saved

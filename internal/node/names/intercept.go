@@ -67,7 +67,7 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 		return nil, err
 	}
 	if err := x.queue.Watch(); err != nil {
-		l.Log.Debug("a stall of the daemon would block a container's queries", "container", c.Addr(), "err", err)
+		l.Log.Debug("cannot watch a container's DNS queue; its queries will block if the daemon stalls", "container", c.Addr(), "err", err)
 	}
 	x.clients = map[netip.AddrPort]*stream{}
 	var ctx context.Context

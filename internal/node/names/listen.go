@@ -90,7 +90,7 @@ func (l *Loop) answerDocker() {
 		return
 	}
 	if err := l.Bridge.AnswerDocker(netip.AddrPortFrom(a, to.Port())); err != nil {
-		l.Log.Warn("names are not served at the address of Docker's bridge", "err", err)
+		l.Log.Warn("cannot serve DNS at the address of Docker's bridge", "err", err)
 	}
 }
 
@@ -124,7 +124,7 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 	defer func() {
 		for _, a := range all {
 			if unheard := l.Bridge.AnnounceService(a); unheard != nil {
-				l.Log.Debug("a service address was not announced", "address", a, "err", unheard)
+				l.Log.Debug("cannot announce a service address", "address", a, "err", unheard)
 			}
 		}
 	}()
@@ -136,7 +136,7 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 		return err
 	}
 	if undo := l.Bridge.RedirectService(config.PortDNS, netip.AddrPort{}); undo != nil {
-		l.Log.Debug("cannot look for redirections", "err", undo)
+		l.Log.Debug("cannot remove an earlier DNS redirection", "err", undo)
 	}
 	for _, a := range all {
 		at := netip.AddrPortFrom(a, config.PortDNS)
@@ -148,7 +148,7 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 			devices = append(devices, "")
 		}
 		if err := l.listen(ctx, at, 1, devices...); err != nil {
-			l.Log.Warn("names are not served at one of the host's addresses", "address", a, "err", err)
+			l.Log.Warn("cannot serve DNS at one of the host's addresses", "address", a, "err", err)
 		}
 	}
 	return nil
@@ -180,10 +180,10 @@ func (l *Loop) redirectPort(ctx context.Context, taken error) error {
 	to := netip.AddrPortFrom(l.host.Addr(), l.streams[0].Addr().(*net.TCPAddr).AddrPort().Port())
 	if err := l.Bridge.RedirectService(config.PortDNS, to); err != nil {
 		l.Close()
-		return fmt.Errorf("%w; %w (another name server has port %d of all addresses; have it listen on single ones, or use --dns-listen-address)", taken, err, config.PortDNS)
+		return fmt.Errorf("%w; %w (another name server has port %d of all addresses; bind it to specific addresses, or use --dns-listen-address)", taken, err, config.PortDNS)
 	}
 	l.redirected = true
-	l.Log.Info("another name server has port 53 of all addresses: names are served at another port, and nftables redirects to it", "port", to.Port())
+	l.Log.Info("another name server has port 53 of all addresses; weave serves DNS at another port, and nftables redirects queries to it", "port", to.Port())
 	return nil
 }
 
@@ -270,9 +270,9 @@ func (l *Loop) serveAsked(ctx context.Context) error {
 		}
 		served[a] = true
 		asked[by]++
-		l.Log.Info("a container asks for names at an address of before; it is answered there", "address", a)
+		l.Log.Info("a container sends DNS queries to a former address of the name server; serving DNS there too", "address", a)
 		if err := l.serveAlso(ctx, a, &servers); err != nil {
-			l.Log.Warn("names are not served at an address that a container asks", "address", a, "err", err)
+			l.Log.Warn("cannot serve DNS at an address that a container sends queries to", "address", a, "err", err)
 		}
 	}
 }
@@ -298,7 +298,7 @@ func (l *Loop) serveAlso(ctx context.Context, a netip.Addr, servers *sync.WaitGr
 	if len(more.packets) > 0 {
 		servers.Go(func() {
 			if err := l.server.Run(ctx, more.packets, more.streams); err != nil && ctx.Err() == nil {
-				l.Log.Warn("names are no longer served at one address", "address", a, "err", err)
+				l.Log.Warn("the name server failed at one of its addresses", "address", a, "err", err)
 			}
 		})
 	}

@@ -150,7 +150,7 @@ var (
 	descNames       = prometheus.NewDesc("weave_dns_entries", "Number of DNS entries.", nil, nil)
 	descAllNames    = prometheus.NewDesc("weave_dns_known_entries", "Number of DNS entries of all peers.", nil, nil)
 	descNameQueries = prometheus.NewDesc("weave_dns_queries_total", "DNS queries, by what became of them.", []string{"result"}, nil)
-	descNameDropped = prometheus.NewDesc("weave_dns_dropped_total", "Messages between catalogues of names let go.", []string{"reason"}, nil)
+	descNameDropped = prometheus.NewDesc("weave_dns_dropped_total", "Messages between catalogues of names that were dropped.", []string{"reason"}, nil)
 )
 
 // Metrics exports the statistics of names and queries to Prometheus.

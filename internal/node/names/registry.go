@@ -210,7 +210,7 @@ func (l *Loop) UnregisterNames(ctx context.Context, ownerID string, list []netip
 	}
 	for _, p := range list {
 		if err := l.Unregister(ctx, ownerID, "", p.Addr()); err != nil && ctx.Err() == nil {
-			l.Log.Warn("names were not removed", "ident", ownerID, "err", err)
+			l.Log.Warn("cannot remove a container's names", "owner", ownerID, "err", err)
 		}
 	}
 }
@@ -238,7 +238,7 @@ func (l *Loop) Check(names []string) error {
 	}
 	for _, name := range names {
 		if _, err := dns.ParseDomain(l.Cfg.Domain.Qualify(name)); err != nil {
-			return api.BadRequest(fmt.Sprintf("invalid name %q: it has labels of letters, digits, hyphens and underscores", name))
+			return api.BadRequest(fmt.Sprintf("invalid name %q: labels may have only letters, digits, hyphens and underscores", name))
 		}
 	}
 	return nil

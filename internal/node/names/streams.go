@@ -117,7 +117,7 @@ func (x *interception) listen(ctx context.Context) {
 	x.listens = true // also after a failure, so that the container cannot make the daemon try without end
 	files, err := x.space.Listen(ctx)
 	if err != nil {
-		x.Log.Warn("a container's queries by TCP go to its own servers only", "container", x.client.Addr(), "err", err)
+		x.Log.Warn("cannot intercept a container's DNS queries over TCP; they go to its own name servers only", "container", x.client.Addr(), "err", err)
 		return
 	}
 	context.AfterFunc(ctx, func() { queries.Close(files) })

@@ -58,7 +58,7 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) 
 	}
 	for _, s := range st.List(savePrefix) {
 		if err := l.core.Restore(s.Value); err != nil {
-			log.Warn("a saved network is not used; other hosts may have it", "key", s.Key, "err", err)
+			log.Warn("cannot restore a saved network; other hosts may still have it", "key", s.Key, "err", err)
 		}
 	}
 	l.loop = coreloop.New(driver{
@@ -130,7 +130,7 @@ func (l *Loop) published(v *networks.View) {
 			continue
 		}
 		if faults[s.ID] = s.Fault; l.faults[s.ID] == "" {
-			l.log.Warn("a network should not be used", "name", s.Name, "id", s.ID, "reason", s.Fault)
+			l.log.Warn("a network has a conflict and should not be used", "name", s.Name, "id", s.ID, "reason", s.Fault)
 		}
 	}
 	l.faults = faults

@@ -114,7 +114,7 @@ func (f *Fastdp) state(n peer.Name) (on bool, why string) {
 // carries is like state, but reports a peer as on only after the worker has finished moving it.
 func (f *Fastdp) carries(n peer.Name) (on bool, why string) {
 	if on, why = f.state(n); on && f.moving[n] > 0 {
-		return false, "the kernel is being told"
+		return false, "the kernel path is being set up"
 	}
 	return on, why
 }
@@ -201,7 +201,7 @@ func (f *Fastdp) do(j fastJob) {
 	}
 	for _, k := range j.knocks {
 		if err := f.Kernel.Knock(k.At, k.Name, k.Hosts); err != nil {
-			f.Log.Debug("cannot ask a peer's kernel for a sign of life", "peer", k.Name, "err", err)
+			f.Log.Debug("cannot probe a peer's kernel", "peer", k.Name, "err", err)
 		}
 	}
 	if j.learn != nil {
@@ -259,7 +259,7 @@ func (f *Fastdp) after(l *SessionLoop, then fastThen, now time.Time) {
 // new peers stay blocked and so never get onto the path.
 func (f *Fastdp) admit(allow, heartbeats []netip.Addr) {
 	if err := f.Kernel.Allow(allow); err != nil {
-		f.Log.Warn("cannot change who may use the kernel path", "err", err)
+		f.Log.Warn("cannot update the addresses that may use the kernel path", "err", err)
 	}
 	for _, a := range f.heartbeats {
 		if !slices.Contains(heartbeats, a) {

@@ -218,7 +218,7 @@ func (l *SessionLoop) fastHear(now time.Time) {
 		err = errors.Join(err, l.Fast.Kernel.Answers(func(bridge [6]byte) { l.Fast.Core.Step(now, peer.FastAnswered{Name: bridge}) }))
 	}
 	if err != nil {
-		l.Log.Debug("cannot hear heartbeats", "err", err)
+		l.Log.Debug("cannot receive heartbeats", "err", err)
 	}
 }
 

@@ -117,7 +117,7 @@ func (n *Networks) prune(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			n.cfg.Log.Info("a network that Podman has removed stays for others", "file", path, "why", err)
+			n.cfg.Log.Info("cannot remove a network from the other hosts after Podman removed it here", "file", path, "why", err)
 		}
 		delete(n.files, path)
 		n.cfg.Store.Keep(store.Save{Key: prefix + path})
@@ -188,7 +188,7 @@ func (n *Networks) track(req api.NetworkRequest, id string) {
 func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 	for _, s := range req.Subnets {
 		if s.Prefix != n.cfg.Default || s.Range.IsValid() {
-			return api.Network{}, api.BadRequest(fmt.Sprintf("the network %s is there on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
+			return api.Network{}, api.BadRequest(fmt.Sprintf("the network %s exists on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
 		}
 	}
 	if !n.cfg.Default.IsValid() {

@@ -97,7 +97,7 @@ func (all outlets) free(subnet netip.Prefix) (netip.Addr, error) {
 			return a, nil
 		}
 	}
-	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use, by which containers reach what is outside", subnet)
+	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use; each container needs one to reach the outside", subnet)
 }
 
 // withOutlets calls change while it holds a lock against other processes. It saves the outlets afterwards; change may call save earlier.

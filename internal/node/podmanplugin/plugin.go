@@ -49,7 +49,7 @@ func (p Plugin) Run(ctx context.Context, args []string, in io.Reader, out io.Wri
 	defer cancel()
 	reply, err := p.answer(ctx, args, in)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("weave did not do it within %v; try again, and see 'weave status' (%w)", timeout, err)
+		err = fmt.Errorf("weave did not finish within %v; try again, and see 'weave status' (%w)", timeout, err)
 	}
 	code := 0
 	if err != nil {

@@ -132,13 +132,13 @@ func (l *Loop) setFeedError(kind string, err error) {
 	defer l.notify()
 	if err == nil {
 		if l.feedErrors[kind] != "" {
-			l.log.Info("the API server can be followed again", "path", kind)
+			l.log.Info("watching the API server again", "path", kind)
 		}
 		delete(l.feedErrors, kind)
 		return
 	}
 	if l.feedErrors[kind] == "" {
-		l.log.Warn("the API server cannot be followed: network policies stay as they are", "err", err)
+		l.log.Warn("cannot watch the API server; network policies stay as they are", "err", err)
 	}
 	l.feedErrors[kind] = err.Error()
 }
@@ -197,7 +197,7 @@ func (l *Loop) enforce(fx netpolicy.Effects) {
 	}
 	err := errors.Join(errs...)
 	if err != nil && l.fault == "" {
-		l.log.Warn("network policies are not enforced as they should be; trying on", "err", err)
+		l.log.Warn("cannot enforce all network policies; retrying", "err", err)
 	}
 	if l.fault = ""; err != nil {
 		l.fault = err.Error()

@@ -128,7 +128,7 @@ func (l *Loop) load() policy.Recall {
 	was := policy.Recall{Origins: map[peer.Name][]policy.Endpoint{}}
 	text, ok := l.Store.Get(keyPolicy)
 	if ok && json.Unmarshal(text, &was.Document) != nil {
-		l.log.Warn("the policy in the state file is unreadable and forgotten; other hosts may have it")
+		l.log.Warn("cannot read the saved policy; other hosts may still have it")
 	}
 	for _, s := range l.Store.List(policyOrigin) {
 		name, err := peer.ParseName(strings.TrimPrefix(s.Key, policyOrigin))
@@ -209,7 +209,7 @@ func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 			l.Show()
 		}
 		for _, c := range fx.Overruled {
-			l.log.Warn("a policy command was overruled by one that was given without knowledge of it; repeat it if it should apply",
+			l.log.Warn("a policy command was overruled by a concurrent one; repeat it if it should apply",
 				"overruled", l.command(c), "by", l.command(d.Command()))
 		}
 	}

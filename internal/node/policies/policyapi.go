@@ -103,7 +103,7 @@ func (l *Loop) Show() api.PolicyStatus {
 // warnUntracked warns, at most once a minute, when the flow table overflows.
 func (l *Loop) warnUntracked(count uint64) {
 	if now := time.Now(); count > l.untracked.count && now.After(l.untracked.again) {
-		l.log.Warn("there are more connections than this host remembers for the policy: is there a flood? See 'weave policy status', untracked", "so far", count)
+		l.log.Warn("the policy's connection table is full, possibly from a flood; see \"untracked\" in 'weave policy status'", "so far", count)
 		l.untracked.again = now.Add(policyWarning)
 	}
 	l.untracked.count = count

@@ -24,7 +24,7 @@ func (l *Loop) applyDocument() {
 	doc, err := filter.Parse(d.Text)
 	if err != nil { // written by a newer version; the previous policy stays in force
 		l.fault = fmt.Sprintf("this host cannot read it: %v", err)
-		l.log.Warn("the policy of the network cannot be read by this version of weave; the one before stays in force", "err", err)
+		l.log.Warn("this version of weave cannot read the network's policy; the previous one stays in force", "err", err)
 		l.Show()
 		return
 	}
@@ -79,7 +79,7 @@ func (l *Loop) noteResult(err error) {
 		return
 	}
 	if l.fault == "" {
-		l.log.Warn("the policy is not enforced on this host; trying on", "err", err)
+		l.log.Warn("the policy is not enforced on this host; retrying", "err", err)
 	}
 	l.fault = err.Error()
 	l.due.retry = time.Now().Add(policyRetry)

@@ -77,7 +77,7 @@ func (s *bridged) openUplink() (err error) {
 		s.port.Queues = append(s.port.Queues, q)
 	}
 	if !s.of.Data.AddNext(s.port) {
-		return fmt.Errorf("this host is in %d networks already, which is all it can be in", datapath.LastLocalPort-1)
+		return fmt.Errorf("this host is in %d networks already, which is the limit", datapath.LastLocalPort-1)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (ps *Ports) Lost(ownerID string) (lost []Port) {
 	}
 	for p := range list {
 		if !ps.lives(p) || ps.removeDeserted(p) {
-			ps.Log.Info("a container is gone", "target", p.Target.Text, "ident", p.OwnerID(), "segment", p.Segment)
+			ps.Log.Info("a container is gone", "target", p.Target.Text, "owner", p.OwnerID(), "segment", p.Segment)
 			ps.forget(p)
 			lost = append(lost, p)
 		} else {
@@ -108,7 +108,7 @@ func (ps *Ports) TakesLong(s datapath.Station) (takes bool, forwarded uint64) {
 	}
 	takes, forwarded, err := by.TakesLong(t, wire.LongestPacket)
 	if err != nil {
-		ps.Log.Debug("cannot find out whether long frames are taken", "target", t.Text, "err", err)
+		ps.Log.Debug("cannot find out whether a container accepts long frames", "target", t.Text, "err", err)
 	}
 	return takes && err == nil, forwarded
 }

@@ -46,7 +46,7 @@ func (ps *Ports) TakeOver(ctx context.Context) {
 
 func (ps *Ports) warnTakeOver(err error) {
 	if err != nil {
-		ps.Log.Warn("not every interface of a container could be taken over", "err", err)
+		ps.Log.Warn("cannot take over every container interface from the previous daemon", "err", err)
 	}
 }
 

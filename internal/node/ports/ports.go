@@ -188,7 +188,7 @@ func check(a runtime.Attachment) error {
 	case a.Segment > uint16(stack.LastSegment):
 		return fmt.Errorf("there is no network %d: they have numbers up to %d", a.Segment, stack.LastSegment)
 	case len(a.Addresses) == 0:
-		return errors.New("an interface needs an address at least")
+		return errors.New("an interface needs at least one address")
 	}
 	return nil
 }

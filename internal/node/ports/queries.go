@@ -91,7 +91,7 @@ func (ps *Ports) syncQueries(t runtime.Target) {
 	}
 	if ps.intercepted[t.ID] = now; !errors.Is(now.err, netlink.ErrNoTarget) {
 		if ps.refused.Store(now.err != nil); now.err != nil && had.err == nil {
-			ps.Log.Warn("cannot get a container's DNS queries", "target", t.Text, "err", now.err)
+			ps.Log.Warn("cannot intercept a container's DNS queries", "target", t.Text, "err", now.err)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func (ps *Ports) serve(s *segment, number uint16) {
 	go func() {
 		defer close(s.stopped)
 		if err := s.Run(ctx); err != nil && ctx.Err() == nil {
-			ps.Log.Warn("names are not served in a network", "segment", number, "err", err)
+			ps.Log.Warn("the name server of a network failed; its containers cannot resolve names", "segment", number, "err", err)
 		}
 	}()
 }

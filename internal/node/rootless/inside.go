@@ -50,7 +50,7 @@ func (h *Wiring) inside(ctx context.Context, pid int, req insideRequest) ([]stri
 	var reply insideReply
 	if err := json.Unmarshal(text, &reply); err != nil {
 		rootless.CloseAll(files)
-		return nil, nil, fmt.Errorf("the child in the container answered nonsense: %w", err)
+		return nil, nil, fmt.Errorf("the helper process in the container sent an invalid reply: %w", err)
 	}
 	return reply.Warnings, files, nil
 }
@@ -199,7 +199,7 @@ func (h *Wiring) makeSockets(ctx context.Context, tap *containerTap, id runtime.
 	req.Attachment.Target.ID = id // the child verifies it, since the PID may have been reused
 	_, files, err := h.inside(ctx, int(tap.pid.Load()), req)
 	if err != nil && ctx.Err() == nil {
-		h.log.Debug("connections to a container's published ports pass the switch", "in", id, "why", err)
+		h.log.Debug("cannot open sockets in a container; connections to its published ports go through the switch", "in", id, "why", err)
 	}
 	return files, err
 }

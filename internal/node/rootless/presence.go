@@ -61,7 +61,7 @@ func Open(dp *datapath.Dataplane, cfg Config) (*Wiring, *Presence, error) {
 func openPresence(cfg Config, shortcuts overlay.Shortcuts) (*Presence, error) {
 	h, err := overlay.New(overlay.Config{MAC: cfg.MAC, MTU: cfg.MTU, Shortcuts: shortcuts})
 	if err != nil {
-		return nil, fmt.Errorf("the host's presence: %w", err)
+		return nil, fmt.Errorf("start the host's network stack: %w", err)
 	}
 	if err := h.AddService(runtime.ServiceAddress()); err != nil {
 		h.Close()

@@ -103,7 +103,7 @@ func pidOf(t runtime.Target) (int, error) {
 			return pid, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: without the rights of root a namespace is entered by a process in it: give a pid, or a container", runtime.ErrTarget)
+	return 0, fmt.Errorf("%w: without root, weave can enter a namespace only through a process in it: give a pid, or a container", runtime.ErrTarget)
 }
 
 // Attach implements ports.Wiring.
@@ -169,13 +169,13 @@ func (h *Wiring) add(tap *containerTap) (err error) {
 	h.syncAddresses(tap)
 	tap.port.Segment = stack.SegmentID(h.segment)
 	if !h.dp.AddNext(tap.port) {
-		err = fmt.Errorf("this daemon has %d interfaces already, which is all it can have", datapath.LastLocalPort)
+		err = fmt.Errorf("this daemon has %d interfaces already, which is the limit", datapath.LastLocalPort)
 		h.setShortcuts(tap, nil)
 		return errors.Join(err, tap.close(false))
 	}
 	h.taps[tap.at.Target.ID] = tap
 	if err := tap.device.Persist(true); err != nil {
-		h.log.Warn("a container loses its interface when the daemon ends", "target", tap.at.Target, "err", err)
+		h.log.Warn("cannot make a container's interface persistent; it will disappear when the daemon stops", "target", tap.at.Target, "err", err)
 	}
 	return nil
 }

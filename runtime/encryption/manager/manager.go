@@ -242,7 +242,7 @@ func (s *Manager) Learn(pair *session.Keypair, now time.Time) {
 		k.Out, k.In, err = encryption.DeriveESP(secret[:], pair.Initiator())
 	}
 	if err != nil {
-		s.log.Warn("no keys for IPsec", "err", err)
+		s.log.Warn("cannot derive IPsec keys", "err", err)
 		return
 	}
 	s.keys[pair.Peer()] = append(s.keys[pair.Peer()], k)

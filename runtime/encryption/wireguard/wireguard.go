@@ -139,7 +139,7 @@ func Remove(bridge, path string, log *slog.Logger) {
 		ns.Close()
 	}
 	if err := netns.Unmount(path); err != nil {
-		log.Warn("the tunnels' network namespace may be left behind", "at", path, "err", err)
+		log.Warn("cannot unmount the tunnels' network namespace; it may be left behind", "at", path, "err", err)
 	}
 }
 

@@ -133,7 +133,7 @@ func (k *Kernel) apply(port uint16, want []encryption.IPsec) (failed []netip.Add
 // RemoveIPsec removes all of the daemon's policies and states, and the table.
 func (k *Kernel) RemoveIPsec() {
 	if _, err := k.IPsec(0, nil); err != nil {
-		k.log.Warn("states of IPsec may be left behind", "err", err)
+		k.log.Warn("cannot remove IPsec states; they may be left behind", "err", err)
 	}
 }
 

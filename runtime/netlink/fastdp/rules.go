@@ -269,7 +269,7 @@ func (d *Devices) startScope() {
 	d.rules.scoped = true
 	if err := d.repairScope(); err != nil {
 		d.rules.scoped = false
-		d.log.Info("containers may ask the name servers of other hosts: nf_tables of the kernel is needed to keep them from that", "err", err)
+		d.log.Info("cannot write the nf_tables rules that keep DNS queries local; containers may reach the name servers of other hosts", "err", err)
 	}
 }
 

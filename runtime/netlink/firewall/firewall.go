@@ -112,7 +112,7 @@ func (fw *Firewall) ResetRules() {
 	}
 	fw.exposing, fw.exposed, fw.forwardings = false, nil, nil
 	if warnings, err := fw.assertRules(); err != nil || len(warnings) > 0 {
-		fw.log.Warn("rules of the host may be left behind", "err", err, "warnings", warnings)
+		fw.log.Warn("cannot remove the host's firewall rules; they may be left behind", "err", err, "warnings", warnings)
 	}
 	clear(fw.guards)
 	err := errors.Join(fw.policy.set(nil), fw.writeGuards())
@@ -122,7 +122,7 @@ func (fw *Firewall) ResetRules() {
 		}
 	}
 	if err != nil {
-		fw.log.Warn("rules of the bridge may be left behind", "err", err)
+		fw.log.Warn("cannot remove the bridge's firewall rules; they may be left behind", "err", err)
 	}
 }
 

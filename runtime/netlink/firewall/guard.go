@@ -133,13 +133,13 @@ func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warn
 		want = guardOf(mac, runtime.Add(seen.Addresses, a.Addresses))
 	}
 	if err := fw.guardPort(port, want); err != nil {
-		warnings = append(warnings, fmt.Sprintf("%s can use addresses of others: nf_tables of the kernel is needed to keep it from that (%v)", a.Target, err))
+		warnings = append(warnings, fmt.Sprintf("%s can forge addresses: preventing that needs nf_tables in the kernel (%v)", a.Target, err))
 	}
 	return warnings, func() {
 		fw.mu.Lock()
 		defer fw.mu.Unlock()
 		if err := fw.guardPort(port, before); err != nil {
-			fw.log.Debug("a port's guard was not restored", "port", port, "err", err)
+			fw.log.Debug("cannot restore a port's guard against forged addresses", "port", port, "err", err)
 		}
 	}
 }
@@ -158,7 +158,7 @@ func (fw *Firewall) GuardDetached(t runtime.Target, left []netip.Prefix) {
 		want = guardOf(had.mac, left)
 	}
 	if err := fw.guardPort(port, want); err != nil {
-		fw.log.Warn("a port's guard was not changed", "port", port, "err", err)
+		fw.log.Warn("cannot update a port's guard against forged addresses", "port", port, "err", err)
 	}
 }
 

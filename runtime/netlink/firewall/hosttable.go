@@ -155,8 +155,8 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 		c := seen.chains[i]
 		err := fw.writeForeign(c, seen.ours[i], seen.behind[i], seen.Others[i].Wanted(rules))
 		if errors.Is(err, unix.EPERM) { // the table has the owner flag, so only its creator may change it
-			warnings = append(warnings, fmt.Sprintf("chain %s of the nftables table %s drops what passes the host or is for it, and the table belongs to "+
-				"another program, which has to let pass what comes from interface %s or goes there", c.Name, c.Table.Name, fw.bridge))
+			warnings = append(warnings, fmt.Sprintf("chain %s of the nftables table %s drops forwarded or incoming packets, and the table belongs to "+
+				"another program; configure it to accept traffic from and to interface %s", c.Name, c.Table.Name, fw.bridge))
 			continue
 		}
 		if err != nil {
@@ -164,7 +164,7 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 		}
 	}
 	if !repair.None() {
-		fw.log.Info("rules were made", "own table", repair.Own, "chains of others", len(repair.Others))
+		fw.log.Info("wrote the host's firewall rules", "own table", repair.Own, "chains of others", len(repair.Others))
 	}
 	return warnings, nil
 }

@@ -67,7 +67,7 @@ func (fw *Firewall) legacyWarnings() []string {
 			fw.log.Debug("cannot read iptables-legacy", "command", l.command, "err", err)
 		}
 		if drops {
-			out = append(out, fmt.Sprintf("the chain FORWARD of %s drops what passes the host, and weave changes only nftables: "+
+			out = append(out, fmt.Sprintf("the chain FORWARD of %s drops forwarded packets, and weave changes only nftables: "+
 				"%[1]s -I FORWARD -i %[2]s -j ACCEPT; %[1]s -I FORWARD -o %[2]s -j ACCEPT", l.command, fw.bridge))
 		}
 	}

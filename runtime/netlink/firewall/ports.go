@@ -175,7 +175,7 @@ func (fw *Firewall) removeStaleFlows() {
 		return
 	}
 	if err := errors.Join(fw.ns.DeleteFlows(unix.AF_INET, fw.isStale), fw.ns.DeleteFlows(unix.AF_INET6, fw.isStale)); err != nil {
-		fw.log.Warn("UDP clients may stay with a former target of their port", "err", err)
+		fw.log.Warn("cannot delete stale conntrack entries; UDP clients may keep reaching a port's former target", "err", err)
 	}
 }
 

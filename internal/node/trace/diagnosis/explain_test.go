@@ -56,7 +56,7 @@ func firewall(f *Facts) { f.To.Inside.Firewalls = []string{"ip filter"} }
 func listening(l Listener) change { return func(f *Facts) { f.To.Inside.Listeners = []Listener{l} } }
 
 func TestExplain(t *testing.T) {
-	const passed, unexplained = "the probe got past", "the other steps find no fault"
+	const passed, unexplained = "the probe passed", "the other steps find no fault"
 	for _, c := range []struct {
 		name         string
 		changes      []change

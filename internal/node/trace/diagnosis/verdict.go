@@ -72,7 +72,7 @@ func (t *tracing) verdict() api.TraceVerdict {
 	v := api.TraceVerdict{Confirmed: true}
 	// A finding is refuted if the probe has passed every place at which it could stop a packet.
 	if i := slices.IndexFunc(t.findings, func(f finding) bool { return f.stops < s&-s }); i >= 0 {
-		v.Disagreement = "the probe got past a step that fails, and the probe decides: " + t.findings[i].text
+		v.Disagreement = "the probe passed a step that was reported as failing; the verdict follows the probe: " + t.findings[i].text
 	}
 	f, found := t.explanation(s)
 	switch {
@@ -85,7 +85,7 @@ func (t *tracing) verdict() api.TraceVerdict {
 		return v
 	default:
 		if f = t.locate(s); len(t.findings) == 0 && f.cause != api.CauseUnknown && f.cause != api.CauseNotListening {
-			v.Disagreement = "the other steps find no fault, but the probe fails, and the probe decides"
+			v.Disagreement = "the other steps find no fault, but the probe fails; the verdict follows the probe"
 		}
 	}
 	v.Cause, v.Text, v.Remedy, v.Confirmed = f.cause, f.text, f.remedy, f.cause != api.CauseUnknown
