@@ -137,7 +137,7 @@ func TestDockerNetworksHabits(t *testing.T) {
 				t.Errorf("a container of the network got %s", got)
 			}
 			if got := addressIn(t, m, "weave", good(t, start(m, "--net weave"))); strings.HasPrefix(got, "10.40.") || strings.HasPrefix(got, "10.32.") {
-				t.Errorf("a container of the common network got %s", got)
+				t.Errorf("a container of the default network got %s", got)
 			}
 		}
 		findsByName(t, one, "n0", "n1")

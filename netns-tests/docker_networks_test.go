@@ -379,7 +379,7 @@ func TestDockerNetworksIPv6(t *testing.T) {
 	}
 }
 
-// A policy selects containers of Docker networks by name, alias, label and address, on the common Ethernet and in separate networks.
+// A policy selects containers of Docker networks by name, alias, label and address, on the default network and in separate networks.
 func TestDockerNetworksPolicy(t *testing.T) {
 	t.Parallel()
 	ms := dockers(t, 2)

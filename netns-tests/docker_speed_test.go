@@ -26,7 +26,7 @@ func dockerRounds(t *testing.T) int {
 	return rounds
 }
 
-// besideBridge returns hosts whose Docker has its default bridge and two weave networks: "weave" on the common Ethernet, and the separate
+// besideBridge returns hosts whose Docker has its default bridge and two weave networks: "weave" on the default network, and the separate
 // network "front".
 func besideBridge(t *testing.T, hosts int, flags ...string) []*lab.Machine {
 	t.Helper()

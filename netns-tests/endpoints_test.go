@@ -65,7 +65,7 @@ func leaves(t *testing.T, h *lab.Host, id, dev string) {
 	}
 }
 
-// Containers that a plugin attaches to the common Ethernet reach each other across hosts, reach their gateway, and have names.
+// Containers that a plugin attaches to the default network reach each other across hosts, reach their gateway, and have names.
 func TestPluginEndpoints(t *testing.T) {
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})

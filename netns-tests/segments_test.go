@@ -320,7 +320,7 @@ func TestSegmentsHideTheHost(t *testing.T) {
 		t.Error("the host answers in a network")
 	}
 	resolves(t, c, "there.weave.local.", "10.9.1.1")
-	pings(t, other, "10.2.1.100", soon) // on the common Ethernet the host does answer
+	pings(t, other, "10.2.1.100", soon) // on the default network the host does answer
 }
 
 // A policy holds in every network, on the bridge and between hosts.
@@ -395,7 +395,7 @@ func TestSegmentsOfUsers(t *testing.T) {
 	}
 }
 
-// A host of an earlier release shares the common Ethernet with all others, and receives no frames of other networks.
+// A host of an earlier release shares the default network with all others, and receives no frames of other networks.
 func TestSegmentsBesideEarlierRelease(t *testing.T) {
 	t.Parallel()
 	old := releaseBinary(t, firstRelease)
@@ -425,7 +425,7 @@ func TestSegmentsBesideEarlierRelease(t *testing.T) {
 	must(t, err)
 	shout(t, all)
 	if seen := own.Stop().Marked; seen == 0 {
-		t.Error("the host of an earlier release gets nothing of the common Ethernet by the kernel path")
+		t.Error("the host of an earlier release gets nothing of the default network by the kernel path")
 	}
 	if seen := others.Stop().Marked; seen > 0 {
 		t.Errorf("the host of an earlier release got %d frames of a network that it does not know", seen)

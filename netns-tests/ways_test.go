@@ -13,7 +13,7 @@ import (
 type way struct {
 	name string
 	host engineHost
-	// networks creates front (10.9.1.0/24, MTU 1300) and back (10.9.2.0/24). If it is nil, they are subnets of the common Ethernet.
+	// networks creates front (10.9.1.0/24, MTU 1300) and back (10.9.2.0/24). If it is nil, they are subnets of the default network.
 	networks func(t *testing.T, hosts []engineHost)
 	start    func(t *testing.T, h engineHost, c wanted)
 }
@@ -95,7 +95,7 @@ func podmanNetworks(t *testing.T, hosts []engineHost) {
 	}
 }
 
-// cniNetworks puts front on the common Ethernet, where the host can publish its ports.
+// cniNetworks puts front on the default network, where the host can publish its ports.
 func cniNetworks(t *testing.T, hosts []engineHost) {
 	bin := t.TempDir()
 	must(t, linkPlugins(bin))

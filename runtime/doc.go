@@ -20,7 +20,7 @@
 //	|   224.0.0.0/4 route   |      |                        uplink (a TAP)  |
 //	+-----------------------+      +---------------------------------------+
 //
-// That is the common Ethernet. A container has one more interface for each other segment that it joins (InnerOf). The bridge of such a
+// That is the default network. A container has one more interface for each other segment that it joins (InnerOf). The bridge of such a
 // segment is in its own network namespace. An interface that an engine configures itself is a Lease.
 //
 // IPv4 multicast stays in its subnet: a Filter in the container's namespace accepts it only from the subnets of the container's addresses.

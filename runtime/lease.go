@@ -22,13 +22,13 @@ type Lease struct {
 }
 
 const (
-	// freePrefix starts the names of free ends on the common Ethernet. leasePrefix starts the names of both ends in other segments.
+	// freePrefix starts the names of free ends on the default network. leasePrefix starts the names of both ends in other segments.
 	freePrefix  = HostPrefix + "cl"
 	leasePrefix = HostPrefix + "s"
 )
 
 // Names returns the names of the free end, in the host's namespace, and of the bridge port. In a segment the bridge is in another
-// namespace, so both have the same name. A port on the common Ethernet cannot collide with a HostVeth: its suffix begins with "e", and that
+// namespace, so both have the same name. A port on the default network cannot collide with a HostVeth: its suffix begins with "e", and that
 // of a 32-bit inode with 0 or 1.
 func (l Lease) Names() (free, port string) {
 	if l.Segment != 0 {

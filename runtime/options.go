@@ -12,7 +12,7 @@ import (
 
 // The driver options of networks.
 const (
-	OptionShared    = "works.weave.shared" // puts a network on the common Ethernet
+	OptionShared    = "works.weave.shared" // makes a network part of the default network
 	optionMulticast = "works.weave.multicast"
 	optionMTU       = "mtu"
 	optionDockerMTU = "com.docker.network.driver.mtu"

@@ -58,8 +58,8 @@ func Gone(want []Attachment, seen State) []Attachment {
 	return slices.DeleteFunc(slices.Clone(want), func(a Attachment) bool { return seen.Seen[a.Target.ID].Port.Present })
 }
 
-// Plan returns the steps that take one namespace from seen to want, on the named bridge. want.Target must be resolved. Only the common
-// Ethernet has a multicast filter, because other segments have a single subnet.
+// Plan returns the steps that take one namespace from seen to want, on the named bridge. want.Target must be resolved. Only the default
+// network has a multicast filter, because other segments have a single subnet.
 func Plan(want Attachment, bridge string, seen Seen) []Step {
 	want.MTU = cmp.Or(want.MTU, DefaultMTU)
 	p := plan{ns: want.Target.ID, host: want.Target.HostPort(), inside: want.Name(), bridge: bridge, want: want, seen: seen}

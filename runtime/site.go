@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Site is a subnet behind a router on the common Ethernet.
+// Site is a subnet behind a router on the default network.
 type Site struct {
 	Subnet netip.Prefix
 	Via    netip.Addr // the router's address, of the same IP version

@@ -39,7 +39,7 @@ type Attachment struct {
 	Intercepted    bool           `json:",omitempty"` // weave gets the namespace's DNS queries first
 	QueryRoute     bool           `json:",omitempty"` // also those for servers to which the namespace has no route
 	Alone          bool           `json:",omitempty"` // the namespace has no other network
-	Segment        uint16         `json:",omitempty"` // 0 is the common Ethernet; a namespace may be in several
+	Segment        uint16         `json:",omitempty"` // 0 is the default network; a namespace may be in several
 	Beside         []netip.Prefix `json:"-"`          // IPv6 addresses that were added automatically to IPv4 ones
 	Sites          []Site         `json:"-"`          // gets routes to these, see SitesFor
 	PortMTU        int            `json:"-"`          // a larger MTU for the port, because a bridge follows its smallest port

@@ -94,7 +94,7 @@ func ParseTarget(text string) (Target, error) {
 }
 
 const (
-	// Inner is the name of a container's interface on the common Ethernet.
+	// Inner is the name of a container's interface on the default network.
 	Inner = "ethwe"
 	// HostPrefix starts the names of all of weave's host-side veths.
 	HostPrefix = "vethwe"

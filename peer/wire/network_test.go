@@ -12,7 +12,7 @@ func TestGoldenNetwork(t *testing.T) {
 	}
 	wantBytes(t, "frame", b, "08 00 0abc 01 02 0011 0000 0000"+goldenRaw[25:])
 	if b := AppendNetwork(nil, 0); len(b) != 0 {
-		t.Errorf("the common Ethernet is said: %x", b)
+		t.Errorf("the default network is named on the wire: %x", b)
 	}
 
 	c := NewCutter(3, 0x00ffffff)

@@ -83,7 +83,7 @@ type Config struct {
 	Name       string `json:"name"` // the runtime's name of the network
 	Type       string `json:"type"`
 
-	Network     string `json:"network"` // weave's name of the network; "" is the common Ethernet
+	Network     string `json:"network"` // weave's name of the network; "" is the default network
 	Bridge      string `json:"bridge"`
 	MTU         int    `json:"mtu"`
 	HairpinMode *bool  `json:"hairpinMode"`

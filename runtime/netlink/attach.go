@@ -240,7 +240,7 @@ func (h *Host) repairPort(ctx context.Context, a runtime.Attachment) bool {
 	return true
 }
 
-// RemovePort removes a namespace's interface on the common Ethernet, for use while no daemon runs. A missing interface is not an error.
+// RemovePort removes a namespace's interface on the default network, for use while no daemon runs. A missing interface is not an error.
 func RemovePort(target string) error {
 	t, err := Resolve(target)
 	if err != nil {

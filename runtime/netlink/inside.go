@@ -35,7 +35,7 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 	}
 	a.Target.ID = h.ns.ID
 	if len(a.Addresses) == 0 {
-		if a.Segment == 0 { // only the common Ethernet has shortcuts
+		if a.Segment == 0 { // only the default network has shortcuts
 			if err := h.ns.forgetShortcuts(); err != nil {
 				h.log.Debug("cannot remove the rules for shortcuts", "err", err)
 			}

@@ -104,7 +104,7 @@ func (h *Host) observe(inside *namespace) (runtime.Seen, error) {
 	return seen, err
 }
 
-// inner returns the container's end of the veth. On the common Ethernet it looks up the name. In a segment it follows the port, because an
+// inner returns the container's end of the veth. On the default network it looks up the name. In a segment it follows the port, because an
 // engine may have renamed the interface.
 func (h *Host) inner(inside *namespace) (vnl.Link, error) {
 	if h.segment == 0 {

@@ -23,7 +23,7 @@ type InUse struct {
 // maxInUse limits the addresses that count for one port, because a container may be allowed to add any number.
 const maxInUse = 64
 
-// AddressesInUse asks the kernel for the addresses on the common Ethernet and in the open segments, except link-local ones. It needs no
+// AddressesInUse asks the kernel for the addresses on the default network and in the open segments, except link-local ones. It needs no
 // record of the containers. After an error the list has what could be read.
 func (h *Host) AddressesInUse() ([]InUse, error) {
 	h.mu.Lock()

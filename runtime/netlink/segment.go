@@ -25,7 +25,7 @@ import (
 //	eth0 ═════ vethwes…  ──┘
 //
 // The name server also listens in the namespace, see Within. A mount keeps the namespace alive after the daemon exits, see Config.Segments.
-// Policy and MTU follow the host's, and ports are guarded as on the common Ethernet.
+// Policy and MTU follow the host's, and ports are guarded as on the default network.
 
 // CloseSegment closes the descriptors of a segment. Its interfaces stay.
 func (h *Host) CloseSegment(number uint16) {

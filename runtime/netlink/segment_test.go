@@ -36,7 +36,7 @@ func segment(t *testing.T, h *Host, number uint16) *Host {
 	return s
 }
 
-// A container has one interface in each of its segments and on the common Ethernet, possibly with the same addresses. Each can be detached
+// A container has one interface in each of its segments and on the default network, possibly with the same addresses. Each can be detached
 // separately, and a later daemon finds them.
 func TestSegmentInterfaces(t *testing.T) {
 	hostPath, dir := newNamespace(t), t.TempDir()
@@ -65,7 +65,7 @@ func TestSegmentInterfaces(t *testing.T) {
 	must(t, one.Detach(t.Context(), target, nil))
 	check("ethwe", "ethwe4094")
 	if seen := inspect(t, h, target); !seen.Present || !seen.Filter.On || len(seen.Addresses) != 1 {
-		t.Errorf("the common Ethernet lost something: %+v", seen)
+		t.Errorf("the default network lost something: %+v", seen)
 	}
 
 	two.Close()

@@ -295,7 +295,7 @@ func (c *Core) resolveSegments() {
 	}
 }
 
-// segments returns the segment numbers in use, including 0 for the common Ethernet.
+// segments returns the segment numbers in use, including 0 for the default network.
 func segments(live []*network) map[uint16]bool {
 	out := map[uint16]bool{0: true}
 	for _, n := range live {

@@ -4,7 +4,7 @@
 // The nouns:
 //
 //   - Network: what `docker network create` creates. It has a name, a fixed ID, subnets, and a segment, which is the number of the Ethernet
-//     that its containers are on. Shared networks are on the common Ethernet, segment 0.
+//     that its containers are on. Shared networks are part of the default network, segment 0.
 //   - Record: the latest revision of a network, or its removal. Every host saves all records.
 //   - Use: the number of containers that a host has in a network.
 //

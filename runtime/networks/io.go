@@ -37,7 +37,7 @@ type Network struct {
 	Name   string // unique across all engines
 	Engine string // that created it: "docker" or "podman"
 
-	Shared  bool         // on the common Ethernet: Segment is 0
+	Shared  bool         // part of the default network: Segment is 0
 	Segment uint16       // 1 to LastSegment; changes if an older network turns out to have it
 	Subnet  netip.Prefix // IPv4
 	Range   netip.Prefix // the part of Subnet that containers get addresses from; invalid: all

@@ -128,7 +128,7 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 	return api.AttachReply{Addresses: list}, nil
 }
 
-// detach removes addresses from p's interface on the common Ethernet.
+// detach removes addresses from p's interface on the default network.
 func (cs *Containers) detach(ctx context.Context, p location, list []netip.Prefix) error {
 	if p.target.ID.IsZero() {
 		cs.Ports.ForgetOwner(p.owner)

@@ -154,7 +154,7 @@ func (cs *Containers) adoptRecorded(ctx context.Context, host string) error {
 	return nil
 }
 
-// commonPort returns an owner's port on the common Ethernet.
+// commonPort returns an owner's port on the default network.
 func (cs *Containers) commonPort(owner string) (ports.Port, bool) {
 	for _, p := range cs.Ports.Of(owner) {
 		if p.Segment == 0 && !p.Unplaced() {

@@ -78,7 +78,7 @@ func (c asker) Means(name, suffix string) func(netip.Addr) bool {
 		switch {
 		case suffix != "" && suffix != runtime.PodmanDomain:
 			return !slices.Contains(c.networkNames(p), suffix)
-		case strings.Contains(name, ".") && p.Segment == 0: // on the common Ethernet, a container's name must not hide a site for all
+		case strings.Contains(name, ".") && p.Segment == 0: // on the default network, a container's name must not hide a site for all
 			return true
 		}
 		return c.isLocal(p.OwnerID(), name)
@@ -142,7 +142,7 @@ func (cs *Containers) networkOf(p ports.Port) enginenets.Common {
 		if n.Segment != p.Segment {
 			continue
 		}
-		// On the common Ethernet only a driver's ports belong to a network, which has a subnet of its own or shares all.
+		// On the default network only a driver's ports belong to a network, which has a subnet of its own or shares all.
 		if p.Segment != 0 || p.Endpoint.Network != "" && n.ID == cs.commonID(p.Endpoint) {
 			return n
 		}

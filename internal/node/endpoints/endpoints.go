@@ -18,14 +18,14 @@ import (
 
 // Endpoints implements api.Endpoints.
 type Endpoints struct {
-	Default  netip.Prefix // the default subnet on the common Ethernet; invalid if allocation is off
+	Default  netip.Prefix // the default subnet on the default network; invalid if allocation is off
 	Subnets  Subnets
 	Networks func() []enginenets.Common // lists the catalogue
 	Ports    Registry
 	Wiring   Wiring
-	// Gateway returns the host's addresses in a subnet of the common Ethernet. It exposes the host there if necessary.
+	// Gateway returns the host's addresses in a subnet of the default network. It exposes the host there if necessary.
 	Gateway func(ctx context.Context, subnet netip.Prefix) ([]netip.Addr, error)
-	// Dual adds the IPv6 addresses that correspond to IPv4 addresses on the common Ethernet.
+	// Dual adds the IPv6 addresses that correspond to IPv4 addresses on the default network.
 	Dual func([]netip.Prefix) []netip.Prefix
 	MTU  func() int // of interfaces on this network
 	Run  string     // the run directory, where plugins note the containers that left while no daemon ran

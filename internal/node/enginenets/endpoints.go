@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/runtime/plugin"
 )
 
-// OptionShared is the driver option that puts a network on the common Ethernet.
+// OptionShared is the driver option that makes a network part of the default network.
 const OptionShared = runtime.OptionShared
 
 // IsShared reports whether OptionShared is set. The option needs no value.

@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/runtime/plugin"
 )
 
-// CommonName is the network on the common Ethernet that every host's engine has by default.
+// CommonName is the name under which every host's engine has the default network.
 const CommonName = "weave"
 
 // Addresses allocates addresses that are unique across all hosts.
@@ -40,7 +40,7 @@ type Wiring interface {
 
 // Config holds the dependencies of Nets.
 type Config struct {
-	Range, Default netip.Prefix // the allocator's range, and the default subnet on the common Ethernet
+	Range, Default netip.Prefix // the allocator's range, and the default subnet on the default network
 	Subnets        *Subnets
 	Wiring         Wiring
 	Catalogue      Catalogue

@@ -309,7 +309,7 @@ func TestSameNetworks(t *testing.T) {
 	one, two := hosts(t)
 	one.sync(t)
 	if n := one.docker.network("weave"); n.Subnets[0].Prefix != common || n.IPAM != "weavemesh" {
-		t.Errorf("the common network is %+v", n)
+		t.Errorf("the default network is %+v", n)
 	}
 	made := one.create(t, "shop", "weavemesh", "")
 	two.sync(t)

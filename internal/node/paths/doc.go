@@ -35,7 +35,7 @@
 // other.
 //
 // Segments have their own VXLAN devices (package fastdp). A peer's set and its encryption are the same for all segments. Peers that do not
-// support segments are flooded to on the common Ethernet only (Fastdp.share).
+// support segments are flooded to on the default network only (Fastdp.share).
 //
 // # Overload
 //

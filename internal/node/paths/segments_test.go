@@ -158,7 +158,7 @@ func (s *station) take(t *testing.T, all []*station, hears func(to, from *statio
 	}
 }
 
-// A super-frame crosses in a segment as it does on the common Ethernet.
+// A super-frame crosses in a segment as it does on the default network.
 func TestSuperFrameCrossesInSegment(t *testing.T) {
 	c := newCrew(t, 2)
 	var ends []*tuntest.End

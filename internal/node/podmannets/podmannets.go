@@ -43,7 +43,7 @@ type Catalogue interface {
 // Config holds the dependencies of Networks.
 type Config struct {
 	Self      peer.Name
-	Common    string       // name of the network on the common Ethernet, which every host has without creating it
+	Common    string       // name of the default network, which every host has without creating it
 	Default   netip.Prefix // its subnet
 	Catalogue Catalogue
 	// Avoid returns destinations that the host reaches by other routes.
@@ -184,7 +184,7 @@ func (n *Networks) track(req api.NetworkRequest, id string) {
 	n.files[path] = f
 }
 
-// common handles a request for the common network, which always exists.
+// common handles a request for the default network, which always exists.
 func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 	for _, s := range req.Subnets {
 		if s.Prefix != n.cfg.Default || s.Range.IsValid() {

@@ -5,7 +5,7 @@
 //
 //   - A Port is one interface. Its Endpoint, if it has one, identifies it to an engine's driver.
 //   - An owner is the container or plain namespace that a port belongs to. Its ID also keys addresses and names.
-//   - A segment is an Ethernet that spans the hosts, with the same number on all of them. Segment 0 is the common Ethernet.
+//   - A segment is an Ethernet that spans the hosts, with the same number on all of them. Segment 0 is the default network.
 //   - A Wiring implements one segment on this host: a bridge and veths for root, TAPs for an ordinary user.
 //   - A leased port is a port that Docker moves into the container itself. Its Target is known once it is moved.
 //

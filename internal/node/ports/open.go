@@ -100,7 +100,7 @@ func (ps *Ports) reconcile(ctx context.Context) error {
 	return errors.Join(append(errs, ps.dropOthers(wanted))...)
 }
 
-// bySegment returns the desired interfaces of each segment. The common Ethernet and open segments are listed even if they have none.
+// bySegment returns the desired interfaces of each segment. The default network and open segments are listed even if they have none.
 func (ps *Ports) bySegment() map[uint16][]runtime.Attachment {
 	wanted := map[uint16][]runtime.Attachment{0: nil}
 	for number := range ps.segments {

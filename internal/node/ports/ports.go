@@ -274,7 +274,7 @@ func (ps *Ports) Resize(ctx context.Context, mtu int) error {
 	return errors.Join(errs...)
 }
 
-// Restore repairs what other programs have changed on the host's side of the common Ethernet, including the disturbed ports.
+// Restore repairs what other programs have changed on the host's side of the default network, including the disturbed ports.
 func (ps *Ports) Restore(ctx context.Context, host *netlink.Host, what netlink.Disturbed) ([]string, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

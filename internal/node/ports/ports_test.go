@@ -277,7 +277,7 @@ func TestLeasedPorts(t *testing.T) {
 	}
 	again.Assign(second, web)
 	if there, err := again.Moved(t.Context(), second, Placement{Target: space}); err != nil || !there || len(again.Of(web)) != 3 {
-		t.Errorf("a second interface on the common Ethernet: %v, %v, %+v", there, err, again.Of(web))
+		t.Errorf("a second interface on the default network: %v, %v, %+v", there, err, again.Of(web))
 	}
 }
 

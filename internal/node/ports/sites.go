@@ -37,7 +37,7 @@ func (ps *Ports) Sites() []runtime.Site {
 	return nil
 }
 
-// SetSites replaces the sites that present and future ports on the common Ethernet have routes to. It enters only the namespaces whose
+// SetSites replaces the sites that present and future ports on the default network have routes to. It enters only the namespaces whose
 // routes change, and lets other changes run in between. If ctx ends first, the next daemon does the rest.
 func (ps *Ports) SetSites(ctx context.Context, sites []runtime.Site) error {
 	ps.mu.Lock()
@@ -60,7 +60,7 @@ func (ps *Ports) SetSites(ctx context.Context, sites []runtime.Site) error {
 	return errors.Join(errs...)
 }
 
-// reroute applies the desired state of a port on the common Ethernet, unless the port has gone.
+// reroute applies the desired state of a port on the default network, unless the port has gone.
 func (ps *Ports) reroute(ctx context.Context, k key) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Ports on the common Ethernet get the routes to sites, whichever comes first. Only those whose routes change are entered.
+// Ports on the default network get the routes to sites, whichever comes first. Only those whose routes change are entered.
 func TestSites(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)

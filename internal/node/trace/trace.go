@@ -34,7 +34,7 @@ type Host struct {
 	Ports    *ports.Ports
 	Lookup   func(name string) []dns.Record
 	Ranges   func() *api.IPAM // nil if addresses are not allocated
-	Bridged  bool             // the common network's frames cross a bridge in the daemon's namespace
+	Bridged  bool             // the default network's frames cross a bridge in the daemon's namespace
 	Log      *slog.Logger
 }
 

@@ -155,7 +155,7 @@ function ofHost(model, route, name) {
 function ofNetwork(model, route, name) {
   const network = model.networks.find(n => n.Name === name);
   if (!network) return undefined;
-  const members = network === model.networks[0] ? model.hosts : network.hosts; // every host is in the common network
+  const members = network === model.networks[0] ? model.hosts : network.hosts; // every host is in the default network
   const troubled = new Set(model.problems.filter(p => p.kind === 'link').flatMap(({ row }) => [row.host.Name, row.Peer]));
   const nodes = members.flatMap(host => {
     const all = host.containers.filter(c => c.Network === name);

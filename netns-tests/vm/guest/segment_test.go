@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Segments are encrypted on the kernel path like the common Ethernet, by IPsec or WireGuard.
+// Segments are encrypted on the kernel path like the default network, by IPsec or WireGuard.
 func TestDebianEncryptedSegment(t *testing.T) {
 	for _, by := range []string{"ipsec", "wireguard"} {
 		t.Run(by, func(t *testing.T) {

@@ -56,7 +56,7 @@ func (p *Path) Allow(addrs []netip.Addr) error {
 	return errors.Join(p.updateLinkState(), p.each((*Path).updateLinkState))
 }
 
-// SetFlood adds an address to the flood list of the common Ethernet, or removes it.
+// SetFlood adds an address to the flood list of the default network, or removes it.
 func (p *Path) SetFlood(to netip.Addr, on bool) error { return p.member(anyMAC, to, on) }
 
 func (p *Path) member(mac net.HardwareAddr, to netip.Addr, on bool) error {

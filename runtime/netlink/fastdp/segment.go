@@ -112,7 +112,7 @@ func (p *Path) adopted(a netip.Addr) bool {
 	return err == nil && slices.Contains(list, a)
 }
 
-// Share adds an address to the flood lists of all segments, or removes it. SetFlood does so for the common Ethernet.
+// Share adds an address to the flood lists of all segments, or removes it. SetFlood does so for the default network.
 func (p *Path) Share(to netip.Addr, on bool) error {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
@@ -134,7 +134,7 @@ func (p *Path) each(do func(s *Path) error) error {
 	return errors.Join(errs...)
 }
 
-// LearnIn is Learn for a segment; 0 is the common Ethernet.
+// LearnIn is Learn for a segment; 0 is the default network.
 func (p *Path) LearnIn(segment uint16, mac [6]byte, to netip.Addr) error {
 	if segment == 0 {
 		return p.Learn(mac, to)
