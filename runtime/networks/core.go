@@ -295,7 +295,7 @@ func (c *Core) resolveSegments() {
 	}
 }
 
-// segments returns the segment numbers in use, including 0 for the common Ethernet.
+// segments returns the segment numbers in use, including 0 for the default network.
 func segments(live []*network) map[uint16]bool {
 	out := map[uint16]bool{0: true}
 	for _, n := range live {
@@ -347,9 +347,9 @@ func (c *Core) conflict(n *Network, others []*network) (winner, why string) {
 	switch whole := c.cfg.Range; {
 	case !whole.IsValid():
 	case n.Shared && !within(n.Subnet, whole):
-		return "", fmt.Sprintf("the subnet %v of a shared network should be part of %v, which its containers' addresses are from", n.Subnet, whole)
+		return "", fmt.Sprintf("the subnet %v of a shared network should be part of %v, the address range of the default network", n.Subnet, whole)
 	case !n.Shared && n.Subnet.Overlaps(whole):
-		return "", fmt.Sprintf("the subnet %v overlaps %v, which addresses on the common Ethernet are from", n.Subnet, whole)
+		return "", fmt.Sprintf("the subnet %v overlaps %v, the address range of the default network", n.Subnet, whole)
 	}
 	return "", ""
 }

@@ -309,7 +309,7 @@ func TestSameNetworks(t *testing.T) {
 	one, two := hosts(t)
 	one.sync(t)
 	if n := one.docker.network("weave"); n.Subnets[0].Prefix != common || n.IPAM != "weavemesh" {
-		t.Errorf("the common network is %+v", n)
+		t.Errorf("the default network is %+v", n)
 	}
 	made := one.create(t, "shop", "weavemesh", "")
 	two.sync(t)
@@ -397,7 +397,7 @@ func TestRefusedNetworks(t *testing.T) {
 	one, _ := hosts(t)
 	one.create(t, "first", "weavemesh", "10.9.0.0/16")
 	for subnet, want := range map[string]string{
-		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "common Ethernet", "10.1.0.0/31": "too small",
+		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "default network", "10.1.0.0/31": "too small",
 	} {
 		n := runtime.Network{Name: "n", Driver: "weavemesh", IPAM: "weavemesh", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}}
 		if _, err := one.docker.CreateNetwork(t.Context(), n); err == nil || !strings.Contains(err.Error(), want) {

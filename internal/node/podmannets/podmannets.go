@@ -43,7 +43,7 @@ type Catalogue interface {
 // Config holds the dependencies of Networks.
 type Config struct {
 	Self      peer.Name
-	Common    string       // name of the network on the common Ethernet, which every host has without creating it
+	Common    string       // name of the default network, which every host has without creating it
 	Default   netip.Prefix // its subnet
 	Catalogue Catalogue
 	// Avoid returns destinations that the host reaches by other routes.
@@ -117,7 +117,7 @@ func (n *Networks) prune(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			n.cfg.Log.Info("a network that Podman has removed stays for others", "file", path, "why", err)
+			n.cfg.Log.Info("cannot remove a network from the other hosts after Podman removed it here", "file", path, "why", err)
 		}
 		delete(n.files, path)
 		n.cfg.Store.Keep(store.Save{Key: prefix + path})
@@ -184,11 +184,11 @@ func (n *Networks) track(req api.NetworkRequest, id string) {
 	n.files[path] = f
 }
 
-// common handles a request for the common network, which always exists.
+// common handles a request for the default network, which always exists.
 func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 	for _, s := range req.Subnets {
 		if s.Prefix != n.cfg.Default || s.Range.IsValid() {
-			return api.Network{}, api.BadRequest(fmt.Sprintf("the network %s is there on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
+			return api.Network{}, api.BadRequest(fmt.Sprintf("the network %s exists on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
 		}
 	}
 	if !n.cfg.Default.IsValid() {

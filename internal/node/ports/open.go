@@ -46,7 +46,7 @@ func (ps *Ports) TakeOver(ctx context.Context) {
 
 func (ps *Ports) warnTakeOver(err error) {
 	if err != nil {
-		ps.Log.Warn("not every interface of a container could be taken over", "err", err)
+		ps.Log.Warn("cannot take over every container interface from the previous daemon", "err", err)
 	}
 }
 
@@ -100,7 +100,7 @@ func (ps *Ports) reconcile(ctx context.Context) error {
 	return errors.Join(append(errs, ps.dropOthers(wanted))...)
 }
 
-// bySegment returns the desired interfaces of each segment. The common Ethernet and open segments are listed even if they have none.
+// bySegment returns the desired interfaces of each segment. The default network and open segments are listed even if they have none.
 func (ps *Ports) bySegment() map[uint16][]runtime.Attachment {
 	wanted := map[uint16][]runtime.Attachment{0: nil}
 	for number := range ps.segments {
