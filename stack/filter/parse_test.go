@@ -69,7 +69,7 @@ line 10: unknown protocol "tpc", should be tcp, udp, sctp, icmp or a number up t
 line 11: icmp has no ports
 line 12: invalid port "80-70", should be like 80 or 8000-8100
 line 13: invalid port "0", should be like 80 or 8000-8100
-line 14: * stands for everybody, and alone
+line 14: * matches everything and cannot be part of a list
 line 15: should be 'default allow' or 'default deny'
 line 17: the default stands in line 16 already
 line 18: name has an empty value
