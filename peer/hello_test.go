@@ -18,7 +18,7 @@ func TestConnectToOurself(t *testing.T) {
 	b.up(2, self, "")
 	b.step(Received{Conn: 1, Message: self.hello(0)})
 	b.step(Received{Conn: 2, Message: self.hello(0)})
-	if c := b.conn(addr); c.State != StateFailed || c.Info != "cannot connect to ourself, retry: never" || !c.Needless {
+	if c := b.conn(addr); c.State != StateFailed || c.Info() != "cannot connect to ourself, retry: never" || !c.Needless {
 		t.Fatalf("%+v", c)
 	}
 	b.run(time.Hour)
@@ -38,7 +38,7 @@ func TestNamesCollision(t *testing.T) {
 	b.step(Connect{Targets: []string{"192.0.2.1"}})
 	b.join(1, r, "192.0.2.1:6783")
 	want := `local "02:00:00:00:00:01(host1)" and remote "02:00:00:00:00:01(host2)" peer names collision`
-	if c := b.conn("192.0.2.1:6783"); c.Info != want+", retry: never" || b.closed(1) != want {
+	if c := b.conn("192.0.2.1:6783"); c.Info() != want+", retry: never" || b.closed(1) != want {
 		t.Fatalf("%+v", c)
 	}
 	b.run(time.Hour)
@@ -60,7 +60,7 @@ func TestPinnedKey(t *testing.T) {
 	b.step(Connect{Targets: []string{"192.0.2.2"}})
 	b.join(1, r, "192.0.2.2:6783")
 	want := "peer 02:00:00:00:00:02(host2) shows another key than the one known under its name"
-	if c := b.conn("192.0.2.2:6783"); c.State != StateFailed || !strings.HasPrefix(c.Info, want) || b.m.Counters().KeyConflicts != 1 {
+	if c := b.conn("192.0.2.2:6783"); c.State != StateFailed || !strings.HasPrefix(c.Info(), want) || b.m.Counters().KeyConflicts != 1 {
 		t.Fatalf("%+v", c)
 	}
 	if !slices.ContainsFunc(b.all.Events, func(e Event) bool { return e.Level == LevelWarn && strings.HasPrefix(e.Text, want) }) {

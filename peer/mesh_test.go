@@ -157,15 +157,15 @@ func TestConnectionStates(t *testing.T) {
 	r := newRemote(2)
 	const addr = "192.0.2.2:6783"
 	b.step(Connect{Targets: []string{"192.0.2.2"}})
-	if c := b.conn(addr); c.State != StateConnecting || c.Info != "" || !c.Outbound || b.dialled(addr) != 1 {
+	if c := b.conn(addr); c.State != StateConnecting || c.Info() != "" || !c.Outbound || b.dialled(addr) != 1 {
 		t.Fatalf("dialled: %+v", c)
 	}
 	b.step(DialFailed{Address: addr, Reason: "connection refused"})
-	if c := b.conn(addr); c.State != StateFailed || c.Info != "connection refused, retry: "+c.Retry.String() {
+	if c := b.conn(addr); c.State != StateFailed || c.Info() != "connection refused, retry: "+c.Retry.String() {
 		t.Fatalf("refused: %+v", c)
 	}
 	b.run(3 * time.Second)
-	if c := b.conn(addr); c.State != StateRetrying || c.Info != "connection refused" || b.dialled(addr) != 2 {
+	if c := b.conn(addr); c.State != StateRetrying || c.Info() != "connection refused" || b.dialled(addr) != 2 {
 		t.Fatalf("again: %+v", c)
 	}
 	b.join(1, r, addr)
@@ -198,7 +198,7 @@ func TestConnectionStates(t *testing.T) {
 		t.Fatalf("path lost: %+v", c)
 	}
 	b.step(ConnDown{Conn: 1, Reason: "EOF"})
-	if c := b.conn(addr); c.State != StateFailed || !strings.HasPrefix(c.Info, "EOF, retry: ") || len(b.view.Neighbours) != 0 {
+	if c := b.conn(addr); c.State != StateFailed || !strings.HasPrefix(c.Info(), "EOF, retry: ") || len(b.view.Neighbours) != 0 {
 		t.Fatalf("lost: %+v", c)
 	}
 }
@@ -224,7 +224,7 @@ func TestConnLimit(t *testing.T) {
 		t.Errorf("closed: %q, %q", b.closed(1), b.closed(2))
 	}
 	b.step(Connect{Targets: []string{"192.0.2.9"}})
-	if c := b.conn("192.0.2.9:6783"); len(b.all.Dial) != 0 || !strings.HasPrefix(c.Info, "Connection limit reached (1), retry: ") {
+	if c := b.conn("192.0.2.9:6783"); len(b.all.Dial) != 0 || !strings.HasPrefix(c.Info(), "Connection limit reached (1), retry: ") {
 		t.Errorf("%+v", c)
 	}
 	b.step(ConnDown{Conn: 1})

@@ -207,7 +207,7 @@ func TestSurplusIsNotDialledAgain(t *testing.T) {
 	if again := b.dialled(addr) - before; again > 0 && !chosen {
 		t.Errorf("dialled %d times", again)
 	}
-	if c := b.conn(addr); (c.Info != textSurplus+", retry: when no other way leads there" || !c.Needless) && !chosen {
+	if c := b.conn(addr); (c.Info() != textSurplus+", retry: when no other way leads there" || !c.Needless) && !chosen {
 		t.Errorf("%+v", c)
 	}
 	b.step(Received{Conn: 1, Message: all[0].publish(1)}) // now no record lists it

@@ -89,12 +89,26 @@ type ConnView struct {
 	Address  string // "host:port"
 	Outbound bool
 	State    ConnState
-	Info     string // why the last attempt failed and when the next is due; "" if joined
+	Reason   string // why the last attempt failed; "" if joined
+	Standby  bool   // the next attempt is made when no other way leads to the peer
 	Attrs    ConnAttrs
 	Trouble  string    // how the other end misbehaves, if it does
 	Retry    time.Time // next attempt after a failure; zero = never
 	Needless bool      // the address is this host's own, or its peer is reached another way: its failure is no fault
 	Refused  string    // why the other end refused our password, if it did
+}
+
+// Info returns why the last attempt failed and when the next is due, in Weave Net's words.
+func (c ConnView) Info() string {
+	switch {
+	case c.State != StateFailed:
+		return c.Reason
+	case c.Standby:
+		return c.Reason + ", retry: when no other way leads there"
+	case c.Retry.IsZero():
+		return c.Reason + ", retry: never"
+	}
+	return c.Reason + ", retry: " + c.Retry.Round(0).String()
 }
 
 // ConnAttrs are the attributes shown for a joined connection. Name is empty for other connections.
@@ -182,16 +196,15 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 		return v, false
 	case a.state != attemptWaiting && a.reason == "":
 	case a.state != attemptWaiting:
-		v.State, v.Info = StateRetrying, a.reason
+		v.State, v.Reason = StateRetrying, a.reason
 	case a.reason == "" || m.served(addr, a) || (m.siblingServes(a) && !a.never) || (a.never && !a.explicit):
 		return v, false
 	case a.never:
-		v.State, v.Info = StateFailed, a.reason+", retry: never"
+		v.State, v.Reason = StateFailed, a.reason
 	case m.settled(a):
-		v.State, v.Info, v.Needless = StateFailed, a.reason+", retry: when no other way leads there", true
+		v.State, v.Reason, v.Standby, v.Needless = StateFailed, a.reason, true, true
 	default:
-		v.State, v.Retry = StateFailed, a.next
-		v.Info = a.reason + ", retry: " + a.next.Round(0).String()
+		v.State, v.Reason, v.Retry = StateFailed, a.reason, a.next
 	}
 	return v, true
 }

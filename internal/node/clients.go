@@ -2,15 +2,12 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"slices"
 
 	clientloop "weave.example/weave/internal/node/clients"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
-	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
@@ -19,7 +16,7 @@ import (
 )
 
 // openClients loads the network's WireGuard clients and creates the gateway for them.
-func (n *node) openClients() error {
+func (n *node) openClients(_ context.Context, p *part) error {
 	n.clients = clientloop.Open(clientloop.Host{
 		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names,
 		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, Secrets: n.secrets.ForClients, Log: n.log.With("part", "clients"),
@@ -35,7 +32,13 @@ func (n *node) openClients() error {
 		wiring.Tap = tun.Config{Name: links.ClientTap(n.tap.Name()), MTU: config.MaxMTU, Backend: n.tap.Backend(), LeaveDown: true}
 		n.locals = netlink.Cached(n.bridge.Locals)
 	}
-	n.clientGateway = clientloop.NewGateway(n.clients, wiring)
+	p.loop(decide, "manage clients", n.clients.Run)
+	p.loop(decide, "serve clients", clientloop.NewGateway(n.clients, wiring).Run)
+	p.do(restoreNames, n.clients.RestoreNames)
+	p.loop(announceNames, "register clients", n.clients.Register)
+	p.loop(serveHost, "route to sites", n.routeSites)
+	p.operations, p.describe, p.warnings = n.clients.Operations(), n.clients.Describe, n.clients.CommentWarnings
+	n.secrets.OnRetire(n.clients.RetiredWarnings)
 	return nil
 }
 
@@ -66,52 +69,4 @@ const tunnelPorts = 3
 func isTunnel(v *peer.View, network string, to netip.AddrPort) bool {
 	uses := func(p *peer.PeerView) bool { return to.Port()-p.Port < tunnelPorts }
 	return network == "udp" && slices.ContainsFunc(v.Peers, uses) && slices.Contains(underlayOf(v, nil), to.Addr())
-}
-
-// policyClients returns the clients that a policy can name.
-func (n *node) policyClients() (out []policies.Client) {
-	for _, s := range n.clients.All() {
-		if s.Fault != "" {
-			continue
-		}
-		c := policies.Client{Name: s.Name, Addrs: s.Addrs, Routes: s.Routes}
-		if n.names != nil {
-			c.FullName = n.names.Cfg.Domain.Qualify(s.Name)
-		}
-		out = append(out, c)
-	}
-	return out
-}
-
-// passwords implements api.Secrets.
-type passwords struct {
-	*mesh.Secrets
-	clients *clientloop.Catalogue
-}
-
-// LaunchWarnings also warns about the clients that depend on a comment line.
-func (p passwords) LaunchWarnings(ctx context.Context) []string {
-	return append(p.Secrets.LaunchWarnings(ctx), p.commentWarnings()...)
-}
-
-// Warnings also warns about the clients that depend on a comment line.
-func (p passwords) Warnings() []string { return append(p.Secrets.Warnings(), p.commentWarnings()...) }
-
-func (p passwords) commentWarnings() []string {
-	names := p.clients.UnderComments()
-	if len(names) == 0 {
-		return nil
-	}
-	return []string{"clients that were added under the comment line work only while it is there: " + mesh.Listed(names) +
-		". Remove them and add them again first"}
-}
-
-// RetirePassword also warns about the clients that it cuts off.
-func (p passwords) RetirePassword(ctx context.Context, which string) ([]string, error) {
-	warnings, err := p.Secrets.RetirePassword(ctx, which)
-	if lost := p.clients.Retired(); err == nil && len(lost) > 0 {
-		warnings = append(warnings, fmt.Sprintf("clients that were added under a retired password cannot connect to this host: %s."+
-			" Remove them and add them again", mesh.Listed(lost)))
-	}
-	return warnings, err
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -18,13 +17,14 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 )
 
 // manySpaces is a wiring with any number of namespaces, named c0, c1 and so on.
-type manySpaces struct{ wiring }
+type manySpaces struct{ ports.Wiring }
 
 func (manySpaces) Reconcile(context.Context, []runtime.Attachment) ([]runtime.Attachment, error) {
 	return nil, nil
@@ -60,11 +60,11 @@ func newManyNode(tb testing.TB) *node {
 	n.cfg.Names.Domain, n.cfg.Names.Listen = "weave.local", netip.MustParseAddrPort("127.0.0.1:0")
 	n.mesh = &mesh.Loop{In: make(chan peer.Input, 256)}
 	n.mesh.View.Store(&peer.View{Self: peer.PeerView{}})
-	for _, open := range []func(context.Context) error{
-		n.openPorts, func(context.Context) error { return n.openAddresses() }, n.openNames,
-		func(context.Context) error { return errors.Join(n.openContainers(), n.openClients(), n.openPolicy()) },
+	n.secrets = &mesh.Secrets{}
+	for _, open := range []func(context.Context, *part) error{
+		n.openPorts, n.openAddresses, n.openNames, n.openContainers, n.openExposure, n.openClients, n.openPolicy,
 	} {
-		if err := open(tb.Context()); err != nil {
+		if err := open(tb.Context(), &part{}); err != nil {
 			tb.Fatal(err)
 		}
 	}
@@ -93,7 +93,7 @@ func attachOne(tb testing.TB, n *node, i int) {
 	tb.Helper()
 	name := fmt.Sprint("c", i)
 	req := api.AttachRequest{Target: name, Addresses: []api.AddressSpec{{Allocate: true}}, Names: []string{name}}
-	if _, err := n.Attach(tb.Context(), req); err != nil {
+	if _, err := n.containers.Attach(tb.Context(), req); err != nil {
 		tb.Fatal(err)
 	}
 	if err := n.containers.AddName(tb.Context(), api.NameRequest{Target: name, Name: "also-" + name}); err != nil {
@@ -103,7 +103,7 @@ func attachOne(tb testing.TB, n *node, i int) {
 
 func detachOne(tb testing.TB, n *node, i int) {
 	tb.Helper()
-	if _, err := n.Detach(tb.Context(), api.AttachRequest{Target: fmt.Sprint("c", i), Addresses: []api.AddressSpec{{Allocate: true}}}); err != nil {
+	if _, err := n.containers.Detach(tb.Context(), api.AttachRequest{Target: fmt.Sprint("c", i), Addresses: []api.AddressSpec{{Allocate: true}}}); err != nil {
 		tb.Fatal(err)
 	}
 }

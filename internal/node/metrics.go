@@ -2,20 +2,12 @@ package node
 
 import (
 	"cmp"
-	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/node/expose"
-	"weave.example/weave/internal/node/names"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/peer/wire"
-	"weave.example/weave/runtime/netlink/firewall"
 	"weave.example/weave/stack"
 )
 
@@ -25,56 +17,35 @@ var (
 	descTerminations = prometheus.NewDesc("weave_connection_terminations_total",
 		"Number of peer-to-peer connections terminated.", nil, nil)
 	descDropped = prometheus.NewDesc("weave_dropped_total",
-		"Frames, datagrams and messages let go.", []string{"reason"}, nil)
+		"Dropped frames, datagrams and messages.", []string{"reason"}, nil)
 	descLongFrames = prometheus.NewDesc("weave_long_frames_total",
-		"Packets of TCP longer than 64 KB that containers were given, of several super-frames.", nil, nil)
+		"TCP packets above 64 KB that were joined from super-frames and delivered to containers.", nil, nil)
 	descMACs      = prometheus.NewDesc("weave_macs", "MAC addresses learnt.", nil, nil)
 	descPeerBytes = prometheus.NewDesc("weave_peer_bytes_total",
 		"Bytes of Ethernet frames exchanged with a peer.", []string{"peer", "direction"}, nil)
 	descPeerFrames = prometheus.NewDesc("weave_peer_frames_total",
 		"Ethernet frames exchanged with a peer; a super-frame counts as one.", []string{"peer", "direction"}, nil)
 
-	descPolicyVersion = prometheus.NewDesc("weave_policy_version", "Version of the policy of the network.", nil, nil)
-	descPolicyPackets = prometheus.NewDesc("weave_policy_packets_total",
-		"Packets that the policy decided about on this host; of an allowed flow the first one.", []string{"rule"}, nil)
-	descPolicyBytes = prometheus.NewDesc("weave_policy_bytes_total", "Bytes of these packets.", []string{"rule"}, nil)
-	descPodPackets  = prometheus.NewDesc("weave_network_policy_packets_total",
-		"Packets that network policies of Kubernetes decided about on this host; of an allowed flow the first one.", []string{"direction", "verdict"}, nil)
-	descSpoofed = prometheus.NewDesc("weave_spoofed_total", "Frames of containers dropped because they had addresses of others.", nil, nil)
+	descSpoofed = prometheus.NewDesc("weave_spoofed_total", "Containers' frames that were dropped for a forged source address.", nil, nil)
 )
 
-// metrics is the node's Prometheus collector. It reads only snapshots and atomics.
-type metrics struct{ n *node }
-
-func (n *node) metricsHandler() http.Handler {
-	r := prometheus.NewRegistry()
-	r.MustRegister(metrics{n}, health{n}, collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	r.MustRegister(expose.Metrics{Services: n.exposure.Services}, newTrafficTotal(n.trafficSources))
-	if n.ipam != nil {
-		r.MustRegister(allocator.Metrics{Loop: n.ipam})
-	}
-	if n.names != nil {
-		r.MustRegister(names.Metrics{Loop: n.names})
-	}
-	return promhttp.HandlerFor(r, promhttp.HandlerOpts{})
-}
+// frameMetrics is the Prometheus collector of connections, frames and drops. It reads only snapshots and atomics.
+type frameMetrics struct{ n *node }
 
 // Describe implements prometheus.Collector.
-func (m metrics) Describe(ch chan<- *prometheus.Desc) {
+func (m frameMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descConnections, descTerminations, descDropped, descLongFrames, descMACs, descPeerBytes, descPeerFrames,
-		descPolicyVersion, descPolicyPackets, descPolicyBytes, descPodPackets, descSpoofed,
+		descConnections, descTerminations, descDropped, descLongFrames, descMACs, descPeerBytes, descPeerFrames, descSpoofed,
 	} {
 		ch <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (m metrics) Collect(ch chan<- prometheus.Metric) {
+func (m frameMetrics) Collect(ch chan<- prometheus.Metric) {
 	m.connections(ch)
 	m.drops(ch)
-	m.policy(ch)
+	ch <- prometheus.MustNewConstMetric(descSpoofed, prometheus.CounterValue, float64(m.n.spoofed()))
 	if long := m.n.dp.Long; long != nil {
 		ch <- prometheus.MustNewConstMetric(descLongFrames, prometheus.CounterValue, float64(long.Sent.Load()))
 	}
@@ -90,7 +61,7 @@ func (m metrics) Collect(ch chan<- prometheus.Metric) {
 
 // connections counts connections by state, type and encryption. As in Weave Net, each pair of state and type is reported with both values
 // of encryption.
-func (m metrics) connections(ch chan<- prometheus.Metric) {
+func (m frameMetrics) connections(ch chan<- prometheus.Metric) {
 	v := m.n.mesh.View.Load()
 	if v == nil {
 		return
@@ -113,7 +84,7 @@ func (m metrics) connections(ch chan<- prometheus.Metric) {
 }
 
 // control reports the messages and connections that the control plane dropped.
-func (m metrics) control(count func(reason string, n uint64)) {
+func (m frameMetrics) control(count func(reason string, n uint64)) {
 	t := m.n.transport.Stats()
 	count("control_garbage", t.Garbage)
 	count("control_refused", t.Refused)
@@ -137,7 +108,7 @@ func (m metrics) control(count func(reason string, n uint64)) {
 	}
 }
 
-func (m metrics) drops(ch chan<- prometheus.Metric) {
+func (m frameMetrics) drops(ch chan<- prometheus.Metric) {
 	count := func(reason string, n uint64) {
 		ch <- prometheus.MustNewConstMetric(descDropped, prometheus.CounterValue, float64(n), reason)
 	}
@@ -177,54 +148,4 @@ func (m metrics) drops(ch chan<- prometheus.Metric) {
 			count("switch_"+stack.DropReason(r).String(), n)
 		}
 	}
-}
-
-// policy reports the counters as the policy loop last read them.
-func (m metrics) policy(ch chan<- prometheus.Metric) {
-	ch <- prometheus.MustNewConstMetric(descSpoofed, prometheus.CounterValue, float64(m.n.spoofed()))
-	if m.n.pods != nil {
-		collectPods(ch, m.n.pods.Status())
-	}
-	s := m.n.policy.Shown.Load()
-	if s == nil {
-		return
-	}
-	ch <- prometheus.MustNewConstMetric(descPolicyVersion, prometheus.GaugeValue, float64(s.Version))
-	seen := map[string]bool{} // rules with the same text share a counter
-	show := func(c api.PolicyCount) {
-		if !seen[c.Text] {
-			seen[c.Text] = true
-			ch <- prometheus.MustNewConstMetric(descPolicyPackets, prometheus.CounterValue, float64(c.Packets), c.Text)
-			ch <- prometheus.MustNewConstMetric(descPolicyBytes, prometheus.CounterValue, float64(c.Bytes), c.Text)
-		}
-	}
-	for _, r := range s.Rules {
-		show(r.PolicyCount)
-	}
-	for _, c := range s.Other {
-		show(c)
-	}
-}
-
-// collectPods reports the totals that network policies allowed and denied. `weave policy status` has the counts per rule.
-func collectPods(ch chan<- prometheus.Metric, s api.PodPolicyStatus) {
-	for _, direction := range firewall.PodPolicies {
-		count := map[bool]uint64{}
-		for _, r := range s.Rules {
-			if r.Direction == direction {
-				count[r.Denies] += r.Packets
-			}
-		}
-		ch <- prometheus.MustNewConstMetric(descPodPackets, prometheus.CounterValue, float64(count[false]), direction, "allowed")
-		ch <- prometheus.MustNewConstMetric(descPodPackets, prometheus.CounterValue, float64(count[true]), direction, "denied")
-	}
-}
-
-// spoofed returns the number of containers' frames that were dropped for a forged source address.
-func (n *node) spoofed() uint64 {
-	count := n.dp.Counters.Drops[datapath.DropSpoofed].N.Load()
-	if n.bridge != nil {
-		count += n.bridge.Spoofed()
-	}
-	return count
 }

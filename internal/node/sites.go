@@ -45,7 +45,7 @@ func (n *node) setSites(ctx context.Context, sites []runtime.Site) {
 		n.presence.SetSites(list)
 	}
 	if err = errors.Join(err, n.ports.SetSites(ctx, sites)); err != nil && ctx.Err() == nil {
-		n.log.Warn("not every route to a site could be set", "err", err)
+		n.log.Warn("cannot set all routes to sites; some containers do not reach them", "err", err)
 	}
 }
 

@@ -90,8 +90,10 @@ func TestStartErrorsNameTheStep(t *testing.T) {
 
 func TestLoopErrorsNameTheJob(t *testing.T) {
 	var g errgroup.Group
-	spawn(t.Context(), &g, "watch the disk", func(context.Context) error { return nil })
-	spawn(t.Context(), &g, "serve names", func(context.Context) error { return net.ErrClosed })
+	var p part
+	p.loop(decide, "watch the disk", func(context.Context) error { return nil })
+	p.loop(decide, "serve names", func(context.Context) error { return net.ErrClosed })
+	parts{&p}.run(t.Context(), &g, carry, answer)
 	err := g.Wait()
 	wantStep(t, err, "serve names", net.ErrClosed.Error())
 	if !errors.Is(err, net.ErrClosed) {

@@ -26,6 +26,11 @@ const (
 	gcPercent = 15
 )
 
+func openTidy(_ context.Context, p *part) error {
+	p.loop(decide, "release memory", tidy)
+	return nil
+}
+
 // tidy returns memory to the system after bursts of allocation, such as a join, a partition or a status request. The data plane produces no
 // garbage, so the collector might otherwise not run for hours.
 func tidy(ctx context.Context) error {
@@ -46,25 +51,6 @@ func tidy(ctx context.Context) error {
 		if over || again || waited >= tidyAtLatest && now-tidied > tidyGarbage {
 			tidied, waited, burst, once = now, 0, false, !again
 			resident.GiveBack()
-		}
-	}
-	return nil
-}
-
-// diskInterval is how often watchDisk checks the store.
-const diskInterval = 5 * time.Second
-
-// watchDisk logs when the state can no longer be saved, and when saving works again.
-func (n *node) watchDisk(ctx context.Context) error {
-	failing := false
-	for range ticker.Every(ctx, diskInterval) {
-		switch err := n.store.Fault(); {
-		case err != nil && !failing:
-			n.log.Warn("the state cannot be saved; containers stay connected, but requests that change something fail", "err", err)
-			failing = true
-		case err == nil && failing:
-			n.log.Info("the state is saved again")
-			failing = false
 		}
 	}
 	return nil

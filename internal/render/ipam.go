@@ -53,10 +53,10 @@ func Space(r api.Report) string {
 }
 
 // SpaceCheck returns the output of `weave ipam check`: the ring and any conflicts.
-func SpaceCheck(r api.Report) string {
+func SpaceCheck(r api.Report) (string, error) {
 	i := r.IPAM
 	if i == nil {
-		return "Addresses are not allocated here.\n"
+		return "", notFound(api.NoAllocator)
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "Range %s, default subnet %s, IPv6 %s: %s\n", i.Range, i.DefaultSubnet, cmp.Or(i.RangeIPv6, "none"), i.Status)
@@ -100,7 +100,7 @@ func SpaceCheck(r api.Report) string {
 	} else if len(faulty) == 0 {
 		b.WriteString("No disagreement.\n")
 	}
-	return b.String()
+	return b.String(), nil
 }
 
 // TakenOver returns the output of `weave rmpeer`.

@@ -196,7 +196,8 @@ func spaceReport() api.Report {
 func TestRenderSpace(t *testing.T) {
 	golden(t, "status-space.txt", Status(spaceReport()))
 	golden(t, "ipam.txt", Space(spaceReport()))
-	golden(t, "ipam-check.txt", SpaceCheck(spaceReport()))
+	check, _ := SpaceCheck(spaceReport())
+	golden(t, "ipam-check.txt", check)
 	shared := spaceReport().IPAM.Shared[0].Text
 	for name, want := range map[string]string{"": shared, "web": shared, "c3": shared, "c": "", "db": ""} {
 		if got := strings.Join(spaceReport().IPAM.Duplicates(strings.Fields(name)), "\n"); got != want {

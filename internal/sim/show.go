@@ -166,7 +166,10 @@ func (s *script) connections(n *Node) []string {
 		}
 		line := to + " " + string(c.State)
 		if c.State == peer.StateFailed {
-			why, _, _ := strings.Cut(c.Info, ", retry: 2") // strip the retry time
+			why := c.Info()
+			if !c.Retry.IsZero() { // the time would change with every seed
+				why = c.Reason
+			}
 			line += ": " + why
 		}
 		out = append(out, line)

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/render"
 )
 
 // An order sorts rows. Numbers descend and names ascend.
@@ -135,7 +136,7 @@ func (m *Model) arrange() {
 	for i := range all {
 		r := &all[i]
 		for j, text := range r.texts {
-			r.texts[j] = api.OneLine(text)
+			r.texts[j] = render.OneLine(text)
 		}
 		if !r.contains(words) {
 			continue

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/render"
 )
 
 // Parameters of "select graphic rendition". Only red is a colour, and "!" says the same.
@@ -102,7 +102,7 @@ func (m *Model) alert(width int) string {
 		}
 		text = "! " + counted(len(m.problems), "problem") + ": " + strings.Join(m.problems[0].texts, ": ")
 	}
-	return m.styled(clip(api.OneLine(text), width), bold, red)
+	return m.styled(clip(render.OneLine(text), width), bold, red)
 }
 
 // tabs names the views. On a narrow screen the other views are only numbers.
@@ -127,7 +127,7 @@ func (m *Model) tabs(width int) string {
 }
 
 func (m *Model) footer(width int) string {
-	filter := api.OneLine(m.filter)
+	filter := render.OneLine(m.filter)
 	switch m.mode {
 	case filtering:
 		for filter != "" && textWidth(filter) > width-2 { // keep the end in sight
@@ -277,7 +277,7 @@ func (m *Model) details() (lines []string) {
 	fields, _ := m.rows[m.cursor].describe()
 	for _, f := range fields {
 		if f.value != "" {
-			lines = append(lines, fmt.Sprintf("%*s: %s", labelWidth, f.label, api.OneLine(f.value)))
+			lines = append(lines, fmt.Sprintf("%*s: %s", labelWidth, f.label, render.OneLine(f.value)))
 		}
 	}
 	return lines

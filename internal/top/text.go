@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/text/width"
 
-	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/render"
 )
 
 // runeWidth returns the number of a terminal's cells that a printable character takes.
@@ -84,7 +84,7 @@ func wrap(text string, cells, indent int) (lines []string) {
 // Page escapes and clips text for a screen. If the text is too long, the last line says how much is missing.
 func Page(text string, width, height int) (lines []string) {
 	for line := range strings.Lines(text) {
-		lines = append(lines, clip(api.OneLine(strings.TrimSuffix(line, "\n")), width))
+		lines = append(lines, clip(render.OneLine(strings.TrimSuffix(line, "\n")), width))
 	}
 	if height = max(height, 1); len(lines) > height {
 		lines = append(lines[:height-1], clip(fmt.Sprintf("… and %d more lines", len(lines)-height+1), width))

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/render"
 )
 
 func sample() api.Survey {
@@ -312,7 +313,7 @@ func TestEveryScreenFits(t *testing.T) {
 				rt.Fatalf("%d lines, want %d", len(lines), height)
 			}
 			for _, line := range lines {
-				if line = styles.ReplaceAllString(line, ""); textWidth(line) > width || api.OneLine(line) != line {
+				if line = styles.ReplaceAllString(line, ""); textWidth(line) > width || render.OneLine(line) != line {
 					rt.Fatalf("at width %d: %q", width, line)
 				}
 			}

@@ -48,7 +48,7 @@ func inventHost(i, n int) api.Host {
 	for j := range 10 {
 		name, addr := fmt.Sprintf("app-%d-%d", i, j), netip.AddrFrom4([4]byte{10, byte(32 + j), byte(i >> 8), byte(i)})
 		h.Containers = append(h.Containers, api.Interface{
-			ID: "id-" + name, Name: name, Network: []string{api.CommonNetwork, "shop"}[j%2], Addresses: []netip.Prefix{netip.PrefixFrom(addr, 12)},
+			ID: "id-" + name, Name: name, Network: []string{api.DefaultNetwork, "shop"}[j%2], Addresses: []netip.Prefix{netip.PrefixFrom(addr, 12)},
 			Rate: api.Rate{Sent: uint64(i*10+j) * 1000},
 		})
 		h.Names = append(h.Names, api.HostedName{Name: name + ".weave.local", Address: addr, Owner: "id-" + name})
@@ -70,7 +70,7 @@ func inventHost(i, n int) api.Host {
 
 func newFleet(n int) *fleet {
 	f := &fleet{updates: make(chan api.SurveyUpdate, 1), first: api.SurveyUpdate{
-		Self: peerName(0), Catalogue: &api.Catalogue{Networks: []api.SurveyNetwork{{Name: api.CommonNetwork}, {Name: "shop"}}},
+		Self: peerName(0), Catalogue: &api.Catalogue{Networks: []api.SurveyNetwork{{Name: api.DefaultNetwork}, {Name: "shop"}}},
 	}}
 	for i := range n {
 		f.first.Hosts = append(f.first.Hosts, inventHost(i, n))

@@ -3,7 +3,6 @@ package allocator
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -15,7 +14,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Allocate implements api.Holders.
+// Allocate implements api.AllocateAddress.
 func (l *Loop) Allocate(ctx context.Context, id string, subnet netip.Prefix) (netip.Prefix, error) {
 	return l.AllocateFor(ctx, id, subnet, false)
 }
@@ -45,7 +44,7 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 	return r.CIDRs[0], nil
 }
 
-// Claim implements api.Holders. It takes over a found address, which the caller may have put on an interface itself.
+// Claim implements api.ClaimAddress. It takes over a found address, which the caller may have put on an interface itself.
 func (l *Loop) Claim(ctx context.Context, id string, cidr netip.Prefix, assume bool) error {
 	_, err := l.claim(ctx, ipam.Claim{OwnerID: id, CIDR: cidr, Assume: assume, From: l.found.holder(cidr.Addr())})
 	return err
@@ -82,16 +81,16 @@ func (l *Loop) refuseOnClone(ctx context.Context, id string, wanted func(netip.A
 	if err != nil || slices.ContainsFunc(held, func(p netip.Prefix) bool { return wanted(p.Addr()) }) {
 		return err
 	}
-	return api.BadRequest(v.CloneOf)
+	return api.Invalid(v.CloneOf)
 }
 
-// Lookup implements api.Holders.
+// Lookup implements api.LookupAddresses.
 func (l *Loop) Lookup(ctx context.Context, id string, subnet netip.Prefix) ([]netip.Prefix, error) {
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Lookup{ID: req, OwnerID: id, Subnet: subnet} })
 	return r.CIDRs, err
 }
 
-// Free implements api.Holders.
+// Free implements api.FreeAddress.
 func (l *Loop) Free(ctx context.Context, id string, addr netip.Addr) error {
 	if id == api.Anonymous && addr.IsValid() {
 		id = addr.String()
@@ -100,7 +99,7 @@ func (l *Loop) Free(ctx context.Context, id string, addr netip.Addr) error {
 	return err
 }
 
-// Owned implements api.Space.
+// Owned implements api.ListAddresses.
 func (l *Loop) Owned(ctx context.Context) ([]api.OwnedAddresses, error) {
 	all, err := l.Holdings(ctx)
 	slices.SortStableFunc(all, func(a, b ipam.Holding) int { return cmp.Compare(a.OwnerID, b.OwnerID) })
@@ -121,87 +120,50 @@ func (l *Loop) Holdings(ctx context.Context) ([]ipam.Holding, error) {
 	return r.Holdings, err
 }
 
-// Prime implements api.Space.
+// Prime implements api.Prime.
 func (l *Loop) Prime(ctx context.Context) error {
 	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Prime{ID: req} })
 	return err
 }
 
-// Settle implements api.Space.
-func (l *Loop) Settle(ctx context.Context, what any) (string, error) {
-	switch what := what.(type) {
-	case api.RemovePeer:
-		r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Remove{ID: req, Peer: what.Peer} })
-		if err != nil {
-			return "", err
-		}
-		return fmt.Sprintf("%d IPs taken over from %s\n", r.Count, what.Peer), nil
-	case api.HandOver:
-		if l.mesh.View.Load().CloneOf != "" {
-			return "", nil // a clone's space belongs to the original
-		}
-		r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.HandOver{ID: req} })
-		return r.Text, err
-	case api.Repair:
-		r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Repair{ID: req} })
-		if r.Text == "" {
-			return "Nothing to repair.\n", err
-		}
-		return r.Text + "\n", err
+// removePeer implements api.RemovePeer.
+func (l *Loop) removePeer(ctx context.Context, q api.PeerRef) (uint64, error) {
+	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Remove{ID: req, Peer: q.Peer} })
+	if err != nil {
+		return 0, err
 	}
-	return "", errors.New("unknown request")
+	for _, f := range l.onRemove {
+		f(ctx, q.Peer)
+	}
+	return uint64(r.Count), nil
 }
 
-// Waiting implements api.Space.
-func (l *Loop) Waiting() ([]string, netip.Prefix) {
+// OnRemove subscribes to the removal of peers, which f gets by name or nickname. It must be called before Run.
+func (l *Loop) OnRemove(f func(ctx context.Context, peer string)) { l.onRemove = append(l.onRemove, f) }
+
+// handOver implements api.HandOver.
+func (l *Loop) handOver(ctx context.Context, _ api.None) error {
+	if l.mesh.View.Load().CloneOf != "" {
+		return nil // a clone's space belongs to the original
+	}
+	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.HandOver{ID: req} })
+	return err
+}
+
+// repair implements api.RepairSpace.
+func (l *Loop) repair(ctx context.Context) (string, error) {
+	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Repair{ID: req} })
+	return r.Text, err
+}
+
+// Waiting implements api.GetWaiting.
+func (l *Loop) Waiting() []string {
 	var out []string
 	for _, p := range l.View().Pending {
 		if p.Reason != "" && !slices.Contains(out, p.Reason) {
 			out = append(out, p.Reason)
 		}
 	}
-	return out, l.Cfg.DefaultSubnet
-}
-
-// Report returns the allocator's part of status and report.
-func (l *Loop) Report() *api.IPAM {
-	v := l.View()
-	out := &api.IPAM{
-		Range: l.Cfg.Range.String(), RangeNumIPs: 1 << (32 - l.Cfg.Range.Bits()), DefaultSubnet: l.Cfg.DefaultSubnet.String(),
-		PendingClaims: []api.PendingClaim{}, PendingAllocates: []string{},
-		Status: v.Status, ActiveIPs: v.Active, Disagreements: v.Faults, Removed: v.Removed,
-	}
-	if l.Cfg.V6.IsValid() {
-		out.RangeIPv6 = cmp.Or(l.Cfg.NodeV6.Masked(), l.Cfg.V6).String()
-	}
-	if v.Paxos != nil {
-		out.Paxos = &api.Paxos{Elector: v.Paxos.Elector, KnownNodes: v.Paxos.Known, Quorum: v.Paxos.Quorum}
-	}
-	for _, s := range v.Shared {
-		out.Shared = append(out.Shared, api.Shared{
-			Ident: s.OwnerID, Name: s.Name, CIDR: s.CIDR.String(), Other: s.Other, Yields: s.Yields, Text: s.Text,
-		})
-	}
-	for _, s := range v.Segments {
-		out.Entries = append(out.Entries, api.IPAMEntry{
-			Token: s.Start.String(), Size: uint32(s.Size), Peer: s.Owner.String(), Nickname: s.Nickname, IsKnownPeer: s.Reachable, Version: s.Version,
-		})
-	}
-	for _, p := range v.Pending {
-		switch {
-		case p.Claim:
-			out.PendingClaims = append(out.PendingClaims, api.PendingClaim{Ident: p.OwnerID, CIDR: api.CIDR{Addr: p.CIDR.Addr().String(), PrefixLen: p.CIDR.Bits()}})
-		case p.CIDR.IsValid():
-			out.PendingAllocates = append(out.PendingAllocates, p.OwnerID+" "+p.CIDR.String())
-		}
-		if p.Reason != "" {
-			out.Waiting = append(out.Waiting, strings.TrimSpace(p.OwnerID+" "+p.Reason))
-		}
-	}
-	for _, s := range v.Conflicts {
-		out.Strays = append(out.Strays, api.Stray{Ident: s.OwnerID, CIDR: s.CIDR.String(), Owner: s.Owner, Reason: s.Reason})
-	}
-	out.Unrecorded = l.found.report()
 	return out
 }
 
@@ -255,7 +217,7 @@ func (l *Loop) Shortage(ctx context.Context) string {
 	case <-ctx.Done():
 	case <-time.After(shortageTimeout):
 	}
-	if reasons, _ := l.Waiting(); len(reasons) > 0 {
+	if reasons := l.Waiting(); len(reasons) > 0 {
 		return strings.Join(reasons, "; ")
 	}
 	v := l.View()

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"net/http"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -37,6 +36,7 @@ type Loop struct {
 	Warnings []string // for launch; set by Open
 
 	Callbacks
+	onRemove   []func(context.Context, string)
 	background sync.WaitGroup // followPods and calls of Readdress
 	pods       podAddresses
 	found      foundAddresses
@@ -150,7 +150,7 @@ func electors(v *peer.View) int {
 	return n
 }
 
-// ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request. Errors have the HTTP status
+// ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request. Errors have the kind
 // that scripts expect.
 func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (ipam.Reply, error) {
 	r, err := l.Ask(ctx, func(id uint64) ipam.Input { return input(ipam.ReqID(id)) })
@@ -158,11 +158,11 @@ func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (i
 	case err != nil || r.Fault == "":
 		return r, err
 	case r.Fault != ipam.ErrCancelled:
-		return r, api.BadRequest(string(r.Fault))
+		return r, api.Invalid(string(r.Fault))
 	case r.Text != "" && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return r, &api.StatusError{Code: http.StatusServiceUnavailable, Text: r.Text}
+		return r, &api.Error{Kind: api.KindUnavailable, Text: r.Text}
 	}
-	return r, &api.StatusError{Code: http.StatusOK, Text: string(r.Fault)}
+	return r, &api.Error{Kind: api.KindCancelled, Text: string(r.Fault)}
 }
 
 // podsTimeout is how long an allocation waits for the first list of pods' addresses.
@@ -204,6 +204,6 @@ func (l *Loop) awaitPods(ctx context.Context) error {
 		return ctx.Err()
 	case <-time.After(podsTimeout):
 		const text = "the API server has not listed the pods yet, so their addresses are unknown: see 'weave policy status'"
-		return &api.StatusError{Code: http.StatusServiceUnavailable, Text: text}
+		return &api.Error{Kind: api.KindUnavailable, Text: text}
 	}
 }

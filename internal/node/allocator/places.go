@@ -2,7 +2,6 @@ package allocator
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -92,7 +91,7 @@ func (l *Loop) FillOne(ctx context.Context, ownerID string, p Place) (netip.Pref
 	case p.Got.IsValid():
 		return l.claimAgain(ctx, ownerID, p)
 	case l == nil && p.Allocate:
-		return netip.Prefix{}, api.BadRequest(api.NoAllocation)
+		return netip.Prefix{}, api.Invalid(api.NoAllocation)
 	case l == nil:
 		return p.Prefix, nil
 	case p.Allocate:
@@ -119,7 +118,7 @@ func (l *Loop) claimAgain(ctx context.Context, ownerID string, p Place) (netip.P
 	if err == nil || !p.Allocate || ctx.Err() != nil {
 		return p.Got, err
 	}
-	if refused, ok := errors.AsType[*api.StatusError](err); !ok || refused.Code >= 500 {
+	if kind := api.KindOf(err); kind == api.KindFailed || kind == api.KindUnavailable {
 		return p.Got, err
 	}
 	l.log.Info("a container's previous address is no longer free; it gets another", "address", p.Got, "owner", ownerID, "why", err)
@@ -148,7 +147,7 @@ func (l *Loop) Held(ctx context.Context, ownerID string, specs []api.AddressSpec
 		case !s.Allocate:
 			list = append(list, s.Prefix)
 		case l == nil:
-			return nil, api.BadRequest(api.NoAllocation)
+			return nil, api.Invalid(api.NoAllocation)
 		default:
 			subnet := s.Prefix
 			if !subnet.IsValid() {

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/peer"
 )
@@ -97,28 +98,42 @@ func New(id peer.Identity, mesh Mesh) *Calls {
 // Handle registers the handler of a method.
 func (c *Calls) Handle(method string, h Handler) { c.handlers[method] = h }
 
-// Answer registers a method whose request and reply are one JSON value each.
-func Answer[Q, R any](c *Calls, method string, do func(ctx context.Context, from peer.Name, request Q) (R, error)) {
-	c.Handle(method, func(ctx context.Context, from peer.Name, text []byte, w io.Writer) error {
-		var request Q
-		if err := json.Unmarshal(text, &request); err != nil {
-			return fmt.Errorf("read the request: %w", err)
+// Serve registers the operations that other hosts may call: those with a Method. The request and the reply are one JSON value each.
+func (c *Calls) Serve(handlers ...api.Handler) {
+	for _, h := range handlers {
+		if h.Method == "" {
+			continue
 		}
-		reply, err := do(ctx, from, request)
-		if err != nil {
-			return err
-		}
-		return json.NewEncoder(w).Encode(reply)
-	})
+		c.Handle(h.Method, func(ctx context.Context, from peer.Name, text []byte, w io.Writer) error {
+			reply, err := h.Serve(context.WithValue(ctx, callerKey{}, from), func(request any) error {
+				if err := json.Unmarshal(text, request); err != nil {
+					return fmt.Errorf("read the request: %w", err)
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+			return json.NewEncoder(w).Encode(reply)
+		})
+	}
 }
 
-// Ask calls a method that was registered with Answer.
-func Ask[R any](ctx context.Context, c *Calls, to peer.Name, method string, request any) (reply R, err error) {
+type callerKey struct{}
+
+// Caller returns the host that has called the operation to which ctx belongs.
+func Caller(ctx context.Context) peer.Name {
+	name, _ := ctx.Value(callerKey{}).(peer.Name)
+	return name
+}
+
+// Ask performs an operation on a host.
+func Ask[Q, R any](ctx context.Context, c *Calls, to peer.Name, op api.Op[Q, R], request Q) (reply R, err error) {
 	text, err := json.Marshal(request)
 	if err != nil {
 		return reply, err
 	}
-	r := c.Open(ctx, to, method, text, DefaultHold)
+	r := c.Open(ctx, to, op.Method, text, DefaultHold)
 	defer r.Close()
 	if text, err = io.ReadAll(io.LimitReader(r, maxAnswer)); err != nil {
 		return reply, err

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/calls/callstest"
 	"weave.example/weave/peer"
@@ -140,20 +141,23 @@ func TestErrorsNameTheHost(t *testing.T) {
 func TestAsk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := callstest.New(2)
+		greet, local := api.Op[string, string]{Method: "greet"}, api.Op[string, string]{Route: "POST /local"}
 		for _, h := range m.Hosts {
-			calls.Answer(h.Calls, "greet", func(_ context.Context, from peer.Name, word string) (string, error) {
+			h.Calls.Serve(local.By(nil), greet.By(func(ctx context.Context, word string) (string, error) {
 				<-time.After(time.Minute) // much longer than a hold
-				return word + " " + from.String() + " from " + h.Nickname, nil
-			})
+				return word + " " + calls.Caller(ctx).String() + " from " + h.Nickname, nil
+			}))
 		}
 		m.Run(t)
 		for _, to := range m.Hosts {
-			got, err := calls.Ask[string](t.Context(), m.Hosts[0].Calls, to.Name, "greet", "hello")
+			got, err := calls.Ask(t.Context(), m.Hosts[0].Calls, to.Name, greet, "hello")
 			if want := "hello 02:00:00:00:00:00 from " + to.Nickname; got != want || err != nil {
 				t.Errorf("got %q, %v; want %q", got, err, want)
 			}
-			if _, err := calls.Ask[string](t.Context(), m.Hosts[0].Calls, to.Name, "newer", 1); err == nil || !strings.Contains(err.Error(), "earlier release") {
-				t.Errorf("an unknown method gives %v", err)
+			for _, op := range []api.Op[string, string]{{Method: "newer"}, {Method: local.Route}, local} {
+				if _, err := calls.Ask(t.Context(), m.Hosts[0].Calls, to.Name, op, ""); err == nil || !strings.Contains(err.Error(), "earlier release") {
+					t.Errorf("%+v, which the host does not serve, gives %v", op, err)
+				}
 			}
 		}
 	})

@@ -23,17 +23,30 @@ const (
 	startTimeout = 30 * time.Second
 )
 
-// Collector runs the captures that this host's control socket asks for. It implements api.Capturer.
+// Collector runs the captures that this host's control socket asks for.
 type Collector struct {
 	Source *Source
-	Survey api.Surveyor
-	Open   func(ctx context.Context, to peer.Name, method string, request []byte, hold time.Duration) io.ReadCloser // see package calls
+	Survey interface {
+		Survey(ctx context.Context, rates bool) (api.Survey, error)
+		WatchSurvey(ctx context.Context, send func(api.SurveyUpdate) error) error
+	}
+	Open func(ctx context.Context, to peer.Name, method string, request []byte, hold time.Duration) io.ReadCloser // see package calls
 }
 
-// AllowCaptures implements api.Capturer.
-func (c *Collector) AllowCaptures(d time.Duration) { c.Source.Allow(d) }
+// Operations returns the operations of `weave capture`.
+func (c *Collector) Operations() []api.Handler {
+	return []api.Handler{
+		api.Capture.By(func(_ context.Context, q api.CaptureRequest) (api.Events[[]api.CaptureEvent], error) {
+			return func(ctx context.Context, send func([]api.CaptureEvent) error) error { return c.Capture(ctx, q, send) }, nil
+		}),
+		api.Action(api.AllowCaptures, func(_ context.Context, q api.CapturePermission) error {
+			c.Source.Allow(*q.For)
+			return nil
+		}),
+	}
+}
 
-// Capture implements api.Capturer. A host that fails causes a warning while others go on, and an error if it is the only one.
+// Capture implements api.Capture. A host that fails causes a warning while others go on, and an error if it is the only one.
 func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func([]api.CaptureEvent) error) error {
 	survey, err := c.Survey.Survey(ctx, false)
 	if err != nil {
@@ -41,7 +54,7 @@ func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func
 	}
 	hosts, req, err := plan(survey, r)
 	if err != nil {
-		return api.BadRequest(err.Error())
+		return api.Invalid(err.Error())
 	}
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -18,7 +18,7 @@ import (
 // renews them 25 seconds later at the latest.
 const connectedFor = 210 * time.Second
 
-// ListClients implements api.Clients.
+// ListClients implements api.ListClients.
 func (c *Catalogue) ListClients() []api.ClientStatus {
 	hosts := map[peer.Name]string{}
 	for _, p := range c.Mesh.View.Load().Peers {

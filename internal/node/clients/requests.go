@@ -23,7 +23,7 @@ import (
 // addressTimeout limits the wait for an address. Unlike a container, a client does not wait until one becomes free.
 const addressTimeout = 5 * time.Second
 
-// AddClient implements api.Clients.
+// AddClient implements api.AddClient.
 func (c *Catalogue) AddClient(ctx context.Context, req api.ClientRequest) (api.ClientConfig, error) {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // crypto/rand never fails
@@ -32,7 +32,7 @@ func (c *Catalogue) AddClient(ctx context.Context, req api.ClientRequest) (api.C
 		Secret: c.commonSecret(), Expires: expiry(req.Lifetime),
 	}
 	if err := c.check(&client); err != nil {
-		return api.ClientConfig{}, api.BadRequest(err.Error())
+		return api.ClientConfig{}, api.Invalid(err.Error())
 	}
 	owner := OwnerID(client.ID)
 	c.adding.Store(owner, true)
@@ -83,7 +83,7 @@ func (c *Catalogue) allocate(ctx context.Context, owner, name string, subnet net
 	defer cancel()
 	address, err := c.Addresses.Allocate(waiting, owner, subnet)
 	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
-		return address, api.BadRequest(fmt.Sprintf("no address for the client: %v; see 'weave status ipam', and remove a client or a container, or give another --subnet", err))
+		return address, api.Invalid(fmt.Sprintf("no address for the client: %v; see 'weave status ipam', and remove a client or a container, or give another --subnet", err))
 	}
 	if err != nil {
 		return address, err
@@ -149,18 +149,18 @@ func allowedIPs(client *clients.Client, dns netip.Addr, all []clients.Status) (o
 	return out
 }
 
-// RemoveClient implements api.Clients.
+// RemoveClient implements api.RemoveClient.
 func (c *Catalogue) RemoveClient(ctx context.Context, name string) error {
 	return c.change(ctx, clients.Remove{Name: strings.ToLower(name)})
 }
 
-// DisableClient implements api.Clients.
+// DisableClient implements api.DisableClient.
 func (c *Catalogue) DisableClient(ctx context.Context, name string) error {
 	return c.change(ctx, clients.Disable{Name: strings.ToLower(name)})
 }
 
-// EnableClient implements api.Clients.
-func (c *Catalogue) EnableClient(ctx context.Context, name string, lifetime *time.Duration) error {
+// EnableClient implements api.EnableClient.
+func (c *Catalogue) EnableClient(ctx context.Context, name string, lifetime *api.Lifetime) error {
 	in := clients.Enable{Name: strings.ToLower(name)}
 	if lifetime != nil {
 		in.Expires = new(expiry(*lifetime))
@@ -182,17 +182,17 @@ func (c *Catalogue) change(ctx context.Context, in clients.Input) error {
 // refusal returns the error in a reply.
 func refusal(r clients.Reply, err error) error {
 	if err == nil && r.Fault != "" {
-		return api.BadRequest(r.Fault)
+		return api.Invalid(r.Fault)
 	}
 	return err
 }
 
 // expiry returns the end of a lifetime that starts now. Zero means never for both.
-func expiry(lifetime time.Duration) time.Time {
+func expiry(lifetime api.Lifetime) time.Time {
 	if lifetime == 0 {
 		return time.Time{}
 	}
-	return time.Now().Add(lifetime)
+	return time.Now().Add(time.Duration(lifetime))
 }
 
 func addressesOf(client *clients.Client) (out []netip.Addr) {

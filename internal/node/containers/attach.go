@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Attach implements api.Attacher. It allocates or claims the addresses first, so that waiting for them blocks no other attach. It releases
+// Attach implements api.Attach. It allocates or claims the addresses first, so that waiting for them blocks no other attach. It releases
 // them if a later step fails.
 func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
 	if err := cs.Names.Check(req.Names); err != nil {
@@ -26,13 +26,13 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	}
 	for _, extra := range req.AddHosts {
 		if err := runtime.CheckHost(extra); err != nil {
-			return api.AttachReply{}, api.BadRequest(err.Error())
+			return api.AttachReply{}, api.Invalid(err.Error())
 		}
 	}
 	mac, badMAC := runtime.ParseMAC(req.MAC)
 	mtu, badMTU := runtime.ParseMTU(req.MTU)
 	if err := cmp.Or(badMAC, badMTU); err != nil {
-		return api.AttachReply{}, api.BadRequest(err.Error())
+		return api.AttachReply{}, api.Invalid(err.Error())
 	}
 	p, err := cs.locateRunning(ctx, req.Target)
 	if err != nil {
@@ -45,8 +45,15 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		}
 		defer release()
 	}
+	if req.Network != 0 { // such a network has no allocator, names or multicast route
+		r := ports.Request{Owner: p.owner, Target: p.target, Segment: req.Network, MAC: mac, Options: runtime.NetworkOptions{MTU: mtu, NoMulticastRoute: true}}
+		if r.Addresses, err = given(req.Addresses); err == nil {
+			err = cs.attach(ctx, r)
+		}
+		return api.AttachReply{Addresses: r.Addresses}, err
+	}
 	if had, ok := cs.commonPort(cs.ownerOf(p.target)); ok && !mac.IsZero() && mac != had.MAC {
-		return api.AttachReply{}, api.BadRequest(fmt.Sprintf("%s is attached with the MAC address %s: detach it first", req.Target, had.MAC))
+		return api.AttachReply{}, api.Invalid(fmt.Sprintf("%s is attached with the MAC address %s: detach it first", req.Target, had.MAC))
 	}
 	r := cs.recordFor(p, req)
 	r.MAC, r.MTU = cmp.Or(mac, r.MAC), cmp.Or(mtu, r.MTU)
@@ -64,6 +71,17 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		reply.Warnings = append(reply.Warnings, fmt.Sprintf("%s does not find names of the network: %v. Create it with the options that 'weave dns-args' prints", req.Target, err))
 	}
 	return reply, nil
+}
+
+// given returns the addresses of a request for a network with a number.
+func given(specs []api.AddressSpec) (list []netip.Prefix, err error) {
+	for _, s := range specs {
+		if s.Allocate {
+			return nil, api.Invalid("weave allocates no addresses in a network with a number; give them as ADDRESS/LENGTH")
+		}
+		list = append(list, s.Prefix)
+	}
+	return list, nil
 }
 
 // recordFor returns the record of p with the request's additions.
@@ -89,7 +107,7 @@ func (cs *Containers) recordFor(p location, req api.AttachRequest) record {
 	return r
 }
 
-// Detach implements api.Attacher. It never allocates addresses and never waits for other peers.
+// Detach implements api.Detach. It never allocates addresses and never waits for other peers.
 func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
 	p, err := cs.locate(ctx, req.Target)
 	if errors.Is(err, netlink.ErrNoTarget) {
@@ -107,6 +125,9 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 			return api.AttachReply{}, err
 		}
 		defer release()
+	}
+	if req.Network != 0 {
+		return api.AttachReply{}, UserError(cs.Ports.Detach(ctx, p.target, req.Network, nil))
 	}
 	list, err := cs.Addresses.Held(ctx, p.owner, req.Addresses)
 	if err != nil {

@@ -160,15 +160,15 @@ func (hs *holds) Hold(ctx context.Context, id string) (release func(), err error
 func UserError(err error) error {
 	for _, known := range []error{netlink.ErrHostNamespace, runtime.ErrTarget} {
 		if errors.Is(err, known) {
-			return api.BadRequest(known.Error())
+			return api.Invalid(known.Error())
 		}
 	}
 	if errors.Is(err, unix.EXFULL) {
-		return api.BadRequest("the bridge is full: Linux allows 1,024 ports, so a host can attach about 1,020 containers")
+		return api.Invalid("the bridge is full: Linux allows 1,024 ports, so a host can attach about 1,020 containers")
 	}
 	for _, known := range []error{netlink.ErrNoTarget, netlink.ErrForeign, netlink.ErrNoBridge, netlink.ErrConflict, errAmbiguous} {
 		if errors.Is(err, known) {
-			return api.BadRequest(err.Error())
+			return api.Invalid(err.Error())
 		}
 	}
 	return err

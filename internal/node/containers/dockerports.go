@@ -32,7 +32,7 @@ type dockerPorts struct {
 
 func (w dockerPorts) Reserve(e ports.Endpoint, mac runtime.MAC) error {
 	defer w.ReportUse()
-	return w.Ports.Reserve(e, e.ID, mac)
+	return w.Ports.Reserve(ports.Request{Owner: e.ID, MAC: mac, Endpoint: e})
 }
 
 // Lease creates the interface that dockerd moves into a container. dockerd may call before the namespace exists.
@@ -44,23 +44,26 @@ func (w dockerPorts) Lease(ctx context.Context, id, sandbox string, segment uint
 	if p.Endpoint.Driver == ports.Swarm && w.Cfg.Engines.NoMulticastRoute { // the managed plugin's WEAVE_MULTICAST=0
 		options.NoMulticastRoute = true
 	}
-	p.Endpoint.Sandbox, p.Segment, p.MTU, p.MulticastRoute = sandbox, segment, options.MTU, !options.NoMulticastRoute
-	if p.Addresses = p.Endpoint.Addresses; segment == 0 {
-		p.Addresses = w.Cfg.Addresses.Dual(p.Addresses)
+	r := ports.Request{Owner: p.ID, MAC: p.MAC, Endpoint: p.Endpoint, Segment: segment, Addresses: p.Endpoint.Addresses, Options: options}
+	if r.Endpoint.Sandbox = sandbox; segment == 0 {
+		r.Addresses = w.Cfg.Addresses.Dual(r.Addresses)
 	}
 	// dockerd fails if a route already exists, so it gets the routes of a container's first interface only. Ports.Moved adds the others.
 	t, _ := w.Resolve(sandbox)
-	if w.mustStartAlone(ctx, p.Endpoint, t) {
+	if w.mustStartAlone(ctx, r.Endpoint, t) {
 		return j, errStartsAlone
 	}
 	if w.ownerOf(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
-		j.Routes = w.routes(p.MulticastRoute)
+		j.Routes = w.routes(!options.NoMulticastRoute)
 	}
-	if j.Move, err = w.Ports.Lease(ctx, p); err != nil {
+	if j.Move, err = w.Ports.Lease(ctx, r); err != nil {
 		return j, UserError(err)
 	}
 	if ctx.Err() != nil { // dockerd has given up
 		return j, errors.Join(ctx.Err(), w.Leave(w.ctx, "", id))
+	}
+	if p, known = w.Ports.Endpoint(id); !known { // it was removed meanwhile
+		return j, nil
 	}
 	// Since Docker 28 the namespace exists by now, and dockerd waits. Earlier versions create it after Join.
 	w.enter(p, t)

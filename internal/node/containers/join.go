@@ -136,11 +136,10 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 		if p.container != nil { // first, because the program starts as soon as the interface exists
 			cs.rewriteHosts(*p.container, *r)
 		}
-		a := runtime.Attachment{
-			ID: p.owner, Target: p.target, MAC: r.MAC, MTU: r.MTU, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()), MulticastRoute: !r.NoMulticastRoute,
-		}
-		cs.askForQueries(&a, p, *r)
-		err = cs.attach(ctx, ports.Port{Attachment: a})
+		err = cs.attach(ctx, ports.Request{
+			Owner: p.owner, Target: p.target, MAC: r.MAC, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()),
+			Options: runtime.NetworkOptions{MTU: r.MTU, NoMulticastRoute: r.NoMulticastRoute}, Queries: cs.queriesFor(p, *r),
+		})
 	}
 	if err != nil {
 		cs.Addresses.GiveBack(ctx, p.owner, fresh)
@@ -154,10 +153,10 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 }
 
 // attach creates a namespace's interface, or adds to an existing one.
-func (cs *Containers) attach(ctx context.Context, a ports.Port) error {
-	warnings, err := cs.Ports.Attach(ctx, a)
+func (cs *Containers) attach(ctx context.Context, r ports.Request) error {
+	warnings, err := cs.Ports.Attach(ctx, r)
 	for _, w := range warnings {
-		cs.Log.Warn(w, "target", a.Target.Text)
+		cs.Log.Warn(w, "target", r.Target.Text)
 	}
 	return UserError(err)
 }
@@ -179,15 +178,15 @@ func (cs *Containers) rewriteHosts(c runtime.Container, r record) {
 	}
 }
 
-// Hook implements api.Hooks.
+// Hook implements api.Hook.
 func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply, error) {
 	var reply api.HookReply
 	h, err := hook.Parse(req)
 	if err != nil {
-		return reply, api.BadRequest(err.Error())
+		return reply, api.Invalid(err.Error())
 	}
 	if !runtime.IsEngineID(h.Container.ID) {
-		return reply, api.BadRequest(fmt.Sprintf("the hook's container has the id %q, which is not an engine's container ID", h.Container.ID))
+		return reply, api.Invalid(fmt.Sprintf("the hook's container has the id %q, which is not an engine's container ID", h.Container.ID))
 	}
 	if !h.Container.Running {
 		return reply, es.ended(ctx, h.Container.ID, h.AutoRemove)
@@ -220,13 +219,13 @@ func (es *Engines) Hook(ctx context.Context, req api.HookRequest) (api.HookReply
 	return reply, nil
 }
 
-// Remembered implements api.Hooks.
+// Remembered implements api.GetHookMemory.
 func (es *Engines) Remembered(id string) api.HookMemory {
 	r, _ := es.cs.recordOf(id)
 	return api.HookMemory{Known: len(r.Places) > 0 || es.cs.Ports.Has(id), Name: r.Name, Labels: r.Labels}
 }
 
-// HookFailed implements api.Hooks.
+// HookFailed implements api.LogHookTrouble.
 func (es *Engines) HookFailed(t api.HookTrouble) {
 	es.cs.Log.Warn(hook.ProblemMessage, "container", t.Name, "id", t.ID, "why", t.Text)
 }

@@ -136,16 +136,10 @@ func oneContainer(text string, found []meaning) (runtime.Container, error) {
 		case c.ID == one.ID, c.Running && !one.Running:
 			one = *c
 		case c.Running == one.Running:
-			return one, api.BadRequest(fmt.Sprintf("both %s and %s have a container %s: say %[1]s:%[3]s or %[2]s:%[3]s", one.Engine, c.Engine, text))
+			return one, api.Invalid(fmt.Sprintf("both %s and %s have a container %s: say %[1]s:%[3]s or %[2]s:%[3]s", one.Engine, c.Engine, text))
 		}
 	}
 	return one, nil
-}
-
-// Running returns the network namespace and the owner ID of a target, which must be running.
-func (cs *Containers) Running(ctx context.Context, text string) (runtime.Target, string, error) {
-	p, err := cs.locateRunning(ctx, text)
-	return p.target, p.owner, err
 }
 
 // locateRunning is like locate but fails for a stopped container. Its errors have passed UserError.
@@ -279,7 +273,7 @@ func (cs *Containers) locationOf(ctx context.Context, c runtime.Container) (loca
 	}
 	t, err := cs.resolvePID(c.PID)
 	if errors.Is(err, netlink.ErrNoTarget) {
-		return p, api.BadRequest(fmt.Sprintf("Container %s died", c.ID))
+		return p, api.Invalid(fmt.Sprintf("Container %s died", c.ID))
 	}
 	if err != nil {
 		return p, err
@@ -294,5 +288,5 @@ func (p location) notRunning() error {
 	if p.container == nil || p.container.Running {
 		return nil
 	}
-	return api.BadRequest(fmt.Sprintf("container %s not running", p.container.ID))
+	return api.Invalid(fmt.Sprintf("container %s not running", p.container.ID))
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"os"
 	"slices"
@@ -187,7 +186,7 @@ func qualified(c runtime.Container) string {
 	return ""
 }
 
-// AddName implements api.Names.
+// AddName implements api.AddName.
 func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	p, err := cs.nameLocation(ctx, req)
 	if err := cmp.Or(err, p.notRunning()); err != nil {
@@ -201,7 +200,7 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
 	if len(addrs) == 0 {
 		list := cs.Ports.Of(p.owner)
 		if len(list) == 0 {
-			return api.BadRequest(fmt.Sprintf("%s is not attached: give the addresses that the name is for", req.Target))
+			return api.Invalid(fmt.Sprintf("%s is not attached: give the addresses that the name is for", req.Target))
 		}
 		addrs = addrsOf(runtime.Remove(addressesOf(list), cs.absentIPv6(p.owner)))
 	}
@@ -243,7 +242,7 @@ func (cs *Containers) defaultNames(p location, target string) []string {
 	return slices.Compact(names)
 }
 
-// RemoveName implements api.Names.
+// RemoveName implements api.RemoveName.
 func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) error {
 	owner, name := "", req.Name
 	if name != "" {
@@ -271,18 +270,18 @@ func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) error
 }
 
 // nameLocation finds the owner of a request's names. If the target is not a container or namespace, its text becomes the owner ID. With
-// req.Known set, such an owner must already have names.
+// req.AnyOwner unset, such an owner must already have names.
 func (cs *Containers) nameLocation(ctx context.Context, req api.NameRequest) (location, error) {
 	target := req.Target
 	if target == "" || target == api.Extern {
 		return location{owner: api.Extern, nameOwner: api.Extern}, nil
 	}
 	p, err := cs.locate(ctx, target)
-	if refused, ok := errors.AsType[*api.StatusError](err); errors.Is(err, netlink.ErrNoTarget) || (ok && refused.Code == http.StatusBadRequest) {
+	if errors.Is(err, netlink.ErrNoTarget) || api.KindOf(err) == api.KindInvalid {
 		owner := cs.Ports.Named(target)
 		if owner == "" {
 			owner = target
-			if req.Known && len(cs.Names.Registered(target)) == 0 {
+			if !req.AnyOwner && len(cs.Names.Registered(target)) == 0 {
 				return location{}, UserError(err)
 			}
 		}

@@ -30,34 +30,34 @@ func (cs *Containers) NameServers() (servers []netip.Addr, search []string) {
 }
 
 // JoinPort implements endpoints.Wiring.
-func (cs *Containers) JoinPort(ctx context.Context, p ports.Port, req api.EndpointRequest) error {
+func (cs *Containers) JoinPort(ctx context.Context, r ports.Request, req api.EndpointRequest) error {
 	defer cs.ReportUse()
-	if p.Unwired {
-		return cs.Ports.Reserve(p.Endpoint, p.ID, p.MAC)
+	if req.AddressOnly {
+		return cs.Ports.Reserve(r)
 	}
 	var routes []runtime.NextHop
-	for _, r := range p.Endpoint.Reply.Routes {
-		routes = append(routes, runtime.NextHop(r))
+	for _, route := range r.Endpoint.Reply.Routes {
+		routes = append(routes, runtime.NextHop(route))
 	}
 	if len(routes) > 0 && cs.Bridge == nil {
-		return api.BadRequest("routes of a network need the rights of root: create it again without them")
+		return api.Invalid("routes of a network need the rights of root: create it again without them")
 	}
-	c := runtime.Container{ID: p.ID, Name: req.Name, Aliases: req.Aliases, Labels: req.Labels}
+	c := runtime.Container{ID: r.Owner, Name: req.Name, Aliases: req.Aliases, Labels: req.Labels}
 	cs.identify(c)                       // first: policies select by name and labels
 	_, pod := api.PodOf(req.Labels, nil) // a cluster has its own names
-	p.Intercepted = !req.NoNames && !pod && cs.usesNames(c, record{})
-	p.QueryRoute = p.Intercepted && cs.networkOf(p).Internal
-	if err := cs.attach(ctx, p); err != nil {
-		cs.forgetUnowned(p.ID)
+	r.Queries.Intercepted = !req.NoNames && !pod && cs.usesNames(c, record{})
+	r.Queries.QueryRoute = r.Queries.Intercepted && cs.networkOf(r.Segment, r.Endpoint).Internal
+	if err := cs.attach(ctx, r); err != nil {
+		cs.forgetUnowned(r.Owner)
 		return err
 	}
-	if req.Owner == api.OwnerPodman && p.Endpoint.OwnsAddresses { // CNI runtimes mostly make a new sandbox for each start
-		cs.keep(p.ID, p.Endpoint.Addresses)
+	if req.Owner == api.OwnerPodman && r.Endpoint.OwnsAddresses { // CNI runtimes mostly make a new sandbox for each start
+		cs.keep(r.Owner, r.Endpoint.Addresses)
 	}
-	if err := cs.Bridge.AddRoutes(p.Target, req.Interface, routes); err != nil || req.NoNames {
+	if err := cs.Bridge.AddRoutes(r.Target, req.Interface, routes); err != nil || req.NoNames {
 		return err
 	}
-	return cs.register(ctx, p.ID, &c, cs.namesOf(c), p.Addresses)
+	return cs.register(ctx, r.Owner, &c, cs.namesOf(c), r.Addresses)
 }
 
 // AdoptMAC implements endpoints.Wiring.

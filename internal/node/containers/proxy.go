@@ -10,7 +10,7 @@ import (
 	"sync"
 	"syscall"
 
-	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
@@ -69,7 +69,7 @@ func (s *Proxy) open() error {
 		Upstream: cs.Cfg.Engines.Docker, Network: s.to, Naming: cs.Cfg.Engines.Naming, DNS: cs.containerDNS(), Unheard: cs.Ports.Refused, ResolvConf: cs.Cfg.Names.ResolvConf,
 		Shim: proxy.Shim{Dir: dirs.Wait, NoWait: dirs.NoWait, Relabel: selinux()}, Log: cs.Log.With("part", "proxy"),
 		NoDefaultAllocation: cfg.NoDefaultAllocation || cs.Addresses == nil, RewriteInspect: cfg.RewriteInspect,
-		UserNamespace: inUserNamespace(), CreateNetwork: cs.createNetwork, Refuse: api.NewOwnNames("").RefuseBrowser,
+		UserNamespace: inUserNamespace(), CreateNetwork: cs.createNetwork, Refuse: server.NewOwnNames("").RefuseBrowser,
 	})
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (s *Proxy) Close() {
 	}
 }
 
-// ProxyAddresses implements api.Proxies. It returns the listening addresses, or an error that explains why there are none.
+// ProxyAddresses returns the listening addresses, or an error that explains why there are none.
 func (s *Proxy) ProxyAddresses() ([]string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,15 +136,6 @@ func (s *Proxy) ProxyAddresses() ([]string, error) {
 		return nil, fmt.Errorf("weave has no Docker to work with yet: %s", s.engine.state.Load().reason)
 	}
 	return s.opened.Addresses(), nil
-}
-
-// Report returns the proxy's part of status and report, or nil while it is not listening.
-func (s *Proxy) Report() *api.Proxy {
-	addresses, err := s.ProxyAddresses()
-	if err != nil {
-		return nil
-	}
-	return &api.Proxy{Addresses: addresses}
 }
 
 func (s *Proxy) installShim() (shim.Dirs, error) {

@@ -17,18 +17,19 @@ func (cs *Containers) usesNames(c runtime.Container, r record) bool {
 	return !r.WithoutDNS && !cs.Cfg.Engines.WithoutDNS && !runtime.KeepsResolvers(c.Labels) && !cs.uses(c.ID, ports.Swarm)
 }
 
-// askForQueries makes an attachment ask for the interception of its queries, if it is to get its answers from weave. A namespace that is
+// queriesFor asks for the interception of a namespace's queries, if it is to get its answers from weave. A namespace that is
 // attached by its name is left alone, because the queue would keep it alive when that name is deleted.
-func (cs *Containers) askForQueries(a *runtime.Attachment, p location, r record) {
+func (cs *Containers) queriesFor(p location, r record) (q ports.Queries) {
 	var c runtime.Container
 	if p.container != nil {
 		c = *p.container
 	}
-	if a.Intercepted = p.target.Kind == runtime.ByPID && cs.usesNames(c, r); a.Intercepted {
+	if q.Intercepted = p.target.Kind == runtime.ByPID && cs.usesNames(c, r); q.Intercepted {
 		routes, _ := os.ReadFile("/proc/" + p.target.Text + "/net/route")
 		some, all := ownRoutes(string(routes))
-		a.QueryRoute, a.Alone = !all, !some
+		q.QueryRoute, q.Alone = !all, !some
 	}
+	return q
 }
 
 // ownRoutes reports whether a table in the format of /proc/net/route has any route past weave's interfaces, and whether it has a default one.
@@ -128,22 +129,22 @@ func (cs *Containers) forwards(segment uint16, client netip.Addr) bool {
 			return !cs.sealed(cs.Ports.Around(p.Namespace()))
 		}
 	}
-	return !cs.sealed([]ports.Port{{Attachment: runtime.Attachment{Segment: segment}}})
+	return !cs.networkOf(segment, ports.Endpoint{}).Internal
 }
 
 // sealed reports whether all of the ports are in internal networks.
 func (cs *Containers) sealed(list []ports.Port) bool {
-	return !slices.ContainsFunc(list, func(p ports.Port) bool { return !cs.networkOf(p).Internal })
+	return !slices.ContainsFunc(list, func(p ports.Port) bool { return !cs.networkOf(p.Segment, p.Endpoint).Internal })
 }
 
 // networkOf returns the created network of a port, or the zero value.
-func (cs *Containers) networkOf(p ports.Port) enginenets.Common {
+func (cs *Containers) networkOf(segment uint16, e ports.Endpoint) enginenets.Common {
 	for _, n := range cs.Catalogue.List() {
-		if n.Segment != p.Segment {
+		if n.Segment != segment {
 			continue
 		}
 		// On the default network only a driver's ports belong to a network, which has a subnet of its own or shares all.
-		if p.Segment != 0 || p.Endpoint.Network != "" && n.ID == cs.commonID(p.Endpoint) {
+		if segment != 0 || e.Network != "" && n.ID == cs.commonID(e) {
 			return n
 		}
 	}
@@ -160,7 +161,7 @@ func (cs *Containers) commonID(e ports.Endpoint) string {
 
 // networkNames returns the names of a port's network, in lower case.
 func (cs *Containers) networkNames(p ports.Port) (names []string) {
-	if n := cs.networkOf(p); n.Name != "" {
+	if n := cs.networkOf(p.Segment, p.Endpoint); n.Name != "" {
 		names = append(names, strings.ToLower(n.Name))
 	}
 	if p.Segment == 0 {

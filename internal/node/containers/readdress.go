@@ -52,7 +52,7 @@ func (cs *Containers) giveUpShared(ctx context.Context, p location, r *record) {
 func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
 	at, found := cs.commonPort(h.OwnerID)
 	if !found {
-		return netip.Prefix{}, api.BadRequest("it is not attached")
+		return netip.Prefix{}, api.Invalid("it is not attached")
 	}
 	p, err := cs.locate(ctx, at.Target.Text)
 	if runtime.IsEngineID(h.OwnerID) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
@@ -14,14 +13,14 @@ import (
 	"weave.example/weave/runtime/cni"
 )
 
-// CheckEndpoint implements api.Endpoints. The reply includes addresses that other programs have added to the interface.
+// CheckEndpoint implements api.CheckEndpoint. The reply includes addresses that other programs have added to the interface.
 func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expected string) (api.Endpoint, error) {
-	fault := func(code int, format string, args ...any) (api.Endpoint, error) {
-		return api.Endpoint{}, &api.StatusError{Code: code, Text: fmt.Sprintf(format, args...)}
+	fault := func(kind api.Kind, format string, args ...any) (api.Endpoint, error) {
+		return api.Endpoint{}, &api.Error{Kind: kind, Text: fmt.Sprintf(format, args...)}
 	}
 	want, err := runtime.ParseMAC(expected)
 	if err != nil {
-		return fault(http.StatusBadRequest, "%v", err)
+		return fault(api.KindInvalid, "%v", err)
 	}
 	release, err := e.Wiring.Hold(ctx, ownerIDOf(id.Container))
 	if err != nil {
@@ -30,7 +29,7 @@ func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expect
 	defer release()
 	p, ok := e.Ports.Endpoint(keyOf(id))
 	if !ok {
-		return fault(http.StatusNotFound, "the container %s has no interface %s of weave's", id.Container, id.Interface)
+		return fault(api.KindNotFound, "the container %s has no interface %s of weave's", id.Container, id.Interface)
 	}
 	if p.Unwired {
 		return p.Endpoint.Reply, nil
@@ -40,13 +39,13 @@ func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expect
 	case err != nil:
 		return api.Endpoint{}, err
 	case !there:
-		return fault(http.StatusConflict, "the interface %s is not there any more", id.Interface)
+		return fault(api.KindConflict, "the interface %s is not there any more", id.Interface)
 	case mac != want:
-		return fault(http.StatusConflict, "the interface %s has the MAC address %s, not %s", id.Interface, mac, want)
+		return fault(api.KindConflict, "the interface %s has the MAC address %s, not %s", id.Interface, mac, want)
 	}
 	for _, a := range p.Endpoint.Addresses {
 		if a.Addr().Is4() && !slices.Contains(addresses, a) {
-			return fault(http.StatusConflict, "the interface %s no longer has the address %s", id.Interface, a)
+			return fault(api.KindConflict, "the interface %s no longer has the address %s", id.Interface, a)
 		}
 	}
 	if mac != p.MAC {
@@ -65,7 +64,7 @@ const (
 )
 
 // awaitChain waits for the runtime to save the result of its chain, and adopts the MAC address in it. Not every runtime sends CHECK.
-func (e *Endpoints) awaitChain(ctx context.Context, file string, made ports.Port) {
+func (e *Endpoints) awaitChain(ctx context.Context, file string, made ports.Request) {
 	ctx, cancel := context.WithTimeout(ctx, chainTimeout)
 	defer cancel()
 	id := made.Endpoint.Reply.EndpointID

@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 )
 
-// Endpoints implements api.Endpoints.
+// Endpoints serves the requests of CNI and netavark plugins.
 type Endpoints struct {
 	Default  netip.Prefix // the default subnet on the default network; invalid if allocation is off
 	Subnets  Subnets
@@ -58,13 +59,25 @@ type Wiring interface {
 	// Had returns the addresses that a container had when it last ran.
 	Had(ownerID string) []netip.Prefix
 	// JoinPort creates a port. The port may exist after a failure.
-	JoinPort(ctx context.Context, p ports.Port, req api.EndpointRequest) error
+	JoinPort(ctx context.Context, r ports.Request, req api.EndpointRequest) error
 	// AdoptMAC lets a port use the MAC address that its interface has now.
 	AdoptMAC(ctx context.Context, p ports.Port, mac runtime.MAC) error
 	// ReleasePort removes an endpoint's port with its names and the addresses that it owns, if there is one.
 	ReleasePort(ctx context.Context, id string) error
 	// NameServers returns the name servers and search domains for containers.
 	NameServers() (servers []netip.Addr, search []string)
+}
+
+// Operations returns the operations of the plugins.
+func (e *Endpoints) Operations() []api.Handler {
+	return []api.Handler{
+		api.JoinEndpoint.By(e.JoinEndpoint),
+		api.CheckEndpoint.By(func(ctx context.Context, q api.EndpointRef) (api.Endpoint, error) {
+			return e.CheckEndpoint(ctx, q.EndpointID, q.MAC)
+		}),
+		api.Action(api.LeaveEndpoint, func(ctx context.Context, q api.EndpointRef) error { return e.LeaveEndpoint(ctx, q.EndpointID) }),
+		api.Action(api.KeepEndpoints, e.KeepEndpoints),
+	}
 }
 
 // keyOf returns an endpoint's ID in the registry.
@@ -87,12 +100,12 @@ const catchUpTimeout = 5 * time.Second
 func (e *Endpoints) CatchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	if err := api.LeftMeanwhile(e.Run, func(id api.EndpointID) error { return e.LeaveEndpoint(ctx, id) }); err != nil {
+	if err := left.Replay(e.Run, func(id api.EndpointID) error { return e.LeaveEndpoint(ctx, id) }); err != nil {
 		e.Log.Warn("cannot yet remove the endpoints of containers that ended while weave was stopped", "err", err)
 	}
 }
 
-// LeaveEndpoint implements api.Endpoints.
+// LeaveEndpoint implements api.LeaveEndpoint.
 func (e *Endpoints) LeaveEndpoint(ctx context.Context, id api.EndpointID) error {
 	release, err := e.Wiring.Hold(ctx, ownerIDOf(id.Container))
 	if err != nil {
@@ -102,10 +115,10 @@ func (e *Endpoints) LeaveEndpoint(ctx context.Context, id api.EndpointID) error 
 	return e.Wiring.ReleasePort(ctx, keyOf(id))
 }
 
-// KeepEndpoints implements api.Endpoints.
+// KeepEndpoints implements api.KeepEndpoints.
 func (e *Endpoints) KeepEndpoints(ctx context.Context, list api.EndpointList) error {
 	if list.Owner == "" {
-		return api.BadRequest("the list of endpoints to keep has no owner")
+		return api.Invalid("the list of endpoints to keep has no owner")
 	}
 	var errs []error
 	for _, p := range e.Ports.Endpoints() {

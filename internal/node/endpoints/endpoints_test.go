@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
@@ -73,14 +74,16 @@ func (h *host) Namespace(_ context.Context, path, _ string) (runtime.Target, err
 	if t, ok := h.spaces[path]; ok {
 		return t, nil
 	}
-	return runtime.Target{}, api.BadRequest("no namespace")
+	return runtime.Target{}, api.Invalid("no namespace")
 }
 
 func (h *host) NameServers() ([]netip.Addr, []string) { return nil, nil }
 
-func (h *host) JoinPort(_ context.Context, p ports.Port, _ api.EndpointRequest) error {
+func (h *host) JoinPort(_ context.Context, r ports.Request, req api.EndpointRequest) error {
 	if h.fails == nil {
-		h.ports[p.Endpoint.ID] = p
+		h.ports[r.Endpoint.ID] = ports.Port{Endpoint: r.Endpoint, Unwired: req.AddressOnly, Attachment: runtime.Attachment{
+			ID: r.Owner, Target: r.Target, Segment: r.Segment, Addresses: r.Addresses, MAC: r.MAC,
+		}}
 	}
 	return h.fails
 }
@@ -163,7 +166,7 @@ func TestJoinAndLeave(t *testing.T) {
 func TestLeftMeanwhile(t *testing.T) {
 	e, h := open(t)
 	leaves := func(container string) {
-		if err := api.LeaveLater(filepath.Join(e.Run, api.SocketName), api.EndpointID{Container: container, Interface: "eth0"}); err != nil {
+		if err := left.Record(filepath.Join(e.Run, api.SocketName), api.EndpointID{Container: container, Interface: "eth0"}); err != nil {
 			t.Fatal(err)
 		}
 	}

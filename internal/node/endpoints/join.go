@@ -7,13 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
@@ -22,7 +22,7 @@ import (
 // undoTimeout limits the cleanup after a failed join.
 const undoTimeout = 5 * time.Second
 
-// JoinEndpoint implements api.Endpoints.
+// JoinEndpoint implements api.JoinEndpoint.
 func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (api.Endpoint, error) {
 	mac, err := check(req)
 	if err != nil {
@@ -33,25 +33,25 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		return api.Endpoint{}, err
 	}
 	defer release()
-	api.Rejoined(e.Run, req.EndpointID)
+	left.Forget(e.Run, req.EndpointID)
 	same := req
 	same.Wait, same.ResultFile = 0, ""
 	text, _ := json.Marshal(same) // cannot fail with these types
-	p := ports.Port{
-		Attachment: runtime.Attachment{ID: ownerIDOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin}, Unwired: req.AddressOnly,
+	p := ports.Request{
+		Owner: ownerIDOf(req.Container), MAC: cmp.Or(mac, ports.NewMAC()), NoHairpin: req.NoHairpin,
 		Endpoint: ports.Endpoint{
 			Driver: ports.Plugin, ID: keyOf(req.EndpointID), Sandbox: req.Namespace, OwnsAddresses: len(req.Assigned) == 0, Request: sha256.Sum256(text),
 			Reply: api.Endpoint{EndpointID: req.EndpointID, Owner: req.Owner, Namespace: req.Namespace, Addresses: req.Assigned},
 		},
 	}
-	if !p.Unwired {
-		if p.Target, err = e.Wiring.Namespace(ctx, req.Namespace, p.ID); err != nil {
+	if !req.AddressOnly {
+		if p.Target, err = e.Wiring.Namespace(ctx, req.Namespace, p.Owner); err != nil {
 			return api.Endpoint{}, err
 		}
 		p.Target.Link, p.Target.Port = req.Interface, p.Target.HostPort()
 	}
 	if was, _ := e.Ports.Endpoint(p.Endpoint.ID); was.Endpoint.Request == p.Endpoint.Request && was.Target.OwnerID() == p.Target.OwnerID() {
-		return e.replyFor(was), nil // a retry: the plugin died before it got the reply
+		return e.replyFor(was.Endpoint, was.Target), nil // a retry: the plugin died before it got the reply
 	}
 	if err := e.Wiring.ReleasePort(ctx, p.Endpoint.ID); err != nil {
 		return api.Endpoint{}, err
@@ -63,7 +63,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		if req.ResultFile != "" {
 			go e.awaitChain(context.WithoutCancel(ctx), req.ResultFile, p)
 		}
-		return e.replyFor(p), nil
+		return e.replyFor(p.Endpoint, p.Target), nil
 	}
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
@@ -74,15 +74,15 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 }
 
 // replyFor returns the reply to the request for a port.
-func (e *Endpoints) replyFor(p ports.Port) api.Endpoint {
-	p.Endpoint.Reply.Intercepted, _ = e.Ports.Intercepts(p.Target)
-	return p.Endpoint.Reply
+func (e *Endpoints) replyFor(of ports.Endpoint, t runtime.Target) api.Endpoint {
+	of.Reply.Intercepted, _ = e.Ports.Intercepts(t)
+	return of.Reply
 }
 
 // check validates a request and returns its MAC address.
 func check(req api.EndpointRequest) (mac runtime.MAC, err error) {
 	bad := func(format string, args ...any) (runtime.MAC, error) {
-		return mac, api.BadRequest(fmt.Sprintf(format, args...))
+		return mac, api.Invalid(fmt.Sprintf(format, args...))
 	}
 	name := req.Interface
 	switch {
@@ -105,18 +105,18 @@ func check(req api.EndpointRequest) (mac runtime.MAC, err error) {
 const maxID = 512
 
 // join allocates addresses and creates the port. After a failure, the reply in p lists the addresses that were allocated.
-func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.Port) error {
+func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.Request) error {
 	network, err := e.network(req)
 	if err != nil {
 		return err
 	}
 	for _, had := range e.Ports.In(p.Target) {
 		if had.Segment == network.Segment { // the kernel would answer for either address on both interfaces
-			return api.BadRequest(fmt.Sprintf("the container is in the network %s already, by its interface %s", network.Name, had.Name()))
+			return api.Invalid(fmt.Sprintf("the container is in the network %s already, by its interface %s", network.Name, had.Name()))
 		}
 	}
 	if req.MTU > e.MTU() || req.MTU != 0 && req.MTU < runtime.MinMTU {
-		return api.BadRequest(fmt.Sprintf("an interface on this network has an MTU of %d to %d bytes, not %d", runtime.MinMTU, e.MTU(), req.MTU))
+		return api.Invalid(fmt.Sprintf("an interface on this network has an MTU of %d to %d bytes, not %d", runtime.MinMTU, e.MTU(), req.MTU))
 	}
 	reply := &p.Endpoint.Reply
 	if p.Endpoint.OwnsAddresses {
@@ -129,9 +129,10 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 	}
 	reply.NameServers, reply.Search = e.Wiring.NameServers()
 	reply.Network, p.Endpoint.Network, p.Endpoint.Addresses = network.Name, network.ID, reply.Addresses
-	if !p.Unwired {
+	if !req.AddressOnly {
 		options, _ := runtime.ParseNetworkOptions(network.Options, len(network.Subnets) > 1) // the previous release accepted any value
-		p.Segment, p.Addresses, p.MTU, p.MulticastRoute = network.Segment, reply.Addresses, cmp.Or(req.MTU, options.MTU), !options.NoMulticastRoute
+		options.MTU = cmp.Or(req.MTU, options.MTU)
+		p.Segment, p.Addresses, p.Options = network.Segment, reply.Addresses, options
 		if reply.MAC, reply.MTU = p.MAC.String(), p.FitMTU(e.MTU()); p.Segment == 0 { // otherwise the port is in another namespace
 			reply.HostPort = p.Target.Port
 		}
@@ -147,13 +148,13 @@ func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) 
 	})
 	switch {
 	case i >= 0 && all[i].Fault != "":
-		return all[i], api.BadRequest(all[i].Fault)
+		return all[i], api.Invalid(all[i].Fault)
 	case i >= 0 && req.Subnet.IsValid() && !slices.ContainsFunc(all[i].Subnets, func(s runtime.NetworkSubnet) bool { return s.Prefix == req.Subnet.Masked() }):
-		return all[i], api.BadRequest(fmt.Sprintf("the network %s does not have the subnet %s", all[i].Name, req.Subnet))
+		return all[i], api.Invalid(fmt.Sprintf("the network %s does not have the subnet %s", all[i].Name, req.Subnet))
 	case i >= 0:
 		return all[i], nil
 	case req.Network != "" && req.Network != enginenets.CommonName:
-		return enginenets.Common{}, api.BadRequest(fmt.Sprintf("there is no network %s: create it with its engine first, or leave the name out for the default network", req.Network))
+		return enginenets.Common{}, api.Invalid(fmt.Sprintf("there is no network %s: create it with its engine first, or leave the name out for the default network", req.Network))
 	}
 	net := enginenets.Common{Network: runtime.Network{Name: enginenets.CommonName, Options: req.Options}}
 	if subnet := cmp.Or(req.Subnet, e.Default); subnet.IsValid() {
@@ -171,7 +172,7 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 	}
 	wanted := slices.Clone(req.Addresses)
 	if !e.Default.IsValid() || len(network.Subnets) == 0 {
-		return api.BadRequest(api.NoAllocation)
+		return api.Invalid(api.NoAllocation)
 	}
 	for _, s := range network.Subnets {
 		part := s.Range
@@ -179,7 +180,7 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 			part = req.Range
 		}
 		if part.IsValid() && !s.Prefix.Contains(part.Addr()) {
-			return api.BadRequest(fmt.Sprintf("%s is not within %s, the subnet of the network %s", part, s.Prefix, network.Name))
+			return api.Invalid(fmt.Sprintf("%s is not within %s, the subnet of the network %s", part, s.Prefix, network.Name))
 		}
 		mine := slices.DeleteFunc(slices.Clone(wanted), func(a netip.Addr) bool { return !s.Prefix.Contains(a) })
 		wanted = slices.DeleteFunc(wanted, s.Prefix.Contains)
@@ -199,7 +200,7 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 		}
 	}
 	if len(wanted) > 0 {
-		return api.BadRequest(fmt.Sprintf("the address %s is outside the network %s, which has %s", wanted[0], network.Name, network.Subnets[0].Prefix))
+		return api.Invalid(fmt.Sprintf("the address %s is outside the network %s, which has %s", wanted[0], network.Name, network.Subnets[0].Prefix))
 	}
 	if network.Segment == 0 {
 		reply.Addresses = e.Dual(reply.Addresses)
@@ -207,16 +208,16 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 	return nil
 }
 
-// userError gives an allocation error its HTTP status: 503 if no address is available yet, and 409 if the user must act.
+// userError gives an allocation error its kind: unavailable if no address is free yet, and a conflict if the user must act.
 func userError(err error) error {
-	if _, ok := errors.AsType[*api.StatusError](err); ok || errors.Is(err, context.Canceled) {
+	if _, ok := errors.AsType[*api.Error](err); ok || errors.Is(err, context.Canceled) {
 		return err
 	}
-	code := http.StatusConflict
+	kind := api.KindConflict
 	if errors.Is(err, context.DeadlineExceeded) {
-		code = http.StatusServiceUnavailable
+		kind = api.KindUnavailable
 	}
-	return &api.StatusError{Code: code, Text: err.Error()}
+	return &api.Error{Kind: kind, Text: err.Error()}
 }
 
 // addRoutes adds the gateways and routes of the interface to the reply.

@@ -10,7 +10,6 @@ import (
 	"hash/fnv"
 	"log/slog"
 	mathrand "math/rand/v2"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -142,7 +141,7 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 			what = fmt.Sprintf("the address %s cannot be claimed now", want)
 		}
 		const remedy = "see 'weave status ipam': connect the missing hosts, or run 'weave rmpeer' for those that are gone for good"
-		err = &api.StatusError{Code: http.StatusServiceUnavailable, Text: fmt.Sprintf("%s: %v; %s", what, err, remedy)}
+		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; %s", what, err, remedy)}
 	}
 	return netip.PrefixFrom(got, p.subnet.Bits()), err
 }

@@ -1,6 +1,7 @@
 package expose
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -111,9 +112,10 @@ func (e *Exposure) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Expose implements api.Exposer. If publishing the ports fails, it removes the addresses that this call added.
+// Expose implements api.Expose. If publishing the ports fails, it removes the addresses that this call added.
 func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
-	if err := e.Names.Check(req.Names); err != nil {
+	ports, err := req.Ports()
+	if err := cmp.Or(err, e.Names.Check(req.Names)); err != nil {
 		return api.AttachReply{}, err
 	}
 	had := e.Exposed()
@@ -121,7 +123,7 @@ func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.Attac
 	if err != nil {
 		return reply, err
 	}
-	warnings, err := e.Services.publish(ctx, req.Ports)
+	warnings, err := e.Services.publish(ctx, ports)
 	if err == nil {
 		reply.Warnings = append(reply.Warnings, warnings...)
 		return reply, nil
@@ -178,9 +180,13 @@ func (e *Exposure) inherit(ctx context.Context, places allocator.Places) {
 	}
 }
 
-// Hide implements api.Exposer.
-func (e *Exposure) Hide(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
-	for _, p := range req.Ports {
+// Hide implements api.Hide.
+func (e *Exposure) Hide(ctx context.Context, req api.HideRequest) (api.AttachReply, error) {
+	ports, err := req.Ports()
+	if err != nil {
+		return api.AttachReply{}, err
+	}
+	for _, p := range ports {
 		if err := e.Services.RemoveService(ctx, p.ServiceID); err != nil {
 			return api.AttachReply{}, err
 		}

@@ -60,7 +60,7 @@ func (u *relayedPorts) Forward(list []runtime.Forwarding) error {
 			u.open[key] = p
 		} else if !lacksIPv6(f.At.Addr(), err) && !reported[portKey(f)] {
 			reported[portKey(f)] = true
-			errs = append(errs, api.BadRequest(err.Error()))
+			errs = append(errs, api.Invalid(err.Error()))
 		}
 	}
 	return errors.Join(errs...)

@@ -48,7 +48,7 @@ func (e *Exposure) forPrograms(ctx context.Context, host string) ([]netip.Addr, 
 	}
 	addrs, err := e.lookup(host)
 	if err != nil {
-		return nil, api.BadRequest(err.Error())
+		return nil, api.Invalid(err.Error())
 	}
 	if e.Bridge != nil {
 		return addrs, nil
@@ -56,7 +56,7 @@ func (e *Exposure) forPrograms(ctx context.Context, host string) ([]netip.Addr, 
 	return e.reachableAddrs(ctx, addrs)
 }
 
-// Dial implements api.HostPrograms.
+// Dial implements api.Dial.
 func (e *Exposure) Dial(ctx context.Context, host string, port uint16) (net.Conn, error) {
 	addrs, err := e.forPrograms(ctx, host)
 	if err != nil {
@@ -73,12 +73,12 @@ func (e *Exposure) Dial(ctx context.Context, host string, port uint16) (net.Conn
 		return c, err
 	})
 	if err != nil {
-		return nil, api.BadRequest(err.Error())
+		return nil, api.Invalid(err.Error())
 	}
 	return c, nil
 }
 
-// Ping implements api.HostPrograms.
+// Ping implements api.Ping.
 func (e *Exposure) Ping(ctx context.Context, host string) (netip.Addr, time.Duration, error) {
 	addrs, err := e.forPrograms(ctx, host)
 	if err != nil {
@@ -90,7 +90,7 @@ func (e *Exposure) Ping(ctx context.Context, host string) (netip.Addr, time.Dura
 	}
 	p, err := e.Presence.NewPinger(addrs[0])
 	if err != nil {
-		return addrs[0], 0, api.BadRequest(err.Error())
+		return addrs[0], 0, api.Invalid(err.Error())
 	}
 	defer p.Close()
 	took, err := p.Echo(ctx, pingSize)
@@ -111,7 +111,7 @@ func pingByKernel(ctx context.Context, to netip.Addr) (time.Duration, error) {
 	request := icmp.Echo{ID: rand.IntN(1 << 16), Seq: 1, Data: binary.BigEndian.AppendUint64(make([]byte, pingSize-8), rand.Uint64())}
 	took, err := overlay.Echo(ctx, c, &net.IPAddr{IP: to.AsSlice()}, to.Is6(), request)
 	if err != nil {
-		return 0, api.BadRequest(err.Error())
+		return 0, api.Invalid(err.Error())
 	}
 	return took, nil
 }
@@ -128,19 +128,19 @@ func (e *Exposure) ensureExposed(ctx context.Context) error {
 	const none = "this host has no address on the network: "
 	switch {
 	case e.Bridge != nil:
-		return api.BadRequest(none + "'weave expose' first")
+		return api.Invalid(none + "'weave expose' first")
 	case e.Addresses == nil:
-		return api.BadRequest(none + "'weave expose ADDRESS/LENGTH' first, with a free one (addresses are not allocated here)")
+		return api.Invalid(none + "'weave expose ADDRESS/LENGTH' first, with a free one (addresses are not allocated here)")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	late := time.AfterFunc(exposeTimeout, func() { // not a deadline: there are reasons only while the request waits
 		reason := cmp.Or(strings.Join(e.Addresses.Reasons(OwnerID), "; "), "the other peers have not answered yet")
-		cancel(api.BadRequest(none + reason + "; 'weave expose' waits for that"))
+		cancel(api.Invalid(none + reason + "; 'weave expose' waits for that"))
 	})
 	defer late.Stop()
 	_, err := e.Expose(ctx, api.ExposeRequest{Addresses: []api.AddressSpec{{Allocate: true}}})
-	if timeout, ok := errors.AsType[*api.StatusError](context.Cause(ctx)); ok && err != nil {
+	if timeout, ok := errors.AsType[*api.Error](context.Cause(ctx)); ok && err != nil {
 		return timeout
 	}
 	return err
@@ -159,7 +159,7 @@ func (e *Exposure) reachableAddrs(ctx context.Context, addrs []netip.Addr) ([]ne
 	exposed := e.Exposed()
 	all := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return !e.reachable(exposed, a) })
 	if len(all) == 0 {
-		return nil, api.BadRequest(fmt.Sprintf("%s is in no subnet that this host is in: 'weave expose net:SUBNET' first, or 'weave expose ADDRESS/LENGTH' with a free address of its subnet", addrs[0]))
+		return nil, api.Invalid(fmt.Sprintf("%s is in no subnet that this host is in: 'weave expose net:SUBNET' first, or 'weave expose ADDRESS/LENGTH' with a free address of its subnet", addrs[0]))
 	}
 	return all, nil
 }
@@ -195,7 +195,7 @@ func (e *Exposure) openHostProxy(ctx context.Context) error {
 // HostProxy implements api.Exposer.
 func (e *Exposure) HostProxy(ctx context.Context, at string) (string, error) {
 	if e.Presence == nil {
-		return "", api.BadRequest("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
+		return "", api.Invalid("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
 	}
 	if at != "" {
 		if err := e.ensureExposed(ctx); err != nil {
@@ -210,7 +210,7 @@ func (e *Exposure) HostProxy(ctx context.Context, at string) (string, error) {
 	e.state.Proxy = at
 	if err := e.openHostProxy(ctx); err != nil {
 		e.state.Proxy = before
-		return "", api.BadRequest(err.Error())
+		return "", api.Invalid(err.Error())
 	}
 	return at, e.save()
 }
@@ -235,11 +235,8 @@ func (e *Exposure) lookup(name string) ([]netip.Addr, error) {
 	return e.Names.Fit(name, out), nil
 }
 
-// Lookup implements api.Names.
-func (e *Exposure) Lookup(_ context.Context, name string) ([]netip.Addr, bool) {
-	if e.Presence == nil {
-		return nil, false
-	}
-	addrs, _ := e.lookup(name) // an empty list is a valid answer
-	return addrs, true
+// lookupName implements api.LookupName.
+func (e *Exposure) lookupName(_ context.Context, q api.NameRef) ([]netip.Addr, error) {
+	addrs, _ := e.lookup(q.Name) // an empty list is a valid answer
+	return addrs, nil
 }

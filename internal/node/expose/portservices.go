@@ -124,8 +124,8 @@ func (s *Services) refresh(ctx context.Context) error {
 	return s.reconcile(ctx, scope{every: true})
 }
 
-// AddService implements api.PortServices. Adding an existing service with the same targets is no error.
-func (s *Services) AddService(ctx context.Context, added api.PortService) ([]string, error) {
+// AddService implements api.AddService. Adding an existing service with the same targets is no error.
+func (s *Services) AddService(ctx context.Context, added api.PortService) (api.Warnings, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	added.Port = portOf(added) // an import keeps its port when its targets' port changes
@@ -140,8 +140,8 @@ func (s *Services) AddService(ctx context.Context, added api.PortService) ([]str
 	return s.change(ctx, append(slices.Clone(s.saved.List), added), added)
 }
 
-// BindService implements api.PortServices.
-func (s *Services) BindService(ctx context.Context, bound api.PortService) ([]string, error) {
+// BindService implements api.BindService.
+func (s *Services) BindService(ctx context.Context, bound api.PortService) (api.Warnings, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, err := s.find(bound.ServiceID)
@@ -154,7 +154,7 @@ func (s *Services) BindService(ctx context.Context, bound api.PortService) ([]st
 	return s.change(ctx, list, bound)
 }
 
-// RemoveService implements api.PortServices.
+// RemoveService implements api.RemoveService.
 func (s *Services) RemoveService(ctx context.Context, id api.ServiceID) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,7 +174,7 @@ func (s *Services) ListServices() []api.ServiceTarget {
 	return nil
 }
 
-// SurveyServices implements api.PortServices.
+// SurveyServices implements api.ListServices.
 func (s *Services) SurveyServices(ctx context.Context) (list []api.ServiceTarget, warnings []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -211,10 +211,10 @@ func (s *Services) find(id api.ServiceID) (int, error) {
 			if id.Name == "" {
 				what = "ADDRESS:" + strconv.Itoa(int(id.Port))
 			}
-			return 0, api.BadRequest(fmt.Sprintf("there are several services %s here: say which, %s", id, what))
+			return 0, api.Invalid(fmt.Sprintf("there are several services %s here: say which, %s", id, what))
 		}
 	}
-	return 0, api.BadRequest(fmt.Sprintf("there is no service %s here: see 'weave service list'", id))
+	return 0, api.Invalid(fmt.Sprintf("there is no service %s here: see 'weave service list'", id))
 }
 
 // checkNew returns an error if a service cannot be added to list.
@@ -222,19 +222,19 @@ func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.
 	for _, had := range list {
 		switch {
 		case had.ServiceID == id:
-			return api.BadRequest(fmt.Sprintf("there is a service %s already: 'weave service bind' gives it other targets", id))
+			return api.Invalid(fmt.Sprintf("there is a service %s already: 'weave service bind' gives it other targets", id))
 		case had.Proto != id.Proto || portOf(had) != id.Port || had.Imported() != id.Imported():
 		case id.Imported() || !had.Addr.IsValid() || !id.Addr.IsValid():
-			return api.BadRequest(fmt.Sprintf("port %d is used by service %s", id.Port, had.ServiceID))
+			return api.Invalid(fmt.Sprintf("port %d is used by service %s", id.Port, had.ServiceID))
 		}
 	}
 	switch {
 	case id.Name != "" && s.host.Names == nil:
-		return api.BadRequest("names are switched off (--no-dns), and an imported service needs a name")
+		return api.Invalid("names are switched off (--no-dns), and an imported service needs a name")
 	case id.Name != "":
 		return s.host.Names.Check([]string{id.Name})
 	case !id.Import && int(id.Port) == s.host.Cfg.Port:
-		return api.BadRequest(fmt.Sprintf("port %d is used by weave itself", id.Port))
+		return api.Invalid(fmt.Sprintf("port %d is used by weave itself", id.Port))
 	case !id.Import && !slices.ContainsFunc(s.saved.Forwarded, func(f runtime.Forwarding) bool { return f.Proto == id.Proto && f.At.Port() == id.Port }):
 		return checkPortFree(ctx, id)
 	}
@@ -242,7 +242,7 @@ func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.
 }
 
 // change replaces the list of services. It validates the targets of added, and rolls back if that or anything else fails.
-func (s *Services) change(ctx context.Context, list []api.PortService, added ...api.PortService) ([]string, error) {
+func (s *Services) change(ctx context.Context, list []api.PortService, added ...api.PortService) (api.Warnings, error) {
 	if len(added) > 0 && s.host.Bridge == nil {
 		if err := s.host.ensureExposed(ctx); err != nil {
 			return nil, err
@@ -277,7 +277,7 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 func (s *Services) checkTargets(added api.PortService) (warnings []string, err error) {
 	exposed := s.host.Exposed()
 	if len(exposed) == 0 {
-		return nil, api.BadRequest("this host has no address on the network, which services need: 'weave expose' first")
+		return nil, api.Invalid("this host has no address on the network, which services need: 'weave expose' first")
 	}
 	shown := s.ListServices()
 	answers := func(text string) bool { // at any of its addresses
@@ -294,7 +294,7 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 		case err != nil:
 			warnings = append(warnings, fmt.Sprintf("target %s has no address now", t.Target))
 		case t.Kind == kindExport && !s.host.reachable(exposed, to.Addr()):
-			return nil, api.BadRequest(fmt.Sprintf("target %s is in no subnet that this host is in: 'weave expose net:SUBNET' first", t.Target))
+			return nil, api.Invalid(fmt.Sprintf("target %s is in no subnet that this host is in: 'weave expose net:SUBNET' first", t.Target))
 		case t.State == stateDown && !answers(t.Target) && t.Target != silent:
 			silent = t.Target
 			warnings = append(warnings, fmt.Sprintf("target %s does not answer at %s now", t.Target, t.Address))

@@ -96,7 +96,7 @@ func checkPortFree(ctx context.Context, id api.ServiceID) error {
 		l, err = config.Listen(ctx, "tcp", where)
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return api.BadRequest(fmt.Sprintf("port %d is in use: another program of this host listens there", id.Port))
+		return api.Invalid(fmt.Sprintf("port %d is in use: another program of this host listens there", id.Port))
 	}
 	if err != nil { // for example, the host does not have the address yet
 		return nil

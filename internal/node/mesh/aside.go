@@ -47,7 +47,7 @@ const (
 		"To do without one, stop the service and run 'weave launch', which says how to go on"
 )
 
-var errAside = api.BadRequest("this host was launched without that password, and could bring unauthenticated changes into the protected network: " +
+var errAside = api.Invalid("this host was launched without that password, and could bring unauthenticated changes into the protected network: " +
 	"'weave stop', and launch it with the password")
 
 // networkRecords returns the records of the network's state under a prefix, with keys that lack the prefix.

@@ -32,13 +32,13 @@ type invitation struct {
 	Guest *[32]byte // the key of the host that used it, which may retry if our answer was lost
 }
 
-// Invite implements api.Inviter.
+// Invite implements api.Invite.
 func (s *Secrets) Invite(ctx context.Context, addresses []string, many time.Duration) (string, error) {
 	if len(addresses) == 0 {
 		addresses = s.host.inviting()
 	}
 	if len(addresses) == 0 {
-		return "", api.BadRequest("this host has no address that others could reach: name one, as 'weave invite ADDRESS'")
+		return "", api.Invalid("this host has no address that others could reach: name one, as 'weave invite ADDRESS'")
 	}
 	made, err := peer.NewInvitation(rand.Reader, addresses)
 	if err != nil {
@@ -53,13 +53,13 @@ func (s *Secrets) Invite(ctx context.Context, addresses []string, many time.Dura
 	}
 	open := slices.DeleteFunc(slices.Clone(s.invitations), func(i invitation) bool { return time.Now().After(i.Until) })
 	if len(open) >= maxInvitations {
-		return "", api.BadRequest(fmt.Sprintf("%d invitations are open, which is the limit: 'weave invite --cancel' withdraws them", len(open)))
+		return "", api.Invalid(fmt.Sprintf("%d invitations are open, which is the limit: 'weave invite --cancel' withdraws them", len(open)))
 	}
 	next := invitation{PSK: made.PSK(), Until: time.Now().Add(cmp.Or(many, invitationExpiry)), Many: many > 0}
 	return made.String(), s.keepInvitations(append(open, next))
 }
 
-// CancelInvitations implements api.Inviter.
+// CancelInvitations implements api.CancelInvitations.
 func (s *Secrets) CancelInvitations() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -182,14 +182,14 @@ func (l *Loop) Subscribe(c peer.Channel, take func(from peer.Name, data []byte))
 	l.received[c] = take
 }
 
-// Expel implements api.Members.
-func (l *Loop) Expel(ctx context.Context, who string) (string, error) {
-	return l.decideOn(ctx, peer.Expel{Peer: who})
+// Expel implements api.Expel.
+func (l *Loop) Expel(ctx context.Context, q api.PeerRef) (string, error) {
+	return l.decideOn(ctx, peer.Expel{Peer: q.Peer})
 }
 
-// Admit implements api.Members.
-func (l *Loop) Admit(ctx context.Context, who string) (string, error) {
-	return l.decideOn(ctx, peer.Admit{Peer: who})
+// Admit implements api.Admit.
+func (l *Loop) Admit(ctx context.Context, q api.PeerRef) (string, error) {
+	return l.decideOn(ctx, peer.Admit{Peer: q.Peer})
 }
 
 func (l *Loop) decideOn(ctx context.Context, in peer.Input) (string, error) {
@@ -198,7 +198,7 @@ func (l *Loop) decideOn(ctx context.Context, in peer.Input) (string, error) {
 		return "", err
 	}
 	if ruled.Fault != "" {
-		return "", api.BadRequest(ruled.Fault)
+		return "", api.Invalid(ruled.Fault)
 	}
 	return ruled.Peer.String(), nil
 }

@@ -56,7 +56,7 @@ func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
 		}
 	}
 	if len(old) > 0 {
-		return api.BadRequest(fmt.Sprintf("%s would be cut off: its release of weave cannot be given a password while it runs. Upgrade it first,"+
+		return api.Invalid(fmt.Sprintf("%s would be cut off: its release of weave cannot be given a password while it runs. Upgrade it first,"+
 			" or stop all hosts and launch them with --password", Listed(old)))
 	}
 	return s.learn(ctx, gift{from: s.mesh.View.Load().Self.Name, list: []peer.Secret{first}})

@@ -29,6 +29,8 @@ type Secrets struct {
 	offer string // see resumeOffer
 	note  string // see Memory
 
+	onRetire []func() []string
+
 	look chan struct{} // capacity 1; signals a new view, in which a peer may need a password
 	got  chan gift
 
@@ -196,7 +198,7 @@ func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.
 	return s.mesh.Apply(ctx, peer.Secrets{IDs: peer.IDsOf(next), Shunned: peer.IDsOf(aside)})
 }
 
-// AddPassword implements api.Secrets.
+// AddPassword implements api.AddPassword.
 func (s *Secrets) AddPassword(ctx context.Context, password string) error {
 	added, err := secretsOf([]string{password})
 	if err != nil {
@@ -212,7 +214,7 @@ func (s *Secrets) AddPassword(ctx context.Context, password string) error {
 	}
 	next, err := peer.AddSecret(realSecrets(s.list), added[0])
 	if err != nil {
-		return api.BadRequest(err.Error())
+		return api.Invalid(err.Error())
 	}
 	next = addSpellings(next, added[1:])
 	if !paths.Sealed(s.list) {
@@ -221,9 +223,9 @@ func (s *Secrets) AddPassword(ctx context.Context, password string) error {
 	return s.change(ctx, next)
 }
 
-var errBlank = api.BadRequest("the password is blank")
+var errBlank = api.Invalid("the password is blank")
 
-// RetirePassword implements api.Secrets.
+// RetirePassword implements api.RetirePassword.
 func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,7 +237,7 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 		return nil, s.forgetAside(ctx)
 	}
 	if len(s.list) > 0 && !paths.Sealed(s.list) {
-		return nil, api.BadRequest("the network is being given a password: try again once 'weave password list' shows that all peers accept it")
+		return nil, api.Invalid("the network is being given a password: try again once 'weave password list' shows that all peers accept it")
 	}
 	next := s.list
 	for i, id := range ids {
@@ -243,7 +245,7 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 			continue // this spelling was never added
 		}
 		if next, err = peer.RetireSecret(next, id); err != nil {
-			return nil, api.BadRequest(err.Error())
+			return nil, api.Invalid(err.Error())
 		}
 	}
 	if lost := s.strangers(next); len(lost) > 0 {
@@ -289,7 +291,7 @@ func (s *Secrets) find(which string) (ids []peer.SecretID) {
 	return ids
 }
 
-// Passwords implements api.Secrets.
+// Passwords implements api.ListPasswords.
 func (s *Secrets) Passwords() []api.Password {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -310,12 +312,12 @@ func (s *Secrets) Passwords() []api.Password {
 // If the passwords are managed elsewhere, as in a Kubernetes Secret, hosts learn of a change at different times and may restart meanwhile.
 // With config.Config.KeepPasswords they therefore keep accepting the old passwords until FollowPasswords is called with only set.
 
-// FollowPasswords implements api.Secrets.
+// FollowPasswords implements api.FollowPasswords.
 func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool) (waiting []string, err error) {
 	passwords, found := config.SiftPasswords(config.SecretSource, lines)
 	wanted, err := secretsOf(passwords)
 	if err != nil {
-		return nil, api.BadRequest(err.Error())
+		return nil, api.Invalid(err.Error())
 	}
 	if len(wanted) == 0 {
 		return nil, errBlank

@@ -16,7 +16,8 @@ import (
 // maxUnreached is how many unreachable targets get a warning of their own.
 const maxUnreached = 5
 
-// LaunchWarnings implements api.Secrets.
+// LaunchWarnings returns the TargetWarnings, targets of an earlier run if there are none now, passwords that may be mistakes, and a network
+// that strangers can join.
 func (s *Secrets) LaunchWarnings(ctx context.Context) []string {
 	var warnings []string
 	if len(s.mesh.View.Load().Targets) == 0 && s.offer != "" {
@@ -93,8 +94,7 @@ func whyUnreached(v *peer.View, target string, port uint16) string {
 	case c.State == peer.StateFailed && c.Retry.IsZero(): // this host itself, or a peer that is reached another way
 		return ""
 	default:
-		reason, _, _ := strings.Cut(c.Info, ", retry: ")
-		return reason
+		return c.Reason
 	}
 }
 
@@ -132,7 +132,8 @@ const (
 	refusedHosts = 256                   // hosts tracked for refusedAgain
 )
 
-// TargetWarnings implements api.Secrets.
+// TargetWarnings returns a warning for each target that refuses the passwords, does not answer, or has no port and leads to another
+// user's daemon. nil means all targets. It waits up to two seconds for their answers.
 func (s *Secrets) TargetWarnings(ctx context.Context, targets []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, refusalsTime)
 	defer cancel()

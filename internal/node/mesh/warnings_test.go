@@ -10,7 +10,7 @@ import (
 )
 
 func failedAt(address, reason string) peer.ConnView {
-	return peer.ConnView{Address: address, Outbound: true, State: peer.StateFailed, Info: reason + ", retry: soon", Retry: time.Unix(1, 0)}
+	return peer.ConnView{Address: address, Outbound: true, State: peer.StateFailed, Reason: reason, Retry: time.Unix(1, 0)}
 }
 
 func TestUnreached(t *testing.T) {
@@ -33,7 +33,7 @@ func TestUnreached(t *testing.T) {
 		{"connected", ip, 6783, false, conns{{Conn: 1, Address: ip + ":6783", Outbound: true}}, ""},
 		{"connected at the second port", ip, 7783, false, conns{{Conn: 1, Address: ip + ":6783", Outbound: true}, failedAt(ip+":7783", "x")}, ""},
 		{"it dialled us", ip, 6783, false, conns{{Conn: 1, Address: ip + ":40000"}, dialling}, ""},
-		{"ourselves", ip, 6783, false, conns{{Address: ip + ":6783", State: peer.StateFailed, Info: "cannot connect to ourself, retry: never"}}, ""},
+		{"ourselves", ip, 6783, false, conns{{Address: ip + ":6783", State: peer.StateFailed, Reason: "cannot connect to ourself"}}, ""},
 		{"wrong password", ip, 6783, false, conns{refusing}, ""},
 		{"wrong password at the second port", ip, 7783, false, conns{refusing, failedAt(ip+":7783", "x")}, ""},
 		{"name that launch looked up", "seed", 6783, false, conns{unnamed}, ""},

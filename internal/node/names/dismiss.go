@@ -56,9 +56,6 @@ func (s *seenPeers) called(who string) (all []peer.Name) {
 
 // Dismiss makes all hosts drop the names that they keep for an unreachable peer. who is its name or nickname.
 func (l *Loop) Dismiss(ctx context.Context, who string) {
-	if l == nil {
-		return
-	}
 	for _, n := range l.seen.called(who) {
 		if l.Mesh.View.Load().Peer(n) == nil {
 			_, _ = l.Call(ctx, dns.Dismiss{Peer: n}) // fails only when ctx ends

@@ -35,8 +35,7 @@ type Loop struct {
 	seen     seenPeers
 	server   *server.Server
 
-	// Changed is called with the owner IDs whose names have changed. It must not block.
-	Changed func(ownerIDs ...string)
+	onChange []func(ownerIDs ...string)
 
 	start start
 	registry
@@ -80,7 +79,7 @@ type Stack interface {
 func Open(ctx context.Context, host Host) (*Loop, error) {
 	self := host.Mesh.View.Load().Self
 	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand(), Restoring: true})
-	l := &Loop{Host: host, index: core.Index(), Changed: func(...string) {}}
+	l := &Loop{Host: host, index: core.Index()}
 	l.begin(core.Complete)
 	step := func(now time.Time, in dns.Input) effects {
 		fx := core.Step(now, in)

@@ -11,7 +11,6 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/store"
 )
 
@@ -119,7 +118,7 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	}
 	defer func() {
 		for _, r := range records {
-			l.Changed(r.OwnerID)
+			l.changed(r.OwnerID)
 		}
 	}()
 	l.publishing.Lock()
@@ -130,7 +129,7 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 			saves[i].Value = nil
 		}
 		l.Store.Keep(saves...)
-		err = api.BadRequest(r.Fault)
+		err = api.Invalid(r.Fault)
 	}
 	return err
 }
@@ -194,7 +193,7 @@ func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.
 	}
 	if len(gone) > 0 {
 		l.Store.Keep(gone...)
-		defer l.Changed(ownerIDs...)
+		defer l.changed(ownerIDs...)
 	}
 	_, err := l.Call(ctx, dns.Remove{OwnerID: ownerID, Name: name, Addr: addr})
 	return err
@@ -234,11 +233,11 @@ func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) err
 // Check returns an error if one of the names cannot be registered.
 func (l *Loop) Check(names []string) error {
 	if l == nil && len(names) > 0 {
-		return api.BadRequest("names are switched off (--no-dns)")
+		return api.Invalid("names are switched off (--no-dns)")
 	}
 	for _, name := range names {
 		if _, err := dns.ParseDomain(l.Cfg.Domain.Qualify(name)); err != nil {
-			return api.BadRequest(fmt.Sprintf("invalid name %q: labels may have only letters, digits, hyphens and underscores", name))
+			return api.Invalid(fmt.Sprintf("invalid name %q: labels may have only letters, digits, hyphens and underscores", name))
 		}
 	}
 	return nil
@@ -314,34 +313,14 @@ func (l *Loop) At(ownerID string, a netip.Addr) []string {
 	return out
 }
 
-// NameServer implements api.Names.
+// NameServer returns the domain, and the name server's address for containers.
 func (l *Loop) NameServer() (string, netip.AddrPort) { return l.Cfg.Domain.String(), l.address }
 
-// HostNameServer implements api.Names.
-func (l *Loop) HostNameServer() netip.AddrPort { return l.host }
+// OnChange subscribes to changes of this host's names. f gets their owners' IDs, and must not block. OnChange must be called before Run.
+func (l *Loop) OnChange(f func(ownerIDs ...string)) { l.onChange = append(l.onChange, f) }
 
-// Report returns the DNS part of status and report.
-func (l *Loop) Report() *api.DNS {
-	d := &api.DNS{Domain: l.Cfg.Domain.String(), Upstream: []string{}, TTL: int(l.Cfg.TTL.Seconds()), Entries: []api.DNSEntry{}}
-	if l.address.IsValid() {
-		d.Address = l.address.String()
+func (l *Loop) changed(ownerIDs ...string) {
+	for _, f := range l.onChange {
+		f(ownerIDs...)
 	}
-	for _, at := range l.upstreams.Servers() {
-		text := at.String()
-		if at.Port() == config.PortDNS {
-			text = at.Addr().String()
-		}
-		d.Upstream = append(d.Upstream, text)
-	}
-	for _, e := range l.index.Entries() {
-		out := api.DNSEntry{
-			Hostname: e.Name + ".", Origin: e.Origin.String(), ContainerID: e.OwnerID, Address: e.Addr.String(), Version: int(e.Version),
-			Health: Shown(e.Health),
-		}
-		if e.Dead {
-			out.Tombstone = e.Died.Unix()
-		}
-		d.Entries = append(d.Entries, out)
-	}
-	return d
 }

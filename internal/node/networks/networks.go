@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -192,7 +194,32 @@ func (l *Loop) SetUse(id string, containers int) {
 func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
 	r, err := l.Call(ctx, in)
 	if err == nil && r.Fault != "" {
-		err = api.BadRequest(r.Fault)
+		err = api.Invalid(r.Fault)
 	}
 	return r, err
+}
+
+// Describe adds the networks to the host's description.
+func (l *Loop) Describe(_ context.Context, d *api.Description) {
+	if !d.Wants(api.WithCatalogue) {
+		return
+	}
+	v := l.mesh.View.Load()
+	for _, s := range l.List() {
+		one := api.NetworkStatus{Name: s.Name, Fault: s.Fault}
+		for _, subnet := range []netip.Prefix{s.Subnet, s.Subnet6} {
+			if subnet.IsValid() {
+				one.Subnets = append(one.Subnets, subnet.String())
+			}
+		}
+		for name, count := range s.Use {
+			host := name.String()
+			if p := v.Peer(name); p != nil {
+				host = p.Nickname
+			}
+			one.Containers, one.Hosts = one.Containers+count, append(one.Hosts, fmt.Sprintf("%s(%d)", host, count))
+		}
+		slices.Sort(one.Hosts)
+		d.Networks = append(d.Networks, one)
+	}
 }

@@ -175,6 +175,9 @@ func (r pathReport) Describe(l *api.Link, nicks map[peer.Name]string) {
 	p := r.Show(peer.Name{}, nicks)
 	l.Path, l.Via, l.Reason, l.RTT, l.Loss, l.MTU = p.Kind, p.Via, p.Reason, p.RTT, p.Loss, p.MTU
 	l.Address = cmp.Or(p.Address, l.Address)
+	if !r.via.IsZero() {
+		l.Relay = cmp.Or(nicks[r.via], r.via.String())
+	}
 	switch {
 	case r.Kernel.IsValid():
 		l.Path, l.Encryption = api.PathKernel, cmp.Or(p.Shield, "none")

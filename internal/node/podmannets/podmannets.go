@@ -124,10 +124,15 @@ func (n *Networks) prune(ctx context.Context) {
 	}
 }
 
-// JoinNetwork implements api.Networks.
+// Operations returns the operations of Podman's plugin on networks.
+func (n *Networks) Operations() []api.Handler {
+	return []api.Handler{api.JoinNetwork.By(n.JoinNetwork)}
+}
+
+// JoinNetwork implements api.JoinNetwork.
 func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api.Network, error) {
 	if err := n.check(req); err != nil {
-		return api.Network{}, api.BadRequest(err.Error())
+		return api.Network{}, api.Invalid(err.Error())
 	}
 	if req.Name == n.cfg.Common {
 		return n.common(req)
@@ -188,11 +193,11 @@ func (n *Networks) track(req api.NetworkRequest, id string) {
 func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 	for _, s := range req.Subnets {
 		if s.Prefix != n.cfg.Default || s.Range.IsValid() {
-			return api.Network{}, api.BadRequest(fmt.Sprintf("the network %s exists on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
+			return api.Network{}, api.Invalid(fmt.Sprintf("the network %s exists on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
 		}
 	}
 	if !n.cfg.Default.IsValid() {
-		return api.Network{}, api.BadRequest(api.NoAllocation)
+		return api.Network{}, api.Invalid(api.NoAllocation)
 	}
 	return api.Network{Subnets: []api.NetworkSubnet{{Prefix: n.cfg.Default}}}, nil
 }
@@ -210,7 +215,7 @@ func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
 			mine = &net.Subnet6
 		}
 		if mine.IsValid() {
-			return out, api.BadRequest(fmt.Sprintf("a network has one subnet of IPv4 and one of IPv6, not %s as well as %s", s.Prefix, *mine))
+			return out, api.Invalid(fmt.Sprintf("a network has one subnet of IPv4 and one of IPv6, not %s as well as %s", s.Prefix, *mine))
 		}
 		if *mine = s.Prefix.Masked(); s.Prefix.Addr().Is4() {
 			net.Range, net.Gateway = s.Range, s.Gateway

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"net/netip"
 	"sync"
 	"time"
@@ -245,7 +244,7 @@ func (l *Loop) reminded() netpolicy.Input {
 	return netpolicy.Input{Attached: attached}
 }
 
-// AwaitPod implements api.Pods. It returns once the policies for a new pod are in force.
+// AwaitPod implements api.AwaitPod. It returns once the policies for a new pod are in force.
 func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 	key := kubernetes.Key{Namespace: pod.Namespace, Name: pod.Name}
 	ctx, cancel := context.WithTimeout(ctx, podTimeout)
@@ -271,7 +270,7 @@ func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 		select {
 		case <-progress:
 		case <-ctx.Done():
-			return &api.StatusError{Code: http.StatusServiceUnavailable, Text: fmt.Sprintf("the network policies of pod %s are not in force: %s", key, why)}
+			return &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("the network policies of pod %s are not in force: %s", key, why)}
 		}
 	}
 }

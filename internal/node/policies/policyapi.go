@@ -18,18 +18,53 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// SetPolicy implements api.Policies.
+// A Judge explains what is allowed on this host. A Loop is one. In a cluster, another adds the network policies of Kubernetes.
+type Judge interface {
+	PolicyStatus(context.Context) (api.PolicyStatus, error)
+	TestPolicy(context.Context, api.Flow) (api.PolicyVerdict, error)
+}
+
+// Operations returns the operations on the policy. j answers the questions about it.
+func (l *Loop) Operations(j Judge) []api.Handler {
+	return []api.Handler{
+		api.SetPolicy.By(func(ctx context.Context, q api.PolicySource) (api.Warnings, error) { return l.SetPolicy(ctx, q.Text) }),
+		api.Query(api.ClearPolicy, l.ClearPolicy),
+		api.Query(api.GetPolicy, func(ctx context.Context) (string, error) {
+			s, err := l.PolicyStatus(ctx)
+			return s.Text, err
+		}),
+		api.Query(api.GetPolicyStatus, j.PolicyStatus),
+		api.TestPolicy.By(j.TestPolicy),
+	}
+}
+
+// Describe adds the policy to the host's description.
+func (l *Loop) Describe(ctx context.Context, d *api.Description) {
+	if d.Policy = l.Shown.Load(); d.Policy == nil {
+		return
+	}
+	if d.Wants(api.WithContainers) {
+		if now, err := l.PolicyStatus(ctx); err == nil {
+			d.Policy = &now
+		}
+	}
+	if d.Policy.Fault != "" {
+		d.AddProblems(api.ProblemPolicy, "the policy is not enforced: "+d.Policy.Fault)
+	}
+}
+
+// SetPolicy implements api.SetPolicy.
 func (l *Loop) SetPolicy(ctx context.Context, text string) (warnings []string, err error) {
 	text, err = textfile.Decode([]byte(text))
 	if err != nil {
-		return nil, api.BadRequest(err.Error())
+		return nil, api.Invalid(err.Error())
 	}
 	if strings.TrimSpace(text) == "" {
-		return nil, api.BadRequest("the policy is empty; 'weave policy clear' takes it away")
+		return nil, api.Invalid("the policy is empty; 'weave policy clear' takes it away")
 	}
 	doc, doubts, err := filter.ParseNew(text)
 	if err != nil {
-		return nil, api.BadRequest(err.Error())
+		return nil, api.Invalid(err.Error())
 	}
 	if warnings, err = l.setText(ctx, text); err != nil {
 		return nil, err
@@ -37,8 +72,8 @@ func (l *Loop) SetPolicy(ctx context.Context, text string) (warnings []string, e
 	return slices.Concat(doubts, warnings, l.emptyGroupWarnings(doc)), nil
 }
 
-// ClearPolicy implements api.Policies.
-func (l *Loop) ClearPolicy(ctx context.Context) (warnings []string, err error) {
+// ClearPolicy implements api.ClearPolicy.
+func (l *Loop) ClearPolicy(ctx context.Context) (api.Warnings, error) {
 	return l.setText(ctx, "")
 }
 
@@ -50,15 +85,15 @@ func (l *Loop) setText(ctx context.Context, text string) ([]string, error) {
 	return []string{"the policy is not enforced on this host yet: " + r.status.Fault}, nil
 }
 
-// PolicyStatus implements api.Policies.
+// PolicyStatus implements api.GetPolicyStatus.
 func (l *Loop) PolicyStatus(ctx context.Context) (api.PolicyStatus, error) {
 	r, err := l.ask(ctx, statusQuestion{})
 	return r.status, err
 }
 
-// TestPolicy implements api.Policies.
-func (l *Loop) TestPolicy(ctx context.Context, from, to, service string) (api.PolicyVerdict, error) {
-	r, err := l.ask(ctx, testQuestion{from, to, service})
+// TestPolicy implements api.TestPolicy.
+func (l *Loop) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) {
+	r, err := l.ask(ctx, testQuestion{f.From, f.To, f.Service})
 	return r.verdict, err
 }
 
@@ -156,7 +191,7 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 	if q.service != "" {
 		var err error
 		if proto, port, err = filter.ParseService(q.service); err != nil {
-			return v, api.BadRequest(err.Error())
+			return v, api.Invalid(err.Error())
 		}
 		if proto == unix.IPPROTO_TCP { // a bare port means TCP
 			q.service = fmt.Sprintf("tcp/%d", port)
@@ -172,7 +207,7 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 	}
 	a, b, d, ok := pair(from, to)
 	if !ok {
-		return v, api.BadRequest(fmt.Sprintf("%s and %s have no addresses of the same family", q.from, q.to))
+		return v, api.Invalid(fmt.Sprintf("%s and %s have no addresses of the same family", q.from, q.to))
 	}
 	v = api.PolicyVerdict{Allowed: true, NoPolicy: l.doc == nil, From: l.describe(a), To: l.describe(b), Service: q.service}
 	if l.doc != nil {

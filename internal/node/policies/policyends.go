@@ -45,11 +45,11 @@ func (l *Loop) find(text string) ([]end, error) {
 	})
 	switch len(found) {
 	case 0:
-		return nil, api.BadRequest(fmt.Sprintf("there is no container %q on this network: give its name or an address", text))
+		return nil, api.Invalid(fmt.Sprintf("there is no container %q on this network: give its name or an address", text))
 	case 1:
 		return l.ends(found[0]), nil
 	}
-	return nil, api.BadRequest(fmt.Sprintf("%d containers are called %q: give an address", len(found), text))
+	return nil, api.Invalid(fmt.Sprintf("%d containers are called %q: give an address", len(found), text))
 }
 
 // findAddress returns the ends with an address. There may be one in each segment.

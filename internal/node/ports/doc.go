@@ -3,6 +3,7 @@
 //
 // # Nouns
 //
+//   - A Request asks for an interface. Only this package makes a Port of it.
 //   - A Port is one interface. Its Endpoint, if it has one, identifies it to an engine's driver.
 //   - An owner is the container or plain namespace that a port belongs to. Its ID also keys addresses and names.
 //   - A segment is an Ethernet that spans the hosts, with the same number on all of them. Segment 0 is the default network.

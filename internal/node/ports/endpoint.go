@@ -9,17 +9,18 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Reserve records an endpoint for which weave has not created an interface, or not yet.
-func (ps *Ports) Reserve(e Endpoint, ownerID string, mac runtime.MAC) error {
+// Reserve records an endpoint for which weave has not created an interface, or not yet. It uses only the owner, the MAC address and the
+// endpoint of r.
+func (ps *Ports) Reserve(r Request) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	p := unwired(e, ownerID, mac)
+	p := unwired(r.Endpoint, r.Owner, r.MAC)
 	if !p.leased() { // Lease saves a leased port synchronously later
 		if err := ps.Store.Update(ps.saves(Port{}, p)); err != nil {
 			return err
 		}
 	}
-	was, _ := ps.Endpoint(e.ID)
+	was, _ := ps.Endpoint(r.Endpoint.ID)
 	ps.replace(was, p)
 	return nil
 }
@@ -30,7 +31,8 @@ func unwired(e Endpoint, ownerID string, mac runtime.MAC) Port {
 
 // Lease creates the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the
 // container.
-func (ps *Ports) Lease(ctx context.Context, p Port) (free string, err error) {
+func (ps *Ports) Lease(ctx context.Context, r Request) (free string, err error) {
+	p := r.port()
 	if err := check(p.Attachment); err != nil {
 		return "", err
 	}

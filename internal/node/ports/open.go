@@ -13,7 +13,7 @@ import (
 // Open loads the saved ports, forgets those that have gone, and restores forwarding for the others. It logs the ports that it cannot
 // restore.
 func Open(ctx context.Context, cfg Config) (*Ports, error) {
-	ps := &Ports{Config: cfg, Changed: func(string) {}, table: newTable(), segments: map[uint16]*segment{}}
+	ps := &Ports{Config: cfg, table: newTable(), segments: map[uint16]*segment{}}
 	ps.load()
 	ps.loadSites()
 	ps.warnTakeOver(ps.releaseReturned(ctx))

@@ -65,8 +65,7 @@ type Config struct {
 // Ports are the interfaces of this host's containers.
 type Ports struct {
 	Config
-	// Changed is called when an owner's port is added, changed or removed. It must not block.
-	Changed func(ownerID string)
+	onChange []func(ownerID string)
 	// Intercept starts to serve a namespace's DNS queries. It may call open for the files of Wiring.Intercept. It must be set before
 	// StartIntercepting; nil intercepts nothing. Intercept and stop may look up ports, but must not change them.
 	Intercept func(t runtime.Target, open func() ([]*os.File, error), space Namespace) (stop func(), err error)
@@ -79,6 +78,16 @@ type Ports struct {
 	segments    map[uint16]*segment
 	intercepted map[runtime.Identity]interception // nil before StartIntercepting and after StopIntercepting
 	run         context.Context                   // nil until Run
+}
+
+// OnChange subscribes to changes of ports and their owners. f must not block. OnChange must be called before Run.
+func (ps *Ports) OnChange(f func(ownerID string)) { ps.onChange = append(ps.onChange, f) }
+
+// Changed notifies the subscribers that an owner has changed, or that one of its ports was added, changed or removed.
+func (ps *Ports) Changed(ownerID string) {
+	for _, f := range ps.onChange {
+		f(ownerID)
+	}
 }
 
 // guarded reports whether a port may use only its own addresses. Plain namespaces are exempt, since they may be bridges or routers.
@@ -98,10 +107,10 @@ func (ps *Ports) desired(p Port) runtime.Attachment {
 	return a
 }
 
-// Attach gives a namespace an interface in a segment, or adds addresses to the one that it has there. now.ID is the container's ID, or any
-// other text for a plain namespace. An existing interface keeps its MAC address. If now asks for it, the namespace's queries are
-// intercepted before the interface exists.
-func (ps *Ports) Attach(ctx context.Context, now Port) (warnings []string, err error) {
+// Attach gives a namespace an interface in a segment, or adds addresses to the one that it has there. An existing interface keeps its MAC
+// address. If r asks for it, the namespace's queries are intercepted before the interface exists.
+func (ps *Ports) Attach(ctx context.Context, r Request) (warnings []string, err error) {
+	now := r.port()
 	want := now.Attachment
 	if err := check(want); err != nil {
 		return nil, err

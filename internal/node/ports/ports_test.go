@@ -159,22 +159,22 @@ func newKernel(t *testing.T) (*kernel, *store.Store) {
 
 var web = strings.Repeat("ab", 32)
 
-func at(inode uint64, segment uint16, addr string) Port {
-	return Port{Attachment: runtime.Attachment{
-		ID: web, Target: runtime.Target{Text: "web", ID: runtime.Identity{Dev: 4, Inode: inode}}, Segment: segment,
+func at(inode uint64, segment uint16, addr string) Request {
+	return Request{
+		Owner: web, Target: runtime.Target{Text: "web", ID: runtime.Identity{Dev: 4, Inode: inode}}, Segment: segment,
 		Addresses: []netip.Prefix{netip.MustParsePrefix(addr)},
-	}}
+	}
 }
 
 // lease does what Docker's CreateEndpoint and Join do.
 func lease(t *testing.T, ps *Ports, id string, segment uint16) error {
 	t.Helper()
-	if err := ps.Reserve(Endpoint{Driver: Docker, ID: id, Addresses: at(0, 0, "10.3.1.1/24").Addresses}, id, NewMAC()); err != nil {
+	r := Request{Owner: id, MAC: NewMAC(), Endpoint: Endpoint{Driver: Docker, ID: id, Addresses: at(0, 0, "10.3.1.1/24").Addresses}}
+	if err := ps.Reserve(r); err != nil {
 		t.Fatal(err)
 	}
-	p, _ := ps.Endpoint(id)
-	p.Endpoint.Sandbox, p.Segment, p.Addresses, p.MulticastRoute = "/there", segment, p.Endpoint.Addresses, true
-	_, err := ps.Lease(t.Context(), p)
+	r.Endpoint.Sandbox, r.Segment, r.Addresses = "/there", segment, r.Endpoint.Addresses
+	_, err := ps.Lease(t.Context(), r)
 	return err
 }
 
@@ -193,7 +193,7 @@ func keys(t *testing.T, st *store.Store) (out []string) {
 func TestPortsOutliveTheDaemon(t *testing.T) {
 	k, st := newKernel(t)
 	ps := daemon(t, k, st)
-	for _, a := range []Port{at(1, 0, "10.32.0.1/12"), at(1, 1, "10.1.1.1/24"), at(1, 2, "10.1.1.1/24"), at(2, 2, "10.1.1.2/24"), at(1, 1, "10.1.1.7/24")} {
+	for _, a := range []Request{at(1, 0, "10.32.0.1/12"), at(1, 1, "10.1.1.1/24"), at(1, 2, "10.1.1.1/24"), at(2, 2, "10.1.1.2/24"), at(1, 1, "10.1.1.7/24")} {
 		if _, err := ps.Attach(t.Context(), a); err != nil {
 			t.Fatal(err)
 		}
@@ -299,9 +299,9 @@ func TestPortsRefuse(t *testing.T) {
 	if left := keys(t, st); len(left) > 0 || len(ps.All()) > 0 {
 		t.Errorf("remembered: %v, %v", left, ps.All())
 	}
-	for _, bad := range []func(*Port){
-		func(a *Port) { a.Segment = 4095 },
-		func(a *Port) { a.Addresses = nil },
+	for _, bad := range []func(*Request){
+		func(a *Request) { a.Segment = 4095 },
+		func(a *Request) { a.Addresses = nil },
 	} {
 		a := at(1, 1, "10.1.1.1/24")
 		bad(&a)
@@ -319,7 +319,7 @@ func TestContainerRestartedInANamespaceWithTheSameNumber(t *testing.T) {
 	first.Target.Cookie, first.MAC = 1, runtime.MAC{2, 1}
 	second := at(7, 0, "10.32.0.2/12")
 	second.Target.Cookie, second.MAC = 2, runtime.MAC{2, 2}
-	for _, a := range []Port{first, second} {
+	for _, a := range []Request{first, second} {
 		if _, err := ps.Attach(t.Context(), a); err != nil {
 			t.Fatal(err)
 		}
@@ -382,7 +382,7 @@ func TestLost(t *testing.T) {
 		{Driver: Plugin, ID: "address, no namespace"},
 	} {
 		e.Reply.Namespace = e.Sandbox
-		err = errors.Join(err, ps.Reserve(e, web, runtime.MAC{}))
+		err = errors.Join(err, ps.Reserve(Request{Owner: web, Endpoint: e}))
 	}
 	if err != nil {
 		t.Fatal(err)

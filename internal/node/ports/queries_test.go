@@ -48,7 +48,7 @@ func TestInterception(t *testing.T) {
 	_, err = ps.Reclaim(t.Context(), endpoint)
 	check("Reclaim", err, 0, 2)
 
-	port.Intercepted, port.QueryRoute, k.refuses = true, true, errors.New("refused")
+	port.Queries.Intercepted, port.Queries.QueryRoute, k.refuses = true, true, errors.New("refused")
 	if _, err := ps.Attach(t.Context(), port); err == nil || ps.Has(web) {
 		t.Errorf("a refused Attach: %v, ports %v", err, ps.Of(web))
 	}

@@ -16,7 +16,7 @@ func TestSites(t *testing.T) {
 	attach := func(inode uint64, segment uint16, addr string) {
 		t.Helper()
 		p := at(inode, segment, addr)
-		p.ID = ""
+		p.Owner = ""
 		if _, err := ps.Attach(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}

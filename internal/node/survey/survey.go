@@ -36,7 +36,7 @@ type Host struct {
 	Members func() map[peer.Name]string
 }
 
-// Survey implements api.Surveyor, and describes this host to others.
+// Survey describes the whole network, and this host to others.
 type Survey struct {
 	Host
 	changes signals // of this host's description
@@ -60,7 +60,15 @@ func (s *Survey) Changed() { s.changes.send() }
 // ViewChanged reports that the mesh has a new view. It does not block.
 func (s *Survey) ViewChanged(*peer.View) { s.views.send() }
 
-// Survey implements api.Surveyor.
+// Operations returns the operations of the survey.
+func (s *Survey) Operations() []api.Handler {
+	return []api.Handler{
+		api.GetSurvey.By(func(ctx context.Context, q api.SurveyRequest) (api.Survey, error) { return s.Survey(ctx, q.Rates) }),
+		api.Value(api.WatchSurvey, func() api.Events[api.SurveyUpdate] { return s.WatchSurvey }),
+	}
+}
+
+// Survey implements api.GetSurvey.
 func (s *Survey) Survey(ctx context.Context, rates bool) (api.Survey, error) {
 	select {
 	case s.asking <- struct{}{}:

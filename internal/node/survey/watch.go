@@ -34,7 +34,7 @@ type board struct {
 	hosts map[peer.Name]*api.Host // each is immutable, and replaced when it changes
 }
 
-// WatchSurvey implements api.Surveyor.
+// WatchSurvey implements api.WatchSurvey.
 func (s *Survey) WatchSurvey(ctx context.Context, send func(api.SurveyUpdate) error) error {
 	b := s.join()
 	defer s.leave(b)

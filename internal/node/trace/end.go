@@ -14,6 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/trace/diagnosis"
 	"weave.example/weave/peer"
@@ -87,7 +89,8 @@ func (r openRequest) check() error {
 }
 
 // open serves methodOpen.
-func (t *Tracer) open(ctx context.Context, caller peer.Name, r openRequest) (reply openReply, err error) {
+func (t *Tracer) open(ctx context.Context, r openRequest) (reply openReply, err error) {
+	caller := calls.Caller(ctx)
 	if err := r.check(); err != nil {
 		return reply, err
 	}
@@ -176,7 +179,7 @@ func (t *Tracer) judge(ctx context.Context, e *end, in *diagnosis.Inside) {
 	if e.Source {
 		from, to = e.Own, e.Other
 	}
-	v, err := t.host.Policies.TestPolicy(ctx, from.String(), to.String(), e.Service.String())
+	v, err := t.host.TestPolicy(ctx, api.Flow{From: from.String(), To: to.String(), Service: e.Service.String()})
 	if err == nil {
 		in.Policy = &v
 	}
@@ -198,8 +201,8 @@ func (t *Tracer) take(id endID) *end {
 }
 
 // finish serves methodFinish.
-func (t *Tracer) finish(ctx context.Context, caller peer.Name, token uint64) (reply finishReply, err error) {
-	e := t.take(endID{caller, token})
+func (t *Tracer) finish(ctx context.Context, token uint64) (reply finishReply, err error) {
+	e := t.take(endID{calls.Caller(ctx), token})
 	if e == nil {
 		return reply, errors.New("the host has waited too long for the probe; try again")
 	}
@@ -210,7 +213,7 @@ func (t *Tracer) finish(ctx context.Context, caller peer.Name, token uint64) (re
 	}
 	reply.Seen = e.collect()
 	if p := reply.Probe; p != nil && (p.Outcome == diagnosis.Answered || e.Service.Protocol == diagnosis.UDP && p.Outcome == diagnosis.Silent) {
-		v, err := t.host.Policies.TestPolicy(ctx, e.Own.String(), e.Other.String(), "icmp")
+		v, err := t.host.TestPolicy(ctx, api.Flow{From: e.Own.String(), To: e.Other.String(), Service: "icmp"})
 		if left := reply.Seen == nil || reply.Seen.Request; left && err == nil && v.Allowed {
 			e.measureSize(p)
 		}

@@ -31,7 +31,7 @@ func TestOpenRefuses(t *testing.T) {
 	} {
 		other, _ := netip.ParseAddr(c.other)
 		r := openRequest{Source: true, Own: netip.MustParseAddr("10.32.0.1"), Other: other, Service: c.service}
-		if _, err := tracer.open(t.Context(), peer.Name{1}, r); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := tracer.open(t.Context(), r); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s %s: got %v, want %q", c.other, c.service, err, c.want)
 		}
 	}
@@ -40,8 +40,8 @@ func TestOpenRefuses(t *testing.T) {
 func TestEndBelongsToItsCaller(t *testing.T) {
 	id := endID{peer.Name{1}, 7}
 	tracer := &Tracer{ends: map[endID]*end{id: {expiry: time.NewTimer(time.Hour)}}}
-	if _, err := tracer.finish(t.Context(), peer.Name{2}, id.token); err == nil {
-		t.Error("another host has finished the end")
+	if _, err := tracer.finish(t.Context(), id.token); err == nil {
+		t.Error("another caller has finished the end")
 	}
 	if tracer.take(id) == nil || tracer.take(id) != nil {
 		t.Error("the end cannot be taken exactly once")

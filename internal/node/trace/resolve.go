@@ -23,20 +23,20 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f 
 	var destinations []diagnosis.End
 	if a, err := netip.ParseAddr(strings.Trim(to, "[]")); err == nil {
 		if a = a.Unmap(); !a.IsGlobalUnicast() || a.Zone() != "" {
-			return f, api.BadRequest(fmt.Sprintf("%s is not the address of one container; 'weave ps --all-hosts' lists theirs", a))
+			return f, api.Invalid(fmt.Sprintf("%s is not the address of one container; 'weave ps --all-hosts' lists theirs", a))
 		}
 		f.Naming, destinations = diagnosis.Literal, t.holders(ctx, s, a)
 	} else {
 		f.Naming, destinations = t.named(ctx, s, to)
 	}
 	if len(destinations) == 0 && len(s.FindHosts(to)) > 0 {
-		return f, api.BadRequest(fmt.Sprintf("the host %q has reported no address in the network; 'weave expose' gives it one", to))
+		return f, api.Invalid(fmt.Sprintf("the host %q has reported no address in the network; 'weave expose' gives it one", to))
 	}
 	if len(destinations) > 0 {
 		f.From, f.To = closest(sources, destinations)
 	}
 	if f.From.ID != "" && f.From.ID == f.To.ID && f.From.Peer == f.To.Peer {
-		return f, api.BadRequest(fmt.Sprintf("%q and %q are the same container, so no packet enters the network; give two containers", from, to))
+		return f, api.Invalid(fmt.Sprintf("%q and %q are the same container, so no packet enters the network; give two containers", from, to))
 	}
 	f.From.Name, f.To.Name = called(f.From, from), called(f.To, to)
 	for _, d := range destinations {
@@ -79,7 +79,7 @@ func (t *Tracer) sources(ctx context.Context, s api.Survey, text string) ([]diag
 	case len(found) == 0 || found[0].Kind == diagnosis.Nobody:
 		return nil, err
 	case found[0].Kind != diagnosis.Container:
-		return nil, api.BadRequest(fmt.Sprintf("%q is not a container, so weave cannot send a probe from it; trace the opposite direction", text))
+		return nil, api.Invalid(fmt.Sprintf("%q is not a container, so weave cannot send a probe from it; trace the opposite direction", text))
 	}
 	return found, nil
 }
@@ -127,7 +127,7 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string) (_ diagno
 		return diagnosis.Unregistered, ends
 	}
 	// The policy also knows the containers of hosts that the survey lacks, and pods by NAMESPACE/NAME.
-	if v, err := t.host.Policies.TestPolicy(ctx, name, name, ""); err == nil {
+	if v, err := t.host.TestPolicy(ctx, api.Flow{From: name, To: name}); err == nil {
 		if a, err := netip.ParseAddr(v.To.Address); err == nil {
 			return diagnosis.Unregistered, t.holders(ctx, s, a)
 		}
@@ -148,7 +148,7 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 	e := diagnosis.End{Name: a.String(), Address: netip.PrefixFrom(a, a.BitLen())}
 	for _, h := range s.Hosts {
 		if i := slices.IndexFunc(h.Addresses, func(p netip.Prefix) bool { return p.Addr() == a }); i >= 0 {
-			e.Kind, e.Name, e.Host, e.Peer, e.Address, e.Network = diagnosis.Host, h.Label(), h.Label(), h.Name, h.Addresses[i], api.CommonNetwork
+			e.Kind, e.Name, e.Host, e.Peer, e.Address, e.Network = diagnosis.Host, h.Label(), h.Label(), h.Name, h.Addresses[i], api.DefaultNetwork
 			e.Hidden = "weave does not look into a host's own sockets"
 			return []diagnosis.End{e}
 		}
@@ -158,7 +158,7 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 		if !site && !slices.Contains(c.Addresses, a) {
 			continue
 		}
-		e.Kind, e.Client, e.Network, e.Hidden = diagnosis.Site, &c, api.CommonNetwork, a.String()+" runs no weave"
+		e.Kind, e.Client, e.Network, e.Hidden = diagnosis.Site, &c, api.DefaultNetwork, a.String()+" runs no weave"
 		if !site {
 			e.Kind, e.Name, e.Hidden = diagnosis.Client, c.Name, c.Name+" runs no weave"
 		}
@@ -167,7 +167,7 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 		}
 		return []diagnosis.End{e}
 	}
-	if v, err := t.host.Policies.TestPolicy(ctx, a.String(), a.String(), ""); err == nil && v.To.Peer != "" {
+	if v, err := t.host.TestPolicy(ctx, api.Flow{From: a.String(), To: a.String()}); err == nil && v.To.Peer != "" {
 		name, _, _ := strings.Cut(v.To.Peer, "(")
 		if hosts := s.FindHosts(name); len(hosts) == 1 && hosts[0].Silent != "" {
 			h := hosts[0]

@@ -19,26 +19,27 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-const (
-	methodOpen   = "trace.open"
-	methodFinish = "trace.finish"
+const callTimeout = 10 * time.Second
 
-	callTimeout = 10 * time.Second
+// The operations by which a tracer uses the hosts of the two ends.
+var (
+	openEnd   = api.Op[openRequest, openReply]{Method: "trace.open"}
+	finishEnd = api.Op[uint64, finishReply]{Method: "trace.finish"}
 )
 
 // Host is what a Tracer needs of the daemon.
 type Host struct {
-	Calls    *calls.Calls
-	Surveyor api.Surveyor
-	Policies api.Policies
-	Ports    *ports.Ports
-	Lookup   func(name string) []dns.Record
-	Ranges   func() *api.IPAM // nil if addresses are not allocated
-	Bridged  bool             // the default network's frames cross a bridge in the daemon's namespace
-	Log      *slog.Logger
+	Calls      *calls.Calls
+	Survey     func(ctx context.Context, rates bool) (api.Survey, error)
+	TestPolicy func(context.Context, api.Flow) (api.PolicyVerdict, error)
+	Ports      *ports.Ports
+	Lookup     func(name string) []dns.Record
+	Ranges     func() *api.IPAM // nil if addresses are not allocated
+	Bridged    bool             // the default network's frames cross a bridge in the daemon's namespace
+	Log        *slog.Logger
 }
 
-// Tracer implements api.Tracer, and serves the ends of other hosts' traces.
+// Tracer follows packets, and serves the ends of other hosts' traces.
 type Tracer struct {
 	host  Host
 	opens *rate.Limiter
@@ -47,28 +48,30 @@ type Tracer struct {
 	ends map[endID]*end
 }
 
-// New returns a Tracer and registers its methods with h.Calls.
+// New returns a Tracer.
 func New(h Host) *Tracer {
-	t := &Tracer{host: h, opens: rate.NewLimiter(openRate, openBurst), ends: map[endID]*end{}}
-	calls.Answer(h.Calls, methodOpen, t.open)
-	calls.Answer(h.Calls, methodFinish, t.finish)
-	return t
+	return &Tracer{host: h, opens: rate.NewLimiter(openRate, openBurst), ends: map[endID]*end{}}
 }
 
-// Trace implements api.Tracer.
-func (t *Tracer) Trace(ctx context.Context, from, to, service string) (api.Trace, error) {
-	s, err := parseService(service)
+// Operations returns the operation of `weave trace`, and those that other hosts call.
+func (t *Tracer) Operations() []api.Handler {
+	return []api.Handler{api.TraceFlow.By(t.Trace), openEnd.By(t.open), finishEnd.By(t.finish)}
+}
+
+// Trace implements api.TraceFlow.
+func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
+	s, err := parseService(flow.Service)
 	if err != nil {
 		return api.Trace{}, err
 	}
-	if strings.TrimSpace(from) == "" || strings.TrimSpace(to) == "" {
-		return api.Trace{}, api.BadRequest("an end of the trace is empty; give two containers, such as 'weave trace web db 5432'")
+	if strings.TrimSpace(flow.From) == "" || strings.TrimSpace(flow.To) == "" {
+		return api.Trace{}, api.Invalid("an end of the trace is empty; give two containers, such as 'weave trace web db 5432'")
 	}
-	survey, err := t.host.Surveyor.Survey(ctx, false)
+	survey, err := t.host.Survey(ctx, false)
 	if err != nil {
 		return api.Trace{}, err
 	}
-	f, err := t.resolve(ctx, survey, from, to)
+	f, err := t.resolve(ctx, survey, flow.From, flow.To)
 	if err != nil {
 		return api.Trace{}, err
 	}
@@ -85,9 +88,9 @@ func parseService(text string) (diagnosis.Service, error) {
 	proto, port, err := filter.ParseService(text)
 	switch {
 	case proto == unix.IPPROTO_SCTP:
-		return diagnosis.Service{}, api.BadRequest("trace cannot send SCTP; trace icmp instead, and ask 'weave policy test' about the port")
+		return diagnosis.Service{}, api.Invalid("trace cannot send SCTP; trace icmp instead, and ask 'weave policy test' about the port")
 	case err != nil:
-		return diagnosis.Service{}, api.BadRequest(strings.Replace(err.Error(), ", sctp/PORT", "", 1))
+		return diagnosis.Service{}, api.Invalid(strings.Replace(err.Error(), ", sctp/PORT", "", 1))
 	}
 	return diagnosis.Service{Protocol: proto, Port: port}, nil
 }
@@ -102,19 +105,19 @@ func (t *Tracer) gather(ctx context.Context, f *diagnosis.Facts) {
 	}
 	destination := t.examine(ctx, to, openRequest{Other: own, Service: f.Service, Mark: source.Mark})
 	if from.Inside == nil && to.Inside == nil { // this host's copy of the policy stands in for theirs
-		if v, err := t.host.Policies.TestPolicy(ctx, own.String(), to.Address.Addr().String(), f.Service.String()); err == nil {
+		if v, err := t.host.TestPolicy(ctx, api.Flow{From: own.String(), To: to.Address.Addr().String(), Service: f.Service.String()}); err == nil {
 			f.Policy = &v
 		}
 	}
 	if source.Token != 0 {
-		if done, err := ask[finishReply](ctx, t, from, methodFinish, source.Token); err != nil {
+		if done, err := ask(ctx, t, from, finishEnd, source.Token); err != nil {
 			from.Hidden = err.Error()
 		} else {
 			f.Probe, from.Seen = done.Probe, done.Seen
 		}
 	}
 	if destination.Token != 0 {
-		if done, err := ask[finishReply](ctx, t, to, methodFinish, destination.Token); err != nil {
+		if done, err := ask(ctx, t, to, finishEnd, destination.Token); err != nil {
 			to.Hidden = err.Error()
 		} else {
 			to.Seen = done.Seen
@@ -128,7 +131,7 @@ func (t *Tracer) examine(ctx context.Context, e *diagnosis.End, r openRequest) o
 		return openReply{}
 	}
 	r.ID, r.Segment, r.Own = e.ID, e.Segment, e.Address.Addr()
-	reply, err := ask[openReply](ctx, t, e, methodOpen, r)
+	reply, err := ask(ctx, t, e, openEnd, r)
 	switch {
 	case err != nil:
 		e.Hidden, e.HostDown = err.Error(), calls.IsDown(err)
@@ -141,12 +144,12 @@ func (t *Tracer) examine(ctx context.Context, e *diagnosis.End, r openRequest) o
 	return reply
 }
 
-func ask[R any](ctx context.Context, t *Tracer, e *diagnosis.End, method string, request any) (reply R, err error) {
+func ask[Q, R any](ctx context.Context, t *Tracer, e *diagnosis.End, op api.Op[Q, R], request Q) (reply R, err error) {
 	host, err := peer.ParseName(e.Peer)
 	if err != nil {
 		return reply, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	return calls.Ask[R](ctx, t.host.Calls, host, method, request)
+	return calls.Ask(ctx, t.host.Calls, host, op, request)
 }

@@ -14,7 +14,7 @@ func working() Facts {
 	end := func(name, host, address, mac, otherMAC string) End {
 		p := netip.MustParsePrefix(address)
 		return End{
-			Kind: Container, Name: name, ID: name, Host: host, Peer: host, Network: api.CommonNetwork, Address: p,
+			Kind: Container, Name: name, ID: name, Host: host, Peer: host, Network: api.DefaultNetwork, Address: p,
 			Inside: &Inside{
 				Device: "ethwe", MAC: mac, MTU: 1376, Up: true, Carrier: true, Addresses: []netip.Prefix{p}, Route: Route{Device: "ethwe", Source: p.Addr()},
 				Listeners: []Listener{{Address: netip.IPv6Unspecified()}}, ListenersKnown: true, Policy: &api.PolicyVerdict{Allowed: true, NoPolicy: true},

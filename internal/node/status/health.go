@@ -1,13 +1,14 @@
-package node
+package status
 
 import (
+	"context"
 	"slices"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/peer"
+	"weave.example/weave/internal/render"
 )
 
 var (
@@ -24,67 +25,74 @@ var (
 	descDiskFault  = prometheus.NewDesc("weave_disk_fault", "1 while the state cannot be saved.", nil, nil)
 	descEngine     = prometheus.NewDesc("weave_engine_up", "1 while a container engine answers.", []string{"engine"}, nil)
 	descDuplicates = prometheus.NewDesc("weave_ipam_duplicates", "Addresses that a container here and one on another host both use.", nil, nil)
+	descProblems   = prometheus.NewDesc("weave_problems", "Problems of this host, as weave status lists them.", []string{"kind"}, nil)
 )
 
-// health is the Prometheus collector of what dashboards and alerts ask first. The number of its series does not grow with the network.
-type health struct{ n *node }
+// Health is the Prometheus collector of what dashboards and alerts ask first. The number of its series does not grow with the network.
+type Health Describe
 
 // gauge reports one value.
 type gauge func(d *prometheus.Desc, value float64, labels ...string)
 
 // Describe implements prometheus.Collector.
-func (h health) Describe(ch chan<- *prometheus.Desc) {
+func (Health) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descBuild, descPeers, descFailing, descContainers, descClients, descPaths, descRTT, descLoss, descDiskFault, descEngine, descDuplicates,
+		descProblems,
 	} {
 		ch <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (h health) Collect(ch chan<- prometheus.Metric) {
-	n := h.n
+func (describe Health) Collect(ch chan<- prometheus.Metric) {
 	set := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
-	set(descBuild, 1, api.Version, api.Visible(n.cfg.Nickname), strconv.FormatBool(n.cfg.Rootless)) // a label must be valid UTF-8
-	set(descContainers, float64(n.ports.Count()))
-	set(descDiskFault, oneIf(n.store.Fault() != nil))
-	if n.ipam != nil {
-		set(descDuplicates, float64(len(n.ipam.View().Shared)))
+	d := describe(context.Background(), api.WithCatalogue)
+	set(descBuild, 1, d.Version, render.Visible(d.Router.NickName), strconv.FormatBool(d.Rootless)) // a label must be valid UTF-8
+	set(descContainers, float64(d.Attached))
+	set(descPeers, float64(d.Reachable))
+
+	problems := map[api.ProblemKind]float64{}
+	for _, p := range d.AllProblems() {
+		problems[p.Kind]++
 	}
-	if r := n.containers.Report(); r != nil {
-		for _, e := range r.Engines {
+	for _, kind := range api.ProblemKinds {
+		set(descProblems, problems[kind], string(kind))
+	}
+	set(descDiskFault, problems[api.ProblemDisk])
+	if d.IPAM != nil {
+		set(descDuplicates, problems[api.ProblemDuplicate])
+	}
+	if d.Runtime != nil {
+		for _, e := range d.Runtime.Engines {
 			set(descEngine, oneIf(e.Connected), e.Name)
 		}
 	}
 	clients := map[api.ClientState]float64{api.ClientConnected: 0, api.ClientOffline: 0, api.ClientDisabled: 0, api.ClientExpired: 0, api.ClientUnusable: 0}
-	for _, c := range n.clients.ListClients() {
+	for _, c := range d.Clients {
 		clients[c.State]++
 	}
 	for state, count := range clients {
 		set(descClients, count, string(state))
 	}
-	if v := n.mesh.View.Load(); v != nil {
-		h.mesh(set, v)
-	}
+	collectLinks(set, d)
 }
 
-// mesh reports the peers, and the connections and paths to them.
-func (h health) mesh(set gauge, v *peer.View) {
+// collectLinks reports the connections and paths to peers.
+func collectLinks(set gauge, d *api.Description) {
 	failing := 0.0
-	for _, c := range v.Connections {
-		failing += oneIf(!c.Needless && (c.State == peer.StateRetrying || !c.Retry.IsZero()))
+	for _, c := range d.Router.Connections {
+		failing += oneIf(!c.Needless && (c.State == api.StateRetrying || !c.Retry.IsZero()))
 	}
-	set(descPeers, float64(len(v.Peers)))
 	set(descFailing, failing)
-
 	kinds := map[string]float64{api.PathKernel: 0, "direct": 0, "relayed": 0, "tcp": 0, "none": 0}
 	var rtts, losses []float64
-	for _, r := range h.n.sessions.Reports.Read() {
-		var l api.Link
-		r.Describe(&l, nil)
-		kinds[l.Path]++
+	for _, l := range d.Links {
+		if l.Path != "" {
+			kinds[l.Path]++
+		}
 		if l.RTT > 0 {
 			rtts, losses = append(rtts, l.RTT/1000), append(losses, l.Loss/100)
 		}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,13 +17,15 @@ import (
 )
 
 // openFast sets up the kernel path. If that is disabled or unsupported, it records the reason and returns nil.
-func (n *node) openFast() error {
+func (n *node) openFast(_ context.Context, p *part) error {
 	f := &paths.Fastdp{
 		DP: n.dp, Store: n.store, Log: n.log.With("part", paths.OverlayFast), Self: n.memory.Name,
 		Secret: n.memory.Identity.X25519Private(), Host: n.bridge,
 		FastRules: paths.FastRules{Port: uint16(n.cfg.Port), Auto: n.cfg.AutoMTU, Trusted: n.cfg.TrustedSubnets},
 	}
 	n.sessions.Fast = f
+	p.loop(carry, "kernel path", n.unlessReset(f.Run))
+	p.close = func() { f.Close() }
 	switch {
 	case n.cfg.NoFast:
 		f.Off = "--no-fastdp"
@@ -44,7 +47,7 @@ func (n *node) openFast() error {
 		if errors.Is(err, fastdp.ErrPortTaken) {
 			f.Off = fmt.Sprintf("UDP port %d is taken here", n.cfg.Port+1)
 		}
-		f.Log.Warn("frames go through user space only: there is no kernel path", "err", err)
+		f.Log.Warn("cannot open the kernel path; all frames go through user space", "err", err)
 		if device != nil {
 			device.Close()
 		}
@@ -91,7 +94,7 @@ func (n *node) openWireGuard() (device *wireguard.Device, why string) {
 		return nil, fmt.Sprintf("UDP port %d is taken", n.cfg.Port+2)
 	}
 	if err != nil {
-		n.log.Warn("there is no kernel path by WireGuard", "err", err)
+		n.log.Warn("cannot create the WireGuard device; the kernel path does without it", "err", err)
 		return nil, "WireGuard is not possible"
 	}
 	return device, ""

@@ -2,22 +2,21 @@ package node
 
 import (
 	"context"
-	"maps"
 	"net/netip"
-	"slices"
 
 	"weave.example/weave/internal/node/enginenets"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/podmannets"
-	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
 )
 
 // openCatalogue opens the catalogue of networks, which all hosts share.
-func (n *node) openCatalogue() error {
+func (n *node) openCatalogue(_ context.Context, p *part) error {
 	n.catalogue = networkloop.Open(networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}, n.store, n.mesh, n.log.With("part", "networks"))
+	p.loop(decide, "manage networks", n.catalogue.Run)
+	p.describe = n.catalogue.Describe
 	return nil
 }
 
@@ -85,66 +84,20 @@ func commonOf(net networks.Network) enginenets.Common {
 	return out
 }
 
-// mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
-func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
-	known, home := segment == 0, uint16(0)
-	for _, s := range n.catalogue.List() {
-		known = known || s.Segment == segment
-		if (home == 0 || s.Segment == segment) && (s.Subnet.Contains(a) || s.Subnet6.Contains(a)) {
-			home = s.Segment
-		}
-	}
-	return !known || home == segment || n.ports.AlsoIn(client, segment, home)
-}
-
-// reserved reports whether any network reserves a, so that containers must not get it.
-func (n *node) reserved(a netip.Addr) bool {
-	return slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return slices.Contains(slices.Collect(maps.Values(s.Reserved)), a) })
-}
-
-// excludeAddresses keeps the allocator from handing out what networks have reserved, and the addresses of clients. It runs until ctx ends.
-func (n *node) excludeAddresses(ctx context.Context) error {
-	changed, stop := n.catalogue.Watch()
-	defer stop()
-	var had []netip.Prefix
-	for clients := n.clients.Watch(); ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-clients:
-		}
-		var in ipam.Exclude
-		for _, s := range n.catalogue.List() {
-			if s.Shared && !enginenets.IsShared(s.Options) {
-				in.Prefixes = append(in.Prefixes, s.Subnet)
-			}
-			for _, a := range s.Reserved {
-				in.Prefixes = append(in.Prefixes, netip.PrefixFrom(a, a.BitLen()))
-			}
-		}
-		for _, s := range n.clients.All() {
-			in.Prefixes = append(in.Prefixes, netip.PrefixFrom(s.Addrs[0].Addr(), 32))
-		}
-		if !slices.Equal(had, in.Prefixes) {
-			had = in.Prefixes
-			_ = n.ipam.Send(ctx, in) // fails only when ctx ends
-		}
-	}
-}
-
 // openPodman restores the records of Podman's networks.
-func (n *node) openPodman() error {
+func (n *node) openPodman(_ context.Context, p *part) error {
 	log := n.log.With("part", "networks")
-	n.podman = podmannets.Open(podmannets.Config{
+	podman := podmannets.Open(podmannets.Config{
 		Self: n.memory.Name, Common: enginenets.CommonName, Default: n.cfg.Addresses.DefaultSubnet, Catalogue: n.catalogue, Store: n.store, Log: log,
 		Avoid: func() []netip.Prefix {
 			list, err := netlink.RoutesInto(netip.MustParsePrefix(networks.DefaultPool))
 			if err != nil {
-				log.Info("a network's subnet may be where this host's routes lead", "err", err)
+				log.Info("cannot read the host's routes; a new subnet may overlap them", "err", err)
 			}
 			return list
 		},
 	})
+	p.loop(takeInterfaces, "maintain Podman's networks", podman.Run)
+	p.operations = podman.Operations()
 	return nil
 }

@@ -1,43 +1,45 @@
-package node
+package status
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/calls"
+	"weave.example/weave/internal/render"
 	"weave.example/weave/peer"
 )
 
 const (
-	methodStatus = "status"
 	statusAskers = 64               // hosts that are asked at once
 	statusTime   = 30 * time.Second // for all hosts; at the rate of calls it also limits the size of their answers
 )
 
-// allHosts implements api.AllHosts.
-type allHosts struct{ n *node }
-
-func (n *node) openAllHosts() {
-	calls.Answer(n.calls, methodStatus, func(_ context.Context, _ peer.Name, q api.PartRequest) (string, error) {
-		return api.RenderPart(n.Report(), q)
-	})
-	n.allHosts = allHosts{n}
+// AllHosts asks every host for its status.
+type AllHosts struct {
+	Calls   *calls.Calls
+	Members func() map[peer.Name]string // returns the hosts' nicknames
 }
 
-// Parts implements api.AllHosts.
-func (a allHosts) Parts(ctx context.Context, q api.PartRequest) []api.HostPart {
+// Parts implements api.GetParts.
+func (a AllHosts) Parts(ctx context.Context, q api.PartRequest) ([]api.HostPart, error) {
+	if !render.IsPart(q.Part) {
+		return nil, api.Invalid("invalid part " + strconv.Quote(q.Part) + ", should be targets, connections, peers, dns, ipam or networks")
+	}
+	q.Form = cmp.Or(q.Form, api.FormJSON)
 	ctx, cancel := context.WithTimeout(ctx, statusTime)
 	defer cancel()
-	nicks := a.n.rangeOwners() // a call to one that is down fails at once
-	maps.Copy(nicks, nicknames(a.n.mesh.View.Load()))
+	nicks := a.Members()
 	hosts := slices.SortedFunc(maps.Keys(nicks), peer.Name.Compare)
 	parts := make([]api.HostPart, len(hosts))
 	var askers errgroup.Group
@@ -49,12 +51,13 @@ func (a allHosts) Parts(ctx context.Context, q api.PartRequest) []api.HostPart {
 		})
 	}
 	_ = askers.Wait() // each part has its own error
-	return parts
+	slices.SortStableFunc(parts, func(a, b api.HostPart) int { return strings.Compare(a.Label(), b.Label()) })
+	return parts, nil
 }
 
-func (a allHosts) ask(ctx context.Context, name peer.Name, nickname string, q api.PartRequest) api.HostPart {
+func (a AllHosts) ask(ctx context.Context, name peer.Name, nickname string, q api.PartRequest) api.HostPart {
 	part := api.HostPart{Name: name.String(), NickName: nickname}
-	text, err := calls.Ask[string](ctx, a.n.calls, name, methodStatus, q)
+	text, err := calls.Ask(ctx, a.Calls, name, api.GetPart, q)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		part.Error = fmt.Sprintf("its answer did not arrive within %v; run the command on that host", statusTime)

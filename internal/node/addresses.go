@@ -1,0 +1,77 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/ipam"
+	"weave.example/weave/peer"
+	"weave.example/weave/runtime/networks"
+)
+
+// openAddresses opens the allocator.
+func (n *node) openAddresses(_ context.Context, p *part) error {
+	var lacks bool
+	if n.cfg.Addresses, lacks = n.cfg.Addresses.WithoutV6(); lacks {
+		n.log.Info("this kernel has no IPv6: containers get IPv4 addresses only")
+	}
+	n.ipam = allocator.Open(n.cfg.Addresses, ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname}, n.store, n.mesh, n.log.With("part", "ipam"))
+	p.loop(decide, "allocate addresses", n.ipam.Run)
+	p.loop(decide, "reserve the addresses of networks and clients", n.excludeAddresses)
+	p.operations, p.describe, p.metrics = n.ipam.Operations(), n.ipam.Describe, []prometheus.Collector{allocator.Metrics{Loop: n.ipam}}
+	p.warnings = func(context.Context) []string { return n.ipam.Warnings }
+	return nil
+}
+
+// reserved reports whether any network reserves a, so that containers must not get it.
+func (n *node) reserved(a netip.Addr) bool {
+	return slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return slices.Contains(slices.Collect(maps.Values(s.Reserved)), a) })
+}
+
+// excludeAddresses keeps the allocator from handing out what networks have reserved, and the addresses of clients. It runs until ctx ends.
+func (n *node) excludeAddresses(ctx context.Context) error {
+	changed, stop := n.catalogue.Watch()
+	defer stop()
+	var had []netip.Prefix
+	for clients := n.clients.Watch(); ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-clients:
+		}
+		var in ipam.Exclude
+		for _, s := range n.catalogue.List() {
+			if s.Shared && !enginenets.IsShared(s.Options) {
+				in.Prefixes = append(in.Prefixes, s.Subnet)
+			}
+			for _, a := range s.Reserved {
+				in.Prefixes = append(in.Prefixes, netip.PrefixFrom(a, a.BitLen()))
+			}
+		}
+		for _, s := range n.clients.All() {
+			in.Prefixes = append(in.Prefixes, netip.PrefixFrom(s.Addrs[0].Addr(), 32))
+		}
+		if !slices.Equal(had, in.Prefixes) {
+			had = in.Prefixes
+			_ = n.ipam.Send(ctx, in) // fails only when ctx ends
+		}
+	}
+}
+
+// rangeOwners returns the nicknames of the hosts that own a part of the address range. They keep it while they are down.
+func (n *node) rangeOwners() map[peer.Name]string {
+	owners := map[peer.Name]string{}
+	if n.ipam != nil {
+		for _, s := range n.ipam.View().Segments {
+			owners[s.Owner] = s.Nickname
+		}
+	}
+	return owners
+}

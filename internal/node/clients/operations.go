@@ -1,0 +1,50 @@
+package clients
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/mesh"
+)
+
+// Operations returns the operations on clients.
+func (c *Catalogue) Operations() []api.Handler {
+	return []api.Handler{
+		api.AddClient.By(c.AddClient),
+		api.Action(api.RemoveClient, func(ctx context.Context, q api.ClientName) error { return c.RemoveClient(ctx, q.Name) }),
+		api.Action(api.DisableClient, func(ctx context.Context, q api.ClientName) error { return c.DisableClient(ctx, q.Name) }),
+		api.Action(api.EnableClient, func(ctx context.Context, q api.EnableRequest) error { return c.EnableClient(ctx, q.Name, q.Lifetime) }),
+		api.Value(api.ListClients, c.ListClients),
+	}
+}
+
+// Describe adds the clients to the host's description.
+func (c *Catalogue) Describe(ctx context.Context, d *api.Description) {
+	d.AddProblems(api.ProblemPassword, c.CommentWarnings(ctx)...)
+	if d.Wants(api.WithContainers) {
+		d.Visitors = slices.Collect(maps.Keys(c.Traffic()))
+	}
+	if d.Wants(api.WithCatalogue) {
+		d.Clients = c.ListClients()
+	}
+}
+
+// CommentWarnings warns about the clients whose password is a comment line of the password file.
+func (c *Catalogue) CommentWarnings(context.Context) []string {
+	return warnAbout(c.UnderComments(), "clients that were added under the comment line work only while it is there: %s. Remove them and add them again first")
+}
+
+// RetiredWarnings warns about the clients whose password this host has retired.
+func (c *Catalogue) RetiredWarnings() []string {
+	return warnAbout(c.Retired(), "clients that were added under a retired password cannot connect to this host: %s. Remove them and add them again")
+}
+
+func warnAbout(names []string, format string) []string {
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf(format, mesh.Listed(names))}
+}

@@ -1,0 +1,175 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/endpoints"
+	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
+)
+
+// openContainers opens the records of containers, and the operations that attach them.
+func (n *node) openContainers(_ context.Context, p *part) (err error) {
+	var subnets *enginenets.Subnets
+	if n.ipam != nil {
+		subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Reserved: n.reserved, Endpoints: n.ports.Endpoints, Log: n.log.With("part", "networks")}
+		n.ipam.Reap = func(ctx context.Context) (bool, error) { return n.containers.Reap(ctx, "") }
+	}
+	n.containers, err = containers.Open(containers.Host{
+		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: subnets, Names: n.names,
+		Catalogue: catalogue{n.catalogue, config.EngineDocker}, SwarmCatalogue: catalogue{n.catalogue, engineSwarm}, Log: n.log,
+	})
+	if err != nil {
+		return err
+	}
+	p.loop(takeInterfaces, "clean up after containers", n.containers.CleanUp)
+	p.start(takeInterfaces, n.containers.LetDockerForwardFirst)
+	p.do(takeAddresses, func(ctx context.Context) {
+		if err := n.containers.Adopt(ctx, expose.OwnerID); err != nil {
+			n.log.Warn("cannot reclaim all addresses of the previous run; see 'weave ipam check'", "err", err)
+		}
+	})
+	p.start(followEngines, n.containers.StartNetworks)
+	p.operations, p.describe = n.containers.Operations(), n.describeContainers
+	return nil
+}
+
+// describeContainers adds the containers' interfaces to a description. The part for names has added those before.
+func (n *node) describeContainers(_ context.Context, d *api.Description) {
+	if d.Attached = n.ports.Count(); !d.Wants(api.WithContainers) {
+		return
+	}
+	known := n.catalogue.List()
+	for _, p := range n.ports.All() {
+		d.Containers = append(d.Containers, api.Interface{
+			ID: p.OwnerID(), Name: cmp.Or(n.containers.NameOf(p.ID), nameOfNamespace(p, d.Names)), Network: networkOf(p, known), Segment: p.Segment,
+			MAC: p.MAC.String(), Addresses: p.Addresses, Health: n.containers.HealthOf(p.OwnerID()),
+		})
+	}
+}
+
+// nameOfNamespace returns a name for a port that no engine has named. A registered name says more than a PID or a path.
+func nameOfNamespace(p ports.Port, names []api.HostedName) string {
+	if p.Target.Kind != runtime.ByName {
+		owner := p.OwnerID()
+		if at := slices.IndexFunc(names, func(n api.HostedName) bool { return n.Owner == owner }); at >= 0 {
+			label, _, _ := strings.Cut(names[at].Name, ".")
+			return label
+		}
+	}
+	return cmp.Or(p.Target.Text, p.ID)
+}
+
+// networkOf returns the name of a port's network. Engines' networks on the default network differ by their subnets.
+func networkOf(p ports.Port, known []networks.Status) string {
+	for _, s := range known {
+		inside := len(p.Addresses) > 0 && s.Subnet.Contains(p.Addresses[0].Addr())
+		if s.Segment == p.Segment && (p.Segment != 0 || inside) {
+			return s.Name
+		}
+	}
+	if p.Segment != 0 {
+		return fmt.Sprintf("#%d", p.Segment)
+	}
+	return api.DefaultNetwork
+}
+
+// openExposure opens the host's own addresses and its services.
+func (n *node) openExposure(_ context.Context, p *part) error {
+	n.exposure = expose.New(expose.Host{
+		Cfg: n.cfg, Store: n.store, Bridge: n.bridge, Presence: n.presence, Wiring: n.rootless, Containers: n.containers,
+		Addresses: n.ipam, Names: n.names, Log: n.log,
+	})
+	if n.ipam != nil {
+		n.ipam.Readdress = n.exposure.Readdress
+	}
+	p.do(takeAddresses, func(ctx context.Context) {
+		if err := n.exposure.Services.Restore(); err != nil {
+			n.log.Warn("cannot restore all services of the previous run; see 'weave service list'", "err", err)
+		}
+		if err := n.exposure.Restore(ctx); err != nil {
+			n.log.Warn("cannot expose the host as in the previous run; repeat 'weave expose'", "err", err)
+		}
+	})
+	p.loop(serveHost, "maintain services", n.exposure.Run)
+	p.operations, p.describe = n.exposure.Operations(), n.exposure.Describe
+	p.metrics = []prometheus.Collector{expose.Metrics{Services: n.exposure.Services}}
+	return nil
+}
+
+// openEndpoints creates the service that answers interface requests from the CNI and Podman plugins.
+func (n *node) openEndpoints(_ context.Context, p *part) error {
+	e := &endpoints.Endpoints{
+		Subnets: n.containers.Subnets, Networks: n.containers.Catalogue.List, Ports: n.ports, Wiring: n.containers,
+		Dual: n.cfg.Addresses.PodDual, MTU: func() int { return n.cfg.MTU }, Run: n.cfg.Paths.Run, Log: n.log.With("part", "endpoints"),
+	}
+	if n.ipam != nil {
+		e.Default = n.cfg.Addresses.DefaultSubnet
+	}
+	if n.bridge != nil {
+		e.MTU, e.Gateway = n.bridge.MTU, n.gateway
+	}
+	p.do(followEngines, e.CatchUp)
+	p.operations = e.Operations()
+	return nil
+}
+
+// gateway returns the host's addresses in a subnet of the default network. It exposes the host there if it has none.
+func (n *node) gateway(ctx context.Context, subnet netip.Prefix) ([]netip.Addr, error) {
+	find := func() (out []netip.Addr) {
+		for _, p := range n.exposure.Exposed() {
+			if subnet.Contains(p.Addr()) {
+				for _, both := range n.cfg.Addresses.PodDual([]netip.Prefix{p}) {
+					out = append(out, both.Addr())
+				}
+				return out
+			}
+		}
+		return nil
+	}
+	if had := find(); had != nil {
+		return had, nil
+	}
+	reply, err := n.exposure.Expose(ctx, api.ExposeRequest{Addresses: []api.AddressSpec{{Allocate: true, Prefix: subnet}}})
+	for _, text := range reply.Warnings {
+		n.log.Warn(text, "part", "endpoints")
+	}
+	return slices.Clip(find()), err
+}
+
+// openEngines opens the part that follows the container engines and answers their hooks.
+func (n *node) openEngines(_ context.Context, p *part) error {
+	n.engines = containers.NewEngines(n.containers)
+	p.start(followEngines, n.containers.StartSwarm)
+	p.loop(followEngines, "follow the container engines", func(ctx context.Context) error {
+		err := n.engines.Run(ctx)
+		if n.resetting.Load() {
+			n.engines.Abandon()
+		}
+		return err
+	})
+	p.do(awaitEngines, n.containers.AwaitNetworks)
+	p.operations, p.describe = n.engines.Operations(), n.engines.Describe
+	return nil
+}
+
+// openProxy opens the Docker API proxy. Without Docker it only explains why it does not listen.
+func (n *node) openProxy(_ context.Context, p *part) error {
+	proxy, err := containers.OpenProxy(n.engines)
+	p.loop(followEngines, "serve the Docker proxy", proxy.Run)
+	p.operations, p.describe, p.close = proxy.Operations(), proxy.Describe, proxy.Close
+	return err
+}

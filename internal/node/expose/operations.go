@@ -1,0 +1,71 @@
+package expose
+
+import (
+	"context"
+	"net"
+	"slices"
+
+	"weave.example/weave/internal/api"
+)
+
+// Operations returns the operations on the host's addresses and services, and those for its programs.
+func (e *Exposure) Operations() []api.Handler {
+	s := e.Services
+	all := []api.Handler{
+		api.Expose.By(e.Expose),
+		api.Hide.By(e.Hide),
+		api.ListContainers.By(e.listContainers),
+		api.SetHostProxy.By(func(ctx context.Context, q api.HostProxyRequest) (string, error) { return e.HostProxy(ctx, q.At) }),
+		api.Dial.By(func(ctx context.Context, q api.DialRequest) (net.Conn, error) { return e.Dial(ctx, q.Host, q.Port) }),
+		api.Ping.By(func(ctx context.Context, q api.Destination) (echo api.Echo, err error) {
+			echo.From, echo.RTT, err = e.Ping(ctx, q.Host)
+			return echo, err
+		}),
+		api.AddService.By(s.AddService),
+		api.BindService.By(s.BindService),
+		api.Action(api.RemoveService, func(ctx context.Context, q api.ServiceRef) error { return s.RemoveService(ctx, q.ID) }),
+		api.Query(api.ListServices, func(ctx context.Context) (l api.ServiceList, _ error) {
+			l.Targets, l.Warnings = s.SurveyServices(ctx)
+			return l, nil
+		}),
+	}
+	if e.Presence != nil && e.Names != nil {
+		all = append(all, api.LookupName.By(e.lookupName))
+	}
+	return all
+}
+
+// Describe adds the host's addresses and services to its description.
+func (e *Exposure) Describe(_ context.Context, d *api.Description) {
+	d.Addresses, d.Services = e.Exposed(), e.Services.ListServices()
+}
+
+// listContainers implements api.ListContainers.
+func (e *Exposure) listContainers(ctx context.Context, q api.ContainersRequest) (l api.ContainerList, _ error) {
+	if len(q.Names) == 0 {
+		l.Containers = append(e.Shown(), e.Containers.ShowAll()...)
+	}
+	for _, name := range q.Names {
+		if name == OwnerID {
+			l.Containers = append(l.Containers, slices.DeleteFunc(e.Shown(), func(c api.Container) bool { return len(c.Addresses) == 0 })...)
+			continue
+		}
+		switch found, err := e.Containers.Show(ctx, name); {
+		case err == nil:
+			l.Containers = append(l.Containers, found...)
+		case api.KindOf(err) == api.KindFailed:
+			return l, err
+		default:
+			l.Warnings = append(l.Warnings, err.Error())
+		}
+	}
+	if q.Show != "names" {
+		for i := range l.Containers {
+			l.Containers[i].Name = ""
+		}
+	}
+	if e.Addresses != nil { // as warnings, because scripts parse the list
+		l.Warnings = append(l.Warnings, e.Addresses.Report().Duplicates(q.Names)...)
+	}
+	return l, nil
+}

@@ -1,0 +1,106 @@
+package node
+
+import (
+	"context"
+	"errors"
+	mathrand "math/rand/v2"
+
+	"weave.example/weave/internal/node/coreloop"
+	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/control"
+)
+
+// openControl creates the control listeners and the mesh.
+func (n *node) openControl(_ context.Context, p *part) error {
+	if err := n.listenTCP(); err != nil {
+		return err
+	}
+	n.mesh = &mesh.Loop{
+		Mesh: peer.NewMesh(n.meshConfig()), Transport: n.transport, Store: n.store, Sessions: n.sessions,
+		Log: n.log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: mesh.RefusedLog{},
+	}
+	n.sessions.Report = n.mesh.In
+	n.secrets = n.mesh.OpenSecrets(n.memory, n.addresses())
+	n.mesh.Step(peer.Connect{Targets: n.memory.Targets(n.cfg), Replace: true})
+	p.loop(carry, "serve control connections", func(ctx context.Context) error {
+		if err := n.transport.Run(ctx, n.mesh.Events); ctx.Err() == nil {
+			return err
+		}
+		return nil
+	})
+	p.loop(carry, "run the mesh", n.mesh.Run)
+	p.loop(decide, "resolve the peers' host names", n.mesh.WatchTargets)
+	p.loop(decide, "manage passwords", n.secrets.Run)
+	p.loop(decide, "watch the host's addresses", func(ctx context.Context) error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
+	p.operations, p.describe, p.warnings = n.secrets.Operations(), n.describeMesh, n.secrets.LaunchWarnings
+	return nil
+}
+
+func (n *node) meshConfig() peer.Config {
+	cfg := peer.Config{
+		Capabilities: peer.CapNewPassword | peer.CapSegments | peer.CapLight | peer.CapCalls,
+		Identity:     n.memory.Identity, Name: n.memory.Name, Nickname: n.cfg.Nickname,
+		Incarnation: mathrand.Uint64(), Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, Addresses: n.addresses().Candidates(),
+		NoDiscovery: n.cfg.NoDiscovery, ConnLimit: n.cfg.ConnLimit, Password: n.memory.Password(),
+		Secrets: peer.IDsOf(n.memory.Secrets), Shunned: peer.IDsOf(n.memory.Aside), TrustedSubnets: n.cfg.TrustedSubnets,
+		Settled: n.memory.Settled, MaybeCopied: n.memory.MaybeCopied, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
+		Pins: n.memory.Mesh.Pins, PinsUsed: n.memory.Mesh.PinsUsed, Rulings: n.memory.Mesh.Rulings, Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU),
+	}
+	if n.cfg.UsesAES() {
+		cfg.Capabilities |= peer.CapAES
+	}
+	if n.sessions.Fast.Core != nil {
+		cfg.Capabilities |= peer.CapFast | n.sessions.Fast.Encryption.Capabilities()
+		cfg.TunnelKey = n.sessions.Fast.Encryption.Tunnels.Key()
+	}
+	if n.memory.Crashed || n.cfg.Resume {
+		cfg.KnownAddresses = n.memory.Mesh.Addresses
+	}
+	cfg.Rand = coreloop.NewRand()
+	return cfg
+}
+
+// listenTCP opens the control listeners.
+func (n *node) listenTCP() error {
+	var err error
+	n.transport, err = control.New(control.Config{
+		Private: n.memory.Identity.X25519Private(), PSKs: mesh.PSKsOf(n.memory.Secrets),
+		Port: uint16(n.cfg.Port), Source: n.cfg.Host, Log: n.log.With("part", "control"),
+		Data: n.receiveStream, Grant: func(psk, static [32]byte) []byte { return n.secrets.Grant(psk, static) },
+	})
+	if err != nil {
+		return err
+	}
+	n.dp.Stream = n.sendStream
+	for i := range len(datapath.SocketPair{}) {
+		bind, want := n.cfg.BindAddr(i == 1)
+		if !want {
+			continue
+		}
+		if _, err := n.transport.Listen(bind); err != nil && !errors.Is(err, control.ErrFamily) {
+			return explainListen(err)
+		}
+	}
+	return nil
+}
+
+// receiveStream queues a data message that arrived on a control connection. It never blocks: if the queue is full, the message is dropped
+// like a datagram.
+func (n *node) receiveStream(d control.Data) {
+	if !queue.Offer(n.dp.Streams, datapath.Streamed{From: datapath.StreamOrigin(d.Conn.ID()), Bytes: d.Message}) {
+		n.dp.Counters.Add(datapath.DropStream, 1)
+	}
+}
+
+// sendStream sends a data message on a control connection.
+func (n *node) sendStream(conn uint64, msg []byte) {
+	if !n.transport.SendData(conn, msg) {
+		n.dp.Counters.Add(datapath.DropStream, 1)
+	}
+}
+
+// addresses returns the source of the addresses at which peers can reach this host.
+func (n *node) addresses() mesh.HostAddresses { return mesh.HostAddresses{Cfg: n.cfg, Log: n.log} }

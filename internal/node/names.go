@@ -1,0 +1,82 @@
+package node
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/names"
+	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/stack"
+)
+
+// openNames opens the name catalogue and the name server.
+func (n *node) openNames(ctx context.Context, p *part) (err error) {
+	host := names.Host{
+		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
+		Joined: len(n.memory.Mesh.Addresses) > 0,
+		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
+			select {
+			case q := <-n.dp.Questions:
+				return q.Target, q.By, true
+			case <-ctx.Done():
+				return netip.Addr{}, stack.MAC{}, false
+			}
+		},
+		Log: n.log.With("part", "names"),
+	}
+	if n.presence != nil {
+		host.Stack = n.presence
+	}
+	if n.names, err = names.Open(ctx, host); err != nil {
+		return err
+	}
+	if n.ipam != nil {
+		n.ipam.OnRemove(n.names.Dismiss)
+	}
+	p.loop(decide, "serve names", n.names.Run)
+	p.do(restoreNames, func(ctx context.Context) {
+		if err := n.names.Restore(ctx, n.containers.Alive()); err != nil {
+			n.log.Warn("cannot restore all names of the previous run; some do not resolve", "err", err)
+		}
+	})
+	p.do(announceNames, n.names.Announce)
+	p.do(followEngines, func(ctx context.Context) { n.names.Prune(ctx, n.containers.Alive()) }) // more containers may have been found gone
+	p.operations, p.describe, p.metrics = n.names.Operations(), n.names.Describe, []prometheus.Collector{names.Metrics{Loop: n.names}}
+	p.reset = func(ctx context.Context) error {
+		n.names.Leave(ctx)
+		return nil
+	}
+	p.leave = func(clean bool) {
+		if !clean {
+			return
+		}
+		if err := n.names.Bequeath(n.cfg.Program, n.cfg.Paths.Run); err != nil {
+			n.log.Warn("cannot hand over containers' DNS queries; the network's names do not resolve until weave runs again", "err", err)
+		}
+	}
+	p.close = func() { n.names.Close() }
+	return nil
+}
+
+// mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
+func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
+	known, home := segment == 0, uint16(0)
+	for _, s := range n.catalogue.List() {
+		known = known || s.Segment == segment
+		if (home == 0 || s.Segment == segment) && (s.Subnet.Contains(a) || s.Subnet6.Contains(a)) {
+			home = s.Segment
+		}
+	}
+	return !known || home == segment || n.ports.AlsoIn(client, segment, home)
+}
+
+// serveSegment runs a name server in a segment's network namespace.
+func (n *node) serveSegment(ctx context.Context, number uint16, segment *netlink.Host) error {
+	if n.names == nil {
+		return nil
+	}
+	return n.names.ServeSegment(ctx, number, segment)
+}

@@ -1,0 +1,77 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/runtime/netlink"
+)
+
+// The functions of this file work on the state of a daemon that is not running.
+
+// Reset removes the interfaces, rules, state file and socket of a daemon that is not running. It is no error if nothing is there.
+func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
+	state := config.Paths{State: stateDir}.Store()
+	var left error // a container that refuses must not keep the user from a reset
+	if rootless {
+		left = removeTaps(ctx, state)
+	} else if err := resetHost(links.NamesOf(stateDir), config.Paths{Run: runDir}); err != nil {
+		return err
+	}
+	if err := store.Remove(state); err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(runDir, api.SocketName)); !os.IsNotExist(err) {
+		return errors.Join(left, err)
+	}
+	return left
+}
+
+func resetHost(names links.Names, paths config.Paths) error {
+	h, err := netlink.Open(netlink.Config{Bridge: names.Bridge, Uplink: names.Tap, Tunnels: paths.Tunnels(), Segments: paths.Segments()}, nil)
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	return h.Reset()
+}
+
+// removeTaps removes the interfaces that a user's daemon has left in containers. Without a readable state file they stay until their
+// containers end.
+func removeTaps(ctx context.Context, path string) error {
+	if _, err := os.Stat(path); err != nil {
+		return nil
+	}
+	st, err := store.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer st.Close()
+	return rootless.Remove(ctx, ports.Saved(st, containers.BootID()))
+}
+
+// Backup writes a copy of the state file to w. It is for a daemon that is not running.
+func Backup(stateDir string, w io.Writer) error {
+	return store.BackupFile(config.Paths{State: stateDir}.Store(), w)
+}
+
+// Restore stages a backup, which replaces the state file when the daemon next starts.
+func Restore(stateDir string, backup io.Reader) error {
+	return store.Restore(config.Paths{State: stateDir}.Store(), backup)
+}
+
+// LastMachine describes the machine on which the state last ran, even while a daemon has it open. See mesh.LastMachine.
+func LastMachine(stateDir string) (macs []string, otherSystem bool) {
+	return mesh.LastMachine(config.Paths{State: stateDir}.Store())
+}

@@ -1,0 +1,94 @@
+package podpolicies
+
+import (
+	"context"
+	"net/netip"
+	"strings"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/runtime/kubernetes"
+	"weave.example/weave/stack/filter"
+)
+
+// Operations returns the operations of the CNI plugin on pods.
+func (l *Loop) Operations() []api.Handler { return []api.Handler{api.Action(api.AwaitPod, l.AwaitPod)} }
+
+// Describe adds a problem to the host's description while the network policies are not enforced.
+func (l *Loop) Describe(_ context.Context, d *api.Description) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.fault != "" {
+		d.AddProblems(api.ProblemPolicy, "the network policies of Kubernetes are not enforced: "+l.fault)
+	}
+}
+
+// With returns a judge that adds the network policies to weave's own.
+func (l *Loop) With(own policies.Judge) policies.Judge { return both{own, l} }
+
+type both struct {
+	own  policies.Judge
+	pods *Loop
+}
+
+// PolicyStatus implements policies.Judge.
+func (b both) PolicyStatus(ctx context.Context) (api.PolicyStatus, error) {
+	s, err := b.own.PolicyStatus(ctx)
+	if err == nil {
+		pods := b.pods.Status()
+		s.Pods = &pods
+	}
+	return s, err
+}
+
+// TestPolicy implements policies.Judge. It also accepts pods as NAMESPACE/NAME.
+func (b both) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) {
+	v, err := b.own.TestPolicy(ctx, api.Flow{From: b.address(f.From, f.To), To: b.address(f.To, f.From), Service: f.Service})
+	if err != nil {
+		return v, err
+	}
+	var proto uint8
+	var port uint16
+	if f.Service != "" {
+		if proto, port, err = filter.ParseService(f.Service); err != nil {
+			return v, api.Invalid(err.Error())
+		}
+	}
+	src, _ := netip.ParseAddr(v.From.Address) // valid: formatted by TestPolicy above
+	dst, _ := netip.ParseAddr(v.To.Address)
+	for _, said := range b.pods.Explain(src, dst, proto, port) {
+		one := api.PodVerdict{Direction: said.Direction.String(), Pod: said.Pod.String(), Allowed: said.Allowed}
+		for _, k := range said.Policies {
+			one.Policies = append(one.Policies, k.String())
+		}
+		v.Pods = append(v.Pods, one)
+		v.Allowed = v.Allowed && one.Allowed
+	}
+	return v, nil
+}
+
+// address resolves NAMESPACE/NAME to an address of the pod, preferably in the family of other. It returns other names unchanged.
+func (b both) address(text, other string) string {
+	of := func(text string) []netip.Addr {
+		space, name, is := strings.Cut(text, "/")
+		if a, err := netip.ParseAddr(text); err == nil {
+			return []netip.Addr{a.Unmap()}
+		}
+		if !is {
+			return nil
+		}
+		return b.pods.Addresses(kubernetes.Key{Namespace: space, Name: name})
+	}
+	own, theirs := of(text), of(other)
+	for _, a := range own {
+		for _, o := range theirs {
+			if a.Is4() == o.Is4() {
+				return a.String()
+			}
+		}
+	}
+	if len(own) > 0 {
+		return own[0].String()
+	}
+	return text
+}

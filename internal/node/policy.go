@@ -1,0 +1,80 @@
+package node
+
+import (
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/podpolicies"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/peer/clients"
+	"weave.example/weave/runtime/netlink/firewall"
+)
+
+// openPolicy restores the saved policy and enforces it.
+func (n *node) openPolicy(_ context.Context, p *part) error {
+	n.policy = policies.Open(policies.Host{
+		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostOwnerID: expose.OwnerID,
+		Clients: n.policyClients,
+	}, n.log.With("part", "policy"))
+	n.onChange(n.policy.Touch)
+	if n.judge = n.policy; n.pods != nil {
+		n.judge = n.pods.With(n.policy)
+	}
+	p.loop(decide, "enforce the policy", n.policy.Run)
+	p.loop(decide, "apply the policy to clients", func(ctx context.Context) error {
+		return n.clients.Follow(ctx, func([]clients.Status) { n.policy.Wake() })
+	})
+	p.operations, p.describe, p.metrics = n.policy.Operations(n.judge), n.policy.Describe, []prometheus.Collector{policies.Metrics{Loop: n.policy}}
+	return nil
+}
+
+// onChange subscribes to the changes of owners' ports and names.
+func (n *node) onChange(f func(ownerIDs ...string)) {
+	n.ports.OnChange(func(ownerID string) { f(ownerID) })
+	if n.names != nil {
+		n.names.OnChange(f)
+	}
+}
+
+// policyClients returns the clients that a policy can name.
+func (n *node) policyClients() (out []policies.Client) {
+	for _, s := range n.clients.All() {
+		if s.Fault != "" {
+			continue
+		}
+		c := policies.Client{Name: s.Name, Addrs: s.Addrs, Routes: s.Routes}
+		if n.names != nil {
+			c.FullName = n.names.Cfg.Domain.Qualify(s.Name)
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// openPods opens the enforcement of Kubernetes network policies.
+func (n *node) openPods(_ context.Context, p *part) (err error) {
+	if n.pods, err = podpolicies.Open(n.bridge, n.cfg.Pods.API, n.cfg.Pods.Node, n.log.With("part", "network policies")); err != nil {
+		return err
+	}
+	if n.ipam != nil {
+		n.ipam.AvoidPods(n.pods.FollowAddresses, n.cfg.Pods.Only)
+	}
+	for _, pod := range n.containers.Pods() { // the cluster may not list their addresses yet
+		n.pods.Restore(pod)
+	}
+	p.loop(decide, "follow Kubernetes network policies", n.pods.Run)
+	p.operations, p.describe, p.metrics = n.pods.Operations(), n.pods.Describe, []prometheus.Collector{podpolicies.Metrics{Loop: n.pods}}
+	return nil
+}
+
+// removePodRules removes the network policies that an earlier daemon has enforced.
+func (n *node) removePodRules(context.Context, *part) error {
+	for _, name := range firewall.PodPolicies {
+		if err := n.bridge.SetPodPolicy(name, nil); err != nil {
+			n.log.Warn("cannot remove the network policies of Kubernetes; they may still drop packets", "err", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/ticker"
+)
+
+// openStore opens the state file.
+func (n *node) openStore(_ context.Context, p *part) (err error) {
+	if n.store, err = store.OpenAs(n.cfg.Paths.Store(), api.Version); err != nil {
+		return err
+	}
+	p.loop(decide, "watch the disk", n.watchDisk)
+	p.operations = []api.Handler{
+		api.Query(api.Backup, func(context.Context) ([]byte, error) {
+			var state bytes.Buffer // so that a failure cannot look like a short backup
+			err := n.store.Backup(&state)
+			return state.Bytes(), err
+		}),
+		api.Action(api.Restart, n.restart),
+	}
+	p.describe = func(_ context.Context, d *api.Description) {
+		if err := n.store.Fault(); err != nil {
+			d.AddProblems(api.ProblemDisk, err.Error())
+		}
+	}
+	p.close = func() {
+		if err := n.store.Close(); n.resetting.Load() {
+			_ = store.Remove(n.cfg.Paths.Store())
+		} else if err != nil {
+			n.log.Warn("cannot close the state file; the last changes are lost", "err", err)
+		}
+	}
+	return nil
+}
+
+// diskInterval is how often watchDisk checks the store.
+const diskInterval = 5 * time.Second
+
+// watchDisk logs when the state can no longer be saved, and when saving works again.
+func (n *node) watchDisk(ctx context.Context) error {
+	failing := false
+	for range ticker.Every(ctx, diskInterval) {
+		switch err := n.store.Fault(); {
+		case err != nil && !failing:
+			n.log.Warn("the state cannot be saved; containers stay connected, but requests that change something fail", "err", err)
+			failing = true
+		case err == nil && failing:
+			n.log.Info("the state is saved again")
+			failing = false
+		}
+	}
+	return nil
+}
+
+var errRestored = errors.New("weave starts again, with the restored state")
+
+// IsRestored reports whether Run has ended because a backup waits to replace the state. The caller then calls Run again.
+func IsRestored(err error) bool { return errors.Is(err, errRestored) }
+
+// restart implements api.Restart.
+func (n *node) restart(context.Context, api.None) error {
+	if !store.RestorePending(n.cfg.Paths.Store()) {
+		return api.Invalid("no backup is staged; use 'weave restore'")
+	}
+	n.restoring.Store(true)
+	n.stop()
+	return nil
+}

@@ -1,0 +1,148 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/render"
+	"weave.example/weave/peer"
+)
+
+// describeMesh adds this host's peers, its connections and paths to them, and the problems of its membership to a description.
+func (n *node) describeMesh(_ context.Context, d *api.Description) {
+	v := n.mesh.View.Load()
+	nicks := nicknames(v)
+	d.AddProblems(api.ProblemClone, v.CloneOf)
+	d.AddProblems(api.ProblemPassword, n.secrets.Warnings()...)
+	d.Reachable, d.Links, d.Router.TrustedSubnets = len(v.Peers), n.describeLinks(v, nicks), api.Texts(n.cfg.TrustedSubnets)
+	d.Router.Mesh = api.Mesh{
+		Protocol: "weave", ProtocolMinVersion: peer.MinProtocol, ProtocolMaxVersion: peer.MaxProtocol,
+		Encryption: n.sessions.Sealed(), Cipher: n.cfg.Cipher, PeerDiscovery: !n.cfg.NoDiscovery,
+		Name: v.Self.Name.String(), NickName: v.Self.Nickname, Port: n.cfg.Port,
+		TerminationCount: int(v.Counters.Terminations), Targets: append([]string{}, v.Targets...),
+	}
+	n.describeConnections(&d.Router.Mesh, v, nicks)
+	if d.Wants(api.WithTopology) {
+		describeTopology(&d.Router.Mesh, v, nicks)
+	}
+}
+
+// describeLinks returns this host's connections, and its paths to other peers, without rates.
+func (n *node) describeLinks(v *peer.View, nicks map[peer.Name]string) []api.Link {
+	reports := n.sessions.Reports.Read()
+	var all []api.Link
+	add := func(l api.Link, to peer.Name) {
+		if !to.IsZero() {
+			l.Peer, l.NickName = to.String(), cmp.Or(l.NickName, nicks[to])
+		}
+		if r, ok := reports[to]; ok {
+			r.Describe(&l, nicks)
+			delete(reports, to)
+		}
+		l.Problem = cmp.Or(l.Problem, l.Trouble())
+		all = append(all, l)
+	}
+	for _, c := range v.Connections {
+		if !c.Needless {
+			add(api.Link{NickName: c.Nickname, Address: c.Address, State: string(c.State), Problem: cmp.Or(c.Reason, c.Trouble)}, c.Peer)
+		}
+	}
+	for _, p := range v.Peers {
+		if _, ok := reports[p.Name]; ok {
+			add(api.Link{State: api.StateEstablished}, p.Name)
+		}
+	}
+	return all
+}
+
+// describeConnections adds this host's connections, and its paths to peers without one.
+func (n *node) describeConnections(m *api.Mesh, v *peer.View, nicks map[peer.Name]string) {
+	reports := n.sessions.Reports.Read()
+	linked := map[peer.Name]bool{}
+	for _, c := range v.Connections {
+		out := connReport(c, m.Encryption)
+		if p, ok := reports[c.Peer]; ok {
+			linked[c.Peer] = true
+			out.Path = new(p.Show(c.Peer, nicks))
+		}
+		m.Connections = append(m.Connections, out)
+	}
+	for _, p := range v.Peers {
+		if r, ok := reports[p.Name]; ok && !linked[p.Name] {
+			m.Paths = append(m.Paths, r.Show(p.Name, nicks))
+		}
+	}
+	carried := n.mesh.Carried()
+	for _, name := range slices.SortedFunc(maps.Keys(carried), peer.Name.Compare) {
+		if carried[name] && v.Peer(name) == nil {
+			m.Paths = append(m.Paths, api.Path{Name: name.String(), NickName: n.sessions.Fast.Carried.Nickname(name), Kind: api.PathKernel, Reason: paths.TextSilent})
+		}
+	}
+}
+
+func connReport(c peer.ConnView, password bool) api.Connection {
+	out := api.Connection{
+		Address: c.Address, Outbound: c.Outbound, State: string(c.State), Info: c.Info(),
+		Error: c.Reason, Retry: c.Retry, Standby: c.Standby, Needless: c.Needless,
+	}
+	if c.Peer.IsZero() {
+		return out
+	}
+	overlay := cmp.Or(c.Attrs.Name, "none")
+	out.Peer, out.NickName = c.Peer.String(), c.Nickname
+	out.Info = render.ConnectionInfo(password, c.Attrs.Encrypted, overlay, peer.Label(c.Peer, c.Nickname))
+	out.Attrs = map[string]any{"name": overlay}
+	if c.Attrs.MTU != 0 {
+		out.Attrs["mtu"] = c.Attrs.MTU
+	}
+	if password {
+		out.Attrs["encrypted"] = c.Attrs.Encrypted
+	}
+	return out
+}
+
+// describeTopology adds all peers and the routes to them.
+func describeTopology(m *api.Mesh, v *peer.View, nicks map[peer.Name]string) {
+	routes := v.Routes()
+	for _, p := range v.Peers {
+		m.Peers = append(m.Peers, peerReport(p, nicks))
+		if r, ok := routes[p.Name]; ok {
+			m.UnicastRoutes = append(m.UnicastRoutes, api.UnicastRoute{Dest: p.Name.String(), Via: r.Via.String()})
+		}
+		if len(v.Peers) > maxBroadcastRoutes {
+			continue
+		}
+		if to, ok := v.Broadcast(p.Name); ok {
+			m.BroadcastRoutes = append(m.BroadcastRoutes, api.BroadcastRoute{Source: p.Name.String(), Via: api.Texts(to)})
+		}
+	}
+}
+
+func nicknames(v *peer.View) map[peer.Name]string {
+	nicks := make(map[peer.Name]string, len(v.Peers))
+	for _, p := range v.Peers {
+		nicks[p.Name] = p.Nickname
+	}
+	return nicks
+}
+
+// maxBroadcastRoutes is the largest number of peers for which broadcast routes are reported. Each needs a shortest-path tree.
+const maxBroadcastRoutes = 128
+
+func peerReport(p *peer.PeerView, nicks map[peer.Name]string) api.Peer {
+	out := api.Peer{
+		Name: p.Name.String(), NickName: p.Nickname, UID: p.Incarnation, Version: p.Version,
+		Connections: []api.PeerConnection{},
+	}
+	for c := range p.Connections.All() {
+		out.Connections = append(out.Connections, api.PeerConnection{
+			Name: c.Peer.String(), NickName: nicks[c.Peer], Address: c.Address,
+			Outbound: c.Outbound, Established: c.Established,
+		})
+	}
+	return out
+}

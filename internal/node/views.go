@@ -1,0 +1,116 @@
+package node
+
+import (
+	"context"
+	"maps"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/calls"
+	"weave.example/weave/internal/node/capture"
+	"weave.example/weave/internal/node/status"
+	"weave.example/weave/internal/node/survey"
+	"weave.example/weave/internal/node/trace"
+	"weave.example/weave/peer"
+	"weave.example/weave/runtime"
+)
+
+// openCalls opens the calls between hosts. They serve those operations of all parts that have a method.
+func (n *node) openCalls(_ context.Context, p *part) error {
+	n.calls = calls.New(n.memory.Identity, calls.Mesh{View: n.mesh.View.Load, Send: n.mesh.Submit})
+	n.mesh.Subscribe(peer.ChannelCalls, n.calls.Receive)
+	p.do(decide, func(context.Context) { n.calls.Serve(n.parts.operations()...) })
+	p.loop(answer, "answer other hosts", n.calls.Run)
+	return nil
+}
+
+// describe returns what the parts know about this host.
+func (n *node) describe(ctx context.Context, scope api.Scope) *api.Description {
+	d := &api.Description{Scope: scope, Ready: n.ready.Load(), Version: api.Version, Rootless: n.cfg.Rootless}
+	n.parts.describe(ctx, d)
+	return d
+}
+
+// openStatus opens the status, the report and the metrics of health.
+func (n *node) openStatus(_ context.Context, p *part) error {
+	all := status.AllHosts{Calls: n.calls, Members: func() map[peer.Name]string {
+		nicks := n.rangeOwners() // a call to one that is down fails at once
+		maps.Copy(nicks, nicknames(n.mesh.View.Load()))
+		return nicks
+	}}
+	p.operations = append(status.Operations(n.describe), api.GetParts.By(all.Parts))
+	p.metrics = []prometheus.Collector{status.Health(n.describe)}
+	return nil
+}
+
+// openSurvey lets this host survey the network, and answer the surveys of others.
+func (n *node) openSurvey(_ context.Context, p *part) error {
+	host := survey.Host{
+		Calls: n.calls, View: n.mesh.View.Load, Count: n.count, Members: n.rangeOwners,
+		Describe:  func(ctx context.Context) api.Host { return n.describe(ctx, api.WithContainers).Host() },
+		Catalogue: func() api.Catalogue { return n.describe(context.Background(), api.WithCatalogue).Catalogue() },
+		Meter:     func() func() { return func() {} },
+	}
+	if n.bridge != nil {
+		host.Meter = n.bridge.Meter
+	}
+	n.survey = survey.New(host)
+	n.mesh.Watchers = append(n.mesh.Watchers, n.survey.ViewChanged)
+	n.onChange(func(...string) { n.survey.Changed() })
+	p.operations = n.survey.Operations()
+	return nil
+}
+
+// count reads the counters of containers, peers and clients.
+func (n *node) count() survey.Counts {
+	counts := survey.Counts{}
+	for p, t := range n.ports.Traffic() {
+		counts[survey.Counter{Container: p.OwnerID(), Segment: p.Segment}] = t
+	}
+	for r := range n.dp.Table.Load().Remotes.All() {
+		counts[survey.Counter{Peer: r.Name.String()}] = runtime.Traffic{Sent: r.Sent.Bytes.Load(), Received: r.Received.Bytes.Load()}
+	}
+	if n.bridge != nil {
+		metered := n.bridge.Metered()
+		for name, r := range n.sessions.Reports.Read() {
+			if r.Kernel.IsValid() && metered != nil {
+				counts[survey.Counter{Peer: name.String(), Kernel: true}] = r.KernelTraffic(metered)
+			}
+		}
+	}
+	for name, t := range n.clients.Traffic() {
+		counts[survey.Counter{Client: name}] = t
+	}
+	return counts
+}
+
+// openCapture lets this host serve captures and ask for them.
+func (n *node) openCapture(_ context.Context, p *part) error {
+	source := &capture.Source{
+		Self: n.memory.Name, Ports: n.ports, Bridge: n.bridge, Always: n.cfg.AllowCapture, NameOf: n.containers.NameOf, Log: n.log.With("part", "capture"),
+		Label: func(host peer.Name) string {
+			if p := n.mesh.View.Load().Peer(host); p != nil && p.Nickname != "" {
+				return p.Nickname
+			}
+			return host.String()
+		},
+	}
+	n.ports.OnChange(func(string) { source.Wake() })
+	n.calls.Handle(capture.Method, source.Serve)
+	p.operations = (&capture.Collector{Source: source, Survey: n.survey, Open: n.calls.Open}).Operations()
+	return nil
+}
+
+// openTrace lets this host trace packets, and serve the ends of other hosts' traces.
+func (n *node) openTrace(_ context.Context, p *part) error {
+	host := trace.Host{
+		Calls: n.calls, Survey: n.survey.Survey, TestPolicy: n.judge.TestPolicy, Ports: n.ports, Lookup: n.names.Lookup, Bridged: n.bridge != nil,
+		Log: n.log.With("part", "trace"),
+	}
+	if n.ipam != nil {
+		host.Ranges = n.ipam.Report
+	}
+	p.operations = trace.New(host).Operations()
+	return nil
+}
