@@ -154,7 +154,7 @@ var rules = map[string]rule{
 		may:    []string{"internal/api", "internal/node/enginenets", "internal/node/ports", "runtime", "runtime/cni"},
 		reason: "plugins request interfaces; other packages create and filter them",
 	},
-	"internal/node/cniplugin": {
+	"internal/addon/cniplugin": {
 		may:    []string{"internal/api", "runtime/cni", "runtime/netlink"},
 		reason: "it runs for a container's runtime, beside the daemon",
 	},
@@ -193,11 +193,11 @@ var rules = map[string]rule{
 		},
 		reason: "names know their holders only by their owner IDs",
 	},
-	"internal/node/hook": {
+	"internal/podman/hook": {
 		may:    []string{"internal/api", "internal/textfile", "runtime"},
 		reason: "it runs in an engine's hook, beside the daemon",
 	},
-	"internal/node/podmanplugin": {
+	"internal/podman/plugin": {
 		may:    []string{"internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
 		reason: "it runs when Podman sets up a network, beside the daemon",
 	},
@@ -207,7 +207,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/containers": {
 		may: []string{
-			"internal/node/config", "internal/node/allocator", "internal/node/names", "internal/node/hook", "internal/node/enginenets", "internal/node/ports",
+			"internal/node/config", "internal/node/allocator", "internal/node/names", "internal/podman/hook", "internal/node/enginenets", "internal/node/ports",
 			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "dns/server", "ipam", "stack/policy", "peer/wire",
 			"runtime", "runtime/netlink", "runtime/docker", "runtime/podman", "runtime/netavark", "runtime/plugin", "runtime/proxy", "runtime/shim",
 		},
@@ -248,7 +248,7 @@ var rules = map[string]rule{
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
 	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
-	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/node/hook", "internal/node/rootless", "internal/node/names", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/node/podmanplugin", "internal/addon", "runtime/kubernetes/client", "internal/node/cniplugin", "runtime/cni", "internal/ticker", "runtime/sandbox", "internal/lab", "internal/run", "internal/top", "internal/pcapng"}, reason: "the command line makes one API call, or runs the node, its children, an engine's hook, or Docker's managed plugin"},
+	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/podman/hook", "internal/node/rootless", "internal/node/names", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/podman/plugin", "internal/addon", "runtime/kubernetes/client", "internal/addon/cniplugin", "runtime/cni", "internal/ticker", "runtime/sandbox", "internal/lab", "internal/run", "internal/top", "internal/pcapng"}, reason: "the command line makes one API call, or runs the node, its children, an engine's hook, or Docker's managed plugin"},
 	"internal":         {},
 	"netns-tests":      {may: append([]string{"netns-tests/browser", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
 	"netns-tests/lab":  {reason: "the harness must build hosts without the code it tests"},

@@ -13,7 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/node/cniplugin"
+	"weave.example/weave/internal/addon/cniplugin"
 	"weave.example/weave/runtime/cni"
 	"weave.example/weave/runtime/shim"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/hook"
+	"weave.example/weave/internal/podman/hook"
 	"weave.example/weave/runtime/sandbox"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/podmanplugin"
+	"weave.example/weave/internal/podman/plugin"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -232,7 +232,7 @@ var netavarkDirs = []string{"/usr/local/libexec/netavark", "/usr/libexec/netavar
 func (inv *invocation) netavark(c *cli.Context) error {
 	args := c.Args().Slice()
 	if len(args) == 2 && args[0] == "hold" {
-		return podmanplugin.Hold(args[1], os.Stdout)
+		return plugin.Hold(args[1], os.Stdout)
 	}
 	uid, _ := strconv.Atoi(os.Getenv(envRootlessUID)) // 0 for root's Podman
 	if uid != 0 && os.Getenv("WEAVE_RUN_DIR") == "" { // root installed the driver for all users, and each has a separate daemon
@@ -243,7 +243,7 @@ func (inv *invocation) netavark(c *cli.Context) error {
 		inv.dirs = dirs{state: state, run: findRun(os.Getenv, uid, state)}
 	}
 	inv.dirs = inv.dirs.onThisMachine()
-	p := podmanplugin.Plugin{
+	p := plugin.Plugin{
 		Client: inv.client(), Version: api.Version, Booting: inv.booting, Rootless: uid != 0, Socket: filepath.Join(inv.dirs.run, api.SocketName),
 		Holder: []string{sandbox.Executable(), netavarkVerb, "hold"}, Labels: labelsWithoutPodman, Stderr: inv.stderr,
 	}

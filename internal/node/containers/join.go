@@ -9,8 +9,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/hook"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/podman/hook"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 )

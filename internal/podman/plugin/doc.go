@@ -1,4 +1,4 @@
-// Package podmanplugin implements the network plugin that Podman or netavark runs: for `podman network create -d weave`, and whenever a
+// Package plugin implements the network plugin that Podman or netavark runs: for `podman network create -d weave`, and whenever a
 // container joins or leaves such a network.
 //
 // Each invocation is a separate process. Podman waits for it and blocks all other network changes meanwhile. The daemon connects the
@@ -13,4 +13,4 @@
 // stays in the namespace until the container's own process runs, and gives the daemon the holder's /proc path.
 //
 // The protocol is in runtime/netavark. The daemon's side is in packages endpoints and podmannets.
-package podmanplugin
+package plugin

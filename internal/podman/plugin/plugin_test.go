@@ -1,4 +1,4 @@
-package podmanplugin
+package plugin
 
 import (
 	"errors"
