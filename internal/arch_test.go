@@ -247,17 +247,57 @@ var rules = map[string]rule{
 		},
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
-	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
-	"cmd/weave":        {may: []string{"internal/api", "internal/node", "internal/node/config", "internal/podman/hook", "internal/node/rootless", "internal/node/names", "internal/check", "internal/textfile", "internal/diskfault", "internal/resident", "internal/managed", "runtime/docker", "runtime/shim", "internal/podman/plugin", "internal/addon", "runtime/kubernetes/client", "internal/addon/cniplugin", "runtime/cni", "internal/ticker", "runtime/sandbox", "internal/lab", "internal/run", "internal/top", "internal/pcapng"}, reason: "the command line makes one API call, or runs the node, its children, an engine's hook, or Docker's managed plugin"},
-	"internal":         {},
-	"netns-tests":      {may: append([]string{"netns-tests/browser", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
-	"netns-tests/lab":  {reason: "the harness must build hosts without the code it tests"},
-	"netns-tests/demo": {may: []string{"netns-tests/lab"}, reason: "the demo uses the built binary as a user does"},
-	"netns-tests/soak": {may: []string{"netns-tests/lab"}, reason: "the soak uses the built binary as a user does"},
-	"netns-tests/vm":   {reason: "the harness of guests boots what it is given"},
+	"internal/node": {may: []string{"*"}, reason: "the one place that connects the parts"},
+	"cmd/weave": {
+		may: []string{
+			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/lab", "internal/run",
+			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
+		},
+		tests:  []string{"cmd/weave/cli/clitest", "internal/api", "internal/check", "internal/fileutil", "internal/wait", "runtime/sandbox"},
+		reason: "it only chooses the program",
+	},
+	"cmd/weave/cli": {
+		may: []string{
+			"internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/top",
+			"internal/console", "internal/fileutil", "internal/wait", "internal/textfile", "internal/pcapng",
+			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
+		},
+		tests:  []string{"cmd/weave/cli/clitest", "internal/console/consoletest"},
+		reason: "a verb reads its options and makes one call: to the daemon, or to the package that does its work",
+	},
+	"cmd/weave/cli/clitest": {may: []string{"internal/api", "internal/wait"}, reason: "a fake daemon has only an API"},
+	"internal/launch": {
+		may: []string{
+			"internal/api", "internal/node", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
+			"internal/diskfault", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim",
+		},
+		tests:  []string{"internal/console/consoletest"},
+		reason: "it runs the node as a whole; options and Podman are given to it",
+	},
+	"internal/podman": {
+		may: []string{
+			"internal/podman/hook", "internal/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
+			"internal/console", "internal/fileutil", "internal/wait", "internal/ticker", "runtime/sandbox",
+		},
+		reason: "it finds the daemon by its directories, and knows it only by its API",
+	},
+	"internal/console":             {may: []string{"internal/api", "runtime/sandbox"}, tests: []string{"internal/console/consoletest"}, reason: "output is independent of the command that makes it"},
+	"internal/console/consoletest": {reason: "test helpers are independent of the code under test"},
+	"internal/fileutil":            {reason: "file operations are independent of the files' contents"},
+	"internal/wait":                {reason: "waiting is independent of what is awaited"},
+	"internal":                     {},
+	"netns-tests":                  {may: append([]string{"netns-tests/browser", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
+	"netns-tests/lab":              {reason: "the harness must build hosts without the code it tests"},
+	"netns-tests/demo":             {may: []string{"netns-tests/lab"}, reason: "the demo uses the built binary as a user does"},
+	"netns-tests/soak":             {may: []string{"netns-tests/lab"}, reason: "the soak uses the built binary as a user does"},
+	"netns-tests/vm":               {reason: "the harness of guests boots what it is given"},
 	"internal/addon": {
-		may: []string{"internal/api", "runtime/kubernetes", "runtime/kubernetes/client"}, tests: []string{"runtime/kubernetes/fakeapi"},
-		reason: "it tells the daemon what the cluster says, as a user would",
+		may: []string{
+			"internal/addon/cniplugin", "internal/api", "internal/launch", "internal/check", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
+			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim",
+		},
+		tests:  []string{"runtime/kubernetes/fakeapi"},
+		reason: "it launches the daemon and tells it what the cluster says, as a user would",
 	},
 	"netns-tests/kube": {may: []string{"netns-tests/lab", "runtime/kubernetes/netpolicy/policytest"}, reason: "a cluster's users have the image, the manifest and kubectl"},
 	"netns-tests/kube/kubernetes": {
@@ -361,6 +401,9 @@ func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool
 		if !test || ours != pkg && ours != "internal/skip" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
+	}
+	if strings.HasPrefix(name, "github.com/urfave/cli") && pkg != "cmd/weave/cli" && (pkg != "cmd/weave" || !test) {
+		t.Errorf("%s imports %s: only cmd/weave/cli knows flags; pass their values", file, name)
 	}
 	if why, banned := bannedInCores[name]; r.pure && !test && banned && !slices.Contains(r.knows, name) {
 		t.Errorf("%s imports %s: a core does not know %s", file, name, why)

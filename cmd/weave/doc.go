@@ -1,12 +1,13 @@
-// Weave is the command-line tool and the daemon that it starts.
+// Weave is the command-line tool, the daemon, and every helper process that they need. This package only chooses which of them runs.
 //
-// Every command is one row in verbs.go, with its arguments, its flags and its action, which usually makes one call to the daemon. Every
-// option of launch is one row in options.go. Package cli (github.com/urfave/cli/v2) runs the commands. The help, the manual page,
-// completion and the checks of a command line all derive from the rows (help.go, complete.go, arguments.go).
+//	file name of the shim               runtime/shim, in a container
+//	file name weave-net or weave-ipam   a CNI plugin (internal/addon)
+//	an internal verb                    a child of the daemon, of `weave lab` or of `weave run`
+//	launch, with a role in its env      the supervisor, the daemon or the stand-in (internal/launch)
+//	anything else                       the command line (cmd/weave/cli)
 //
-// `weave launch` starts two more processes from the same binary. The supervisor runs in its own session and restarts the daemon when it
-// dies (supervisor.go). The daemon calls node.Run (daemon.go). A launch saves its options for --resume and for the boot (saved.go), at
-// which systemd runs the daemon without a supervisor (service.go).
+// Podman's hook and plugin (internal/podman), Docker's managed plugin and the Kubernetes entry point (internal/addon) take options, so
+// they are verbs of the command line.
 //
-// The daemon's decisions do not belong here. This package calls its API (internal/api) or starts it (internal/node).
+// The tests here run the whole program: the transcripts in testdata/script, and the promised interface in testdata/promises.txt.
 package main

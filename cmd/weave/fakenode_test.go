@@ -13,9 +13,13 @@ import (
 	"sync"
 	"time"
 
+	"weave.example/weave/cmd/weave/cli/clitest"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 )
+
+// fakeStateFile is the file by which package launch recognizes a host that has been launched.
+const fakeStateFile = "weave.db"
 
 // fakeNode replaces internal/node: a daemon with an API and a state file, but no network.
 type fakeNode struct {
@@ -34,7 +38,7 @@ func runFakeNode(ctx context.Context, cfg config.Config) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	n := &fakeNode{cfg: cfg, stop: stop}
-	if err := os.WriteFile(filepath.Join(cfg.Paths.State, stateFile), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(cfg.Paths.State, fakeStateFile), nil, 0o600); err != nil {
 		return err
 	}
 	s, err := api.Listen(api.Config{
@@ -54,7 +58,7 @@ func backends(n *fakeNode) api.Backends {
 		b.Proxies = n
 	}
 	if n.cfg.Nickname == "gateway" {
-		b.Clients = &fakeClients{}
+		b.Clients = &clitest.Clients{}
 	}
 	return b
 }
@@ -65,7 +69,7 @@ func (n *fakeNode) ProxyAddresses() ([]string, error) {
 
 // resetFakeNode replaces node.Reset.
 func resetFakeNode(_ context.Context, stateDir, _ string, _ bool) error {
-	return os.Remove(filepath.Join(stateDir, stateFile))
+	return os.Remove(filepath.Join(stateDir, fakeStateFile))
 }
 
 func (n *fakeNode) Report() api.Report {
@@ -141,7 +145,7 @@ func (n *fakeNode) Containers(_ context.Context, names []string) ([]api.Containe
 func (n *fakeNode) Stop() { n.stop() }
 
 func (n *fakeNode) Reset(context.Context) error {
-	return os.Remove(filepath.Join(n.cfg.Paths.State, stateFile))
+	return os.Remove(filepath.Join(n.cfg.Paths.State, fakeStateFile))
 }
 
 // prefixes returns the addresses of a request. It fails if one must be allocated, which this node cannot do.

@@ -2,31 +2,28 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"runtime"
 
+	"weave.example/weave/cmd/weave/cli"
+	"weave.example/weave/internal/addon"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/lab"
+	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/podman"
+	"weave.example/weave/internal/run"
 	"weave.example/weave/runtime/shim"
 )
 
 func main() {
 	keepMainThread()
-	if filepath.Base(os.Args[0]) == filepath.Base(config.ShimPath) {
-		os.Exit(shim.Main(os.Args, os.Environ(), os.Stderr))
-	}
-	if name := filepath.Base(os.Args[0]); name == cniNet || name == cniIPAM {
-		os.Exit(cniMain(context.Background(), name, os.Stdin, os.Stdout))
-	}
-	if len(os.Args) == 2 && children[os.Args[1]] != nil {
-		os.Exit(child(children[os.Args[1]]))
-	}
-	os.Exit(mainWith(node.Run, node.Reset))
+	os.Exit(mainWith(launch.Host{RunNode: node.Run, ResetNode: node.Reset}))
 }
 
 // keepMainThread reserves the main thread for main, which calls it before any other goroutine exists. A goroutine that enters a namespace
@@ -37,19 +34,34 @@ func keepMainThread() { runtime.LockOSThread() }
 // children are the main functions of the daemon's child processes, by verb.
 var children = map[string]func() error{rootless.InsideVerb: rootless.Inside, names.KeepVerb: names.Keep}
 
-// child runs one of them, and returns the exit code.
-func child(run func() error) int {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return codeFailed
-	}
-	return 0
-}
+// innerVerbs are the internal commands that continue another command in new namespaces. They return the exit code of the user's program.
+var innerVerbs = map[string]func(args []string) (int, error){lab.InitVerb: lab.Serve, lab.ExecVerb: lab.Joined, run.InitVerb: run.Serve}
 
-// mainWith runs the command line with the given node functions, which tests replace.
-func mainWith(run runNode, reset resetNode) int {
+// mainWith runs the program that the file name, the arguments and the environment select, and returns its exit code. host supplies the
+// node, which tests replace.
+func mainWith(host launch.Host) int {
+	host.Streams = console.Streams{Stdout: os.Stdout, Stderr: os.Stderr}
+	name, args, verb := filepath.Base(os.Args[0]), os.Args[1:], ""
+	if len(args) > 0 {
+		verb = args[0]
+	}
+	switch {
+	case name == filepath.Base(config.ShimPath):
+		return shim.Main(os.Args, os.Environ(), os.Stderr)
+	case addon.IsCNIPlugin(name):
+		return addon.RunCNIPlugin(context.Background(), name, os.Stdin, os.Stdout)
+	case len(args) == 1 && children[verb] != nil:
+		return host.Finish(children[verb]())
+	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	inv := invocation{stdout: os.Stdout, stderr: os.Stderr, runNode: run, resetNode: reset}
-	return inv.run(ctx, os.Args[1:])
+	switch {
+	case innerVerbs[verb] != nil:
+		return host.Finish(console.ExitWith(innerVerbs[verb](args[1:])))
+	case verb == "launch" && launch.HasRole():
+		host.Podman = &podman.Setup{Streams: host.Streams, Dirs: &host.Dirs}
+		return host.Finish(host.RunRole())
+	}
+	return cli.Main(ctx, host, args)
 }

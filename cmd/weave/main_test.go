@@ -13,18 +13,21 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"weave.example/weave/cmd/weave/cli"
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/wait"
 )
 
-// TestMain lets test scripts and child processes run this binary under three names. weave is the program, weave-fake is the program with a
-// fake node, and helper runs helperMain.
+// TestMain lets test scripts and child processes run this binary under two names. weave is the program, and weave-fake is the program with
+// a fake node.
 func TestMain(m *testing.M) {
 	keepMainThread()
 	os.Setenv("GORACE", noExitPause)
-	completionTimeout, labelsTimeout = testTimeout, testTimeout
+	cli.CompletionTimeout = testTimeout
 	testscript.Main(m, map[string]func(){
 		"weave":      main,
-		"weave-fake": func() { os.Exit(mainWith(runFakeNode, resetFakeNode)) },
-		"helper":     helperMain,
+		"weave-fake": func() { os.Exit(mainWith(launch.Host{RunNode: runFakeNode, ResetNode: resetFakeNode})) },
 	})
 }
 
@@ -43,7 +46,7 @@ func TestScript(t *testing.T) {
 		Dir: filepath.Join("testdata", "script"),
 		Setup: func(env *testscript.Env) error {
 			for _, name := range []string{
-				"WEAVE_PASSWORD", "WEAVE_PORT", "WEAVE_MTU", envRole, envInstance, "XDG_RUNTIME_DIR", "XDG_STATE_HOME",
+				"WEAVE_PASSWORD", "WEAVE_PORT", "WEAVE_MTU", "WEAVE_LAUNCH_ROLE", "WEAVE_INSTANCE", "XDG_RUNTIME_DIR", "XDG_STATE_HOME",
 				"PROXY_HOST",
 			} {
 				env.Setenv(name, "")
@@ -59,7 +62,7 @@ func TestScript(t *testing.T) {
 			env.Setenv("WEAVE_RUN_DIR", run)
 			env.Setenv("WEAVE_HTTP_ADDR", filepath.Join(run, "http"))
 			env.Setenv("WEAVE_STATUS_ADDR", filepath.Join(run, "status"))
-			env.Defer(func() { stopAll(filepath.Join(run, "weave.lock")) })
+			env.Defer(func() { stopAll(run) })
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -88,7 +91,7 @@ func scriptCode(ts *testscript.TestScript, neg bool, args []string) {
 
 // scriptStrike kills the daemon, which is the last holder of the lock. The supervisor comes first.
 func scriptStrike(ts *testscript.TestScript, _ bool, _ []string) {
-	pids, err := lockHolders(filepath.Join(ts.Getenv("WEAVE_RUN_DIR"), "weave.lock"))
+	pids, err := holdersIn(ts.Getenv("WEAVE_RUN_DIR"))
 	ts.Check(err)
 	if len(pids) == 0 {
 		ts.Fatalf("nothing runs")
@@ -99,7 +102,7 @@ func scriptStrike(ts *testscript.TestScript, _ bool, _ []string) {
 }
 
 func scriptUnexposed(ts *testscript.TestScript, _ bool, args []string) {
-	pids, err := lockHolders(filepath.Join(ts.Getenv("WEAVE_RUN_DIR"), "weave.lock"))
+	pids, err := holdersIn(ts.Getenv("WEAVE_RUN_DIR"))
 	ts.Check(err)
 	if len(pids) != 2 {
 		ts.Fatalf("want a supervisor and a daemon, have %v", pids)
@@ -130,14 +133,14 @@ func await(t interface{ Fatalf(string, ...any) }, check func(context.Context) er
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	var err error
-	if !pollUntil(ctx, pollInterval, func() bool { err = check(ctx); return err == nil }) {
+	if !wait.Until(ctx, launch.PollInterval, func() bool { err = check(ctx); return err == nil }) {
 		t.Fatalf("after %v: %v", testTimeout, err)
 	}
 }
 
 // stopAll ends what a failed script left running.
-func stopAll(lock string) {
-	pids, _ := lockHolders(lock)
+func stopAll(run string) {
+	pids, _ := holdersIn(run)
 	for _, pid := range pids {
 		if process, err := os.FindProcess(pid); err == nil && pid > 1 {
 			_ = process.Kill()
@@ -145,22 +148,5 @@ func stopAll(lock string) {
 	}
 }
 
-// helperMain is a process for tests: `exit N`, `lock FILE PLACE` (says "locked" and holds it until stdin ends), `wait`
-// (until stdin ends).
-func helperMain() {
-	switch os.Args[1] {
-	case "exit":
-		code, _ := strconv.Atoi(os.Args[2])
-		os.Exit(code)
-	case "lock":
-		place, _ := strconv.ParseInt(os.Args[3], 10, 64)
-		if _, err := takeLock(os.Args[2], place); err != nil {
-			fmt.Println(err)
-			os.Exit(1)
-		}
-		fmt.Println("locked")
-		_, _ = os.Stdin.Read(make([]byte, 1))
-	case "wait":
-		_, _ = os.Stdin.Read(make([]byte, 1))
-	}
-}
+// holdersIn returns the PIDs of the processes that hold the lock in a directory, the supervisor first.
+func holdersIn(dir string) ([]int, error) { return launch.Dirs{State: dir, Run: dir}.Holders() }

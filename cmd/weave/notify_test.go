@@ -12,6 +12,15 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/launch"
+)
+
+// The notifications of sd_notify(3).
+const (
+	saidReady    = "READY=1"
+	saidWatchdog = "WATCHDOG=1"
+	saidStopping = "STOPPING=1"
 )
 
 // words receives notifications as a service manager does.
@@ -91,17 +100,17 @@ func TestServiceManagerIsInformed(t *testing.T) {
 	t.Parallel()
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=300000")
-	w.expect(notifyReady)
-	w.expect(notifyWatchdog)
-	w.expect(notifyWatchdog)
+	w.expect(saidReady)
+	w.expect(saidWatchdog)
+	w.expect(saidWatchdog)
 	if err := daemon.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	word := w.next(testTimeout)
-	for word == notifyWatchdog {
+	for word == saidWatchdog {
 		word = w.next(testTimeout)
 	}
-	if word != notifyStopping {
+	if word != saidStopping {
 		t.Errorf("at its end the daemon said %q", word)
 	}
 	if err := daemon.Wait(); err != nil {
@@ -114,14 +123,14 @@ func TestServiceManagerWithoutWatchdog(t *testing.T) {
 	t.Parallel()
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=3000", "WATCHDOG_PID=1")
-	w.expect(notifyReady)
+	w.expect(saidReady)
 	if word := w.next(200 * time.Millisecond); word != "" {
 		t.Errorf("nobody waits for %q", word)
 	}
 	if err := daemon.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	w.expect(notifyStopping)
+	w.expect(saidStopping)
 }
 
 // A daemon does not report READY before it is ready.
@@ -134,13 +143,13 @@ func TestServiceManagerWaits(t *testing.T) {
 		_, err := client.Instance(ctx)
 		return err
 	})
-	if word := w.next(5 * pollInterval); word != "" {
+	if word := w.next(5 * launch.PollInterval); word != "" {
 		t.Errorf("a daemon that is not ready said %q", word)
 	}
 	if err := daemon.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	w.expect(notifyStopping)
+	w.expect(saidStopping)
 }
 
 // A daemon keeps the lock in its state directory although it polls its own socket while that is missing.
@@ -148,14 +157,14 @@ func TestServiceKeepsItsLock(t *testing.T) {
 	t.Parallel()
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "host1", "WATCHDOG_USEC=30000")
-	w.expect(notifyReady)
-	d := dirs{state: filepath.Join(filepath.Dir(w.socket), "state"), run: filepath.Dir(w.socket)}
-	for word := notifyReady; word != ""; word = w.next(300 * time.Millisecond) { // the notifications end when the polls miss the socket
-		if err := removeExisting(filepath.Join(d.run, api.SocketName)); err != nil {
+	w.expect(saidReady)
+	d := launch.Dirs{State: filepath.Join(filepath.Dir(w.socket), "state"), Run: filepath.Dir(w.socket)}
+	for word := saidReady; word != ""; word = w.next(300 * time.Millisecond) { // the notifications end when the polls miss the socket
+		if err := fileutil.Remove(filepath.Join(d.Run, api.SocketName)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if pids, err := lockHolders(d.stateLockPath()); len(pids) != 1 || pids[0] != daemon.Process.Pid {
+	if pids, err := holdersIn(d.State); len(pids) != 1 || pids[0] != daemon.Process.Pid {
 		t.Errorf("holders %v, %v, want %d", pids, err, daemon.Process.Pid)
 	}
 }

@@ -11,8 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/urfave/cli/v2"
+	urfave "github.com/urfave/cli/v2"
 
+	"weave.example/weave/cmd/weave/cli"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/check"
 	"weave.example/weave/internal/lab"
@@ -28,7 +29,7 @@ func TestPromises(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	offered := slices.Concat(offeredCommands("", (&invocation{}).verbs()), offeredWords(t))
+	offered := slices.Concat(offeredCommands("", cli.Commands()), offeredWords(t))
 	for name, output := range jsonOutputs {
 		offered = append(offered, offeredFields(name, output)...)
 	}
@@ -61,7 +62,7 @@ var jsonOutputs = map[string]reflect.Type{
 }
 
 // offeredCommands lists the commands and their subcommands with all names, their flags, and the kind of value of each flag.
-func offeredCommands(parent string, verbs []*cli.Command) []string {
+func offeredCommands(parent string, verbs []*urfave.Command) []string {
 	var out []string
 	for _, v := range verbs {
 		for _, name := range v.Names() {
@@ -71,9 +72,9 @@ func offeredCommands(parent string, verbs []*cli.Command) []string {
 		for _, f := range v.Flags {
 			kind := "value"
 			switch f.(type) {
-			case *cli.BoolFlag:
+			case *urfave.BoolFlag:
 				kind = "switch"
-			case *cli.StringSliceFlag:
+			case *urfave.StringSliceFlag:
 				kind = "values"
 			}
 			for _, name := range f.Names() {

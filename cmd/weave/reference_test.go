@@ -1,10 +1,15 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"os"
 	"strings"
 	"testing"
+
+	"weave.example/weave/cmd/weave/cli"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/launch"
 )
 
 var update = flag.Bool("update", false, "write the commands into docs/reference.md")
@@ -40,9 +45,11 @@ func TestReferenceOfCommands(t *testing.T) {
 
 func referenceOfCommands() string {
 	var b strings.Builder
-	for _, v := range (&invocation{}).verbs() {
+	for _, v := range cli.Commands() {
 		if !v.Hidden {
-			b.WriteString("\n### " + v.Name + "\n\n```\n" + strings.TrimSpace(helpOn(v)) + "\n```\n")
+			var help strings.Builder
+			cli.Main(context.Background(), launch.Host{Streams: console.Streams{Stdout: &help, Stderr: &help}}, []string{"help", v.Name})
+			b.WriteString("\n### " + v.Name + "\n\n```\n" + strings.TrimSpace(help.String()) + "\n```\n")
 		}
 	}
 	return b.String()

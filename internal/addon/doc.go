@@ -1,6 +1,7 @@
-// Package addon makes weave the network of a Kubernetes cluster. It is the part of `weave kube` that runs next to the daemon, in each pod
-// of a DaemonSet.
+// Package addon makes weave the network of a Kubernetes cluster. It is `weave kube`, which runs in each pod of a DaemonSet, and it
+// installs and runs the CNI plugins (cni.go; sub-package cniplugin).
 //
+//   - A Pod runs the daemon, and the other parts beside it.
 //   - A Cluster reads the nodes and the ranges of services and pods from the API server.
 //   - A Planner derives the node's ranges and peers, or uses those of the last start while the API server is unavailable.
 //   - A Watch updates the running daemon: its peers, the addresses that it takes over, and its passwords.
@@ -16,7 +17,7 @@
 //	the DaemonSet is updated    the new pod waits for the old one to exit and continues with its state
 //	the DaemonSet is deleted    the pod removes weave from the node as it exits
 //
-// Watch.Run may be called only once. Probe.Set is safe for concurrent use.
+// Pod.Run and Watch.Run may be called only once. Probe.Set is safe for concurrent use.
 //
 // Frames and addresses are handled by the daemon (reached through internal/api), pods' interfaces by the CNI plugin, and network policies
 // by package podpolicies.

@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"context"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+)
+
+func (inv *invocation) attachVerbs() []*cli.Command {
+	return []*cli.Command{
+		{
+			Name: "attach", ArgsUsage: "[<addr> ...] <target>", Usage: "connect a container to the network and print its addresses",
+			Flags: []cli.Flag{
+				&cli.StringSliceFlag{Name: "name", Usage: "`name` to register; without a dot it is one of the domain"},
+				&cli.StringFlag{Name: "h", Usage: "full `name` to register, such as web.weave.local"},
+				&cli.BoolFlag{Name: "without-dns", Usage: "register no name"},
+				&cli.BoolFlag{Name: "resolv-conf", Usage: "write a resolv.conf for 'ip netns exec'"},
+				&cli.BoolFlag{Name: "rewrite-hosts", Usage: "write the container's /etc/hosts"},
+				&cli.StringSliceFlag{Name: "add-host", Usage: "`name:IP` to add there"},
+				&cli.StringFlag{Name: "mac", Usage: "MAC `address` of its interface", DefaultText: "a random one"},
+				&cli.StringFlag{Name: "mtu", Usage: "MTU of its interface in `bytes`, at most the network's"},
+				&cli.BoolFlag{Name: "no-multicast-route", Usage: "give it no route for multicast"}, waitFlag(),
+			},
+			Description: "Without <addr> weave allocates one. More addresses can be added later.", Action: inv.attach,
+		},
+		{
+			Name: "detach", ArgsUsage: "[<addr> ...] <target>", Usage: "remove addresses from a container, and its interface with the last",
+			Flags: []cli.Flag{waitFlag()}, Action: inv.detach,
+		},
+	}
+}
+
+func (inv *invocation) attach(c *cli.Context) error {
+	addrs, target, err := addressesAndTarget(c)
+	if err != nil {
+		return err
+	}
+	if c.Bool("resolv-conf") {
+		if err := inv.writeResolvConf(c.Context, target); err != nil {
+			return err
+		}
+	}
+	return inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
+		return inv.Client().AttachWith(ctx, attachForm(c, target, addrs))
+	}))
+}
+
+func (inv *invocation) detach(c *cli.Context) error {
+	addrs, target, err := addressesAndTarget(c)
+	if err != nil {
+		return err
+	}
+	return inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
+		return inv.Client().Detach(ctx, target, addrs)
+	}))
+}
+
+// attachForm returns the form of an attach request.
+func attachForm(c *cli.Context, target string, addrs []string) url.Values {
+	form := url.Values{"target": {target}, "addr": addrs, "name": c.StringSlice("name"), "add-host": c.StringSlice("add-host")}
+	if h := c.String("h"); h != "" {
+		form.Add("name", h)
+	}
+	for _, flag := range []string{"mac", "mtu"} {
+		if c.IsSet(flag) {
+			form.Set(flag, c.String(flag))
+		}
+	}
+	for _, flag := range []string{"no-multicast-route", "without-dns", "rewrite-hosts"} {
+		if c.Bool(flag) {
+			form.Set(flag, "true")
+		}
+	}
+	return form
+}
+
+// addressesAndTarget splits the arguments of attach and detach: any number of addresses, then one target.
+func addressesAndTarget(c *cli.Context) (addrs []string, target string, err error) {
+	args := c.Args().Slice()
+	last := len(args) - 1
+	if i := slices.IndexFunc(args, func(arg string) bool { return !looksLikeAddress(arg) }); i >= 0 && i < last {
+		if slices.IndexFunc(args[i+1:], func(arg string) bool { return !looksLikeAddress(arg) }) >= 0 {
+			return nil, "", misused(c.Command, "one target at a time, not '"+args[i]+"' and '"+args[last]+"'")
+		}
+		return nil, "", suggestLine(c.Command, "the addresses come before the target", append(slices.Delete(slices.Clone(args), i, i+1), args[i]))
+	}
+	if err := checkAddresses(c, args[:last], args[last]); err != nil {
+		return nil, "", err
+	}
+	if looksLikeAddress(args[last]) || args[last] == "" {
+		return nil, "", misused(c.Command, "<target> is missing")
+	}
+	target, err = absoluteTarget(args[last])
+	return args[:last], target, err
+}
+
+// checkAddresses returns a usage error if one of addrs is malformed. rest holds the remaining arguments, for the suggested command line.
+func checkAddresses(c *cli.Context, addrs []string, rest ...string) error {
+	for i, text := range addrs {
+		if a, err := netip.ParseAddr(strings.TrimPrefix(text, "ip:")); err == nil {
+			whole := slices.Concat(addrs, rest)
+			whole[i] += map[bool]string{true: "/24", false: "/64"}[a.Is4()]
+			return suggestLine(c.Command, "the length of the subnet's prefix is missing behind "+text, whole)
+		}
+		if _, err := api.ParseAddresses([]string{text}); err != nil {
+			return misused(c.Command, err.Error())
+		}
+	}
+	return nil
+}
+
+// suggestLine returns a usage error that suggests a corrected command line.
+func suggestLine(v *cli.Command, reason string, args []string) error {
+	return usageError(fullName(v)+": "+reason, "Did you mean '"+fullName(v)+" "+strings.Join(args, " ")+"'?")
+}
+
+// looksLikeAddress reports whether arg is meant as an address, even a malformed one, rather than as a container's name or a path.
+func looksLikeAddress(arg string) bool {
+	if api.IsAddressArgument(arg) {
+		return true
+	}
+	host, _, _ := strings.Cut(arg, "/")
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// absoluteTarget rewrites a path so that the daemon resolves it as this process would. It makes the path absolute and replaces /proc/self
+// by this process's directory.
+func absoluteTarget(target string) (string, error) {
+	if !strings.Contains(target, "/") {
+		return target, nil
+	}
+	path, err := filepath.Abs(target)
+	if err != nil {
+		return "", err
+	}
+	own := "/proc/" + strconv.Itoa(os.Getpid()) + "/"
+	for _, prefix := range []string{"/proc/self/", "/proc/thread-self/"} {
+		if rest, ok := strings.CutPrefix(path, prefix); ok {
+			return own + rest, nil
+		}
+	}
+	return path, nil
+}

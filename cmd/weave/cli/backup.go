@@ -1,0 +1,137 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/wait"
+)
+
+const (
+	// restartTimeout limits how long the daemon may take to restart with the restored state.
+	restartTimeout = 20 * time.Second
+	// cloneDetectionTime is how long after its first connection a daemon may take to learn that another host runs with the same state.
+	cloneDetectionTime = 5 * time.Second
+)
+
+// incarnationTemplate prints the daemon's incarnation, which changes with every start.
+const incarnationTemplate = "{{range .Router.Peers}}{{if eq .Name $.Router.Name}}{{.UID}}{{end}}{{end}}"
+
+func (inv *invocation) backupVerbs() []*cli.Command {
+	return []*cli.Command{
+		{
+			Name: "backup", ArgsUsage: "<file>", Usage: "write this host's state to a file; - is standard output", Action: inv.backup,
+			Description: "It holds the host's key and the network's passwords.",
+		},
+		{
+			Name: "restore", ArgsUsage: "<file>", Usage: "go on with the state of a backup, here or on another machine", Action: inv.restore,
+			Description: "It takes the place of the present one, and a daemon that runs starts again. The host that it was made on must be gone.",
+		},
+	}
+}
+
+// backup writes the state to standard output, or atomically to a file.
+func (inv *invocation) backup(c *cli.Context) error {
+	path := c.Args().First()
+	if path == "-" {
+		if inv.OnTerminal() {
+			return misused(c.Command, "a backup is no text for a terminal: name a file, or another program (weave backup - | …)")
+		}
+		return inv.copyState(c.Context, inv.Stdout)
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600: it holds keys
+	if err != nil {
+		return fmt.Errorf("cannot write the backup: %w", err)
+	}
+	defer os.Remove(f.Name()) // no effect after the rename
+	defer f.Close()
+	if err := inv.copyState(c.Context, f); err != nil {
+		return err
+	}
+	if err := errors.Join(f.Sync(), os.Rename(f.Name(), path)); err != nil {
+		return fmt.Errorf("cannot write the backup: %w", err)
+	}
+	return nil
+}
+
+func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
+	err := inv.Client().Backup(ctx, w)
+	switch {
+	case launch.IsAbsent(err):
+		return console.Exit(console.CodeNotFound, "the daemon that runs is of a version without backups: 'weave stop', then try again")
+	case !errors.Is(err, api.ErrNotRunning), !inv.Dirs.Launched():
+		return err
+	}
+	return node.Backup(inv.Dirs.State, w)
+}
+
+// restore replaces the state by a backup. It changes nothing if the backup is invalid.
+func (inv *invocation) restore(c *cli.Context) error {
+	path := c.Args().First()
+	in, err := openInput(path)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	was, err := inv.Client().Format(c.Context, incarnationTemplate)
+	running := err == nil
+	if err != nil && !errors.Is(err, api.ErrNotRunning) {
+		return err
+	}
+	if err := inv.Dirs.Prepare(); err != nil {
+		return inv.Dirs.Explain(err)
+	}
+	if err := node.Restore(inv.Dirs.State, in); err != nil {
+		return fmt.Errorf("%s cannot be restored, and nothing was changed: %w", path, err)
+	}
+	if !running {
+		inv.Say("'weave launch --resume' goes on with this state.")
+		return nil
+	}
+	if err := inv.Client().Restart(c.Context); launch.IsAbsent(err) {
+		return errors.New("the daemon that runs is of a version that cannot change its state: 'weave stop' and launch this one, which goes on with the backup")
+	} else if err != nil {
+		return err
+	}
+	return inv.awaitRestored(c.Context, was)
+}
+
+// awaitRestored waits until a daemon with another incarnation than was is ready. It fails if that daemon finds a clone of itself in the
+// network.
+func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
+	defer cancel()
+	var met time.Time // when the daemon first had a connection
+	for wait.Sleep(ctx, launch.PollInterval) {
+		text, err := inv.Client().Format(ctx, incarnationTemplate+" {{.Ready}} {{len .Router.Targets}} {{len .Router.Connections}} {{.Router.CloneOf}}")
+		f := strings.SplitN(text, " ", 5)
+		switch {
+		case err != nil || len(f) < 5 || f[0] == was || f[1] != "true":
+		case strings.TrimSpace(f[4]) != "":
+			return console.Exit(console.CodeFailed, strings.TrimSpace(f[4]))
+		case f[2] == "0" && f[3] == "0": // no targets and no connections
+			return nil
+		case f[3] == "0":
+		case met.IsZero():
+			met = time.Now()
+		case time.Since(met) > cloneDetectionTime:
+			return nil
+		}
+	}
+	if !met.IsZero() || inv.Running(context.Background()) {
+		return nil
+	}
+	return console.Exit(console.CodeFailed, "the daemon has ended: 'weave log' says why, and 'weave launch --resume' goes on with the restored state")
+}

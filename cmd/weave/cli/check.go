@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/check"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node/config"
+)
+
+func (inv *invocation) checkVerb() *cli.Command {
+	return &cli.Command{
+		Name: "check", ArgsUsage: "[<peer> ...]", Usage: "find out what keeps weave from working here, and with other hosts",
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "json", Usage: "print findings as JSON"},
+			&cli.IntFlag{Name: "port", Usage: "`port` that launch is to get", Value: config.DefaultPort},
+			&cli.StringFlag{Name: "ipalloc-range", Usage: "`subnet` that launch is to get", Value: config.DefaultRange},
+			&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` to try with the peers", DefaultText: "$WEAVE_PASSWORD"},
+			&cli.StringFlag{Name: "password-file", Usage: "`file` with such passwords; - is standard input"},
+		},
+		Description: "Before or after launch. Nothing is changed. Only <peer>, or the hosts that this one connects to, are sent anything.",
+		Action:      inv.hostCheck,
+	}
+}
+
+// hostCheck prints the findings of `weave check` for this host and the named peers, one per line.
+func (inv *invocation) hostCheck(c *cli.Context) error {
+	asked, err := inv.asked(c)
+	if err != nil {
+		return err
+	}
+	var found []check.Finding
+	check.Run(c.Context, asked, func(f check.Finding) {
+		found = append(found, f)
+		if !c.Bool("json") {
+			_ = inv.Print(fmt.Sprintf("%-7s  %s: %s\n", f.Level, f.Topic, f.Text), nil) // the reader may have closed the pipe
+		}
+	})
+	if c.Bool("json") {
+		if err := inv.Print(fileutil.IndentedJSON(found), nil); err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(found, func(f check.Finding) bool { return f.Level == check.Problem }) {
+		return console.Exit(console.CodeFailed, "")
+	}
+	return nil
+}
+
+// asked returns what to check. If a daemon runs, its settings replace the flags, and its peers are the default hosts.
+func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
+	asked := check.Options{
+		Root: os.Geteuid() == 0, Port: c.Int("port"), Loopback: []string{launch.DefaultHTTP, launch.DefaultStatus}, Resolv: config.DefaultResolv,
+		Engines: map[string]string{},
+	}
+	if asked.Port < 1 || asked.Port > 65534 {
+		return asked, fmt.Errorf("invalid --port %d, should be 1 to 65534", asked.Port)
+	}
+	engines, err := config.ParseEngineFlags("auto", map[string]string{config.EngineDocker: dockerEndpoint()})
+	if err != nil {
+		return asked, err
+	}
+	for _, e := range config.Engines {
+		if path, local := strings.CutPrefix(engines.Endpoint(e.Name), "unix://"); local {
+			asked.Engines[e.Name] = path
+		}
+	}
+	subnet := c.String("ipalloc-range")
+	report, running := inv.Report(c.Context)
+	if running {
+		asked.Running, asked.Port, asked.Encrypted = true, report.Router.Port, report.Router.Encryption
+		if report.IPAM != nil {
+			subnet = report.IPAM.Range
+		}
+		if c.Int("port") != asked.Port {
+			inv.warnIdle(c, "while weave runs with another", "port")
+		}
+		if c.String("ipalloc-range") != subnet {
+			inv.warnIdle(c, "while weave runs with another", "ipalloc-range")
+		}
+	}
+	// A running daemon's passwords take precedence over the environment.
+	if !asked.Running || c.IsSet("password") || c.IsSet("password-file") {
+		if asked.Passwords, err = launchPasswords(c); err != nil {
+			return asked, err
+		}
+	}
+	if subnet != "" {
+		if asked.Range, err = netip.ParsePrefix(subnet); err != nil {
+			return asked, fmt.Errorf("invalid --ipalloc-range %q, should look like %s", subnet, config.DefaultRange)
+		}
+	}
+	names := c.Args().Slice()
+	if len(names) == 0 {
+		names = peersOf(report)
+	}
+	for _, name := range names {
+		host, port, err := api.ParseTarget(name)
+		if err != nil {
+			return asked, err
+		}
+		h := check.Host{Name: name, Host: host, Port: asked.Port, Path: pathTo(report, host)}
+		if port != "" {
+			h.Port, _ = strconv.Atoi(port) // ParseTarget has checked it
+		}
+		h.Target, h.Failure = slices.Contains(report.Router.Targets, name), failureOf(report, host, h.Port)
+		asked.Hosts = append(asked.Hosts, h)
+	}
+	return asked, nil
+}
+
+// peersOf returns the daemon's targets, and the discovered hosts that refuse its password.
+func peersOf(report api.Report) []string {
+	names := slices.Clone(report.Router.Targets)
+	for _, conn := range report.Router.Connections {
+		host, port, _ := api.ParseTarget(conn.Address)
+		named := slices.ContainsFunc(names, func(name string) bool {
+			h, p, _ := api.ParseTarget(name)
+			return h == host && cmp.Or(p, strconv.Itoa(report.Router.Port)) == port
+		})
+		if !named && check.Refused(conn.Info) {
+			names = append(names, conn.Address)
+		}
+	}
+	return names
+}
+
+// failureOf returns why the daemon's last attempt to connect to a host failed, or "".
+func failureOf(report api.Report, host string, port int) string {
+	for _, conn := range report.Router.Connections {
+		h, p, _ := api.ParseTarget(conn.Address)
+		if h == host && p == strconv.Itoa(port) && (conn.State == api.StateFailed || conn.State == api.StateRetrying) {
+			return conn.Info
+		}
+	}
+	return ""
+}
+
+// pathTo describes the path of frames to a host, or returns "" if the daemon is not connected to it.
+func pathTo(report api.Report, host string) string {
+	for _, conn := range report.Router.Connections {
+		at, _, _ := api.ParseTarget(conn.Address)
+		if conn.State != api.StateEstablished || conn.Path == nil || at != host && conn.Path.NickName != host && conn.Path.Name != host {
+			continue
+		}
+		p := conn.Path
+		text := fmt.Sprintf("frames go %s, %d bytes whole, %.3g ms there and back", map[string]string{"direct": "by UDP", "tcp": "by TCP"}[p.Kind], p.MTU, p.RTT)
+		if p.Kind == "relayed" {
+			text = "frames go by way of " + p.Via
+		}
+		if p.Reason != "" {
+			text += " (" + p.Reason + ")"
+		}
+		return text
+	}
+	return ""
+}

@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/launch"
+)
+
+// clientVerb returns the command that manages stock WireGuard clients.
+func (inv *invocation) clientVerb() *cli.Command {
+	expires := func(fallback string) cli.Flag {
+		return &cli.StringFlag{Name: "expires", Usage: "cut it off after this `time`, such as 12h, 30d, 2w or never", DefaultText: fallback}
+	}
+	return &cli.Command{
+		Name: "client", Usage: "let phones, laptops and routers join with a WireGuard app",
+		Description: "'add' prints a file for wg-quick, and on a terminal also its QR code: weave client add laptop > laptop.conf\n" +
+			"The private key in it is shown only once. Any host can change any client.",
+		Subcommands: []*cli.Command{
+			{
+				Name: "add", ArgsUsage: "<name>", Usage: "add a client and print its configuration", Action: inv.addClient,
+				Flags: []cli.Flag{
+					&cli.BoolFlag{Name: "exit", Usage: "send all its traffic through its host, not only that for the network"},
+					&cli.StringSliceFlag{Name: "route", Usage: "`subnet` of a site behind the client, which is its router"},
+					&cli.StringFlag{Name: "subnet", Usage: "`subnet` to take its address from", DefaultText: "the default subnet"},
+					expires("never"),
+					&cli.StringFlag{Name: "public-key", Usage: "public `key` of a client that keeps its private key", DefaultText: "a new pair"},
+					&cli.StringFlag{Name: "endpoint", Usage: "`host[:port]` at which it reaches this host", DefaultText: "this host's address and port"},
+					&cli.BoolFlag{Name: "no-dns", Usage: "leave the network's name server out of the configuration"},
+					&cli.BoolFlag{Name: "no-ipv6", Usage: "leave IPv6 out of the configuration, as a FRITZ!Box needs"},
+					&cli.BoolFlag{Name: "qr", Usage: "draw the QR code on standard error", DefaultText: "if standard output is a terminal"},
+					&cli.StringFlag{Name: "png", Usage: "write the QR code as an image to this new `file`"},
+					waitFlag(),
+				},
+			},
+			{
+				Name: "list", Aliases: []string{"ls"}, Usage: "list the clients, and where they are connected", Action: inv.listClients,
+				Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print them as JSON"}},
+			},
+			{
+				Name: "remove", Aliases: []string{"rm"}, ArgsUsage: "<client>", Usage: "cut a client off, and free its name and addresses",
+				Action: func(c *cli.Context) error { return withReason(inv.Client().RemoveClient(c.Context, c.Args().First())) },
+			},
+			{
+				Name: "disable", ArgsUsage: "<client>", Usage: "cut a client off until it is enabled",
+				Action: func(c *cli.Context) error { return withReason(inv.Client().DisableClient(c.Context, c.Args().First())) },
+			},
+			{
+				Name: "enable", ArgsUsage: "<client>", Usage: "let a disabled or expired client in again", Action: inv.enableClient,
+				Flags: []cli.Flag{expires("as before")},
+			},
+		},
+	}
+}
+
+func (inv *invocation) listClients(c *cli.Context) error {
+	list, err := inv.Client().ListClients(c.Context)
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		text, err := json.MarshalIndent(list, "", "    ")
+		return inv.Print(api.Visible(string(text))+"\n", err)
+	}
+	return inv.Print(api.RenderClients(list, time.Now()), nil)
+}
+
+func (inv *invocation) enableClient(c *cli.Context) error {
+	var lifetime *time.Duration
+	if c.IsSet("expires") {
+		d, err := api.ParseLifetime(c.String("expires"))
+		if err != nil {
+			return badOption(c, "expires", err)
+		}
+		lifetime = &d
+	}
+	return withReason(inv.Client().EnableClient(c.Context, c.Args().First(), lifetime))
+}
+
+// badOption returns the usage error for a flag whose value is invalid.
+func badOption(c *cli.Context, flag string, err error) error {
+	return misused(c.Command, dashed(flag)+": "+err.Error())
+}
+
+// withReason makes the daemon's text for a 404 visible. Weave Net's commands are silent then.
+func withReason(err error) error {
+	if e, ok := errors.AsType[*api.StatusError](err); ok && launch.IsAbsent(err) {
+		return console.Exit(console.CodeNotFound, e.Text)
+	}
+	return err
+}

@@ -1,0 +1,126 @@
+package clitest
+
+import (
+	"context"
+	"encoding/base64"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/wait"
+)
+
+// Clients is the daemon's side of `weave client`. Some names select its behaviour; see AddClient and RemoveClient.
+type Clients struct {
+	mu    sync.Mutex
+	list  []api.ClientStatus
+	Stall func() // called when a client named "late" has been added
+}
+
+// AddClient is the daemon's operation of that name.
+func (f *Clients) AddClient(ctx context.Context, req api.ClientRequest) (api.ClientConfig, error) {
+	addr, prefix := netip.MustParseAddr, netip.MustParsePrefix
+	cfg := api.ClientConfig{
+		Name: strings.ToLower(req.Name), Addresses: []netip.Addr{addr("10.32.0.5"), addr("fd00::5")}, DNS: addr("10.32.0.1"),
+		Domain: "weave.local", MTU: 1280, HostKey: [32]byte{9}, Endpoint: "192.0.2.1:6783", Port: 6783,
+		AllowedIPs: []netip.Prefix{prefix("10.32.0.0/12"), prefix("fd00::/64")},
+	}
+	switch cfg.Name {
+	case "waiting":
+		<-ctx.Done()
+		return cfg, ctx.Err()
+	case "nowhere", "stuck":
+		cfg.Endpoint = ""
+	case "six":
+		cfg.Endpoint = "[2001:db8::1]:6783"
+	case "home":
+		cfg.Endpoint, cfg.Warnings = "192.168.1.2:6783", []string{"no password"}
+	}
+	if f.change(cfg.Name, func(int) {}) == nil {
+		return cfg, api.BadRequest("there is a client " + cfg.Name + " already")
+	}
+	status := api.ClientStatus{
+		Name: cfg.Name, PublicKey: base64.StdEncoding.EncodeToString(req.PublicKey[:]), Addresses: cfg.Addresses, Routes: req.Routes,
+		Exit: req.Exit, State: api.ClientOffline, Expires: expiry(req.Lifetime),
+	}
+	f.mu.Lock()
+	f.list = append(f.list, status)
+	f.mu.Unlock()
+	if cfg.Name == "late" {
+		f.Stall()
+		<-ctx.Done()
+	}
+	return cfg, nil
+}
+
+func expiry(lifetime time.Duration) time.Time {
+	if lifetime == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(lifetime)
+}
+
+// change calls edit with the index of a client.
+func (f *Clients) change(name string, edit func(i int)) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	i := slices.IndexFunc(f.list, func(c api.ClientStatus) bool { return c.Name == name })
+	if i < 0 {
+		return &api.StatusError{Code: http.StatusNotFound, Text: "there is no client " + name}
+	}
+	edit(i)
+	return nil
+}
+
+// RemoveClient is the daemon's operation of that name.
+func (f *Clients) RemoveClient(_ context.Context, name string) error {
+	if name == "stuck" {
+		return api.BadRequest("the disk is full")
+	}
+	return f.change(name, func(i int) { f.list = slices.Delete(f.list, i, i+1) })
+}
+
+// DisableClient is the daemon's operation of that name.
+func (f *Clients) DisableClient(_ context.Context, name string) error {
+	return f.change(name, func(i int) { f.list[i].State = api.ClientDisabled })
+}
+
+// EnableClient is the daemon's operation of that name.
+func (f *Clients) EnableClient(_ context.Context, name string, lifetime *time.Duration) error {
+	return f.change(name, func(i int) {
+		if f.list[i].State = api.ClientOffline; lifetime != nil {
+			f.list[i].Expires = expiry(*lifetime)
+		}
+	})
+}
+
+// ListClients is the daemon's operation of that name.
+func (f *Clients) ListClients() []api.ClientStatus {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.list)
+}
+
+// ServeClients serves f to the commands that the test runs.
+func ServeClients(t *testing.T, f *Clients) {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "weave") // a socket's path is limited
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	t.Setenv("WEAVE_RUN_DIR", dir)
+	t.Setenv("WEAVE_STATE_DIR", dir)
+	s, err := api.Listen(api.Config{Socket: filepath.Join(dir, api.SocketName)}, api.Backends{Clients: f})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(wait.Alongside(t.Context(), func(ctx context.Context) { _ = s.Run(ctx) }))
+}

@@ -1,0 +1,26 @@
+package cli
+
+import (
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/addon"
+)
+
+func (inv *invocation) cniVerb() *cli.Command {
+	return &cli.Command{
+		Name: "setup-cni", Usage: "install weave's plugins for container runtimes that use CNI",
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "remove", Usage: "undo it"},
+			&cli.StringFlag{Name: "bin-dir", Usage: "put the plugins into this `directory`", Value: addon.CNIBinDir},
+			&cli.StringFlag{Name: "conf-dir", Usage: "write the network's configuration to this `directory`", Value: addon.CNIConfDir},
+			&cli.BoolFlag{Name: "copy", Usage: "copy the program, where the runtime does not see it: from a container"},
+		},
+		Action: func(c *cli.Context) error {
+			if c.Bool("remove") {
+				return addon.RemoveCNI(c.String("bin-dir"), c.String("conf-dir"))
+			}
+			return addon.SetUpCNI(inv.Streams, inv.Dirs, c.String("bin-dir"), c.String("conf-dir"), c.Bool("copy"))
+		},
+		Description: "These are containerd, CRI-O, Podman with its CNI backend, and Kubernetes with them.",
+	}
+}

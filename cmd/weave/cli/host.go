@@ -1,0 +1,232 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/wait"
+)
+
+func (inv *invocation) hostVerbs() []*cli.Command {
+	return []*cli.Command{
+		{
+			Name: "expose", ArgsUsage: "[<addr> ...]", Usage: "give this host addresses in the network and print them", Action: inv.expose,
+			Flags: []cli.Flag{
+				&cli.StringSliceFlag{Name: "publish", Usage: "forward a port of this host into the network, by a `mapping`"},
+				&cli.StringSliceFlag{Name: "import", Usage: "forward a port in the network to one of this host, by a `mapping`"},
+				&cli.StringSliceFlag{Name: "h", Usage: "full `name` to register for these addresses, such as gate.weave.local"},
+				&cli.BoolFlag{Name: "without-masquerade", Usage: "route packets in and out of the network without NAT"},
+				waitFlag(),
+			},
+		},
+		{
+			Name: "hide", ArgsUsage: "[<addr> ...]", Usage: "remove the addresses that 'weave expose' gave this host", Action: inv.hide,
+			Flags: []cli.Flag{
+				&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
+				&cli.StringSliceFlag{Name: "import", Usage: "the same of an imported `port`"},
+			},
+		},
+		{Name: "service", Usage: "forward ports into the network and out of it", Subcommands: inv.serviceSubcommands()},
+		{
+			Name: "proxy", ArgsUsage: "[<ip>:<port>]", Usage: "start a SOCKS5 and HTTP proxy into the network", Action: inv.hostProxy,
+			Flags:       []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "stop it"}},
+			Description: "It listens on " + defaultHostProxy + " by default.",
+		},
+		{
+			Name: "ping", ArgsUsage: "<name>|<ip>", Usage: "ping a container", Action: inv.ping,
+			Flags: []cli.Flag{&cli.IntFlag{Name: "c", Usage: "`number` of requests", Value: 4}},
+		},
+		{Name: "dial", ArgsUsage: "<name>|<ip> <port>", Usage: "check whether a TCP port in the network answers", Action: inv.dial},
+		{Name: "nc", ArgsUsage: "<name>|<ip> <port>", Usage: "connect standard input and output to a TCP port in the network", Action: inv.nc},
+	}
+}
+
+// exposeForm returns the form of an expose or hide request. All arguments must be addresses.
+func exposeForm(c *cli.Context) (url.Values, error) {
+	for _, arg := range c.Args().Slice() {
+		if !looksLikeAddress(arg) {
+			return nil, misused(c.Command, "'"+arg+"' is no address")
+		}
+	}
+	if err := checkAddresses(c, c.Args().Slice()); err != nil {
+		return nil, err
+	}
+	if len(c.StringSlice("h")) > 1 {
+		return nil, misused(c.Command, "one -h at a time")
+	}
+	form := url.Values{
+		"addr": c.Args().Slice(), "fqdn": c.StringSlice("h"), "publish": c.StringSlice("publish"), "import": c.StringSlice("import"),
+	}
+	if c.Bool("without-masquerade") {
+		form.Set("without-masquerade", "true")
+	}
+	return form, nil
+}
+
+func (inv *invocation) expose(c *cli.Context) error {
+	form, err := exposeForm(c)
+	if err != nil {
+		return err
+	}
+	text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.Client().Expose(ctx, form) })
+	if err := inv.Print(text, err); err != nil {
+		return err
+	}
+	if os.Geteuid() != 0 && !c.IsSet("publish") && !c.IsSet("import") {
+		inv.Say(exposedWithoutRoot)
+	}
+	return nil
+}
+
+// exposedWithoutRoot says from where a user's exposed address answers. It belongs to the daemon's own TCP/IP stack, not to the kernel's.
+const exposedWithoutRoot = "Without root, this address answers in the network's containers, but not on this host.\n" +
+	"Programs here reach containers through 'weave expose --publish 8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'."
+
+func (inv *invocation) hide(c *cli.Context) error {
+	form, err := exposeForm(c)
+	if err != nil {
+		return err
+	}
+	return inv.Print(inv.Client().Hide(c.Context, form))
+}
+
+// serviceSubcommands returns the subcommands of service. An export forwards a port of the host to containers. An import forwards a port of an
+// exposed address to targets outside the network.
+func (inv *invocation) serviceSubcommands() []*cli.Command {
+	return []*cli.Command{
+		{Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network", Action: inv.addService},
+		{Name: "import", ArgsUsage: "<imported> <host>:<port> ...", Usage: "forward a name in the network to targets outside", Action: inv.addService},
+		{Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service", Action: func(c *cli.Context) error {
+			return inv.Client().BindService(c.Context, c.Args().First(), c.Args().Tail())
+		}},
+		{Name: "remove", ArgsUsage: "<service> ...", Usage: "remove services", Action: func(c *cli.Context) error {
+			for _, text := range c.Args().Slice() {
+				if err := inv.Client().RemoveService(c.Context, text); err != nil {
+					return err
+				}
+			}
+			return nil
+		}},
+		{Name: "list", Usage: "list services, and which targets answer", Action: func(c *cli.Context) error {
+			return inv.Print(inv.Client().Services(c.Context))
+		}},
+	}
+}
+
+// addService adds an export or an import. The daemon tells them apart by their first argument: only an import has a name.
+func (inv *invocation) addService(c *cli.Context) error {
+	switch id, err := api.ParseServiceID(c.Args().First()); {
+	case err != nil:
+		return err
+	case c.Command.Name == "export" && id.Name != "":
+		return console.Exit(console.CodeFailed, "an export has a port of the host, [ADDRESS:]PORT, and not the name "+id.Name)
+	case c.Command.Name == "import" && id.Name == "":
+		return console.Exit(console.CodeFailed, "an import has a name, NAME[:PORT], and not only a port")
+	}
+	return inv.Client().AddService(c.Context, c.Args().First(), c.Args().Tail())
+}
+
+const (
+	defaultHostProxy = "127.0.0.1:1080" // the SOCKS port (RFC 1928)
+	pingInterval     = time.Second
+	pingTimeout      = 5 * time.Second
+)
+
+// hostProxy starts or stops the SOCKS5 and HTTP proxy through which the host's programs reach the network.
+func (inv *invocation) hostProxy(c *cli.Context) error {
+	at := defaultHostProxy
+	switch {
+	case c.Bool("off"):
+		if at = ""; c.NArg() > 0 {
+			inv.Warn("the address has no effect with --off, which stops the proxy wherever it listens")
+		}
+	case c.NArg() == 1:
+		at = c.Args().First()
+	}
+	text, err := inv.Client().HostProxy(c.Context, at)
+	if at == "" {
+		return err
+	}
+	return inv.Print(text, err)
+}
+
+// ping sends echo requests to a container through the daemon, like ping(8).
+func (inv *invocation) ping(c *cli.Context) error {
+	if c.Int("c") < 1 {
+		return misused(c.Command, "-c takes a number from 1")
+	}
+	lost := 0
+	for i := range c.Int("c") {
+		if i > 0 && !wait.Sleep(c.Context, pingInterval) {
+			return c.Context.Err()
+		}
+		ctx, cancel := context.WithTimeout(c.Context, pingTimeout)
+		text, err := inv.Client().Ping(ctx, c.Args().First())
+		late := ctx.Err() != nil && c.Context.Err() == nil
+		cancel()
+		if late {
+			lost++
+			continue
+		}
+		if err := inv.Print(text, err); err != nil {
+			return err
+		}
+	}
+	if lost > 0 {
+		return console.Exit(console.CodeFailed, fmt.Sprintf("%d of %d got no answer within %v", lost, c.Int("c"), pingTimeout))
+	}
+	return nil
+}
+
+// dial connects to a TCP port in the network and prints how long that took.
+func (inv *invocation) dial(c *cli.Context) error {
+	began := time.Now()
+	s, err := inv.stream(c)
+	if err != nil {
+		return err
+	}
+	took := time.Since(began)
+	return inv.Print(fmt.Sprintf("%s %.3f ms\n", s.To, float64(took)/float64(time.Millisecond)), s.Close())
+}
+
+// stream connects to the host and port that the command names.
+func (inv *invocation) stream(c *cli.Context) (*api.Stream, error) {
+	host, text := c.Args().Get(0), c.Args().Get(1)
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err != nil || port == 0 {
+		if _, err := strconv.ParseUint(host, 10, 16); err == nil {
+			return nil, suggestLine(c.Command, "the port comes last", []string{text, host})
+		}
+		return nil, misused(c.Command, "'"+text+"' is no port, should be 1 to 65535")
+	}
+	s, err := api.Dial(c.Context, inv.Dirs.SocketPath(), host, uint16(port))
+	if refused, ok := err.(*api.StatusError); ok {
+		return nil, console.Exit(console.CodeFailed, strings.TrimSpace(refused.Text))
+	}
+	return s, err
+}
+
+// nc connects standard input and output to a TCP port in the network.
+func (inv *invocation) nc(c *cli.Context) error {
+	s, err := inv.stream(c)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	go func() { // ends with the process at the latest: standard input may never end
+		_, _ = io.Copy(s, os.Stdin)
+		_ = s.CloseWrite()
+	}()
+	_, err = io.Copy(inv.Stdout, s)
+	return err
+}

@@ -1,0 +1,160 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/spelling"
+)
+
+// The functions here warn of options and variables that do not have the effect that they seem to have. They refuse nothing, because scripts
+// and units that start a daemon have them.
+
+// doubtfulFlags explains the flags in a line from normalize whose value is replaced by a later one, or is read as an octal number.
+func doubtfulFlags(v *cli.Command, line []string) (why []string) {
+	args := line[2:]
+	if sub := v.Command(args[0]); sub != nil {
+		v, args = sub, args[1:]
+	}
+	values := map[string]string{}
+	for ; args[0] != "--"; args = args[1:] {
+		name, value, complete := strings.Cut(strings.TrimLeft(args[0], "-"), "=")
+		f := findFlag(v.Flags, name)
+		if !takesValue(f) {
+			continue
+		}
+		if !complete {
+			args, value = args[1:], args[1]
+		}
+		_, repeats := f.(*cli.StringSliceFlag)
+		if earlier, given := values[name]; given && earlier != value && !repeats {
+			why = append(why, dashed(name)+" takes one value and is given several: only the last counts")
+		}
+		if values[name] = value; octal(f, value) != "" {
+			why = append(why, octal(f, value))
+		}
+	}
+	return slices.Compact(why)
+}
+
+// octal returns a warning if a leading zero changes the number that a flag gets, or "".
+func octal(f cli.Flag, value string) string {
+	_, number := f.(*cli.IntFlag)
+	read, err := strconv.ParseInt(value, 0, 64)
+	if meant, invalid := strconv.ParseInt(value, 10, 64); !number || err != nil || invalid != nil || read == meant {
+		return ""
+	}
+	return fmt.Sprintf("%s %s is octal for %d: leave out the leading 0", dashed(f.Names()[0]), value, read)
+}
+
+// warnIdle warns of those of the named options that are given. They have no effect under the condition, such as "with --no-dns".
+func (inv *invocation) warnIdle(c *cli.Context, condition string, names ...string) {
+	for _, name := range names {
+		if c.IsSet(name) {
+			inv.Warn("%v", inv.file.locate(fmt.Errorf("%s has no effect %s", dashed(name), condition)))
+		}
+	}
+}
+
+// prepareLaunch completes the options of launch and kube from the last launch and the configuration file, and warns of those that have no
+// effect.
+func (inv *invocation) prepareLaunch(c *cli.Context) error {
+	kube := c.Command.Name == "kube"
+	if !kube {
+		if err := inv.recallOptions(c); err != nil {
+			return err
+		}
+	}
+	for _, row := range launchOptions() {
+		if value := os.Getenv(row.env); value != "" && value == c.String(row.name()) {
+			inv.file.used = append(inv.file.used, setting{name: row.name(), value: value, variable: row.env})
+		}
+	}
+	if err := inv.readConfigFile(c); err != nil {
+		return err
+	}
+	if kube && c.IsSet("probe") { // the first process has warned
+		return nil
+	}
+	for _, one := range inv.file.used {
+		if why := octal(findFlag(c.Command.Flags, one.name), one.value); why != "" {
+			inv.Warn("%s: %s", inv.file.place(one), why)
+		}
+	}
+	for _, why := range ignoredVariables(os.Environ(), kube) {
+		inv.Warn("%s", why)
+	}
+	inv.warnIdleOptions(c, kube)
+	return nil
+}
+
+// warnIdleOptions warns of options for parts of the daemon that are off.
+func (inv *invocation) warnIdleOptions(c *cli.Context, kube bool) {
+	on := func(name string) bool { return c.Bool(name) && (!kube || c.IsSet(name)) }
+	if c.Bool("no-dns") || kube && !c.IsSet("no-dns") {
+		inv.warnIdle(c, "with --no-dns", "dns-domain", "dns-ttl", "dns-listen-address", "dns-upstream", "dns-fallback-timeout", "resolv-conf")
+	}
+	switch {
+	case !on("proxy"):
+		inv.warnIdle(c, "with --proxy=false", "H", "tls", "tlsverify", "tlscacert", "tlscert", "tlskey", "no-default-ipalloc", "rewrite-inspect")
+	case !c.Bool("tls") && !c.Bool("tlsverify"):
+		inv.warnIdle(c, "without --tls or --tlsverify", "tlscacert", "tlscert", "tlskey")
+	case !c.Bool("tlsverify"):
+		inv.warnIdle(c, "without --tlsverify", "tlscacert")
+	}
+	if !on("plugin") {
+		inv.warnIdle(c, "with --plugin=false", "plugin-socket", "plugin-mesh-socket")
+	}
+	switch {
+	case kube:
+		inv.warnIdle(c, "in 'weave kube', which has --kubeconfig and --node", "network-policies", "kubernetes-node")
+	case c.String("network-policies") == "":
+		inv.warnIdle(c, "without --network-policies", "kubernetes-node")
+	}
+}
+
+// ownVariables are the variables that users set for weave.
+var ownVariables = []string{
+	"WEAVE_PASSWORD", "WEAVE_JOIN", "WEAVE_PORT", "WEAVE_MTU", "WEAVE_NO_FASTDP", "WEAVE_HTTP_ADDR", "WEAVE_STATUS_ADDR", "WEAVE_STATE_DIR",
+	"WEAVE_RUN_DIR", "WEAVE_MULTICAST", "WEAVE_LAB", "WEAVE_CIDR", "WEAVE_WAIT",
+}
+
+// podVariables are the settings of Weave Net's pods that `weave kube` does not read, with the options that take their place.
+var podVariables = map[string]string{
+	"IPALLOC_RANGE": "--ipalloc-range", "IPALLOC_INIT": "--ipalloc-init", "CONN_LIMIT": "--conn-limit", "KUBE_PEERS": "--peer",
+	"EXTRA_ARGS": "its options",
+}
+
+// ignoredVariables explains the variables that seem meant for launch and do not do what they say. It leaves other WEAVE_ variables alone,
+// which may belong to scripts or to other programs.
+func ignoredVariables(environ []string, kube bool) (why []string) {
+	var rests []string
+	for _, name := range ownVariables {
+		rests = append(rests, strings.TrimPrefix(name, "WEAVE_"))
+	}
+	flags := launchFlags()
+	for _, variable := range slices.Sorted(slices.Values(environ)) {
+		name, value, _ := strings.Cut(variable, "=")
+		rest, ours := strings.CutPrefix(strings.ToUpper(name), "WEAVE_")
+		option := strings.ToLower(strings.ReplaceAll(rest, "_", "-"))
+		on, isSwitch := spelling.Switch(value)
+		switch best := spelling.Closest(rest, rests); {
+		case value == "":
+		case name == "WEAVE_NO_FASTDP" && isSwitch && !on:
+			why = append(why, fmt.Sprintf("%s turns the kernel path off, as any value does: unset the variable to use it", variable))
+		case kube && podVariables[name] != "":
+			why = append(why, fmt.Sprintf("the variable %s is ignored: add %s to the container's args", name, podVariables[name]))
+		case !ours || slices.Contains(ownVariables, name):
+		case findFlag(flags, option) != nil && !slices.Contains(rests, rest):
+			why = append(why, fmt.Sprintf("the variable %s is ignored: use %s", name, dashed(option)))
+		case best != "":
+			why = append(why, fmt.Sprintf("the variable %s is ignored: did you mean WEAVE_%s?", name, best))
+		}
+	}
+	return why
+}

@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"os"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/node/config"
+)
+
+func (inv *invocation) inviteVerb() *cli.Command {
+	return &cli.Command{
+		Name: "invite", ArgsUsage: "[<address> ...]", Usage: "print the command with which another host joins",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "for", Usage: "let in any number of hosts for this `time`, such as 2h", DefaultText: "one host, within a day"},
+			&cli.BoolFlag{Name: "cancel", Usage: "withdraw this host's invitations"},
+		},
+		Description: "<address> is where it finds this host, if not at its own. A network without a password gets one by this,\n" +
+			"and all its hosts leave the clear kernel path.",
+		Action: inv.invite,
+	}
+}
+
+// stepBackNote is printed when invite generates the network's password. A release without invitations needs a password that the user knows.
+const stepBackNote = "Nobody knows this password. Before a host goes back to a release without 'weave invite', add one of your own\n" +
+	"('weave password add --file FILE'), and launch that release with it."
+
+// invite prints the command with which another host joins. Nothing else goes to standard output, so that users can pass it on unchanged.
+func (inv *invocation) invite(c *cli.Context) error {
+	if c.Bool("cancel") {
+		if c.NArg() > 0 || c.IsSet("for") {
+			return misused(c.Command, "--cancel stands alone")
+		}
+		return inv.Client().CancelInvitations(c.Context)
+	}
+	first := inv.lacksPassword(c.Context)
+	text, err := inv.Client().Invite(c.Context, c.Args().Slice(), c.String("for"))
+	if err != nil {
+		return err
+	}
+	if first {
+		inv.Say(firstPasswordNote + "\n" + stepBackNote)
+	}
+	return inv.Print("weave launch --join "+quoted(strings.TrimSpace(text))+"\n", nil)
+}
+
+// quoted quotes an invitation for the shell if needed. zsh would expand the brackets of an IPv6 address as a file pattern.
+func quoted(invitation string) string {
+	if strings.Contains(invitation, "[") {
+		return "'" + invitation + "'"
+	}
+	return invitation
+}
+
+// launchInvitation returns the checked invitation from --join or WEAVE_JOIN, or "" if there is none.
+func launchInvitation(c *cli.Context, passwords []string) (string, error) {
+	text := c.String("join")
+	if !c.IsSet("join") {
+		text = os.Getenv("WEAVE_JOIN")
+	}
+	switch {
+	case text == "" && !c.IsSet("join"):
+		return "", nil
+	case len(passwords) > 0:
+		return "", misused(c.Command, "either --join or a password, not both: the invitation brings the password")
+	}
+	if err := config.CheckInvitation(text); err != nil {
+		return "", misused(c.Command, "--join: "+err.Error())
+	}
+	return text, nil
+}

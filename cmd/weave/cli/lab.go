@@ -1,0 +1,203 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/lab"
+	"weave.example/weave/internal/textfile"
+)
+
+const (
+	defaultLabNodes = 3
+	maxTopologyFile = 1 << 20 // bytes
+)
+
+// labVerb returns the command lab. It passes each fault to apply.
+func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.Command {
+	name := &cli.StringFlag{Name: "name", Usage: "`name` of the lab", DefaultText: "a random one to start; $WEAVE_LAB or the only lab to control"}
+	asJSON := &cli.BoolFlag{Name: "json", Usage: "print the status as JSON; at the start, once the lab is ready"}
+	start := under[cli.Flag]("Options to start a lab",
+		&cli.StringFlag{Name: "nodes", Usage: "`number` of nodes, n1 to nN, or their names with commas", DefaultText: "3, or none with --hosts"},
+		&cli.StringFlag{Name: "hosts", Usage: "`number` of nodes that run weave, h1 to hN, or their names"},
+		&cli.StringSliceFlag{Name: "nat", Usage: "put each of these `nodes` behind a NAT router that keeps ports"},
+		&cli.StringSliceFlag{Name: "symmetric-nat", Usage: "put each of these `nodes` behind one that chooses random ports"},
+		&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "read nodes, hosts and faults from a topology `file`"},
+		&cli.Uint64Flag{Name: "seed", Usage: "`number` that repeats the choices of loss and jitter", DefaultText: "a random one"},
+		&cli.StringFlag{Name: "pcap", Usage: "write what each node sends and receives into this `directory`"},
+	)
+	faults, faultFlags := faultVerbs(apply)
+	signal := func(sig unix.Signal) cli.ActionFunc {
+		return func(c *cli.Context) error { return labClient(c).Signal(c.Args().Slice(), sig) }
+	}
+	verbs := slices.Concat([]*cli.Command{{
+		Name: "exec", ArgsUsage: "<node> <program> ...", Usage: "run a program in a node",
+		Action: func(c *cli.Context) error {
+			return console.ExitWith(labClient(c).Exec(c.Args().First(), c.Args().Tail()))
+		},
+	}}, faults, []*cli.Command{
+		{Name: "kill", ArgsUsage: "<nodes> ...", Usage: "kill all processes of nodes", Action: signal(unix.SIGKILL)},
+		{Name: "pause", ArgsUsage: "<nodes> ...", Usage: "stop all processes of nodes", Action: signal(unix.SIGSTOP)},
+		{Name: "resume", ArgsUsage: "<nodes> ...", Usage: "let them go on", Action: signal(unix.SIGCONT)},
+		{Name: "status", Usage: "show nodes, faults and dropped frames", Flags: []cli.Flag{asJSON}, Action: inv.labStatus},
+	})
+	for _, v := range verbs {
+		v.Flags = append(v.Flags, name)
+	}
+	common := []cli.Flag{name, asJSON}
+	return &cli.Command{
+		Name: "lab", ArgsUsage: "[<program> ...]", Usage: "test a distributed system in a network with faults, without root",
+		UsageText: "weave lab [options] [-- <program> ...]\n       weave lab <command> [options] [arguments]",
+		Description: "The first form starts nodes, runs <program> in one more node named tester, removes everything, and exits with\n" +
+			"the program's code. Without <program> the lab lasts until it is interrupted. A lab needs no daemon.\n" +
+			"A fault applies between the groups that it names, or between one group and all other nodes.",
+		Flags: slices.Concat(common, start, faultFlags), Subcommands: verbs,
+		Action: func(c *cli.Context) error {
+			if i := slices.IndexFunc(faultFlags, func(f cli.Flag) bool { return c.IsSet(f.Names()[0]) }); i >= 0 {
+				return misused(c.Command, dashed(faultFlags[i].Names()[0])+" belongs to a fault: set it with 'weave lab link', cut or flap, or in a --file")
+			}
+			cfg, err := inv.labConfig(c)
+			if err != nil {
+				return err
+			}
+			return console.ExitWith(lab.Run(cfg, c.Args().Slice()))
+		},
+	}
+}
+
+func labClient(c *cli.Context) lab.Client {
+	return lab.Client{Lab: cmp.Or(c.String("name"), os.Getenv(lab.EnvLab))}
+}
+
+func applyToLab(c *cli.Context, f lab.Fault) error { return labClient(c).Apply(f) }
+
+func (inv *invocation) labStatus(c *cli.Context) error {
+	status, err := labClient(c).Status()
+	switch {
+	case err != nil:
+		return err
+	case c.Bool("json"):
+		return inv.Print(fileutil.IndentedJSON(status), nil)
+	}
+	return inv.Print(status.String(), nil)
+}
+
+// labConfig returns the lab that the options describe. They take precedence over the topology file.
+func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
+	var t lab.Topology
+	if c.IsSet("file") {
+		if t, err = readTopology(c.String("file")); err != nil {
+			return cfg, err
+		}
+	} else if !c.IsSet("hosts") {
+		t.Nodes.Count = defaultLabNodes
+	}
+	for option, names := range map[string]*lab.Names{"nodes": &t.Nodes, "hosts": &t.Hosts} {
+		if n, err := strconv.Atoi(c.String(option)); err == nil {
+			*names = lab.Names{Count: n}
+		} else if c.IsSet(option) {
+			*names = lab.Names{}
+			for name := range strings.SplitSeq(c.String(option), ",") {
+				names.List = append(names.List, lab.Entry{Text: name})
+			}
+		}
+	}
+	if cfg, err = t.Config(); err != nil {
+		return cfg, err
+	}
+	if len(cfg.Nodes) == 0 && c.IsSet("file") {
+		return cfg, fmt.Errorf("%s has no nodes or hosts: add a line such as \"nodes: 3\"", c.String("file"))
+	}
+	given := lab.Config{Nodes: slices.Clone(cfg.Nodes)} // the options may contradict the file, but not each other
+	for i := range given.Nodes {
+		given.Nodes[i].NAT = ""
+	}
+	for option, kind := range map[string]lab.NAT{"nat": lab.Cone, "symmetric-nat": lab.Symmetric} {
+		for _, list := range c.StringSlice(option) {
+			if err := given.SetNAT(list, kind); err != nil {
+				return cfg, fmt.Errorf("--%s: %w", option, err)
+			}
+		}
+	}
+	for i, n := range given.Nodes {
+		cfg.Nodes[i].NAT = cmp.Or(n.NAT, cfg.Nodes[i].NAT)
+	}
+	cfg.Name, cfg.Capture, cfg.JSON = cmp.Or(c.String("name"), fmt.Sprintf("%08x", rand.Uint32())), c.String("pcap"), c.Bool("json")
+	switch {
+	case c.IsSet("seed"):
+		cfg.Seed = c.Uint64("seed")
+	case t.Seed != nil:
+		cfg.Seed = *t.Seed
+	default:
+		cfg.Seed = uint64(rand.Uint32()) // short to type, and exact in every JSON parser
+	}
+	if err := cfg.Check(); err != nil {
+		return cfg, err
+	}
+	for _, line := range t.Faults {
+		f, err := inv.parseFault(c.Context, line)
+		if err != nil {
+			return cfg, line.Errorf("%q: %v", line.Text, err)
+		}
+		cfg.Faults = append(cfg.Faults, f)
+	}
+	if i, err := cfg.CheckFaults(); err != nil {
+		return cfg, t.Faults[i].Errorf("%q: %v", t.Faults[i].Text, err)
+	}
+	return cfg, nil
+}
+
+// parseFault parses a fault of a topology file, which is written as on the command line.
+func (inv *invocation) parseFault(ctx context.Context, entry lab.Entry) (fault lab.Fault, err error) {
+	words := strings.Fields(entry.Text)
+	known, _ := faultVerbs(nil)
+	if len(words) == 0 || !slices.ContainsFunc(known, func(v *cli.Command) bool { return v.Name == words[0] }) {
+		return fault, errors.New("a fault starts with cut, heal, link or flap")
+	}
+	v := inv.labVerb(func(c *cli.Context, f lab.Fault) error {
+		if fault = f; c.IsSet("name") {
+			return errors.New("the faults of a file apply to its own lab: leave out --name")
+		}
+		return nil
+	})
+	app := newApp([]*cli.Command{v}, io.Discard)
+	line, err := normalize(v, words)
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		return fault, errors.New("'weave lab --help' explains the options")
+	case err != nil:
+		return fault, err
+	}
+	for _, why := range doubtfulFlags(v, line) {
+		inv.Warn("%v", entry.Errorf("%s", why))
+	}
+	err = app.RunContext(ctx, line)
+	return fault, err
+}
+
+// readTopology reads a topology from a file, or from standard input for "-".
+func readTopology(path string) (t lab.Topology, err error) {
+	raw, err := readInput(path, maxTopologyFile)
+	if err != nil {
+		return t, err
+	}
+	text, err := textfile.Decode(raw)
+	if err != nil {
+		return t, fmt.Errorf("%s: %w", path, err)
+	}
+	return lab.ParseTopology(path, text)
+}

@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node/config"
+)
+
+func (inv *invocation) launchVerb() *cli.Command {
+	return &cli.Command{
+		Name: "launch", ArgsUsage: "[<peer> ...]", Usage: "start weave on this host and connect to peers", Flags: launchFlags(),
+		Description: "Prints the daemon's id. One peer that is already in the network is enough.\n" +
+			"With --runtime=podman it also sets Podman up; 'weave reset' takes that back.\n" +
+			"With a password the whole network leaves the clear kernel path: traffic is encrypted, which is slower.",
+		Before: inv.prepareLaunch, Action: inv.launch,
+	}
+}
+
+// launch starts the daemon, in the background unless --foreground is given.
+func (inv *invocation) launch(c *cli.Context) error { return inv.Dirs.Explain(inv.start(c)) }
+
+func (inv *invocation) start(c *cli.Context) error {
+	if err := inv.MakeWay(c.Context, isService(c)); err != nil { // before readOptions, which would wait for the running daemon's port
+		return err
+	}
+	opts, err := readOptions(c, inv.Dirs)
+	if err != nil {
+		return inv.file.locate(err)
+	}
+	opts.Node.Doubts = append(opts.Node.Doubts, inv.file.doubts()...)
+	given := inv.givenOptions(c, opts.Node)
+	if c.Bool("foreground") {
+		if isService(c) {
+			inv.AwaitAddress(c.Context, opts.Node.Host)
+		}
+		opts.Node.Restarted, opts.Inherited = inv.file.continued, inv.file.inherited
+		if !inv.file.inherited {
+			opts.Given = &given
+		}
+		if err := inv.checkHost(c, opts); err != nil {
+			return err
+		}
+		if c.IsSet("password") && !inv.file.has("password") {
+			inv.Warn("every user of this machine can read the password on the command line (ps) while weave runs: use --password-file FILE")
+		}
+		return inv.Foreground(opts)
+	}
+	return inv.Background(c.Context, opts, given, func(out console.Streams) error {
+		early := *inv
+		early.Streams = out
+		return early.checkHost(c, opts)
+	})
+}
+
+// isService reports whether a service manager runs this launch.
+func isService(c *cli.Context) bool { return c.Bool("foreground") && os.Getenv("NOTIFY_SOCKET") != "" }
+
+// checkHost warns of options and settings of the host that may not work as the user expects, and creates the directories.
+func (inv *invocation) checkHost(c *cli.Context, opts launch.Options) error {
+	for _, address := range opts.Node.Proxy.Open() {
+		inv.Warn("whoever reaches %s can be root on this host: let the proxy ask for certificates (--tlsverify), or listen elsewhere (-H)", address)
+	}
+	for _, row := range launchOptions() {
+		if row.ignored != "" && c.IsSet(row.name()) {
+			inv.Warn("--%s is ignored: %s", row.name(), row.ignored)
+		}
+	}
+	for _, problem := range launch.Unresolved(c.Context, opts.Node.Peers) {
+		inv.Warn("%v; weave starts, and tries it again and again", problem)
+	}
+	if err := inv.checkRange(c, opts.Node.Addresses); err != nil {
+		return err
+	}
+	return inv.CheckHost(c.Context, opts.Node)
+}
+
+// checkRange checks that the range overlaps no route of the host, which could not reach both. An overlap is an error for the default range,
+// and a warning for a range that the user chose.
+func (inv *invocation) checkRange(c *cli.Context, cfg config.AddressConfig) error {
+	if !cfg.Range.IsValid() {
+		return nil
+	}
+	route, err := config.OverlappingRoute(cfg.Range)
+	switch {
+	case err != nil:
+		inv.Warn("cannot compare --ipalloc-range with the host's routes: %v", err)
+	case route == "":
+	case c.IsSet("ipalloc-range"):
+		inv.Warn("Specified --ipalloc-range %s overlaps with existing route on host.\n"+
+			"Unless this is deliberate, you must pick another range and set it on all hosts.", cfg.Range)
+	default:
+		return console.Exit(console.CodeFailed, fmt.Sprintf("Network %s overlaps with existing route %s on host.\n"+
+			"ERROR: Default --ipalloc-range %s overlaps with existing route on host.\n"+
+			"You must pick another range and set it on all hosts.", cfg.Range, route, cfg.Range))
+	}
+	return nil
+}
+
+// chooseListeners moves a read-only listener next to the daemon's port if it has its default address and that is taken.
+func chooseListeners(c *cli.Context, cfg *config.Config) {
+	for _, l := range []struct {
+		flag, usual string
+		addr        *string
+		port        int
+	}{
+		{"http-addr", launch.DefaultHTTP, &cfg.Listeners.HTTP, cfg.Port + 1}, {"status-addr", launch.DefaultStatus, &cfg.Listeners.Status, cfg.Port - 1},
+	} {
+		usual := netip.MustParseAddrPort(l.usual)
+		if !c.IsSet(l.flag) && *l.addr == l.usual && !launch.PortFree(c.Context, usual.Addr(), int(usual.Port())) {
+			*l.addr = netip.AddrPortFrom(usual.Addr(), uint16(l.port)).String()
+		}
+	}
+}

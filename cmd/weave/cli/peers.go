@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/launch"
+)
+
+func (inv *invocation) peerVerbs() []*cli.Command {
+	return []*cli.Command{
+		{
+			Name: "connect", ArgsUsage: "[<peer> ...]", Usage: "connect to more peers", Action: inv.connect,
+			Flags: []cli.Flag{&cli.BoolFlag{Name: "replace", Usage: "replace the list of peers"}},
+		},
+		inv.inviteVerb(),
+		{Name: "forget", ArgsUsage: "<peer> ...", Usage: "stop dialling peers", Action: inv.forget},
+		{
+			Name: "rmpeer", ArgsUsage: "<peer-id> ...", Usage: "take over the addresses of dead peers", Flags: []cli.Flag{waitFlag()},
+			Description: "Do not remove a peer that is alive but cut off: both sides would allocate the same addresses.", Action: inv.rmpeer,
+		},
+		{
+			Name: "expel", ArgsUsage: "<peer-id> ...", Usage: "cut hosts off from the network, and take over their addresses", Flags: []cli.Flag{waitFlag()},
+			Description: "All hosts refuse them until 'weave admit'. Whoever knows the password can join with a new key: change it as well.", Action: inv.expel,
+		},
+		{Name: "admit", ArgsUsage: "<peer-id> ...", Usage: "let in hosts that were expelled, or reinstalled under their old name", Action: inv.admit},
+		{Name: "prime", Usage: "wait until the peers have divided the address range", Flags: []cli.Flag{waitFlag()}, Action: inv.prime},
+		{
+			Name: "ipam", Usage: "check how the peers divide the address range",
+			Flags:       []cli.Flag{&cli.BoolFlag{Name: "repair", Usage: "settle disagreements first"}},
+			Subcommands: []*cli.Command{{Name: "check", Usage: "show the shares, and what is wrong with them", Action: inv.checkSpace}},
+		},
+		inv.passwordVerb(),
+	}
+}
+
+func (inv *invocation) connect(c *cli.Context) error {
+	replace := c.Bool("replace")
+	if c.NArg() == 0 && !replace {
+		return misused(c.Command, "<peer> is missing")
+	}
+	return inv.Client().Connect(c.Context, c.Args().Slice(), replace)
+}
+
+func (inv *invocation) forget(c *cli.Context) error {
+	return inv.Client().Forget(c.Context, c.Args().Slice())
+}
+
+// expel cuts hosts off from the network, names their clients, and then takes over their address ranges.
+func (inv *invocation) expel(c *cli.Context) error {
+	for _, peer := range c.Args().Slice() {
+		name, err := inv.Client().Expel(c.Context, peer)
+		if err != nil {
+			return err
+		}
+		name = strings.TrimSpace(name)
+		inv.warnOfClients(c.Context, peer, name)
+		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.Client().RemovePeer(ctx, name) })
+		if err != nil && !launch.IsAbsent(err) { // absent: this daemon does not allocate addresses
+			_, message := inv.outcome(err)
+			return console.Exit(console.CodeFailed, fmt.Sprintf("%s is expelled, but its addresses are not taken over: %s\nTry 'weave rmpeer %s'", peer, message, name))
+		}
+		if err := inv.Print(text, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// warnOfClients lists the clients that an expelled host added. They stay in the network, and that host may have their keys. peer is the
+// host as the user typed it, and name its peer name.
+func (inv *invocation) warnOfClients(ctx context.Context, peer, name string) {
+	all, err := inv.Client().ListClients(ctx)
+	if err != nil && !launch.IsAbsent(err) { // absent: the daemon's release has no clients
+		inv.Warn("cannot list the clients that %s added (%v): see 'weave client list --json'", peer, err)
+	}
+	var commands strings.Builder
+	for _, client := range all {
+		if client.AddedBy == name {
+			commands.WriteString("\n  weave client remove " + client.Name)
+		}
+	}
+	if commands.Len() > 0 {
+		inv.Warn("the clients that %s added stay in the network, and it may have their keys. To remove them:%s", peer, &commands)
+	}
+}
+
+func (inv *invocation) admit(c *cli.Context) error {
+	for _, peer := range c.Args().Slice() {
+		if _, err := inv.Client().Admit(c.Context, peer); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prime waits until the peers have agreed on how to divide the address range.
+func (inv *invocation) prime(c *cli.Context) error {
+	return inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return "", inv.Client().Prime(ctx) }))
+}
+
+// rmpeer takes over the address ranges of dead peers. After a failure it continues with the next peer.
+func (inv *invocation) rmpeer(c *cli.Context) error {
+	var result error
+	for _, peer := range c.Args().Slice() {
+		err := inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.Client().RemovePeer(ctx, peer) }))
+		if code, message := inv.outcome(err); code == console.CodeFailed {
+			inv.Say(message)
+			result = console.Exit(console.CodeFailed, "")
+		} else if err != nil {
+			return err
+		}
+	}
+	return result
+}
+
+// checkSpace prints how the address range is divided and any inconsistencies. With --repair it repairs them first.
+func (inv *invocation) checkSpace(c *cli.Context) error {
+	if c.Bool("repair") {
+		if err := inv.Print(inv.Client().Repair(c.Context)); err != nil {
+			return err
+		}
+	}
+	text, err := inv.Client().Check(c.Context)
+	if launch.IsAbsent(err) {
+		return console.Exit(console.CodeFailed, "weave was launched with --ipalloc-range \"\": addresses are not allocated here")
+	}
+	return inv.Print(text, err)
+}

@@ -1,0 +1,45 @@
+package cli
+
+import (
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/podman"
+)
+
+// podmanVerbs returns the command that sets Podman up, and those that Podman then runs.
+func (inv *invocation) podmanVerbs() []*cli.Command {
+	return []*cli.Command{
+		{
+			Name: "setup-podman", Usage: "make Podman attach its containers, and know networks of weave",
+			Action: func(c *cli.Context) error {
+				setup := podman.Setup{Streams: inv.Streams, Dirs: &inv.Dirs}
+				if c.Bool("remove") {
+					return setup.Remove(c.Context, c.String("hooks-dir"))
+				}
+				return setup.Install(c.Context, c.String("hooks-dir"), c.Bool("all"))
+			},
+			Flags: []cli.Flag{
+				allFlag(), &cli.BoolFlag{Name: "remove", Usage: "undo it"},
+				&cli.StringFlag{Name: "hooks-dir", Usage: "write to this `directory`", DefaultText: "where Podman looks"},
+			},
+		},
+		{
+			Name: "oci-hook", Hidden: true, Usage: "what Podman runs",
+			Action: func(c *cli.Context) error {
+				return podman.RunHook(c.Context, inv.Streams, inv.Dirs, c.String("stage"), c.Bool("all"))
+			},
+			Flags: []cli.Flag{allFlag(), &cli.StringFlag{Name: "stage", Usage: "`when` it runs"}},
+		},
+		{
+			Name: podman.PluginVerb, Hidden: true, Usage: "what Podman runs for networks", ArgsUsage: "<command> [<namespace>]",
+			Action: func(c *cli.Context) error {
+				return podman.RunPlugin(c.Context, inv.Streams, inv.Dirs, c.Args().Slice())
+			},
+		},
+	}
+}
+
+// allFlag returns the flag that setup-podman and oci-hook share.
+func allFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "all", Usage: "all containers, not only those that ask for it"}
+}

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/wait"
+)
+
+const (
+	// progressDelay is how long a command waits silently. Then it prints what it waits for, and again whenever that changes.
+	progressDelay    = 3 * time.Second
+	progressInterval = time.Second
+)
+
+// waitFlag returns the flag that limits how long a command waits for other peers.
+func waitFlag() cli.Flag {
+	return &cli.DurationFlag{Name: "wait", Usage: "give up after this `time`, such as 30s", DefaultText: "never"}
+}
+
+// callWithProgress makes a call that may wait for other peers, within the limit of --wait. After progressDelay it prints the reason for
+// waiting to stderr.
+func (inv *invocation) callWithProgress(c *cli.Context, call func(context.Context) (string, error)) (string, error) {
+	limit := c.Duration("wait")
+	if limit < 0 {
+		return "", fmt.Errorf("invalid --wait %v, should be 0 (for ever) or more", limit)
+	}
+	ctx, cancel := context.WithCancel(c.Context)
+	if limit > 0 {
+		ctx, cancel = context.WithTimeout(c.Context, limit)
+	}
+	defer cancel()
+	stop := wait.Alongside(ctx, func(ctx context.Context) {
+		reason := ""
+		for pause := progressDelay; wait.Sleep(ctx, pause); pause = progressInterval {
+			if now := inv.WaitReason(ctx); now != reason && ctx.Err() == nil {
+				reason = now
+				inv.Say("waiting" + reason)
+			}
+		}
+	})
+	text, err := call(ctx)
+	stop()
+	if limit > 0 && ctx.Err() != nil && errors.Is(err, context.DeadlineExceeded) {
+		return "", console.Exit(console.CodeFailed, fmt.Sprintf("gave up after %v%s", limit, inv.WaitReason(c.Context)))
+	}
+	return text, err
+}

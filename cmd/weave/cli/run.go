@@ -1,0 +1,127 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/run"
+	"weave.example/weave/internal/wait"
+)
+
+func (inv *invocation) runVerb() *cli.Command {
+	return &cli.Command{
+		Name: "run", ArgsUsage: "<program> ...", UsageText: "weave run [options] -- <program> ...",
+		Usage: "run a program of this host with an address and a name in the network",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "name", Usage: "`name` to register; without a dot it is one of the domain", DefaultText: "the program's, with a number"},
+			&cli.StringSliceFlag{Name: "p", Aliases: []string{"publish"}, Usage: "publish a `port` on this host: [IP:]port[:port of the program][/udp]"},
+			&cli.StringSliceFlag{Name: "addr", Usage: "`addr` to use instead of a free one of the default subnet"},
+			waitFlag(),
+		},
+		Description: "The program keeps your files, user and terminal, and reaches what this host reaches.\nSignals and the exit code pass through.",
+		Action:      inv.runProgram,
+	}
+}
+
+// isOldRun reports whether the arguments of run are those of Weave Net's removed command, which ran a container.
+func isOldRun(args []string) bool {
+	return !slices.Contains(args, "--") && (len(args) != 1 || !isHelpFlag(args[0]))
+}
+
+func (inv *invocation) runProgram(c *cli.Context) error {
+	name := cmp.Or(c.String("name"), defaultName(c.Args().First()))
+	cfg := run.Config{Hostname: strings.Split(name, ".")[0]}
+	if !hostLabel.MatchString(cfg.Hostname) {
+		return misused(c.Command, fmt.Sprintf("invalid --name %q, should be up to 63 letters, digits and dashes", name))
+	}
+	for _, text := range c.StringSlice("p") {
+		port, err := run.ParsePort(text)
+		if err != nil {
+			return misused(c.Command, err.Error())
+		}
+		cfg.Ports = append(cfg.Ports, port)
+	}
+	if _, err := api.ParseAddresses(c.StringSlice("addr")); err != nil {
+		return misused(c.Command, err.Error())
+	}
+	if _, err := inv.Client().Instance(c.Context); err != nil {
+		return err
+	}
+	server, domain, err := inv.nameServer(c.Context)
+	if err != nil {
+		return err
+	}
+	form := url.Values{"addr": c.StringSlice("addr")}
+	if domain == "" {
+		inv.Warn("weave serves no names here (--no-dns): the program has none, and cannot use a name server on this host's loopback")
+	} else {
+		form.Set("name", name)
+		hosts, _ := os.ReadFile(config.DefaultResolv) // without it there are no further domains
+		cfg.ResolvConf = resolvConf(server.Addr(), domain, string(hosts))
+	}
+	return console.ExitWith(run.Run(cfg, runNetwork{inv, c, form}, c.Args().Slice()))
+}
+
+var hostLabel = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
+
+// defaultName returns a name such as python3-4711. The number keeps two runs of one program apart.
+func defaultName(program string) string {
+	base := regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(filepath.Base(program)), "-")
+	return fmt.Sprintf("%s-%d", cmp.Or(strings.Trim(base[:min(len(base), 40)], "-"), "run"), os.Getpid())
+}
+
+// resolvConf returns a resolv.conf for weave's name server. It searches weave's domain, and then those in the host's file.
+func resolvConf(server netip.Addr, domain, hosts string) string {
+	var searched []string
+	for line := range strings.Lines(hosts) {
+		if f := strings.Fields(line); len(f) > 1 && (f[0] == "search" || f[0] == "domain") {
+			searched = f[1:] // the last line counts
+		}
+	}
+	return fmt.Sprintf("nameserver %s\nsearch %s\n", server, strings.Join(append([]string{strings.TrimSuffix(domain, ".")}, searched...), " "))
+}
+
+// runNetwork implements run.Network with the daemon's API.
+type runNetwork struct {
+	inv  *invocation
+	c    *cli.Context
+	form url.Values
+}
+
+func (n runNetwork) Attach(target string) (addrs []netip.Addr, err error) {
+	var stop context.CancelFunc
+	n.c.Context, stop = wait.Interruptible(n.c.Context)
+	defer stop()
+	n.form.Set("target", target)
+	text, err := n.inv.callWithProgress(n.c, func(ctx context.Context) (string, error) { return n.inv.Client().AttachWith(ctx, n.form) })
+	if n.c.Err() != nil {
+		return nil, console.Exit(console.CodeFailed, "interrupted")
+	}
+	for word := range strings.FieldsSeq(text) {
+		if addr, err := netip.ParseAddr(word); err == nil {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs, err
+}
+
+// Detach releases the name and the addresses at once. If that fails, the daemon does it when it finds the namespace gone.
+func (n runNetwork) Detach(target string) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	_, _ = n.inv.Client().Detach(ctx, target, n.form["addr"])
+}

@@ -1,0 +1,185 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/wait"
+)
+
+func (inv *invocation) statusVerb() *cli.Command {
+	return &cli.Command{
+		Name: "status", ArgsUsage: "[targets|connections|peers|dns|ipam|networks]", Usage: "show a summary, or one part in detail", Action: inv.status,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "all-hosts", Usage: "ask every host; the summary is one row per host"},
+			&cli.BoolFlag{Name: "json", Usage: "print JSON; with --watch, one value per line"},
+			&cli.BoolFlag{Name: "watch", Usage: "show each change until Ctrl-C"},
+		},
+	}
+}
+
+func (inv *invocation) psVerb() *cli.Command {
+	return &cli.Command{
+		Name: "ps", ArgsUsage: "[<target> ...]", Usage: "list attached containers with their MAC and IP addresses", Action: inv.ps,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "all-hosts", Usage: "list those of every host; <target> may also be an address, or end in @HOST"},
+			&cli.BoolFlag{Name: "json", Usage: "print JSON"},
+		},
+	}
+}
+
+// status prints the daemon's status. The summary has an empty line before and after it. Every failure has exit code 1.
+func (inv *invocation) status(c *cli.Context) error {
+	sub := strings.Join(c.Args().Slice(), " ")
+	if c.Bool("all-hosts") || c.Bool("json") || c.Bool("watch") {
+		if !api.IsStatusPart(sub) {
+			return invalidPart(c, sub)
+		}
+		if code, message := inv.outcome(inv.statusWithOptions(c, sub)); code != 0 {
+			return console.Exit(console.CodeFailed, message)
+		}
+		return nil
+	}
+	fetch := func() (string, error) { return inv.Client().Status(c.Context, sub) }
+	if sub == "connections" && inv.OnTerminal() {
+		fetch = func() (string, error) { return inv.Client().ConnectionTable(c.Context) }
+	}
+	text, err := fetch()
+	if err == nil {
+		if sub == "" {
+			text = "\n" + text + "\n"
+		}
+		return inv.Print(text, nil)
+	}
+	code, message := inv.outcome(err)
+	if code == console.CodeNotFound && sub != "" && sub != "networks" { // a 404 for networks means an older daemon, not a wrong subcommand
+		return invalidPart(c, sub)
+	}
+	return console.Exit(console.CodeFailed, message)
+}
+
+func invalidPart(c *cli.Context, part string) error {
+	return usageError("Invalid 'weave status' sub-command: "+part, synopsis(c.Command))
+}
+
+// statusWithOptions prints a part of the status, of one host or of all, once or at each change.
+func (inv *invocation) statusWithOptions(c *cli.Context, part string) error {
+	s := statusQuery{client: inv.Client(), PartRequest: api.PartRequest{Part: part, Form: api.FormText}, allHosts: c.Bool("all-hosts")}
+	switch {
+	case c.Bool("json"):
+		s.Form, s.indent = api.FormJSON, inv.OnTerminal() || !c.Bool("watch")
+	case inv.OnTerminal():
+		s.Form = api.FormTable
+	}
+	if c.Bool("watch") {
+		return inv.watchStatus(c.Context, s)
+	}
+	text, _, err := s.fetch(c.Context)
+	return inv.Print(text, err)
+}
+
+// A statusQuery is what the user asked `weave status` for.
+type statusQuery struct {
+	client *api.Client
+	api.PartRequest
+	allHosts bool
+	indent   bool // JSON
+}
+
+// fetch returns the output, and the number of hosts that were asked.
+func (s statusQuery) fetch(ctx context.Context) (text string, hosts int, err error) {
+	switch {
+	case !s.allHosts:
+		if text, err = s.client.Part(ctx, s.PartRequest); s.Form == api.FormJSON {
+			text = s.json(json.RawMessage(text))
+		}
+		return text, 1, err
+	case s.Part == "":
+		survey, err := s.client.Survey(ctx, false)
+		return s.summaries(survey), len(survey.Hosts), err
+	}
+	parts, err := s.client.Parts(ctx, s.PartRequest)
+	if s.Form == api.FormJSON {
+		return s.json(parts), len(parts), err
+	}
+	return api.RenderParts(parts, s.Form), len(parts), err
+}
+
+// follow calls show with the output again and again, until ctx ends or the daemon fails to answer.
+func (s statusQuery) follow(ctx context.Context, show func(string)) error {
+	if s.allHosts && s.Part == "" {
+		complete := false
+		return s.client.WatchSurvey(ctx, func(survey api.Survey) error {
+			if complete = complete || !slices.ContainsFunc(survey.Hosts, api.Host.Awaited); complete {
+				show(s.summaries(survey))
+			}
+			return nil
+		})
+	}
+	for {
+		text, hosts, err := s.fetch(ctx)
+		if err != nil {
+			return err
+		}
+		show(text)
+		if !wait.Sleep(ctx, api.SurveyInterval(hosts)) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (s statusQuery) summaries(survey api.Survey) string {
+	if s.Form == api.FormJSON {
+		return s.json(survey.Summaries())
+	}
+	return api.RenderHosts(survey.Summaries())
+}
+
+func (s statusQuery) json(v any) string {
+	if s.indent {
+		return fileutil.IndentedJSON(v)
+	}
+	text, _ := json.Marshal(v) // plain data
+	return string(text) + "\n"
+}
+
+// ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. An unknown name is only a warning.
+func (inv *invocation) ps(c *cli.Context) error {
+	if c.Bool("all-hosts") || c.Bool("json") {
+		return inv.psFromSurvey(c)
+	}
+	text, err := inv.Client().Containers(c.Context, c.Args().Slice(), inv.OnTerminal())
+	if code, _ := inv.outcome(err); code == console.CodeNoDaemon && !inv.Dirs.Launched() && inv.OtherDaemonHint() == "" {
+		return nil
+	}
+	return inv.Print(text, err)
+}
+
+// psFromSurvey lists the containers of all hosts, or those of this one as JSON. It treats unknown names as ps does.
+func (inv *invocation) psFromSurvey(c *cli.Context) error {
+	survey, err := inv.Client().Survey(c.Context, false)
+	if err != nil {
+		return err
+	}
+	if !c.Bool("all-hosts") {
+		survey.Hosts = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Name != survey.Self })
+	}
+	list, unknown := survey.ListContainers(c.Args().Slice())
+	text := api.RenderHostContainers(list)
+	if c.Bool("json") {
+		text = fileutil.IndentedJSON(list)
+	}
+	err = inv.Print(text, nil)
+	for _, name := range unknown {
+		_, why := survey.FindContainer(name)
+		inv.Warn("%v", why)
+	}
+	return err
+}

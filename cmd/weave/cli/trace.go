@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"encoding/json"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+)
+
+func (inv *invocation) traceVerb() *cli.Command {
+	return &cli.Command{
+		Name: "trace", ArgsUsage: "<from> <to> [<port>]", Usage: "explain what happens to a packet between two containers", Action: inv.trace,
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the steps and the verdict as JSON"}},
+		Description: "<from> is a container on any host. <to> is a container, a name or an address.\n" +
+			"<port> is 80, udp/53 or icmp, for example; the default is icmp. The exit code is 2 unless the packet arrives.",
+	}
+}
+
+// trace prints the way of a packet. A packet that does not arrive has its own exit code.
+func (inv *invocation) trace(c *cli.Context) error {
+	t, err := inv.Client().Trace(c.Context, c.Args().Get(0), c.Args().Get(1), c.Args().Get(2))
+	if err != nil {
+		return err
+	}
+	text := t.String()
+	if c.Bool("json") {
+		encoded, _ := json.MarshalIndent(t, "", "    ") // plain data
+		text = api.Visible(string(encoded)) + "\n"
+	}
+	if err := inv.Print(text, nil); err != nil || t.Verdict.Arrives {
+		return err
+	}
+	return console.Exit(console.CodeDenied, "")
+}

@@ -1,0 +1,315 @@
+package addon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"weave.example/weave/internal/check"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime/kubernetes/client"
+	"weave.example/weave/runtime/sandbox"
+)
+
+const (
+	// retryDelay is the least time between two starts after a failure. Meanwhile the probe reports the failure to the kubelet.
+	retryDelay = 30 * time.Second
+	// podsTimeout limits the wait for pods that are deleted together with the add-on. Their grace period is usually 30 seconds, and the
+	// manifest gives the add-on a longer one.
+	podsTimeout    = 40 * time.Second
+	podsSettleTime = 2 * time.Second // after the last pod is gone, for the container runtime to finish
+)
+
+// A Pod is one run of `weave kube`: the daemon of a node, and everything that runs beside it.
+type Pod struct {
+	Host       *launch.Host
+	Node, Name string  // of the node and of this pod
+	Kubeconfig string  // the file that leads to the API server; "" selects the pod's service account
+	Secret     string  // the file with the network's passwords
+	Range      *string // the value of --ipalloc-range; nil lets the cluster decide
+	NoV6       bool    // the cluster does not decide on the IPv6 range
+	Log        *slog.Logger
+	// Options returns the daemon's options, with a plan and passwords filled in.
+	Options func(plan Plan, passwords []string) (launch.Options, error)
+
+	probe   *Probe
+	api     client.Config
+	cluster *Cluster
+	removal *Removal
+	memory  Cache
+	planner *Planner
+
+	part      netip.Prefix // this node's part of the range; invalid if the cluster assigns none
+	v6        netip.Prefix // see Plan.V6
+	installed bool
+	fresh     bool // weave's bridge did not exist at the start
+	peers     int  // number of other nodes
+}
+
+// ProbeSocket returns the socket on which a Pod answers QueryProbe. It is private to the pod's container.
+func ProbeSocket() string { return filepath.Join(os.TempDir(), "weave-kube.sock") }
+
+// Run serves the node until ctx ends or a signal arrives. If the add-on was deleted, it then removes weave from the node. After a failure
+// or a change of the plan it executes the program again, and does not return.
+func (p *Pod) Run(ctx context.Context) error {
+	ctx, stop := wait.Interruptible(ctx)
+	defer stop()
+	began := time.Now()
+	p.Host.Dirs.Own()
+	p.probe, p.memory = &Probe{}, Cache{Dir: filepath.Join(p.Host.Dirs.State, "kubernetes")}
+	var beside sync.WaitGroup
+	besides, end := context.WithCancel(context.WithoutCancel(ctx))
+	beside.Go(func() {
+		if err := p.probe.Serve(besides, ProbeSocket()); err != nil {
+			p.Log.Warn("the kubelet cannot ask how this pod is", "err", err)
+		}
+	})
+	err := p.find()
+	if err == nil {
+		beside.Go(func() {
+			if err := p.removal.Run(besides); err != nil && besides.Err() == nil {
+				p.Log.Warn("'kubectl delete' of the DaemonSet will leave weave's interfaces on this node; 'weave reset' there removes them", "err", err)
+			}
+		})
+		err = p.run(ctx)
+	}
+	if err != nil && ctx.Err() == nil {
+		p.Log.Error("this node has no network of weave's", "err", err)
+		p.probe.Set("start", err.Error())
+		wait.Sleep(ctx, retryDelay-time.Since(began))
+	}
+	end()
+	beside.Wait()
+	switch {
+	case p.removal != nil && p.removal.Deleted():
+		return p.remove()
+	case ctx.Err() != nil:
+		return nil
+	}
+	// Restart in place instead of exiting. After an exit the kubelet backs off, and no process would be here to clean up if the add-on is
+	// deleted meanwhile.
+	return syscall.Exec(sandbox.Executable(), os.Args, os.Environ())
+}
+
+// run runs the daemon until ctx ends or the plan becomes outdated.
+func (p *Pod) run(ctx context.Context) error {
+	ctx, restart := context.WithCancel(ctx)
+	defer restart()
+	if err := WritableSysctls(); err != nil {
+		return err
+	}
+	if err := p.Host.Dirs.Prepare(); err != nil {
+		return explainDenial(err)
+	}
+	opts, err := p.options(ctx)
+	if err != nil {
+		return err
+	}
+	opts.Node.KeepSources = true   // network policies match on source addresses
+	opts.Node.KeepPasswords = true // a changed Secret does not reach all nodes at once
+	opts.Node.Pods = config.PodConfig{API: p.api, Node: p.cluster.Node, Only: true}
+	opts.Node.Addresses.NodeV6 = p.v6
+	if err := p.Host.AwaitLocks(ctx); err != nil {
+		return err
+	}
+	if _, err := net.InterfaceByName(config.BridgeName); err != nil {
+		// The node is new or has rebooted. Remove the CNI configuration, so that its pods wait until the node is connected. Otherwise pods
+		// that still have their old MAC addresses cached could not reach them for half a minute.
+		p.fresh = true
+		if err := fileutil.Remove(filepath.Join(CNIConfDir, cniFile)); err != nil {
+			return explainDenial(err)
+		}
+	}
+	defer wait.Alongside(ctx, p.followCluster)()
+	defer wait.Alongside(ctx, func(ctx context.Context) {
+		if p.planner.Outdated(ctx) {
+			p.Log.Info("the cluster has other ranges for this node than at the last start; starting again")
+			restart()
+		}
+	})()
+	until, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	defer context.AfterFunc(ctx, func() {
+		if p.removal.Deleted() {
+			p.awaitPods(until)
+		}
+		stop()
+	})()
+	err = p.Host.Serve(until, opts)
+	if err != nil && ctx.Err() == nil {
+		err = errors.Join(err, hostProblems(ctx, opts.Node))
+	}
+	return err
+}
+
+// hostProblems returns the problems that `weave check` finds on a node where the daemon failed, such as missing kernel modules.
+func hostProblems(ctx context.Context, cfg config.Config) error {
+	var errs []error
+	check.Run(ctx, check.Options{Root: true, Port: cfg.Port, Range: cfg.Addresses.Range, Resolv: config.DefaultResolv}, func(f check.Finding) {
+		if f.Level == check.Problem {
+			errs = append(errs, fmt.Errorf("%s: %s", f.Topic, f.Text))
+		}
+	})
+	return errors.Join(errs...)
+}
+
+// awaitPods waits until the attached pods are gone. Pods that are deleted together with the add-on would otherwise shut down without a
+// network and leave things behind.
+func (p *Pod) awaitPods(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, podsTimeout)
+	defer cancel()
+	last := time.Now()
+	gone := wait.Until(ctx, launch.PollInterval, func() bool {
+		text, err := p.Host.Client().Containers(ctx, nil, false)
+		if err != nil || strings.Count(text, "\n") > 1 { // the first line is this host
+			last = time.Now()
+		}
+		return time.Since(last) > podsSettleTime
+	})
+	if !gone {
+		p.Log.Warn("some pods are still there, and lose their network")
+	}
+}
+
+// find determines the names of the node and the pod, and how to reach the API server.
+func (p *Pod) find() error {
+	where, err := client.ServiceAccount(client.ServiceAccountDir)
+	if p.Kubeconfig != "" {
+		where, err = client.Kubeconfig(p.Kubeconfig)
+	}
+	if err != nil {
+		return err
+	}
+	api, err := client.New(where)
+	if err != nil {
+		return err
+	}
+	p.api = where
+	if p.Node == "" {
+		return errors.New("which node is this? Set NODE_NAME to the pod's spec.nodeName, as packaging/kubernetes/weave.yaml does, or use --node")
+	}
+	p.cluster = &Cluster{Client: api, Node: p.Node, NoV6: p.NoV6, Routes: func(r netip.Prefix) string {
+		route, _ := config.OverlappingRoute(r)
+		return route
+	}}
+	p.removal = &Removal{Cluster: p.cluster, Pod: p.Name}
+	return nil
+}
+
+// options returns the daemon's options for the plan that the cluster determines. A node that has run before can start without the API server.
+func (p *Pod) options(ctx context.Context) (opts launch.Options, err error) {
+	p.planner = &Planner{Cluster: p.cluster, Cache: p.memory, Probe: p.probe, Log: p.Log}
+	if p.Range != nil {
+		if p.planner.Wanted, err = netip.ParsePrefix(*p.Range); err != nil {
+			return opts, fmt.Errorf("invalid --ipalloc-range %q, should look like %s", *p.Range, config.DefaultRange)
+		}
+	}
+	plan, err := p.planner.First(ctx)
+	if err != nil {
+		return opts, err
+	}
+	p.part, p.peers = plan.Part, len(plan.Peers)
+	if !p.cluster.NoV6 {
+		p.v6 = plan.V6()
+		if text := plan.Warning(); text != "" {
+			p.Log.Warn(text)
+		}
+	}
+	passwords, err := ReadPasswords(p.Secret)
+	if err != nil {
+		return opts, err
+	}
+	passwords, doubts := config.SiftPasswords(config.SecretSource, passwords)
+	opts, err = p.Options(plan, passwords)
+	opts.Node.Doubts = append(opts.Node.Doubts, doubts...)
+	return opts, err
+}
+
+// followCluster waits until the daemon answers. Then it follows the cluster and sets up CNI until ctx ends.
+func (p *Pod) followCluster(ctx context.Context) {
+	client := p.Host.Client()
+	alive := func(ctx context.Context) error {
+		_, err := client.Instance(ctx)
+		return err
+	}
+	p.probe.Set("start", "the daemon starts")
+	if !wait.Until(ctx, launch.PollInterval, func() bool { return alive(ctx) == nil }) {
+		return
+	}
+	p.probe.Watch(alive)
+	defer p.probe.Watch(nil)
+	p.probe.Set("start", "")
+	watch := Watch{Cluster: p.cluster, Daemon: client, Passwords: p.Secret, Cache: p.memory, Log: p.Log.With("part", "kubernetes")}
+	defer wait.Alongside(ctx, watch.Run)()
+	if p.fresh {
+		AwaitPeers(ctx, client, p.peers)
+	}
+	install := func() error { return explainDenial(p.installPlugin()) }
+	plumbing := CNIInstaller{Daemon: client, Cluster: p.cluster, Probe: p.probe, Log: p.Log.With("part", "cni"), Install: install}
+	plumbing.Run(ctx)
+}
+
+// installPlugin installs the CNI plugins and their configuration if any of them is missing. It copies the program, because the container
+// runtime cannot see this container's files.
+func (p *Pod) installPlugin() error {
+	whole := p.installed
+	for _, path := range []string{filepath.Join(CNIBinDir, cniNet), filepath.Join(CNIBinDir, cniIPAM), filepath.Join(CNIConfDir, cniFile)} {
+		whole = whole && fileutil.Exists(path)
+	}
+	if !whole {
+		if err := installCNI(CNIBinDir, true); err != nil {
+			return err
+		}
+		if err := writeCNI(p.Host.Streams, p.Host.Dirs, CNIBinDir, CNIConfDir, p.part); err != nil {
+			return err
+		}
+		p.installed = true
+	}
+	preceding, err := precedingCNIConfigs(CNIConfDir)
+	if err == nil && len(preceding) > 0 {
+		err = fmt.Errorf("another network's configuration, %s, comes before weave's, so that pods get that network: remove it from the node, "+
+			"or the add-on that writes it from the cluster", preceding[0])
+	}
+	return err
+}
+
+// explainDenial adds the remedy to an error about the permissions of a node's directory. It returns other errors unchanged.
+func explainDenial(err error) error {
+	if !errors.Is(err, syscall.EACCES) {
+		return err
+	}
+	return fmt.Errorf("%w: if the directory does not belong to root, the container needs the capability DAC_OVERRIDE, "+
+		"which packaging/kubernetes/weave.yaml grants", err)
+}
+
+// remove removes weave from the node after the add-on was deleted.
+func (p *Pod) remove() error {
+	p.Log.Info("the DaemonSet was deleted: weave leaves this node")
+	ctx, cancel := context.WithTimeout(context.Background(), podsTimeout)
+	defer cancel()
+	if err := p.Host.AwaitLocks(ctx); ctx.Err() != nil {
+		return fmt.Errorf("another pod of weave's does not end, and removes what there is: %w", err)
+	}
+	errs := []error{RemoveCNI(CNIBinDir, CNIConfDir), p.memory.Remove(), p.Host.ResetNode(ctx, p.Host.Dirs.State, p.Host.Dirs.Run, false), p.Host.RemoveFiles()}
+	for _, dir := range []string{p.Host.Dirs.Run, p.Host.Dirs.State} {
+		if err := os.RemoveAll(dir); !errors.Is(err, syscall.EBUSY) { // a mount point stays, but is empty now
+			errs = append(errs, err)
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("something of weave's is left on the node: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime/sandbox"
+)
+
+// daemon runs node.Run in this process until it is stopped. A supervised daemon writes the log file. One in the foreground logs to stderr,
+// for systemd or the user.
+func (h *Host) daemon(opts Options, supervised bool) error {
+	ctx, stop := wait.Interruptible(context.Background())
+	defer stop()
+	h.Dirs.Own()
+	return h.daemonUntil(ctx, opts, supervised)
+}
+
+// Serve is like Foreground, but stops when ctx ends instead of on a signal. The caller must call Dirs.Own first.
+func (h *Host) Serve(ctx context.Context, opts Options) error {
+	return h.daemonUntil(ctx, opts, false)
+}
+
+// daemonUntil is like daemon, but stops when ctx ends instead of on a signal.
+func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) error {
+	place, instance := int64(lockOwner), ""
+	if supervised {
+		place, instance = lockDaemon, os.Getenv(envInstance)
+	}
+	release, err := takeLocks(h.Dirs, place)
+	if errors.Is(err, errLocked) {
+		return console.Exit(console.CodeFailed, startingOrStopping)
+	}
+	if err != nil {
+		return err
+	}
+	defer release()
+	if opts.Node.PortFound && !supervised {
+		if err := h.keepPort(opts.Node.Port); err != nil {
+			return err
+		}
+	}
+	instance = cmp.Or(instance, NewID())
+	out, last := h.Stderr, io.Discard
+	switch {
+	case !supervised && h.Dirs.Marked() && opts.Inherited: // 'weave log' works as before the boot
+		file, err := openLog(h.Dirs.logPath(), logLimit, false)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		out = io.MultiWriter(file, out)
+	case supervised:
+		words, err := keepStderr()
+		if err != nil {
+			return err
+		}
+		defer words.Close()
+		last = words
+		file, err := openLog(h.Dirs.logPath(), logLimit, true)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		out = file
+	}
+	log := NewLogger(out, opts.Level)
+	cfg := opts.Node
+	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable()
+	var left atomic.Bool
+	cfg.LeavesNetworks = func() { left.Store(true) }
+	defer wait.Alongside(ctx, func(ctx context.Context) { h.Podman.KeepNetwork(ctx, opts.Node, log) })()
+	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
+	if !supervised {
+		manager, watchdog := findServiceManager(log)
+		cfg.Service = manager != nil && !cfg.Restarted
+		defer wait.Alongside(ctx, func(ctx context.Context) {
+			if wait.Until(ctx, PollInterval, func() bool { return h.answers(ctx, instance) }) {
+				if opts.Given != nil {
+					h.saveLaunch(*opts.Given, instance, false)
+				}
+				h.startFront(ctx, opts.Node)
+				if report, ok := h.Report(ctx); ok {
+					h.prepareEngines(ctx, opts.Node, report, manager != nil)
+				}
+			}
+			if manager != nil {
+				h.informManager(ctx, manager, watchdog, instance)
+			}
+		})()
+	}
+	if err := h.Dirs.Explain(h.runWithRestores(ctx, cfg)); err != nil {
+		log.Error("weave failed", "err", err)
+		fmt.Fprintln(last, err)
+		return &failure{err}
+	}
+	if left.Load() {
+		h.leaveStandIn(opts, log)
+	}
+	log.Info("weave stopped")
+	return nil
+}
+
+// runWithRestores runs the node, and again with the new state after each `weave restore`.
+func (h *Host) runWithRestores(ctx context.Context, cfg config.Config) error {
+	for {
+		err := h.RunNode(ctx, cfg)
+		if !node.IsRestored(err) {
+			return err
+		}
+		cfg.Log.Info(err.Error())
+		cfg.Restarted = cfg.Restarted || !cfg.Resume
+		cfg.Resume, cfg.Peers = true, nil
+	}
+}
+
+// A failure is an error that the daemon has already logged. It unwraps to an ExitError without text, so it is not printed twice.
+type failure struct{ cause error }
+
+func (f *failure) Error() string { return f.cause.Error() }
+
+func (f *failure) Unwrap() error { return console.Exit(console.CodeFailed, "") }
+
+// A service manager such as systemd (Type=notify, WatchdogSec=) expects notifications when the daemon is ready, while it is alive, and when
+// it stops. They are datagrams to the socket in NOTIFY_SOCKET; see sd_notify(3).
+
+const (
+	notifyReady    = "READY=1"
+	notifyWatchdog = "WATCHDOG=1"
+	notifyStopping = "STOPPING=1"
+
+	checksPerWatchdog = 3 // so that one late check does not trigger the watchdog
+)
+
+// findServiceManager connects to the service manager, or returns nil if there is none. watchdog is how long the manager waits for a
+// notification before it considers the daemon dead; 0 means no watchdog. The manager's variables are removed from the environment, so that
+// child processes do not inherit them.
+func findServiceManager(log *slog.Logger) (manager net.Conn, watchdog time.Duration) {
+	socket, usec, pid := os.Getenv("NOTIFY_SOCKET"), os.Getenv("WATCHDOG_USEC"), os.Getenv("WATCHDOG_PID")
+	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"} {
+		os.Unsetenv(name)
+	}
+	if socket == "" {
+		return nil, 0
+	}
+	manager, err := net.Dial("unixgram", socket)
+	if err != nil {
+		log.Warn("cannot notify the service manager; it may stop weave", "socket", socket, "err", err)
+		return nil, 0
+	}
+	if n, err := strconv.ParseInt(usec, 10, 64); err == nil && n > 0 && (pid == "" || pid == strconv.Itoa(os.Getpid())) {
+		watchdog = time.Duration(n) * time.Microsecond
+	}
+	return manager, watchdog
+}
+
+// informManager reports readiness as soon as the daemon answers, and then feeds the watchdog. If the daemon stops answering, the
+// notifications stop and the manager restarts it. When ctx ends, informManager reports that the daemon stops, and returns.
+func (h *Host) informManager(ctx context.Context, manager net.Conn, watchdog time.Duration, instance string) {
+	defer manager.Close()
+	notify := func(word string) { _, _ = io.WriteString(manager, word) } // an error means that the manager is gone
+	if wait.Until(ctx, PollInterval, func() bool { return h.answers(ctx, instance) }) {
+		notify(notifyReady)
+	}
+	for watchdog > 0 && wait.Sleep(ctx, watchdog/checksPerWatchdog) {
+		if h.answers(ctx, instance) {
+			notify(notifyWatchdog)
+		}
+	}
+	<-ctx.Done()
+	notify(notifyStopping)
+}

@@ -1,0 +1,24 @@
+// Package launch starts, supervises, stops and resets the daemon of a host, and finds its directories.
+//
+// # Terms
+//
+//	Dirs         the state directory and the run directory; daemons with different ones are independent
+//	Host         the operations on the daemon of one Dirs
+//	supervisor   a process in its own session that restarts the daemon when it dies
+//	stand-in     a small process that answers Docker while no daemon runs
+//	role         what a process of a launch is: supervisor, daemon or stand-in
+//	instance     the ID of a launch, which stays the same when the daemon restarts
+//	saved launch the options of the last launch, for --resume and the boot
+//	mark         a file that makes the saved launch start again at boot
+//	home         a user's default state directory, which several machines may share
+//
+// A launch in the background starts the supervisor, which starts the daemon. Both run this program, and get their role and Options from
+// the environment. At boot systemd runs the daemon in the foreground, without a supervisor.
+//
+// # Concurrency
+//
+// Processes exclude each other by POSIX locks (lock.go). A process loses those when it closes any descriptor of a lock file, so a daemon
+// must call Dirs.Own before it uses a client. The methods of Host may run concurrently, except ClaimState and RunRole, which set its Dirs.
+//
+// The daemon's decisions belong in internal/node, and flags in cmd/weave/cli.
+package launch

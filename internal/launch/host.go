@@ -1,0 +1,82 @@
+package launch
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+	"strings"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/node/config"
+)
+
+// A Host starts, stops and finds the daemon of one pair of directories. It reports to the user on its Streams.
+type Host struct {
+	console.Streams
+	Dirs   Dirs
+	Podman Podman
+
+	// RunNode and ResetNode are node.Run and node.Reset, which tests replace.
+	RunNode   func(ctx context.Context, cfg config.Config) error
+	ResetNode func(ctx context.Context, stateDir, runDir string, rootless bool) error
+}
+
+// Podman is what a launch and a reset do in Podman. Package podman implements it.
+type Podman interface {
+	// Prepare sets Podman up for the running daemon, and returns the line that says how containers join, or "".
+	Prepare(ctx context.Context, engines config.EngineConfig, subnet string, unit, hint bool) string
+	// KeepNetwork restores the default network whenever Podman deletes it, until ctx ends.
+	KeepNetwork(ctx context.Context, cfg config.Config, log *slog.Logger)
+	// Reset removes what Prepare created.
+	Reset(ctx context.Context)
+}
+
+// Client returns a client for the daemon. The daemon's warnings go to standard error.
+func (h *Host) Client() *api.Client { return h.Dirs.NewClient(h.Streams) }
+
+// IsAbsent reports whether the daemon answered 404 Not Found.
+func IsAbsent(err error) bool {
+	se, ok := errors.AsType[*api.StatusError](err)
+	return ok && se.Code == http.StatusNotFound
+}
+
+// Running reports whether a daemon answers, even if it is not ready yet.
+func (h *Host) Running(ctx context.Context) bool {
+	_, err := h.Client().Instance(ctx)
+	return err == nil
+}
+
+// answers reports whether the daemon with the given instance ID is ready.
+func (h *Host) answers(ctx context.Context, instance string) bool {
+	running, err := h.Client().Instance(ctx)
+	if err != nil || running != instance {
+		return false
+	}
+	_, err = h.Client().Status(ctx, "")
+	return err == nil
+}
+
+// Report returns the report of the running daemon.
+func (h *Host) Report(ctx context.Context) (report api.Report, ok bool) {
+	text, err := h.Client().Report(ctx)
+	ok = err == nil && json.Unmarshal([]byte(text), &report) == nil
+	return report, ok
+}
+
+const waitReasonTimeout = time.Second
+
+// WaitReason returns what the daemon's pending requests wait for, prefixed by ": ", or "" if that is unknown.
+func (h *Host) WaitReason(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, waitReasonTimeout)
+	defer cancel()
+	text, err := h.Client().Waiting(ctx)
+	text = strings.TrimSpace(text)
+	if err != nil || text == "" {
+		return ""
+	}
+	return ": " + strings.ReplaceAll(text, "\n", "; ")
+}

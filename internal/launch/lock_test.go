@@ -1,0 +1,107 @@
+package launch
+
+import (
+	"io"
+	"os"
+	"strings"
+	"testing"
+)
+
+// lockInChild starts a process that takes a lock and holds it until release is called.
+func lockInChild(t *testing.T, path, place string) (said string, release func()) {
+	t.Helper()
+	cmd := helper("lock", path, place)
+	stdin, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	line := make([]byte, 64)
+	n, err := stdout.Read(line)
+	if err != nil && err != io.EOF {
+		t.Fatal(err)
+	}
+	return strings.TrimSpace(string(line[:n])), func() {
+		stdin.Close()
+		_ = cmd.Wait()
+	}
+}
+
+func TestLock(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir() + "/weave.lock"
+	if pids, err := lockHolders(path); len(pids) != 0 || err != nil {
+		t.Fatalf("no file: %v, %v", pids, err)
+	}
+	own, err := takeLock(path, lockOwner)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if said, end := lockInChild(t, path, "0"); said != errLocked.Error() {
+		t.Errorf("a second supervisor: %q", said)
+	} else {
+		end()
+	}
+	said, end := lockInChild(t, path, "1")
+	if said != "locked" {
+		t.Errorf("the daemon below it: %q", said)
+	}
+	own.Close()
+	// The supervisor is gone, its daemon lives on.
+	pids, err := lockHolders(path)
+	if len(pids) != 1 || pids[0] == os.Getpid() || err != nil {
+		t.Errorf("holders %v, %v", pids, err)
+	}
+	if _, err := takeLock(path, lockOwner); err != errLocked {
+		t.Errorf("beside an orphaned daemon: %v", err)
+	}
+	end()
+	if pids, err := lockHolders(path); len(pids) != 0 || err != nil {
+		t.Errorf("after all ended: %v, %v", pids, err)
+	}
+}
+
+// Commands find the run directory of the daemon that holds the state directory. A second daemon does not use the first one's.
+func TestDaemonRun(t *testing.T) {
+	t.Parallel()
+	base := t.TempDir()
+	d := Dirs{State: base + "/state", Run: base + "/run"}
+	for _, dir := range []string{d.State, d.Run} {
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check := func(want string, chosen bool) {
+		t.Helper()
+		if got := d.daemonRun(chosen); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+	hold := func(path, note string) (end func()) {
+		t.Helper()
+		if err := os.WriteFile(path, []byte(note), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		said, end := lockInChild(t, path, "0")
+		if said != "locked" {
+			t.Fatal(said)
+		}
+		return end
+	}
+	check(d.Run, true)
+	end := hold(d.lockPath(), "/elsewhere")
+	check(d.Run, false) // with the default state directory, only the run directory counts
+	check(d.ownRun(), true)
+	end()
+	check(d.Run, true)
+	defer hold(d.lockPath(), "")() // an earlier release writes no path into the lock file
+	check(d.Run, true)
+	defer hold(d.stateLockPath(), "/run/of/boot")()
+	check("/run/of/boot", false)
+}

@@ -1,0 +1,129 @@
+package launch
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/runtime/shim"
+)
+
+// Reset removes everything that weave created on the host. It prefers to let the daemon do that, which can inform its peers. With
+// force it also resets a host whose daemon cannot do that.
+func (h *Host) Reset(ctx context.Context, force bool) error {
+	err := h.resetRunning(ctx)
+	switch {
+	case err == nil:
+	case errors.Is(err, api.ErrNotRunning) && !force && h.Dirs.Launched():
+		return console.Exit(console.CodeFailed, notInCluster)
+	case errors.Is(err, api.ErrNotRunning):
+	case !force:
+		return err
+	}
+	if _, err := h.stopForGood(ctx); err != nil {
+		return err
+	}
+	if !h.Dirs.Launched() {
+		h.printOtherDaemon()
+	}
+	if h.Dirs.Launched() || force {
+		if err := h.ResetNode(ctx, h.Dirs.State, h.Dirs.Run, os.Geteuid() != 0); err != nil {
+			return err
+		}
+	}
+	if err := h.RemoveFiles(); err != nil {
+		return err
+	}
+	h.resetDocker(ctx)
+	h.Podman.Reset(ctx)
+	return nil
+}
+
+// resetRunning asks the running daemon to hand over its addresses and reset, and waits for it to exit.
+func (h *Host) resetRunning(ctx context.Context) error {
+	client := h.Client()
+	if err := client.HandOver(ctx); err != nil && !IsAbsent(err) {
+		return err
+	}
+	if err := client.Reset(ctx); err != nil {
+		return err
+	}
+	h.waitGone(ctx, stopTimeout)
+	return nil
+}
+
+// RemoveFiles removes the files that this package creates, unless a new daemon has just locked them.
+func (h *Host) RemoveFiles() error {
+	if fileutil.Exists(h.Dirs.lockPath()) {
+		lock, err := takeLock(h.Dirs.lockPath(), lockOwner)
+		if err != nil {
+			return fmt.Errorf("reset: %w", err)
+		}
+		defer lock.Close()
+	}
+	// A current daemon releases the shim during its reset, but an older one does not.
+	released := shim.Release(h.Dirs.State)
+	d, own := h.Dirs, Dirs{Run: h.Dirs.ownRun()} // own is used by a launch without a login session
+	removed := fileutil.Remove(d.logPath(), d.logPath()+".1", d.portPath(), d.optionsPath(), d.markPath(), d.failedPath(),
+		d.lockPath(), d.stateLockPath(), own.lockPath())
+	_ = os.Remove(own.Run) // fails if it holds other files
+	return errors.Join(released, removed)
+}
+
+// resetDocker removes weave's networks from Docker after the daemon has ended. A network that stays causes only a warning, because the host
+// has already left.
+func (h *Host) resetDocker(ctx context.Context) {
+	path := config.Paths{State: h.Dirs.State}.DockerNote()
+	note, ok := h.dockerNote(path)
+	if !ok {
+		return
+	}
+	kept, err := node.ResetDocker(ctx, note)
+	if err != nil {
+		h.Warn("Docker may keep networks of weave's: %v. When Docker works, repeat 'weave reset' or remove them with 'docker network rm'", err)
+	}
+	if len(kept) == 0 {
+		if err == nil { // otherwise the next reset needs the note
+			_ = os.Remove(path) // there may be none
+		}
+		return
+	}
+	slices.SortFunc(kept, func(a, b node.KeptNetwork) int { return strings.Compare(a.Name, b.Name) })
+	var networks, containers []string
+	for _, n := range kept {
+		h.Warn("Docker keeps the network %s, which is used by %s", n.Name, strings.Join(n.Containers, ", "))
+		networks, containers = append(networks, n.Name), append(containers, n.Containers...)
+	}
+	slices.Sort(containers)
+	remedy := "docker rm -f " + strings.Join(slices.Compact(containers), " ") + " && docker network rm " + strings.Join(networks, " ")
+	if !slices.ContainsFunc(kept, func(n node.KeptNetwork) bool { return n.NeedsUs }) {
+		h.Warn("to remove the containers and the network: %s", remedy)
+		return
+	}
+	h.Warn("a small weave process answers Docker until the containers and networks are removed: %s", remedy)
+	standIn := config.Config{Nickname: "reset", Port: config.DefaultPort, Plugin: note.Plugin, Engines: config.EngineConfig{Docker: note.Endpoint}}
+	h.leaveStandIn(Options{Node: standIn}, NewLogger(h.Stderr, "info"))
+}
+
+// dockerNote returns the Docker in which the daemon created networks. Earlier releases wrote no note, so the defaults are assumed for the
+// host's main daemon.
+func (h *Host) dockerNote(path string) (note config.DockerNote, ok bool) {
+	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &note) == nil {
+		return note, true
+	}
+	if os.Geteuid() != 0 || h.Dirs.State != rootState || !fileutil.Exists(strings.TrimPrefix(config.DefaultDocker, "unix://")) {
+		return note, false
+	}
+	note = config.DockerNote{Endpoint: config.DefaultDocker}
+	note.Plugin.AddSockets(config.DefaultPluginMeshSocket, config.DefaultPluginSocket)
+	return note, true
+}

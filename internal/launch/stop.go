@@ -1,0 +1,98 @@
+package launch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/wait"
+)
+
+const (
+	notRunning         = "Weave is not running."
+	exitPollInterval   = 5 * time.Millisecond // in an upgrade, traffic waits for the next launch
+	stopRequestTimeout = 5 * time.Second      // for the answer to the stop request
+	stopTimeout        = 10 * time.Second     // after the stop request, and again after SIGTERM
+	killTimeout        = 2 * time.Second
+	notInCluster       = "ERROR: weave is not running; unable to remove from cluster.\n" +
+		"Re-launch weave before reset or use --force to override."
+)
+
+// Stop ends the daemon and its supervisor, and returns when both are gone. The daemon does not start at the next boot.
+func (h *Host) Stop(ctx context.Context) error {
+	running, err := h.stopForGood(ctx)
+	if err == nil && !running {
+		fmt.Fprintln(h.Stderr, notRunning)
+		h.printOtherDaemon()
+	}
+	return err
+}
+
+// stopForGood is like EnsureStopped, but also keeps systemd from starting the daemon again, now or at boot.
+func (h *Host) stopForGood(ctx context.Context) (bool, error) {
+	h.AdoptLaunch()
+	unit := h.stopUnit(ctx)
+	unmarked := h.Dirs.unmark()
+	running, err := h.EnsureStopped(ctx)
+	if err == nil && unmarked != nil {
+		h.Warn("weave will start again at boot: %v", h.Dirs.Explain(unmarked))
+	}
+	return running || unit, err
+}
+
+// printOtherDaemon mentions another user's daemon after a command found nothing to do.
+func (h *Host) printOtherDaemon() {
+	if other := h.OtherDaemonHint(); other != "" {
+		fmt.Fprintln(h.Stderr, other)
+	}
+}
+
+// EnsureStopped stops the daemon by a request, then by SIGTERM, then by SIGKILL. It reports whether a daemon was running.
+func (h *Host) EnsureStopped(ctx context.Context) (bool, error) {
+	ask, cancel := context.WithTimeout(ctx, stopRequestTimeout)
+	defer cancel()
+	err := h.Client().Stop(ask)
+	if _, refused := errors.AsType[*api.StatusError](err); refused || errors.Is(err, os.ErrPermission) {
+		return true, err
+	}
+	holders, lockErr := h.Dirs.Holders()
+	if lockErr != nil {
+		return false, lockErr
+	}
+	if errors.Is(err, api.ErrNotRunning) && len(holders) == 0 {
+		return false, nil
+	}
+	if err == nil && h.waitGone(ctx, stopTimeout) {
+		return true, nil
+	}
+	for _, step := range []struct {
+		signal syscall.Signal
+		grace  time.Duration
+	}{{syscall.SIGTERM, stopTimeout}, {syscall.SIGKILL, killTimeout}} {
+		pids, _ := h.Dirs.Holders() // the supervisor first, which passes SIGTERM on
+		for _, pid := range pids {
+			if pid > 1 {
+				_ = syscall.Kill(pid, step.signal)
+				_ = syscall.Kill(pid, syscall.SIGCONT) // a stopped process handles no signal
+			}
+		}
+		if h.waitGone(ctx, step.grace) {
+			return true, nil
+		}
+	}
+	return true, fmt.Errorf("cannot stop weave: its processes do not end; see %s", h.Dirs.logPath())
+}
+
+// waitGone waits up to grace until no process holds the lock, and reports whether that happened.
+func (h *Host) waitGone(ctx context.Context, grace time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	return wait.Until(ctx, exitPollInterval, func() bool {
+		holders, err := h.Dirs.Holders()
+		return err == nil && len(holders) == 0
+	})
+}

@@ -1,0 +1,178 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/wait"
+)
+
+// The packages install three units of systemd. Only the first runs a daemon, and only it can be enabled.
+//
+//	weave.service         runs `weave launch --foreground`. It continues a marked launch (saved.go), and otherwise reads weave.conf.
+//	weave-boot.service    starts weave.service at boot if a launch is marked.
+//	weave-docker.service  starts with Docker, and answers it whenever the daemon does not (standin.go).
+const (
+	daemonUnit = "weave.service"
+	bootUnit   = "weave-boot.service"
+	dockerUnit = "weave-docker.service"
+)
+
+// EnvUnmarked is set for a launch that something else repeats at boot.
+const EnvUnmarked = "WEAVE_LAUNCH_UNMARKED"
+
+const (
+	systemctlTimeout = 5 * time.Second
+	// A unit that fails twice within failureMemory restarts after failurePause.
+	failureMemory = 10 * time.Second
+	failurePause  = 2 * time.Second
+	// hostTimeout is how long a service waits for the address of --host. It is less than the 90 s that systemd allows a start.
+	hostTimeout = time.Minute
+)
+
+// DueAtBoot reports whether a launch is marked and its daemon does not run.
+func (h *Host) DueAtBoot() bool {
+	holders, _ := h.Dirs.Holders() // a user's service manager also starts at a login, when the daemon may still run
+	return h.Dirs.Marked() && len(holders) == 0
+}
+
+// DueAfterUpgrade adopts the running launch. It reports whether that launch is marked and runs a program that has been replaced.
+func (h *Host) DueAfterUpgrade() bool {
+	h.AdoptLaunch()
+	return h.Dirs.Marked() && isReplaced(h.supervisorPID())
+}
+
+// BackOff delays the unit's restart if the last failure was recent. systemd's own back-off needs version 254, and never shrinks again.
+func (h *Host) BackOff(ctx context.Context) error {
+	if os.Getenv("SERVICE_RESULT") == "success" {
+		return nil
+	}
+	last, err := os.Stat(h.Dirs.failedPath())
+	recent := err == nil && time.Since(last.ModTime()) < failureMemory
+	if err = cmp.Or(h.Dirs.Prepare(), os.WriteFile(h.Dirs.failedPath(), []byte("\n"), 0o600)); recent || err != nil {
+		wait.Sleep(ctx, failurePause)
+	}
+	return err
+}
+
+// failedPath returns the file whose time is that of the unit's last failure.
+func (d Dirs) failedPath() string { return filepath.Join(d.Run, "weave.failed") }
+
+func hasSystemd() bool { return fileutil.IsDir("/run/systemd/system") }
+
+// Systemctl runs a command of this user's service manager, and returns its output.
+func Systemctl(ctx context.Context, args ...string) (string, error) {
+	if os.Geteuid() != 0 {
+		args = append([]string{"--user"}, args...)
+	}
+	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, "systemctl", args...).Output()
+	return string(out), err
+}
+
+// hasUnitsState reports whether systemd runs, and its units would use this state directory.
+func (h *Host) hasUnitsState(ctx context.Context) bool {
+	base := os.Getenv("XDG_STATE_HOME")
+	switch {
+	case !hasSystemd():
+		return false
+	case os.Geteuid() == 0:
+		return h.Dirs.State == rootState
+	case os.Getenv("WEAVE_STATE_DIR") != "":
+		return false
+	case !filepath.IsAbs(base) || filepath.Clean(base) == filepath.Join(os.Getenv("HOME"), ".local/state"):
+		return true
+	}
+	environment, _ := Systemctl(ctx, "show-environment")
+	return slices.Contains(strings.Split(environment, "\n"), "XDG_STATE_HOME="+base)
+}
+
+// isInstalled reports whether systemd finds a unit for this user. It asks no service manager, because after su a user has none.
+func isInstalled(unit string) bool {
+	kind, bases := "system", []string{"/etc", "/usr/local/lib", "/usr/lib", "/lib"}
+	if os.Geteuid() != 0 {
+		kind, bases = "user", append(bases, cmp.Or(os.Getenv("XDG_DATA_HOME"), filepath.Join(os.Getenv("HOME"), ".local/share")))
+	}
+	return slices.ContainsFunc(bases, func(base string) bool { return fileutil.Exists(filepath.Join(base, "systemd", kind, unit)) })
+}
+
+// lingers reports whether this user's service manager starts at boot.
+func lingers() bool {
+	names := []string{userName(os.Geteuid()), os.Getenv("USER")} // a static program knows only the users in /etc/passwd
+	return os.Geteuid() == 0 || slices.ContainsFunc(names, func(name string) bool { return name != "" && fileutil.Exists("/var/lib/systemd/linger/"+name) })
+}
+
+// noteBoot says what keeps a marked launch from coming back at boot. Where the units cannot apply at all, it tells only a terminal:
+// scripts start such daemons themselves.
+func (h *Host) noteBoot(ctx context.Context) {
+	const byHand = "; run 'weave launch --resume' then, for example from crontab's @reboot"
+	why, applies := "", h.hasUnitsState(ctx)
+	switch {
+	case !applies && !console.IsTerminal(h.Stderr):
+	case !hasSystemd():
+		why = "this host has no systemd" + byHand
+	case !applies:
+		why = "systemd's units use another state directory" + byHand
+	case !isInstalled(bootUnit):
+		why = "its systemd units are missing; install the package, or run the archive's install.sh"
+	case !lingers():
+		why = "you do not linger, so it waits for your next login; run 'loginctl enable-linger'"
+	}
+	if why != "" {
+		h.Say("weave will not start at boot: " + why)
+	}
+}
+
+// stopUnit makes systemd stop the daemon's unit, which it might otherwise restart. It reports whether the unit was in use. It leaves alone
+// a unit that may be running this command: one of another type, or one in ExecStartPre= or ExecStop=.
+func (h *Host) stopUnit(ctx context.Context) bool {
+	if !h.hasUnitsState(ctx) {
+		return false
+	}
+	out, _ := Systemctl(ctx, "show", "--property=Type,SubState", daemonUnit)
+	has := func(property string) bool { return slices.Contains(strings.Fields(out), property) }
+	if !has("Type=notify") || slices.ContainsFunc([]string{"SubState=dead", "SubState=failed", "SubState=start-pre", "SubState=stop"}, has) {
+		return false
+	}
+	_, err := Systemctl(ctx, "stop", "--no-block", daemonUnit)
+	return err == nil
+}
+
+// startFront starts the unit that answers Docker. It starts with Docker, but only once weave has served Docker.
+func (h *Host) startFront(ctx context.Context, cfg config.Config) {
+	if len(cfg.Plugin.Sockets) > 0 && h.hasUnitsState(ctx) && isInstalled(dockerUnit) {
+		_, _ = Systemctl(ctx, "start", "--no-block", dockerUnit) // the daemon answers Docker without it
+	}
+}
+
+// AwaitAddress waits until this host has an address, or until hostTimeout has passed. At boot the network may be late.
+func (h *Host) AwaitAddress(ctx context.Context, host netip.Addr) {
+	present := func() bool {
+		socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(host, 0)))
+		if err == nil {
+			socket.Close()
+		}
+		return !errors.Is(err, syscall.EADDRNOTAVAIL)
+	}
+	if !host.IsValid() || present() {
+		return
+	}
+	h.Warn("waiting for this host to get the address %v of --host", host)
+	ctx, cancel := context.WithTimeout(ctx, hostTimeout)
+	defer cancel()
+	wait.Until(ctx, PollInterval, present)
+}

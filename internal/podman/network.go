@@ -1,0 +1,175 @@
+package podman
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/launch"
+)
+
+const (
+	// defaultNetwork is the name of the default network in Podman.
+	defaultNetwork = "weave"
+	// launchLabel marks a network that launch created in Podman.
+	launchLabel = "works.weave.made-by-launch"
+)
+
+// A network is a network as `podman network ls` describes it.
+type network struct {
+	Name, Driver string
+	Labels       map[string]string
+	Subnets      []struct{ Subnet string }
+}
+
+func (n network) usesWeave() bool { return slices.Contains(driverNames, n.Driver) }
+
+func (n network) madeByLaunch() bool {
+	return n.Name == defaultNetwork && n.usesWeave() && n.Labels[launchLabel] != ""
+}
+
+// unfit returns why n cannot serve as the default network with the given subnet, or nil.
+func (n network) unfit(subnet string) error {
+	const remedy = "Remove it with 'podman network rm " + defaultNetwork + "', and launch weave again"
+	switch {
+	case !n.usesWeave():
+		return fmt.Errorf("a network of that name has the driver %s. %s", n.Driver, remedy)
+	case len(n.Subnets) == 0 || n.Subnets[0].Subnet != subnet:
+		return fmt.Errorf("a network of that name has another subnet than %s. %s", subnet, remedy)
+	}
+	return nil
+}
+
+func listNetworks(ctx context.Context) (all []network, err error) {
+	out, err := runPodman(ctx, "network", "ls", "--format", "json")
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(out, &all); err != nil {
+		return nil, fmt.Errorf("podman network ls: %w", err)
+	}
+	return all, nil
+}
+
+// ensureDefaultNetwork creates the default network in Podman, unless it exists. It replaces the network of an earlier launch that had
+// another subnet. The daemon must be running. With byFile it reads and writes the network's file, and runs no podman command.
+func ensureDefaultNetwork(ctx context.Context, subnet string, byFile bool) error {
+	old, err := findDefaultNetwork(ctx, byFile)
+	if err != nil {
+		return err
+	}
+	if old != nil {
+		if err := old.unfit(subnet); err == nil || !old.madeByLaunch() || !byFile && removeDefaultNetwork(ctx) != nil {
+			return err
+		}
+	}
+	if byFile {
+		return defaultNetworkFile(subnet).write()
+	}
+	// --ignore, because a machine that shares Podman's storage may have been quicker.
+	_, err = runPodman(ctx, "network", "create", "--ignore", "--driver", driverNames[0], "--label", launchLabel+"=true", defaultNetwork)
+	return err
+}
+
+// findDefaultNetwork returns the network that has the name of the default network, or nil.
+func findDefaultNetwork(ctx context.Context, byFile bool) (*network, error) {
+	if byFile {
+		return parseNetwork(fileutil.Text(defaultNetworkPath())), nil
+	}
+	all, err := listNetworks(ctx)
+	if i := slices.IndexFunc(all, func(n network) bool { return n.Name == defaultNetwork }); i >= 0 {
+		return &all[i], nil
+	}
+	return nil, err
+}
+
+// parseNetwork returns the network in the text of one of Podman's files, or nil if the text is invalid.
+func parseNetwork(text string) *network {
+	n := new(network)
+	if json.Unmarshal([]byte(text), n) != nil {
+		return nil
+	}
+	return n
+}
+
+// defaultNetworkFile returns the file that `podman network create` would write for the default network.
+func defaultNetworkFile(subnet string) generatedFile {
+	return generatedFile{defaultNetworkPath(), fileutil.IndentedJSON(map[string]any{
+		"name": defaultNetwork, "id": launch.NewID(), "driver": driverNames[0], "created": time.Now(), "dns_enabled": true,
+		"subnets": []map[string]string{{"subnet": subnet}}, "ipam_options": map[string]string{"driver": driverNames[0]},
+		"labels": map[string]string{launchLabel: "true"},
+	}), 0o644}
+}
+
+// removeDefaultNetwork fails if the network has containers, even stopped ones.
+func removeDefaultNetwork(ctx context.Context) error {
+	_, err := runPodman(ctx, "network", "rm", defaultNetwork)
+	return err
+}
+
+// removeLaunchNetwork removes the network that launch created in Podman, unless it has containers. It returns the names of the remaining
+// networks that need weave's driver.
+func removeLaunchNetwork(ctx context.Context) (kept []string, err error) {
+	if v, err := installedPodman(ctx); errors.Is(err, exec.ErrNotFound) || err == nil && v.before(podmanWithDrivers) {
+		return nil, nil
+	}
+	all, err := listNetworks(ctx)
+	for _, n := range all {
+		if n.usesWeave() && (!n.madeByLaunch() || removeDefaultNetwork(ctx) != nil) {
+			kept = append(kept, n.Name)
+		}
+	}
+	return kept, err
+}
+
+// defaultNetworkPath returns the path of the file in which Podman keeps the default network.
+func defaultNetworkPath() string {
+	base, _ := configDir() // without it, the system's configuration decides
+	return filepath.Join(networkDir(os.Getenv, os.Geteuid(), "/usr/share/containers", "/etc/containers", base), defaultNetwork+".json")
+}
+
+// networkDir returns the directory of a user's networks. See containers.conf(5) and containers-storage.conf(5). configs lists the
+// directories of those files, the user's last.
+func networkDir(getenv func(string) string, uid int, configs ...string) string {
+	files := confFiles(configs...)
+	if file := getenv("CONTAINERS_CONF"); file != "" {
+		files = []string{file}
+	}
+	if dir := lastSetting("network_config_dir", files...); dir != "" || uid == 0 {
+		return cmp.Or(dir, "/etc/containers/networks")
+	}
+	var storage []string
+	for _, dir := range configs {
+		storage = append(storage, filepath.Join(dir, "storage.conf"))
+	}
+	own := cmp.Or(getenv("CONTAINERS_STORAGE_CONF"), storage[len(storage)-1])
+	root := os.Expand(cmp.Or(lastSetting("graphroot", own), lastSetting("rootless_storage_path", append(storage, own)...)), func(name string) string {
+		if name == "UID" {
+			return strconv.Itoa(uid)
+		}
+		return getenv(name)
+	})
+	data := cmp.Or(getenv("XDG_DATA_HOME"), filepath.Join(getenv("HOME"), ".local", "share"))
+	return filepath.Join(cmp.Or(root, filepath.Join(data, "containers", "storage")), "networks")
+}
+
+// lastSetting returns the string that the last of some TOML files assigns to key, or "".
+func lastSetting(key string, files ...string) string {
+	line := regexp.MustCompile(`(?m)^\s*` + key + `\s*=\s*["']([^"'\n]*)`)
+	for _, file := range slices.Backward(files) {
+		if m := line.FindStringSubmatch(fileutil.Text(file)); m != nil {
+			return m[1]
+		}
+	}
+	return ""
+}
