@@ -145,7 +145,7 @@ func writeCNI(out console.Streams, d launch.Dirs, bin, conf string, part netip.P
 	if fileutil.Exists(filepath.Join(bin, "portmap")) {
 		list.Plugins = append(list.Plugins, cniPlugin{Type: "portmap", SNAT: true, Capabilities: map[string]bool{"portMappings": true}})
 	} else {
-		out.Warn("there is no portmap in %s: ports of the host do not lead to containers. It comes with the reference plugins of CNI; run this again then", bin)
+		out.Warn("there is no portmap in %s: containers cannot publish host ports. Install the CNI reference plugins, then run this again", bin)
 	}
 	path, wanted := filepath.Join(conf, cniFile), fileutil.IndentedJSON(list)
 	was, err := os.ReadFile(path)

@@ -73,20 +73,20 @@ func (p *Pod) Run(ctx context.Context) error {
 	besides, end := context.WithCancel(context.WithoutCancel(ctx))
 	beside.Go(func() {
 		if err := p.probe.Serve(besides, ProbeSocket()); err != nil {
-			p.Log.Warn("the kubelet cannot ask how this pod is", "err", err)
+			p.Log.Warn("cannot serve the kubelet's probes; the pod will not become ready", "err", err)
 		}
 	})
 	err := p.find()
 	if err == nil {
 		beside.Go(func() {
 			if err := p.removal.Run(besides); err != nil && besides.Err() == nil {
-				p.Log.Warn("'kubectl delete' of the DaemonSet will leave weave's interfaces on this node; 'weave reset' there removes them", "err", err)
+				p.Log.Warn("cannot watch the DaemonSet; deleting it will leave weave's interfaces on this node; 'weave reset' there removes them", "err", err)
 			}
 		})
 		err = p.run(ctx)
 	}
 	if err != nil && ctx.Err() == nil {
-		p.Log.Error("this node has no network of weave's", "err", err)
+		p.Log.Error("cannot start weave; this node has no pod network", "err", err)
 		p.probe.Set("start", err.Error())
 		wait.Sleep(ctx, retryDelay-time.Since(began))
 	}
@@ -135,7 +135,7 @@ func (p *Pod) run(ctx context.Context) error {
 	defer wait.Alongside(ctx, p.followCluster)()
 	defer wait.Alongside(ctx, func(ctx context.Context) {
 		if p.planner.Outdated(ctx) {
-			p.Log.Info("the cluster has other ranges for this node than at the last start; starting again")
+			p.Log.Info("this node's ranges have changed since the last start; weave restarts")
 			restart()
 		}
 	})()
@@ -179,7 +179,7 @@ func (p *Pod) awaitPods(ctx context.Context) {
 		return time.Since(last) > podsSettleTime
 	})
 	if !gone {
-		p.Log.Warn("some pods are still there, and lose their network")
+		p.Log.Warn("some pods did not end in time; they lose their network")
 	}
 }
 
@@ -198,7 +198,7 @@ func (p *Pod) find() error {
 	}
 	p.api = where
 	if p.Node == "" {
-		return errors.New("which node is this? Set NODE_NAME to the pod's spec.nodeName, as packaging/kubernetes/weave.yaml does, or use --node")
+		return errors.New("the node's name is unknown: set NODE_NAME to the pod's spec.nodeName, as packaging/kubernetes/weave.yaml does, or use --node")
 	}
 	p.cluster = &Cluster{Client: api, Node: p.Node, NoV6: p.NoV6, Routes: func(r netip.Prefix) string {
 		route, _ := config.OverlappingRoute(r)
@@ -300,7 +300,7 @@ func (p *Pod) remove() error {
 	ctx, cancel := context.WithTimeout(context.Background(), podsTimeout)
 	defer cancel()
 	if err := p.Host.AwaitLocks(ctx); ctx.Err() != nil {
-		return fmt.Errorf("another pod of weave's does not end, and removes what there is: %w", err)
+		return fmt.Errorf("cannot remove weave from the node while another weave pod runs; that pod will remove it: %w", err)
 	}
 	errs := []error{RemoveCNI(CNIBinDir, CNIConfDir), p.memory.Remove(), p.Host.ResetNode(ctx, p.Host.Dirs.State, p.Host.Dirs.Run, false), p.Host.RemoveFiles()}
 	for _, dir := range []string{p.Host.Dirs.Run, p.Host.Dirs.State} {
@@ -309,7 +309,7 @@ func (p *Pod) remove() error {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("something of weave's is left on the node: %w", err)
+		return fmt.Errorf("cannot remove all of weave from the node: %w", err)
 	}
 	return nil
 }

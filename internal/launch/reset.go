@@ -89,7 +89,7 @@ func (h *Host) resetDocker(ctx context.Context) {
 	}
 	kept, err := node.ResetDocker(ctx, note)
 	if err != nil {
-		h.Warn("Docker may keep networks of weave's: %v. When Docker works, repeat 'weave reset' or remove them with 'docker network rm'", err)
+		h.Warn("cannot remove weave's networks from Docker: %v. When Docker works, repeat 'weave reset' or remove them with 'docker network rm'", err)
 	}
 	if len(kept) == 0 {
 		if err == nil { // otherwise the next reset needs the note

@@ -30,7 +30,7 @@ func (h *Host) leaveStandIn(opts Options, log *slog.Logger) {
 	cmd.Env = h.environment(opts, roleStandIn, "")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
-		log.Warn("Docker will wait for a driver that is gone when it stops containers in networks of weave's", "err", err)
+		log.Warn("cannot start the stand-in for Docker's driver; Docker will be slow to stop containers in weave's networks", "err", err)
 		return
 	}
 	starting, cancel := context.WithTimeout(context.Background(), standInTimeout)

@@ -39,7 +39,7 @@ func (h *Host) stopForGood(ctx context.Context) (bool, error) {
 	unmarked := h.Dirs.unmark()
 	running, err := h.EnsureStopped(ctx)
 	if err == nil && unmarked != nil {
-		h.Warn("weave will start again at boot: %v", h.Dirs.Explain(unmarked))
+		h.Warn("cannot turn off the start at boot, so weave will start again then: %v", h.Dirs.Explain(unmarked))
 	}
 	return running || unit, err
 }

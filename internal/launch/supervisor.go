@@ -186,7 +186,7 @@ func exitReason(f *os.File, err error) error {
 	if said := strings.TrimSpace(string(text)); said != "" {
 		return errors.New(said)
 	}
-	return fmt.Errorf("the daemon ended without a word: %w", err)
+	return fmt.Errorf("the daemon ended without an error message: %w", err)
 }
 
 // keepStderr duplicates the process's original stderr, for the exit message. The log is about to replace stderr.

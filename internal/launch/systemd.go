@@ -130,7 +130,7 @@ func (h *Host) noteBoot(ctx context.Context) {
 	case !isInstalled(bootUnit):
 		why = "its systemd units are missing; install the package, or run the archive's install.sh"
 	case !lingers():
-		why = "you do not linger, so it waits for your next login; run 'loginctl enable-linger'"
+		why = "lingering is off for your user, so it waits for your next login; run 'loginctl enable-linger'"
 	}
 	if why != "" {
 		h.Say("weave will not start at boot: " + why)

@@ -283,7 +283,7 @@ func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, unseen s
 	const failed = "it runs without the network that its labels ask for: "
 	var err error
 	if h.request.Name, h.request.Labels, err = podmanInspect(ctx, h.ID); err != nil {
-		return fmt.Sprintf("if a label of it asks for the network, it did not get it: %s; %v. An annotation is always seen", unseen, err)
+		return fmt.Sprintf("cannot read its labels, so it runs without the network even if they ask for it: %s; %v. Use an annotation instead", unseen, err)
 	}
 	wanted, err := hook.Wanted(h.request)
 	if err != nil {

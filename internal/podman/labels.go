@@ -100,7 +100,7 @@ func eventInJournal(ctx context.Context, id string) (ev createEvent, found bool,
 		text, err = ask("--output=cat", "PODMAN_TYPE=container")
 	}
 	if err == nil && len(text) == 0 {
-		err = errors.New("the journal has no events of Podman's")
+		err = errors.New("the journal has no events from Podman")
 	}
 	return ev, false, err
 }

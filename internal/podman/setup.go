@@ -170,7 +170,7 @@ func (p *Setup) Reset(ctx context.Context) {
 	files := s.hook
 	switch {
 	case err != nil:
-		p.Warn("Podman may keep weave's network and driver: %v. When Podman works, repeat 'weave reset'", err)
+		p.Warn("cannot remove weave's network and driver from Podman: %v. When Podman works, repeat 'weave reset'", err)
 	case len(kept) == 0:
 		files = slices.Concat(s.hook, s.drivers)
 	case !s.byHand || slices.Contains(kept, defaultNetwork):
@@ -178,7 +178,7 @@ func (p *Setup) Reset(ctx context.Context) {
 			strings.Join(kept, " "))
 	}
 	if err := removeLaunchFiles(files); err != nil {
-		p.Warn("Podman keeps files of weave: %v. 'weave setup-podman --remove' removes them", err)
+		p.Warn("cannot remove weave's files from Podman's configuration: %v. 'weave setup-podman --remove' removes them", err)
 	}
 }
 

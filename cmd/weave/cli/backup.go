@@ -36,8 +36,8 @@ func (inv *invocation) backupVerbs() []*cli.Command {
 			Description: "It holds the host's key and the network's passwords.",
 		},
 		{
-			Name: "restore", ArgsUsage: "<file>", Usage: "go on with the state of a backup, here or on another machine", Action: inv.restore,
-			Description: "It takes the place of the present one, and a daemon that runs starts again. The host that it was made on must be gone.",
+			Name: "restore", ArgsUsage: "<file>", Usage: "restore a host's state from a backup, here or on another machine", Action: inv.restore,
+			Description: "The backup replaces the current state, and a running daemon restarts. No other host may still use that state.",
 		},
 	}
 }
@@ -47,7 +47,7 @@ func (inv *invocation) backup(c *cli.Context) error {
 	path := c.Args().First()
 	if path == "-" {
 		if inv.OnTerminal() {
-			return misused(c.Command, "a backup is no text for a terminal: name a file, or another program (weave backup - | …)")
+			return misused(c.Command, "cannot write a backup to a terminal: name a file, or use a pipe (weave backup - | …)")
 		}
 		return inv.copyState(c.Context, inv.Stdout)
 	}
@@ -70,7 +70,7 @@ func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 	err := inv.Client().Backup(ctx, w)
 	switch {
 	case launch.IsAbsent(err):
-		return console.Exit(console.CodeNotFound, "the daemon that runs is of a version without backups: 'weave stop', then try again")
+		return console.Exit(console.CodeNotFound, "the running daemon is too old to make backups: run 'weave stop', then try again")
 	case !errors.Is(err, api.ErrNotRunning), !inv.Dirs.Launched():
 		return err
 	}
@@ -97,11 +97,11 @@ func (inv *invocation) restore(c *cli.Context) error {
 		return fmt.Errorf("%s cannot be restored, and nothing was changed: %w", path, err)
 	}
 	if !running {
-		inv.Say("'weave launch --resume' goes on with this state.")
+		inv.Say("'weave launch --resume' starts weave with this state.")
 		return nil
 	}
 	if err := inv.Client().Restart(c.Context); launch.IsAbsent(err) {
-		return errors.New("the daemon that runs is of a version that cannot change its state: 'weave stop' and launch this one, which goes on with the backup")
+		return errors.New("the running daemon is too old to load a backup: run 'weave stop', then launch this version, which loads it")
 	} else if err != nil {
 		return err
 	}
@@ -133,5 +133,5 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 	if !met.IsZero() || inv.Running(context.Background()) {
 		return nil
 	}
-	return console.Exit(console.CodeFailed, "the daemon has ended: 'weave log' says why, and 'weave launch --resume' goes on with the restored state")
+	return console.Exit(console.CodeFailed, "the daemon has ended: 'weave log' says why, and 'weave launch --resume' starts it with the restored state")
 }

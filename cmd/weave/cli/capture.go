@@ -72,7 +72,7 @@ func (inv *invocation) capture(c *cli.Context) error {
 	case req.Duration < 0 || c.Int("c") < 0:
 		return misused(c.Command, "-c and --for should be 0 (no limit) or more")
 	case path == "" && inv.OnTerminal():
-		return misused(c.Command, "a capture is no text for a terminal: add -w FILE, or a reader such as '| wireshark -k -i -' or '| tshark -i -'")
+		return misused(c.Command, "cannot write a capture to a terminal: add -w FILE, or a reader such as '| wireshark -k -i -' or '| tshark -i -'")
 	}
 	file := &captureFile{request: req, asked: time.Now(), maxPackets: uint64(c.Int("c")), maxSize: size, path: path, out: inv.Stdout, say: inv.Say}
 	return inv.record(c.Context, file)

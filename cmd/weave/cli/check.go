@@ -21,15 +21,15 @@ import (
 
 func (inv *invocation) checkVerb() *cli.Command {
 	return &cli.Command{
-		Name: "check", ArgsUsage: "[<peer> ...]", Usage: "find out what keeps weave from working here, and with other hosts",
+		Name: "check", ArgsUsage: "[<peer> ...]", Usage: "diagnose this host and its connections to peers",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "json", Usage: "print findings as JSON"},
-			&cli.IntFlag{Name: "port", Usage: "`port` that launch is to get", Value: config.DefaultPort},
-			&cli.StringFlag{Name: "ipalloc-range", Usage: "`subnet` that launch is to get", Value: config.DefaultRange},
+			&cli.IntFlag{Name: "port", Usage: "`port` that you will give to launch", Value: config.DefaultPort},
+			&cli.StringFlag{Name: "ipalloc-range", Usage: "`subnet` that you will give to launch", Value: config.DefaultRange},
 			&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` to try with the peers", DefaultText: "$WEAVE_PASSWORD"},
 			&cli.StringFlag{Name: "password-file", Usage: "`file` with such passwords; - is standard input"},
 		},
-		Description: "Before or after launch. Nothing is changed. Only <peer>, or the hosts that this one connects to, are sent anything.",
+		Description: "It works before or after launch, and changes nothing. It contacts only <peer>, or else this host's peers.",
 		Action:      inv.hostCheck,
 	}
 }
@@ -84,10 +84,10 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 			subnet = report.IPAM.Range
 		}
 		if c.Int("port") != asked.Port {
-			inv.warnIdle(c, "while weave runs with another", "port")
+			inv.warnIdle(c, "while weave runs with another value", "port")
 		}
 		if c.String("ipalloc-range") != subnet {
-			inv.warnIdle(c, "while weave runs with another", "ipalloc-range")
+			inv.warnIdle(c, "while weave runs with another value", "ipalloc-range")
 		}
 	}
 	// A running daemon's passwords take precedence over the environment.

@@ -13,7 +13,7 @@ func (inv *invocation) cniVerb() *cli.Command {
 			&cli.BoolFlag{Name: "remove", Usage: "undo it"},
 			&cli.StringFlag{Name: "bin-dir", Usage: "put the plugins into this `directory`", Value: addon.CNIBinDir},
 			&cli.StringFlag{Name: "conf-dir", Usage: "write the network's configuration to this `directory`", Value: addon.CNIConfDir},
-			&cli.BoolFlag{Name: "copy", Usage: "copy the program, where the runtime does not see it: from a container"},
+			&cli.BoolFlag{Name: "copy", Usage: "install copies instead of links, as needed from inside a container"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.Bool("remove") {
@@ -21,6 +21,6 @@ func (inv *invocation) cniVerb() *cli.Command {
 			}
 			return addon.SetUpCNI(inv.Streams, inv.Dirs, c.String("bin-dir"), c.String("conf-dir"), c.Bool("copy"))
 		},
-		Description: "These are containerd, CRI-O, Podman with its CNI backend, and Kubernetes with them.",
+		Description: "Such runtimes are containerd, CRI-O and Podman with its CNI backend, also under Kubernetes.",
 	}
 }

@@ -32,9 +32,9 @@ type proposal struct{ word, meaning string }
 // completionVerbs returns the hidden commands that shells and packaging scripts run.
 func (inv *invocation) completionVerbs() []*cli.Command {
 	return []*cli.Command{
-		{Name: "complete", Hidden: true, ArgsUsage: "<word> ...", Usage: "what shells ask", Action: inv.complete},
+		{Name: "complete", Hidden: true, ArgsUsage: "<word> ...", Usage: "print the completions of a command line", Action: inv.complete},
 		{
-			Name: "completion", Hidden: true, Usage: "print what teaches a shell to complete commands", Subcommands: []*cli.Command{
+			Name: "completion", Hidden: true, Usage: "print the completion script for a shell", Subcommands: []*cli.Command{
 				{Name: "bash", Usage: "for bash", Action: inv.completion},
 				{Name: "zsh", Usage: "for zsh", Action: inv.completion},
 				{Name: "fish", Usage: "for fish", Action: inv.completion},

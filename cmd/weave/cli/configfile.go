@@ -172,7 +172,7 @@ func parseSettings(text string, flags []cli.Flag) ([]setting, error) {
 			one.line = n
 			_, repeats := findFlag(flags, one.name).(*cli.StringSliceFlag)
 			if i := slices.IndexFunc(all, func(s setting) bool { return s.name == one.name }); i >= 0 && !repeats {
-				return nil, fmt.Errorf("line %d: %s stands in line %d already, and takes one value", n, one.name, all[i].line)
+				return nil, fmt.Errorf("line %d: %s is already set in line %d, and takes one value", n, one.name, all[i].line)
 			}
 			all = append(all, one)
 		}
@@ -218,7 +218,7 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 		return []setting{one}, nil
 	}
 	if bare {
-		return nil, fmt.Errorf("%s has no value: put # before the line to leave it out, or write \"\" if nothing is what you mean", one.name)
+		return nil, fmt.Errorf("%s has no value: put # before the line to leave it out, or write \"\" for an empty value", one.name)
 	}
 	if one.name != peerFlag {
 		return []setting{one}, nil

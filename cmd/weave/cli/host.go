@@ -33,7 +33,7 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 			Name: "hide", ArgsUsage: "[<addr> ...]", Usage: "remove the addresses that 'weave expose' gave this host", Action: inv.hide,
 			Flags: []cli.Flag{
 				&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
-				&cli.StringSliceFlag{Name: "import", Usage: "the same of an imported `port`"},
+				&cli.StringSliceFlag{Name: "import", Usage: "remove this imported `port`, and no address unless one is given"},
 			},
 		},
 		{Name: "service", Usage: "forward ports into the network and out of it", Subcommands: inv.serviceSubcommands()},
@@ -207,7 +207,7 @@ func (inv *invocation) stream(c *cli.Context) (*api.Stream, error) {
 		if _, err := strconv.ParseUint(host, 10, 16); err == nil {
 			return nil, suggestLine(c.Command, "the port comes last", []string{text, host})
 		}
-		return nil, misused(c.Command, "'"+text+"' is no port, should be 1 to 65535")
+		return nil, misused(c.Command, "'"+text+"' is not a port, should be 1 to 65535")
 	}
 	s, err := api.Dial(c.Context, inv.Dirs.SocketPath(), host, uint16(port))
 	if refused, ok := err.(*api.StatusError); ok {

@@ -16,8 +16,8 @@ func (inv *invocation) inviteVerb() *cli.Command {
 			&cli.StringFlag{Name: "for", Usage: "let in any number of hosts for this `time`, such as 2h", DefaultText: "one host, within a day"},
 			&cli.BoolFlag{Name: "cancel", Usage: "withdraw this host's invitations"},
 		},
-		Description: "<address> is where it finds this host, if not at its own. A network without a password gets one by this,\n" +
-			"and all its hosts leave the clear kernel path.",
+		Description: "<address> is where the new host reaches this one. If the network has no password, this generates one,\n" +
+			"and every host stops using the unencrypted kernel path.",
 		Action: inv.invite,
 	}
 }
@@ -30,7 +30,7 @@ const stepBackNote = "Nobody knows this password. Before a host goes back to a r
 func (inv *invocation) invite(c *cli.Context) error {
 	if c.Bool("cancel") {
 		if c.NArg() > 0 || c.IsSet("for") {
-			return misused(c.Command, "--cancel stands alone")
+			return misused(c.Command, "--cancel takes no addresses and no --for")
 		}
 		return inv.Client().CancelInvitations(c.Context)
 	}

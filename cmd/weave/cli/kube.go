@@ -21,12 +21,12 @@ func (inv *invocation) kubeVerb() *cli.Command {
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: "node", Usage: "`name` of this node", DefaultText: "$NODE_NAME"},
 		&cli.StringFlag{Name: "pod", Usage: "`name` of this pod", DefaultText: "$POD_NAME"},
-		&cli.StringFlag{Name: "kubeconfig", Usage: "`file` that leads to the API server", DefaultText: "the pod's service account"},
-		&cli.StringFlag{Name: "secret", Usage: "`file` with the network's passwords, which may change", Value: "/etc/weave/secret/password"},
-		&cli.StringFlag{Name: "probe", Usage: "do nothing but say whether the one that runs here is `ready` or alive"},
+		&cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig `file` for the API server", DefaultText: "the pod's service account"},
+		&cli.StringFlag{Name: "secret", Usage: "`file` with the network's passwords; it may change while weave runs", Value: "/etc/weave/secret/password"},
+		&cli.StringFlag{Name: "probe", Usage: "only check whether the running pod is `ready` or alive"},
 	}
 	return &cli.Command{
-		Name: "kube", Usage: "be the network of a Kubernetes node; packaging/kubernetes/weave.yaml runs it", Before: inv.prepareLaunch, Action: inv.kube,
+		Name: "kube", Usage: "run weave on a Kubernetes node; packaging/kubernetes/weave.yaml runs it", Before: inv.prepareLaunch, Action: inv.kube,
 		Description: "Takes the options of 'weave launch', too, such as --ipalloc-range and --mtu.",
 		Flags:       append(flags, hidden(launchFlags())...),
 	}

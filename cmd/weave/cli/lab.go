@@ -35,7 +35,7 @@ func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.C
 		&cli.StringFlag{Name: "nodes", Usage: "`number` of nodes, n1 to nN, or their names with commas", DefaultText: "3, or none with --hosts"},
 		&cli.StringFlag{Name: "hosts", Usage: "`number` of nodes that run weave, h1 to hN, or their names"},
 		&cli.StringSliceFlag{Name: "nat", Usage: "put each of these `nodes` behind a NAT router that keeps ports"},
-		&cli.StringSliceFlag{Name: "symmetric-nat", Usage: "put each of these `nodes` behind one that chooses random ports"},
+		&cli.StringSliceFlag{Name: "symmetric-nat", Usage: "put each of these `nodes` behind a NAT router that picks random ports"},
 		&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "read nodes, hosts and faults from a topology `file`"},
 		&cli.Uint64Flag{Name: "seed", Usage: "`number` that repeats the choices of loss and jitter", DefaultText: "a random one"},
 		&cli.StringFlag{Name: "pcap", Usage: "write what each node sends and receives into this `directory`"},
@@ -52,7 +52,7 @@ func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.C
 	}}, faults, []*cli.Command{
 		{Name: "kill", ArgsUsage: "<nodes> ...", Usage: "kill all processes of nodes", Action: signal(unix.SIGKILL)},
 		{Name: "pause", ArgsUsage: "<nodes> ...", Usage: "stop all processes of nodes", Action: signal(unix.SIGSTOP)},
-		{Name: "resume", ArgsUsage: "<nodes> ...", Usage: "let them go on", Action: signal(unix.SIGCONT)},
+		{Name: "resume", ArgsUsage: "<nodes> ...", Usage: "resume paused nodes", Action: signal(unix.SIGCONT)},
 		{Name: "status", Usage: "show nodes, faults and dropped frames", Flags: []cli.Flag{asJSON}, Action: inv.labStatus},
 	})
 	for _, v := range verbs {

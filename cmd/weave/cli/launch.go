@@ -16,8 +16,8 @@ func (inv *invocation) launchVerb() *cli.Command {
 	return &cli.Command{
 		Name: "launch", ArgsUsage: "[<peer> ...]", Usage: "start weave on this host and connect to peers", Flags: launchFlags(),
 		Description: "Prints the daemon's id. One peer that is already in the network is enough.\n" +
-			"With --runtime=podman it also sets Podman up; 'weave reset' takes that back.\n" +
-			"With a password the whole network leaves the clear kernel path: traffic is encrypted, which is slower.",
+			"With --runtime=podman it also sets Podman up; 'weave reset' undoes that.\n" +
+			"A password encrypts all traffic, which is slower: every host stops using the unencrypted kernel path.",
 		Before: inv.prepareLaunch, Action: inv.launch,
 	}
 }
@@ -64,7 +64,7 @@ func isService(c *cli.Context) bool { return c.Bool("foreground") && os.Getenv("
 // checkHost warns of options and settings of the host that may not work as the user expects, and creates the directories.
 func (inv *invocation) checkHost(c *cli.Context, opts launch.Options) error {
 	for _, address := range opts.Node.Proxy.Open() {
-		inv.Warn("whoever reaches %s can be root on this host: let the proxy ask for certificates (--tlsverify), or listen elsewhere (-H)", address)
+		inv.Warn("the proxy at %s has no authentication, so anyone who reaches it can be root on this host: use --tlsverify, or listen elsewhere (-H)", address)
 	}
 	for _, row := range launchOptions() {
 		if row.ignored != "" && c.IsSet(row.name()) {

@@ -30,7 +30,7 @@ func (inv *invocation) nameVerbs() []*cli.Command {
 		},
 		{Name: "dns-remove", ArgsUsage: "[<ip> ...] [<target>]", Usage: "remove names", Flags: nameFlags("all of the target's"), Action: inv.dnsRemove},
 		{Name: "dns-lookup", ArgsUsage: "<name>", Usage: "print the addresses of a name", Action: inv.dnsLookup},
-		{Name: "dns-args", Usage: "print the options with which 'docker run' uses the names", Action: inv.dnsArgs},
+		{Name: "dns-args", Usage: "print the DNS options for 'docker run'", Action: inv.dnsArgs},
 		inv.dnsSetupVerb(),
 	}
 }

@@ -34,7 +34,7 @@ func (inv *invocation) writeResolvConf(ctx context.Context, target string) error
 		return err
 	}
 	if domain == "" {
-		return console.Exit(console.CodeFailed, "--resolv-conf: no names are served here")
+		return console.Exit(console.CodeFailed, "--resolv-conf needs weave's name server, which is not running")
 	}
 	dir := filepath.Join("/etc/netns", target)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -72,8 +72,8 @@ type setup struct {
 
 func (inv *invocation) dnsSetupVerb() *cli.Command {
 	return &cli.Command{
-		Name: "dns-setup", Usage: "print how this host can use the names", Action: inv.dnsSetup,
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "apply", Usage: "do it"}},
+		Name: "dns-setup", Usage: "print how this host can resolve the network's names", Action: inv.dnsSetup,
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "apply", Usage: "apply the printed changes"}},
 	}
 }
 
@@ -109,14 +109,14 @@ func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) s
 	}
 	switch {
 	case link.name == "":
-		return setup{manual: true, about: "Programs of this host have no way to the name server, nor to containers, but by 'weave proxy', which knows the names:\n" +
+		return setup{manual: true, about: "Programs on this host reach the name server and containers only through 'weave proxy', which resolves the names:\n" +
 			"  weave proxy; curl -x socks5h://" + defaultHostProxy + " http://web." + domain + "/"}
 	case asksResolved(root) && !at.Addr().IsLinkLocalUnicast():
-		return setup{manual: true, about: "systemd-resolved cannot ask " + server + " for " + domain + " alone: that is no address of weave's bridge.\n" +
+		return setup{manual: true, about: "systemd-resolved cannot ask " + server + " for " + domain + " alone: that address is not on weave's bridge.\n" +
 			"Launch weave without --dns-listen-address, or with 0.0.0.0:53, then repeat this command"}
 	case asksResolved(root) && !link.routable:
-		return setup{manual: true, about: "systemd-resolved asks nobody by interface " + link.name + " before that has an address in a network.\n" +
-			"'weave expose' gives it one, by which this host reaches containers too; then repeat this command"}
+		return setup{manual: true, about: "systemd-resolved ignores the interface " + link.name + " until it has an address in a network.\n" +
+			"Run 'weave expose', which also lets this host reach containers, then repeat this command"}
 	case asksResolved(root):
 		return setup{
 			about:    "systemd-resolved: ask weave for " + domain + " and nothing else (until the next boot, or launch)",
@@ -133,7 +133,7 @@ func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) s
 		return setup{manual: true, about: "/etc/resolv.conf cannot name port " + fmt.Sprint(at.Port()) + ": launch weave with a --dns-listen-address at port 53, or without"}
 	}
 	return setup{
-		about:  "resolv.conf: have these two lines before the others in /etc/resolv.conf.\nweave asks the other name servers there for what is not in " + domain,
+		about:  "resolv.conf: put these two lines first in /etc/resolv.conf.\nweave asks the other name servers there for names outside " + domain,
 		text:   fmt.Sprintf("nameserver %s\nsearch %s\n", at.Addr(), domain),
 		manual: true,
 	}

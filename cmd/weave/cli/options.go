@@ -105,12 +105,12 @@ func peerOptions(cfg *config.Config) optionGroup {
 			read: parsed(&cfg.Name, parseName),
 		},
 		{
-			flag: &cli.StringFlag{Name: "nickname", Usage: "`name` shown beside it", DefaultText: "the host name, and the user's at another port"},
+			flag: &cli.StringFlag{Name: "nickname", Usage: "`name` that people see for this peer", DefaultText: "the host name; USER@HOST at another port"},
 			read: into(&cfg.Nickname),
 		},
 		{
 			flag: &cli.StringSliceFlag{
-				Name: "password", KeepSpace: true, Usage: "`password` of all peers; ends the clear kernel path", DefaultText: "$WEAVE_PASSWORD",
+				Name: "password", KeepSpace: true, Usage: "`password` of all peers; encrypts all traffic", DefaultText: "$WEAVE_PASSWORD",
 			},
 			env: "WEAVE_PASSWORD", choice: "secret",
 			read: func(c *cli.Context, _ string) (err error) {
@@ -289,7 +289,7 @@ func containerOptions(cfg *config.Config) optionGroup {
 	return optionGroup{heading: "Containers", options: append(rows, []option{
 		{flag: &cli.BoolFlag{Name: "allow-spoof", Usage: "let containers send from addresses that are not theirs"}, read: into(&cfg.AllowSpoof)},
 		{flag: &cli.BoolFlag{Name: "allow-capture", Usage: "let other hosts capture the packets of containers here"}, read: into(&cfg.AllowCapture)},
-		{flag: &cli.StringFlag{Name: "network-policies", Usage: "`kubeconfig` of a cluster whose network policies hold for its pods here"}, path: true},
+		{flag: &cli.StringFlag{Name: "network-policies", Usage: "enforce the network policies of the cluster in this `kubeconfig`"}, path: true},
 		{flag: &cli.StringFlag{Name: "kubernetes-node", Usage: "`name` of this host in that cluster", DefaultText: "the host name"}},
 		{flag: &cli.BoolFlag{Name: "egress", Usage: "without root: give containers a default route through this host"}, read: into(&cfg.Egress)},
 	}...), finish: func(c *cli.Context) (err error) {
@@ -357,7 +357,7 @@ func pluginOptions(cfg *config.Config) optionGroup {
 	const socketPath = "an absolute path that ends in .sock, or nothing"
 	var socket, meshSocket string
 	return optionGroup{heading: "Docker networks", options: []option{
-		{flag: &cli.BoolFlag{Name: "plugin", Usage: "do not be a driver of Docker's networks", Value: true}},
+		{flag: &cli.BoolFlag{Name: "plugin", Usage: "do not run the network driver for Docker", Value: true}},
 		{
 			flag: &cli.StringFlag{Name: "plugin-socket", Usage: "`socket` of the driver weave", Value: config.DefaultPluginSocket},
 			read: checked(&socket, isPluginSocket, socketPath),
@@ -387,11 +387,11 @@ func pluginOptions(cfg *config.Config) optionGroup {
 func daemonOptions(o *launch.Options) optionGroup {
 	const serviceGone = "the service it was for no longer exists"
 	return optionGroup{heading: "The daemon", options: []option{
-		{flag: &cli.StringFlag{Name: configFlag, Usage: "`file` with options, one a line, for what is not given here"}, once: true},
+		{flag: &cli.StringFlag{Name: configFlag, Usage: "`file` with one option per line; the command line overrides it"}, once: true},
 		{flag: &cli.BoolFlag{Name: "foreground", Usage: "stay in the foreground, and log to standard error"}, once: true},
 		{flag: &cli.BoolFlag{Name: "no-restart", Usage: "do not restart weave after a crash or a reboot"}, read: into(&o.NoRestart)},
 		{
-			flag: &cli.StringFlag{Name: "log-level", Usage: "least `level` to log: debug, info, warning or error", Value: "info"},
+			flag: &cli.StringFlag{Name: "log-level", Usage: "lowest `level` to log: debug, info, warning or error", Value: "info"},
 			read: into(&o.Level, launch.CheckLevel),
 		},
 		{
@@ -410,7 +410,7 @@ func daemonOptions(o *launch.Options) optionGroup {
 		},
 		{flag: &cli.StringFlag{Name: "token", Hidden: true}, ignored: serviceGone},
 		{flag: &cli.StringFlag{Name: "peer-discovery-url", Hidden: true}, ignored: serviceGone},
-		{flag: &cli.BoolFlag{Name: "no-detect-tls", Hidden: true}, ignored: "the flags of dockerd never are looked at"},
+		{flag: &cli.BoolFlag{Name: "no-detect-tls", Hidden: true}, ignored: "weave never reads the flags of dockerd"},
 	}, finish: func(c *cli.Context) error {
 		chooseListeners(c, &o.Node)
 		return nil

@@ -248,7 +248,7 @@ func parseUpstreams(texts []string) ([]netip.AddrPort, error) {
 
 func checkFallback(timeout time.Duration) error {
 	if timeout <= 0 {
-		return errors.New("invalid --dns-fallback-timeout, should be longer than nothing")
+		return errors.New("invalid --dns-fallback-timeout, should be more than 0")
 	}
 	return nil
 }

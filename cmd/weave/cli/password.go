@@ -36,7 +36,7 @@ func (inv *invocation) addPassword(ctx context.Context, password string) error {
 
 func (inv *invocation) passwordVerb() *cli.Command {
 	return &cli.Command{
-		Name: "password", Usage: "change the network's password while it works", Subcommands: inv.passwordSubcommands(),
+		Name: "password", Usage: "change the network's password without downtime", Subcommands: inv.passwordSubcommands(),
 		Flags: []cli.Flag{&cli.StringFlag{Name: "file", Usage: "`file` with the password to add or retire; - is standard input"}},
 	}
 }
@@ -107,7 +107,7 @@ func givenPasswords(c *cli.Context) (passwords []string, doubts []config.Doubt, 
 		case len(lines) > 1:
 			return nil, nil, errors.New("a password must be one line")
 		case len(lines) == 0:
-			return nil, nil, errors.New("--password is empty: is the variable set that it comes from? Without a password leave the flag out")
+			return nil, nil, errors.New("--password is empty: check the variable that it comes from, or leave the flag out to use no password")
 		}
 		passwords = append(passwords, lines...)
 	}
@@ -154,7 +154,7 @@ func readPasswords(c *cli.Context, path string) ([]string, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if err != nil { // only a warning: earlier releases accepted these bytes, and networks may depend on them
-		fmt.Fprintf(c.App.ErrWriter, "WARNING: %s: %v, or hosts where it is typed refuse this one\n", path, err)
+		fmt.Fprintf(c.App.ErrWriter, "WARNING: %s: %v; otherwise hosts that get the password as typed text refuse this host\n", path, err)
 	}
 	if strings.HasPrefix(string(raw), textfile.Mark) { // earlier releases counted the mark as part of the first password
 		text = textfile.Mark + text

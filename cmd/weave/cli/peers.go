@@ -25,14 +25,14 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 		},
 		{
 			Name: "expel", ArgsUsage: "<peer-id> ...", Usage: "cut hosts off from the network, and take over their addresses", Flags: []cli.Flag{waitFlag()},
-			Description: "All hosts refuse them until 'weave admit'. Whoever knows the password can join with a new key: change it as well.", Action: inv.expel,
+			Description: "All hosts refuse them until 'weave admit'. Change the password too, or they can join again with a new key.", Action: inv.expel,
 		},
 		{Name: "admit", ArgsUsage: "<peer-id> ...", Usage: "let in hosts that were expelled, or reinstalled under their old name", Action: inv.admit},
 		{Name: "prime", Usage: "wait until the peers have divided the address range", Flags: []cli.Flag{waitFlag()}, Action: inv.prime},
 		{
 			Name: "ipam", Usage: "check how the peers divide the address range",
 			Flags:       []cli.Flag{&cli.BoolFlag{Name: "repair", Usage: "settle disagreements first"}},
-			Subcommands: []*cli.Command{{Name: "check", Usage: "show the shares, and what is wrong with them", Action: inv.checkSpace}},
+			Subcommands: []*cli.Command{{Name: "check", Usage: "show each peer's share, and any conflicts", Action: inv.checkSpace}},
 		},
 		inv.passwordVerb(),
 	}

@@ -10,7 +10,7 @@ import (
 func (inv *invocation) podmanVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
-			Name: "setup-podman", Usage: "make Podman attach its containers, and know networks of weave",
+			Name: "setup-podman", Usage: "install weave's hook and network driver in Podman",
 			Action: func(c *cli.Context) error {
 				setup := podman.Setup{Streams: inv.Streams, Dirs: &inv.Dirs}
 				if c.Bool("remove") {

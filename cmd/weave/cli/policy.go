@@ -14,7 +14,7 @@ import (
 const maxPolicyFile = 2*config.MaxPolicy + 2
 
 func (inv *invocation) policyVerb() *cli.Command {
-	return &cli.Command{Name: "policy", Usage: "say who may talk to whom on the network", Subcommands: inv.policySubcommands()}
+	return &cli.Command{Name: "policy", Usage: "set which containers may connect to each other", Subcommands: inv.policySubcommands()}
 }
 
 // policySubcommands returns the subcommands of policy.

@@ -18,7 +18,7 @@ func (inv *invocation) reportVerbs() []*cli.Command {
 			Name: "log", Usage: "show the daemon's log",
 			Action: func(c *cli.Context) error { return inv.PrintLog(c.Context, c.Int("n"), c.Bool("f")) },
 			Flags: []cli.Flag{
-				&cli.BoolFlag{Name: "f", Usage: "follow it: go on with what is written from now on"},
+				&cli.BoolFlag{Name: "f", Usage: "keep printing new lines"},
 				&cli.IntFlag{Name: "n", Usage: "last `lines` only", Value: -1, DefaultText: "all, 10 with -f"},
 			},
 		},

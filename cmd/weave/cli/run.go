@@ -27,7 +27,7 @@ func (inv *invocation) runVerb() *cli.Command {
 		Name: "run", ArgsUsage: "<program> ...", UsageText: "weave run [options] -- <program> ...",
 		Usage: "run a program of this host with an address and a name in the network",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "name", Usage: "`name` to register; without a dot it is one of the domain", DefaultText: "the program's, with a number"},
+			&cli.StringFlag{Name: "name", Usage: "`name` to register; weave adds its domain to a name without a dot", DefaultText: "the program's, with a number"},
 			&cli.StringSliceFlag{Name: "p", Aliases: []string{"publish"}, Usage: "publish a `port` on this host: [IP:]port[:port of the program][/udp]"},
 			&cli.StringSliceFlag{Name: "addr", Usage: "`addr` to use instead of a free one of the default subnet"},
 			waitFlag(),
@@ -67,7 +67,7 @@ func (inv *invocation) runProgram(c *cli.Context) error {
 	}
 	form := url.Values{"addr": c.StringSlice("addr")}
 	if domain == "" {
-		inv.Warn("weave serves no names here (--no-dns): the program has none, and cannot use a name server on this host's loopback")
+		inv.Warn("weave runs with --no-dns: the program gets no name, and cannot use a name server on this host's loopback")
 	} else {
 		form.Set("name", name)
 		hosts, _ := os.ReadFile(config.DefaultResolv) // without it there are no further domains
