@@ -41,7 +41,10 @@ func IsTerminal(w io.Writer) bool {
 // Say writes a line to stderr. It escapes control characters, because the line may contain names that other hosts chose.
 func (s Streams) Say(text string) { fmt.Fprintln(s.Stderr, api.Visible(text)) }
 
-// Warn is like Say, for a formatted line that starts with "WARNING: ".
+// WarningPrefix starts each warning.
+const WarningPrefix = "WARNING: "
+
+// Warn is like Say, for a formatted line that starts with WarningPrefix.
 func (s Streams) Warn(format string, args ...any) {
-	s.Say(fmt.Sprintf("WARNING: "+format, args...))
+	s.Say(fmt.Sprintf(WarningPrefix+format, args...))
 }

@@ -115,15 +115,14 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 	defer cancel()
 	var met time.Time // when the daemon first had a connection
 	for wait.Sleep(ctx, launch.PollInterval) {
-		text, err := inv.Client().Format(ctx, incarnationTemplate+" {{.Ready}} {{len .Router.Targets}} {{len .Router.Connections}} {{.Router.CloneOf}}")
-		f := strings.SplitN(text, " ", 5)
-		switch {
-		case err != nil || len(f) < 5 || f[0] == was || f[1] != "true":
-		case strings.TrimSpace(f[4]) != "":
-			return console.Exit(console.CodeFailed, strings.TrimSpace(f[4]))
-		case f[2] == "0" && f[3] == "0": // no targets and no connections
+		report, ok := inv.Report(ctx)
+		switch router := report.Router; {
+		case !ok || !report.Ready || incarnation(report) == was:
+		case router.CloneOf != "":
+			return console.Exit(console.CodeFailed, strings.TrimSpace(router.CloneOf))
+		case len(router.Targets) == 0 && len(router.Connections) == 0:
 			return nil
-		case f[3] == "0":
+		case len(router.Connections) == 0:
 		case met.IsZero():
 			met = time.Now()
 		case time.Since(met) > cloneDetectionTime:
@@ -134,4 +133,14 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 		return nil
 	}
 	return console.Exit(console.CodeFailed, "the daemon has ended: 'weave log' says why, and 'weave launch --resume' starts it with the restored state")
+}
+
+// incarnation returns what incarnationTemplate prints for a report.
+func incarnation(report api.Report) string {
+	for _, peer := range report.Router.Peers {
+		if peer.Name == report.Router.Name {
+			return fmt.Sprint(peer.UID)
+		}
+	}
+	return ""
 }

@@ -105,7 +105,7 @@ func pluginSettings(getenv func(string) string) (flags []string) {
 // pluginWarnings returns the warnings among what launch said, and those about the plugin's own settings.
 func pluginWarnings(getenv func(string) string, said string) (why []string) {
 	for line := range strings.Lines(said) {
-		if text, ok := strings.CutPrefix(strings.TrimSpace(line), "WARNING: "); ok {
+		if text, ok := strings.CutPrefix(strings.TrimSpace(line), console.WarningPrefix); ok {
 			why = append(why, text)
 		}
 	}
