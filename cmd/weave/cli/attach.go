@@ -20,7 +20,7 @@ func (inv *invocation) attachVerbs() []*cli.Command {
 		{
 			Name: "attach", ArgsUsage: "[<addr> ...] <target>", Usage: "connect a container to the network and print its addresses",
 			Flags: []cli.Flag{
-				&cli.StringSliceFlag{Name: "name", Usage: "`name` to register; weave adds its domain to a name without a dot"},
+				&cli.StringSliceFlag{Name: "name", Usage: "`name` to register; one without a dot gets weave's domain"},
 				&cli.StringFlag{Name: "h", Usage: "full `name` to register, such as web.weave.local"},
 				&cli.BoolFlag{Name: "without-dns", Usage: "register no name"},
 				&cli.BoolFlag{Name: "resolv-conf", Usage: "write a resolv.conf for 'ip netns exec'"},

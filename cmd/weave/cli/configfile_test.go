@@ -99,7 +99,7 @@ func TestConfigFileErrors(t *testing.T) {
 		"frobnicate = 1":                 "unknown option frobnicate: 'weave launch --help' lists them",
 		"config = other":                 "cannot name another",
 		"[weave]\nport = 1":              "line 1: there are no sections",
-		"port = 1\nmtu = 900\nport = 2":  "line 3: port stands in line 1 already",
+		"port = 1\nmtu = 900\nport = 2":  "line 3: port is already set in line 1",
 		"iprange = \"\"\nipalloc-range=": "line 2: ipalloc-range has no value",
 		"port＝1":                         "＝ is a full-width character",
 		"port =":                         "port has no value",

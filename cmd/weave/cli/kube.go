@@ -22,7 +22,7 @@ func (inv *invocation) kubeVerb() *cli.Command {
 		&cli.StringFlag{Name: "node", Usage: "`name` of this node", DefaultText: "$NODE_NAME"},
 		&cli.StringFlag{Name: "pod", Usage: "`name` of this pod", DefaultText: "$POD_NAME"},
 		&cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig `file` for the API server", DefaultText: "the pod's service account"},
-		&cli.StringFlag{Name: "secret", Usage: "`file` with the network's passwords; it may change while weave runs", Value: "/etc/weave/secret/password"},
+		&cli.StringFlag{Name: "secret", Usage: "`file` with the network's passwords, watched for changes", Value: "/etc/weave/secret/password"},
 		&cli.StringFlag{Name: "probe", Usage: "only check whether the running pod is `ready` or alive"},
 	}
 	return &cli.Command{

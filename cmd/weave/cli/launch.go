@@ -64,7 +64,7 @@ func isService(c *cli.Context) bool { return c.Bool("foreground") && os.Getenv("
 // checkHost warns of options and settings of the host that may not work as the user expects, and creates the directories.
 func (inv *invocation) checkHost(c *cli.Context, opts launch.Options) error {
 	for _, address := range opts.Node.Proxy.Open() {
-		inv.Warn("the proxy at %s has no authentication, so anyone who reaches it can be root on this host: use --tlsverify, or listen elsewhere (-H)", address)
+		inv.Warn("whoever reaches %s can be root on this host: let the proxy ask for certificates (--tlsverify), or listen elsewhere (-H)", address)
 	}
 	for _, row := range launchOptions() {
 		if row.ignored != "" && c.IsSet(row.name()) {

@@ -105,7 +105,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 			read: parsed(&cfg.Name, parseName),
 		},
 		{
-			flag: &cli.StringFlag{Name: "nickname", Usage: "`name` that people see for this peer", DefaultText: "the host name; USER@HOST at another port"},
+			flag: &cli.StringFlag{Name: "nickname", Usage: "display `name` of this peer", DefaultText: "the host name; USER@HOST at another port"},
 			read: into(&cfg.Nickname),
 		},
 		{

@@ -27,7 +27,7 @@ func (inv *invocation) runVerb() *cli.Command {
 		Name: "run", ArgsUsage: "<program> ...", UsageText: "weave run [options] -- <program> ...",
 		Usage: "run a program of this host with an address and a name in the network",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "name", Usage: "`name` to register; weave adds its domain to a name without a dot", DefaultText: "the program's, with a number"},
+			&cli.StringFlag{Name: "name", Usage: "`name` to register; one without a dot gets weave's domain", DefaultText: "the program's, with a number"},
 			&cli.StringSliceFlag{Name: "p", Aliases: []string{"publish"}, Usage: "publish a `port` on this host: [IP:]port[:port of the program][/udp]"},
 			&cli.StringSliceFlag{Name: "addr", Usage: "`addr` to use instead of a free one of the default subnet"},
 			waitFlag(),
