@@ -19,7 +19,7 @@ func TestHelp(t *testing.T) {
 	checkWidth(t, "help", all)
 	for _, v := range verbs {
 		if v.Usage == "" || v.Category == "" && !v.Hidden {
-			t.Errorf("weave %s has no line in the help: give it a Usage, and a place in a list of verbs.go", v.Name)
+			t.Errorf("weave %s has no line in the help: give it a Usage, and a place in the list in cli.go", v.Name)
 			continue
 		}
 		if listed := strings.Contains(all, "\n  "+v.Name+" "); listed == v.Hidden {
