@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/wait"
+)
+
+const (
+	// restartTimeout limits how long the daemon may take to restart with the restored state.
+	restartTimeout = 20 * time.Second
+	// cloneDetectionTime is how long after its first connection a daemon may take to learn that another host runs with the same state.
+	cloneDetectionTime = 5 * time.Second
+)
+
+// incarnationTemplate prints the daemon's incarnation, which changes with every start.
+const incarnationTemplate = "{{range .Router.Peers}}{{if eq .Name $.Router.Name}}{{.UID}}{{end}}{{end}}"
+
+func (inv *invocation) backupVerbs() []*cli.Command {
+	return []*cli.Command{
+		{
+			Name: "backup", ArgsUsage: "<file>", Usage: "write this host's state to a file; - is standard output", Action: inv.backup,
+			Description: "It holds the host's key and the network's passwords.",
+		},
+		{
+			Name: "restore", ArgsUsage: "<file>", Usage: "restore a host's state from a backup, here or on another machine", Action: inv.restore,
+			Description: "The backup replaces the current state, and a running daemon restarts. No other host may still use that state.",
+		},
+	}
+}
+
+// backup writes the state to standard output, or atomically to a file.
+func (inv *invocation) backup(c *cli.Context) error {
+	path := c.Args().First()
+	if path == "-" {
+		if inv.OnTerminal() {
+			return misused(c.Command, "cannot write a backup to a terminal: name a file, or use a pipe (weave backup - | …)")
+		}
+		return inv.copyState(c.Context, inv.Stdout)
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600: it holds keys
+	if err != nil {
+		return fmt.Errorf("cannot write the backup: %w", err)
+	}
+	defer os.Remove(f.Name()) // no effect after the rename
+	defer f.Close()
+	if err := inv.copyState(c.Context, f); err != nil {
+		return err
+	}
+	if err := errors.Join(f.Sync(), os.Rename(f.Name(), path)); err != nil {
+		return fmt.Errorf("cannot write the backup: %w", err)
+	}
+	return nil
+}
+
+func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
+	err := inv.Client().Backup(ctx, w)
+	switch {
+	case launch.IsAbsent(err):
+		return console.Exit(console.CodeNotFound, "the running daemon is too old to make backups: run 'weave stop', then try again")
+	case !errors.Is(err, api.ErrNotRunning), !inv.Dirs.Launched():
+		return err
+	}
+	return node.Backup(inv.Dirs.State, w)
+}
+
+// restore replaces the state by a backup. It changes nothing if the backup is invalid.
+func (inv *invocation) restore(c *cli.Context) error {
+	path := c.Args().First()
+	in, err := openInput(path)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	was, err := inv.Client().Format(c.Context, incarnationTemplate)
+	running := err == nil
+	if err != nil && !errors.Is(err, api.ErrNotRunning) {
+		return err
+	}
+	if err := inv.Dirs.Prepare(); err != nil {
+		return inv.Dirs.Explain(err)
+	}
+	if err := node.Restore(inv.Dirs.State, in); err != nil {
+		return fmt.Errorf("%s cannot be restored, and nothing was changed: %w", path, err)
+	}
+	if !running {
+		inv.Say("'weave launch --resume' starts weave with this state.")
+		return nil
+	}
+	if err := inv.Client().Restart(c.Context); launch.IsAbsent(err) {
+		return errors.New("the running daemon is too old to load a backup: run 'weave stop', then launch this version, which loads it")
+	} else if err != nil {
+		return err
+	}
+	return inv.awaitRestored(c.Context, was)
+}
+
+// awaitRestored waits until a daemon with another incarnation than was is ready. It fails if that daemon finds a clone of itself in the
+// network.
+func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
+	defer cancel()
+	var met time.Time // when the daemon first had a connection
+	for wait.Sleep(ctx, launch.PollInterval) {
+		report, ok := inv.Report(ctx)
+		switch router := report.Router; {
+		case !ok || !report.Ready || incarnation(report) == was:
+		case router.CloneOf != "":
+			return console.Exit(console.CodeFailed, strings.TrimSpace(router.CloneOf))
+		case len(router.Targets) == 0 && len(router.Connections) == 0:
+			return nil
+		case len(router.Connections) == 0:
+		case met.IsZero():
+			met = time.Now()
+		case time.Since(met) > cloneDetectionTime:
+			return nil
+		}
+	}
+	if !met.IsZero() || inv.Running(context.Background()) {
+		return nil
+	}
+	return console.Exit(console.CodeFailed, "the daemon has ended: 'weave log' says why, and 'weave launch --resume' starts it with the restored state")
+}
+
+// incarnation returns what incarnationTemplate prints for a report.
+func incarnation(report api.Report) string {
+	for _, peer := range report.Router.Peers {
+		if peer.Name == report.Router.Name {
+			return fmt.Sprint(peer.UID)
+		}
+	}
+	return ""
+}

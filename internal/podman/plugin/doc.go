@@ -1,0 +1,16 @@
+// Package plugin implements the network plugin that Podman or netavark runs: for `podman network create -d weave`, and whenever a
+// container joins or leaves such a network.
+//
+// Each invocation is a separate process. Podman waits for it and blocks all other network changes meanwhile. The daemon connects the
+// container to the weave network. The container also gets an outlet: a second interface for outside traffic and published ports, which
+// netavark creates at the plugin's request. Outlets are recorded in a file next to netavark's state, so they can be removed without the
+// daemon.
+//
+//	setup ─┬─► daemon: an interface with addresses and names
+//	       └─► netavark: a bridge to the host, published ports ─► isolated from the other containers on that bridge
+//
+// Without root, the container's namespace file is visible only in Podman's mounts. The plugin therefore starts a holder, a process that
+// stays in the namespace until the container's own process runs, and gives the daemon the holder's /proc path.
+//
+// The protocol is in runtime/netavark. The daemon's side is in packages endpoints and podmannets.
+package plugin
