@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -12,6 +11,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"weave.example/weave/internal/api/server"
+	"weave.example/weave/internal/node/status"
 
 	"weave.example/weave/cmd/weave/cli/clitest"
 	"weave.example/weave/internal/api"
@@ -41,30 +43,43 @@ func runFakeNode(ctx context.Context, cfg config.Config) error {
 	if err := os.WriteFile(filepath.Join(cfg.Paths.State, fakeStateFile), nil, 0o600); err != nil {
 		return err
 	}
-	s, err := api.Listen(api.Config{
+	s, err := server.Listen(server.Config{
 		Socket: filepath.Join(cfg.Paths.Run, api.SocketName), HTTPAddr: cfg.Listeners.HTTP, StatusAddr: cfg.Listeners.Status,
 		Instance: cfg.Instance, Log: cfg.Log,
-	}, backends(n))
+	}, n.operations())
 	if err != nil {
 		return err
 	}
 	return s.Run(ctx)
 }
 
-// backends includes a proxy only for the nickname "proxied", and clients only for "gateway".
-func backends(n *fakeNode) api.Backends {
-	b := api.Backends{Reporter: n, Peers: n, Attacher: n, Lifecycle: n, Policies: n}
-	if n.cfg.Nickname == "proxied" {
-		b.Proxies = n
+// operations includes a proxy only for the nickname "proxied", and clients only for "gateway".
+func (n *fakeNode) operations() []api.Handler {
+	all := append(status.Operations(n.describe),
+		api.Connect.By(n.Connect), api.Action(api.Forget, func(context.Context, api.Targets) error { return nil }),
+		api.Attach.By(n.Attach), api.Detach.By(n.Detach), api.ListContainers.By(n.Containers),
+		api.SetPolicy.By(n.SetPolicy), api.Query(api.ClearPolicy, n.ClearPolicy), api.Query(api.GetPolicyStatus, n.PolicyStatus),
+		api.TestPolicy.By(n.TestPolicy),
+		api.Query(api.GetPolicy, func(ctx context.Context) (string, error) {
+			s, err := n.PolicyStatus(ctx)
+			return s.Text, err
+		}),
+		api.Action(api.Stop, func(context.Context, api.None) error {
+			n.stop()
+			return nil
+		}),
+		api.Action(api.Reset, func(context.Context, api.None) error {
+			defer n.stop()
+			return os.Remove(filepath.Join(n.cfg.Paths.State, fakeStateFile))
+		}),
+	)
+	switch n.cfg.Nickname {
+	case "proxied":
+		all = append(all, api.Value(api.GetProxyAddresses, func() []string { return []string{"tcp://0.0.0.0:12375", "unix:///run/weave/weave.sock"} }))
+	case "gateway":
+		all = append(all, (&clitest.Clients{}).Operations()...)
 	}
-	if n.cfg.Nickname == "gateway" {
-		b.Clients = &clitest.Clients{}
-	}
-	return b
-}
-
-func (n *fakeNode) ProxyAddresses() ([]string, error) {
-	return []string{"tcp://0.0.0.0:12375", "unix:///run/weave/weave.sock"}, nil
+	return all
 }
 
 // resetFakeNode replaces node.Reset.
@@ -72,10 +87,10 @@ func resetFakeNode(_ context.Context, stateDir, _ string, _ bool) error {
 	return os.Remove(filepath.Join(stateDir, fakeStateFile))
 }
 
-func (n *fakeNode) Report() api.Report {
+func (n *fakeNode) describe(context.Context, api.Scope) *api.Description {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	r := api.Report{Ready: n.cfg.Nickname != "unready", Version: api.Version}
+	r := &api.Description{Ready: n.cfg.Nickname != "unready", Version: api.Version}
 	r.Router.Mesh = api.Mesh{
 		Protocol: "weave", ProtocolMinVersion: 1, ProtocolMaxVersion: 1, Encryption: len(n.cfg.Passwords) > 0,
 		PeerDiscovery: !n.cfg.NoDiscovery, Name: n.cfg.Name, NickName: n.cfg.Nickname, Port: n.cfg.Port,
@@ -91,26 +106,29 @@ func (n *fakeNode) Report() api.Report {
 	return r
 }
 
-func (n *fakeNode) Connect(_ context.Context, targets []string, replace bool) error {
+func (n *fakeNode) Connect(_ context.Context, q api.Targets) (api.Warnings, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if replace {
+	if q.Replace {
 		n.cfg.Peers = nil
 	}
-	n.cfg.Peers = append(n.cfg.Peers, targets...)
-	return nil
+	for _, target := range q.Peers {
+		if _, _, err := api.ParseTarget(target); err != nil {
+			return nil, api.Invalid(err.Error())
+		}
+		n.cfg.Peers = append(n.cfg.Peers, target)
+	}
+	return nil, nil
 }
-
-func (n *fakeNode) Forget(context.Context, []string) error { return nil }
 
 func (n *fakeNode) Attach(_ context.Context, req api.AttachRequest) (api.AttachReply, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch req.Target {
 	case "dead":
-		return api.AttachReply{}, api.BadRequest("Container dead died")
+		return api.AttachReply{}, api.Invalid("Container dead died")
 	case "absent":
-		return api.AttachReply{}, &api.StatusError{Code: http.StatusNotFound, Text: "nobody sees this"}
+		return api.AttachReply{}, &api.Error{Kind: api.KindNotFound, Text: "nobody sees this"}
 	}
 	list, err := prefixes(req)
 	if err != nil {
@@ -130,22 +148,16 @@ func (n *fakeNode) Detach(_ context.Context, req api.AttachRequest) (api.AttachR
 	return api.AttachReply{Addresses: list}, err
 }
 
-func (n *fakeNode) Containers(_ context.Context, names []string) ([]api.Container, error) {
+func (n *fakeNode) Containers(_ context.Context, q api.ContainersRequest) (api.ContainerList, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if slices.Contains(names, "nobody") {
-		return nil, api.BadRequest("no such container: nobody")
+	if slices.Contains(q.Names, "nobody") {
+		return api.ContainerList{Warnings: api.Warnings{"no such container: nobody"}}, nil
 	}
-	if len(names) > 0 && names[0] == "other" {
-		return nil, nil
+	if len(q.Names) > 0 && q.Names[0] == "other" {
+		return api.ContainerList{}, nil
 	}
-	return n.attached, nil
-}
-
-func (n *fakeNode) Stop() { n.stop() }
-
-func (n *fakeNode) Reset(context.Context) error {
-	return os.Remove(filepath.Join(n.cfg.Paths.State, fakeStateFile))
+	return api.ContainerList{Containers: n.attached}, nil
 }
 
 // prefixes returns the addresses of a request. It fails if one must be allocated, which this node cannot do.
@@ -153,7 +165,7 @@ func prefixes(req api.AttachRequest) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, a := range req.Addresses {
 		if a.Allocate {
-			return nil, api.BadRequest(api.NoAllocation)
+			return nil, api.Invalid(api.NoAllocation)
 		}
 		out = append(out, a.Prefix)
 	}
@@ -161,17 +173,17 @@ func prefixes(req api.AttachRequest) ([]netip.Prefix, error) {
 }
 
 // SetPolicy accepts only policies that begin with a group.
-func (n *fakeNode) SetPolicy(_ context.Context, text string) ([]string, error) {
+func (n *fakeNode) SetPolicy(_ context.Context, q api.PolicySource) (api.Warnings, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !strings.HasPrefix(text, "group ") {
-		return nil, api.BadRequest("line 1: unknown word\nline 2: there is no group \"db\"")
+	if !strings.HasPrefix(q.Text, "group ") {
+		return nil, api.Invalid("line 1: unknown word\nline 2: there is no group \"db\"")
 	}
-	n.policy = text
+	n.policy = q.Text
 	return []string{"the policy is not enforced on this host yet: no nf_tables"}, nil
 }
 
-func (n *fakeNode) ClearPolicy(context.Context) ([]string, error) {
+func (n *fakeNode) ClearPolicy(context.Context) (api.Warnings, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.policy = ""
@@ -192,9 +204,10 @@ func (n *fakeNode) PolicyStatus(context.Context) (api.PolicyStatus, error) {
 	}, nil
 }
 
-func (n *fakeNode) TestPolicy(_ context.Context, from, to, service string) (api.PolicyVerdict, error) {
+func (n *fakeNode) TestPolicy(_ context.Context, q api.Flow) (api.PolicyVerdict, error) {
+	from, to, service := q.From, q.To, q.Service
 	if from == "nobody" {
-		return api.PolicyVerdict{}, api.BadRequest("there is no container")
+		return api.PolicyVerdict{}, api.Invalid("there is no container")
 	}
 	v := api.PolicyVerdict{
 		From: api.PolicyEnd{Name: from, Address: "10.0.0.1", Peer: "02:00:00:00:00:01(one)", Groups: []string{"web", "all"}},

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
@@ -138,9 +140,9 @@ func TestServiceManagerWaits(t *testing.T) {
 	t.Parallel()
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "unready")
-	client := api.NewClient(filepath.Join(filepath.Dir(w.socket), api.SocketName))
+	daemon := client.New(filepath.Join(filepath.Dir(w.socket), api.SocketName))
 	await(t, func(ctx context.Context) error {
-		_, err := client.Instance(ctx)
+		_, err := client.Get(ctx, daemon, api.GetInstance)
 		return err
 	})
 	if word := w.next(5 * launch.PollInterval); word != "" {

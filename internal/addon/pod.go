@@ -9,10 +9,12 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"weave.example/weave/internal/api"
+	apiclient "weave.example/weave/internal/api/client"
 
 	"weave.example/weave/internal/check"
 	"weave.example/weave/internal/fileutil"
@@ -172,8 +174,8 @@ func (p *Pod) awaitPods(ctx context.Context) {
 	defer cancel()
 	last := time.Now()
 	gone := wait.Until(ctx, launch.PollInterval, func() bool {
-		text, err := p.Host.Client().Containers(ctx, nil, false)
-		if err != nil || strings.Count(text, "\n") > 1 { // the first line is this host
+		list, err := apiclient.Call(ctx, p.Host.Client(), api.ListContainers, api.ContainersRequest{})
+		if err != nil || len(list.Containers) > 1 { // the first is this host
 			last = time.Now()
 		}
 		return time.Since(last) > podsSettleTime
@@ -239,9 +241,9 @@ func (p *Pod) options(ctx context.Context) (opts launch.Options, err error) {
 
 // followCluster waits until the daemon answers. Then it follows the cluster and sets up CNI until ctx ends.
 func (p *Pod) followCluster(ctx context.Context) {
-	client := p.Host.Client()
+	daemon := p.Host.Client()
 	alive := func(ctx context.Context) error {
-		_, err := client.Instance(ctx)
+		_, err := apiclient.Get(ctx, daemon, api.GetInstance)
 		return err
 	}
 	p.probe.Set("start", "the daemon starts")
@@ -251,13 +253,13 @@ func (p *Pod) followCluster(ctx context.Context) {
 	p.probe.Watch(alive)
 	defer p.probe.Watch(nil)
 	p.probe.Set("start", "")
-	watch := Watch{Cluster: p.cluster, Daemon: client, Passwords: p.Secret, Cache: p.memory, Log: p.Log.With("part", "kubernetes")}
+	watch := Watch{Cluster: p.cluster, Daemon: daemon, Passwords: p.Secret, Cache: p.memory, Log: p.Log.With("part", "kubernetes")}
 	defer wait.Alongside(ctx, watch.Run)()
 	if p.fresh {
-		AwaitPeers(ctx, client, p.peers)
+		AwaitPeers(ctx, daemon, p.peers)
 	}
 	install := func() error { return explainDenial(p.installPlugin()) }
-	plumbing := CNIInstaller{Daemon: client, Cluster: p.cluster, Probe: p.probe, Log: p.Log.With("part", "cni"), Install: install}
+	plumbing := CNIInstaller{Daemon: daemon, Cluster: p.cluster, Probe: p.probe, Log: p.Log.With("part", "cni"), Install: install}
 	plumbing.Run(ctx)
 }
 

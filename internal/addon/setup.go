@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"slices"
 	"time"
+
+	apiclient "weave.example/weave/internal/api/client"
 
 	"golang.org/x/sys/unix"
 
@@ -17,7 +18,7 @@ import (
 
 // CNIInstaller installs the CNI plugin once the daemon can serve pods.
 type CNIInstaller struct {
-	Daemon  *api.Client
+	Daemon  *apiclient.Client
 	Cluster *Cluster
 	Probe   *Probe
 	Log     *slog.Logger
@@ -30,11 +31,11 @@ type CNIInstaller struct {
 const peersTimeout = 10 * time.Second
 
 // AwaitPeers waits until the daemon has count established connections, or until peersTimeout has passed.
-func AwaitPeers(ctx context.Context, daemon *api.Client, count int) {
+func AwaitPeers(ctx context.Context, daemon *apiclient.Client, count int) {
 	ctx, cancel := context.WithTimeout(ctx, peersTimeout)
 	defer cancel()
 	for ; ctx.Err() == nil; sleep(ctx, 100*time.Millisecond) {
-		report, err := fetchReport(ctx, daemon)
+		report, err := apiclient.Get(ctx, daemon, api.GetReport)
 		established := slices.DeleteFunc(report.Router.Connections, func(c api.Connection) bool { return c.State != api.StateEstablished })
 		if err == nil && len(established) >= count {
 			return
@@ -61,7 +62,7 @@ func (p *CNIInstaller) ensure(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	// The host's address is the pods' gateway, and lets the host reach them.
-	if _, err := p.Daemon.Expose(ctx, url.Values{}); err != nil {
+	if _, err := apiclient.Text(ctx, p.Daemon, api.Expose, api.ExposeRequest{}); err != nil {
 		return fmt.Errorf("this node gets no address in the network: %w", err)
 	}
 	if err := p.Install(); err != nil {

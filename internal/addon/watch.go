@@ -3,7 +3,6 @@ package addon
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	apiclient "weave.example/weave/internal/api/client"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime/kubernetes"
@@ -31,7 +32,7 @@ const (
 // Watch follows the cluster and updates the running daemon.
 type Watch struct {
 	Cluster   *Cluster
-	Daemon    *api.Client
+	Daemon    *apiclient.Client
 	Passwords string // optional file with one password per line; it may change
 	Cache     Cache
 	Log       *slog.Logger
@@ -124,7 +125,7 @@ func (w *Watch) connect(ctx context.Context, nodes []*kubernetes.Node) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if err := w.Daemon.Connect(ctx, now, true); err != nil {
+	if err := apiclient.Do(ctx, w.Daemon, api.Connect, api.Targets{Peers: now, Replace: true}); err != nil {
 		return err
 	}
 	w.Log.Info("nodes of the cluster", "others", now)
@@ -145,7 +146,7 @@ func (w *Watch) reclaim(ctx context.Context, nodes []*kubernetes.Node) error {
 		if !sleep(ctx, rand.N(min(reclaimSpread, w.Every))) {
 			return ctx.Err()
 		}
-		text, err := w.Daemon.RemovePeer(ctx, o.Peer)
+		text, err := apiclient.Text(ctx, w.Daemon, api.RemovePeer, api.PeerRef{Peer: o.Peer})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s(%s): %w", o.Peer, o.Nickname, err))
 			continue
@@ -157,7 +158,7 @@ func (w *Watch) reclaim(ctx context.Context, nodes []*kubernetes.Node) error {
 
 // owners returns the peers that own addresses.
 func (w *Watch) owners(ctx context.Context) ([]owner, error) {
-	report, err := fetchReport(ctx, w.Daemon)
+	report, err := apiclient.Get(ctx, w.Daemon, api.GetReport)
 	if err != nil || report.IPAM == nil {
 		return nil, err
 	}
@@ -169,14 +170,6 @@ func (w *Watch) owners(ctx context.Context) ([]owner, error) {
 		}
 	}
 	return out, nil
-}
-
-func fetchReport(ctx context.Context, daemon *api.Client) (report api.Report, err error) {
-	text, err := daemon.Report(ctx)
-	if err == nil {
-		err = json.Unmarshal([]byte(text), &report)
-	}
-	return report, err
 }
 
 // owner is a host that owns addresses.
@@ -240,7 +233,7 @@ func (w *Watch) followPasswords(ctx context.Context) {
 		if only := time.Since(since) > passwordsKept*w.Every; !settled && (only || !sent) {
 			waiting, err := w.follow(ctx, want, only)
 			sent = sent || err == nil
-			settled = only && err == nil && waiting == ""
+			settled = only && err == nil && len(waiting) == 0
 		}
 	}
 }
@@ -248,10 +241,10 @@ func (w *Watch) followPasswords(ctx context.Context) {
 // passwordsKept is the minimum number of polls for which a password is still accepted after its removal from the file.
 const passwordsKept = 6
 
-func (w *Watch) follow(ctx context.Context, want []string, only bool) (waiting string, err error) {
+func (w *Watch) follow(ctx context.Context, want []string, only bool) (waiting []string, err error) {
 	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	waiting, err = w.Daemon.FollowPasswords(call, want, only)
+	waiting, err = apiclient.Call(call, w.Daemon, api.FollowPasswords, api.PasswordFile{Lines: want, Only: only})
 	if err != nil && ctx.Err() == nil {
 		w.Log.Warn("cannot apply the Secret's password; trying again", "err", err)
 	}

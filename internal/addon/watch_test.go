@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	apiclient "weave.example/weave/internal/api/client"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
@@ -37,6 +39,7 @@ func (d *daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = r.ParseForm()
 	switch {
 	case r.Method == http.MethodGet && r.URL.Path == "/report":
+		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(d.report)
 		return
 	case r.Method == http.MethodDelete: // a peer is gone for good
@@ -65,7 +68,7 @@ func (d *daemon) heard(t *testing.T, what string) {
 }
 
 // cluster returns an API server with the nodes of a recorded cluster, and a daemon on one of them.
-func cluster(t *testing.T) (*fakeapi.Server, *Cluster, *daemon, *api.Client) {
+func cluster(t *testing.T) (*fakeapi.Server, *Cluster, *daemon, *apiclient.Client) {
 	t.Helper()
 	fake := fakeapi.New()
 	text, err := os.ReadFile("testdata/nodes.json")
@@ -94,12 +97,12 @@ func cluster(t *testing.T) (*fakeapi.Server, *Cluster, *daemon, *api.Client) {
 	at := &httptest.Server{Listener: l, Config: &http.Server{Handler: d}}
 	at.Start()
 	t.Cleanup(at.Close)
-	return fake, &Cluster{Client: c, Node: "node1"}, d, api.NewClient(socket)
+	return fake, &Cluster{Client: c, Node: "node1"}, d, apiclient.New(socket)
 }
 
 // The daemon learns of added and deleted nodes, and takes over the addresses of deleted ones.
 func TestWatch(t *testing.T) {
-	fake, c, d, client := cluster(t)
+	fake, c, d, daemon := cluster(t)
 	d.report.Router.Name = "01"
 	d.report.IPAM = &api.IPAM{Entries: []api.IPAMEntry{{Peer: "01", Nickname: "node1"}, {Peer: "02", Nickname: "node2"}, {Peer: "99", Nickname: "a laptop"}}}
 	secret := filepath.Join(t.TempDir(), "password")

@@ -103,6 +103,3 @@ type EndpointList struct {
 	Owner string
 	Live  []EndpointID
 }
-
-// WaitWithin sets Wait so that the daemon's reason for a failure arrives before the time is up.
-func (q *EndpointRequest) WaitWithin(left time.Duration) { q.Wait = left * 4 / 5 }

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/render"
 )
 
 // Streams holds the standard output and standard error of a command.
@@ -19,7 +19,7 @@ func (s Streams) Print(text string, err error) error {
 		return err
 	}
 	if s.OnTerminal() {
-		text = api.Visible(text)
+		text = render.Visible(text)
 	}
 	_, err = io.WriteString(s.Stdout, text)
 	return err
@@ -39,7 +39,7 @@ func IsTerminal(w io.Writer) bool {
 }
 
 // Say writes a line to stderr. It escapes control characters, because the line may contain names that other hosts chose.
-func (s Streams) Say(text string) { fmt.Fprintln(s.Stderr, api.Visible(text)) }
+func (s Streams) Say(text string) { fmt.Fprintln(s.Stderr, render.Visible(text)) }
 
 // WarningPrefix starts each warning.
 const WarningPrefix = "WARNING: "

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"weave.example/weave/internal/api/client"
+
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
@@ -214,8 +216,8 @@ func (d Dirs) SocketPath() string {
 }
 
 // NewClient returns a client for the daemon of these directories. The daemon's warnings go to out.
-func (d Dirs) NewClient(out console.Streams) *api.Client {
-	c := api.NewClient(d.SocketPath())
+func (d Dirs) NewClient(out console.Streams) *client.Client {
+	c := client.New(d.SocketPath())
 	c.Warn = func(text string) { out.Warn("%s", text) }
 	return c
 }

@@ -2,12 +2,11 @@ package launch
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"log/slog"
-	"net/http"
 	"strings"
 	"time"
+
+	"weave.example/weave/internal/api/client"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/console"
@@ -36,35 +35,34 @@ type Podman interface {
 }
 
 // Client returns a client for the daemon. The daemon's warnings go to standard error.
-func (h *Host) Client() *api.Client { return h.Dirs.NewClient(h.Streams) }
+func (h *Host) Client() *client.Client { return h.Dirs.NewClient(h.Streams) }
 
-// IsAbsent reports whether the daemon answered 404 Not Found.
+// IsAbsent reports whether the daemon lacks an operation, or the subject of a request.
 func IsAbsent(err error) bool {
-	se, ok := errors.AsType[*api.StatusError](err)
-	return ok && se.Code == http.StatusNotFound
+	kind := api.KindOf(err)
+	return kind == api.KindNotFound || kind == api.KindUnsupported
 }
 
 // Running reports whether a daemon answers, even if it is not ready yet.
 func (h *Host) Running(ctx context.Context) bool {
-	_, err := h.Client().Instance(ctx)
+	_, err := client.Get(ctx, h.Client(), api.GetInstance)
 	return err == nil
 }
 
 // answers reports whether the daemon with the given instance ID is ready.
 func (h *Host) answers(ctx context.Context, instance string) bool {
-	running, err := h.Client().Instance(ctx)
+	running, err := client.Get(ctx, h.Client(), api.GetInstance)
 	if err != nil || running != instance {
 		return false
 	}
-	_, err = h.Client().Status(ctx, "")
+	_, err = client.Text(ctx, h.Client(), api.GetSummary, api.None{})
 	return err == nil
 }
 
 // Report returns the report of the running daemon.
 func (h *Host) Report(ctx context.Context) (report api.Report, ok bool) {
-	text, err := h.Client().Report(ctx)
-	ok = err == nil && json.Unmarshal([]byte(text), &report) == nil
-	return report, ok
+	report, err := client.Get(ctx, h.Client(), api.GetReport)
+	return report, err == nil
 }
 
 const waitReasonTimeout = time.Second
@@ -73,10 +71,9 @@ const waitReasonTimeout = time.Second
 func (h *Host) WaitReason(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, waitReasonTimeout)
 	defer cancel()
-	text, err := h.Client().Waiting(ctx)
-	text = strings.TrimSpace(text)
-	if err != nil || text == "" {
+	reasons, _ := client.Get(ctx, h.Client(), api.GetWaiting)
+	if len(reasons) == 0 {
 		return ""
 	}
-	return ": " + strings.ReplaceAll(text, "\n", "; ")
+	return ": " + strings.Join(reasons, "; ")
 }

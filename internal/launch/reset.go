@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/api/client"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
@@ -23,9 +25,9 @@ func (h *Host) Reset(ctx context.Context, force bool) error {
 	err := h.resetRunning(ctx)
 	switch {
 	case err == nil:
-	case errors.Is(err, api.ErrNotRunning) && !force && h.Dirs.Launched():
+	case errors.Is(err, client.ErrNotRunning) && !force && h.Dirs.Launched():
 		return console.Exit(console.CodeFailed, notInCluster)
-	case errors.Is(err, api.ErrNotRunning):
+	case errors.Is(err, client.ErrNotRunning):
 	case !force:
 		return err
 	}
@@ -50,11 +52,11 @@ func (h *Host) Reset(ctx context.Context, force bool) error {
 
 // resetRunning asks the running daemon to hand over its addresses and reset, and waits for it to exit.
 func (h *Host) resetRunning(ctx context.Context) error {
-	client := h.Client()
-	if err := client.HandOver(ctx); err != nil && !IsAbsent(err) {
+	daemon := h.Client()
+	if err := client.Do(ctx, daemon, api.HandOver, api.None{}); err != nil && !IsAbsent(err) {
 		return err
 	}
-	if err := client.Reset(ctx); err != nil {
+	if err := client.Do(ctx, daemon, api.Reset, api.None{}); err != nil {
 		return err
 	}
 	h.waitGone(ctx, stopTimeout)

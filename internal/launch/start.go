@@ -14,6 +14,9 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/console"
@@ -72,7 +75,7 @@ func (h *Host) Background(ctx context.Context, opts Options, given Saved, check 
 	mark := !opts.NoRestart && os.Getenv(EnvUnmarked) == ""
 	if err == nil {
 		mark = early.saveLaunch(given, instance, mark) && mark
-		_ = h.Client().LaunchWarnings(ctx) // a failure here does not fail the launch
+		_ = client.Do(ctx, h.Client(), api.GetLaunchWarnings, api.None{}) // a failure here does not fail the launch
 	}
 	_, _ = held.WriteTo(h.Stderr)
 	if err != nil {

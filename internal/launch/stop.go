@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/wait"
 )
@@ -55,15 +57,15 @@ func (h *Host) printOtherDaemon() {
 func (h *Host) EnsureStopped(ctx context.Context) (bool, error) {
 	ask, cancel := context.WithTimeout(ctx, stopRequestTimeout)
 	defer cancel()
-	err := h.Client().Stop(ask)
-	if _, refused := errors.AsType[*api.StatusError](err); refused || errors.Is(err, os.ErrPermission) {
+	err := client.Do(ask, h.Client(), api.Stop, api.None{})
+	if _, refused := errors.AsType[*api.Error](err); refused || errors.Is(err, os.ErrPermission) {
 		return true, err
 	}
 	holders, lockErr := h.Dirs.Holders()
 	if lockErr != nil {
 		return false, lockErr
 	}
-	if errors.Is(err, api.ErrNotRunning) && len(holders) == 0 {
+	if errors.Is(err, client.ErrNotRunning) && len(holders) == 0 {
 		return false, nil
 	}
 	if err == nil && h.waitGone(ctx, stopTimeout) {

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
@@ -63,7 +65,7 @@ func RunHook(ctx context.Context, out console.Streams, d launch.Dirs, stage stri
 		return nil // a step of podman build
 	}
 	if h.Status == "stopped" || h.PID == 0 { // the container has ended
-		if _, err = r.Client().Hook(ctx, h.request); errors.Is(err, api.ErrNotRunning) {
+		if _, err = client.Call(ctx, r.Client(), api.Hook, h.request); errors.Is(err, client.ErrNotRunning) {
 			return nil
 		}
 		return err
@@ -105,7 +107,7 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 	case !wanted: // it was attached with `weave attach`
 		r.reportTrouble(h, "it starts without the network that it had: "+err.Error()+why)
 		return none, nil
-	case errors.Is(err, api.ErrNotRunning) && all:
+	case errors.Is(err, client.ErrNotRunning) && all:
 		r.reportTrouble(h, "weave is not running: the container starts without its network")
 		return none, nil
 	case errors.Is(err, context.DeadlineExceeded) && all:
@@ -113,7 +115,7 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 		return none, nil
 	case errors.Is(err, context.DeadlineExceeded):
 		err = fmt.Errorf("the container asks for weave's network, but in %v there was no address for it%s. Start it again when there is one", addressTimeout, why)
-	case errors.Is(err, api.ErrNotRunning):
+	case errors.Is(err, client.ErrNotRunning):
 		err = errors.New("the container asks for weave's network, but weave is not running: start it with 'weave launch --resume'")
 	}
 	return none, err
@@ -124,8 +126,8 @@ func (r *hookRunner) sharedNetworkReply(ctx context.Context, h *hookContainer) (
 	if !hook.Joins(h.request) {
 		return reply
 	}
-	reply, err := r.Client().Hook(ctx, h.request)
-	if err != nil && !errors.Is(err, api.ErrNotRunning) {
+	reply, err := client.Call(ctx, r.Client(), api.Hook, h.request)
+	if err != nil && !errors.Is(err, client.ErrNotRunning) {
 		r.reportTrouble(h, "its resolv.conf lacks weave's domain: "+err.Error())
 	}
 	return reply
@@ -151,8 +153,8 @@ func (r *hookRunner) attach(ctx context.Context, req api.HookRequest) (reply api
 	defer look.Stop()
 	booting := r.Dirs.Booting()
 	wait.Until(limited, hookPoll, func() bool {
-		reply, err = r.Client().Hook(limited, req)
-		return !booting || !errors.Is(err, api.ErrNotRunning)
+		reply, err = client.Call(limited, r.Client(), api.Hook, req)
+		return !booting || !errors.Is(err, client.ErrNotRunning)
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
 		why = <-reasons
@@ -165,7 +167,7 @@ func (r *hookRunner) reportTrouble(h *hookContainer, text string) {
 	ctx, cancel := context.WithTimeout(context.Background(), labelsTimeout)
 	defer cancel()
 	t := api.HookTrouble{ID: h.ID, Name: h.request.Name, Text: text}
-	if r.Client().HookFailed(ctx, t) != nil {
+	if client.Do(ctx, r.Client(), api.LogHookTrouble, t) != nil {
 		r.Dirs.SideLog("warning").Warn(hook.ProblemMessage, "container", t.Name, "id", t.ID, "why", t.Text)
 	}
 }
@@ -297,7 +299,7 @@ func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, unseen s
 		switch {
 		case err == nil:
 			return "it got the network after it had started, as its labels could not be read before: " + unseen
-		case !errors.Is(err, api.ErrNotRunning) && !errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil:
+		case !errors.Is(err, client.ErrNotRunning) && !errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil:
 			return failed + err.Error()
 		case first:
 			r.reportTrouble(h, "it started without the network that its labels ask for, and gets it as soon as it can: "+err.Error())

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
@@ -24,7 +26,7 @@ import (
 func (r *hookRunner) findLabels(ctx context.Context, h *hookContainer) (found api.HookMemory, err error) {
 	limited, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
-	found, _ = r.Client().Remembered(limited, h.ID) // the attach request reports the same error, if it matters
+	found, _ = client.Call(limited, r.Client(), api.GetHookMemory, api.ContainerRef{ID: h.ID}) // the attach request reports the same error, if it matters
 	if !found.Known {
 		found.Name, found.Labels, err = podmanLabels(ctx, h.ID, createdAt(h.Bundle))
 	}

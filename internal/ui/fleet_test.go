@@ -10,12 +10,12 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/server"
 	"weave.example/weave/netns-tests/browser"
 )
 
 // A fleet is a Surveyor for an invented network. Each watcher gets the first update, and one of them gets each later one.
 type fleet struct {
-	api.Surveyor
 	first    api.SurveyUpdate
 	updates  chan api.SurveyUpdate
 	watchers atomic.Int32
@@ -81,7 +81,9 @@ func newFleet(n int) *fleet {
 // show serves the fleet with the daemon's server, and opens the page.
 func (f *fleet) show(t *testing.T) (b *browser.Tab, address string) {
 	t.Helper()
-	s, err := api.Listen(api.Config{Socket: filepath.Join(t.TempDir(), "s"), HTTPAddr: "127.0.0.1:0"}, api.Backends{Surveyor: f})
+	s, err := server.Listen(server.Config{Socket: filepath.Join(t.TempDir(), "s"), HTTPAddr: "127.0.0.1:0"}, []api.Handler{
+		api.GetSurvey.By(nil), api.Value(api.WatchSurvey, func() api.Events[api.SurveyUpdate] { return f.WatchSurvey }),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

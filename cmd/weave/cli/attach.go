@@ -3,12 +3,13 @@ package cli
 import (
 	"context"
 	"net/netip"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"weave.example/weave/internal/api/client"
 
 	"github.com/urfave/cli/v2"
 
@@ -50,7 +51,7 @@ func (inv *invocation) attach(c *cli.Context) error {
 		}
 	}
 	return inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
-		return inv.Client().AttachWith(ctx, attachForm(c, target, addrs))
+		return client.Text(ctx, inv.Client(), api.Attach, attachRequest(c, target, addrs))
 	}))
 }
 
@@ -60,31 +61,23 @@ func (inv *invocation) detach(c *cli.Context) error {
 		return err
 	}
 	return inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
-		return inv.Client().Detach(ctx, target, addrs)
+		return client.Text(ctx, inv.Client(), api.Detach, api.AttachRequest{Target: target, Addresses: addrs})
 	}))
 }
 
-// attachForm returns the form of an attach request.
-func attachForm(c *cli.Context, target string, addrs []string) url.Values {
-	form := url.Values{"target": {target}, "addr": addrs, "name": c.StringSlice("name"), "add-host": c.StringSlice("add-host")}
+func attachRequest(c *cli.Context, target string, addrs []api.AddressSpec) api.AttachRequest {
+	q := api.AttachRequest{
+		Target: target, Addresses: addrs, Names: c.StringSlice("name"), AddHosts: c.StringSlice("add-host"), MAC: c.String("mac"), MTU: c.String("mtu"),
+		NoMulticastRoute: c.Bool("no-multicast-route"), WithoutDNS: c.Bool("without-dns"), RewriteHosts: c.Bool("rewrite-hosts"),
+	}
 	if h := c.String("h"); h != "" {
-		form.Add("name", h)
+		q.Names = append(q.Names, h)
 	}
-	for _, flag := range []string{"mac", "mtu"} {
-		if c.IsSet(flag) {
-			form.Set(flag, c.String(flag))
-		}
-	}
-	for _, flag := range []string{"no-multicast-route", "without-dns", "rewrite-hosts"} {
-		if c.Bool(flag) {
-			form.Set(flag, "true")
-		}
-	}
-	return form
+	return q
 }
 
 // addressesAndTarget splits the arguments of attach and detach: any number of addresses, then one target.
-func addressesAndTarget(c *cli.Context) (addrs []string, target string, err error) {
+func addressesAndTarget(c *cli.Context) (addrs []api.AddressSpec, target string, err error) {
 	args := c.Args().Slice()
 	last := len(args) - 1
 	if i := slices.IndexFunc(args, func(arg string) bool { return !looksLikeAddress(arg) }); i >= 0 && i < last {
@@ -93,29 +86,30 @@ func addressesAndTarget(c *cli.Context) (addrs []string, target string, err erro
 		}
 		return nil, "", suggestLine(c.Command, "the addresses come before the target", append(slices.Delete(slices.Clone(args), i, i+1), args[i]))
 	}
-	if err := checkAddresses(c, args[:last], args[last]); err != nil {
+	if addrs, err = parseAddresses(c, args[:last], args[last]); err != nil {
 		return nil, "", err
 	}
 	if looksLikeAddress(args[last]) || args[last] == "" {
 		return nil, "", misused(c.Command, "<target> is missing")
 	}
 	target, err = absoluteTarget(args[last])
-	return args[:last], target, err
+	return addrs, target, err
 }
 
-// checkAddresses returns a usage error if one of addrs is malformed. rest holds the remaining arguments, for the suggested command line.
-func checkAddresses(c *cli.Context, addrs []string, rest ...string) error {
+// parseAddresses returns a usage error if one of addrs is malformed. rest holds the remaining arguments, for the suggested command line.
+func parseAddresses(c *cli.Context, addrs []string, rest ...string) ([]api.AddressSpec, error) {
+	list := make([]api.AddressSpec, len(addrs))
 	for i, text := range addrs {
 		if a, err := netip.ParseAddr(strings.TrimPrefix(text, "ip:")); err == nil {
 			whole := slices.Concat(addrs, rest)
 			whole[i] += map[bool]string{true: "/24", false: "/64"}[a.Is4()]
-			return suggestLine(c.Command, "the length of the subnet's prefix is missing behind "+text, whole)
+			return nil, suggestLine(c.Command, "the length of the subnet's prefix is missing behind "+text, whole)
 		}
-		if _, err := api.ParseAddresses([]string{text}); err != nil {
-			return misused(c.Command, err.Error())
+		if err := list[i].Set(text); err != nil {
+			return nil, misused(c.Command, err.Error())
 		}
 	}
-	return nil
+	return list, nil
 }
 
 // suggestLine returns a usage error that suggests a corrected command line.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -25,9 +27,6 @@ const (
 	// cloneDetectionTime is how long after its first connection a daemon may take to learn that another host runs with the same state.
 	cloneDetectionTime = 5 * time.Second
 )
-
-// incarnationTemplate prints the daemon's incarnation, which changes with every start.
-const incarnationTemplate = "{{range .Router.Peers}}{{if eq .Name $.Router.Name}}{{.UID}}{{end}}{{end}}"
 
 func (inv *invocation) backupVerbs() []*cli.Command {
 	return []*cli.Command{
@@ -71,7 +70,7 @@ func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 	switch {
 	case launch.IsAbsent(err):
 		return console.Exit(console.CodeNotFound, "the running daemon is too old to make backups: run 'weave stop', then try again")
-	case !errors.Is(err, api.ErrNotRunning), !inv.Dirs.Launched():
+	case !errors.Is(err, client.ErrNotRunning), !inv.Dirs.Launched():
 		return err
 	}
 	return node.Backup(inv.Dirs.State, w)
@@ -85,9 +84,9 @@ func (inv *invocation) restore(c *cli.Context) error {
 		return err
 	}
 	defer in.Close()
-	was, err := inv.Client().Format(c.Context, incarnationTemplate)
+	before, err := client.Get(c.Context, inv.Client(), api.GetReport)
 	running := err == nil
-	if err != nil && !errors.Is(err, api.ErrNotRunning) {
+	if err != nil && !errors.Is(err, client.ErrNotRunning) {
 		return err
 	}
 	if err := inv.Dirs.Prepare(); err != nil {
@@ -100,17 +99,17 @@ func (inv *invocation) restore(c *cli.Context) error {
 		inv.Say("'weave launch --resume' starts weave with this state.")
 		return nil
 	}
-	if err := inv.Client().Restart(c.Context); launch.IsAbsent(err) {
+	if err := client.Do(c.Context, inv.Client(), api.Restart, api.None{}); launch.IsAbsent(err) {
 		return errors.New("the running daemon is too old to load a backup: run 'weave stop', then launch this version, which loads it")
 	} else if err != nil {
 		return err
 	}
-	return inv.awaitRestored(c.Context, was)
+	return inv.awaitRestored(c.Context, incarnation(before))
 }
 
 // awaitRestored waits until a daemon with another incarnation than was is ready. It fails if that daemon finds a clone of itself in the
 // network.
-func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
+func (inv *invocation) awaitRestored(ctx context.Context, was uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	var met time.Time // when the daemon first had a connection
@@ -135,12 +134,12 @@ func (inv *invocation) awaitRestored(ctx context.Context, was string) error {
 	return console.Exit(console.CodeFailed, "the daemon has ended: 'weave log' says why, and 'weave launch --resume' starts it with the restored state")
 }
 
-// incarnation returns what incarnationTemplate prints for a report.
-func incarnation(report api.Report) string {
+// incarnation returns the daemon's incarnation, which changes with every start.
+func incarnation(report api.Report) uint64 {
 	for _, peer := range report.Router.Peers {
 		if peer.Name == report.Router.Name {
-			return fmt.Sprint(peer.UID)
+			return peer.UID
 		}
 	}
-	return ""
+	return 0
 }

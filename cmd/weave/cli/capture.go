@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
@@ -84,7 +86,7 @@ func (inv *invocation) allowCaptures(c *cli.Context) error {
 		return misused(c.Command, "--allow takes a time such as 30m, or 0, and no arguments: run it on the host that is to allow captures")
 	}
 	inv.warnIdle(c, "with --allow", "w", "c", "size", "for", "s", "both-ends")
-	if err := inv.Client().AllowCaptures(c.Context, d); err != nil {
+	if err := client.Do(c.Context, inv.Client(), api.AllowCaptures, api.CapturePermission{For: &d}); err != nil {
 		return err
 	}
 	if d == 0 {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/api/client"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/console/consoletest"
@@ -33,9 +35,9 @@ func TestCaptureFileIsComplete(t *testing.T) {
 			err = f.add(api.CaptureEvent{Packet: &api.CapturedPacket{Data: make([]byte, 61), Length: 61, Comment: "\x1b"}}, i%2 == 0)
 		}
 		if err == nil {
-			err = api.ErrNotRunning
+			err = client.ErrNotRunning
 		}
-		if got := f.finish(err); errors.Is(err, api.ErrNotRunning) != (got != nil) {
+		if got := f.finish(err); errors.Is(err, client.ErrNotRunning) != (got != nil) {
 			t.Errorf("after %v: %v", err, got)
 		}
 		blocks, last := uint64(0), uint32(0)

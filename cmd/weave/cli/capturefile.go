@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/pcapng"
+	"weave.example/weave/internal/render"
 )
 
 // A captureLimit is a limit that has ended a capture.
@@ -74,14 +75,14 @@ func (f *captureFile) encode(e api.CaptureEvent) error {
 		f.statistics[index].Dropped += n
 	}
 	for addr, name := range e.Names {
-		if err := f.put(pcapng.Name{Address: addr, Name: api.Visible(name)}, 0); err != nil {
+		if err := f.put(pcapng.Name{Address: addr, Name: render.Visible(name)}, 0); err != nil {
 			return err
 		}
 	}
 	switch i, p := e.Opened, e.Packet; {
 	case i != nil:
-		name := api.Visible(i.Name)
-		block := pcapng.Interface{Name: name, Description: name + " " + api.Visible(i.Link), Filter: f.request.Filter, Snaplen: f.request.Snaplen}
+		name := render.Visible(i.Name)
+		block := pcapng.Interface{Name: name, Description: name + " " + render.Visible(i.Link), Filter: f.request.Filter, Snaplen: f.request.Snaplen}
 		if err := f.put(block, 1); err != nil {
 			return err
 		}
@@ -89,7 +90,7 @@ func (f *captureFile) encode(e api.CaptureEvent) error {
 	case e.Started:
 		f.announce()
 	case p != nil:
-		p.Comment = api.Visible(p.Comment)
+		p.Comment = render.Visible(p.Comment)
 		if err := f.put(pcapng.Packet(*p), 0); err != nil {
 			return err
 		}

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"net/http"
 	"slices"
 	"strings"
+
+	"weave.example/weave/internal/api/client"
 
 	"github.com/urfave/cli/v2"
 
@@ -115,16 +116,16 @@ func (inv *invocation) outcome(err error) (code int, text string) {
 	if e, ok := errors.AsType[*console.ExitError](err); ok {
 		return e.Code, strings.TrimSuffix(e.Text, "\n")
 	}
-	if e, ok := errors.AsType[*api.StatusError](err); ok {
+	if e, ok := errors.AsType[*api.Error](err); ok {
 		switch {
-		case e.NoRoute:
+		case e.Kind == api.KindUnsupported:
 			return console.CodeNotFound, e.Text
-		case e.Code == http.StatusNotFound:
+		case e.Kind == api.KindNotFound:
 			return console.CodeNotFound, ""
 		}
 		return console.CodeFailed, e.Text
 	}
-	if errors.Is(err, api.ErrNotRunning) {
+	if errors.Is(err, client.ErrNotRunning) {
 		return console.CodeNoDaemon, inv.Absence()
 	}
 	return console.CodeFailed, err.Error()

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/render"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -44,11 +47,15 @@ func (inv *invocation) clientVerb() *cli.Command {
 			},
 			{
 				Name: "remove", Aliases: []string{"rm"}, ArgsUsage: "<client>", Usage: "cut a client off, and free its name and addresses",
-				Action: func(c *cli.Context) error { return withReason(inv.Client().RemoveClient(c.Context, c.Args().First())) },
+				Action: func(c *cli.Context) error {
+					return withReason(client.Do(c.Context, inv.Client(), api.RemoveClient, api.ClientName{Name: c.Args().First()}))
+				},
 			},
 			{
 				Name: "disable", ArgsUsage: "<client>", Usage: "cut a client off until it is enabled",
-				Action: func(c *cli.Context) error { return withReason(inv.Client().DisableClient(c.Context, c.Args().First())) },
+				Action: func(c *cli.Context) error {
+					return withReason(client.Do(c.Context, inv.Client(), api.DisableClient, api.ClientName{Name: c.Args().First()}))
+				},
 			},
 			{
 				Name: "enable", ArgsUsage: "<client>", Usage: "let a disabled or expired client in again", Action: inv.enableClient,
@@ -59,19 +66,19 @@ func (inv *invocation) clientVerb() *cli.Command {
 }
 
 func (inv *invocation) listClients(c *cli.Context) error {
-	list, err := inv.Client().ListClients(c.Context)
+	list, err := client.Get(c.Context, inv.Client(), api.ListClients)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
 		text, err := json.MarshalIndent(list, "", "    ")
-		return inv.Print(api.Visible(string(text))+"\n", err)
+		return inv.Print(render.Visible(string(text))+"\n", err)
 	}
-	return inv.Print(api.RenderClients(list, time.Now()), nil)
+	return inv.Print(render.Clients(list, time.Now()), nil)
 }
 
 func (inv *invocation) enableClient(c *cli.Context) error {
-	var lifetime *time.Duration
+	var lifetime *api.Lifetime
 	if c.IsSet("expires") {
 		d, err := api.ParseLifetime(c.String("expires"))
 		if err != nil {
@@ -79,7 +86,7 @@ func (inv *invocation) enableClient(c *cli.Context) error {
 		}
 		lifetime = &d
 	}
-	return withReason(inv.Client().EnableClient(c.Context, c.Args().First(), lifetime))
+	return withReason(client.Do(c.Context, inv.Client(), api.EnableClient, api.EnableRequest{ClientName: api.ClientName{Name: c.Args().First()}, Lifetime: lifetime}))
 }
 
 // badOption returns the usage error for a flag whose value is invalid.
@@ -87,9 +94,9 @@ func badOption(c *cli.Context, flag string, err error) error {
 	return misused(c.Command, dashed(flag)+": "+err.Error())
 }
 
-// withReason makes the daemon's text for a 404 visible. Weave Net's commands are silent then.
+// withReason makes the daemon's text for a missing subject visible. Weave Net's commands are silent then.
 func withReason(err error) error {
-	if e, ok := errors.AsType[*api.StatusError](err); ok && launch.IsAbsent(err) {
+	if e, ok := errors.AsType[*api.Error](err); ok && launch.IsAbsent(err) {
 		return console.Exit(console.CodeNotFound, e.Text)
 	}
 	return err

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -149,8 +151,8 @@ func createImage(path string) (*os.File, error) {
 func (inv *invocation) requestClient(c *cli.Context, req api.ClientRequest) (cfg api.ClientConfig, err error) {
 	unanswered := false
 	_, err = inv.callWithProgress(c, func(ctx context.Context) (_ string, err error) {
-		cfg, err = inv.Client().AddClient(ctx, req)
-		_, refused := errors.AsType[*api.StatusError](err)
+		cfg, err = client.Call(ctx, inv.Client(), api.AddClient, req)
+		_, refused := errors.AsType[*api.Error](err)
 		unanswered = err != nil && !refused
 		return "", err
 	})
@@ -158,7 +160,7 @@ func (inv *invocation) requestClient(c *cli.Context, req api.ClientRequest) (cfg
 	if unanswered && !c.IsSet("public-key") {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), undoTimeout)
 		defer cancel()
-		list, _ := inv.Client().ListClients(ctx)
+		list, _ := client.Get(ctx, inv.Client(), api.ListClients)
 		key := base64.StdEncoding.EncodeToString(req.PublicKey[:])
 		if i := slices.IndexFunc(list, func(s api.ClientStatus) bool { return s.PublicKey == key }); i >= 0 {
 			return cfg, inv.undoClient(ctx, list[i].Name, err)
@@ -171,7 +173,7 @@ func (inv *invocation) requestClient(c *cli.Context, req api.ClientRequest) (cfg
 func (inv *invocation) undoClient(ctx context.Context, name string, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
-	if err := inv.Client().RemoveClient(ctx, name); err != nil {
+	if err := client.Do(ctx, inv.Client(), api.RemoveClient, api.ClientName{Name: name}); err != nil {
 		return console.Exit(console.CodeFailed, fmt.Sprintf("%v\nThe client could not be removed again (%v): run 'weave client remove %s'.", cause, err, name))
 	}
 	return console.Exit(console.CodeFailed, fmt.Sprintf("%v\nThe client %s was removed again.", cause, name))

@@ -1,12 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 
 	"github.com/urfave/cli/v2"
 )
@@ -144,39 +148,33 @@ var safeWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@,-]*$`)
 func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 	var out []proposal
 	for _, field := range strings.Fields(usage) {
-		field = strings.Trim(field, "[]")
-		names, err := "", error(nil)
-		switch field {
+		switch field = strings.Trim(field, "[]"); field { // without a daemon the lists are empty
 		case "<file>", "<directory>":
 			return []proposal{{word: completeFiles}}
 		case "<peer-id>":
-			names, err = inv.Client().Format(ctx, `{{range .Router.Peers}}{{.NickName}}{{"\t"}}{{.Name}}{{"\n"}}{{end}}`)
-		case "<target>", "<end>":
-			names, err = inv.Client().Containers(ctx, nil, true)
-			names = strings.ReplaceAll(names, " ", "\t")
-		case "<client>":
-			list, _ := inv.Client().ListClients(ctx)
-			for _, c := range list {
-				names += c.Name + "\t" + string(c.State) + "\n"
+			report, _ := inv.Report(ctx)
+			for _, p := range report.Router.Peers {
+				out = append(out, proposal{p.NickName, p.Name})
 			}
-		case "...":
-			continue
+		case "<target>", "<end>":
+			list, _ := client.Call(ctx, inv.Client(), api.ListContainers, api.ContainersRequest{Show: "names"})
+			for _, c := range list.Containers {
+				out = append(out, proposal{cmp.Or(c.Name, c.ID), strings.Join(append([]string{c.MAC.String()}, api.Texts(c.Addresses)...), " ")})
+			}
+		case "<client>":
+			list, _ := client.Get(ctx, inv.Client(), api.ListClients)
+			for _, c := range list {
+				out = append(out, proposal{c.Name, string(c.State)})
+			}
 		default:
 			if !strings.ContainsAny(field, "<>") {
-				names = strings.ReplaceAll(field, "|", "\n")
-			}
-		}
-		if err != nil {
-			continue // no daemon, no candidates
-		}
-		for line := range strings.Lines(names) {
-			word, meaning, _ := strings.Cut(strings.TrimSpace(line), "\t")
-			if safeWord.MatchString(word) {
-				out = append(out, proposal{word, strings.ReplaceAll(meaning, "\t", " ")})
+				for word := range strings.SplitSeq(field, "|") {
+					out = append(out, proposal{word: word})
+				}
 			}
 		}
 	}
-	return out
+	return slices.DeleteFunc(out, func(p proposal) bool { return !safeWord.MatchString(p.word) })
 }
 
 // choices returns the values that a flag's usage lists after a colon, as in ": a, b or c".

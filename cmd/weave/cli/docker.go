@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -83,7 +85,7 @@ func (inv *invocation) config(c *cli.Context) error {
 // proxyAddress returns the proxy's address for the docker client. If there is no proxy, it prints the reason to stderr: under `eval $(weave
 // env)` the user would otherwise not notice that containers stay outside the network.
 func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
-	all, err := inv.Client().ProxyAddresses(ctx)
+	all, err := client.Get(ctx, inv.Client(), api.GetProxyAddresses)
 	if err == nil && len(all) > 0 {
 		return reachable(all[0]), true
 	}
@@ -97,14 +99,14 @@ func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
 }
 
 func (inv *invocation) whyNoProxy(err error) string {
-	if errors.Is(err, api.ErrNotRunning) {
+	if errors.Is(err, client.ErrNotRunning) {
 		why := inv.Absence()
 		if other := inv.OtherDaemon(); os.Geteuid() != 0 && !strings.Contains(why, other) { // only root's daemon serves root's Docker
 			why += "\n" + other
 		}
 		return why + "\nRun this command again when weave runs ('weave launch --resume')."
 	}
-	if e, ok := errors.AsType[*api.StatusError](err); ok && !e.NoRoute {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Kind != api.KindUnsupported {
 		return e.Text
 	}
 	if err != nil && !launch.IsAbsent(err) {
@@ -137,7 +139,7 @@ func (inv *invocation) warnProxied(ctx context.Context) {
 	if now == "" {
 		return
 	}
-	all, err := inv.Client().ProxyAddresses(ctx)
+	all, err := client.Get(ctx, inv.Client(), api.GetProxyAddresses)
 	if err == nil && slices.ContainsFunc(all, func(address string) bool { return reachable(address) == now }) {
 		fmt.Fprintln(inv.Stderr, "WARNING: It appears that your environment is configured to use the Weave Docker API proxy.\n"+
 			"Stopping it will break this and subsequent docker invocations. To restore your\n"+

@@ -4,11 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"strconv"
-	"strings"
 	"time"
+
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/render"
 
 	"github.com/urfave/cli/v2"
 
@@ -51,34 +52,29 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 	}
 }
 
-// exposeForm returns the form of an expose or hide request. All arguments must be addresses.
-func exposeForm(c *cli.Context) (url.Values, error) {
+// exposeRequest returns the request of expose or hide. All arguments must be addresses.
+func exposeRequest(c *cli.Context) (q api.ExposeRequest, err error) {
 	for _, arg := range c.Args().Slice() {
 		if !looksLikeAddress(arg) {
-			return nil, misused(c.Command, "'"+arg+"' is no address")
+			return q, misused(c.Command, "'"+arg+"' is no address")
 		}
 	}
-	if err := checkAddresses(c, c.Args().Slice()); err != nil {
-		return nil, err
+	q = api.ExposeRequest{
+		Names: c.StringSlice("h"), WithoutMasquerade: c.Bool("without-masquerade"),
+		HostPorts: api.HostPorts{Publish: c.StringSlice("publish"), Import: c.StringSlice("import")},
 	}
-	if len(c.StringSlice("h")) > 1 {
-		return nil, misused(c.Command, "one -h at a time")
+	if q.Addresses, err = parseAddresses(c, c.Args().Slice()); err == nil && len(q.Names) > 1 {
+		err = misused(c.Command, "one -h at a time")
 	}
-	form := url.Values{
-		"addr": c.Args().Slice(), "fqdn": c.StringSlice("h"), "publish": c.StringSlice("publish"), "import": c.StringSlice("import"),
-	}
-	if c.Bool("without-masquerade") {
-		form.Set("without-masquerade", "true")
-	}
-	return form, nil
+	return q, err
 }
 
 func (inv *invocation) expose(c *cli.Context) error {
-	form, err := exposeForm(c)
+	q, err := exposeRequest(c)
 	if err != nil {
 		return err
 	}
-	text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.Client().Expose(ctx, form) })
+	text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return client.Text(ctx, inv.Client(), api.Expose, q) })
 	if err := inv.Print(text, err); err != nil {
 		return err
 	}
@@ -93,47 +89,53 @@ const exposedWithoutRoot = "Without root, this address answers in the network's 
 	"Programs here reach containers through 'weave expose --publish 8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'."
 
 func (inv *invocation) hide(c *cli.Context) error {
-	form, err := exposeForm(c)
+	q, err := exposeRequest(c)
 	if err != nil {
 		return err
 	}
-	return inv.Print(inv.Client().Hide(c.Context, form))
+	return inv.Print(client.Text(c.Context, inv.Client(), api.Hide, api.HideRequest{Addresses: q.Addresses, HostPorts: q.HostPorts}))
 }
 
 // serviceSubcommands returns the subcommands of service. An export forwards a port of the host to containers. An import forwards a port of an
 // exposed address to targets outside the network.
 func (inv *invocation) serviceSubcommands() []*cli.Command {
 	return []*cli.Command{
-		{Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network", Action: inv.addService},
-		{Name: "import", ArgsUsage: "<imported> <host>:<port> ...", Usage: "forward a name in the network to targets outside", Action: inv.addService},
-		{Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service", Action: func(c *cli.Context) error {
-			return inv.Client().BindService(c.Context, c.Args().First(), c.Args().Tail())
-		}},
+		{Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network", Action: inv.setService},
+		{Name: "import", ArgsUsage: "<imported> <host>:<port> ...", Usage: "forward a name in the network to targets outside", Action: inv.setService},
+		{Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service", Action: inv.setService},
 		{Name: "remove", ArgsUsage: "<service> ...", Usage: "remove services", Action: func(c *cli.Context) error {
 			for _, text := range c.Args().Slice() {
-				if err := inv.Client().RemoveService(c.Context, text); err != nil {
+				id, err := api.ParseServiceID(text)
+				if err == nil {
+					err = client.Do(c.Context, inv.Client(), api.RemoveService, api.ServiceRef{ID: id})
+				}
+				if err != nil {
 					return err
 				}
 			}
 			return nil
 		}},
 		{Name: "list", Usage: "list services, and which targets answer", Action: func(c *cli.Context) error {
-			return inv.Print(inv.Client().Services(c.Context))
+			return inv.Print(client.Text(c.Context, inv.Client(), api.ListServices, api.None{}))
 		}},
 	}
 }
 
-// addService adds an export or an import. The daemon tells them apart by their first argument: only an import has a name.
-func (inv *invocation) addService(c *cli.Context) error {
-	switch id, err := api.ParseServiceID(c.Args().First()); {
+// setService adds an export or an import, or binds one. The daemon tells them apart by their first argument: only an import has a name.
+func (inv *invocation) setService(c *cli.Context) error {
+	id, err := api.ParseServiceID(c.Args().First())
+	op := api.AddService
+	switch {
 	case err != nil:
 		return err
+	case c.Command.Name == "bind":
+		op = api.BindService
 	case c.Command.Name == "export" && id.Name != "":
 		return console.Exit(console.CodeFailed, "an export has a port of the host, [ADDRESS:]PORT, and not the name "+id.Name)
 	case c.Command.Name == "import" && id.Name == "":
 		return console.Exit(console.CodeFailed, "an import has a name, NAME[:PORT], and not only a port")
 	}
-	return inv.Client().AddService(c.Context, c.Args().First(), c.Args().Tail())
+	return client.Do(c.Context, inv.Client(), op, api.PortService{ServiceID: id, Targets: c.Args().Tail()})
 }
 
 const (
@@ -153,7 +155,7 @@ func (inv *invocation) hostProxy(c *cli.Context) error {
 	case c.NArg() == 1:
 		at = c.Args().First()
 	}
-	text, err := inv.Client().HostProxy(c.Context, at)
+	text, err := client.Text(c.Context, inv.Client(), api.SetHostProxy, api.HostProxyRequest{At: at})
 	if at == "" {
 		return err
 	}
@@ -171,7 +173,7 @@ func (inv *invocation) ping(c *cli.Context) error {
 			return c.Context.Err()
 		}
 		ctx, cancel := context.WithTimeout(c.Context, pingTimeout)
-		text, err := inv.Client().Ping(ctx, c.Args().First())
+		text, err := client.Text(ctx, inv.Client(), api.Ping, api.Destination{Host: c.Args().First()})
 		late := ctx.Err() != nil && c.Context.Err() == nil
 		cancel()
 		if late {
@@ -196,11 +198,11 @@ func (inv *invocation) dial(c *cli.Context) error {
 		return err
 	}
 	took := time.Since(began)
-	return inv.Print(fmt.Sprintf("%s %.3f ms\n", s.To, float64(took)/float64(time.Millisecond)), s.Close())
+	return inv.Print(render.Echo(s.To, took), s.Close())
 }
 
 // stream connects to the host and port that the command names.
-func (inv *invocation) stream(c *cli.Context) (*api.Stream, error) {
+func (inv *invocation) stream(c *cli.Context) (*client.Stream, error) {
 	host, text := c.Args().Get(0), c.Args().Get(1)
 	port, err := strconv.ParseUint(text, 10, 16)
 	if err != nil || port == 0 {
@@ -209,9 +211,9 @@ func (inv *invocation) stream(c *cli.Context) (*api.Stream, error) {
 		}
 		return nil, misused(c.Command, "'"+text+"' is not a port, should be 1 to 65535")
 	}
-	s, err := api.Dial(c.Context, inv.Dirs.SocketPath(), host, uint16(port))
-	if refused, ok := err.(*api.StatusError); ok {
-		return nil, console.Exit(console.CodeFailed, strings.TrimSpace(refused.Text))
+	s, err := inv.Client().Dial(c.Context, api.DialRequest{Destination: api.Destination{Host: host}, Port: uint16(port)})
+	if refused, ok := err.(*api.Error); ok {
+		return nil, console.Exit(console.CodeFailed, refused.Text)
 	}
 	return s, err
 }

@@ -4,6 +4,9 @@ import (
 	"os"
 	"strings"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/node/config"
@@ -32,17 +35,23 @@ func (inv *invocation) invite(c *cli.Context) error {
 		if c.NArg() > 0 || c.IsSet("for") {
 			return misused(c.Command, "--cancel takes no addresses and no --for")
 		}
-		return inv.Client().CancelInvitations(c.Context)
+		return client.Do(c.Context, inv.Client(), api.CancelInvitations, api.None{})
+	}
+	q := api.InviteRequest{Addresses: c.Args().Slice()}
+	if text := c.String("for"); text != "" {
+		if err := q.For.Set(text); err != nil {
+			return err
+		}
 	}
 	first := inv.lacksPassword(c.Context)
-	text, err := inv.Client().Invite(c.Context, c.Args().Slice(), c.String("for"))
+	invitation, err := client.Call(c.Context, inv.Client(), api.Invite, q)
 	if err != nil {
 		return err
 	}
 	if first {
 		inv.Say(firstPasswordNote + "\n" + stepBackNote)
 	}
-	return inv.Print("weave launch --join "+quoted(strings.TrimSpace(text))+"\n", nil)
+	return inv.Print("weave launch --join "+quoted(invitation)+"\n", nil)
 }
 
 // quoted quotes an invitation for the shell if needed. zsh would expand the brackets of an IPv6 address as a file pattern.

@@ -12,6 +12,9 @@ import (
 	"path/filepath"
 	"strings"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/console"
@@ -55,7 +58,7 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 	p := managed.Plugin{
 		Socket: filepath.Join(inv.Dirs.Run, config.SwarmSocket), Managers: engine.SwarmManagers, Log: log,
 		Instance: func(ctx context.Context) string {
-			id, _ := inv.Client().Instance(ctx)
+			id, _ := client.Get(ctx, inv.Client(), api.GetInstance)
 			return id
 		},
 		Launch: func(ctx context.Context) (bool, error) { return launchAsPlugin(ctx, log) },
@@ -63,7 +66,9 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 			_, err := inv.EnsureStopped(ctx)
 			return err
 		},
-		Connect: func(ctx context.Context, peers []string) error { return inv.Client().Connect(ctx, peers, false) },
+		Connect: func(ctx context.Context, peers []string) error {
+			return client.Do(ctx, inv.Client(), api.Connect, api.Targets{Peers: peers})
+		},
 	}
 	return p.Run(ctx, l)
 }

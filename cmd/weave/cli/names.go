@@ -1,16 +1,18 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
+
+	"weave.example/weave/internal/api/client"
 
 	"github.com/urfave/cli/v2"
 
@@ -43,48 +45,49 @@ func nameFlags(without string) []cli.Flag {
 	}
 }
 
-// nameForm returns the form for dns-add and dns-remove. The arguments are addresses and then a target, which is optional with -h.
-func nameForm(c *cli.Context) (url.Values, error) {
+// nameRequest returns the request of dns-add and dns-remove. The arguments are addresses and then a target, which is optional with -h.
+func nameRequest(c *cli.Context) (q api.NameRequest, err error) {
 	args := c.Args().Slice()
 	addrs, rest := splitAddresses(args)
-	form := url.Values{"service": c.StringSlice("service"), "addr": addrs}
-	if h := c.String("h"); h != "" {
-		form.Set("fqdn", h)
-	}
+	q = api.NameRequest{Target: api.Extern, Addrs: addrs, Name: c.String("h")}
 	switch {
-	case len(rest) == 0 && len(addrs) == 0, len(rest) == 1 && rest[0] == "":
-		return nil, misused(c.Command, "<target> is missing")
-	case len(rest) == 0 && !form.Has("fqdn"):
-		return nil, misused(c.Command, "addresses without a target take -h <name>")
-	case len(rest) == 0:
-		form.Set("target", api.Extern)
-		return form, nil
+	case len(args) == 0, len(rest) == 1 && rest[0] == "":
+		err = misused(c.Command, "<target> is missing")
+	case len(rest) == 0 && q.Name == "":
+		err = misused(c.Command, "addresses without a target take -h <name>")
+	case len(rest) == 1:
+		q.Target, err = absoluteTarget(rest[0])
 	case len(rest) > 1:
-		if late, more := splitAddresses(rest[1:]); len(more) == 0 {
-			return nil, suggestLine(c.Command, "the addresses come before the target", slices.Concat(addrs, late, rest[:1]))
+		err = misused(c.Command, "unexpected argument '"+rest[1]+"'")
+		if _, more := splitAddresses(rest[1:]); len(more) == 0 {
+			err = suggestLine(c.Command, "the addresses come before the target", slices.Concat(args[:len(addrs)], rest[1:], rest[:1]))
 		}
-		return nil, misused(c.Command, "unexpected argument '"+rest[1]+"'")
 	}
-	target, err := absoluteTarget(rest[0])
-	form.Set("target", target)
-	return form, err
+	for _, text := range c.StringSlice("service") {
+		s, bad := api.ParseService(text)
+		q.Services, err = append(q.Services, s), cmp.Or(err, bad)
+	}
+	return q, err
 }
 
-// splitAddresses splits args after the leading IP addresses.
-func splitAddresses(args []string) (addrs, rest []string) {
-	n := slices.IndexFunc(args, func(arg string) bool { _, err := netip.ParseAddr(arg); return err != nil })
-	if n < 0 {
-		n = len(args)
+// splitAddresses returns the IP addresses with which args begins, and the other arguments.
+func splitAddresses(args []string) (addrs []netip.Addr, rest []string) {
+	for _, arg := range args {
+		a, err := netip.ParseAddr(arg)
+		if err != nil {
+			break
+		}
+		addrs = append(addrs, a)
 	}
-	return args[:n], args[n:]
+	return addrs, args[len(addrs):]
 }
 
 func (inv *invocation) dnsAdd(c *cli.Context) error {
-	form, err := nameForm(c)
+	q, err := nameRequest(c)
 	if err != nil {
 		return err
 	}
-	if err := inv.Client().AddNames(c.Context, form); err != nil {
+	if err := client.Do(c.Context, inv.Client(), api.AddName, q); err != nil {
 		return err
 	}
 	// The route ignores a name outside the domain, as Weave Net's did.
@@ -97,11 +100,11 @@ func (inv *invocation) dnsAdd(c *cli.Context) error {
 }
 
 func (inv *invocation) dnsRemove(c *cli.Context) error {
-	form, err := nameForm(c)
+	q, err := nameRequest(c)
 	if err != nil {
 		return err
 	}
-	return inv.Client().RemoveNames(c.Context, form)
+	return client.Do(c.Context, inv.Client(), api.RemoveName, q)
 }
 
 // dnsArgs prints the DNS options for `docker run`. It prints nothing if no daemon runs or it serves no names.
@@ -113,26 +116,31 @@ func (inv *invocation) dnsArgs(c *cli.Context) error {
 	return inv.Print(fmt.Sprintf("--dns=%s --dns-search=%s", at.Addr(), domain), nil)
 }
 
-// nameServer returns the address of the name server and its domain. Both are empty if no daemon runs or it serves no names.
+// nameServer returns the address of the containers' name server and its domain. Both are empty if no daemon runs or it serves no names.
 func (inv *invocation) nameServer(ctx context.Context) (netip.AddrPort, string, error) {
-	address, domain, err := inv.Client().NameServer(ctx)
-	if launch.IsAbsent(err) || errors.Is(err, api.ErrNotRunning) {
+	at, domain, err := inv.serverAndDomain(ctx, api.GetNameServer)
+	if launch.IsAbsent(err) || errors.Is(err, client.ErrNotRunning) {
 		return netip.AddrPort{}, "", nil
 	}
-	if err != nil {
-		return netip.AddrPort{}, "", err
+	return at, domain, err
+}
+
+// serverAndDomain returns one of the name server's addresses, and its domain.
+func (inv *invocation) serverAndDomain(ctx context.Context, address api.Op[api.None, netip.AddrPort]) (at netip.AddrPort, domain string, err error) {
+	// Ask for the domain first: every release has that route, so its absence means --no-dns.
+	if domain, err = client.Get(ctx, inv.Client(), api.GetDomain); err == nil {
+		at, err = client.Get(ctx, inv.Client(), address)
 	}
-	at, err := netip.ParseAddrPort(address)
 	return at, domain, err
 }
 
 // dnsLookup prints the addresses of a name. If the daemon's API cannot look it up, dnsLookup queries the daemon's name server, as a
 // container would.
 func (inv *invocation) dnsLookup(c *cli.Context) error {
-	if text, err := inv.Client().Lookup(c.Context, c.Args().First()); !launch.IsAbsent(err) {
+	if text, err := client.Text(c.Context, inv.Client(), api.LookupName, api.NameRef{Name: c.Args().First()}); !launch.IsAbsent(err) {
 		return inv.Print(text, err)
 	}
-	address, domain, err := inv.Client().HostNameServer(c.Context)
+	address, domain, err := inv.serverAndDomain(c.Context, api.GetHostNameServer)
 	if err != nil {
 		return err
 	}
@@ -147,7 +155,7 @@ func (inv *invocation) dnsLookup(c *cli.Context) error {
 	defer cancel()
 	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
 		var d net.Dialer
-		return d.DialContext(ctx, network, address)
+		return d.DialContext(ctx, network, address.String())
 	}}
 	found, err := resolver.LookupNetIP(ctx, "ip4", name)
 	if none, ok := errors.AsType[*net.DNSError](err); ok && none.IsNotFound {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/textfile"
@@ -79,11 +80,7 @@ func (inv *invocation) dnsSetupVerb() *cli.Command {
 
 // dnsSetup prints how the host can resolve the network's names, or applies that with --apply.
 func (inv *invocation) dnsSetup(c *cli.Context) error {
-	address, domain, err := inv.Client().HostNameServer(c.Context)
-	if err != nil {
-		return err
-	}
-	at, err := netip.ParseAddrPort(address)
+	at, domain, err := inv.serverAndDomain(c.Context, api.GetHostNameServer)
 	if err != nil {
 		return err
 	}

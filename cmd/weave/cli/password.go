@@ -7,6 +7,9 @@ import (
 	"os"
 	"strings"
 
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/render"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -20,14 +23,14 @@ const firstPasswordNote = "The network has a password now, so all its hosts leav
 
 // lacksPassword reports whether a daemon runs without a password.
 func (inv *invocation) lacksPassword(ctx context.Context) bool {
-	list, err := inv.Client().Passwords(ctx)
-	return err == nil && list == ""
+	list, err := client.Get(ctx, inv.Client(), api.ListPasswords)
+	return err == nil && len(list) == 0
 }
 
 // addPassword adds a password. If it is the network's first, addPassword explains the effect on the kernel path.
 func (inv *invocation) addPassword(ctx context.Context, password string) error {
 	first := inv.lacksPassword(ctx)
-	err := inv.Client().AddPassword(ctx, password)
+	err := client.Do(ctx, inv.Client(), api.AddPassword, api.PasswordRequest{Password: password})
 	if err == nil && first {
 		inv.Say(firstPasswordNote)
 	}
@@ -52,7 +55,9 @@ func (inv *invocation) passwordSubcommands() []*cli.Command {
 			return call(c.Context, word)
 		}
 	}
-	retire := func(ctx context.Context, which string) error { return inv.Client().RetirePassword(ctx, which) }
+	retire := func(ctx context.Context, which string) error {
+		return client.Do(ctx, inv.Client(), api.RetirePassword, api.PasswordRequest{Password: which})
+	}
 	return []*cli.Command{
 		{Name: "add", ArgsUsage: "[<password>]", Usage: "accept another password", Action: change(inv.addPassword)},
 		{Name: "retire", ArgsUsage: "[<password>|<id>]", Usage: "stop accepting a password", Action: change(retire)},
@@ -60,7 +65,7 @@ func (inv *invocation) passwordSubcommands() []*cli.Command {
 			if c.IsSet("file") {
 				return misused(c.Command, "--file is for add and retire")
 			}
-			return inv.Print(inv.Client().Passwords(c.Context))
+			return inv.Print(client.Text(c.Context, inv.Client(), api.ListPasswords, api.None{}))
 		}},
 	}
 }
@@ -85,7 +90,7 @@ func onePassword(c *cli.Context) (string, error) {
 	}
 	for _, d := range doubts {
 		if !d.Comment && c.Command.Name == "add" {
-			fmt.Fprintln(c.App.ErrWriter, "WARNING:", api.Visible(d.Warning))
+			fmt.Fprintln(c.App.ErrWriter, "WARNING:", render.Visible(d.Warning))
 		}
 	}
 	return words[0], nil

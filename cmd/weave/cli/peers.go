@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/console"
@@ -43,23 +46,24 @@ func (inv *invocation) connect(c *cli.Context) error {
 	if c.NArg() == 0 && !replace {
 		return misused(c.Command, "<peer> is missing")
 	}
-	return inv.Client().Connect(c.Context, c.Args().Slice(), replace)
+	return client.Do(c.Context, inv.Client(), api.Connect, api.Targets{Peers: c.Args().Slice(), Replace: replace})
 }
 
 func (inv *invocation) forget(c *cli.Context) error {
-	return inv.Client().Forget(c.Context, c.Args().Slice())
+	return client.Do(c.Context, inv.Client(), api.Forget, api.Targets{Peers: c.Args().Slice()})
 }
 
 // expel cuts hosts off from the network, names their clients, and then takes over their address ranges.
 func (inv *invocation) expel(c *cli.Context) error {
 	for _, peer := range c.Args().Slice() {
-		name, err := inv.Client().Expel(c.Context, peer)
+		name, err := client.Call(c.Context, inv.Client(), api.Expel, api.PeerRef{Peer: peer})
 		if err != nil {
 			return err
 		}
-		name = strings.TrimSpace(name)
 		inv.warnOfClients(c.Context, peer, name)
-		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.Client().RemovePeer(ctx, name) })
+		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) {
+			return client.Text(ctx, inv.Client(), api.RemovePeer, api.PeerRef{Peer: name})
+		})
 		if err != nil && !launch.IsAbsent(err) { // absent: this daemon does not allocate addresses
 			_, message := inv.outcome(err)
 			return console.Exit(console.CodeFailed, fmt.Sprintf("%s is expelled, but its addresses are not taken over: %s\nTry 'weave rmpeer %s'", peer, message, name))
@@ -74,14 +78,14 @@ func (inv *invocation) expel(c *cli.Context) error {
 // warnOfClients lists the clients that an expelled host added. They stay in the network, and that host may have their keys. peer is the
 // host as the user typed it, and name its peer name.
 func (inv *invocation) warnOfClients(ctx context.Context, peer, name string) {
-	all, err := inv.Client().ListClients(ctx)
+	all, err := client.Get(ctx, inv.Client(), api.ListClients)
 	if err != nil && !launch.IsAbsent(err) { // absent: the daemon's release has no clients
 		inv.Warn("cannot list the clients that %s added (%v): see 'weave client list --json'", peer, err)
 	}
 	var commands strings.Builder
-	for _, client := range all {
-		if client.AddedBy == name {
-			commands.WriteString("\n  weave client remove " + client.Name)
+	for _, added := range all {
+		if added.AddedBy == name {
+			commands.WriteString("\n  weave client remove " + added.Name)
 		}
 	}
 	if commands.Len() > 0 {
@@ -91,7 +95,7 @@ func (inv *invocation) warnOfClients(ctx context.Context, peer, name string) {
 
 func (inv *invocation) admit(c *cli.Context) error {
 	for _, peer := range c.Args().Slice() {
-		if _, err := inv.Client().Admit(c.Context, peer); err != nil {
+		if _, err := client.Call(c.Context, inv.Client(), api.Admit, api.PeerRef{Peer: peer}); err != nil {
 			return err
 		}
 	}
@@ -100,14 +104,18 @@ func (inv *invocation) admit(c *cli.Context) error {
 
 // prime waits until the peers have agreed on how to divide the address range.
 func (inv *invocation) prime(c *cli.Context) error {
-	return inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return "", inv.Client().Prime(ctx) }))
+	return inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
+		return "", client.Do(ctx, inv.Client(), api.Prime, api.None{})
+	}))
 }
 
 // rmpeer takes over the address ranges of dead peers. After a failure it continues with the next peer.
 func (inv *invocation) rmpeer(c *cli.Context) error {
 	var result error
 	for _, peer := range c.Args().Slice() {
-		err := inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) { return inv.Client().RemovePeer(ctx, peer) }))
+		err := inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {
+			return client.Text(ctx, inv.Client(), api.RemovePeer, api.PeerRef{Peer: peer})
+		}))
 		if code, message := inv.outcome(err); code == console.CodeFailed {
 			inv.Say(message)
 			result = console.Exit(console.CodeFailed, "")
@@ -121,13 +129,13 @@ func (inv *invocation) rmpeer(c *cli.Context) error {
 // checkSpace prints how the address range is divided and any inconsistencies. With --repair it repairs them first.
 func (inv *invocation) checkSpace(c *cli.Context) error {
 	if c.Bool("repair") {
-		if err := inv.Print(inv.Client().Repair(c.Context)); err != nil {
+		if err := inv.Print(client.Text(c.Context, inv.Client(), api.RepairSpace, api.None{})); err != nil {
 			return err
 		}
 	}
-	text, err := inv.Client().Check(c.Context)
+	text, err := client.Text(c.Context, inv.Client(), api.CheckSpace, api.None{})
 	if launch.IsAbsent(err) {
-		return console.Exit(console.CodeFailed, "weave was launched with --ipalloc-range \"\": addresses are not allocated here")
+		return console.Exit(console.CodeFailed, api.NoAllocator)
 	}
 	return inv.Print(text, err)
 }

@@ -3,6 +3,10 @@ package cli
 import (
 	"fmt"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/render"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/console"
@@ -27,20 +31,24 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 				if err != nil {
 					return err
 				}
-				return inv.Client().SetPolicy(c.Context, text)
+				return client.Do(c.Context, inv.Client(), api.SetPolicy, api.PolicySource{Text: text})
 			},
 		},
 		{
 			Name: "show", Usage: "print the policy",
-			Action: func(c *cli.Context) error { return inv.Print(inv.Client().Policy(c.Context)) },
+			Action: func(c *cli.Context) error {
+				return inv.Print(client.Text(c.Context, inv.Client(), api.GetPolicy, api.None{}))
+			},
 		},
 		{
 			Name: "clear", Aliases: []string{"remove"}, Usage: "remove the policy: everything is allowed",
-			Action: func(c *cli.Context) error { return inv.Client().ClearPolicy(c.Context) },
+			Action: func(c *cli.Context) error { return client.Do(c.Context, inv.Client(), api.ClearPolicy, api.None{}) },
 		},
 		{
 			Name: "status", Aliases: []string{"list"}, Usage: "show groups, rules and this host's counters",
-			Action: func(c *cli.Context) error { return inv.Print(inv.Client().PolicyStatus(c.Context)) },
+			Action: func(c *cli.Context) error {
+				return inv.Print(client.Text(c.Context, inv.Client(), api.GetPolicyStatus, api.None{}))
+			},
 		},
 		{
 			Name: "test", ArgsUsage: "<end> <end> [<port>]", Usage: "check a connection; the port is 80, udp/53 or icmp, for example",
@@ -51,11 +59,11 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 
 // testPolicy prints the policy's verdict on a connection. A denial has its own exit code.
 func (inv *invocation) testPolicy(c *cli.Context) error {
-	v, err := inv.Client().TestPolicy(c.Context, c.Args().Get(0), c.Args().Get(1), c.Args().Get(2))
+	v, err := client.Call(c.Context, inv.Client(), api.TestPolicy, flowOf(c))
 	if err != nil {
 		return err
 	}
-	if err := inv.Print(v.String(), nil); err != nil || v.Allowed {
+	if err := inv.Print(render.Verdict(v), nil); err != nil || v.Allowed {
 		return err
 	}
 	return console.Exit(console.CodeDenied, "")
@@ -80,4 +88,9 @@ func readPolicy(path string) (string, error) {
 		return "", tooLarge
 	}
 	return text, nil
+}
+
+// flowOf returns the flow that a command's arguments name: two ends, and optionally a port.
+func flowOf(c *cli.Context) api.Flow {
+	return api.Flow{From: c.Args().Get(0), To: c.Args().Get(1), Service: c.Args().Get(2)}
 }

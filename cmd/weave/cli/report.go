@@ -3,6 +3,8 @@ package cli
 import (
 	"fmt"
 
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -28,13 +30,13 @@ func (inv *invocation) reportVerbs() []*cli.Command {
 
 func (inv *invocation) report(c *cli.Context) error {
 	if c.IsSet("f") {
-		return inv.Print(inv.Client().Format(c.Context, c.String("f")))
+		return inv.Print(inv.Client().FormatReport(c.Context, c.String("f")))
 	}
-	return inv.Print(inv.Client().Report(c.Context))
+	return inv.Print(inv.Client().ReportJSON(c.Context))
 }
 
 func (inv *invocation) version(c *cli.Context) error {
-	running, err := inv.Client().Version(c.Context)
+	running, err := client.Get(c.Context, inv.Client(), api.GetVersion)
 	if err != nil {
 		running = api.Version
 	}

@@ -5,13 +5,14 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"weave.example/weave/internal/api/client"
 
 	"github.com/urfave/cli/v2"
 
@@ -55,25 +56,26 @@ func (inv *invocation) runProgram(c *cli.Context) error {
 		}
 		cfg.Ports = append(cfg.Ports, port)
 	}
-	if _, err := api.ParseAddresses(c.StringSlice("addr")); err != nil {
+	addrs, err := api.ParseAddresses(c.StringSlice("addr"))
+	if err != nil {
 		return misused(c.Command, err.Error())
 	}
-	if _, err := inv.Client().Instance(c.Context); err != nil {
+	if _, err := client.Get(c.Context, inv.Client(), api.GetInstance); err != nil {
 		return err
 	}
 	server, domain, err := inv.nameServer(c.Context)
 	if err != nil {
 		return err
 	}
-	form := url.Values{"addr": c.StringSlice("addr")}
+	q := api.AttachRequest{Addresses: addrs}
 	if domain == "" {
 		inv.Warn("weave runs with --no-dns: the program gets no name, and cannot use a name server on this host's loopback")
 	} else {
-		form.Set("name", name)
+		q.Names = []string{name}
 		hosts, _ := os.ReadFile(config.DefaultResolv) // without it there are no further domains
 		cfg.ResolvConf = resolvConf(server.Addr(), domain, string(hosts))
 	}
-	return console.ExitWith(run.Run(cfg, runNetwork{inv, c, form}, c.Args().Slice()))
+	return console.ExitWith(run.Run(cfg, runNetwork{inv, c, q}, c.Args().Slice()))
 }
 
 var hostLabel = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
@@ -97,24 +99,25 @@ func resolvConf(server netip.Addr, domain, hosts string) string {
 
 // runNetwork implements run.Network with the daemon's API.
 type runNetwork struct {
-	inv  *invocation
-	c    *cli.Context
-	form url.Values
+	inv     *invocation
+	c       *cli.Context
+	request api.AttachRequest
 }
 
 func (n runNetwork) Attach(target string) (addrs []netip.Addr, err error) {
 	var stop context.CancelFunc
 	n.c.Context, stop = wait.Interruptible(n.c.Context)
 	defer stop()
-	n.form.Set("target", target)
-	text, err := n.inv.callWithProgress(n.c, func(ctx context.Context) (string, error) { return n.inv.Client().AttachWith(ctx, n.form) })
+	n.request.Target = target
+	_, err = n.inv.callWithProgress(n.c, func(ctx context.Context) (string, error) {
+		reply, err := client.Call(ctx, n.inv.Client(), api.Attach, n.request)
+		for _, p := range reply.Addresses {
+			addrs = append(addrs, p.Addr())
+		}
+		return "", err
+	})
 	if n.c.Err() != nil {
 		return nil, console.Exit(console.CodeFailed, "interrupted")
-	}
-	for word := range strings.FieldsSeq(text) {
-		if addr, err := netip.ParseAddr(word); err == nil {
-			addrs = append(addrs, addr)
-		}
 	}
 	return addrs, err
 }
@@ -123,5 +126,5 @@ func (n runNetwork) Attach(target string) (addrs []netip.Addr, err error) {
 func (n runNetwork) Detach(target string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	_, _ = n.inv.Client().Detach(ctx, target, n.form["addr"])
+	_ = client.Do(ctx, n.inv.Client(), api.Detach, api.AttachRequest{Target: target, Addresses: n.request.Addresses})
 }

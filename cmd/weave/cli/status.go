@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/render"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -39,23 +42,26 @@ func (inv *invocation) psVerb() *cli.Command {
 func (inv *invocation) status(c *cli.Context) error {
 	sub := strings.Join(c.Args().Slice(), " ")
 	if c.Bool("all-hosts") || c.Bool("json") || c.Bool("watch") {
-		if !api.IsStatusPart(sub) {
+		if !render.IsPart(sub) {
 			return invalidPart(c, sub)
 		}
-		if code, message := inv.outcome(inv.statusWithOptions(c, sub)); code != 0 {
+		if code, message := inv.outcome(withReason(inv.statusWithOptions(c, sub))); code != 0 {
 			return console.Exit(console.CodeFailed, message)
 		}
 		return nil
 	}
-	fetch := func() (string, error) { return inv.Client().Status(c.Context, sub) }
-	if sub == "connections" && inv.OnTerminal() {
-		fetch = func() (string, error) { return inv.Client().ConnectionTable(c.Context) }
+	var text string
+	var err error
+	switch {
+	case sub == "":
+		text, err = client.Text(c.Context, inv.Client(), api.GetSummary, api.None{})
+		text = "\n" + text + "\n"
+	case sub == "connections" && inv.OnTerminal():
+		text, _, err = statusQuery{client: inv.Client(), PartRequest: api.PartRequest{Part: sub, Form: api.FormTable}}.fetch(c.Context)
+	default:
+		text, err = client.Text(c.Context, inv.Client(), api.GetPart, api.PartRequest{Part: sub})
 	}
-	text, err := fetch()
 	if err == nil {
-		if sub == "" {
-			text = "\n" + text + "\n"
-		}
 		return inv.Print(text, nil)
 	}
 	code, message := inv.outcome(err)
@@ -87,7 +93,7 @@ func (inv *invocation) statusWithOptions(c *cli.Context, part string) error {
 
 // A statusQuery is what the user asked `weave status` for.
 type statusQuery struct {
-	client *api.Client
+	client *client.Client
 	api.PartRequest
 	allHosts bool
 	indent   bool // JSON
@@ -97,19 +103,23 @@ type statusQuery struct {
 func (s statusQuery) fetch(ctx context.Context) (text string, hosts int, err error) {
 	switch {
 	case !s.allHosts:
-		if text, err = s.client.Part(ctx, s.PartRequest); s.Form == api.FormJSON {
+		report, err := client.Get(ctx, s.client, api.GetReport) // the daemon of an earlier release serves only the text
+		if err != nil {
+			return "", 1, err
+		}
+		if text, err = render.Part(report, s.PartRequest); s.Form == api.FormJSON {
 			text = s.json(json.RawMessage(text))
 		}
 		return text, 1, err
 	case s.Part == "":
-		survey, err := s.client.Survey(ctx, false)
+		survey, err := client.Call(ctx, s.client, api.GetSurvey, api.SurveyRequest{})
 		return s.summaries(survey), len(survey.Hosts), err
 	}
-	parts, err := s.client.Parts(ctx, s.PartRequest)
+	parts, err := client.Call(ctx, s.client, api.GetParts, s.PartRequest)
 	if s.Form == api.FormJSON {
 		return s.json(parts), len(parts), err
 	}
-	return api.RenderParts(parts, s.Form), len(parts), err
+	return render.Parts(parts, s.Form), len(parts), err
 }
 
 // follow calls show with the output again and again, until ctx ends or the daemon fails to answer.
@@ -139,7 +149,7 @@ func (s statusQuery) summaries(survey api.Survey) string {
 	if s.Form == api.FormJSON {
 		return s.json(survey.Summaries())
 	}
-	return api.RenderHosts(survey.Summaries())
+	return render.Hosts(survey.Summaries())
 }
 
 func (s statusQuery) json(v any) string {
@@ -155,7 +165,11 @@ func (inv *invocation) ps(c *cli.Context) error {
 	if c.Bool("all-hosts") || c.Bool("json") {
 		return inv.psFromSurvey(c)
 	}
-	text, err := inv.Client().Containers(c.Context, c.Args().Slice(), inv.OnTerminal())
+	q := api.ContainersRequest{Names: c.Args().Slice()}
+	if inv.OnTerminal() {
+		q.Show = "names"
+	}
+	text, err := client.Text(c.Context, inv.Client(), api.ListContainers, q)
 	if code, _ := inv.outcome(err); code == console.CodeNoDaemon && !inv.Dirs.Launched() && inv.OtherDaemonHint() == "" {
 		return nil
 	}
@@ -164,7 +178,7 @@ func (inv *invocation) ps(c *cli.Context) error {
 
 // psFromSurvey lists the containers of all hosts, or those of this one as JSON. It treats unknown names as ps does.
 func (inv *invocation) psFromSurvey(c *cli.Context) error {
-	survey, err := inv.Client().Survey(c.Context, false)
+	survey, err := client.Call(c.Context, inv.Client(), api.GetSurvey, api.SurveyRequest{})
 	if err != nil {
 		return err
 	}
@@ -172,7 +186,7 @@ func (inv *invocation) psFromSurvey(c *cli.Context) error {
 		survey.Hosts = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Name != survey.Self })
 	}
 	list, unknown := survey.ListContainers(c.Args().Slice())
-	text := api.RenderHostContainers(list)
+	text := render.HostContainers(list)
 	if c.Bool("json") {
 		text = fileutil.IndentedJSON(list)
 	}

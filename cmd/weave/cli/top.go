@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -45,7 +47,7 @@ func (inv *invocation) top(c *cli.Context) error {
 	case !c.Bool("once") && !c.Bool("json") && inv.canRedraw() && console.IsTerminal(os.Stdin):
 		return inv.runTop(c.Context, model)
 	}
-	survey, err := inv.Client().Survey(c.Context, true)
+	survey, err := client.Call(c.Context, inv.Client(), api.GetSurvey, api.SurveyRequest{Rates: true})
 	if err != nil {
 		return err
 	}
@@ -66,9 +68,9 @@ func (inv *invocation) top(c *cli.Context) error {
 func (inv *invocation) runTop(ctx context.Context, model *top.Model) error {
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	defer cancel()
-	client := inv.Client()
+	daemon := inv.Client()
 	updates, stop := subscribe(ctx, func(ctx context.Context, show func(api.Survey)) error {
-		return client.WatchSurvey(ctx, func(s api.Survey) error { show(s); return nil })
+		return daemon.WatchSurvey(ctx, func(s api.Survey) error { show(s); return nil })
 	})
 	defer stop()
 	select {

@@ -3,6 +3,9 @@ package cli
 import (
 	"encoding/json"
 
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/render"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
@@ -20,14 +23,14 @@ func (inv *invocation) traceVerb() *cli.Command {
 
 // trace prints the way of a packet. A packet that does not arrive has its own exit code.
 func (inv *invocation) trace(c *cli.Context) error {
-	t, err := inv.Client().Trace(c.Context, c.Args().Get(0), c.Args().Get(1), c.Args().Get(2))
+	t, err := client.Call(c.Context, inv.Client(), api.TraceFlow, flowOf(c))
 	if err != nil {
 		return err
 	}
-	text := t.String()
+	text := render.Trace(t)
 	if c.Bool("json") {
 		encoded, _ := json.MarshalIndent(t, "", "    ") // plain data
-		text = api.Visible(string(encoded)) + "\n"
+		text = render.Visible(string(encoded)) + "\n"
 	}
 	if err := inv.Print(text, nil); err != nil || t.Verdict.Arrives {
 		return err

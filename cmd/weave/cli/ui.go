@@ -11,6 +11,9 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+
 	"github.com/urfave/cli/v2"
 )
 
@@ -32,7 +35,7 @@ func (inv *invocation) ui(c *cli.Context) error {
 	if c.Bool("open") && c.Bool("no-open") {
 		return usageError("weave ui: --open and --no-open contradict each other", "Give one of them.")
 	}
-	address, err := inv.Client().PageURL(c.Context)
+	address, err := client.Get(c.Context, inv.Client(), api.GetPage)
 	if err := inv.Print(address+"\n", err); err != nil {
 		return err
 	}

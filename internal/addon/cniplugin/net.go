@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
+
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/api/left"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime/cni"
@@ -23,7 +25,7 @@ type Net struct {
 	Socket string // of the daemon's API, unless the configuration names another
 }
 
-func (n Net) client(c *cni.Call) *api.Client { return api.NewClient(socket(n.Socket, c)) }
+func (n Net) client(c *cni.Call) *client.Client { return client.New(socket(n.Socket, c)) }
 
 func socket(fallback string, c *cni.Call) string { return cmp.Or(c.Config.Socket, fallback) }
 
@@ -191,16 +193,16 @@ func assign(req *api.EndpointRequest, given cni.Result) {
 }
 
 // join sends the request to the daemon. After a timeout, the error says why no address is available.
-func join(ctx context.Context, client *api.Client, req api.EndpointRequest) (api.Endpoint, error) {
+func join(ctx context.Context, daemon *client.Client, req api.EndpointRequest) (api.Endpoint, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	got, err := client.JoinEndpoint(ctx, req)
+	got, err := daemon.JoinEndpoint(ctx, req)
 	if errors.Is(err, context.DeadlineExceeded) {
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		why, _ := client.Waiting(limited)
-		if why = strings.ReplaceAll(strings.TrimSpace(why), "\n", "; "); why != "" {
-			why = ": " + why
+		why := ""
+		if reasons, _ := client.Get(limited, daemon, api.GetWaiting); len(reasons) > 0 {
+			why = ": " + strings.Join(reasons, "; ")
 		}
 		return got, cni.Errorf(cni.CodeLater, "unable to allocate IP address: there was none in %v%s", Timeout, why)
 	}
@@ -209,30 +211,30 @@ func join(ctx context.Context, client *api.Client, req api.EndpointRequest) (api
 
 // awaitPolicies waits until a pod's network policies are enforced, because its processes start when ADD returns. On failure it removes the
 // endpoint, and the runtime must try again.
-func awaitPolicies(ctx context.Context, client *api.Client, req api.EndpointRequest, got api.Endpoint) error {
+func awaitPolicies(ctx context.Context, daemon *client.Client, req api.EndpointRequest, got api.Endpoint) error {
 	pod, is := api.PodOf(req.Labels, got.Addresses)
 	if !is {
 		return nil
 	}
-	if err := client.AwaitPod(ctx, pod); err != nil {
-		return errors.Join(cniError(err), client.LeaveEndpoint(context.WithoutCancel(ctx), req.EndpointID))
+	if err := client.Do(ctx, daemon, api.AwaitPod, pod); err != nil {
+		return errors.Join(cniError(err), client.Do(context.WithoutCancel(ctx), daemon, api.LeaveEndpoint, api.EndpointRef{EndpointID: req.EndpointID}))
 	}
 	return nil
 }
 
 // cniError converts an error of the daemon to a CNI error.
 func cniError(err error) error {
-	status, refused := errors.AsType[*api.StatusError](err)
+	status, refused := errors.AsType[*api.Error](err)
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, api.ErrNotRunning):
+	case errors.Is(err, client.ErrNotRunning):
 		return cni.Errorf(cni.CodeLater, "weave is not running on this host: start it with 'weave launch --resume'")
-	case refused && status.Code == http.StatusServiceUnavailable:
+	case refused && status.Kind == api.KindUnavailable:
 		return cni.Errorf(cni.CodeLater, "%s", status.Text)
-	case refused && status.Code == http.StatusNotFound:
+	case refused && (status.Kind == api.KindNotFound || status.Kind == api.KindUnsupported):
 		return cni.Errorf(cni.CodeUnknown, "%s", status.Text)
-	case refused && status.Code == http.StatusBadRequest:
+	case refused && status.Kind == api.KindInvalid:
 		return cni.Errorf(cni.CodeConfig, "%s", status.Text)
 	}
 	return cni.Errorf(cni.CodeFailed, "%v", err)
@@ -292,11 +294,11 @@ func leave(ctx context.Context, socket string, c *cni.Call, wired bool) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	id := endpointID(c)
-	err := api.NewClient(socket).LeaveEndpoint(ctx, id)
-	if !errors.Is(err, api.ErrNotRunning) {
+	err := client.Do(ctx, client.New(socket), api.LeaveEndpoint, api.EndpointRef{EndpointID: id})
+	if !errors.Is(err, client.ErrNotRunning) {
 		return cniError(err)
 	}
-	if err := api.LeaveLater(socket, id); err != nil {
+	if err := left.Record(socket, id); err != nil {
 		return cni.Errorf(cni.CodeLater, "weave is not running on this host, and cannot be notified later that the container has gone: %v", err)
 	}
 	if !wired || c.Namespace == "" {
@@ -313,9 +315,9 @@ func (n Net) Check(ctx context.Context, c *cni.Call) error {
 	if err := delegate(ctx, c); err != nil {
 		return err
 	}
-	got, err := n.client(c).CheckEndpoint(ctx, endpointID(c), c.MAC())
-	status, refused := errors.AsType[*api.StatusError](err)
-	if refused && status.Code == http.StatusConflict {
+	got, err := client.Call(ctx, n.client(c), api.CheckEndpoint, api.EndpointRef{EndpointID: endpointID(c), MAC: c.MAC()})
+	status, refused := errors.AsType[*api.Error](err)
+	if refused && status.Kind == api.KindConflict {
 		return cni.Errorf(cni.CodeChanged, "%s", status.Text)
 	}
 	if err != nil {
@@ -329,7 +331,7 @@ func (n Net) Check(ctx context.Context, c *cni.Call) error {
 
 // Status implements cni.Plugin.
 func (n Net) Status(ctx context.Context, c *cni.Call) error {
-	if _, err := n.client(c).Status(ctx, ""); err != nil {
+	if _, err := client.Text(ctx, n.client(c), api.GetSummary, api.None{}); err != nil {
 		return cni.Errorf(cni.CodeNotReady, "%v", cniError(err))
 	}
 	return delegate(ctx, c)
@@ -340,12 +342,12 @@ func (n Net) GC(ctx context.Context, c *cni.Call) error {
 	return errors.Join(keep(ctx, n.client(c), c, owner(c)), delegate(ctx, c))
 }
 
-func keep(ctx context.Context, client *api.Client, c *cni.Call, owner string) error {
+func keep(ctx context.Context, daemon *client.Client, c *cni.Call, owner string) error {
 	list := api.EndpointList{Owner: owner}
 	for _, a := range c.Config.Valid {
 		list.Live = append(list.Live, api.EndpointID{Container: a.Container, Interface: a.Interface})
 	}
-	return cniError(client.KeepEndpoints(ctx, list))
+	return cniError(client.Do(ctx, daemon, api.KeepEndpoints, list))
 }
 
 // IPAM is the plugin weave-ipam. It gives other plugins addresses that are unique across all hosts.
@@ -353,7 +355,7 @@ type IPAM struct {
 	Socket string // of the daemon's API, unless the configuration names another
 }
 
-func (p IPAM) client(c *cni.Call) *api.Client { return api.NewClient(socket(p.Socket, c)) }
+func (p IPAM) client(c *cni.Call) *client.Client { return client.New(socket(p.Socket, c)) }
 
 // ipamOwner returns the owner of these addresses. It differs from the owner of interfaces in a network with the same name.
 func ipamOwner(c *cni.Call) string { return "cni-ipam/" + c.Config.Name }
@@ -393,7 +395,7 @@ func (p IPAM) Del(ctx context.Context, c *cni.Call) error {
 
 // Check implements cni.Plugin.
 func (p IPAM) Check(ctx context.Context, c *cni.Call) error {
-	_, err := p.client(c).CheckEndpoint(ctx, endpointID(c), "")
+	_, err := client.Call(ctx, p.client(c), api.CheckEndpoint, api.EndpointRef{EndpointID: endpointID(c)})
 	return cniError(err)
 }
 

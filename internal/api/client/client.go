@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"strings"
 	"syscall"
@@ -92,7 +93,7 @@ func Call[Q, R any](ctx context.Context, c *Client, op api.Op[Q, R], request Q) 
 	return reply, nil
 }
 
-// readText reads the reply of an earlier release, which has no JSON for the route. It takes only values, and no text for people.
+// readText reads the reply of an earlier release, which has no JSON for the route. It knows the replies that commands need of such a daemon.
 func readText(text string, reply any) error {
 	text = strings.TrimSuffix(text, "\n")
 	switch reply := reply.(type) {
@@ -100,7 +101,15 @@ func readText(text string, reply any) error {
 	case *string:
 		*reply = text
 	case *[]string:
-		*reply = strings.FieldsFunc(text, func(r rune) bool { return r == '\n' })
+		*reply = strings.FieldsFunc(text, isNewline)
+	case *[]api.Password: // only their number
+		*reply = make([]api.Password, len(strings.FieldsFunc(text, isNewline)))
+	case *api.AttachReply: // without the lengths of the prefixes
+		for word := range strings.FieldsSeq(text) {
+			if a, err := netip.ParseAddr(word); err == nil {
+				reply.Addresses = append(reply.Addresses, netip.PrefixFrom(a, a.BitLen()))
+			}
+		}
 	case encoding.TextUnmarshaler:
 		return reply.UnmarshalText([]byte(text))
 	default:
@@ -108,6 +117,8 @@ func readText(text string, reply any) error {
 	}
 	return nil
 }
+
+func isNewline(r rune) bool { return r == '\n' }
 
 // Get is like Call for an operation without a request.
 func Get[R any](ctx context.Context, c *Client, op api.Op[api.None, R]) (R, error) {
@@ -123,6 +134,14 @@ func Do[Q, R any](ctx context.Context, c *Client, op api.Op[Q, R], request Q) er
 // Text performs an operation and returns the text that its route answers with.
 func Text[Q, R any](ctx context.Context, c *Client, op api.Op[Q, R], request Q) (string, error) {
 	return c.text(ctx, op.Route, request)
+}
+
+// JoinEndpoint calls api.JoinEndpoint. If ctx has a deadline, the daemon gives up before it, so that its reason arrives.
+func (c *Client) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (api.Endpoint, error) {
+	if end, ok := ctx.Deadline(); ok {
+		req.Wait = time.Until(end) * 4 / 5
+	}
+	return Call(ctx, c, api.JoinEndpoint, req)
 }
 
 // ReportJSON returns the report as the daemon formats it, with any fields that this program does not know.

@@ -63,10 +63,11 @@ func TestInterception(t *testing.T) {
 	}
 
 	// The wiring learns what an earlier release has redirected.
-	port.Intercepted, port.Redirected = false, []netip.Addr{netip.MustParseAddr("192.0.2.1")}
-	ps.replace(port, port)
+	old := port.port()
+	old.Intercepted, old.Redirected = false, []netip.Addr{netip.MustParseAddr("192.0.2.1")}
+	ps.replace(old, old)
 	next()
-	if check("an upgrade", nil, 1, 5); !slices.Equal(k.opened[4].Redirected, port.Redirected) {
+	if check("an upgrade", nil, 1, 5); !slices.Equal(k.opened[4].Redirected, old.Redirected) {
 		t.Errorf("the wiring got %v", k.opened[4])
 	}
 }

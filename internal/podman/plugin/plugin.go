@@ -12,6 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/api/left"
+
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
@@ -32,7 +35,7 @@ var containerOptions = []string{"alias", "interface_name", "ip", "ip6", "mac"}
 
 // Plugin handles one invocation.
 type Plugin struct {
-	Client   *api.Client
+	Client   *client.Client
 	Version  string
 	Stderr   io.Writer   // for warnings, which Podman shows
 	Booting  func() bool // reports whether weave is expected on this host but has not started since the boot
@@ -117,8 +120,8 @@ func networkRequest(net netavark.Network) api.NetworkRequest {
 func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (made api.Network, err error) {
 	booting := p.Booting()
 	for {
-		made, err = p.Client.JoinNetwork(ctx, req)
-		if !booting || !errors.Is(err, api.ErrNotRunning) {
+		made, err = client.Call(ctx, p.Client, api.JoinNetwork, req)
+		if !booting || !errors.Is(err, client.ErrNotRunning) {
 			return made, notRunning(err)
 		}
 		select {
@@ -129,9 +132,9 @@ func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (made api.Netw
 	}
 }
 
-// notRunning replaces api.ErrNotRunning with advice for the user.
+// notRunning replaces client.ErrNotRunning with advice for the user.
 func notRunning(err error) error {
-	if errors.Is(err, api.ErrNotRunning) {
+	if errors.Is(err, client.ErrNotRunning) {
 		return errors.New("weave is not running: start it with 'weave launch --resume'")
 	}
 	return err
@@ -176,7 +179,7 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 	if err := both.Wait(); err != nil {
 		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 		defer cancel()
-		if left := p.Client.LeaveEndpoint(undo, ask.EndpointID); !errors.Is(left, api.ErrNotRunning) {
+		if left := client.Do(undo, p.Client, api.LeaveEndpoint, api.EndpointRef{EndpointID: ask.EndpointID}); !errors.Is(left, client.ErrNotRunning) {
 			err = errors.Join(err, left)
 		}
 		return nil, errors.Join(err, closeOutlet(undo, req, netns))
@@ -205,9 +208,9 @@ func statusOf(req netavark.Request, got api.Endpoint, labels map[string]string) 
 // teardown disconnects a container. Podman does not retry, so without a daemon teardown removes the interface itself and leaves a note for
 // the next daemon.
 func (p Plugin) teardown(ctx context.Context, req netavark.Request, netns string) error {
-	err := p.Client.LeaveEndpoint(ctx, endpointOf(req))
-	if errors.Is(err, api.ErrNotRunning) {
-		err = errors.Join(api.LeaveLater(p.Socket, endpointOf(req)), netlink.RemoveLink(netns, req.Interface))
+	err := client.Do(ctx, p.Client, api.LeaveEndpoint, api.EndpointRef{EndpointID: endpointOf(req)})
+	if errors.Is(err, client.ErrNotRunning) {
+		err = errors.Join(left.Record(p.Socket, endpointOf(req)), netlink.RemoveLink(netns, req.Interface))
 	}
 	rest, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout) // even if the daemon used up the timeout
 	defer cancel()

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 )
 
 // without returns a plugin on a host without a daemon.
 func without(t *testing.T) Plugin {
-	return Plugin{Client: api.NewClient(filepath.Join(t.TempDir(), "weave.sock")), Version: "1.2.3", Booting: func() bool { return false }}
+	return Plugin{Client: client.New(filepath.Join(t.TempDir(), "weave.sock")), Version: "1.2.3", Booting: func() bool { return false }}
 }
 
 // The output is always JSON.

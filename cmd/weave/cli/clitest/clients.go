@@ -3,7 +3,6 @@ package clitest
 import (
 	"context"
 	"encoding/base64"
-	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/wait"
 )
 
@@ -22,6 +22,14 @@ type Clients struct {
 	mu    sync.Mutex
 	list  []api.ClientStatus
 	Stall func() // called when a client named "late" has been added
+}
+
+// Operations returns the operations on clients.
+func (f *Clients) Operations() []api.Handler {
+	return []api.Handler{
+		api.AddClient.By(f.AddClient), api.Action(api.RemoveClient, f.RemoveClient), api.Action(api.DisableClient, f.DisableClient),
+		api.Action(api.EnableClient, f.EnableClient), api.Value(api.ListClients, f.ListClients),
+	}
 }
 
 // AddClient is the daemon's operation of that name.
@@ -44,7 +52,7 @@ func (f *Clients) AddClient(ctx context.Context, req api.ClientRequest) (api.Cli
 		cfg.Endpoint, cfg.Warnings = "192.168.1.2:6783", []string{"no password"}
 	}
 	if f.change(cfg.Name, func(int) {}) == nil {
-		return cfg, api.BadRequest("there is a client " + cfg.Name + " already")
+		return cfg, api.Invalid("there is a client " + cfg.Name + " already")
 	}
 	status := api.ClientStatus{
 		Name: cfg.Name, PublicKey: base64.StdEncoding.EncodeToString(req.PublicKey[:]), Addresses: cfg.Addresses, Routes: req.Routes,
@@ -60,11 +68,11 @@ func (f *Clients) AddClient(ctx context.Context, req api.ClientRequest) (api.Cli
 	return cfg, nil
 }
 
-func expiry(lifetime time.Duration) time.Time {
+func expiry(lifetime api.Lifetime) time.Time {
 	if lifetime == 0 {
 		return time.Time{}
 	}
-	return time.Now().Add(lifetime)
+	return time.Now().Add(time.Duration(lifetime))
 }
 
 // change calls edit with the index of a client.
@@ -73,30 +81,30 @@ func (f *Clients) change(name string, edit func(i int)) error {
 	defer f.mu.Unlock()
 	i := slices.IndexFunc(f.list, func(c api.ClientStatus) bool { return c.Name == name })
 	if i < 0 {
-		return &api.StatusError{Code: http.StatusNotFound, Text: "there is no client " + name}
+		return &api.Error{Kind: api.KindNotFound, Text: "there is no client " + name}
 	}
 	edit(i)
 	return nil
 }
 
 // RemoveClient is the daemon's operation of that name.
-func (f *Clients) RemoveClient(_ context.Context, name string) error {
-	if name == "stuck" {
-		return api.BadRequest("the disk is full")
+func (f *Clients) RemoveClient(_ context.Context, q api.ClientName) error {
+	if q.Name == "stuck" {
+		return api.Invalid("the disk is full")
 	}
-	return f.change(name, func(i int) { f.list = slices.Delete(f.list, i, i+1) })
+	return f.change(q.Name, func(i int) { f.list = slices.Delete(f.list, i, i+1) })
 }
 
 // DisableClient is the daemon's operation of that name.
-func (f *Clients) DisableClient(_ context.Context, name string) error {
-	return f.change(name, func(i int) { f.list[i].State = api.ClientDisabled })
+func (f *Clients) DisableClient(_ context.Context, q api.ClientName) error {
+	return f.change(q.Name, func(i int) { f.list[i].State = api.ClientDisabled })
 }
 
 // EnableClient is the daemon's operation of that name.
-func (f *Clients) EnableClient(_ context.Context, name string, lifetime *time.Duration) error {
-	return f.change(name, func(i int) {
-		if f.list[i].State = api.ClientOffline; lifetime != nil {
-			f.list[i].Expires = expiry(*lifetime)
+func (f *Clients) EnableClient(_ context.Context, q api.EnableRequest) error {
+	return f.change(q.Name, func(i int) {
+		if f.list[i].State = api.ClientOffline; q.Lifetime != nil {
+			f.list[i].Expires = expiry(*q.Lifetime)
 		}
 	})
 }
@@ -105,7 +113,7 @@ func (f *Clients) EnableClient(_ context.Context, name string, lifetime *time.Du
 func (f *Clients) ListClients() []api.ClientStatus {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.list)
+	return append([]api.ClientStatus{}, f.list...)
 }
 
 // ServeClients serves f to the commands that the test runs.
@@ -118,7 +126,7 @@ func ServeClients(t *testing.T, f *Clients) {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	t.Setenv("WEAVE_RUN_DIR", dir)
 	t.Setenv("WEAVE_STATE_DIR", dir)
-	s, err := api.Listen(api.Config{Socket: filepath.Join(dir, api.SocketName)}, api.Backends{Clients: f})
+	s, err := server.Listen(server.Config{Socket: filepath.Join(dir, api.SocketName)}, f.Operations())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/render"
 )
 
 // working returns the facts of a TCP connection from web to db that works.
@@ -110,7 +111,7 @@ func TestExplain(t *testing.T) {
 			}
 			got := Explain(f)
 			v := got.Verdict
-			if v.Cause != c.cause || v.Arrives != (c.cause == api.CauseNone) || v.Arrives != (v.Remedy == "") || !strings.Contains(got.String(), c.says) {
+			if v.Cause != c.cause || v.Arrives != (c.cause == api.CauseNone) || v.Arrives != (v.Remedy == "") || !strings.Contains(render.Trace(got), c.says) {
 				t.Errorf("want the cause %s and %q, got\n%s", c.cause, c.says, got)
 			}
 			if !strings.HasPrefix(v.Disagreement, c.disagreement) || c.disagreement == "" && v.Disagreement != "" {
