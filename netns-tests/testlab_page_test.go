@@ -43,18 +43,20 @@ func TestLabPage(t *testing.T) {
 	}
 }
 
-// The three examples pass for an ordinary user.
+// The three programs in examples/partition pass for an ordinary user.
 func TestLabExamples(t *testing.T) {
 	t.Parallel()
 	needs(t, "go", "jq", "curl", "pytest-3")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
-	const examples = testingPage + "#Examples"
-	o.write("partition.sh", codeBlock(t, examples, "sh"))
-	o.write("test_partition.py", codeBlock(t, examples, "python"))
-	o.write("partition_test.go", codeBlock(t, examples, "go"))
+	const examples = "../examples/partition"
+	for _, name := range []string{"partition.sh", "test_partition.py"} {
+		text, err := os.ReadFile(filepath.Join(examples, name))
+		must(t, err)
+		o.write(name, string(text))
+	}
 	for _, args := range [][]string{
 		{"build", "-o", filepath.Join(o.dir, "replica"), "../examples/replica"},
-		{"test", "-c", "-vet=off", "-o", filepath.Join(o.dir, "partition.test"), filepath.Join(o.dir, "partition_test.go")},
+		{"test", "-c", "-vet=off", "-o", filepath.Join(o.dir, "partition.test"), filepath.Join(examples, "partition_test.go")},
 	} {
 		build := exec.Command("go", args...)
 		build.Env = append(os.Environ(), "CGO_ENABLED=0")
