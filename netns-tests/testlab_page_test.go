@@ -43,19 +43,19 @@ func TestLabPage(t *testing.T) {
 	}
 }
 
-// The three programs in examples/partition pass for an ordinary user.
+// The three tests in examples/replica pass for an ordinary user.
 func TestLabExamples(t *testing.T) {
 	t.Parallel()
 	needs(t, "go", "jq", "curl", "pytest-3")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
-	const examples = "../examples/partition"
+	const examples = "../examples/replica"
 	for _, name := range []string{"partition.sh", "test_partition.py"} {
 		text, err := os.ReadFile(filepath.Join(examples, name))
 		must(t, err)
 		o.write(name, string(text))
 	}
 	for _, args := range [][]string{
-		{"build", "-o", filepath.Join(o.dir, "replica"), "../examples/replica"},
+		{"build", "-o", filepath.Join(o.dir, "replica"), examples},
 		{"test", "-c", "-vet=off", "-o", filepath.Join(o.dir, "partition.test"), filepath.Join(examples, "partition_test.go")},
 	} {
 		build := exec.Command("go", args...)
