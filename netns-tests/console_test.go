@@ -94,9 +94,6 @@ func follows(t *testing.T, page string, hosts []*lab.Host) int {
 			namespace(t, name)
 			continue
 		}
-		if strings.HasPrefix(c.command, "ip netns delete ") { // the test's cleanup deletes it
-			continue
-		}
 		eventually(t, soon, func() error {
 			r := shell(hosts[c.host], dir, c.command)
 			stays := strings.HasSuffix(c.command, "&")

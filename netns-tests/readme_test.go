@@ -23,10 +23,10 @@ func TestDockerReadme(t *testing.T) {
 	}
 }
 
-// The commands in docs/get-started.md work: attaching, published ports and a policy on three hosts.
-func TestGetStartedPage(t *testing.T) {
+// The commands in docs/services.md work: a policy matches an exported port's connections by the exposed host's name.
+func TestServicesPage(t *testing.T) {
 	t.Parallel()
-	if n := follows(t, "../docs/get-started.md", newLab(t, lab.Config{Hosts: 3}).Hosts); n < 40 {
+	if n := follows(t, "../docs/services.md", newLab(t, lab.Config{Hosts: 3}).Hosts); n < 12 {
 		t.Errorf("the page shows only %d commands", n)
 	}
 }

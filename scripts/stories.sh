@@ -75,11 +75,8 @@ connect_laptop() { # The laptop is a network namespace on the switch, with wg-qu
   sed -n 's/^DNS *= *\([^,]*\).*/nameserver \1/p' "$dir/laptop.conf" >"$dir/etc/resolv.conf"
   sed -n 's/^Address *= *\([^/]*\).*/laptop - weave \1/p' "$dir/laptop.conf" >"$tmp/laptop.interfaces"
   sed -i /^DNS/d "$dir/laptop.conf" # wg-quick would pass it to this machine's resolver
-  unshare --mount --propagation private --net --pid --fork --mount-proc --kill-child sleep infinity </dev/null >/dev/null 2>&1 &
-  await pgrep -P $! -x sleep
-  pgrep -P $! -x sleep >"$tmp/laptop.pid"
-  plug "$(pid_of laptop)" 9
-  nsenter -t "$(pid_of laptop)" -m -n -p -- bash -ec 'mount -t tmpfs tmpfs /run; mount --rbind /dev "$1/dev"
+  start_laptop
+  nsenter -t "$(pid_of laptop)" -m -n -p -- bash -ec 'mount --rbind /dev "$1/dev"
     wg-quick up "$1/laptop.conf" >"$1/log" 2>&1 || { cat "$1/log"; exit 1; }' bash "$dir" </dev/null
 }
 

@@ -109,6 +109,14 @@ boot_hosts() { # number: starts that many hosts with new disks
   for ((n = 1; n <= $1; n++)); do boot "host$n"; done
 }
 
+start_laptop() { # starts namespaces on the switch that have this machine's files and their own /run
+  unshare --mount --propagation private --net --pid --fork --mount-proc --kill-child sleep infinity </dev/null >/dev/null 2>&1 &
+  await pgrep -P $! -x sleep
+  pgrep -P $! -x sleep >"$tmp/laptop.pid"
+  plug "$(pid_of laptop)" 9
+  nsenter -t "$(pid_of laptop)" -m -- mount -t tmpfs tmpfs /run
+}
+
 booted() { # name: waits for a host's boot
   await grep -qx systemd "/proc/$(pid_of "$1")/comm" || { cat "$tmp/$1.log" && return 1; }
   await on "$1" systemctl is-active --quiet multi-user.target

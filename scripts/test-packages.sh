@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# test-packages.sh [all|ci|readme|stories]: tests the packages on hosts with systemd and current engines, in namespaces of this machine.
+# test-packages.sh [all|ci|readme|start|stories]: tests the packages on hosts with systemd and current engines, in namespaces of this machine.
 #
 #   readme   installs the .deb and types the README's examples, each command once
-#   stories  takes three hosts through reboots, an upgrade and faults; see stories.sh
+#   start    types docs/get-started.md on three hosts and a laptop; see get-started.sh
+#   stories  is start, and also takes three hosts through reboots, an upgrade and faults; see stories.sh
 #   ci       is readme, and also tests the units, TeX's weave, upgrades and removals, the .rpm, the archive, the image and the plugin
 #   all      does all that, builds for both architectures, twice, and types the examples for a build with cgo (the default)
 #
@@ -13,8 +14,8 @@ export GO=${GO:-go}
 cd "$(dirname "$0")/.."
 mode=${1:-all}
 case $mode in
-all | ci | readme | stories) ;;
-*) echo "usage: test-packages.sh [all|ci|readme|stories]" >&2 && exit 1 ;;
+all | ci | readme | start | stories) ;;
+*) echo "usage: test-packages.sh [all|ci|readme|start|stories]" >&2 && exit 1 ;;
 esac
 if [ "${JSON:-no}" = yes ]; then
   suite=installed
@@ -95,7 +96,7 @@ build() { # builds into $tmp/packages
   else
     FAST=yes ARCHES=$arch OUT=$tmp/packages/new scripts/packages.sh
   fi
-  [ "$mode" = readme ] || [ "$mode" = stories ] || FAST=yes ARCHES=$arch VERSION=0.0.9 OUT=$tmp/packages/old scripts/packages.sh
+  [[ $mode != all && $mode != ci ]] || FAST=yes ARCHES=$arch VERSION=0.0.9 OUT=$tmp/packages/old scripts/packages.sh
 }
 
 build_again() {
@@ -419,6 +420,10 @@ chmod -R a+rX "$tmp/packages"
 
 # shellcheck source=scripts/stories.sh
 . scripts/stories.sh
+# shellcheck source=scripts/get-started.sh
+. scripts/get-started.sh
+[ "$mode" = readme ] || [ "$mode" = ci ] || test_get_started
+[ "$mode" != start ] || exit 0
 [ "$mode" = readme ] || [ "$mode" = ci ] || test_stories
 [ "$mode" != stories ] || exit 0
 boot_hosts 2
