@@ -59,7 +59,7 @@ test-vm: build ## tests of encrypted fastdp and of clients, in guests with kerne
 test-engines: build ## the tests on current Docker and Podman alone (ENGINES="-run Podman"; SUITE=sid for another Debian release)
 	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-engines.sh $(ENGINES)
 
-test-science: build ## the commands of docs/science.md, in rootless Podman on two hosts (SCIENCE=-v)
+test-science: build ## the commands of examples/science, in rootless Podman on two hosts (SCIENCE=-v)
 	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-science.sh $(SCIENCE)
 
 test-packages: ## packages on two hosts with systemd: install, the README, upgrade, remove; also arm64 and reproducibility

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -104,26 +105,34 @@ func (s podmanShell) launches(t *testing.T, line, last string) lab.Result {
 	return r
 }
 
+// readmePodman is the README's example for Podman.
+const readmePodman = "../README.md#Two hosts with Podman, without root"
+
 // followTop runs the commands at the top of a page. Only requests for a page are repeated, because names take a moment to reach other hosts.
 func followTop(t *testing.T, page string, count int, shells []podmanShell) {
 	t.Helper()
 	var invitation pageInvitation
 	for _, c := range commandsOf(t, page)[:count] {
-		c = invitation.adapt(c)
-		s, line := shells[c.host], forThisPodman(t, addressed(c.command))
-		switch {
-		case strings.HasPrefix(line, "weave launch"):
-			if r := s.launches(t, line, forThisPodman(t, "Containers join with: podman run --network weave ...")); complaints(r) != "" {
-				t.Errorf("%s:%d: %v", page, c.line, r)
-			}
-		case strings.Contains(line, "wget") || strings.Contains(line, "curl"):
-			prints(t, "^hello$", func(...string) lab.Result { return s.sh(line) })
-		default:
-			r := s.sh(line)
-			good(t, r)
-			invitation.note(r)
-		}
+		invitation.note(follow(t, page, invitation.adapt(c), shells))
 	}
+}
+
+// follow runs one command of a page. It returns the result, except for a launch or a request.
+func follow(t *testing.T, page string, c typed, shells []podmanShell) (r lab.Result) {
+	t.Helper()
+	s, line := shells[c.host], forThisPodman(t, addressed(c.command))
+	switch {
+	case strings.HasPrefix(line, "weave launch"):
+		if r := s.launches(t, line, forThisPodman(t, "Containers join with: podman run --network weave ...")); complaints(r) != "" {
+			t.Errorf("%s:%d: %v", page, c.line, r)
+		}
+	case strings.Contains(line, "wget") || strings.Contains(line, "curl"):
+		prints(t, "^hello$", func(...string) lab.Result { return s.sh(line) })
+	default:
+		r = s.sh(line)
+		good(t, r)
+	}
+	return r
 }
 
 // launch, connect and expose are all that root's or a user's Podman needs on two hosts, and reset takes it back.
@@ -165,17 +174,20 @@ func TestPodmanLaunch(t *testing.T) {
 	}
 }
 
-// The first commands of docs/rootless.md work, and so does --resume after a logout. The README shows the same commands.
+// The README's commands for Podman and the first ones of docs/rootless.md work, and so does --resume after a logout.
 func TestPodmanLaunchInvited(t *testing.T) {
 	t.Parallel()
 	const page = "../docs/rootless.md"
-	for i, c := range commandsOf(t, "../README.md#Two hosts with Podman, without root") {
-		if want := commandsOf(t, page)[i]; c.host != want.host || c.command != want.command {
-			t.Errorf("README.md:%d: %q, but %s has %q", c.line, c.command, page, want.command)
+	shells := podmanShells(t, 2, true)
+	followTop(t, readmePodman, 5, shells)
+	// The page starts as the README's host1 does. Its other commands run on host2, so that the published port leads to another host.
+	started := commandsOf(t, readmePodman)
+	for _, c := range commandsOf(t, page) {
+		if !slices.ContainsFunc(started, func(s typed) bool { return s.command == c.command }) {
+			c.host = 1
+			follow(t, page, c, shells)
 		}
 	}
-	shells := podmanShells(t, 2, true)
-	followTop(t, page, 7, shells)
 	joins := forThisPodman(t, "podman run --network weave ...")
 	for _, s := range shells { // host1 never had a peer to dial
 		good(t, s.sh("weave stop && rm -r $XDG_RUNTIME_DIR/weave"))

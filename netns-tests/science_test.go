@@ -13,12 +13,12 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The commands in docs/science.md work in an ordinary user's Podman on two hosts. scripts/test-science.sh runs this test.
+// The commands in examples/science work in an ordinary user's Podman on two hosts. scripts/test-science.sh runs this test.
 //
 // WEAVE_SCIENCE_IMAGE is a tar file that stands in for Debian's image. It already holds the page's packages and has no package sources,
 // so the Containerfile builds unchanged without a network.
 func TestPodmanSciencePage(t *testing.T) {
-	const page = "../docs/science.md"
+	const example, page = "../examples/science", "../examples/science/README.md"
 	image := os.Getenv("WEAVE_SCIENCE_IMAGE")
 	if image == "" {
 		t.Fatal("WEAVE_SCIENCE_IMAGE is not set: run scripts/test-science.sh")
@@ -27,9 +27,9 @@ func TestPodmanSciencePage(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(shared) })
 	ms := machines(t, 2)
-	good(t, ms[0].Run("chown", lab.MachineUser, shared))
-	containerfile := codeBlock(t, page, "dockerfile")
-	good(t, ms[0].AsUserWith(containerfile, "tee", shared+"/Containerfile"))
+	must(t, os.CopyFS(shared, os.DirFS(example)))
+	good(t, ms[0].Run("chown", "-R", lab.MachineUser, shared))
+	containerfile := pageText(t, example+"/Containerfile")
 
 	var bin string
 	for _, m := range ms {
@@ -59,9 +59,10 @@ func TestPodmanSciencePage(t *testing.T) {
 	}
 
 	commands := commandsOf(t, page)
-	if len(commands) < 25 {
+	if len(commands) < 22 {
 		t.Errorf("the page shows only %d commands", len(commands))
 	}
+	commands = append(commandsOf(t, readmePodman)[:3], commands...) // launch, invite and join, to which the page refers
 	token := regexp.MustCompile(`token=(\w+)`)
 	var invitation pageInvitation
 	for _, c := range commands {

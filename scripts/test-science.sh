@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test-science.sh [FLAG…]: runs the commands of docs/science.md in rootless Podman on two hosts.
+# test-science.sh [FLAG…]: runs the commands of examples/science in rootless Podman on two hosts.
 #
 # It needs no image registry: the base image is a Debian root file system with the page's packages, built once in the cache.
 # Flags go to go test, such as -v. WEAVE_BIN is the binary to test.
@@ -13,8 +13,8 @@ fi
 scripts/tools.sh debootstrap unshare podman runc newuidmap slirp4netns curl
 command -v ssh-keygen >/dev/null || { echo "ssh-keygen is missing: install openssh-client." >&2; exit 1; }
 
-suite=$(sed -n 's/^FROM .*debian://p' docs/science.md)
-read -ra packages < <(sed -n '/^RUN apt-get update/{n;p}' docs/science.md)
+suite=$(sed -n 's/^FROM .*debian://p' examples/science/Containerfile)
+read -ra packages < <(sed -n '/^RUN apt-get update/{n;p}' examples/science/Containerfile)
 root=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave/science/$suite
 scripts/debian-root.sh "$suite" "$root" "${packages[@]}"
 
