@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path"
@@ -80,23 +81,33 @@ var rules = map[string]rule{
 	"runtime/encryption/xfrm":      {may: []string{"runtime/encryption", "runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason},
 	"runtime/encryption/wireguard": {may: []string{"runtime/encryption", "runtime/netlink/netns"}, reason: edgeReason},
 	"runtime/encryption/manager":   {may: []string{"runtime/encryption", "peer", "peer/session"}, reason: "it turns the keys of sessions into plans, and reaches the kernel through interfaces"},
-	"internal/api":                 {may: []string{"internal/diskfault", "internal/ticker", "internal/ui"}, tests: []string{"internal/nstest"}, reason: edgeReason},
-	"internal/ui":                  {tests: []string{"internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
-	"netns-tests/browser":          {may: []string{"internal/skip"}, reason: "a browser knows nothing of weave"},
-	"internal/store":               {may: []string{"internal/diskfault"}, reason: edgeReason},
-	"internal/diskfault":           {reason: "disk errors are independent of the stored data"},
-	"internal/resident":            {reason: "releasing memory is independent of the program"},
-	"internal/pcapfilter":          {pure: true, reason: "a filter is independent of where it runs"},
-	"internal/pcapng":              {pure: true, reason: "a file format is independent of its writers"},
-	"internal/textfile":            {reason: "text encodings are independent of file formats"},
-	"internal/spelling":            {pure: true, reason: "every package may import it"},
-	"internal/managed":             {may: []string{"runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
-	"internal/sim":                 {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
-	"internal/sim/report":          {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
-	"runtime/netavark":             {may: []string{"runtime"}, reason: edgeReason},
-	"internal/nstest":              {may: []string{"internal/skip"}, reason: "test helpers are independent of the code under test"},
-	"internal/skip":                {reason: "every test may import it"},
-	"internal/ticker":              {reason: "timers are independent of their users"},
+	"internal/api":                 {pure: true, knows: []string{"context"}, reason: "it declares operations and their types; every part may import it"},
+	"internal/render":              {pure: true, knows: []string{"context"}, may: []string{"internal/api"}, reason: "text is made from replies alone"},
+	"internal/api/wire":            {may: []string{"internal/api"}, reason: "it is what the server and the client share"},
+	"internal/api/client":          {may: []string{"internal/api", "internal/api/wire"}, reason: "a client knows the daemon by its operations"},
+	"internal/api/left":            {may: []string{"internal/api"}, reason: "plugins and the daemon share only its files"},
+	"internal/api/server": {
+		may:    []string{"internal/api", "internal/api/wire", "internal/render", "internal/ui", "internal/diskfault", "internal/ticker"},
+		tests:  []string{"internal/api/client", "internal/nstest"},
+		reason: "the server knows the parts by their handlers",
+	},
+	"internal/node/status": {may: []string{"internal/api", "internal/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
+	"internal/ui":          {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
+	"netns-tests/browser":  {may: []string{"internal/skip"}, reason: "a browser knows nothing of weave"},
+	"internal/store":       {may: []string{"internal/diskfault"}, reason: edgeReason},
+	"internal/diskfault":   {reason: "disk errors are independent of the stored data"},
+	"internal/resident":    {reason: "releasing memory is independent of the program"},
+	"internal/pcapfilter":  {pure: true, reason: "a filter is independent of where it runs"},
+	"internal/pcapng":      {pure: true, reason: "a file format is independent of its writers"},
+	"internal/textfile":    {reason: "text encodings are independent of file formats"},
+	"internal/spelling":    {pure: true, reason: "every package may import it"},
+	"internal/managed":     {may: []string{"runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
+	"internal/sim":         {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
+	"internal/sim/report":  {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
+	"runtime/netavark":     {may: []string{"runtime"}, reason: edgeReason},
+	"internal/nstest":      {may: []string{"internal/skip"}, reason: "test helpers are independent of the code under test"},
+	"internal/skip":        {reason: "every test may import it"},
+	"internal/ticker":      {reason: "timers are independent of their users"},
 	"internal/node/config": {
 		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
 		reason: "configuration is data of the parts that it is for",
@@ -122,14 +133,14 @@ var rules = map[string]rule{
 		reason: "membership is independent of containers and names",
 	},
 	"internal/node/calls/callstest": {may: []string{"internal/node/calls", "peer"}, reason: "it stands in for the mesh"},
-	"internal/node/calls":           {may: []string{"internal/node/queue", "peer"}, tests: []string{"internal/node/calls", "internal/node/calls/callstest"}, reason: "calls are independent of their methods"},
+	"internal/node/calls":           {may: []string{"internal/api", "internal/node/queue", "peer"}, tests: []string{"internal/node/calls", "internal/node/calls/callstest"}, reason: "calls are independent of their methods"},
 	"internal/node/survey":          {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, tests: []string{"internal/node/calls/callstest"}, reason: "hosts describe themselves"},
 	"internal/node/queue":           {reason: "queues are independent of their contents"},
 	"internal/node/trace": {
 		may:    []string{"internal/api", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis", "dns", "peer", "runtime", "runtime/netlink", "stack/filter"},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
-	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api"}, reason: coreReason},
+	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api"}, tests: []string{"internal/render"}, reason: coreReason},
 	"internal/node/coreloop": {
 		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
 		reason: "it drives any core alike",
@@ -151,11 +162,11 @@ var rules = map[string]rule{
 		reason: "an engine's networks are what the engine says they are; addresses and interfaces are given to them",
 	},
 	"internal/node/endpoints": {
-		may:    []string{"internal/api", "internal/node/enginenets", "internal/node/ports", "runtime", "runtime/cni"},
+		may:    []string{"internal/api/left", "internal/api", "internal/node/enginenets", "internal/node/ports", "runtime", "runtime/cni"},
 		reason: "plugins request interfaces; other packages create and filter them",
 	},
 	"internal/addon/cniplugin": {
-		may:    []string{"internal/api", "runtime/cni", "runtime/netlink"},
+		may:    []string{"internal/api/client", "internal/api/left", "internal/api", "runtime/cni", "runtime/netlink"},
 		reason: "it runs for a container's runtime, beside the daemon",
 	},
 	"runtime/kubernetes/netpolicy/policytest": {
@@ -168,7 +179,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/podpolicies": {
 		may: []string{
-			"internal/node/policies", "internal/api", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/kubernetes/netpolicy", "runtime", "runtime/netlink", "stack/filter",
+			"runtime/netlink/firewall", "internal/node/policies", "internal/api", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/kubernetes/netpolicy", "runtime", "runtime/netlink", "stack/filter",
 		},
 		tests:  []string{"internal/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
 		reason: "a cluster's policies apply to its pods, however they were attached",
@@ -181,7 +192,7 @@ var rules = map[string]rule{
 		may:    []string{"stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns"},
 		reason: "it runs beside the daemon; its caller attaches the namespace",
 	},
-	"internal/top": {may: []string{"internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
+	"internal/top": {may: []string{"internal/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
 	"internal/check": {
 		may:    []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
@@ -198,7 +209,7 @@ var rules = map[string]rule{
 		reason: "it runs in an engine's hook, beside the daemon",
 	},
 	"internal/podman/plugin": {
-		may:    []string{"internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
+		may:    []string{"internal/api/client", "internal/api/left", "internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
 		reason: "it runs when Podman sets up a network, beside the daemon",
 	},
 	"internal/node/podmannets": {
@@ -207,7 +218,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/containers": {
 		may: []string{
-			"internal/node/config", "internal/node/allocator", "internal/node/names", "internal/podman/hook", "internal/node/enginenets", "internal/node/ports",
+			"internal/api/server", "internal/node/config", "internal/node/allocator", "internal/node/names", "internal/podman/hook", "internal/node/enginenets", "internal/node/ports",
 			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "dns/server", "ipam", "stack/policy", "peer/wire",
 			"runtime", "runtime/netlink", "runtime/docker", "runtime/podman", "runtime/netavark", "runtime/plugin", "runtime/proxy", "runtime/shim",
 		},
@@ -253,22 +264,22 @@ var rules = map[string]rule{
 			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/lab", "internal/run",
 			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
 		},
-		tests:  []string{"cmd/weave/cli/clitest", "internal/api", "internal/check", "internal/fileutil", "internal/wait", "runtime/sandbox"},
+		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/check", "internal/fileutil", "internal/wait", "runtime/sandbox"},
 		reason: "it only chooses the program",
 	},
 	"cmd/weave/cli": {
 		may: []string{
-			"internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/top",
+			"internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/top",
 			"internal/console", "internal/fileutil", "internal/wait", "internal/textfile", "internal/pcapng",
 			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
 		},
 		tests:  []string{"cmd/weave/cli/clitest", "internal/console/consoletest"},
 		reason: "a verb reads its options and makes one call: to the daemon, or to the package that does its work",
 	},
-	"cmd/weave/cli/clitest": {may: []string{"internal/api", "internal/wait"}, reason: "a fake daemon has only an API"},
+	"cmd/weave/cli/clitest": {may: []string{"internal/api/server", "internal/api", "internal/wait"}, reason: "a fake daemon has only an API"},
 	"internal/launch": {
 		may: []string{
-			"internal/api", "internal/node", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
+			"internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
 			"internal/diskfault", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim",
 		},
 		tests:  []string{"internal/console/consoletest"},
@@ -276,12 +287,12 @@ var rules = map[string]rule{
 	},
 	"internal/podman": {
 		may: []string{
-			"internal/podman/hook", "internal/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
+			"internal/api/client", "internal/podman/hook", "internal/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
 			"internal/console", "internal/fileutil", "internal/wait", "internal/ticker", "runtime/sandbox",
 		},
 		reason: "it finds the daemon by its directories, and knows it only by its API",
 	},
-	"internal/console":             {may: []string{"internal/api", "runtime/sandbox"}, tests: []string{"internal/console/consoletest"}, reason: "output is independent of the command that makes it"},
+	"internal/console":             {may: []string{"internal/render", "runtime/sandbox"}, tests: []string{"internal/console/consoletest"}, reason: "output is independent of the command that makes it"},
 	"internal/console/consoletest": {reason: "test helpers are independent of the code under test"},
 	"internal/fileutil":            {reason: "file operations are independent of the files' contents"},
 	"internal/wait":                {reason: "waiting is independent of what is awaited"},
@@ -293,7 +304,7 @@ var rules = map[string]rule{
 	"netns-tests/vm":               {reason: "the harness of guests boots what it is given"},
 	"internal/addon": {
 		may: []string{
-			"internal/addon/cniplugin", "internal/api", "internal/launch", "internal/check", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
+			"internal/api/client", "internal/addon/cniplugin", "internal/api", "internal/launch", "internal/check", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
 			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim",
 		},
 		tests:  []string{"runtime/kubernetes/fakeapi"},
@@ -331,9 +342,9 @@ var bannedCalls = map[string]bool{
 	"time.NewTicker": true, "time.AfterFunc": true, "time.Since": true, "time.Until": true, "time.Tick": true,
 }
 
-// pureOfNet lists the names in package net that do no I/O.
+// pureOfNet lists the names in package net that open nothing.
 var pureOfNet = map[string]bool{
-	"SplitHostPort": true, "JoinHostPort": true, "HardwareAddr": true, "ParseMAC": true,
+	"SplitHostPort": true, "JoinHostPort": true, "HardwareAddr": true, "ParseMAC": true, "Conn": true,
 }
 
 // module returns the module path, with a trailing slash.
@@ -391,6 +402,9 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 	}
 	ast.Inspect(f, func(n ast.Node) bool {
 		checkNode(t, fset, r, n)
+		if why := misplaced(pkg, n); why != "" {
+			t.Errorf("%s: %s", fset.Position(n.Pos()), why)
+		}
 		return true
 	})
 }
@@ -404,6 +418,12 @@ func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool
 	}
 	if strings.HasPrefix(name, "github.com/urfave/cli") && pkg != "cmd/weave/cli" && (pkg != "cmd/weave" || !test) {
 		t.Errorf("%s imports %s: only cmd/weave/cli knows flags; pass their values", file, name)
+	}
+	if name == "net/http" && !test && strings.HasPrefix(pkg, "internal/node") {
+		t.Errorf("%s imports %s: a part returns handlers and error kinds; only internal/api/server knows HTTP", file, name)
+	}
+	if name == "text/tabwriter" && pkg != "internal/lab" { // a lab has no daemon
+		t.Errorf("%s imports %s: use the table of internal/render", file, name)
 	}
 	if why, banned := bannedInCores[name]; r.pure && !test && banned && !slices.Contains(r.knows, name) {
 		t.Errorf("%s imports %s: a core does not know %s", file, name, why)
@@ -440,6 +460,60 @@ func checkNode(t *testing.T, fset *token.FileSet, r rule, n ast.Node) {
 		}
 		if x.Name == "net" && !pureOfNet[n.Sel.Name] {
 			t.Errorf("%s: net.%s: a core does not know sockets", fset.Position(n.Pos()), n.Sel.Name)
+		}
+	}
+}
+
+// misplaced returns the rule of ARCHITECTURE.md that a piece of a package breaks, or "".
+func misplaced(pkg string, n ast.Node) string {
+	switch n := n.(type) {
+	case *ast.CompositeLit:
+		if n.Type == nil {
+			break
+		}
+		name := types.ExprString(n.Type)
+		if name == "ports.Port" && len(n.Elts) > 0 {
+			return "only package ports makes a Port; give it a ports.Request"
+		}
+		hasRoute := slices.ContainsFunc(n.Elts, func(e ast.Expr) bool {
+			field, ok := e.(*ast.KeyValueExpr)
+			return ok && types.ExprString(field.Key) == "Route"
+		})
+		if strings.HasPrefix(name, "api.Op[") && hasRoute && pkg != "internal/api/server" {
+			return "an operation with a route is declared in package api"
+		}
+	case *ast.BlockStmt:
+		saved := map[string]bool{} // fields that were copied to a variable
+		for _, s := range n.List {
+			if a, ok := s.(*ast.AssignStmt); ok && len(a.Lhs) == 1 {
+				if _, isFunc := a.Rhs[0].(*ast.FuncLit); isFunc && saved[types.ExprString(a.Lhs[0])] && pkg == "internal/node" {
+					return "a callback is wrapped; let listeners subscribe"
+				}
+				saved[types.ExprString(a.Rhs[0])] = true
+			}
+		}
+	}
+	return ""
+}
+
+func TestMisplaced(t *testing.T) {
+	for code, want := range map[string]string{
+		`ports.Port{Unwired: true}`:                                     "ports.Request",
+		`api.Op[api.None, string]{Route: "GET /x"}`:                     "package api",
+		`func() { was := n.p.Changed; n.p.Changed = func() { was() } }`: "subscribe",
+		`api.Op[api.None, ports.Port]{Method: "x"}`:                     "",
+	} {
+		e, err := parser.ParseExpr(code)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		ast.Inspect(e, func(n ast.Node) bool {
+			got += misplaced("internal/node", n)
+			return true
+		})
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: got %q, want %q", code, got, want)
 		}
 	}
 }

@@ -23,14 +23,14 @@ func TestReferenceIsComplete(t *testing.T) {
 		what, dir    string
 		code, listed *regexp.Regexp
 	}{
-		{"route", "api", regexp.MustCompile(`Handle(?:Func)?\("([A-Z]+ /[^"]+)"`), regexp.MustCompile("`([A-Z]+ /[^`]*)`")},
+		{"route", "api", regexp.MustCompile(`"([A-Z]{3,6} /[a-z][^"]*[^"/])"`), regexp.MustCompile("`([A-Z]+ /[^`]*)`")},
 		{"variable", "..", regexp.MustCompile(`"\$?(WEAVE_[A-Z_]+)=?1?"`), regexp.MustCompile("`(WEAVE_[A-Z_]+)`")},
 		{"metric", "node", regexp.MustCompile(`"(weave_[a-z_]+)"`), regexp.MustCompile("(?m)^\\| `(weave_[a-z_]+)`")},
 	} {
 		have, listed := inCode(t, kind.dir, kind.code), map[string]bool{}
 		for _, m := range kind.listed.FindAllStringSubmatch(text, -1) {
 			listed[m[1]] = true
-			if !have[m[1]] && !strings.HasPrefix(m[1], "DELETE /name") { // the code builds these routes in a loop
+			if !have[m[1]] {
 				t.Errorf("the %s %s is listed, and not in the code", kind.what, m[1])
 			}
 		}

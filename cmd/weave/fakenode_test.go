@@ -112,11 +112,16 @@ func (n *fakeNode) Connect(_ context.Context, q api.Targets) (api.Warnings, erro
 	if q.Replace {
 		n.cfg.Peers = nil
 	}
+	var bad []error
 	for _, target := range q.Peers {
 		if _, _, err := api.ParseTarget(target); err != nil {
-			return nil, api.Invalid(err.Error())
+			bad = append(bad, err)
+		} else {
+			n.cfg.Peers = append(n.cfg.Peers, target)
 		}
-		n.cfg.Peers = append(n.cfg.Peers, target)
+	}
+	if bad != nil {
+		return nil, api.Invalid(errors.Join(bad...).Error())
 	}
 	return nil, nil
 }
@@ -151,13 +156,14 @@ func (n *fakeNode) Detach(_ context.Context, req api.AttachRequest) (api.AttachR
 func (n *fakeNode) Containers(_ context.Context, q api.ContainersRequest) (api.ContainerList, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	var list api.ContainerList
 	if slices.Contains(q.Names, "nobody") {
-		return api.ContainerList{Warnings: api.Warnings{"no such container: nobody"}}, nil
+		list.Warnings = api.Warnings{"no such container: nobody"}
 	}
-	if len(q.Names) > 0 && q.Names[0] == "other" {
-		return api.ContainerList{}, nil
+	if len(q.Names) == 0 || slices.Contains(q.Names, "c1") {
+		list.Containers = n.attached
 	}
-	return api.ContainerList{Containers: n.attached}, nil
+	return list, nil
 }
 
 // prefixes returns the addresses of a request. It fails if one must be allocated, which this node cannot do.

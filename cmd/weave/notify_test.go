@@ -140,9 +140,9 @@ func TestServiceManagerWaits(t *testing.T) {
 	t.Parallel()
 	w := listenForNotify(t)
 	daemon := underManager(t, w, "unready")
-	daemon := client.New(filepath.Join(filepath.Dir(w.socket), api.SocketName))
+	c := client.New(filepath.Join(filepath.Dir(w.socket), api.SocketName))
 	await(t, func(ctx context.Context) error {
-		_, err := client.Get(ctx, daemon, api.GetInstance)
+		_, err := client.Get(ctx, c, api.GetInstance)
 		return err
 	})
 	if word := w.next(5 * launch.PollInterval); word != "" {

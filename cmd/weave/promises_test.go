@@ -20,7 +20,7 @@ import (
 )
 
 // testdata/promises.txt lists the interface of the releases 0.1.0 to 0.3.0, one item per line, in the format of the functions below.
-// No line may be removed; new items are added with the release that has them. Package api checks the routes, and netns-tests checks the
+// No line may be removed; new items are added with the release that has them. Package node checks the routes, and netns-tests checks the
 // metrics against a running daemon.
 
 func TestPromises(t *testing.T) {

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"fmt"
 	"net/netip"
+	"strings"
 )
 
 // AwaitPod returns once a cluster's network policies for a new pod are in force. Without a cluster it returns at once.
@@ -66,4 +68,15 @@ type PodVerdict struct {
 	Pod       string
 	Allowed   bool
 	Policies  []string // the policies that allow it, or else those that select the pod; empty if none does
+}
+
+func (v PodVerdict) String() string {
+	list := strings.Join(v.Policies, ", ")
+	switch {
+	case len(v.Policies) == 0:
+		return fmt.Sprintf("%s of %s: no network policy selects it", v.Direction, v.Pod)
+	case v.Allowed:
+		return fmt.Sprintf("%s of %s: allowed by %s", v.Direction, v.Pod, list)
+	}
+	return fmt.Sprintf("%s of %s: denied, as it is selected by %s, and no rule there allows it", v.Direction, v.Pod, list)
 }

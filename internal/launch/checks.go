@@ -3,6 +3,7 @@ package launch
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -42,7 +43,7 @@ func Unresolved(ctx context.Context, peers []string) []error {
 			errs[i] = fmt.Errorf("%s counts as a peer: a switch takes its value after =, as in --no-dns=%[1]s", peer)
 			continue
 		}
-		lookups.Go(func() { errs[i] = api.CheckTarget(ctx, nil, peer) })
+		lookups.Go(func() { errs[i] = api.CheckTarget(ctx, net.DefaultResolver, peer) })
 	}
 	lookups.Wait()
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })

@@ -1,4 +1,5 @@
-// Package node is the daemon. It opens the packages below it in dependency order, runs their loops and implements the API with them.
+// Package node is the daemon. The daemon is a list of parts (node.go). Opening a part connects a package below this one to the
+// earlier parts, and gives the part its steps, operations, share of the description and clean-up (part.go).
 //
 // Each package documents the state that its loop owns. These loops carry frames:
 //
@@ -11,12 +12,12 @@
 // The mesh loop never waits for the session loop, and the data plane waits for neither. The loops for addresses, names and policies
 // (package coreloop) receive messages from the mesh and never block it.
 //
-// The loops in the picture start before existing containers are taken over, and stop after names.Loop.Bequeath.
+// The loops in the picture belong to the stage carry: they start first and stop last.
 //
 // Only one Run may use a state directory and network namespace. Reset must be called only while no daemon runs.
 //
 // With root, containers are wired by a bridge and veth pairs (runtime/netlink). Without root, this process holds a TAP device for each
 // container (package rootless).
 //
-// This package only connects parts. Decisions belong in a core, system calls in an edge, and the texts of commands in cmd/weave.
+// This package only connects parts. Decisions belong in a core, system calls in an edge, and text in internal/render.
 package node

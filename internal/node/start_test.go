@@ -19,20 +19,29 @@ import (
 	"weave.example/weave/internal/store"
 )
 
-// failingConfig returns a configuration whose UDP port on the loopback address is taken. Run therefore fails, at the latest, before it
-// creates any interface.
-func failingConfig(t *testing.T) config.Config {
+// loopbackConfig returns the configuration of a user's daemon on a free port of the loopback address.
+func loopbackConfig(t *testing.T) config.Config {
 	t.Helper()
-	taken, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.MustParseAddrPort("127.0.0.1:0")))
+	free, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { taken.Close() })
-	at, dir := taken.LocalAddr().(*net.UDPAddr).AddrPort(), t.TempDir()
+	defer free.Close()
+	at, dir := free.Addr().(*net.TCPAddr).AddrPort(), t.TempDir()
 	return config.Config{
 		Rootless: true, Host: at.Addr(), Port: int(at.Port()), Log: slog.New(slog.DiscardHandler),
 		Paths: config.Paths{State: filepath.Join(dir, "state"), Run: filepath.Join(dir, "run")},
 	}
+}
+
+// failingConfig is like loopbackConfig, but its UDP port is taken. Run therefore fails, at the latest, before it creates any interface.
+func failingConfig(t *testing.T) config.Config {
+	t.Helper()
+	cfg := loopbackConfig(t)
+	if taken, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(cfg.Host, uint16(cfg.Port)))); err == nil {
+		t.Cleanup(func() { taken.Close() })
+	}
+	return cfg
 }
 
 // wantStep checks that err starts with the name of a step and contains the text of its cause.

@@ -52,7 +52,7 @@ func Verdict(v api.PolicyVerdict) string {
 		fmt.Fprintf(&b, "%s by line %d: %s\n", what, v.Line, v.Rule)
 	}
 	for _, p := range v.Pods {
-		fmt.Fprintln(&b, podVerdict(p))
+		fmt.Fprintln(&b, p)
 	}
 	if v.Allowed && v.Routed {
 		b.WriteString("they are in different subnets, and reach each other only if both have a route\n")
@@ -98,17 +98,6 @@ func overruled(s api.PolicyStatus) string {
 		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, api.PolicyCommand{Author: s.Author, SetAt: s.SetAt, Cleared: s.Text == ""})
 	}
 	return b.String()
-}
-
-func podVerdict(v api.PodVerdict) string {
-	list := strings.Join(v.Policies, ", ")
-	switch {
-	case len(v.Policies) == 0:
-		return fmt.Sprintf("%s of %s: no network policy selects it", v.Direction, v.Pod)
-	case v.Allowed:
-		return fmt.Sprintf("%s of %s: allowed by %s", v.Direction, v.Pod, list)
-	}
-	return fmt.Sprintf("%s of %s: denied, as it is selected by %s, and no rule there allows it", v.Direction, v.Pod, list)
 }
 
 // podPolicies returns the Kubernetes part of `weave policy status`.

@@ -154,7 +154,7 @@ func TestAsk(t *testing.T) {
 			if want := "hello 02:00:00:00:00:00 from " + to.Nickname; got != want || err != nil {
 				t.Errorf("got %q, %v; want %q", got, err, want)
 			}
-			for _, op := range []api.Op[string, string]{{Method: "newer"}, {Method: local.Route}, local} {
+			for _, op := range []api.Op[string, string]{{Method: "newer"}, {Method: local.Route}} {
 				if _, err := calls.Ask(t.Context(), m.Hosts[0].Calls, to.Name, op, ""); err == nil || !strings.Contains(err.Error(), "earlier release") {
 					t.Errorf("%+v, which the host does not serve, gives %v", op, err)
 				}

@@ -112,10 +112,10 @@ func TestExplain(t *testing.T) {
 			got := Explain(f)
 			v := got.Verdict
 			if v.Cause != c.cause || v.Arrives != (c.cause == api.CauseNone) || v.Arrives != (v.Remedy == "") || !strings.Contains(render.Trace(got), c.says) {
-				t.Errorf("want the cause %s and %q, got\n%s", c.cause, c.says, got)
+				t.Errorf("want the cause %s and %q, got\n%s", c.cause, c.says, render.Trace(got))
 			}
 			if !strings.HasPrefix(v.Disagreement, c.disagreement) || c.disagreement == "" && v.Disagreement != "" {
-				t.Errorf("want the disagreement %q, got\n%s", c.disagreement, got)
+				t.Errorf("want the disagreement %q, got\n%s", c.disagreement, render.Trace(got))
 			}
 			if want := f.Probe != nil && c.cause != api.CauseUnknown; v.Confirmed != want {
 				t.Errorf("Confirmed = %t, want %t", v.Confirmed, want)
@@ -129,7 +129,7 @@ func TestText(t *testing.T) {
 	f.To.Name = "db\nVerdict: \x1b[2J"
 	closed(&f)
 	refused(&f)
-	if got := Explain(f).String(); strings.Count(got, "\nVerdict: ") != 1 || strings.Contains(got, "\x1b") {
+	if got := render.Trace(Explain(f)); strings.Count(got, "\nVerdict: ") != 1 || strings.Contains(got, "\x1b") {
 		t.Errorf("a name forges output:\n%s", got)
 	}
 }
