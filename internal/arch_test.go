@@ -69,7 +69,7 @@ var rules = map[string]rule{
 	"tun":                          {tests: []string{"stack"}, reason: edgeReason},
 	"tun/tuntest":                  {may: []string{"tun"}, reason: edgeReason},
 	"peer/link":                    {may: []string{"peer/wire"}, reason: edgeReason},
-	"peer/control":                 {may: []string{"peer/wire", "internal/ticker"}, reason: edgeReason},
+	"peer/control":                 {may: []string{"peer", "peer/wire", "internal/ticker"}, reason: edgeReason},
 	"runtime/netlink":              {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
 	"runtime/netlink/netns":        {may: []string{"runtime", "internal/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},

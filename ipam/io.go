@@ -162,6 +162,8 @@ type Reply struct {
 	Fault    Fault
 	CIDRs    []netip.Prefix // Allocate, Claim, Lookup
 	Holder   string         // Claim: the local holder, if the address is taken
+	Taken    bool           // Claim: the address is in use here, or its owner has refused it
+	User     string         // Claim: who uses the taken address on any host, if that is known
 	Holdings []Holding      // List
 	Count    uint64         // Remove: the addresses taken over
 	Text     string         // Repair: the actions; HandOver: the successor; ErrCancelled: what the request waited for

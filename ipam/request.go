@@ -224,7 +224,7 @@ func (c *Core) tryClaim(r *request) bool {
 	_, dying := c.held.dying[old.OwnerID]
 	switch {
 	case taken && old.OwnerID != r.hold.OwnerID && old.OwnerID != r.from && !r.anon && !dying:
-		c.reply(Reply{ID: r.id, Holder: old.OwnerID, Fault: Fault(fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, old.OwnerID))})
+		c.reply(Reply{ID: r.id, Holder: old.OwnerID, Taken: true, User: old.OwnerID, Fault: Fault(fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, old.OwnerID))})
 		return true
 	case taken && r.anon && old.OwnerID != r.from: // the current holder keeps the address
 		r.hold = old

@@ -108,6 +108,10 @@ func (c *Core) findConflicts() {
 
 // endClaims answers the claims for an address whose owner refused it or is unreachable.
 func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, unreachable bool) {
+	user, used := strings.CutPrefix(reason, inUse) // the wire's form in all releases
+	if !used {
+		user = ""
+	}
 	if reason != "" {
 		reason = " - " + reason
 	}
@@ -120,8 +124,8 @@ func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, un
 			c.grantClaim(r)
 			c.conflicting(r)
 		} else {
-			c.fail(r.id, Fault(fmt.Sprintf("Unable to claim: address %s is owned by other peer %s (%s)%s",
-				r.hold.CIDR, owner, c.peers.nicks[owner], reason)))
+			text := fmt.Sprintf("Unable to claim: address %s is owned by other peer %s (%s)%s", r.hold.CIDR, owner, c.peers.nicks[owner], reason)
+			c.reply(Reply{ID: r.id, Fault: Fault(text), Taken: !unreachable, User: user})
 		}
 		return true
 	})

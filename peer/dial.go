@@ -71,7 +71,7 @@ func (m *Mesh) reviewAttempts() {
 		}
 		m.stale = true
 		if room == 0 {
-			a.refused = false
+			a.cause = ""
 			k.failed(m, addr, a, fmt.Sprintf("Connection limit reached (%d)", m.cfg.ConnLimit))
 			k.dirty = false
 			k.next = earlier(k.next, a.next)

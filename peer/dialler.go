@@ -58,7 +58,7 @@ type attempt struct {
 	next    time.Time     // not dialled before
 	never   bool          // not dialled again unless the operator asks
 	reason  string        // of the last failure; "" = none yet
-	refused bool          // the last failure was a password mismatch
+	cause   Cause         // of the last failure
 	fails   int           // failures since the last connection
 	surplus bool          // the connection was closed as unneeded; not redialled while the peer is reachable
 	ended   time.Time     // when the connection to a restarting peer ended; zero once the address has answered
@@ -200,10 +200,10 @@ func (m *Mesh) dialFailed(in DialFailed) {
 	if a == nil || a.state != attemptDialling {
 		return
 	}
-	if in.Refused && !a.refused {
+	if in.Cause.Refused() && !a.cause.Refused() {
 		m.event(LevelWarn, "our password is refused", Attr{"by", in.Address}, Attr{"reason", in.Reason})
 	}
-	if a.refused = in.Refused; a.refused {
+	if a.cause = in.Cause; a.cause.Refused() {
 		a.ended = time.Time{}
 		m.dialler.dropLost(in.Address)
 	}
@@ -235,7 +235,7 @@ func (k *dialler) failed(m *Mesh, address string, a *attempt, reason string) {
 	}
 	a.fails++
 	wait := min(a.backoff, k.longestWait(a))
-	if a.refused && a.explicit {
+	if a.cause.Refused() && a.explicit {
 		wait = min(wait, refusedMax)
 	}
 	jitter := 0.5 + m.rng.Float64()
@@ -262,7 +262,7 @@ func (k *dialler) longestWait(a *attempt) time.Duration {
 // up records that a dial produced a connection.
 func (k *dialler) up(c *conn) {
 	if a := k.attempts[c.dialled]; a != nil && c.dialled != "" {
-		a.state, a.conn, a.fails, a.surplus, a.refused = attemptConnected, c.id, 0, false, false
+		a.state, a.conn, a.fails, a.surplus, a.cause = attemptConnected, c.id, 0, false, ""
 		a.ended = time.Time{}
 	}
 	k.touch()

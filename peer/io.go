@@ -51,7 +51,23 @@ type Leave struct{ Reason string }
 type DialFailed struct {
 	Address string
 	Reason  string
-	Refused bool // the passwords differ, or only one end has a password
+	Cause   Cause
+}
+
+// Cause classifies a failed dial. It is empty if none of the constants applies. Reports show its values.
+type Cause string
+
+// The causes.
+const (
+	CauseUnresolved    Cause = "unresolved"     // the name has no address
+	CauseWrongPassword Cause = "wrong-password" // the passwords differ
+	CauseTheirPassword Cause = "their-password" // only the other end has a password
+	CauseOurPassword   Cause = "our-password"   // only this end has a password
+)
+
+// Refused reports whether the cause is a password mismatch. Retrying is futile until a password changes.
+func (c Cause) Refused() bool {
+	return c == CauseWrongPassword || c == CauseTheirPassword || c == CauseOurPassword
 }
 
 // ConnUp reports a control connection whose Noise handshake is done.

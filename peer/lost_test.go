@@ -30,7 +30,7 @@ func TestLostPeerIsSought(t *testing.T) {
 		{"forgotten", "timeout", func(b *bench) { b.step(Forget{Targets: []string{"192.0.2.2"}}) }, false},
 		{"expelled", "timeout", func(b *bench) { b.step(Expel{Peer: r.record.Name.String()}) }, false},
 		{"a week later", "timeout", func(b *bench) { b.now = b.now.Add(lostFor) }, false},
-		{"another password", "timeout", func(b *bench) { b.step(DialFailed{Address: addr, Reason: "no", Refused: true}) }, false},
+		{"another password", "timeout", func(b *bench) { b.step(DialFailed{Address: addr, Reason: "no", Cause: CauseWrongPassword}) }, false},
 		{"refuses us", "timeout", func(b *bench) {
 			b.up(2, r, addr)
 			b.step(Received{Conn: 2, Message: goodbye("no")})

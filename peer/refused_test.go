@@ -11,9 +11,9 @@ func TestRefusedPassword(t *testing.T) {
 	const addr = "seed:6783"
 	b.step(Connect{Targets: []string{"seed"}})
 	for range 20 {
-		b.step(DialFailed{Address: addr, Reason: "password mismatch", Refused: true})
+		b.step(DialFailed{Address: addr, Reason: "password mismatch", Cause: CauseWrongPassword})
 		c := b.conn(addr)
-		if wait := c.Retry.Sub(b.now); c.Refused != "password mismatch" || wait >= refusedMax*3/2 {
+		if wait := c.Retry.Sub(b.now); c.Cause != CauseWrongPassword || wait >= refusedMax*3/2 {
 			t.Fatalf("%+v: tried again after %s", c, wait)
 		}
 		b.run(2 * refusedMax)
@@ -28,14 +28,14 @@ func TestRefusedPassword(t *testing.T) {
 		t.Errorf("logged %d times", reported)
 	}
 
-	b.step(DialFailed{Address: addr, Reason: "password mismatch", Refused: true})
+	b.step(DialFailed{Address: addr, Reason: "password mismatch", Cause: CauseWrongPassword})
 	before := b.dialled(addr)
 	b.step(Secrets{IDs: []SecretID{1}})
 	if b.dialled(addr) != before+1 {
 		t.Error("a new password is not tried at once")
 	}
 	b.step(DialFailed{Address: addr, Reason: "connection refused"})
-	if c := b.conn(addr); c.Refused != "" {
+	if c := b.conn(addr); c.Cause != "" {
 		t.Errorf("%+v is no refusal of a password", c)
 	}
 	b.step(Secrets{IDs: []SecretID{1, 2}})

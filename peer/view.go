@@ -90,12 +90,12 @@ type ConnView struct {
 	Outbound bool
 	State    ConnState
 	Reason   string // why the last attempt failed; "" if joined
+	Cause    Cause  // of that failure
 	Standby  bool   // the next attempt is made when no other way leads to the peer
 	Attrs    ConnAttrs
 	Trouble  string    // how the other end misbehaves, if it does
 	Retry    time.Time // next attempt after a failure; zero = never
 	Needless bool      // the address is this host's own, or its peer is reached another way: its failure is no fault
-	Refused  string    // why the other end refused our password, if it did
 }
 
 // Info returns why the last attempt failed and when the next is due, in Weave Net's words.
@@ -187,10 +187,7 @@ func (m *Mesh) liveView(c *conn) ConnView {
 // attemptView describes an address that is being dialled, and reports whether to show it. For example, it hides discovered addresses that
 // turned out to be our own.
 func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
-	v := ConnView{Address: addr, Outbound: true, State: StateConnecting, Needless: a.reason == textOurself || a.reason == textSurplus}
-	if a.refused {
-		v.Refused = a.reason
-	}
+	v := ConnView{Address: addr, Outbound: true, State: StateConnecting, Cause: a.cause, Needless: a.reason == textOurself || a.reason == textSurplus}
 	switch {
 	case a.state == attemptConnected && m.conns.joinedConn(a.conn), a.seeksLost():
 		return v, false

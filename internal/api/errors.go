@@ -36,6 +36,15 @@ func KindOf(err error) Kind {
 	return KindFailed
 }
 
+// TakenError is the error of a claim for an address that is in use, or that its owner has refused. It has KindInvalid.
+type TakenError struct {
+	Text string
+	User string // the owner ID that uses the address; "" if it is unknown
+}
+
+func (e *TakenError) Error() string { return e.Text }
+func (e *TakenError) Unwrap() error { return Invalid(e.Text) }
+
 // The texts of errors about a part that launch has turned off.
 const (
 	NoAllocator = `weave was launched with --ipalloc-range "": addresses are not allocated here`

@@ -117,6 +117,7 @@ type Connection struct {
 
 	Peer, NickName string    `json:",omitempty"` // of a pending or established connection
 	Error          string    `json:",omitempty"` // why the last attempt failed
+	Refusal        string    `json:",omitempty"` // if passwords were the reason: "wrong-password", "their-password" or "our-password"
 	Retry          time.Time `json:",omitzero"`  // of the next attempt, if one is planned
 	Standby        bool      `json:",omitempty"` // the next attempt is made when no other way leads to the peer
 	Needless       bool      `json:",omitempty"` // the address is this host's own, or its peer is reached another way: its failure is no problem

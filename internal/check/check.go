@@ -42,7 +42,7 @@ type Host struct {
 	Path string // the running daemon's path to it; "" if there is none
 
 	Target  bool   // it is a target of the running daemon
-	Failure string // error of the daemon's last connection attempt, or ""
+	Refusal string // the peer.Cause of the daemon's last attempt, if the host refused its password
 }
 
 // Run runs all checks and calls report with each finding as soon as it is known.

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -259,22 +258,15 @@ func probe(ctx context.Context, at netip.AddrPort, size int) (p probed, ok bool)
 	return p, false
 }
 
-// Refused reports whether the error text of a connection says that the passwords differ.
-func Refused(failure string) bool { return refusalIn(failure) != nil }
-
-func refusalIn(failure string) error {
-	for _, err := range []error{control.ErrPassword, control.ErrPeerHasPassword, control.ErrPeerHasNoPassword} {
-		if strings.Contains(failure, err.Error()) {
-			return err
-		}
-	}
-	return nil
+// refusals maps the values of Host.Refusal to the errors of a handshake.
+var refusals = map[peer.Cause]error{
+	peer.CauseWrongPassword: control.ErrPassword, peer.CauseTheirPassword: control.ErrPeerHasPassword, peer.CauseOurPassword: control.ErrPeerHasNoPassword,
 }
 
 // password checks whether a host accepts this host's password, from the daemon's last attempt or by a handshake.
 func password(ctx context.Context, asked Options, h Host, at netip.AddrPort) []Finding {
 	given := len(asked.Passwords) > 0
-	err := refusalIn(h.Failure)
+	err := refusals[peer.Cause(h.Refusal)]
 	if err == nil || given {
 		err = handshake(ctx, at, asked.Passwords)
 		switch {

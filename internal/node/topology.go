@@ -85,9 +85,13 @@ func (n *node) describeConnections(m *api.Mesh, v *peer.View, nicks map[peer.Nam
 }
 
 func connReport(c peer.ConnView, password bool) api.Connection {
+	var refusal string
+	if c.Cause.Refused() {
+		refusal = string(c.Cause)
+	}
 	out := api.Connection{
 		Address: c.Address, Outbound: c.Outbound, State: string(c.State), Info: c.Info(),
-		Error: c.Reason, Retry: c.Retry, Standby: c.Standby, Needless: c.Needless,
+		Error: c.Reason, Refusal: refusal, Retry: c.Retry, Standby: c.Standby, Needless: c.Needless,
 	}
 	if c.Peer.IsZero() {
 		return out

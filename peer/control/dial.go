@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"weave.example/weave/peer"
 )
 
 // ParseTarget splits a peer address as users write it: host, host:port, or an IPv6 address with or without brackets. port is the default
@@ -45,7 +47,7 @@ func ParseTarget(target string, port uint16) (host string, _ uint16, _ error) {
 func (t *Transport) dial(ctx context.Context, target string) {
 	addrs, err := t.resolve(ctx, target)
 	if err != nil {
-		t.emit(DialFailed{Target: target, Err: err})
+		t.emit(DialFailed{Target: target, Err: err, Cause: peer.CauseUnresolved})
 		return
 	}
 	failed := &DialError{}
@@ -60,7 +62,7 @@ func (t *Transport) dial(ctx context.Context, target string) {
 		}
 		failed.Errs = append(failed.Errs, err)
 	}
-	t.emit(DialFailed{Target: target, Err: failed})
+	t.emit(DialFailed{Target: target, Err: failed, Cause: CauseOf(failed)})
 }
 
 // resolve looks up a target. It does not cache, because addresses change.
@@ -102,7 +104,7 @@ func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort, patienc
 			_ = tcp.Close()
 			err = ErrPeerHasNoPassword
 		}
-		if !RefusesPassword(err) {
+		if !CauseOf(err).Refused() {
 			return tcp, s, err
 		}
 		refusal = cmp.Or(refusal, err)
@@ -110,9 +112,17 @@ func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort, patienc
 	return nil, session{}, refusal
 }
 
-// RefusesPassword reports whether err is a password mismatch. Retrying is futile until a password changes.
-func RefusesPassword(err error) bool {
-	return errors.Is(err, ErrPassword) || errors.Is(err, ErrPeerHasPassword) || errors.Is(err, ErrPeerHasNoPassword)
+// CauseOf returns the kind of password mismatch that err is, or "".
+func CauseOf(err error) peer.Cause {
+	switch {
+	case errors.Is(err, ErrPeerHasPassword):
+		return peer.CauseTheirPassword
+	case errors.Is(err, ErrPeerHasNoPassword):
+		return peer.CauseOurPassword
+	case errors.Is(err, ErrPassword):
+		return peer.CauseWrongPassword
+	}
+	return ""
 }
 
 // connect opens a TCP connection within patience, and performs the handshake.

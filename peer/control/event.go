@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/peer"
 	"weave.example/weave/peer/wire"
 )
 
@@ -41,6 +42,7 @@ type Down struct {
 type DialFailed struct {
 	Target string // as given to Dial
 	Err    error
+	Cause  peer.Cause
 }
 
 // Refused reports an incoming connection from a weave peer whose handshake failed. Connections that speak another protocol are only

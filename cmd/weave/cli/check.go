@@ -114,7 +114,9 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 		if port != "" {
 			h.Port, _ = strconv.Atoi(port) // ParseTarget has checked it
 		}
-		h.Target, h.Failure = slices.Contains(report.Router.Targets, name), failureOf(report, host, h.Port)
+		last := failedAttempt(report, host, h.Port)
+		h.Refusal = last.Refusal
+		h.Target = slices.Contains(report.Router.Targets, name) && (last.Info == "" || last.Error != "") // earlier releases report no refusals
 		asked.Hosts = append(asked.Hosts, h)
 	}
 	return asked, nil
@@ -129,22 +131,22 @@ func peersOf(report api.Report) []string {
 			h, p, _ := api.ParseTarget(name)
 			return h == host && cmp.Or(p, strconv.Itoa(report.Router.Port)) == port
 		})
-		if !named && check.Refused(conn.Info) {
+		if !named && conn.Refusal != "" {
 			names = append(names, conn.Address)
 		}
 	}
 	return names
 }
 
-// failureOf returns why the daemon's last attempt to connect to a host failed, or "".
-func failureOf(report api.Report, host string, port int) string {
+// failedAttempt returns the daemon's last attempt to connect to a host, or the zero value unless it has failed.
+func failedAttempt(report api.Report, host string, port int) api.Connection {
 	for _, conn := range report.Router.Connections {
 		h, p, _ := api.ParseTarget(conn.Address)
 		if h == host && p == strconv.Itoa(port) && (conn.State == api.StateFailed || conn.State == api.StateRetrying) {
-			return conn.Info
+			return conn
 		}
 	}
-	return ""
+	return api.Connection{}
 }
 
 // pathTo describes the path of frames to a host, or returns "" if the daemon is not connected to it.

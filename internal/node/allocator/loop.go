@@ -157,6 +157,8 @@ func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (i
 	switch {
 	case err != nil || r.Fault == "":
 		return r, err
+	case r.Taken:
+		return r, &api.TakenError{Text: string(r.Fault), User: r.User}
 	case r.Fault != ipam.ErrCancelled:
 		return r, api.Invalid(string(r.Fault))
 	case r.Text != "" && errors.Is(ctx.Err(), context.DeadlineExceeded):

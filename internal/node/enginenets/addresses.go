@@ -216,13 +216,11 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 		_, err := s.pinned(ctx, holder, func(holder string) (netip.Addr, string, error) {
 			return ticket, key, s.Addresses.ClaimFor(ctx, holder, netip.PrefixFrom(ticket, t.span.Bits()), t.found, false)
 		})
-		switch {
-		case err == nil || ctx.Err() != nil:
+		switch held, isHeld := errors.AsType[*api.TakenError](err); {
+		case !isHeld || ctx.Err() != nil: // after any other error the ticket may be free
 			return err
-		case strings.Contains(err.Error(), holderPrefix+key+"#"): // an error about the ticket would confuse users
+		case strings.Contains(held.User, holderPrefix+key+"#"): // an error about the ticket would confuse users
 			return taken
-		case !strings.Contains(err.Error(), "owned by") || strings.HasSuffix(err.Error(), "not reachable"): // the ticket may be free
-			return err
 		case t.own() || after == tries-1:
 			return fmt.Errorf("the address %s is %w (%w)", a, errInUse, err)
 		}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/ipam"
@@ -54,7 +55,7 @@ func (r ringOf) ClaimFor(ctx context.Context, ownerID string, p netip.Prefix, _,
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h, taken := r.held[p.Addr()]; taken {
-		return fmt.Errorf("already owned by %s", h.OwnerID)
+		return &api.TakenError{Text: "already owned by " + h.OwnerID, User: h.OwnerID}
 	}
 	r.held[p.Addr()] = ipam.Holding{OwnerID: ownerID, CIDR: p}
 	return ctx.Err()

@@ -192,7 +192,7 @@ func (e *Exposure) openHostProxy(ctx context.Context) error {
 	return err
 }
 
-// HostProxy implements api.Exposer.
+// HostProxy implements api.SetHostProxy.
 func (e *Exposure) HostProxy(ctx context.Context, at string) (string, error) {
 	if e.Presence == nil {
 		return "", api.Invalid("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")

@@ -118,7 +118,7 @@ func (l *Loop) translate(ev control.Event) peer.Input {
 	case control.Down:
 		return peer.ConnDown{Conn: peer.ConnID(ev.Conn.ID()), Reason: ev.Err.Error()}
 	case control.DialFailed:
-		return peer.DialFailed{Address: ev.Target, Reason: ev.Err.Error(), Refused: control.RefusesPassword(ev.Err)}
+		return peer.DialFailed{Address: ev.Target, Reason: ev.Err.Error(), Cause: ev.Cause}
 	case control.Refused:
 		if l.Refused.shouldLog(ev.Remote.Addr(), time.Now()) {
 			l.Log.Warn("connection refused", "remote", ev.Remote, "err", ev.Err)

@@ -10,7 +10,6 @@ import (
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/peer"
-	"weave.example/weave/peer/control"
 )
 
 // maxUnreached is how many unreachable targets get a warning of their own.
@@ -67,9 +66,9 @@ func resumeOffer(m Memory, cfg config.Config) string {
 func unreachedIn(v *peer.View, port uint16, resumed bool) (warnings []string) {
 	var others []string
 	for _, target := range v.Targets {
-		reason := whyUnreached(v, target, port)
+		reason, cause := whyUnreached(v, target, port)
 		switch {
-		case reason == "" || !resumed && strings.HasPrefix(reason, "cannot resolve"):
+		case reason == "" || !resumed && cause == peer.CauseUnresolved:
 		case len(warnings) == maxUnreached:
 			others = append(others, target)
 		default:
@@ -83,18 +82,18 @@ func unreachedIn(v *peer.View, port uint16, resumed bool) (warnings []string) {
 }
 
 // whyUnreached returns why there is no connection with a target, or "" if there is nothing to report.
-func whyUnreached(v *peer.View, target string, port uint16) string {
+func whyUnreached(v *peer.View, target string, port uint16) (string, peer.Cause) {
 	attempts := attemptsAt(v, target, port)
-	if len(attempts) == 0 || slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return c.Refused != "" }) {
-		return ""
+	if len(attempts) == 0 || slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return c.Cause.Refused() }) {
+		return "", ""
 	}
 	switch c := attempts[0]; {
 	case c.State == peer.StateConnecting:
-		return "no answer yet"
+		return "no answer yet", ""
 	case c.State == peer.StateFailed && c.Retry.IsZero(): // this host itself, or a peer that is reached another way
-		return ""
+		return "", ""
 	default:
-		return c.Reason
+		return c.Reason, c.Cause
 	}
 }
 
@@ -158,8 +157,8 @@ func (s *Secrets) TargetWarnings(ctx context.Context, targets []string) []string
 func refusalsIn(v *peer.View, port uint16) (list []string, waiting bool) {
 	for _, target := range v.Targets {
 		attempts := attemptsAt(v, target, port)
-		if at := slices.IndexFunc(attempts, func(c peer.ConnView) bool { return c.Refused != "" && c.State == peer.StateFailed }); at >= 0 {
-			list = append(list, target+" "+refusalText(attempts[at].Refused)+". This host runs, and keeps trying")
+		if at := slices.IndexFunc(attempts, func(c peer.ConnView) bool { return c.Cause.Refused() && c.State == peer.StateFailed }); at >= 0 {
+			list = append(list, target+" "+refusalText(attempts[at].Cause)+". This host runs, and keeps trying")
 		} else if slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return c.State != peer.StateFailed }) {
 			waiting = true
 		}
@@ -168,11 +167,11 @@ func refusalsIn(v *peer.View, port uint16) (list []string, waiting bool) {
 }
 
 // refusalText explains a refusal to the user and says what to do.
-func refusalText(reason string) string {
-	switch {
-	case strings.Contains(reason, control.ErrPeerHasPassword.Error()):
+func refusalText(cause peer.Cause) string {
+	switch cause {
+	case peer.CauseTheirPassword:
 		return "has a password and this host has none: 'weave invite' there prints the command for this one, or 'weave stop' and launch it with the same"
-	case strings.Contains(reason, control.ErrPeerHasNoPassword.Error()):
+	case peer.CauseOurPassword:
 		return "was launched without a password and this host with one: launch both with the same, or both without"
 	}
 	return "does not accept this host's password: 'weave password add' the right one here, or this one there"

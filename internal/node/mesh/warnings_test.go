@@ -17,8 +17,9 @@ func TestUnreached(t *testing.T) {
 	const ip = "192.0.2.1"
 	dialling := peer.ConnView{Address: ip + ":6783", Outbound: true, State: peer.StateConnecting}
 	refusing := failedAt(ip+":6783", "password mismatch")
-	refusing.Refused = "password mismatch"
+	refusing.Cause = peer.CauseWrongPassword
 	unnamed := failedAt("seed:6783", `cannot resolve peer name "seed": no such host`)
+	unnamed.Cause = peer.CauseUnresolved
 	type conns = []peer.ConnView
 	for _, c := range []struct {
 		name, target string
@@ -60,7 +61,7 @@ func TestManyUnreached(t *testing.T) {
 // A daemon that picked its own port dials targets at the default port.
 func TestRefusalAtTheDefaultPort(t *testing.T) {
 	c := failedAt("192.0.2.1:6783", "password mismatch")
-	c.Refused = "password mismatch"
+	c.Cause = peer.CauseWrongPassword
 	if got, _ := refusalsIn(&peer.View{Connections: []peer.ConnView{c}, Targets: []string{"192.0.2.1"}}, 6793); len(got) != 1 {
 		t.Errorf("got %q, want one refusal", got)
 	}

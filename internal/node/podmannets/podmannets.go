@@ -52,7 +52,7 @@ type Config struct {
 	Log   *slog.Logger
 }
 
-// Networks implements api.Networks.
+// Networks records the networks that Podman's plugin reports, and answers the plugin's requests.
 type Networks struct {
 	cfg Config
 	now func() time.Time
