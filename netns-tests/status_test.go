@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -226,4 +227,40 @@ func TestPs(t *testing.T) {
 		t.Errorf("ps %s printed %q, want the name, then %q", c.Name, out, line)
 	}
 	refused(t, h, 0, "nobody", "ps", "nobody")
+}
+
+// TestProblemsAgree keeps a host from enforcing its policy: another program owns the nftables table.
+func TestProblemsAgree(t *testing.T) {
+	t.Parallel()
+	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
+	attached(t, h)
+	owner := exec.CommandContext(t.Context(), "nft", "-i")
+	commands, err := owner.StdinPipe()
+	must(t, err, h.Start(owner))
+	_, err = io.WriteString(commands, "add table bridge weave-policy { flags owner; }\n")
+	must(t, err)
+	eventually(t, soon, func() error {
+		if tables := system(t, h.NS, "nft", "list", "tables"); !strings.Contains(tables, "weave-policy") {
+			return fmt.Errorf("nft has not made its table:\n%s", tables)
+		}
+		return nil
+	})
+	h.Policy("default deny\n")
+
+	shown := func(want int) func() error {
+		return func() error {
+			for _, args := range [][]string{{"status"}, {"status", "--json"}, {"status", "--all-hosts"}, {"report", "-f", "{{.Problems}}"}} {
+				if out := h.Weave(args...).Stdout; min(strings.Count(out, "the policy is not enforced"), 1) != want {
+					return fmt.Errorf("weave %s disagrees with %d problems:\n%s", args, want, out)
+				}
+			}
+			if n, text := metric(t, h, `weave_problems{kind="policy"}`); n != want {
+				return fmt.Errorf("the metric is %d, want %d:\n%s", n, want, text)
+			}
+			return nil
+		}
+	}
+	eventually(t, soon, shown(1))
+	must(t, commands.Close(), owner.Wait()) // the table goes with its owner
+	eventually(t, settle, shown(0))
 }
