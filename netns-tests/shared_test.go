@@ -175,7 +175,7 @@ func TestSharedMachines(t *testing.T) {
 	quiet(bob[2].weave("reset"))
 	quiet(bob[2].weave("launch"))
 	eventually(t, settle, func() error { // on a busy machine the answer may come after the command has ended
-		if r := bob[2].weave("connect", h[1].IP); r.RC != 0 || !strings.Contains(r.Stderr, h[1].IP+":6783 is alice's") {
+		if r := bob[2].weave("connect", h[1].IP); r.RC != 0 || !strings.Contains(r.Stderr, h[1].IP+":6783 belongs to user alice") {
 			return fmt.Errorf("%v", r)
 		}
 		return nil
