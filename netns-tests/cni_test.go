@@ -355,7 +355,7 @@ func TestSetupCNI(t *testing.T) {
 	}
 	file := filepath.Join(h.conf, "10-weave.conflist")
 	must(t, os.WriteFile(filepath.Join(h.conf, "00-other.conf"), []byte("{}"), 0o644), os.WriteFile(filepath.Join(h.conf, "10-weave.conf"), []byte(`{"type":"weave-net"}`), 0o644))
-	if r := setup("--copy"); !strings.Contains(r.Stderr, "00-other.conf comes before") || strings.Contains(r.Stderr, "stays as it is") {
+	if r := setup("--copy"); !strings.Contains(r.Stderr, "00-other.conf comes before") || strings.Contains(r.Stderr, "does not replace it") {
 		t.Errorf("it says %q", r.Stderr)
 	}
 	if info, err := os.Lstat(filepath.Join(h.bin, "weave-net")); err != nil || !info.Mode().IsRegular() {
@@ -368,7 +368,7 @@ func TestSetupCNI(t *testing.T) {
 	must(t, err)
 	changed := strings.Replace(string(usual), `"type": "weave-net",`, `"type": "weave-net", "mtu": 1300,`, 1)
 	must(t, os.WriteFile(file, []byte(changed), 0o644))
-	if r := setup(); !strings.Contains(r.Stderr, "stays as it is") {
+	if r := setup(); !strings.Contains(r.Stderr, "does not replace it") {
 		t.Errorf("it says %q of a file that is changed", r.Stderr)
 	}
 	must(t, os.WriteFile(file, []byte(`{"cniVersion":"0.3.0","name":"weave","plugins":[{"name":"weave","type":"weave-net","hairpinMode":true}]}`), 0o644))

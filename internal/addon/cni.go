@@ -151,7 +151,7 @@ func writeCNI(out console.Streams, d launch.Dirs, bin, conf string, part netip.P
 	was, err := os.ReadFile(path)
 	// A file that names another socket, as Weave Net's does, is replaced.
 	if err == nil && string(was) != wanted && !isGeneratedCNI(was) && strings.Contains(string(was), net.Socket) {
-		out.Warn("%s has been changed, and stays as it is: remove it to have the usual one", path)
+		out.Warn("%s was edited, so weave does not replace it: remove it to get the default", path)
 		return nil
 	}
 	if err := fileutil.Replace(path, wanted, 0o644); err != nil {

@@ -109,7 +109,7 @@ func (n *node) listenUDP() error {
 			Network: network, Bind: bind, RecvBuffer: socketBuffer, SendBuffer: socketBuffer, Log: n.log.With("part", "link"),
 		}, n.cfg.Queues)
 		if errors.Is(err, link.ErrFamily) {
-			n.log.Info("address family is not there", "network", network)
+			n.log.Info("the kernel lacks an address family; peers cannot use it", "network", network)
 			continue
 		}
 		if err != nil {

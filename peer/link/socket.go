@@ -92,7 +92,7 @@ func Listen(cfg Config) (*Socket, error) {
 		return nil, listenError(cfg.Network, err)
 	}
 	if g := s.granted; cfg.Log != nil && (g.RecvBuffer < cfg.RecvBuffer || g.SendBuffer < cfg.SendBuffer) {
-		cfg.Log.Info("socket buffers smaller than wanted", "network", cfg.Network,
+		cfg.Log.Info("the kernel limits socket buffers; bursts may lose packets", "network", cfg.Network,
 			"receive", g.RecvBuffer, "receive_wanted", cfg.RecvBuffer,
 			"send", g.SendBuffer, "send_wanted", cfg.SendBuffer)
 	}

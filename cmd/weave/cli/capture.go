@@ -132,7 +132,7 @@ func (inv *invocation) record(ctx context.Context, file *captureFile) error {
 	case err := <-done:
 		return err
 	case <-time.After(captureGrace):
-		return errors.New("the capture has ended, but its reader has not taken all of it")
+		return errors.New("the capture has ended, but the program that reads it has not read all packets")
 	}
 }
 

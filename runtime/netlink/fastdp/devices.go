@@ -88,7 +88,7 @@ func (d *Devices) OpenFast(cfg Config) (*Path, error) {
 			continue
 		}
 		if err != nil && Tunnel(i) == TunnelWireGuard {
-			d.log.Warn("no VXLAN over WireGuard", "err", err)
+			d.log.Warn("cannot create the VXLAN device over WireGuard; the kernel path does not use WireGuard", "err", err)
 			if err = d.removeWireGuard(); err == nil {
 				continue
 			}
