@@ -106,7 +106,7 @@ func ParsePublication(text string, imported bool) (PortService, error) {
 		listen += "/" + proto
 	}
 	id, err := ParseServiceID(listen)
-	if err != nil || id.Name != "" || CheckServiceTarget(target) != nil {
+	if err != nil || id.Name != "" || CheckServiceTarget(target) != nil || imported && strings.Contains(target, "@") {
 		return PortService{}, invalid
 	}
 	id.Import = imported

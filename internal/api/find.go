@@ -20,10 +20,28 @@ type Placed struct {
 // String returns the container as NAME@HOST.
 func (p Placed) String() string { return p.Interfaces[0].Name + "@" + p.Host.Label() }
 
+// DefaultAddresses returns a container's addresses in the default network, IPv4 first. Those in other networks are left out,
+// because from a host they may lead to another container.
+func (p Placed) DefaultAddresses() []netip.Addr {
+	var v4, v6 []netip.Addr
+	for _, c := range p.Interfaces {
+		for _, a := range c.Addresses {
+			switch {
+			case c.Segment != 0:
+			case a.Addr().Is4():
+				v4 = append(v4, a.Addr())
+			default:
+				v6 = append(v6, a.Addr())
+			}
+		}
+	}
+	return append(v4, v6...)
+}
+
 // FindHosts returns the hosts with a name or nickname.
 func (s Survey) FindHosts(text string) (found []*Host) {
 	for i, h := range s.Hosts {
-		if strings.EqualFold(h.Name, text) || h.NickName == text {
+		if IsHost(text, h.Name, h.NickName) {
 			found = append(found, &s.Hosts[i])
 		}
 	}
@@ -90,9 +108,9 @@ func (s Survey) FindContainers(text string) []Placed {
 	for i := range s.Hosts {
 		hosts[i] = &s.Hosts[i]
 	}
-	if at := strings.LastIndexByte(text, '@'); at > 0 {
-		if named := s.FindHosts(text[at+1:]); named != nil {
-			text, hosts = text[:at], named
+	if name, host, found := CutHost(text); found {
+		if named := s.FindHosts(host); named != nil {
+			text, hosts = name, named
 		}
 	}
 	if addr, err := netip.ParseAddr(text); err == nil {
@@ -158,6 +176,9 @@ func (s Survey) FindContainer(text string) (Placed, error) {
 	}
 	if len(found) > 1 {
 		return Placed{}, Invalid(fmt.Sprintf("%q names %d containers; choose one of them, or give an address: %s", text, len(found), some(Texts(found))))
+	}
+	if _, host, found := CutHost(text); found && s.FindHosts(host) == nil {
+		return Placed{}, Invalid(fmt.Sprintf("no container is called %q, and no host %q; 'weave ps --all-hosts' lists them", text, host))
 	}
 	var silent []string
 	for _, h := range s.Hosts {

@@ -69,13 +69,16 @@ type DNSEntry struct {
 	Health      string `json:",omitempty"` // of the container, as in Interface
 }
 
-// ParseService parses NAME/PROTO/PORT or PROTO/PORT.
+// ParseService parses NAME/PROTO/PORT or PROTO/PORT. The port may also precede the protocol.
 func ParseService(text string) (ServiceSpec, error) {
 	parts := strings.Split(text, "/")
 	if len(parts) == 2 {
 		parts = append([]string{""}, parts...)
 	}
 	if len(parts) == 3 {
+		if number, proto, ok := SplitPort(parts[1] + "/" + parts[2]); ok {
+			parts[1], parts[2] = proto, number
+		}
 		if port, ok := parsePort(parts[2]); ok {
 			return ServiceSpec{Name: parts[0], Proto: parts[1], Port: port}, nil
 		}

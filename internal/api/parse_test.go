@@ -84,6 +84,8 @@ func TestParseServiceID(t *testing.T) {
 	for text, want := range map[string]ServiceID{
 		"8080":               {Proto: "tcp", Port: 8080},
 		"53/udp":             {Proto: "udp", Port: 53},
+		"udp/53":             {Proto: "udp", Port: 53},
+		"db:udp/53":          {Proto: "udp", Name: "db", Port: 53},
 		"192.168.1.1:80":     {Proto: "tcp", Addr: netip.MustParseAddr("192.168.1.1"), Port: 80},
 		"[fd00::1]:80/udp":   {Proto: "udp", Addr: netip.MustParseAddr("fd00::1"), Port: 80},
 		"0.0.0.0:80":         {Proto: "tcp", Addr: netip.MustParseAddr("0.0.0.0"), Port: 80},
@@ -126,12 +128,12 @@ func FuzzParseServiceID(f *testing.F) {
 }
 
 func TestCheckServiceTarget(t *testing.T) {
-	for _, good := range []string{"web:80", "10.2.1.1:80", "[fd00::1]:443", "a-b.weave.local:1"} {
+	for _, good := range []string{"web:80", "10.2.1.1:80", "[fd00::1]:443", "a-b.weave.local:1", "web@host2:80", "[web@02:42:ac:11:00:02]:80"} {
 		if err := CheckServiceTarget(good); err != nil {
 			t.Error(err)
 		}
 	}
-	for _, bad := range []string{"", "web", ":80", "web:0", "web:http", "fd00::1:80", "w b:80", "web:80:80"} {
+	for _, bad := range []string{"", "web", ":80", "web:0", "web:http", "fd00::1:80", "w b:80", "web:80:80", "web@:80", "@host2:80", "web@a b:80"} {
 		if CheckServiceTarget(bad) == nil {
 			t.Errorf("%q is taken for a target", bad)
 		}

@@ -99,4 +99,5 @@ type PolicyVerdict struct {
 type PolicyEnd struct {
 	Name, Address, Peer string
 	Groups              []string
+	Origin              string `json:",omitempty"` // the name of Peer, without its nickname
 }

@@ -66,7 +66,8 @@ func (id *ServiceID) Set(text string) (err error) {
 	return err
 }
 
-// PortService is a service and its targets. A target is HOST:PORT, where HOST is a name, a container or an address.
+// PortService is a service and its targets. A target is HOST:PORT, where HOST is a name, a container or an address. In an
+// export it may end in @HOST.
 type PortService struct {
 	ServiceID `form:"service,required"`
 	Targets   []string `form:"target"`     // at least one
@@ -81,6 +82,9 @@ func (s *PortService) Complete() error {
 	for i, text := range s.Targets {
 		if err := CheckServiceTarget(text); err != nil {
 			return err
+		}
+		if s.Imported() && strings.Contains(text, "@") {
+			return Invalid("the target " + text + " of an import is outside the network, so it takes no @HOST; give NAME:PORT or ADDRESS:PORT")
 		}
 		if slices.Contains(s.Targets[:i], text) {
 			return Invalid("target " + text + " is given twice")
@@ -99,10 +103,10 @@ type ServiceTarget struct {
 	State   string // "up", "down" or "unknown"
 }
 
-// ParseServiceID parses an export, [ADDRESS:]PORT[/udp], or an import, NAME[:PORT][/udp].
+// ParseServiceID parses an export, [ADDRESS:]PORT[/udp], or an import, NAME[:PORT][/udp]. PORT/udp may be written udp/PORT.
 func ParseServiceID(text string) (ServiceID, error) {
 	invalid := Invalid("invalid service " + strconv.Quote(text) + ", should be [ADDRESS:]PORT[/udp] or NAME[:PORT][/udp]")
-	rest, proto, given := strings.Cut(text, "/")
+	rest, proto, given := strings.Cut(ProtocolLast(text), "/")
 	id := ServiceID{Proto: proto}
 	if !given {
 		id.Proto = "tcp"
@@ -135,7 +139,7 @@ func ParseServiceID(text string) (ServiceID, error) {
 // CheckServiceTarget returns an error unless text is a valid HOST:PORT.
 func CheckServiceTarget(text string) error {
 	host, port, err := net.SplitHostPort(text)
-	if _, ok := parsePort(port); err != nil || !ok || !validHost(host) {
+	if _, ok := parsePort(port); err != nil || !ok || !validContainer(host) {
 		return Invalid("invalid target " + strconv.Quote(text) + ", should be CONTAINER:PORT, NAME:PORT or ADDRESS:PORT")
 	}
 	return nil
