@@ -92,6 +92,9 @@ type Host struct {
 	Addresses  *allocator.Loop // nil if addresses are not allocated
 	Names      *names.Loop     // nil if names are not served
 	Log        *slog.Logger
+
+	// AddressesAt returns the addresses of NAME@HOST in the default network.
+	AddressesAt func(ctx context.Context, container string) ([]netip.Addr, error)
 }
 
 // New returns an Exposure with nothing exposed. Call Restore to load the saved state.

@@ -207,7 +207,7 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 	case t.imported:
 		addrs = h.hosts[host].addrs
 	default:
-		addrs = h.host.Containers.AddressesOf(ctx, host)
+		addrs = h.containerAddresses(ctx, host)
 		reachable := func(a netip.Addr) bool { return h.host.reachable(h.host.Exposed(), a) }
 		if slices.ContainsFunc(addrs, reachable) { // drop its addresses in subnets that the host is not in
 			addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !reachable(a) })
@@ -217,6 +217,17 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 	out := overlay.WithPort(addrs, uint16(port))
 	slices.SortFunc(out, netip.AddrPort.Compare)
 	return slices.Compact(out)
+}
+
+// containerAddresses returns the addresses of an export's target, which may be NAME@HOST.
+func (h *health) containerAddresses(ctx context.Context, text string) []netip.Addr {
+	if _, _, found := api.CutHost(text); !found {
+		return h.host.Containers.AddressesOf(ctx, text)
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	addrs, _ := h.host.AddressesAt(ctx, text) // without an answer the target is down
+	return addrs
 }
 
 // lookupHosts concurrently renews the expired lookups of imported targets' host names.

@@ -108,13 +108,15 @@ type (
 
 // The loop's inputs are those of the core, and these questions.
 type (
-	statusQuestion struct{}
-	testQuestion   struct{ from, to, service string } // the arguments of `weave policy test`
+	statusQuestion  struct{}
+	testQuestion    struct{ from, to, service string } // the arguments of `weave policy test`
+	addressQuestion struct{ container string }
 )
 
 type policyReply struct {
 	status  api.PolicyStatus
 	verdict api.PolicyVerdict
+	addrs   []netip.Addr
 	err     error
 }
 
@@ -176,6 +178,8 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 		r.status = l.Show()
 	case testQuestion:
 		r.verdict, r.err = l.test(in)
+	case addressQuestion:
+		r.addrs = l.defaultAddresses(in.container)
 	default:
 		return fx
 	}

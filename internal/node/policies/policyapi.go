@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -95,6 +96,12 @@ func (l *Loop) PolicyStatus(ctx context.Context) (api.PolicyStatus, error) {
 func (l *Loop) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) {
 	r, err := l.ask(ctx, testQuestion{f.From, f.To, f.Service})
 	return r.verdict, err
+}
+
+// AddressesOf returns the addresses in the default network of a container on any host, such as web@host2. It asks no other host.
+func (l *Loop) AddressesOf(ctx context.Context, container string) ([]netip.Addr, error) {
+	r, err := l.ask(ctx, addressQuestion{container})
+	return r.addrs, err
 }
 
 // ask submits a request to the loop and waits for the reply.

@@ -35,12 +35,23 @@ func (l *Loop) ends(k endKey) []end {
 	return out
 }
 
-// find resolves an address, a name or an ID to ends.
+// find resolves an address, a name or an ID to ends. Each may be followed by @HOST.
 func (l *Loop) find(text string) ([]end, error) {
-	if a, err := netip.ParseAddr(text); err == nil {
-		return l.findAddress(a.Unmap().WithZone("")), nil
+	name, keys := text, slices.Collect(maps.Keys(l.known))
+	literal := func(k endKey) bool { return slices.Contains(l.known[k].Names, text) } // a namespace may have @ in its name
+	if short, host, found := api.CutHost(text); found && !slices.ContainsFunc(keys, literal) {
+		elsewhere := func(k endKey) bool { return !api.IsHost(host, k.origin.String(), l.nicknames[k.origin]) }
+		if there := slices.DeleteFunc(slices.Clone(keys), elsewhere); len(there) > 0 {
+			name, keys = short, there
+		}
 	}
-	found, _ := api.Choose(text, api.MinIDPrefix, slices.Collect(maps.Keys(l.known)), func(k endKey) api.Candidate {
+	if a, err := netip.ParseAddr(name); err == nil {
+		ends := l.findAddress(a.Unmap().WithZone(""))
+		if ends = slices.DeleteFunc(ends, func(e end) bool { return name != text && !slices.Contains(keys, e.holder) }); len(ends) > 0 {
+			return ends, nil
+		}
+	}
+	found, _ := api.Choose(name, api.MinIDPrefix, keys, func(k endKey) api.Candidate {
 		return api.Candidate{ID: k.id, Names: l.known[k].Names}
 	})
 	switch len(found) {
@@ -49,7 +60,18 @@ func (l *Loop) find(text string) ([]end, error) {
 	case 1:
 		return l.ends(found[0]), nil
 	}
-	return nil, api.Invalid(fmt.Sprintf("%d containers are called %q: give an address", len(found), text))
+	return nil, api.Invalid(fmt.Sprintf("%d containers are called %q: give an address, or NAME@HOST", len(found), text))
+}
+
+// defaultAddresses returns the addresses in the default network of the endpoint that find resolves text to, if any.
+func (l *Loop) defaultAddresses(text string) (addrs []netip.Addr) {
+	ends, _ := l.find(text)
+	for _, e := range ends {
+		if e.link == nil || e.link.Segment == 0 {
+			addrs = append(addrs, e.addr)
+		}
+	}
+	return addrs
 }
 
 // findAddress returns the ends with an address. There may be one in each segment.
@@ -113,9 +135,8 @@ func pair(from, to []end) (a, b end, least distance, ok bool) {
 func (l *Loop) describe(e end) api.PolicyEnd {
 	out := api.PolicyEnd{Address: e.addr.String()}
 	if known, ok := l.known[e.holder]; ok {
-		out.Peer, out.Name = l.peerName(e.holder.origin), e.holder.id
-		if e.holder.origin.IsZero() {
-			out.Peer = ""
+		if out.Name = e.holder.id; !e.holder.origin.IsZero() {
+			out.Peer, out.Origin = l.peerName(e.holder.origin), e.holder.origin.String()
 		}
 		if len(known.Names) > 0 {
 			out.Name = known.Names[0]

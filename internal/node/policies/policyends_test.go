@@ -1,10 +1,12 @@
 package policies
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
 
+	"weave.example/weave/peer"
 	"weave.example/weave/stack/policy"
 )
 
@@ -52,6 +54,27 @@ func TestFindPrefersNames(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s is %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestAddressesAtHost(t *testing.T) {
+	one, two := peer.Name{2, 0, 0, 0, 0, 1}, peer.Name{2, 0, 0, 0, 0, 2}
+	named := func(name, addr string, segment uint16) policy.Endpoint {
+		return policy.Endpoint{Names: []string{name}, Addrs: []netip.Addr{netip.MustParseAddr(addr)}, Links: []policy.Link{{Segment: segment}}}
+	}
+	l := &Loop{nicknames: map[peer.Name]string{one: "one", two: "two"}, known: map[endKey]policy.Endpoint{
+		{one, "a"}: named("web", "10.32.0.1", 0),
+		{two, "b"}: named("web", "10.32.0.2", 0),
+		{two, "c"}: named("apart", "10.32.0.1", 1),
+		{two, "d"}: named("odd@one", "10.32.0.4", 0),
+	}}
+	for text, want := range map[string]string{
+		"web@one": "10.32.0.1", "web@two": "10.32.0.2", "web@" + two.String(): "10.32.0.2", "10.32.0.2@two": "10.32.0.2", "odd@one": "10.32.0.4",
+		"web": "", "web@three": "", "10.32.0.2@one": "", "apart@two": "",
+	} {
+		if got := fmt.Sprint(l.defaultAddresses(text)); got != "["+want+"]" {
+			t.Errorf("%s has %s, want [%s]", text, got, want)
 		}
 	}
 }
