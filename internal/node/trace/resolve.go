@@ -167,9 +167,8 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 		}
 		return []diagnosis.End{e}
 	}
-	if v, err := t.host.TestPolicy(ctx, api.Flow{From: a.String(), To: a.String()}); err == nil && v.To.Peer != "" {
-		name, _, _ := strings.Cut(v.To.Peer, "(")
-		if hosts := s.FindHosts(name); len(hosts) == 1 && hosts[0].Silent != "" {
+	if v, err := t.host.TestPolicy(ctx, api.Flow{From: a.String(), To: a.String()}); err == nil && v.To.Origin != "" {
+		if hosts := s.FindHosts(v.To.Origin); len(hosts) == 1 && hosts[0].Silent != "" {
 			h := hosts[0]
 			e.Kind, e.Name, e.Host, e.Peer, e.Hidden, e.HostDown = diagnosis.Container, v.To.Name, h.Label(), h.Name, h.Silent, h.Down
 			return []diagnosis.End{e}

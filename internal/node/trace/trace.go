@@ -2,6 +2,7 @@ package trace
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -90,7 +91,7 @@ func parseService(text string) (diagnosis.Service, error) {
 	case proto == unix.IPPROTO_SCTP:
 		return diagnosis.Service{}, api.Invalid("trace cannot send SCTP; trace icmp instead, and ask 'weave policy test' about the port")
 	case err != nil:
-		return diagnosis.Service{}, api.Invalid(strings.Replace(err.Error(), ", sctp/PORT", "", 1))
+		return diagnosis.Service{}, api.Invalid(fmt.Sprintf("invalid %q, should be PORT, tcp/PORT, udp/PORT or icmp", text))
 	}
 	return diagnosis.Service{Protocol: proto, Port: port}, nil
 }
