@@ -177,6 +177,23 @@ func TestHostPrograms(t *testing.T) {
 	refused(t, one, 1, "no container is called", "ping", "nobody")
 	refused(t, one, 1, "without a proxy", "proxy")
 	refused(t, one, 1, "Usage", "dial", "far")
+
+	// With two containers of one name, NAME@HOST selects one.
+	twin, near := attached(t, one, "--name", "far")
+	prints(t, "^"+near+" .*\n"+near+" ", one.Weave, "ping", "-c2", "-i0.01", "-W2", "far@host1")
+	prints(t, "^"+addr+":80 ", one.Weave, "dial", "far@host2:80/tcp")
+	refused(t, one, 1, "["+six+"]:81: connect: connection refused", "dial", "["+six+"]:81")
+	prints(t, "^"+addr+"$", one.Weave, "dns-lookup", "far@host2")
+	prints(t, "(?s)"+near+".*"+addr+".*udp/53 is allowed", one.Weave, "policy", "test", "far@host1", "far@host2:53/udp")
+	prints(t, "tcp/80 from far arrives at far", one.Weave, "trace", "far@host1", "far@host2:80/tcp")
+	run(t, one, "service", "export", "tcp/8080", "far@host2", "80")
+	if list := run(t, one, "service", "ls"); !strings.Contains(list, addr+":80") || strings.Contains(list, near+":80") {
+		t.Errorf("want the target %s and not %s:\n%s", addr, near, list)
+	}
+	refused(t, one, 1, `and no host "host3"`, "ping", "far@host3")
+	refused(t, one, 1, "Run the command on host2", "detach", "far@host2")
+	prints(t, near+"/", one.Weave, "ps", "far@host1")
+	prints(t, "^"+near, one.Weave, "detach", twin.Name+"@host1")
 }
 
 // expose works without root, including ports forwarded from the host to containers and back.
@@ -291,6 +308,7 @@ func TestRootlessEgress(t *testing.T) {
 	if r := one.Weave("ping", "nobody"); r.RC != 1 || !strings.Contains(r.Stderr, "no container is called nobody") {
 		t.Error(r)
 	}
+	prints(t, "^"+addr+":80 ", one.Weave, "dial", addr+"@host1:80")
 	userRun(t, one.Weave("proxy", "127.0.0.1:1081"))
 	if got := connectThrough(t, l.Hosts[0], "127.0.0.1:1081", addr+":80"); !strings.Contains(got, " 200 ") {
 		t.Errorf("CONNECT was answered %q", got)

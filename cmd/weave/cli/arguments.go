@@ -60,6 +60,7 @@ func normalize(v *cli.Command, args []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	positionals = respell(v, positionals)
 	return slices.Concat(line, flags, []string{"--"}, positionals), checkCount(v, positionals)
 }
 
@@ -157,7 +158,11 @@ func leadingFlags(v *cli.Command, args []string) (flags, rest []string, err erro
 		name, _, complete := strings.Cut(strings.TrimLeft(args[0], "-"), "=")
 		f := findFlag(v.Flags, name)
 		if f == nil {
-			return nil, nil, unknownFlag(v, name)
+			if f = joinedFlag(v, args[0]); f == nil {
+				return nil, nil, unknownFlag(v, name)
+			}
+			flags, args = append(flags, "-"+f.Names()[0], args[0][2:]), args[1:]
+			continue
 		}
 		flags, args = append(flags, strings.Replace(args[0], name, f.Names()[0], 1)), args[1:] // package cli refuses two names of one flag
 		if !takesValue(f) || complete {
@@ -177,6 +182,25 @@ func leadingFlags(v *cli.Command, args []string) (flags, rest []string, err erro
 	}
 	return flags, args, nil
 }
+
+// joinedFlag returns the flag of an argument such as -c1, which is a letter and its value, or nil. Long flags may have one dash too, so a
+// word that resembles one of them is taken for a mistake.
+func joinedFlag(v *cli.Command, arg string) cli.Flag {
+	f := findFlag(v.Flags, arg[1:2])
+	if f == nil || !takesValue(f) {
+		return nil
+	}
+	long := []string{"help"}
+	for _, f := range v.Flags {
+		long = append(long, slices.DeleteFunc(slices.Clone(f.Names()), func(name string) bool { return len(name) == 1 })...)
+	}
+	if word, _, _ := strings.Cut(arg[1:], "="); flagWord.MatchString(word) && spelling.Closest(word, long) != "" {
+		return nil
+	}
+	return f
+}
+
+var flagWord = regexp.MustCompile(`^[A-Za-z-]+$`)
 
 // findFlag returns the flag with the given name or alias, or nil.
 func findFlag(flags []cli.Flag, name string) cli.Flag {

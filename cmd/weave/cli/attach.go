@@ -41,7 +41,7 @@ func (inv *invocation) attachVerbs() []*cli.Command {
 }
 
 func (inv *invocation) attach(c *cli.Context) error {
-	addrs, target, err := addressesAndTarget(c)
+	addrs, target, err := inv.addressesAndTarget(c)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (inv *invocation) attach(c *cli.Context) error {
 }
 
 func (inv *invocation) detach(c *cli.Context) error {
-	addrs, target, err := addressesAndTarget(c)
+	addrs, target, err := inv.addressesAndTarget(c)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func attachRequest(c *cli.Context, target string, addrs []api.AddressSpec) api.A
 }
 
 // addressesAndTarget splits the arguments of attach and detach: any number of addresses, then one target.
-func addressesAndTarget(c *cli.Context) (addrs []api.AddressSpec, target string, err error) {
+func (inv *invocation) addressesAndTarget(c *cli.Context) (addrs []api.AddressSpec, target string, err error) {
 	args := c.Args().Slice()
 	last := len(args) - 1
 	if i := slices.IndexFunc(args, func(arg string) bool { return !looksLikeAddress(arg) }); i >= 0 && i < last {
@@ -92,7 +92,9 @@ func addressesAndTarget(c *cli.Context) (addrs []api.AddressSpec, target string,
 	if looksLikeAddress(args[last]) || args[last] == "" {
 		return nil, "", misused(c.Command, "<target> is missing")
 	}
-	target, err = absoluteTarget(args[last])
+	if target, err = absoluteTarget(args[last]); err == nil {
+		target, err = inv.localTarget(c, target)
+	}
 	return addrs, target, err
 }
 

@@ -66,8 +66,8 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	}
 	if slices.Contains(removedVerbs, verb) || verb == "run" && isOldRun(rest) {
 		text := "The 'weave " + verb + "' command has been removed as of Weave Net version 2.0\nPlease see release notes for further information"
-		if verb == "run" && console.IsTerminal(inv.Stderr) {
-			text += "\nTo run a program of this host in the network, put -- before it: weave run --name NAME -- PROGRAM"
+		if verb == "run" {
+			text += runHint(app.Command(verb), rest, console.IsTerminal(inv.Stderr))
 		}
 		return console.Exit(console.CodeFailed, text)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/node/config"
 
 	"github.com/urfave/cli/v2"
 )
@@ -108,9 +109,8 @@ func (inv *invocation) candidates(ctx context.Context, app *cli.App, before []st
 	}
 	if strings.HasPrefix(last, "-") {
 		if f := findFlag(v.VisibleFlags(), strings.TrimLeft(last, "-")); f != nil && takesValue(f) {
-			usage := f.(cli.DocGenerationFlag).GetUsage()
-			name, _ := valueName(usage)
-			return append(inv.arguments(ctx, "<"+name+">"), choices(usage)...)
+			name, _ := valueName(f.(cli.DocGenerationFlag).GetUsage())
+			return append(inv.arguments(ctx, "<"+name+">"), choices(f)...)
 		}
 	}
 	if strings.HasPrefix(typed, "-") {
@@ -177,18 +177,20 @@ func (inv *invocation) arguments(ctx context.Context, usage string) []proposal {
 	return slices.DeleteFunc(out, func(p proposal) bool { return !safeWord.MatchString(p.word) })
 }
 
-// choices returns the values that a flag's usage lists after a colon, as in ": a, b or c".
-func choices(usage string) []proposal {
-	_, text, found := strings.Cut(usage, ": ")
-	if !found {
-		return nil
-	}
-	text = regexp.MustCompile(` \([^)]*\)`).ReplaceAllString(text, "")
-	var out []proposal
-	for _, word := range strings.Split(strings.ReplaceAll(text, " or ", ", "), ", ") {
-		if !safeWord.MatchString(word) {
-			return nil
-		}
+// flagChoices lists the values of the flags that take one of a few words, by the flag's name.
+var flagChoices = map[string][]string{
+	"cipher":            {config.CipherAES, config.CipherStdAES, config.CipherChaCha, config.CipherAuto},
+	"fastdp-encryption": {config.EncryptIPsec, config.EncryptWireGuard, config.EncryptAuto},
+	"log-level":         {"debug", "info", "warning", "error"},
+	"runtime":           append(config.EngineChoices(), "none", "auto"),
+	"sort":              {"rate", "rtt", "loss", "name"},
+	"tap":               {"kernel", "water", "auto"},
+	"view":              {"containers", "links", "hosts", "clients", "problems"},
+}
+
+// choices returns the values of a flag that flagChoices lists.
+func choices(f cli.Flag) (out []proposal) {
+	for _, word := range flagChoices[f.Names()[0]] {
 		out = append(out, proposal{word: word})
 	}
 	return out

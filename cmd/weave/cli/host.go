@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"weave.example/weave/internal/api/client"
@@ -45,12 +48,22 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 		},
 		{
 			Name: "ping", ArgsUsage: "<name>|<ip>", Usage: "ping a container", Action: inv.ping,
-			Flags: []cli.Flag{&cli.IntFlag{Name: "c", Usage: "`number` of requests", Value: 4}},
+			Flags: []cli.Flag{
+				&cli.IntFlag{Name: "c", Usage: "`number` of requests", Value: 4},
+				&cli.StringFlag{Name: "i", Usage: "`seconds` between requests", Value: "1"},
+				&cli.StringFlag{Name: "W", Usage: "`seconds` to wait for each answer", Value: "5"},
+			},
+			Description: "web@host2 is the container web of that host.",
 		},
-		{Name: "dial", ArgsUsage: "<name>|<ip> <port>", Usage: "check whether a TCP port in the network answers", Action: inv.dial},
-		{Name: "nc", ArgsUsage: "<name>|<ip> <port>", Usage: "connect standard input and output to a TCP port in the network", Action: inv.nc},
+		{Name: "dial", ArgsUsage: "<name>|<ip> <port>", Usage: "check whether a TCP port in the network answers", Action: inv.dial, Description: dialHelp},
+		{
+			Name: "nc", ArgsUsage: "<name>|<ip> <port>", Usage: "connect standard input and output to a TCP port in the network", Action: inv.nc,
+			Description: dialHelp,
+		},
 	}
 }
+
+const dialHelp = "web@host2 is the container web of that host. web:80 is the same as web 80."
 
 // exposeRequest returns the request of expose or hide. All arguments must be addresses.
 func exposeRequest(c *cli.Context) (q api.ExposeRequest, err error) {
@@ -61,7 +74,7 @@ func exposeRequest(c *cli.Context) (q api.ExposeRequest, err error) {
 	}
 	q = api.ExposeRequest{
 		Names: c.StringSlice("h"), WithoutMasquerade: c.Bool("without-masquerade"),
-		HostPorts: api.HostPorts{Publish: c.StringSlice("publish"), Import: c.StringSlice("import")},
+		HostPorts: api.HostPorts{Publish: protocolsLast(c, "publish"), Import: protocolsLast(c, "import")},
 	}
 	if q.Addresses, err = parseAddresses(c, c.Args().Slice()); err == nil && len(q.Names) > 1 {
 		err = misused(c.Command, "one -h at a time")
@@ -115,7 +128,7 @@ func (inv *invocation) serviceSubcommands() []*cli.Command {
 			}
 			return nil
 		}},
-		{Name: "list", Usage: "list services, and which targets answer", Action: func(c *cli.Context) error {
+		{Name: "list", Aliases: []string{"ls"}, Usage: "list services, and which targets answer", Action: func(c *cli.Context) error {
 			return inv.Print(client.Text(c.Context, inv.Client(), api.ListServices, api.None{}))
 		}},
 	}
@@ -135,14 +148,18 @@ func (inv *invocation) setService(c *cli.Context) error {
 	case c.Command.Name == "import" && id.Name == "":
 		return console.Exit(console.CodeFailed, "an import has a name, NAME[:PORT], and not only a port")
 	}
-	return client.Do(c.Context, inv.Client(), op, api.PortService{ServiceID: id, Targets: c.Args().Tail()})
+	service := api.PortService{ServiceID: id}
+	for _, text := range c.Args().Tail() {
+		target, proto := api.CutProtocol(text)
+		if proto != "" && proto != id.Proto {
+			return misused(c.Command, fmt.Sprintf("the service %s uses %s and its target %s uses %s; give both the same protocol", id, id.Proto, text, proto))
+		}
+		service.Targets = append(service.Targets, target)
+	}
+	return client.Do(c.Context, inv.Client(), op, service)
 }
 
-const (
-	defaultHostProxy = "127.0.0.1:1080" // the SOCKS port (RFC 1928)
-	pingInterval     = time.Second
-	pingTimeout      = 5 * time.Second
-)
+const defaultHostProxy = "127.0.0.1:1080" // the SOCKS port (RFC 1928)
 
 // hostProxy starts or stops the SOCKS5 and HTTP proxy through which the host's programs reach the network.
 func (inv *invocation) hostProxy(c *cli.Context) error {
@@ -153,7 +170,7 @@ func (inv *invocation) hostProxy(c *cli.Context) error {
 			inv.Warn("the address has no effect with --off, which stops the proxy wherever it listens")
 		}
 	case c.NArg() == 1:
-		at = c.Args().First()
+		at = strings.TrimSuffix(api.ProtocolLast(c.Args().First()), "/tcp")
 	}
 	text, err := client.Text(c.Context, inv.Client(), api.SetHostProxy, api.HostProxyRequest{At: at})
 	if at == "" {
@@ -167,13 +184,22 @@ func (inv *invocation) ping(c *cli.Context) error {
 	if c.Int("c") < 1 {
 		return misused(c.Command, "-c takes a number from 1")
 	}
+	interval, badInterval := parsedFlag(c, "i", parseSeconds)
+	timeout, badTimeout := parsedFlag(c, "W", parseSeconds)
+	if err := cmp.Or(badInterval, badTimeout); err != nil {
+		return misused(c.Command, err.Error())
+	}
+	to, err := inv.destination(c.Context, c.Args().First())
+	if err != nil {
+		return err
+	}
 	lost := 0
 	for i := range c.Int("c") {
-		if i > 0 && !wait.Sleep(c.Context, pingInterval) {
+		if i > 0 && !wait.Sleep(c.Context, *interval) {
 			return c.Context.Err()
 		}
-		ctx, cancel := context.WithTimeout(c.Context, pingTimeout)
-		text, err := client.Text(ctx, inv.Client(), api.Ping, api.Destination{Host: c.Args().First()})
+		ctx, cancel := context.WithTimeout(c.Context, *timeout)
+		text, err := client.Text(ctx, inv.Client(), api.Ping, to)
 		late := ctx.Err() != nil && c.Context.Err() == nil
 		cancel()
 		if late {
@@ -185,15 +211,31 @@ func (inv *invocation) ping(c *cli.Context) error {
 		}
 	}
 	if lost > 0 {
-		return console.Exit(console.CodeFailed, fmt.Sprintf("%d of %d got no answer within %v", lost, c.Int("c"), pingTimeout))
+		return console.Exit(console.CodeFailed, fmt.Sprintf("%d of %d got no answer within %v", lost, c.Int("c"), *timeout))
 	}
 	return nil
 }
 
+// parseSeconds parses a positive time: a number of seconds as in ping(8), or a time with a unit.
+func parseSeconds(text string) (time.Duration, error) {
+	if strings.Trim(text, "0123456789.") == "" {
+		text += "s"
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 {
+		return 0, errors.New("should be a positive number of seconds such as 2 or 0.2")
+	}
+	return d, nil
+}
+
 // dial connects to a TCP port in the network and prints how long that took.
 func (inv *invocation) dial(c *cli.Context) error {
+	q, err := inv.dialRequest(c)
+	if err != nil {
+		return err
+	}
 	began := time.Now()
-	s, err := inv.stream(c)
+	s, err := inv.stream(c.Context, q)
 	if err != nil {
 		return err
 	}
@@ -201,17 +243,27 @@ func (inv *invocation) dial(c *cli.Context) error {
 	return inv.Print(render.Echo(s.To, took), s.Close())
 }
 
-// stream connects to the host and port that the command names.
-func (inv *invocation) stream(c *cli.Context) (*client.Stream, error) {
+// dialRequest returns the destination and the port that the command names.
+func (inv *invocation) dialRequest(c *cli.Context) (q api.DialRequest, err error) {
 	host, text := c.Args().Get(0), c.Args().Get(1)
-	port, err := strconv.ParseUint(text, 10, 16)
-	if err != nil || port == 0 {
-		if _, err := strconv.ParseUint(host, 10, 16); err == nil {
-			return nil, suggestLine(c.Command, "the port comes last", []string{text, host})
-		}
-		return nil, misused(c.Command, "'"+text+"' is not a port, should be 1 to 65535")
+	number, proto := api.CutProtocol(text)
+	port, err := strconv.ParseUint(number, 10, 16)
+	switch {
+	case (err != nil || port == 0) && isPort(host):
+		return q, suggestLine(c.Command, "the port comes last", []string{text, host})
+	case err != nil || port == 0:
+		return q, misused(c.Command, "'"+text+"' is not a port, should be 1 to 65535")
+	case proto != "" && proto != "tcp":
+		return q, misused(c.Command, "cannot connect to "+text+": the port should be a TCP port")
 	}
-	s, err := inv.Client().Dial(c.Context, api.DialRequest{Destination: api.Destination{Host: host}, Port: uint16(port)})
+	q.Port = uint16(port)
+	q.Destination, err = inv.destination(c.Context, host)
+	return q, err
+}
+
+// stream connects to a TCP port in the network.
+func (inv *invocation) stream(ctx context.Context, q api.DialRequest) (*client.Stream, error) {
+	s, err := inv.Client().Dial(ctx, q)
 	if refused, ok := err.(*api.Error); ok {
 		return nil, console.Exit(console.CodeFailed, refused.Text)
 	}
@@ -220,7 +272,11 @@ func (inv *invocation) stream(c *cli.Context) (*client.Stream, error) {
 
 // nc connects standard input and output to a TCP port in the network.
 func (inv *invocation) nc(c *cli.Context) error {
-	s, err := inv.stream(c)
+	q, err := inv.dialRequest(c)
+	if err != nil {
+		return err
+	}
+	s, err := inv.stream(c.Context, q)
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func parsedFlag[T any](c *cli.Context, name string, parse func(string) (T, error
 	}
 	value, err := parse(c.String(name))
 	if err != nil {
-		return nil, fmt.Errorf("invalid value %q for --%s: %w", c.String(name), name, err)
+		return nil, fmt.Errorf("invalid value %q for %s: %w", c.String(name), dashed(name), err)
 	}
 	return &value, nil
 }

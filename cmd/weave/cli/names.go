@@ -46,7 +46,7 @@ func nameFlags(without string) []cli.Flag {
 }
 
 // nameRequest returns the request of dns-add and dns-remove. The arguments are addresses and then a target, which is optional with -h.
-func nameRequest(c *cli.Context) (q api.NameRequest, err error) {
+func (inv *invocation) nameRequest(c *cli.Context) (q api.NameRequest, err error) {
 	args := c.Args().Slice()
 	addrs, rest := splitAddresses(args)
 	q = api.NameRequest{Target: api.Extern, Addrs: addrs, Name: c.String("h")}
@@ -56,7 +56,9 @@ func nameRequest(c *cli.Context) (q api.NameRequest, err error) {
 	case len(rest) == 0 && q.Name == "":
 		err = misused(c.Command, "addresses without a target take -h <name>")
 	case len(rest) == 1:
-		q.Target, err = absoluteTarget(rest[0])
+		if q.Target, err = absoluteTarget(rest[0]); err == nil {
+			q.Target, err = inv.localTarget(c, q.Target)
+		}
 	case len(rest) > 1:
 		err = misused(c.Command, "unexpected argument '"+rest[1]+"'")
 		if _, more := splitAddresses(rest[1:]); len(more) == 0 {
@@ -83,7 +85,7 @@ func splitAddresses(args []string) (addrs []netip.Addr, rest []string) {
 }
 
 func (inv *invocation) dnsAdd(c *cli.Context) error {
-	q, err := nameRequest(c)
+	q, err := inv.nameRequest(c)
 	if err != nil {
 		return err
 	}
@@ -100,7 +102,7 @@ func (inv *invocation) dnsAdd(c *cli.Context) error {
 }
 
 func (inv *invocation) dnsRemove(c *cli.Context) error {
-	q, err := nameRequest(c)
+	q, err := inv.nameRequest(c)
 	if err != nil {
 		return err
 	}
@@ -137,6 +139,14 @@ func (inv *invocation) serverAndDomain(ctx context.Context, address api.Op[api.N
 // dnsLookup prints the addresses of a name. If the daemon's API cannot look it up, dnsLookup queries the daemon's name server, as a
 // container would.
 func (inv *invocation) dnsLookup(c *cli.Context) error {
+	if _, _, found := api.CutHost(c.Args().First()); found {
+		addrs, err := inv.addressesAt(c.Context, c.Args().First())
+		var b strings.Builder
+		for _, a := range slices.DeleteFunc(addrs, netip.Addr.Is6) {
+			fmt.Fprintln(&b, a)
+		}
+		return inv.Print(b.String(), err)
+	}
 	if text, err := client.Text(c.Context, inv.Client(), api.LookupName, api.NameRef{Name: c.Args().First()}); !launch.IsAbsent(err) {
 		return inv.Print(text, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -277,7 +278,7 @@ func nameOptions(cfg *config.NameConfig) optionGroup {
 
 func containerOptions(cfg *config.Config) optionGroup {
 	rows := []option{
-		{flag: &cli.StringFlag{Name: "runtime", Usage: "container `engines`: " + config.EngineChoices() + ", none or auto", Value: "auto"}},
+		{flag: &cli.StringFlag{Name: "runtime", Usage: "container `engines`: " + strings.Join(config.EngineChoices(), ", ") + ", none or auto", Value: "auto"}},
 	}
 	for _, e := range config.Engines {
 		endpoint := &cli.StringFlag{Name: e.Name + "-api", Usage: "`endpoint` of " + e.Title + "'s API", DefaultText: e.Title + "'s default"}

@@ -61,7 +61,7 @@ func (inv *invocation) passwordSubcommands() []*cli.Command {
 	return []*cli.Command{
 		{Name: "add", ArgsUsage: "[<password>]", Usage: "accept another password", Action: change(inv.addPassword)},
 		{Name: "retire", ArgsUsage: "[<password>|<id>]", Usage: "stop accepting a password", Action: change(retire)},
-		{Name: "list", Usage: "list accepted passwords, and how many peers accept each", Action: func(c *cli.Context) error {
+		{Name: "list", Aliases: []string{"ls"}, Usage: "list accepted passwords, and how many peers accept each", Action: func(c *cli.Context) error {
 			if c.IsSet("file") {
 				return misused(c.Command, "--file is for add and retire")
 			}

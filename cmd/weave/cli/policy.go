@@ -45,13 +45,13 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 			Action: func(c *cli.Context) error { return client.Do(c.Context, inv.Client(), api.ClearPolicy, api.None{}) },
 		},
 		{
-			Name: "status", Aliases: []string{"list"}, Usage: "show groups, rules and this host's counters",
+			Name: "status", Aliases: []string{"list", "ls"}, Usage: "show groups, rules and this host's counters",
 			Action: func(c *cli.Context) error {
 				return inv.Print(client.Text(c.Context, inv.Client(), api.GetPolicyStatus, api.None{}))
 			},
 		},
 		{
-			Name: "test", ArgsUsage: "<end> <end> [<port>]", Usage: "check a connection; the port is 80, udp/53 or icmp, for example",
+			Name: "test", ArgsUsage: "<end> <end> [<port>]", Usage: "check a connection; the port is 80, 53/udp or icmp, for example",
 			Action: inv.testPolicy,
 		},
 	}

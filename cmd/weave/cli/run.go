@@ -43,13 +43,36 @@ func isOldRun(args []string) bool {
 	return !slices.Contains(args, "--") && (len(args) != 1 || !isHelpFlag(args[0]))
 }
 
+// runHint returns the line that follows the text for the removed command. If args lack only "--", it shows them with it. Other arguments
+// are those of Weave Net's scripts, and get a hint only on a terminal.
+func runHint(v *cli.Command, args []string, terminal bool) string {
+	const hint = "\nTo run a program of this host in the network, put -- before it: weave run "
+	_, program, err := leadingFlags(v, args)
+	switch {
+	case err == nil && len(program) > 0 && !looksLikeAddress(program[0]):
+		words := slices.Insert(slices.Clone(args), len(args)-len(program), "--")
+		for i, word := range words {
+			if !plainWord.MatchString(word) {
+				words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+			}
+		}
+		return hint + strings.Join(words, " ")
+	case terminal:
+		return hint + "--name NAME -- PROGRAM"
+	}
+	return ""
+}
+
+// plainWord matches words that need no quotes in a shell.
+var plainWord = regexp.MustCompile(`^[A-Za-z0-9_.,:/@%+=-]+$`)
+
 func (inv *invocation) runProgram(c *cli.Context) error {
 	name := cmp.Or(c.String("name"), defaultName(c.Args().First()))
 	cfg := run.Config{Hostname: strings.Split(name, ".")[0]}
 	if !hostLabel.MatchString(cfg.Hostname) {
 		return misused(c.Command, fmt.Sprintf("invalid --name %q, should be up to 63 letters, digits and dashes", name))
 	}
-	for _, text := range c.StringSlice("p") {
+	for _, text := range protocolsLast(c, "p") {
 		port, err := run.ParsePort(text)
 		if err != nil {
 			return misused(c.Command, err.Error())

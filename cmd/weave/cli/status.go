@@ -32,7 +32,7 @@ func (inv *invocation) psVerb() *cli.Command {
 	return &cli.Command{
 		Name: "ps", ArgsUsage: "[<target> ...]", Usage: "list attached containers with their MAC and IP addresses", Action: inv.ps,
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "all-hosts", Usage: "list those of every host; <target> may also be an address, or end in @HOST"},
+			&cli.BoolFlag{Name: "all-hosts", Usage: "list those of every host; <target> may also be an address, or name any host"},
 			&cli.BoolFlag{Name: "json", Usage: "print JSON"},
 		},
 	}
@@ -162,10 +162,20 @@ func (s statusQuery) json(v any) string {
 
 // ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. An unknown name is only a warning.
 func (inv *invocation) ps(c *cli.Context) error {
-	if c.Bool("all-hosts") || c.Bool("json") {
-		return inv.psFromSurvey(c)
+	names := c.Args().Slice()
+	if c.Bool("all-hosts") {
+		return inv.psFromSurvey(c, names)
 	}
-	q := api.ContainersRequest{Names: c.Args().Slice()}
+	for i := range names {
+		var err error
+		if names[i], err = inv.localTarget(c, names[i]); err != nil {
+			return err
+		}
+	}
+	if c.Bool("json") {
+		return inv.psFromSurvey(c, names)
+	}
+	q := api.ContainersRequest{Names: names}
 	if inv.OnTerminal() {
 		q.Show = "names"
 	}
@@ -177,7 +187,7 @@ func (inv *invocation) ps(c *cli.Context) error {
 }
 
 // psFromSurvey lists the containers of all hosts, or those of this one as JSON. It treats unknown names as ps does.
-func (inv *invocation) psFromSurvey(c *cli.Context) error {
+func (inv *invocation) psFromSurvey(c *cli.Context, names []string) error {
 	survey, err := client.Call(c.Context, inv.Client(), api.GetSurvey, api.SurveyRequest{})
 	if err != nil {
 		return err
@@ -185,7 +195,7 @@ func (inv *invocation) psFromSurvey(c *cli.Context) error {
 	if !c.Bool("all-hosts") {
 		survey.Hosts = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Name != survey.Self })
 	}
-	list, unknown := survey.ListContainers(c.Args().Slice())
+	list, unknown := survey.ListContainers(names)
 	text := render.HostContainers(list)
 	if c.Bool("json") {
 		text = fileutil.IndentedJSON(list)

@@ -16,8 +16,9 @@ func (inv *invocation) traceVerb() *cli.Command {
 	return &cli.Command{
 		Name: "trace", ArgsUsage: "<from> <to> [<port>]", Usage: "explain what happens to a packet between two containers", Action: inv.trace,
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the steps and the verdict as JSON"}},
-		Description: "<from> is a container on any host. <to> is a container, a name or an address.\n" +
-			"<port> is 80, udp/53 or icmp, for example; the default is icmp. The exit code is 2 unless the packet arrives.",
+		Description: "<from> is a container on any host, such as web or web@host2. <to> is a container, a name or an address.\n" +
+			"<port> is 80, 53/udp or icmp, for example; the default is icmp. db:80 is the same as db 80.\n" +
+			"The exit code is 2 unless the packet arrives.",
 	}
 }
 

@@ -63,12 +63,12 @@ var Engines = []Engine{
 }
 
 // EngineChoices returns the values of --runtime that name engines, for help and errors.
-func EngineChoices() string {
+func EngineChoices() []string {
 	var names []string
 	for _, e := range Engines {
 		names = append(names, e.Name)
 	}
-	return strings.Join(names, ", ") + ", " + strings.Join(names, ",")
+	return append(names, strings.Join(names, ","))
 }
 
 // EngineConfig selects the engines whose containers join the network. An engine without an endpoint is not used.
@@ -102,7 +102,7 @@ func ParseEngineFlags(choice string, typed map[string]string) (EngineConfig, err
 				return c, fmt.Errorf("invalid --runtime %q: %s cannot be combined with other values", choice, name)
 			}
 		} else if !slices.ContainsFunc(Engines, func(e Engine) bool { return e.Name == name }) {
-			return c, fmt.Errorf("invalid --runtime %q, should be %s, auto or none", choice, EngineChoices())
+			return c, fmt.Errorf("invalid --runtime %q, should be %s, auto or none", choice, strings.Join(EngineChoices(), ", "))
 		}
 	}
 	for _, e := range Engines {
