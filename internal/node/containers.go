@@ -93,8 +93,8 @@ func (n *node) openExposure(_ context.Context, p *part) error {
 		Cfg: n.cfg, Store: n.store, Bridge: n.bridge, Presence: n.presence, Wiring: n.rootless, Containers: n.containers,
 		Addresses: n.ipam, Names: n.names, Log: n.log,
 		AddressesAt: func(ctx context.Context, container string) ([]netip.Addr, error) {
-			return n.policy.AddressesOf(ctx, container)
-		}, // opened later
+			return n.policy.AddressesOf(ctx, container) // the policy is opened later
+		},
 	})
 	if n.ipam != nil {
 		n.ipam.Readdress = n.exposure.Readdress
