@@ -12,12 +12,11 @@ import (
 	"sync"
 	"time"
 
-	"weave.example/weave/internal/api/server"
-	"weave.example/weave/internal/node/status"
-
 	"weave.example/weave/cmd/weave/cli/clitest"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/status"
 )
 
 // fakeStateFile is the file by which package launch recognizes a host that has been launched.

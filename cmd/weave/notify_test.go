@@ -11,9 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 )

@@ -15,7 +15,6 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/check"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"

@@ -8,11 +8,10 @@ import (
 	"slices"
 	"time"
 
-	apiclient "weave.example/weave/internal/api/client"
-
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
+	apiclient "weave.example/weave/internal/api/client"
 	"weave.example/weave/runtime/kubernetes/client"
 )
 

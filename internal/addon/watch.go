@@ -15,9 +15,8 @@ import (
 	"sync"
 	"time"
 
-	apiclient "weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/api"
+	apiclient "weave.example/weave/internal/api/client"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
 )

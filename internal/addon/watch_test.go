@@ -16,9 +16,8 @@ import (
 	"testing"
 	"time"
 
-	apiclient "weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/api"
+	apiclient "weave.example/weave/internal/api/client"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
 	"weave.example/weave/runtime/kubernetes/fakeapi"

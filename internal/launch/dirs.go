@@ -9,11 +9,10 @@ import (
 	"strconv"
 	"strings"
 
-	"weave.example/weave/internal/api/client"
-
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/diskfault"
 	"weave.example/weave/internal/fileutil"

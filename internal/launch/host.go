@@ -6,9 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
 )

@@ -9,9 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node"

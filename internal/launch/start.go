@@ -14,11 +14,10 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/api/client"
-
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime/sandbox"

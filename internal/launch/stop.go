@@ -8,9 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/wait"
 )
 

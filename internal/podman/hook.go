@@ -13,9 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"

@@ -14,11 +14,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 )
 
 // findLabels asks the daemon, which remembers containers that were attached before, and then looks in Podman's events. The error says why

@@ -9,11 +9,10 @@ import (
 	"strconv"
 	"strings"
 
-	"weave.example/weave/internal/api/client"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 )
 
 func (inv *invocation) attachVerbs() []*cli.Command {

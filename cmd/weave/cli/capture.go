@@ -13,12 +13,11 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/wait"
 )
 

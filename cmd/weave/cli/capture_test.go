@@ -7,9 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/api/client"
-
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/console/consoletest"
 )

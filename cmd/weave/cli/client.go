@@ -5,14 +5,13 @@ import (
 	"errors"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/render"
 )
 
 // clientVerb returns the command that manages stock WireGuard clients.

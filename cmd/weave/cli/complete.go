@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
-
-	"github.com/urfave/cli/v2"
 )
 
 // Shells complete a line by running `weave complete -- WORD…`, which prints the candidates for the last word. The shell scripts therefore

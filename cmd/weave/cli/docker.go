@@ -11,11 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/api/client"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"

@@ -11,13 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/wait"
 )
 

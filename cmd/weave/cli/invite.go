@@ -4,11 +4,10 @@ import (
 	"os"
 	"strings"
 
-	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/api/client"
-
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
 )
 

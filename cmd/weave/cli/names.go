@@ -12,11 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/spelling"
 )

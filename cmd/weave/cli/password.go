@@ -7,13 +7,12 @@ import (
 	"os"
 	"strings"
 
-	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/textfile"
 )
 

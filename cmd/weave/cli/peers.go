@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"strings"
 
-	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/api/client"
-
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 )

@@ -3,14 +3,13 @@ package cli
 import (
 	"fmt"
 
-	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
-
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/textfile"
 )
 

@@ -3,11 +3,10 @@ package cli
 import (
 	"fmt"
 
-	"weave.example/weave/internal/api/client"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 )
 
 func (inv *invocation) reportVerbs() []*cli.Command {

@@ -6,14 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/wait"
 )
 

@@ -8,11 +8,10 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/top"

@@ -3,13 +3,12 @@ package cli
 import (
 	"encoding/json"
 
-	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
-
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/render"
 )
 
 func (inv *invocation) traceVerb() *cli.Command {

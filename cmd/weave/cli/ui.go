@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/urfave/cli/v2"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-
-	"github.com/urfave/cli/v2"
 )
 
 // openerTimeout is how long ui waits for the program that opens a browser to fail. Some openers run until the browser is closed.

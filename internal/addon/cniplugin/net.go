@@ -9,10 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/api/left"
-
-	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime/cni"
 	"weave.example/weave/runtime/netlink"
 )

@@ -12,12 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/api/left"
-
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netavark"
