@@ -130,7 +130,10 @@ halted() { # name: waits until a host has no processes, and forgets it
 
 power_off() { # name: shuts a host down in order
   kill -RTMIN+4 "$(pid_of "$1")"
-  halted "$1"
+  halted "$1" && return
+  echo "$1 does not shut down:"
+  shell "$1" 'systemctl list-jobs; ps -eo pid,ppid,etimes,stat,cgroup:100,args; journalctl -n 40 --no-pager'
+  return 1
 }
 
 cut_power() { # name: ends a host at once. Its peers get no word of it
