@@ -169,6 +169,8 @@ prepare() { # host
   shell "$1" "$install_new"
   if [ "$engine" = podman ]; then
     shell "$1" 'systemctl disable --quiet --now docker.socket docker containerd'
+    # Podman may restart a container during a shutdown. Its new pasta process misses systemd's signal, and would hold the host for 90 seconds.
+    shell "$1" 'printf "[Scope]\nTimeoutStopSec=5\n" | install -Dm 644 /dev/stdin /etc/systemd/user/libpod-conmon-.scope.d/stop.conf'
     add_anna "$1"
     anna "$1" 'systemctl --user enable --quiet --now podman.socket; systemctl --user enable --quiet podman-restart'
   fi
