@@ -52,7 +52,7 @@ func serves(t *testing.T, socket, route string) bool {
 	if strings.HasPrefix(path, "/status/") {
 		ask = method
 	}
-	transport := &http.Transport{DisableKeepAlives: true, Dial: func(string, string) (net.Conn, error) { return net.Dial("unix", socket) }}
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}
 	req, _ := http.NewRequestWithContext(t.Context(), ask, "http://weave"+path, nil)
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
