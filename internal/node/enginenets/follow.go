@@ -335,6 +335,7 @@ func (n *Nets) remove(ctx context.Context, id string) error {
 // Withdraw removes unused networks from the engine, which would otherwise wait long for the stopped driver. The next daemon recreates them
 // with new IDs. Stopped containers refer to a network's ID, so they count as users.
 func (n *Nets) Withdraw(ctx context.Context) {
+	n.stopping.Store(true)
 	n.mu.Lock()
 	all := maps.Clone(n.known)
 	n.mu.Unlock()

@@ -62,6 +62,8 @@ type Nets struct {
 	cfg  Config
 	poke chan struct{} // triggers a sync
 
+	stopping atomic.Bool // Withdraw was called
+
 	syncing  sync.Mutex                   // serialises changes of the engine's networks
 	creating atomic.Pointer[netip.Prefix] // the subnet of the network that createInEngine is creating
 	shadows  map[string]bool              // names for which shadowed has warned; guarded by syncing

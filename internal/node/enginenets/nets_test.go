@@ -546,6 +546,23 @@ func TestWithdraw(t *testing.T) {
 	}
 }
 
+// The allocator has stopped when the engine removes the unused networks. Asking it would delay the stop by a second for each address.
+func TestWithdrawAsksNoAllocator(t *testing.T) {
+	one, _ := hosts(t)
+	one.sync(t)
+	one.cfg.Subnets.Addresses = stoppedAllocator{}
+	one.Withdraw(t.Context())
+	if err := one.ReleaseAddress(t.Context(), pool{common, common}.String(), common.Addr().Next()); err != nil {
+		t.Error(err)
+	}
+}
+
+type stoppedAllocator struct{ Addresses }
+
+func (stoppedAllocator) Holdings(context.Context) ([]ipam.Holding, error) {
+	return nil, context.DeadlineExceeded
+}
+
 // A network stays removed although a sync still saw it, as happens during `docker network prune`.
 func TestRemovedWhileListed(t *testing.T) {
 	one, _ := hosts(t)

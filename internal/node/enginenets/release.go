@@ -84,6 +84,9 @@ func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) erro
 	if err != nil || a == p.subnet.Addr() { // the placeholder for the gateway, which was never allocated
 		return err
 	}
+	if n.stopping.Load() { // the allocator has stopped and would keep the engine waiting; the next daemon frees the address
+		return nil
+	}
 	address := netip.PrefixFrom(a, p.subnet.Bits())
 	if n.cfg.Subnets.accept(address) {
 		n.cfg.Subnets.Unpin(address)
