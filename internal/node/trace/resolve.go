@@ -27,7 +27,7 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f 
 		}
 		f.Naming, destinations = diagnosis.Literal, t.holders(ctx, s, a)
 	} else {
-		f.Naming, destinations = t.named(ctx, s, to)
+		f.Naming, destinations = t.named(ctx, s, to, sources)
 	}
 	if len(destinations) == 0 && len(s.FindHosts(to)) > 0 {
 		return f, api.Invalid(fmt.Sprintf("the host %q has reported no address in the network; 'weave expose' gives it one", to))
@@ -71,7 +71,7 @@ func (t *Tracer) sources(ctx context.Context, s api.Survey, text string) ([]diag
 	if len(s.FindContainers(text)) > 0 {
 		return nil, err
 	}
-	_, found := t.named(ctx, s, text)
+	_, found := t.named(ctx, s, text, nil)
 	if a, err := netip.ParseAddr(text); err == nil {
 		found = t.holders(ctx, s, a)
 	}
@@ -106,7 +106,7 @@ func endsOf(p api.Placed, text string) (ends []diagnosis.End) {
 }
 
 // named returns the ends that a name stands for. The name server comes first, since that is what programs ask.
-func (t *Tracer) named(ctx context.Context, s api.Survey, name string) (_ diagnosis.Naming, ends []diagnosis.End) {
+func (t *Tracer) named(ctx context.Context, s api.Survey, name string, sources []diagnosis.End) (_ diagnosis.Naming, ends []diagnosis.End) {
 	for _, r := range t.host.Lookup(name) {
 		ends = append(ends, t.holders(ctx, s, r.Addr)...)
 	}
@@ -127,10 +127,19 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string) (_ diagno
 		return diagnosis.Unregistered, ends
 	}
 	// The policy also knows the containers of hosts that the survey lacks, and pods by NAMESPACE/NAME.
-	if v, err := t.host.TestPolicy(ctx, api.Flow{From: name, To: name}); err == nil {
-		if a, err := netip.ParseAddr(v.To.Address); err == nil {
-			return diagnosis.Unregistered, t.holders(ctx, s, a)
+	// It answers with the address that is closest to the other end.
+	others, seen := []string{name}, map[netip.Addr]bool{}
+	for _, e := range sources {
+		others = append(others, e.Address.Addr().String())
+	}
+	for _, other := range others {
+		v, _ := t.host.TestPolicy(ctx, api.Flow{From: other, To: name})
+		if a, err := netip.ParseAddr(v.To.Address); err == nil && !seen[a] {
+			seen[a], ends = true, append(ends, t.holders(ctx, s, a)...)
 		}
+	}
+	if ends != nil {
+		return diagnosis.Unregistered, ends
 	}
 	return diagnosis.Unresolved, nil
 }
@@ -187,6 +196,14 @@ func closest(sources, destinations []diagnosis.End) (from, to diagnosis.End) {
 	var best []bool
 	for _, s := range sources {
 		for _, d := range destinations {
+			if d.Network == "" { // no host has said where d is, so it is taken to be in the smallest subnet that has its address
+				if nearer(sources, s, d) {
+					continue
+				}
+				if s.Address.Contains(d.Address.Addr()) {
+					d.Segment = s.Segment
+				}
+			}
 			a, b := s.Address.Addr(), d.Address.Addr()
 			faults := []bool{s.ID == d.ID && s.Peer == d.Peer, a.BitLen() != b.BitLen(), s.Segment != d.Segment, !s.Address.Contains(b), !a.Is4()}
 			if best == nil || fewer(faults, best) {
@@ -198,6 +215,14 @@ func closest(sources, destinations []diagnosis.End) (from, to diagnosis.End) {
 		from.Address = netip.Prefix{}
 	}
 	return from, to
+}
+
+// nearer reports whether another source has d in its subnet, and s has it only in a larger one or not at all.
+func nearer(sources []diagnosis.End, s, d diagnosis.End) bool {
+	a := d.Address.Addr()
+	return slices.ContainsFunc(sources, func(o diagnosis.End) bool {
+		return o.Address.Contains(a) && (!s.Address.Contains(a) || o.Address.Bits() > s.Address.Bits())
+	})
 }
 
 // fewer reports whether b has the first fault in which a and b differ.
