@@ -47,7 +47,10 @@ var alertCases = map[string][]struct{ series, bad, harmless string }{
 	"WeavePacketLoss":               {{`weave_path_loss_ratio{path="worst"}`, "0.1x20", "0.01x15 0.5 0.01x3"}},
 	"WeaveAddressesUnreachable":     {{`weave_ipam_unreachable_percentage`, "75x70", "33x70"}},
 	"WeaveAddressRangeDisagreement": {{`weave_ipam_disagreements`, "1x20", "0x20"}},
-	"WeaveEngineDown":               {{`weave_engine_up{engine="docker"}`, "0x20", "1x12 0x7 1"}},
+	"WeaveEngineDown": {
+		{`weave_engine_up{engine="podman"}`, "0x20", "0x20"},
+		{`weave_problems{kind="engine"}`, "1x20", "0x12 1x7 0"},
+	},
 	"WeaveRestarts": {
 		{`process_start_time_seconds`, "0+60x20", "0x10 600x9"},
 		{`weave_build_info`, "1x20", "1x20"},

@@ -109,7 +109,7 @@ groups:
           remedy: "Run 'weave ipam check' there, and then 'weave ipam check --repair'."
 
       - alert: WeaveEngineDown
-        expr: weave_engine_up == 0
+        expr: weave_engine_up == 0 unless on (instance) weave_problems{kind="engine"} == 0 # Podman's service is optional
         for: 10m
         labels: {severity: warning}
         annotations:

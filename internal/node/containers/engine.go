@@ -68,6 +68,7 @@ type engineState struct {
 	connected bool
 	version   string
 	reason    string // why it is not connected
+	optional  bool   // its service was never started, and containers join without it
 }
 
 // run passes the engine's events to es until ctx ends.
@@ -149,7 +150,7 @@ func (e *engine) disconnected(err error) {
 	}
 	was := e.state.Load()
 	if e.NoService != nil && was.version == "" && e.absent() { // the usual way to run such an engine
-		e.state.Store(&engineState{reason: "its service is not started; only 'weave attach NAME' needs it"})
+		e.state.Store(&engineState{optional: true, reason: "its service is not started; only 'weave attach NAME' needs it"})
 		return
 	}
 	if was.connected || (!e.quiet && was.reason != err.Error()) {
@@ -232,7 +233,7 @@ func (cs *Containers) Report() *api.Runtime {
 	var out api.Runtime
 	for _, e := range cs.engines {
 		if s := e.state.Load(); !e.hidden(s) {
-			out.Engines = append(out.Engines, api.Engine{Name: e.Name, Endpoint: e.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason})
+			out.Engines = append(out.Engines, api.Engine{Name: e.Name, Endpoint: e.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason, Optional: s.optional})
 		}
 	}
 	if len(out.Engines) == 0 {

@@ -2,12 +2,15 @@ package containers
 
 import (
 	"context"
+	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/store"
@@ -73,4 +76,19 @@ func TestHealthFollowsTheEngine(t *testing.T) {
 		signal(15, before)
 		is(0, "a signal to its earlier process", runtime.Starting)
 	})
+}
+
+// Podman's containers join without its service, so that is a problem only if it has answered before.
+func TestOptionalServiceIsNoProblem(t *testing.T) {
+	kind := config.Engine{Name: config.EnginePodman, NoService: func(string, string, bool) string { return "" }}
+	e := newEngine(kind, "unix://"+filepath.Join(t.TempDir(), "socket"), nil, config.Config{}, slog.New(slog.DiscardHandler))
+	es := &Engines{cs: &Containers{engines: []*engine{e}}}
+	for version, want := range map[string]int{"": 0, "5.8.0": 1} {
+		e.state.Store(&engineState{version: version})
+		e.disconnected(os.ErrNotExist)
+		var d api.Description
+		if es.Describe(t.Context(), &d); len(d.Problems) != want {
+			t.Errorf("last version %q: got %v, want %d problems", version, d.Problems, want)
+		}
+	}
 }

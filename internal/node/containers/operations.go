@@ -34,7 +34,7 @@ func (es *Engines) Describe(_ context.Context, d *api.Description) {
 		return
 	}
 	for _, e := range d.Runtime.Engines {
-		if !e.Connected {
+		if !e.Connected && !e.Optional {
 			d.AddProblems(api.ProblemEngine, fmt.Sprintf("%s is not reachable at %s: %s", e.Name, e.Endpoint, e.Reason))
 		}
 	}
