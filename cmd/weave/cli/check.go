@@ -110,7 +110,7 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 		if err != nil {
 			return asked, err
 		}
-		h := check.Host{Name: name, Host: host, Port: asked.Port, Path: pathTo(report, host)}
+		h := check.Host{Name: name, Host: host, Port: asked.Port, Path: pathTo(report, host, port)}
 		if port != "" {
 			h.Port, _ = strconv.Atoi(port) // ParseTarget has checked it
 		}
@@ -122,7 +122,7 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 	return asked, nil
 }
 
-// peersOf returns the daemon's targets, and the discovered hosts that refuse its password.
+// peersOf returns the daemon's targets, and the discovered hosts that it cannot reach or that refuse its password.
 func peersOf(report api.Report) []string {
 	names := slices.Clone(report.Router.Targets)
 	for _, conn := range report.Router.Connections {
@@ -131,7 +131,7 @@ func peersOf(report api.Report) []string {
 			h, p, _ := api.ParseTarget(name)
 			return h == host && cmp.Or(p, strconv.Itoa(report.Router.Port)) == port
 		})
-		if !named && conn.Refusal != "" {
+		if !named && (conn.Refusal != "" || conn.Error != "" && !conn.Needless && !conn.Standby) {
 			names = append(names, conn.Address)
 		}
 	}
@@ -149,14 +149,17 @@ func failedAttempt(report api.Report, host string, port int) api.Connection {
 	return api.Connection{}
 }
 
-// pathTo describes the path of frames to a host, or returns "" if the daemon is not connected to it.
-func pathTo(report api.Report, host string) string {
+// pathTo describes the path of frames to a host, or returns "" if the daemon is not connected to it. port may be "".
+func pathTo(report api.Report, host, port string) string {
 	for _, conn := range report.Router.Connections {
 		at, _, _ := api.ParseTarget(conn.Address)
 		if conn.State != api.StateEstablished || conn.Path == nil || at != host && conn.Path.NickName != host && conn.Path.Name != host {
 			continue
 		}
 		p := conn.Path
+		if port != "" && !strings.HasSuffix(conn.Address, ":"+port) && !strings.HasSuffix(p.Address, ":"+port) {
+			continue // another daemon, or none, has that port
+		}
 		text := fmt.Sprintf("frames go %s, %d bytes whole, %.3g ms there and back", map[string]string{"direct": "by UDP", "tcp": "by TCP"}[p.Kind], p.MTU, p.RTT)
 		if p.Kind == "relayed" {
 			text = "frames go by way of " + p.Via
