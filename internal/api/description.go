@@ -111,10 +111,22 @@ func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
 			list = append(list, Problem{ProblemLink, "link to " + l.Label() + ": " + l.Problem})
 		}
 	}
+	all, down := map[string]int{}, map[string]int{} // addresses, by target
+	var targets []string
 	for _, t := range services {
-		if t.State == "down" {
-			list = append(list, Problem{ProblemService, fmt.Sprintf("service %s/%s: the target %s is down", t.At, t.Proto, t.Target)})
+		target := fmt.Sprintf("service %s/%s: the target %s", t.At, t.Proto, t.Target)
+		if all[target]++; t.State == "down" {
+			if down[target]++; down[target] == 1 {
+				targets = append(targets, target)
+			}
 		}
+	}
+	for _, target := range targets {
+		text := target + " is down"
+		if down[target] < all[target] {
+			text += fmt.Sprintf(" at %d of its %d addresses; see 'weave service list'", down[target], all[target])
+		}
+		list = append(list, Problem{ProblemService, text})
 	}
 	return list
 }

@@ -175,7 +175,7 @@ func (s Survey) FindContainer(text string) (Placed, error) {
 		return found[0], nil
 	}
 	if len(found) > 1 {
-		return Placed{}, Invalid(fmt.Sprintf("%q names %d containers; choose one of them, or give an address: %s", text, len(found), some(Texts(found))))
+		return Placed{}, Invalid(fmt.Sprintf("%q names %d containers; choose one of them, or give an address: %s", text, len(found), Some(Texts(found))))
 	}
 	if _, host, found := CutHost(text); found && s.FindHosts(host) == nil {
 		return Placed{}, Invalid(fmt.Sprintf("no container is called %q, and no host %q; 'weave ps --all-hosts' lists them", text, host))
@@ -187,13 +187,13 @@ func (s Survey) FindContainer(text string) (Placed, error) {
 		}
 	}
 	if silent != nil {
-		return Placed{}, Invalid(fmt.Sprintf("no container is called %q on the hosts that answer: %s", text, some(silent)))
+		return Placed{}, Invalid(fmt.Sprintf("no container is called %q on the hosts that answer: %s", text, Some(silent)))
 	}
 	return Placed{}, Invalid(fmt.Sprintf("no container is called %q; 'weave ps --all-hosts' lists them", text))
 }
 
-// some joins the first few of a list.
-func some(list []string) string {
+// Some joins the first few of a list.
+func Some(list []string) string {
 	const most = 5
 	if len(list) > most {
 		list = append(list[:most:most], fmt.Sprintf("and %d more", len(list)-most))

@@ -3,6 +3,7 @@ package api
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -61,5 +62,19 @@ func TestLinkTrouble(t *testing.T) {
 		if l.Peer = "p"; l.Trouble() != want {
 			t.Errorf("%+v: got %q, want %q", l, l.Trouble(), want)
 		}
+	}
+}
+
+func TestOneProblemForEachTarget(t *testing.T) {
+	var d Description
+	for _, row := range [][2]string{{"db:80", "down"}, {"db:80", "down"}, {"web:80", "up"}, {"web:80", "down"}, {"api:80", "up"}} {
+		d.Services = append(d.Services, ServiceTarget{At: "80", Proto: "tcp", Target: row[0], State: row[1]})
+	}
+	want := []string{
+		"service 80/tcp: the target db:80 is down",
+		"service 80/tcp: the target web:80 is down at 1 of its 2 addresses; see 'weave service list'",
+	}
+	if got := Texts(d.AllProblems()); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -70,9 +70,12 @@ const MaxInvitation = 30 * 24 * time.Hour
 
 func (t InvitationTime) String() string { return time.Duration(t).String() }
 
-// Set parses a time in the syntax of time.ParseDuration.
+// Set parses a time in the syntax of time.ParseDuration or ParseLifetime.
 func (t *InvitationTime) Set(text string) error {
 	d, err := time.ParseDuration(text)
+	if long, invalid := ParseLifetime(text); invalid == nil && long > 0 {
+		d, err = time.Duration(long), nil
+	}
 	if err != nil || d < time.Second || d > MaxInvitation {
 		return Invalid(fmt.Sprintf("invalid time %q, should be 1s to %gh, such as 30m", text, MaxInvitation.Hours()))
 	}

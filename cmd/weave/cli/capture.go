@@ -41,6 +41,7 @@ func (inv *invocation) captureVerb() *cli.Command {
 			&cli.DurationFlag{Name: "allow", Usage: "only let other hosts capture here for this `time`; 0 forbids it", DefaultText: "as launched"},
 		},
 		Description: "Example: weave capture web tcp port 80 | wireshark -k -i -\n" +
+			"web:80 is the same as web port 80.\n" +
 			"<filter> is tcpdump's: [src|dst] host, net, port, portrange; ether host; ip, ip6, arp, tcp, udp, icmp, icmp6;\n" +
 			"broadcast, multicast, less, greater; tcp[tcpflags] & tcp-syn != 0; and, or, not. 'host web' takes a container's name.\n" +
 			"Another host must allow captures, with --allow or 'weave launch --allow-capture'.",
@@ -52,9 +53,8 @@ func (inv *invocation) capture(c *cli.Context) error {
 	if c.IsSet("allow") {
 		return inv.allowCaptures(c)
 	}
-	req := api.CaptureRequest{
-		Target: c.Args().First(), Filter: strings.Join(c.Args().Tail(), " "), Snaplen: c.Int("s"), Duration: c.Duration("for"), BothEnds: c.Bool("both-ends"),
-	}
+	req := api.CaptureRequest{Snaplen: c.Int("s"), Duration: c.Duration("for"), BothEnds: c.Bool("both-ends")}
+	req.Target, req.Filter = targetAndFilter(c.Args().First(), c.Args().Tail())
 	if req.Snaplen == 0 { // as in tcpdump
 		req.Snaplen = api.MaxSnaplen
 	}
@@ -77,6 +77,23 @@ func (inv *invocation) capture(c *cli.Context) error {
 	}
 	file := &captureFile{request: req, asked: time.Now(), maxPackets: uint64(c.Int("c")), maxSize: size, path: path, out: inv.Stdout, say: inv.Say}
 	return inv.record(c.Context, file)
+}
+
+// targetAndFilter turns a port that follows the target, as in db:6379 or db 53/udp, into a part of the filter.
+func targetAndFilter(first string, rest []string) (target, filter string) {
+	target, port, found := api.CutPort(first)
+	if !found && len(rest) > 0 && isPort(rest[0]) {
+		port, rest = rest[0], rest[1:]
+	}
+	filter = strings.Join(rest, " ")
+	if port == "" {
+		return target, filter
+	}
+	number, proto, _ := api.SplitPort(port)
+	if port = strings.TrimSpace(proto + " port " + number); filter == "" {
+		return target, port
+	}
+	return target, port + " and (" + filter + ")"
 }
 
 func (inv *invocation) allowCaptures(c *cli.Context) error {

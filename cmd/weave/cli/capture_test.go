@@ -49,3 +49,19 @@ func TestCaptureFileIsComplete(t *testing.T) {
 		}
 	}
 }
+
+func TestTargetAndFilter(t *testing.T) {
+	for args, want := range map[string]string{
+		"db tcp port 80":       "db|tcp port 80",
+		"db:6379":              "db|port 6379",
+		"db@host2 53/udp":      "db@host2|udp port 53",
+		"db:tcp/80 ip or ip6":  "db|tcp port 80 and (ip or ip6)",
+		"fd00::1":              "fd00::1|",
+		"02:00:00:00:00:01 ip": "02:00:00:00:00:01|ip",
+	} {
+		words := strings.Fields(args)
+		if target, filter := targetAndFilter(words[0], words[1:]); target+"|"+filter != want {
+			t.Errorf("%s: got %s|%s, want %s", args, target, filter, want)
+		}
+	}
+}

@@ -25,7 +25,7 @@ func (inv *invocation) inviteVerb() *cli.Command {
 }
 
 // stepBackNote is printed when invite generates the network's password. A release without invitations needs a password that the user knows.
-const stepBackNote = "Nobody knows this password. Before a host goes back to a release without 'weave invite', add one of your own\n" +
+const stepBackNote = "weave never shows this password. If you downgrade a host to a release without 'weave invite', first add one of your own\n" +
 	"('weave password add --file FILE'), and launch that release with it."
 
 // invite prints the command with which another host joins. Nothing else goes to standard output, so that users can pass it on unchanged.

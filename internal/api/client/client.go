@@ -195,6 +195,10 @@ func explain(err error) error {
 	switch {
 	case errors.Is(err, syscall.ENOENT), errors.Is(err, syscall.ECONNREFUSED):
 		return ErrNotRunning
+	case errors.Is(err, syscall.ECONNRESET):
+		return fmt.Errorf("the daemon ended before it answered; try again, and see 'weave log' (%w)", syscall.ECONNRESET)
+	case errors.Is(err, io.EOF):
+		return fmt.Errorf("the daemon ended before it answered; try again, and see 'weave log' (%w)", io.EOF)
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("weave serves only the user who launched it, and root (%w)", os.ErrPermission)
 	}

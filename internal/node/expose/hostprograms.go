@@ -159,7 +159,8 @@ func (e *Exposure) reachableAddrs(ctx context.Context, addrs []netip.Addr) ([]ne
 	exposed := e.Exposed()
 	all := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return !e.reachable(exposed, a) })
 	if len(all) == 0 {
-		return nil, api.Invalid(fmt.Sprintf("%s is in no subnet that this host is in: 'weave expose net:SUBNET' first, or 'weave expose ADDRESS/LENGTH' with a free address of its subnet", addrs[0]))
+		return nil, api.Invalid(fmt.Sprintf("%s is in no subnet that this host is in: 'weave expose net:SUBNET' first, or 'weave expose ADDRESS/LENGTH' with a free address of its subnet. %s",
+			addrs[0], separateHint))
 	}
 	return all, nil
 }

@@ -292,9 +292,9 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 		to, err := netip.ParseAddrPort(t.Address)
 		switch {
 		case err != nil:
-			warnings = append(warnings, fmt.Sprintf("target %s has no address now", t.Target))
+			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name", t.Target))
 		case t.Kind == kindExport && !s.host.reachable(exposed, to.Addr()):
-			return nil, api.Invalid(fmt.Sprintf("target %s is in no subnet that this host is in: 'weave expose net:SUBNET' first", t.Target))
+			return nil, api.Invalid(fmt.Sprintf("target %s is in no subnet that this host is in: 'weave expose net:SUBNET' first. %s", t.Target, separateHint))
 		case t.State == stateDown && !answers(t.Target) && t.Target != silent:
 			silent = t.Target
 			warnings = append(warnings, fmt.Sprintf("target %s does not answer at %s now", t.Target, t.Address))
@@ -391,3 +391,6 @@ func (s *Services) nameConflicts(name string) []string {
 	return []string{fmt.Sprintf("%s is the name of %s too, and containers find either: 'weave service remove %[1]s', and import it under another name, if that is not intended",
 		name, strings.Join(slices.Compact(v4), ", "))}
 }
+
+// separateHint follows the advice to expose the host, which does not help for such a container.
+const separateHint = "A container of a separate network must also join the network weave"

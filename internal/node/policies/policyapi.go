@@ -98,7 +98,7 @@ func (l *Loop) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, e
 	return r.verdict, err
 }
 
-// AddressesOf returns the addresses in the default network of a container on any host, such as web@host2. It asks no other host.
+// AddressesOf returns the addresses in the default network of the containers that a name stands for, such as web@host2. It asks no other host.
 func (l *Loop) AddressesOf(ctx context.Context, container string) ([]netip.Addr, error) {
 	r, err := l.ask(ctx, addressQuestion{container})
 	return r.addrs, err

@@ -35,8 +35,27 @@ func (l *Loop) ends(k endKey) []end {
 	return out
 }
 
-// find resolves an address, a name or an ID to ends. Each may be followed by @HOST.
+// find resolves an address, a name or an ID to the ends of one endpoint, or of one address.
 func (l *Loop) find(text string) ([]end, error) {
+	found := l.matches(text)
+	switch len(found) {
+	case 0:
+		return nil, api.Invalid(fmt.Sprintf("there is no container %q on this network: give its name or an address", text))
+	case 1:
+		return found[0], nil
+	}
+	var addresses []string
+	for _, ends := range found {
+		if len(ends) > 0 {
+			addresses = append(addresses, ends[0].addr.String())
+		}
+	}
+	slices.Sort(addresses)
+	return nil, api.Invalid(fmt.Sprintf("%d containers are called %q; give a container's own name, or an address: %s", len(found), text, api.Some(addresses)))
+}
+
+// matches returns the ends of each endpoint that an address, a name or an ID stands for. Each may be followed by @HOST.
+func (l *Loop) matches(text string) (found [][]end) {
 	name, keys := text, slices.Collect(maps.Keys(l.known))
 	literal := func(k endKey) bool { return slices.Contains(l.known[k].Names, text) } // a namespace may have @ in its name
 	if short, host, found := api.CutHost(text); found && !slices.ContainsFunc(keys, literal) {
@@ -48,29 +67,26 @@ func (l *Loop) find(text string) ([]end, error) {
 	if a, err := netip.ParseAddr(name); err == nil {
 		ends := l.findAddress(a.Unmap().WithZone(""))
 		if ends = slices.DeleteFunc(ends, func(e end) bool { return name != text && !slices.Contains(keys, e.holder) }); len(ends) > 0 {
-			return ends, nil
+			return [][]end{ends}
 		}
 	}
-	found, _ := api.Choose(name, api.MinIDPrefix, keys, func(k endKey) api.Candidate {
+	chosen, _ := api.Choose(name, api.MinIDPrefix, keys, func(k endKey) api.Candidate {
 		return api.Candidate{ID: k.id, Names: l.known[k].Names}
 	})
-	switch len(found) {
-	case 0:
-		return nil, api.Invalid(fmt.Sprintf("there is no container %q on this network: give its name or an address", text))
-	case 1:
-		return l.ends(found[0]), nil
+	for _, k := range chosen {
+		found = append(found, l.ends(k))
 	}
-	return nil, api.Invalid(fmt.Sprintf("%d containers are called %q: give an address, or NAME@HOST", len(found), text))
+	return found
 }
 
-// defaultAddresses returns the addresses in the default network of the endpoint that find resolves text to, if any.
+// defaultAddresses returns the addresses in the default network of all endpoints that text stands for.
 func (l *Loop) defaultAddresses(text string) (addrs []netip.Addr) {
-	ends, _ := l.find(text)
-	for _, e := range ends {
+	for _, e := range slices.Concat(l.matches(text)...) {
 		if e.link == nil || e.link.Segment == 0 {
 			addrs = append(addrs, e.addr)
 		}
 	}
+	slices.SortFunc(addrs, netip.Addr.Compare)
 	return addrs
 }
 

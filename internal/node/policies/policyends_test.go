@@ -67,14 +67,19 @@ func TestAddressesAtHost(t *testing.T) {
 		{one, "a"}: named("web", "10.32.0.1", 0),
 		{two, "b"}: named("web", "10.32.0.2", 0),
 		{two, "c"}: named("apart", "10.32.0.1", 1),
+		{two, "e"}: named("db", "10.32.0.5", 0),
+		{two, "f"}: named("db", "10.32.0.6", 0),
 		{two, "d"}: named("odd@one", "10.32.0.4", 0),
 	}}
 	for text, want := range map[string]string{
 		"web@one": "10.32.0.1", "web@two": "10.32.0.2", "web@" + two.String(): "10.32.0.2", "10.32.0.2@two": "10.32.0.2", "odd@one": "10.32.0.4",
-		"web": "", "web@three": "", "10.32.0.2@one": "", "apart@two": "",
+		"web": "10.32.0.1 10.32.0.2", "db@two": "10.32.0.5 10.32.0.6", "web@three": "", "10.32.0.2@one": "", "apart@two": "",
 	} {
 		if got := fmt.Sprint(l.defaultAddresses(text)); got != "["+want+"]" {
 			t.Errorf("%s has %s, want [%s]", text, got, want)
 		}
+	}
+	if _, err := l.find("db@two"); err == nil || !strings.HasSuffix(err.Error(), ": 10.32.0.5, 10.32.0.6") {
+		t.Errorf("two replicas: got %v, want an error with their addresses", err)
 	}
 }
