@@ -41,7 +41,7 @@ func (p Placed) DefaultAddresses() []netip.Addr {
 // FindHosts returns the hosts with a name or nickname.
 func (s Survey) FindHosts(text string) (found []*Host) {
 	for i, h := range s.Hosts {
-		if IsHost(text, h.Name, h.NickName) {
+		if isHost(text, h.Name, h.NickName) {
 			found = append(found, &s.Hosts[i])
 		}
 	}
@@ -104,14 +104,9 @@ func Choose[T any](text string, minPrefix int, items []T, describe func(T) Candi
 // FindContainers returns the containers that a user's text means, optionally followed by @HOST. The text is an address, which selects its
 // interface only, or what Choose accepts. A registered name may lack its domain.
 func (s Survey) FindContainers(text string) []Placed {
-	hosts := make([]*Host, len(s.Hosts))
-	for i := range s.Hosts {
-		hosts[i] = &s.Hosts[i]
-	}
-	if name, host, found := CutHost(text); found {
-		if named := s.FindHosts(host); named != nil {
-			text, hosts = name, named
-		}
+	text, hosts := s.atHost(text)
+	if hosts == nil {
+		hosts = s.allHosts()
 	}
 	if addr, err := netip.ParseAddr(text); err == nil {
 		has := func(_ *Host, c Interface) bool {
@@ -177,7 +172,8 @@ func (s Survey) FindContainer(text string) (Placed, error) {
 	if len(found) > 1 {
 		return Placed{}, Invalid(fmt.Sprintf("%q names %d containers; choose one of them, or give an address: %s", text, len(found), Some(Texts(found))))
 	}
-	if _, host, found := CutHost(text); found && s.FindHosts(host) == nil {
+	_, named := s.atHost(text)
+	if _, host, found := CutHost(text); found && named == nil {
 		return Placed{}, Invalid(fmt.Sprintf("no container is called %q, and no host %q; 'weave ps --all-hosts' lists them", text, host))
 	}
 	var silent []string
@@ -199,4 +195,16 @@ func Some(list []string) string {
 		list = append(list[:most:most], fmt.Sprintf("and %d more", len(list)-most))
 	}
 	return strings.Join(list, ", ")
+}
+
+func (s Survey) atHost(text string) (name string, hosts []*Host) {
+	return AtHost(text, s.allHosts(), func(h *Host) (string, string) { return h.Name, h.NickName })
+}
+
+func (s Survey) allHosts() []*Host {
+	hosts := make([]*Host, len(s.Hosts))
+	for i := range s.Hosts {
+		hosts[i] = &s.Hosts[i]
+	}
+	return hosts
 }

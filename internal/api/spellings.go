@@ -55,13 +55,38 @@ func ProtocolLast(text string) string {
 	return text
 }
 
-// CutHost splits NAME@HOST. If text has no host, it returns text, "" and false.
+// CutHost splits NAME@HOST at the first @. If text has no host, it returns text, "" and false. Code that knows the hosts uses AtHost.
 func CutHost(text string) (name, host string, found bool) {
-	at := strings.LastIndexByte(text, '@')
-	if at <= 0 || at == len(text)-1 {
+	if name, host, _ = strings.Cut(text, "@"); name == "" || host == "" {
 		return text, "", false
 	}
-	return text[:at], text[at+1:], true
+	return name, host, true
+}
+
+// AtHost splits NAME@HOST, and returns the items that are on HOST. If there are none, it returns text and nil. Both halves may contain @,
+// as the nickname USER@MACHINE:PORT does. HOST may be that MACHINE alone, unless a host has this very name.
+func AtHost[T any](text string, items []T, hostOf func(T) (name, nickname string)) (name string, there []T) {
+	onMachine := func(text, _, nickname string) bool {
+		_, machine, found := CutHost(nickname)
+		machine, _, _ = strings.Cut(machine, ":")
+		return found && machine == text
+	}
+	for _, is := range []func(text, name, nickname string) bool{isHost, onMachine} {
+		for at := 1; at < len(text)-1; at++ {
+			if text[at] != '@' {
+				continue
+			}
+			for _, item := range items {
+				if name, nickname := hostOf(item); is(text[at+1:], name, nickname) {
+					there = append(there, item)
+				}
+			}
+			if there != nil {
+				return text[:at], there
+			}
+		}
+	}
+	return text, nil
 }
 
 // CutPort splits CONTAINER:PORT, where SplitPort accepts PORT. An IPv6 address needs brackets, which are removed. A peer's name needs none,
@@ -96,8 +121,8 @@ func unbracket(text string) (inner string, ok bool) {
 	return text[1 : len(text)-1], true
 }
 
-// IsHost reports whether the HOST of NAME@HOST means the peer with a name and a nickname.
-func IsHost(text, name, nickname string) bool {
+// isHost reports whether the HOST of NAME@HOST means the peer with a name and a nickname.
+func isHost(text, name, nickname string) bool {
 	return strings.EqualFold(name, text) || nickname == text
 }
 

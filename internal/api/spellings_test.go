@@ -71,9 +71,22 @@ func FuzzCutPort(f *testing.F) {
 }
 
 func TestCutHost(t *testing.T) {
-	for text, want := range map[string][2]string{"web@two": {"web", "two"}, "a@b@two": {"a@b", "two"}, "web": {"web"}, "@two": {"@two"}, "web@": {"web@"}} {
+	for text, want := range map[string][2]string{"web@two": {"web", "two"}, "a@b@two": {"a", "b@two"}, "web": {"web"}, "@two": {"@two"}, "web@": {"web@"}} {
 		if name, host, found := CutHost(text); [2]string{name, host} != want || found != (want[1] != "") {
 			t.Errorf("%s: got %q, %q, %t, want %q", text, name, host, found, want)
+		}
+	}
+}
+
+func TestAtHost(t *testing.T) {
+	nicknames := []string{"one", "anna@one:6793", "bob@two"}
+	for text, want := range map[string]string{
+		"web@one": "web [one]", "a@b@one": "a@b [one]", "web@anna@one:6793": "web [anna@one:6793]", "web@bob@two": "web [bob@two]",
+		"web@two": "web [bob@two]", "web@three": "web@three []", "web": "web []", "@one": "@one []",
+	} {
+		name, there := AtHost(text, nicknames, func(nickname string) (string, string) { return "", nickname })
+		if got := fmt.Sprint(name, " ", there); got != want {
+			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}
 }

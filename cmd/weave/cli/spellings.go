@@ -56,7 +56,7 @@ func protocolsLast(c *cli.Context, name string) (values []string) {
 // localTarget removes @HOST from the target of a command that acts only on this host. It fails if HOST is another host. A namespace may
 // have @ in its name, so a target stays as it is if it names one, or if no host is called HOST.
 func (inv *invocation) localTarget(c *cli.Context, target string) (string, error) {
-	name, host, found := api.CutHost(target)
+	_, host, found := api.CutHost(target)
 	if !found || strings.Contains(target, "/") {
 		return target, nil
 	}
@@ -67,13 +67,13 @@ func (inv *invocation) localTarget(c *cli.Context, target string) (string, error
 	if !running { // the command's own request says why
 		return target, nil
 	}
-	if api.IsHost(host, report.Router.Name, report.Router.NickName) {
+	self := api.Peer{Name: report.Router.Name, NickName: report.Router.NickName}
+	name, there := api.AtHost(target, append(report.Router.Peers, self), func(p api.Peer) (string, string) { return p.Name, p.NickName })
+	if slices.ContainsFunc(there, func(p api.Peer) bool { return p.Name == self.Name }) {
 		return name, nil
 	}
-	for _, p := range report.Router.Peers {
-		if !api.IsHost(host, p.Name, p.NickName) {
-			continue
-		}
+	if there != nil {
+		host = target[len(name)+1:]
 		remedy := "Run the command on " + host + "."
 		if findFlag(c.Command.Flags, "all-hosts") != nil {
 			remedy = "Add --all-hosts, or run the command on " + host + "."

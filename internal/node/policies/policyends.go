@@ -58,11 +58,9 @@ func (l *Loop) find(text string) ([]end, error) {
 func (l *Loop) matches(text string) (found [][]end) {
 	name, keys := text, slices.Collect(maps.Keys(l.known))
 	literal := func(k endKey) bool { return slices.Contains(l.known[k].Names, text) } // a namespace may have @ in its name
-	if short, host, found := api.CutHost(text); found && !slices.ContainsFunc(keys, literal) {
-		elsewhere := func(k endKey) bool { return !api.IsHost(host, k.origin.String(), l.nicknames[k.origin]) }
-		if there := slices.DeleteFunc(slices.Clone(keys), elsewhere); len(there) > 0 {
-			name, keys = short, there
-		}
+	short, there := api.AtHost(text, keys, func(k endKey) (string, string) { return k.origin.String(), l.nicknames[k.origin] })
+	if there != nil && !slices.ContainsFunc(keys, literal) {
+		name, keys = short, there
 	}
 	if a, err := netip.ParseAddr(name); err == nil {
 		ends := l.findAddress(a.Unmap().WithZone(""))
