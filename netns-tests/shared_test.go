@@ -172,10 +172,10 @@ func TestSharedMachines(t *testing.T) {
 	}
 	quiet(bob[2].weave("launch", h[0].IP+":6783"))
 	bob[2].hasPeers(t, "host1", "host2", "bob@host3")
-	quiet(bob[2].weave("reset"))
-	quiet(bob[2].weave("launch"))
+	// Alice's hosts now dial Bob's address on host3, so the next step takes a daemon that they do not know.
+	quiet(bob[0].weave("launch"))
 	eventually(t, settle, func() error { // on a busy machine the answer may come after the command has ended
-		if r := bob[2].weave("connect", h[1].IP); r.RC != 0 || !strings.Contains(r.Stderr, h[1].IP+":6783 belongs to user alice") {
+		if r := bob[0].weave("connect", h[1].IP); r.RC != 0 || !strings.Contains(r.Stderr, h[1].IP+":6783 belongs to user alice") {
 			return fmt.Errorf("%v", r)
 		}
 		return nil
