@@ -32,7 +32,8 @@ type Opener interface {
 // segment is an open segment.
 type segment struct {
 	Segment
-	used    time.Time // when it was last seen with a port
+	holds   int       // see Hold
+	used    time.Time // when it was last seen with a port or a hold
 	stop    context.CancelFunc
 	stopped chan struct{}
 }
@@ -61,6 +62,23 @@ func (ps *Ports) openSegment(number uint16) (Wiring, error) {
 	ps.segments[number] = s
 	ps.serve(s, number)
 	return opened, nil
+}
+
+// Hold opens a segment other than 0 for a member that is no container, and keeps it open until release is called once. With root, the
+// segment has the methods of its *netlink.Host.
+func (ps *Ports) Hold(number uint16) (_ Segment, release func(), err error) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if _, err := ps.openSegment(number); err != nil {
+		return nil, nil, err
+	}
+	s := ps.segments[number]
+	s.holds++
+	return s.Segment, func() {
+		ps.mu.Lock()
+		defer ps.mu.Unlock()
+		s.holds--
+	}, nil
 }
 
 // dropOthers removes the segments of an earlier daemon that have no port.
@@ -115,10 +133,10 @@ func (ps *Ports) Run(ctx context.Context) error {
 	return nil
 }
 
-// removeIdle removes the segments that have had no port for the time linger.
+// removeIdle removes the segments that have had no port and no hold for the time linger.
 func (ps *Ports) removeIdle(now time.Time) {
 	for number, s := range ps.segments {
-		if ps.count[number] > 0 {
+		if ps.count[number] > 0 || s.holds > 0 {
 			s.used = now
 		}
 		if now.Sub(s.used) < linger {
