@@ -3,8 +3,10 @@ package client
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -107,5 +109,34 @@ func TestEarlierDaemon(t *testing.T) {
 		if api.KindOf(test.err) != test.kind || !strings.Contains(test.err.Error(), test.want) {
 			t.Errorf("got %#v, want %q of kind %d", test.err, test.want, test.kind)
 		}
+	}
+}
+
+// What a server says first may arrive with the daemon's response. It must also reach a file, to which io.Copy would splice.
+func TestStreamKeepsGreeting(t *testing.T) {
+	dir := t.TempDir()
+	l, err := net.Listen("unix", filepath.Join(dir, "s"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if c, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			fmt.Fprint(c, "HTTP/1.1 101 Switching Protocols\r\n\r\nSSH-2.0")
+			c.Close()
+		}
+	}))
+	s, err := New(l.Addr().String()).Dial(t.Context(), api.DialRequest{Destination: api.Destination{Host: "web"}, Port: 22})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	out, err := os.Create(filepath.Join(dir, "out"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	if n, err := io.Copy(out, s); n != int64(len("SSH-2.0")) || err != nil {
+		t.Errorf("copied %d bytes: %v", n, err)
 	}
 }

@@ -92,9 +92,14 @@ func (c *Client) Backup(ctx context.Context, w io.Writer) error {
 
 // Stream is a connection to a port of a host on the network. Reads may come from a buffer.
 type Stream struct {
-	*net.UnixConn
-	To       string // the remote IP:PORT
-	buffered *bufio.Reader
+	halfCloser        // not the socket itself, from which io.Copy would splice past the buffer
+	To         string // the remote IP:PORT
+	buffered   *bufio.Reader
+}
+
+type halfCloser interface {
+	net.Conn
+	CloseWrite() error
 }
 
 // Read implements io.Reader.
@@ -112,7 +117,7 @@ func (c *Client) Dial(ctx context.Context, to api.DialRequest) (*Stream, error) 
 	if err != nil {
 		return nil, explain(err)
 	}
-	s := &Stream{UnixConn: conn.(*net.UnixConn), buffered: bufio.NewReader(conn)}
+	s := &Stream{halfCloser: conn.(*net.UnixConn), buffered: bufio.NewReader(conn)}
 	var resp *http.Response
 	if err = req.Write(conn); err == nil {
 		resp, err = http.ReadResponse(s.buffered, req)
