@@ -10,6 +10,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
 
@@ -23,8 +24,8 @@ type InUse struct {
 // maxInUse limits the addresses that count for one port, because a container may be allowed to add any number.
 const maxInUse = 64
 
-// AddressesInUse asks the kernel for the addresses on the default network and in the open segments, except link-local ones. It needs no
-// record of the containers. After an error the list has what could be read.
+// AddressesInUse asks the kernel for the addresses on the default network and in the open segments, except link-local ones and the
+// host's in segments. It needs no record of the containers. After an error the list has what could be read.
 func (h *Host) AddressesInUse() ([]InUse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -66,7 +67,7 @@ func (h *Host) addressesInUse() (all []InUse, err error) {
 		return all, fmt.Errorf("list addresses of other namespaces, which needs Linux 4.20: %w", failed)
 	}
 	for _, l := range links {
-		if a := l.Attrs(); a.MasterIndex == bridge.Attrs().Index && l.Type() == "veth" && a.NetNsID >= 0 {
+		if a := l.Attrs(); a.MasterIndex == bridge.Attrs().Index && l.Type() == "veth" && a.NetNsID >= 0 && a.Name != runtime.HostPort {
 			list, failed := peerAddresses(conn, a)
 			note(l, list, failed)
 		}

@@ -17,7 +17,7 @@ import (
 
 // A segment is a Host of its own: a network namespace with only a bridge, the TAP to other hosts, and the ports of containers. The kernel
 // therefore isolates segments from each other and from the host without any rules. A container in a segment can neither reach the host's
-// addresses nor use the host as a router.
+// addresses nor use the host as a router, unless the host has joined the segment by a runtime.HostLink, which has rules.
 //
 //	containers        segment 7                      host
 //

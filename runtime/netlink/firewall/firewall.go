@@ -28,6 +28,7 @@ type Firewall struct {
 	untracks    bool       // the host table has the rules that exempt bridged packets from tracking
 	exposed     []runtime.Exposure
 	sites       []runtime.Site
+	hostLinks   []runtime.HostLink
 	forwardings []runtime.Forwarding // desired
 	forwarded   []runtime.Forwarding // in the kernel
 	names       []runtime.NamePort   // see AnswerNames
@@ -110,7 +111,7 @@ func (fw *Firewall) ResetRules() {
 	if err := fw.writeRedirect(); err != nil {
 		fw.log.Debug("cannot remove the DNS redirection", "err", err)
 	}
-	fw.exposing, fw.exposed, fw.forwardings = false, nil, nil
+	fw.exposing, fw.exposed, fw.forwardings, fw.hostLinks = false, nil, nil, nil
 	if warnings, err := fw.assertRules(); err != nil || len(warnings) > 0 {
 		fw.log.Warn("cannot remove the host's firewall rules; they may be left behind", "err", err, "warnings", warnings)
 	}

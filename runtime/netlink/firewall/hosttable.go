@@ -99,6 +99,22 @@ func (fw *Firewall) PassSites(sites []runtime.Site) (err error) {
 	return err
 }
 
+// PassHostLinks writes the rules for the host's interfaces in segments, see runtime.HostLinkRules. It writes nothing before the host table
+// is wanted.
+func (fw *Firewall) PassHostLinks(links []runtime.HostLink) (err error) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	had := fw.hostLinks
+	changed := !slices.Equal(runtime.HostLinkRules(fw.bridge, had), runtime.HostLinkRules(fw.bridge, links))
+	if fw.hostLinks = slices.Clone(links); changed && fw.exposing {
+		_, err = fw.assertRules() // the warnings are those of SetExposed
+	}
+	if err != nil { // so that the next call tries again
+		fw.hostLinks = had
+	}
+	return err
+}
+
 // assertRules adds missing rules and removes unwanted ones, in the host table first. The warnings name foreign chains that cannot be read
 // or changed.
 func (fw *Firewall) assertRules() (warnings []string, err error) {
@@ -108,6 +124,7 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 		ports = runtime.PortChains(fw.forwardings)
 		// The rules for forwarded ports come first, before another rule drops or masquerades their packets.
 		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.SiteRules(fw.bridge, fw.exposed, fw.forwardings, fw.sites)...)
+		rules = append(rules, runtime.HostLinkRules(fw.bridge, fw.hostLinks)...)
 		rules = append(rules, runtime.ExposeRules(fw.bridge, fw.exposed)...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, fw.dockerRules()...)
