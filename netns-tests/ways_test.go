@@ -220,6 +220,30 @@ func (w way) try(t *testing.T) {
 				prints(t, `10.9.2.0/24 +2 +\S*host1\(1\), \S*host2\(1\)`, h.weave, "status", "networks")
 			}
 		}},
+		{"the host", func(t *testing.T) {
+			if w.name == "swarm" {
+				bad(t, h.weave("expose", "--network", "back"), "Swarm assigns the addresses")
+				return
+			}
+			in := []string{"--network", "back"}
+			if w.networks == nil {
+				in = []string{"10.9.2.200/24"}
+				good(t, h.weave(append([]string{"expose"}, in...)...))
+			}
+			prints(t, "^10.9.2.88$", h.weave, "dns-lookup", "db")
+			prints(t, "^10.9.2.88 ", h.weave, "ping", "-c", "1", "db")
+			prints(t, "^10.9.2.88:80 ", h.weave, "dial", "db", "80")
+			good(t, h.weave("service", "export", "9090", "db:80"))
+			prints(t, "^hello$", peer.Run, "timeout", "2", "busybox", "wget", "-qO-", "http://"+h.Host.IP+":9090")
+			run := []string{"run", "--addr", "10.9.2.201/24"}
+			if w.networks != nil {
+				run = append([]string{"run"}, in...)
+			}
+			prints(t, "^hello$", h.weave, append(run, "--", "timeout", "2", "busybox", "wget", "-qO-", "http://db")...)
+			prints(t, "from 10.9.2", peer.in("db"), "ping", "-c1", "-W1", good(t, h.weave(append([]string{"expose"}, in...)...)))
+			good(t, h.weave("service", "remove", "9090"))
+			good(t, h.weave(append([]string{"hide"}, in...)...))
+		}},
 		{"policy", func(t *testing.T) {
 			writeOn(t, h.Machine, "/run/policy", "default allow\ngroup guests name guest\ngroup shops name web\ndeny guests -> shops\n")
 			good(t, h.weave("policy", "set", "/run/policy"))

@@ -28,6 +28,7 @@ type Description struct {
 	Attached int      // containers with an interface on this host
 
 	Addresses []netip.Prefix // the host's own, from `weave expose`
+	Joined    []Interface    // the host's own in separate networks
 	Services  []ServiceTarget
 	Policy    *PolicyStatus // nil: no policy is set
 	Spoofed   uint64        // frames from containers with a forged source address
@@ -74,7 +75,7 @@ const (
 	ProblemDisagreement ProblemKind = "disagreement" // a peer has another range or ring
 	ProblemEngine       ProblemKind = "engine"       // a container engine does not answer
 	ProblemLink         ProblemKind = "link"         // a link is down, loses packets, or takes a detour
-	ProblemService      ProblemKind = "service"      // a service's target is down
+	ProblemService      ProblemKind = "service"      // a service's target is down, or the host is not in a network that it needs
 )
 
 // ProblemKinds lists all kinds.
@@ -134,7 +135,7 @@ func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
 // Host returns the host's entry in a survey, without rates. It needs WithContainers.
 func (d *Description) Host() Host {
 	h := Host{
-		Version: d.Version, Rootless: d.Rootless, Problems: Texts(d.Problems), Addresses: d.Addresses, Containers: d.Containers,
+		Version: d.Version, Rootless: d.Rootless, Problems: Texts(d.Problems), Addresses: d.Addresses, Joined: d.Joined, Containers: d.Containers,
 		Links: d.Links, Names: d.Names, Services: d.Services, Policy: d.Policy, Clients: map[string]Rate{},
 	}
 	for _, name := range d.Visitors {

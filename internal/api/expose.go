@@ -29,24 +29,28 @@ type ExposeRequest struct {
 	Addresses         []AddressSpec `form:"addr"` // none means one from the default subnet
 	Names             []string      `form:"fqdn"` // for DNS
 	WithoutMasquerade bool          `form:"without-masquerade,loose"`
+	Networks          []string      `form:"network"` // created networks to get an address in, instead of the default subnet
 	HostPorts
 }
 
 // Complete adds the default address.
 func (q *ExposeRequest) Complete() error {
-	q.Addresses = orDefault(q.Addresses)
+	if len(q.Networks) == 0 {
+		q.Addresses = orDefault(q.Addresses)
+	}
 	return nil
 }
 
 // HideRequest lists the host's addresses and ports to remove.
 type HideRequest struct {
-	Addresses []AddressSpec `form:"addr"` // none means the one from the default subnet, unless there are ports
+	Addresses []AddressSpec `form:"addr"` // none means the one from the default subnet, unless there are ports or networks
+	Networks  []string      `form:"network"`
 	HostPorts
 }
 
 // Complete adds the default address.
 func (q *HideRequest) Complete() error {
-	if len(q.Publish)+len(q.Import) == 0 {
+	if len(q.Publish)+len(q.Import)+len(q.Networks) == 0 {
 		q.Addresses = orDefault(q.Addresses)
 	}
 	return nil
@@ -115,7 +119,9 @@ func ParsePublication(text string, imported bool) (PortService, error) {
 
 // HostProxyRequest is the request of SetHostProxy.
 type HostProxyRequest struct {
-	At string `form:"at"` // IP:PORT; "" stops the proxy
+	At      string `form:"at"`      // IP:PORT; "" stops the proxy
+	Network string `form:"network"` // the only network to reach; "" means all
+	Outside bool   `form:"outside"` // also reach what the host reaches
 }
 
 // Complete checks the address.
@@ -128,7 +134,8 @@ func (q *HostProxyRequest) Complete() error {
 
 // Destination is a name or an address in the network.
 type Destination struct {
-	Host string `form:"host"`
+	Host    string `form:"host"`
+	Network string `form:"network"` // "" lets the daemon find it
 }
 
 // Echo is the answer to an echo request.

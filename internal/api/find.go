@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"weave.example/weave/internal/spelling"
 )
 
 // Label returns the name by which users know a host.
@@ -20,14 +22,22 @@ type Placed struct {
 // String returns the container as NAME@HOST.
 func (p Placed) String() string { return p.Interfaces[0].Name + "@" + p.Host.Label() }
 
-// DefaultAddresses returns a container's addresses in the default network, IPv4 first. Those in other networks are left out,
-// because from a host they may lead to another container.
-func (p Placed) DefaultAddresses() []netip.Addr {
+// Addresses returns a container's addresses in one network, IPv4 first. Without a name that is the default Ethernet, or else the
+// container's first created network. Networks with only a number are left out, because from a host their addresses may lead to another
+// container.
+func (p Placed) Addresses(network string) []netip.Addr {
+	in := func(c Interface) bool { return c.Segment == 0 }
+	if i := slices.IndexFunc(p.Interfaces, func(c Interface) bool { return c.Network != "" && c.Network[0] != '#' }); network == "" && i >= 0 && !slices.ContainsFunc(p.Interfaces, in) {
+		network = p.Interfaces[i].Network
+	}
+	if network != "" && network != DefaultNetwork {
+		in = func(c Interface) bool { return c.Network == network }
+	}
 	var v4, v6 []netip.Addr
 	for _, c := range p.Interfaces {
 		for _, a := range c.Addresses {
 			switch {
-			case c.Segment != 0:
+			case !in(c):
 			case a.Addr().Is4():
 				v4 = append(v4, a.Addr())
 			default:
@@ -36,6 +46,27 @@ func (p Placed) DefaultAddresses() []netip.Addr {
 		}
 	}
 	return append(v4, v6...)
+}
+
+// NoNetwork returns the error for the name of a network that is not among those that were created.
+func NoNetwork(name string, created []string) error {
+	known := slices.Compact(slices.Sorted(slices.Values(append(created, DefaultNetwork))))
+	if near := spelling.Closest(name, known); near != "" {
+		return Invalid(fmt.Sprintf("there is no network %q; did you mean %s?", name, near))
+	}
+	return Invalid(fmt.Sprintf("there is no network %q; 'weave status networks' lists those that exist: %s", name, Some(known)))
+}
+
+// CheckNetwork returns an error unless name is "" or that of a network.
+func (c Catalogue) CheckNetwork(name string) error {
+	var names []string
+	for _, n := range c.Networks {
+		names = append(names, n.Name)
+	}
+	if name == "" || slices.Contains(names, name) {
+		return nil
+	}
+	return NoNetwork(name, names)
 }
 
 // FindHosts returns the hosts with a name or nickname.

@@ -19,7 +19,7 @@ var (
 	// ListNames returns the names of all hosts.
 	ListNames = Op[None, []DNSEntry]{Route: "GET /name"}
 	// LookupName returns the IPv4 addresses of a name. It is for hosts that cannot query the name server, because that listens only in the
-	// network. It fails with KindUnsupported on other hosts.
+	// network. On other hosts it fails with KindUnsupported, unless the name is in a created network.
 	LookupName = Op[NameRef, []netip.Addr]{Route: "GET /lookup/{name}"}
 	// GetDomain returns the domain of the network's names.
 	GetDomain = Op[None, string]{Route: "GET /domain"}
@@ -31,7 +31,8 @@ var (
 
 // NameRef holds a name to look up.
 type NameRef struct {
-	Name string `form:"name"`
+	Name    string `form:"name"`
+	Network string `form:"network"` // as in Destination
 }
 
 // NameRequest selects names to add or remove.

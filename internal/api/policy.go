@@ -29,6 +29,7 @@ type Flow struct {
 	From    string `form:"from"`
 	To      string `form:"to"`
 	Service string `form:"service"` // PORT, PROTOCOL/PORT, icmp, or "" for no particular one
+	Network string `form:"network"` // for TraceFlow: the network of both ends; "" is any
 }
 
 // PolicyStatus is the state of the policy on this host. Default is empty if there is no policy.

@@ -70,14 +70,19 @@ func (id *ServiceID) Set(text string) (err error) {
 // export it may end in @HOST.
 type PortService struct {
 	ServiceID `form:"service,required"`
-	Targets   []string `form:"target"`     // at least one
-	Published bool     `json:",omitempty"` // created by `weave expose`, and removed with the host's last address
+	Targets   []string `form:"target"` // at least one
+	// Network is the created network of an export's targets. In a request, "" lets the daemon find it; after that it is the default network.
+	Network   string `form:"network" json:",omitempty"`
+	Published bool   `json:",omitempty"` // created by `weave expose`, and removed with the host's last address
 }
 
 // Complete checks the targets.
 func (s *PortService) Complete() error {
 	if len(s.Targets) == 0 {
 		return Invalid("error: must supply a target parameter")
+	}
+	if s.Imported() && s.Network != "" {
+		return Invalid("an import is for the default network, so it takes no --network; containers of other networks reach its targets directly")
 	}
 	for i, text := range s.Targets {
 		if err := CheckServiceTarget(text); err != nil {
@@ -101,6 +106,7 @@ type ServiceTarget struct {
 	Target  string // as the user wrote it
 	Address string // "" if the target does not resolve
 	State   string // "up", "down" or "unknown"
+	Network string `json:",omitempty"` // as in PortService
 }
 
 // ParseServiceID parses an export, [ADDRESS:]PORT[/udp], or an import, NAME[:PORT][/udp]. PORT/udp may be written udp/PORT.

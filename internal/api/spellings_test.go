@@ -115,7 +115,7 @@ func TestDefaultAddresses(t *testing.T) {
 		{Segment: 1, Addresses: []netip.Prefix{netip.MustParsePrefix("10.2.1.9/24")}},
 		{Addresses: []netip.Prefix{netip.MustParsePrefix("fd00::1/64"), netip.MustParsePrefix("10.2.1.1/24")}},
 	}}
-	if got, want := fmt.Sprint(p.DefaultAddresses()), "[10.2.1.1 fd00::1]"; got != want {
+	if got, want := fmt.Sprint(p.Addresses("")), "[10.2.1.1 fd00::1]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -66,6 +66,7 @@ type Host struct {
 
 	Rate       Rate            // to and from all other hosts
 	Addresses  []netip.Prefix  `json:",omitempty"` // its own in the network, from `weave expose`
+	Joined     []Interface     `json:",omitempty"` // its own in separate networks
 	Containers []Interface     `json:",omitempty"`
 	Links      []Link          `json:",omitempty"`
 	Names      []HostedName    `json:",omitempty"` // that it has registered

@@ -91,9 +91,13 @@ func networkOf(p ports.Port, known []networks.Status) string {
 func (n *node) openExposure(_ context.Context, p *part) error {
 	n.exposure = expose.New(expose.Host{
 		Cfg: n.cfg, Store: n.store, Bridge: n.bridge, Presence: n.presence, Wiring: n.rootless, Containers: n.containers,
-		Addresses: n.ipam, Names: n.names, Log: n.log,
+		MAC: n.memory.Name[:], Addresses: n.ipam, Names: n.names, WatchNetworks: n.catalogue.Watch, Log: n.log,
 		AddressesAt: func(ctx context.Context, container string) ([]netip.Addr, error) {
-			return n.policy.AddressesOf(ctx, container) // the policy is opened later
+			segments := []uint16{0}
+			for _, s := range n.catalogue.List() {
+				segments = append(segments, s.Segment)
+			}
+			return n.policy.AddressesOf(ctx, container, segments) // the policy is opened later
 		},
 	})
 	if n.ipam != nil {

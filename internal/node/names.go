@@ -62,7 +62,11 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 }
 
 // mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
+// The host's programs also see the networks in which it is exposed.
 func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
+	if segment == 0 && (client == n.hostService() || client.IsLoopback()) && n.exposure.Networks.Shows(a) {
+		return true
+	}
 	known, home := segment == 0, uint16(0)
 	for _, s := range n.catalogue.List() {
 		known = known || s.Segment == segment

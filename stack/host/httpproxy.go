@@ -57,7 +57,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 		return
 	}
 	if _, err := io.WriteString(b, "HTTP/1.1 200 Connection established\r\n\r\n"); err != nil {
-		out.Abort()
+		abort(out)
 		return
 	}
 	b.connected()
@@ -65,8 +65,8 @@ func (p *Proxy) serveHTTP(ctx context.Context, b *buffered) {
 }
 
 // forwardHTTP forwards a plain HTTP request and its response.
-func forwardHTTP(ctx context.Context, b *buffered, r *http.Request, out *Conn) {
-	stop := context.AfterFunc(ctx, out.Abort)
+func forwardHTTP(ctx context.Context, b *buffered, r *http.Request, out stream) {
+	stop := context.AfterFunc(ctx, func() { abort(out) })
 	defer stop()
 	defer out.Close()
 	b.connected()
@@ -78,7 +78,7 @@ func forwardHTTP(ctx context.Context, b *buffered, r *http.Request, out *Conn) {
 	go func() { // concurrently, since the response may start before the body is sent
 		defer close(sent)
 		if r.Write(out) != nil {
-			out.Abort()
+			abort(out)
 		}
 	}()
 	_, err := io.Copy(struct{ io.Writer }{b}, struct{ io.Reader }{out})
@@ -87,7 +87,7 @@ func forwardHTTP(ctx context.Context, b *buffered, r *http.Request, out *Conn) {
 	} else {
 		_ = b.CloseWrite()
 	}
-	out.Abort() // the server has answered and needs no more of the body
+	abort(out) // the server has answered and needs no more of the body
 	b.Close()
 	<-sent
 }

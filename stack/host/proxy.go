@@ -16,8 +16,9 @@ import (
 // handshakeTimeout limits the time for a client's request.
 const handshakeTimeout = 10 * time.Second
 
-// Resolver returns the addresses of a name. It must be safe for concurrent use.
-type Resolver func(ctx context.Context, name string) ([]netip.Addr, error)
+// Resolver returns the addresses of a name or an address, and the Dialer that reaches them. ctx ends with the client's connection. A
+// Resolver must be safe for concurrent use.
+type Resolver func(ctx context.Context, host string) ([]netip.Addr, Dialer, error)
 
 // Proxy lets the host's programs connect to the overlay. It speaks SOCKS5 (RFC 1928, CONNECT only) and HTTP (CONNECT, and plain requests
 // for http:// URLs), and distinguishes them by the first byte.
@@ -54,6 +55,8 @@ func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 		c.Close()
 		return
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	stop := context.AfterFunc(ctx, func() { abort(c) })
 	defer stop()
 	defer c.Close()
@@ -73,35 +76,32 @@ func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 	}
 }
 
-// dial connects to a name or address on the overlay.
-func (p *Proxy) dial(ctx context.Context, host string, port uint16) (*Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.h.limits.DialTimeout)
-	defer cancel()
-	addrs, err := p.resolve(ctx, host)
-	if err != nil {
-		return nil, err
-	}
-	c, err := DialFirst(ctx, "tcp", WithPort(addrs, port), p.h.Dial)
-	if err != nil {
-		return nil, err
-	}
-	return c.(*Conn), nil
-}
-
 var errNoName = errors.New("no such name on the overlay")
 
-func (p *Proxy) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
-	if a, err := netip.ParseAddr(host); err == nil {
-		return []netip.Addr{a.Unmap()}, nil
-	}
-	addrs, err := p.lookup(ctx, strings.TrimSuffix(host, "."))
+// dial connects to a name or address.
+func (p *Proxy) dial(ctx context.Context, host string, port uint16) (stream, error) {
+	addrs, dial, err := p.lookup(ctx, strings.TrimSuffix(host, "."))
 	if err != nil {
 		return nil, fmt.Errorf("%q: %w: %w", host, errNoName, err)
 	}
 	if len(addrs) == 0 {
 		return nil, fmt.Errorf("%q: %w", host, errNoName)
 	}
-	return addrs, nil
+	ctx, cancel := context.WithTimeout(ctx, p.h.limits.DialTimeout)
+	defer cancel()
+	c, err := DialFirst(ctx, "tcp", WithPort(addrs, port), dial)
+	if err != nil {
+		return nil, err
+	}
+	return c.(stream), nil
+}
+
+// DialOutside is like DialKernel, but refuses what the egress refuses: this machine's loopback, link-local addresses and metadata services.
+func DialOutside(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+	if meant := translated(to.Addr().Unmap()); outOfReach(meant) || givesCredentials(meant, to.Port()) {
+		return nil, fmt.Errorf("%s is local to the proxy's host, and is not passed on", to.Addr())
+	}
+	return DialKernel(ctx, network, to)
 }
 
 // maxHead limits the bytes that a proxy client may send before it is connected.

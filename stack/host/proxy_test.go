@@ -19,7 +19,7 @@ import (
 	"golang.org/x/net/proxy"
 )
 
-// weaveNames is a Resolver of one name.
+// weaveNames resolves one name.
 func weaveNames(_ context.Context, name string) ([]netip.Addr, error) {
 	if name != "web.weave.local" {
 		return nil, errors.New("unknown")
@@ -27,13 +27,19 @@ func weaveNames(_ context.Context, name string) ([]netip.Addr, error) {
 	return []netip.Addr{addrB.Addr(), addrB6.Addr()}, nil
 }
 
-func newProxy(t testing.TB, h *Host, lookup Resolver) string {
+func newProxy(t testing.TB, h *Host, lookup func(context.Context, string) ([]netip.Addr, error)) string {
 	t.Helper()
 	l, err := net.Listen("tcp4", loopback.String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := h.Proxy(l, lookup)
+	p, err := h.Proxy(l, func(ctx context.Context, host string) ([]netip.Addr, Dialer, error) {
+		if a, err := netip.ParseAddr(host); err == nil {
+			return []netip.Addr{a}, h.Dial, nil
+		}
+		addrs, err := lookup(ctx, host)
+		return addrs, h.Dial, err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

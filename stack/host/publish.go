@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,13 @@ import (
 // on a host with several addresses UDP should be published on a specific one.
 func (h *Host) Publish(network string, at netip.AddrPort, targets []netip.AddrPort) (*Forward, error) {
 	return h.publish(network, at, targets, h.dialPublished)
+}
+
+// PublishVia is like Publish, but reaches a target through the Host that via returns for it, unless that is nil.
+func (h *Host) PublishVia(network string, at netip.AddrPort, targets []netip.AddrPort, via func(netip.Addr) *Host) (*Forward, error) {
+	return h.publish(network, at, targets, func(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+		return cmp.Or(via(to.Addr()), h).dialPublished(ctx, network, to)
+	})
 }
 
 // Import listens on an overlay address of the Host and connects each client to a target through a kernel socket. network is "tcp" or "udp".

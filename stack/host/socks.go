@@ -123,7 +123,7 @@ func (p *Proxy) serveSOCKS(ctx context.Context, b *buffered) {
 		return
 	}
 	if _, err := b.Write(socksReply(socksSucceeded, addrPort(out.LocalAddr()))); err != nil {
-		out.Abort()
+		abort(out)
 		return
 	}
 	b.connected()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 		{
 			Name: "expose", ArgsUsage: "[<addr> ...]", Usage: "give this host addresses in the network and print them", Action: inv.expose,
 			Flags: []cli.Flag{
+				&cli.StringSliceFlag{Name: "network", Usage: "take an address in the created network with this `name`, and none in the default subnet"},
 				&cli.StringSliceFlag{Name: "publish", Usage: "forward a port of this host into the network, by a `mapping`"},
 				&cli.StringSliceFlag{Name: "import", Usage: "forward a port in the network to one of this host, by a `mapping`"},
 				&cli.StringSliceFlag{Name: "h", Usage: "full `name` to register for these addresses, such as gate.weave.local"},
@@ -35,6 +37,7 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 		{
 			Name: "hide", ArgsUsage: "[<addr> ...]", Usage: "remove the addresses that 'weave expose' gave this host", Action: inv.hide,
 			Flags: []cli.Flag{
+				&cli.StringSliceFlag{Name: "network", Usage: "leave the created network with this `name`"},
 				&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
 				&cli.StringSliceFlag{Name: "import", Usage: "remove this imported `port`, and no address unless one is given"},
 			},
@@ -42,7 +45,11 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 		{Name: "service", Usage: "forward ports into the network and out of it", Subcommands: inv.serviceSubcommands()},
 		{
 			Name: "proxy", ArgsUsage: "[<ip>:<port>]", Usage: "start a SOCKS5 and HTTP proxy into the network", Action: inv.hostProxy,
-			Flags:       []cli.Flag{&cli.BoolFlag{Name: "off", Usage: "stop it"}},
+			Flags: []cli.Flag{
+				&cli.StringFlag{Name: "network", Usage: "reach only the network with this `name`"},
+				&cli.BoolFlag{Name: "outside", Usage: "pass other names and addresses on, so that a browser can keep the proxy set"},
+				&cli.BoolFlag{Name: "off", Usage: "stop it"},
+			},
 			Description: "It listens on " + defaultHostProxy + " by default.",
 		},
 		{
@@ -51,15 +58,24 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 				&cli.IntFlag{Name: "c", Usage: "`number` of requests", Value: 4},
 				&cli.StringFlag{Name: "i", Usage: "`seconds` between requests", Value: "1"},
 				&cli.StringFlag{Name: "W", Usage: "`seconds` to wait for each answer", Value: "5"},
+				networkFlag(),
 			},
 			Description: "web@host2 is the container web of that host.",
 		},
-		{Name: "dial", ArgsUsage: "<name>|<ip> <port>", Usage: "check whether a TCP port in the network answers", Action: inv.dial, Description: dialHelp},
+		{
+			Name: "dial", ArgsUsage: "<name>|<ip> <port>", Usage: "check whether a TCP port in the network answers", Action: inv.dial,
+			Flags: []cli.Flag{networkFlag()}, Description: dialHelp,
+		},
 		{
 			Name: "nc", ArgsUsage: "<name>|<ip> <port>", Usage: "connect standard input and output to a TCP port in the network", Action: inv.nc,
-			Description: dialHelp,
+			Flags: []cli.Flag{networkFlag()}, Description: dialHelp,
 		},
 	}
+}
+
+// networkFlag returns the option of the verbs that find a container in any network.
+func networkFlag() cli.Flag {
+	return &cli.StringFlag{Name: "network", Usage: "look only in the network with this `name`"}
 }
 
 const dialHelp = "web@host2 is the container web of that host. web:80 is the same as web 80."
@@ -72,12 +88,16 @@ func exposeRequest(c *cli.Context) (q api.ExposeRequest, err error) {
 		}
 	}
 	q = api.ExposeRequest{
-		Names: c.StringSlice("h"), WithoutMasquerade: c.Bool("without-masquerade"),
+		Networks: c.StringSlice("network"), Names: c.StringSlice("h"), WithoutMasquerade: c.Bool("without-masquerade"),
 		HostPorts: api.HostPorts{Publish: protocolsLast(c, "publish"), Import: protocolsLast(c, "import")},
 	}
-	if q.Addresses, err = parseAddresses(c, c.Args().Slice()); err == nil && len(q.Names) > 1 {
-		err = misused(c.Command, "one -h at a time")
+	if len(q.Names) > 1 {
+		return q, misused(c.Command, "one -h at a time")
 	}
+	if slices.Contains(q.Networks, "") {
+		return q, misused(c.Command, "--network takes the name of a network")
+	}
+	q.Addresses, err = parseAddresses(c, c.Args().Slice())
 	return q, err
 }
 
@@ -91,30 +111,40 @@ func (inv *invocation) expose(c *cli.Context) error {
 		return err
 	}
 	if os.Geteuid() != 0 && !c.IsSet("publish") && !c.IsSet("import") {
-		inv.Say(exposedWithoutRoot)
+		inv.Say(exposedWithoutRoot(q.Networks))
 	}
 	return nil
 }
 
 // exposedWithoutRoot says from where a user's exposed address answers. It belongs to the daemon's own TCP/IP stack, not to the kernel's.
-const exposedWithoutRoot = "Without root, this address answers in the network's containers, but not on this host.\n" +
-	"Programs here reach containers through 'weave expose --publish 8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'."
+func exposedWithoutRoot(networks []string) string {
+	run := "weave run "
+	for _, name := range networks {
+		run += "--network " + name + " "
+	}
+	return "Without root, this address answers in the network's containers, but not on this host.\n" +
+		"Programs here reach containers through 'weave expose --publish 8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'.\n" +
+		"A program such as psql joins the network itself: '" + run + "-- psql -h NAME'."
+}
 
 func (inv *invocation) hide(c *cli.Context) error {
 	q, err := exposeRequest(c)
 	if err != nil {
 		return err
 	}
-	return inv.Print(client.Text(c.Context, inv.Client(), api.Hide, api.HideRequest{Addresses: q.Addresses, HostPorts: q.HostPorts}))
+	return inv.Print(client.Text(c.Context, inv.Client(), api.Hide, api.HideRequest{Addresses: q.Addresses, Networks: q.Networks, HostPorts: q.HostPorts}))
 }
 
 // serviceSubcommands returns the subcommands of service. An export forwards a port of the host to containers. An import forwards a port of an
 // exposed address to targets outside the network.
 func (inv *invocation) serviceSubcommands() []*cli.Command {
 	return []*cli.Command{
-		{Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network", Action: inv.setService},
+		{
+			Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network", Action: inv.setService,
+			Flags: []cli.Flag{networkFlag()},
+		},
 		{Name: "import", ArgsUsage: "<imported> <host>:<port> ...", Usage: "forward a name in the network to targets outside", Action: inv.setService},
-		{Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service", Action: inv.setService},
+		{Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service", Action: inv.setService, Flags: []cli.Flag{networkFlag()}},
 		{Name: "remove", ArgsUsage: "<service> ...", Usage: "remove services", Action: func(c *cli.Context) error {
 			for _, text := range c.Args().Slice() {
 				id, err := api.ParseServiceID(text)
@@ -147,7 +177,7 @@ func (inv *invocation) setService(c *cli.Context) error {
 	case c.Command.Name == "import" && id.Name == "":
 		return console.Exit(console.CodeFailed, "an import has a name, NAME[:PORT], and not only a port")
 	}
-	service := api.PortService{ServiceID: id}
+	service := api.PortService{ServiceID: id, Network: c.String("network")}
 	for _, text := range c.Args().Tail() {
 		target, proto := api.CutProtocol(text)
 		if proto != "" && proto != id.Proto {
@@ -162,17 +192,19 @@ const defaultHostProxy = "127.0.0.1:1080" // the SOCKS port (RFC 1928)
 
 // hostProxy starts or stops the SOCKS5 and HTTP proxy through which the host's programs reach the network.
 func (inv *invocation) hostProxy(c *cli.Context) error {
-	at := defaultHostProxy
+	q := api.HostProxyRequest{At: defaultHostProxy, Network: c.String("network"), Outside: c.Bool("outside")}
 	switch {
+	case c.Bool("off") && (q.Network != "" || q.Outside):
+		return misused(c.Command, "--off stops the proxy, and takes no other option")
 	case c.Bool("off"):
-		if at = ""; c.NArg() > 0 {
+		if q.At = ""; c.NArg() > 0 {
 			inv.Warn("the address has no effect with --off, which stops the proxy wherever it listens")
 		}
 	case c.NArg() == 1:
-		at = strings.TrimSuffix(api.ProtocolLast(c.Args().First()), "/tcp")
+		q.At = strings.TrimSuffix(api.ProtocolLast(c.Args().First()), "/tcp")
 	}
-	text, err := client.Text(c.Context, inv.Client(), api.SetHostProxy, api.HostProxyRequest{At: at})
-	if at == "" {
+	text, err := client.Text(c.Context, inv.Client(), api.SetHostProxy, q)
+	if q.At == "" {
 		return err
 	}
 	return inv.Print(text, err)
@@ -188,7 +220,7 @@ func (inv *invocation) ping(c *cli.Context) error {
 	if err := cmp.Or(badInterval, badTimeout); err != nil {
 		return misused(c.Command, err.Error())
 	}
-	to, err := inv.destination(c.Context, c.Args().First())
+	to, err := inv.destination(c, c.Args().First())
 	if err != nil {
 		return err
 	}
@@ -256,7 +288,7 @@ func (inv *invocation) dialRequest(c *cli.Context) (q api.DialRequest, err error
 		return q, misused(c.Command, "cannot connect to "+text+": the port should be a TCP port")
 	}
 	q.Port = uint16(port)
-	q.Destination, err = inv.destination(c.Context, host)
+	q.Destination, err = inv.destination(c, host)
 	return q, err
 }
 

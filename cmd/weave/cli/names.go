@@ -30,7 +30,7 @@ func (inv *invocation) nameVerbs() []*cli.Command {
 			Description: "Without <target> the name belongs to addresses outside the network; this needs -h.",
 		},
 		{Name: "dns-remove", ArgsUsage: "[<ip> ...] [<target>]", Usage: "remove names", Flags: nameFlags("all of the target's"), Action: inv.dnsRemove},
-		{Name: "dns-lookup", ArgsUsage: "<name>", Usage: "print the addresses of a name", Action: inv.dnsLookup},
+		{Name: "dns-lookup", ArgsUsage: "<name>", Usage: "print the addresses of a name", Flags: []cli.Flag{networkFlag()}, Action: inv.dnsLookup},
 		{Name: "dns-args", Usage: "print the DNS options for 'docker run'", Action: inv.dnsArgs},
 		inv.dnsSetupVerb(),
 	}
@@ -139,14 +139,18 @@ func (inv *invocation) serverAndDomain(ctx context.Context, address api.Op[api.N
 // container would.
 func (inv *invocation) dnsLookup(c *cli.Context) error {
 	if _, _, found := api.CutHost(c.Args().First()); found {
-		addrs, err := inv.addressesAt(c.Context, c.Args().First())
+		addrs, err := inv.addressesAt(c.Context, c.Args().First(), c.String("network"))
 		var b strings.Builder
 		for _, a := range slices.DeleteFunc(addrs, netip.Addr.Is6) {
 			fmt.Fprintln(&b, a)
 		}
 		return inv.Print(b.String(), err)
 	}
-	if text, err := client.Text(c.Context, inv.Client(), api.LookupName, api.NameRef{Name: c.Args().First()}); !launch.IsAbsent(err) {
+	q := api.NameRef{Name: c.Args().First(), Network: c.String("network")}
+	if text, err := client.Text(c.Context, inv.Client(), api.LookupName, q); !launch.IsAbsent(err) {
+		if text == "" && err == nil {
+			inv.sayUnknown(q.Name)
+		}
 		return inv.Print(text, err)
 	}
 	address, domain, err := inv.serverAndDomain(c.Context, api.GetHostNameServer)
@@ -168,6 +172,7 @@ func (inv *invocation) dnsLookup(c *cli.Context) error {
 	}}
 	found, err := resolver.LookupNetIP(ctx, "ip4", name)
 	if none, ok := errors.AsType[*net.DNSError](err); ok && none.IsNotFound {
+		inv.sayUnknown(q.Name)
 		return nil
 	}
 	if err != nil {
@@ -179,4 +184,11 @@ func (inv *invocation) dnsLookup(c *cli.Context) error {
 		fmt.Fprintln(&b, a.Unmap())
 	}
 	return inv.Print(b.String(), nil)
+}
+
+// sayUnknown tells a person that a name has no address. Scripts rely on the empty output and the exit code 0, as with Weave Net.
+func (inv *invocation) sayUnknown(name string) {
+	if inv.OnTerminal() {
+		inv.Say("No container is called " + name + "; 'weave status dns' lists the names.")
+	}
 }

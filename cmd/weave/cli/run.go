@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net/netip"
 	"os"
@@ -30,6 +31,7 @@ func (inv *invocation) runVerb() *cli.Command {
 			&cli.StringFlag{Name: "name", Usage: "`name` to register; one without a dot gets weave's domain", DefaultText: "the program's, with a number"},
 			&cli.StringSliceFlag{Name: "p", Aliases: []string{"publish"}, Usage: "publish a `port` on this host: [IP:]port[:port of the program][/udp]"},
 			&cli.StringSliceFlag{Name: "addr", Usage: "`addr` to use instead of a free one of the default subnet"},
+			&cli.StringSliceFlag{Name: "network", Usage: "join the network with this `name` instead of the default one"},
 			waitFlag(),
 		},
 		Description: "The program keeps your files, user and terminal, and reaches what this host reaches.\nSignals and the exit code pass through.",
@@ -82,6 +84,10 @@ func (inv *invocation) runProgram(c *cli.Context) error {
 	if err != nil {
 		return misused(c.Command, err.Error())
 	}
+	networks := slices.Compact(slices.Sorted(slices.Values(c.StringSlice("network"))))
+	if len(networks) > 0 && c.IsSet("addr") || slices.Contains(networks, "") {
+		return misused(c.Command, "--network takes the name of a network, which gives the program its address; leave --addr out")
+	}
 	if _, err := client.Get(c.Context, inv.Client(), api.GetInstance); err != nil {
 		return err
 	}
@@ -97,7 +103,11 @@ func (inv *invocation) runProgram(c *cli.Context) error {
 		hosts, _ := os.ReadFile(config.DefaultResolv) // without it there are no further domains
 		cfg.ResolvConf = resolvConf(server.Addr(), domain, string(hosts))
 	}
-	return console.ExitWith(run.Run(cfg, runNetwork{inv, c, q}, c.Args().Slice()))
+	var network run.Network = runNetwork{inv, c, q}
+	if len(networks) > 0 {
+		network = &runEndpoints{inv: inv, c: c, name: name, networks: networks}
+	}
+	return console.ExitWith(run.Run(cfg, network, c.Args().Slice()))
 }
 
 var hostLabel = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}$`)
@@ -144,9 +154,54 @@ func (n runNetwork) Attach(target string) (addrs []netip.Addr, err error) {
 	return addrs, err
 }
 
+const detachTimeout = 5 * time.Second
+
 // Detach releases the name and the addresses at once. If that fails, the daemon does it when it finds the namespace gone.
 func (n runNetwork) Detach(target string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), detachTimeout)
 	defer cancel()
 	_ = client.Do(ctx, n.inv.Client(), api.Detach, api.AttachRequest{Target: target, Addresses: n.request.Addresses})
+}
+
+// runEndpoints implements run.Network for networks with a name. The program joins them as a container does through a plugin.
+type runEndpoints struct {
+	inv      *invocation
+	c        *cli.Context
+	name     string
+	networks []string
+	joined   []api.EndpointID
+}
+
+// runWait limits the wait for an address in a network with a name.
+const runWait = 10 * time.Second
+
+func (n *runEndpoints) Attach(target string) (addrs []netip.Addr, err error) {
+	ctx, stop := wait.Interruptible(n.c.Context)
+	defer stop()
+	container := rand.Text()
+	for i, network := range n.networks {
+		q := api.EndpointRequest{
+			EndpointID: api.EndpointID{Container: container, Interface: fmt.Sprint("ethwe", i)},
+			Owner:      "run", Namespace: target, Network: network, Name: n.name, Wait: runWait,
+		}
+		n.joined = append(n.joined, q.EndpointID)
+		e, err := client.Call(ctx, n.inv.Client(), api.JoinEndpoint, q)
+		if err != nil {
+			n.Detach(target)
+			return nil, err
+		}
+		for _, p := range e.Addresses {
+			addrs = append(addrs, p.Addr())
+		}
+	}
+	return addrs, nil
+}
+
+// Detach is like runNetwork.Detach.
+func (n *runEndpoints) Detach(string) {
+	ctx, cancel := context.WithTimeout(context.Background(), detachTimeout)
+	defer cancel()
+	for _, id := range n.joined {
+		_ = client.Do(ctx, n.inv.Client(), api.LeaveEndpoint, api.EndpointRef{EndpointID: id})
+	}
 }

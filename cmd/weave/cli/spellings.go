@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -84,14 +85,15 @@ func (inv *invocation) localTarget(c *cli.Context, target string) (string, error
 	return target, nil
 }
 
-// addressesAt returns the addresses of NAME@HOST in the default network. Those in a subnet of this host come first, and IPv4 before IPv6.
-func (inv *invocation) addressesAt(ctx context.Context, text string) ([]netip.Addr, error) {
+// addressesAt returns the addresses of NAME@HOST in one network, as api.Placed.Addresses chooses it. Those in a subnet of this host come
+// first, and IPv4 before IPv6.
+func (inv *invocation) addressesAt(ctx context.Context, text, network string) ([]netip.Addr, error) {
 	survey, err := client.Call(ctx, inv.Client(), api.GetSurvey, api.SurveyRequest{})
 	if err != nil {
 		return nil, err
 	}
 	found, err := survey.FindContainer(text)
-	if err != nil {
+	if err := cmp.Or(survey.CheckNetwork(network), err); err != nil {
 		return nil, err
 	}
 	var own []netip.Prefix
@@ -99,26 +101,30 @@ func (inv *invocation) addressesAt(ctx context.Context, text string) ([]netip.Ad
 		own = h.Addresses
 	}
 	var near, far []netip.Addr
-	for _, a := range found.DefaultAddresses() {
+	for _, a := range found.Addresses(network) {
 		if slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(a) }) {
 			near = append(near, a)
 		} else {
 			far = append(far, a)
 		}
 	}
-	if near == nil && far == nil {
+	switch {
+	case near != nil || far != nil:
+	case network != "":
+		return nil, fmt.Errorf("%s is not in the network %s; 'weave ps --all-hosts' lists its networks", text, network)
+	default:
 		return nil, fmt.Errorf("%s has no address in the default network; 'weave attach' on %s gives it one", text, found.Host.Label())
 	}
 	return append(near, far...), nil
 }
 
 // destination returns what ping, dial and nc ask the daemon to reach. The daemon resolves names, and NAME@HOST becomes an address.
-func (inv *invocation) destination(ctx context.Context, text string) (api.Destination, error) {
+func (inv *invocation) destination(c *cli.Context, text string) (api.Destination, error) {
 	name, _, found := api.CutHost(text)
 	if !found {
-		return api.Destination{Host: text}, nil
+		return api.Destination{Host: text, Network: c.String("network")}, nil
 	}
-	addrs, err := inv.addressesAt(ctx, text)
+	addrs, err := inv.addressesAt(c.Context, text, c.String("network"))
 	if err != nil {
 		return api.Destination{}, err
 	}

@@ -14,7 +14,7 @@ import (
 func (inv *invocation) traceVerb() *cli.Command {
 	return &cli.Command{
 		Name: "trace", ArgsUsage: "<from> <to> [<port>]", Usage: "explain what happens to a packet between two containers", Action: inv.trace,
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the steps and the verdict as JSON"}},
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the steps and the verdict as JSON"}, networkFlag()},
 		Description: "<from> is a container on any host, such as web or web@host2. <to> is a container, a name or an address.\n" +
 			"<port> is 80, 53/udp or icmp, for example; the default is icmp. db:80 is the same as db 80.\n" +
 			"The exit code is 2 unless the packet arrives.",
@@ -23,7 +23,9 @@ func (inv *invocation) traceVerb() *cli.Command {
 
 // trace prints the way of a packet. A packet that does not arrive has its own exit code.
 func (inv *invocation) trace(c *cli.Context) error {
-	t, err := client.Call(c.Context, inv.Client(), api.TraceFlow, flowOf(c))
+	flow := flowOf(c)
+	flow.Network = c.String("network")
+	t, err := client.Call(c.Context, inv.Client(), api.TraceFlow, flow)
 	if err != nil {
 		return err
 	}

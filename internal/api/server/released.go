@@ -55,7 +55,7 @@ func addInterfaces(all routes) {
 	text(all, api.Detach, addresses)
 	text(all, api.Expose, addresses)
 	answer(all, api.Hide, func(q api.HideRequest, r api.AttachReply) response {
-		if len(q.Addresses) == 0 { // only ports were hidden
+		if len(q.Addresses)+len(q.Networks) == 0 { // only ports were hidden
 			return noContent
 		}
 		return asText(addresses(r))

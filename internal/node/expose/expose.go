@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -39,11 +41,13 @@ const keyExpose = "expose"
 
 // exposed is the host's desired state on the overlay. It is saved as JSON and survives a reboot.
 type exposed struct {
-	Places allocator.Places
-	Plain  []netip.Prefix // the addresses in Places that are not masqueraded
-	Shown  []netip.Prefix // addresses that weave may have put on the bridge
-	Named  []named
-	Proxy  string // IP:port of the SOCKS5 and HTTP proxy; "" if there is none
+	Places       allocator.Places
+	Plain        []netip.Prefix // the addresses in Places that are not masqueraded
+	Shown        []netip.Prefix // addresses that weave may have put on the bridge
+	Named        []named
+	Proxy        string // IP:port of the SOCKS5 and HTTP proxy; "" if there is none
+	ProxyNetwork string `json:",omitempty"` // see api.HostProxyRequest
+	ProxyOutside bool   `json:",omitempty"`
 }
 
 // named binds a name of the host to one of its addresses, which containers in other subnets may be unable to reach.
@@ -73,10 +77,12 @@ func (x *exposed) readdress(i int, got netip.Prefix) {
 type Exposure struct {
 	Host
 	Services *Services
+	Networks *Networks
 
-	sem   *semaphore.Weighted // guards state and proxy; unlike a mutex, waiting for it ends with a context
-	state exposed
-	proxy *overlay.Proxy
+	sem     *semaphore.Weighted // guards state and proxy; unlike a mutex, waiting for it ends with a context
+	state   exposed
+	proxy   *overlay.Proxy
+	proxied atomic.Pointer[api.HostProxyRequest] // the proxy's settings, for its connections
 
 	addresses atomic.Pointer[[]netip.Prefix] // the host's addresses, for readers that must not block
 }
@@ -84,6 +90,7 @@ type Exposure struct {
 // Host holds the dependencies of an Exposure.
 type Host struct {
 	Cfg        config.Config
+	MAC        net.HardwareAddr
 	Store      *store.Store
 	Bridge     *netlink.Host // carries the host's addresses; if nil, Presence does
 	Presence   *rootless.Presence
@@ -93,14 +100,16 @@ type Host struct {
 	Names      *names.Loop     // nil if names are not served
 	Log        *slog.Logger
 
-	// AddressesAt returns the addresses of NAME@HOST in the default network.
+	// WatchNetworks signals changes of the created networks until stop is called.
+	WatchNetworks func() (changed <-chan struct{}, stop func())
+	// AddressesAt returns the addresses of NAME@HOST in the default network and the created ones.
 	AddressesAt func(ctx context.Context, container string) ([]netip.Addr, error)
 }
 
 // New returns an Exposure with nothing exposed. Call Restore to load the saved state.
 func New(host Host) *Exposure {
 	e := &Exposure{Host: host, sem: semaphore.NewWeighted(1)}
-	e.Services = newServices(e)
+	e.Services, e.Networks = newServices(e), openNetworks(e)
 	return e
 }
 
@@ -108,6 +117,7 @@ func New(host Host) *Exposure {
 func (e *Exposure) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return e.Services.run(ctx) })
+	g.Go(func() error { return e.Networks.run(ctx) })
 	if e.Bridge != nil {
 		g.Go(func() error { return e.watchRules(ctx) })
 		g.Go(func() error { return e.watchUnderlay(ctx) })
@@ -115,26 +125,71 @@ func (e *Exposure) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Expose implements api.Expose. If publishing the ports fails, it removes the addresses that this call added.
-func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
+// Expose implements api.Expose. If it fails, it removes the addresses that this call added.
+func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (reply api.AttachReply, err error) {
 	ports, err := req.Ports()
 	if err := cmp.Or(err, e.Names.Check(req.Names)); err != nil {
-		return api.AttachReply{}, err
+		return reply, err
 	}
-	had := e.Exposed()
-	reply, err := e.exposeAddresses(ctx, req)
+	separate, err := e.splitNetworks(req.Networks, &req.Addresses, false)
 	if err != nil {
 		return reply, err
 	}
-	warnings, err := e.Services.publish(ctx, ports)
-	if err == nil {
-		reply.Warnings = append(reply.Warnings, warnings...)
-		return reply, nil
+	if len(req.Addresses) == 0 && (req.WithoutMasquerade || len(req.Import) > 0) {
+		return reply, api.Invalid("--without-masquerade and --import are for the default network; the host is no router for a separate one")
 	}
-	if _, again := e.hide(context.WithoutCancel(ctx), runtime.Remove(reply.Addresses, had)); again != nil {
+	for i := 0; i < len(ports) && len(req.Networks) == 1 && len(req.Addresses) == 0; i++ {
+		ports[i].Network = req.Networks[0]
+	}
+	had, members := e.Exposed(), e.Networks.list()
+	if len(req.Addresses) > 0 {
+		if reply, err = e.exposeAddresses(ctx, req); err != nil {
+			return reply, err
+		}
+	}
+	added := runtime.Remove(reply.Addresses, had)
+	for i := 0; err == nil && i < len(separate); i++ {
+		var more api.AttachReply
+		more, err = e.Networks.expose(ctx, separate[i], req.Names)
+		reply.Addresses, reply.Warnings = append(reply.Addresses, more.Addresses...), append(reply.Warnings, more.Warnings...)
+	}
+	if err == nil {
+		var warnings []string
+		warnings, err = e.Services.publish(ctx, ports)
+		if reply.Warnings = append(reply.Warnings, warnings...); err == nil {
+			return reply, nil
+		}
+	}
+	ctx = context.WithoutCancel(ctx)
+	_, again := e.hide(ctx, added)
+	for _, name := range separate {
+		if !slices.ContainsFunc(members, func(j joined) bool { return j.Network == name && j.exposed }) {
+			_, failed := e.Networks.hide(ctx, name)
+			again = errors.Join(again, failed)
+		}
+	}
+	if again != nil {
 		e.Log.Warn("cannot restore the host's previous exposed addresses", "err", again)
 	}
 	return api.AttachReply{}, err
+}
+
+// splitNetworks returns the separate networks among names. For each of the others, which share the default Ethernet, it adds its subnet to
+// specs. With missing set, a network that does not exist counts as separate.
+func (e *Exposure) splitNetworks(names []string, specs *[]api.AddressSpec, missing bool) (separate []string, err error) {
+	for _, name := range names {
+		switch net, err := e.network(name); {
+		case err != nil && !missing:
+			return nil, err
+		case err != nil || net.Segment != 0:
+			separate = append(separate, name)
+		case len(net.Subnets) == 0:
+			*specs = append(*specs, api.AddressSpec{Allocate: true})
+		default:
+			*specs = append(*specs, api.AddressSpec{Allocate: true, Prefix: net.Subnets[0].Prefix})
+		}
+	}
+	return separate, nil
 }
 
 // exposeAddresses adds addresses and names to the host. It rolls back on failure.
@@ -194,16 +249,31 @@ func (e *Exposure) Hide(ctx context.Context, req api.HideRequest) (api.AttachRep
 			return api.AttachReply{}, err
 		}
 	}
-	if len(req.Addresses) == 0 {
-		return api.AttachReply{}, nil
+	var reply api.AttachReply
+	separate, _ := e.splitNetworks(req.Networks, &req.Addresses, true) // it accepts every name
+	if len(req.Addresses) > 0 {
+		list, err := e.Addresses.Held(ctx, OwnerID, req.Addresses)
+		if err == nil {
+			reply, err = e.hide(ctx, list)
+		}
+		if err != nil {
+			return api.AttachReply{}, err
+		}
 	}
-	list, err := e.Addresses.Held(ctx, OwnerID, req.Addresses)
-	if err != nil {
-		return api.AttachReply{}, err
+	for _, name := range separate {
+		addresses, err := e.Networks.hide(ctx, name)
+		if err != nil {
+			return api.AttachReply{}, err
+		}
+		reply.Addresses = append(reply.Addresses, addresses...)
 	}
-	reply, err := e.hide(ctx, list)
-	if err == nil && len(e.Exposed()) == 0 {
+	if len(req.Addresses)+len(separate) > 0 && len(e.Exposed()) == 0 && !slices.ContainsFunc(e.Networks.list(), func(j joined) bool { return j.exposed }) {
 		err = e.Services.withdraw(ctx)
+	}
+	for _, j := range e.Networks.interfaces() {
+		if slices.Contains(separate, j.Network) {
+			reply.Warnings = append(reply.Warnings, "this host keeps its address in the network "+j.Network+" while a service or a connection leads there; see 'weave service list'")
+		}
 	}
 	return reply, err
 }
@@ -308,8 +378,18 @@ func (e *Exposure) nameExposed(ctx context.Context) error {
 	return nil
 }
 
-// Shown returns the host's line of `weave ps`. With a bridge there is one even if nothing is exposed.
+// Shown returns the host's lines of `weave ps`: that of the default network, and one for each separate network.
 func (e *Exposure) Shown() []api.Container {
+	lines := e.shownByDefault()
+	for _, j := range e.Networks.interfaces() {
+		mac, _ := net.ParseMAC(j.MAC) // formatted by publish
+		lines = append(lines, api.Container{ID: OwnerID, MAC: mac, Addresses: j.Addresses})
+	}
+	return lines
+}
+
+// shownByDefault returns the host's line for the default network. With a bridge there is one even if nothing is exposed.
+func (e *Exposure) shownByDefault() []api.Container {
 	if e.Bridge != nil {
 		mac, addresses, ok := e.Bridge.Exposed()
 		if !ok {
@@ -373,11 +453,11 @@ func (e *Exposure) Exposed() []netip.Prefix {
 // Count implements policies.Endpoints. It does not count the host itself.
 func (e *Exposure) Count() int { return e.Containers.Count() }
 
-// Endpoints implements policies.Endpoints. It includes the host if that is exposed.
+// Endpoints implements policies.Endpoints. It includes the host if that has an address.
 func (e *Exposure) Endpoints() []policy.Endpoint {
 	out := e.Containers.Endpoints()
-	if len(e.Exposed()) > 0 {
-		out = append(out, e.Endpoint(OwnerID))
+	if host := e.Endpoint(OwnerID); len(host.Addrs) > 0 {
+		out = append(out, host)
 	}
 	return out
 }
@@ -387,7 +467,19 @@ func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
 	if ownerID != OwnerID {
 		return e.Containers.Endpoint(ownerID)
 	}
-	return policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Addrs: containers.SortedAddrs(e.Exposed())}
+	out := policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID)}
+	all := append(e.Networks.interfaces(), api.Interface{Addresses: e.Exposed()})
+	links := map[netip.Addr]policy.Link{}
+	for _, one := range all {
+		for _, p := range one.Addresses {
+			links[p.Addr()] = policy.Link{Segment: one.Segment, Bits: uint8(p.Bits())}
+		}
+	}
+	out.Addrs = slices.SortedFunc(maps.Keys(links), netip.Addr.Compare)
+	for i := 0; i < len(out.Addrs) && len(all) > 1; i++ { // without links, the addresses count as reachable from every subnet of the default network
+		out.Links = append(out.Links, links[out.Addrs[i]])
+	}
+	return out
 }
 
 const (
@@ -401,6 +493,14 @@ const (
 
 // Restore loads and applies the saved exposure. It also installs the rules that let the bridge's containers reach each other.
 func (e *Exposure) Restore(ctx context.Context) error {
+	err := e.restoreDefault(ctx)
+	e.Services.mu.Lock()
+	defer e.Services.mu.Unlock()
+	return errors.Join(err, e.Services.joinNetworks(ctx, nil), e.Networks.restore(ctx))
+}
+
+// restoreDefault is the part of Restore for the default network.
+func (e *Exposure) restoreDefault(ctx context.Context) error {
 	if err := e.sem.Acquire(ctx, 1); err != nil {
 		return err
 	}

@@ -28,13 +28,13 @@ type relayKey struct {
 	at    netip.AddrPort
 }
 
-// newStackPorts returns the forwarder for a host without a bridge.
-func newStackPorts(host *overlay.Host) *relayedPorts {
+// newStackPorts returns the forwarder for a host without a bridge. via returns the stack that reaches a target.
+func newStackPorts(host *overlay.Host, via func(netip.Addr) *overlay.Host) *relayedPorts {
 	listen := func(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error) {
 		if slices.ContainsFunc(host.Addresses(), func(p netip.Prefix) bool { return p.Addr() == at.Addr() }) { // an overlay address
 			return host.Import(proto, at, targets)
 		}
-		return host.Publish(proto, at, targets)
+		return host.PublishVia(proto, at, targets, via)
 	}
 	return &relayedPorts{listen: listen, open: map[relayKey]*overlay.Forward{}}
 }

@@ -36,33 +36,44 @@ func (e *Exposure) connect(ctx context.Context, to destination) (net.Conn, error
 	if e.Presence == nil || to.outside {
 		return overlay.DialKernel(ctx, "tcp", to.at)
 	}
-	return e.Presence.Dial(ctx, "tcp", to.at)
+	return e.stackFor(to.at.Addr()).Dial(ctx, "tcp", to.at)
 }
 
-// forPrograms resolves a host name or address for a program on this host. Without a bridge it exposes the host if that is needed.
-func (e *Exposure) forPrograms(ctx context.Context, host string) ([]netip.Addr, error) {
-	if e.Bridge != nil {
+// stackFor returns the stack through which a host without a bridge reaches an address.
+func (e *Exposure) stackFor(a netip.Addr) *overlay.Host {
+	if within(e.Exposed(), a) {
+		return e.Presence.Host
+	}
+	return cmp.Or(e.Networks.at(a).stack, e.Presence.Host)
+}
+
+// forPrograms resolves a name or an address for a program on this host, and makes sure that the host can reach it until ctx ends.
+func (e *Exposure) forPrograms(ctx context.Context, to api.Destination) ([]netip.Addr, error) {
+	p, err := e.lookup(to)
+	if err == nil && p.Segment != 0 {
+		return p.addrs, e.Networks.visit(ctx, p.Name)
+	}
+	if e.Bridge != nil && (err == nil || errors.Is(err, errNoContainer) && to.Network == "") {
 		if err := e.ensureExposed(ctx); err != nil {
 			return nil, err
 		}
 	}
-	addrs, err := e.lookup(host)
 	if err != nil {
 		return nil, api.Invalid(err.Error())
 	}
-	if e.Bridge != nil {
-		return addrs, nil
+	if e.Bridge != nil && !slices.ContainsFunc(p.addrs, e.inSharedNetwork) {
+		return p.addrs, nil
 	}
-	return e.reachableAddrs(ctx, addrs)
+	return e.reachableAddrs(ctx, p.addrs)
 }
 
 // Dial implements api.Dial.
-func (e *Exposure) Dial(ctx context.Context, host string, port uint16) (net.Conn, error) {
-	addrs, err := e.forPrograms(ctx, host)
+func (e *Exposure) Dial(ctx context.Context, q api.DialRequest) (net.Conn, error) {
+	addrs, err := e.forPrograms(ctx, q.Destination)
 	if err != nil {
 		return nil, err
 	}
-	to := overlay.WithPort(addrs, port)
+	to := overlay.WithPort(addrs, q.Port)
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	c, err := overlay.DialFirst(ctx, "tcp", to, func(ctx context.Context, _ string, at netip.AddrPort) (net.Conn, error) {
@@ -79,8 +90,8 @@ func (e *Exposure) Dial(ctx context.Context, host string, port uint16) (net.Conn
 }
 
 // Ping implements api.Ping.
-func (e *Exposure) Ping(ctx context.Context, host string) (netip.Addr, time.Duration, error) {
-	addrs, err := e.forPrograms(ctx, host)
+func (e *Exposure) Ping(ctx context.Context, to api.Destination) (netip.Addr, time.Duration, error) {
+	addrs, err := e.forPrograms(ctx, to)
 	if err != nil {
 		return netip.Addr{}, 0, err
 	}
@@ -88,7 +99,7 @@ func (e *Exposure) Ping(ctx context.Context, host string) (netip.Addr, time.Dura
 		took, err := pingByKernel(ctx, addrs[0])
 		return addrs[0], took, err
 	}
-	p, err := e.Presence.NewPinger(addrs[0])
+	p, err := e.stackFor(addrs[0]).NewPinger(addrs[0])
 	if err != nil {
 		return addrs[0], 0, api.Invalid(err.Error())
 	}
@@ -146,7 +157,7 @@ func (e *Exposure) ensureExposed(ctx context.Context) error {
 	return err
 }
 
-// reachableAddrs returns the addresses whose replies can reach a host without a bridge. It exposes the host if some need that.
+// reachableAddrs returns the addresses of the default Ethernet whose replies can reach the host. It exposes the host if some need that.
 func (e *Exposure) reachableAddrs(ctx context.Context, addrs []netip.Addr) ([]netip.Addr, error) {
 	far := func(a netip.Addr) bool { return !e.reachable(nil, a) }
 	near := slices.DeleteFunc(slices.Clone(addrs), far)
@@ -159,8 +170,8 @@ func (e *Exposure) reachableAddrs(ctx context.Context, addrs []netip.Addr) ([]ne
 	exposed := e.Exposed()
 	all := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return !e.reachable(exposed, a) })
 	if len(all) == 0 {
-		return nil, api.Invalid(fmt.Sprintf("%s is in no subnet that this host is in: 'weave expose net:SUBNET' first, or 'weave expose ADDRESS/LENGTH' with a free address of its subnet. %s",
-			addrs[0], separateHint))
+		return nil, api.Invalid(fmt.Sprintf("%s is in no subnet that this host is in: %s first, or 'weave expose ADDRESS/LENGTH' with a free address of its subnet",
+			addrs[0], e.exposeAdvice(addrs[0])))
 	}
 	return all, nil
 }
@@ -170,74 +181,38 @@ func (e *Exposure) reachable(exposed []netip.Prefix, a netip.Addr) bool {
 	if e.Wiring != nil && e.Wiring.Has(a) { // local containers have a route to the host
 		return true
 	}
-	within := func(s runtime.Site) bool { return s.Subnet.Contains(a) }
-	if e.Presence != nil && slices.ContainsFunc(runtime.SitesFor(exposed, e.Containers.Ports.Sites()), within) {
+	has := func(s runtime.Site) bool { return s.Subnet.Contains(a) }
+	if e.Presence != nil && slices.ContainsFunc(runtime.SitesFor(exposed, e.Containers.Ports.Sites()), has) {
 		return true
 	}
-	return slices.ContainsFunc(exposed, func(p netip.Prefix) bool { return p.Masked().Contains(a) })
+	return within(exposed, a)
 }
 
-// openHostProxy starts, moves or stops the proxy for the host's programs, as e.state requires.
-func (e *Exposure) openHostProxy(ctx context.Context) error {
-	if e.proxy != nil && (e.state.Proxy == "" || e.proxy.Addr().String() != e.state.Proxy) {
-		err := e.proxy.Close()
-		if e.proxy = nil; err != nil {
-			return err
+// lookup resolves an address, or a name in the catalogue to its fit IPv4 addresses, for the host's programs.
+func (e *Exposure) lookup(to api.Destination) (place, error) {
+	if _, err := netip.ParseAddr(to.Host); err != nil && e.Names == nil {
+		return place{}, errors.New("names are switched off (--no-dns): give an address")
+	}
+	p, err := e.locate(to.Host, to.Network, func(name string) (out []netip.Addr) {
+		for _, r := range e.Names.Lookup(name) {
+			if r.Addr.Is4() {
+				out = append(out, r.Addr)
+			}
 		}
-	}
-	if e.proxy != nil || e.state.Proxy == "" {
-		return nil
-	}
-	var err error
-	e.proxy, err = e.Presence.ServeProxy(ctx, e.state.Proxy, e.forPrograms)
-	return err
-}
-
-// HostProxy implements api.SetHostProxy.
-func (e *Exposure) HostProxy(ctx context.Context, at string) (string, error) {
-	if e.Presence == nil {
-		return "", api.Invalid("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
-	}
-	if at != "" {
-		if err := e.ensureExposed(ctx); err != nil {
-			return "", err
-		}
-	}
-	if err := e.sem.Acquire(ctx, 1); err != nil {
-		return "", err
-	}
-	defer e.sem.Release(1)
-	before := e.state.Proxy
-	e.state.Proxy = at
-	if err := e.openHostProxy(ctx); err != nil {
-		e.state.Proxy = before
-		return "", api.Invalid(err.Error())
-	}
-	return at, e.save()
-}
-
-// lookup resolves an address, or a name in the network's catalogue to IPv4 addresses, for the host's programs.
-func (e *Exposure) lookup(name string) ([]netip.Addr, error) {
-	if a, err := netip.ParseAddr(name); err == nil {
-		return []netip.Addr{a}, nil
-	}
-	if e.Names == nil {
-		return nil, fmt.Errorf("names are switched off (--no-dns): give an address")
-	}
-	var out []netip.Addr
-	for _, r := range e.Names.Lookup(name) {
-		if r.Addr.Is4() {
-			out = append(out, r.Addr)
-		}
-	}
-	if len(out) == 0 {
-		return nil, fmt.Errorf("no container is called %s", name)
-	}
-	return e.Names.Fit(name, out), nil
+		return out
+	})
+	p.addrs = e.Names.Fit(p.name, p.addrs)
+	return p, err
 }
 
 // lookupName implements api.LookupName.
 func (e *Exposure) lookupName(_ context.Context, q api.NameRef) ([]netip.Addr, error) {
-	addrs, _ := e.lookup(q.Name) // an empty list is a valid answer
-	return addrs, nil
+	p, err := e.lookup(api.Destination{Host: q.Name, Network: q.Network})
+	switch missing := errors.Is(err, errNoContainer); {
+	case err != nil && !missing:
+		return nil, api.Invalid(err.Error())
+	case e.Bridge != nil && q.Network == "" && p.Name == "" && (missing || len(e.Networks.interfaces()) == 0):
+		return nil, &api.Error{Kind: api.KindUnsupported, Text: "this host's programs ask its name server"}
+	}
+	return p.addrs, nil // an empty list is a valid answer
 }

@@ -2,7 +2,6 @@ package expose
 
 import (
 	"context"
-	"net"
 	"slices"
 
 	"weave.example/weave/internal/api"
@@ -15,10 +14,10 @@ func (e *Exposure) Operations() []api.Handler {
 		api.Expose.By(e.Expose),
 		api.Hide.By(e.Hide),
 		api.ListContainers.By(e.listContainers),
-		api.SetHostProxy.By(func(ctx context.Context, q api.HostProxyRequest) (string, error) { return e.HostProxy(ctx, q.At) }),
-		api.Dial.By(func(ctx context.Context, q api.DialRequest) (net.Conn, error) { return e.Dial(ctx, q.Host, q.Port) }),
+		api.SetHostProxy.By(e.HostProxy),
+		api.Dial.By(e.Dial),
 		api.Ping.By(func(ctx context.Context, q api.Destination) (echo api.Echo, err error) {
-			echo.From, echo.RTT, err = e.Ping(ctx, q.Host)
+			echo.From, echo.RTT, err = e.Ping(ctx, q)
 			return echo, err
 		}),
 		api.AddService.By(s.AddService),
@@ -29,7 +28,7 @@ func (e *Exposure) Operations() []api.Handler {
 			return l, nil
 		}),
 	}
-	if e.Presence != nil && e.Names != nil {
+	if e.Names != nil {
 		all = append(all, api.LookupName.By(e.lookupName))
 	}
 	return all
@@ -37,7 +36,10 @@ func (e *Exposure) Operations() []api.Handler {
 
 // Describe adds the host's addresses and services to its description.
 func (e *Exposure) Describe(_ context.Context, d *api.Description) {
-	d.Addresses, d.Services = e.Exposed(), e.Services.ListServices()
+	d.Addresses, d.Joined, d.Services = e.Exposed(), e.Networks.interfaces(), e.Services.ListServices()
+	for _, j := range e.Networks.list() {
+		d.AddProblems(api.ProblemService, j.problem)
+	}
 }
 
 // listContainers implements api.ListContainers.

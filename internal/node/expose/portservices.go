@@ -1,9 +1,12 @@
 package expose
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -57,7 +60,7 @@ func newServices(host *Exposure) *Services {
 	if host.Bridge != nil {
 		forward = newBridgePorts(host.Bridge)
 	} else if host.Presence != nil {
-		forward = newStackPorts(host.Presence.Host)
+		forward = newStackPorts(host.Presence.Host, host.stackFor)
 	}
 	return &Services{host: host, forward: forward, kick: make(chan struct{}, 1), health: newHealth(host)}
 }
@@ -75,6 +78,57 @@ func (s *Services) Restore() error {
 	// Without a bridge, forwarding ended with the previous process. With one, an address may not be exposed yet. The first refresh retries.
 	if s.host.Bridge == nil || s.forward.Forward(s.saved.Forwarded) != nil {
 		s.saved.Forwarded = nil
+	}
+	return nil
+}
+
+// joinNetworks keeps the host in the separate networks into which services lead. It fails if the host is not in that of one of added.
+func (s *Services) joinNetworks(ctx context.Context, added []api.PortService) error {
+	names := map[string]bool{}
+	for _, one := range s.saved.List {
+		if net, err := s.host.network(one.Network); err != nil || net.Segment != 0 {
+			names[one.Network] = true
+		}
+	}
+	faults, err := s.host.Networks.serve(ctx, names)
+	for _, one := range added {
+		err = cmp.Or(err, faults[one.Network])
+	}
+	return err
+}
+
+// place sets the network of an export: the one that the user has named, or else the one that has its targets now. was is the network to keep
+// if the targets do not tell. A service never moves by itself, or the name of a stopped container could lead to another application.
+func (s *Services) place(ctx context.Context, one *api.PortService, was string) error {
+	if one.Imported() {
+		return nil
+	}
+	found := map[string]string{} // a target in each network
+	for _, text := range one.Targets {
+		host, _, _ := net.SplitHostPort(text) // checked with the request
+		addressesOf := func(name string) []netip.Addr { return s.containerAddresses(ctx, name) }
+		p, err := s.host.locate(host, cmp.Or(one.Network, was), addressesOf)
+		if err != nil && one.Network == "" && was != "" {
+			p, err = s.host.locate(host, "", addressesOf)
+		}
+		if err != nil && !errors.Is(err, errNoContainer) {
+			return api.Invalid(err.Error())
+		}
+		if err == nil || p.Name != "" {
+			found[p.Name] = text
+		}
+	}
+	names := slices.Sorted(maps.Keys(found))
+	switch {
+	case len(names) > 1:
+		return api.Invalid(fmt.Sprintf("the targets %s and %s are in different networks; give a service the targets of one, and name it with --network",
+			found[names[0]], found[names[1]]))
+	case len(names) == 1:
+		one.Network = names[0]
+	case one.Network == "":
+		one.Network = was
+	default: // the default network, by its name
+		one.Network = ""
 	}
 	return nil
 }
@@ -129,10 +183,18 @@ func (s *Services) AddService(ctx context.Context, added api.PortService) (api.W
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	added.Port = portOf(added) // an import keeps its port when its targets' port changes
-	if slices.ContainsFunc(s.saved.List, func(had api.PortService) bool {
-		return had.ServiceID == added.ServiceID && slices.Equal(had.Targets, added.Targets)
-	}) {
-		return s.change(ctx, slices.Clone(s.saved.List), added)
+	same := slices.IndexFunc(s.saved.List, func(had api.PortService) bool {
+		return had.ServiceID == added.ServiceID && slices.Equal(had.Targets, added.Targets) && (added.Network == "" || added.Network == cmp.Or(had.Network, api.DefaultNetwork))
+	})
+	if same >= 0 {
+		list := slices.Clone(s.saved.List)
+		if err := s.place(ctx, &list[same], list[same].Network); err != nil {
+			return nil, err
+		}
+		return s.change(ctx, list, list[same])
+	}
+	if err := s.place(ctx, &added, ""); err != nil {
+		return nil, err
 	}
 	if err := s.checkNew(ctx, s.saved.List, added.ServiceID); err != nil {
 		return nil, err
@@ -150,6 +212,9 @@ func (s *Services) BindService(ctx context.Context, bound api.PortService) (api.
 	}
 	list := slices.Clone(s.saved.List)
 	bound.ServiceID, bound.Published = list[i].ServiceID, list[i].Published
+	if err := s.place(ctx, &bound, list[i].Network); err != nil {
+		return nil, err
+	}
 	list[i] = bound
 	return s.change(ctx, list, bound)
 }
@@ -243,7 +308,7 @@ func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.
 
 // change replaces the list of services. It validates the targets of added, and rolls back if that or anything else fails.
 func (s *Services) change(ctx context.Context, list []api.PortService, added ...api.PortService) (api.Warnings, error) {
-	if len(added) > 0 && s.host.Bridge == nil {
+	if s.host.Bridge == nil && slices.ContainsFunc(added, func(one api.PortService) bool { return !s.separate(one) }) {
 		if err := s.host.ensureExposed(ctx); err != nil {
 			return nil, err
 		}
@@ -273,10 +338,16 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 	return nil, err
 }
 
+// separate reports whether a service leads into a separate network.
+func (s *Services) separate(one api.PortService) bool {
+	net, _ := s.host.network(one.Network)
+	return net.Segment != 0
+}
+
 // checkTargets returns an error if a new service can never reach a target, and warnings if it cannot do so now.
 func (s *Services) checkTargets(added api.PortService) (warnings []string, err error) {
 	exposed := s.host.Exposed()
-	if len(exposed) == 0 {
+	if len(exposed) == 0 && !s.separate(added) {
 		return nil, api.Invalid("this host has no address on the network, which services need: 'weave expose' first")
 	}
 	shown := s.ListServices()
@@ -291,10 +362,12 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 		}
 		to, err := netip.ParseAddrPort(t.Address)
 		switch {
+		case err != nil && t.Kind == kindExport && t.Network == "" && len(s.host.Containers.Catalogue.List()) > 0:
+			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name, and give --network if it will be in a created network", t.Target))
 		case err != nil:
 			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name", t.Target))
-		case t.Kind == kindExport && !s.host.reachable(exposed, to.Addr()):
-			return nil, api.Invalid(fmt.Sprintf("target %s is in no subnet that this host is in: 'weave expose net:SUBNET' first. %s", t.Target, separateHint))
+		case t.Kind == kindExport && !s.separate(added) && !s.host.reachable(exposed, to.Addr()):
+			return nil, api.Invalid(fmt.Sprintf("target %s is in no subnet that this host is in: %s first", t.Target, s.host.exposeAdvice(to.Addr())))
 		case t.State == stateDown && !answers(t.Target) && t.Target != silent:
 			silent = t.Target
 			warnings = append(warnings, fmt.Sprintf("target %s does not answer at %s now", t.Target, t.Address))
@@ -309,6 +382,9 @@ func (s *Services) save() error {
 
 // reconcile probes the targets in scope, then updates the forwarded ports and registered names.
 func (s *Services) reconcile(ctx context.Context, sc scope) error {
+	if err := s.joinNetworks(ctx, sc.only); err != nil {
+		return err
+	}
 	states := s.survey(ctx, s.saved.List, sc)
 	room := 2 * len(s.saved.List) // two families
 	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]runtime.Forwarding, 0, room), make([]namedAddress, 0, room)
@@ -391,6 +467,3 @@ func (s *Services) nameConflicts(name string) []string {
 	return []string{fmt.Sprintf("%s is the name of %s too, and containers find either: 'weave service remove %[1]s', and import it under another name, if that is not intended",
 		name, strings.Join(slices.Compact(v4), ", "))}
 }
-
-// separateHint follows the advice to expose the host, which does not help for such a container.
-const separateHint = "A container of a separate network must also join the network weave"

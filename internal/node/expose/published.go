@@ -23,9 +23,13 @@ func (s *Services) publish(ctx context.Context, ports []api.PortService) ([]stri
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	list := slices.Clone(s.saved.List)
-	for _, p := range ports {
+	for k := range ports {
+		if err := s.place(ctx, &ports[k], ""); err != nil {
+			return nil, err
+		}
+		p := ports[k]
 		if i := slices.IndexFunc(list, func(had api.PortService) bool { return had.ServiceID == p.ServiceID }); i >= 0 {
-			list[i].Targets = p.Targets
+			list[i].Targets, list[i].Network = p.Targets, p.Network
 			continue
 		}
 		list = slices.DeleteFunc(list, func(had api.PortService) bool {

@@ -1,6 +1,7 @@
 package expose
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -48,6 +49,7 @@ type health struct {
 type targetText struct {
 	text     string
 	imported bool
+	network  string
 }
 
 // scope selects the services whose targets a survey resolves and probes again. New targets are in every scope.
@@ -80,7 +82,7 @@ func (h *health) survey(ctx context.Context, list []api.PortService, sc scope) [
 	tries := map[destination]bool{} // true if the target is to be probed now
 	for i, s := range list {
 		for _, text := range s.Targets {
-			addrs := h.found[targetText{text, s.Imported()}]
+			addrs := h.found[targetText{text, s.Imported(), s.Network}]
 			if len(addrs) == 0 {
 				out[i] = append(out[i], targetState{text: text, state: stateDown})
 			}
@@ -117,7 +119,7 @@ func (h *health) find(ctx context.Context, list []api.PortService, sc scope) {
 	due := map[targetText]bool{}
 	for _, s := range list {
 		for _, text := range s.Targets {
-			t := targetText{text, s.Imported()}
+			t := targetText{text, s.Imported(), s.Network}
 			addrs, known := was[t]
 			if h.found[t] = addrs; !known || sc.has(s) {
 				due[t] = true
@@ -202,24 +204,36 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 	}
 	var addrs []netip.Addr
 	switch a, err := netip.ParseAddr(host); {
+	case !t.imported:
+		addrs = h.exported(ctx, host, t.network)
 	case err == nil:
 		addrs = []netip.Addr{a.Unmap()}
-	case t.imported:
-		addrs = h.hosts[host].addrs
 	default:
-		addrs = h.containerAddresses(ctx, host)
-		reachable := func(a netip.Addr) bool { return h.host.reachable(h.host.Exposed(), a) }
-		if slices.ContainsFunc(addrs, reachable) { // drop its addresses in subnets that the host is not in
-			addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !reachable(a) })
-		}
-		addrs = h.host.Names.Fit(host, addrs)
+		addrs = h.hosts[host].addrs
 	}
 	out := overlay.WithPort(addrs, uint16(port))
 	slices.SortFunc(out, netip.AddrPort.Compare)
 	return slices.Compact(out)
 }
 
-// containerAddresses returns the addresses of an export's target, which may be NAME@HOST.
+// exported returns the fit addresses of an export's target in the export's network.
+func (h *health) exported(ctx context.Context, host, network string) []netip.Addr {
+	p, err := h.host.locate(host, cmp.Or(network, api.DefaultNetwork), func(name string) []netip.Addr { return h.containerAddresses(ctx, name) })
+	if err != nil {
+		return nil
+	}
+	far := func(a netip.Addr) bool { return !h.host.reachable(h.host.Exposed(), a) }
+	if p.Segment != 0 {
+		far = func(a netip.Addr) bool { return h.host.Networks.at(a).Network != p.Name }
+	}
+	// Addresses of the default Ethernet stay if all are far, so that the user learns which subnet the host lacks.
+	if near := slices.DeleteFunc(slices.Clone(p.addrs), far); len(near) > 0 || p.Segment != 0 {
+		p.addrs = near
+	}
+	return h.host.Names.Fit(p.name, p.addrs)
+}
+
+// containerAddresses returns the addresses in all networks of an export's target, which may be NAME@HOST.
 func (h *health) containerAddresses(ctx context.Context, text string) []netip.Addr {
 	if _, _, found := api.CutHost(text); !found {
 		return h.host.Containers.AddressesOf(ctx, text)
@@ -338,7 +352,7 @@ func showTargets(s api.PortService, states []targetState) []api.ServiceTarget {
 	}
 	var out []api.ServiceTarget
 	for _, t := range states {
-		shown := api.ServiceTarget{Kind: kind, Proto: s.Proto, At: atOf(s), Target: t.text, State: t.state}
+		shown := api.ServiceTarget{Kind: kind, Proto: s.Proto, At: atOf(s), Target: t.text, State: t.state, Network: s.Network}
 		if t.at.IsValid() {
 			shown.Address = t.at.String()
 		}

@@ -110,7 +110,10 @@ type (
 type (
 	statusQuestion  struct{}
 	testQuestion    struct{ from, to, service string } // the arguments of `weave policy test`
-	addressQuestion struct{ container string }
+	addressQuestion struct {
+		container string
+		segments  []uint16
+	}
 )
 
 type policyReply struct {
@@ -179,7 +182,7 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 	case testQuestion:
 		r.verdict, r.err = l.test(in)
 	case addressQuestion:
-		r.addrs = l.defaultAddresses(in.container)
+		r.addrs = l.addressesIn(in.segments, in.container)
 	default:
 		return fx
 	}

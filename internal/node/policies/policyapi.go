@@ -98,9 +98,9 @@ func (l *Loop) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, e
 	return r.verdict, err
 }
 
-// AddressesOf returns the addresses in the default network of the containers that a name stands for, such as web@host2. It asks no other host.
-func (l *Loop) AddressesOf(ctx context.Context, container string) ([]netip.Addr, error) {
-	r, err := l.ask(ctx, addressQuestion{container})
+// AddressesOf returns the addresses in some segments of the containers that a name stands for, such as web@host2. It asks no other host.
+func (l *Loop) AddressesOf(ctx context.Context, container string, segments []uint16) ([]netip.Addr, error) {
+	r, err := l.ask(ctx, addressQuestion{container, segments})
 	return r.addrs, err
 }
 

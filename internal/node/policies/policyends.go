@@ -77,10 +77,10 @@ func (l *Loop) matches(text string) (found [][]end) {
 	return found
 }
 
-// defaultAddresses returns the addresses in the default network of all endpoints that text stands for.
-func (l *Loop) defaultAddresses(text string) (addrs []netip.Addr) {
+// addressesIn returns the addresses in some segments of all endpoints that text stands for.
+func (l *Loop) addressesIn(segments []uint16, text string) (addrs []netip.Addr) {
 	for _, e := range slices.Concat(l.matches(text)...) {
-		if e.link == nil || e.link.Segment == 0 {
+		if e.link == nil || slices.Contains(segments, e.link.Segment) {
 			addrs = append(addrs, e.addr)
 		}
 	}

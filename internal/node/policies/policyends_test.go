@@ -75,7 +75,7 @@ func TestAddressesAtHost(t *testing.T) {
 		"web@one": "10.32.0.1", "web@two": "10.32.0.2", "web@" + two.String(): "10.32.0.2", "10.32.0.2@two": "10.32.0.2", "odd@one": "10.32.0.4",
 		"web": "10.32.0.1 10.32.0.2", "db@two": "10.32.0.5 10.32.0.6", "web@three": "", "10.32.0.2@one": "", "apart@two": "",
 	} {
-		if got := fmt.Sprint(l.defaultAddresses(text)); got != "["+want+"]" {
+		if got := fmt.Sprint(l.addressesIn([]uint16{0}, text)); got != "["+want+"]" {
 			t.Errorf("%s has %s, want [%s]", text, got, want)
 		}
 	}

@@ -105,10 +105,11 @@ func (p *Presence) ServeProxy(ctx context.Context, at string, resolve overlay.Re
 	return p.Proxy(l, resolve)
 }
 
-// Segment is an isolated network without root: TAP devices in containers, and a TCP/IP stack that serves names to them.
+// Segment is an isolated network without root: TAP devices in containers, and a TCP/IP stack that serves names to them and holds the
+// host's addresses.
 type Segment struct {
 	*Wiring
-	presence *Presence // nil if names are not served
+	Presence *Presence
 	port     *datapath.LocalPort
 	serve    func(context.Context, *Presence) error
 }
@@ -121,29 +122,25 @@ func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config, serve func(c
 	}
 	h.segment = number
 	s := &Segment{Wiring: h, serve: serve}
-	if !cfg.Names {
-		return s, nil
-	}
-	if s.presence, err = openPresence(cfg, nil); err != nil {
+	if s.Presence, err = openPresence(cfg, nil); err != nil {
 		return nil, err
 	}
-	s.port = &datapath.LocalPort{Segment: stack.SegmentID(number), Queues: []datapath.TapQueue{s.presence.Port()}}
+	s.port = &datapath.LocalPort{Segment: stack.SegmentID(number), Queues: []datapath.TapQueue{s.Presence.Port()}}
 	if !dp.AddNext(s.port) {
-		s.presence.Close()
+		s.Presence.Close()
 		return nil, errors.New("no room for one more network")
 	}
-	h.service = runtime.ServiceAddress()
+	if cfg.Names {
+		h.service = runtime.ServiceAddress()
+	}
 	return s, nil
 }
 
 // Run implements ports.Segment.
 func (s *Segment) Run(ctx context.Context) error {
-	if s.presence == nil {
-		return nil
-	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return s.serve(ctx, s.presence) })
-	g.Go(func() error { return s.presence.Run(ctx) })
+	g.Go(func() error { return s.serve(ctx, s.Presence) })
+	g.Go(func() error { return s.Presence.Run(ctx) })
 	return g.Wait()
 }
 
@@ -157,9 +154,7 @@ func (s *Segment) Remove() error {
 }
 
 func (s *Segment) end(interfacesStay bool) {
-	if s.presence != nil {
-		s.dp.RemoveLocal(s.port.Port)
-		s.presence.Close()
-	}
+	s.dp.RemoveLocal(s.port.Port)
+	s.Presence.Close()
 	s.releaseAll(interfacesStay)
 }

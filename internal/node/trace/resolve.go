@@ -14,8 +14,12 @@ import (
 )
 
 // resolve finds the ends of a trace. A destination that does not exist is a fact and no error.
-func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f diagnosis.Facts, err error) {
-	sources, err := t.sources(ctx, s, from)
+func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (f diagnosis.Facts, err error) {
+	if err := s.CheckNetwork(flow.Network); err != nil {
+		return f, err
+	}
+	from, to := flow.From, flow.To
+	sources, err := t.sources(ctx, s, from, flow.Network)
 	if err != nil {
 		return f, err
 	}
@@ -31,6 +35,9 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, from, to string) (f 
 	}
 	if len(destinations) == 0 && len(s.FindHosts(to)) > 0 {
 		return f, api.Invalid(fmt.Sprintf("the host %q has reported no address in the network; 'weave expose' gives it one", to))
+	}
+	if near := inNetwork(destinations, flow.Network); len(near) > 0 {
+		destinations = near
 	}
 	if len(destinations) > 0 {
 		f.From, f.To = closest(sources, destinations)
@@ -62,8 +69,29 @@ func called(e diagnosis.End, typed string) string {
 	return strings.TrimSuffix(typed, "@"+e.Host)
 }
 
-// sources returns an end for each address of the container that text names.
-func (t *Tracer) sources(ctx context.Context, s api.Survey, text string) ([]diagnosis.End, error) {
+// inNetwork returns the ends that are in a network, or all if it is "".
+func inNetwork(ends []diagnosis.End, network string) []diagnosis.End {
+	return slices.DeleteFunc(slices.Clone(ends), func(e diagnosis.End) bool { return network != "" && e.Network != network })
+}
+
+// sources returns an end for each address that the container named by text has in a network, or in any if that is "".
+func (t *Tracer) sources(ctx context.Context, s api.Survey, text, network string) ([]diagnosis.End, error) {
+	if all := s.FindContainers(text); network != "" && len(all) > 0 {
+		var near [][]diagnosis.End
+		var names []string
+		for _, p := range all {
+			if ends := inNetwork(endsOf(p, text), network); len(ends) > 0 {
+				near, names = append(near, ends), append(names, p.String())
+			}
+		}
+		switch len(near) {
+		case 0:
+			return nil, api.Invalid(fmt.Sprintf("%s is not in the network %s; 'weave ps --all-hosts' lists its networks", text, network))
+		case 1:
+			return near[0], nil
+		}
+		return nil, api.Invalid(fmt.Sprintf("%q names %d containers in the network %s; choose one of them: %s", text, len(near), network, api.Some(names)))
+	}
 	placed, err := s.FindContainer(text)
 	if err == nil {
 		return endsOf(placed, text), nil
@@ -118,8 +146,10 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string, sources [
 	}
 	if ends == nil {
 		for _, h := range s.FindHosts(name) {
-			for _, p := range h.Addresses {
-				ends = append(ends, t.holders(ctx, s, p.Addr())...)
+			for _, c := range interfacesOf(h) {
+				for _, p := range c.Addresses {
+					ends = append(ends, t.holders(ctx, s, p.Addr())...)
+				}
 			}
 		}
 	}
@@ -144,6 +174,11 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string, sources [
 	return diagnosis.Unresolved, nil
 }
 
+// interfacesOf returns a host's own interfaces in all networks.
+func interfacesOf(h *api.Host) []api.Interface {
+	return append([]api.Interface{{Network: api.DefaultNetwork, Addresses: h.Addresses}}, h.Joined...)
+}
+
 // holders returns the ends that have an address. It returns at least one, which may be nobody.
 func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends []diagnosis.End) {
 	for _, p := range s.FindContainers(a.String()) {
@@ -156,10 +191,12 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 	}
 	e := diagnosis.End{Name: a.String(), Address: netip.PrefixFrom(a, a.BitLen())}
 	for _, h := range s.Hosts {
-		if i := slices.IndexFunc(h.Addresses, func(p netip.Prefix) bool { return p.Addr() == a }); i >= 0 {
-			e.Kind, e.Name, e.Host, e.Peer, e.Address, e.Network = diagnosis.Host, h.Label(), h.Label(), h.Name, h.Addresses[i], api.DefaultNetwork
-			e.Hidden = "weave does not look into a host's own sockets"
-			return []diagnosis.End{e}
+		for _, c := range interfacesOf(&h) {
+			if i := slices.IndexFunc(c.Addresses, func(p netip.Prefix) bool { return p.Addr() == a }); i >= 0 {
+				e.Kind, e.Name, e.Host, e.Peer, e.Address = diagnosis.Host, h.Label(), h.Label(), h.Name, c.Addresses[i]
+				e.Network, e.Segment, e.Hidden = c.Network, c.Segment, "weave does not look into a host's own sockets"
+				return []diagnosis.End{e}
+			}
 		}
 	}
 	for _, c := range s.Clients {

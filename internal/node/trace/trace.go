@@ -72,7 +72,7 @@ func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
 	if err != nil {
 		return api.Trace{}, err
 	}
-	f, err := t.resolve(ctx, survey, flow.From, flow.To)
+	f, err := t.resolve(ctx, survey, flow)
 	if err != nil {
 		return api.Trace{}, err
 	}
