@@ -98,6 +98,7 @@ f = s.makefile(); code = f.readline().split()[1]; f.readline(); print(f.read(4) 
 			through("db", "404")
 			o.does("weave proxy --network back --outside")
 			through("db", "shop")
+			through("db.blog", "404")
 			through(l.Hosts[2].IP, "out.")
 			through("localhost", "502")
 			through("nobody.weave.local", "404")
@@ -144,6 +145,7 @@ func TestHostFollowsNetworks(t *testing.T) {
 			other.until("weave run --network front -- ping -6 -c 1 -W 1 gate")
 		}
 		works("blog")
+		o.does("weave ipam check")
 		other.prints("weave run --network back -- getent hosts gate || echo unknown", "unknown")
 
 		other.does("printf 'group host name gate\ngroup db name db\ndeny host -> db\ndefault allow\n' | weave policy set -")

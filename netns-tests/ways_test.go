@@ -222,7 +222,7 @@ func (w way) try(t *testing.T) {
 		}},
 		{"the host", func(t *testing.T) {
 			if w.name == "swarm" {
-				bad(t, h.weave("expose", "--network", "back"), "Swarm assigns the addresses")
+				bad(t, h.weave("dial", "10.9.2.88", "80"), "Swarm assigns the addresses")
 				return
 			}
 			in := []string{"--network", "back"}

@@ -86,7 +86,9 @@ func (e *Exposure) locate(text, network string, addressesOf func(name string) []
 	all := []netip.Addr{a.Unmap()}
 	if err != nil {
 		var suffix string
-		p.name, suffix = e.cutNetwork(text)
+		if p.name, suffix = e.cutNetwork(text); suffix != "" && network != "" && suffix != network {
+			return p, fmt.Errorf("%s is not in the network %s", text, network)
+		}
 		all, network = addressesOf(p.name), cmp.Or(suffix, network)
 	}
 	if p.Common, err = e.network(network); err != nil {

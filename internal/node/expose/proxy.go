@@ -86,9 +86,9 @@ func (e *Exposure) forProxy(ctx context.Context, host string) ([]netip.Addr, ove
 func (e *Exposure) isOutside(host string) bool {
 	a, err := netip.ParseAddr(host)
 	if err != nil {
-		_, network := e.cutNetwork(host)
+		name, _ := e.cutNetwork(host) // a network may be called like a top-level domain, so its name alone says nothing
 		ours := e.Names != nil && strings.Contains(host, ".") && e.Cfg.Names.Domain.Holds(dns.Canonical(host))
-		return !ours && network == "" && len(e.Names.Lookup(host)) == 0
+		return !ours && len(e.Names.Lookup(name)) == 0
 	}
 	a = a.Unmap()
 	all := slices.Concat(e.Exposed(), []netip.Prefix{e.Cfg.Addresses.Range, e.Cfg.Addresses.V6})
