@@ -247,7 +247,8 @@ var rules = map[string]rule{
 	"internal/node/clients": {
 		may: []string{
 			"internal/node/allocator", "internal/node/coreloop", "internal/node/datapath", "internal/node/mesh", "internal/node/names", "internal/node/queue",
-			"internal/api", "internal/store", "dns", "ipam", "peer", "peer/clients", "peer/session", "peer/wire", "runtime", "runtime/netlink", "stack/gateway", "stack/host", "tun",
+			"internal/api", "internal/store", "dns", "ipam", "peer", "peer/clients", "peer/session", "peer/wire", "runtime", "runtime/netlink", "runtime/networks",
+			"stack", "stack/gateway", "stack/host", "tun",
 		},
 		reason: "clients are stations of the Ethernet, and know nothing of containers and policies",
 	},

@@ -62,6 +62,10 @@ type listedClient struct {
 	Exit                                          bool
 	Expires, LastHandshake                        time.Time
 	Received, Sent                                uint64
+	Networks                                      []struct {
+		Name               string
+		Subnets, Addresses []string
+	}
 }
 
 // lists waits until the host lists a client in a way that ok accepts. A client that is not listed has the zero value.

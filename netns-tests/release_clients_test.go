@@ -5,6 +5,8 @@ import (
 	"crypto/ecdh"
 	"encoding/base64"
 	"fmt"
+	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -195,4 +197,34 @@ func TestFeaturesAcrossReleases(t *testing.T) {
 			}
 		})
 	}
+	t.Run("networks", func(t *testing.T) {
+		now, previous := n.gates[0], n.gates[1]
+		n.create(t, "front", "10.9.1.0/24")
+		n.start(t, previous, "shop", "front")
+		c := n.install(t, n.add(t, now, "laptop", "--network", "front"), n.NewDevice)
+		c.config.AllowedIPs = append(c.config.AllowedIPs, netip.MustParsePrefix("10.32.0.0/12"), netip.MustParsePrefix("fc00::/7"))
+		previous.shows(t, c.name, "offline")
+		previous.does(t, "client", "disable", c.name)
+		previous.does(t, "client", "enable", c.name, "--expires", "1h")
+		now.lists(t, c.name, "enabled, in front", func(l listedClient) bool {
+			return !l.Expires.IsZero() && len(l.Networks) == 1 && l.Networks[0].Name == "front"
+		})
+		c.tapTo(t, previous)
+		n.isolated(t, c.name)
+		c.tapTo(t, now)
+		n.pass(t, "laptop shop 80")
+		_, request := previous.request(t, "rival", "front")
+		request["Addresses"] = []string{n.seat(t, now, c, "front").ip}
+		if code, text := previous.asks(t, http.MethodPost, "/endpoint", request, nil); code == http.StatusOK || !strings.Contains(text, "in use") {
+			t.Errorf("a request for the client's address gets %d %s", code, text)
+		}
+
+		c.grant(t, now, "front", "weave")
+		now.does(t, "client", "enable", c.name, "--expires", "never") // shows when the other host has the change
+		previous.lists(t, c.name, "changed", func(l listedClient) bool { return l.Expires.IsZero() })
+		c.tapTo(t, previous)
+		n.talks(t, c.name, n.gates...)
+		c.grant(t, now, "front")
+		n.loses(t, c, previous, soon)
+	})
 }

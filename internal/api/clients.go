@@ -17,6 +17,9 @@ var (
 	DisableClient = Op[ClientName, None]{Route: "POST /client/disable"}
 	// EnableClient admits a disabled or expired client again.
 	EnableClient = Op[EnableRequest, None]{Route: "POST /client/enable"}
+	// GrantNetworks is like EnableClient, and replaces the client's networks. It has its own route, because earlier releases would ignore
+	// the field.
+	GrantNetworks = Op[GrantRequest, ClientGrant]{Route: "POST /client/networks"}
 	// ListClients returns all clients, sorted by name.
 	ListClients = Op[None, []ClientStatus]{Route: "GET /client"}
 )
@@ -40,6 +43,32 @@ type EnableRequest struct {
 	Lifetime *Lifetime `form:"expires"` // replaces the client's expiry, unless it is nil
 }
 
+// GrantRequest is the request of GrantNetworks.
+type GrantRequest struct {
+	EnableRequest
+	Networks []string `form:"network"`
+}
+
+// Complete checks that there is a name and a network.
+func (q *GrantRequest) Complete() error {
+	if len(q.Networks) == 0 {
+		return Invalid("the client's networks are missing")
+	}
+	return q.EnableRequest.Complete()
+}
+
+// ClientAccess says what a client may reach.
+type ClientAccess struct {
+	Networks   []string       `json:",omitempty"` // the names of those that it was given
+	AllowedIPs []netip.Prefix // for its file; without overlaps
+}
+
+// ClientGrant is the reply of GrantNetworks.
+type ClientGrant struct {
+	ClientAccess
+	Exit bool // its file leads everything into the tunnel, and need not change
+}
+
 // ClientRequest describes a new client.
 type ClientRequest struct {
 	Name      string         `form:"name"`
@@ -48,6 +77,7 @@ type ClientRequest struct {
 	Routes    []netip.Prefix `form:"route"`  // the subnets of a site behind the client
 	Exit      bool           `form:"exit"`   // the client may reach the outside through its host
 	Lifetime  Lifetime       `form:"expires"`
+	Networks  []string       `form:"network"` // all that it may reach; none selects the default network
 }
 
 // Complete checks the form of the name, the key and the subnets.
@@ -63,16 +93,16 @@ func (q *ClientRequest) Complete() error {
 
 // ClientConfig holds the values for a client's configuration file, except for its private key.
 type ClientConfig struct {
-	Name       string         // in lower case
-	Addresses  []netip.Addr   // IPv4 first
-	DNS        netip.Addr     // invalid if names are off
-	Domain     string         // without a final dot; "" if names are off
-	MTU        int            // in bytes
-	HostKey    PublicKey      // the public key that the hosts answer with
-	Endpoint   string         // HOST:PORT at which this host is most likely reached; "" if it has no address
-	Port       uint16         // this host's port
-	AllowedIPs []netip.Prefix // without overlaps
-	Warnings   []string       // for the user
+	Name      string       // in lower case
+	Addresses []netip.Addr // IPv4 first
+	DNS       netip.Addr   // invalid if names are off
+	Domain    string       // without a final dot; "" if names are off
+	MTU       int          // in bytes
+	HostKey   PublicKey    // the public key that the hosts answer with
+	Endpoint  string       // HOST:PORT at which this host is most likely reached; "" if it has no address
+	Port      uint16       // this host's port
+	ClientAccess
+	Warnings []string // for the user
 }
 
 // ClientState says whether a client may connect, and whether it has.
@@ -94,6 +124,7 @@ type ClientStatus struct {
 	Addresses []netip.Addr
 	Routes    []netip.Prefix `json:",omitempty"`
 	Exit      bool
+	Networks  []ClientNetwork `json:",omitempty"`
 	State     ClientState
 	Fault     string    `json:",omitempty"` // why it is unusable, and the remedy
 	Expires   time.Time `json:",omitzero"`
@@ -104,4 +135,12 @@ type ClientStatus struct {
 	LastHandshake time.Time `json:",omitzero"`
 	Received      uint64    // bytes from the client
 	Sent          uint64    // bytes to the client
+}
+
+// ClientNetwork is a network that a client may reach.
+type ClientNetwork struct {
+	Name      string
+	Subnets   []netip.Prefix `json:",omitempty"` // none while there is no such network
+	Addresses []netip.Addr   `json:",omitempty"` // the client's there; in a created network, none until it connects
+	Fault     string         `json:",omitempty"` // why the client's file does not lead there, and the remedy
 }

@@ -29,9 +29,9 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 	return nil
 }
 
-// reserved reports whether any network reserves a, so that containers must not get it.
+// reserved reports whether any network reserves a, or a client has it in one, so that containers must not get it.
 func (n *node) reserved(a netip.Addr) bool {
-	return slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return slices.Contains(slices.Collect(maps.Values(s.Reserved)), a) })
+	return n.clients.Seated(a) || slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return slices.Contains(slices.Collect(maps.Values(s.Reserved)), a) })
 }
 
 // excludeAddresses keeps the allocator from handing out what networks have reserved, and the addresses of clients. It runs until ctx ends.
@@ -57,6 +57,11 @@ func (n *node) excludeAddresses(ctx context.Context) error {
 		}
 		for _, s := range n.clients.All() {
 			in.Prefixes = append(in.Prefixes, netip.PrefixFrom(s.Addrs[0].Addr(), 32))
+			for _, seat := range s.Visit.Seats { // those in shared networks are in the range
+				if a := seat.Addrs[0].Addr(); n.clients.Seated(a) {
+					in.Prefixes = append(in.Prefixes, netip.PrefixFrom(a, 32))
+				}
+			}
 		}
 		if !slices.Equal(had, in.Prefixes) {
 			had = in.Prefixes

@@ -2,12 +2,15 @@ package node
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 
 	clientloop "weave.example/weave/internal/node/clients"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
@@ -18,11 +21,11 @@ import (
 // openClients loads the network's WireGuard clients and creates the gateway for them.
 func (n *node) openClients(_ context.Context, p *part) error {
 	n.clients = clientloop.Open(clientloop.Host{
-		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names,
+		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names, Networks: n.catalogue,
 		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, Secrets: n.secrets.ForClients, Log: n.log.With("part", "clients"),
 	})
 	wiring := clientloop.Wiring{
-		Data: n.dp, MTU: func() int { return n.cfg.MTU },
+		Data: n.dp, MTU: func() int { return n.cfg.MTU }, Segment: n.holdBridge, Enforce: func(ctx context.Context) { n.policy.Sync(ctx) },
 		Exit: overlay.EgressConfig{DeniedPorts: []uint16{uint16(n.cfg.Port)}, Allow: func(_, network string, to netip.AddrPort) bool {
 			return n.outside(to.Addr()) && !isTunnel(n.mesh.View.Load(), network, to)
 		}},
@@ -32,7 +35,11 @@ func (n *node) openClients(_ context.Context, p *part) error {
 		wiring.Tap = tun.Config{Name: links.ClientTap(n.tap.Name()), MTU: config.MaxMTU, Backend: n.tap.Backend(), LeaveDown: true}
 		n.locals = netlink.Cached(n.bridge.Locals)
 	}
+	if n.ipam != nil {
+		wiring.Take = n.takeSeat
+	}
 	p.loop(decide, "manage clients", n.clients.Run)
+	p.loop(decide, "follow the networks of clients", n.clients.FollowNetworks)
 	p.loop(decide, "serve clients", clientloop.NewGateway(n.clients, wiring).Run)
 	p.do(restoreNames, n.clients.RestoreNames)
 	p.loop(announceNames, "register clients", n.clients.Register)
@@ -40,6 +47,64 @@ func (n *node) openClients(_ context.Context, p *part) error {
 	p.operations, p.describe, p.warnings = n.clients.Operations(), n.clients.Describe, n.clients.CommentWarnings
 	n.secrets.OnRetire(n.clients.RetiredWarnings)
 	return nil
+}
+
+// holdBridge implements Wiring.Segment of package clients.
+func (n *node) holdBridge(number uint16) (clientloop.Bridge, func(), error) {
+	s, release, err := n.ports.Hold(number)
+	if err != nil {
+		return nil, nil, err
+	}
+	return s.(clientloop.Bridge), release, nil
+}
+
+// takeSeat implements Wiring.Take of package clients.
+func (n *node) takeSeat(ctx context.Context, in *networks.Status, v6 bool) (addrs []netip.Prefix, done func(), err error) {
+	subnets := n.containers.Subnets
+	a, err := subnets.Take(ctx, ports.Plugin, in.Subnet, in.Range, netip.Addr{})
+	if err != nil {
+		return nil, nil, err
+	}
+	if addrs = append(addrs, a); v6 {
+		if a, err = subnets.Take(ctx, ports.Plugin, in.Subnet6, netip.Prefix{}, netip.Addr{}); err != nil {
+			subnets.Unpin(addrs...)
+			return nil, nil, errors.Join(err, subnets.Free(ctx, addrs...))
+		}
+		addrs = append(addrs, a)
+	}
+	return addrs, func() { subnets.Unpin(addrs...) }, nil
+}
+
+// addressUsers returns the ports that use addresses of engines' networks, and one that stands for the clients there.
+func (n *node) addressUsers() []ports.Port {
+	var seats ports.Port
+	seats.Endpoint.Addresses = n.clients.Taken()
+	return append(n.ports.Endpoints(), seats)
+}
+
+// policyClients returns the clients that a policy can name.
+func (n *node) policyClients() (out []policies.Client) {
+	for _, s := range n.clients.All() {
+		if s.Fault != "" {
+			continue
+		}
+		c := policies.Client{Name: s.Name, Routes: s.Routes}
+		for _, m := range n.clients.Memberships(s.ID) {
+			for _, p := range m.Addrs {
+				if !slices.Contains(c.Addrs, p) {
+					c.Addrs, c.Segments = append(c.Addrs, p), append(c.Segments, m.Segment)
+				}
+			}
+		}
+		if len(c.Addrs) == 0 { // it has not connected yet, but a policy may name it
+			c.Addrs, c.Segments = s.Addrs[:1], []uint16{networks.LastSegment + 1}
+		}
+		if n.names != nil {
+			c.FullName = n.names.Cfg.Domain.Qualify(s.Name)
+		}
+		out = append(out, c)
+	}
+	return out
 }
 
 // containerSubnets returns the subnets that containers' addresses are from, or may be in future.

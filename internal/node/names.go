@@ -63,6 +63,9 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 
 // mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
 func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
+	if may, decided := n.clients.Resolves(client, a); decided && segment == 0 {
+		return may
+	}
 	known, home := segment == 0, uint16(0)
 	for _, s := range n.catalogue.List() {
 		known = known || s.Segment == segment

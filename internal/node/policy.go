@@ -38,21 +38,6 @@ func (n *node) onChange(f func(ownerIDs ...string)) {
 	}
 }
 
-// policyClients returns the clients that a policy can name.
-func (n *node) policyClients() (out []policies.Client) {
-	for _, s := range n.clients.All() {
-		if s.Fault != "" {
-			continue
-		}
-		c := policies.Client{Name: s.Name, Addrs: s.Addrs, Routes: s.Routes}
-		if n.names != nil {
-			c.FullName = n.names.Cfg.Domain.Qualify(s.Name)
-		}
-		out = append(out, c)
-	}
-	return out
-}
-
 // openPods opens the enforcement of Kubernetes network policies.
 func (n *node) openPods(_ context.Context, p *part) (err error) {
 	if n.pods, err = podpolicies.Open(n.bridge, n.cfg.Pods.API, n.cfg.Pods.Node, n.log.With("part", "network policies")); err != nil {

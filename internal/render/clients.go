@@ -8,14 +8,17 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// Clients returns the output of `weave client list`: a row for each client. Indented lines below a row give what the client routes,
-// and its fault.
+// Clients returns the output of `weave client list`: a row for each client. Indented lines below a row give the client's networks,
+// what it routes, and its faults.
 func Clients(list []api.ClientStatus, now time.Time) string {
 	t := table{dash: true}
 	t.add("NAME", "ADDRESS", "STATE", "HOST", "ENDPOINT", "HANDSHAKE", "RECEIVED", "SENT", "EXPIRES")
 	for _, c := range list {
 		t.add(clientRow(c, now)...)
-		t.note(clientRouting(c), c.Fault)
+		t.note(clientNetworks(c), clientRouting(c), c.Fault)
+		for _, n := range c.Networks {
+			t.note(n.Fault)
+		}
 	}
 	return t.String()
 }
@@ -36,6 +39,24 @@ func clientRow(c api.ClientStatus, now time.Time) []any {
 		expires = roughly(now.Sub(c.Expires)) + " ago"
 	}
 	return []any{c.Name, address, c.State, c.Host, c.Endpoint, handshake, byteSize(c.Received), byteSize(c.Sent), expires}
+}
+
+// clientNetworks lists a client's networks with its addresses there. It returns "" if it is only in the default network.
+func clientNetworks(c api.ClientStatus) string {
+	if len(c.Networks) == 0 || len(c.Networks) == 1 && c.Networks[0].Name == "weave" {
+		return ""
+	}
+	var parts []string
+	for _, n := range c.Networks {
+		switch {
+		case len(n.Subnets) == 0:
+			n.Name += " (absent)"
+		case len(n.Addresses) > 0:
+			n.Name += " (" + n.Addresses[0].String() + ")"
+		}
+		parts = append(parts, n.Name)
+	}
+	return "networks: " + strings.Join(parts, ", ")
 }
 
 // clientRouting describes the options --route and --exit of a client. It returns "" if it has neither.

@@ -31,6 +31,7 @@ type Client struct {
 	Routes   []netip.Prefix // the site behind it
 	Resolver netip.Addr     // the name server in its configuration
 	Exit     bool           // it may reach the outside through its host
+	Networks []Grant        // all that it may reach; none stands for the default network
 
 	Secret  peer.SecretID // the password of its Identity; 0 in a network without one
 	Salt    [16]byte      // of its Identity
@@ -75,6 +76,8 @@ type Visit struct {
 	Handshake time.Time // by the host's clock
 	Received  uint64    // bytes from the client, including those of earlier visits
 	Sent      uint64
+	// Seats are part of the visit because hosts assign them by themselves. As a revision of the record, that could overrule a user's change.
+	Seats []Seat
 }
 
 // Claim says which host has a client. The zero value is older than all others.
@@ -128,16 +131,15 @@ const minRouteBits = 8
 
 // check returns an error if the client is invalid in itself.
 func (c *Client) check() error {
-	if err := cmp.Or(CheckName(c.Name), CheckRoutes(c.Routes)); err != nil {
+	if err := cmp.Or(CheckName(c.Name), CheckRoutes(c.Routes), c.CheckNetworks()); err != nil {
 		return err
 	}
-	unicast := func(p netip.Prefix) bool { return p.IsValid() && p.Addr().IsGlobalUnicast() && !p.Addr().Is4In6() }
-	switch n := len(c.Addrs); {
+	switch {
 	case !idText.MatchString(c.ID) || c.Creator.IsZero() || !c.Resolver.Is4():
 		return errors.New("the client's ID, creator or name server is invalid")
-	case n < 1 || n > 2 || !unicast(c.Addrs[0]) || !c.Addrs[0].Addr().Is4() || n == 2 && !(unicast(c.Addrs[1]) && c.Addrs[1].Addr().Is6()):
+	case !dualStack(c.Addrs):
 		return fmt.Errorf("a client needs an IPv4 address and may have an IPv6 one, not %v", c.Addrs)
-	case n == 1 && slices.ContainsFunc(c.Routes, func(r netip.Prefix) bool { return r.Addr().Is6() }):
+	case len(c.Addrs) == 1 && slices.ContainsFunc(c.Routes, func(r netip.Prefix) bool { return r.Addr().Is6() }):
 		return errors.New("an IPv6 route needs a network with IPv6: leave it out, or add the client on a host that has IPv6")
 	}
 	return nil

@@ -164,6 +164,8 @@ type WireClient struct {
 	Expires       int64                  `protobuf:"varint,13,opt,name=expires,proto3" json:"expires,omitempty"`
 	Disabled      bool                   `protobuf:"varint,14,opt,name=disabled,proto3" json:"disabled,omitempty"`
 	Era           uint64                 `protobuf:"varint,15,opt,name=era,proto3" json:"era,omitempty"`
+	Networks      []*WireGrant           `protobuf:"bytes,16,rep,name=networks,proto3" json:"networks,omitempty"` // none: the default network
+	Apart         *WireApart             `protobuf:"bytes,17,opt,name=apart,proto3" json:"apart,omitempty"`       // set if the client is not in the default network
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -303,6 +305,127 @@ func (x *WireClient) GetEra() uint64 {
 	return 0
 }
 
+func (x *WireClient) GetNetworks() []*WireGrant {
+	if x != nil {
+		return x.Networks
+	}
+	return nil
+}
+
+func (x *WireClient) GetApart() *WireApart {
+	if x != nil {
+		return x.Apart
+	}
+	return nil
+}
+
+// WireGrant is a network that a client was given.
+type WireGrant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Subnets       []string               `protobuf:"bytes,2,rep,name=subnets,proto3" json:"subnets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireGrant) Reset() {
+	*x = WireGrant{}
+	mi := &file_peer_clients_clients_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireGrant) ProtoMessage() {}
+
+func (x *WireGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_clients_clients_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireGrant.ProtoReflect.Descriptor instead.
+func (*WireGrant) Descriptor() ([]byte, []int) {
+	return file_peer_clients_clients_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WireGrant) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WireGrant) GetSubnets() []string {
+	if x != nil {
+		return x.Subnets
+	}
+	return nil
+}
+
+// WireApart holds the fields of a WireClient that select its identity. The WireClient itself then names an identity that no host has.
+// Releases that know no networks would put the client into the default one; so they keep the record, but do not serve it.
+type WireApart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Secret        uint64                 `protobuf:"fixed64,1,opt,name=secret,proto3" json:"secret,omitempty"`
+	Creator       []byte                 `protobuf:"bytes,2,opt,name=creator,proto3" json:"creator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireApart) Reset() {
+	*x = WireApart{}
+	mi := &file_peer_clients_clients_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireApart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireApart) ProtoMessage() {}
+
+func (x *WireApart) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_clients_clients_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireApart.ProtoReflect.Descriptor instead.
+func (*WireApart) Descriptor() ([]byte, []int) {
+	return file_peer_clients_clients_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WireApart) GetSecret() uint64 {
+	if x != nil {
+		return x.Secret
+	}
+	return 0
+}
+
+func (x *WireApart) GetCreator() []byte {
+	if x != nil {
+		return x.Creator
+	}
+	return nil
+}
+
 // WireVisit is a client's latest session.
 type WireVisit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -315,13 +438,14 @@ type WireVisit struct {
 	Handshake     int64                  `protobuf:"varint,7,opt,name=handshake,proto3" json:"handshake,omitempty"`
 	Received      uint64                 `protobuf:"varint,8,opt,name=received,proto3" json:"received,omitempty"`
 	Sent          uint64                 `protobuf:"varint,9,opt,name=sent,proto3" json:"sent,omitempty"`
+	Seats         []*WireSeat            `protobuf:"bytes,10,rep,name=seats,proto3" json:"seats,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WireVisit) Reset() {
 	*x = WireVisit{}
-	mi := &file_peer_clients_clients_proto_msgTypes[3]
+	mi := &file_peer_clients_clients_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -333,7 +457,7 @@ func (x *WireVisit) String() string {
 func (*WireVisit) ProtoMessage() {}
 
 func (x *WireVisit) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_clients_clients_proto_msgTypes[3]
+	mi := &file_peer_clients_clients_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -346,7 +470,7 @@ func (x *WireVisit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireVisit.ProtoReflect.Descriptor instead.
 func (*WireVisit) Descriptor() ([]byte, []int) {
-	return file_peer_clients_clients_proto_rawDescGZIP(), []int{3}
+	return file_peer_clients_clients_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WireVisit) GetEra() uint64 {
@@ -412,6 +536,66 @@ func (x *WireVisit) GetSent() uint64 {
 	return 0
 }
 
+func (x *WireVisit) GetSeats() []*WireSeat {
+	if x != nil {
+		return x.Seats
+	}
+	return nil
+}
+
+// WireSeat holds a client's addresses in a created network.
+type WireSeat struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Network       string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"` // ID
+	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireSeat) Reset() {
+	*x = WireSeat{}
+	mi := &file_peer_clients_clients_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireSeat) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireSeat) ProtoMessage() {}
+
+func (x *WireSeat) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_clients_clients_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireSeat.ProtoReflect.Descriptor instead.
+func (*WireSeat) Descriptor() ([]byte, []int) {
+	return file_peer_clients_clients_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *WireSeat) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
+func (x *WireSeat) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
 var File_peer_clients_clients_proto protoreflect.FileDescriptor
 
 const file_peer_clients_clients_proto_rawDesc = "" +
@@ -424,7 +608,7 @@ const file_peer_clients_clients_proto_rawDesc = "" +
 	"\bWireItem\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
 	"\x06client\x18\x02 \x01(\v2\x1c.weave.clients.v1.WireClientR\x06client\x121\n" +
-	"\x05visit\x18\x03 \x01(\v2\x1b.weave.clients.v1.WireVisitR\x05visit\"\xf6\x02\n" +
+	"\x05visit\x18\x03 \x01(\v2\x1b.weave.clients.v1.WireVisitR\x05visit\"\xe2\x03\n" +
 	"\n" +
 	"WireClient\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
@@ -442,7 +626,15 @@ const file_peer_clients_clients_proto_rawDesc = "" +
 	"\acreated\x18\f \x01(\x03R\acreated\x12\x18\n" +
 	"\aexpires\x18\r \x01(\x03R\aexpires\x12\x1a\n" +
 	"\bdisabled\x18\x0e \x01(\bR\bdisabled\x12\x10\n" +
-	"\x03era\x18\x0f \x01(\x04R\x03era\"\xdd\x01\n" +
+	"\x03era\x18\x0f \x01(\x04R\x03era\x127\n" +
+	"\bnetworks\x18\x10 \x03(\v2\x1b.weave.clients.v1.WireGrantR\bnetworks\x121\n" +
+	"\x05apart\x18\x11 \x01(\v2\x1b.weave.clients.v1.WireApartR\x05apart\"9\n" +
+	"\tWireGrant\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\asubnets\x18\x02 \x03(\tR\asubnets\"=\n" +
+	"\tWireApart\x12\x16\n" +
+	"\x06secret\x18\x01 \x01(\x06R\x06secret\x12\x18\n" +
+	"\acreator\x18\x02 \x01(\fR\acreator\"\x8f\x02\n" +
 	"\tWireVisit\x12\x10\n" +
 	"\x03era\x18\x01 \x01(\x04R\x03era\x12\x14\n" +
 	"\x05stamp\x18\x02 \x01(\fR\x05stamp\x12\x12\n" +
@@ -452,7 +644,12 @@ const file_peer_clients_clients_proto_rawDesc = "" +
 	"\bendpoint\x18\x06 \x01(\tR\bendpoint\x12\x1c\n" +
 	"\thandshake\x18\a \x01(\x03R\thandshake\x12\x1a\n" +
 	"\breceived\x18\b \x01(\x04R\breceived\x12\x12\n" +
-	"\x04sent\x18\t \x01(\x04R\x04sentB\x14Z\x12weave/peer/clientsb\x06proto3"
+	"\x04sent\x18\t \x01(\x04R\x04sent\x120\n" +
+	"\x05seats\x18\n" +
+	" \x03(\v2\x1a.weave.clients.v1.WireSeatR\x05seats\"B\n" +
+	"\bWireSeat\x12\x18\n" +
+	"\anetwork\x18\x01 \x01(\tR\anetwork\x12\x1c\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddressesB\x14Z\x12weave/peer/clientsb\x06proto3"
 
 var (
 	file_peer_clients_clients_proto_rawDescOnce sync.Once
@@ -466,21 +663,27 @@ func file_peer_clients_clients_proto_rawDescGZIP() []byte {
 	return file_peer_clients_clients_proto_rawDescData
 }
 
-var file_peer_clients_clients_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_peer_clients_clients_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_peer_clients_clients_proto_goTypes = []any{
 	(*WireEntry)(nil),  // 0: weave.clients.v1.WireEntry
 	(*WireItem)(nil),   // 1: weave.clients.v1.WireItem
 	(*WireClient)(nil), // 2: weave.clients.v1.WireClient
-	(*WireVisit)(nil),  // 3: weave.clients.v1.WireVisit
+	(*WireGrant)(nil),  // 3: weave.clients.v1.WireGrant
+	(*WireApart)(nil),  // 4: weave.clients.v1.WireApart
+	(*WireVisit)(nil),  // 5: weave.clients.v1.WireVisit
+	(*WireSeat)(nil),   // 6: weave.clients.v1.WireSeat
 }
 var file_peer_clients_clients_proto_depIdxs = []int32{
 	2, // 0: weave.clients.v1.WireItem.client:type_name -> weave.clients.v1.WireClient
-	3, // 1: weave.clients.v1.WireItem.visit:type_name -> weave.clients.v1.WireVisit
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	5, // 1: weave.clients.v1.WireItem.visit:type_name -> weave.clients.v1.WireVisit
+	3, // 2: weave.clients.v1.WireClient.networks:type_name -> weave.clients.v1.WireGrant
+	4, // 3: weave.clients.v1.WireClient.apart:type_name -> weave.clients.v1.WireApart
+	6, // 4: weave.clients.v1.WireVisit.seats:type_name -> weave.clients.v1.WireSeat
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_peer_clients_clients_proto_init() }
@@ -494,7 +697,7 @@ func file_peer_clients_clients_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_clients_clients_proto_rawDesc), len(file_peer_clients_clients_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,6 +3,7 @@ package clients
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"weave.example/weave/peer"
@@ -67,9 +68,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Add:
 		c.fx.Reply = c.add(in.Client)
 	case Remove:
-		c.fx.Reply = c.edit(in.Name, func(w *WireClient) { w.Removed = millis(now) })
+		c.fx.Reply = c.edit(in.Name, func(w *WireClient, _ Client) { w.Removed = millis(now) })
 	case Disable:
-		c.fx.Reply = c.edit(in.Name, func(w *WireClient) { w.Disabled = true })
+		c.fx.Reply = c.edit(in.Name, func(w *WireClient, _ Client) { w.Disabled = true })
 	case Enable:
 		c.fx.Reply = c.enable(in)
 	case Report:
@@ -172,26 +173,41 @@ func (c *Core) add(client Client) *Reply {
 
 func (c *Core) enable(in Enable) *Reply {
 	for i := range c.view.Clients {
-		if s := &c.view.Clients[i]; s.Name == in.Name && s.Expired && in.Expires == nil {
+		s := c.view.Clients[i]
+		if s.Name != in.Name {
+			continue
+		}
+		if s.Expired && in.Expires == nil {
 			return &Reply{Fault: fmt.Sprintf("the client %s has expired: give it more time with --expires 30d, or --expires never", s.Name)}
 		}
+		s.Networks = in.Networks
+		if err := s.CheckNetworks(); err != nil {
+			return &Reply{Fault: err.Error()}
+		}
 	}
-	return c.edit(in.Name, func(w *WireClient) {
+	return c.edit(in.Name, func(w *WireClient, client Client) {
 		if in.Expires != nil {
 			w.Expires = millis(*in.Expires)
 		}
+		if client.Networks = in.Networks; len(in.Networks) > 0 {
+			w.setNetworks(&client)
+		}
+		if w.Disabled || len(in.Networks) == 0 {
+			w.Era++
+		}
 		w.Disabled = false
-		w.Era++
 	})
 }
 
-// edit changes the clients with a name.
-func (c *Core) edit(name string, edit func(*WireClient)) *Reply {
+// edit changes the clients with a name. The reply has the oldest.
+func (c *Core) edit(name string, edit func(*WireClient, Client)) *Reply {
 	r := &Reply{Fault: fmt.Sprintf("there is no client %.64q: 'weave client list' shows the names", name)}
 	for i := range c.view.Clients {
 		if s := &c.view.Clients[i]; s.Name == name {
-			c.announce(c.items[key{id: s.ID}].change(edit))
-			r.Fault = ""
+			next := c.items[key{id: s.ID}].change(func(w *WireClient) { edit(w, s.Client) })
+			if c.announce(next); r.Fault != "" {
+				r = &Reply{Client: next.client}
+			}
 		}
 	}
 	return r
@@ -227,7 +243,8 @@ func (c *Core) merge(i *item) bool {
 // worthSaving reports whether the change of a visit justifies a write to disk. Each client has a handshake every two minutes, and only its
 // own host saves those.
 func (c *Core) worthSaving(was, now *Visit) bool {
-	return now.Host != was.Host || now.Endpoint != was.Endpoint || now.Host == c.cfg.Name && now.Claim != was.Claim
+	return now.Host != was.Host || now.Endpoint != was.Endpoint || !slices.EqualFunc(now.Seats, was.Seats, Seat.Equal) ||
+		now.Host == c.cfg.Name && now.Claim != was.Claim
 }
 
 // obsolete reports whether an item may be forgotten.

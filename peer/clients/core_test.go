@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
 	"weave.example/weave/peer"
@@ -160,6 +161,30 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+func TestNetworks(t *testing.T) {
+	n := newNetwork(t, 2)
+	a, b := n.hosts[0], n.hosts[1]
+	n.pass(time.Second)
+	front, both := []Grant{{"front", prefixes([]string{"10.9.1.0/24"})}}, []Grant{{Name: "back"}, {Name: DefaultNetwork}}
+	c := n.client("laptop", 1)
+	c.Networks = front
+	added := n.must(a, Add{c}, "")
+	for _, networks := range [][]Grant{front, both, front} {
+		n.must(a, Enable{Name: c.Name, Networks: networks}, "")
+		got := b.view.Clients[0]
+		if !reflect.DeepEqual(got.Networks, networks) || got.Secret != c.Secret || got.Creator != a.name || got.Era != added.Era {
+			t.Errorf("with %v: %+v", networks, got)
+		}
+		var w WireItem
+		if err := proto.Unmarshal(b.disk[c.ID], &w); err != nil || (w.Client.Secret == 0 && peer.Name(w.Client.Creator) != a.name) != got.Apart() {
+			t.Errorf("with %v, an earlier release reads %v, %v", networks, w.Client, err)
+		}
+	}
+	n.must(b, Add{n.client("office", 2, "192.168.7.0/24")}, "")
+	n.must(b, Enable{Name: "office", Networks: front}, "add --network weave")
+	n.must(b, Enable{Name: "office", Networks: slices.Repeat(both, MaxNetworks)}, "at most 16 networks")
+}
+
 func TestExpiry(t *testing.T) {
 	n := newNetwork(t, 1)
 	h, c := n.hosts[0], n.client("phone", 1)
@@ -289,7 +314,7 @@ func TestGolden(t *testing.T) {
 		ID: strings.Repeat("a", 32), Name: "office", Key: [32]byte{1}, Addrs: prefixes([]string{"10.32.0.1/12", "fd00::1/108"}), Routes: prefixes([]string{"192.168.7.0/24"}),
 		Resolver: netip.MustParseAddr("10.32.0.0"), Exit: true, Secret: 7, Salt: [16]byte{2}, Creator: peer.Name{2, 5: 1}, Created: at, Expires: at.Add(time.Hour),
 	}
-	v := Visit{Claim{1, [12]byte{0x40}, 2, c.Creator}, 3, netip.MustParseAddrPort("192.0.2.9:5000"), at, 4, 5}
+	v := Visit{Claim{1, [12]byte{0x40}, 2, c.Creator}, 3, netip.MustParseAddrPort("192.0.2.9:5000"), at, 4, 5, nil}
 	record, _ := newRecord(c)
 	visit, _ := newVisit(c.ID, v)
 	private := c.Identity().Private([32]byte{3})
@@ -298,7 +323,7 @@ func TestGolden(t *testing.T) {
 			t.Errorf("got %x want %s", got, want)
 		}
 	}
-	if !reflect.DeepEqual(record.client, c) || visit.session != v {
+	if !reflect.DeepEqual(record.client, c) || !reflect.DeepEqual(visit.session, v) {
 		t.Errorf("parsed as %+v and %+v", record.client, visit.session)
 	}
 	const later = "\xf8\x06\x01" // field 111, as a later release may add

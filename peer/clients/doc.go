@@ -7,6 +7,8 @@
 //   - Identity: the WireGuard peer that a client connects to. Its key is derived from a password, so all hosts share it.
 //   - Record: the latest revision of a client, or its removal.
 //   - Visit: a client's latest session: the host, the handshake's timestamp, the client's endpoint and its traffic.
+//   - Grant: a network that a client may reach, by name. It is part of the record.
+//   - Seat: the client's addresses in such a network. It is part of the visit, and the next host takes it over.
 //
 // # How hosts agree
 //

@@ -29,10 +29,12 @@ type Remove struct{ Name string }
 // Disable cuts off the clients with a name.
 type Disable struct{ Name string }
 
-// Enable admits the clients with a name again. A non-nil Expires replaces their expiry.
+// Enable admits the clients with a name again. A non-nil Expires replaces their expiry. Networks, if there are any, replace theirs;
+// the session of a client that is not disabled then continues.
 type Enable struct {
-	Name    string
-	Expires *time.Time
+	Name     string
+	Expires  *time.Time
+	Networks []Grant
 }
 
 // Report announces the sessions that clients have with this host, by the clients' IDs.
@@ -72,6 +74,6 @@ type Save struct {
 
 // Reply answers a request.
 type Reply struct {
-	Client Client // that Add has added
+	Client Client // that Add has added, or that another request has changed
 	Fault  string // error text for users; "" on success
 }

@@ -66,25 +66,30 @@ func (i *item) change(edit func(*WireClient)) *item {
 	edit(w.Client)
 	next, err := parse(gossip.MarshalProto(&w))
 	if err != nil { // another host has filled the record to its limit
-		w.Client.ProtoReflect().SetUnknown(nil)
-		w.ProtoReflect().SetUnknown(nil)
+		_ = proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(gossip.MarshalProto(&w), &w)
 		next, _ = parse(gossip.MarshalProto(&w))
 	}
 	return next
 }
 
 func newRecord(c Client) (*item, error) {
-	return parse(gossip.MarshalProto(&WireItem{Id: c.ID, Client: &WireClient{
+	w := &WireClient{
 		Revision: 1, Name: c.Name, Key: c.Key[:], Addresses: texts(c.Addrs), Routes: texts(c.Routes), Resolver: c.Resolver.String(), Exit: c.Exit,
-		Secret: uint64(c.Secret), Salt: c.Salt[:], Creator: c.Creator[:], Created: millis(c.Created), Expires: millis(c.Expires),
-	}}))
+		Salt: c.Salt[:], Created: millis(c.Created), Expires: millis(c.Expires),
+	}
+	w.setNetworks(&c)
+	return parse(gossip.MarshalProto(&WireItem{Id: c.ID, Client: w}))
 }
 
 func newVisit(id string, v Visit) (*item, error) {
-	return parse(gossip.MarshalProto(&WireItem{Id: id, Visit: &WireVisit{
+	w := &WireVisit{
 		Era: v.Era, Stamp: v.Stamp[:], Turn: v.Turn, Host: v.Host[:], Update: v.Update, Endpoint: v.Endpoint.String(),
 		Handshake: millis(v.Handshake), Received: v.Received, Sent: v.Sent,
-	}}))
+	}
+	for _, s := range v.Seats {
+		w.Seats = append(w.Seats, &WireSeat{Network: s.Network, Addresses: texts(s.Addrs)})
+	}
+	return parse(gossip.MarshalProto(&WireItem{Id: id, Visit: w}))
 }
 
 // parse decodes and validates a WireItem.
@@ -117,6 +122,16 @@ func (w *WireClient) client(id string) (Client, error) {
 	c.Key, c.Salt = [32]byte(w.Key), [16]byte(w.Salt)
 	c.Resolver, _ = netip.ParseAddr(w.Resolver) // check rejects the zero values
 	c.Creator, _ = gossip.ReadName(w.Creator)
+	if w.Apart != nil {
+		c.Secret = peer.SecretID(w.Apart.Secret)
+		c.Creator, _ = gossip.ReadName(w.Apart.Creator)
+	}
+	for _, g := range w.Networks {
+		c.Networks = append(c.Networks, Grant{Name: g.Name, Subnets: prefixes(g.Subnets)})
+	}
+	if c.Apart() != (w.Apart != nil) {
+		return c, fmt.Errorf("%w: networks of client %s", gossip.ErrMessage, id)
+	}
 	return c, c.check()
 }
 
@@ -124,6 +139,12 @@ func (w *WireVisit) visit() (v Visit, err error) {
 	v = Visit{Claim: Claim{Era: w.Era, Turn: w.Turn}, Update: w.Update, Handshake: instant(w.Handshake), Received: w.Received, Sent: w.Sent}
 	if v.Endpoint, err = netip.ParseAddrPort(w.Endpoint); err != nil || len(w.Stamp) != len(v.Stamp) {
 		return v, fmt.Errorf("%w: endpoint or timestamp of a visit", gossip.ErrMessage)
+	}
+	for _, s := range w.Seats {
+		seat := Seat{Network: s.Network, Addrs: prefixes(s.Addresses)}
+		if v.Seats = append(v.Seats, seat); len(v.Seats) > MaxNetworks || len(seat.Network) > maxNetworkID || !dualStack(seat.Addrs) {
+			return v, fmt.Errorf("%w: seats of a visit", gossip.ErrMessage)
+		}
 	}
 	v.Stamp = [12]byte(w.Stamp)
 	v.Host, err = gossip.ReadName(w.Host)

@@ -25,13 +25,19 @@ const (
 	waitingBytes   = 4 << 20 // for all addresses
 )
 
-// Neighbours caches the MACs on the Network link. Times are durations since any fixed start. The zero value is ready for use, and it is
+// Neighbours caches the MACs on the links to containers. Times are durations since any fixed start. The zero value is ready for use, and it is
 // safe for concurrent use.
 type Neighbours struct {
 	mu      sync.Mutex
-	known   map[netip.Addr]*neighbour
+	known   map[onLink]*neighbour
 	waiting int // bytes
 	swept   time.Duration
+}
+
+// onLink is an address on one link. What a station on another link says about it does not count.
+type onLink struct {
+	link Link
+	addr netip.Addr
 }
 
 type neighbour struct {
@@ -68,7 +74,7 @@ type lookup struct {
 }
 
 // resolve looks up the MAC for a station's packet. If the MAC is unknown, it keeps a copy of the packet for learn.
-func (n *Neighbours) resolve(now time.Duration, by *Station, a netip.Addr, packet []byte) (l lookup) {
+func (n *Neighbours) resolve(now time.Duration, by *Station, a onLink, packet []byte) (l lookup) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if e := n.known[a]; e != nil && !e.open && now-e.heard < trustFor {
@@ -95,7 +101,7 @@ func (n *Neighbours) resolve(now time.Duration, by *Station, a netip.Addr, packe
 }
 
 // learn records a MAC and returns the packets that waited for it. It adds a new address only if wanted is set.
-func (n *Neighbours) learn(now time.Duration, a netip.Addr, mac stack.MAC, wanted bool) (waiting [][]byte) {
+func (n *Neighbours) learn(now time.Duration, a onLink, mac stack.MAC, wanted bool) (waiting [][]byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	e := n.known[a]
@@ -112,9 +118,9 @@ func (n *Neighbours) learn(now time.Duration, a netip.Addr, mac stack.MAC, wante
 }
 
 // add creates an entry. In a full cache it replaces an arbitrary one.
-func (n *Neighbours) add(a netip.Addr) *neighbour {
+func (n *Neighbours) add(a onLink) *neighbour {
 	if n.known == nil {
-		n.known = map[netip.Addr]*neighbour{}
+		n.known = map[onLink]*neighbour{}
 	}
 	for victim, e := range n.known {
 		if len(n.known) < maxNeighbours {
@@ -143,6 +149,18 @@ func (n *Neighbours) sweep(now time.Duration) {
 	n.swept = now
 	for a, e := range n.known {
 		if e.silent(now) || !e.open && now-e.heard > forgetAfter {
+			n.release(e)
+			delete(n.known, a)
+		}
+	}
+}
+
+// Forget removes the entries of a link. Nothing keeps them up to date while that is closed.
+func (n *Neighbours) Forget(link Link) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for a, e := range n.known {
+		if a.link == link {
 			n.release(e)
 			delete(n.known, a)
 		}

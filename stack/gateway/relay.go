@@ -9,14 +9,24 @@ import (
 )
 
 // Link is one of the gateway's Ethernets.
-type Link uint8
+type Link uint16
 
-// The links. The zero value is none.
+// The links that every gateway has. The zero value is none.
 const (
 	Network Link = iota + 1
 	Service
-	Links // the size of an array that they index
 )
+
+// LinkTo returns the link to a segment. That of segment 0 is Network.
+func LinkTo(segment uint16) Link {
+	if segment == 0 {
+		return Network
+	}
+	return Service + Link(segment)
+}
+
+// Segment is the inverse of LinkTo.
+func (l Link) Segment() uint16 { return uint16(max(l, Service) - Service) }
 
 // Drop is the reason why a packet was dropped.
 type Drop uint8
@@ -24,7 +34,7 @@ type Drop uint8
 // The reasons for a drop.
 const (
 	DropMalformed   Drop = iota
-	DropSpoofed          // a client used a source address that is not its own
+	DropSpoofed          // a source address is not the client's own, or not of the network that it came from
 	DropDestination      // the destination is not one that the client may reach
 	DropNeighbour        // the destination's MAC is unknown, and the packet cannot wait
 	DropTooBig
@@ -45,7 +55,7 @@ type Relay struct {
 	Table      *Table
 	Neighbours *Neighbours
 	Sink       Sink
-	NetworkMTU int           // the size in bytes of the largest IP packet on the Network link
+	NetworkMTU int           // the size in bytes of the largest IP packet on the links to containers
 	Now        time.Duration // see Neighbours
 
 	merger  wire.Merger
@@ -77,74 +87,90 @@ func (r *Relay) Flush() {
 	packet := r.merger.Take()
 	frame := stack.Frame(packet[wire.VnetLen:])
 	src, dst, _ := addresses(frame)
-	link, mac := r.route(s, dst)
+	seat, mac, ok := r.route(s, dst)
 	switch {
-	case link == 0:
+	case !ok:
 		r.Sink.Drop(DropDestination)
 		return
 	case !s.has(src) && !s.routes(src):
 		r.Sink.Drop(DropSpoofed)
 		return
 	}
-	own := s.MAC()
+	own, mtu, as := s.MAC(), MTU, src
+	if seat != nil {
+		if own, mtu = seat.MAC(), r.NetworkMTU; !seat.home() {
+			as = ofFamily(seat.Addrs, src)
+		}
+	}
+	if as != src && !(as.IsValid() && s.has(src)) { // a site has no addresses in created networks
+		r.Sink.Drop(DropDestination)
+		return
+	}
 	copy(frame, mac[:])
 	copy(frame[6:], own[:])
 	if hops := &frame[stack.HeaderLen+7]; dst.Is6() && *hops == 255 {
 		*hops-- // stations ignore neighbour discovery with a lower hop limit, so a client cannot redirect their traffic
 	}
-	mtu := MTU
-	if link == Network {
-		mtu = r.NetworkMTU
-	}
 	stack.ClampMSS(frame, min(mtu, MTU))
-	if stack.PacketLen(frame, wire.SegmentLen(packet)) <= mtu {
-		r.send(s, link, dst, packet)
-	} else if reply, ok := stack.TooBig(frame, mtu); ok {
-		r.Sink.Drop(DropTooBig)
-		r.Sink.ToClient(s, reply[stack.HeaderLen:])
+	fits := stack.PacketLen(frame, wire.SegmentLen(packet)) <= mtu
+	if !fits {
+		if reply, ok := stack.TooBig(frame, mtu); ok {
+			r.Sink.Drop(DropTooBig)
+			r.Sink.ToClient(s, reply[stack.HeaderLen:])
+			return
+		}
+	}
+	if as != src {
+		translate(frame[stack.HeaderLen:], source, as, wire.IsSuper(packet))
+	}
+	if fits {
+		r.send(seat, dst, packet)
 	} else {
-		r.fragment(frame, mtu, func(piece []byte) { r.send(s, link, dst, withHeader(piece)) })
+		r.fragment(frame, mtu, func(piece []byte) { r.send(seat, dst, withHeader(piece)) })
 	}
 }
 
-// route returns the link for a station's packet, or 0 if it may not reach the destination. mac is zero if the destination must be resolved.
-func (r *Relay) route(s *Station, dst netip.Addr) (link Link, mac stack.MAC) {
+// route returns the seat from which a station's packet leaves, or nil for the Service link. mac is zero if the destination must be
+// resolved. ok is false if the station may not reach the destination.
+func (r *Relay) route(s *Station, dst netip.Addr) (from *Seat, mac stack.MAC, ok bool) {
 	if !dst.IsGlobalUnicast() || dst.Is4In6() {
-		return 0, mac
+		return nil, mac, false
 	}
 	if dst == s.Resolver {
-		return Service, ServiceMAC
+		return nil, ServiceMAC, true
 	}
-	if other := r.Table.Owner(dst); other != nil {
-		if _, near := s.beside(other.Addrs[0].Addr()); !near || other == s {
-			return 0, mac
-		}
-		return Network, other.MAC()
+	if other := r.Table.seatAt(dst); other != nil {
+		from = r.Table.beside(s, other.Addrs[0].Addr())
+		return from, other.MAC(), from != nil && from.Link == other.Link && other.station != s
 	}
-	if _, near := s.beside(dst); near {
-		return Network, mac
+	if r.Table.Owner(dst) != nil { // a station that is not in the default network
+		return nil, mac, false
 	}
-	if s.Exit {
-		return Service, ServiceMAC
+	if from = r.Table.beside(s, dst); from != nil {
+		return from, mac, true
 	}
-	return 0, mac
+	return nil, ServiceMAC, s.Exit
 }
 
-// send passes a station's packet to a link. If the frame has no destination yet, it resolves dst first.
-func (r *Relay) send(s *Station, link Link, dst netip.Addr, packet []byte) {
-	frame := stack.Frame(packet[wire.VnetLen:])
-	if frame.Dst() != (stack.MAC{}) {
-		r.Sink.ToLink(link, packet)
+// send passes a packet to the link of a seat, or to the Service link for nil. If the frame has no destination yet, it resolves dst first.
+func (r *Relay) send(from *Seat, dst netip.Addr, packet []byte) {
+	if from == nil {
+		r.Sink.ToLink(Service, packet)
 		return
 	}
-	found := r.Neighbours.resolve(r.Now, s, dst, packet)
+	frame := stack.Frame(packet[wire.VnetLen:])
+	if frame.Dst() != (stack.MAC{}) {
+		r.Sink.ToLink(from.Link, packet)
+		return
+	}
+	found := r.Neighbours.resolve(r.Now, from.station, onLink{from.Link, dst}, packet)
 	if found.ask {
-		own, _ := s.beside(dst)
-		r.Sink.ToLink(link, stack.Resolution{MAC: s.MAC(), Sender: own, Target: dst}.Append(withHeader(nil), stack.MAC{}))
+		question := stack.Resolution{MAC: from.MAC(), Sender: ofFamily(from.Addrs, dst), Target: dst}
+		r.Sink.ToLink(from.Link, question.Append(withHeader(nil), stack.MAC{}))
 	}
 	if found.mac != (stack.MAC{}) {
 		copy(frame, found.mac[:])
-		r.Sink.ToLink(link, packet)
+		r.Sink.ToLink(from.Link, packet)
 	} else if !found.queued {
 		r.Sink.Drop(DropNeighbour)
 	}
@@ -157,32 +183,63 @@ func (r *Relay) FromLink(link Link, packet []byte) {
 		r.resolution(link, m)
 		return
 	}
-	_, dst, ok := addresses(frame)
+	src, dst, ok := addresses(frame)
 	if !ok {
 		return
 	}
-	s := r.Table.Owner(dst)
-	if s == nil || !s.Present.Load() || link == Network && frame.Dst() != s.MAC() {
+	s, seat := r.present(link, dst)
+	if s == nil || seat != nil && frame.Dst() != seat.MAC() {
 		return
 	}
-	if wire.Split(packet, MTU, func(frame []byte) { r.deliver(s, link, frame) }) != wire.FaultNone {
+	var as netip.Addr // the destination after translation; invalid if it stays
+	if seat != nil {
+		back := r.Table.beside(s, src) // the client's reply must not lead into another network
+		if !seat.home() {
+			as = ofFamily(s.Addrs, dst)
+		}
+		if back != nil && back.Link != link || !seat.home() && (back == nil || !as.IsValid()) {
+			r.Sink.Drop(DropSpoofed)
+			return
+		}
+	}
+	if wire.Split(packet, MTU, func(frame []byte) { r.deliver(s, link, as, frame) }) != wire.FaultNone {
 		r.Sink.Drop(DropMalformed)
 	}
 }
 
-// deliver sends the packet in an ordinary frame to a client.
-func (r *Relay) deliver(s *Station, from Link, frame stack.Frame) {
+// present returns the station that is present, and has an address on a link or leads to it. seat is nil on the Service link.
+func (r *Relay) present(link Link, a netip.Addr) (s *Station, seat *Seat) {
+	if link == Service {
+		s = r.Table.Owner(a)
+	} else if seat = r.Table.seatAt(a); seat != nil && seat.Link == link {
+		s = seat.station
+	}
+	if s == nil || !s.Present.Load() {
+		return nil, nil
+	}
+	return s, seat
+}
+
+// deliver sends the packet in an ordinary frame to a client. If as is valid, it becomes the destination.
+func (r *Relay) deliver(s *Station, from Link, as netip.Addr, frame stack.Frame) {
 	ip, ok := wire.CutIP(frame[stack.HeaderLen:])
 	if !ok {
 		r.Sink.Drop(DropMalformed)
 		return
 	}
+	if len(ip) > MTU {
+		if reply, ok := stack.TooBig(frame, MTU); ok {
+			r.Sink.Drop(DropTooBig)
+			r.Sink.ToLink(from, withHeader(reply))
+			return
+		}
+	}
+	if as.IsValid() {
+		translate(ip, destination, as, false)
+	}
 	if len(ip) <= MTU {
 		stack.ClampMSS(frame, MTU)
 		r.Sink.ToClient(s, ip)
-	} else if reply, ok := stack.TooBig(frame, MTU); ok {
-		r.Sink.Drop(DropTooBig)
-		r.Sink.ToLink(from, withHeader(reply))
 	} else {
 		r.fragment(frame, MTU, func(piece []byte) { r.Sink.ToClient(s, piece[stack.HeaderLen:]) })
 	}
@@ -205,16 +262,20 @@ func (r *Relay) resolution(link Link, m stack.Resolution) {
 	if r.Table.Local(m.MAC) { // the bridge echoes our own broadcasts
 		return
 	}
-	s := r.Table.Owner(m.Target)
-	ours := s != nil && s.Present.Load() && (link == Service || s.has(m.Target))
-	if link == Network && m.Sender.IsGlobalUnicast() {
-		for _, packet := range r.Neighbours.learn(r.Now, m.Sender, m.MAC, ours) {
+	s, seat := r.present(link, m.Target)
+	ours := s != nil && (seat == nil || ofFamily(seat.Addrs, m.Target) == m.Target)
+	if link != Service && m.Sender.IsGlobalUnicast() {
+		for _, packet := range r.Neighbours.learn(r.Now, onLink{link, m.Sender}, m.MAC, ours) {
 			copy(packet[wire.VnetLen:], m.MAC[:])
 			r.Sink.ToLink(link, packet)
 		}
 	}
 	if ours && !m.Answer && m.Sender != m.Target && m.Sender != netip.IPv6Unspecified() {
-		r.Sink.ToLink(link, stack.Resolution{Answer: true, MAC: s.MAC(), Sender: m.Target, Target: m.Sender}.Append(withHeader(nil), m.MAC))
+		mac := s.MAC()
+		if seat != nil {
+			mac = seat.MAC()
+		}
+		r.Sink.ToLink(link, stack.Resolution{Answer: true, MAC: mac, Sender: m.Target, Target: m.Sender}.Append(withHeader(nil), m.MAC))
 	}
 }
 

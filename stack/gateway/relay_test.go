@@ -18,10 +18,14 @@ import (
 
 var webMAC = stack.MAC{2, 0, 0, 0, 0, 9}
 
-// rig is a Relay with four stations, and its Sink. laptop is connected to another host, and guest is in another subnet.
+// The links to two created networks.
+var front, back = LinkTo(1), LinkTo(2)
+
+// rig is a Relay with five stations, and its Sink. laptop is connected to another host, and guest is in another subnet. phone is also in
+// front and back, office is also in front, and tablet is only there.
 type rig struct {
 	Relay
-	phone, office, laptop, guest *Station
+	phone, office, laptop, guest, tablet *Station
 
 	events []string
 	frames [][]byte // on any link
@@ -41,12 +45,19 @@ func newRig() *rig {
 		phone:  &Station{Addrs: prefixes("10.32.0.1/24 fd00::1/120"), Resolver: resolver},
 		office: &Station{Addrs: prefixes("10.32.0.2/24"), Routes: prefixes("192.168.7.0/24"), Resolver: resolver, Exit: true},
 		laptop: &Station{Addrs: prefixes("10.32.0.3/24"), Resolver: resolver},
+		tablet: &Station{Addrs: prefixes("10.32.0.4/24"), Resolver: resolver},
 		guest:  &Station{Addrs: prefixes("10.32.1.1/24"), Resolver: resolver},
 	}
-	for _, s := range []*Station{r.phone, r.office, r.guest} {
+	for _, s := range []*Station{r.phone, r.office, r.guest, r.tablet} {
 		s.Present.Store(true)
 	}
-	r.Relay = Relay{Table: NewTable([]*Station{r.phone, r.office, r.laptop, r.guest}), Neighbours: &Neighbours{}, Sink: r, NetworkMTU: 1376}
+	seats := map[*Station][]Seat{r.tablet: {{Link: front, Addrs: prefixes("10.9.1.4/24")}}}
+	for _, s := range []*Station{r.phone, r.office, r.laptop, r.guest} {
+		seats[s] = []Seat{{Link: Network, Addrs: s.Addrs}}
+	}
+	seats[r.phone] = append(seats[r.phone], Seat{Link: front, Addrs: prefixes("10.9.1.1/24 fd09:1::1/64")}, Seat{Link: back, Addrs: prefixes("10.9.2.1/24")})
+	seats[r.office] = append(seats[r.office], Seat{Link: front, Addrs: prefixes("10.9.1.2/24")})
+	r.Relay = Relay{Table: NewTable(seats), Neighbours: &Neighbours{}, Sink: r, NetworkMTU: 1376}
 	return r
 }
 
@@ -58,7 +69,7 @@ func (r *rig) ToLink(l Link, packet []byte) {
 	} else if ok {
 		text = fmt.Sprint("who has ", m.Target, " asks ", m.Sender)
 	}
-	r.events, r.frames = append(r.events, []string{Network: "network: ", Service: "service: "}[l]+text), append(r.frames, f)
+	r.events, r.frames = append(r.events, map[Link]string{Network: "network: ", Service: "service: ", front: "front: ", back: "back: "}[l]+text), append(r.frames, f)
 }
 
 func (r *rig) ToClient(s *Station, ip []byte) {
@@ -135,10 +146,23 @@ func TestWhereAClientsPacketGoes(t *testing.T) {
 		{"phone", "10.32.0.3", "10.32.0.9", "spoofed"},
 		{"phone", "192.168.7.5", "10.32.0.0", "spoofed"},
 		{"phone", "::ffff:10.32.0.1", "fd00::9", "spoofed"},
+		{"phone", "10.32.0.1", "10.9.1.9", "front: who has 10.9.1.9 asks 10.9.1.1"},
+		{"phone", "fd00::1", "fd09:1::9", "front: who has fd09:1::9 asks fd09:1::1"},
+		{"phone", "10.32.0.1", "10.9.2.9", "back: who has 10.9.2.9 asks 10.9.2.1"},
+		{"phone", "10.32.0.1", "10.9.1.4", "front: frame to 0e:77:0a:09:01:04"},
+		{"phone", "10.32.0.1", "10.32.0.4", "destination"},
+		{"phone", "10.9.1.9", "10.9.2.9", "spoofed"},
+		{"office", "192.168.7.5", "10.9.1.9", "destination"},
+		{"office", "10.32.0.2", "10.32.0.4", "destination"},
+		{"tablet", "10.32.0.4", "10.32.0.0", service},
+		{"tablet", "10.32.0.4", "10.32.0.9", "destination"},
+		{"tablet", "10.32.0.4", "10.32.0.1", "destination"},
+		{"tablet", "10.32.0.4", "10.9.2.1", "destination"},
+		{"tablet", "10.32.0.4", "192.168.7.5", "destination"},
 	} {
 		t.Run(c.src+" to "+c.dst, func(t *testing.T) {
 			r := newRig()
-			r.from(map[string]*Station{"phone": r.phone, "office": r.office, "guest": r.guest}[c.by], udp(c.src, c.dst, 100))
+			r.from(map[string]*Station{"phone": r.phone, "office": r.office, "guest": r.guest, "tablet": r.tablet}[c.by], udp(c.src, c.dst, 100))
 			r.expect(t, c.want)
 		})
 	}
@@ -159,6 +183,32 @@ func TestAnswersOnlyForPresentStations(t *testing.T) {
 	r.expect(t)
 	r.FromLink(Network, framed(r.office.MAC(), udp("10.32.0.9", "192.168.7.5", 100)))
 	r.expect(t, "100 bytes to 10.32.0.2")
+}
+
+func TestNetworksStayApart(t *testing.T) {
+	r := newRig()
+	r.hear(front, false, "10.9.1.9", "10.9.1.1")
+	r.FromLink(front, framed(macOf(prefixes("10.9.1.1/24")), udp("10.9.1.9", "10.9.1.1", 100)))
+	r.expect(t, "front: 10.9.1.1 is at 0e:77:0a:09:01:01", "100 bytes to 10.32.0.1")
+	if _, dst, _ := addresses(framed(webMAC, r.ips[0])[wire.VnetLen:]); dst != r.phone.Addrs[0].Addr() {
+		t.Errorf("the client gets a packet for %v", dst)
+	}
+
+	r.hear(back, false, "10.9.2.9", "10.9.1.1")
+	r.hear(front, false, "10.9.1.9", "10.32.0.1")
+	r.hear(Network, false, "10.32.0.9", "10.32.0.4")
+	r.FromLink(front, framed(r.phone.MAC(), udp("10.9.1.9", "10.32.0.1", 100)))
+	r.FromLink(Network, framed(r.tablet.MAC(), udp("10.32.0.9", "10.32.0.4", 100)))
+	r.expect(t)
+
+	r.FromLink(front, framed(macOf(prefixes("10.9.1.1/24")), udp("10.9.2.9", "10.9.1.1", 100)))
+	r.FromLink(front, framed(macOf(prefixes("10.9.1.1/24")), udp("10.32.0.0", "10.9.1.1", 100)))
+	r.FromLink(Network, framed(r.phone.MAC(), udp("10.9.2.9", "10.32.0.1", 100)))
+	r.expect(t, "spoofed", "spoofed", "spoofed")
+
+	r.from(r.phone, udp("10.32.0.1", "10.9.2.9", 100))
+	r.hear(front, true, "10.9.2.9", "10.9.1.1") // does not get the waiting packet
+	r.expect(t, "back: who has 10.9.2.9 asks 10.9.2.1")
 }
 
 func TestResolution(t *testing.T) {
@@ -184,7 +234,7 @@ func TestResolution(t *testing.T) {
 
 func TestScanIsBounded(t *testing.T) {
 	r := newRig()
-	r.phone.Addrs[0] = netip.MustParsePrefix("10.32.0.1/12")
+	r.phone.Addrs[0] = netip.MustParsePrefix("10.32.0.1/12") // also that of its seat
 	a := netip.MustParseAddr("10.33.0.0")
 	for range 5000 {
 		a = a.Next()
@@ -248,7 +298,7 @@ func TestClientCannotSendNeighbourDiscovery(t *testing.T) {
 func (r *rig) check(t interface{ Errorf(string, ...any) }) {
 	for _, f := range r.frames {
 		_, resolves := stack.ParseResolution(f)
-		if src, _, ok := addresses(f); ok && !resolves && (r.Table.Owner(src) == nil || !r.Table.Owner(src).Present.Load()) {
+		if src, _, ok := addresses(f); ok && !resolves && (r.Table.seatAt(src) == nil || !r.Table.seatAt(src).station.Present.Load()) {
 			t.Errorf("a frame has the source %v", src)
 		}
 	}
@@ -265,13 +315,13 @@ func (r *rig) check(t interface{ Errorf(string, ...any) }) {
 }
 
 func TestAnyTraffic(t *testing.T) {
-	families := [][]string{{"10.32.0.0", "10.32.0.1", "10.32.0.2", "10.32.0.3", "10.32.0.9", "192.168.7.5", "198.51.100.1"}, {"fd00::1", "fd00::9", "ff02::1"}}
+	families := [][]string{{"10.32.0.0", "10.32.0.1", "10.32.0.2", "10.32.0.3", "10.32.0.9", "192.168.7.5", "198.51.100.1", "10.9.1.1", "10.9.1.9"}, {"fd00::1", "fd00::9", "fd09:1::9", "ff02::1"}}
 	rapid.Check(t, func(t *rapid.T) {
 		r := newRig()
 		for range 50 {
 			address := rapid.SampledFrom(rapid.SampledFrom(families).Draw(t, "family"))
 			src, dst, s := address.Draw(t, "src"), address.Draw(t, "dst"), rapid.SampledFrom([]*Station{r.phone, r.office}).Draw(t, "station")
-			ip, link := udp(src, dst, rapid.IntRange(48, 3000).Draw(t, "size")), rapid.SampledFrom([]Link{Network, Service}).Draw(t, "link")
+			ip, link := udp(src, dst, rapid.IntRange(48, 3000).Draw(t, "size")), rapid.SampledFrom([]Link{Network, Service, front}).Draw(t, "link")
 			switch r.Now += time.Duration(rapid.IntRange(0, 2000).Draw(t, "ms")) * time.Millisecond; rapid.IntRange(0, 2).Draw(t, "what") {
 			case 0:
 				r.from(s, ip)
@@ -288,10 +338,12 @@ func TestAnyTraffic(t *testing.T) {
 func FuzzRelay(f *testing.F) {
 	f.Add(udp("10.32.0.1", "10.32.0.3", 1400), framed(newRig().phone.MAC(), udp("10.32.0.9", "10.32.0.1", 1300)))
 	f.Add(udp("fd00::1", "fd00::9", 60), framed(newRig().phone.MAC(), udp("fd00::9", "fd00::1", 1300)))
+	f.Add(udp("fd00::1", "fd09:1::9", 60), framed(macOf(prefixes("10.9.1.1/24")), udp("10.9.1.9", "10.9.1.1", 1300)))
 	f.Fuzz(func(t *testing.T, plain, packet []byte) {
 		r := newRig()
 		r.from(r.phone, plain)
 		r.FromLink(Network, bytes.Clone(packet))
+		r.FromLink(front, bytes.Clone(packet))
 		r.check(t)
 	})
 }

@@ -26,8 +26,11 @@ type Station struct {
 }
 
 // MAC returns the station's Ethernet address.
-func (s *Station) MAC() stack.MAC {
-	mac, a := ServiceMAC, s.Addrs[0].Addr().As4()
+func (s *Station) MAC() stack.MAC { return macOf(s.Addrs) }
+
+// macOf returns the MAC that follows from the first address.
+func macOf(addrs []netip.Prefix) stack.MAC {
+	mac, a := ServiceMAC, addrs[0].Addr().As4()
 	copy(mac[2:], a[:])
 	return mac
 }
@@ -42,37 +45,62 @@ func (s *Station) routes(a netip.Addr) bool {
 	return slices.ContainsFunc(s.Routes, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// beside returns the station's address in the subnet of a. ok is false if it has none there.
-func (s *Station) beside(a netip.Addr) (own netip.Addr, ok bool) {
-	for _, p := range s.Addrs {
-		if p.Contains(a) {
-			return p.Addr(), true
-		}
-	}
-	return own, false
+// Seat is a station's place on a link to containers.
+type Seat struct {
+	Link  Link
+	Addrs []netip.Prefix // its addresses there with the lengths of their subnets; the first is IPv4
+
+	station *Station // set by NewTable
 }
 
-// Table finds stations by address. It is immutable.
+// MAC returns the station's Ethernet address on the link.
+func (s *Seat) MAC() stack.MAC { return macOf(s.Addrs) }
+
+// home reports whether the seat has the station's own addresses, so that nothing is translated.
+func (s *Seat) home() bool { return s.Addrs[0] == s.station.Addrs[0] }
+
+// ofFamily returns the address in a list that has the family of a. It is invalid if there is none.
+func ofFamily(list []netip.Prefix, a netip.Addr) netip.Addr {
+	for _, p := range list {
+		if p.Addr().Is4() == a.Is4() {
+			return p.Addr()
+		}
+	}
+	return netip.Addr{}
+}
+
+// Table finds stations and seats by address. It is immutable.
 type Table struct {
 	byAddr map[netip.Addr]*Station
 	sites  []*Station
+	seats  map[*Station][]Seat
+	bySeat map[netip.Addr]*Seat
 }
 
-// NewTable returns a table of stations whose addresses and routes do not overlap.
-func NewTable(all []*Station) *Table {
-	t := &Table{byAddr: make(map[netip.Addr]*Station, 2*len(all))}
-	for _, s := range all {
+// NewTable returns a table of stations with their seats. Their addresses and routes must not overlap. A station is in the default network
+// if it has a seat with its own addresses on the Network link.
+func NewTable(all map[*Station][]Seat) *Table {
+	t := &Table{byAddr: make(map[netip.Addr]*Station, 2*len(all)), seats: make(map[*Station][]Seat, len(all)), bySeat: make(map[netip.Addr]*Seat, 2*len(all))}
+	for s, seats := range all {
 		for _, p := range s.Addrs {
 			t.byAddr[p.Addr()] = s
 		}
 		if len(s.Routes) > 0 {
 			t.sites = append(t.sites, s)
 		}
+		seats = slices.Clone(seats)
+		t.seats[s] = seats
+		for i := range seats {
+			seats[i].station = s
+			for _, p := range seats[i].Addrs {
+				t.bySeat[p.Addr()] = &seats[i]
+			}
+		}
 	}
 	return t
 }
 
-// Owner returns the station that has an address or leads to it, or nil.
+// Owner returns the station that has an address as its own or leads to it, or nil.
 func (t *Table) Owner(a netip.Addr) *Station {
 	if s := t.byAddr[a]; s != nil {
 		return s
@@ -85,8 +113,32 @@ func (t *Table) Owner(a netip.Addr) *Station {
 	return nil
 }
 
-// Local reports whether a MAC belongs to a station that is present.
+// seatAt returns the seat that has an address or leads to it, or nil.
+func (t *Table) seatAt(a netip.Addr) *Seat {
+	if seat := t.bySeat[a]; seat != nil {
+		return seat
+	}
+	if s := t.Owner(a); s != nil {
+		return t.bySeat[s.Addrs[0].Addr()]
+	}
+	return nil
+}
+
+// beside returns a station's seat in the smallest subnet that contains a, or nil.
+func (t *Table) beside(s *Station, a netip.Addr) (best *Seat) {
+	seats, bits := t.seats[s], -1
+	for i := range seats {
+		for _, p := range seats[i].Addrs {
+			if p.Bits() > bits && p.Contains(a) {
+				best, bits = &seats[i], p.Bits()
+			}
+		}
+	}
+	return best
+}
+
+// Local reports whether a MAC belongs to a seat of a station that is present.
 func (t *Table) Local(mac stack.MAC) bool {
-	s := t.byAddr[netip.AddrFrom4([4]byte(mac[2:]))]
-	return s != nil && s.MAC() == mac && s.Present.Load()
+	seat := t.bySeat[netip.AddrFrom4([4]byte(mac[2:]))]
+	return seat != nil && seat.MAC() == mac && seat.station.Present.Load()
 }

@@ -3,6 +3,9 @@ package cli
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -27,6 +30,7 @@ func (inv *invocation) clientVerb() *cli.Command {
 			{
 				Name: "add", ArgsUsage: "<name>", Usage: "add a client and print its configuration", Action: inv.addClient,
 				Flags: []cli.Flag{
+					&cli.StringSliceFlag{Name: "network", Usage: "`network` that it may reach, such as shop_front", DefaultText: "weave, the default network"},
 					&cli.BoolFlag{Name: "exit", Usage: "send all its traffic through its host, not only that for the network"},
 					&cli.StringSliceFlag{Name: "route", Usage: "`subnet` of a site behind the client, which is its router"},
 					&cli.StringFlag{Name: "subnet", Usage: "`subnet` to take its address from", DefaultText: "the default subnet"},
@@ -57,8 +61,11 @@ func (inv *invocation) clientVerb() *cli.Command {
 				},
 			},
 			{
-				Name: "enable", ArgsUsage: "<client>", Usage: "let a disabled or expired client in again", Action: inv.enableClient,
-				Flags: []cli.Flag{expires("as before")},
+				Name: "enable", ArgsUsage: "<client>", Usage: "let a client in again, or into other networks", Action: inv.enableClient,
+				Flags: []cli.Flag{
+					expires("as before"),
+					&cli.StringSliceFlag{Name: "network", Usage: "`network` that it may reach from now on; name them all", DefaultText: "as before"},
+				},
 			},
 		},
 	}
@@ -85,7 +92,36 @@ func (inv *invocation) enableClient(c *cli.Context) error {
 		}
 		lifetime = &d
 	}
-	return withReason(client.Do(c.Context, inv.Client(), api.EnableClient, api.EnableRequest{ClientName: api.ClientName{Name: c.Args().First()}, Lifetime: lifetime}))
+	req := api.EnableRequest{ClientName: api.ClientName{Name: c.Args().First()}, Lifetime: lifetime}
+	networks, err := clientNetworks(c)
+	if err != nil {
+		return err
+	}
+	if len(networks) == 0 {
+		return withReason(client.Do(c.Context, inv.Client(), api.EnableClient, req))
+	}
+	granted, err := client.Call(c.Context, inv.Client(), api.GrantNetworks, api.GrantRequest{EnableRequest: req, Networks: networks})
+	if err != nil {
+		return withReason(err)
+	}
+	if err := inv.Print("AllowedIPs = "+strings.Join(clientFile{}.allowed(granted.AllowedIPs), ", ")+"\n", nil); err != nil {
+		return err
+	}
+	advice := "Put this line into the device's file in place of the old one, and restart its tunnel. Leave out IPv6 if the file has none."
+	if granted.Exit {
+		advice = "Its file needs no change."
+	}
+	inv.Say(fmt.Sprintf("%s may now reach only %s. %s", req.Name, strings.Join(granted.Networks, ", "), advice))
+	return nil
+}
+
+// clientNetworks returns the values of --network.
+func clientNetworks(c *cli.Context) ([]string, error) {
+	names := c.StringSlice("network")
+	if slices.Contains(names, "") {
+		return nil, badOption(c, "network", errors.New("the name is empty; 'weave status networks' lists them, and the default network is called weave"))
+	}
+	return names, nil
 }
 
 // badOption returns the usage error for a flag whose value is invalid.

@@ -68,6 +68,9 @@ func (inv *invocation) addClient(c *cli.Context) (err error) {
 		return err
 	}
 	text, err := file.render(cfg)
+	if len(req.Networks) > 0 && len(cfg.Networks) == 0 { // it has put the client into the default network
+		err = errors.New("the running daemon is older than this program and ignores --network: restart it with 'weave stop; weave launch --resume'")
+	}
 	if err == nil {
 		err = inv.writeClientFile(text, image)
 	}
@@ -92,6 +95,9 @@ func clientRequest(c *cli.Context) (req api.ClientRequest, err error) {
 		if req.PublicKey, err = api.ParsePublicKey(c.String("public-key")); err != nil {
 			return req, badOption(c, "public-key", err)
 		}
+	}
+	if req.Networks, err = clientNetworks(c); err != nil {
+		return req, err
 	}
 	if c.IsSet("subnet") {
 		if req.Subnet, err = api.ParseClientSubnet(c.String("subnet")); err != nil {

@@ -44,7 +44,7 @@ func (f clientFile) render(cfg api.ClientConfig) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var addresses, dns, allowed []string
+	var addresses, dns []string
 	for _, a := range cfg.Addresses {
 		if f.includes(a) {
 			addresses = append(addresses, netip.PrefixFrom(a, a.BitLen()).String())
@@ -56,11 +56,6 @@ func (f clientFile) render(cfg api.ClientConfig) (string, error) {
 	if !f.noDNS && f.includes(cfg.DNS) {
 		if dns = []string{cfg.DNS.String()}; cfg.Domain != "" {
 			dns = append(dns, cfg.Domain)
-		}
-	}
-	for _, p := range cfg.AllowedIPs {
-		if f.includes(p.Addr()) {
-			allowed = append(allowed, p.String())
 		}
 	}
 
@@ -81,10 +76,20 @@ func (f clientFile) render(cfg api.ClientConfig) (string, error) {
 	set("MTU", strconv.Itoa(cfg.MTU))
 	b.WriteString("\n[Peer]\n")
 	set("PublicKey", base64.StdEncoding.EncodeToString(cfg.HostKey[:]))
-	set("AllowedIPs", allowed...)
+	set("AllowedIPs", f.allowed(cfg.AllowedIPs)...)
 	set("Endpoint", endpoint)
 	set("PersistentKeepalive", strconv.Itoa(clientKeepalive))
 	return b.String(), nil
+}
+
+// allowed returns the values of AllowedIPs.
+func (f clientFile) allowed(list []netip.Prefix) (values []string) {
+	for _, p := range list {
+		if f.includes(p.Addr()) {
+			values = append(values, p.String())
+		}
+	}
+	return values
 }
 
 // includes reports whether a is valid and of a family that the file has.

@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"
+	"weave.example/weave/runtime/networks"
 )
 
 const savePrefix = "client/" // of items in the state file
@@ -28,12 +29,19 @@ type Host struct {
 	Mesh      *mesh.Loop
 	Addresses *allocator.Loop // nil if addresses are not allocated
 	Names     *names.Loop     // nil if names are not served
-	Endpoint  func() string   // returns the HOST:PORT at which clients most likely reach this host, or ""
+	Networks  Networks
+	Endpoint  func() string // returns the HOST:PORT at which clients most likely reach this host, or ""
 	// Subnets returns the subnets that containers may be in. A site must not overlap them.
 	Subnets func() []netip.Prefix
 	// Secrets returns the passwords under which clients may have been added.
 	Secrets func() []peer.Secret
 	Log     *slog.Logger
+}
+
+// Networks is the catalogue of created networks.
+type Networks interface {
+	View() *networks.View
+	Watch() (changed <-chan struct{}, stop func())
 }
 
 // Catalogue owns clients.Core. Its exported methods are safe for concurrent use.
@@ -42,9 +50,10 @@ type Catalogue struct {
 	loop     *coreloop.Loop[clients.Input, clients.View, clients.Reply]
 	core     *clients.Core
 	reported map[peer.Name]uint64
-	named    map[string]bool // the owner IDs whose names are registered
+	named    map[string][]netip.Prefix // the addresses whose names are registered, by owner ID
 
 	live   atomic.Pointer[map[string]hosting] // the visits to this host, by client ID
+	joined atomic.Pointer[roster]             // the latest that was asked for
 	adding sync.Map                           // the owner IDs of clients that have an address but no record yet
 
 	mu       sync.Mutex
@@ -55,7 +64,7 @@ type Catalogue struct {
 func Open(host Host) *Catalogue {
 	self := host.Mesh.View.Load().Self
 	c := &Catalogue{Host: host, core: clients.New(clients.Config{Name: self.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()})}
-	c.named = map[string]bool{}
+	c.named = map[string][]netip.Prefix{}
 	c.live.Store(&map[string]hosting{})
 	for _, s := range c.Store.List(savePrefix) {
 		if err := c.core.Restore(s.Value); err != nil {
@@ -97,7 +106,7 @@ func (c *Catalogue) look() []clients.Input {
 	return []clients.Input{clients.Reachable{Peers: now}}
 }
 
-// Watch returns a channel that is signalled once at the start and whenever the view changes. Signals are coalesced.
+// Watch returns a channel that is signalled once at the start and whenever the clients or their networks change. Signals are coalesced.
 func (c *Catalogue) Watch() <-chan struct{} {
 	ch := make(chan struct{}, 1)
 	queue.Wake(ch)

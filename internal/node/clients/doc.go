@@ -10,7 +10,7 @@
 //	                                                    └─► a TCP/IP stack in this process ─► names, the outside
 //
 // The session loop passes on the handshake messages that are addressed to a key of the Gateway. There is one session.Machine for each
-// clients.Identity, normally one in all. The two links are opened for the first handshake, so a host that no client uses has neither.
+// clients.Identity, normally one in all. The links are opened for the first handshake, so a host that no client uses has none.
 //
 // A client becomes present with its first data message. A handshake alone proves nothing, because it may be a replay. The Gateway then
 // announces the client's addresses on the Ethernet, and its visit to the other hosts. The previous host drops its session, and all hosts
@@ -24,4 +24,13 @@
 // The host that adds a client allocates its address and holds it. That host may leave for good, so all hosts also exclude the address from
 // allocation. The name server's address is the first of the range, which is never allocated. The containers' link-local one is not used,
 // because systems may route link-local addresses past a tunnel.
+//
+// # Created networks
+//
+// A client's record names its networks. The roster joins the records with the catalogue of networks, so a client follows a network that is
+// created anew, and is no reason to keep one. The Gateway has a link to each network of its guests; with root that is a TAP in the segment.
+//
+// The host at which a client is present allocates a missing seat like a container's address, and reports it with the visit. The data plane
+// uses the seat once the policy knows it. All hosts keep it from containers until it is void, and the allocating host then frees it with
+// the addresses that have no port.
 package clients

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"weave.example/weave/internal/node/datapath"
@@ -28,6 +29,10 @@ type Gateway struct {
 	identities map[clients.Identity]*identity
 	stations   map[string]*gateway.Station // of all admitted clients, by ID
 	guests     map[string]*guest           // the admitted clients whose identity this host has, by ID
+	seats      map[string][]gateway.Seat   // of the stations, by ID
+	seen       *roster                     // what they were made from
+	takers     sync.WaitGroup              // requests for seats
+	taken      chan taken                  // their results
 	keys       map[uint32]datapath.ClientKey
 	neighbours gateway.Neighbours
 	stale      bool      // the data plane's view must be published again
@@ -45,9 +50,10 @@ type identity struct {
 // NewGateway returns the Gateway for the clients of a catalogue. The mesh must not be running yet.
 func NewGateway(c *Catalogue, w Wiring) *Gateway {
 	g := &Gateway{
-		Catalogue: c, dp: w.Data, self: c.Mesh.View.Load().Self.Name, rekey: make(chan struct{}, 1), links: links{Wiring: w, names: c.Names, log: c.Log},
+		Catalogue: c, dp: w.Data, self: c.Mesh.View.Load().Self.Name, rekey: make(chan struct{}, 1), taken: make(chan taken),
 		identities: map[clients.Identity]*identity{}, stations: map[string]*gateway.Station{}, guests: map[string]*guest{}, keys: map[uint32]datapath.ClientKey{},
 	}
+	g.links = links{Wiring: w, names: c.Names, neighbours: &g.neighbours, log: c.Log, open: map[gateway.Link]*link{}, failed: map[gateway.Link]time.Time{}}
 	var secrets []peer.SecretID
 	c.Mesh.Watchers = append(c.Mesh.Watchers, func(v *peer.View) {
 		if !slices.Equal(secrets, v.Self.Secrets) {
@@ -60,7 +66,11 @@ func NewGateway(c *Catalogue, w Wiring) *Gateway {
 
 // Run serves clients until ctx ends.
 func (g *Gateway) Run(ctx context.Context) error {
-	defer g.reconcile(nil, time.Now())
+	defer func() {
+		g.takers.Wait()
+		g.reconcile(ctx, &roster{clients: &clients.View{}}, time.Now())
+	}()
+	g.reconcile(ctx, g.roster(), time.Now())
 	changed := g.Watch()
 	var tick <-chan time.Time // nil while no client has a session or a handshake in progress
 	for {
@@ -68,9 +78,11 @@ func (g *Gateway) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			g.reconcile(g.All(), time.Now())
+			g.reconcile(ctx, g.roster(), time.Now())
 		case <-g.rekey:
-			g.reconcile(g.All(), time.Now())
+			g.reconcile(ctx, g.roster(), time.Now())
+		case t := <-g.taken:
+			g.place(ctx, t, time.Now())
 		case d := <-g.dp.ClientHandshakes:
 			g.handshake(d)
 		case <-g.dp.ClientEvents:
@@ -89,8 +101,8 @@ func (g *Gateway) Run(ctx context.Context) error {
 }
 
 // reconcile makes the stations and guests match the catalogue.
-func (g *Gateway) reconcile(all []clients.Status, now time.Time) {
-	gone := maps.Clone(g.stations)
+func (g *Gateway) reconcile(ctx context.Context, r *roster, now time.Time) {
+	all, gone := r.clients.Clients, maps.Clone(g.stations)
 	for i := range all {
 		if all[i].Admitted() {
 			delete(gone, all[i].ID)
@@ -110,10 +122,19 @@ func (g *Gateway) reconcile(all []clients.Status, now time.Time) {
 			delete(g.identities, which)
 		}
 	}
-	if g.stale = true; len(g.guests) == 0 {
-		g.flush()
-		g.links.close()
+	had, reseated := g.seats, false
+	g.seen, g.seats, g.stale = r, make(map[string][]gateway.Seat, len(g.stations)), true
+	for id := range g.stations {
+		g.seats[id] = seatsOf(r.of[id])
+		if c := g.guests[id]; c != nil && !slices.EqualFunc(had[id], g.seats[id], sameSeat) {
+			c.announced, reseated = 0, true
+		}
 	}
+	if reseated && had != nil { // at the start, the policy has read the same catalogue
+		g.links.Enforce(ctx)
+	}
+	g.flush()
+	g.visit(ctx, now)
 }
 
 // update brings one admitted client up to date.
@@ -138,7 +159,7 @@ func (g *Gateway) update(s *clients.Status, now time.Time) {
 	if guest == nil {
 		return
 	}
-	if moved {
+	if guest.record = &s.Client; moved {
 		guest.ignoreUntil = now.Add(lateMessages)
 	}
 	if newer := s.Visit.Era == s.Era && s.Visit.Stamp != guest.known.Stamp; fresh || newer {
@@ -174,7 +195,7 @@ func (g *Gateway) admit(s *clients.Status) *guest {
 			g.Log.Warn("cannot read the destination address of packets; replies to clients may come from another address", "err", err)
 		}
 	}
-	added := &guest{Client: &datapath.Client{Station: g.stations[s.ID]}, ID: s.ID, Name: s.Name, Key: s.Key, Era: s.Era, identity: id}
+	added := &guest{Client: &datapath.Client{Station: g.stations[s.ID]}, ID: s.ID, Name: s.Name, Key: s.Key, Era: s.Era, identity: id, retake: map[string]time.Time{}}
 	g.guests[s.ID], id.guests[s.Key] = added, added
 	return added
 }
@@ -189,10 +210,11 @@ func (g *Gateway) dismiss(id string, now time.Time) {
 	delete(g.stations, id)
 }
 
-// flush publishes the data plane's view if it has changed, and then sends the queued messages.
+// flush brings the links and the data plane's view up to date if anything has changed, and then sends the queued messages.
 func (g *Gateway) flush() {
 	if g.stale {
 		g.stale = false
+		g.wire(time.Now())
 		g.dp.Clients.Store(g.snapshot())
 	}
 	if g.out != nil {
@@ -205,10 +227,14 @@ func (g *Gateway) snapshot() *datapath.Clients {
 	if len(g.guests) == 0 {
 		return nil
 	}
+	seats := make(map[*gateway.Station][]gateway.Seat, len(g.stations))
+	for id, s := range g.stations {
+		seats[s] = g.seats[id]
+	}
 	all := &datapath.Clients{
-		Stations: gateway.NewTable(slices.Collect(maps.Values(g.stations))), Keys: maps.Clone(g.keys),
+		Stations: gateway.NewTable(seats), Keys: maps.Clone(g.keys),
 		Of: make(map[*gateway.Station]*datapath.Client, len(g.guests)), Strays: map[netip.AddrPort]*datapath.Client{},
-		Neighbours: &g.neighbours, NetworkMTU: g.links.MTU(), Links: g.links.ends, Hairpin: g.links.hairpin,
+		Neighbours: &g.neighbours, NetworkMTU: g.links.MTU(), Links: g.links.ends(),
 	}
 	for _, guest := range g.guests {
 		if all.Of[guest.Station] = guest.Client; guest.known.Endpoint.IsValid() {

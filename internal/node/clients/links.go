@@ -4,16 +4,20 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/peer/wire"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
+	"weave.example/weave/stack"
 	"weave.example/weave/stack/gateway"
 	overlay "weave.example/weave/stack/host"
 	"weave.example/weave/tun"
@@ -23,78 +27,134 @@ import (
 type Wiring struct {
 	Data   *datapath.Dataplane
 	Bridge *netlink.Host // nil without root
-	Tap    tun.Config    // the bridge's port for clients
+	Tap    tun.Config    // a bridge's port for clients
 	MTU    func() int    // returns the network's MTU
 	Exit   overlay.EgressConfig
+
+	// Segment opens the bridge of a created network, and keeps it until release is called. It is used only with root.
+	Segment func(number uint16) (_ Bridge, release func(), err error)
+	// Take allocates a seat's addresses in a network, in IPv6 too if v6 is set. The caller must call done once Catalogue.Taken lists them,
+	// or never will. Take is nil if this host allocates no addresses.
+	Take func(ctx context.Context, in *networks.Status, v6 bool) (addrs []netip.Prefix, done func(), err error)
+	// Enforce returns once the policy applies to the seats that the catalogue has now.
+	Enforce func(context.Context)
 }
 
-// links opens and closes the gateway's two links.
+// Bridge is the bridge of a network.
+type Bridge interface {
+	Namespace() string
+	AddStations(tap string) error
+}
+
+// links opens and closes the gateway's links.
 type links struct {
 	Wiring
-	names *names.Loop // nil if names are not served
-	log   *slog.Logger
+	names      *names.Loop // nil if names are not served
+	neighbours *gateway.Neighbours
+	log        *slog.Logger
 
-	ends      [gateway.Links]datapath.TapQueue // nil while they are closed
-	hairpin   datapath.TapQueue
-	stack     *overlay.Host
-	resolvers []netip.Addr // the addresses at which names are served
-	undo      []func()     // closes what is open, in reverse order
+	open      map[gateway.Link]*link
+	failed    map[gateway.Link]time.Time // when a link that is wanted could not be opened
+	stack     *overlay.Host              // behind the Service link
+	resolvers []netip.Addr               // the addresses at which names are served
 }
 
-// open opens the links unless they are open, and serves names at an address. It logs a failure, and the next call tries again.
-func (l *links) open(resolver netip.Addr) {
-	var err error
-	if l.stack == nil {
-		err = errors.Join(l.openNetwork(), l.openService())
+// link is an open link.
+type link struct {
+	datapath.ClientLink
+	bridge Bridge   // nil without root, and for the Service link
+	undo   []func() // closes it, in reverse order
+}
+
+// reopenAfter is the delay before a link is opened again after a failure.
+const reopenAfter = time.Second
+
+// keep opens the wanted links and closes the others. It logs a failure, and a later call tries again.
+func (l *links) keep(wanted map[gateway.Link]bool, now time.Time) {
+	maps.DeleteFunc(l.failed, func(id gateway.Link, _ time.Time) bool { return !wanted[id] })
+	for id := range l.open {
+		if !wanted[id] {
+			l.close(id)
+		}
 	}
-	if err == nil && !slices.Contains(l.resolvers, resolver) {
-		err = l.serveNames(resolver)
-	}
-	if err != nil {
-		l.log.Warn("cannot connect clients to the switch; they cannot reach the network through this host", "err", err)
-		l.close()
+	for id := range wanted {
+		last, failed := l.failed[id]
+		if l.open[id] != nil || now.Sub(last) < reopenAfter {
+			continue
+		}
+		k, open := &link{}, l.openNetwork
+		if l.open[id] = k; id == gateway.Service {
+			open = l.openService
+		}
+		delete(l.failed, id)
+		if err := open(id, k); err != nil {
+			if l.failed[id] = now; !failed {
+				l.log.Warn("cannot connect clients to the switch; they cannot reach a network through this host", "segment", id.Segment(), "err", err)
+			}
+			l.close(id)
+		}
 	}
 }
 
-// openNetwork creates a TAP on the bridge, or else a pipe to the switch.
-func (l *links) openNetwork() error {
-	if l.Bridge != nil {
-		tap, err := tun.Open(l.Tap)
+// openNetwork creates a TAP on a network's bridge, or else a pipe to the switch.
+func (l *links) openNetwork(id gateway.Link, k *link) error {
+	if l.Bridge == nil {
+		ours, theirs, err := datapath.NewPipe()
 		if err != nil {
 			return err
 		}
-		l.undo = append(l.undo, func() { _ = tap.Close() })
-		return errors.Join(l.Bridge.AddStations(tap.Name()), l.add(gateway.Network, tap.Queues()[0]))
+		k.Queue, k.Hairpin, k.undo = ours, theirs, append(k.undo, func() { _ = errors.Join(ours.Close(), theirs.Close()) })
+		return errors.Join(l.add(k, &datapath.LocalPort{Segment: stack.SegmentID(id.Segment())}, theirs), l.add(k, &datapath.LocalPort{Gateway: id}, ours))
 	}
-	ours, theirs, err := datapath.NewPipe()
+	cfg := l.Tap
+	if k.bridge = l.Bridge; id != gateway.Network {
+		bridge, release, err := l.Segment(id.Segment())
+		if err != nil {
+			return err
+		}
+		k.bridge, k.undo, cfg.Namespace = bridge, append(k.undo, release), bridge.Namespace()
+	}
+	tap, err := tun.Open(cfg)
 	if err != nil {
 		return err
 	}
-	l.hairpin, l.undo = theirs, append(l.undo, func() { _ = errors.Join(ours.Close(), theirs.Close()) })
-	return errors.Join(l.add(0, theirs), l.add(gateway.Network, ours))
+	k.Queue, k.undo = tap.Queues()[0], append(k.undo, func() { _ = tap.Close() })
+	return errors.Join(k.bridge.AddStations(tap.Name()), l.add(k, &datapath.LocalPort{Gateway: id}, k.Queue))
 }
 
 // openService creates the stack for names and the exit.
-func (l *links) openService() (err error) {
+func (l *links) openService(id gateway.Link, k *link) (err error) {
 	if l.stack, err = overlay.New(overlay.Config{MAC: gateway.ServiceMAC[:], MTU: gateway.MTU}); err != nil {
 		return err
 	}
-	l.undo = append(l.undo, l.stack.Close)
+	k.Queue, k.undo = l.stack.Port(), append(k.undo, func() {
+		l.stack.Close()
+		l.stack, l.resolvers = nil, nil
+	})
 	exit := l.Exit
 	exit.Owner = func(_ netip.Addr, mac net.HardwareAddr) (string, bool) { return mac.String(), true } // the gateway has checked the source
-	return errors.Join(l.stack.EnableEgress(exit), l.add(gateway.Service, l.stack.Port()))
+	return errors.Join(l.stack.EnableEgress(exit), l.add(k, &datapath.LocalPort{Gateway: id}, k.Queue))
 }
 
-// add makes the workers read a queue: for clients if link is set, or else for the switch.
-func (l *links) add(link gateway.Link, q datapath.TapQueue) error {
-	port := &datapath.LocalPort{Gateway: link, Queues: []datapath.TapQueue{q}}
-	if !l.Data.AddNext(port) {
+// add makes the workers read a queue as a port, until k is closed.
+func (l *links) add(k *link, port *datapath.LocalPort, q datapath.TapQueue) error {
+	if port.Queues = []datapath.TapQueue{q}; !l.Data.AddNext(port) {
 		return errors.New("the switch has no free port")
 	}
-	if l.undo = append(l.undo, func() { l.Data.RemoveLocal(port.Port) }); link != 0 {
-		l.ends[link] = q
-	}
+	k.undo = append(k.undo, func() { l.Data.RemoveLocal(port.Port) })
 	return nil
+}
+
+// resolveAt serves names at an address, unless it does so already or the Service link is closed. After a failure it closes that link.
+func (l *links) resolveAt(at netip.Addr, now time.Time) {
+	if l.stack == nil || slices.Contains(l.resolvers, at) {
+		return
+	}
+	if err := l.serveNames(at); err != nil {
+		l.log.Warn("cannot start the name server for clients; they cannot resolve names", "err", err)
+		l.close(gateway.Service)
+		l.failed[gateway.Service] = now
+	}
 }
 
 // serveNames starts a name server on the stack.
@@ -116,35 +176,45 @@ func (l *links) serveNames(at netip.Addr) error {
 			l.log.Warn("the name server for clients failed; they cannot resolve names", "err", err)
 		}
 	})
-	l.undo = append(l.undo, func() { cancel(); server.Wait() })
+	k := l.open[gateway.Service]
+	k.undo = append(k.undo, func() { cancel(); server.Wait() })
 	return nil
 }
 
-// repair restores the TAP if another program has removed it or taken it off the bridge.
-func (l *links) repair() {
-	if l.Bridge == nil || l.stack == nil || l.Bridge.AddStations(l.Tap.Name) == nil {
-		return
-	}
-	resolvers := l.resolvers
-	l.close()
-	for _, at := range resolvers {
-		l.open(at)
-	}
-}
-
-// announce tells the switches and the neighbours where a station is.
-func (l *links) announce(s *gateway.Station) {
-	for _, p := range s.Addrs {
-		if to := l.ends[gateway.Network]; to != nil {
-			_ = to.WriteV([][]byte{append(make([]byte, wire.VnetLen), runtime.Announcement(runtime.MAC(s.MAC()), p.Addr())...)}) // ARP repairs a loss
+// check closes the links whose TAP another program has removed, so that keep opens them again. It puts other TAPs back on their bridges.
+func (l *links) check() {
+	for id, k := range l.open {
+		if k.bridge != nil && k.bridge.AddStations(l.Tap.Name) != nil {
+			l.close(id)
 		}
 	}
 }
 
-// close closes the links, if they are open.
-func (l *links) close() {
-	for _, undo := range slices.Backward(l.undo) {
+// announce tells the switches and the neighbours where a station is.
+func (l *links) announce(s *gateway.Seat) {
+	k := l.open[s.Link]
+	if k == nil {
+		return
+	}
+	for _, p := range s.Addrs {
+		_ = k.Queue.WriteV([][]byte{append(make([]byte, wire.VnetLen), runtime.Announcement(runtime.MAC(s.MAC()), p.Addr())...)}) // ARP repairs a loss
+	}
+}
+
+// ends returns the open links for the data plane.
+func (l *links) ends() map[gateway.Link]datapath.ClientLink {
+	all := make(map[gateway.Link]datapath.ClientLink, len(l.open))
+	for id, k := range l.open {
+		all[id] = k.ClientLink
+	}
+	return all
+}
+
+// close closes an open link.
+func (l *links) close(id gateway.Link) {
+	for _, undo := range slices.Backward(l.open[id].undo) {
 		undo()
 	}
-	*l = links{Wiring: l.Wiring, names: l.names, log: l.log}
+	delete(l.open, id)
+	l.neighbours.Forget(id)
 }

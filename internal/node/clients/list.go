@@ -24,14 +24,15 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 	for _, p := range c.Mesh.View.Load().Peers {
 		hosts[p.Name] = p.Nickname
 	}
-	live, out := *c.live.Load(), []api.ClientStatus{}
-	for _, s := range c.All() {
+	live, r, out := *c.live.Load(), c.roster(), []api.ClientStatus{}
+	for _, s := range r.clients.Clients {
 		if v, ok := live[s.ID]; ok && v.Compare(s.Visit.Claim) >= 0 {
 			s.Visit = v.current()
 		}
 		line := api.ClientStatus{
-			Name: s.Name, PublicKey: base64.StdEncoding.EncodeToString(s.Key[:]), Addresses: addressesOf(&s.Client), Routes: s.Routes, Exit: s.Exit,
+			Name: s.Name, PublicKey: base64.StdEncoding.EncodeToString(s.Key[:]), Addresses: addressesOf(s.Addrs), Routes: s.Routes, Exit: s.Exit,
 			Expires: s.Expires, AddedBy: s.Creator.String(), LastHandshake: s.Visit.Handshake, Received: s.Visit.Received, Sent: s.Visit.Sent,
+			Networks: describeNetworks(&s, r.of[s.ID]),
 		}
 		nickname, reachable := hosts[s.Visit.Host]
 		if !s.Visit.Host.IsZero() {

@@ -17,6 +17,7 @@ func (c *Catalogue) Operations() []api.Handler {
 		api.Action(api.RemoveClient, func(ctx context.Context, q api.ClientName) error { return c.RemoveClient(ctx, q.Name) }),
 		api.Action(api.DisableClient, func(ctx context.Context, q api.ClientName) error { return c.DisableClient(ctx, q.Name) }),
 		api.Action(api.EnableClient, func(ctx context.Context, q api.EnableRequest) error { return c.EnableClient(ctx, q.Name, q.Lifetime) }),
+		api.GrantNetworks.By(c.GrantNetworks),
 		api.Value(api.ListClients, c.ListClients),
 	}
 }
@@ -24,6 +25,14 @@ func (c *Catalogue) Operations() []api.Handler {
 // Describe adds the clients to the host's description.
 func (c *Catalogue) Describe(ctx context.Context, d *api.Description) {
 	d.AddProblems(api.ProblemPassword, c.CommentWarnings(ctx)...)
+	r := c.roster()
+	for i := range r.clients.Clients {
+		if s := &r.clients.Clients[i]; len(s.Networks) > 0 && s.Admitted() {
+			for _, n := range describeNetworks(s, r.of[s.ID]) {
+				d.AddProblems(api.ProblemClient, n.Fault)
+			}
+		}
+	}
 	if d.Wants(api.WithContainers) {
 		d.Visitors = slices.Collect(maps.Keys(c.Traffic()))
 	}

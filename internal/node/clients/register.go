@@ -8,6 +8,7 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/peer/clients"
+	"weave.example/weave/runtime"
 )
 
 const ownerPrefix = "weave:client:"
@@ -21,15 +22,15 @@ func isForeign(r dns.Record) bool { return !strings.HasPrefix(r.OwnerID, ownerPr
 // RestoreNames registers the names of the saved clients. It must return before Register is called.
 func (c *Catalogue) RestoreNames(ctx context.Context) {
 	if c.Names != nil {
-		c.registerNames(ctx, c.All())
+		c.registerNames(ctx)
 	}
 }
 
 // Register keeps the names of clients registered and frees the addresses of removed ones, until ctx ends.
 func (c *Catalogue) Register(ctx context.Context) error {
-	return c.Follow(ctx, func(all []clients.Status) {
+	return c.Follow(ctx, func([]clients.Status) {
 		if c.Names != nil {
-			c.registerNames(ctx, all)
+			c.registerNames(ctx)
 		}
 		if c.Addresses != nil {
 			c.freeAddresses(ctx)
@@ -38,25 +39,26 @@ func (c *Catalogue) Register(ctx context.Context) error {
 }
 
 // registerNames registers the names of the admitted clients that this host speaks for, and removes the others.
-func (c *Catalogue) registerNames(ctx context.Context, all []clients.Status) {
-	gone := maps.Clone(c.named)
+func (c *Catalogue) registerNames(ctx context.Context) {
+	r, gone := c.roster(), maps.Clone(c.named)
 	var records []dns.Record
-	for _, s := range all {
-		owner := OwnerID(s.ID)
+	named := map[string][]netip.Prefix{}
+	for _, s := range r.clients.Clients {
 		if !s.Keeper || !s.Admitted() {
 			continue
 		}
-		if delete(gone, owner); c.named[owner] {
-			continue
-		}
-		c.named[owner] = true
-		for _, a := range addressesOf(&s.Client) {
-			records = append(records, dns.Record{Name: c.Names.Cfg.Domain.Qualify(s.Name), OwnerID: owner, Addr: a})
+		owner := OwnerID(s.ID)
+		named[owner] = r.addrs(s.ID)
+		gone[owner] = runtime.Remove(c.named[owner], named[owner])
+		for _, p := range runtime.Remove(named[owner], c.named[owner]) {
+			records = append(records, dns.Record{Name: c.Names.Cfg.Domain.Qualify(s.Name), OwnerID: owner, Addr: p.Addr()})
 		}
 	}
-	for owner := range gone {
-		c.Names.UnregisterNames(ctx, owner, nil)
-		delete(c.named, owner)
+	c.named = named
+	for owner, list := range gone {
+		if len(list) > 0 {
+			c.Names.UnregisterNames(ctx, owner, list)
+		}
 	}
 	if len(records) == 0 {
 		return

@@ -31,6 +31,10 @@ func (c *Catalogue) AddClient(ctx context.Context, req api.ClientRequest) (api.C
 		ID: hex.EncodeToString(id[:]), Name: strings.ToLower(req.Name), Key: req.PublicKey, Routes: req.Routes, Exit: req.Exit,
 		Secret: c.commonSecret(), Expires: expiry(req.Lifetime),
 	}
+	var err error
+	if client.Networks, err = c.grant(client, req.Networks); err != nil {
+		return api.ClientConfig{}, err
+	}
 	if err := c.check(&client); err != nil {
 		return api.ClientConfig{}, api.Invalid(err.Error())
 	}
@@ -57,7 +61,7 @@ func (c *Catalogue) AddClient(ctx context.Context, req api.ClientRequest) (api.C
 
 // check returns an error for the user if a client cannot be added.
 func (c *Catalogue) check(client *clients.Client) error {
-	if err := cmp.Or(clients.CheckName(client.Name), clients.CheckRoutes(client.Routes)); err != nil {
+	if err := cmp.Or(clients.CheckName(client.Name), clients.CheckRoutes(client.Routes), client.CheckNetworks()); err != nil {
 		return err
 	}
 	if c.Addresses == nil {
@@ -117,33 +121,52 @@ func (c *Catalogue) configOf(client *clients.Client) (api.ClientConfig, error) {
 	}
 	key, _ := ecdh.X25519().NewPrivateKey(private[:]) // fails only for other lengths
 	out := api.ClientConfig{
-		Name: client.Name, Addresses: addressesOf(client), MTU: gateway.MTU, HostKey: [32]byte(key.PublicKey().Bytes()),
+		Name: client.Name, Addresses: addressesOf(client.Addrs), MTU: gateway.MTU, HostKey: [32]byte(key.PublicKey().Bytes()),
 		Endpoint: c.Endpoint(), Port: c.Mesh.View.Load().Self.Port,
 	}
 	if c.Names != nil {
 		out.DNS, out.Domain = client.Resolver, strings.TrimSuffix(c.Names.Cfg.Domain.String(), ".")
 	}
-	out.AllowedIPs = allowedIPs(client, out.DNS, c.All())
+	out.ClientAccess = c.accessOf(client)
 	if client.Secret == 0 {
 		out.Warnings = append(out.Warnings, "the network has no password, so only this host answers the client: after 'weave invite', all hosts answer new clients")
 	}
 	return out, nil
 }
 
-// allowedIPs returns the destinations that a client sends through the tunnel: its subnets, the name server, and the sites in its subnet.
-func allowedIPs(client *clients.Client, dns netip.Addr, all []clients.Status) (out []netip.Prefix) {
+// accessOf returns a client's networks, and what its file needs for them.
+func (c *Catalogue) accessOf(client *clients.Client) api.ClientAccess {
+	out := api.ClientAccess{AllowedIPs: c.allowedIPs(client)}
+	for _, g := range client.Networks {
+		out.Networks = append(out.Networks, g.Name)
+	}
+	return out
+}
+
+// allowedIPs returns the destinations that a client sends through the tunnel: its networks, the name server, and the sites in its subnet.
+func (c *Catalogue) allowedIPs(client *clients.Client) (out []netip.Prefix) {
 	if client.Exit { // also without an IPv6 address, or IPv6 would bypass the tunnel
 		return []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
 	}
-	for _, p := range client.Addrs {
-		out = append(out, p.Masked())
+	add := func(list ...netip.Prefix) {
+		for _, p := range list {
+			if !covers(out, p) && (p.Addr().Is4() || len(client.Addrs) > 1) {
+				out = append(slices.DeleteFunc(out, p.Overlaps), p)
+			}
+		}
 	}
-	if dns.IsValid() && !out[0].Contains(dns) {
-		out = append(out, netip.PrefixFrom(dns, dns.BitLen()))
+	if !client.Apart() {
+		add(masked(client.Addrs)...)
 	}
-	for _, s := range all {
-		if s.ID != client.ID && s.Fault == "" && out[0].Contains(s.Addrs[0].Addr()) {
-			out = append(out, s.Routes...)
+	for _, g := range client.Networks {
+		add(g.Subnets...)
+	}
+	if c.Names != nil {
+		add(netip.PrefixFrom(client.Resolver, client.Resolver.BitLen()))
+	}
+	for _, s := range c.All() {
+		if s.ID != client.ID && s.Fault == "" && !client.Apart() && client.Addrs[0].Contains(s.Addrs[0].Addr()) {
+			add(s.Routes...)
 		}
 	}
 	return out
@@ -151,32 +174,58 @@ func allowedIPs(client *clients.Client, dns netip.Addr, all []clients.Status) (o
 
 // RemoveClient implements api.RemoveClient.
 func (c *Catalogue) RemoveClient(ctx context.Context, name string) error {
-	return c.change(ctx, clients.Remove{Name: strings.ToLower(name)})
+	_, err := c.change(ctx, clients.Remove{Name: strings.ToLower(name)})
+	return err
 }
 
 // DisableClient implements api.DisableClient.
 func (c *Catalogue) DisableClient(ctx context.Context, name string) error {
-	return c.change(ctx, clients.Disable{Name: strings.ToLower(name)})
+	_, err := c.change(ctx, clients.Disable{Name: strings.ToLower(name)})
+	return err
 }
 
 // EnableClient implements api.EnableClient.
 func (c *Catalogue) EnableClient(ctx context.Context, name string, lifetime *api.Lifetime) error {
+	_, err := c.change(ctx, enabling(name, lifetime))
+	return err
+}
+
+// GrantNetworks implements api.GrantNetworks.
+func (c *Catalogue) GrantNetworks(ctx context.Context, req api.GrantRequest) (_ api.ClientGrant, err error) {
+	in, all := enabling(req.Name, req.Lifetime), c.All()
+	var was clients.Client
+	if i := slices.IndexFunc(all, func(s clients.Status) bool { return s.Name == in.Name }); i >= 0 {
+		was = all[i].Client
+		if in.Networks, err = c.grant(was, req.Networks); err != nil {
+			return api.ClientGrant{}, err
+		}
+	}
+	now, err := c.change(ctx, in)
+	if err != nil {
+		return api.ClientGrant{}, err
+	}
+	return api.ClientGrant{ClientAccess: c.accessOf(&now), Exit: now.Exit}, nil
+}
+
+// enabling returns the input that admits a client again.
+func enabling(name string, lifetime *api.Lifetime) clients.Enable {
 	in := clients.Enable{Name: strings.ToLower(name)}
 	if lifetime != nil {
 		in.Expires = new(expiry(*lifetime))
 	}
-	return c.change(ctx, in)
+	return in
 }
 
-// change passes a request to the core and waits until its result is on disk.
-func (c *Catalogue) change(ctx context.Context, in clients.Input) error {
-	if err := refusal(c.loop.Call(ctx, in)); err != nil {
-		return err
+// change passes a request to the core and waits until its result is on disk. It returns the changed client.
+func (c *Catalogue) change(ctx context.Context, in clients.Input) (clients.Client, error) {
+	r, err := c.loop.Call(ctx, in)
+	if err = refusal(r, err); err != nil {
+		return r.Client, err
 	}
 	if err := c.Store.Update(nil); err != nil {
-		return fmt.Errorf("the change is in force, but this host may forget it when it restarts: %w", err)
+		return r.Client, fmt.Errorf("the change is in force, but this host may forget it when it restarts: %w", err)
 	}
-	return nil
+	return r.Client, nil
 }
 
 // refusal returns the error in a reply.
@@ -195,8 +244,8 @@ func expiry(lifetime api.Lifetime) time.Time {
 	return time.Now().Add(time.Duration(lifetime))
 }
 
-func addressesOf(client *clients.Client) (out []netip.Addr) {
-	for _, p := range client.Addrs {
+func addressesOf(list []netip.Prefix) (out []netip.Addr) {
+	for _, p := range list {
 		out = append(out, p.Addr())
 	}
 	return out

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"weave.example/weave/internal/node/datapath"
@@ -31,7 +32,8 @@ type guest struct {
 	Era      uint64
 	identity *identity
 
-	known clients.Visit // the latest in the catalogue
+	record *clients.Client // the latest in the catalogue
+	known  clients.Visit   // likewise
 	// stake is the claim that this host makes once the client uses the latest handshake. It is zero if no handshake has begun.
 	stake       clients.Claim
 	shaken      time.Time        // when that handshake was
@@ -41,6 +43,11 @@ type guest struct {
 	own        hosting // zero until the client is present
 	reported   clients.Visit
 	reportedAt time.Time
+
+	taking      bool                 // a request for a seat is in progress
+	retake      map[string]time.Time // when a failed request may be repeated, by the network's name
+	announced   int                  // how often its present seats were announced
+	announcedAt time.Time
 }
 
 // hosting is a client's visit to this host.
@@ -106,7 +113,6 @@ func (g *Gateway) step(id *identity, now time.Time, in session.Input, back *data
 
 // install gives the data plane a new keypair. The response to this host's initiation is fresh, so it makes the client present as data does.
 func (g *Gateway) install(c *guest, i session.Install, back *datapath.Path, now time.Time) {
-	g.links.open(c.Station.Resolver)
 	g.keys[i.Keypair.LocalIndex()], g.stale = datapath.ClientKey{Pair: i.Keypair, From: c.Client}, true
 	c.stake, c.shaken = clients.Claim{Era: c.Era, Stamp: i.Newest, Turn: max(c.known.Turn, c.stake.Turn) + 1, Host: g.self}, now
 	if i.Keypair.Initiator() {
@@ -121,8 +127,9 @@ func (g *Gateway) tick(ctx context.Context, now time.Time) {
 	}
 	if now.Sub(g.checked) >= countEvery {
 		g.checked, g.stale = now, true // the MTU may have changed
-		g.links.repair()
+		g.links.check()
 	}
+	g.stale = g.stale || len(g.links.failed) > 0
 	g.visit(ctx, now)
 }
 
@@ -143,9 +150,11 @@ func (g *Gateway) visit(ctx context.Context, now time.Time) {
 		if g.follow(c); c.using == nil {
 			continue
 		}
+		g.seat(ctx, c, now)
+		g.announce(c, now)
 		v, was := c.own.current(), &c.reported
-		changed := v.Claim != was.Claim || v.Endpoint != was.Endpoint
-		if changed && now.Sub(c.reportedAt) >= reportGap || count && v.Received+v.Sent > was.Received+was.Sent+idleBytes {
+		changed, reseated := v.Claim != was.Claim || v.Endpoint != was.Endpoint, !slices.EqualFunc(v.Seats, was.Seats, clients.Seat.Equal)
+		if reseated || changed && now.Sub(c.reportedAt) >= reportGap || count && v.Received+v.Sent > was.Received+was.Sent+idleBytes {
 			v.Update = was.Update + 1
 			due[c.ID], c.reported, c.reportedAt = v, v, now
 		}
@@ -156,18 +165,19 @@ func (g *Gateway) visit(ctx context.Context, now time.Time) {
 	}
 }
 
-// follow updates a guest's own visit, and announces a client that has just become present.
+// follow updates a guest's own visit, and notes a client that has just become present.
 func (g *Gateway) follow(c *guest) {
 	pair := c.Using.Load()
 	if pair == nil || pair == c.using {
 		return
 	}
 	if c.using == nil {
-		g.links.announce(c.Station)
+		g.flush() // the links must be open for the announcement
+		c.announced = 0
 		g.Log.Info("a client has connected", "name", c.Name, "endpoint", c.Path.Load().Candidate.Addr)
 	}
 	if c.own.client == nil {
-		c.own = hosting{clients.Visit{Received: c.known.Received, Sent: c.known.Sent}, c.Client}
+		c.own = hosting{clients.Visit{Received: c.known.Received, Sent: c.known.Sent, Seats: g.inherit(c.known.Seats)}, c.Client}
 	}
 	c.using, c.own.Claim, c.own.Handshake = pair, c.stake, c.shaken
 }

@@ -47,7 +47,12 @@ type Clients struct {
 
 	Neighbours *gateway.Neighbours
 	NetworkMTU int
-	Links      [gateway.Links]TapQueue // nil until the first handshake
+	Links      map[gateway.Link]ClientLink // empty until the first handshake
+}
+
+// ClientLink is where the gateway writes the frames for a link.
+type ClientLink struct {
+	Queue TapQueue
 	// Hairpin takes the frames between two clients of this host if there is no bridge, because the switch returns none to its own port.
 	Hairpin TapQueue
 }
@@ -153,9 +158,10 @@ func (c *clientRelay) want(client *Client, from netip.AddrPort, local netip.Addr
 
 // ToLink implements gateway.Sink.
 func (c *clientRelay) ToLink(l gateway.Link, packet []byte) {
-	to, frame := c.all.Links[l], stack.Frame(packet[wire.VnetLen:])
-	if l == gateway.Network && c.all.Hairpin != nil && c.all.Stations.Local(frame.Dst()) {
-		if to = c.all.Hairpin; !c.dp.Permits(frame, len(frame)) {
+	link := c.all.Links[l]
+	to, frame := link.Queue, stack.Frame(packet[wire.VnetLen:])
+	if link.Hairpin != nil && c.all.Stations.Local(frame.Dst()) {
+		if to = link.Hairpin; !c.dp.Permits(frame, len(frame)) {
 			return
 		}
 	}

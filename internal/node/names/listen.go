@@ -11,7 +11,9 @@ import (
 	"sync"
 	"syscall"
 
+	"weave.example/weave/dns"
 	"weave.example/weave/dns/server"
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -239,6 +241,19 @@ func (l *Loop) ListenForClients(s *overlay.Host, a netip.Addr) (serve func(conte
 	return func(ctx context.Context) error {
 		return l.server.Run(ctx, []net.PacketConn{packets}, []net.Listener{streams})
 	}, nil
+}
+
+// Holders returns the records of an address, without those of `weave dns-add ADDRESS`. It returns none on a nil Loop.
+func (l *Loop) Holders(a netip.Addr) (all []dns.Record) {
+	if l == nil {
+		return nil
+	}
+	for e := range l.index.At(a) {
+		if e.OwnerID != api.Extern {
+			all = append(all, *e.Record)
+		}
+	}
+	return all
 }
 
 const (

@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"context"
 	"maps"
 	"net/netip"
 	"slices"
@@ -14,6 +15,7 @@ type Client struct {
 	Name     string
 	FullName string // in the domain; "" if names are off
 	Addrs    []netip.Prefix
+	Segments []uint16       // of Addrs
 	Routes   []netip.Prefix // the site behind it
 }
 
@@ -22,10 +24,16 @@ func (c *Client) endpoint() policy.Endpoint {
 	if c.FullName != "" {
 		e.Names = append(e.Names, strings.TrimSuffix(c.FullName, "."))
 	}
-	for _, p := range c.Addrs {
-		e.Addrs, e.Links = append(e.Addrs, p.Addr()), append(e.Links, policy.Link{Bits: uint8(p.Bits())})
+	for i, p := range c.Addrs {
+		e.Addrs, e.Links = append(e.Addrs, p.Addr()), append(e.Links, policy.Link{Segment: c.Segments[i], Bits: uint8(p.Bits())})
 	}
 	return e
+}
+
+// Sync returns once the policy applies to the clients as they are now, or ctx has ended.
+func (l *Loop) Sync(ctx context.Context) {
+	l.Wake()
+	_, _ = l.loop.Call(ctx, statusQuestion{}) // the loop polls before it answers
 }
 
 // pollClients applies the changes of the clients and of their sites. It returns an input if their addresses have changed.
@@ -39,7 +47,8 @@ func (l *Loop) pollClients() []any {
 	l.clients = map[string]bool{}
 	for _, c := range l.Clients() {
 		e := c.endpoint()
-		if all.Endpoints = append(all.Endpoints, e); !slices.Equal(e.Addrs, l.known[endKey{id: c.Name}].Addrs) {
+		all.Endpoints = append(all.Endpoints, e)
+		if had := l.known[endKey{id: c.Name}]; !slices.Equal(e.Addrs, had.Addrs) || !slices.Equal(e.Links, had.Links) {
 			changes = append(changes, policy.Change{Endpoint: e})
 		}
 		if len(c.Routes) > 0 {

@@ -32,13 +32,13 @@ func (f *Clients) Operations() []api.Handler {
 	}
 }
 
-// AddClient is the daemon's operation of that name.
+// AddClient is the daemon's operation of that name. Like an earlier release, it ignores the networks.
 func (f *Clients) AddClient(ctx context.Context, req api.ClientRequest) (api.ClientConfig, error) {
 	addr, prefix := netip.MustParseAddr, netip.MustParsePrefix
 	cfg := api.ClientConfig{
 		Name: strings.ToLower(req.Name), Addresses: []netip.Addr{addr("10.32.0.5"), addr("fd00::5")}, DNS: addr("10.32.0.1"),
 		Domain: "weave.local", MTU: 1280, HostKey: [32]byte{9}, Endpoint: "192.0.2.1:6783", Port: 6783,
-		AllowedIPs: []netip.Prefix{prefix("10.32.0.0/12"), prefix("fd00::/64")},
+		ClientAccess: api.ClientAccess{AllowedIPs: []netip.Prefix{prefix("10.32.0.0/12"), prefix("fd00::/64")}},
 	}
 	switch cfg.Name {
 	case "waiting":
