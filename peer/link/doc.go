@@ -20,7 +20,8 @@
 // send-only sockets on the port; see openOut.
 //
 // Datagrams leave with "do not fragment" set: one that does not fit the path is
-// reported by Sender.Flush as TooBig, never cut into IP fragments.
+// reported by Sender.Flush as TooBig, never cut into IP fragments. Those of
+// Socket.NewFragmentingSender are the exception.
 //
 // # Concurrency
 //

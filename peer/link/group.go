@@ -44,13 +44,17 @@ func ListenGroup(cfg Config, n int) ([]*Socket, error) {
 	return group, nil
 }
 
-// openOut gives each socket a send-only companion for its Senders. On a socket that is being polled, the kernel runs wake-ups for each
+// openOut gives each socket send-only companions for its Senders. On a socket that is being polled, the kernel runs wake-ups for each
 // datagram sent, which costs a stream a tenth of its throughput. The companions are bound last, so the selector never picks them. A socket
 // without one sends by itself.
 func openOut(cfg Config, group []*Socket) {
 	cfg.RecvBuffer, cfg.Log = 0, nil
 	for _, s := range group {
 		s.out, _ = Listen(cfg)
+	}
+	cfg.fragment = true
+	for _, s := range group {
+		s.loose, _ = Listen(cfg)
 	}
 }
 

@@ -56,6 +56,31 @@ func TestTooBigIsReported(t *testing.T) {
 	}
 }
 
+func TestFragmentingSender(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	loopback(t, 1280)
+	for _, network := range []string{"udp4", "udp6"} {
+		b := open(t, network, Config{})
+		group, err := ListenGroup(Config{Network: network, Bind: netip.AddrPortFrom(b.LocalAddr().Addr(), 0)}, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer closeAll(group)
+		const size = 1312
+		x, run := group[0].NewFragmentingSender(8), fill(5*size, 1)
+		x.Add(b.LocalAddr(), run, size)
+		x.Add(b.LocalAddr(), run[:size], 0)
+		if res := x.Flush(); res.Sent != 6 || res.Errors != 0 {
+			t.Fatalf("%s: flush: %+v", network, res)
+		}
+		if want := append(cut(run, size), run[:size]); !equal(collect(t, b.NewReceiver(8), group[0].LocalAddr(), len(want)), want) {
+			t.Errorf("%s: datagrams differ", network)
+		}
+	}
+}
+
 // A neighbour that does not answer keeps datagrams in the send buffer. Flush times out and reports an error.
 func TestFullSendBufferDoesNotBlock(t *testing.T) {
 	if !isolated(t) {

@@ -12,10 +12,10 @@ import (
 // configure sets the options of an unbound socket. It fails only for options that correctness depends on. Offloads and buffer sizes are
 // best effort.
 func (s *Socket) configure(fd int, cfg Config) error {
-	if err := neverFragment(fd, s.v6); err != nil {
+	if err := setFragmenting(fd, s.v6, cfg.fragment); err != nil {
 		return err
 	}
-	if cfg.Reuse {
+	if s.fragments = cfg.fragment; cfg.Reuse {
 		if err := sharePort(fd); err != nil {
 			return err
 		}
@@ -39,15 +39,18 @@ func sharePort(fd int) error {
 	return nil
 }
 
-// neverFragment sets "do not fragment" and makes the kernel refuse, with
-// EMSGSIZE, what is larger than the path (ip(7), ipv6(7)).
-func neverFragment(fd int, v6 bool) error {
+// setFragmenting lets the kernel and routers fragment what is larger than the path. If on is false, it sets "do not fragment" instead and
+// makes the kernel refuse that with EMSGSIZE (ip(7), ipv6(7)).
+func setFragmenting(fd int, v6, on bool) error {
 	level, option, value := unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_DO
 	if v6 {
 		level, option, value = unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_DO
 	}
+	if on {
+		value = unix.IP_PMTUDISC_DONT // equals IPV6_PMTUDISC_DONT
+	}
 	if err := unix.SetsockoptInt(fd, level, option, value); err != nil {
-		return fmt.Errorf("forbid fragmentation: %w", err)
+		return fmt.Errorf("set fragmentation: %w", err)
 	}
 	return nil
 }
@@ -88,7 +91,7 @@ func (s *Socket) pathMTU(to netip.AddrPort) (int, error) {
 		return 0, err
 	}
 	defer func() { _ = unix.Close(fd) }()
-	if err := neverFragment(fd, s.v6); err != nil {
+	if err := setFragmenting(fd, s.v6, false); err != nil {
 		return 0, err
 	}
 	if from := s.bind.Addr(); !from.IsUnspecified() {

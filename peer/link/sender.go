@@ -79,6 +79,15 @@ func (s *Socket) NewSender(slots int) *Sender {
 	return s.newSender(max(slots, 1), s.granted.GSO)
 }
 
+// NewFragmentingSender is like NewSender, but datagrams that do not fit the path are cut into IP fragments. It is for receivers that
+// cannot be told to use a smaller size. Only the sockets of a group with a Light can do that; others return an ordinary Sender.
+func (s *Socket) NewFragmentingSender(slots int) *Sender {
+	if s.loose != nil {
+		s = s.loose
+	}
+	return s.NewSender(slots)
+}
+
 func (s *Socket) newSender(n int, gso bool) *Sender {
 	x := &Sender{sock: s, gso: gso, slots: newSlots(n), notes: make([]note, n)}
 	x.try = x.tryFD
@@ -220,6 +229,8 @@ func (x *Sender) refuse(errno unix.Errno) {
 	m := &x.notes[x.head]
 	x.head++
 	switch {
+	case errno == unix.EMSGSIZE && m.count > 1 && x.sock.fragments: // the kernel fragments only single datagrams
+		x.sendPlain(m)
 	case errno == unix.EMSGSIZE:
 		x.tooBig(m)
 	case m.count > 1 && (errno == unix.EIO || errno == unix.EINVAL):

@@ -27,21 +27,25 @@ type Config struct {
 	DisableGSO bool           // never hand runs to the kernel
 	DisableGRO bool           // never accept runs from the kernel
 	Log        *slog.Logger   // nil: silent
+
+	fragment bool // see NewFragmentingSender
 }
 
 // A Socket is one bound UDP socket. Its methods may be called concurrently.
 //
 // Its descriptor stays out of the runtime's poller, which would wake a thread for every datagram. Callers use poll(2) instead.
 type Socket struct {
-	file *os.File
-	raw  syscall.RawConn
-	bind netip.AddrPort // as bound, for PathMTU's probes
-	v6   bool
+	file      *os.File
+	raw       syscall.RawConn
+	bind      netip.AddrPort // as bound, for PathMTU's probes
+	v6        bool
+	fragments bool // its datagrams may be fragmented
 
 	granted Granted
 	count   counters
 	light   *Socket // see Light
 	out     *Socket // see openOut
+	loose   *Socket // like out, for NewFragmentingSender
 }
 
 // Stats is a snapshot of a Socket. Counts are datagrams unless said otherwise
@@ -198,7 +202,7 @@ func (s *Socket) LocalAddr() netip.AddrPort { return s.bind }
 
 // Close closes the socket and its companions. It does not wake a goroutine that is blocked in poll(2).
 func (s *Socket) Close() error {
-	for _, more := range []*Socket{s.light, s.out} {
+	for _, more := range []*Socket{s.light, s.out, s.loose} {
 		if more != nil {
 			_ = more.Close()
 		}
@@ -227,7 +231,7 @@ func (s *Socket) Stats() Stats {
 		GSORefused: c.gsoRefused.Load(),
 		Granted:    s.granted,
 	}
-	for _, more := range []*Socket{s.light, s.out} {
+	for _, more := range []*Socket{s.light, s.out, s.loose} {
 		if more != nil {
 			sum.add(more.Stats())
 		}

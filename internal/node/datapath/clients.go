@@ -91,9 +91,10 @@ func (dp *Dataplane) ReportDestinations() (err error) {
 }
 
 // NewClientPath returns the path to a client that has contacted the address local of this host. Replies leave from that address, or NATs
-// and the phones' apps would not accept them.
+// and the phones' apps would not accept them. They may be fragmented like those of any WireGuard server, because a client has no probes for
+// the path's MTU, and IPv6 allows no smaller packets inside.
 func NewClientPath(to netip.AddrPort, local netip.Addr) *Path {
-	return &Path{Candidate: peer.Candidate{Kind: peer.CandidateDirect, Addr: to}, V6: to.Addr().Is6(), source: local}
+	return &Path{Candidate: peer.Candidate{Kind: peer.CandidateDirect, Addr: to}, V6: to.Addr().Is6(), source: local, fragments: true}
 }
 
 // clientRelay carries clients' packets for one goroutine. It implements gateway.Sink.

@@ -43,6 +43,7 @@ type Output struct {
 	batch   gsoBatch
 	senders senders
 	light   senders // for light messages; nil if the kernel cannot separate them
+	loose   senders // for paths that allow fragments
 	cutter  *wire.Cutter
 	Scratch []byte // buffer for building a plaintext
 
@@ -64,7 +65,7 @@ func NewOutput(dp *Dataplane, socks SocketPair, arena int, number uint8) *Output
 	o := &Output{dp: dp, arena: make([]byte, arena), cutter: wire.NewCutter(number, rand.Uint32())}
 	for i, s := range socks {
 		if s != nil {
-			o.senders[i] = s.NewSender(senderSlots)
+			o.senders[i], o.loose[i] = s.NewSender(senderSlots), s.NewFragmentingSender(senderSlots)
 			if s.Light() != nil {
 				o.light[i] = s.Light().NewSender(lightSlots)
 			}
@@ -361,6 +362,8 @@ func (o *Output) endBatch() {
 		by := o.senders.of(r.hop)
 		if light := o.light.of(r.hop); r.light && light != nil {
 			by = light
+		} else if r.hop.fragments {
+			by = o.loose.of(r.hop)
 		}
 		by.AddFrom(r.hop.source, r.hop.Candidate.Addr, o.arena[r.start:r.end], r.stride)
 	}
@@ -388,7 +391,7 @@ func (o *Output) seal(b *bundle) {
 
 // unsent returns the number of bytes that are still in the kernel's send queues.
 func (o *Output) unsent() (bytes int) {
-	for _, all := range [...]*senders{&o.senders, &o.light} {
+	for _, all := range [...]*senders{&o.senders, &o.light, &o.loose} {
 		for _, s := range all {
 			if s != nil {
 				bytes += s.Unsent()
@@ -408,6 +411,7 @@ func (o *Output) Flush() {
 	o.used = 0
 	o.flush(&o.light)
 	o.flush(&o.senders)
+	o.flush(&o.loose)
 }
 
 func (o *Output) flush(all *senders) {

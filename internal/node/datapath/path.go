@@ -32,6 +32,7 @@ type Path struct {
 	Via       *Remote    // relayed paths: the neighbour that relays
 	conn      uint64     // stream paths: the control connection
 	source    netip.Addr // this host's address; invalid if the kernel chooses
+	fragments bool       // leads to a client, whose datagrams may be fragmented
 	V6        bool
 	MTU       int // as peer.PathMTU counts; for relays and streams as if the datagram were IPv4
 	Limit     int // largest plaintext of one data message
