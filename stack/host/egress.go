@@ -26,6 +26,8 @@ type EgressConfig struct {
 	Allow func(owner, network string, to netip.AddrPort) bool
 	// DeniedPorts lists ports that are unreachable on all of this machine's addresses, such as the daemon's.
 	DeniedPorts []uint16
+	// MaxSleep is how long the source of an idle TCP connection may be absent. Keep-alives begin after that time. Zero selects 15 seconds.
+	MaxSleep time.Duration
 
 	standIns map[netip.Addr]netip.Addr // for tests: permitted destinations, and the addresses to dial in their place
 }
@@ -176,7 +178,11 @@ func (e *egress) handshake(ctx context.Context, r *tcp.ForwarderRequest) *Conn {
 	if err != nil {
 		return nil
 	}
-	return newConn(wq, ep)
+	near := newConn(wq, ep)
+	if idle := tcpip.KeepaliveIdleOption(e.cfg.MaxSleep); idle > 0 {
+		_ = ep.SetSockOpt(&idle) // cannot fail for TCP
+	}
+	return near
 }
 
 // udp starts a session. It runs synchronously in Port.WriteV, so that the following datagrams find the session.

@@ -66,6 +66,21 @@ func TestEgressTCP(t *testing.T) {
 	exchange(t, conn, randomBytes(4<<20))
 }
 
+// Keep-alives to the source, whose loss ends a connection, begin only after MaxSleep.
+func TestEgressLetsSourceSleep(t *testing.T) {
+	g, c := withEgress(t, Limits{}, EgressConfig{MaxSleep: time.Hour})
+	conn, err := c.DialTCP(testContext(t), at(machine, listenReal(t, echo).Port()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	exchange(t, conn, randomBytes(10))
+	var idle tcpip.KeepaliveIdleOption
+	if err := g.egress.Load().stack.RegisteredEndpoints()[0].(tcpip.Endpoint).GetSockOpt(&idle); err != nil || time.Duration(idle) != time.Hour {
+		t.Errorf("keep-alives begin after %v: %v", time.Duration(idle), err)
+	}
+}
+
 func TestEgressTCP6(t *testing.T) {
 	l, err := net.Listen("tcp6", "[::1]:0")
 	if err != nil {

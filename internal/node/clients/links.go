@@ -66,6 +66,10 @@ type link struct {
 	undo   []func() // closes it, in reverse order
 }
 
+// maxSleep is how long an idle connection through the exit waits for a client that does not answer. A NAT should keep one for two hours
+// (RFC 5382), and a laptop may be closed for a night.
+const maxSleep = 12 * time.Hour
+
 // reopenAfter is the delay before a link is opened again after a failure.
 const reopenAfter = time.Second
 
@@ -132,6 +136,7 @@ func (l *links) openService(id gateway.Link, k *link) (err error) {
 		l.stack, l.resolvers = nil, nil
 	})
 	exit := l.Exit
+	exit.MaxSleep = maxSleep
 	exit.Owner = func(_ netip.Addr, mac net.HardwareAddr) (string, bool) { return mac.String(), true } // the gateway has checked the source
 	return errors.Join(l.stack.EnableEgress(exit), l.add(k, &datapath.LocalPort{Gateway: id}, k.Queue))
 }
