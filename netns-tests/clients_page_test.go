@@ -16,9 +16,12 @@ func TestClientsPage(t *testing.T) { // serial: it changes the directory
 	hosts := newLab(t, lab.Config{Hosts: 4}).Hosts
 	laptop, tools := hosts[3], t.TempDir()
 	must(t, lab.QuickTools(tools))
+	// Like plain Debian, the laptop has no resolvconf until the page installs one.
+	must(t, os.Rename(filepath.Join(tools, "resolvconf"), filepath.Join(tools, "openresolv")))
+	const apt = `case " $* " in *" openresolv "*) cp "${0%/*}/openresolv" "${0%/*}/resolvconf" ;; esac`
 	// Only the laptop's programs see the resolver that wg-quick sets.
 	const resolving = `PATH=${PATH#*:} exec unshare -m sh -c 'mount --bind "${0%/*}/resolv.conf" /etc/resolv.conf && exec "${0##*/}" "$@"' "$0" "$@"`
-	for name, script := range map[string]string{"sudo": `exec "$@"`, "scp": "", "curl": resolving, "ping": resolving} {
+	for name, script := range map[string]string{"sudo": `exec "$@"`, "scp": "", "apt": apt, "curl": resolving, "ping": resolving} {
 		must(t, os.WriteFile(filepath.Join(tools, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755))
 	}
 	laptop.Env = []string{"PATH=" + tools + ":" + os.Getenv("PATH")}

@@ -29,7 +29,8 @@ page_host() { # host
     import nginx "httpd -f -h /www"; import redis redis-server'
 }
 
-# on_laptop runs a script on the laptop. Its resolvconf writes the file that only the laptop sees as /etc/resolv.conf.
+# on_laptop runs a script on the laptop. Like plain Debian, it has no resolvconf until the page installs one. That stand-in writes the file
+# that only the laptop sees as /etc/resolv.conf.
 on_laptop() { # script
   nsenter -t "$(pid_of laptop)" -m -n -p -- env -i -C "$tmp/laptop" PATH="$tmp/laptop:/usr/sbin:/usr/bin:/sbin:/bin" timeout 60 bash -ec "$1" </dev/null
 }
@@ -37,7 +38,8 @@ on_laptop() { # script
 page_laptop() {
   mkdir "$tmp/laptop"
   printf '#!/bin/sh\nexec "$@"\n' >"$tmp/laptop/sudo"
-  printf '#!/bin/sh\nif [ "$1" = -a ]; then cat; fi >"${0%%/*}/resolv.conf"\n' >"$tmp/laptop/resolvconf"
+  printf '#!/bin/sh\nif [ "$1" = -a ]; then cat; fi >"${0%%/*}/resolv.conf"\n' >"$tmp/laptop/openresolv"
+  printf '#!/bin/sh\ncase " $* " in *" openresolv "*) cp "${0%%/*}/openresolv" "${0%%/*}/resolvconf" ;; esac\n' >"$tmp/laptop/apt"
   chmod +x "$tmp/laptop"/*
   start_laptop
   on_laptop 'file=$(realpath -m /etc/resolv.conf); [ -e "$file" ] || install -D /dev/null "$file" # it may be a link into /run
