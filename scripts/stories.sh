@@ -3,8 +3,8 @@
 #
 # The network runs a Compose project. host1 has the office and the laptop's tunnel, and host2 and host3 have a replica each of web and db:
 #
-#   office ── front ── web ── back ── db
-#   laptop ── weave ──┘
+#   office ──┬── front ── web ── back ── db
+#   laptop ──┴┄┄ weave ──┘         (it gets weave later)
 #
 # Each step is followed by the same checks, in holds.
 : "${tmp:?}" "${arch:?}" "${version:?}" "${install_new:?}" "${import_images:?}"
@@ -65,19 +65,35 @@ engine=  # docker or podman
 servers= # the hosts whose replicas must answer
 sick=    # a host of which status may complain
 older=   # the hosts that run the previous release
+given=   # the laptop's networks
 port9000= # open, or denied by the policy
 
 connect_laptop() { # The laptop is a network namespace on the switch, with wg-quick and busybox.
   local dir=$tmp/laptop
   cp -a "$tmp/packages/busybox" "$dir"
   mkdir "$dir/dev"
-  $as host1 'weave client add laptop' >"$dir/laptop.conf"
+  $as host1 'weave client add laptop --network shop_front' >"$dir/laptop.conf"
   sed -n 's/^DNS *= *\([^,]*\).*/nameserver \1/p' "$dir/laptop.conf" >"$dir/etc/resolv.conf"
   sed -n 's/^Address *= *\([^/]*\).*/laptop - weave \1/p' "$dir/laptop.conf" >"$tmp/laptop.interfaces"
-  sed -i /^DNS/d "$dir/laptop.conf" # wg-quick would pass it to this machine's resolver
+  sed -i /^DNS/d "$dir/laptop.conf" # wg-quick would pass it to this machine's resolvconf; get-started.sh covers that line
   start_laptop
-  nsenter -t "$(pid_of laptop)" -m -n -p -- bash -ec 'mount --rbind /dev "$1/dev"
-    wg-quick up "$1/laptop.conf" >"$1/log" 2>&1 || { cat "$1/log"; exit 1; }' bash "$dir" </dev/null
+  nsenter -t "$(pid_of laptop)" -m -- mount --rbind /dev "$dir/dev"
+  start_tunnel "$(grep ^AllowedIPs "$dir/laptop.conf")"
+}
+
+# start_tunnel restarts the laptop's tunnel with a line AllowedIPs. It adds the network back, so that only the hosts keep the laptop out.
+start_tunnel() { # line
+  local back
+  back=$($as host1 'weave status networks' | awk '$1 == "shop_back" { print $2 }')
+  sed -i "s|^AllowedIPs.*|$1, ${back:?}|" "$tmp/laptop/laptop.conf"
+  nsenter -t "$(pid_of laptop)" -m -n -p -- bash -ec '{ wg-quick down "$1/laptop.conf" || true; wg-quick up "$1/laptop.conf"; } >"$1/log" 2>&1 ||
+    { cat "$1/log"; exit 1; }' bash "$tmp/laptop" </dev/null
+}
+
+widen_laptop() { start_tunnel "$($as host1 'weave client enable laptop --network shop_front --network weave')"; }
+
+in_laptop() { # script for busybox
+  nsenter -t "$(pid_of laptop)" -m -n -p -- chroot "$tmp/laptop" /bin/sh -ec "PATH=/bin; $1" </dev/null
 }
 
 # interfaces prints the host, service, network and address of each interface that the host's engine has made for a running container.
@@ -108,19 +124,30 @@ probe='name=$1 port=$2 want=$3; shift 3
 
 # asks runs the probe from one client. Containers of the previous release find no names on current engines, and are asked by address.
 asks() { # office, web or laptop
-  local host=host1 name=web port=80 network=shop_front addresses
+  local host=host1 name=web port=80 networks=shop_front network addresses
   case $1 in
-  web) host=host2 name=db port=5432 network=shop_back ;;
-  laptop) name=web.weave.local network=weave ;;
+  web) host=host2 name=db port=5432 networks=shop_back ;;
+  laptop)
+    name=web.weave.local networks=$given
+    [[ $older != *host1* ]] || networks=weave # the previous release knows no others
+    ;;
   esac
-  addresses=$(replicas ${name%%.*} $network | xargs)
-  [ "$(wc -w <<<"$addresses")" -eq "$(wc -w <<<"$servers")" ] || { echo "not all of $servers run $name: $addresses" && return 1; }
+  addresses=$(for network in $networks; do replicas ${name%%.*} "$network"; done | xargs)
+  [ "$(wc -w <<<"$addresses")" -eq $(($(wc -w <<<"$servers") * $(wc -w <<<"$networks"))) ] ||
+    { echo "not all of $servers run $name: $addresses" && return 1; }
   [[ $older != *$host* ]] || name=-
   if [ "$1" = laptop ]; then
-    nsenter -t "$(pid_of laptop)" -m -n -p -- chroot "$tmp/laptop" /bin/sh -ec "PATH=/bin; set -- $name $port $port9000 $addresses; $probe" </dev/null
+    in_laptop "set -- $name $port $port9000 $addresses; $probe"
   else
     $as $host "$engine exec shop-$1-1 sh -ec ${probe@Q} sh $name $port $port9000 $addresses"
   fi
+}
+
+# kept_out checks that the laptop neither finds nor reaches the network back. The policy would let it reach web there.
+kept_out() {
+  in_laptop "set -- $(replicas web shop_back | xargs)"'
+    if nslookup -type=a -timeout=2 db.weave.local | grep ^Name; then exit 1; fi
+    for to; do { timeout 2 wget -qO /dev/null $to && echo "the laptop reaches $to"; } 2>/dev/null & done | { ! grep .; }'
 }
 
 unique_addresses() {
@@ -138,7 +165,7 @@ only_real_problems() {
 holds_now() {
   local clients="office web"
   [ ! -e "$tmp/laptop.pid" ] || clients+=" laptop"
-  each "host1 $servers" interfaces && each "$clients" asks && unique_addresses && only_real_problems
+  each "host1 $servers" interfaces && each "$clients" asks && { [ ! -e "$tmp/laptop.pid" ] || kept_out; } && unique_addresses && only_real_problems
 }
 
 # holds waits until requests by name succeed, denied ones fail, no address is used twice, and status lists only real problems.
@@ -242,8 +269,11 @@ story() { # shell or anna
   step "a Compose project runs on all three" compose_up
   port9000=denied
   step "a policy is set" "$as" host2 'weave policy set /packages/shop/policy'
-  step "a laptop connects" connect_laptop
+  given=shop_front
+  step "a laptop opens the project by name" connect_laptop
   step "all hosts reboot" reboot_all
+  given="shop_front weave"
+  step "the laptop also gets the default network" widen_laptop
   older="host1 host2 host3"
   step "all hosts go back to the previous release" each "$older" downgrade "$options"
   for host in host3 host1 host2; do
