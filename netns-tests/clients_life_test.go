@@ -67,10 +67,14 @@ func (n *clientNet) printsFile(t *testing.T) {
 	if want := "32 128 [10.32.0.0] [weave.local] 1280 25 32 10.99.0.1:6783"; got != want {
 		t.Errorf("the file has %q, want %q", got, want)
 	}
-	for i, p := range c.AllowedIPs {
-		if p.Bits() == 0 || slices.ContainsFunc(c.AllowedIPs[:i], p.Overlaps) {
-			t.Errorf("AllowedIPs = %v", c.AllowedIPs)
+	subnets := n.add(t, g, "router", "--no-dns").config.AllowedIPs
+	for i, p := range subnets {
+		if p.Bits() == 0 || slices.ContainsFunc(subnets[:i], p.Overlaps) {
+			t.Errorf("with --no-dns, AllowedIPs = %v", subnets)
 		}
+	}
+	if want := append(subnets, netip.PrefixFrom(c.DNS[0], 32)); !slices.Equal(c.AllowedIPs, want) {
+		t.Errorf("AllowedIPs = %v, want %v", c.AllowedIPs, want)
 	}
 	for i, h := range n.gates {
 		if other := n.add(t, h, fmt.Sprint("same-peer-", i)).config; !bytes.Equal(other.PublicKey, c.PublicKey) {

@@ -66,7 +66,7 @@ func (n *clientNet) start(t *testing.T, g *gate, name, network string) {
 	t.Helper()
 	ns, request := g.request(t, name, network)
 	var got endpoint
-	if code, text := g.asks(t, http.MethodPost, "/endpoint", request, &got); code != http.StatusOK || len(got.Addresses) != 2 {
+	if code, text := g.asks(t, http.MethodPost, "/endpoint", request, &got); code != http.StatusOK || len(got.Addresses) < 2 {
 		t.Fatalf("start %s: %d %s", name, code, text)
 	}
 	n.admit(t, name, party{ns, addressOnly(got.Addresses[0]), addressOnly(got.Addresses[1])})
@@ -179,6 +179,18 @@ func TestClientNetworks(t *testing.T) {
 			t.Errorf("the problem stays:\n%s", out)
 		}
 	})
+	t.Run("a shared network", func(t *testing.T) {
+		n.create(t, "shared", "10.40.5.0/24")
+		n.start(t, n.gates[1], "near", "shared")
+		c.grant(t, n.gates[0], "front", "shared")
+		c.config.AllowedIPs = append(c.config.AllowedIPs, netip.MustParsePrefix("10.32.0.0/12"))
+		c.tap(t)
+		n.pass(t, "laptop near 80", "laptop shop2 80")
+		n.fail(t, "laptop web2 80")
+		findsAt(t, c.NS, c.config.DNS[0].String(), "near.weave.local.", mdns.TypeA, n.parties["near"].ip)
+		findsAt(t, c.NS, c.config.DNS[0].String(), "web2.weave.local.", mdns.TypeA)
+	})
+	n.gates[0].does(t, "reset", "--force") // while it holds a network for the client
 }
 
 // keepsApart tests what a host does for clients in created networks.

@@ -346,7 +346,7 @@ func (n *clientNet) letsOut(t *testing.T, g *gate, _ *stock) {
 	c := n.install(t, n.add(t, g, fmt.Sprint("exit", g.Index), "--exit"), n.NewDeviceBehindNAT) // so that it reaches hosts by the tunnel
 	c.tap(t)
 	everything := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
-	if !slices.Equal(c.config.AllowedIPs, everything) {
+	if !slices.Equal(c.config.AllowedIPs, append(everything, netip.PrefixFrom(c.config.DNS[0], 32))) {
 		t.Errorf("AllowedIPs = %v", c.config.AllowedIPs)
 	}
 	n.talks(t, c.name, n.gates...)

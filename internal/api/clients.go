@@ -59,8 +59,11 @@ func (q *GrantRequest) Complete() error {
 
 // ClientAccess says what a client may reach.
 type ClientAccess struct {
-	Networks   []string       `json:",omitempty"` // the names of those that it was given
-	AllowedIPs []netip.Prefix // for its file; without overlaps
+	Networks []string `json:",omitempty"` // the names of those that it was given
+	// AllowedIPs is for its file. Only the name server's address may be within another entry. It has its own, so that it wins over a
+	// LAN's route.
+	AllowedIPs []netip.Prefix
+	Sites      []netip.Prefix `json:",omitempty"` // those of AllowedIPs that are behind other clients
 }
 
 // ClientGrant is the reply of GrantNetworks.
@@ -132,6 +135,7 @@ type ClientStatus struct {
 
 	Host          string    `json:",omitempty"` // nickname of the host of its latest session
 	Endpoint      string    `json:",omitempty"` // its address as that host sees it
+	OtherEndpoint string    `json:",omitempty"` // set while Endpoint alternates with it, as when two devices use one file
 	LastHandshake time.Time `json:",omitzero"`
 	Received      uint64    // bytes from the client
 	Sent          uint64    // bytes to the client

@@ -75,7 +75,7 @@ const (
 	ProblemEngine       ProblemKind = "engine"       // a container engine does not answer
 	ProblemLink         ProblemKind = "link"         // a link is down, loses packets, or takes a detour
 	ProblemService      ProblemKind = "service"      // a service's target is down
-	ProblemClient       ProblemKind = "client"       // a client's file is out of date
+	ProblemClient       ProblemKind = "client"       // a client's file is out of date, or its site hides the host's LAN
 )
 
 // ProblemKinds lists all kinds.

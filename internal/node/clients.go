@@ -22,7 +22,7 @@ import (
 func (n *node) openClients(_ context.Context, p *part) error {
 	n.clients = clientloop.Open(clientloop.Host{
 		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names, Networks: n.catalogue,
-		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, Secrets: n.secrets.ForClients, Log: n.log.With("part", "clients"),
+		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, HostsIn: n.hostsIn, Secrets: n.secrets.ForClients, Log: n.log.With("part", "clients"),
 	})
 	wiring := clientloop.Wiring{
 		Data: n.dp, MTU: func() int { return n.cfg.MTU }, Segment: n.holdBridge, Enforce: func(ctx context.Context) { n.policy.Sync(ctx) },
@@ -44,7 +44,7 @@ func (n *node) openClients(_ context.Context, p *part) error {
 	p.do(restoreNames, n.clients.RestoreNames)
 	p.loop(announceNames, "register clients", n.clients.Register)
 	p.loop(serveHost, "route to sites", n.routeSites)
-	p.operations, p.describe, p.warnings = n.clients.Operations(), n.clients.Describe, n.clients.CommentWarnings
+	p.operations, p.describe, p.warnings = n.clients.Operations(), n.describeClients, n.clients.CommentWarnings
 	n.secrets.OnRetire(n.clients.RetiredWarnings)
 	return nil
 }

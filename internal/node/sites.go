@@ -3,9 +3,11 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime"
@@ -34,6 +36,11 @@ func (n *node) routeSites(ctx context.Context) error {
 // setSites gives this host and its containers routes to these sites, and to no others. It logs failures. Calls must not overlap, and ctx
 // must last as long as the daemon.
 func (n *node) setSites(ctx context.Context, sites []runtime.Site) {
+	for _, s := range sites {
+		if lan, ok := n.lanIn(s.Subnet); ok {
+			n.log.Warn("a site overlaps this host's LAN; containers reach that only through the site's router", "site", s.Subnet, "lan", lan)
+		}
+	}
 	var err error
 	if n.bridge != nil {
 		err = errors.Join(n.bridge.PassSites(sites), n.bridge.RouteSites(sites, n.underlay()))
@@ -46,6 +53,46 @@ func (n *node) setSites(ctx context.Context, sites []runtime.Site) {
 	}
 	if err = errors.Join(err, n.ports.SetSites(ctx, sites)); err != nil && ctx.Err() == nil {
 		n.log.Warn("cannot set all routes to sites; some containers do not reach them", "err", err)
+	}
+}
+
+// lanIn returns a subnet of this host's interfaces that a site overlaps.
+func (n *node) lanIn(site netip.Prefix) (lan netip.Prefix, ok bool) {
+	lans := n.addresses().LANs()
+	if i := slices.IndexFunc(lans, site.Overlaps); i >= 0 {
+		return lans[i], true
+	}
+	return lan, false
+}
+
+// hostsIn implements Host.HostsIn of package clients. Of other hosts it knows only the addresses.
+func (n *node) hostsIn(site netip.Prefix) string {
+	if lan, ok := n.lanIn(site); ok {
+		return fmt.Sprintf("this host's LAN %s", lan)
+	}
+	for _, p := range n.mesh.View.Load().Peers {
+		for _, text := range p.Addresses {
+			if at, err := netip.ParseAddrPort(text); err == nil && p.Name != n.memory.Name && site.Contains(at.Addr()) {
+				return fmt.Sprintf("the LAN of %s, which has the address %s", p.Nickname, at.Addr())
+			}
+		}
+	}
+	return ""
+}
+
+// describeClients adds the clients to a description, and the sites that cut this host's containers off its LAN.
+func (n *node) describeClients(ctx context.Context, d *api.Description) {
+	if n.clients.Describe(ctx, d); len(n.ports.Sites()) == 0 {
+		return
+	}
+	lans := n.addresses().LANs()
+	for _, c := range n.clients.ListClients() {
+		for _, route := range c.Routes {
+			if i := slices.IndexFunc(lans, route.Overlaps); i >= 0 && c.State != api.ClientConnected && c.Fault == "" {
+				d.AddProblems(api.ProblemClient, fmt.Sprintf("containers do not reach %s in this host's LAN %s, because it is the site of the client %s, "+
+					"which is %s: connect that, or run 'weave client remove %[3]s'", route, lans[i], c.Name, c.State))
+			}
+		}
 	}
 }
 

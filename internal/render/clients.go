@@ -16,6 +16,9 @@ func Clients(list []api.ClientStatus, now time.Time) string {
 	for _, c := range list {
 		t.add(clientRow(c, now)...)
 		t.note(clientNetworks(c), clientRouting(c), c.Fault)
+		if c.OtherEndpoint != "" {
+			t.note(fmt.Sprintf("it alternates between %s and %s: two devices seem to use its file. Add a client for each", c.Endpoint, c.OtherEndpoint))
+		}
 		for _, n := range c.Networks {
 			t.note(n.Fault)
 		}

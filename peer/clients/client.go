@@ -78,6 +78,38 @@ type Visit struct {
 	Sent      uint64
 	// Seats are part of the visit because hosts assign them by themselves. As a revision of the record, that could overrule a user's change.
 	Seats []Seat
+	Moves Moves
+}
+
+// Moves sums up how a client's endpoint has changed. Two devices with one key make it alternate.
+type Moves struct {
+	Previous netip.AddrPort // the endpoint before the latest change
+	Changed  time.Time      // when that was
+	Returns  uint32         // how many changes in a row led back to the previous endpoint
+}
+
+const (
+	// returnWithin is the longest time between two changes in a row. Idle devices at different hosts take turns with each handshake.
+	returnWithin = 5 * time.Minute
+	// tellingReturns is more than a phone makes that leaves its Wi-Fi for a moment.
+	tellingReturns = 3
+)
+
+// After returns the moves of a client once the endpoint of its visit has become to.
+func (v *Visit) After(to netip.AddrPort, now time.Time) Moves {
+	if to == v.Endpoint || !v.Endpoint.IsValid() {
+		return v.Moves
+	}
+	m := Moves{Previous: v.Endpoint, Changed: now}
+	if to == v.Moves.Previous && now.Sub(v.Moves.Changed) < returnWithin {
+		m.Returns = v.Moves.Returns + 1
+	}
+	return m
+}
+
+// Alternates reports whether the endpoint keeps changing between two addresses.
+func (m Moves) Alternates(now time.Time) bool {
+	return m.Returns >= tellingReturns && now.Sub(m.Changed) < returnWithin
 }
 
 // Claim says which host has a client. The zero value is older than all others.

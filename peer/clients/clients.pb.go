@@ -439,6 +439,9 @@ type WireVisit struct {
 	Received      uint64                 `protobuf:"varint,8,opt,name=received,proto3" json:"received,omitempty"`
 	Sent          uint64                 `protobuf:"varint,9,opt,name=sent,proto3" json:"sent,omitempty"`
 	Seats         []*WireSeat            `protobuf:"bytes,10,rep,name=seats,proto3" json:"seats,omitempty"`
+	Previous      string                 `protobuf:"bytes,11,opt,name=previous,proto3" json:"previous,omitempty"` // the endpoint before the latest change
+	Changed       int64                  `protobuf:"varint,12,opt,name=changed,proto3" json:"changed,omitempty"`
+	Returns       uint32                 `protobuf:"varint,13,opt,name=returns,proto3" json:"returns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -543,6 +546,27 @@ func (x *WireVisit) GetSeats() []*WireSeat {
 	return nil
 }
 
+func (x *WireVisit) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
+func (x *WireVisit) GetChanged() int64 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *WireVisit) GetReturns() uint32 {
+	if x != nil {
+		return x.Returns
+	}
+	return 0
+}
+
 // WireSeat holds a client's addresses in a created network.
 type WireSeat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -634,7 +658,7 @@ const file_peer_clients_clients_proto_rawDesc = "" +
 	"\asubnets\x18\x02 \x03(\tR\asubnets\"=\n" +
 	"\tWireApart\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\x06R\x06secret\x12\x18\n" +
-	"\acreator\x18\x02 \x01(\fR\acreator\"\x8f\x02\n" +
+	"\acreator\x18\x02 \x01(\fR\acreator\"\xdf\x02\n" +
 	"\tWireVisit\x12\x10\n" +
 	"\x03era\x18\x01 \x01(\x04R\x03era\x12\x14\n" +
 	"\x05stamp\x18\x02 \x01(\fR\x05stamp\x12\x12\n" +
@@ -646,7 +670,10 @@ const file_peer_clients_clients_proto_rawDesc = "" +
 	"\breceived\x18\b \x01(\x04R\breceived\x12\x12\n" +
 	"\x04sent\x18\t \x01(\x04R\x04sent\x120\n" +
 	"\x05seats\x18\n" +
-	" \x03(\v2\x1a.weave.clients.v1.WireSeatR\x05seats\"B\n" +
+	" \x03(\v2\x1a.weave.clients.v1.WireSeatR\x05seats\x12\x1a\n" +
+	"\bprevious\x18\v \x01(\tR\bprevious\x12\x18\n" +
+	"\achanged\x18\f \x01(\x03R\achanged\x12\x18\n" +
+	"\areturns\x18\r \x01(\rR\areturns\"B\n" +
 	"\bWireSeat\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\tR\anetwork\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddressesB\x14Z\x12weave/peer/clientsb\x06proto3"

@@ -185,6 +185,32 @@ func TestNetworks(t *testing.T) {
 	n.must(b, Enable{Name: "office", Networks: slices.Repeat(both, MaxNetworks)}, "at most 16 networks")
 }
 
+func TestMoves(t *testing.T) {
+	for _, c := range []struct {
+		ports string // of the endpoint, one after the other
+		gap   time.Duration
+		want  bool
+	}{
+		{"12121", 25 * time.Second, true},
+		{"1122112211", time.Minute, true},
+		{"1212", time.Second, false},
+		{"123456", time.Second, false},
+		{"121213", time.Second, false},
+		{"1212121", time.Hour, false},
+		{"1212111111", 2 * time.Minute, false},
+	} {
+		v, now := Visit{}, time.UnixMilli(1)
+		for _, port := range c.ports {
+			to := netip.AddrPortFrom(netip.IPv6Loopback(), uint16(port))
+			now = now.Add(c.gap)
+			v = Visit{Endpoint: to, Moves: v.After(to, now)}
+		}
+		if v.Moves.Alternates(now) != c.want {
+			t.Errorf("%+v: %+v", c, v.Moves)
+		}
+	}
+}
+
 func TestExpiry(t *testing.T) {
 	n := newNetwork(t, 1)
 	h, c := n.hosts[0], n.client("phone", 1)
@@ -314,7 +340,7 @@ func TestGolden(t *testing.T) {
 		ID: strings.Repeat("a", 32), Name: "office", Key: [32]byte{1}, Addrs: prefixes([]string{"10.32.0.1/12", "fd00::1/108"}), Routes: prefixes([]string{"192.168.7.0/24"}),
 		Resolver: netip.MustParseAddr("10.32.0.0"), Exit: true, Secret: 7, Salt: [16]byte{2}, Creator: peer.Name{2, 5: 1}, Created: at, Expires: at.Add(time.Hour),
 	}
-	v := Visit{Claim{1, [12]byte{0x40}, 2, c.Creator}, 3, netip.MustParseAddrPort("192.0.2.9:5000"), at, 4, 5, nil}
+	v := Visit{Claim{1, [12]byte{0x40}, 2, c.Creator}, 3, netip.MustParseAddrPort("192.0.2.9:5000"), at, 4, 5, nil, Moves{}}
 	record, _ := newRecord(c)
 	visit, _ := newVisit(c.ID, v)
 	private := c.Identity().Private([32]byte{3})

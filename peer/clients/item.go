@@ -86,6 +86,9 @@ func newVisit(id string, v Visit) (*item, error) {
 		Era: v.Era, Stamp: v.Stamp[:], Turn: v.Turn, Host: v.Host[:], Update: v.Update, Endpoint: v.Endpoint.String(),
 		Handshake: millis(v.Handshake), Received: v.Received, Sent: v.Sent,
 	}
+	if m := v.Moves; m.Previous.IsValid() {
+		w.Previous, w.Changed, w.Returns = m.Previous.String(), millis(m.Changed), m.Returns
+	}
 	for _, s := range v.Seats {
 		w.Seats = append(w.Seats, &WireSeat{Network: s.Network, Addresses: texts(s.Addrs)})
 	}
@@ -145,6 +148,9 @@ func (w *WireVisit) visit() (v Visit, err error) {
 		if v.Seats = append(v.Seats, seat); len(v.Seats) > MaxNetworks || len(seat.Network) > maxNetworkID || !dualStack(seat.Addrs) {
 			return v, fmt.Errorf("%w: seats of a visit", gossip.ErrMessage)
 		}
+	}
+	if previous, err := netip.ParseAddrPort(w.Previous); err == nil {
+		v.Moves = Moves{Previous: previous, Changed: instant(w.Changed), Returns: w.Returns}
 	}
 	v.Stamp = [12]byte(w.Stamp)
 	v.Host, err = gossip.ReadName(w.Host)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +40,7 @@ func (inv *invocation) clientVerb() *cli.Command {
 					&cli.StringFlag{Name: "endpoint", Usage: "`host[:port]` at which it reaches this host", DefaultText: "this host's address and port"},
 					&cli.BoolFlag{Name: "no-dns", Usage: "leave the network's name server out of the configuration"},
 					&cli.BoolFlag{Name: "no-ipv6", Usage: "leave IPv6 out of the configuration, as a FRITZ!Box needs"},
+					&cli.BoolFlag{Name: "no-sites", Usage: "leave other clients' sites out, for a device that is in one of them"},
 					&cli.BoolFlag{Name: "qr", Usage: "draw the QR code on standard error", DefaultText: "if standard output is a terminal"},
 					&cli.StringFlag{Name: "png", Usage: "write the QR code as an image to this new `file`"},
 					waitFlag(),
@@ -104,7 +106,7 @@ func (inv *invocation) enableClient(c *cli.Context) error {
 	if err != nil {
 		return withReason(err)
 	}
-	if err := inv.Print("AllowedIPs = "+strings.Join(clientFile{}.allowed(granted.AllowedIPs), ", ")+"\n", nil); err != nil {
+	if err := inv.Print("AllowedIPs = "+strings.Join(clientFile{}.allowed(granted.ClientAccess), ", ")+"\n", nil); err != nil {
 		return err
 	}
 	advice := "Put this line into the device's file in place of the old one, and restart its tunnel. Leave out IPv6 if the file has none."
@@ -112,7 +114,19 @@ func (inv *invocation) enableClient(c *cli.Context) error {
 		advice = "Its file needs no change."
 	}
 	inv.Say(fmt.Sprintf("%s may now reach only %s. %s", req.Name, strings.Join(granted.Networks, ", "), advice))
+	inv.adviseSites(granted.Sites, "leave that out")
 	return nil
+}
+
+// adviseSites says that a file leads to sites, if it does. In a site, the tunnel's route collides with that of the LAN.
+func (inv *invocation) adviseSites(sites []netip.Prefix, remedy string) {
+	var texts []string
+	for _, p := range sites {
+		texts = append(texts, p.String())
+	}
+	if len(texts) > 0 {
+		inv.Say(fmt.Sprintf("AllowedIPs has the sites %s. If the device is ever in one of them, %s.", api.Some(texts), remedy))
+	}
 }
 
 // clientNetworks returns the values of --network.

@@ -121,7 +121,7 @@ func clientRequest(c *cli.Context) (req api.ClientRequest, err error) {
 
 // clientFileOptions returns the options that shape the configuration file, and checks that they agree with the others.
 func clientFileOptions(c *cli.Context, req api.ClientRequest) (file clientFile, err error) {
-	file = clientFile{noDNS: c.Bool("no-dns"), noIPv6: c.Bool("no-ipv6")}
+	file = clientFile{noDNS: c.Bool("no-dns"), noIPv6: c.Bool("no-ipv6"), noSites: c.Bool("no-sites")}
 	if c.IsSet("endpoint") {
 		if file.endpoint, err = parseClientEndpoint(c.String("endpoint")); err != nil {
 			return file, badOption(c, "endpoint", err)
@@ -228,6 +228,12 @@ func (inv *invocation) adviseClient(c *cli.Context, cfg api.ClientConfig, withCo
 		if a := at.Addr(); a.IsPrivate() || !a.IsGlobalUnicast() || sharedAddresses.Contains(a) {
 			inv.Say(fmt.Sprintf("%s is a private address. Clients elsewhere need a public one: change Endpoint, or use --endpoint.", a))
 		}
+	}
+	if !c.Bool("no-sites") {
+		inv.adviseSites(cfg.Sites, "take that out, or add the client with --no-sites")
+	}
+	if cfg.DNS.IsValid() && !c.Bool("no-dns") {
+		inv.Say("wg-quick needs resolvconf for the line DNS: on Debian without systemd-resolved, run 'apt install openresolv'.")
 	}
 	const once = "The private key is shown only this once. "
 	switch {

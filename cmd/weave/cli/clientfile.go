@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,9 +21,9 @@ const clientKeepalive = 25
 
 // A clientFile holds what a client's configuration file needs beside the daemon's values.
 type clientFile struct {
-	privateKey    []byte         // nil if the client keeps its key
-	endpoint      clientEndpoint // zero for the daemon's choice
-	noDNS, noIPv6 bool
+	privateKey             []byte         // nil if the client keeps its key
+	endpoint               clientEndpoint // zero for the daemon's choice
+	noDNS, noIPv6, noSites bool
 }
 
 // newClientKey generates an X25519 key pair. The private key is clamped, like those of `wg genkey`.
@@ -76,16 +77,17 @@ func (f clientFile) render(cfg api.ClientConfig) (string, error) {
 	set("MTU", strconv.Itoa(cfg.MTU))
 	b.WriteString("\n[Peer]\n")
 	set("PublicKey", base64.StdEncoding.EncodeToString(cfg.HostKey[:]))
-	set("AllowedIPs", f.allowed(cfg.AllowedIPs)...)
+	set("AllowedIPs", f.allowed(cfg.ClientAccess)...)
 	set("Endpoint", endpoint)
 	set("PersistentKeepalive", strconv.Itoa(clientKeepalive))
 	return b.String(), nil
 }
 
 // allowed returns the values of AllowedIPs.
-func (f clientFile) allowed(list []netip.Prefix) (values []string) {
-	for _, p := range list {
-		if f.includes(p.Addr()) {
+func (f clientFile) allowed(access api.ClientAccess) (values []string) {
+	for i, p := range access.AllowedIPs {
+		onlyForDNS := slices.ContainsFunc(access.AllowedIPs[:i], p.Overlaps)
+		if f.includes(p.Addr()) && !(f.noDNS && onlyForDNS) && !(f.noSites && slices.Contains(access.Sites, p)) {
 			values = append(values, p.String())
 		}
 	}

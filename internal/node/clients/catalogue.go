@@ -33,6 +33,8 @@ type Host struct {
 	Endpoint  func() string // returns the HOST:PORT at which clients most likely reach this host, or ""
 	// Subnets returns the subnets that containers may be in. A site must not overlap them.
 	Subnets func() []netip.Prefix
+	// HostsIn names a LAN or an address of the hosts that a site overlaps, or returns "".
+	HostsIn func(site netip.Prefix) string
 	// Secrets returns the passwords under which clients may have been added.
 	Secrets func() []peer.Secret
 	Log     *slog.Logger

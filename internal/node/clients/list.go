@@ -27,7 +27,9 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 	live, r, out := *c.live.Load(), c.roster(), []api.ClientStatus{}
 	for _, s := range r.clients.Clients {
 		if v, ok := live[s.ID]; ok && v.Compare(s.Visit.Claim) >= 0 {
-			s.Visit = v.current()
+			if s.Visit = v.current(); s.Visit.Endpoint == v.Moves.Previous { // the Gateway has not seen this change yet
+				s.Visit.Moves.Previous = v.Endpoint
+			}
 		}
 		line := api.ClientStatus{
 			Name: s.Name, PublicKey: base64.StdEncoding.EncodeToString(s.Key[:]), Addresses: addressesOf(s.Addrs), Routes: s.Routes, Exit: s.Exit,
@@ -50,6 +52,9 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 			line.Fault = fmt.Sprintf("it was added under the password %s, which this host does not accept: remove the client and add it again", s.Secret)
 		case reachable && s.Visit.Era == s.Era && time.Since(s.Visit.Handshake) < connectedFor:
 			line.State = api.ClientConnected
+			if m := s.Visit.Moves; m.Alternates(time.Now()) {
+				line.OtherEndpoint = m.Previous.String()
+			}
 		default:
 			line.State = api.ClientOffline
 		}

@@ -50,15 +50,14 @@ func (c *Catalogue) roster() *roster {
 	for i := range all.Clients {
 		s := &all.Clients[i]
 		r.of[s.ID] = memberships(&s.Client, s.Visit.Seats, nets)
-		if len(s.Networks) == 0 || s.Fault != "" {
-			continue
-		}
 		for _, p := range s.Addrs {
-			r.chosen[p.Addr()] = s
+			if len(s.Networks) > 0 && s.Fault == "" {
+				r.chosen[p.Addr()] = s
+			}
 		}
-		for _, m := range r.of[s.ID] {
-			for _, p := range m.Addrs {
-				if !m.own(&s.Client) {
+		for _, seat := range s.Visit.Seats { // also in a network that the client has lost, because it may regain that before its next visit
+			for _, p := range seat.Addrs {
+				if nets.Get(seat.Network) != nil {
 					r.seated[p.Addr()] = p
 				}
 			}

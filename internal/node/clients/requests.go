@@ -128,46 +128,47 @@ func (c *Catalogue) configOf(client *clients.Client) (api.ClientConfig, error) {
 		out.DNS, out.Domain = client.Resolver, strings.TrimSuffix(c.Names.Cfg.Domain.String(), ".")
 	}
 	out.ClientAccess = c.accessOf(client)
+	for _, route := range client.Routes {
+		if what := c.HostsIn(route); what != "" {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("the route %s overlaps %s. Containers now reach that LAN only through %s, and not at all "+
+				"while it is offline or in another place. If you did not mean that, run 'weave client remove %[3]s'", route, what, client.Name))
+		}
+	}
 	if client.Secret == 0 {
 		out.Warnings = append(out.Warnings, "the network has no password, so only this host answers the client: after 'weave invite', all hosts answer new clients")
 	}
 	return out, nil
 }
 
-// accessOf returns a client's networks, and what its file needs for them.
-func (c *Catalogue) accessOf(client *clients.Client) api.ClientAccess {
-	out := api.ClientAccess{AllowedIPs: c.allowedIPs(client)}
+// accessOf returns a client's networks, and what it sends through the tunnel: those, the sites in its subnet, and the name server.
+func (c *Catalogue) accessOf(client *clients.Client) (out api.ClientAccess) {
+	add := func(p netip.Prefix) bool {
+		lacks := !covers(out.AllowedIPs, p) && (p.Addr().Is4() || len(client.Addrs) > 1)
+		if lacks {
+			out.AllowedIPs = append(slices.DeleteFunc(out.AllowedIPs, p.Overlaps), p)
+		}
+		return lacks
+	}
+	if client.Exit { // also without an IPv6 address, or IPv6 would bypass the tunnel
+		out.AllowedIPs = []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
+	} else if !client.Apart() {
+		out.AllowedIPs = masked(client.Addrs)
+	}
 	for _, g := range client.Networks {
 		out.Networks = append(out.Networks, g.Name)
+		for _, p := range g.Subnets {
+			add(p)
+		}
 	}
-	return out
-}
-
-// allowedIPs returns the destinations that a client sends through the tunnel: its networks, the name server, and the sites in its subnet.
-func (c *Catalogue) allowedIPs(client *clients.Client) (out []netip.Prefix) {
-	if client.Exit { // also without an IPv6 address, or IPv6 would bypass the tunnel
-		return []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
-	}
-	add := func(list ...netip.Prefix) {
-		for _, p := range list {
-			if !covers(out, p) && (p.Addr().Is4() || len(client.Addrs) > 1) {
-				out = append(slices.DeleteFunc(out, p.Overlaps), p)
+	for _, s := range c.All() {
+		for _, p := range s.Routes {
+			if s.ID != client.ID && s.Fault == "" && !client.Apart() && client.Addrs[0].Contains(s.Addrs[0].Addr()) && add(p) {
+				out.Sites = append(out.Sites, p)
 			}
 		}
 	}
-	if !client.Apart() {
-		add(masked(client.Addrs)...)
-	}
-	for _, g := range client.Networks {
-		add(g.Subnets...)
-	}
 	if c.Names != nil {
-		add(netip.PrefixFrom(client.Resolver, client.Resolver.BitLen()))
-	}
-	for _, s := range c.All() {
-		if s.ID != client.ID && s.Fault == "" && !client.Apart() && client.Addrs[0].Contains(s.Addrs[0].Addr()) {
-			add(s.Routes...)
-		}
+		out.AllowedIPs = append(out.AllowedIPs, netip.PrefixFrom(client.Resolver, client.Resolver.BitLen()))
 	}
 	return out
 }

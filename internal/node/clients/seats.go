@@ -43,7 +43,7 @@ func (g *Gateway) inherit(seats []clients.Seat) []clients.Seat {
 	})
 }
 
-// seat removes the void seats of a guest that is present, and requests a missing one.
+// seat removes the seats that a present guest no longer needs, and requests a missing one.
 func (g *Gateway) seat(ctx context.Context, c *guest, now time.Time) {
 	var seats []clients.Seat
 	for _, m := range g.seen.of[c.ID] {
@@ -77,7 +77,9 @@ func (g *Gateway) place(ctx context.Context, t taken, now time.Time) {
 	if c.taking = false; t.err == nil {
 		defer t.done()
 		delete(c.retake, t.network)
-		c.own.Seats = append(slices.Clip(c.own.Seats), t.seat)
+		if c.using != nil { // or else it would not be reported, and be freed
+			c.own.Seats = append(slices.Clip(c.own.Seats), t.seat)
+		}
 	} else {
 		if c.retake[t.network].IsZero() {
 			g.Log.Warn("cannot give a client an address in a network; it does not reach that until one is free", "name", c.Name, "network", t.network, "err", t.err)

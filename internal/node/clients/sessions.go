@@ -153,7 +153,9 @@ func (g *Gateway) visit(ctx context.Context, now time.Time) {
 		g.seat(ctx, c, now)
 		g.announce(c, now)
 		v, was := c.own.current(), &c.reported
-		changed, reseated := v.Claim != was.Claim || v.Endpoint != was.Endpoint, !slices.EqualFunc(v.Seats, was.Seats, clients.Seat.Equal)
+		v.Moves = c.own.After(v.Endpoint, now)
+		c.own.Endpoint, c.own.Moves = v.Endpoint, v.Moves
+		changed, reseated := v.Claim != was.Claim || v.Endpoint != was.Endpoint || v.Moves != was.Moves, !slices.EqualFunc(v.Seats, was.Seats, clients.Seat.Equal)
 		if reseated || changed && now.Sub(c.reportedAt) >= reportGap || count && v.Received+v.Sent > was.Received+was.Sent+idleBytes {
 			v.Update = was.Update + 1
 			due[c.ID], c.reported, c.reportedAt = v, v, now
@@ -177,7 +179,8 @@ func (g *Gateway) follow(c *guest) {
 		g.Log.Info("a client has connected", "name", c.Name, "endpoint", c.Path.Load().Candidate.Addr)
 	}
 	if c.own.client == nil {
-		c.own = hosting{clients.Visit{Received: c.known.Received, Sent: c.known.Sent, Seats: g.inherit(c.known.Seats)}, c.Client}
+		was := &c.known
+		c.own = hosting{clients.Visit{Endpoint: was.Endpoint, Moves: was.Moves, Received: was.Received, Sent: was.Sent, Seats: g.inherit(was.Seats)}, c.Client}
 	}
 	c.using, c.own.Claim, c.own.Handshake = pair, c.stake, c.shaken
 }

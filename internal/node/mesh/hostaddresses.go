@@ -117,12 +117,36 @@ func (h HostAddresses) Likeliest() string {
 		}
 		return all[0]
 	}
-	for _, text := range all {
-		if at, err := netip.ParseAddrPort(text); err == nil && at.Addr().Is4() && !at.Addr().IsPrivate() {
-			return text
+	slices.SortStableFunc(all, func(a, b string) int { return cmp.Compare(unlikeliness(a), unlikeliness(b)) })
+	return cmp.Or(all...)
+}
+
+// sharedAddresses is the range behind providers' NATs (RFC 6598). Other VPNs use it too, and only their members reach it.
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+// unlikeliness orders IP:PORT as an endpoint for devices: public IPv4, private IPv4, shared IPv4, IPv6.
+func unlikeliness(text string) int {
+	switch at, _ := netip.ParseAddrPort(text); {
+	case !at.Addr().Is4():
+		return 3
+	case sharedAddresses.Contains(at.Addr()):
+		return 2
+	case at.Addr().IsPrivate():
+		return 1
+	}
+	return 0
+}
+
+// LANs returns the subnets of the host's interfaces, without those of weave and of container engines.
+func (h HostAddresses) LANs() (all []netip.Prefix) {
+	own := h.own(enginePrefixes)
+	addrs, _ := net.InterfaceAddrs() // own logs a failure
+	for _, a := range addrs {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && slices.Contains(own, p.Addr()) {
+			all = append(all, p.Masked())
 		}
 	}
-	return cmp.Or(all...)
+	return all
 }
 
 // inviting returns the addresses of this host to put in an invitation, likeliest first.
