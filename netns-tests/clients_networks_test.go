@@ -185,7 +185,7 @@ func TestClientNetworks(t *testing.T) {
 		c.grant(t, n.gates[0], "front", "shared")
 		c.config.AllowedIPs = append(c.config.AllowedIPs, netip.MustParsePrefix("10.32.0.0/12"))
 		c.tap(t)
-		n.pass(t, "laptop near 80", "laptop shop2 80")
+		n.pass(t, "laptop near 80", "laptop shop2 icmp")
 		n.fail(t, "laptop web2 80")
 		findsAt(t, c.NS, c.config.DNS[0].String(), "near.weave.local.", mdns.TypeA, n.parties["near"].ip)
 		findsAt(t, c.NS, c.config.DNS[0].String(), "web2.weave.local.", mdns.TypeA)
