@@ -64,6 +64,9 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 // mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
 // The host's programs also see the networks in which it is exposed.
 func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
+	if may, decided := n.clients.Resolves(client, a); decided && segment == 0 {
+		return may
+	}
 	if segment == 0 && (client == n.hostService() || client.IsLoopback()) && n.exposure.Networks.Shows(a) {
 		return true
 	}

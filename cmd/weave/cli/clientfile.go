@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,9 +21,9 @@ const clientKeepalive = 25
 
 // A clientFile holds what a client's configuration file needs beside the daemon's values.
 type clientFile struct {
-	privateKey    []byte         // nil if the client keeps its key
-	endpoint      clientEndpoint // zero for the daemon's choice
-	noDNS, noIPv6 bool
+	privateKey             []byte         // nil if the client keeps its key
+	endpoint               clientEndpoint // zero for the daemon's choice
+	noDNS, noIPv6, noSites bool
 }
 
 // newClientKey generates an X25519 key pair. The private key is clamped, like those of `wg genkey`.
@@ -44,7 +45,7 @@ func (f clientFile) render(cfg api.ClientConfig) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var addresses, dns, allowed []string
+	var addresses, dns []string
 	for _, a := range cfg.Addresses {
 		if f.includes(a) {
 			addresses = append(addresses, netip.PrefixFrom(a, a.BitLen()).String())
@@ -56,11 +57,6 @@ func (f clientFile) render(cfg api.ClientConfig) (string, error) {
 	if !f.noDNS && f.includes(cfg.DNS) {
 		if dns = []string{cfg.DNS.String()}; cfg.Domain != "" {
 			dns = append(dns, cfg.Domain)
-		}
-	}
-	for _, p := range cfg.AllowedIPs {
-		if f.includes(p.Addr()) {
-			allowed = append(allowed, p.String())
 		}
 	}
 
@@ -81,10 +77,21 @@ func (f clientFile) render(cfg api.ClientConfig) (string, error) {
 	set("MTU", strconv.Itoa(cfg.MTU))
 	b.WriteString("\n[Peer]\n")
 	set("PublicKey", base64.StdEncoding.EncodeToString(cfg.HostKey[:]))
-	set("AllowedIPs", allowed...)
+	set("AllowedIPs", f.allowed(cfg.ClientAccess)...)
 	set("Endpoint", endpoint)
 	set("PersistentKeepalive", strconv.Itoa(clientKeepalive))
 	return b.String(), nil
+}
+
+// allowed returns the values of AllowedIPs.
+func (f clientFile) allowed(access api.ClientAccess) (values []string) {
+	for i, p := range access.AllowedIPs {
+		onlyForDNS := slices.ContainsFunc(access.AllowedIPs[:i], p.Overlaps)
+		if f.includes(p.Addr()) && !(f.noDNS && onlyForDNS) && !(f.noSites && slices.Contains(access.Sites, p)) {
+			values = append(values, p.String())
+		}
+	}
+	return values
 }
 
 // includes reports whether a is valid and of a family that the file has.

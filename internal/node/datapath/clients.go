@@ -47,7 +47,12 @@ type Clients struct {
 
 	Neighbours *gateway.Neighbours
 	NetworkMTU int
-	Links      [gateway.Links]TapQueue // nil until the first handshake
+	Links      map[gateway.Link]ClientLink // empty until the first handshake
+}
+
+// ClientLink is where the gateway writes the frames for a link.
+type ClientLink struct {
+	Queue TapQueue
 	// Hairpin takes the frames between two clients of this host if there is no bridge, because the switch returns none to its own port.
 	Hairpin TapQueue
 }
@@ -86,9 +91,10 @@ func (dp *Dataplane) ReportDestinations() (err error) {
 }
 
 // NewClientPath returns the path to a client that has contacted the address local of this host. Replies leave from that address, or NATs
-// and the phones' apps would not accept them.
+// and the phones' apps would not accept them. They may be fragmented like those of any WireGuard server, because a client has no probes for
+// the path's MTU, and IPv6 allows no smaller packets inside.
 func NewClientPath(to netip.AddrPort, local netip.Addr) *Path {
-	return &Path{Candidate: peer.Candidate{Kind: peer.CandidateDirect, Addr: to}, V6: to.Addr().Is6(), source: local}
+	return &Path{Candidate: peer.Candidate{Kind: peer.CandidateDirect, Addr: to}, V6: to.Addr().Is6(), source: local, fragments: true}
 }
 
 // clientRelay carries clients' packets for one goroutine. It implements gateway.Sink.
@@ -153,9 +159,10 @@ func (c *clientRelay) want(client *Client, from netip.AddrPort, local netip.Addr
 
 // ToLink implements gateway.Sink.
 func (c *clientRelay) ToLink(l gateway.Link, packet []byte) {
-	to, frame := c.all.Links[l], stack.Frame(packet[wire.VnetLen:])
-	if l == gateway.Network && c.all.Hairpin != nil && c.all.Stations.Local(frame.Dst()) {
-		if to = c.all.Hairpin; !c.dp.Permits(frame, len(frame)) {
+	link := c.all.Links[l]
+	to, frame := link.Queue, stack.Frame(packet[wire.VnetLen:])
+	if link.Hairpin != nil && c.all.Stations.Local(frame.Dst()) {
+		if to = link.Hairpin; !c.dp.Permits(frame, len(frame)) {
 			return
 		}
 	}
