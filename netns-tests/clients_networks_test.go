@@ -116,7 +116,7 @@ func TestClientNetworks(t *testing.T) {
 	n.start(t, n.gates[2], "cart", "front")
 	n.start(t, n.gates[1], "db", "back")
 	for args, want := range map[string]string{
-		"--network fronts":                       "choose from weave, back, front",
+		"--network fronts":                       "did you mean front?",
 		"--network front --route 192.168.7.0/24": "add --network weave",
 	} {
 		if r := n.gates[0].weave(words("client add typo %s", args)...); r.RC != 1 || !strings.Contains(r.Stderr, want) {

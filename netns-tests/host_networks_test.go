@@ -80,7 +80,7 @@ func TestHostFindsContainersOfNetworks(t *testing.T) {
 			"weave service export 8080 db:80":        "networks back and blog",
 			"weave ping --network blog api":          "api is not in the network blog, but in back and front",
 			"weave dial --network fornt api 80":      `there is no network "fornt"; did you mean front?`,
-			"weave expose --network none":            "lists those that exist: back, blog, front, weave",
+			"weave expose --network none":            "choose from back, blog, front, weave",
 			"weave trace --network blog api db":      "api is not in the network blog",
 			"weave run --network none -- true":       "there is no network none",
 			"weave service export 1 api:1 db.blog:1": "are in different networks",

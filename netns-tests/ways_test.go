@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	mdns "github.com/miekg/dns"
 
 	"weave.example/weave/netns-tests/lab"
 )
@@ -243,6 +246,23 @@ func (w way) try(t *testing.T) {
 			prints(t, "from 10.9.2", peer.in("db"), "ping", "-c1", "-W1", good(t, h.weave(append([]string{"expose"}, in...)...)))
 			good(t, h.weave("service", "remove", "9090"))
 			good(t, h.weave(append([]string{"hide"}, in...)...))
+		}},
+		{"a laptop", func(t *testing.T) {
+			if w.networks == nil || w.name == "swarm" { // the tests of clients cover the default network
+				bad(t, h.weave("client", "add", "laptop", "--network", "back"), `there is no network "back"`)
+				return
+			}
+			config, err := lab.ParseWGConfig(good(t, h.weave("client", "add", "laptop", "--network", "back", "--endpoint", h.Host.IP)))
+			must(t, err)
+			laptop, err := h.Host.Lab().NewDevice()
+			must(t, err)
+			tunnel, err := laptop.StartTunnel(config)
+			must(t, err)
+			defer tunnel.Close()
+			findsAt(t, laptop.NS, "10.32.0.0:53", "db.weave.local.", mdns.TypeA, "10.9.2.88")
+			findsAt(t, laptop.NS, "10.32.0.0:53", "guest.weave.local.", mdns.TypeA)
+			eventually(t, settle, func() error { _, err := laptop.Ping("10.9.2.88", 56, time.Second); return err })
+			good(t, h.weave("client", "remove", "laptop"))
 		}},
 		{"policy", func(t *testing.T) {
 			writeOn(t, h.Machine, "/run/policy", "default allow\ngroup guests name guest\ngroup shops name web\ndeny guests -> shops\n")

@@ -54,7 +54,7 @@ func NoNetwork(name string, created []string) error {
 	if near := spelling.Closest(name, known); near != "" {
 		return Invalid(fmt.Sprintf("there is no network %q; did you mean %s?", name, near))
 	}
-	return Invalid(fmt.Sprintf("there is no network %q; 'weave status networks' lists those that exist: %s", name, Some(known)))
+	return Invalid(fmt.Sprintf("there is no network %.140q; create it, or choose from %s", name, Some(known)))
 }
 
 // CheckNetwork returns an error unless name is "" or that of a network.

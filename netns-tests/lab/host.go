@@ -50,6 +50,9 @@ func newHost(l *Lab, index int) (*Host, error) {
 }
 
 // port returns the name of this host's port on the underlay bridge.
+// Lab returns the lab that the host belongs to.
+func (h *Host) Lab() *Lab { return h.lab }
+
 func (h *Host) port() string { return fmt.Sprintf("h%d", h.Index) }
 
 func (h *Host) address() error {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/peer/clients"
@@ -178,7 +177,7 @@ func (c *Catalogue) grant(client clients.Client, names []string) ([]clients.Gran
 		case kept >= 0:
 			g = had[kept]
 		default:
-			return nil, api.Invalid(unknownNetwork(name, nets))
+			return nil, unknownNetwork(name, nets)
 		}
 		if !slices.ContainsFunc(client.Networks, func(o clients.Grant) bool { return o.Name == g.Name }) {
 			client.Networks = append(client.Networks, g)
@@ -188,18 +187,17 @@ func (c *Catalogue) grant(client clients.Client, names []string) ([]clients.Gran
 }
 
 // unknownNetwork tells users why a network cannot be given to a client.
-func unknownNetwork(name string, nets *networks.View) string {
-	known := []string{clients.DefaultNetwork}
+func unknownNetwork(name string, nets *networks.View) error {
+	var known []string
 	for _, n := range nets.Networks {
 		if n.Name == name || n.ID == name {
-			return fmt.Sprintf("the network %s cannot be used: %s", n.Name, n.Fault)
+			return api.Invalid(fmt.Sprintf("the network %s cannot be used: %s", n.Name, n.Fault))
 		}
 		if n.Fault == "" {
 			known = append(known, n.Name)
 		}
 	}
-	slices.Sort(known[1:])
-	return fmt.Sprintf("there is no network %.140q: create it first, or choose from %s", name, strings.Join(known, ", "))
+	return api.NoNetwork(name, known)
 }
 
 // describeNetworks returns a client's networks for the API.
