@@ -43,8 +43,10 @@ func runPodman(ctx context.Context, args ...string) ([]byte, error) {
 type podmanVersion [2]int
 
 var (
-	podmanWithHooks   = podmanVersion{4, 0} // the oldest that weave supports
-	podmanWithDrivers = podmanVersion{4, 5} // the oldest that runs network plugins
+	podmanWithHooks         = podmanVersion{4, 0} // the oldest that weave supports
+	podmanWithDrivers       = podmanVersion{4, 5} // the oldest that runs network plugins
+	podmanWithRootlessConf  = podmanVersion{5, 7} // the oldest that reads containers.rootless.conf
+	podmanWithSortedDropIns = podmanVersion{6, 0} // the oldest that follows containers-config(5)
 )
 
 func (v podmanVersion) String() string { return fmt.Sprintf("%d.%d", v[0], v[1]) }

@@ -61,16 +61,43 @@ const systemHooks = "/usr/share/containers/oci/hooks.d"
 
 func defaultHooksDir(base string) string { return filepath.Join(base, "oci", "hooks.d") }
 
-// hooksDirFile returns the configuration that makes Podman run the hooks in dir.
-func (p *Setup) hooksDirFile(base, dir, mark string) generatedFile {
+// hooksDirFiles returns the configuration that makes Podman run the hooks in dir. The setting itself comes last.
+func (p *Setup) hooksDirFiles(base, dir, mark string) []generatedFile {
 	setting := func(dirs ...string) generatedFile {
 		return podmanSetting(base, "50-weave.conf", mark, "engine", "hooks_dir", dirs)
 	}
+	file := setting(systemHooks, dir)
 	// Podman runs no hooks at all if one of the directories is missing, here or on a machine that shares the file.
 	if alone := setting(dir); !fileutil.IsDir(systemHooks) || fileutil.Text(alone.path) == alone.text && len(p.Dirs.Others()) > 0 {
-		return alone
+		file = alone
 	}
-	return setting(systemHooks, dir)
+	if os.Geteuid() != 0 {
+		return []generatedFile{file}
+	}
+	return []generatedFile{forUsers(file, "# "+mark+": hides root's file of this name from other users.\n"), file}
+}
+
+// forUsers returns the file that takes the place of one of root's drop-ins for all other users. From version 6 on, Podman reads root's
+// drop-ins after a user's containers.conf, so they would override it.
+func forUsers(roots generatedFile, text string) generatedFile {
+	return generatedFile{filepath.Join(roots.path, "../../containers.rootless.conf.d", filepath.Base(roots.path)), text, 0o644}
+}
+
+// appendAttribute makes a list of containers.conf(5) extend the list of earlier files.
+const appendAttribute = "{append=true}"
+
+// suits reports whether a version of Podman should have the file. Before version 6, Podman would go on appending in the user's files, and
+// find root's driver before the user's.
+func (f generatedFile) suits(v podmanVersion) bool {
+	return !v.before(podmanWithSortedDropIns) || !strings.Contains(f.text, appendAttribute)
+}
+
+// writeFor writes the file if it suits a version of Podman, and otherwise removes it.
+func (f generatedFile) writeFor(v podmanVersion) error {
+	if !f.suits(v) {
+		return fileutil.Remove(f.path)
+	}
+	return f.write()
 }
 
 // podmanSetting returns a containers.conf(5) file below base that sets one key to a list.
@@ -130,6 +157,10 @@ func (p *Setup) netavarkFiles(self, base, mark string) []generatedFile {
 	dir := filepath.Dir(driverPath(base))
 	dirs := append([]string{dir}, netavarkDirs...)
 	files := []generatedFile{podmanSetting(base, "50-weave-networks.conf", mark, "network", "netavark_plugin_dirs", dirs)}
+	if os.Geteuid() == 0 {
+		text := fmt.Sprintf("# %s.\n[network]\nnetavark_plugin_dirs = [%q, %s]\n", mark, dir, appendAttribute)
+		files = append(files, forUsers(files[0], text))
+	}
 	for _, driver := range driverNames {
 		files = append(files, generatedFile{filepath.Join(dir, driver), text, 0o755})
 	}

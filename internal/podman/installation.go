@@ -37,7 +37,7 @@ func (p *Setup) find() (s installation, err error) {
 		return s, err
 	}
 	hooks := defaultHooksDir(s.base)
-	s.hook = []generatedFile{{filepath.Join(hooks, hookName), p.hookText(guardedHook(self)), 0o644}, p.hooksDirFile(s.base, hooks, byLaunch)}
+	s.hook = append([]generatedFile{{filepath.Join(hooks, hookName), p.hookText(guardedHook(self)), 0o644}}, p.hooksDirFiles(s.base, hooks, byLaunch)...)
 	s.drivers = p.netavarkFiles(self, s.base, byLaunch)
 	slices.Reverse(s.drivers)
 	hook, driver := fileutil.Text(s.hook[0].path), fileutil.Text(s.drivers[0].path)
@@ -65,19 +65,19 @@ func guardedHook(self string) hookEntry {
 	return hookEntry{Path: "/bin/sh", Args: []string{"sh", "-c", script, self}}
 }
 
-// install writes the files. If that fails for a new set-up, it removes them again.
-func (s installation) install() error {
+// install writes the files for a version of Podman. If that fails for a new set-up, it removes them again.
+func (s installation) install(v podmanVersion) error {
 	if file := os.Getenv("CONTAINERS_CONF"); file != "" {
 		return fmt.Errorf("CONTAINERS_CONF makes it read only %s. Run 'weave setup-podman', and add the directories that it prints to "+
 			"hooks_dir and netavark_plugin_dirs there", file)
 	}
-	if file, key := overriddenSetting("/usr/share/containers", "/etc/containers", s.base); file != "" && !s.hooked {
+	if file, key := overriddenSetting(currentConfig().files(v, "containers")); file != "" && !s.hooked {
 		return fmt.Errorf("%s sets %s, which weave's files would override. 'weave setup-podman' does that; "+
 			"with --hooks-dir DIR it keeps hooks_dir", file, key)
 	}
 	all := slices.Concat(s.hook, s.drivers)
 	for _, f := range all {
-		if err := f.write(); err != nil {
+		if err := f.writeFor(v); err != nil {
 			if !s.exists {
 				_ = removeLaunchFiles(all) // the first error names the cause
 			}
@@ -90,24 +90,15 @@ func (s installation) install() error {
 // listSetting matches the keys of containers.conf(5) that weave's files set.
 var listSetting = regexp.MustCompile(`(?m)^\s*(hooks_dir|netavark_plugin_dirs)\s*=`)
 
-// overriddenSetting returns a file of Podman's configuration in dirs that sets one of weave's keys, or "". Podman does not merge lists.
-func overriddenSetting(dirs ...string) (file, key string) {
-	for _, file := range confFiles(dirs...) {
+// overriddenSetting returns the one of some files of Podman's configuration that sets one of weave's keys, or "". Podman does not merge lists.
+func overriddenSetting(files []string) (file, key string) {
+	for _, file := range files {
 		text := fileutil.Text(file)
 		if m := listSetting.FindStringSubmatch(text); m != nil && !strings.Contains(text, byLaunch) && !strings.Contains(text, bySetup) {
 			return file, m[1]
 		}
 	}
 	return "", ""
-}
-
-// confFiles returns the containers.conf(5) files in dirs, in the order in which Podman reads them.
-func confFiles(dirs ...string) (files []string) {
-	for _, dir := range dirs {
-		more, _ := filepath.Glob(filepath.Join(dir, "containers.conf.d", "*.conf")) // fails only for a malformed pattern
-		files = append(append(files, filepath.Join(dir, "containers.conf")), more...)
-	}
-	return files
 }
 
 // removeLaunchFiles removes those files that launch made, the last one first.

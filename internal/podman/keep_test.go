@@ -55,7 +55,7 @@ func TestNetworkDir(t *testing.T) {
 		if err := (generatedFile{c.file, c.text, 0o644}).write(); err != nil {
 			t.Fatal(err)
 		}
-		if got := networkDir(func(name string) string { return env[name] }, c.uid, system, own); got != c.want {
+		if got := (configuration{c.uid, t.TempDir(), system, own}).networkDir(podmanWithDrivers, func(name string) string { return env[name] }); got != c.want {
 			t.Errorf("after %q: %s, want %s", c.text, got, c.want)
 		}
 	}

@@ -134,28 +134,37 @@ func removeLaunchNetwork(ctx context.Context) (kept []string, err error) {
 
 // defaultNetworkPath returns the path of the file in which Podman keeps the default network.
 func defaultNetworkPath() string {
-	base, _ := configDir() // without it, the system's configuration decides
-	return filepath.Join(networkDir(os.Getenv, os.Geteuid(), "/usr/share/containers", "/etc/containers", base), defaultNetwork+".json")
+	c := currentConfig()
+	dir := c.networkDir(podmanWithRootlessConf, os.Getenv)
+	if newer := c.networkDir(podmanWithSortedDropIns, os.Getenv); newer != dir { // rare, and worth running Podman for
+		if v, _ := installedPodman(context.Background()); !v.before(podmanWithSortedDropIns) {
+			dir = newer
+		}
+	}
+	return filepath.Join(dir, defaultNetwork+".json")
 }
 
-// networkDir returns the directory of a user's networks. See containers.conf(5) and containers-storage.conf(5). configs lists the
-// directories of those files, the user's last.
-func networkDir(getenv func(string) string, uid int, configs ...string) string {
-	files := confFiles(configs...)
+// networkDir returns the directory of the user's networks. See containers.conf(5) and containers-storage.conf(5).
+func (c configuration) networkDir(v podmanVersion, getenv func(string) string) string {
+	files := c.files(v, "containers")
 	if file := getenv("CONTAINERS_CONF"); file != "" {
 		files = []string{file}
 	}
-	if dir := lastSetting("network_config_dir", files...); dir != "" || uid == 0 {
+	if dir := lastSetting("network_config_dir", files...); dir != "" || c.uid == 0 {
 		return cmp.Or(dir, "/etc/containers/networks")
 	}
-	var storage []string
-	for _, dir := range configs {
-		storage = append(storage, filepath.Join(dir, "storage.conf"))
+	storage := c.files(v, "storage")
+	own := storage
+	if v.before(podmanWithSortedDropIns) { // only the main files count, and of graphroot only the user's
+		storage = []string{filepath.Join(c.vendor, "storage.conf"), filepath.Join(c.admin, "storage.conf")}
+		own = []string{filepath.Join(c.user, "storage.conf")}
 	}
-	own := cmp.Or(getenv("CONTAINERS_STORAGE_CONF"), storage[len(storage)-1])
-	root := os.Expand(cmp.Or(lastSetting("graphroot", own), lastSetting("rootless_storage_path", append(storage, own)...)), func(name string) string {
+	if file := getenv("CONTAINERS_STORAGE_CONF"); file != "" {
+		own = []string{file}
+	}
+	root := os.Expand(cmp.Or(lastSetting("graphroot", own...), lastSetting("rootless_storage_path", slices.Concat(storage, own)...)), func(name string) string {
 		if name == "UID" {
-			return strconv.Itoa(uid)
+			return strconv.Itoa(c.uid)
 		}
 		return getenv(name)
 	})

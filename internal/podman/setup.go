@@ -66,7 +66,7 @@ func (p *Setup) prepare(ctx context.Context, s installation, subnet string, unit
 	case s.exists && !s.ours:
 		err = fmt.Errorf("its files in %s belong to a weave with another state directory. 'weave setup-podman' takes them over", s.base)
 	case !s.byHand:
-		err = p.reloading(ctx, s.base, unit, s.install)
+		err = p.reloading(ctx, s.base, unit, func() error { return s.install(version) })
 	}
 	if err != nil {
 		p.Warn("Podman is not set up for this weave: %v", err)
@@ -92,20 +92,21 @@ func (p *Setup) Install(ctx context.Context, hooksDir string, all bool) error {
 	if err != nil {
 		return err
 	}
-	return p.reloading(ctx, base, false, func() error { return p.installByHand(files) })
+	version, _ := installedPodman(ctx) // without Podman, write what suits all versions
+	return p.reloading(ctx, base, false, func() error { return p.installByHand(files, version) })
 }
 
 // installByHand writes the files of setup-podman and prints their paths. The hook comes first.
-func (p *Setup) installByHand(files []generatedFile) error {
+func (p *Setup) installByHand(files []generatedFile, v podmanVersion) error {
 	for i, f := range files {
-		err := os.MkdirAll(filepath.Dir(f.path), 0o755)
+		err := f.writeFor(v)
 		if err != nil && i == 0 {
 			return fmt.Errorf("%w: --hooks-dir chooses another directory", err)
 		}
-		if err != nil {
-			return err
+		if f.suits(v) {
+			err = p.Print(f.path+"\n", err)
 		}
-		if err := p.Print(f.path+"\n", fileutil.Replace(f.path, f.text, f.mode)); err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -141,7 +142,7 @@ func (p *Setup) setupFiles(hooksDir string, all bool) (base string, files []gene
 	}
 	if hooksDir == "" {
 		hooksDir = defaultHooksDir(base)
-		files = []generatedFile{p.hooksDirFile(base, hooksDir, bySetup)}
+		files = p.hooksDirFiles(base, hooksDir, bySetup)
 	} else if hooksDir, err = filepath.Abs(hooksDir); err != nil {
 		return "", nil, err
 	}
@@ -197,7 +198,7 @@ func (p *Setup) keepsSharedSetup() bool {
 // unit is as for Prepare.
 func (p *Setup) reloading(ctx context.Context, base string, unit bool, install func() error) error {
 	settings := func() (texts []string) {
-		for _, file := range confFiles(base) {
+		for _, file := range dropIns(filepath.Join(base, "containers.conf.d")) {
 			texts = append(texts, fileutil.Text(file))
 		}
 		return texts
