@@ -333,3 +333,59 @@ func TestPodmanNetworksOfUser(t *testing.T) {
 	}
 	good(t, podman("rm", "-f", "-t", "0", "mine"))
 }
+
+// Compose manages a project through Podman's service. From version 5 on it fails unless every network and container has a gateway.
+func TestPodmanNetworksOfCompose(t *testing.T) {
+	t.Parallel()
+	needsDrivers(t)
+	needs(t, "docker-compose", "curl")
+	m := podmans(t, 1)[0]
+	must(t, m.StartPodman())
+	good(t, m.Podman("network", "create", "-d", "weave", "--internal", "--disable-dns", "--ipv6", "silent"))
+	writeOn(t, m, "/run/shop/compose.yaml", `
+services:
+  db: {image: localhost/`+lab.ImageName+`, command: nc -ll -p 5432 -e echo rows, networks: [default, back]}
+networks:
+  default: {driver: weave}
+  back: {driver: weavemesh, internal: true, enable_ipv6: true}
+`)
+	compose := func(args ...string) lab.Result {
+		return m.RunEnv([]string{"DOCKER_HOST=unix:///run/podman/podman.sock"}, "", append(words("docker-compose -f /run/shop/compose.yaml"), args...)...)
+	}
+	good(t, compose("up", "-d"))
+	id := prints(t, `^\w+$`, compose, "ps", "-q")
+	for _, path := range []string{"containers/json", "networks"} { // for older releases of Compose, which accept any text
+		if got := good(t, m.Run("curl", "-sSf", "--unix-socket", "/run/podman/podman.sock", "http://podman/"+path)); strings.Contains(got, "nil") {
+			t.Errorf("%s has an invalid address: %s", path, got)
+		}
+	}
+	good(t, compose("up", "-d"))
+	prints(t, "^"+id+"$", compose, "ps", "-q")
+	prints(t, "^rows$", m.Podman, "run", "--rm", "--network", "shop_default", lab.ImageName, "nc", "db", "5432")
+	good(t, compose("down", "-t", "0"))
+	prints(t, "^podman\nsilent$", m.Podman, "network", "ls", "-q")
+}
+
+// Root's set-up leaves a user's own hooks and drivers in effect. From version 6 on, Podman reads root's drop-ins after the user's file.
+func TestPodmanNetworksKeepUsersSettings(t *testing.T) {
+	t.Parallel()
+	needsDrivers(t)
+	root := podmanShells(t, 1, false)[0]
+	user := podmanShell{root.Machine, true, root.bin}
+	user.importImages(t)
+	good(t, user.sh(`mkdir -p $CONFIG ~/hooks ~/drivers && cd &&
+printf '[engine]\nhooks_dir = ["%s/hooks"]\n[network]\nnetavark_plugin_dirs = ["%s/drivers"]\n' ~ ~ >$CONFIG/containers.conf &&
+printf '{"version":"1.0.0","hook":{"path":"/bin/touch","args":["touch","%s/ran"]},"when":{"always":true},"stages":["createRuntime"]}' ~ >hooks/own.json &&
+printf '#!/bin/sh\ncat\n' >drivers/own && chmod +x drivers/own`))
+	for _, c := range []struct{ up, down string }{{"weave launch --runtime=podman", "weave reset"}, {"weave setup-podman", "weave setup-podman --remove"}} {
+		good(t, root.sh(c.up))
+		good(t, user.sh("podman run --rm --network none busybox true && rm ~/ran && podman network create -d own mine && podman network rm mine"))
+		if podmanSince(t, 6, 0) { // the user also finds root's driver, which asks the user's daemon
+			bad(t, user.sh("podman network create -d weave shop"), "weave is not running")
+		}
+		good(t, root.sh(c.down))
+		if left := root.traces(t); left != "" {
+			t.Errorf("%s left\n%s", c.down, left)
+		}
+	}
+}

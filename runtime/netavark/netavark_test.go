@@ -64,7 +64,7 @@ func TestCreate(t *testing.T) {
 	}
 	const kept = `{"created":"0001-01-01T00:00:00Z","dns_enabled":true,"driver":"weave","id":"d4850f4bae1e52ab96fb55380f1b1595d1571b482c7b995878a3247c878a6728",` +
 		`"internal":false,"ipam_options":{"driver":"weave"},"ipv6_enabled":true,"labels":{"x":"y"},"name":"n2","options":{"a":"b"},` +
-		`"subnets":[{"gateway":"10.79.0.200","lease_range":{"end_ip":"10.79.0.255","start_ip":"10.79.0.129"},"subnet":"10.79.0.0/24"},{"subnet":"fd01::/64"}]}`
+		`"subnets":[{"gateway":"10.79.0.200","lease_range":{"end_ip":"10.79.0.255","start_ip":"10.79.0.129"},"subnet":"10.79.0.0/24"},{"gateway":"fd01::1","subnet":"fd01::/64"}]}`
 	if got := text(t, json.RawMessage(got)); got != kept {
 		t.Errorf("Podman keeps\n%s, not\n%s", got, kept)
 	}
@@ -80,7 +80,7 @@ func TestCreatePlain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{`"subnets":[{"subnet":"10.48.0.0/20"}]`, `"ipam_options":{"driver":"weave"}`, `"name":"n1"`} {
+	for _, want := range []string{`"subnets":[{"subnet":"10.48.0.0/20","gateway":"10.48.0.1"}]`, `"ipam_options":{"driver":"weave"}`, `"name":"n1"`} {
 		if !strings.Contains(string(got), want) {
 			t.Errorf("no %s in %s", want, got)
 		}
@@ -118,7 +118,7 @@ func TestSetup(t *testing.T) {
 		NameServers: []netip.Addr{netip.MustParseAddr("169.254.0.53")}, Search: []string{"weave.local"},
 	})
 	const want = `{"dns_search_domains":["weave.local"],"dns_server_ips":["169.254.0.53"],` +
-		`"interfaces":{"eth0":{"mac_address":"aa:bb:cc:dd:ee:01","subnets":[{"ipnet":"10.77.0.9/24"}]}}}`
+		`"interfaces":{"eth0":{"mac_address":"aa:bb:cc:dd:ee:01","subnets":[{"gateway":"10.77.0.1","ipnet":"10.77.0.9/24"}]}}}`
 	if got != want {
 		t.Errorf("the answer is\n%s, not\n%s", got, want)
 	}

@@ -1,6 +1,7 @@
 package netavark
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -115,6 +116,12 @@ func (r leaseRange) prefix(subnet netip.Prefix) (netip.Prefix, error) {
 	return netip.Prefix{}, fmt.Errorf("the range from %s to %s is no subnet: write it as one, --ip-range ADDRESS/LENGTH", first, last)
 }
 
+// GatewayOf returns the gateway that Podman shows for a subnet: its own, or else its first address, which is Podman's default. Nothing
+// routes through it. Without one, Podman's Docker API answers "<nil>" or an error, and current clients fail.
+func GatewayOf(s runtime.NetworkSubnet) netip.Addr {
+	return cmp.Or(s.Gateway, s.Prefix.Masked().Addr().Next())
+}
+
 // Created returns the configuration for Podman to store: the original with the chosen subnets.
 func (n *Network) Created(subnets []runtime.NetworkSubnet) ([]byte, error) {
 	fields := map[string]any{}
@@ -129,7 +136,7 @@ func (n *Network) Created(subnets []runtime.NetworkSubnet) ([]byte, error) {
 	hasIPv6 := false
 	for i, s := range subnets {
 		all[i] = old[s.Prefix]
-		all[i].Subnet = s.Prefix
+		all[i].Subnet, all[i].Gateway = s.Prefix, GatewayOf(runtime.NetworkSubnet{Prefix: s.Prefix, Gateway: cmp.Or(all[i].Gateway, s.Gateway)})
 		hasIPv6 = hasIPv6 || s.Prefix.Addr().Is6()
 	}
 	fields["subnets"], fields["ipv6_enabled"], fields["dns_enabled"] = all, hasIPv6, !n.NoDNS

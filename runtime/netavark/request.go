@@ -93,6 +93,7 @@ type Status struct {
 	Interface   string
 	MAC         string
 	Addresses   []netip.Prefix
+	Subnets     []runtime.NetworkSubnet // of the network, for their gateways
 	NameServers []netip.Addr
 	Search      []string
 }
@@ -108,7 +109,8 @@ type (
 		Subnets []wireAddress `json:"subnets"`
 	}
 	wireAddress struct {
-		IPNet netip.Prefix `json:"ipnet"`
+		IPNet   netip.Prefix `json:"ipnet"`
+		Gateway netip.Addr   `json:"gateway"`
 	}
 )
 
@@ -116,7 +118,11 @@ type (
 func (s Status) MarshalJSON() ([]byte, error) {
 	in := wireInterface{MAC: s.MAC, Subnets: []wireAddress{}}
 	for _, a := range s.Addresses {
-		in.Subnets = append(in.Subnets, wireAddress{a})
+		subnet := runtime.NetworkSubnet{Prefix: a}
+		if i := slices.IndexFunc(s.Subnets, func(o runtime.NetworkSubnet) bool { return o.Prefix.Contains(a.Addr()) }); i >= 0 {
+			subnet = s.Subnets[i]
+		}
+		in.Subnets = append(in.Subnets, wireAddress{a, GatewayOf(subnet)})
 	}
 	return json.Marshal(wireStatus{
 		Search: append([]string{}, s.Search...), NameServers: append([]netip.Addr{}, s.NameServers...), Interfaces: map[string]wireInterface{s.Interface: in},

@@ -191,7 +191,7 @@ func endpointOf(req netavark.Request) api.EndpointID {
 }
 
 func statusOf(req netavark.Request, got api.Endpoint, labels map[string]string) netavark.Status {
-	s := netavark.Status{Interface: req.Interface, MAC: got.MAC, Addresses: got.Addresses}
+	s := netavark.Status{Interface: req.Interface, MAC: got.MAC, Addresses: got.Addresses, Subnets: req.Network.Subnets}
 	if req.Network.NoDNS || runtime.KeepsResolvers(labels) {
 		return s
 	}
