@@ -75,12 +75,13 @@ const (
 	ProblemEngine       ProblemKind = "engine"       // a container engine does not answer
 	ProblemLink         ProblemKind = "link"         // a link is down, loses packets, or takes a detour
 	ProblemService      ProblemKind = "service"      // a service's target is down
+	ProblemSubnet       ProblemKind = "subnet"       // a host uses a network's subnet outside of weave
 )
 
 // ProblemKinds lists all kinds.
 var ProblemKinds = []ProblemKind{
 	ProblemClone, ProblemPassword, ProblemInterference, ProblemDisk, ProblemPolicy, ProblemAllocation, ProblemDuplicate, ProblemDisagreement,
-	ProblemEngine, ProblemLink, ProblemService,
+	ProblemEngine, ProblemLink, ProblemService, ProblemSubnet,
 }
 
 // String returns the problem's text, with a command that tells more if the text lacks one.

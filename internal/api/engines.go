@@ -108,4 +108,5 @@ type NetworkStatus struct {
 	Containers int      // on all hosts
 	Hosts      []string // hosts with containers, as NICKNAME(COUNT)
 	Fault      string   `json:",omitempty"` // why it cannot be used
+	Warning    string   `json:",omitempty"` // names a host that uses its subnet outside of weave
 }

@@ -34,8 +34,8 @@ func Networks(r api.Report) string {
 	t.add("NETWORK", "SUBNET", "CONTAINERS", "HOSTS")
 	for _, n := range r.Networks {
 		hosts := list(n.Hosts)
-		if n.Fault != "" {
-			hosts += " - " + n.Fault
+		if why := cmp.Or(n.Fault, n.Warning); why != "" {
+			hosts += " - " + why
 		}
 		t.add(n.Name, strings.Join(n.Subnets, ","), n.Containers, hosts)
 	}

@@ -34,6 +34,8 @@ type Core struct {
 	records map[string]*record // by ID
 	peers   map[peer.Name]Peer
 
+	hostLocals map[peer.Name][]Local // the entries with localsKey
+
 	now     time.Time
 	sweepAt time.Time // zero: nothing has changed
 	changed bool      // the view must be published again
@@ -47,21 +49,22 @@ type key struct {
 	use bool
 }
 
-// item is the value of a log entry: a record, or the number of containers that a host has in a network.
+// item is the value of a log entry: a record, the number of containers that a host has in a network, or a host's local subnets.
 type item struct {
 	*record
 	containers int
+	locals     []Local
 }
 
 type entry = gossip.Entry[key, *item]
 
 func (i *item) equal(o *item) bool {
-	return i.containers == o.containers && (i.record == nil || i.data == o.data)
+	return i.containers == o.containers && slices.Equal(i.locals, o.locals) && (i.record == nil || i.data == o.data)
 }
 
 func (i *item) size() int {
 	if i.record == nil {
-		return 80
+		return 80 + len(i.locals)*(50+maxUser)
 	}
 	return 80 + len(i.data)
 }
@@ -71,7 +74,7 @@ func New(cfg Config) *Core {
 	cfg.Nickname = strings.ToValidUTF8(cfg.Nickname[:min(len(cfg.Nickname), MaxName)], "")
 	r := rand.New(cfg.Rand)
 	return &Core{
-		cfg: cfg, rand: r, records: map[string]*record{}, changed: true,
+		cfg: cfg, rand: r, records: map[string]*record{}, hostLocals: map[peer.Name][]Local{}, changed: true,
 		log: gossip.New[key](gossip.Config[*item]{
 			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 31, Linger: linger,
 			Size: (*item).size, Equal: (*item).equal, MaxEntries: maxKnown, MaxBytes: maxRecords * MaxBytes,
@@ -102,7 +105,13 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		if idText.MatchString(in.ID) { // an invalid ID would make peers reject this host's messages
 			c.own = append(c.own, entry{Key: key{in.ID, true}, Value: &item{containers: in.Containers}, Removed: in.Containers <= 0})
 		}
+	case Locals:
+		list := Reduce(in.List)
+		c.own = append(c.own, entry{Key: localsKey, Value: &item{containers: min(len(list), 1), locals: list}, Removed: len(list) == 0})
 	case Reachable:
+		for n := range c.hostLocals { // the view has their nicknames
+			c.changed = c.changed || c.peers[n].Nickname != in.Peers[n].Nickname
+		}
 		c.peers = in.Peers
 		update.Reachable = make(map[peer.Name]uint64, len(in.Peers))
 		for n, p := range in.Peers {
@@ -143,6 +152,11 @@ func (c *Core) step(update gossip.Input[key, *item]) {
 		c.fx.Send = append(c.fx.Send, peer.SendMessage{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
 	}
 	for _, ch := range out.Changes {
+		if ch.Key == localsKey {
+			if c.hostLocals[ch.Origin] = ch.Value.locals; ch.Removed {
+				delete(c.hostLocals, ch.Origin)
+			}
+		}
 		if ch.Key.use {
 			c.changed = true
 		} else if ch.Origin != c.cfg.Name {
@@ -219,7 +233,7 @@ func (c *Core) uses() map[string]map[peer.Name]int {
 	out := map[string]map[peer.Name]int{}
 	for n := range c.log.Origins() {
 		for k, v := range c.log.Entries(n) {
-			if k.use {
+			if k.use && k != localsKey {
 				if out[k.id] == nil {
 					out[k.id] = map[peer.Name]int{}
 				}
@@ -317,7 +331,7 @@ func freeSegment(text string, taken map[uint16]bool) uint16 {
 
 // view builds the View to publish.
 func (c *Core) view() *View {
-	v := &View{}
+	v := &View{Hosts: c.locals()}
 	live := c.live()
 	for i, r := range live {
 		s := Status{Network: r.Network, Use: r.use}
@@ -363,13 +377,17 @@ func overlap(a, b *Network) bool {
 func (c *Core) describeUse(use map[peer.Name]int) string {
 	var out []string
 	for _, n := range slices.SortedFunc(maps.Keys(use), peer.Name.Compare) {
-		name := cmp.Or(c.peers[n].Nickname, n.String())
-		if n == c.cfg.Name {
-			name = cmp.Or(c.cfg.Nickname, name)
-		}
-		out = append(out, fmt.Sprintf("%d on %s", use[n], name))
+		out = append(out, fmt.Sprintf("%d on %s", use[n], c.nickname(n)))
 	}
 	return strings.Join(out, ", ")
+}
+
+// nickname returns what messages call a host.
+func (c *Core) nickname(n peer.Name) string {
+	if n == c.cfg.Name && c.cfg.Nickname != "" {
+		return c.cfg.Nickname
+	}
+	return cmp.Or(c.peers[n].Nickname, n.String())
 }
 
 // Check returns an error for the first broken invariant.

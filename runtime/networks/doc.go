@@ -7,6 +7,7 @@
 //     that its containers are on. Shared networks are part of the default network, segment 0.
 //   - Record: the latest revision of a network, or its removal. Every host saves all records.
 //   - Use: the number of containers that a host has in a network.
+//   - Local subnet: one that a host uses outside of weave, for a route or for a network of another driver.
 //
 // # How hosts agree
 //
@@ -24,7 +25,9 @@
 //   - If it was removed while unreachable hosts had containers in it, it stays until the last of them has gone.
 //
 // A subnet or segment that the user did not choose is derived from the network's name, if it is free. Two hosts that create the same
-// network at once therefore choose the same, and two different networks rarely collide.
+// network at once therefore choose the same, and two different networks rarely collide. A subnet is free if it overlaps
+// no network and no local subnet of any host. Each host keeps all its local subnets in one entry of its log; they are not saved. A network
+// that overlaps one stays usable, and View.Collision gives the warning.
 //
 // Core is not safe for concurrent use. Step takes an Input and returns Effects, which must be performed in order. Deadline says when the
 // next Tick is due, and Check verifies the invariants. A View is immutable and may be read by any goroutine.

@@ -43,6 +43,9 @@ type Network struct {
 	Range   netip.Prefix // the part of Subnet that containers get addresses from; invalid: all
 	Gateway netip.Addr   // invalid: none
 	Subnet6 netip.Prefix // invalid: none
+	// Range6 and Gateway6 are to Subnet6 what Range and Gateway are to Subnet. Earlier releases ignore them.
+	Range6   netip.Prefix
+	Gateway6 netip.Addr
 
 	Internal        bool
 	Options, Labels map[string]string     // read-only
@@ -71,12 +74,12 @@ type Input interface{ input() }
 type Tick struct{}
 
 // Create creates a network, or joins the one with the same name if that has all requested properties. The core chooses the fields that are
-// zero, and always ID, Segment, Created, Host and Creator.
+// zero, and always ID, Segment, Created, Host and Creator. A subnet with an unspecified address, such as 0.0.0.0/24, asks for any of that size.
 type Create struct {
 	Network  Network
 	IPv6     bool           // choose a Subnet6 if there is none
 	MayShare bool           // a subnet within Config.Range makes the network shared instead of being refused
-	Avoid    []netip.Prefix // subnets not to choose: the destinations of this host's routes
+	Avoid    []netip.Prefix // subnets not to choose, besides the hosts' local ones
 }
 
 // Remove removes a network on all hosts. It fails while any host has containers in it.
@@ -87,6 +90,9 @@ type Use struct {
 	ID         string
 	Containers int
 }
+
+// Locals sets the subnets that this host uses outside of weave.
+type Locals struct{ List []Local }
 
 // Reachable lists the other peers that can be reached. It must be passed whenever they change.
 type Reachable struct{ Peers map[peer.Name]Peer }
@@ -110,6 +116,7 @@ func (Tick) input()      {}
 func (Create) input()    {}
 func (Remove) input()    {}
 func (Use) input()       {}
+func (Locals) input()    {}
 func (Reachable) input() {}
 func (Carried) input()   {}
 func (Message) input()   {}
@@ -137,7 +144,8 @@ type Reply struct {
 
 // View is an immutable snapshot of the catalogue.
 type View struct {
-	Networks []Status // the oldest first
+	Networks []Status     // the oldest first
+	Hosts    []HostLocals // the hosts that have announced local subnets
 }
 
 // Get returns the network with this ID, or else the usable network with this name. It returns nil if there is none.

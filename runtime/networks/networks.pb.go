@@ -46,6 +46,8 @@ type WireNetwork struct {
 	Removed       int64                  `protobuf:"varint,17,opt,name=removed,proto3" json:"removed,omitempty"`                                                                            // when, as above; 0 if not removed
 	Remover       string                 `protobuf:"bytes,18,opt,name=remover,proto3" json:"remover,omitempty"`                                                                             // nickname
 	Reserved      map[string]string      `protobuf:"bytes,19,rep,name=reserved,proto3" json:"reserved,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // addresses that no container gets, by name
+	Range6        string                 `protobuf:"bytes,20,opt,name=range6,proto3" json:"range6,omitempty"`
+	Gateway6      string                 `protobuf:"bytes,21,opt,name=gateway6,proto3" json:"gateway6,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,8 +215,22 @@ func (x *WireNetwork) GetReserved() map[string]string {
 	return nil
 }
 
-// WireEntry is a log entry: a record, or the number of containers that its
-// host has in a network.
+func (x *WireNetwork) GetRange6() string {
+	if x != nil {
+		return x.Range6
+	}
+	return ""
+}
+
+func (x *WireNetwork) GetGateway6() string {
+	if x != nil {
+		return x.Gateway6
+	}
+	return ""
+}
+
+// WireEntry is a log entry: a record, the number of containers that its host
+// has in a network, or that host's local subnets.
 type WireEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -222,6 +238,7 @@ type WireEntry struct {
 	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`            // of the network
 	Network       *WireNetwork           `protobuf:"bytes,4,opt,name=network,proto3" json:"network,omitempty"`
 	Containers    uint32                 `protobuf:"varint,5,opt,name=containers,proto3" json:"containers,omitempty"` // only if network is unset
+	Locals        []*WireLocal           `protobuf:"bytes,6,rep,name=locals,proto3" json:"locals,omitempty"`          // only if id is all zeros
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -291,11 +308,71 @@ func (x *WireEntry) GetContainers() uint32 {
 	return 0
 }
 
+func (x *WireEntry) GetLocals() []*WireLocal {
+	if x != nil {
+		return x.Locals
+	}
+	return nil
+}
+
+// WireLocal is a subnet that a host uses outside of weave.
+type WireLocal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subnet        string                 `protobuf:"bytes,1,opt,name=subnet,proto3" json:"subnet,omitempty"`
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"` // what uses it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireLocal) Reset() {
+	*x = WireLocal{}
+	mi := &file_runtime_networks_networks_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireLocal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireLocal) ProtoMessage() {}
+
+func (x *WireLocal) ProtoReflect() protoreflect.Message {
+	mi := &file_runtime_networks_networks_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireLocal.ProtoReflect.Descriptor instead.
+func (*WireLocal) Descriptor() ([]byte, []int) {
+	return file_runtime_networks_networks_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *WireLocal) GetSubnet() string {
+	if x != nil {
+		return x.Subnet
+	}
+	return ""
+}
+
+func (x *WireLocal) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
 var File_runtime_networks_networks_proto protoreflect.FileDescriptor
 
 const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\n" +
-	"\x1fruntime/networks/networks.proto\x12\x11weave.networks.v1\"\x9a\x06\n" +
+	"\x1fruntime/networks/networks.proto\x12\x11weave.networks.v1\"\xce\x06\n" +
 	"\vWireNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -316,7 +393,9 @@ const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\brevision\x18\x10 \x01(\x04R\brevision\x12\x18\n" +
 	"\aremoved\x18\x11 \x01(\x03R\aremoved\x12\x18\n" +
 	"\aremover\x18\x12 \x01(\tR\aremover\x12H\n" +
-	"\breserved\x18\x13 \x03(\v2,.weave.networks.v1.WireNetwork.ReservedEntryR\breserved\x1a:\n" +
+	"\breserved\x18\x13 \x03(\v2,.weave.networks.v1.WireNetwork.ReservedEntryR\breserved\x12\x16\n" +
+	"\x06range6\x18\x14 \x01(\tR\x06range6\x12\x1a\n" +
+	"\bgateway6\x18\x15 \x01(\tR\bgateway6\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -325,7 +404,7 @@ const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rReservedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x01\n" +
 	"\tWireEntry\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\bR\aremoved\x12\x0e\n" +
@@ -333,7 +412,11 @@ const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\anetwork\x18\x04 \x01(\v2\x1e.weave.networks.v1.WireNetworkR\anetwork\x12\x1e\n" +
 	"\n" +
 	"containers\x18\x05 \x01(\rR\n" +
-	"containersB\x18Z\x16weave/runtime/networksb\x06proto3"
+	"containers\x124\n" +
+	"\x06locals\x18\x06 \x03(\v2\x1c.weave.networks.v1.WireLocalR\x06locals\"7\n" +
+	"\tWireLocal\x12\x16\n" +
+	"\x06subnet\x18\x01 \x01(\tR\x06subnet\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04userB\x18Z\x16weave/runtime/networksb\x06proto3"
 
 var (
 	file_runtime_networks_networks_proto_rawDescOnce sync.Once
@@ -347,24 +430,26 @@ func file_runtime_networks_networks_proto_rawDescGZIP() []byte {
 	return file_runtime_networks_networks_proto_rawDescData
 }
 
-var file_runtime_networks_networks_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_runtime_networks_networks_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_runtime_networks_networks_proto_goTypes = []any{
 	(*WireNetwork)(nil), // 0: weave.networks.v1.WireNetwork
 	(*WireEntry)(nil),   // 1: weave.networks.v1.WireEntry
-	nil,                 // 2: weave.networks.v1.WireNetwork.OptionsEntry
-	nil,                 // 3: weave.networks.v1.WireNetwork.LabelsEntry
-	nil,                 // 4: weave.networks.v1.WireNetwork.ReservedEntry
+	(*WireLocal)(nil),   // 2: weave.networks.v1.WireLocal
+	nil,                 // 3: weave.networks.v1.WireNetwork.OptionsEntry
+	nil,                 // 4: weave.networks.v1.WireNetwork.LabelsEntry
+	nil,                 // 5: weave.networks.v1.WireNetwork.ReservedEntry
 }
 var file_runtime_networks_networks_proto_depIdxs = []int32{
-	2, // 0: weave.networks.v1.WireNetwork.options:type_name -> weave.networks.v1.WireNetwork.OptionsEntry
-	3, // 1: weave.networks.v1.WireNetwork.labels:type_name -> weave.networks.v1.WireNetwork.LabelsEntry
-	4, // 2: weave.networks.v1.WireNetwork.reserved:type_name -> weave.networks.v1.WireNetwork.ReservedEntry
+	3, // 0: weave.networks.v1.WireNetwork.options:type_name -> weave.networks.v1.WireNetwork.OptionsEntry
+	4, // 1: weave.networks.v1.WireNetwork.labels:type_name -> weave.networks.v1.WireNetwork.LabelsEntry
+	5, // 2: weave.networks.v1.WireNetwork.reserved:type_name -> weave.networks.v1.WireNetwork.ReservedEntry
 	0, // 3: weave.networks.v1.WireEntry.network:type_name -> weave.networks.v1.WireNetwork
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	2, // 4: weave.networks.v1.WireEntry.locals:type_name -> weave.networks.v1.WireLocal
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_runtime_networks_networks_proto_init() }
@@ -378,7 +463,7 @@ func file_runtime_networks_networks_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_runtime_networks_networks_proto_rawDesc), len(file_runtime_networks_networks_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

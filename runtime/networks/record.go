@@ -95,6 +95,12 @@ func (n *Network) wire() *WireNetwork {
 	if n.Subnet6.IsValid() {
 		w.Subnet6 = n.Subnet6.String()
 	}
+	if n.Range6.IsValid() {
+		w.Range6 = n.Range6.String()
+	}
+	if n.Gateway6.IsValid() {
+		w.Gateway6 = n.Gateway6.String()
+	}
 	return w
 }
 
@@ -120,10 +126,14 @@ func (w *WireNetwork) record() (*record, error) {
 		}
 		return p
 	}
-	r.Subnet, r.Range, r.Subnet6 = prefix(w.Subnet), prefix(w.Range), prefix(w.Subnet6)
-	if w.Gateway != "" && err == nil {
-		r.Gateway, err = netip.ParseAddr(w.Gateway)
+	address := func(text string) (a netip.Addr) {
+		if text != "" && err == nil {
+			a, err = netip.ParseAddr(text)
+		}
+		return a
 	}
+	r.Subnet, r.Range, r.Gateway = prefix(w.Subnet), prefix(w.Range), address(w.Gateway)
+	r.Subnet6, r.Range6, r.Gateway6 = prefix(w.Subnet6), prefix(w.Range6), address(w.Gateway6)
 	for name, text := range w.Reserved {
 		if r.Reserved == nil {
 			r.Reserved = map[string]netip.Addr{}
@@ -157,6 +167,10 @@ func (n *Network) check() error {
 		return fmt.Errorf("the address range %v should be part of the subnet %v", n.Range, n.Subnet)
 	case n.Gateway.IsValid() && !n.Subnet.Contains(n.Gateway):
 		return fmt.Errorf("the gateway %v should be in the subnet %v", n.Gateway, n.Subnet)
+	case n.Range6.IsValid() && (n.Range6 != n.Range6.Masked() || !within(n.Range6, n.Subnet6)):
+		return fmt.Errorf("the address range %v should be part of the subnet %v", n.Range6, n.Subnet6)
+	case n.Gateway6.IsValid() && !n.Subnet6.Contains(n.Gateway6):
+		return fmt.Errorf("the gateway %v should be in the subnet %v", n.Gateway6, n.Subnet6)
 	}
 	size := 0
 	for name, a := range n.Reserved {
@@ -199,22 +213,27 @@ func restore(value []byte) (*record, error) {
 	return w.record()
 }
 
-// same reports whether two networks are equivalent for containers.
+// same reports whether two networks are equivalent for containers. Hosts of all releases must agree on it, so it ignores Range6 and
+// Gateway6.
 func (n *Network) same(o *Network) bool {
 	return n.Name == o.Name && n.Shared == o.Shared && n.Internal == o.Internal && n.Subnet == o.Subnet && n.Subnet6 == o.Subnet6 &&
 		n.Range == o.Range && n.Gateway == o.Gateway && maps.Equal(n.Options, o.Options)
 }
 
 // differs lists the properties of n that do not match the request. It returns "" if all match.
-func (n *Network) differs(wanted *Network) string {
+func (n *Network) differs(wanted *Network, ipv6 bool) string {
 	var out []string
 	note := func(different bool, what string, has any) {
+		if v, ok := has.(interface{ IsValid() bool }); ok && !v.IsValid() {
+			what, has = "no", strings.TrimPrefix(what, "the ")
+		}
 		if different {
 			out = append(out, fmt.Sprintf("%s %v", what, has))
 		}
 	}
-	note(wanted.Subnet.IsValid() && wanted.Subnet != n.Subnet, "the subnet", n.Subnet)
-	note(wanted.Subnet6.IsValid() && wanted.Subnet6 != n.Subnet6, "the IPv6 subnet", n.Subnet6)
+	note(!satisfies(n.Subnet, wanted.Subnet), "the subnet", n.Subnet)
+	note(!satisfies(n.Subnet6, wanted.Subnet6) || ipv6 && !n.Subnet6.IsValid(), "the IPv6 subnet", n.Subnet6)
+	note(wanted.Range6.IsValid() && n.Range6.IsValid() && wanted.Range6 != n.Range6, "the address range", n.Range6)
 	note(wanted.Range.IsValid() && wanted.Range != n.Range, "the address range", n.Range)
 	note(wanted.Gateway.IsValid() && wanted.Gateway != n.Gateway, "the gateway", n.Gateway)
 	note(wanted.Shared != n.Shared, "shared", n.Shared)
@@ -227,10 +246,19 @@ func (n *Network) differs(wanted *Network) string {
 	return strings.Join(out, ", ")
 }
 
+// isOpen reports whether a request leaves the choice of a subnet to the core.
+func isOpen(wanted netip.Prefix) bool { return !wanted.IsValid() || wanted.Addr().IsUnspecified() }
+
+// satisfies reports whether a subnet is the wanted one, or has the wanted size. Any subnet satisfies an invalid prefix.
+func satisfies(has, wanted netip.Prefix) bool {
+	return !wanted.IsValid() || has == wanted || isOpen(wanted) && has.Bits() == wanted.Bits()
+}
+
 func writeEntry(e entry) []byte {
 	w := &WireEntry{Version: e.Version, Removed: e.Removed, Id: e.Key.id, Containers: uint32(e.Value.containers)}
 	switch {
 	case e.Key.use:
+		w.Locals = writeLocals(e.Value.locals)
 	case e.Removed:
 		w.Network = &WireNetwork{} // distinguishes it from a use
 	default:
@@ -247,7 +275,11 @@ func readEntry(data []byte) (entry, error) {
 	if err == nil && !e.Key.use && !w.Removed {
 		e.Value.record, err = w.Network.record()
 	}
-	if err == nil && (!idText.MatchString(w.Id) || e.Value.record != nil && e.Value.ID != w.Id || e.Key.use && w.Containers == 0 != w.Removed) {
+	valid := idText.MatchString(w.Id)
+	if e.Key == localsKey {
+		e.Value.locals, valid = readLocals(w.Locals)
+	}
+	if err == nil && (!valid || e.Value.record != nil && e.Value.ID != w.Id || e.Key.use && w.Containers == 0 != w.Removed) {
 		err = fmt.Errorf("%w: entry of network %.64q", gossip.ErrMessage, w.Id)
 	}
 	return e, err

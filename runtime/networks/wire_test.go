@@ -69,6 +69,7 @@ func FuzzMessage(f *testing.F) {
 	for _, e := range []entry{
 		{Key: key{id: r.ID}, Value: &item{record: r}, Version: 1},
 		{Key: key{r.ID, true}, Value: &item{containers: 2}, Version: 1},
+		{Key: localsKey, Value: &item{containers: 1, locals: localsOf("10.48.0.0/16")}, Version: 1},
 		{Key: key{id: r.ID}, Value: &item{}, Version: 1, Removed: true},
 	} {
 		d := &gossip.Delta[key, *item]{Incarnation: 1, Version: 1, Head: 1, Entries: []entry{e}}

@@ -1,7 +1,7 @@
 // Package networks runs this host's copy of the catalogue of container engines' networks.
 //
 // Loop owns a networks.Core, and exchanges its messages with other hosts. A new network is saved before it is announced. If it cannot be
-// saved, it is removed again.
+// saved, it is removed again. The host's local subnets come from several sources, see SetLocals.
 //
 // All methods of Loop except Run may be called concurrently. List and Get never block.
 //

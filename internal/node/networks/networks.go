@@ -26,16 +26,20 @@ const savePrefix = "network/" // of records in the state file
 type Loop struct {
 	*loop
 	core     *networks.Core
+	self     peer.Name
 	mesh     *mesh.Loop
 	log      *slog.Logger
 	reported map[peer.Name]networks.Peer
 	carried  peer.Carried
 	faults   map[string]string // already logged, by network ID
+	warned   []string          // the collisions that are already logged
 	undo     []string          // IDs of new networks that could not be saved
 
-	mu       sync.Mutex
-	uses     map[string]int // not yet passed to the core
-	watchers map[chan struct{}]bool
+	mu        sync.Mutex
+	uses      map[string]int // not yet passed to the core
+	watchers  map[chan struct{}]bool
+	locals    map[string][]networks.Local // by source
+	newLocals bool                        // not yet passed to the core
 }
 
 type (
@@ -55,7 +59,7 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) 
 	self := m.View.Load().Self
 	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, coreloop.NewRand()
 	l := &Loop{
-		core: networks.New(cfg), mesh: m, log: log,
+		core: networks.New(cfg), self: self.Name, mesh: m, log: log, locals: map[string][]networks.Local{},
 		faults: map[string]string{}, uses: map[string]int{}, watchers: map[chan struct{}]bool{},
 	}
 	for _, s := range st.List(savePrefix) {
@@ -98,7 +102,7 @@ func (l *Loop) refuse(r reply, err error) reply {
 	return reply{Reply: networks.Reply{Fault: fmt.Sprint("the network was not created: ", err)}}
 }
 
-// poll returns inputs for what has changed: reachable peers, the kernel path, networks to remove, and numbers of containers.
+// poll returns inputs for what has changed: reachable peers, the kernel path, networks to remove, numbers of containers and local subnets.
 func (l *Loop) poll() (out []networks.Input) {
 	now := map[peer.Name]networks.Peer{}
 	for _, p := range l.mesh.View.Load().Peers {
@@ -121,10 +125,13 @@ func (l *Loop) poll() (out []networks.Input) {
 		out = append(out, networks.Use{ID: id, Containers: n})
 	}
 	clear(l.uses)
+	if l.newLocals {
+		l.newLocals, out = false, append(out, networks.Locals{List: l.allLocals()})
+	}
 	return out
 }
 
-// published logs new faults and wakes the watchers.
+// published logs new faults and collisions, and wakes the watchers.
 func (l *Loop) published(v *networks.View) {
 	faults := map[string]string{}
 	for _, s := range v.Networks {
@@ -136,6 +143,7 @@ func (l *Loop) published(v *networks.View) {
 		}
 	}
 	l.faults = faults
+	l.logCollisions(v)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ch := range l.watchers {
@@ -201,12 +209,13 @@ func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
 
 // Describe adds the networks to the host's description.
 func (l *Loop) Describe(_ context.Context, d *api.Description) {
+	l.describeCollisions(d)
 	if !d.Wants(api.WithCatalogue) {
 		return
 	}
-	v := l.mesh.View.Load()
-	for _, s := range l.List() {
-		one := api.NetworkStatus{Name: s.Name, Fault: s.Fault}
+	v, catalogue := l.mesh.View.Load(), l.View()
+	for _, s := range catalogue.Networks {
+		one := api.NetworkStatus{Name: s.Name, Fault: s.Fault, Warning: catalogue.Collision(&s.Network)}
 		for _, subnet := range []netip.Prefix{s.Subnet, s.Subnet6} {
 			if subnet.IsValid() {
 				one.Subnets = append(one.Subnets, subnet.String())
