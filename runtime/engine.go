@@ -122,7 +122,7 @@ const (
 	Renamed
 	// Connected means that the container has joined one of the engine's user-defined networks.
 	Connected
-	// NetworksChanged means that a network with a third-party driver has been created or removed. ID is the network's.
+	// NetworksChanged means that a user-defined network has been created or removed. ID is the network's.
 	NetworksChanged
 	// Disconnected means that the container has left a user-defined network with one of the engine's own drivers.
 	Disconnected

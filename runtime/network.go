@@ -21,6 +21,7 @@ type Network struct {
 	Reserved map[string]netip.Addr // addresses that no container gets, by name (--aux-address)
 	Internal bool                  // it has no route to the outside
 	IPv6     bool                  // it has an IPv6 subnet, which is chosen automatically if Subnets has none
+	NoIPv4   bool                  // its creator asks for no IPv4 subnet
 }
 
 // Reserve adds to the reserved addresses.

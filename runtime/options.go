@@ -43,7 +43,13 @@ func CheckNewNetwork(n Network) error {
 			return fmt.Errorf("the option %s is true or false, not %q", OptionShared, text)
 		}
 	}
+	if n.NoIPv4 {
+		return errors.New("every network of weave has an IPv4 subnet: leave out --ipv4=false, or enable_ipv4 in a compose file. --ipv6 adds IPv6")
+	}
 	for i, s := range n.Subnets {
+		if err := s.check(); err != nil {
+			return err
+		}
 		if j := slices.IndexFunc(n.Subnets, func(o NetworkSubnet) bool { return o.Prefix.Addr().Is4() == s.Prefix.Addr().Is4() }); j < i {
 			return fmt.Errorf("a network has one subnet of IPv4 and one of IPv6, not %s as well as %s", s.Prefix, n.Subnets[j].Prefix)
 		}

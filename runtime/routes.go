@@ -35,6 +35,12 @@ func Overlap(subnet netip.Prefix, routes []Route, ours func(device string) bool)
 	return Route{}, false
 }
 
+// WithoutDefault returns the routes that are neither a default route nor a part of one.
+func WithoutDefault(routes []Route) []Route {
+	short := slices.DeleteFunc(slices.Clone(routes), func(r Route) bool { return r.Prefix.Bits() >= shortestNetwork })
+	return slices.DeleteFunc(slices.Clone(routes), func(r Route) bool { return partOfDefault(r, short) })
+}
+
 // partOfDefault reports whether a route is a default route or a part of one. A VPN that takes all traffic adds two halves, 0.0.0.0/1 and
 // 128.0.0.0/1, which override the host's default route. To exclude a network, it adds all prefixes around that network, down to the
 // network's own length. Unlike a network behind the VPN, these are not within other routes of the same device.

@@ -25,7 +25,7 @@ import (
 func (n *node) openContainers(_ context.Context, p *part) (err error) {
 	var subnets *enginenets.Subnets
 	if n.ipam != nil {
-		subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Reserved: n.reserved, Endpoints: n.ports.Endpoints, Log: n.log.With("part", "networks")}
+		subnets = &enginenets.Subnets{Range: n.cfg.Addresses.Range, Addresses: n.ipam, Reserved: n.reserved, Gateway: n.isGateway, Endpoints: n.ports.Endpoints, Log: n.log.With("part", "networks")}
 		n.ipam.Reap = func(ctx context.Context) (bool, error) { return n.containers.Reap(ctx, "") }
 	}
 	n.containers, err = containers.Open(containers.Host{

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -35,6 +36,35 @@ func (e *Engine) networks(ctx context.Context, keep func(network.Network) bool) 
 		return err
 	})
 	return all, err
+}
+
+// defaultPools are Docker's pools unless daemon.json has default-address-pools.
+var defaultPools = []runtime.SubnetPool{
+	{Base: netip.MustParsePrefix("172.17.0.0/16"), Bits: 16},
+	{Base: netip.MustParsePrefix("172.18.0.0/15"), Bits: 16},
+	{Base: netip.MustParsePrefix("172.20.0.0/14"), Bits: 16},
+	{Base: netip.MustParsePrefix("172.24.0.0/13"), Bits: 16},
+	{Base: netip.MustParsePrefix("192.168.0.0/16"), Bits: 20},
+}
+
+// Allocator describes how the engine chooses subnets.
+func (e *Engine) Allocator(ctx context.Context) (a runtime.Allocator, err error) {
+	err = e.call(ctx, "ask for the address pools", func(ctx context.Context, api *client.Client) error {
+		got, err := api.Info(ctx, client.InfoOptions{})
+		for _, p := range got.Info.DefaultAddressPools {
+			if p.Base.Addr().Is4() && p.Size >= p.Base.Bits() && p.Size <= 32 {
+				a.Pools = append(a.Pools, runtime.SubnetPool{Base: p.Base, Bits: p.Size})
+			}
+		}
+		if len(a.Pools) == 0 {
+			a.Pools = defaultPools
+		}
+		text, _, _ := strings.Cut(got.Info.ServerVersion, ".")
+		major, notRelease := strconv.Atoi(text)
+		a.AnySize = major >= 29 || notRelease != nil
+		return err
+	})
+	return a, err
 }
 
 // CreateNetwork creates the network n and returns its ID; n.ID is ignored. The network is not attachable, because Docker would then

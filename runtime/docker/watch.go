@@ -121,7 +121,7 @@ func (s *stream) event(m events.Message) (runtime.Event, bool) {
 		case runtime.Disconnected:
 			id, network, known = m.Actor.Attributes["container"], name, own && userDefined
 		default:
-			known = known && !own
+			known = known && userDefined
 		}
 	} else if m.Type != events.ContainerEventType {
 		known = false

@@ -70,6 +70,7 @@ func TestWatchNetworks(t *testing.T) {
 	want := []runtime.Event{
 		{Change: runtime.Watching, ID: "20.10"},
 		{Change: runtime.NetworksChanged, ID: "n"},
+		{Change: runtime.NetworksChanged, ID: "n"},
 		{Change: runtime.Connected, ID: "in app"},
 		{Change: runtime.Connected, ID: "in front"},
 		{Change: runtime.Disconnected, ID: "in app", Network: "app"},

@@ -26,6 +26,7 @@ const bridgeOptions = "com.docker.network.bridge."
 type networkRequest struct {
 	Name, Driver, Scope  string
 	Internal, EnableIPv6 bool
+	EnableIPv4           *bool
 	Ingress, ConfigOnly  bool
 	ConfigFrom           *struct{ Network string }
 	Options, Labels      map[string]string
@@ -58,6 +59,7 @@ func (x *exchange) createNetwork(body []byte) *reply {
 func (r networkRequest) network() NewNetwork {
 	n := NewNetwork{Compose: r.portable(), Network: runtime.Network{
 		Name: r.Name, Driver: r.Driver, IPAM: r.IPAM.Driver, Options: r.Options, Labels: r.Labels, Internal: r.Internal, IPv6: r.EnableIPv6,
+		NoIPv4: r.EnableIPv4 != nil && !*r.EnableIPv4,
 	}}
 	for _, c := range r.IPAM.Config {
 		if n.Reserve(c.AuxiliaryAddresses); c.Subnet.IsValid() {

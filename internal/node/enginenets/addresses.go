@@ -37,6 +37,8 @@ type Subnets struct {
 	Range     netip.Prefix // the allocator's range, from which tickets come
 	Addresses Addresses
 	Reserved  func(netip.Addr) bool // reports whether a network keeps an address from containers
+	// Gateway reports whether an address is a network's gateway, which a container gets only if it asks for it. It may be nil.
+	Gateway   func(netip.Addr) bool
 	Endpoints func() []ports.Port   // lists the ports that use such addresses
 	Refresh   func(context.Context) // calls KeepFound before an address is taken; may be nil
 	// Kept returns the addresses that containers may return to, which are chosen last. It may be nil.
@@ -166,22 +168,35 @@ func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part ne
 	return s.Take(ctx, d, subnet, part, netip.Addr{})
 }
 
-// pick6 chooses a random IPv6 address, which makes it unique. If this host has a free ticket for it, pick6 claims the ticket too, so that
-// no container can request the same address.
+// sparseBits is the number of random bits that make an IPv6 address unique without a ticket.
+const sparseBits = 48
+
+// pick6 chooses a random IPv6 address. If this host has a free ticket for it, pick6 claims the ticket too, so that no container can request
+// the same address. In a small subnet the address must have a ticket, if necessary one of another host.
 func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
-	var a netip.Addr
-	for range 4 * tries {
+	for i := 0; i < 32*tries && ctx.Err() == nil; i++ {
 		b, random := t.part.Masked().Addr().As16(), [16]byte{}
 		_, _ = rand.Read(random[:]) // crypto/rand never fails
 		for i := t.part.Bits(); i < 128; i++ {
 			b[i/8] |= random[i/8] & (0x80 >> (i % 8))
 		}
-		a = netip.AddrFrom16(b)
-		if self, _ := s.Addresses.Owner(t.of(a)); self && s.claim(ctx, t, a) == nil {
+		a := netip.AddrFrom16(b)
+		switch self, away := s.Addresses.Owner(t.of(a)); {
+		case a == t.subnet.Addr() || s.withheld(a):
+		case i >= 4*tries && 128-t.part.Bits() >= sparseBits:
 			return a, nil
+		case self || i >= 4*tries && !away:
+			if s.claim(ctx, t, a) == nil {
+				return a, nil
+			}
 		}
 	}
-	return a, ctx.Err()
+	return netip.Addr{}, cmp.Or(ctx.Err(), fmt.Errorf("no free address was found in %s", t.part))
+}
+
+// withheld reports whether an address must not be chosen for a container that asks for any.
+func (s *Subnets) withheld(a netip.Addr) bool {
+	return s.Reserved(a) || s.Gateway != nil && s.Gateway(a)
 }
 
 // allocate lets the allocator choose an address of a subnet within its range.
@@ -229,7 +244,7 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 }
 
 // pick chooses a free address. It tries this host's tickets, those of reachable hosts, kept addresses and the tickets of unreachable hosts,
-// in that order. It searches upwards from the middle of the subnet and then downwards, because users and Docker's own allocator prefer low
+// in that order. It searches upwards from the middle of the range and then downwards, because users and Docker's own allocator prefer low
 // addresses.
 func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
@@ -247,20 +262,21 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 		kept = s.Kept()
 	}
 	var others, last, unreachable []netip.Addr
-	for i := range max(t.count(), 2) - 2 { // without the first and the broadcast address
-		a := t.at(t.count()/2 + 1 + i)
-		if i+2 >= t.count()/2 {
-			a = t.at(t.count() - 2 - i)
+	part := tickets{t.part, t.span}
+	for i := range part.count() {
+		a := part.at(part.count()/2 + 1 + i)
+		if part.count()/2+1+i >= part.count() {
+			a = part.at(part.count() - 1 - i)
 		}
 		switch self, away := s.Addresses.Owner(t.of(a)); {
-		case !t.part.Contains(a):
+		case a == t.subnet.Addr() || !t.subnet.Contains(a.Next()): // the first and the broadcast address
 		case away:
 			unreachable = append(unreachable, a)
 		case kept[a]:
 			last = append(last, a)
 		case !self:
 			others = append(others, a)
-		case !held[t.of(a)] && !s.Reserved(a):
+		case !held[t.of(a)] && !s.withheld(a):
 			if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
 				return a, err
 			}
@@ -269,7 +285,7 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	// Each owner has allocated its first addresses, so a random one is more likely to be free.
 	mathrand.Shuffle(len(others)/2, func(i, j int) { others[i], others[j] = others[j], others[i] })
 	for _, a := range slices.Concat(others, last, unreachable) {
-		if s.Reserved(a) {
+		if s.withheld(a) {
 			continue
 		}
 		if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {

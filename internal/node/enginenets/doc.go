@@ -17,6 +17,9 @@
 //	                                                                                       │ Catalogue.Create: a segment
 //	another host: the Catalogue has changed ─► sync: N is created in its dockerd too   ◄───┘
 //
+// Sync also reports the subnets of dockerd's other networks to the Catalogue, and keeps dockerd from choosing those of other hosts: see
+// steer.
+//
 // # Ownership of addresses
 //
 // The engine knows which containers exist, also across restarts. It owns an address from RequestAddress to ReleaseAddress. Releases are

@@ -25,21 +25,29 @@ func IsShared(options map[string]string) bool {
 
 // CreateNetwork implements plugin.Driver. It makes the checks that do not depend on the network's name, which only Sync learns.
 func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
-	if own := n.creating.Load(); own != nil && len(net.Subnets) > 0 && net.Subnets[0] == *own { // the catalogue has accepted it
+	if len(net.Subnets) > 0 && n.isCreating(net.Subnets[0]) {
 		return nil
 	}
-	if err := runtime.CheckNewNetwork(described(net)); err != nil {
+	asked := described(net)
+	asked.NoIPv4 = !slices.ContainsFunc(net.Subnets, func(s netip.Prefix) bool { return s.Addr().Is4() })
+	for _, s := range asked.Subnets {
+		switch {
+		case s.Prefix.Bits() == 0:
+			return errors.New("containers on weave need addresses: leave out --ipam-driver null")
+		case s.Any(): // the allocator took it literally
+			return errAnySize(s.Prefix)
+		}
+	}
+	if err := runtime.CheckNewNetwork(asked); err != nil {
 		return err
 	}
 	shared := IsShared(net.Options)
 	if net.IPv6 && !slices.ContainsFunc(net.Subnets, func(s netip.Prefix) bool { return s.Addr().Is6() }) { // before Docker 27
-		return fmt.Errorf("this release of Docker chooses no IPv6 subnet: add one, such as --subnet %s", randomSubnet6())
+		return fmt.Errorf("this release of Docker chooses no IPv6 subnet: add one, such as --subnet %s", randomSubnet6(64))
 	}
 	for _, s := range net.Subnets {
-		if !s.Addr().Is4() {
-			continue
-		}
 		switch ours := n.cfg.Range.Overlaps(s); {
+		case s.Addr().Is6():
 		case shared && !ours:
 			return fmt.Errorf("a network with --opt %s shares the default network and its range %s: add --subnet %s, or a part of it", OptionShared, n.cfg.Range, n.cfg.Default)
 		case ours && s.Bits() < n.cfg.Range.Bits():

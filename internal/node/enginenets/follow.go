@@ -25,7 +25,13 @@ type Catalogue interface {
 	SetUse(id string, containers int)
 	// Places returns the range and prefix length for subnets that users do not choose.
 	Places() (pool netip.Prefix, bits int)
-	// Watch returns a channel that is signalled when List changes.
+	// FreeSubnet returns a random subnet of that range that no network and no host uses, and that overlaps nothing in avoid.
+	FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, error)
+	// SetLocal sets the engine's networks that are not weave's, so that other hosts avoid their subnets.
+	SetLocal([]runtime.Network)
+	// Locals returns the subnets that this host uses outside of weave, and those that any host does.
+	Locals() (own, all []netip.Prefix)
+	// Watch returns a channel that is signalled when List or Locals changes.
 	Watch() (changed <-chan struct{}, stop func())
 }
 
@@ -46,6 +52,7 @@ type Engine interface {
 	RemoveNetwork(ctx context.Context, id string) error
 	// NetworkUsed reports whether any container, running or stopped, is in a network.
 	NetworkUsed(ctx context.Context, id string) (bool, error)
+	Allocator(ctx context.Context) (runtime.Allocator, error)
 }
 
 // known links one of the engine's networks to its counterpart in the catalogue. It is saved as JSON.
@@ -129,8 +136,10 @@ func (n *Nets) Sync(ctx context.Context) error {
 	defer cancel()
 	all, err := n.cfg.Engine.Networks(ctx, "")
 	if err != nil {
+		n.poolsRead = time.Time{} // dockerd may be restarting
 		return err
 	}
+	n.reportLocals(all)
 	if err := n.makeGateway(ctx, all); err != nil { // Docker's own choice usually works
 		n.cfg.Log.Info("cannot create Docker's gateway network; Docker will choose its subnet", "err", err)
 	}
@@ -144,14 +153,10 @@ func (n *Nets) Sync(ctx context.Context) error {
 		}
 	}
 	common := map[string]Common{}
-	var subnets []netip.Prefix
-	pool, _ := n.cfg.Catalogue.Places()
 	for _, c := range n.cfg.Catalogue.List() {
-		if common[c.ID] = c; c.Segment != 0 && !pool.Overlaps(c.Subnets[0].Prefix) {
-			subnets = append(subnets, c.Subnets[0].Prefix)
-		}
+		common[c.ID] = c
 	}
-	if err := n.cfg.SetAside(subnets); err != nil {
+	if err := n.setAside(ctx, all); err != nil {
 		n.cfg.Log.Warn("cannot reserve the subnets of other hosts' networks; Docker may choose overlapping ones", "err", err)
 	}
 	var errs []error
@@ -243,10 +248,23 @@ func (n *Nets) reconcile(ctx context.Context, net runtime.Network, common map[st
 // publish adds one of the engine's networks to the catalogue. If used is set, the network has containers and cannot be replaced.
 func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (removed bool, err error) {
 	joins := n.exists(net.Name)
-	c, err := n.cfg.Catalogue.Create(ctx, net)
-	if elsewhere := net; err != nil && !used && n.autoSubnet(net) {
-		elsewhere.Subnets = nil
-		c, err = n.cfg.Catalogue.Create(ctx, elsewhere)
+	elsewhere := net
+	if elsewhere.Subnets = nil; !joins && n.autoSubnet(net) && net.IPAM != "default" { // it keeps the size that the user asked for
+		elsewhere.Subnets = []runtime.NetworkSubnet{{Prefix: netip.PrefixFrom(netip.IPv4Unspecified(), net.Subnets[0].Prefix.Bits())}}
+	}
+	tries := []runtime.Network{net}
+	switch {
+	case used || !n.autoSubnet(net):
+	case !joins && n.mustMove(net):
+		tries = []runtime.Network{elsewhere, net}
+	default:
+		tries = append(tries, elsewhere)
+	}
+	var c Common
+	for _, try := range tries {
+		if c, err = n.cfg.Catalogue.Create(ctx, try); err == nil {
+			break
+		}
 	}
 	if err != nil {
 		fault := "the network " + net.Name + " cannot be on all hosts: " + err.Error()
@@ -275,7 +293,7 @@ func (n *Nets) isDeleted(id string) bool {
 }
 
 // autoSubnet reports whether weave or Docker chose a network's subnet, so that another subnet would do as well. Docker does not report
-// that; its choice is recognised as a subnet of its default pools that has a gateway.
+// that; its choice is recognised as a subnet of its pools that has a gateway.
 func (n *Nets) autoSubnet(net runtime.Network) bool {
 	if len(net.Subnets) != 1 || len(net.Reserved) > 0 {
 		return false
@@ -283,11 +301,9 @@ func (n *Nets) autoSubnet(net runtime.Network) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := net.Subnets[0]
-	of := func(pool string, bits int) bool {
-		return s.Prefix.Bits() == bits && netip.MustParsePrefix(pool).Overlaps(s.Prefix)
-	}
+	has := func(p runtime.SubnetPool) bool { return s.Prefix.Bits() == p.Bits && p.Base.Overlaps(s.Prefix) }
 	return n.known[net.ID].Chosen || n.chosen[s.Prefix] ||
-		net.IPAM == "default" && s.Gateway == s.Prefix.Addr().Next() && !s.Range.IsValid() && (of("172.16.0.0/12", 16) || of("192.168.0.0/16", 20))
+		net.IPAM == "default" && s.Gateway == s.Prefix.Addr().Next() && !s.Range.IsValid() && slices.ContainsFunc(n.pools, has)
 }
 
 func (n *Nets) exists(name string) bool {
@@ -300,7 +316,7 @@ func sameSubnets(a, b runtime.Network) bool {
 
 // createInEngine creates a network of the catalogue in the engine.
 func (n *Nets) createInEngine(ctx context.Context, c Common) (id string, err error) {
-	n.creating.Store(&c.Subnets[0].Prefix)
+	n.creating.Store(&c.Subnets)
 	defer n.creating.Store(nil)
 	net := c.Network
 	net.Driver, net.IPAM = n.cfg.Drivers[0], n.cfg.Drivers[0]
@@ -315,6 +331,12 @@ func (n *Nets) createInEngine(ctx context.Context, c Common) (id string, err err
 	k.Foreign = c.ID != ""
 	n.known[id] = k
 	return id, nil
+}
+
+// isCreating reports whether createInEngine is creating a network with this subnet. The catalogue has accepted such a network.
+func (n *Nets) isCreating(p netip.Prefix) bool {
+	list := n.creating.Load()
+	return list != nil && slices.ContainsFunc(*list, func(s runtime.NetworkSubnet) bool { return s.Prefix == p })
 }
 
 // remove removes a network from the engine, but not from the catalogue.
@@ -336,6 +358,11 @@ func (n *Nets) remove(ctx context.Context, id string) error {
 // with new IDs. Stopped containers refer to a network's ID, so they count as users.
 func (n *Nets) Withdraw(ctx context.Context) {
 	n.stopping.Store(true)
+	n.syncing.Lock()
+	if err := n.setAside(ctx, nil); err != nil {
+		n.cfg.Log.Info("cannot remove the routes that keep Docker from other hosts' subnets", "err", err)
+	}
+	n.syncing.Unlock()
 	n.mu.Lock()
 	all := maps.Clone(n.known)
 	n.mu.Unlock()

@@ -64,10 +64,13 @@ type Nets struct {
 
 	stopping atomic.Bool // Withdraw was called
 
-	syncing  sync.Mutex                   // serialises changes of the engine's networks
-	creating atomic.Pointer[netip.Prefix] // the subnet of the network that createInEngine is creating
-	shadows  map[string]bool              // names for which shadowed has warned; guarded by syncing
-	unlisted map[string]time.Time         // since when a known network is unlisted; nil before the first sync; guarded by syncing
+	syncing   sync.Mutex                              // serialises changes of the engine's networks
+	creating  atomic.Pointer[[]runtime.NetworkSubnet] // the subnets of the network that createInEngine is creating
+	shadows   map[string]bool                         // names for which shadowed has warned; guarded by syncing
+	unlisted  map[string]time.Time                    // since when a known network is unlisted; nil before the first sync; guarded by syncing
+	steered   bool                                    // Docker's next choices are free on all hosts; guarded by syncing
+	poolsRead time.Time                               // guarded by syncing
+	pools     []runtime.SubnetPool                    // Docker's; written under syncing and mu
 
 	mu       sync.Mutex
 	chosen   map[netip.Prefix]bool // subnets from choose, until their network is in the catalogue

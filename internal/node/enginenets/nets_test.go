@@ -132,6 +132,21 @@ func (c *catalogue) SetUse(id string, n int) {
 
 func (c *catalogue) Places() (netip.Prefix, int) { return freeOnes, 20 }
 
+func (c *catalogue) FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, error) {
+	for _, n := range c.List() {
+		avoid = append(avoid, n.Subnets[0].Prefix)
+	}
+	for p := range subnetsOf([]runtime.SubnetPool{{Base: freeOnes, Bits: bits}}) {
+		if !slices.ContainsFunc(avoid, p.Overlaps) {
+			return p, nil
+		}
+	}
+	return netip.Prefix{}, errors.New("no free subnet")
+}
+
+func (c *catalogue) SetLocal([]runtime.Network)        {}
+func (c *catalogue) Locals() (own, all []netip.Prefix) { return nil, nil }
+
 func (c *catalogue) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
 // docker is a fake engine that calls the driver as dockerd does.
@@ -142,6 +157,11 @@ type docker struct {
 	idle    string // ID of a network with stopped containers
 	listed  func() // runs once, between a list of networks and its delivery
 	refuses error  // returned when a network is removed
+	old     bool   // it is older than Docker 29
+}
+
+func (d *docker) Allocator(context.Context) (runtime.Allocator, error) {
+	return runtime.Allocator{Pools: []runtime.SubnetPool{{Base: netip.MustParsePrefix("172.16.0.0/12"), Bits: 16}}, AnySize: !d.old}, nil
 }
 
 func (d *docker) Networks(_ context.Context, driver string) ([]runtime.Network, error) {
@@ -398,7 +418,7 @@ func TestRefusedNetworks(t *testing.T) {
 	one, _ := hosts(t)
 	one.create(t, "first", "weavemesh", "10.9.0.0/16")
 	for subnet, want := range map[string]string{
-		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "default network", "10.1.0.0/31": "too small",
+		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "default network", "10.1.0.0/31": "wrong size",
 	} {
 		n := runtime.Network{Name: "n", Driver: "weavemesh", IPAM: "weavemesh", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}}
 		if _, err := one.docker.CreateNetwork(t.Context(), n); err == nil || !strings.Contains(err.Error(), want) {

@@ -3,10 +3,10 @@ package enginenets
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
+	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"weave.example/weave/runtime"
@@ -35,18 +35,23 @@ func parsePool(id string) (p pool, err error) {
 }
 
 // RequestPool implements plugin.Driver.
-func (n *Nets) RequestPool(_ context.Context, r plugin.PoolRequest) (plugin.Pool, error) {
+func (n *Nets) RequestPool(ctx context.Context, r plugin.PoolRequest) (plugin.Pool, error) {
 	p := pool{r.Subnet.Masked(), r.Range.Masked()}
+	asked := runtime.NetworkSubnet{Prefix: p.subnet, Range: p.part}
+	_, bits := n.cfg.Catalogue.Places()
+	if r.V6 {
+		bits = 64
+	}
 	var err error
+	if r.Subnet.IsValid() && !n.isCreating(p.subnet) {
+		bits, err = p.subnet.Bits(), n.checkAsked(ctx, asked)
+	}
 	switch {
-	case r.V6 && !r.Subnet.IsValid():
-		p.subnet = randomSubnet6()
-	case r.V6 && p.subnet.Bits() > 64:
-		err = errors.New("an IPv6 subnet must have a prefix of 64 bits at most: addresses are chosen at random and must not collide")
-	case !r.Subnet.IsValid():
-		p.subnet, err = n.choose()
-	case !r.V6 && p.subnet.Bits() > 30:
-		err = fmt.Errorf("the subnet %s is too small: it has fewer than two usable addresses", p.subnet)
+	case err != nil || r.Subnet.IsValid() && (!asked.Any() || n.isCreating(p.subnet)):
+	case r.V6:
+		p.subnet = randomSubnet6(bits)
+	default:
+		p.subnet, err = n.choose(bits)
 	}
 	if err != nil {
 		return plugin.Pool{}, err
@@ -60,35 +65,38 @@ func (n *Nets) RequestPool(_ context.Context, r plugin.PoolRequest) (plugin.Pool
 	return plugin.Pool{ID: p.String(), Subnet: p.subnet}, nil
 }
 
-// choose picks a random free subnet for a network. It avoids the host's routes, because Docker keeps requesting another subnet as long as
-// the one it gets overlaps a route.
-func (n *Nets) choose() (netip.Prefix, error) {
-	taken := n.cfg.Catalogue.List()
+// checkAsked returns an error if a user's subnet cannot be a pool.
+func (n *Nets) checkAsked(ctx context.Context, s runtime.NetworkSubnet) error {
+	if err := runtime.CheckNewNetwork(runtime.Network{Subnets: []runtime.NetworkSubnet{s}}); err != nil || !s.Any() {
+		return err
+	}
+	a, err := n.cfg.Engine.Allocator(ctx)
+	if err == nil && !a.AnySize { // it would show the request in place of the subnet
+		return errAnySize(s.Prefix)
+	}
+	return err
+}
+
+func errAnySize(p netip.Prefix) error {
+	return fmt.Errorf("%s stands for any subnet of that size only from Docker 29 on: name a subnet, or leave out --subnet", p)
+}
+
+// choose picks a random free subnet for a network.
+func (n *Nets) choose(bits int) (netip.Prefix, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	places, bits := n.cfg.Catalogue.Places()
-	count := 1 << (bits - places.Bits())
-	for _, i := range mathrand.Perm(count) {
-		p := netip.PrefixFrom(toAddr(toUint(places.Addr())+uint32(i)<<(32-bits)), bits)
-		free := p != Gateway && p != runtime.OutletSubnet() && !n.chosen[p] && n.cfg.Overlap(p) == ""
-		for _, other := range taken {
-			for _, s := range other.Subnets {
-				free = free && !s.Prefix.Overlaps(p)
-			}
-		}
-		if free {
-			n.chosen[p] = true
-			return p, nil
-		}
+	p, err := n.cfg.Catalogue.FreeSubnet(bits, slices.AppendSeq([]netip.Prefix{n.cfg.Range}, maps.Keys(n.chosen)))
+	if err == nil {
+		n.chosen[p] = true
 	}
-	return netip.Prefix{}, fmt.Errorf("all of %s is in use, by networks and routes of this host: choose a subnet with --subnet", places)
+	return p, err
 }
 
 // randomSubnet6 returns a subnet of unique local addresses (RFC 4193).
-func randomSubnet6() netip.Prefix {
+func randomSubnet6(bits int) netip.Prefix {
 	b := [16]byte{0xfd}
 	_, _ = rand.Read(b[1:8]) // crypto/rand never fails
-	return netip.PrefixFrom(netip.AddrFrom16(b), 64)
+	return netip.PrefixFrom(netip.AddrFrom16(b), bits).Masked()
 }
 
 // ReleasePool implements plugin.Driver.

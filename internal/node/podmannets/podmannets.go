@@ -38,6 +38,8 @@ type Catalogue interface {
 	Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error)
 	Remove(ctx context.Context, id string) error
 	List() []networks.Status
+	// SetLocals sets the subnets that this host uses outside of weave, as far as one source knows them.
+	SetLocals(source string, list []networks.Local) (changed bool)
 }
 
 // Config holds the dependencies of Networks.
@@ -48,6 +50,7 @@ type Config struct {
 	Catalogue Catalogue
 	// Avoid returns destinations that the host reaches by other routes.
 	Avoid func() []netip.Prefix
+	Dir   string // where Podman keeps its networks, unless the plugin names another directory
 	Store *store.Store
 	Log   *slog.Logger
 }
@@ -59,6 +62,7 @@ type Networks struct {
 
 	mu    sync.Mutex // serializes changes
 	files map[string]file
+	dirs  map[string]time.Time // the directories of networks, with the time of their last change
 }
 
 // file is the state of a network's configuration file.
@@ -73,21 +77,24 @@ const prefix = "podman/network"
 
 // Open loads the known networks from the store.
 func Open(cfg Config) *Networks {
-	n := &Networks{cfg: cfg, now: time.Now, files: map[string]file{}}
+	n := &Networks{cfg: cfg, now: time.Now, files: map[string]file{}, dirs: map[string]time.Time{}}
+	n.watch(cfg.Dir)
 	store.Load(cfg.Store, prefix, func(path string, f file) bool {
 		n.files[path] = file{ID: f.ID, seen: true}
+		n.watch(filepath.Dir(path))
 		return true
 	})
 	return n
 }
 
-// Run watches for deleted files until ctx ends.
+// Run watches for deleted files and for Podman's other networks until ctx ends.
 func (n *Networks) Run(ctx context.Context) error {
 	tick := ticker.New(pollInterval)
 	defer tick.Stop()
 	for {
 		n.mu.Lock()
 		n.prune(ctx)
+		n.reportLocals()
 		n.mu.Unlock()
 		select {
 		case <-ctx.Done():
@@ -134,6 +141,12 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 	if err := n.check(req); err != nil {
 		return api.Network{}, api.Invalid(err.Error())
 	}
+	if req.New {
+		n.mu.Lock()
+		n.watch(filepath.Dir(req.File))
+		n.reportLocals()
+		n.mu.Unlock()
+	}
 	if req.Name == n.cfg.Common {
 		return n.common(req)
 	}
@@ -156,7 +169,7 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 	n.track(req, made.ID)
 	out := api.Network{ID: made.ID, Subnets: []api.NetworkSubnet{{Prefix: made.Subnet, Range: made.Range, Gateway: made.Gateway}}}
 	if made.Subnet6.IsValid() {
-		out.Subnets = append(out.Subnets, api.NetworkSubnet{Prefix: made.Subnet6})
+		out.Subnets = append(out.Subnets, api.NetworkSubnet{Prefix: made.Subnet6, Range: made.Range6, Gateway: made.Gateway6})
 	}
 	return out, nil
 }
@@ -164,7 +177,11 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 // check refuses options that would have no effect in a new network. It only logs those of a network that exists, here or on other hosts.
 func (n *Networks) check(req api.NetworkRequest) error {
 	exists := slices.ContainsFunc(n.cfg.Catalogue.List(), func(s networks.Status) bool { return s.Name == req.Name && maps.Equal(s.Options, req.Options) })
-	if err := runtime.CheckNewNetwork(runtime.Network{Options: req.Options, IPv6: req.IPv6}); err != nil && req.New && !exists {
+	asked := runtime.Network{Options: req.Options, IPv6: req.IPv6}
+	for _, s := range req.Subnets {
+		asked.Subnets = append(asked.Subnets, runtime.NetworkSubnet(s))
+	}
+	if err := runtime.CheckNewNetwork(asked); err != nil && req.New && !exists {
 		return err
 	}
 	if why := runtime.IgnoredOptions(req.Options, req.IPv6); len(why) > 0 {
@@ -196,6 +213,9 @@ func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 			return api.Network{}, api.Invalid(fmt.Sprintf("the network %s exists on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
 		}
 	}
+	if req.New && req.IPv6 {
+		return api.Network{}, api.Invalid(fmt.Sprintf("the network %s exists on all hosts, with their settings: leave out --ipv6, or take another name", req.Name))
+	}
 	if !n.cfg.Default.IsValid() {
 		return api.Network{}, api.Invalid(api.NoAllocation)
 	}
@@ -219,6 +239,8 @@ func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
 		}
 		if *mine = s.Prefix.Masked(); s.Prefix.Addr().Is4() {
 			net.Range, net.Gateway = s.Range, s.Gateway
+		} else {
+			net.Range6, net.Gateway6 = s.Range, s.Gateway
 		}
 	}
 	return out, nil

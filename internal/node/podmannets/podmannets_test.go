@@ -52,6 +52,11 @@ func (c *catalogue) Remove(_ context.Context, id string) error {
 
 func (c *catalogue) List() []networks.Status { return c.view.Networks }
 
+func (c *catalogue) SetLocals(_ string, list []networks.Local) bool {
+	_, err := c.do(networks.Locals{List: list})
+	return err == nil
+}
+
 func (c *catalogue) names() string {
 	var out []string
 	for _, s := range c.List() {
