@@ -35,6 +35,9 @@ func TestDockerNetworksPage(t *testing.T) {
 	if n := followsWithDocker(t, page, dir, hosts); n < 2 {
 		t.Errorf("%s shows only %d commands", page, n)
 	}
+	if got := good(t, hosts[1].Docker("ps", "-a", "--format", "{{.Names}}")); strings.Contains(got, "db") {
+		t.Errorf("host2 has started a database of its own: %s", got)
+	}
 }
 
 // composers returns two hosts with Docker, and a directory with the page's Compose file and the weave command.
