@@ -33,7 +33,7 @@ func (n *node) openContainers(_ context.Context, p *part) (err error) {
 	}
 	n.containers, err = containers.Open(containers.Host{
 		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: subnets, Names: n.names,
-		Catalogue: catalogue{n.catalogue, config.EngineDocker}, SwarmCatalogue: catalogue{n.catalogue, engineSwarm}, Log: n.log,
+		Catalogue: catalogue{n.catalogue, config.EngineDocker}, SwarmCatalogue: catalogue{n.catalogue, networks.EngineSwarm}, Log: n.log,
 	})
 	if err != nil {
 		return err

@@ -78,9 +78,6 @@ func (n *node) isGateway(a netip.Addr) bool {
 	return slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return s.Gateway == a || s.Gateway6 == a })
 }
 
-// engineSwarm is the engine name of swarm networks. The swarm's managers distribute those to the nodes; weave does not.
-const engineSwarm = "swarm"
-
 // catalogue adapts the catalogue of networks to enginenets.Catalogue.
 type catalogue struct {
 	*networkloop.Loop
@@ -93,7 +90,7 @@ func (c catalogue) Create(ctx context.Context, net runtime.Network) (enginenets.
 	if err != nil {
 		return enginenets.Common{}, err
 	}
-	in := networks.Create{IPv6: net.IPv6, MayShare: c.engine != engineSwarm, Avoid: avoid, Network: networks.Network{
+	in := networks.Create{IPv6: net.IPv6, MayShare: c.engine != networks.EngineSwarm, Avoid: avoid, Network: networks.Network{
 		Name: net.Name, Engine: c.engine, Shared: enginenets.IsShared(net.Options), Internal: net.Internal, Options: net.Options, Labels: net.Labels, Reserved: net.Reserved,
 	}}
 	for _, s := range net.Subnets {
@@ -161,7 +158,7 @@ func (c catalogue) List() []enginenets.Common {
 }
 
 func commonOf(net networks.Network) enginenets.Common {
-	out := enginenets.Common{Segment: net.Segment, Swarm: net.Engine == engineSwarm, Network: runtime.Network{
+	out := enginenets.Common{Segment: net.Segment, Swarm: net.Engine == networks.EngineSwarm, Network: runtime.Network{
 		ID: net.ID, Name: net.Name, Options: net.Options, Labels: net.Labels, Internal: net.Internal, Reserved: net.Reserved,
 	}}
 	for _, s := range []runtime.NetworkSubnet{{Prefix: net.Subnet, Range: net.Range, Gateway: net.Gateway}, {Prefix: net.Subnet6, Range: net.Range6, Gateway: net.Gateway6}} {

@@ -17,6 +17,9 @@ const (
 	PoolBits    = 20
 )
 
+// EngineSwarm is the Engine of a swarm's networks. The swarm's managers distribute those to the nodes and assign their addresses.
+const EngineSwarm = "swarm"
+
 // LastSegment is the highest segment number.
 const LastSegment = 4094
 

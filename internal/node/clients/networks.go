@@ -172,6 +172,8 @@ func (c *Catalogue) grant(client clients.Client, names []string) ([]clients.Gran
 		n, kept := nets.Get(name), slices.IndexFunc(had, func(g clients.Grant) bool { return g.Name == name })
 		switch {
 		case name == clients.DefaultNetwork:
+		case n != nil && n.Engine == networks.EngineSwarm:
+			return nil, api.Invalid(fmt.Sprintf("Swarm assigns the addresses of the network %s, so a client cannot have one; publish a port of the service", n.Name))
 		case n != nil && n.Fault == "":
 			g = clients.Grant{Name: n.Name, Subnets: slices.DeleteFunc([]netip.Prefix{n.Subnet, n.Subnet6}, func(p netip.Prefix) bool { return !p.IsValid() })}
 		case kept >= 0:

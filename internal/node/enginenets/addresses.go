@@ -127,7 +127,7 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 	var err error
 	switch {
 	case s.Reserved(want):
-		err = fmt.Errorf("the address %s is reserved in its network (--aux-address): choose another one", want)
+		err = fmt.Errorf("the address %s is reserved in its network (--aux-address), or a WireGuard client has it: choose another one", want)
 	case want.IsValid():
 		got, err = want, s.claim(ctx, t, want)
 	case p.subnet.Addr().Is6():

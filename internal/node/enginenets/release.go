@@ -110,7 +110,7 @@ func (s *Subnets) Free(ctx context.Context, list ...netip.Prefix) error {
 func (s *Subnets) FreeUnused(ctx context.Context) error {
 	freed, err := s.release(ctx, func(string) bool { return true })
 	for _, key := range freed {
-		s.Log.Info("released the address of a container that is gone", "address", key)
+		s.Log.Info("released an address that nothing uses", "address", key)
 	}
 	return err
 }
