@@ -68,6 +68,8 @@ func TestHostFindsContainersOfNetworks(t *testing.T) {
 			"weave dns-lookup api --network front | cut -d. -f1-3":                                                                   "10.9.1",
 			"weave dial --network back api@host2 80 | cut -d. -f-3":                                                                  "10.9.2",
 			"weave ping -c 1 db.blog | cut -d. -f-3":                                                                                 "10.9.3",
+			"weave trace api db.back 80 | grep -c '^api .* -> db .*(10.9.2'; weave trace db.back api 80 >/dev/null":                  "1",
+			"weave trace api db.front | grep -o unknown-name":                                                                        "unknown-name",
 			"weave dns-lookup nobody":                                                                                                "",
 			"weave trace --network back api db 80 | grep -c 10.9.1; weave trace --network back db api 80 >/dev/null":                 "0",
 			"weave run --network blog -- python3 -c 'import socket; print(socket.create_connection((\"db\", 80)).recv(4).decode())'": "blog",
@@ -82,6 +84,7 @@ func TestHostFindsContainersOfNetworks(t *testing.T) {
 			"weave dial --network fornt api 80":      `there is no network "fornt"; did you mean front?`,
 			"weave expose --network none":            "choose from back, blog, front, weave",
 			"weave trace --network blog api db":      "api is not in the network blog",
+			"weave run --network fornt -- true":      "did you mean front?",
 			"weave run --network none -- true":       "there is no network none",
 			"weave service export 1 api:1 db.blog:1": "are in different networks",
 		} {

@@ -39,6 +39,7 @@ var commonOptions = []createOption{
 	{flags: "--subnet 10.9.N.0/31", refused: "choose a prefix of 8 to 30 bits"},
 	{flags: "--subnet 127.0.N.0/24", refused: "reserved for loopback"},
 	{flags: "--subnet 239.0.N.0/24", refused: "reserved for multicast"},
+	{flags: "--subnet 169.254.64.0/24", refused: "reserved for weave's name server"},
 	{flags: "--subnet 10.32.0.0/11", refused: "overlaps"},
 	{flags: "-o mut=1300", refused: "did you mean mtu?"},
 }

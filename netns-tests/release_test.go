@@ -461,6 +461,7 @@ func stepBackAfterInvitation(t *testing.T, release string) {
 	} else {
 		waitMesh(t, h1, h2)
 	}
+	refused(t, h2, 4, "older than this program", "hide", "--network", "shop") // it would hide the default address
 	if release == firstRelease || release == secondRelease {
 		refused(t, h2, 1, "older than this program", "status", "networks")
 	}

@@ -12,6 +12,7 @@ var special = []struct {
 }{
 	{netip.MustParsePrefix("0.0.0.0/8"), "hosts without an address"},
 	{netip.MustParsePrefix("127.0.0.0/8"), "loopback"},
+	{serviceRange, "weave's name server"},
 	{netip.MustParsePrefix("224.0.0.0/4"), "multicast"},
 	{netip.MustParsePrefix("::/8"), "loopback and IPv4"},
 	{netip.MustParsePrefix("fe80::/10"), "link-local addresses"},

@@ -16,6 +16,8 @@ var (
 	Expose = Op[ExposeRequest, AttachReply]{Route: "POST /expose"}
 	// Hide removes the host's addresses and ports. It never allocates.
 	Hide = Op[HideRequest, AttachReply]{Route: "DELETE /expose"}
+	// ListJoined returns the host's interfaces in separate networks. A daemon without it ignores the networks in the other requests.
+	ListJoined = Op[None, []Interface]{Route: "GET /expose/networks"}
 	// SetHostProxy starts or stops the SOCKS5 and HTTP proxy for the host's programs, and returns its address.
 	SetHostProxy = Op[HostProxyRequest, string]{Route: "POST /hostproxy"}
 	// Ping sends one echo request.

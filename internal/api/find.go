@@ -48,6 +48,14 @@ func (p Placed) Addresses(network string) []netip.Addr {
 	return append(v4, v6...)
 }
 
+// CutNetwork returns the NAME of NAME.NETWORK, and reports whether text has that form for a network.
+func CutNetwork(text, network string) (name string, found bool) {
+	if at := len(text) - len(network) - 1; at > 0 && strings.EqualFold(text[at:], "."+network) {
+		return text[:at], true
+	}
+	return text, false
+}
+
 // NoNetwork returns the error for the name of a network that is not among those that were created.
 func NoNetwork(name string, created []string) error {
 	known := slices.Compact(slices.Sorted(slices.Values(append(created, DefaultNetwork))))

@@ -23,7 +23,8 @@ func (c *Core) create(in Create) *Reply {
 		}
 		n.Shared = n.Shared || in.MayShare && r.Shared
 		if what := r.differs(&n, in.IPv6); what != "" {
-			return &Reply{Fault: fmt.Sprintf("the network %q exists, created on %s, and is different: it has %s. Ask for the same, or take another name", n.Name, r.Host, what)}
+			return &Reply{Fault: fmt.Sprintf("the network %q exists, created on %s, and is different: it has %s. Ask for the same, take another name, "+
+				"or first remove it on all hosts; 'weave status networks' shows which still have containers in it", n.Name, r.Host, what)}
 		}
 		return &Reply{Network: r.Network, Joined: true}
 	}

@@ -78,6 +78,14 @@ func networkFlag() cli.Flag {
 	return &cli.StringFlag{Name: "network", Usage: "look only in the network with this `name`"}
 }
 
+// checkNetworks fails if the command has an option that the daemon of an earlier release would ignore.
+func (inv *invocation) checkNetworks(c *cli.Context) (err error) {
+	if c.IsSet("network") || c.IsSet("outside") {
+		_, err = client.Get(c.Context, inv.Client(), api.ListJoined)
+	}
+	return err
+}
+
 const dialHelp = "web@host2 is the container web of that host. web:80 is the same as web 80."
 
 // exposeRequest returns the request of expose or hide. All arguments must be addresses.
@@ -103,6 +111,9 @@ func exposeRequest(c *cli.Context) (q api.ExposeRequest, err error) {
 
 func (inv *invocation) expose(c *cli.Context) error {
 	q, err := exposeRequest(c)
+	if err == nil {
+		err = inv.checkNetworks(c)
+	}
 	if err != nil {
 		return err
 	}
@@ -129,6 +140,9 @@ func exposedWithoutRoot(networks []string) string {
 
 func (inv *invocation) hide(c *cli.Context) error {
 	q, err := exposeRequest(c)
+	if err == nil {
+		err = inv.checkNetworks(c)
+	}
 	if err != nil {
 		return err
 	}
@@ -185,6 +199,9 @@ func (inv *invocation) setService(c *cli.Context) error {
 		}
 		service.Targets = append(service.Targets, target)
 	}
+	if err := inv.checkNetworks(c); err != nil {
+		return err
+	}
 	return client.Do(c.Context, inv.Client(), op, service)
 }
 
@@ -203,11 +220,24 @@ func (inv *invocation) hostProxy(c *cli.Context) error {
 	case c.NArg() == 1:
 		q.At = strings.TrimSuffix(api.ProtocolLast(c.Args().First()), "/tcp")
 	}
+	if err := inv.checkNetworks(c); err != nil {
+		return err
+	}
 	text, err := client.Text(c.Context, inv.Client(), api.SetHostProxy, q)
 	if q.At == "" {
 		return err
 	}
-	return inv.Print(text, err)
+	if err = inv.Print(text, err); err == nil && inv.OnTerminal() {
+		reach := "the containers of all networks"
+		if q.Network != "" {
+			reach = "the containers of the network " + q.Network
+		}
+		if q.Outside {
+			reach += ", and the outside"
+		}
+		inv.Say("Through the proxy, every user of this machine reaches " + reach + ", until 'weave proxy --off'.")
+	}
+	return err
 }
 
 // ping sends echo requests to a container through the daemon, like ping(8).

@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime"
 )
 
@@ -154,7 +155,15 @@ func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) 
 	case i >= 0:
 		return all[i], nil
 	case req.Network != "" && req.Network != enginenets.CommonName:
-		return enginenets.Common{}, api.Invalid(fmt.Sprintf("there is no network %s: create it with its engine first, or leave the name out for the default network", req.Network))
+		var names []string
+		for _, c := range all {
+			names = append(names, c.Name)
+		}
+		advice := "create it with its engine first, or leave the name out for the default network"
+		if near := spelling.Closest(req.Network, names); near != "" {
+			advice = "did you mean " + near + "? Otherwise " + advice
+		}
+		return enginenets.Common{}, api.Invalid(fmt.Sprintf("there is no network %s: %s", req.Network, advice))
 	}
 	net := enginenets.Common{Network: runtime.Network{Name: enginenets.CommonName, Options: req.Options}}
 	if subnet := cmp.Or(req.Subnet, e.Default); subnet.IsValid() {

@@ -59,8 +59,8 @@ func (e *Exposure) cutNetwork(text string) (name, network string) {
 		return text, ""
 	}
 	for _, net := range e.Containers.Catalogue.List() {
-		if at := len(text) - len(net.Name) - 1; at > 0 && strings.EqualFold(text[at:], "."+net.Name) {
-			return text[:at], net.Name
+		if name, found := api.CutNetwork(text, net.Name); found {
+			return name, net.Name
 		}
 	}
 	return text, ""

@@ -13,6 +13,7 @@ func (e *Exposure) Operations() []api.Handler {
 	all := []api.Handler{
 		api.Expose.By(e.Expose),
 		api.Hide.By(e.Hide),
+		api.Value(api.ListJoined, func() []api.Interface { return append([]api.Interface{}, e.Networks.interfaces()...) }),
 		api.ListContainers.By(e.listContainers),
 		api.SetHostProxy.By(e.HostProxy),
 		api.Dial.By(e.Dial),

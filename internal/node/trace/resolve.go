@@ -18,8 +18,9 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (f di
 	if err := s.CheckNetwork(flow.Network); err != nil {
 		return f, err
 	}
-	from, to := flow.From, flow.To
-	sources, err := t.sources(ctx, s, from, flow.Network)
+	from, fromNetwork := t.cutNetwork(s, flow.From, flow.Network)
+	to, toNetwork := t.cutNetwork(s, flow.To, flow.Network)
+	sources, err := t.sources(ctx, s, from, fromNetwork)
 	if err != nil {
 		return f, err
 	}
@@ -36,8 +37,11 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (f di
 	if len(destinations) == 0 && len(s.FindHosts(to)) > 0 {
 		return f, api.Invalid(fmt.Sprintf("the host %q has reported no address in the network; 'weave expose' gives it one", to))
 	}
-	if near := inNetwork(destinations, flow.Network); len(near) > 0 {
+	if near := inNetwork(destinations, toNetwork); len(near) > 0 {
 		destinations = near
+	} else if to != flow.To { // the name is not in that network
+		f.Asked, f.To.Name, f.Naming, destinations = flow.To, flow.To, diagnosis.Unresolved, nil
+		to = flow.To
 	}
 	if len(destinations) > 0 {
 		f.From, f.To = closest(sources, destinations)
@@ -67,6 +71,16 @@ func called(e diagnosis.End, typed string) string {
 		return e.Name
 	}
 	return strings.TrimSuffix(typed, "@"+e.Host)
+}
+
+// cutNetwork splits NAME.NETWORK. Any other text, and a name that exists with its dots, is in the network otherwise.
+func (t *Tracer) cutNetwork(s api.Survey, text, otherwise string) (name, network string) {
+	for _, n := range s.Networks {
+		if name, found := api.CutNetwork(text, n.Name); found && len(t.host.Lookup(text)) == 0 && len(s.FindContainers(text)) == 0 {
+			return name, n.Name
+		}
+	}
+	return text, otherwise
 }
 
 // inNetwork returns the ends that are in a network, or all if it is "".
@@ -228,7 +242,7 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 	return []diagnosis.End{e}
 }
 
-// closest returns the pair of ends that is likeliest to work. It prefers IPv4, and two containers to one.
+// closest returns the pair of ends that is likeliest to work. It prefers IPv4, two containers to one, and the networks of one project.
 func closest(sources, destinations []diagnosis.End) (from, to diagnosis.End) {
 	var best []bool
 	for _, s := range sources {
@@ -242,7 +256,7 @@ func closest(sources, destinations []diagnosis.End) (from, to diagnosis.End) {
 				}
 			}
 			a, b := s.Address.Addr(), d.Address.Addr()
-			faults := []bool{s.ID == d.ID && s.Peer == d.Peer, a.BitLen() != b.BitLen(), s.Segment != d.Segment, !s.Address.Contains(b), !a.Is4()}
+			faults := []bool{s.ID == d.ID && s.Peer == d.Peer, a.BitLen() != b.BitLen(), s.Segment != d.Segment, !s.Address.Contains(b), projectOf(s) != projectOf(d), !a.Is4()}
 			if best == nil || fewer(faults, best) {
 				from, to, best = s, d, faults
 			}
@@ -252,6 +266,11 @@ func closest(sources, destinations []diagnosis.End) (from, to diagnosis.End) {
 		from.Address = netip.Prefix{}
 	}
 	return from, to
+}
+
+// projectOf returns the project of an end's network, which Compose calls PROJECT_NAME.
+func projectOf(e diagnosis.End) string {
+	return e.Network[:max(strings.LastIndexByte(e.Network, '_'), 0)]
 }
 
 // nearer reports whether another source has d in its subnet, and s has it only in a larger one or not at all.

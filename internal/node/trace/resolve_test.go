@@ -21,3 +21,15 @@ func TestClosestToASilentHost(t *testing.T) {
 		}
 	}
 }
+
+// Of two containers with one name that the source cannot reach, its own project's is meant.
+func TestClosestInOneProject(t *testing.T) {
+	web := diagnosis.End{ID: "web", Network: "shop_front", Segment: 1, Address: netip.MustParsePrefix("172.18.0.2/16")}
+	_, to := closest([]diagnosis.End{web}, []diagnosis.End{
+		{ID: "a", Network: "blog_default", Segment: 2, Address: netip.MustParsePrefix("172.19.0.2/16")},
+		{ID: "b", Network: "shop_back", Segment: 3, Address: netip.MustParsePrefix("172.20.0.2/16")},
+	})
+	if to.Network != "shop_back" {
+		t.Errorf("the trace goes to %s", to.Network)
+	}
+}
