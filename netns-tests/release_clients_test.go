@@ -38,7 +38,7 @@ func addClient(t *testing.T, h *lab.Host, name string, flags ...string) string {
 }
 
 // addClients adds a client of each kind to the network of inhabited. The file of the phone must equal the one that the release printed,
-// except for the hosts' key, which each network chooses.
+// except for the hosts' key, which each network chooses, and the name server's own entry in AllowedIPs, which 0.3.0 lacks.
 func addClients(t *testing.T, l *lab.Lab, release string) {
 	t.Helper()
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -46,8 +46,8 @@ func addClients(t *testing.T, l *lab.Lab, release string) {
 	if *record {
 		must(t, os.WriteFile(file, []byte(got), 0o644))
 	}
-	key := regexp.MustCompile(`PublicKey = \S+`)
-	if want, err := os.ReadFile(file); key.ReplaceAllString(string(want), "KEY") != key.ReplaceAllString(got, "KEY") {
+	varies := regexp.MustCompile(`PublicKey = \S+|, 10\.32\.0\.0/32`)
+	if want, err := os.ReadFile(file); varies.ReplaceAllString(string(want), "") != varies.ReplaceAllString(got, "") {
 		t.Errorf("the client's file is\n%s\nwant\n%s%v", got, want, err)
 	}
 	addClient(t, h1, "office", "--route", "192.168.7.0/24", "--exit")

@@ -259,8 +259,8 @@ func (w way) try(t *testing.T) {
 			tunnel, err := laptop.StartTunnel(config)
 			must(t, err)
 			defer tunnel.Close()
-			findsAt(t, laptop.NS, "10.32.0.0:53", "db.weave.local.", mdns.TypeA, "10.9.2.88")
-			findsAt(t, laptop.NS, "10.32.0.0:53", "guest.weave.local.", mdns.TypeA)
+			findsAt(t, laptop.NS, "10.32.0.0", "db.weave.local.", mdns.TypeA, "10.9.2.88")
+			findsAt(t, laptop.NS, "10.32.0.0", "guest.weave.local.", mdns.TypeA)
 			eventually(t, settle, func() error { _, err := laptop.Ping("10.9.2.88", 56, time.Second); return err })
 			good(t, h.weave("client", "remove", "laptop"))
 		}},
