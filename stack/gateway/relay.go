@@ -11,7 +11,7 @@ import (
 // Link is one of the gateway's Ethernets.
 type Link uint16
 
-// The links that every gateway has. The zero value is none.
+// Every gateway has the links Network and Service. The zero Link is invalid.
 const (
 	Network Link = iota + 1
 	Service

@@ -59,7 +59,7 @@ func (s *Seat) MAC() stack.MAC { return macOf(s.Addrs) }
 // home reports whether the seat has the station's own addresses, so that nothing is translated.
 func (s *Seat) home() bool { return s.Addrs[0] == s.station.Addrs[0] }
 
-// ofFamily returns the address in a list that has the family of a. It is invalid if there is none.
+// ofFamily returns the first address in list with the IP version of a, or the zero Addr.
 func ofFamily(list []netip.Prefix, a netip.Addr) netip.Addr {
 	for _, p := range list {
 		if p.Addr().Is4() == a.Is4() {
