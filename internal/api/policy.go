@@ -9,6 +9,8 @@ import (
 var (
 	// SetPolicy sets the policy.
 	SetPolicy = Op[PolicySource, Warnings]{Route: "PUT /policy"}
+	// AuditPolicy sets a policy that denies nothing. It has a route of its own, because an earlier daemon would ignore a parameter.
+	AuditPolicy = Op[PolicySource, Warnings]{Route: "PUT /policy/audit"}
 	// ClearPolicy removes the policy, which allows all traffic.
 	ClearPolicy = Op[None, Warnings]{Route: "DELETE /policy"}
 	// GetPolicy returns the policy's source text.
@@ -39,6 +41,7 @@ type PolicyStatus struct {
 	SetAt     time.Time // by that peer's clock
 	Text      string    `json:"-"`
 	Default   string    // "allow" or "deny"
+	Audit     bool      `json:",omitempty"` // it denies nothing, and hosts record what it would deny
 	Fault     string    // why it is not enforced on this host
 	Endpoints int       // number of known endpoints in the network
 	Groups    []PolicyGroup
@@ -89,6 +92,7 @@ type PolicyVerdict struct {
 	Line     int    // of the rule
 	Rule     string // "" = the default applied
 	NoPolicy bool   // the network has no policy
+	Audited  bool   `json:",omitempty"` // the rule denies it, but the policy is only audited
 	Apart    bool   `json:",omitempty"` // the ends are in separate networks, so nothing is allowed
 	Routed   bool   `json:",omitempty"` // the ends are in different subnets of one network
 	Service  string

@@ -84,6 +84,7 @@ type Rate struct {
 type Interface struct {
 	ID        string // of the container or namespace: the owner ID of its addresses and names
 	Name      string // the engine's name for it, or else its namespace's, or a registered one
+	Service   string `json:",omitempty"` // as in FlowEnd; "" from earlier releases
 	Network   string // a SurveyNetwork's name
 	Segment   uint16 `json:",omitempty"` // that network's number
 	MAC       string
