@@ -96,16 +96,17 @@ type contender struct {
 	entry
 	lab      *lab.Lab
 	programs string
-	mtu      int          // of the underlay
-	from, to *lab.NS      // the containers
-	addr     string       // of `to`, as seen by `from`
-	dev      string       // the containers' interface; "" if it is unknown or one end is the host
-	pids     []int        // its daemons
-	procs    []*exec.Cmd  // processes that the lab does not manage
-	opened   []*lab.NS    // namespaces of containers that an engine created
-	disks    []string     // of engines
-	engine   *lab.Machine // the first host's Docker, if it has one
-	network  string       // of the containers in it
+	mtu      int                             // of the underlay
+	from, to *lab.NS                         // the containers
+	addr     string                          // of `to`, as seen by `from`
+	dev      string                          // the containers' interface; "" if it is unknown or one end is the host
+	pids     []int                           // its daemons
+	procs    []*exec.Cmd                     // processes that the lab does not manage
+	opened   []*lab.NS                       // namespaces of containers that an engine created
+	disks    []string                        // of engines
+	engine   *lab.Machine                    // the first host's Docker, if it has one
+	network  string                          // of the containers in it
+	weave    func(args ...string) lab.Result // runs a command on one of its hosts; nil unless it is weave
 	failed   map[string]int
 	figures  map[string][]float64
 }

@@ -142,6 +142,7 @@ func overlay(all []*lab.Machine) error {
 
 // weaveNetwork launches weave, which creates the network "weave" in each engine.
 func (c *contender) weaveNetwork(all []*lab.Machine) error {
+	c.weave = all[0].Weave
 	for i, m := range all {
 		args := []string{"launch"}
 		if len(all) > 1 { // the MTU of Docker's overlay

@@ -77,6 +77,7 @@ func (c *contender) launchUser(h *lab.Host, flag, value, peer string) (*lab.User
 	if peer != "" {
 		args = append(args, peer)
 	}
+	c.weave = u.Weave
 	if r := u.Launch(args...); r.RC != 0 || r.Err != nil {
 		return nil, fmt.Errorf("%v", r)
 	}

@@ -95,6 +95,7 @@ func (c *contender) launchWeave(h *lab.Host, env []string, args ...string) error
 	if r := h.WeaveEnv(env, append([]string{"launch"}, args...)...); r.RC != 0 || r.Err != nil {
 		return fmt.Errorf("%v", r)
 	}
+	c.weave = h.Weave
 	pid, err := h.DaemonPID()
 	c.pids = append(c.pids, pid)
 	return err

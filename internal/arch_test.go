@@ -36,7 +36,8 @@ var engineSuite = []string{"netns-tests/lab", "runtime", "runtime/docker", "runt
 // rules has a row for every package. A package without one fails the test.
 var rules = map[string]rule{
 	"stack":                        {pure: true, reason: coreReason},
-	"stack/filter":                 {pure: true, reason: coreReason},
+	"stack/tally":                  {pure: true, reason: coreReason},
+	"stack/filter":                 {pure: true, may: []string{"stack/tally"}, reason: coreReason},
 	"stack/gateway":                {pure: true, may: []string{"stack", "peer/wire"}, reason: coreReason},
 	"peer/clients":                 {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
 	"stack/faults":                 {pure: true, reason: coreReason},
@@ -70,13 +71,13 @@ var rules = map[string]rule{
 	"tun/tuntest":                  {may: []string{"tun"}, reason: edgeReason},
 	"peer/link":                    {may: []string{"peer/wire"}, reason: edgeReason},
 	"peer/control":                 {may: []string{"peer", "peer/wire", "internal/ticker"}, reason: edgeReason},
-	"runtime/netlink":              {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
+	"runtime/netlink":              {may: []string{"runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
 	"runtime/netlink/netns":        {may: []string{"runtime", "internal/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/firewall":     {may: []string{"runtime", "internal/ticker", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/ticker", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/flowcache":    {may: []string{"runtime", "runtime/netlink/netns"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/flowcache":    {may: []string{"runtime", "stack/tally", "runtime/netlink/netns"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/encryption":           {pure: true, reason: coreReason},
 	"runtime/encryption/xfrm":      {may: []string{"runtime/encryption", "runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason},
 	"runtime/encryption/wireguard": {may: []string{"runtime/encryption", "runtime/netlink/netns"}, reason: edgeReason},
@@ -114,7 +115,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/datapath": {
 		may: []string{
-			"internal/node/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "stack/gateway", "runtime", "runtime/netlink", "runtime/netlink/fastdp",
+			"internal/node/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "stack/gateway", "stack/tally", "runtime", "runtime/netlink", "runtime/netlink/fastdp",
 		},
 		reason: "frames are moved by what package paths publishes",
 	},
@@ -148,11 +149,16 @@ var rules = map[string]rule{
 	"internal/node/policies": {
 		may: []string{
 			"internal/node/coreloop", "internal/node/mesh", "internal/node/datapath", "internal/api", "internal/store", "internal/textfile",
-			"peer", "stack/policy", "runtime", "runtime/netlink", "stack", "stack/filter",
+			"peer", "stack/policy", "runtime", "runtime/netlink", "stack", "stack/filter", "internal/node/queue",
 		},
-		tests:  []string{"internal/nstest"},
+		tests:  []string{"internal/nstest", "stack/tally"},
 		reason: "policies are about endpoints, wherever these come from",
 	},
+	"internal/node/flows": {
+		may:    []string{"internal/api", "internal/node/policies", "internal/node/queue", "internal/ticker", "peer", "runtime", "stack/filter", "stack/tally"},
+		reason: "flows are counts with names, wherever the packets are counted",
+	},
+	"internal/suggest": {pure: true, may: []string{"internal/api", "internal/render", "stack/filter"}, reason: "a policy follows from flows alone"},
 	"internal/node/allocator": {
 		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
 		reason: "the allocator knows holders only by their owner IDs",
@@ -270,7 +276,7 @@ var rules = map[string]rule{
 	},
 	"cmd/weave/cli": {
 		may: []string{
-			"internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/top",
+			"internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/suggest", "internal/top",
 			"internal/console", "internal/fileutil", "internal/wait", "internal/textfile", "internal/pcapng",
 			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
 		},

@@ -11,6 +11,7 @@ import (
 // Policy is a policy for the frames on a bridge, in the form that is compiled for the kernel.
 type Policy struct {
 	Allow   bool // the verdict if no rule matches
+	Audit   bool // denied packets are recorded, but pass
 	Sides   []Side
 	Rules   []PolicyRule
 	Members [][]netip.Addr // current members of each Dynamic side; PolicyChange reports later changes

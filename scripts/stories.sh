@@ -216,6 +216,30 @@ compose_up() {
   each "host2 host3" "$as" "$up web db"
 }
 
+# suggest_policy replaces the policy by one that follows from the project's traffic. The probes of port 9000 are denied meanwhile, and stay so.
+suggest_policy() {
+  local watcher
+  $as host3 'weave policy suggest --for 10m & echo $! >/tmp/suggest.pid; wait $!' >"$tmp/packages/shop/suggested" &
+  watcher=$!
+  holds # the hosts start to count meanwhile
+  each "office web laptop" asks
+  $as host3 'kill $(cat /tmp/suggest.pid)'
+  wait $watcher
+  chmod a+r "$tmp/packages/shop/suggested"
+  cat "$tmp/packages/shop/suggested"
+  [ "$(grep -c ^allow "$tmp/packages/shop/suggested")" -le 10 ]
+  $as host1 'weave policy set /packages/shop/suggested'
+}
+
+# intrude connects the office to the network back, where only the policy keeps it from the database. Another host lists the denial at once.
+intrude() {
+  $as host1 "$engine network connect shop_back shop-office-1"
+  $as host1 "! $engine exec shop-office-1 timeout 2 wget -qO- $(replicas db shop_back | head -n 1):5432"
+  $as host3 'weave flows --denied office db' | tee /dev/stderr |
+    grep -E '^shop-office-1@.* shop-db-1@.* tcp/5432 +shop_back .* denied +default deny$'
+  $as host1 "$engine network disconnect shop_back shop-office-1"
+}
+
 reboot_all() {
   local before
   before=$(cat "$tmp"/host?.interfaces)
@@ -271,6 +295,8 @@ story() { # shell or anna
   step "a policy is set" "$as" host2 'weave policy set /packages/shop/policy'
   given=shop_front
   step "a laptop opens the project by name" connect_laptop
+  step "the policy is replaced by a suggested one" suggest_policy
+  check "$engine: a probe from the front to the database is denied and listed" intrude
   step "all hosts reboot" reboot_all
   given="shop_front weave"
   step "the laptop also gets the default network" widen_laptop

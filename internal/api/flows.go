@@ -78,7 +78,7 @@ type FlowEnd struct {
 	// Service names what the end is a replica of: PROJECT/SERVICE of Compose, a label's value, or else its name or address. Ends with the
 	// same Kind and Service belong together.
 	Service string
-	Match   string `json:",omitempty"` // the criteria of a policy's group that contains the end and its replicas
+	Match   string `json:",omitempty"` // the criteria of a policy's group for the service; "" if only addresses identify it
 }
 
 // EndKind is the kind of a FlowEnd.

@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/internal/node/endpoints"
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/flows"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -57,9 +58,10 @@ func (n *node) describeContainers(_ context.Context, d *api.Description) {
 	}
 	known := n.catalogue.List()
 	for _, p := range n.ports.All() {
+		e := n.containers.Endpoint(p.OwnerID())
 		d.Containers = append(d.Containers, api.Interface{
 			ID: p.OwnerID(), Name: cmp.Or(n.containers.NameOf(p.ID), nameOfNamespace(p, d.Names)), Network: networkOf(p, known), Segment: p.Segment,
-			MAC: p.MAC.String(), Addresses: p.Addresses, Health: n.containers.HealthOf(p.OwnerID()),
+			MAC: p.MAC.String(), Addresses: p.Addresses, Health: n.containers.HealthOf(p.OwnerID()), Service: flows.ServiceOf(e.ID, e.Names, e.Labels),
 		})
 	}
 }
@@ -76,16 +78,24 @@ func nameOfNamespace(p ports.Port, names []api.HostedName) string {
 	return cmp.Or(p.Target.Text, p.ID)
 }
 
-// networkOf returns the name of a port's network. Engines' networks on the default network differ by their subnets.
+// networkOf returns the name of a port's network.
 func networkOf(p ports.Port, known []networks.Status) string {
+	var first netip.Addr
+	if len(p.Addresses) > 0 {
+		first = p.Addresses[0].Addr()
+	}
+	return networkAt(p.Segment, first, known)
+}
+
+// networkAt returns the name of the network with an address. Engines' networks on the default network differ by their subnets.
+func networkAt(segment uint16, a netip.Addr, known []networks.Status) string {
 	for _, s := range known {
-		inside := len(p.Addresses) > 0 && s.Subnet.Contains(p.Addresses[0].Addr())
-		if s.Segment == p.Segment && (p.Segment != 0 || inside) {
+		if s.Segment == segment && (segment != 0 || s.Subnet.Contains(a)) {
 			return s.Name
 		}
 	}
-	if p.Segment != 0 {
-		return fmt.Sprintf("#%d", p.Segment)
+	if segment != 0 {
+		return fmt.Sprintf("#%d", segment)
 	}
 	return api.DefaultNetwork
 }

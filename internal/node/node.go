@@ -127,6 +127,7 @@ func (n *node) networkParts() []entry {
 		{"open calls between hosts", always, n.openCalls},
 		{"open the status", always, n.openStatus},
 		{"open the survey", always, n.openSurvey},
+		{"open the list of flows", always, n.openFlows},
 		{"open captures", always, n.openCapture},
 		{"open traces", always, n.openTrace},
 		{"open the Docker proxy", always, n.openProxy},

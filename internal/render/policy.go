@@ -34,6 +34,9 @@ func Verdict(v api.PolicyVerdict) string {
 	if v.Allowed {
 		what = "allowed"
 	}
+	if v.Allowed && v.Audited {
+		what = "allowed during the audit, but would be denied"
+	}
 	if v.Service != "" {
 		what = v.Service + " is " + what
 	}
@@ -69,6 +72,9 @@ func ownPolicy(s api.PolicyStatus) string {
 	fmt.Fprintf(&b, "version %d, set at %s on %s\n", s.Version, s.SetAt.UTC().Format(time.DateTime), s.Author)
 	if s.Fault != "" {
 		fmt.Fprintf(&b, "not enforced on this host: %s\n", s.Fault)
+	}
+	if s.Audit {
+		b.WriteString("audit: nothing is denied; 'weave flows --denied' lists what would be\n")
 	}
 	b.WriteString(overruled(s) + "\n")
 	var groups, rules table

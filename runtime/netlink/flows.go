@@ -103,7 +103,11 @@ func (h *Host) updateFlows() {
 			errs = append(errs, f.cache.Add(link, runtime.MAC{}))
 		}
 	}
-	if why := h.onlooker(); why != f.off {
+	why := h.onlooker()
+	if err := f.cache.Meter(h.observation.observer != nil); err != nil {
+		why = err.Error()
+	}
+	if why != f.off {
 		h.log.Info("switching the flow cache", "on", why == "", "reason", cmp.Or(why, "nothing needs to see all frames"))
 		f.off = why
 	}

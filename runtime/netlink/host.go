@@ -63,18 +63,19 @@ type Host struct {
 	segment uint16 // 0 for the host itself
 	parent  *Host  // of a segment
 
-	mu       sync.Mutex // serializes changes of interfaces and guards the fields below
-	uplink   string
-	service  netip.Addr   // invalid until EnsureService
-	services []netip.Addr // service addresses that the bridge should have
-	bound    bool         // see EnsureService
-	direct   bool         // attachments have no bridge, see Inside
-	exposed  []runtime.Exposure
-	deferred bool // see DeferForwarding
-	sites    []hostSite
-	underlay func() []netip.Addr // see RouteSites
-	segments map[uint16]*Host
-	flows    flows
+	mu          sync.Mutex // serializes changes of interfaces and guards the fields below
+	uplink      string
+	service     netip.Addr   // invalid until EnsureService
+	services    []netip.Addr // service addresses that the bridge should have
+	bound       bool         // see EnsureService
+	direct      bool         // attachments have no bridge, see Inside
+	exposed     []runtime.Exposure
+	deferred    bool // see DeferForwarding
+	sites       []hostSite
+	underlay    func() []netip.Addr // see RouteSites
+	segments    map[uint16]*Host
+	flows       flows
+	observation observation
 }
 
 // Open opens the host's namespace. It changes nothing. log may be nil.
@@ -103,6 +104,7 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 func (h *Host) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.observation.stop()
 	h.flows.close()
 	h.ns.Close()
 }

@@ -63,6 +63,7 @@ func (h *Host) OpenSegment(number uint16) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open segment %d: %w", number, err)
 	}
+	s.CountTraffic(h.observation.wanted)
 	h.segments[number] = s
 	return s, nil
 }

@@ -19,6 +19,9 @@
 // Later fragments have no ports, so they pass only after their first fragment has passed. Hosts with a bridge apply the same order in
 // nftables (runtime/netlink). Parse, Members and Explain serve both implementations.
 //
+// Denied packets are counted in Flows.Denials. An audited policy counts them too, but lets everything pass. Observe counts all traffic,
+// with or without a policy.
+//
 // An index finds the matching rule: each field of a packet yields a set of rules, and the first rule in their intersection wins.
 //
 // Members is not safe for concurrent use. Filter, Flows and Guard are; Judge and Check take no lock and do not allocate. A change of the

@@ -27,6 +27,7 @@ func (a Action) String() string {
 // Document is a parsed policy.
 type Document struct {
 	Default  Action
+	Audit    bool      // it denies nothing, and only records what it would deny
 	Groups   []Group   // in the order of their first lines
 	Operands []Operand // without duplicates
 	Hosts    int       // index of the operand for hosts' own addresses, which may send DHCP replies
@@ -147,7 +148,7 @@ func (d *Document) RuleText(i int) string {
 	fmt.Fprintf(&b, "%s %s -> %s", r.Action, d.Operands[r.From].Text, d.Operands[r.To].Text)
 	for n, p := range r.Protos {
 		b.WriteByte(" ,"[min(n, 1)])
-		b.WriteString(protoName(p))
+		b.WriteString(ProtoName(p))
 	}
 	for n, p := range r.Ports {
 		b.WriteByte(" ,"[min(n, 1)])
@@ -158,7 +159,11 @@ func (d *Document) RuleText(i int) string {
 
 var protoNames = map[string]uint8{"tcp": protoTCP, "udp": protoUDP, "sctp": protoSCTP, "icmp": protoICMP}
 
-func protoName(p uint8) string {
+// ProtoName returns a protocol as a policy writes it.
+func ProtoName(p uint8) string {
+	if p == protoICMPv6 {
+		p = protoICMP
+	}
 	for name, n := range protoNames {
 		if n == p {
 			return name

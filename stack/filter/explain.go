@@ -14,7 +14,14 @@ type Verdict struct {
 
 // Explain returns the verdict for the first packet of a flow. If proto is 0, rules that name protocols do not match.
 func (m *Members) Explain(from, to netip.Addr, proto uint8, port uint16) Verdict {
-	v := Verdict{Action: m.doc.Default, Rule: -1, From: m.groupsOf(from), To: m.groupsOf(to)}
+	v := m.Decide(from, to, proto, port)
+	v.From, v.To = m.groupsOf(from), m.groupsOf(to)
+	return v
+}
+
+// Decide is like Explain, without the groups.
+func (m *Members) Decide(from, to netip.Addr, proto uint8, port uint16) Verdict {
+	v := Verdict{Action: m.doc.Default, Rule: -1}
 	for i := range m.doc.Rules {
 		r := &m.doc.Rules[i]
 		if !r.Has(proto) || !r.HasPort(port) || !m.inside(r.From, from) || !m.inside(r.To, to) {

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"net/netip"
 	"sync/atomic"
+
+	"weave.example/weave/stack/tally"
 )
 
 // Count counts the packets and bytes of one kind of decision.
@@ -46,6 +48,7 @@ func (c *Counts) Of(name string) *Count {
 // Filter is a policy compiled for filtering packets.
 type Filter struct {
 	fallback Action
+	audit    bool
 	rules    []compiled
 	operands []side
 	index    *index // nil if it would be too large; rules are then searched linearly
@@ -78,7 +81,7 @@ type holder struct {
 
 // New compiles a policy. service is the range in which this host serves DNS to its containers; it is invalid if there is none.
 func New(d *Document, m *Members, service netip.Prefix, flows *Flows, counts *Counts) *Filter {
-	f := &Filter{fallback: d.Default, index: newIndex(d), hosts: d.Hosts, service: service, flows: flows, gen: flows.gen.Add(1) & genMask, forbids: d.Default == Allow}
+	f := &Filter{fallback: d.Default, audit: d.Audit, index: newIndex(d), hosts: d.Hosts, service: service, flows: flows, gen: flows.gen.Add(1) & genMask, forbids: d.Default == Allow}
 	for i := range d.Operands {
 		f.operands = append(f.operands, side{d.Operands[i].Any, d.Operands[i].Nets()})
 	}
@@ -123,9 +126,14 @@ func (f *Filter) holder(in bits) *holder {
 	return h
 }
 
-// Judge reports whether a frame may pass. frame needs to hold only the headers; size is the full length, for the counters.
-func (f *Filter) Judge(now Stamp, frame []byte, size int) bool {
+// Judge reports whether a frame may pass. frame needs to hold only the headers. Its segment and its full length serve the counters.
+func (f *Filter) Judge(now Stamp, segment uint16, frame []byte, size int) bool {
+	return f.judge(now, segment, frame, size) || f.audit
+}
+
+func (f *Filter) judge(now Stamp, segment uint16, frame []byte, size int) bool {
 	p := parse(frame)
+	p.segment, p.size = segment, size
 	switch p.kind {
 	case kindPass:
 		return true
@@ -150,7 +158,7 @@ func (f *Filter) Judge(now Stamp, frame []byte, size int) bool {
 		}
 	case kindPacket:
 	}
-	if !f.passes(now, &p, size) {
+	if !f.passes(now, &p) {
 		return false
 	}
 	if p.first {
@@ -160,7 +168,7 @@ func (f *Filter) Judge(now Stamp, frame []byte, size int) bool {
 }
 
 // passes evaluates a packet whose ports are known.
-func (f *Filter) passes(now Stamp, p *packet, size int) bool {
+func (f *Filter) passes(now Stamp, p *packet) bool {
 	t := &p.tuple
 	tag := f.flows.tag(*t)
 	slot, state := f.flows.find(now, tag)
@@ -179,9 +187,16 @@ func (f *Filter) passes(now Stamp, p *packet, size int) bool {
 	if rule != nil {
 		count, action = rule.count, rule.Action
 	}
-	count.add(size)
+	count.add(p.size)
 	if action == Deny {
-		return false
+		// An audit tracks the flow, so that its replies are no denials. Of TCP it takes only what surely comes from the client, because
+		// enforcement would cut a connection that is tracked in the wrong direction.
+		if f.audit && t.proto == protoTCP && !p.opens() && !p.requests() {
+			return true
+		}
+		if f.record(now, p, t); !f.audit {
+			return false
+		}
 	}
 	if p.opens() { // a SYN replaces a connection in the opposite direction between the same ports
 		if back, _ := f.flows.find(now, f.flows.tag(t.reverse())); back != nil {
@@ -196,6 +211,12 @@ func (f *Filter) passes(now Stamp, p *packet, size int) bool {
 		f.flows.put(now, tag, flowState(now+p.initialTimeout(), false, f.gen))
 	}
 	return true
+}
+
+// record counts a denied packet of the flow t.
+func (f *Filter) record(now Stamp, p *packet, t *tuple) {
+	k := t.key(tally.Denied, p.segment)
+	f.flows.Denials.Create(uint32(now), &k, 1, p.size-etherLen)
 }
 
 // initialTimeout returns how long a flow is remembered after only its first packet.
@@ -258,7 +279,10 @@ func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 	if stale {
 		rule := f.decide(&t)
 		if rule == nil && f.fallback == Deny || rule != nil && rule.Action == Deny {
-			if t.proto != protoTCP {
+			if f.audit { // the client's next packet is recorded
+				return true, true
+			}
+			if f.record(now, p, &t); t.proto != protoTCP {
 				slot.state.Store(0)
 			}
 			return false, true

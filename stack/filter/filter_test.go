@@ -61,7 +61,7 @@ func (r *rig) set(text string) {
 }
 
 // passes judges one frame.
-func (r *rig) passes(frame []byte) bool { return r.filter.Judge(r.now, frame, len(frame)) }
+func (r *rig) passes(frame []byte) bool { return r.filter.Judge(r.now, 0, frame, len(frame)) }
 
 func (r *rig) want(pass bool, frame []byte, what string) {
 	r.t.Helper()

@@ -3,6 +3,8 @@ package filter
 import (
 	"hash/maphash"
 	"sync/atomic"
+
+	"weave.example/weave/stack/tally"
 )
 
 // Stamp is a time in whole seconds since an epoch that the caller chooses, fixed for the life of a Flows.
@@ -41,6 +43,8 @@ const (
 // Flows is a table of allowed flows, each with the generation of the filter that allowed it. A full bucket evicts the flow that would
 // expire first.
 type Flows struct {
+	Denials *tally.Table // counts the packets that the rules deny
+
 	seed    maphash.Seed
 	gen     atomic.Uint32
 	evicted atomic.Uint64
@@ -49,7 +53,7 @@ type Flows struct {
 
 // NewFlows returns an empty table.
 func NewFlows(seed maphash.Seed) *Flows {
-	return &Flows{seed: seed, buckets: make([][flowWays]flowSlot, flowBuckets)}
+	return &Flows{Denials: tally.New(seed), seed: seed, buckets: make([][flowWays]flowSlot, flowBuckets)}
 }
 
 // Evicted returns the number of flows that were evicted before they expired.

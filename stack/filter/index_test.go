@@ -91,7 +91,7 @@ func TestWithoutIndex(t *testing.T) {
 		t.Fatal("there is an index: a larger policy is needed")
 	}
 	f := New(doc, NewMembers(doc), services, NewFlows(maphash.MakeSeed()), NewCounts())
-	if frame := tcp("10.0.0.1", "10.0.0.2", 1, 50000, tcpSYN); !f.Judge(1, frame, len(frame)) {
+	if frame := tcp("10.0.0.1", "10.0.0.2", 1, 50000, tcpSYN); !f.Judge(1, 0, frame, len(frame)) {
 		t.Error("a policy without an index denies what it allows")
 	}
 }

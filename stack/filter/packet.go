@@ -51,11 +51,13 @@ type packet struct {
 	about      tuple // for kindICMPErr
 	first      bool  // the first fragment of several
 	fragmentID uint32
-	flags      uint8 // TCP flags
+	flags      uint8  // TCP flags
+	segment    uint16 // set by Filter.Judge, like size
+	size       int    // of the frame
 }
 
 // TCP flags (RFC 9293, section 3.1).
-const tcpFIN, tcpSYN, tcpRST, tcpACK = 1, 2, 4, 0x10
+const tcpFIN, tcpSYN, tcpRST, tcpPSH, tcpACK = 1, 2, 4, 8, 0x10
 
 // opens reports whether the packet is the first segment of a TCP connection.
 func (p *packet) opens() bool { return p.flags&(tcpFIN|tcpSYN|tcpRST|tcpACK) == tcpSYN }

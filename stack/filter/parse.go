@@ -19,7 +19,7 @@ const (
 	maxGroups   = 4096
 	maxTerms    = 16384
 	maxFaults   = 20 // errors listed in a message
-	maxPerRule  = 64 // port ranges or protocols
+	MaxPerRule  = 64 // port ranges or protocols
 	maxPerTerm  = 64 // values of one criterion
 	maxNameSize = 64
 )
@@ -82,7 +82,7 @@ type pendingRule struct {
 //	allow|deny FROM -> TO [PROTOCOL,... [PORT,...]]
 //	default allow|deny
 //
-// A non-nil error has type Faults.
+// It also takes a text from Audited. A non-nil error has type Faults.
 func Parse(text string) (*Document, error) { return new(parser).parse(text) }
 
 // ParseNew is like Parse, for a policy that a user sets. It also refuses names that nothing can have, and warns of values that may not be
@@ -103,6 +103,7 @@ func (p *parser) parse(text string) (*Document, error) {
 	if !utf8.ValidString(text) {
 		return nil, Faults{{0, "the policy is not UTF-8 text"}}
 	}
+	text, p.doc.Audit = Source(text)
 	for line := range strings.Lines(text) {
 		p.line++
 		var commented bool
@@ -365,7 +366,7 @@ func (p *parser) protocols(r *Rule, text string) bool {
 func (p *parser) ports(r *Rule, text string) bool {
 	for _, n := range r.Protos {
 		if !hasPorts(n) {
-			p.fault("%s has no ports", protoName(n))
+			p.fault("%s has no ports", ProtoName(n))
 			return false
 		}
 	}
@@ -382,8 +383,8 @@ func (p *parser) ports(r *Rule, text string) bool {
 		}
 		r.Ports = append(r.Ports, Ports{uint16(from), uint16(to)})
 	}
-	if len(r.Ports) > maxPerRule {
-		p.fault("a rule has at most %d ports", maxPerRule)
+	if len(r.Ports) > MaxPerRule {
+		p.fault("a rule has at most %d ports", MaxPerRule)
 	}
 	return true
 }

@@ -146,7 +146,7 @@ func (inv *invocation) verbs() []*cli.Command {
 		under("Access", inv.policyVerb(), inv.clientVerb()),
 		under("Names", inv.nameVerbs()...),
 		under("Testing", inv.labVerb(applyToLab)),
-		under("Status", inv.statusVerb(), inv.uiVerb(), inv.topVerb(), inv.traceVerb(), inv.captureVerb()),
+		under("Status", inv.statusVerb(), inv.uiVerb(), inv.topVerb(), inv.flowsVerb(), inv.traceVerb(), inv.captureVerb()),
 		under("Status", inv.reportVerbs()...),
 		under("Status", helpVerb()),
 		inv.completionVerbs(),

@@ -25,14 +25,20 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 	return []*cli.Command{
 		{
 			Name: "set", ArgsUsage: "<file>", Usage: "replace the policy by a file; - is standard input",
+			Flags: []cli.Flag{&cli.BoolFlag{Name: "audit", Usage: "deny nothing; 'weave flows --denied' lists what it would deny"}},
 			Action: func(c *cli.Context) error {
 				text, err := readPolicy(c.Args().First())
 				if err != nil {
 					return err
 				}
-				return client.Do(c.Context, inv.Client(), api.SetPolicy, api.PolicySource{Text: text})
+				op := api.SetPolicy
+				if c.Bool("audit") {
+					op = api.AuditPolicy
+				}
+				return client.Do(c.Context, inv.Client(), op, api.PolicySource{Text: text})
 			},
 		},
+		inv.suggestCommand(),
 		{
 			Name: "show", Usage: "print the policy",
 			Action: func(c *cli.Context) error {

@@ -11,10 +11,10 @@ import (
 	"weave.example/weave/internal/ui"
 )
 
-// maxWatchers limits the concurrent surveys on the TCP listener, so that open pages leave connections for readers of the status.
+// maxWatchers limits the concurrent surveys, and the streams of flows, on the TCP listener, so that open pages leave connections for readers of the status.
 const maxWatchers = maxReaders / 4
 
-// addPage adds the page and the survey to the routes of the TCP listener at Config.HTTPAddr.
+// addPage adds the page, the survey and the flows to the routes of the TCP listener at Config.HTTPAddr.
 func (s *Server) addPage(mux *http.ServeMux) {
 	surveys := http.NewServeMux()
 	for _, pattern := range []string{api.GetSurvey.Route, api.WatchSurvey.Route} {
@@ -23,9 +23,19 @@ func (s *Server) addPage(mux *http.ServeMux) {
 	limited := atMost(maxWatchers, surveys)
 	for pattern, h := range map[string]http.Handler{
 		"GET /{$}": http.HandlerFunc(ui.Serve), "GET /ui/": http.HandlerFunc(ui.Serve), api.GetSurvey.Route: limited, api.WatchSurvey.Route: limited,
+		api.WatchFlows.Route: atMost(maxWatchers, withoutQuery(s.serve(s.routes[api.WatchFlows.Route]))),
 	} {
 		mux.Handle(pattern, withPageHeaders(onlyOwnSite(h)))
 	}
+}
+
+// withoutQuery hides a request's parameters. Those of the flows would reveal any label of containers to every user of the machine.
+func withoutQuery(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.Clone(r.Context())
+		r.URL.RawQuery, r.Form = "", url.Values{}
+		next.ServeHTTP(w, r)
+	})
 }
 
 func withPageHeaders(next http.Handler) http.Handler {

@@ -162,7 +162,7 @@ func (c *clientRelay) ToLink(l gateway.Link, packet []byte) {
 	link := c.all.Links[l]
 	to, frame := link.Queue, stack.Frame(packet[wire.VnetLen:])
 	if link.Hairpin != nil && c.all.Stations.Local(frame.Dst()) {
-		if to = link.Hairpin; !c.dp.Permits(frame, len(frame)) {
+		if to = link.Hairpin; !c.dp.Permits(stack.SegmentID(l.Segment()), frame, len(frame)) {
 			return
 		}
 	}

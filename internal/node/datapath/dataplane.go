@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/stack"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/tally"
 )
 
 // Remote is the data plane's view of a peer. Its non-atomic fields are immutable once it is published.
@@ -154,8 +155,10 @@ type Dataplane struct {
 
 	Sockets []SocketPair // at least one; more share the port
 
-	Policy atomic.Pointer[filter.Filter] // nil if there is no policy or the kernel's bridge enforces it
-	loads  loads
+	Policy  atomic.Pointer[filter.Filter] // nil if there is no policy or the kernel's bridge enforces it
+	Denials atomic.Pointer[tally.Table]   // where every Policy counts; nil until there is one
+	traffic atomic.Pointer[tally.Table]   // see CountTraffic
+	loads   loads
 
 	Long *longFrames // nil disables frames above 64 KB; set before the workers start
 	localSet
@@ -281,16 +284,6 @@ func (dp *Dataplane) Stamp() stack.Stamp { return stack.Stamp(dp.Millis.Load() /
 // classify accounts a frame of size bytes to its conversation, and reports whether the conversation is bulk. It needs only the headers.
 func (dp *Dataplane) classify(frame []byte, size int) (bulk bool) {
 	return dp.loads.add(stack.ConversationHash(frame), size, loadCalm+uint32(dp.Millis.Load()))
-}
-
-// Permits reports whether the policy allows a frame of size bytes, and counts a drop if not. It needs only the headers.
-func (dp *Dataplane) Permits(frame []byte, size int) bool {
-	f := dp.Policy.Load()
-	if f == nil || f.Judge(filter.Stamp(dp.Stamp()), frame, size) {
-		return true
-	}
-	dp.Counters.Add(dropPolicy, 1)
-	return false
 }
 
 // CloseSockets closes all sockets. The data plane must not be used afterwards.

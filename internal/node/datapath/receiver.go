@@ -271,7 +271,7 @@ func (d *receiver) Packet(source uint32, parts [][]byte) {
 		d.dp.Long.Sent.Add(1)
 	}
 	frame := parts[0][wire.VnetLen:]
-	if !d.dp.Permits(frame, size) {
+	if !d.dp.Permits(segment, frame, size) {
 		return
 	}
 	v := sw.Decide(d.dp.Stamp(), frame, from.Port)

@@ -83,7 +83,7 @@ func (u *Transmitter) Forward(n int, from *LocalPort) {
 		u.dp.Counters.Add(DropSpoofed, 1)
 		return
 	}
-	if !u.dp.Permits(frame, len(frame)) {
+	if !u.dp.Permits(from.Segment, frame, len(frame)) {
 		return
 	}
 	u.from = from

@@ -2,6 +2,7 @@ package podpolicies
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"strings"
 
@@ -56,15 +57,33 @@ func (b both) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, er
 	}
 	src, _ := netip.ParseAddr(v.From.Address) // valid: formatted by TestPolicy above
 	dst, _ := netip.ParseAddr(v.To.Address)
-	for _, said := range b.pods.Explain(src, dst, proto, port) {
+	v.Pods = b.pods.verdicts(src, dst, proto, port)
+	for _, one := range v.Pods {
+		v.Allowed = v.Allowed && one.Allowed
+	}
+	return v, nil
+}
+
+// Denies returns why the network policies deny a connection, or "".
+func (l *Loop) Denies(from, to netip.Addr, proto uint8, port uint16) string {
+	for _, v := range l.verdicts(from, to, proto, port) {
+		if !v.Allowed {
+			return fmt.Sprintf("%s of %s: no rule of %s", v.Direction, v.Pod, strings.Join(v.Policies, ", "))
+		}
+	}
+	return ""
+}
+
+// verdicts converts the result of Explain for the API.
+func (l *Loop) verdicts(from, to netip.Addr, proto uint8, port uint16) (list []api.PodVerdict) {
+	for _, said := range l.Explain(from, to, proto, port) {
 		one := api.PodVerdict{Direction: said.Direction.String(), Pod: said.Pod.String(), Allowed: said.Allowed}
 		for _, k := range said.Policies {
 			one.Policies = append(one.Policies, k.String())
 		}
-		v.Pods = append(v.Pods, one)
-		v.Allowed = v.Allowed && one.Allowed
+		list = append(list, one)
 	}
-	return v, nil
+	return list
 }
 
 // address resolves NAMESPACE/NAME to an address of the pod, preferably in the family of other. It returns other names unchanged.

@@ -55,6 +55,8 @@ type Loop struct {
 	members   *filter.Members
 	clients   map[string]bool           // by name
 	sites     map[string][]netip.Prefix // by the client's name
+	departed  []departure               // the latest last
+	outdated  chan struct{}
 
 	untracked struct { // the counter's last value, and the earliest time for the next warning
 		count uint64
@@ -108,6 +110,7 @@ type (
 
 // The loop's inputs are those of the core, and these questions.
 type (
+	inspection      func() // reads the loop's state
 	statusQuestion  struct{}
 	testQuestion    struct{ from, to, service string } // the arguments of `weave policy test`
 	addressQuestion struct {
@@ -177,6 +180,8 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 	switch in := in.(type) {
 	case policy.Set:
 		r.status.Fault = l.fault
+	case inspection:
+		in()
 	case statusQuestion:
 		r.status = l.Show()
 	case testQuestion:
@@ -279,6 +284,7 @@ func Open(host Host, log *slog.Logger) *Loop {
 		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()}),
 		known:     map[endKey]policy.Endpoint{},
 		nicknames: map[peer.Name]string{},
+		outdated:  make(chan struct{}, 1),
 		dirty:     map[peer.Name]bool{},
 		user:      policyUser{counts: filter.NewCounts()},
 	}

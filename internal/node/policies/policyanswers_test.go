@@ -193,7 +193,7 @@ func TestConnectionsKeepTheirDirection(t *testing.T) {
 	want := func(pass bool, from int, flags byte, what string) {
 		t.Helper()
 		w.want(pass, k, from, flags, what+" in the kernel")
-		if frame := w.frame(k, from, flags); own.Judge(1, frame, len(frame)) != pass {
+		if frame := w.frame(k, from, flags); own.Judge(1, 0, frame, len(frame)) != pass {
 			t.Errorf("%s in user space: passes is %v", what, !pass)
 		}
 	}

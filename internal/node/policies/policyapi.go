@@ -28,7 +28,12 @@ type Judge interface {
 // Operations returns the operations on the policy. j answers the questions about it.
 func (l *Loop) Operations(j Judge) []api.Handler {
 	return []api.Handler{
-		api.SetPolicy.By(func(ctx context.Context, q api.PolicySource) (api.Warnings, error) { return l.SetPolicy(ctx, q.Text) }),
+		api.SetPolicy.By(func(ctx context.Context, q api.PolicySource) (api.Warnings, error) {
+			return l.setPolicy(ctx, q.Text, false)
+		}),
+		api.AuditPolicy.By(func(ctx context.Context, q api.PolicySource) (api.Warnings, error) {
+			return l.setPolicy(ctx, q.Text, true)
+		}),
 		api.Query(api.ClearPolicy, l.ClearPolicy),
 		api.Query(api.GetPolicy, func(ctx context.Context) (string, error) {
 			s, err := l.PolicyStatus(ctx)
@@ -54,8 +59,8 @@ func (l *Loop) Describe(ctx context.Context, d *api.Description) {
 	}
 }
 
-// SetPolicy implements api.SetPolicy.
-func (l *Loop) SetPolicy(ctx context.Context, text string) (warnings []string, err error) {
+// setPolicy implements api.SetPolicy and api.AuditPolicy.
+func (l *Loop) setPolicy(ctx context.Context, text string, audit bool) (warnings []string, err error) {
 	text, err = textfile.Decode([]byte(text))
 	if err != nil {
 		return nil, api.Invalid(err.Error())
@@ -66,6 +71,14 @@ func (l *Loop) SetPolicy(ctx context.Context, text string) (warnings []string, e
 	doc, doubts, err := filter.ParseNew(text)
 	if err != nil {
 		return nil, api.Invalid(err.Error())
+	}
+	if audit && !doc.Audit {
+		if text = filter.Audited(text); len(text) > filter.MaxText {
+			return nil, api.Invalid(fmt.Sprintf("the policy is %d bytes too large for an audit; remove comments", len(text)-filter.MaxText))
+		}
+	}
+	if was := l.Shown.Load(); (audit || doc.Audit) && was != nil && !was.Audit {
+		doubts = append(doubts, "the audit replaces the policy that was enforced; nothing is denied until you set one without --audit")
 	}
 	if warnings, err = l.setText(ctx, text); err != nil {
 		return nil, err
@@ -113,7 +126,8 @@ func (l *Loop) ask(ctx context.Context, in any) (policyReply, error) {
 // Show reads the counters and returns the policy's status. If there is a policy, it also publishes the status in Shown.
 func (l *Loop) Show() api.PolicyStatus {
 	d := l.core.Document()
-	s := api.PolicyStatus{Version: d.Number, Text: d.Text, Fault: l.fault, Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
+	s := api.PolicyStatus{Version: d.Number, Fault: l.fault, Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
+	s.Text, s.Audit = filter.Source(d.Text)
 	if d.Version > 0 {
 		s.Author, s.SetAt = l.peerName(d.Author), d.Time
 	}
@@ -220,6 +234,9 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 	if l.doc != nil {
 		verdict := l.members.Explain(a.addr, b.addr, proto, port)
 		v.Allowed, v.From.Groups, v.To.Groups = verdict.Action == filter.Allow, verdict.From, verdict.To
+		if l.doc.Audit {
+			v.Allowed, v.Audited = true, !v.Allowed
+		}
 		if verdict.Rule >= 0 {
 			v.Line, v.Rule = l.doc.Rules[verdict.Rule].Line, l.doc.RuleText(verdict.Rule)
 		}

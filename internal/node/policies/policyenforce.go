@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"time"
 
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
@@ -12,6 +13,7 @@ import (
 
 // applyDocument parses the core's document and enforces it.
 func (l *Loop) applyDocument() {
+	defer queue.Wake(l.outdated)
 	l.due.retry = time.Time{}
 	d := l.core.Document()
 	if d.Text == "" {
@@ -38,7 +40,7 @@ func (l *Loop) applyDocument() {
 	}
 	l.due.save = time.Now().Add(policySaving)
 	l.noteResult(l.enforce())
-	l.log.Info("policy", "version", d.Number, "author", d.Author, "rules", len(doc.Rules), "groups", len(doc.Groups))
+	l.log.Info("policy", "version", d.Number, "author", d.Author, "rules", len(doc.Rules), "groups", len(doc.Groups), "audit", doc.Audit)
 	l.Show()
 }
 
@@ -55,6 +57,7 @@ func (l *Loop) enforce() error {
 	}
 	if l.user.flows == nil {
 		l.user.flows = filter.NewFlows(maphash.MakeSeed())
+		l.Data.Denials.Store(l.user.flows.Denials)
 	}
 	l.Data.Policy.Store(filter.New(l.doc, l.members, runtime.ServiceRange(), l.user.flows, l.user.counts))
 	return nil
@@ -101,6 +104,7 @@ func (l *Loop) changed(list []policy.Change) {
 	var all []filter.Change
 	for _, c := range list {
 		k := endKey{c.Origin, c.ID}
+		l.noteDeparture(k, c.Endpoint)
 		if l.known[k] = c.Endpoint; len(c.Addrs) == 0 {
 			delete(l.known, k)
 		}
@@ -148,7 +152,7 @@ func KernelChanges(all []filter.Change) []runtime.PolicyChange {
 
 // KernelPolicy converts a policy for runtime/netlink.
 func KernelPolicy(d *filter.Document, m *filter.Members) *runtime.Policy {
-	p := &runtime.Policy{Allow: d.Default == filter.Allow}
+	p := &runtime.Policy{Allow: d.Default == filter.Allow, Audit: d.Audit}
 	members := m.All()
 	for i := range d.Operands {
 		o := &d.Operands[i]

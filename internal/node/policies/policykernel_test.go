@@ -16,12 +16,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/nstest"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/tally"
 )
 
 // kernelEnd is a namespace on a bridge, with a socket that sends and sees frames.
@@ -137,9 +139,9 @@ func (f *forge) upper(v6 bool) (proto byte, body []byte) {
 	switch f.rng.IntN(12) {
 	case 0, 1, 2, 3, 4:
 		b := make([]byte, 20)
-		binary.BigEndian.PutUint16(b, f.pick(80, 81, 5000))
-		binary.BigEndian.PutUint16(b[2:], f.pick(80, 81, 5000))
-		b[12], b[13] = 0x50, byte(f.pick(2, 0x10, 0x10, 0x10, 0x11, 4))
+		binary.BigEndian.PutUint16(b, f.pick(80, 81, 50000))
+		binary.BigEndian.PutUint16(b[2:], f.pick(80, 81, 50000))
+		b[12], b[13] = 0x50, byte(f.pick(2, 0x10, 0x10, 0x18, 0x11, 4))
 		return 6, b
 	case 5, 6:
 		b := make([]byte, 16)
@@ -266,7 +268,7 @@ func manyRules(n int, service string) string {
 	return b.String()
 }
 
-// The nftables rules and filter.Filter give the same verdicts on the same sequence of frames.
+// The nftables rules and filter.Filter give the same verdicts on the same sequence of frames, and count the same traffic and denials.
 func TestKernelAgreesWithFilter(t *testing.T) {
 	drawn, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // 0 if unset
 	for _, seed := range []uint64{drawn, 1815630875619932307} {    // the second yields a fragmented DHCP reply
@@ -294,6 +296,8 @@ func kernelAgrees(t *testing.T, seed uint64) {
 		manyRules(60, "") + "default deny\n",
 		"deny d -> w tcp 80\n" + manyRules(60, "") + "default deny\n", // differs by one rule
 		manyRules(60, "") + manyRules(61, " tcp") + "default allow\n",
+		filter.Audited("group w name web\nallow w -> * tcp,udp 80\ndefault deny\n"),
+		"group w name web\nallow w -> * tcp,udp 80\ndefault deny\n",
 	} {
 		doc, err := filter.Parse(text)
 		if err != nil {
@@ -307,6 +311,8 @@ func kernelAgrees(t *testing.T, seed uint64) {
 			t.Fatal(err)
 		}
 		own := filter.New(doc, members, netip.Prefix{}, flows, counts)
+		seen := tally.New(maphash.MakeSeed())
+		h.CountTraffic(true)
 		for i := range 300 {
 			number++
 			if i == 100 || i == 200 { // the database changes its name and becomes a host, then changes back
@@ -323,16 +329,36 @@ func kernelAgrees(t *testing.T, seed uint64) {
 			}
 			from := f.rng.IntN(2)
 			frame := f.frame(ends[from], ends[1-from], from)
-			want := own.Judge(1, frame, len(frame))
-			if got := crosses(t, ends[from], ends[1-from], frame, number); got != want {
+			filter.Observe(seen, 1, 0, frame, len(frame))
+			want := own.Judge(1, 0, frame, len(frame))
+			if got := crosses(t, ends[from], ends[1-from], frame, number); got != want || doc.Audit && !got {
 				t.Fatalf("policy\n%sframe %d from %d: %x: the kernel passes it is %v, the filter %v", text, number, from, frame, got, want)
 			}
 			passed += oneIf(want)
 		}
+		counted, err := h.Tally()
+		want := sums(append(seen.Read(1), flows.Denials.Read(1)...), doc.Audit)
+		if diff := cmp.Diff(want, sums(counted, doc.Audit)); diff != "" || err != nil || len(want) < 20 {
+			t.Fatalf("policy\n%sthe tallies of %d entries differ (-filter +kernel): %v\n%s", text, len(want), err, diff)
+		}
+		h.CountTraffic(false)
 	}
 	if passed < number/10 || passed > number*9/10 {
 		t.Errorf("%d of %d frames passed: a poor test", passed, number)
 	}
+}
+
+// sums returns the events and bytes of each key. It omits those of audited flows without ports, of which the kernel judges every packet.
+func sums(list []tally.Count, audit bool) map[string][2]uint64 {
+	all := map[string][2]uint64{}
+	for _, c := range list {
+		if audit && c.Kind == tally.Denied && c.Port == 0 {
+			c.Events, c.Bytes = 0, 0
+		}
+		k := fmt.Sprint(c.Key)
+		all[k] = [2]uint64{all[k][0] + c.Events, all[k][1] + c.Bytes}
+	}
+	return all
 }
 
 func oneIf(b bool) int {

@@ -191,7 +191,7 @@ func (h *Wiring) Socket(at netip.Addr) (*os.File, context.Context) {
 }
 
 // Permits implements host.Shortcuts.
-func (h *Wiring) Permits(frame []byte, size int) bool { return h.dp.Permits(frame, size) }
+func (h *Wiring) Permits(frame []byte, size int) bool { return h.dp.Permits(0, frame, size) }
 
 // makeSockets runs a child that creates sockets for shortcuts. It needs no lock: setShortcuts waits for it before closing a shortcut.
 func (h *Wiring) makeSockets(ctx context.Context, tap *containerTap, id runtime.Identity, n int, v6 bool) ([]*os.File, error) {

@@ -6,6 +6,7 @@
 //	ip weave-service                    redirection of DNS to the name server                  redirect.go, dockernames.go
 //	bridge weave                        guards against spoofed addresses                       guard.go
 //	bridge weave-policy                 the network's policy                                   policy*.go
+//	bridge weave-flows                  counts of all traffic, while somebody looks            observer.go
 //	bridge, inet weave-ingress, -egress policies of pods                                       podpolicy.go
 //
 // It also puts rules with its own comment at the head of other programs' chains that drop by default, because an accept in one table does

@@ -115,6 +115,7 @@ func (fw *Firewall) ResetRules() {
 	if warnings, err := fw.assertRules(); err != nil || len(warnings) > 0 {
 		fw.log.Warn("cannot remove the host's firewall rules; they may be left behind", "err", err, "warnings", warnings)
 	}
+	_ = nft.Remove(fw.ns, fw.observerTable()) // it outlasts a crash before Linux 5.12; while it has an owner, Close removes it
 	clear(fw.guards)
 	err := errors.Join(fw.policy.set(nil), fw.writeGuards())
 	for _, name := range PodPolicies {

@@ -56,7 +56,7 @@ func (fw *Firewall) legacyInUse() (name string) {
 
 // owns reports whether a table is one of weave's that see bridged frames.
 func (fw *Firewall) owns(t nft.Table) bool {
-	return fw.isPodTable(t.Name) || slices.Contains(append(fastdp.Tables(fw.bridge), fw.table(), fw.guardTable(), fw.policy.table()), t)
+	return fw.isPodTable(t.Name) || slices.Contains(append(fastdp.Tables(fw.bridge), fw.table(), fw.guardTable(), fw.policy.table(), fw.observerTable()), t)
 }
 
 // foreignOnlooker names a rule of another program that bridged frames can reach and that does not judge by flow.

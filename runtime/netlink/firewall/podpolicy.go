@@ -129,8 +129,6 @@ func (p *program) podHooks() {
 const (
 	midwayTime   = time.Minute // for TCP, whose connections may be idle
 	inFlightTime = time.Second // for UDP and SCTP
-
-	firstEphemeral = 1 << 15 // on Linux
 )
 
 // beginTracking starts those periods, unless the table has tracked connections before.
@@ -145,11 +143,7 @@ func (p *program) beginTracking(seen nft.Contents) {
 
 // mayAnswer matches a packet from a low to an ephemeral port, while the set contains its protocol.
 func (f *family) mayAnswer(set string) nft.Expr {
-	return nft.Seq(
-		nft.L4Proto(f.spare()), nft.InSet(f.set(set), f.spare()),
-		nft.Transport(0, 2, f.spare()), nft.Compare(unix.NFT_CMP_LT, f.spare(), nft.U16(firstEphemeral)...),
-		nft.Transport(2, 2, f.spare()), nft.Compare(unix.NFT_CMP_GTE, f.spare(), nft.U16(firstEphemeral)...),
-	)
+	return nft.Seq(nft.L4Proto(f.spare()), nft.InSet(f.set(set), f.spare()), f.ephemeral(true))
 }
 
 // midway judges a segment of an unknown TCP connection as a reply if connection tracking or the ports suggest so. It records the connection

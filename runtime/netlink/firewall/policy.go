@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/nft"
+	"weave.example/weave/stack/tally"
 )
 
 // policyTable keeps the nftables table of one policy. The Firewall's mutex guards it.
@@ -24,6 +25,10 @@ type policyTable struct {
 	sides    sideNumbers
 	plain    bool // the kernel has no maps with ranges, so all rules are tried in order
 	byName   bool // the kernel cannot match a port's bridge, so ports are matched by name
+
+	unrecorded bool // the kernel cannot record denials
+	denials    tallyReader
+	unread     []tally.Count // denials from a table that was removed
 }
 
 // repair rewrites the table if it is incomplete or another program has changed its elements.
@@ -179,7 +184,8 @@ func (t *policyTable) set(policy *runtime.Policy) error {
 }
 
 func (t *policyTable) remove() error {
-	t.written = nil
+	t.unread, _ = t.readDenials() // a failure must not keep the policy in force
+	t.written, t.denials = nil, nil
 	seen, err := nft.Inspect(t.fw.ns, t.table())
 	if err != nil || !seen.Exists { // a kernel without nf_tables has no table
 		return nil
@@ -206,6 +212,9 @@ func (t *policyTable) rewriteNow() error {
 	if err != nil {
 		return err
 	}
+	if !seen.Exists {
+		t.denials = nil
+	}
 	if err = t.writeSupported(seen, false); err == nil || !seen.Exists {
 		return err
 	}
@@ -213,22 +222,23 @@ func (t *policyTable) rewriteNow() error {
 	return t.writeSupported(nft.Contents{}, true)
 }
 
-// writeSupported writes the whole table. If the kernel refuses it, it retries without maps of ranges (Linux 5.6) or the module
-// nft_meta_bridge.
+// writeSupported writes the whole table. If the kernel refuses it, it retries without maps of ranges (Linux 5.6), the module
+// nft_meta_bridge or the module nft_limit.
 func (t *policyTable) writeSupported(seen nft.Contents, replace bool) error {
 	err := t.writeAll(seen, replace, t.plan())
-	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EOPNOTSUPP) {
+	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOENT) {
 		return err
 	}
-	plain, byName := t.plain, t.byName
-	for _, less := range [][2]bool{{plain, true}, {true, byName}, {true, true}} {
-		t.plain, t.byName = less[0], less[1]
+	plain, byName, unrecorded := t.plain, t.byName, t.unrecorded
+	for less := 1; less < 1<<3; less++ { // each bit gives up one feature
+		t.byName, t.plain, t.unrecorded = byName || less&1 != 0, plain || less&2 != 0, unrecorded || less&4 != 0
 		if t.writeAll(seen, replace, t.plan()) == nil {
-			t.log.Info("the kernel lacks nftables features; policies use a fallback", "linear_rules", t.plain, "ports_by_name", t.byName)
+			t.log.Info("the kernel lacks nftables features; policies use a fallback",
+				"linear_rules", t.plain, "ports_by_name", t.byName, "unrecorded_denials", t.unrecorded)
 			return nil
 		}
 	}
-	t.plain, t.byName = plain, byName
+	t.plain, t.byName, t.unrecorded = plain, byName, unrecorded
 	return err
 }
 

@@ -26,6 +26,7 @@ func (p *program) chains() {
 		p.errors(f)
 		p.whole(f)
 		p.redo(f)
+		p.denied(f)
 		p.rules(variant{f, false})
 		p.rules(variant{f, true})
 		p.note(f, f.set("allowed"), false)
@@ -57,13 +58,13 @@ func (p *program) entry(chain string) {
 	if p.policy.Allow {
 		p.rule(chain, nft.CountIn(countOther), nft.Accept())
 	} else {
-		p.rule(chain, nft.CountIn(countOther), nft.Drop())
+		p.rule(chain, nft.CountIn(countOther), p.drop())
 	}
 }
 
 func (p *program) dropTagged(chain string) {
 	for _, tag := range vlanTags {
-		p.rule(chain, nft.EtherType(tag), nft.CountIn(countTagged), nft.Drop())
+		p.rule(chain, nft.EtherType(tag), nft.CountIn(countTagged), p.drop())
 	}
 }
 
@@ -96,7 +97,7 @@ func (p *program) known(f *family) {
 func (p *program) fragments(f *family) {
 	c := f.set("pieces")
 	p.rule(c, f.laterFragment(), f.fragmentKey(), nft.InSet(f.set("cut"), nft.R0), nft.Accept())
-	p.rule(c, f.laterFragment(), nft.CountIn(countFragments), nft.Drop())
+	p.rule(c, f.laterFragment(), nft.CountIn(countFragments), p.drop())
 	known := nft.Seq(nft.InSet(f.set("fast"), nft.R0), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments), nft.Accept())
 	p.rule(c, f.key(false), known)
 	p.rule(c, f.opens(), nft.Return()) // a SYN is never a reply
@@ -137,7 +138,7 @@ func (p *program) whole(f *family) {
 	c := f.set("whole")
 	p.rule(c, f.noPorts(), nft.Return())
 	p.rule(c, nft.Transport(0, 4, f.spare()), nft.Return())
-	p.rule(c, nft.CountIn(countMalformed), nft.Drop())
+	p.rule(c, nft.CountIn(countMalformed), p.drop())
 }
 
 // redo judges a reply's flow again. A flow that is no longer allowed is forgotten, except for TCP: a retransmitted reply would then start a
@@ -148,7 +149,11 @@ func (p *program) redo(f *family) {
 		p.recheckHairpin(f, c)
 	}
 	p.rule(c, nft.Goto(f.set("again")))
-	c = f.set("forget")
+	if c = f.set("forget"); p.policy.Audit { // the client's next packet is recorded
+		p.rule(c, nft.Accept())
+		return
+	}
+	p.rule(c, p.record(f, true))
 	forget := nft.Change(nft.SetDelete, f.set("flows"), 0)
 	p.rule(c, f.protoIs(unix.IPPROTO_TCP), nft.Drop())
 	p.rule(c, f.icmpIs(f.echoReply), f.keyWith(true, true), forget, nft.Drop())

@@ -33,7 +33,7 @@ func (s served) family() *family { return familyOf(s.at.Addr()) }
 
 // element returns the target's element in the reach map.
 func (s served) element(allowed bool) nft.Element {
-	e := nft.Element{Key: append(s.at.Addr().AsSlice(), serviceBytes(s.proto, s.at.Port())...), Chain: "barred"}
+	e := nft.Element{Key: append(s.at.Addr().AsSlice(), serviceBytes(s.proto, s.at.Port())...), Chain: s.family().set("barred")}
 	if allowed {
 		e.Chain = s.family().set("reached")
 	}
@@ -74,8 +74,10 @@ func (p *program) host() {
 		c = f.set("reached")
 		p.rule(c, f.key(true), nft.InSet(f.set("led"), nft.R0), nft.Goto(f.set("answer")))
 		p.rule(c, nft.Goto(f.set("allowed")))
+		c = f.set("barred")
+		p.rule(c, nft.CountIn(countDefault), f.key(true), nft.InSet(f.set("led"), nft.R0), nft.Goto(f.set("forget")))
+		p.rule(c, nft.Goto(f.set("denied")))
 	}
-	p.rule("barred", nft.CountIn(countDefault), nft.Drop())
 }
 
 func isJudged() nft.Expr {
@@ -102,9 +104,13 @@ func (p *program) recheckHairpin(f *family, c string) {
 	p.rule(c, f.key(true), nft.InSet(f.set("led"), nft.R0), f.serviceKey(true), nft.JumpBy(f.set("reach")))
 }
 
-// skipOtherBridges accepts the frames of other bridges, such as Docker's or another daemon's. If the kernel cannot match the bridge, it
-// matches the names of the ports.
+// skipOtherBridges accepts the frames of other bridges, such as Docker's or another daemon's.
 func (p *program) skipOtherBridges(chain string) {
+	p.rule(chain, p.fw.otherBridge(chain, p.byName), nft.Accept())
+}
+
+// otherBridge matches those frames in a base chain. With byName it matches the names of the ports, for a kernel that cannot match the bridge.
+func (fw *Firewall) otherBridge(chain string, byName bool) nft.Expr {
 	bridge, ports := uint32(unix.NFT_META_BRI_IIFNAME), []uint32{unix.NFT_META_IIFNAME}
 	switch chain {
 	case "forward":
@@ -112,14 +118,14 @@ func (p *program) skipOtherBridges(chain string) {
 	case "output":
 		bridge, ports = unix.NFT_META_BRI_OIFNAME, []uint32{unix.NFT_META_OIFNAME}
 	}
-	match := nft.MetaIsNot(bridge, nft.IfName(p.fw.bridge)...)
-	if p.byName {
+	match := nft.MetaIsNot(bridge, nft.IfName(fw.bridge)...)
+	if byName {
 		match = nil
 		for _, key := range ports {
-			match = nft.Seq(match, nft.MetaIsNot(key, []byte(runtime.HostPrefix)...), nft.IsNot(nft.R0, []byte(p.fw.bridge+"-")...))
+			match = nft.Seq(match, nft.MetaIsNot(key, []byte(runtime.HostPrefix)...), nft.IsNot(nft.R0, []byte(fw.bridge+"-")...))
 		}
 	}
-	p.rule(chain, match, nft.Accept())
+	return match
 }
 
 // reachable returns the targets of forwarded ports, and whether the policy lets the host reach each from its exposed address.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/netlink/nft"
+	"weave.example/weave/stack/tally"
 )
 
 // The network's policy is a table of the family bridge. It makes the same checks as package stack/filter, in the same order. It tracks
@@ -23,6 +24,7 @@ import (
 //	            ├► redo4        judges the reply to an older flow by again4, which has the rules reversed
 //	            └► rules4       the policy's rules in the order of its plan (runtime.PlanPolicy), then the default
 //	                 │  run4-…  a run of rules, named after its content
+//	                 ├► denied4      counts the packet by client and service, and drops it
 //	                 └► allowed4     records the flow
 //
 // fast4 holds the flows allowed since the policy or its members last changed, and flows4 all unexpired flows. A key is the source,
@@ -155,6 +157,18 @@ func (f *family) opens() nft.Expr {
 	return nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST|tcpACK), nft.Is(f.spare(), tcpSYN))
 }
 
+// ephemeral matches a packet from an ephemeral port to a lower one, or with back the reverse.
+func (f *family) ephemeral(back bool) nft.Expr {
+	client, server := uint32(0), uint32(2)
+	if back {
+		client, server = server, client
+	}
+	return nft.Seq(
+		nft.Transport(server, 2, f.spare()), nft.Compare(unix.NFT_CMP_LT, f.spare(), nft.U16(tally.FirstEphemeral)...),
+		nft.Transport(client, 2, f.spare()), nft.Compare(unix.NFT_CMP_GTE, f.spare(), nft.U16(tally.FirstEphemeral)...),
+	)
+}
+
 // icmpIs matches an ICMP type.
 func (f *family) icmpIs(kind byte) nft.Expr {
 	return nft.Seq(f.protoIs(f.icmp), nft.Transport(0, 1, f.spare()), nft.Is(f.spare(), kind))
@@ -171,6 +185,7 @@ func (f *family) set(kind string) string { return kind + f.Suffix }
 
 // dynamicSets adds the sets whose elements come from packets or expire. They survive a change of the policy.
 func (p *program) dynamicSets() {
+	addTally(p.Batch, denialSets)
 	for _, f := range families {
 		for _, kind := range dynamicKinds {
 			s := nft.Set{
@@ -192,11 +207,14 @@ func (p *program) dynamicSets() {
 	}
 }
 
-var dynamicKinds = []string{"fast", "flows", "cut", "crowd", "turned", "led", "midway", "inflight"}
+var (
+	dynamicKinds = []string{"fast", "flows", "cut", "crowd", "turned", "led", "midway", "inflight"}
+	denialKinds  = []string{deniedSet.name, missedSet.name, budgetKind}
+)
 
 // isDynamic reports whether a set is one of the dynamicSets. Another program that deletes their elements only makes weave forget flows.
 func isDynamic(set string) bool {
-	return slices.ContainsFunc(dynamicKinds, func(kind string) bool { return set == kind+"4" || set == kind+"6" })
+	return slices.ContainsFunc(slices.Concat(dynamicKinds, denialKinds), func(kind string) bool { return set == kind+"4" || set == kind+"6" })
 }
 
 // forgetFast makes every flow be judged again.

@@ -174,7 +174,7 @@ func (w variant) ending(counter string, allow bool) nft.Expr {
 	case allow:
 		return nft.Seq(nft.CountIn(counter), nft.Goto(w.set("allowed")))
 	}
-	return nft.Seq(nft.CountIn(counter), nft.Drop())
+	return nft.Seq(nft.CountIn(counter), nft.Goto(w.set("denied")))
 }
 
 // side returns the alternative matches for a source or destination on a side.

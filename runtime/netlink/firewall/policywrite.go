@@ -41,16 +41,17 @@ type constantSet struct {
 type program struct {
 	*nft.Batch
 	podTable
-	fw        *Firewall
-	policy    *runtime.Policy
-	plan      runtime.PolicyPlan
-	byName    bool
-	sides     []runtime.Side // including unions
-	before    *written
-	after     *written
-	fresh     map[string]*nft.Batch // generated chains, by name
-	constants map[string]constantSet
-	nets      map[*family][][]nft.Element // intervals of each side, by family
+	fw         *Firewall
+	policy     *runtime.Policy
+	plan       runtime.PolicyPlan
+	byName     bool
+	unrecorded bool
+	sides      []runtime.Side // including unions
+	before     *written
+	after      *written
+	fresh      map[string]*nft.Batch // generated chains, by name
+	constants  map[string]constantSet
+	nets       map[*family][][]nft.Element // intervals of each side, by family
 }
 
 // policyHooks are the base chains of a policy's table.
@@ -59,7 +60,7 @@ var policyHooks = map[string]uint32{"prerouting": nft.Prerouting, "input": nft.I
 // newProgram generates the desired contents of the table. before is what the table has, or empty if that is unknown.
 func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *program {
 	p := &program{
-		Batch: t.table().Batch(), podTable: t.podTable, fw: t.fw, policy: t.policy, plan: plan, byName: t.byName, before: before,
+		Batch: t.table().Batch(), podTable: t.podTable, fw: t.fw, policy: t.policy, plan: plan, byName: t.byName, unrecorded: t.unrecorded, before: before,
 		after: &written{chains: map[string]chainMark{}, constants: map[string]int{}, counters: map[string]bool{}, members: map[memberID]struct{}{}},
 		fresh: map[string]*nft.Batch{}, constants: map[string]constantSet{}, nets: map[*family][][]nft.Element{},
 	}
@@ -268,7 +269,7 @@ func (p *program) removals() {
 
 // shape returns the counts that an undamaged table has. The uses of chains include their own rules and the references to them.
 func (w *written) shape() policyShape {
-	s := policyShape{chains: len(w.chains), sets: len(w.constants) + len(families)*(len(dynamicKinds)+3)}
+	s := policyShape{chains: len(w.chains), sets: len(w.constants) + len(families)*(len(dynamicKinds)+len(denialKinds)+3)}
 	for _, c := range w.chains {
 		s.uses += c.rules + c.uses
 	}

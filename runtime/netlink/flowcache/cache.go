@@ -20,7 +20,8 @@ type Cache struct {
 	ns            *netns.NS
 	flows, gate   *ebpf.Map
 	entry, lookup *ebpf.Program
-	on            bool
+	meter         *meter         // nil unless frames are counted
+	running       *ebpf.Program  // in the gate; nil while the cache is off
 	ports         map[int]string // names by index
 }
 
@@ -40,7 +41,7 @@ func New(ns *netns.NS) (*Cache, error) {
 		c.entry, err = newProgram("entry", entry(c.gate))
 	}
 	if err == nil {
-		c.lookup, err = newProgram("lookup", lookup(c.flows))
+		c.lookup, err = newProgram("lookup", lookup(c.flows, nil))
 	}
 	if err != nil {
 		c.Close()
@@ -55,22 +56,29 @@ func newProgram(name string, code asm.Instructions) (*ebpf.Program, error) {
 
 // Close switches the cache off for good.
 func (c *Cache) Close() {
+	c.meter.close()
 	_ = errors.Join(c.gate.Close(), c.flows.Close(), c.entry.Close(), c.lookup.Close()) // they accept nil
 }
 
 // Switch switches the cache on or off. While it is off, all frames cross the bridge.
 func (c *Cache) Switch(on bool) (err error) {
+	wanted := c.lookup
+	if !on {
+		wanted = nil
+	} else if c.meter != nil {
+		wanted = c.meter.lookup
+	}
 	switch {
-	case on == c.on:
+	case wanted == c.running:
 	case on:
-		err = c.gate.Put(uint32(0), c.lookup)
+		err = c.gate.Put(uint32(0), wanted)
 	default:
 		err = c.gate.Delete(uint32(0))
 	}
 	if err != nil {
 		return fmt.Errorf("switch the flow cache: %w", err)
 	}
-	c.on = on
+	c.running = wanted
 	return nil
 }
 

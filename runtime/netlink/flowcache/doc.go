@@ -15,6 +15,8 @@
 // The cache must change no outcome. The caller switches it off while anything needs to see every frame: a filter on a port (see Onlooker),
 // a rule that limits, counts or changes frames, or connection tracking, which would take the few segments that it still sees for invalid.
 //
+// While somebody watches the flows, a meter counts the frames that skip the bridge, so the cache can stay on.
+//
 // # Design
 //
 //   - The programs use TCX, which needs Linux 6.6. A tc filter would need a qdisc in the place where users put theirs to limit uploads.

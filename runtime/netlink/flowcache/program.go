@@ -33,6 +33,7 @@ const (
 
 // Offsets in struct __sk_buff (include/uapi/linux/bpf.h).
 const (
+	skbLen         = 0
 	skbProtocol    = 16
 	skbVLANPresent = 20
 	skbIngress     = 36
@@ -57,8 +58,9 @@ func entry(gate *ebpf.Map) asm.Instructions {
 	return program(asm.Instructions{asm.LoadMapPtr(asm.R2, gate.FD()), asm.Mov.Imm(asm.R3, 0), asm.FnTailCall.Call()})
 }
 
-// lookup returns the program that redirects the frames of recorded flows, and marks the others for record.
-func lookup(flows *ebpf.Map) asm.Instructions {
+// lookup returns the program that redirects the frames of recorded flows, and marks the others for record. It runs count just before it
+// redirects a frame.
+func lookup(flows *ebpf.Map, count asm.Instructions) asm.Instructions {
 	return program(mark(0), readKey(), mark(missed), withKey(flows), asm.Instructions{
 		asm.FnMapLookupElem.Call(),
 		asm.JEq.Imm(asm.R0, 0, "pass"),
@@ -66,7 +68,7 @@ func lookup(flows *ebpf.Map) asm.Instructions {
 		asm.LoadMem(asm.R8, asm.R0, valuePort, asm.DWord),
 		asm.FnKtimeGetNs.Call(),
 		asm.JGT.Reg(asm.R0, asm.R7, "pass"),
-	}, mark(0), asm.Instructions{
+	}, mark(0), count, asm.Instructions{
 		asm.Mov.Reg(asm.R1, asm.R8),
 		asm.Mov.Imm(asm.R2, 0),
 		asm.FnRedirect.Call(),
@@ -109,22 +111,8 @@ func readKey() asm.Instructions {
 		start = append(start, asm.StoreMem(asm.RFP, at, asm.R1, asm.DWord))
 	}
 	start = append(start, asm.LoadMem(asm.R1, skb, skbIngress, asm.Word), asm.StoreMem(asm.RFP, keyAt, asm.R1, asm.Word))
-	plain4 := asm.Instructions{ // RFC 791, section 3.1
-		asm.LoadMem(asm.R1, asm.RFP, ipAt, asm.Byte),
-		asm.JNE.Imm(asm.R1, 0x45, "pass"), // options
-		asm.LoadMem(asm.R1, asm.RFP, ipAt+6, asm.Half),
-		asm.JSet.Imm(asm.R1, raw16(0x3f, 0xff), "pass"), // a fragment
-	}
 	return slices.Concat(
-		start,
-		readHeaders(ipHeader{
-			etherType: unix.ETH_P_IP, size: 20, protocol: 9, addresses: []int16{12, 16}, linkLocal: netip.MustParsePrefix("169.254.0.0/16"),
-			varying: []int16{2, 4, 10}, checks: plain4,
-		}, "ip4", "ip6"),
-		readHeaders(ipHeader{
-			etherType: unix.ETH_P_IPV6, size: 40, protocol: 6, addresses: []int16{8, 24}, linkLocal: netip.MustParsePrefix("fe80::/10"),
-			varying: []int16{4},
-		}, "ip6", "pass"),
+		start, readHeaders(ip4, "ip4", "ip6"), readHeaders(ip6, "ip6", "pass"),
 		asm.Instructions{asm.LoadMem(asm.R1, asm.RFP, frameAt, asm.Byte).WithSymbol("read"), asm.JSet.Imm(asm.R1, 1, "pass")}, // multicast
 	)
 }
@@ -140,11 +128,31 @@ type ipHeader struct {
 	checks    asm.Instructions // jump to "pass" if no ports follow the header
 }
 
+var (
+	ip4 = ipHeader{
+		etherType: unix.ETH_P_IP, size: 20, protocol: 9, addresses: []int16{12, 16}, linkLocal: netip.MustParsePrefix("169.254.0.0/16"),
+		varying: []int16{2, 4, 10},
+		checks: asm.Instructions{ // RFC 791, section 3.1
+			asm.LoadMem(asm.R1, asm.RFP, ipAt, asm.Byte),
+			asm.JNE.Imm(asm.R1, 0x45, "pass"), // options
+			asm.LoadMem(asm.R1, asm.RFP, ipAt+6, asm.Half),
+			asm.JSet.Imm(asm.R1, raw16(0x3f, 0xff), "pass"), // a fragment
+		},
+	}
+	ip6 = ipHeader{
+		etherType: unix.ETH_P_IPV6, size: 40, protocol: 6, addresses: []int16{8, 24}, linkLocal: netip.MustParsePrefix("fe80::/10"),
+		varying: []int16{4},
+	}
+)
+
+// rawType returns the EtherType as skbProtocol has it.
+func (ip ipHeader) rawType() int32 { return raw16(byte(ip.etherType>>8), byte(ip.etherType)) }
+
 // readHeaders copies the headers of one IP version to the key and jumps to "read". It jumps to otherwise if the frame has another type.
 func readHeaders(ip ipHeader, label, otherwise string) asm.Instructions {
 	out := slices.Concat(asm.Instructions{
 		asm.LoadMem(asm.R1, skb, skbProtocol, asm.Word).WithSymbol(label),
-		asm.JNE.Imm(asm.R1, raw16(byte(ip.etherType>>8), byte(ip.etherType)), otherwise),
+		asm.JNE.Imm(asm.R1, ip.rawType(), otherwise),
 	}, load(frameAt, 0, ethernetLen+ip.size+portsLen), ip.checks)
 	for _, at := range ip.addresses { // the host tracks packets to link-local addresses, see runtime.BridgedRules
 		out = append(out, asm.LoadMem(asm.R1, asm.RFP, ipAt+at, asm.Half), asm.And.Imm(asm.R1, raw16(net.CIDRMask(ip.linkLocal.Bits(), 32)...)),

@@ -166,9 +166,15 @@ func Change(op uint32, set string, timeout time.Duration) Expr {
 	return Expr{&expr.Dynset{Operation: op, SetName: set, SrcRegKey: R0, Timeout: timeout}}
 }
 
-// CountBy counts a packet in the element of a dynamic set whose key begins at R0. It adds the element if necessary.
+// CountBy counts a packet in the element of a dynamic set whose key begins at R0. It adds the element if necessary, and renews its timeout.
 func CountBy(set string) Expr {
-	return Expr{&expr.Dynset{Operation: SetAdd, SetName: set, SrcRegKey: R0, Exprs: Count()}}
+	return Expr{&expr.Dynset{Operation: SetUpdate, SetName: set, SrcRegKey: R0, Exprs: Count()}}
+}
+
+// OverLimitBy matches the packets beyond a rate per second. Each element of a dynamic set has its own budget; its key begins at R0.
+func OverLimitBy(set string, rate uint64, burst uint32) Expr {
+	limit := &expr.Limit{Type: expr.LimitTypePkts, Rate: rate, Unit: expr.LimitTimeSecond, Burst: burst, Over: true}
+	return Expr{&expr.Dynset{Operation: SetUpdate, SetName: set, SrcRegKey: R0, Exprs: Expr{limit}}}
 }
 
 // SetPriority sets the packet's priority. It can serve as a mark until the packet is queued.

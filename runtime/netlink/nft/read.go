@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/google/nftables"
 	mnl "github.com/mdlayher/netlink"
@@ -141,21 +142,43 @@ func (c *Conn) counters(t Table) (map[string]Counter, error) {
 func (c *Conn) AddrCounters(t Table, name string) (map[netip.Addr]Counter, error) {
 	out := map[netip.Addr]Counter{}
 	for _, ip := range IPs {
-		got, err := c.sock.Execute(t.message(unix.NFT_MSG_GETSETELEM, mnl.Dump, func(a *attrs) { a.text(unix.NFTA_SET_ELEM_LIST_SET, name+ip.Suffix) }))
+		list, err := c.ElementCounters(t, name+ip.Suffix)
 		if err != nil {
-			return nil, fmt.Errorf("list set %s: %w", name+ip.Suffix, err)
+			return nil, err
 		}
-		for _, m := range got {
-			elements, _ := mnl.UnmarshalAttributes(netns.Attribute(m.Data[min(4, len(m.Data)):], unix.NFTA_SET_ELEM_LIST_ELEMENTS))
-			for _, e := range elements {
-				key := netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_KEY), unix.NFTA_DATA_VALUE)
-				if a, ok := netip.AddrFromSlice(key); ok {
-					out[a] = object(netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_EXPR), unix.NFTA_EXPR_DATA)).counter()
-				}
+		for _, e := range list {
+			if a, ok := netip.AddrFromSlice(e.Key); ok {
+				out[a] = e.Counter
 			}
 		}
 	}
 	return out, nil
+}
+
+// CountedElement is an element that CountBy has added.
+type CountedElement struct {
+	Key []byte
+	Counter
+	Expires time.Duration // the rest of its timeout, if it has one
+}
+
+// ElementCounters lists the elements that CountBy keeps in a set.
+func (c *Conn) ElementCounters(t Table, set string) (list []CountedElement, err error) {
+	got, err := c.sock.Execute(t.message(unix.NFT_MSG_GETSETELEM, mnl.Dump, func(a *attrs) { a.text(unix.NFTA_SET_ELEM_LIST_SET, set) }))
+	if err != nil {
+		return nil, fmt.Errorf("list set %s: %w", set, err)
+	}
+	for _, m := range got {
+		elements, _ := mnl.UnmarshalAttributes(netns.Attribute(m.Data[min(4, len(m.Data)):], unix.NFTA_SET_ELEM_LIST_ELEMENTS))
+		for _, e := range elements {
+			list = append(list, CountedElement{
+				Key:     netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_KEY), unix.NFTA_DATA_VALUE),
+				Counter: object(netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_EXPR), unix.NFTA_EXPR_DATA)).counter(),
+				Expires: time.Duration(object(e.Data).number(unix.NFTA_SET_ELEM_EXPIRATION)) * time.Millisecond,
+			})
+		}
+	}
+	return list, nil
 }
 
 func (c *Conn) sets(t Table) (names []string, err error) {

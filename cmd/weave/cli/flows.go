@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/suggest"
+	"weave.example/weave/internal/wait"
+)
+
+func (inv *invocation) flowsVerb() *cli.Command {
+	return &cli.Command{
+		Name: "flows", ArgsUsage: "[<end> [<end>]]", Usage: "list who talks to whom, and what the policy has denied", Action: inv.flows,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "denied", Usage: "only what the policy denies, or would deny in an audit"},
+			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "print a line for new connections as they come"},
+			&cli.DurationFlag{Name: "for", Usage: "watch for this `time`", Value: 3 * time.Second, DefaultText: "3s"},
+			&cli.StringFlag{Name: "network", Usage: "only the network with this `name`"},
+			&cli.BoolFlag{Name: "json", Usage: "print JSON; with --follow, one flow per line"},
+		},
+		Description: "It lists the denials of the last hour, and the connections that are active while it watches, on all hosts.\n" +
+			"An end may also be a Compose service or project, a client, a host or a subnet.",
+	}
+}
+
+func (inv *invocation) suggestCommand() *cli.Command {
+	return &cli.Command{
+		Name: "suggest", Usage: "watch the traffic, and print a policy that allows just that", Action: inv.suggestPolicy,
+		Flags: []cli.Flag{
+			&cli.DurationFlag{Name: "for", Usage: "watch for this `time`; Ctrl-C ends it sooner", Value: time.Minute, DefaultText: "1m"},
+			&cli.StringFlag{Name: "label", Usage: "group containers by the label with this `key`, if they have it"},
+		},
+	}
+}
+
+// watchTime returns the option --for.
+func watchTime(c *cli.Context) (time.Duration, error) {
+	if c.Duration("for") <= 0 {
+		return 0, misused(c.Command, "--for needs a time above zero, such as 30s or 10m")
+	}
+	return c.Duration("for"), nil
+}
+
+func (inv *invocation) flows(c *cli.Context) (err error) {
+	q := api.FlowsRequest{Ends: c.Args().Slice(), Network: c.String("network"), Denied: c.Bool("denied")}
+	switch q.For, err = watchTime(c); {
+	case err != nil:
+		return err
+	case c.IsSet("for"):
+	case c.Bool("follow"):
+		q.For = 0
+	case q.Denied: // the hosts have them already
+		q.For = time.Millisecond
+	}
+	if c.Bool("follow") {
+		return inv.followFlows(c.Context, q, c.Bool("json"))
+	}
+	list, _, err := inv.gatherFlows(c.Context, q)
+	switch {
+	case err != nil:
+		return err
+	case c.Bool("json"):
+		return inv.Print(fileutil.IndentedJSON(list), nil)
+	case len(list) == 0 && q.Denied:
+		fmt.Fprintln(inv.Stderr, "No denials in the last hour.")
+	case len(list) == 0:
+		fmt.Fprintln(inv.Stderr, "No traffic while weave watched. Watch longer with --for 1m, or with --follow.")
+	default:
+		return inv.Print(render.Flows(list, time.Now()), nil)
+	}
+	return nil
+}
+
+// watchFlows passes updates to handle until the stream or ctx ends. It warns of each note that is not among notes, and adds it.
+func (inv *invocation) watchFlows(ctx context.Context, q api.FlowsRequest, notes map[string]bool, handle func(api.FlowsUpdate) error) error {
+	err := client.Watch(ctx, inv.Client(), api.WatchFlows, q, func(u api.FlowsUpdate) error {
+		for _, text := range u.Notes {
+			if !notes[text] {
+				notes[text] = true
+				inv.Warn("%s", render.OneLine(text))
+			}
+		}
+		if err := handle(u); err != nil || !u.Done {
+			return err
+		}
+		return errFlowsDone
+	})
+	if errors.Is(err, errFlowsDone) || ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+var errFlowsDone = errors.New("all hosts have watched for long enough")
+
+// gatherFlows returns the flows at the end of a request's time or at a signal, the denied ones last, and why they are incomplete.
+func (inv *invocation) gatherFlows(ctx context.Context, q api.FlowsRequest) (list []api.SeenFlow, notes []string, err error) {
+	interrupted, stop := wait.Interruptible(ctx)
+	defer stop()
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	const lastReports = 1500 * time.Millisecond // for the traffic of just before the signal
+	defer context.AfterFunc(interrupted, func() { time.AfterFunc(lastReports, cancel) })()
+	all, noted := map[uint64]api.SeenFlow{}, map[string]bool{}
+	err = inv.watchFlows(ctx, q, noted, func(u api.FlowsUpdate) error {
+		for _, f := range u.Flows {
+			all[f.ID] = f
+		}
+		for _, id := range u.Gone {
+			delete(all, id)
+		}
+		return nil
+	})
+	list = slices.AppendSeq([]api.SeenFlow{}, maps.Values(all))
+	slices.SortFunc(list, func(a, b api.SeenFlow) int {
+		return cmp.Or(cmp.Compare(a.Verdict, b.Verdict), cmp.Compare(a.From.String(), b.From.String()), cmp.Compare(a.To.String(), b.To.String()),
+			cmp.Compare(a.Proto, b.Proto), cmp.Compare(a.Port, b.Port), a.LastSeen.Compare(b.LastSeen))
+	})
+	return list, slices.Sorted(maps.Keys(noted)), err
+}
+
+// followFlows prints each flow when it is new or its count has grown. Without an end, it waits for a daemon that has stopped meanwhile.
+func (inv *invocation) followFlows(ctx context.Context, q api.FlowsRequest, asJSON bool) (err error) {
+	ctx, stop := wait.Interruptible(ctx)
+	defer stop()
+	started := false
+	wait.Until(ctx, reconnectInterval, func() bool {
+		counts, answered := map[uint64]uint64{}, false
+		var unwritten error
+		err = inv.watchFlows(ctx, q, map[string]bool{}, func(u api.FlowsUpdate) error {
+			started, answered, unwritten = true, true, inv.Print(newFlows(u, counts, asJSON), nil)
+			return unwritten
+		})
+		if err == nil || unwritten != nil || !started || q.For > 0 {
+			return true
+		}
+		if answered {
+			inv.Warn("%s", inv.outage(err))
+		}
+		err = nil
+		return false
+	})
+	return err
+}
+
+// newFlows returns the lines for an update. counts holds the last printed count of each flow.
+func newFlows(u api.FlowsUpdate, counts map[uint64]uint64, asJSON bool) string {
+	var b strings.Builder
+	for _, f := range u.Flows {
+		if last, printed := counts[f.ID]; printed && last == f.Count {
+			continue
+		}
+		if counts[f.ID] = f.Count; asJSON {
+			_ = json.NewEncoder(&b).Encode(f) // plain data
+		} else {
+			b.WriteString(render.Flow(f))
+		}
+	}
+	for _, id := range u.Gone {
+		delete(counts, id)
+	}
+	return b.String()
+}
+
+func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
+	q := api.FlowsRequest{Label: c.String("label")}
+	if q.For, err = watchTime(c); err != nil {
+		return err
+	}
+	began := time.Now()
+	if console.IsTerminal(os.Stderr) {
+		fmt.Fprintf(inv.Stderr, "Watching all hosts until %s. Use every part of your applications now; Ctrl-C ends sooner.\n", began.Add(q.For).Format(time.TimeOnly))
+	}
+	list, notes, err := inv.gatherFlows(c.Context, q)
+	if err != nil {
+		return err
+	}
+	took := min(time.Since(began).Round(time.Second), q.For)
+	if list = slices.DeleteFunc(list, func(f api.SeenFlow) bool { return f.LastSeen.Before(began) }); len(list) == 0 {
+		return fmt.Errorf("there was no traffic in %v, so the policy would deny everything; use your applications while weave watches, or give a longer --for", took)
+	}
+	comments := []string{fmt.Sprintf("This allows the traffic of %v from %s. Try it with 'weave policy set --audit FILE'.", took, began.Format(time.DateTime))}
+	for _, text := range notes {
+		comments = append(comments, "Warning: "+text)
+	}
+	text, invalid := suggest.Policy(list, comments)
+	if invalid != nil {
+		inv.Warn("shorten the policy before you set it: %v", invalid)
+	}
+	return inv.Print(text, nil)
+}

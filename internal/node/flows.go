@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/flows"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/trace"
+	"weave.example/weave/peer"
+)
+
+// openFlows lets this host record its flows, and list those of all hosts.
+func (n *node) openFlows(_ context.Context, p *part) error {
+	host := flows.Host{
+		Source: n.dp, Directory: n.policy.Directory, Outdated: n.policy.Outdated(), Listening: n.listening,
+		Hosts: func() int { return len(n.mesh.View.Load().Peers) },
+		Networks: func() func(policies.Place) string {
+			known := n.catalogue.List()
+			return func(at policies.Place) string { return networkAt(at.Segment, at.Addr, known) }
+		},
+	}
+	if n.bridge != nil {
+		host.Source = n.bridge
+	}
+	if n.pods != nil {
+		host.PodsDeny = n.pods.Denies
+	}
+	recorder := flows.NewRecorder(host)
+	n.calls.Handle(flows.Method, recorder.Serve)
+	p.loop(answer, "record denials", recorder.Run)
+	collector := &flows.Collector{
+		Open: n.calls.Open, Members: n.members, AnyEndpoint: n.policy.AnyEndpoint,
+		Catalogue: func() api.Catalogue { return n.describe(context.Background(), api.WithCatalogue).Catalogue() },
+	}
+	p.operations = []api.Handler{api.WatchFlows.By(collector.WatchFlows)}
+	return nil
+}
+
+// members returns the nicknames of the reachable hosts, and of those that are down but own addresses. A call to the latter fails at once.
+func (n *node) members() map[peer.Name]string {
+	nicks := n.rangeOwners()
+	maps.Copy(nicks, nicknames(n.mesh.View.Load()))
+	return nicks
+}
+
+// listening implements flows.Host.Listening.
+func (n *node) listening(ctx context.Context, at policies.Place) map[uint16]bool {
+	for _, p := range n.ports.All() {
+		if p.Segment == at.Segment && slices.ContainsFunc(p.Addresses, func(a netip.Prefix) bool { return a.Addr() == at.Addr }) {
+			return trace.Listening(ctx, n.ports, p)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,260 @@
+package flows
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/ticker"
+	"weave.example/weave/runtime"
+	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/tally"
+)
+
+const (
+	maxDenials  = 1024 // flows that a host keeps
+	keepDenials = time.Hour
+
+	idleInterval = 10 * time.Second       // between readings while nobody watches
+	leastRest    = 200 * time.Millisecond // between any two readings that can wait
+	// awaitNames is how long counts wait for the name of an end. A container sends packets before its engine has reported it.
+	awaitNames = 900 * time.Millisecond
+)
+
+// Source counts a host's packets: in the kernel with root, and otherwise in the data plane.
+type Source interface {
+	CountTraffic(on bool)
+	// Tally returns the denials and the counted traffic since the last call.
+	Tally() ([]tally.Count, error)
+}
+
+// Host holds the dependencies of a Recorder.
+type Host struct {
+	Source    Source
+	Directory func(context.Context, map[policies.Place]bool) (policies.Directory, error)
+	Outdated  <-chan struct{} // see policies.Loop.Outdated
+	// Networks returns a function that names the network of a place.
+	Networks func() func(policies.Place) string
+	// PodsDeny returns why Kubernetes network policies deny a flow, or "". It is nil outside a cluster.
+	PodsDeny func(from, to netip.Addr, proto uint8, port uint16) string
+	// Listening returns the TCP ports on which a container of this host accepts connections, or nil for any other place.
+	Listening func(context.Context, policies.Place) map[uint16]bool
+	Hosts     func() int // in the network
+}
+
+// Recorder turns this host's counts into flows.
+type Recorder struct {
+	Host
+
+	mu       sync.Mutex
+	denials  *table
+	watches  map[*watch]bool
+	policy   *filter.Document // at the last reading
+	unnamed  []reading
+	replies  map[tally.Key]bool // see orient
+	fault    error              // of the last reading
+	nextRead time.Time
+}
+
+// reading holds the counts of one interval.
+type reading struct {
+	counts   []tally.Count
+	at       time.Time
+	policies []*filter.Document // in force during the interval, the older first
+}
+
+// NewRecorder returns the recorder of a host.
+func NewRecorder(host Host) *Recorder {
+	return &Recorder{Host: host, denials: newTable(maxDenials), watches: map[*watch]bool{}, replies: map[tally.Key]bool{}}
+}
+
+// Run collects denials until ctx ends.
+func (r *Recorder) Run(ctx context.Context) error {
+	idle := ticker.New(idleInterval)
+	defer idle.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-idle.C:
+		case <-r.Outdated:
+		}
+		r.mu.Lock()
+		r.collect(ctx, awaitNames)
+		rest := time.Until(r.nextRead)
+		r.mu.Unlock()
+		pause(ctx, rest)
+	}
+}
+
+// pause waits for a while, and reports whether ctx still lasts.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// collect reads the source, and adds the flows to the denials and the watches. Counts younger than wait are held back while an end has no
+// name. The caller holds mu.
+func (r *Recorder) collect(ctx context.Context, wait time.Duration) {
+	now := reading{at: time.Now(), policies: []*filter.Document{r.policy}}
+	now.counts, r.fault = r.Source.Tally()
+	now.counts = slices.DeleteFunc(r.orient(ctx, now.counts), func(c tally.Count) bool {
+		return c.Kind == tally.Seen && filter.Essential(c.Key, runtime.ServiceRange())
+	})
+	all := append(r.unnamed, now)
+	places := map[policies.Place]bool{}
+	for _, one := range all {
+		for _, c := range one.counts {
+			from, to := placesOf(c.Key)
+			places[from], places[to] = true, true
+		}
+	}
+	directory, err := r.Directory(ctx, places)
+	if r.unnamed = all; err != nil { // the caller has left; the next one names the counts
+		return
+	}
+	if directory.Policy != r.policy {
+		r.policy, all[len(all)-1].policies = directory.Policy, append(now.policies, directory.Policy)
+	}
+	r.unnamed = nil
+	for _, one := range all {
+		ready, held := one, one
+		if now.at.Sub(one.at) < wait {
+			if ready.counts, held.counts = splitNamed(one.counts, directory); len(held.counts) > 0 {
+				r.unnamed = append(r.unnamed, held)
+			}
+		}
+		r.record(ready, directory)
+	}
+	r.denials.trim()
+	r.denials.expire(now.at.Add(-keepDenials))
+	for w := range r.watches {
+		w.pending.trim()
+	}
+	const restFactor = 10 // bounds the share of a processor that a flood or a huge policy takes
+	r.nextRead = time.Now().Add(min(max(restFactor*time.Since(now.at), leastRest), time.Second))
+}
+
+func placesOf(k tally.Key) (from, to policies.Place) {
+	return policies.Place{Segment: k.Segment, Addr: k.From}, policies.Place{Segment: k.Segment, Addr: k.To}
+}
+
+// splitNamed separates the counts whose ends both have names from the others.
+func splitNamed(counts []tally.Count, d policies.Directory) (named, others []tally.Count) {
+	hasName := func(p policies.Place) bool {
+		e := d.Owners[p]
+		return !p.Addr.IsGlobalUnicast() || e != nil && (e.Host || len(e.Names) > 0)
+	}
+	for _, c := range counts {
+		if from, to := placesOf(c.Key); hasName(from) && hasName(to) {
+			named = append(named, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	return named, others
+}
+
+// record adds the flows of a reading to the denials and the watches.
+func (r *Recorder) record(one reading, d policies.Directory) {
+	if len(one.counts) == 0 {
+		return
+	}
+	var judges []judge
+	for _, doc := range one.policies {
+		judges = append(judges, newJudge(doc, d.Owners))
+	}
+	network := r.Networks()
+	dropped, missed := map[tally.Key]tally.Count{}, map[policies.Place]bool{}
+	slices.SortStableFunc(one.counts, func(a, b tally.Count) int { return int(b.Kind) - int(a.Kind) }) // Missed, Denied, Seen
+	for _, c := range sum(one.counts) {
+		from, to := placesOf(c.Key)
+		f := row{from: d.Owners[from], to: d.Owners[to]}
+		f.From, f.To = describe(c.From, f.from, ""), describe(c.To, f.to, "")
+		if c.Kind == tally.Missed {
+			missed[from] = true
+			r.sample(f.From, one.at)
+			continue
+		}
+		if gone := dropped[c.Key]; c.Kind == tally.Seen { // packets are seen before they are judged
+			if c.Events, c.Bytes = c.Events-min(c.Events, gone.Events), c.Bytes-min(c.Bytes, gone.Bytes); c.Events+c.Bytes == 0 {
+				continue
+			}
+		}
+		verdict, ok := r.rule(judges, c.Key)
+		if !ok {
+			continue
+		}
+		f.Network, f.Proto, f.Port = network(from), filter.ProtoName(c.Proto), c.Port
+		f.Count, f.Bytes, f.LastSeen = c.Events, c.Bytes, one.at.Add(-c.Idle)
+		f.Verdict, f.Rule, f.Line = verdict.verdict, verdict.rule, verdict.line
+		if c.Kind == tally.Denied {
+			if r.denials.add(f); missed[from] {
+				r.denials.sample(f.From.String(), one.at)
+			}
+		}
+		for w := range r.watches {
+			w.add(f, c.Kind)
+		}
+		if c.Kind = tally.Seen; f.Verdict == api.FlowDenied {
+			dropped[c.Key] = c
+		}
+	}
+}
+
+// sum adds up the counts with equal keys, and keeps their order.
+func sum(counts []tally.Count) (sums []tally.Count) {
+	index := make(map[tally.Key]int, len(counts))
+	for _, c := range counts {
+		if i, known := index[c.Key]; known {
+			sums[i].Events, sums[i].Bytes = sums[i].Events+c.Events, sums[i].Bytes+c.Bytes
+		} else {
+			index[c.Key], sums = len(sums), append(sums, c)
+		}
+	}
+	return sums
+}
+
+// sample tells the watches that flows of a client were left out.
+func (r *Recorder) sample(client api.FlowEnd, at time.Time) {
+	name := "unknown clients"
+	if client.Address.IsValid() {
+		name = client.String()
+	}
+	for w := range r.watches {
+		w.pending.sample(name, at)
+	}
+}
+
+// rule returns the verdict on a count. It reports false for traffic that was seen but cannot have passed.
+func (r *Recorder) rule(judges []judge, k tally.Key) (ruling, bool) {
+	denied := k.Kind == tally.Denied
+	if r.PodsDeny != nil {
+		if why := r.PodsDeny(k.From, k.To, k.Proto, k.Port); why != "" {
+			return ruling{verdict: api.FlowDenied, rule: why}, denied
+		}
+	}
+	if verdict, fits := rule(judges, k); fits {
+		return verdict, true
+	}
+	if r.policy != nil && r.policy.Audit {
+		return ruling{verdict: api.FlowAudited}, denied
+	}
+	return ruling{verdict: api.FlowDenied}, denied
+}
+
+// countTraffic makes the source count all traffic if a watch needs that. The caller holds mu.
+func (r *Recorder) countTraffic() {
+	on := slices.ContainsFunc(slices.Collect(maps.Keys(r.watches)), func(w *watch) bool { return !w.Denied })
+	if r.Source.CountTraffic(on); !on {
+		r.replies = map[tally.Key]bool{}
+	}
+}

@@ -1,0 +1,42 @@
+package render
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"weave.example/weave/internal/api"
+)
+
+// Flows returns the output of `weave flows`.
+func Flows(list []api.SeenFlow, now time.Time) string {
+	t := table{dash: true}
+	t.add("FROM", "TO", "PORT", "NETWORK", "COUNT", "BYTES", "LAST", "VERDICT", "RULE")
+	for _, f := range list {
+		t.add(f.From, f.To, f.Service(), f.Network, f.Count, flowBytes(f), roughly(max(now.Sub(f.LastSeen), 0)), f.Verdict, flowRule(f))
+	}
+	return t.String()
+}
+
+// Flow returns a line of `weave flows --follow`.
+func Flow(f api.SeenFlow) string {
+	line := fmt.Sprintf("%s  %-10s  %s -> %s %s in %s, count %d, %s",
+		f.LastSeen.Format(time.TimeOnly), f.Verdict, f.From, f.To, f.Service(), f.Network, f.Count, flowBytes(f))
+	if rule := flowRule(f); rule != "" {
+		line += "; " + rule
+	}
+	return OneLine(line) + "\n"
+}
+
+// flowBytes returns a flow's bytes as one word.
+func flowBytes(f api.SeenFlow) string { return strings.ReplaceAll(byteSize(f.Bytes), " ", "") }
+
+func flowRule(f api.SeenFlow) string {
+	switch {
+	case f.Line > 0:
+		return fmt.Sprintf("line %d: %s", f.Line, f.Rule)
+	case f.Rule == "" && f.Verdict != api.FlowAllowed:
+		return "none now: an end was not yet in its groups"
+	}
+	return f.Rule
+}

@@ -1,0 +1,244 @@
+package netnstests
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weave.example/weave/netns-tests/lab"
+)
+
+// listedFlow is an element of `weave flows --json`.
+type listedFlow struct {
+	From, To                      struct{ Name, Host, Address string }
+	Network, Proto, Verdict, Rule string
+	Port, Line, Count, Bytes      int
+}
+
+func (f listedFlow) String() string {
+	return strings.TrimSpace(fmt.Sprintf("%s %s %s/%d %s %s", f.From.Name, f.To.Name, f.Proto, f.Port, f.Verdict, f.Rule))
+}
+
+// flowsIn returns the flows in the output of `weave flows --json`, by their String. It adds up IPv4 and IPv6.
+func flowsIn(t *testing.T, r lab.Result) map[string]listedFlow {
+	t.Helper()
+	var list []listedFlow
+	if err := json.Unmarshal([]byte(r.Stdout), &list); err != nil || r.RC != 0 {
+		t.Fatalf("%v: %v", err, r)
+	}
+	all := map[string]listedFlow{}
+	for _, f := range list {
+		f.Count, f.Bytes = f.Count+all[f.String()].Count, f.Bytes+all[f.String()].Bytes
+		all[f.String()] = f
+	}
+	return all
+}
+
+// listsFlows checks that the flows of a command include some.
+func listsFlows(t *testing.T, r lab.Result, want ...string) map[string]listedFlow {
+	t.Helper()
+	got := flowsIn(t, r)
+	for _, text := range want {
+		if _, ok := got[text]; !ok {
+			t.Errorf("the flow %q is missing from %v", text, got)
+		}
+	}
+	return got
+}
+
+// newFlowNet returns a network in whose outputs the parties have their own names, instead of the random ones of their namespaces.
+func newFlowNet(t *testing.T, kinds string) *clientNet {
+	t.Helper()
+	n := newClientNet(t, kinds, "--ipalloc-range", "10.40.0.0/16")
+	n.weave = func(host int, args ...string) lab.Result {
+		r := n.gates[host-1].weave(args...)
+		for name, p := range n.parties {
+			r.Stdout, r.Stderr = strings.ReplaceAll(r.Stdout, p.ns.Name, name), strings.ReplaceAll(r.Stderr, p.ns.Name, name)
+		}
+		return r
+	}
+	return n
+}
+
+// statements returns the sorted statements of a policy, with single spaces.
+func statements(policy string) (list []string) {
+	for line := range strings.Lines(policy) {
+		if words := strings.Fields(line); len(words) > 0 && words[0] != "#" {
+			list = append(list, strings.Join(words, " "))
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// during runs a command of weave, and calls traffic again and again until that has ended.
+func (n *clientNet) during(host int, traffic func(), args ...string) lab.Result {
+	done := make(chan lab.Result, 1)
+	go func() { done <- n.weave(host, args...) }()
+	for {
+		select {
+		case r := <-done:
+			return r
+		case <-time.After(100 * time.Millisecond):
+			traffic()
+		}
+	}
+}
+
+// audit sets a policy with --audit on the first host, and waits until all hosts have it.
+func (n *clientNet) audit(t *testing.T, text string) lab.Result {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "policy")
+	must(t, os.WriteFile(file, []byte(text), 0o644))
+	set := n.weave(1, "policy", "set", "--audit", file)
+	n.allHave(t, "policy status", "audit: nothing is denied", "default allow")
+	return set
+}
+
+// allHave waits until a command's output contains one of some texts on every host.
+func (n *clientNet) allHave(t *testing.T, command string, texts ...string) {
+	t.Helper()
+	for _, g := range n.gates {
+		eventually(t, soon, func() error {
+			if r := g.weave(strings.Fields(command)...); !slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(r.Stdout, s) }) {
+				return fmt.Errorf("host%d: want one of %q: %v", g.Index, texts, r)
+			}
+			return nil
+		})
+	}
+}
+
+// Flows lead to a policy, which is audited and then enforced. host1 and host2 are on the kernel path, and a user runs host3.
+func TestFlows(t *testing.T) {
+	t.Parallel()
+	n := newFlowNet(t, "root root user")
+	one, three := n.gates[0], n.gates[2]
+	n.connect(t, three, "laptop")
+	wanted := []string{"web1 web2 80", "web3 web2 80", "web1 web3 udp", "laptop web3 81", "laptop web1 icmp"}
+	unwanted := []string{"web1 web2 81", "web3 web1 80", "laptop web3 udp"}
+	n.pass(t, wanted...)
+
+	// This connection is older than the watch. Its server has the higher port, and speaks first.
+	listener := listens(t, n.parties["web3"].ns, ":65000")
+	client, err := n.parties["web2"].ns.Dial(n.parties["web3"].ip+":65000", soon)
+	must(t, err)
+	defer client.Close()
+	server, err := listener.Accept()
+	must(t, err)
+	defer server.Close()
+	traffic := func() {
+		n.pass(t, wanted...)
+		_, err := server.Write(make([]byte, 1000))
+		must(t, err, client.SetDeadline(time.Now().Add(soon)))
+		_, err = io.ReadFull(client, make([]byte, 1000))
+		must(t, err)
+	}
+
+	rounds := 0
+	got := listsFlows(t, n.during(3, func() { rounds++; traffic() }, "flows", "--json", "--for", "2s"),
+		"web1 web2 tcp/80 allowed", "web3 web2 tcp/80 allowed", "web1 web3 udp/90 allowed", "laptop web3 tcp/81 allowed",
+		"laptop web1 icmp/0 allowed", "web2 web3 tcp/65000 allowed")
+	if f, old := got["web1 web2 tcp/80 allowed"], got["web2 web3 tcp/65000 allowed"]; len(got) != 6 || f.Count == 0 || f.Count > 2*rounds+2 ||
+		f.To.Host != "host2" || f.Network != "weave" || old.Count != 0 || old.Bytes < 1000 || old.Bytes > 1300*rounds {
+		t.Errorf("after %d rounds, want six flows that are counted once: %#v", rounds, got)
+	}
+
+	suggested := n.during(1, traffic, "policy", "suggest", "--for", "2s")
+	if !slices.Equal(statements(suggested.Stdout), statements(`
+group laptop  client laptop
+group web1    name web1
+group web2    name web2
+group web3    name web3
+
+allow laptop    -> web1  icmp
+allow laptop    -> web3  tcp 81
+allow web1      -> web3  udp 90
+allow web1,web3 -> web2  tcp 80
+allow web2      -> web3  tcp 65000
+default deny
+`)) || suggested.Stderr != "" {
+		t.Fatal(suggested)
+	}
+	eventually(t, soon, func() error {
+		if r := n.Hosts[1].Run(t.Context(), nil, "", "nft", "list", "tables"); r.RC != 0 || strings.Contains(r.Stdout, "weave-flows") {
+			return fmt.Errorf("want no counting without a watcher: %v", r)
+		}
+		return nil
+	})
+
+	if r := n.audit(t, suggested.Stdout); r.RC != 0 || r.Stderr != "" || n.weave(3, "policy", "show").Stdout != suggested.Stdout {
+		t.Fatal(r, n.weave(3, "policy", "show"))
+	}
+	traffic()
+	n.pass(t, unwanted...)
+	if got := listsFlows(t, n.weave(1, "flows", "--denied", "--json"), "web1 web2 tcp/81 would-deny default deny",
+		"web3 web1 tcp/80 would-deny default deny", "laptop web3 udp/90 would-deny default deny"); len(got) != 3 {
+		t.Errorf("want only those three flows: %v", got)
+	}
+	if r := n.weave(1, "policy", "test", "web1", "web2", "81"); r.RC != 0 || !strings.Contains(r.Stdout, "would be denied by default") {
+		t.Error(r)
+	}
+
+	n.rule(t, "deny web3 -> web1\n"+suggested.Stdout)
+	n.fail(t, unwanted...)
+	got = listsFlows(t, n.during(1, traffic, "flows", "--json", "--for", "2s"), "web1 web2 tcp/81 denied default deny",
+		"web3 web1 tcp/80 denied deny web3 -> web1", "laptop web3 udp/90 denied default deny", "web1 web2 tcp/80 allowed allow web1,web3 -> web2 tcp 80")
+	if f := got["web3 web1 tcp/80 denied deny web3 -> web1"]; f.Line != 1 {
+		t.Errorf("want line 1: %#v", f)
+	}
+	for filter, want := range map[string]int{"laptop": 2, "web1": 4, "web1 web3@host3": 2, "host2": 2, "--network weave": 6, "10.9.0.0/16": 0} {
+		if got := flowsIn(t, n.weave(3, strings.Fields("flows --denied --json "+filter)...)); len(got) != want {
+			t.Errorf("flows %s: want %d: %v", filter, want, got)
+		}
+	}
+	refused(t, one.Host, 1, "did you mean weave?", "flows", "--network", "waeve")
+	if r := n.weave(1, "flows", "--denied", "wbe1"); r.RC != 0 || !strings.Contains(r.Stderr, `nothing in the network is called "wbe1"`) {
+		t.Error(r)
+	}
+
+	for _, g := range []*gate{one, three} { // a scan is sampled
+		name := fmt.Sprint("scanner", g.Index)
+		ns, _ := g.attach(t, "--name", name)
+		n.parties[name] = party{ns: ns}
+		target := net.ParseIP(n.parties[g.web].ip)
+		_, _ = ns.Ping(target.String(), 56, 100*time.Millisecond) // resolves the address
+		must(t, ns.Do(func() error {
+			c, err := net.ListenUDP("udp4", nil)
+			for port := 1000; err == nil && port < 21000; port++ {
+				_, err = c.WriteToUDP(nil, &net.UDPAddr{IP: target, Port: port})
+			}
+			c.Close()
+			return err
+		}))
+		r := n.weave(2, "flows", "--denied", "--follow", "--for", "500ms")
+		if lines := strings.Count(r.Stdout, name); lines < 500 || lines > 5000 || !strings.Contains(r.Stdout, "denied      web3@host3 -> web1@host1 tcp/80") ||
+			!strings.Contains(r.Stdout, "web1@host1 -> web2@host2 tcp/81") || !strings.Contains(r.Stderr, fmt.Sprintf("%s@host%d are sampled", name, g.Index)) {
+			t.Errorf("want a sample of the scan beside the other denials, have %d lines of it and %q", lines, r.Stderr)
+		}
+	}
+}
+
+// A host of an earlier release enforces neither an audited policy nor the one before. Its flows show at their other ends.
+func TestAuditBesideEarlierRelease(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, func(t *testing.T, release string) {
+		n := newFlowNet(t, "root "+release)
+		n.rule(t, "default deny\n")
+		n.fail(t, "web2 web1 80")
+		if r := n.audit(t, "default deny\n"); r.RC != 0 || !strings.Contains(r.Stderr, "nothing is denied until") {
+			t.Error(r)
+		}
+		n.pass(t, "web2 web1 80", "web1 web2 80")
+		r := n.weave(1, "flows", "--denied", "--json")
+		if listsFlows(t, r, "web2 web1 tcp/80 would-deny default deny"); !strings.Contains(r.Stderr, "runs an earlier release") {
+			t.Error(r)
+		}
+	})
+}

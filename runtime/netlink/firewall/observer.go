@@ -1,0 +1,131 @@
+package firewall
+
+import (
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/nft"
+	"weave.example/weave/stack/tally"
+)
+
+// The table of an Observer counts frames as filter.Observe does, and changes no verdict. It sees each frame once as it enters the bridge:
+// after the guard, and before the policy and the host's NAT.
+//
+//	prerouting, output
+//	  └► tcp4       counts the segments of known services; a lookup adds to the element's counter (Linux 5.7)
+//	       └► rest4 counts all other packets, and creates elements in the chains named new…
+var (
+	seenSet   = tallySet{name: "seen", kind: tally.Seen, parts: 4, bytes: true, keep: tally.Size / 2}
+	begunSet  = tallySet{name: "begun", kind: tally.Seen, parts: 4, packets: true, keep: tally.Size / 2}
+	midwaySet = tallySet{name: "midway", kind: tally.Midway, parts: 5, packets: true, bytes: true, keep: tally.Size / 2}
+
+	observerSets = []tallySet{seenSet, begunSet, midwaySet, missedSet}
+)
+
+func (fw *Firewall) observerTable() nft.Table {
+	return nft.Table{Family: nft.FamilyBridge, Name: fw.bridge + "-flows"}
+}
+
+// An Observer counts the traffic on a bridge. The kernel deletes its table if the process dies. It is not safe for concurrent use.
+type Observer struct {
+	fw     *Firewall
+	owner  *os.File
+	reader tallyReader
+}
+
+// Observe starts counting. A bridge can have one Observer at a time.
+func (fw *Firewall) Observe() (o *Observer, err error) {
+	o = &Observer{fw: fw, reader: tallyReader{}}
+	for _, byName := range []bool{false, true} {
+		if o.owner, err = nft.CommitOwned(fw.ns, fw.observerRules(byName)); err == nil {
+			return o, nil
+		}
+	}
+	return nil, fmt.Errorf("the kernel needs nf_tables for bridges, and the module nft_limit: %w", err)
+}
+
+// Close stops counting.
+func (o *Observer) Close() {
+	b := o.fw.observerTable().Batch()
+	b.DelTable()
+	_ = o.commit(b)    // closing deletes the table too, but only once no child process has the socket
+	go o.owner.Close() // it waits for the kernel to free the table
+}
+
+func (o *Observer) commit(b *nft.Batch) error { return nft.CommitAs(o.owner, b) }
+
+// Read returns the traffic since the last call.
+func (o *Observer) Read() ([]tally.Count, error) {
+	conn, err := nft.Open(o.fw.ns)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return o.reader.read(conn, o.fw.observerTable(), observerSets, o.commit)
+}
+
+// observerRules returns the content of an Observer's table. See otherBridge for byName.
+func (fw *Firewall) observerRules(byName bool) *nft.Batch {
+	b := fw.observerTable().Batch()
+	addTally(b, observerSets)
+	for _, f := range families {
+		f.observe(b)
+	}
+	for _, hook := range []string{"prerouting", "output"} {
+		b.AddBaseChain(hook, nft.Hook{Num: policyHooks[hook], Priority: policyPriority - 1})
+		b.Rule(hook, fw.otherBridge(hook, byName), nft.Accept())
+		for _, f := range families {
+			b.Rule(hook, nft.EtherType(f.etherType), nft.Goto(f.set("tcp")))
+		}
+	}
+	return b
+}
+
+// observe adds the chains of one IP version.
+func (f *family) observe(b *nft.Batch) {
+	accept := nft.Accept()
+	begun := nft.Seq(nft.CountBy(f.set(begunSet.name)), accept)
+	chain := func(name string, rules ...nft.Expr) nft.Expr {
+		b.AddChain(f.set(name))
+		for _, rule := range rules {
+			b.Rule(f.set(name), rule)
+		}
+		return nft.Goto(f.set(name))
+	}
+	forth, back, bareForth, bareBack := f.tallyKey(false, true), f.tallyKey(true, true), f.tallyKey(false, false), f.tallyKey(true, false)
+	back = nft.Seq(back, nft.Transport(2, 2, f.spare())) // fails for a packet with only one port
+	known := nft.InSet(f.set(seenSet.name), nft.R0)
+	toClient, fromClient := f.ephemeral(true), f.ephemeral(false)
+
+	newFirst := chain("newfirst", seenSet.create(f, forth, begun, accept)...)
+	newReply := chain("newreply", seenSet.create(f, back, accept, accept)...)
+	newBare := chain("newbare", seenSet.create(f, bareForth, begun, accept)...)
+	bare := chain("bare",
+		nft.Seq(f.icmpIs(f.echo), newBare),
+		nft.Seq(f.icmpIs(f.echoReply), chain("newecho", seenSet.create(f, bareBack, accept, accept)...)),
+		nft.Seq(f.protoIs(f.icmp), accept),
+		nft.Seq(f.protoIs(unix.IPPROTO_IGMP), accept),
+		nft.Seq(bareForth, known, begun),
+		nft.Seq(bareBack, known, accept),
+		newBare)
+	rest := chain("rest",
+		nft.Seq(f.laterFragment(), accept),
+		nft.Seq(f.noPorts(), bare),
+		nft.Seq(forth, known, begun),
+		nft.Seq(f.opens(), newFirst),
+		nft.Seq(back, known, accept),
+		nft.Seq(toClient, newReply),
+		newFirst)
+	chain("tcp",
+		nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), rest),
+		nft.Seq(f.opens(), rest),
+		nft.Seq(forth, known, accept),
+		nft.Seq(back, known, accept),
+		nft.Seq(f.tcpFlags(tcpFIN|tcpRST, true), accept),
+		nft.Seq(f.tcpFlags(tcpSYN, true), newReply),
+		nft.Seq(toClient, newReply),
+		nft.Seq(fromClient, chain("newlater", seenSet.create(f, forth, accept, accept)...)),
+		chain("newmidway", midwaySet.create(f, nft.Seq(forth, nft.Transport(0, 2, f.keyDport())), accept, accept)...))
+}

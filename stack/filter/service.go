@@ -1,0 +1,61 @@
+package filter
+
+import "strings"
+
+// serviceLabels lists the labels that name a container's service, the most telling first. A container needs all labels of a row.
+var serviceLabels = [][]string{
+	{"com.docker.compose.project", "com.docker.compose.service"},
+	{"com.docker.swarm.service.name"},
+	{"app.kubernetes.io/name"},
+	{"app", "service"},
+	{"app"},
+	{"service"},
+}
+
+// Service returns the name of what the endpoint is a replica of, and the criteria of a group with all replicas. It prefers the label with
+// the key given, if any. Both results are "" for a host, and for an endpoint that has only its addresses.
+func (e *Endpoint) Service(label string) (name, criteria string) {
+	if e.Client != "" {
+		return e.Client, "client " + pattern(e.Client)
+	}
+	for _, keys := range append([][]string{{label}}, serviceLabels...) {
+		var values, pairs []string
+		for _, key := range keys {
+			if v := e.Labels[key]; v != "" && ValidLabel(key) {
+				values, pairs = append(values, v), append(pairs, key+"="+pattern(v))
+			}
+		}
+		if len(values) == len(keys) {
+			return strings.Join(values, "/"), "label " + strings.Join(pairs, ",")
+		}
+	}
+	if e.Host || len(e.Names) == 0 || e.Names[0] == "" {
+		return "", ""
+	}
+	return e.Names[0], "name " + pattern(e.Names[0])
+}
+
+// ValidLabel reports whether a policy can name a label's key.
+func ValidLabel(key string) bool {
+	return key != "" && pattern(key) == key && !strings.Contains(key, "=")
+}
+
+// pattern returns a value for a criterion that matches text. A policy has no quotes, so ? stands for each byte that cannot be written.
+func pattern(text string) string {
+	b := []byte(text)
+	for i, c := range b {
+		if c <= ' ' || c > '~' || strings.IndexByte(`,#*"';`, c) >= 0 {
+			b[i] = '?'
+		}
+	}
+	return string(b)
+}
+
+// GroupName returns a valid name for a group that resembles text. It leaves room for a suffix of eight characters.
+func GroupName(text string) string {
+	name := strings.Join(strings.FieldsFunc(text, func(r rune) bool { return !validName("a" + string(r)) }), "-")
+	if name == "" || !letter(name[0]) {
+		name = "g" + name
+	}
+	return name[:min(len(name), maxNameSize-8)]
+}
