@@ -235,7 +235,7 @@ suggest_policy() {
 intrude() {
   $as host1 "$engine network connect shop_back shop-office-1"
   $as host1 "! $engine exec shop-office-1 timeout 2 wget -qO- $(replicas db shop_back | head -n 1):5432"
-  $as host3 'weave flows --denied office db' | tee /dev/stderr |
+  $as host3 'weave flows --denied office db' | tee -a /dev/stderr |
     grep -E '^shop-office-1@.* shop-db-1@.* tcp/5432 +shop_back .* denied +default deny$'
   $as host1 "$engine network disconnect shop_back shop-office-1"
 }

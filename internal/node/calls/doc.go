@@ -1,4 +1,4 @@
-// Package calls lets one host call a method of another and read its reply as a stream. The survey, captures and traces use it.
+// Package calls lets one host call a method of another and read its reply as a stream. The survey, flows, captures and traces use it.
 // Serve and Ask do the same for the operations of package api.
 //
 // Calls travel as messages of the mesh, so they reach every host that gossip reaches, also when no data path works. The mesh signs the
