@@ -78,10 +78,15 @@ func statements(policy string) (list []string) {
 	return list
 }
 
+// on returns the command weave of a host.
+func (s *scene) on(host int) func(...string) lab.Result {
+	return func(args ...string) lab.Result { return s.weave(host, args...) }
+}
+
 // during runs a command of weave, and calls traffic again and again until that has ended.
-func (n *clientNet) during(host int, traffic func(), args ...string) lab.Result {
+func during(weave func(...string) lab.Result, traffic func(), args ...string) lab.Result {
 	done := make(chan lab.Result, 1)
-	go func() { done <- n.weave(host, args...) }()
+	go func() { done <- weave(args...) }()
 	for {
 		select {
 		case r := <-done:
@@ -142,7 +147,7 @@ func TestFlows(t *testing.T) {
 	}
 
 	rounds := 0
-	got := listsFlows(t, n.during(3, func() { rounds++; traffic() }, "flows", "--json", "--for", "2s"),
+	got := listsFlows(t, during(n.on(3), func() { rounds++; traffic() }, "flows", "--json", "--for", "2s"),
 		"web1 web2 tcp/80 allowed", "web3 web2 tcp/80 allowed", "web1 web3 udp/90 allowed", "laptop web3 tcp/81 allowed",
 		"laptop web1 icmp/0 allowed", "web2 web3 tcp/65000 allowed")
 	if f, old := got["web1 web2 tcp/80 allowed"], got["web2 web3 tcp/65000 allowed"]; len(got) != 6 || f.Count == 0 || f.Count > 2*rounds+2 ||
@@ -150,7 +155,7 @@ func TestFlows(t *testing.T) {
 		t.Errorf("after %d rounds, want six flows that are counted once: %#v", rounds, got)
 	}
 
-	suggested := n.during(1, traffic, "policy", "suggest", "--for", "2s")
+	suggested := during(n.on(1), traffic, "policy", "suggest", "--for", "2s")
 	if !slices.Equal(statements(suggested.Stdout), statements(`
 group laptop  client laptop
 group web1    name web1
@@ -176,6 +181,7 @@ default deny
 	if r := n.audit(t, suggested.Stdout); r.RC != 0 || r.Stderr != "" || n.weave(3, "policy", "show").Stdout != suggested.Stdout {
 		t.Fatal(r, n.weave(3, "policy", "show"))
 	}
+	n.allHave(t, "status", "Audit: nothing is denied")
 	traffic()
 	n.pass(t, unwanted...)
 	if got := listsFlows(t, n.weave(1, "flows", "--denied", "--json"), "web1 web2 tcp/81 would-deny default deny",
@@ -188,7 +194,7 @@ default deny
 
 	n.rule(t, "deny web3 -> web1\n"+suggested.Stdout)
 	n.fail(t, unwanted...)
-	got = listsFlows(t, n.during(1, traffic, "flows", "--json", "--for", "2s"), "web1 web2 tcp/81 denied default deny",
+	got = listsFlows(t, during(n.on(1), traffic, "flows", "--json", "--for", "2s"), "web1 web2 tcp/81 denied default deny",
 		"web3 web1 tcp/80 denied deny web3 -> web1", "laptop web3 udp/90 denied default deny", "web1 web2 tcp/80 allowed allow web1,web3 -> web2 tcp 80")
 	if f := got["web3 web1 tcp/80 denied deny web3 -> web1"]; f.Line != 1 {
 		t.Errorf("want line 1: %#v", f)
@@ -223,6 +229,25 @@ default deny
 			t.Errorf("want a sample of the scan beside the other denials, have %d lines of it and %q", lines, r.Stderr)
 		}
 	}
+}
+
+// A suggested policy keeps exported and imported services working, although the host's NAT changes their addresses.
+func TestSuggestionForServices(t *testing.T) {
+	t.Parallel()
+	s, hosts := openShop(t)
+	bridged(t, hosts[0], true)
+	traffic := func() {
+		s.are(t, "8080", "near far", "")
+		s.are(t, "8081", "outside near", "")
+		s.are(t, "5432", "far", "")
+	}
+	traffic()
+	suggested := during(hosts[1].Weave, traffic, "policy", "suggest", "--for", "2s")
+	if r := hosts[0].Policy(suggested.Stdout); r.RC != 0 || r.Stderr != "" || strings.Count(suggested.Stdout, "\nallow") != 3 {
+		t.Fatalf("want a rule each from near, far and the host:\n%s%v", suggested.Stdout, r)
+	}
+	s.are(t, "8080", "", "stranger")
+	traffic()
 }
 
 // A host of an earlier release enforces neither an audited policy nor the one before. Its flows show at their other ends.

@@ -314,6 +314,9 @@ func TestNetworkPoliciesThroughLife(t *testing.T) {
 		t.Error("a pod that the cluster does not know may start")
 	}
 
+	if r := c.Hosts[0].Weave("flows", "--denied"); !strings.Contains(r.Stdout, "ingress of x/a: no rule of x/p") {
+		t.Errorf("want the denials of the network policies: %v", r)
+	}
 	r := c.Hosts[0].Weave("policy", "test", "z/c", "x/a", "80")
 	if r.RC != 2 || !strings.Contains(r.Stdout, "ingress of x/a: denied, as it is selected by x/p1") || !strings.Contains(r.Stdout, "egress of z/c: no network policy selects it") {
 		t.Errorf("why it is denied: %v", r)

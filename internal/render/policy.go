@@ -9,6 +9,8 @@ import (
 	"weave.example/weave/internal/api"
 )
 
+const auditText = "nothing is denied; 'weave flows --denied' lists what would be"
+
 // Policy returns the output of `weave policy status`.
 func Policy(s api.PolicyStatus) string { return ownPolicy(s) + podPolicies(s.Pods) }
 
@@ -74,7 +76,7 @@ func ownPolicy(s api.PolicyStatus) string {
 		fmt.Fprintf(&b, "not enforced on this host: %s\n", s.Fault)
 	}
 	if s.Audit {
-		b.WriteString("audit: nothing is denied; 'weave flows --denied' lists what would be\n")
+		b.WriteString("audit: " + auditText + "\n")
 	}
 	b.WriteString(overruled(s) + "\n")
 	var groups, rules table

@@ -73,6 +73,10 @@ func Status(r api.Report) string {
 		line("Attached", fmt.Sprint(r.Containers))
 		line("Networks", fmt.Sprint(len(r.Networks)))
 	}
+	if r.Policy != nil && r.Policy.Audit {
+		section("policy")
+		line("Audit", auditText)
+	}
 	if len(others) > 0 {
 		b.WriteByte('\n')
 	}
