@@ -11,7 +11,6 @@ import (
 	"weave.example/weave/internal/node/capture"
 	"weave.example/weave/internal/node/status"
 	"weave.example/weave/internal/node/survey"
-	"weave.example/weave/internal/node/trace"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 )
@@ -99,18 +98,5 @@ func (n *node) openCapture(_ context.Context, p *part) error {
 	n.ports.OnChange(func(string) { source.Wake() })
 	n.calls.Handle(capture.Method, source.Serve)
 	p.operations = (&capture.Collector{Source: source, Survey: n.survey, Open: n.calls.Open}).Operations()
-	return nil
-}
-
-// openTrace lets this host trace packets, and serve the ends of other hosts' traces.
-func (n *node) openTrace(_ context.Context, p *part) error {
-	host := trace.Host{
-		Calls: n.calls, Survey: n.survey.Survey, TestPolicy: n.judge.TestPolicy, Ports: n.ports, Lookup: n.names.Lookup, Bridged: n.bridge != nil,
-		Log: n.log.With("part", "trace"),
-	}
-	if n.ipam != nil {
-		host.Ranges = n.ipam.Report
-	}
-	p.operations = trace.New(host).Operations()
 	return nil
 }

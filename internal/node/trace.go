@@ -1,0 +1,20 @@
+package node
+
+import (
+	"context"
+
+	"weave.example/weave/internal/node/trace"
+)
+
+// openTrace lets this host trace packets, and serve the ends of other hosts' traces.
+func (n *node) openTrace(_ context.Context, p *part) error {
+	host := trace.Host{
+		Calls: n.calls, Survey: n.survey.Survey, TestPolicy: n.judge.TestPolicy, Ports: n.ports, Lookup: n.names.Lookup, Bridged: n.bridge != nil,
+		Log: n.log.With("part", "trace"),
+	}
+	if n.ipam != nil {
+		host.Ranges = n.ipam.Report
+	}
+	p.operations = trace.New(host).Operations()
+	return nil
+}
