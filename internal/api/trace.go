@@ -1,6 +1,6 @@
 package api
 
-// TraceFlow sends a probe from a container and explains what happens to it. Without a service the probe is an echo request. A packet that
+// TraceFlow sends a probe from a container or a client and explains what happens to it. Without a service the probe is an echo request. A packet that
 // does not arrive is no error.
 var TraceFlow = Op[Flow, Trace]{Route: "POST /trace"}
 
@@ -10,6 +10,27 @@ type Trace struct {
 	Service  string // tcp/80, udp/53 or icmp
 	Steps    []TraceStep
 	Verdict  TraceVerdict
+	// Replicas lists those that were traced, if the destination has several. To and Steps then belong to the one that decides the verdict.
+	Replicas []TraceReplica `json:",omitempty"`
+}
+
+// TraceReplica is the result for one of several ends with the same name.
+type TraceReplica struct {
+	To      TraceEnd
+	Verdict TraceVerdict
+}
+
+// RunningContainers is what a host's engines know under a name.
+type RunningContainers struct {
+	Containers []RunningContainer
+	Unasked    []string // engines that are installed and do not answer
+}
+
+// RunningContainer is a container that need not be attached.
+type RunningContainer struct {
+	Name, Engine string
+	OnHost       bool   // it uses the host's network namespace
+	Owner        string // the Interface.ID under which its namespace is attached, or ""
 }
 
 // TraceEnd is one end of a trace. Fields that are not known are empty.
@@ -17,7 +38,7 @@ type TraceEnd struct{ Name, Host, Address string }
 
 // TraceStep is one condition for a packet's arrival.
 type TraceStep struct {
-	Step   string // name, address, network, route, policy, path, mtu, listener or probe
+	Step   string // name, address, state, network, route, policy, path, mtu, listener, probe or replicas
 	Basis  Basis
 	Failed bool
 	Text   string
@@ -38,9 +59,10 @@ type TraceVerdict struct {
 	Arrives      bool
 	Cause        Cause
 	Text         string
-	Remedy       string `json:",omitempty"`
-	Confirmed    bool   // a probe was sent, and its fate shows this
-	Disagreement string `json:",omitempty"` // how the probe contradicts the steps
+	Remedy       string   `json:",omitempty"`
+	PolicyLines  []string `json:",omitempty"` // that Remedy asks to add to the policy
+	Confirmed    bool     // a probe was sent, and its fate shows this
+	Disagreement string   `json:",omitempty"` // how the probe contradicts the steps
 }
 
 // Cause is why a packet does not arrive. Scripts rely on its values.
@@ -50,8 +72,12 @@ type Cause string
 const (
 	CauseNone                Cause = "none"
 	CauseUnknownName         Cause = "unknown-name"
+	CauseLookupFailed        Cause = "lookup-failed"
+	CauseWrongAddress        Cause = "wrong-address"
+	CauseNotAttached         Cause = "not-attached"
 	CauseUnusedAddress       Cause = "unused-address"
 	CauseContainerStopped    Cause = "container-stopped"
+	CauseContainerPaused     Cause = "container-paused"
 	CauseInterfaceDown       Cause = "interface-down"
 	CauseAddressMissing      Cause = "address-missing"
 	CauseDuplicateAddress    Cause = "duplicate-address"

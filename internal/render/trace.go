@@ -35,6 +35,9 @@ func Trace(t api.Trace) string {
 	default:
 		line("Verdict: ", fmt.Sprintf("%s [%s]", v.Text, v.Cause))
 		line("Remedy:  ", v.Remedy)
+		for _, text := range v.PolicyLines {
+			line("         ", text)
+		}
 	}
 	return b.String()
 }
