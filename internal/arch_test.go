@@ -137,7 +137,7 @@ var rules = map[string]rule{
 	"internal/node/survey":          {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, tests: []string{"internal/node/calls/callstest"}, reason: "hosts describe themselves"},
 	"internal/node/queue":           {reason: "queues are independent of their contents"},
 	"internal/node/trace": {
-		may:    []string{"internal/api", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis", "dns", "peer", "runtime", "runtime/netlink", "stack/filter"},
+		may:    []string{"internal/api", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis", "internal/wait", "dns", "peer", "runtime", "runtime/netlink", "stack/filter"},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
 	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api"}, tests: []string{"internal/render"}, reason: coreReason},
@@ -248,7 +248,7 @@ var rules = map[string]rule{
 		may: []string{
 			"internal/node/allocator", "internal/node/coreloop", "internal/node/datapath", "internal/node/mesh", "internal/node/names", "internal/node/queue",
 			"internal/api", "internal/store", "dns", "ipam", "peer", "peer/clients", "peer/session", "peer/wire", "runtime", "runtime/netlink", "runtime/networks",
-			"stack", "stack/gateway", "stack/host", "tun",
+			"stack", "stack/gateway", "stack/host", "tun", "internal/wait",
 		},
 		reason: "clients are stations of the Ethernet, and know nothing of containers and policies",
 	},
