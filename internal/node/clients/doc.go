@@ -3,6 +3,7 @@
 //   - Catalogue owns the clients.Core, which replicates the clients between hosts, and answers the API. It also keeps their names
 //     registered, and frees the addresses of removed ones.
 //   - Gateway owns the handshakes with clients, and publishes the datapath.Clients that workers read.
+//   - StandIn sends and receives in a client's place, for `weave trace`.
 //
 // # How a client connects
 //

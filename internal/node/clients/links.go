@@ -52,6 +52,7 @@ type links struct {
 	names      *names.Loop // nil if names are not served
 	neighbours *gateway.Neighbours
 	log        *slog.Logger
+	standIns   standIns
 
 	open      map[gateway.Link]*link
 	failed    map[gateway.Link]time.Time // when a link that is wanted could not be opened
@@ -108,7 +109,7 @@ func (l *links) openNetwork(id gateway.Link, k *link) error {
 			return err
 		}
 		k.Queue, k.Hairpin, k.undo = ours, theirs, append(k.undo, func() { _ = errors.Join(ours.Close(), theirs.Close()) })
-		return errors.Join(l.add(k, &datapath.LocalPort{Segment: stack.SegmentID(id.Segment())}, theirs), l.add(k, &datapath.LocalPort{Gateway: id}, ours))
+		return errors.Join(l.add(k, &datapath.LocalPort{Segment: stack.SegmentID(id.Segment())}, theirs), l.add(k, &datapath.LocalPort{Gateway: id}, divertedQueue{ours, &l.standIns}))
 	}
 	cfg := l.Tap
 	if k.bridge = l.Bridge; id != gateway.Network {
@@ -123,7 +124,7 @@ func (l *links) openNetwork(id gateway.Link, k *link) error {
 		return err
 	}
 	k.Queue, k.undo = tap.Queues()[0], append(k.undo, func() { _ = tap.Close() })
-	return errors.Join(k.bridge.AddStations(tap.Name()), l.add(k, &datapath.LocalPort{Gateway: id}, k.Queue))
+	return errors.Join(k.bridge.AddStations(tap.Name()), l.add(k, &datapath.LocalPort{Gateway: id}, divertedQueue{k.Queue, &l.standIns}))
 }
 
 // openService creates the stack for names and the exit.
