@@ -1,0 +1,40 @@
+package containers
+
+import (
+	"context"
+	"slices"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime"
+)
+
+// FindRunning returns the engines' running containers that a name, an alias or an ID means, whether they are attached or not.
+func (cs *Containers) FindRunning(ctx context.Context, text string) (found api.RunningContainers) {
+	var all []runtime.Container
+	for _, e := range cs.engines {
+		if e.connectNow(ctx, inspectTimeout) {
+			if list, err := e.client.List(ctx); err == nil {
+				all = append(all, list...)
+				continue
+			}
+		}
+		if !e.hidden(e.state.Load()) || e.installed() {
+			found.Unasked = append(found.Unasked, e.Name)
+		}
+	}
+	all, _ = api.Choose(text, api.MinIDPrefix, all, func(c runtime.Container) api.Candidate {
+		aliases := slices.Clone(c.Aliases)
+		for _, e := range c.Endpoints {
+			aliases = append(aliases, e.Aliases...)
+		}
+		return api.Candidate{ID: c.ID, Names: []string{c.Name}, Registered: aliases}
+	})
+	for _, c := range all {
+		one := api.RunningContainer{Name: c.Name, Engine: c.Engine, OnHost: c.OnHost()}
+		if t, err := cs.resolvePID(c.PID); err == nil {
+			one.Owner = cs.ownerOf(t)
+		}
+		found.Containers = append(found.Containers, one)
+	}
+	return found
+}
