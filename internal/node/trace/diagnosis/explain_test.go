@@ -56,6 +56,23 @@ func firewall(f *Facts) { f.To.Inside.Firewalls = []string{"ip filter"} }
 
 func listening(l Listener) change { return func(f *Facts) { f.To.Inside.Listeners = []Listener{l} } }
 
+func frozen(f *Facts)       { f.To.Inside.Frozen = true }
+func unregistered(f *Facts) { f.Naming = Unregistered }
+
+func unanswered(f *Facts) {
+	f.Lookup = &Lookup{Server: netip.MustParseAddr("192.0.2.53"), Failure: "does not answer"}
+}
+
+func staleHosts(f *Facts) {
+	f.Strays = []netip.Addr{netip.MustParseAddr("10.32.0.9")}
+	f.Lookup = &Lookup{Addresses: f.Strays}
+}
+
+func fromClient(f *Facts) {
+	f.From.Kind, f.From.Name, f.From.Inside, f.From.Gateway = Client, "laptop", nil, &Gateway{}
+	f.From.Client = &api.ClientStatus{Name: "laptop", State: api.ClientConnected, Networks: []api.ClientNetwork{{Name: api.DefaultNetwork}}}
+}
+
 func TestExplain(t *testing.T) {
 	const passed, unexplained = "the probe passed", "the other steps find no fault"
 	for _, c := range []struct {
@@ -69,6 +86,21 @@ func TestExplain(t *testing.T) {
 		{"unknown name", []change{func(f *Facts) {
 			*f = Facts{Asked: "x", From: f.From, Service: f.Service, Unreachable: []string{"h3"}}
 		}}, api.CauseUnknownName, "not reachable: h3", ""},
+		{"dead name server", []change{unanswered}, api.CauseLookupFailed, "192.0.2.53 does not answer", ""},
+		{"lookup fails for a deeper reason", []change{unanswered, unsent, func(f *Facts) { f.From.Inside.Up = false }}, api.CauseInterfaceDown, "", ""},
+		{"name only selects", []change{unanswered, unregistered}, api.CauseNone, "must use its address", ""},
+		{"lookup is skipped", []change{func(f *Facts) { f.Lookup = &Lookup{Skipped: "old"} }}, api.CauseNone, "db; the name db was not looked up", ""},
+		{"stale hosts file", []change{staleHosts}, api.CauseWrongAddress, "remove db from /etc/hosts", ""},
+		{"stale hosts file without a name server", []change{staleHosts, unregistered}, api.CauseWrongAddress, "10.32.0.9", ""},
+		{"paused", []change{frozen, func(f *Facts) { f.To.Seen.Queued = true }}, api.CauseContainerPaused, "unpause db", ""},
+		{"paused for long", []change{frozen, lostAt(inDestination), listening(Listener{Address: netip.IPv4Unspecified(), Full: true})}, api.CauseContainerPaused, "", ""},
+		{"paused source", []change{func(f *Facts) { f.From.Health = paused }}, api.CauseContainerPaused, "unpause web", ""},
+		{"unhealthy", []change{func(f *Facts) { f.To.Health = "unhealthy" }}, api.CauseNone, "db; db is unhealthy", ""},
+		{"on the host's network", []change{unsent, func(f *Facts) {
+			f.To = End{Name: "db", Unattached: &api.RunningContainer{OnHost: true}}
+		}}, api.CauseNotAttached, "weave expose", ""},
+		{"client's file is stale", []change{fromClient, func(f *Facts) { f.From.Client.Networks[0].Fault = "renew it" }}, api.CauseNoRoute, "renew it", ""},
+		{"client's file is used twice", []change{fromClient, func(f *Facts) { f.From.Client.OtherEndpoint = "x" }}, api.CauseDuplicateAddress, "its own file", ""},
 		{"stopped", []change{lostAt(unresolved), hidden, func(f *Facts) { f.To.Stopped = true }}, api.CauseContainerStopped, "db has stopped", ""},
 		{"no address of the family", []change{unsent, func(f *Facts) { f.From.Address = netip.Prefix{} }}, api.CauseAddressMissing, "no IPv4 address", ""},
 		{"no carrier", []change{lostAt(unresolved), func(f *Facts) { f.To.Inside.Carrier = false }}, api.CauseInterfaceDown, "no carrier", ""},
@@ -124,6 +156,52 @@ func TestExplain(t *testing.T) {
 	}
 }
 
+func TestPolicyLines(t *testing.T) {
+	for want, prepare := range map[string]change{
+		"group web name web|group db name db|allow web -> db tcp 80":            func(f *Facts) { f.To.OwnName = "shop-db-1" },
+		"group laptop client laptop|group db name db|allow laptop -> db tcp 80": fromClient,
+		"group a subnet 10.32.0.1|group db name db|allow a -> db tcp 80":        func(f *Facts) { f.From.Name = "1a,*" },
+		"group web-2 name web|allow web-2 -> data tcp 80": func(f *Facts) {
+			f.Groups = []api.PolicyGroup{{Name: "web"}, {Name: "all", Addresses: 9}, {Name: "data", Addresses: 2}}
+			f.To.Inside.Policy.To.Groups = []string{"all", "data"}
+		},
+	} {
+		f := working()
+		f.From.ID, f.To.ID = "1", "2"
+		for _, change := range []change{denied, lostAt(onTheWay), prepare} {
+			change(&f)
+		}
+		if got := strings.Join(Explain(f).Verdict.PolicyLines, "|"); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestExplainAll(t *testing.T) {
+	for _, c := range []struct {
+		choices int
+		last    change
+		cause   api.Cause
+		says    string
+	}{
+		{20, func(*Facts) {}, api.CauseNone, "arrives at all 20 replicas of db"},
+		{20, frozen, api.CauseContainerPaused, "it fails for 1 of 20 replicas"},
+		{23, func(*Facts) {}, api.CauseUnknown, "3 more were not traced"},
+	} {
+		all := make([]Facts, 20)
+		for i := range all {
+			all[i] = working()
+			all[i].Choices = c.choices
+		}
+		c.last(&all[len(all)-1])
+		got := ExplainAll(all)
+		text := render.Trace(got)
+		if v := got.Verdict; v.Cause != c.cause || v.Arrives != (c.cause == api.CauseNone) || len(got.Replicas) != len(all) || !strings.Contains(text, c.says) || len(got.Steps) > 15 {
+			t.Errorf("want the cause %s and %q in few steps, got\n%s", c.cause, c.says, text)
+		}
+	}
+}
+
 func TestText(t *testing.T) {
 	f := working()
 	f.To.Name = "db\nVerdict: \x1b[2J"
@@ -137,6 +215,7 @@ func TestText(t *testing.T) {
 // FuzzExplain overwrites working facts, as another host's reply could.
 func FuzzExplain(f *testing.F) {
 	for _, seed := range []string{
+		`{"Lookup":{},"From":{"Client":{},"Gateway":{}},"To":{"Kind":3,"Segment":1,"Unattached":{}}}`,
 		`{}`, `{"Probe":null}`, `{"From":{"Inside":null}}`, `{"To":{"Inside":null,"Kind":4}}`, `{"From":{"Seen":null},"Probe":{"Outcome":"?"}}`,
 		`{"To":{"Inside":{"Policy":null,"Listeners":[{}],"Addresses":[""]}},"Probe":{"Size":9,"Passed":-1}}`, `{"Link":null,"To":{"Address":""}}`,
 	} {

@@ -13,13 +13,18 @@ import (
 type Facts struct {
 	Asked    string // the destination as the user wrote it
 	Naming   Naming
-	Choices  int // addresses like To's that Asked stands for
+	Lookup   *Lookup      // of Asked in the source; nil if none was called for
+	Strays   []netip.Addr // those of Lookup's addresses that weave does not have for Asked
+	Choices  int          // replicas that Asked stands for
+	LeftOut  []string     // further ones that the source does not use, each with the reason
 	From, To End
 	Service  Service
 
 	Policy      *api.PolicyVerdict // of the host that traces, if neither end has given one
+	Groups      []api.PolicyGroup  // of the policy
 	Link        *api.Link          // from the source's host to the destination's; nil if unknown
 	Unreachable []string           // hosts
+	Unasked     []string           // engines that may run a container called Asked, as ENGINE on HOST
 	Owners      map[string]string  // containers, by MAC address
 	Probe       *Probe             // nil if none was sent
 }
@@ -32,8 +37,26 @@ const (
 	Unresolved   Naming = iota
 	Literal             // it is an address
 	Registered          // the name server knows it
-	Unregistered        // it names a container or a host, but not in DNS
+	Unregistered        // it is a container's name, but not in weave's name server
+	Selected            // it is not meant for programs: an ID, NAME@HOST or a host's nickname
+	Private             // only the source can resolve it
 )
+
+// Lookup is the result of resolving a name as a container's programs do. Hosts exchange it as JSON.
+type Lookup struct {
+	Skipped     string // why the name was not looked up
+	Addresses   []netip.Addr
+	Server      netip.Addr // that gave the addresses or the failure; invalid for /etc/hosts
+	Failure     string     // what Server did instead of giving addresses
+	Unanswered  string     // a name from the search list for which no server answered
+	Intercepted bool       // weave gets the container's queries first
+}
+
+// Gateway is what a host knows about a connection from one of its clients. Hosts exchange it as JSON.
+type Gateway struct {
+	Silent bool // the client does not answer a handshake
+	Policy *api.PolicyVerdict
+}
 
 // The protocols of a Service. ICMP stands for ICMPv6 too.
 const (
@@ -72,16 +95,20 @@ const (
 type End struct {
 	Kind       Kind
 	Name       string
+	OwnName    string // of a container; Name may be the user's word for it
 	ID         string // of a container whose host can be asked
 	Host, Peer string // the label and the name of its host
 	Network    string // "" if unknown
 	Segment    uint16
 	Address    netip.Prefix // as weave has recorded it; invalid if it has no address of the other end's family
 	Client     *api.ClientStatus
+	Health     string                // see api.Interface
+	Unattached *api.RunningContainer // set if the container is in no network of weave
 
-	Inside   *Inside // nil if it was not examined
-	Seen     *Seen   // nil if it was not watched
-	Hidden   string  // why it was not
+	Inside   *Inside  // nil if it was not examined
+	Gateway  *Gateway // in place of Inside, if the source is a client or a site
+	Seen     *Seen    // nil if it was not watched
+	Hidden   string   // why it was not
 	HostDown bool
 	Stopped  bool
 }
@@ -96,6 +123,7 @@ type Inside struct {
 	Addresses   []netip.Prefix // of the connection's family
 	Route       Route          // to the other end
 	Outside     bool           // the destination is not in the network
+	Frozen      bool           // the container's cgroup is frozen
 
 	Listeners      []Listener // on the service's port
 	ListenersKnown bool
@@ -110,6 +138,11 @@ func (in *Inside) Routed() bool {
 
 // CanSend reports whether a probe may be sent from the container.
 func (in *Inside) CanSend() bool { return in.Up && in.Routed() && !in.Outside && len(in.Addresses) > 0 }
+
+// backlogged reports whether a listener's queue is full.
+func (in *Inside) backlogged() bool {
+	return slices.ContainsFunc(in.Listeners, func(l Listener) bool { return l.Full })
+}
 
 // Route is the kernel's choice of a route.
 type Route struct {
@@ -159,6 +192,7 @@ type Seen struct {
 	SentTo                string   // the MAC address to which this end sent its part
 	Claims                []string // the MAC addresses that answered for the next hop
 	Solicited, Advertised bool     // a station asked for this end's address, and this end answered
+	Queued                bool     // the probe still waits for the program to accept or read it
 
 	HostWatched             bool // the host's interfaces were watched too
 	HostRequest, HostAnswer Passage

@@ -26,7 +26,7 @@ const (
 	beforeDestination = unresolved | onTheWay
 )
 
-// finding is a fault.
+// finding is a fault. One that stops at arrived lets the probe pass, and still breaks the programs' connection.
 type finding struct {
 	cause        api.Cause
 	stops        stage
@@ -36,8 +36,14 @@ type finding struct {
 // tracing collects the steps and findings for some facts.
 type tracing struct {
 	Facts
-	steps    []api.TraceStep
-	findings []finding
+	steps       []api.TraceStep
+	findings    []finding
+	caveats     []string // what an arrival does not prove
+	policyLines []string // see api.TraceVerdict
+}
+
+func (t *tracing) caveat(format string, args ...any) {
+	t.caveats = append(t.caveats, fmt.Sprintf(format, args...))
 }
 
 func (t *tracing) add(step string, basis api.Basis, format string, args ...any) {
@@ -60,16 +66,32 @@ func clip(text string) string {
 
 // Explain returns the steps and the verdict for some facts.
 func Explain(f Facts) api.Trace {
+	t := examine(f)
+	v := t.verdict()
+	v.Text, v.Remedy, v.Disagreement = clip(v.Text), clip(v.Remedy), clip(v.Disagreement)
+	if v.Cause == api.CausePolicy {
+		v.PolicyLines = t.policyLines
+	}
+	return api.Trace{From: f.From.public(), To: f.To.public(), Service: f.Service.String(), Steps: t.steps, Verdict: v}
+}
+
+// examine goes through the steps.
+func examine(f Facts) *tracing {
 	t := &tracing{Facts: f}
 	if t.name(); t.Naming != Unresolved {
-		t.address(t.From, inSource|unresolved|onTheWay|onTheWayBack|backInSource)
-		t.address(t.To, beforeDestination|inDestination)
+		t.address(t.From, t.To, inSource|unresolved|onTheWay|onTheWayBack|backInSource)
+		t.address(t.To, t.From, beforeDestination|inDestination)
+		t.state(t.From)
+		t.state(t.To)
 	}
 	if t.From.Address.IsValid() && t.To.Address.IsValid() {
 		t.network()
 		t.route()
 		t.routeBack()
 		t.policy()
+		if t.From.Client != nil {
+			t.tunnel()
+		}
 		t.path()
 		t.neighbour(t.From, t.To, onTheWay)
 		t.neighbour(t.To, t.From, onTheWayBack)
@@ -77,9 +99,7 @@ func Explain(f Facts) api.Trace {
 		t.listener()
 	}
 	t.probe()
-	v := t.verdict()
-	v.Text, v.Remedy, v.Disagreement = clip(v.Text), clip(v.Remedy), clip(v.Disagreement)
-	return api.Trace{From: f.From.public(), To: f.To.public(), Service: f.Service.String(), Steps: t.steps, Verdict: v}
+	return t
 }
 
 func (e End) public() api.TraceEnd {
@@ -90,31 +110,8 @@ func (e End) public() api.TraceEnd {
 	return out
 }
 
-func (t *tracing) name() {
-	a := t.To.Address.Addr()
-	switch {
-	case t.Naming == Literal:
-		t.add("name", api.Computed, "%s is an address, and needs no lookup", a)
-	case t.Naming == Unresolved:
-		f := finding{
-			cause: api.CauseUnknownName, text: fmt.Sprintf("no running container is called %q, and the name server does not know it", t.Asked),
-			remedy: "start the container, or compare the name with 'weave status dns' and 'weave ps --all-hosts'",
-		}
-		if len(t.Unreachable) > 0 {
-			f.remedy += "; it may be on a host that is not reachable: " + strings.Join(t.Unreachable, ", ")
-		}
-		t.fail("name", api.Computed, f)
-	case t.Naming == Unregistered:
-		t.add("name", api.Computed, "weave knows %s, but programs cannot look it up by that name", t.Asked)
-	case t.Choices > 1:
-		t.add("name", api.Computed, "%s has %d addresses; this trace follows %s", t.Asked, t.Choices, a)
-	default:
-		t.add("name", api.Computed, "%s is %s", t.Asked, a)
-	}
-}
-
 // address checks that an end exists and has its address on a working interface. A fault stops the packet at one of stops.
-func (t *tracing) address(e End, stops stage) {
+func (t *tracing) address(e, other End, stops stage) {
 	fail := func(basis api.Basis, cause api.Cause, text, remedy string) {
 		t.fail("address", basis, finding{cause, stops, text, remedy})
 	}
@@ -122,27 +119,32 @@ func (t *tracing) address(e End, stops stage) {
 	switch {
 	case e.Stopped:
 		fail(api.Measured, api.CauseContainerStopped, e.Name+" has stopped", "start it again")
+	case e.Unattached != nil:
+		fail(api.Measured, api.CauseNotAttached, fmt.Sprintf("%s runs in %s on %s, but is not attached to weave", e.Name, e.Unattached.Engine, e.Host), attachRemedy(e, other))
+	case e.Client != nil && e.Client.State != api.ClientConnected:
+		fail(api.Computed, api.CauseClientOffline, fmt.Sprintf("the client %s is %s", e.Client.Name, e.Client.State),
+			cmp.Or(e.Client.Fault, "switch its tunnel on; if 'weave client list' shows it as disabled or expired, run 'weave client enable' first"))
+	case e.Client != nil && !e.Address.IsValid():
+		fail(api.Computed, api.CauseAddressMissing, fmt.Sprintf("the client %s has no address for this connection in the network %s", e.Client.Name, e.Network),
+			"compare 'weave client list' with 'weave status networks', or trace to an address of the other family")
 	case !e.Address.IsValid():
 		family := map[int]string{32: "IPv4 ", 128: "IPv6 "}[t.To.Address.Addr().BitLen()]
 		fail(api.Computed, api.CauseAddressMissing, fmt.Sprintf("%s has no %saddress in the network", e.Name, family),
 			"give it one with 'weave attach', or trace to an address of the other family")
-	case e.Client != nil && e.Client.State != api.ClientConnected:
-		fail(api.Computed, api.CauseClientOffline, fmt.Sprintf("%s belongs to the client %s, which is %s", a, e.Client.Name, e.Client.State),
-			cmp.Or(e.Client.Fault, "switch its tunnel on; if 'weave client list' shows it as disabled or expired, run 'weave client enable' first"))
 	case e.Kind == Site && e.Client != nil:
 		t.add("address", api.Computed, "%s is in the site behind the client %s", a, e.Client.Name)
 	case e.Kind == Client:
 		t.add("address", api.Computed, "%s belongs to the client %s, which is connected", a, e.Name)
 	case e.Kind == Host:
 		t.add("address", api.Computed, "the host %s is exposed at %s", e.Name, e.Address)
-	case e.Kind == Nobody && t.From.Inside != nil && t.From.Inside.Outside:
+	case e.Kind == Nobody && (!a.IsGlobalUnicast() || other.Inside != nil && other.Inside.Outside || other.Kind == Client && !other.Address.Contains(a)):
 		fail(api.Computed, api.CauseOutside, fmt.Sprintf("%s is not in weave's network, and trace sends no probe outside", a),
 			"give an address that 'weave ps --all-hosts' lists, or use ping inside "+t.From.Name)
 	case e.Kind == Nobody && !e.HostDown && !t.claimed():
 		fail(api.Computed, api.CauseUnusedAddress, fmt.Sprintf("no running container, host or client has %s", a),
 			"start the container that had it, or look up the current address in 'weave ps --all-hosts'")
 	case in == nil:
-		t.add("address", api.Unknown, "%s", e.Hidden)
+		t.add("address", api.Unknown, "%s", cmp.Or(e.Hidden, e.Name+" was not examined"))
 	case in.Device == "":
 		fail(api.Measured, api.CauseInterfaceDown, e.Name+" has lost weave's interface", "restart it, or run 'weave attach' again on "+e.Host)
 	case !in.Up:
@@ -176,19 +178,19 @@ func (t *tracing) network() {
 		t.fail("network", api.Computed, finding{
 			api.CauseOtherNetwork, beforeDestination,
 			fmt.Sprintf("%s is in the network %s, and %s in the network %s", from.Name, from.Network, to.Name, to.Network),
-			"connect both to one network, for example with 'docker network connect' or 'podman network connect'",
+			joinRemedy(from, to, "connect both to one network, for example with 'docker network connect' or 'podman network connect'"),
 		})
 	case from.Address.Contains(to.Address.Addr()):
 		t.add("network", api.Computed, "both are in the network %s and the subnet %s", from.Network, from.Address.Masked())
 	case routed && (!in.Route.Gateway.IsValid() || to.Kind == Site || t.stage() > onTheWay):
 		t.add("network", api.Computed, "both are in the network %s, in different subnets", from.Network)
-	case to.Kind == Site: // the route is to blame
+	case from.Kind == Site, to.Kind == Site: // the route is to blame
 		t.add("network", api.Computed, "both are in the network %s", from.Network)
 	default:
 		t.fail("network", api.Computed, finding{
 			api.CauseOtherSubnet, beforeDestination,
 			fmt.Sprintf("%s is outside the subnet %s of %s, and nothing routes between them", to.Address.Addr(), from.Address.Masked(), from.Name),
-			fmt.Sprintf("give %s an address in that subnet, with 'weave attach net:%s' on its host", to.Name, from.Address.Masked()),
+			joinRemedy(from, to, fmt.Sprintf("give %s an address in that subnet, with 'weave attach net:%s' on its host", to.Name, from.Address.Masked())),
 		})
 	}
 }
@@ -210,6 +212,13 @@ func routeFault(e End, to netip.Addr) (text, remedy string) {
 
 // checkRoute adds the step for e's route to other. A missing route has the cause none, and one that leads elsewhere the cause wrong.
 func (t *tracing) checkRoute(e, other End, none, wrong api.Cause, stops stage) {
+	if f, stale := e.staleFile(); stale {
+		if f.cause, f.stops = none, stops; e.Gateway != nil { // the probe starts behind that route
+			f.stops = arrived
+		}
+		t.fail("route", api.Computed, f)
+		return
+	}
 	if e.Inside == nil {
 		t.add("route", api.Unknown, "the routes of %s cannot be read", e.Name)
 		return
@@ -239,47 +248,6 @@ func (t *tracing) routeBack() {
 	t.checkRoute(t.To, t.From, api.CauseNoRouteBack, api.CauseNoRouteBack, unresolved|inDestination|onTheWayBack)
 }
 
-func (t *tracing) policy() {
-	if t.Policy != nil {
-		t.checkPolicy("this host", t.Policy)
-		return
-	}
-	for i, e := range []End{t.From, t.To} {
-		switch {
-		case i == 1 && e.Peer == t.From.Peer && t.From.Inside != nil:
-		case e.Inside == nil || e.Inside.Policy == nil:
-			t.add("policy", api.Unknown, "the host of %s has given no verdict", e.Name)
-		default:
-			t.checkPolicy(e.Host, e.Inside.Policy)
-		}
-	}
-}
-
-func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
-	denied := func(text, remedy string) {
-		t.fail("policy", api.Computed, finding{api.CausePolicy, onTheWay, text, remedy})
-	}
-	allow := fmt.Sprintf("'allow %s -> %s %s'", v.From.Address, v.To.Address, strings.Replace(t.Service.String(), "/", " ", 1))
-	pod := slices.IndexFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed })
-	switch {
-	case pod >= 0:
-		denied(fmt.Sprintf("Kubernetes on %s: %s", host, v.Pods[pod]), "add a NetworkPolicy that allows it; see 'kubectl describe networkpolicy'")
-	case v.NoPolicy:
-		t.add("policy", api.Computed, "%s has no policy", host)
-	case v.Apart:
-		t.add("policy", api.Computed, "no policy on %s can connect two networks", host)
-	case v.Allowed && v.Rule == "":
-		t.add("policy", api.Computed, "%s allows it by default", host)
-	case v.Allowed:
-		t.add("policy", api.Computed, "%s allows it by line %d: %s", host, v.Line, v.Rule)
-	case v.Rule == "":
-		denied(fmt.Sprintf("the policy on %s denies %s by default, since no rule matches", host, t.Service), "add a rule such as "+allow+", and run 'weave policy set'")
-	default:
-		denied(fmt.Sprintf("the policy on %s denies %s by line %d: %s", host, t.Service, v.Line, v.Rule),
-			fmt.Sprintf("change line %d or put %s before it, and run 'weave policy set'", v.Line, allow))
-	}
-}
-
 func (t *tracing) path() {
 	from, to, l := t.From, t.To, t.Link
 	for _, e := range []End{from, to} {
@@ -292,6 +260,8 @@ func (t *tracing) path() {
 		}
 	}
 	switch {
+	case from.Peer == "":
+		t.add("path", api.Unknown, "no host is known to have %s", from.Name)
 	case to.Peer == "":
 		t.add("path", api.Unknown, "no host is known to have %s", to.Name)
 	case from.Peer == to.Peer:
@@ -382,6 +352,7 @@ func (t *tracing) mtuRemedy() string {
 }
 
 func (t *tracing) listener() {
+	const resumeProgram = "the program is paused, stuck or overloaded; resume or restart it"
 	in, name, a := t.To.Inside, t.To.Name, t.To.Address.Addr()
 	switch {
 	case t.Service.Protocol == ICMP:
@@ -397,7 +368,12 @@ func (t *tracing) listener() {
 		case l.serves(a) && l.Full:
 			t.fail("listener", api.Measured, finding{
 				api.CauseNotAccepting, inDestination, fmt.Sprintf("a program in %s listens on %s, but its queue of connections is full", name, at),
-				"the program is paused, stuck or overloaded; resume or restart it",
+				resumeProgram,
+			})
+			return
+		case l.serves(a) && t.To.Seen != nil && t.To.Seen.Queued:
+			t.fail("listener", api.Measured, finding{
+				api.CauseNotAccepting, arrived, fmt.Sprintf("a program in %s listens on %s, but leaves the probe in its queue", name, at), resumeProgram,
 			})
 			return
 		case l.serves(a):
@@ -452,6 +428,9 @@ func (t *tracing) probe() {
 		text += "; the socket reported: " + p.Error
 	default:
 		text += fmt.Sprintf("; the socket got no answer in %s", p.Took.Round(100*time.Millisecond))
+	}
+	if s == arrived && p.Outcome != Answered {
+		t.caveat("the program did not answer the probe")
 	}
 	t.steps = append(t.steps, api.TraceStep{Step: "probe", Basis: api.Measured, Failed: s != arrived, Text: clip(text)})
 }

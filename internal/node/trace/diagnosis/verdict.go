@@ -65,7 +65,7 @@ func (t *tracing) verdict() api.TraceVerdict {
 	if s == 0 {
 		f := finding{cause: api.CauseUnknown, text: "no probe could be sent: " + t.From.Hidden, remedy: "resolve that, or trace the opposite direction"}
 		if len(t.findings) > 0 {
-			f = t.findings[0]
+			f = t.findings[max(0, slices.IndexFunc(t.findings, func(f finding) bool { return f.stops != arrived }))]
 		}
 		return api.TraceVerdict{Cause: f.cause, Text: f.text, Remedy: f.remedy}
 	}
@@ -78,18 +78,24 @@ func (t *tracing) verdict() api.TraceVerdict {
 	switch {
 	case found:
 	case s == arrived:
-		v.Arrives, v.Cause, v.Text = true, api.CauseNone, fmt.Sprintf("%s from %s arrives at %s", t.Service, t.From.Name, t.To.Name)
-		if t.Probe.Outcome != Answered {
-			v.Text += ", whose program did not answer the probe"
-		}
+		v.Arrives, v.Cause, v.Text = true, api.CauseNone, t.arrival(t.To.Name, t.caveats)
 		return v
 	default:
 		if f = t.locate(s); len(t.findings) == 0 && f.cause != api.CauseUnknown && f.cause != api.CauseNotListening {
 			v.Disagreement = "the other steps find no fault, but the probe fails; the verdict follows the probe"
 		}
 	}
-	v.Cause, v.Text, v.Remedy, v.Confirmed = f.cause, f.text, f.remedy, f.cause != api.CauseUnknown
+	v.Confirmed = f.cause != api.CauseUnknown
+	if certain, found := t.explanation(arrived); found && !v.Confirmed { // it applies whatever became of the probe
+		f = certain
+	}
+	v.Cause, v.Text, v.Remedy = f.cause, f.text, f.remedy
 	return v
+}
+
+// arrival returns the text of the verdict that the packet arrives.
+func (f Facts) arrival(at string, caveats []string) string {
+	return strings.Join(append([]string{fmt.Sprintf("%s from %s arrives at %s", f.Service, f.From.Name, at)}, caveats...), "; ")
 }
 
 // explanation returns the first finding that stops a packet at s.
