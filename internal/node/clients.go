@@ -38,9 +38,10 @@ func (n *node) openClients(_ context.Context, p *part) error {
 	if n.ipam != nil {
 		wiring.Take = n.takeSeat
 	}
+	n.tunnels = clientloop.NewGateway(n.clients, wiring)
 	p.loop(decide, "manage clients", n.clients.Run)
 	p.loop(decide, "follow the networks of clients", n.clients.FollowNetworks)
-	p.loop(decide, "serve clients", clientloop.NewGateway(n.clients, wiring).Run)
+	p.loop(decide, "serve clients", n.tunnels.Run)
 	p.do(restoreNames, n.clients.RestoreNames)
 	p.loop(announceNames, "register clients", n.clients.Register)
 	p.loop(serveHost, "route to sites", n.routeSites)

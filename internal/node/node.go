@@ -70,6 +70,7 @@ type node struct {
 	engines    *containers.Engines
 	exposure   *expose.Exposure
 	clients    *clientloop.Catalogue
+	tunnels    *clientloop.Gateway
 	locals     func() []netip.Prefix // see netlink.Host.Locals; nil without root
 	policy     *policies.Loop
 	pods       *podpolicies.Loop // nil unless Kubernetes network policies are enforced

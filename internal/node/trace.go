@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"net/netip"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/trace"
 )
 
@@ -10,7 +12,14 @@ import (
 func (n *node) openTrace(_ context.Context, p *part) error {
 	host := trace.Host{
 		Calls: n.calls, Survey: n.survey.Survey, TestPolicy: n.judge.TestPolicy, Ports: n.ports, Lookup: n.names.Lookup, Bridged: n.bridge != nil,
-		Log: n.log.With("part", "trace"),
+		StandIn: func(a netip.Addr, take func([]byte) bool) (trace.StandIn, error) { return n.tunnels.StandIn(a, take) },
+		SegmentOf: func(network string) uint16 {
+			if s := n.catalogue.View().Get(network); s != nil && network != api.DefaultNetwork {
+				return s.Segment
+			}
+			return 0
+		},
+		FindRunning: n.containers.FindRunning, Log: n.log.With("part", "trace"),
 	}
 	if n.ipam != nil {
 		host.Ranges = n.ipam.Report

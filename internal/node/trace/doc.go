@@ -8,8 +8,13 @@
 // destination needs for its packet filter. Finish sends the probe if the end is the source, returns what was seen, and closes the sockets.
 // The kernel queues the frames in between, so no goroutine runs. An end that is never finished closes by itself.
 //
+// Before that, the source's host resolves the destination's name as the container does (lookup.go). Each replica in the answer gets
+// these four calls (replicas.go). A name that the survey lacks is looked for in all hosts' engines (engines.go). If the source is a
+// WireGuard client, its host builds the probe's packets and passes them to the gateway (client.go).
+//
 // The caller may be another host. It chooses only the container, the destination and the port. A probe has fixed contents, goes to one
 // unicast address in the network, and is bound to weave's interface. Each host limits the rate of the ends that it opens, and logs them.
+// The same holds for lookups, which go only to the container's own name servers.
 //
 // A Tracer is safe for concurrent use.
 package trace

@@ -5,12 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -18,16 +16,8 @@ import (
 	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/trace/diagnosis"
-	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
-)
-
-const (
-	openRate  = 10 // ends that a host opens per second
-	openBurst = 20
-	openWait  = 3 * time.Second  // for its turn
-	endLife   = 20 * time.Second // of an end that is not finished
 )
 
 // openRequest asks a host to examine one end of a connection.
@@ -37,14 +27,16 @@ type openRequest struct {
 	Source     bool // this end sends the probe
 	Own, Other netip.Addr
 	Service    diagnosis.Service
-	Mark       uint16 // at the destination: the source's openReply.Mark
+	Mark       uint16     // at the destination: the source's openReply.Mark
+	Device     netip.Addr `json:",omitzero"` // of a client: the source address inside its tunnel
 }
 
 type openReply struct {
 	Stopped bool
 	Inside  diagnosis.Inside
-	Token   uint64 // for finish; 0 if no probe can be sent or watched
-	Mark    uint16 // the probe's source port, or its ICMP identifier
+	Gateway *diagnosis.Gateway `json:",omitempty"` // in place of Inside, for a client
+	Token   uint64             // for finish; 0 if no probe can be sent or watched
+	Mark    uint16             // the probe's source port, or its ICMP identifier
 }
 
 type finishReply struct {
@@ -52,17 +44,10 @@ type finishReply struct {
 	Seen  *diagnosis.Seen  // nil if frames were missed
 }
 
-// endID identifies an open end. Only the host that opened it can finish it.
-type endID struct {
-	caller peer.Name
-	token  uint64
-}
-
 // end holds the sockets of one end of a trace.
 type end struct {
 	openRequest
-	files  []*os.File // all sockets
-	expiry *time.Timer
+	files []*os.File // all sockets
 
 	routes, sockets, tables *os.File // netlink; tables is nil without nf_tables
 	frames, hostFrames      *os.File // packet sockets; hostFrames is nil unless the host's bridge is watched
@@ -88,16 +73,14 @@ func (r openRequest) check() error {
 	return nil
 }
 
-// open serves methodOpen.
+// open serves openEnd.
 func (t *Tracer) open(ctx context.Context, r openRequest) (reply openReply, err error) {
 	caller := calls.Caller(ctx)
 	if err := r.check(); err != nil {
 		return reply, err
 	}
-	turn, cancel := context.WithTimeout(ctx, openWait)
-	defer cancel()
-	if t.opens.Wait(turn) != nil {
-		return reply, errors.New("the host serves too many traces; try again")
+	if err := awaitTurn(ctx, t.opens); err != nil {
+		return reply, err
 	}
 	all := t.host.Ports.Of(r.ID)
 	i := slices.IndexFunc(all, func(p ports.Port) bool { return p.Segment == r.Segment })
@@ -120,6 +103,7 @@ func (t *Tracer) open(ctx context.Context, r openRequest) (reply openReply, err 
 		return reply, fmt.Errorf("inspect the container: %w", err)
 	}
 	in := &reply.Inside
+	in.Frozen = mainProcess(all[i].Target).frozen(cgroupRoot)
 	if t.judge(ctx, e, in); !in.Up || r.Source && !in.CanSend() || !r.Source && r.Mark == 0 {
 		return reply, nil
 	}
@@ -131,15 +115,7 @@ func (t *Tracer) open(ctx context.Context, r openRequest) (reply openReply, err 
 	if err := e.watch(t.host.Bridged && in.Segment == 0); err != nil {
 		return reply, fmt.Errorf("watch the container's interface: %w", err)
 	}
-	id := endID{caller, rand.Uint64() | 1}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.ends[id], e.expiry = e, time.AfterFunc(endLife, func() {
-		if e := t.take(id); e != nil {
-			e.close()
-		}
-	})
-	reply.Token, reply.Mark = id.token, e.Mark
+	reply.Token, reply.Mark = t.keep(caller, e), e.Mark
 	return reply, nil
 }
 
@@ -188,37 +164,31 @@ func (t *Tracer) judge(ctx context.Context, e *end, in *diagnosis.Inside) {
 	in.Outside = e.Source && v.To.Name == "" && !site && !onLink
 }
 
-// take removes an open end from the table. It returns nil if the end is not open.
-func (t *Tracer) take(id endID) *end {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	e := t.ends[id]
-	if e != nil {
-		e.expiry.Stop()
-		delete(t.ends, id)
-	}
-	return e
-}
-
-// finish serves methodFinish.
-func (t *Tracer) finish(ctx context.Context, token uint64) (reply finishReply, err error) {
-	e := t.take(endID{calls.Caller(ctx), token})
-	if e == nil {
-		return reply, errors.New("the host has waited too long for the probe; try again")
-	}
+// finish implements finisher.
+func (e *end) finish(ctx context.Context, t *Tracer) (reply finishReply, err error) {
 	defer e.close()
 	defer context.AfterFunc(ctx, e.close)() // ends all waiting
 	if e.Source {
 		reply.Probe = e.send()
 	}
 	reply.Seen = e.collect()
-	if p := reply.Probe; p != nil && (p.Outcome == diagnosis.Answered || e.Service.Protocol == diagnosis.UDP && p.Outcome == diagnosis.Silent) {
-		v, err := t.host.TestPolicy(ctx, api.Flow{From: e.Own.String(), To: e.Other.String(), Service: "icmp"})
-		if left := reply.Seen == nil || reply.Seen.Request; left && err == nil && v.Allowed {
-			e.measureSize(p)
-		}
+	if s := reply.Seen; !e.Source && s != nil && s.Request && !s.Rejection {
+		s.Queued = e.staysQueued(ctx, s.Answer)
+	}
+	if t.mayMeasure(ctx, e.openRequest, reply) && e.connect(e.echo, 0) == nil {
+		measureSize(e, e.Mark, reply.Probe)
 	}
 	return reply, ctx.Err()
+}
+
+// mayMeasure reports whether a probe has gone well enough to measure the MTU, and the policy allows the echo requests for that.
+func (t *Tracer) mayMeasure(ctx context.Context, r openRequest, done finishReply) bool {
+	p := done.Probe
+	if p == nil || done.Seen != nil && !done.Seen.Request {
+		return false
+	}
+	v, err := t.host.TestPolicy(ctx, api.Flow{From: r.Own.String(), To: r.Other.String(), Service: "icmp"})
+	return err == nil && v.Allowed && (p.Outcome == diagnosis.Answered || r.Service.Protocol == diagnosis.UDP && p.Outcome == diagnosis.Silent)
 }
 
 // inspect reads the state of the container's interface for p. At the source it takes another of the container's ports instead, if the

@@ -39,7 +39,7 @@ func TestOpenRefuses(t *testing.T) {
 
 func TestEndBelongsToItsCaller(t *testing.T) {
 	id := endID{peer.Name{1}, 7}
-	tracer := &Tracer{ends: map[endID]*end{id: {expiry: time.NewTimer(time.Hour)}}}
+	tracer := &Tracer{ends: map[endID]pending{id: {&end{}, time.NewTimer(time.Hour)}}}
 	if _, err := tracer.finish(t.Context(), id.token); err == nil {
 		t.Error("another caller has finished the end")
 	}

@@ -156,41 +156,6 @@ func (e *end) lookUpRoute() (r diagnosis.Route, device int, err error) {
 	return r, 0, nil
 }
 
-// listListeners returns the sockets that wait on a service's port. See sock_diag(7).
-func listListeners(f *os.File, s diagnosis.Service, index int) (list []diagnosis.Listener, err error) {
-	const (
-		requestLen, replyLen = 56, 72 // of struct inet_diag_req_v2 and struct inet_diag_msg
-		attributeV6Only      = 11     // INET_DIAG_SKV6ONLY
-	)
-	state := unix.BPF_TCP_LISTEN
-	if s.Protocol == diagnosis.UDP {
-		state = unix.BPF_TCP_CLOSE // not connected
-	}
-	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		request := make([]byte, requestLen)
-		request[0], request[1] = family, s.Protocol
-		native.PutUint32(request[4:], 1<<state)
-		err := query(f, unix.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, request, replyLen, func(h []byte, a attributes) {
-			if binary.BigEndian.Uint16(h[4:]) != s.Port || len(list) == maxListed {
-				return
-			}
-			device, queued, limit := int(native.Uint32(h[40:])), native.Uint32(h[56:]), native.Uint32(h[60:])
-			l := diagnosis.Listener{
-				Address: netip.AddrFrom16([16]byte(h[8:])).Unmap(), V6Only: bytes.Equal(a[attributeV6Only], []byte{1}),
-				OtherDevice: device != 0 && device != index, Full: s.Protocol == diagnosis.TCP && queued > limit,
-			}
-			if family == unix.AF_INET {
-				l.Address = netip.AddrFrom4([4]byte(h[8:]))
-			}
-			list = append(list, l)
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	return list, nil
-}
-
 // listFirewalls returns the nftables tables that filter a family's packets, except weave's own. They include the rules of iptables-nft.
 func listFirewalls(f *os.File, family int) (tables []string) {
 	names := map[byte]string{unix.NFPROTO_INET: "inet", unix.NFPROTO_NETDEV: "netdev", unix.NFPROTO_IPV4: "ip"}

@@ -9,7 +9,6 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
@@ -80,8 +79,15 @@ func (e *end) send() *diagnosis.Probe {
 	case diagnosis.UDP:
 		err = e.sendDatagram()
 	default:
-		err = e.ping(e.Mark, probeTimeout)
+		if err = e.connect(e.echo, 0); err == nil {
+			err = ping(e, e.Mark, probeTimeout)
+		}
 	}
+	return probeResult(began, err)
+}
+
+// probeResult describes a probe that has just ended with a socket's error.
+func probeResult(began time.Time, err error) *diagnosis.Probe {
 	p := &diagnosis.Probe{Outcome: diagnosis.Failed, Took: time.Since(began)}
 	var errno unix.Errno
 	switch {
@@ -127,11 +133,15 @@ func (e *end) sendDatagram() error {
 	return err
 }
 
+// An echoer exchanges echoes with the destination. The methods of end state the contract.
+type echoer interface {
+	sendEcho(id uint16, size int) error
+	awaitEcho(id uint16, size int) (largest int, err error)
+	fullSize() int
+}
+
 // ping repeats a small echo request until it is answered or the time is up.
-func (e *end) ping(id uint16, limit time.Duration) (err error) {
-	if err := e.connect(e.echo, 0); err != nil {
-		return err
-	}
+func ping(e echoer, id uint16, limit time.Duration) (err error) {
 	for range limit / echoInterval {
 		if err := e.sendEcho(id, smallEcho); err != nil {
 			return err
@@ -145,19 +155,8 @@ func (e *end) ping(id uint16, limit time.Duration) (err error) {
 
 // sendEcho sends an echo request in an IP packet of size bytes, which must not be fragmented. The size is also its sequence number.
 func (e *end) sendEcho(id uint16, size int) error {
-	m, headers := icmp.Message{Type: ipv4.ICMPTypeEcho}, ipv4.HeaderLen+8
-	if e.Other.Is6() {
-		m.Type, headers = ipv6.ICMPTypeEchoRequest, ipv6.HeaderLen+8
-	}
-	data := make([]byte, max(size-headers, 0))
-	copy(data, probeText)
-	m.Body = &icmp.Echo{ID: int(id), Seq: size, Data: data}
-	packet, err := m.Marshal(nil) // the kernel computes the checksum of ICMPv6
-	if err != nil {
-		return err
-	}
 	_ = e.echo.SetDeadline(time.Now().Add(echoInterval)) // a closed socket fails below
-	_, err = e.echo.Write(packet)
+	_, err := e.echo.Write(flow{from: e.Own, to: e.Other, mark: id}.echoMessage(size))
 	return err
 }
 
@@ -179,11 +178,14 @@ func (e *end) awaitEcho(id uint16, size int) (largest int, err error) {
 	return largest, nil
 }
 
+// sizeMark returns the identifier of the echoes that measure the MTU after a probe. The watchers ignore it.
+func sizeMark(mark uint16) uint16 { return mark + 1 }
+
 // measureSize finds out whether the largest packets that the connection would send get through, and records it in p. It records nothing
 // if small echo requests get no reply either.
-func (e *end) measureSize(p *diagnosis.Probe) {
-	id := e.Mark + 1 // the watchers ignore it
-	if e.ping(id, 2*echoInterval) != nil {
+func measureSize(e echoer, mark uint16, p *diagnosis.Probe) {
+	id := sizeMark(mark)
+	if ping(e, id, 2*echoInterval) != nil {
 		return
 	}
 	for attempt := range sizeAttempts {

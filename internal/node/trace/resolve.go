@@ -1,9 +1,7 @@
 package trace
 
 import (
-	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -13,56 +11,125 @@ import (
 	"weave.example/weave/internal/node/trace/diagnosis"
 )
 
-// resolve finds the ends of a trace. A destination that does not exist is a fact and no error.
-func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (f diagnosis.Facts, err error) {
+// resolve finds the ends of a trace, and returns the facts for each replica that is to be traced. A destination that does not exist is a
+// fact and no error.
+func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (all []diagnosis.Facts, err error) {
 	if err := s.CheckNetwork(flow.Network); err != nil {
-		return f, err
+		return nil, err
 	}
 	from, fromNetwork := t.cutNetwork(s, flow.From, flow.Network)
-	to, toNetwork := t.cutNetwork(s, flow.To, flow.Network)
 	sources, err := t.sources(ctx, s, from, fromNetwork)
 	if err != nil {
-		return f, err
+		return nil, err
 	}
-	f.Asked, f.From, f.To = to, sources[0], diagnosis.End{Name: to}
-	var destinations []diagnosis.End
-	if a, err := netip.ParseAddr(strings.Trim(to, "[]")); err == nil {
-		if a = a.Unmap(); !a.IsGlobalUnicast() || a.Zone() != "" {
-			return f, api.Invalid(fmt.Sprintf("%s is not the address of one container; 'weave ps --all-hosts' lists theirs", a))
-		}
-		f.Naming, destinations = diagnosis.Literal, t.holders(ctx, s, a)
-	} else {
-		f.Naming, destinations = t.named(ctx, s, to, sources)
+	f := surroundings(s)
+	destinations, err := t.destinations(ctx, s, flow, sources, &f)
+	if err != nil {
+		return nil, err
 	}
-	if len(destinations) == 0 && len(s.FindHosts(to)) > 0 {
-		return f, api.Invalid(fmt.Sprintf("the host %q has reported no address in the network; 'weave expose' gives it one", to))
-	}
-	if near := inNetwork(destinations, toNetwork); len(near) > 0 {
-		destinations = near
-	} else if to != flow.To { // the name is not in that network
-		f.Asked, f.To.Name, f.Naming, destinations = flow.To, flow.To, diagnosis.Unresolved, nil
-		to = flow.To
-	}
+	pairs := []pair{{sources[0], diagnosis.End{Name: f.Asked}}}
 	if len(destinations) > 0 {
-		f.From, f.To = closest(sources, destinations)
+		pairs, f.LeftOut = replicas(f, sources, destinations)
 	}
-	if f.From.ID != "" && f.From.ID == f.To.ID && f.From.Peer == f.To.Peer {
-		return f, api.Invalid(fmt.Sprintf("%q and %q are the same container, so no packet enters the network; give two containers", from, to))
-	}
-	f.From.Name, f.To.Name = called(f.From, from), called(f.To, to)
-	for _, d := range destinations {
-		if d.Address.Addr().BitLen() == f.To.Address.Addr().BitLen() && d.Segment == f.To.Segment {
-			f.Choices++
+	for _, p := range pairs[:min(len(pairs), maxReplicas)] {
+		if len(destinations) > 0 && identity(p.from) == identity(p.to) {
+			return nil, api.Invalid(fmt.Sprintf("%q and %q are the same container or client, so no packet enters the network; give two", from, f.Asked))
 		}
+		f.From, f.To, f.Choices, f.Link = p.from, p.to, len(pairs), linkOf(s, p.from.Peer, p.to.Peer)
+		if f.From.Name = called(f.From, from); len(pairs)+len(f.LeftOut) == 1 && f.Naming != diagnosis.Private {
+			f.To.Name = called(f.To, f.Asked)
+		}
+		all = append(all, f)
 	}
-	f.Link, f.Unreachable = linkOf(s, f.From.Peer, f.To.Peer), unreachable(s)
-	f.Owners = map[string]string{}
+	return all, nil
+}
+
+// surroundings returns the facts that do not depend on the ends.
+func surroundings(s api.Survey) diagnosis.Facts {
+	f := diagnosis.Facts{Unreachable: unreachable(s), Owners: map[string]string{}}
 	for _, h := range s.Hosts {
 		for _, c := range h.Containers {
 			f.Owners[c.MAC] = c.Name + " on " + h.Label()
 		}
+		if h.Name == s.Self && h.Policy != nil {
+			f.Groups = h.Policy.Groups
+		}
 	}
-	return f, nil
+	return f
+}
+
+// destinations returns the ends that a flow's destination stands for, and records in f how they were found.
+func (t *Tracer) destinations(ctx context.Context, s api.Survey, flow api.Flow, sources []diagnosis.End, f *diagnosis.Facts) (ends []diagnosis.End, err error) {
+	to, network := t.cutNetwork(s, flow.To, flow.Network)
+	f.Asked = to
+	if a, err := netip.ParseAddr(strings.Trim(to, "[]")); err != nil {
+		ends = t.findName(ctx, s, flow.To, sources, f)
+	} else if a = a.Unmap(); a.IsGlobalUnicast() && a.Zone() == "" {
+		f.Naming, ends = diagnosis.Literal, t.holders(ctx, s, a)
+	} else {
+		return nil, api.Invalid(fmt.Sprintf("%s is not the address of one container; 'weave ps --all-hosts' lists theirs", a))
+	}
+	if !slices.ContainsFunc(ends, exists) && f.Naming != diagnosis.Registered && len(s.FindHosts(to)) > 0 {
+		return nil, api.Invalid(fmt.Sprintf("the host %q has reported no address in the network; 'weave expose' gives it one", to))
+	}
+	if near := inNetwork(ends, network); len(near) > 0 {
+		return near, nil
+	}
+	if to != flow.To { // the name is not in that network
+		f.Asked, f.Naming, ends = flow.To, diagnosis.Unresolved, nil
+	}
+	return ends, nil
+}
+
+func exists(e diagnosis.End) bool { return e.Kind != diagnosis.Nobody }
+
+// findName returns the ends with the name f.Asked. It asks weave, then the source's resolver, and then the engines. The source looks up
+// the name as it was typed in any case, and f records where the two disagree.
+func (t *Tracer) findName(ctx context.Context, s api.Survey, typed string, sources []diagnosis.End, f *diagnosis.Facts) (ends []diagnosis.End) {
+	f.Naming, ends = t.named(ctx, s, f.Asked, sources)
+	if isHostName(typed) && f.Naming != diagnosis.Selected {
+		f.Lookup = t.lookUpIn(ctx, sources[0], typed)
+	}
+	var answered []diagnosis.End
+	if f.Lookup != nil {
+		for _, a := range f.Lookup.Addresses {
+			answered = append(answered, t.holders(ctx, s, a)...)
+		}
+	}
+	if ends == nil && !slices.ContainsFunc(answered, exists) {
+		ends, f.Unasked = t.running(ctx, s, f.Asked)
+	}
+	switch {
+	case ends == nil && answered != nil:
+		f.Naming = diagnosis.Private
+		return answered
+	case ends == nil:
+		return nil
+	case f.Naming == diagnosis.Unresolved:
+		f.Naming = namingOf(ends[0], f.Asked)
+	}
+	known := slices.Clone(ends)
+	for _, p := range s.FindContainers(f.Asked) { // the survey may be ahead of this host's names
+		known = append(known, endsOf(p, "")...)
+	}
+	for _, e := range answered {
+		a := e.Address.Addr()
+		switch has := func(k diagnosis.End) bool { return k.Address.Addr() == a }; {
+		case !slices.ContainsFunc(known, has):
+			f.Strays = append(f.Strays, a)
+		case !slices.ContainsFunc(ends, has):
+			ends = append(ends, e)
+		}
+	}
+	return ends
+}
+
+// namingOf returns the naming of an end that the name server does not know by the user's word.
+func namingOf(e diagnosis.End, typed string) diagnosis.Naming {
+	if e.Kind == diagnosis.Host || !isHostName(typed) || typed != e.Name && strings.HasPrefix(e.ID, typed) {
+		return diagnosis.Selected
+	}
+	return diagnosis.Unregistered
 }
 
 // called returns the name for an end in the output. That is the user's own word for a container, unless it is an address or an ID.
@@ -88,7 +155,7 @@ func inNetwork(ends []diagnosis.End, network string) []diagnosis.End {
 	return slices.DeleteFunc(slices.Clone(ends), func(e diagnosis.End) bool { return network != "" && e.Network != network })
 }
 
-// sources returns an end for each address that the container named by text has in a network, or in any if that is "".
+// sources returns an end for each address that the container or client named by text has in a network, or in any if that is "".
 func (t *Tracer) sources(ctx context.Context, s api.Survey, text, network string) ([]diagnosis.End, error) {
 	if all := s.FindContainers(text); network != "" && len(all) > 0 {
 		var near [][]diagnosis.End
@@ -117,34 +184,26 @@ func (t *Tracer) sources(ctx context.Context, s api.Survey, text, network string
 	if a, err := netip.ParseAddr(text); err == nil {
 		found = t.holders(ctx, s, a)
 	}
-	switch {
+	if len(found) > 0 && found[0].Kind == diagnosis.Client { // the gateway chooses its address by the destination
+		found = t.endsOfClient(s, found[0].Client)
+	}
+	if found == nil {
+		var unasked []string
+		found, unasked = t.running(ctx, s, text)
+		if n := len(byHolder(found)); n > 1 {
+			return nil, api.Invalid(fmt.Sprintf("%q names %d containers; choose one of them, such as %s@%s", text, n, found[0].Name, found[0].Host))
+		}
+		err = api.Invalid(err.Error() + diagnosis.UnaskedHint(unasked))
+	}
+	switch near := inNetwork(found, network); {
 	case len(found) == 0 || found[0].Kind == diagnosis.Nobody:
 		return nil, err
-	case found[0].Kind != diagnosis.Container:
-		return nil, api.Invalid(fmt.Sprintf("%q is not a container, so weave cannot send a probe from it; trace the opposite direction", text))
+	case found[0].Kind == diagnosis.Host:
+		return nil, api.Invalid(fmt.Sprintf("%q is not a container or a client, so weave cannot send a probe from it; trace the opposite direction", text))
+	case len(near) > 0:
+		return near, nil
 	}
 	return found, nil
-}
-
-// endsOf returns an end for each address of a container, or only for text if that is an address. It returns at least one.
-func endsOf(p api.Placed, text string) (ends []diagnosis.End) {
-	only, _ := netip.ParseAddr(text)
-	var e diagnosis.End
-	for _, c := range p.Interfaces {
-		e = diagnosis.End{
-			Kind: diagnosis.Container, Name: c.Name, ID: c.ID, Host: p.Host.Label(), Peer: p.Host.Name,
-			Network: c.Network, Segment: c.Segment,
-		}
-		for _, a := range c.Addresses {
-			if e.Address = a; !only.IsValid() || a.Addr() == only {
-				ends = append(ends, e)
-			}
-		}
-	}
-	if ends == nil {
-		return []diagnosis.End{e}
-	}
-	return ends
 }
 
 // named returns the ends that a name stands for. The name server comes first, since that is what programs ask.
@@ -159,6 +218,9 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string, sources [
 		ends = append(ends, endsOf(p, name)...)
 	}
 	if ends == nil {
+		ends = t.clientNamed(s, name)
+	}
+	if ends == nil {
 		for _, h := range s.FindHosts(name) {
 			for _, c := range interfacesOf(h) {
 				for _, p := range c.Addresses {
@@ -168,7 +230,7 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string, sources [
 		}
 	}
 	if ends != nil {
-		return diagnosis.Unregistered, ends
+		return namingOf(ends[0], name), ends
 	}
 	// The policy also knows the containers of hosts that the survey lacks, and pods by NAMESPACE/NAME.
 	// It answers with the address that is closest to the other end.
@@ -183,112 +245,9 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string, sources [
 		}
 	}
 	if ends != nil {
-		return diagnosis.Unregistered, ends
+		return namingOf(ends[0], name), ends
 	}
 	return diagnosis.Unresolved, nil
-}
-
-// interfacesOf returns a host's own interfaces in all networks.
-func interfacesOf(h *api.Host) []api.Interface {
-	return append([]api.Interface{{Network: api.DefaultNetwork, Addresses: h.Addresses}}, h.Joined...)
-}
-
-// holders returns the ends that have an address. It returns at least one, which may be nobody.
-func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends []diagnosis.End) {
-	for _, p := range s.FindContainers(a.String()) {
-		if e := endsOf(p, a.String())[0]; e.Address.Addr() == a {
-			ends = append(ends, e)
-		}
-	}
-	if ends != nil {
-		return ends
-	}
-	e := diagnosis.End{Name: a.String(), Address: netip.PrefixFrom(a, a.BitLen())}
-	for _, h := range s.Hosts {
-		for _, c := range interfacesOf(&h) {
-			if i := slices.IndexFunc(c.Addresses, func(p netip.Prefix) bool { return p.Addr() == a }); i >= 0 {
-				e.Kind, e.Name, e.Host, e.Peer, e.Address = diagnosis.Host, h.Label(), h.Label(), h.Name, c.Addresses[i]
-				e.Network, e.Segment, e.Hidden = c.Network, c.Segment, "weave does not look into a host's own sockets"
-				return []diagnosis.End{e}
-			}
-		}
-	}
-	for _, c := range s.Clients {
-		site := slices.ContainsFunc(c.Routes, func(p netip.Prefix) bool { return p.Contains(a) })
-		if !site && !slices.Contains(c.Addresses, a) {
-			continue
-		}
-		e.Kind, e.Client, e.Network, e.Hidden = diagnosis.Site, &c, api.DefaultNetwork, a.String()+" runs no weave"
-		if !site {
-			e.Kind, e.Name, e.Hidden = diagnosis.Client, c.Name, c.Name+" runs no weave"
-		}
-		if hosts := s.FindHosts(c.Host); len(hosts) == 1 && c.State == api.ClientConnected {
-			e.Host, e.Peer = hosts[0].Label(), hosts[0].Name
-		}
-		return []diagnosis.End{e}
-	}
-	if v, err := t.host.TestPolicy(ctx, api.Flow{From: a.String(), To: a.String()}); err == nil && v.To.Origin != "" {
-		if hosts := s.FindHosts(v.To.Origin); len(hosts) == 1 && hosts[0].Silent != "" {
-			h := hosts[0]
-			e.Kind, e.Name, e.Host, e.Peer, e.Hidden, e.HostDown = diagnosis.Container, v.To.Name, h.Label(), h.Name, h.Silent, h.Down
-			return []diagnosis.End{e}
-		}
-	}
-	e.Hidden = "no container, host or client has " + a.String()
-	if r := t.rangeOf(a); r != nil && !r.IsKnownPeer {
-		e.Host, e.HostDown = cmp.Or(r.Nickname, r.Peer), true
-		e.Hidden = fmt.Sprintf("%s is in the address range of %s, which is not reachable", a, e.Host)
-	}
-	return []diagnosis.End{e}
-}
-
-// closest returns the pair of ends that is likeliest to work. It prefers IPv4, two containers to one, and the networks of one project.
-func closest(sources, destinations []diagnosis.End) (from, to diagnosis.End) {
-	var best []bool
-	for _, s := range sources {
-		for _, d := range destinations {
-			if d.Network == "" { // no host has said where d is, so it is taken to be in the smallest subnet that has its address
-				if nearer(sources, s, d) {
-					continue
-				}
-				if s.Address.Contains(d.Address.Addr()) {
-					d.Segment = s.Segment
-				}
-			}
-			a, b := s.Address.Addr(), d.Address.Addr()
-			faults := []bool{s.ID == d.ID && s.Peer == d.Peer, a.BitLen() != b.BitLen(), s.Segment != d.Segment, !s.Address.Contains(b), projectOf(s) != projectOf(d), !a.Is4()}
-			if best == nil || fewer(faults, best) {
-				from, to, best = s, d, faults
-			}
-		}
-	}
-	if from.Address.Addr().BitLen() != to.Address.Addr().BitLen() && to.Address.IsValid() {
-		from.Address = netip.Prefix{}
-	}
-	return from, to
-}
-
-// projectOf returns the project of an end's network, which Compose calls PROJECT_NAME.
-func projectOf(e diagnosis.End) string {
-	return e.Network[:max(strings.LastIndexByte(e.Network, '_'), 0)]
-}
-
-// nearer reports whether another source has d in its subnet, and s has it only in a larger one or not at all.
-func nearer(sources []diagnosis.End, s, d diagnosis.End) bool {
-	a := d.Address.Addr()
-	return slices.ContainsFunc(sources, func(o diagnosis.End) bool {
-		return o.Address.Contains(a) && (!s.Address.Contains(a) || o.Address.Bits() > s.Address.Bits())
-	})
-}
-
-// fewer reports whether b has the first fault in which a and b differ.
-func fewer(a, b []bool) bool {
-	for i := range a {
-		if a[i] != b[i] {
-			return b[i]
-		}
-	}
-	return false
 }
 
 // linkOf returns how one host reaches another, or nil if it has not said.
@@ -296,20 +255,6 @@ func linkOf(s api.Survey, from, to string) *api.Link {
 	for _, h := range s.Hosts {
 		if i := slices.IndexFunc(h.Links, func(l api.Link) bool { return l.Peer == to }); h.Name == from && to != "" && i >= 0 {
 			return &h.Links[i]
-		}
-	}
-	return nil
-}
-
-// rangeOf returns the allocator's range that has an IPv4 address, or nil.
-func (t *Tracer) rangeOf(a netip.Addr) *api.IPAMEntry {
-	if t.host.Ranges == nil {
-		return nil
-	}
-	number := func(a netip.Addr) uint32 { return binary.BigEndian.Uint32(a.AsSlice()) }
-	for _, r := range t.host.Ranges().Entries {
-		if start, _ := netip.ParseAddr(r.Token); a.Is4() && start.Is4() && number(a)-number(start) < r.Size {
-			return &r
 		}
 	}
 	return nil

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"strings"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
@@ -24,8 +26,11 @@ const callTimeout = 10 * time.Second
 
 // The operations by which a tracer uses the hosts of the two ends.
 var (
-	openEnd   = api.Op[openRequest, openReply]{Method: "trace.open"}
-	finishEnd = api.Op[uint64, finishReply]{Method: "trace.finish"}
+	openEnd     = api.Op[openRequest, openReply]{Method: "trace.open"}
+	finishEnd   = api.Op[uint64, finishReply]{Method: "trace.finish"}
+	openClient  = api.Op[openRequest, openReply]{Method: "trace.open-client"}
+	lookUpName  = api.Op[lookupRequest, diagnosis.Lookup]{Method: "trace.lookup"}
+	findRunning = api.Op[string, api.RunningContainers]{Method: "trace.find"}
 )
 
 // Host is what a Tracer needs of the daemon.
@@ -38,25 +43,33 @@ type Host struct {
 	Ranges     func() *api.IPAM // nil if addresses are not allocated
 	Bridged    bool             // the default network's frames cross a bridge in the daemon's namespace
 	Log        *slog.Logger
+
+	FindRunning func(ctx context.Context, text string) api.RunningContainers
+	SegmentOf   func(network string) uint16
+	// StandIn returns a StandIn for the client that has an address or leads to it. The frames that take accepts do not reach the client.
+	StandIn func(a netip.Addr, take func(frame []byte) bool) (StandIn, error)
 }
 
 // Tracer follows packets, and serves the ends of other hosts' traces.
 type Tracer struct {
-	host  Host
-	opens *rate.Limiter
+	host     Host
+	opens    *rate.Limiter
+	searches *rate.Limiter // for names, in containers and in engines
 
 	mu   sync.Mutex
-	ends map[endID]*end
+	ends map[endID]pending
 }
 
 // New returns a Tracer.
 func New(h Host) *Tracer {
-	return &Tracer{host: h, opens: rate.NewLimiter(openRate, openBurst), ends: map[endID]*end{}}
+	return &Tracer{host: h, opens: rate.NewLimiter(openRate, openBurst), searches: rate.NewLimiter(openRate, openBurst), ends: map[endID]pending{}}
 }
 
 // Operations returns the operation of `weave trace`, and those that other hosts call.
 func (t *Tracer) Operations() []api.Handler {
-	return []api.Handler{api.TraceFlow.By(t.Trace), openEnd.By(t.open), finishEnd.By(t.finish)}
+	return []api.Handler{
+		api.TraceFlow.By(t.Trace), openEnd.By(t.open), openClient.By(t.openClient), finishEnd.By(t.finish), lookUpName.By(t.lookUp), findRunning.By(t.findRunning),
+	}
 }
 
 // Trace implements api.TraceFlow.
@@ -72,14 +85,23 @@ func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
 	if err != nil {
 		return api.Trace{}, err
 	}
-	f, err := t.resolve(ctx, survey, flow)
+	all, err := t.resolve(ctx, survey, flow)
 	if err != nil {
 		return api.Trace{}, err
 	}
-	if f.Service = s; f.From.Address.IsValid() && f.To.Address.IsValid() {
-		t.gather(ctx, &f)
+	var replicas errgroup.Group
+	replicas.SetLimit(parallelReplicas)
+	for i := range all {
+		replicas.Go(func() error {
+			f := &all[i]
+			if f.Service = s; f.From.Address.IsValid() && f.To.Address.IsValid() {
+				t.gather(ctx, f)
+			}
+			return ctx.Err()
+		})
 	}
-	return diagnosis.Explain(f), ctx.Err()
+	err = replicas.Wait()
+	return diagnosis.ExplainAll(all), err
 }
 
 func parseService(text string) (diagnosis.Service, error) {
@@ -105,20 +127,20 @@ func (t *Tracer) gather(ctx context.Context, f *diagnosis.Facts) {
 		own = from.Inside.Route.Source
 	}
 	destination := t.examine(ctx, to, openRequest{Other: own, Service: f.Service, Mark: source.Mark})
-	if from.Inside == nil && to.Inside == nil { // this host's copy of the policy stands in for theirs
+	if from.Inside == nil && from.Gateway == nil && to.Inside == nil { // this host's copy of the policy stands in for theirs
 		if v, err := t.host.TestPolicy(ctx, api.Flow{From: own.String(), To: to.Address.Addr().String(), Service: f.Service.String()}); err == nil {
 			f.Policy = &v
 		}
 	}
 	if source.Token != 0 {
-		if done, err := ask(ctx, t, from, finishEnd, source.Token); err != nil {
+		if done, err := ask(ctx, t, from.Peer, finishEnd, source.Token); err != nil {
 			from.Hidden = err.Error()
 		} else {
 			f.Probe, from.Seen = done.Probe, done.Seen
 		}
 	}
 	if destination.Token != 0 {
-		if done, err := ask(ctx, t, to, finishEnd, destination.Token); err != nil {
+		if done, err := ask(ctx, t, to.Peer, finishEnd, destination.Token); err != nil {
 			to.Hidden = err.Error()
 		} else {
 			to.Seen = done.Seen
@@ -128,25 +150,30 @@ func (t *Tracer) gather(ctx context.Context, f *diagnosis.Facts) {
 
 // examine opens an end, and records in e what its host says or why it does not.
 func (t *Tracer) examine(ctx context.Context, e *diagnosis.End, r openRequest) openReply {
-	if e.ID == "" {
+	op := openEnd
+	if r.Source && e.Client != nil && e.Peer != "" {
+		op, r.Device = openClient, deviceAddress(*e)
+	} else if e.ID == "" {
 		return openReply{}
 	}
 	r.ID, r.Segment, r.Own = e.ID, e.Segment, e.Address.Addr()
-	reply, err := ask(ctx, t, e, openEnd, r)
+	reply, err := ask(ctx, t, e.Peer, op, r)
 	switch {
 	case err != nil:
 		e.Hidden, e.HostDown = err.Error(), calls.IsDown(err)
 		return openReply{}
 	case reply.Stopped:
 		e.Stopped, e.Hidden = true, e.Name+" has stopped"
+	case e.Client != nil:
+		e.Gateway = reply.Gateway
 	default:
 		e.Inside = &reply.Inside
 	}
 	return reply
 }
 
-func ask[Q, R any](ctx context.Context, t *Tracer, e *diagnosis.End, op api.Op[Q, R], request Q) (reply R, err error) {
-	host, err := peer.ParseName(e.Peer)
+func ask[Q, R any](ctx context.Context, t *Tracer, name string, op api.Op[Q, R], request Q) (reply R, err error) {
+	host, err := peer.ParseName(name)
 	if err != nil {
 		return reply, err
 	}

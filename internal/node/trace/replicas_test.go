@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
 
@@ -31,5 +32,33 @@ func TestClosestInOneProject(t *testing.T) {
 	})
 	if to.Network != "shop_back" {
 		t.Errorf("the trace goes to %s", to.Network)
+	}
+}
+
+func TestReplicas(t *testing.T) {
+	at := func(name, address string, segment uint16, health string) diagnosis.End {
+		return diagnosis.End{ID: name, Name: name, Network: "net", Segment: segment, Address: netip.MustParsePrefix(address), Health: health}
+	}
+	web, a, a6, b := at("web", "10.0.0.1/24", 0, ""), at("a", "10.0.0.2/24", 0, ""), at("a", "fd00::2/64", 0, ""), at("b", "10.0.0.3/24", 0, "")
+	ill, far := at("ill", "10.0.0.4/24", 0, "paused"), at("far", "10.1.0.2/24", 1, "")
+	for want, c := range map[string]struct{ all, answered []diagnosis.End }{
+		"[a b] []": {all: []diagnosis.End{b, a6, far, a}},
+		"[a] [web (the source itself) ill (paused)]": {all: []diagnosis.End{web, ill, a}},
+		"[ill] []":                      {all: []diagnosis.End{far, ill}},
+		"[far] []":                      {all: []diagnosis.End{far}},
+		"[ill] [a (not in the answer)]": {[]diagnosis.End{a, ill}, []diagnosis.End{ill}},
+	} {
+		f := diagnosis.Facts{Naming: diagnosis.Registered, Lookup: &diagnosis.Lookup{}}
+		for _, e := range c.answered {
+			f.Lookup.Addresses = append(f.Lookup.Addresses, e.Address.Addr())
+		}
+		pairs, leftOut := replicas(f, []diagnosis.End{web}, c.all)
+		var names []string
+		for _, p := range pairs {
+			names = append(names, p.to.Name)
+		}
+		if got := fmt.Sprint(names, leftOut); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	}
 }
