@@ -399,6 +399,8 @@ func getent(t *testing.T, h *lab.Host, c *lab.Container) {
 	if took := time.Since(began); took > 2*time.Second {
 		t.Errorf("getent took %v", took)
 	}
+	attached(t, h, "--name", "db")
+	traces(t, h.Weave, "web db", "none", "a query from web")
 	must(t, os.WriteFile(filepath.Join(dir, "resolv.conf"), []byte("nameserver 192.0.2.1\n"), 0o644))
 	refused(t, h, 1, "not ours", "attach", "--resolv-conf", c.Name)
 }

@@ -322,6 +322,10 @@ func TestPodmanNetworksOfUser(t *testing.T) {
 		}
 	}
 	both()
+	traces(t, one.Weave, "mine web 80", "none", "a query from mine")
+	good(t, one.Podman("pause", "web")) // no service reports it
+	traces(t, two.WeaveAsUser, "mine web", "container-paused")
+	good(t, one.Podman("unpause", "web"))
 	good(t, two.WeaveAsUser("stop"))
 	bad(t, podman("run", "--rm", "--network", "shop", lab.ImageName, "true"), "weave is not running")
 	good(t, two.WeaveAsUser("launch"))

@@ -252,6 +252,13 @@ func TestRootlessPodman(t *testing.T) {
 	if out := good(t, podman(two, "exec", "second", "ping", "-c1", "-W5", addr)); !strings.Contains(out, "1 packets received") {
 		t.Errorf("the second of a pod lost its network with the first:\n%s", out)
 	}
+	traces(t, one.WeaveAsUser, "web nosuch", "unknown-name", "does not answer: podman on")
+	must(t, two.StartUserEngine("podman"))
+	traces(t, one.WeaveAsUser, "second web", "none", "a query from second")
+	good(t, podman(two, "run", "-d", "--name", "lone", "--network", "none", "--userns", "auto", "--add-host", "web:10.47.255.9", lab.ImageName))
+	traces(t, one.WeaveAsUser, "web lone", "not-attached", "'weave attach lone'")
+	good(t, two.WeaveAsUser("attach", "lone"))
+	traces(t, one.WeaveAsUser, "lone web", "wrong-address")
 	good(t, podman(two, "pod", "rm", "-f", "-t", "0", "pod"))
 	good(t, podman(one, "restart", "-t", "0", "web"))
 	if got := good(t, one.WeaveAsUser("ps")); got != had {

@@ -23,6 +23,7 @@ type traceReport struct {
 	Verdict struct {
 		Arrives, Confirmed                bool
 		Cause, Text, Remedy, Disagreement string
+		PolicyLines                       []string
 	}
 	text string
 }
@@ -131,12 +132,28 @@ func (p *tracePair) typeOn(g *gate) {
 	p.Helper()
 	p.typed = g
 	for _, e := range []*traceEnd{p.from, p.to} {
-		eventually(p.T, soon, func() error {
-			if r := g.weave("dns-lookup", e.name); !strings.Contains(r.Stdout, e.ip) {
-				return fmt.Errorf("host%d does not know %s: %v", g.Index, e.name, r)
-			}
-			return nil
-		})
+		eventually(p.T, soon, func() error { return g.knows(e.name, e.ip) })
+	}
+}
+
+// knows returns an error unless the host has an address for a name.
+func (g *gate) knows(name, ip string) error {
+	if r := g.weave("dns-lookup", name); !slices.Contains(strings.Fields(r.Stdout), ip) {
+		return fmt.Errorf("host%d does not know %s as %s: %v", g.Index, name, ip, r)
+	}
+	return nil
+}
+
+// traces checks the cause and some texts in the output of `weave trace` with the words of line.
+func traces(t *testing.T, weave func(...string) lab.Result, line, cause string, texts ...string) {
+	t.Helper()
+	r, code := weave(words("trace %s", line)...), 0
+	if cause != "none" {
+		code, texts = 2, append(texts, "["+cause+"]")
+	}
+	t.Logf("trace %s in %v\n%s%s", line, r.Took.Round(time.Millisecond), r.Stdout, r.Stderr)
+	if r.RC != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(r.Stdout, text) }) {
+		t.Errorf("trace %s exits with %d, want %d and %q", line, r.RC, code, texts)
 	}
 }
 
@@ -160,7 +177,7 @@ func (p *tracePair) trace() (report traceReport) {
 }
 
 // expect checks that a trace has a cause, or one of several, and contains some texts, and that a real connection agrees with it.
-func (p *tracePair) expect(cause string, texts ...string) {
+func (p *tracePair) expect(cause string, texts ...string) traceReport {
 	p.Helper()
 	if cause == "none" {
 		p.works()
@@ -176,6 +193,7 @@ func (p *tracePair) expect(cause string, texts ...string) {
 			p.Errorf("the trace lacks %q", text)
 		}
 	}
+	return report
 }
 
 // newTracePair attaches two containers. The port is 80.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
@@ -98,6 +99,26 @@ func traceCases(n *clientNet) []traceCase {
 			must(p.T, err)
 			p.Cleanup(func() { first.Close() })
 		}},
+		{name: "program is stuck", cause: "not-accepting", says: "leaves the probe in its queue", plant: func(p *tracePair) {
+			p.port = "83"
+			listens(p.T, p.to.NS, ":83")
+		}},
+		{name: "UDP program is stuck", cause: "not-accepting", hosts: "13", plant: func(p *tracePair) {
+			p.port = "udp/91"
+			inbox, err := p.to.Listen(":91")
+			must(p.T, err)
+			p.Cleanup(func() { inbox.Close() })
+		}},
+		{name: "namespace without a resolver", cause: "none", says: "no resolv.conf of its own"},
+		{name: "one of two replicas", cause: "not-listening", says: "it fails for 1 of 2 replicas", plant: func(p *tracePair) {
+			other := newTraceEnd(p.T, n.gates[1])
+			stop := other.serve(p.T)
+			other.gate.does(p.T, "dns-add", other.target, "-h", p.asked+".weave.local")
+			eventually(p.T, soon, func() error { return p.typed.knows(p.asked, other.ip) })
+			p.ip = other.ip
+			p.expect("none", "arrives at all 2 replicas")
+			stop()
+		}},
 		// The cause depends on whether the host has noticed the container's end.
 		{name: "stopped container", cause: "container-stopped unused-address", hosts: "13", plant: func(p *tracePair) {
 			p.asked, p.ip = "10.47.255.5", "10.47.255.5" // no other case's container gets this address once it is free
@@ -183,7 +204,9 @@ func TestTrace(t *testing.T) {
 		p.port = "81"
 		p.expect("none", "allows it by line 1", "mtu computed")
 		p.port = "udp/90"
-		p.expect("policy", "by default", fmt.Sprintf("'allow %s -> %s udp 90'", p.from.ip, p.to.ip))
+		lines := p.expect("policy", "by default", fmt.Sprintf("allow %s -> %s udp 90", p.from.name, p.to.name)).Verdict.PolicyLines
+		n.rule(t, strings.Join(lines, "\n")+"\ndefault deny\n")
+		p.expect("none", "allows it by line 3")
 	})
 
 	t.Run("UDP program that does not answer", func(t *testing.T) {
@@ -194,16 +217,20 @@ func TestTrace(t *testing.T) {
 		must(t, err)
 		defer inbox.Close()
 		p.port = "udp/91"
+		var reader errgroup.Group
+		reader.Go(func() error {
+			_, err := inbox.Expect("weave trace\n", settle)
+			return err
+		})
 		if report := p.trace(); !report.Verdict.Arrives {
 			t.Error("the datagram does not arrive")
 		}
-		_, err = inbox.Expect("weave trace\n", soon)
-		must(t, err)
+		must(t, reader.Wait())
 	})
 
 	t.Run("text and log", func(t *testing.T) {
 		out := n.gates[2].does(t, "trace", "web1", "web2", "80")
-		for _, want := range []string{"web1 on host1 (", "\nlistener  ok    measured  ", "\nVerdict: tcp/80 from web1 arrives at web2\n"} {
+		for _, want := range []string{"web1 on host1 (", "\nlistener  ok    measured  ", "\nVerdict: tcp/80 from web1 arrives at web2"} {
 			if !strings.Contains(out, want) {
 				t.Errorf("the output lacks %q:\n%s", want, out)
 			}
@@ -232,7 +259,7 @@ func traceAwaitKernelPath(t *testing.T, gates ...*gate) {
 	}
 }
 
-// The far end is not a container, or is gone.
+// An end is not a container, or is gone.
 func TestTraceFarEnds(t *testing.T) {
 	t.Parallel()
 	n := newClientNet(t, "root root user")
@@ -252,13 +279,16 @@ func TestTraceFarEnds(t *testing.T) {
 	phone := n.connect(t, g, "phone")
 	p.asked, p.ip, p.port = "phone", phone.ip, "udp/90"
 	p.expect("none", "the client phone, which is connected")
-	refused(t, g.Host, 1, "is not a container", "trace", "phone", "web1")
+	refused(t, g.Host, 1, "is not a container", "trace", "host2", "web1")
+	must(t, phone.tunnel.Close())
+	traceFromClients(t, n)
 
 	desk, err := n.connect(t, g, "office", "--route", "192.168.7.0/24").LAN("192.168.7.1/24", "192.168.7.2/24")
 	must(t, err)
 	(&traceEnd{NS: desk}).serve(t)
 	p.asked, p.ip, p.port = "192.168.7.2", "192.168.7.2", "80"
 	p.expect("none", "in the site behind the client office")
+	traces(t, g.weave, p.ip+" "+p.from.name, "none")
 
 	// The source has a route to this machine, but trace must not use it.
 	p.asked, p.ip, p.port = "192.168.8.2", "192.168.8.2", "udp/90"
@@ -268,9 +298,45 @@ func TestTraceFarEnds(t *testing.T) {
 		t.Errorf("an address outside the network: %+v", v)
 	}
 
+	// The phone is still listed as connected. A handshake of the last five seconds counts as a sign of life.
+	g.lists(t, "phone", "quiet", func(c listedClient) bool { return time.Since(c.LastHandshake) > 5*time.Second })
+	traces(t, g.weave, "laptop1 web1 80", "none")
+	traces(t, g.weave, "phone web1 80", "client-offline", "no longer answers")
+
 	must(t, n.Partition([]*lab.Host{n.Hosts[0], n.Hosts[2]}, n.Hosts[1:2])) // a firewall drops everything
 	p.asked, p.ip, p.port = container, container, "80"
 	p.expect("host-unreachable", "host2")
+}
+
+// traceFromClients traces from a client of root's host and from one of the user's.
+func traceFromClients(t *testing.T, n *clientNet) {
+	weave := n.gates[1].weave
+	n.create(t, "front", "10.9.1.0/24")
+	n.start(t, n.gates[1], "shop", "front")
+	for _, g := range []*gate{n.gates[0], n.gates[2]} {
+		c := n.connect(t, g, fmt.Sprint("laptop", g.Index), "--network", "weave", "--network", "front")
+		seat := n.seat(t, n.gates[1], c, "front")
+		n.pass(t, c.name+" shop 80")
+		traces(t, weave, c.name+" "+g.web+" 80", "none", "packets of 1280 bytes pass", "resolver are not tested")
+		traces(t, weave, c.name+" web2 udp/90", "none", "web2 answered")
+		traces(t, weave, c.name+" shop 80", "none", "("+seat.ip+")", "network front")
+		traces(t, weave, c.name+" "+n.parties["shop"].ip6, "none")
+		traces(t, weave, c.name+" shop 82", "not-listening")
+		traces(t, weave, "shop "+c.name+" 80", "none", "belongs to the client")
+	}
+	n.add(t, n.gates[1], "tablet", "--network", "front")
+	traces(t, weave, "tablet shop 80", "client-offline")
+	n.connect(t, n.gates[2], "guest", "--exit")
+	weave = n.gates[2].weave
+	traces(t, weave, "guest laptop3 80", "none")
+	traces(t, weave, "guest shop 80", "other-network", "'weave client enable guest --network weave --network front'")
+	traces(t, weave, "guest "+n.Hosts[0].IP+" 80", "outside", "none could be sent")
+	listens(t, n.parties["web1"].ns, ":83")
+	traces(t, weave, "guest web1 83", "not-accepting")
+	t.Run("policy", func(t *testing.T) {
+		n.rule(t, "group servers name web*\ndefault deny\n")
+		traces(t, weave, "guest web3 udp/90", "policy", " group guest client guest\n", " allow guest -> servers udp 90\n")
+	})
 }
 
 // Hosts 1 and 3 reach each other only through host 2, whose link has a small MTU that no ICMP reports.
@@ -334,4 +400,20 @@ func TestTraceDocker(t *testing.T) {
 	good(t, m.Docker("network", "connect", "back", "web"))
 	succeeds(t, m.Docker, "exec", "web", "nc", "-w1", "db", "80")
 	prints(t, "Verdict: tcp/80 from web arrives at db", m.Weave, "trace", "web", "db", "80")
+
+	good(t, m.Docker("pause", "db"))
+	traces(t, m.Weave, "web db 80", "container-paused", "docker unpause db")
+	traces(t, m.Weave, "db web", "container-paused")
+	good(t, m.Docker("unpause", "db"))
+
+	good(t, m.Docker("exec", "web", "sh", "-c", "echo 10.47.255.9 db >>/etc/hosts"))
+	traces(t, m.Weave, "web db 80", "wrong-address", "/etc/hosts in web gives 10.47.255.9")
+	traces(t, m.Weave, "web db.back 80", "none", "a query from web")
+
+	good(t, m.Docker("run", "-d", "--name", "lone", "--dns", "127.0.0.9", "--label", "weave.dns=false", lab.ImageName))
+	traces(t, m.Weave, "db lone", "not-attached", "'docker network connect back lone'")
+	traces(t, m.Weave, "lone web", "not-attached", "'weave attach lone'")
+	good(t, m.Weave("attach", "lone"))
+	traces(t, m.Weave, "lone web", "lookup-failed", "127.0.0.9 cannot be reached")
+	traces(t, m.Weave, "lone "+good(t, m.Docker("inspect", "-f", "{{.Id}}", "web")), "none", "not looked up")
 }
