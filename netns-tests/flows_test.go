@@ -191,6 +191,7 @@ default deny
 	if r := n.weave(1, "policy", "test", "web1", "web2", "81"); r.RC != 0 || !strings.Contains(r.Stdout, "would be denied by default") {
 		t.Error(r)
 	}
+	traces(t, n.on(1), "web1 web2 81", "none", "only audits its policy")
 
 	n.rule(t, "deny web3 -> web1\n"+suggested.Stdout)
 	n.fail(t, unwanted...)

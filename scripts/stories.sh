@@ -221,8 +221,8 @@ suggest_policy() {
   local watcher
   $as host3 'weave policy suggest --for 10m & echo $! >/tmp/suggest.pid; wait $!' >"$tmp/packages/shop/suggested" &
   watcher=$!
-  holds # the hosts start to count meanwhile
-  each "office web laptop" asks
+  await each "office web laptop" asks # the hosts start to count meanwhile
+  await each "office web laptop" asks
   $as host3 'kill $(cat /tmp/suggest.pid)'
   wait $watcher
   chmod a+r "$tmp/packages/shop/suggested"
@@ -235,9 +235,9 @@ suggest_policy() {
 intrude() {
   $as host1 "$engine network connect shop_back shop-office-1"
   $as host1 "! $engine exec shop-office-1 timeout 2 wget -qO- $(replicas db shop_back | head -n 1):5432"
-  $as host3 'weave flows --denied office db' | tee -a /dev/stderr |
-    grep -E '^shop-office-1@.* shop-db-1@.* tcp/5432 +shop_back .* denied +default deny$'
+  $as host3 'weave flows --denied office db' | tee "$tmp/denied"
   $as host1 "$engine network disconnect shop_back shop-office-1"
+  grep -E '^shop-office-1@.* shop-db-1@.* tcp/5432 +shop_back .* denied +default deny$' "$tmp/denied"
 }
 
 reboot_all() {

@@ -36,7 +36,7 @@ func flowRule(f api.SeenFlow) string {
 	case f.Line > 0:
 		return fmt.Sprintf("line %d: %s", f.Line, f.Rule)
 	case f.Rule == "" && f.Verdict != api.FlowAllowed:
-		return "none now: an end was not yet in its groups"
+		return "unknown: the rules allow it by now"
 	}
 	return f.Rule
 }

@@ -55,6 +55,26 @@ func fetchHeader(t *testing.T, at net.Addr, path string, header ...string) *http
 	return resp
 }
 
+// Readers of the page cannot make the flows show a label of their choice.
+func TestPageGetsFlowsWithoutParameters(t *testing.T) {
+	_, s := serve(t, append(reporting, api.GetSurvey.By(new(countedSurveyor).Survey), api.WatchFlows.By(func(_ context.Context, q api.FlowsRequest) (api.Events[api.FlowsUpdate], error) {
+		if q.Label != "" {
+			t.Errorf("the request has the label %q", q.Label)
+		}
+		return func(_ context.Context, send func(api.FlowsUpdate) error) error { return send(api.FlowsUpdate{}) }, nil
+	})))
+	const path = "/flows/events?label=secret"
+	page, status := s.Addrs()[1], s.Addrs()[2]
+	for want, resp := range map[int]*http.Response{
+		http.StatusOK: fetchHeader(t, page, path), http.StatusNotFound: fetchHeader(t, status, path),
+		http.StatusForbidden: fetchHeader(t, page, path, "Sec-Fetch-Site", "cross-site"),
+	} {
+		if resp.StatusCode != want {
+			t.Errorf("%s, want %d", resp.Status, want)
+		}
+	}
+}
+
 func TestPageIsOnlyAtHTTPAddr(t *testing.T) {
 	c, page, status, _ := servePage(t)
 	for path, kind := range map[string]string{

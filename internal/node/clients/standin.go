@@ -106,7 +106,7 @@ func (k *networkSink) ToLink(l gateway.Link, packet []byte) {
 		k.err = errors.New("the host cannot connect clients to that network; see its log")
 	case link.Hairpin == nil || !k.all.Stations.Local(frame.Dst()):
 		k.err = link.Queue.WriteV([][]byte{packet})
-	case k.dp.Permits(frame, len(frame)):
+	case k.dp.Permits(stack.SegmentID(l.Segment()), frame, len(frame)):
 		k.err = link.Hairpin.WriteV([][]byte{packet})
 	}
 }

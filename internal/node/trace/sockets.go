@@ -9,8 +9,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/trace/diagnosis"
 	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
 )
 
 const (
@@ -21,6 +23,7 @@ const (
 // socket is a TCP or UDP socket in a container.
 type socket struct {
 	local         netip.Addr
+	port          uint16
 	remote        netip.AddrPort
 	device        int    // the index of the interface that it is bound to, or 0
 	queued, limit uint32 // connections for a TCP listener, and otherwise bytes
@@ -28,7 +31,7 @@ type socket struct {
 	owned         bool // a program has a descriptor for it
 }
 
-// eachSocket calls each for the sockets on a service's port whose state is in a bit set. See sock_diag(7).
+// eachSocket calls each for the sockets on a service's port, or on any if that is 0, whose state is in a bit set. See sock_diag(7).
 func eachSocket(f *os.File, s diagnosis.Service, states uint32, each func(socket)) error {
 	const (
 		requestLen, replyLen = 56, 72 // of struct inet_diag_req_v2 and struct inet_diag_msg
@@ -45,9 +48,9 @@ func eachSocket(f *os.File, s diagnosis.Service, states uint32, each func(socket
 		request[0], request[1] = family, s.Protocol
 		native.PutUint32(request[4:], states)
 		err := query(f, unix.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, request, replyLen, func(h []byte, a attributes) {
-			if big.Uint16(h[4:]) == s.Port {
+			if port := big.Uint16(h[4:]); port == s.Port || s.Port == 0 {
 				each(socket{
-					local: addr(h[8:]), remote: netip.AddrPortFrom(addr(h[24:]), big.Uint16(h[6:])), device: int(native.Uint32(h[40:])),
+					local: addr(h[8:]), port: port, remote: netip.AddrPortFrom(addr(h[24:]), big.Uint16(h[6:])), device: int(native.Uint32(h[40:])),
 					queued: native.Uint32(h[56:]), limit: native.Uint32(h[60:]), owned: native.Uint32(h[68:]) != 0,
 					v6Only: bytes.Equal(a[attributeV6Only], []byte{1}),
 				})
@@ -58,6 +61,20 @@ func eachSocket(f *os.File, s diagnosis.Service, states uint32, each func(socket
 		}
 	}
 	return nil
+}
+
+// Listening returns the TCP ports on which the container of p accepts connections, or nil if it cannot be asked.
+func Listening(ctx context.Context, all *ports.Ports, p ports.Port) map[uint16]bool {
+	files, err := all.Sockets(ctx, p, runtime.SocketKind{Domain: unix.AF_NETLINK, Type: unix.SOCK_RAW, Protocol: unix.NETLINK_SOCK_DIAG})
+	if err != nil {
+		return nil
+	}
+	defer files[0].Close()
+	open := map[uint16]bool{}
+	if eachSocket(files[0], diagnosis.Service{Protocol: diagnosis.TCP}, 1<<unix.BPF_TCP_LISTEN, func(k socket) { open[k.port] = true }) != nil {
+		return nil
+	}
+	return open
 }
 
 // unconnected is the set of states of a UDP socket that takes datagrams from any sender.

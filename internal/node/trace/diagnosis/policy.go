@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/stack/filter"
 )
 
 func (t *tracing) policy() {
@@ -49,6 +50,10 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 		t.add("policy", api.Computed, "%s has no policy", host)
 	case v.Apart:
 		t.add("policy", api.Computed, "no policy on %s can connect two networks", host)
+	case v.Audited && v.Rule == "":
+		t.add("policy", api.Computed, "%s only audits its policy, which would deny it by default", host)
+	case v.Audited:
+		t.add("policy", api.Computed, "%s only audits its policy, which would deny it by line %d: %s", host, v.Line, v.Rule)
 	case v.Allowed && v.Rule == "":
 		t.add("policy", api.Computed, "%s allows it by default", host)
 	case v.Allowed:
@@ -82,10 +87,7 @@ func (t *tracing) allow(v *api.PolicyVerdict) string {
 	return "these lines"
 }
 
-var (
-	plainValue = regexp.MustCompile(`^[\w./-]{1,253}$`) // has no meaning in the policy's syntax
-	groupName  = regexp.MustCompile(`[A-Za-z][\w.-]{0,49}`)
-)
+var plainValue = regexp.MustCompile(`^[\w./-]{1,253}$`) // has no meaning in the policy's syntax
 
 // group returns the smallest group of an end, so that a rule allows no more than it must. If the end is in none, group records the line
 // for a new one and adds that to sizes.
@@ -103,7 +105,7 @@ func (t *tracing) group(e End, known api.PolicyEnd, sizes map[string]int) string
 	case e.Kind == Container && e.Name != e.ID && plainValue.MatchString(e.Name):
 		criterion = "name " + e.Name
 	}
-	base := cmp.Or(groupName.FindString(strings.ReplaceAll(e.Name, "/", "-")), "unnamed")
+	base := filter.GroupName(e.Name)
 	for n, name := 2, base; ; n, name = n+1, fmt.Sprintf("%s-%d", base, n) {
 		if _, taken := sizes[name]; !taken {
 			sizes[name], t.policyLines = 1, append(t.policyLines, clip("group "+name+" "+criterion))
