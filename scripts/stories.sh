@@ -233,10 +233,10 @@ suggest_policy() {
 
 # intrude connects the office to the network back, where only the policy keeps it from the database. Another host lists the denial at once.
 intrude() {
+  [ "$engine" = docker ] || $as host1 'podman network create --driver weave shop_back'
   $as host1 "$engine network connect shop_back shop-office-1"
   $as host1 "! $engine exec shop-office-1 timeout 2 wget -qO- $(replicas db shop_back | head -n 1):5432"
   $as host3 'weave flows --denied office db' | tee "$tmp/denied"
-  $as host1 "$engine network disconnect shop_back shop-office-1"
   grep -E '^shop-office-1@.* shop-db-1@.* tcp/5432 +shop_back .* denied +default deny$' "$tmp/denied"
 }
 
@@ -295,8 +295,6 @@ story() { # shell or anna
   step "a policy is set" "$as" host2 'weave policy set /packages/shop/policy'
   given=shop_front
   step "a laptop opens the project by name" connect_laptop
-  step "the policy is replaced by a suggested one" suggest_policy
-  check "$engine: a probe from the front to the database is denied and listed" intrude
   step "all hosts reboot" reboot_all
   given="shop_front weave"
   step "the laptop also gets the default network" widen_laptop
@@ -315,6 +313,8 @@ story() { # shell or anna
   step "host3 loses power" cut_power host3
   sick='' servers="host2 host3"
   step "host3 returns" eval 'boot host3; booted host3'
+  step "the policy is replaced by a suggested one" suggest_policy
+  check "$engine: a probe from the front to the database is denied and listed" intrude
   halt_hosts
 }
 
