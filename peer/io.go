@@ -60,6 +60,8 @@ type Cause string
 // The causes.
 const (
 	CauseUnresolved    Cause = "unresolved"     // the name has no address
+	CauseUnanswered    Cause = "unanswered"     // nothing answers at the address
+	CauseClosed        Cause = "closed"         // the host answers that nothing listens on the port
 	CauseWrongPassword Cause = "wrong-password" // the passwords differ
 	CauseTheirPassword Cause = "their-password" // only the other end has a password
 	CauseOurPassword   Cause = "our-password"   // only this end has a password

@@ -36,6 +36,20 @@ func (k *dialler) dropLost(address string) {
 	k.lost = slices.DeleteFunc(k.lost, func(l lostPeer) bool { return l.address == address })
 }
 
+// lostAddresses returns the address of each lost peer, unless the operator has forgotten it.
+func (k *dialler) lostAddresses() map[Name]string {
+	if len(k.lost) == 0 {
+		return nil
+	}
+	all := make(map[Name]string, len(k.lost))
+	for _, l := range k.lost {
+		if !k.dropped[l.address] {
+			all[l.name] = l.address
+		}
+	}
+	return all
+}
+
 // wantLost marks the addresses of lost peers as wanted once their records are gone, unless they are wanted already.
 func (m *Mesh) wantLost() {
 	k := &m.dialler

@@ -55,6 +55,9 @@ func TestLostPeerIsSought(t *testing.T) {
 			if n := b.dialsUnanswered(addr, time.Minute); (n > 0) != tc.sought {
 				t.Errorf("dialled %d times in a minute", n)
 			}
+			if listed := b.view.Lost[r.record.Name] == addr; listed != tc.sought {
+				t.Errorf("the view lists %v as lost", b.view.Lost)
+			}
 		})
 	}
 }

@@ -15,8 +15,9 @@ type View struct {
 	Connections []ConnView  // open connections sorted by address, then addresses being dialled
 	Targets     []string    // as the operator typed them, in the order given
 	Neighbours  []Neighbour
-	Sparse      bool // the network is too large for a full mesh
-	NoDiscovery bool // nothing is sent to peers other than neighbours, see Config.NoDiscovery
+	Lost        map[Name]string // the addresses of neighbours that vanished without shutting down; some may be reachable through others
+	Sparse      bool            // the network is too large for a full mesh
+	NoDiscovery bool            // nothing is sent to peers other than neighbours, see Config.NoDiscovery
 	Scope       Scope
 	CloneOf     string // if set, we are a clone and stay out of the network; names both hosts and the remedy
 
@@ -85,6 +86,7 @@ const (
 type ConnView struct {
 	Conn     ConnID // 0 unless joined
 	Peer     Name   // zero unless joined
+	Expected Name   // unless joined: the peer that the address should lead to, if known
 	Nickname string
 	Address  string // "host:port"
 	Outbound bool
@@ -147,6 +149,7 @@ func (m *Mesh) view() *View {
 		Connections: m.connViews(),
 		Targets:     m.dialler.targets,
 		Neighbours:  m.neighbours(),
+		Lost:        m.dialler.lostAddresses(),
 		Sparse:      m.overlay.sparse,
 		NoDiscovery: m.cfg.NoDiscovery,
 		Scope:       m.scope(),
@@ -188,6 +191,7 @@ func (m *Mesh) liveView(c *conn) ConnView {
 // turned out to be our own.
 func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 	v := ConnView{Address: addr, Outbound: true, State: StateConnecting, Cause: a.cause, Needless: a.reason == textOurself || a.reason == textSurplus}
+	v.Expected = cmp.Or(a.to, a.peer)
 	switch {
 	case a.state == attemptConnected && m.conns.joinedConn(a.conn), a.seeksLost():
 		return v, false

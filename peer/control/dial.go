@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"weave.example/weave/peer"
@@ -112,7 +113,7 @@ func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort, patienc
 	return nil, session{}, refusal
 }
 
-// CauseOf returns the kind of password mismatch that err is, or "".
+// CauseOf returns the cause of a failed dial, or "".
 func CauseOf(err error) peer.Cause {
 	switch {
 	case errors.Is(err, ErrPeerHasPassword):
@@ -121,6 +122,13 @@ func CauseOf(err error) peer.Cause {
 		return peer.CauseOurPassword
 	case errors.Is(err, ErrPassword):
 		return peer.CauseWrongPassword
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return peer.CauseClosed
+	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
+		return peer.CauseUnanswered
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" && op.Timeout() {
+		return peer.CauseUnanswered
 	}
 	return ""
 }
