@@ -108,32 +108,6 @@ func (d *Description) AllProblems() []Problem {
 	return append(slices.Clip(d.Problems), problemsOf(d.Links, d.Services)...)
 }
 
-func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
-	for _, l := range links {
-		if l.Problem != "" {
-			list = append(list, Problem{ProblemLink, "link to " + l.Label() + ": " + l.Problem})
-		}
-	}
-	all, down := map[string]int{}, map[string]int{} // addresses, by target
-	var targets []string
-	for _, t := range services {
-		target := fmt.Sprintf("service %s/%s: the target %s", t.At, t.Proto, t.Target)
-		if all[target]++; t.State == "down" {
-			if down[target]++; down[target] == 1 {
-				targets = append(targets, target)
-			}
-		}
-	}
-	for _, target := range targets {
-		text := target + " is down"
-		if down[target] < all[target] {
-			text += fmt.Sprintf(" at %d of its %d addresses; see 'weave service list'", down[target], all[target])
-		}
-		list = append(list, Problem{ProblemService, text})
-	}
-	return list
-}
-
 // Host returns the host's entry in a survey, without rates. It needs WithContainers.
 func (d *Description) Host() Host {
 	h := Host{

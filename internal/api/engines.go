@@ -43,7 +43,7 @@ type Engine struct {
 	Connected bool
 	Version   string // "" = it never answered
 	Reason    string // why it is not connected
-	Optional  bool   `json:",omitempty"` // its service was never started, and containers join without it
+	Optional  bool   `json:",omitempty"` // its service does not run, and containers join without it
 }
 
 // HookMemory is the daemon's record of a container.

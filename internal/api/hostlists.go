@@ -13,15 +13,6 @@ func (h Host) Awaited() bool { return h.Silent == "" && h.Version == "" }
 // Label returns the name by which users know a link's other end.
 func (l Link) Label() string { return cmp.Or(l.NickName, l.Peer, l.Address) }
 
-// AllProblems lists why a host is silent, its own problems, and those of its links and services.
-func (h Host) AllProblems() []string {
-	list := []string{}
-	if h.Silent != "" {
-		list = append(list, h.Silent)
-	}
-	return append(append(list, h.Problems...), Texts(problemsOf(h.Links, h.Services))...)
-}
-
 // HostSummary is a row of `weave status --all-hosts`.
 type HostSummary struct {
 	Name, NickName string
@@ -69,7 +60,7 @@ func (s Survey) byLabel() []Host {
 // Summaries returns the data of `weave status --all-hosts`.
 func (s Survey) Summaries() []HostSummary {
 	list := []HostSummary{}
-	for _, h := range s.byLabel() {
+	for _, h := range s.WithoutSymptoms().byLabel() {
 		list = append(list, h.Summary())
 	}
 	return list

@@ -107,6 +107,7 @@ type ServiceTarget struct {
 	Address string // "" if the target does not resolve
 	State   string // "up", "down" or "unknown"
 	Network string `json:",omitempty"` // as in PortService
+	Reason  string `json:",omitempty"` // why the target is down, if more is known than that it does not answer
 }
 
 // ParseServiceID parses an export, [ADDRESS:]PORT[/udp], or an import, NAME[:PORT][/udp]. PORT/udp may be written udp/PORT.

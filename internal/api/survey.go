@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -64,6 +63,11 @@ type Host struct {
 	Rootless bool     `json:",omitempty"`
 	Problems []string `json:",omitempty"` // of the host itself; links, networks and services have their own
 
+	// Since is when the surveying host lost a host that is Down. It is zero if that is not known, as after a restart.
+	Since time.Time `json:",omitzero"`
+	// LastContainers are those that a host had when it went Down. They have no MAC, rate or health.
+	LastContainers []Interface `json:",omitempty"`
+
 	Rate       Rate            // to and from all other hosts
 	Addresses  []netip.Prefix  `json:",omitempty"` // its own in the network, from `weave expose`
 	Joined     []Interface     `json:",omitempty"` // its own in separate networks
@@ -91,54 +95,6 @@ type Interface struct {
 	Rate      Rate           // Sent is what the container sends
 	// Health is "starting", "unhealthy", "paused" or "stopping". It is "" for a container that is healthy or has no health check.
 	Health string `json:",omitempty"`
-}
-
-// Link is how a host reaches another, or fails to.
-type Link struct {
-	Peer     string `json:",omitempty"` // the other host's name; "" if Address has not answered
-	NickName string `json:",omitempty"`
-	Address  string `json:",omitempty"`
-	// State is one of the State constants. It is "established" too for a path without a connection.
-	State      string
-	Path       string  `json:",omitempty"` // "kernel", "direct", "relayed", "tcp" or "none"
-	Via        string  `json:",omitempty"` // of a relayed path: the neighbour, as name(nickname)
-	Relay      string  `json:",omitempty"` // that neighbour's nickname, or else its name
-	Encryption string  `json:",omitempty"` // "ipsec", "wireguard", a cipher's name, or "none"
-	RTT        float64 `json:",omitempty"` // milliseconds; 0: not measured
-	Loss       float64 `json:",omitempty"` // percent of heartbeats
-	MTU        int     `json:",omitempty"`
-	Rate       Rate
-	Reason     string `json:",omitempty"` // why there is no faster path
-	Problem    string `json:",omitempty"` // set if the link needs attention: it is down, loses packets, or takes a detour
-}
-
-// PathKernel is the Path of a link that the kernel carries.
-const PathKernel = "kernel"
-
-// troublingLoss is the loss in percent from which a link needs attention. One lost heartbeat stays below it.
-const troublingLoss = 10
-
-// Trouble returns why a link's path needs attention, or "".
-func (l Link) Trouble() string {
-	var text string
-	switch {
-	case l.Peer == "":
-		return ""
-	case l.Path == "relayed":
-		text = "relayed by " + l.Relay
-	case l.Path == "tcp":
-		text = "frames travel inside TCP"
-	case l.Path == "none" && l.Reason != "":
-		text = "no data path"
-	case l.Loss >= troublingLoss:
-		return fmt.Sprintf("%.0f%% of heartbeats are lost", l.Loss)
-	default:
-		return ""
-	}
-	if l.Reason != "" {
-		text += ": " + l.Reason
-	}
-	return text
 }
 
 // HostedName is a name with one address.

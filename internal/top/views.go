@@ -192,6 +192,7 @@ func describeLink(h *api.Host, l api.Link) ([]field, any) {
 		{"From", h.Label()},
 		{"To", l.Label()},
 		{"Problem", l.Problem},
+		{"Remedy", l.Remedy},
 		{"Address", l.Address},
 		{"State", l.State},
 		{"Path", l.Path},
@@ -203,6 +204,9 @@ func describeLink(h *api.Host, l api.Link) ([]field, any) {
 		{"MTU", mtu},
 		rateField(l.Rate),
 	}
+	for _, a := range l.Attempts {
+		details = append(details, field{"Attempt", a.Address + ": " + a.Error})
+	}
 	return details, struct {
 		Host string
 		api.Link
@@ -211,13 +215,13 @@ func describeLink(h *api.Host, l api.Link) ([]field, any) {
 
 // hostRows gives each host the round trip and the loss of its worst links.
 func hostRows(s api.Survey) (rows []row) {
+	s = s.WithoutSymptoms()
 	for i := range s.Hosts {
 		h := &s.Hosts[i]
 		sum := h.Summary()
-		r := row{id: h.Name, texts: []string{h.Label(), h.Version, "", "", sum.Error}, rate: h.Rate, problem: len(sum.Problems) > 0}
+		r := row{id: h.Name, texts: []string{h.Label(), h.Version, "", "", cmp.Or(strings.Join(sum.Problems, "; "), sum.Error)}, rate: h.Rate, problem: len(sum.Problems) > 0}
 		if sum.Error == "" {
 			r.texts[2], r.texts[3] = strconv.Itoa(sum.Containers), fmt.Sprintf("%d/%d", sum.Established, sum.Links)
-			r.texts[4] = strings.Join(sum.Problems, "; ")
 		}
 		for _, l := range h.Links {
 			r.rtt, r.loss = max(r.rtt, l.RTT), max(r.loss, l.Loss)
@@ -250,8 +254,13 @@ func hostDetails(h *api.Host, sum api.HostSummary) []field {
 	for _, c := range h.Containers {
 		details = append(details, field{"Container", c.Name + " " + joined(c.Addresses)})
 	}
-	for _, t := range h.Services {
-		details = append(details, field{"Service", fmt.Sprintf("%s %s/%s to %s: %s", t.Kind, t.At, t.Proto, t.Target, t.State)})
+	for _, c := range h.LastContainers {
+		details = append(details, field{"Container", c.Name + " " + joined(c.Addresses) + ", last known"})
+	}
+	for _, t := range h.Services { // a target has an entry for each address
+		if f := (field{"Service", fmt.Sprintf("%s %s/%s to %s: %s", t.Kind, t.At, t.Proto, t.Target, t.State)}); !slices.Contains(details, f) {
+			details = append(details, f)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(h.Clients)) {
 		details = append(details, field{"Client", name})
@@ -303,23 +312,10 @@ func describeClient(c api.ClientStatus, rate api.Rate) ([]field, any) {
 
 // problemRows lists the problems of hosts, links, services, networks and clients.
 func problemRows(s api.Survey) (rows []row) {
-	add := func(id, where, text string) {
-		if text != "" {
-			rows = append(rows, row{id: id, texts: []string{where, text}, problem: true, describe: func() ([]field, any) {
-				return []field{{"Where", where}, {"Problem", text}}, struct{ Where, Problem string }{where, text}
-			}})
-		}
-	}
-	for _, h := range s.Hosts {
-		for i, text := range h.AllProblems() { // by position, because a text may contain a changing number
-			add(fmt.Sprintf("%s %06d", h.Name, i), h.Label(), text)
-		}
-	}
-	for _, n := range s.Networks {
-		add("network "+n.Name, "network "+n.Name, n.Problem)
-	}
-	for _, c := range s.Clients {
-		add("client "+c.Name+c.PublicKey, "client "+c.Name, c.Fault)
+	for _, f := range s.Findings() {
+		rows = append(rows, row{id: f.ID, texts: []string{f.Where, f.Text}, problem: true, describe: func() ([]field, any) {
+			return []field{{"Where", f.Where}, {"Problem", f.Text}}, struct{ Where, Problem string }{f.Where, f.Text}
+		}})
 	}
 	return rows
 }

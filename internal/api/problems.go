@@ -1,0 +1,124 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// problemsOf lists the problems of a host's links, and then one for each target of a service that is down.
+func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
+	for _, l := range links {
+		if l.Problem != "" {
+			list = append(list, Problem{ProblemLink, "link to " + l.Label() + ": " + l.Advice()})
+		}
+	}
+	all, down := map[string]int{}, map[string]int{} // addresses, by target
+	reasons := map[string]string{}
+	var targets []string
+	for _, t := range services {
+		target := fmt.Sprintf("service %s/%s: the target %s", t.At, t.Proto, t.Target)
+		if all[target]++; t.State == "down" {
+			reasons[target] = cmp.Or(reasons[target], t.Reason)
+			if down[target]++; down[target] == 1 {
+				targets = append(targets, target)
+			}
+		}
+	}
+	for _, target := range targets {
+		text := target + " is down"
+		partly := down[target] < all[target]
+		if partly {
+			text += fmt.Sprintf(" at %d of its %d addresses", down[target], all[target])
+		}
+		if reasons[target] != "" {
+			text += ": " + reasons[target]
+		} else if partly {
+			text += "; see 'weave service list'"
+		}
+		list = append(list, Problem{ProblemService, text})
+	}
+	return list
+}
+
+// AllProblems lists why a host is silent, its own problems, and those of its links and services.
+func (h Host) AllProblems() []string {
+	return append(h.ownProblems(), Texts(problemsOf(h.Links, h.Services))...)
+}
+
+func (h Host) ownProblems() []string {
+	list := []string{}
+	if !h.Since.IsZero() {
+		list = append(list, "down since "+h.Since.UTC().Format(time.DateTime)+" UTC: "+h.Silent)
+	} else if h.Silent != "" {
+		list = append(list, h.Silent)
+	}
+	return append(list, h.Problems...)
+}
+
+// WithoutSymptoms returns the survey without the problems of links to hosts that are down. It keeps a refused password, which is a cause.
+// It does not change s.
+func (s Survey) WithoutSymptoms() Survey {
+	down := map[string]bool{}
+	for _, h := range s.Hosts {
+		down[h.Name] = h.Down
+	}
+	symptom := func(l Link) bool { return l.Problem != "" && down[l.Peer] && !l.refused() }
+	s.Hosts = slices.Clone(s.Hosts)
+	for i, h := range s.Hosts {
+		if !slices.ContainsFunc(h.Links, symptom) {
+			continue
+		}
+		links := slices.Clone(h.Links)
+		for j, l := range links {
+			if symptom(l) {
+				links[j].Problem, links[j].Remedy = "", ""
+			}
+		}
+		s.Hosts[i].Links = links
+	}
+	return s
+}
+
+// A Finding is a problem of the network.
+type Finding struct {
+	ID    string // stays the same while the numbers in Text change
+	Where string // hosts, a network or a client
+	Text  string
+}
+
+// Findings lists each problem of the network once. A link's is listed at the first end that reports it. Hosts whose services fail alike
+// share one.
+func (s Survey) Findings() (list []Finding) {
+	index := map[string]int{}
+	add := func(id, where, text string) {
+		if _, listed := index[id]; !listed && text != "" {
+			index[id], list = len(list), append(list, Finding{id, where, text})
+		}
+	}
+	for _, h := range s.WithoutSymptoms().byLabel() {
+		for i, text := range h.ownProblems() {
+			add(fmt.Sprintf("host %s %06d", h.Name, i), h.Label(), text)
+		}
+		for i, l := range h.Links {
+			for _, p := range problemsOf(h.Links[i:i+1], nil) {
+				far := cmp.Or(l.Peer, l.Address)
+				add("link "+min(h.Name, far)+" "+max(h.Name, far), h.Label(), p.Text)
+			}
+		}
+		for _, p := range problemsOf(nil, h.Services) {
+			if i, listed := index[p.Text]; listed {
+				list[i].Where += "," + h.Label()
+			}
+			add(p.Text, h.Label(), p.Text)
+		}
+	}
+	for _, n := range s.Networks {
+		add("network "+n.Name, "network "+n.Name, n.Problem)
+	}
+	for _, c := range s.Clients {
+		add("client "+c.Name+c.PublicKey, "client "+c.Name, c.Fault)
+	}
+	return list
+}
