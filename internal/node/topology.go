@@ -31,34 +31,6 @@ func (n *node) describeMesh(_ context.Context, d *api.Description) {
 	}
 }
 
-// describeLinks returns this host's connections, and its paths to other peers, without rates.
-func (n *node) describeLinks(v *peer.View, nicks map[peer.Name]string) []api.Link {
-	reports := n.sessions.Reports.Read()
-	var all []api.Link
-	add := func(l api.Link, to peer.Name) {
-		if !to.IsZero() {
-			l.Peer, l.NickName = to.String(), cmp.Or(l.NickName, nicks[to])
-		}
-		if r, ok := reports[to]; ok {
-			r.Describe(&l, nicks)
-			delete(reports, to)
-		}
-		l.Problem = cmp.Or(l.Problem, l.Trouble())
-		all = append(all, l)
-	}
-	for _, c := range v.Connections {
-		if !c.Needless {
-			add(api.Link{NickName: c.Nickname, Address: c.Address, State: string(c.State), Problem: cmp.Or(c.Reason, c.Trouble)}, c.Peer)
-		}
-	}
-	for _, p := range v.Peers {
-		if _, ok := reports[p.Name]; ok {
-			add(api.Link{State: api.StateEstablished}, p.Name)
-		}
-	}
-	return all
-}
-
 // describeConnections adds this host's connections, and its paths to peers without one.
 func (n *node) describeConnections(m *api.Mesh, v *peer.View, nicks map[peer.Name]string) {
 	reports := n.sessions.Reports.Read()

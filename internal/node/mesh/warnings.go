@@ -158,7 +158,7 @@ func refusalsIn(v *peer.View, port uint16) (list []string, waiting bool) {
 	for _, target := range v.Targets {
 		attempts := attemptsAt(v, target, port)
 		if at := slices.IndexFunc(attempts, func(c peer.ConnView) bool { return c.Cause.Refused() && c.State == peer.StateFailed }); at >= 0 {
-			list = append(list, target+" "+refusalText(attempts[at].Cause)+". This host runs, and keeps trying")
+			list = append(list, target+" "+RefusalText(attempts[at].Cause)+". This host runs, and keeps trying")
 		} else if slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return c.State != peer.StateFailed }) {
 			waiting = true
 		}
@@ -166,8 +166,8 @@ func refusalsIn(v *peer.View, port uint16) (list []string, waiting bool) {
 	return list, waiting
 }
 
-// refusalText explains a refusal to the user and says what to do.
-func refusalText(cause peer.Cause) string {
+// RefusalText explains a refusal to the user and says what to do.
+func RefusalText(cause peer.Cause) string {
 	switch cause {
 	case peer.CauseTheirPassword:
 		return "has a password and this host has none: 'weave invite' there prints the command for this one, or 'weave stop' and launch it with the same"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"net/netip"
 	"sync"
 	"time"
@@ -20,6 +21,9 @@ const (
 	reportInterval = time.Second     // maximum age of the path reports
 	firstAnswers   = 5 * time.Second // a new peer's silence is not reported for this long
 )
+
+// TextSlower describes a detour that no fault causes.
+const TextSlower = "the direct way is slower"
 
 // TextSilent describes a peer that has answered before.
 const TextSilent = "its daemon does not answer"
@@ -155,11 +159,11 @@ func (p *peerState) fit(at *datapath.Path) int {
 	return limit - wire.FrameOverhead
 }
 
-// Show converts the report for the API.
+// Show converts the report for the API. It rounds the loss, because that moving average never returns to zero.
 func (r pathReport) Show(name peer.Name, nicks map[peer.Name]string) api.Path {
 	out := api.Path{
 		Name: name.String(), NickName: nicks[name], Kind: r.Kind.String(), Reason: r.why, Shield: r.seal, Cipher: r.suite.String(),
-		RTT: float64(r.rtt.Microseconds()) / 1000, Loss: 100 * r.loss, MTU: r.mtu,
+		RTT: float64(r.rtt.Microseconds()) / 1000, Loss: math.Round(1e4*r.loss) / 100, MTU: r.mtu,
 	}
 	if r.addr.IsValid() {
 		out.Address = r.addr.String()
@@ -194,7 +198,7 @@ func (p *peerState) whyIndirect(now time.Time) string {
 	case now.Sub(p.added) < firstAnswers:
 		return ""
 	case up > 0:
-		return "the direct way is slower"
+		return TextSlower
 	case known == 0:
 		return "no address known"
 	case known == 1:

@@ -74,3 +74,11 @@ func TestKernelTrafficOfBothVersions(t *testing.T) {
 		}
 	}
 }
+
+func TestFadedLossIsZero(t *testing.T) {
+	for loss, want := range map[float64]float64{1.81e-12: 0, 0.0625: 6.25} {
+		if got := (pathReport{loss: loss}).Show(peer.Name{}, nil).Loss; got != want {
+			t.Errorf("a share of %g shows as %g %%, want %g", loss, got, want)
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/peer"
+)
+
+// describeLinks returns one link for each peer that this host reaches or dials, and for each other address that it dials. They have no rates.
+func (n *node) describeLinks(v *peer.View, nicks map[peer.Name]string) []api.Link {
+	reports := n.sessions.Reports.Read()
+	var all []api.Link
+	add := func(l api.Link, to peer.Name) {
+		l.Peer, l.NickName = to.String(), cmp.Or(l.NickName, nicks[to])
+		if r, ok := reports[to]; ok {
+			r.Describe(&l, nicks)
+			delete(reports, to)
+		}
+		if l.Problem == "" && l.Trouble() != "" {
+			l.Problem, l.Remedy = l.Trouble(), pathRemedy(v, to, l)
+		}
+		all = append(all, l)
+	}
+	joined := map[peer.Name]bool{}
+	for _, c := range v.Connections {
+		if !c.Peer.IsZero() {
+			joined[c.Peer] = true
+			add(api.Link{NickName: c.Nickname, Address: c.Address, State: string(c.State), Problem: c.Trouble}, c.Peer)
+		}
+	}
+	for _, p := range v.Peers {
+		if _, ok := reports[p.Name]; ok {
+			add(api.Link{State: api.StateEstablished}, p.Name)
+		}
+	}
+	owners := sync.OnceValue(n.rangeOwners)
+	for _, c := range v.Connections {
+		if c.Peer.IsZero() && !c.Needless && !joined[c.Expected] {
+			all = append(all, dialledLink(v, c, cmp.Or(nicks[c.Expected], owners()[c.Expected])))
+		}
+	}
+	return api.JoinLinks(all)
+}
+
+// pathRemedy returns the remedy for the Trouble of a link to a peer, or "".
+func pathRemedy(v *peer.View, to peer.Name, l api.Link) string {
+	p := v.Peer(to)
+	switch {
+	case p == nil || l.Reason == paths.TextSlower:
+		return ""
+	case l.Reason == paths.TextSilent:
+		return "check that weave runs on " + l.Label()
+	case l.Path == api.PathKernel || l.Path == "direct":
+		return "look for congestion or a faulty line between the hosts"
+	case l.Path == "none":
+		return "'weave check' with the other host's address looks for the cause"
+	case slices.ContainsFunc(v.Connections, func(c peer.ConnView) bool { return c.Expected == to && c.Reason != "" && !c.Needless }):
+		return fmt.Sprintf("open TCP and UDP port %d between the hosts", p.Port)
+	}
+	return fmt.Sprintf("open UDP port %d between the hosts", p.Port)
+}
+
+// dialledLink describes an address that is being dialled. nickname is that of the expected peer, or "" if that is no member.
+func dialledLink(v *peer.View, c peer.ConnView, nickname string) api.Link {
+	l := api.Link{Address: c.Address, State: string(c.State), Problem: c.Reason}
+	alive := v.Peer(c.Expected) != nil
+	if alive || nickname != "" {
+		l.Peer, l.NickName = c.Expected.String(), nickname
+	}
+	if c.Reason == "" {
+		return l
+	}
+	l.Attempts = []api.Attempt{{Address: c.Address, Error: c.Reason, Refused: c.Cause.Refused()}}
+	_, port, _ := net.SplitHostPort(c.Address) // the mesh has checked it
+	switch {
+	case c.Cause.Refused():
+		l.Problem = c.Address + " " + mesh.RefusalText(c.Cause)
+	case c.Cause == peer.CauseUnresolved:
+		l.Remedy = "correct the name, or remove it with 'weave forget'"
+	case c.Cause == "": // the reason is weave's own, or the other host's
+	case alive:
+		l.Problem, l.Remedy = "no connection by TCP, so the hosts depend on a third", "open TCP port "+port+" between the hosts"
+	case c.Cause == peer.CauseClosed:
+		l.Problem, l.Remedy = "nothing listens at "+c.Address, "launch weave there, or remove the address with 'weave forget'"
+	default:
+		l.Problem, l.Remedy = "no answer at "+c.Address, "check that the host runs and that TCP port "+port+" is open"
+	}
+	return l
+}
