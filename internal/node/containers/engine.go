@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"strings"
 	"sync"
@@ -68,7 +69,7 @@ type engineState struct {
 	connected bool
 	version   string
 	reason    string // why it is not connected
-	optional  bool   // its service was never started, and containers join without it
+	optional  bool   // its service does not run, and containers join without it
 }
 
 // run passes the engine's events to es until ctx ends.
@@ -113,6 +114,19 @@ func (e *engine) absent() bool {
 	return isUnix && ticker.FileAt(path) == ticker.File{}
 }
 
+// stopped reports whether nothing listens on the engine's unix socket. A service may leave the socket's file behind.
+func (e *engine) stopped() bool {
+	path, isUnix := strings.CutPrefix(e.endpoint, "unix://")
+	if !isUnix {
+		return false
+	}
+	conn, err := net.Dial("unix", path) // never blocks
+	if err == nil {
+		_ = conn.Close()
+	}
+	return e.absent() || errors.Is(err, syscall.ECONNREFUSED)
+}
+
 // awaitSocket waits for the socket of an engine that is not installed or not started.
 func (e *engine) awaitSocket(ctx context.Context) {
 	tick := time.NewTicker(engineRetryMax)
@@ -149,8 +163,11 @@ func (e *engine) disconnected(err error) {
 		err = errors.New("the engine closed the connection")
 	}
 	was := e.state.Load()
-	if e.NoService != nil && was.version == "" && e.absent() { // the usual way to run such an engine
-		e.state.Store(&engineState{optional: true, reason: "its service is not started; only 'weave attach NAME' needs it"})
+	if e.NoService != nil && e.stopped() { // the usual way to run such an engine
+		if was.connected {
+			e.log.Info("container engine's service has stopped", "endpoint", e.endpoint)
+		}
+		e.state.Store(&engineState{optional: true, version: was.version, reason: "its service is not started; only 'weave attach NAME' needs it"})
 		return
 	}
 	if was.connected || (!e.quiet && was.reason != err.Error()) {

@@ -3,6 +3,7 @@ package containers
 import (
 	"context"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -78,17 +79,29 @@ func TestHealthFollowsTheEngine(t *testing.T) {
 	})
 }
 
-// Podman's containers join without its service, so that is a problem only if it has answered before.
+// Podman's containers join without its service, so that is a problem only if it listens and fails.
 func TestOptionalServiceIsNoProblem(t *testing.T) {
 	kind := config.Engine{Name: config.EnginePodman, NoService: func(string, string, bool) string { return "" }}
-	e := newEngine(kind, "unix://"+filepath.Join(t.TempDir(), "socket"), nil, config.Config{}, slog.New(slog.DiscardHandler))
+	socket := filepath.Join(t.TempDir(), "socket")
+	e := newEngine(kind, "unix://"+socket, nil, config.Config{}, slog.New(slog.DiscardHandler))
 	es := &Engines{cs: &Containers{engines: []*engine{e}}}
-	for version, want := range map[string]int{"": 0, "5.8.0": 1} {
-		e.state.Store(&engineState{version: version})
-		e.disconnected(os.ErrNotExist)
-		var d api.Description
-		if es.Describe(t.Context(), &d); len(d.Problems) != want {
-			t.Errorf("last version %q: got %v, want %d problems", version, d.Problems, want)
+	check := func(state string, want int) {
+		for _, version := range []string{"", "5.8.0"} {
+			e.state.Store(&engineState{version: version})
+			e.disconnected(os.ErrDeadlineExceeded)
+			var d api.Description
+			if es.Describe(t.Context(), &d); len(d.Problems) != want {
+				t.Errorf("socket %s, last version %q: got %v, want %d problems", state, version, d.Problems, want)
+			}
 		}
 	}
+	check("missing", 0)
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket})
+	if err != nil {
+		t.Fatal(err)
+	}
+	check("listening", 1)
+	l.SetUnlinkOnClose(false)
+	l.Close()
+	check("left behind", 0)
 }
