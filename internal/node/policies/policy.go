@@ -177,6 +177,8 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 	switch in := in.(type) {
 	case policy.Set:
 		r.status.Fault = l.fault
+	case originQuestion:
+		in.answer <- l.core.Endpoints(in.origin)
 	case statusQuestion:
 		r.status = l.Show()
 	case testQuestion:
