@@ -102,6 +102,9 @@ func (n *node) openExposure(_ context.Context, p *part) error {
 			}
 			return n.policy.AddressesOf(ctx, container, segments) // the policy is opened later
 		},
+		Denial: func(ctx context.Context, from netip.Addr, to netip.AddrPort) string {
+			return n.policy.Denial(ctx, from, to)
+		},
 	})
 	if n.ipam != nil {
 		n.ipam.Readdress = n.exposure.Readdress

@@ -104,6 +104,8 @@ type Host struct {
 	WatchNetworks func() (changed <-chan struct{}, stop func())
 	// AddressesAt returns the addresses of NAME@HOST in the default network and the created ones.
 	AddressesAt func(ctx context.Context, container string) ([]netip.Addr, error)
+	// Denial returns the part of the policy that drops TCP connections from an address to a target, or "".
+	Denial func(ctx context.Context, from netip.Addr, to netip.AddrPort) string
 }
 
 // New returns an Exposure with nothing exposed. Call Restore to load the saved state.

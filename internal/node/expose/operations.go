@@ -39,7 +39,9 @@ func (e *Exposure) Operations() []api.Handler {
 func (e *Exposure) Describe(_ context.Context, d *api.Description) {
 	d.Addresses, d.Joined, d.Services = e.Exposed(), e.Networks.interfaces(), e.Services.ListServices()
 	for _, j := range e.Networks.list() {
-		d.AddProblems(api.ProblemService, j.problem)
+		if !slices.ContainsFunc(d.Services, func(t api.ServiceTarget) bool { return t.Reason == j.problem }) { // the service reports it
+			d.AddProblems(api.ProblemService, j.problem)
+		}
 	}
 }
 

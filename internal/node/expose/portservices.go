@@ -249,7 +249,8 @@ func (s *Services) SurveyServices(ctx context.Context) (list []api.ServiceTarget
 	if err := s.reconcile(ctx, scope{every: true, quiet: true}); err != nil && ctx.Err() == nil {
 		warnings = strings.Split(err.Error(), "\n")
 	}
-	return s.ListServices(), warnings
+	list = s.ListServices()
+	return list, append(warnings, reasonWarnings(list)...)
 }
 
 // find returns the index of a service. If the match is unique, it also accepts an import's name or port alone, and a port without its
@@ -370,7 +371,7 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 			return nil, api.Invalid(fmt.Sprintf("target %s is in no subnet that this host is in: %s first", t.Target, s.host.exposeAdvice(to.Addr())))
 		case t.State == stateDown && !answers(t.Target) && t.Target != silent:
 			silent = t.Target
-			warnings = append(warnings, fmt.Sprintf("target %s does not answer at %s now", t.Target, t.Address))
+			warnings = append(warnings, downWarning(t))
 		}
 	}
 	return warnings, nil
@@ -394,6 +395,7 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 		ports, names := forwardingsOf(service, usable(states[i]), exposed, s.host.Bridge == nil)
 		forwarded, named = append(forwarded, ports...), append(named, names...)
 	}
+	s.host.explain(ctx, shown)
 	s.shown.Store(&shown)
 	var err error
 	if !slices.EqualFunc(forwarded, s.saved.Forwarded, sameForwarding) {
