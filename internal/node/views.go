@@ -3,12 +3,17 @@ package node
 import (
 	"context"
 	"maps"
+	"net/netip"
+	"slices"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/capture"
+	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/status"
 	"weave.example/weave/internal/node/survey"
 	"weave.example/weave/internal/node/trace"
@@ -47,7 +52,7 @@ func (n *node) openStatus(_ context.Context, p *part) error {
 // openSurvey lets this host survey the network, and answer the surveys of others.
 func (n *node) openSurvey(_ context.Context, p *part) error {
 	host := survey.Host{
-		Calls: n.calls, View: n.mesh.View.Load, Count: n.count, Members: n.rangeOwners,
+		Calls: n.calls, View: n.mesh.View.Load, Count: n.count, Members: n.rangeOwners, Announced: n.announced,
 		Describe:  func(ctx context.Context) api.Host { return n.describe(ctx, api.WithContainers).Host() },
 		Catalogue: func() api.Catalogue { return n.describe(context.Background(), api.WithCatalogue).Catalogue() },
 		Meter:     func() func() { return func() {} },
@@ -58,8 +63,37 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 	n.survey = survey.New(host)
 	n.mesh.Watchers = append(n.mesh.Watchers, n.survey.ViewChanged)
 	n.onChange(func(...string) { n.survey.Changed() })
+	p.loop(answer, "note lost hosts", n.survey.Run)
 	p.operations = n.survey.Operations()
 	return nil
+}
+
+// announced returns the interfaces of the containers that another host has announced for the policy.
+func (n *node) announced(ctx context.Context, host peer.Name) (all []api.Interface) {
+	known := n.catalogue.List()
+	for _, e := range n.policy.EndpointsOf(ctx, host) {
+		if e.ID == expose.OwnerID {
+			continue
+		}
+		name := e.ID
+		if len(e.Names) > 0 {
+			name = strings.TrimSuffix(strings.TrimSuffix(e.Names[0], "."), "."+strings.TrimSuffix(string(n.cfg.Names.Domain), "."))
+		}
+		bySegment := map[uint16][]netip.Prefix{}
+		for i, a := range e.Addrs {
+			segment, bits := uint16(0), a.BitLen()
+			if i < len(e.Links) {
+				segment, bits = e.Links[i].Segment, int(e.Links[i].Bits)
+			}
+			bySegment[segment] = append(bySegment[segment], netip.PrefixFrom(a, bits))
+		}
+		for _, segment := range slices.Sorted(maps.Keys(bySegment)) {
+			var p ports.Port
+			p.Segment, p.Addresses = segment, bySegment[segment]
+			all = append(all, api.Interface{ID: e.ID, Name: name, Network: networkOf(p, known), Segment: segment, Addresses: p.Addresses})
+		}
+	}
+	return all
 }
 
 // count reads the counters of containers, peers and clients.

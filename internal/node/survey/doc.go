@@ -7,5 +7,7 @@
 // All watchers on a host share one stream from each host. The streams exist only while somebody watches; otherwise nothing is sampled or
 // sent. The interval grows with the hosts and their containers, so watching costs about the same in any network.
 //
+// A host notes when it loses another, and which containers that had, even while nobody watches. It keeps these notes in memory only.
+//
 // A Survey is safe for concurrent use.
 package survey

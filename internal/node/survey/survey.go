@@ -34,6 +34,8 @@ type Host struct {
 	Catalogue func() api.Catalogue
 	// Members returns the nicknames of hosts that belong to the network even while they are not reachable.
 	Members func() map[peer.Name]string
+	// Announced returns another host's containers without asking it. It must know them for a moment after the host is lost.
+	Announced func(context.Context, peer.Name) []api.Interface
 }
 
 // Survey describes the whole network, and this host to others.
@@ -42,6 +44,7 @@ type Survey struct {
 	changes signals // of this host's description
 	views   signals // of the mesh's view
 	asking  chan struct{}
+	roster  roster
 
 	mu    sync.Mutex
 	board *board // nil while nobody watches
@@ -49,7 +52,7 @@ type Survey struct {
 
 // New returns the survey of a host and registers its method.
 func New(host Host) *Survey {
-	s := &Survey{Host: host, asking: make(chan struct{}, maxAsking)}
+	s := &Survey{Host: host, asking: make(chan struct{}, maxAsking), roster: roster{hosts: map[peer.Name]*entry{}}}
 	host.Calls.Handle(method, s.describe)
 	return s
 }
@@ -82,32 +85,19 @@ func (s *Survey) Survey(ctx context.Context, rates bool) (api.Survey, error) {
 	}
 	asked, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	v := s.View()
+	v, absent := s.review(asked)
 	out := api.Survey{Self: v.Self.Name.String(), Hosts: make([]api.Host, len(v.Peers)), Catalogue: s.Catalogue()}
 	var all sync.WaitGroup
 	for i, p := range v.Peers {
 		all.Go(func() {
 			err := s.read(asked, p, request{Once: true, Rates: rates}, func(h api.Host) { out.Hosts[i] = h })
 			if out.Hosts[i].Name == "" {
-				out.Hosts[i] = silent(p, err)
+				out.Hosts[i] = s.silent(ctx, p, err, time.Time{})
 			}
 		})
 	}
 	all.Wait()
-	return out.With(api.SurveyUpdate{Self: out.Self, Hosts: slices.Collect(maps.Values(s.absent(v)))}), ctx.Err()
-}
-
-// absent returns the entries of the members that a view lacks.
-func (s *Survey) absent(v *peer.View) map[peer.Name]api.Host {
-	all := map[peer.Name]api.Host{}
-	for name, nickname := range s.Members() {
-		if v.Peer(name) == nil {
-			h := api.Host{Name: name.String(), NickName: nickname, Down: true}
-			h.Silent = fmt.Sprintf("%s is not reachable; if it is gone for good, run 'weave rmpeer %s'", h.Label(), name)
-			all[name] = h
-		}
-	}
-	return all
+	return out.With(api.SurveyUpdate{Self: out.Self, Hosts: slices.Collect(maps.Values(absent))}), ctx.Err()
 }
 
 // read passes a host's descriptions to take, and returns why they ended.
@@ -130,6 +120,7 @@ func (s *Survey) read(ctx context.Context, p *peer.PeerView, req request, take f
 			return fmt.Errorf("%s sends a description that this host cannot read: %w", named(p).Label(), err)
 		}
 		h.Name, h.NickName = p.Name.String(), p.Nickname // a host speaks only for itself
+		h.Links = s.roster.attribute(p.Name, h.Links)
 		take(h)
 	}
 	if err := lines.Err(); err != nil && ctx.Err() == nil {
@@ -140,10 +131,13 @@ func (s *Survey) read(ctx context.Context, p *peer.PeerView, req request, take f
 
 func named(p *peer.PeerView) api.Host { return api.Host{Name: p.Name.String(), NickName: p.Nickname} }
 
-// silent returns the entry of a host that has not described itself.
-func silent(p *peer.PeerView, why error) api.Host {
+// silent returns the entry of a host that has not described itself since a time, which may be zero.
+func (s *Survey) silent(ctx context.Context, p *peer.PeerView, why error, since time.Time) api.Host {
 	h := named(p)
 	h.Silent, h.Down = why.Error(), calls.IsDown(why)
+	if h.Down {
+		h.Since, h.LastContainers = since, s.announced(ctx, p.Name)
+	}
 	return h
 }
 

@@ -43,6 +43,9 @@ func newNetwork(t *testing.T, hosts int) *network {
 				}
 				return nil
 			},
+			Announced: func(context.Context, peer.Name) []api.Interface {
+				return []api.Interface{{Name: n.name.Load().(string)}}
+			},
 			Meter: func() func() { n.meters.Add(1); return func() { n.meters.Add(-1) } },
 		}))
 	}

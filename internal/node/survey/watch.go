@@ -116,14 +116,14 @@ func (s *Survey) fill(ctx context.Context, b *board) {
 	}
 	following := map[peer.Name]follower{}
 	for ctx.Err() == nil {
-		v := s.View()
+		v, absent := s.review(ctx)
 		for name, f := range following {
 			if p := v.Peer(name); p == nil || p.Incarnation != f.incarnation {
 				f.stop()
 				delete(following, name)
 			}
 		}
-		b.keep(v, s.absent(v))
+		b.keep(v, absent)
 		for _, p := range v.Peers {
 			if _, is := following[p.Name]; !is {
 				ctx, stop := context.WithCancel(ctx)
@@ -142,9 +142,13 @@ func (s *Survey) fill(ctx context.Context, b *board) {
 
 // follow posts one incarnation's descriptions until ctx ends.
 func (s *Survey) follow(ctx context.Context, b *board, p *peer.PeerView) {
+	var heard time.Time
 	for ctx.Err() == nil {
-		err := s.read(ctx, p, request{}, func(h api.Host) { b.post(ctx, p.Name, h) })
-		b.post(ctx, p.Name, silent(p, err))
+		err := s.read(ctx, p, request{}, func(h api.Host) {
+			heard = time.Now()
+			b.post(ctx, p.Name, h)
+		})
+		b.post(ctx, p.Name, s.silent(ctx, p, err, heard))
 		if errors.Is(err, calls.ErrOld) {
 			return
 		}
