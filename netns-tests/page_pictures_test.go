@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,11 +49,12 @@ func keepStreaming(t *testing.T, from *lab.NS, to string, megabits float64) {
 	}()
 }
 
-// busyShop builds a shop on four hosts, two of which cannot exchange UDP. It has traffic, a policy, a service and a client.
+// busyShop builds a shop on four hosts, two of which cannot reach each other directly. It has traffic, a policy, a service and a client.
 func busyShop(t *testing.T) *lab.Host {
 	l := newLab(t, lab.Config{Hosts: 4})
 	berlin, dublin, oslo, paris := l.Hosts[0], l.Hosts[1], l.Hosts[2], l.Hosts[3]
 	must(t, l.BlockUDPBetween(dublin, oslo))
+	must(t, l.BlockTCPBetween(dublin, oslo))
 	for i, name := range []string{"berlin", "dublin", "oslo", "paris"} {
 		l.Hosts[i].Env = append(l.Hosts[i].Env, "WEAVE_PASSWORD=a long password for the shop")
 		launch(t, l.Hosts[i], "--nickname", name, berlin.IP)
@@ -103,12 +105,14 @@ func picture(t *testing.T, b *browser.Tab, name string) {
 // TestPageOfAShop follows the page's links through a network with real traffic. `make pictures` runs it for the pictures in docs.
 func TestPageOfAShop(t *testing.T) {
 	t.Parallel()
-	b := browser.New(t, busyShop(t).Start)
+	berlin := busyShop(t)
+	b := browser.New(t, berlin.Start)
 	b.Open("http://127.0.0.1:6784/")
 	b.Shows("#hosts td.name", "berlin", "dublin", "oslo", "paris")
-	b.Shows("#problems td.name", "dublin → oslo", "oslo → dublin")
-	b.Wait("$$('#links td.path').slice(0, 2).every(e => e.textContent.startsWith('relayed via '))", "true")
-	b.Wait("$$('#problems td.note').every(e => e.textContent.includes('no answer by UDP'))", "true")
+	b.Shows("#problems td.name", "dublin – oslo")
+	b.Shows("#links .count", "6")
+	b.Wait("texts('#links td.path').startsWith('relayed via ')", "true")
+	b.Wait("/no answer by UDP.*; open .*UDP port 6783/.test(texts('#problems td.note'))", "true")
 	b.Shows("#clients td:is(.name, .state, .host)", "phone", "connected", "berlin")
 	b.Wait("$$('#hosts td.received').every(e => e.textContent.endsWith('Mbit/s'))", "true")
 	b.Resize(1280, 924)
@@ -140,4 +144,20 @@ func TestPageOfAShop(t *testing.T) {
 		b.Wait("document.documentElement.scrollWidth", "390")
 	}
 	picture(t, b, "page-phone")
+
+	b.Open("http://127.0.0.1:6784/ui/icon.svg") // nobody watches when the host dies
+	must(t, berlin.Lab().Hosts[2].KillAll())
+	const denial = "the policy denies it (default deny); allow tcp 8080 from the exporting host"
+	for _, args := range [][]string{{"service", "export", "8081", "api:8080"}, {"service", "list"}} {
+		if r := berlin.Weave(args...); r.RC != 0 || strings.Count(r.Stderr, denial) != 1 {
+			t.Errorf("want one warning that %s: %v", denial, r)
+		}
+	}
+	b.Open("http://127.0.0.1:6784/")
+	b.Shows("#problems td.name", "oslo", "8081/tcp on berlin")
+	b.Shows("#problems tr:last-child td.note", "api:8080: "+denial)
+	b.Wait("[texts('#problems td.note').startsWith('since '), texts('tr.lost td.name')]", "true,db-replica")
+	if list := good(t, berlin.Weave("ps", "--all-hosts")); strings.Contains(list, "db-replica") {
+		t.Errorf("ps lists a container of the dead host:\n%s", list)
+	}
 }

@@ -46,7 +46,7 @@ func TestPageFollowsTheNetwork(t *testing.T) {
 		b.Open(want)
 		b.Shows("#hosts td.name", markup, "here")
 		b.Shows("#hosts td.state", "ok", "ok")
-		b.Shows("#links td.state", "ok", "ok")
+		b.Shows("#links td.state", "ok")
 
 		showsWithinASecond(t, b, "near", func(name string) { o.idle("weave run --name " + name + " --") })
 		showsWithinASecond(t, b, "far", func(name string) { run(t, other, "attach", namedNS(t, name).Name) })

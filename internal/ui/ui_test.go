@@ -26,17 +26,18 @@ func TestThreeHundredHosts(t *testing.T) {
 	slow.Path, slow.Via, slow.Problem, slow.Reason = "relayed", peerName(5)+"(node-5)", "takes a detour", "UDP does not arrive"
 	b, address := f.show(t)
 
-	b.Shows(".tile strong", "300", "3,000", "89,700", "44.9 Gbit/s")
-	b.Shows("#problems td.name", "node-250", "node-0 → node-199")
+	b.Shows(".tile strong", "300", "3,000", "44,850", "44.9 Gbit/s")
+	b.Shows("#problems td.name", "node-250", "node-0 – node-199")
 	b.Shows("#hosts"+firstRow+".name", "node-250")
-	b.Shows("#links"+firstRow+":is(.path, .note)", "relayed via node-5", "takes a detour; UDP does not arrive")
+	b.Shows("td.note", "the disk is full", "takes a detour; UDP does not arrive")
 
-	b.Click("#links footer a", "All 89,700 links")
-	b.Shows("#links footer span", "Page 1 of 1,794")
+	b.Click("#links footer a", "All 44,850 links")
+	b.Shows("#links"+firstRow+":is(.path, .note)", "relayed via node-5", "takes a detour; UDP does not arrive")
+	b.Shows("#links footer span", "Page 1 of 897")
 	b.Click("th button", "Round trip")
-	b.Shows("#links"+firstRow+":is(.host, .name, .rtt)", "node-299", "node-298", "90 ms")
+	b.Shows("#links"+firstRow+":is(.host, .name, .rtt)", "node-298", "node-299", "90 ms")
 	b.Click("footer button", "Next")
-	b.Shows("#links"+firstRow+".name", "node-248")
+	b.Shows("#links"+firstRow+".host", "node-248")
 	b.Wait("$$('tbody tr').length", "50")
 	b.Press("/")
 	b.Type("relayed")
@@ -116,6 +117,46 @@ func TestPage(t *testing.T) {
 		h.Containers[0].Health = "unhealthy"
 		f.send(h)
 		b.Shows("td.health .badge", "unhealthy")
+	})
+
+	subtest("a blocked link is one problem", "#/", func(_ *testing.T, b *browser.Tab) {
+		hosts := []api.Host{inventHost(1, 3), inventHost(2, 3)}
+		for _, h := range hosts {
+			l := &h.Links[1]
+			l.Path, l.Problem, l.Remedy, l.Loss = "relayed", "relayed by node-0", "open the port", 1.81e-10
+			l.Attempts = []api.Attempt{{Address: l.NickName + ":6783", Error: "i/o timeout"}}
+		}
+		f.send(hosts...)
+		b.Shows("#problems td", "node-1 – node-2", "degraded", "link", "relayed by node-0; open the port")
+		b.Shows("#links td.loss", "0 %", "0 %", "0 %")
+		b.Click("#problems a", "node-1 – node-2")
+		b.Shows("#attempts td", "node-1", "node-2:6783", "i/o timeout", "node-2", "node-1:6783", "i/o timeout")
+		b.Open(address + "#/link/" + peerName(2) + "/node-1:6783")
+		b.Shows("h1", "node-2 – node-1")
+	})
+
+	subtest("a dead host is one problem", "#/", func(_ *testing.T, b *browser.Tab) {
+		h, was := inventHost(0, 3), inventHost(2, 3)
+		h.Links[1].State, h.Links[1].Problem = api.StateFailed, "no answer"
+		f.send(h, api.Host{Name: was.Name, NickName: was.NickName, Down: true, Silent: "gone", Since: time.Now(), LastContainers: was.Containers[:2]})
+		b.Shows("#problems td:is(.name, .state)", "node-2", "down")
+		b.Wait(`/^since .*\d.*: gone$/.test(texts('#problems td.note'))`, "true")
+		b.Click("nav a", "Containers")
+		b.Shows("tr.lost :is(.name, .health)", "app-2-1", "host down", "app-2-0", "host down")
+		for _, fragment := range []string{"#/map/network/shop", "#/map/host/" + was.Name} {
+			b.Open(address + fragment)
+			b.Wait("[/app-2-1.*since/.test(texts('.node.lost')), $$('#map .line.down').length]", "true,2")
+		}
+	})
+
+	subtest("containers and services count once", "#/", func(_ *testing.T, b *browser.Tab) {
+		h, other := inventHost(0, 3), inventHost(1, 3)
+		h.Containers[1].ID = h.Containers[0].ID
+		down := api.ServiceTarget{Kind: "export", Proto: "tcp", At: "80", Target: "web:80", State: "down", Reason: "the policy denies it"}
+		h.Services, other.Services = []api.ServiceTarget{down, down}, []api.ServiceTarget{down}
+		f.send(h, other)
+		b.Shows(".tile:nth-child(2) strong, #containers .count", "29", "29")
+		b.Shows("#problems td:is(.name, .note)", "80/tcp on node-0, node-1", "web:80: the policy denies it")
 	})
 
 	subtest("nodes stay still", "#/map", func(t *testing.T, b *browser.Tab) {

@@ -1,7 +1,7 @@
 // columns.js defines the kinds of tables; table.js explains their fields.
 
 import { h } from './dom.js';
-import { OK, badge, bytes, lines, link, millis, number, percent, quiet, rate } from './format.js';
+import { OK, badge, bytes, count, lines, link, millis, number, percent, quiet, rate } from './format.js';
 
 export const hostLink = host => host && link(host.label, 'host', host.Name);
 export const containerLink = c => link(c.label, 'container', c.host.Name, c.ID);
@@ -40,36 +40,37 @@ const rates = (known = () => true) => [
   numeric('received', 'Received', row => (known(row) ? row.Rate.Received : undefined), rate),
 ];
 const counters = [numeric('packets', 'Packets', row => row.Packets), numeric('bytes', 'Bytes', row => row.Bytes, bytes)];
-const established = l => l.State === 'established';
+const established = l => l.State === 'established' && !l.far?.Down;
 
 export const hosts = {
   id: 'hosts', title: 'Hosts', order: ['state', 'name'], also: it => [it.Name, it.Addresses],
   columns: [
     name('Host', hostLink), state,
     text('version', 'Version', it => it.Version && it.Version + (it.Rootless ? ', rootless' : '')),
-    numeric('containers', 'Containers', it => (it.known ? it.containerCount : undefined)),
-    numeric('links', 'Links', it => (it.known ? it.links.length : undefined)),
+    numeric('containers', 'Containers', it => (it.known ? it.containers.length : undefined)),
+    numeric('links', 'Links', it => (it.known ? it.ends.size : undefined)),
     ...rates(it => it.known), note('Problem'),
   ],
 };
 
 export const containers = {
-  id: 'containers', title: 'Containers', order: ['network', 'name', 'host'], also: c => [c.ID, c.MAC],
+  id: 'containers', title: 'Containers', order: ['network', 'name', 'host'], also: c => [c.ID, c.interfaces.map(i => i.MAC)],
   columns: [
-    name('Container', containerLink), health(c => c), text('network', 'Network', c => c.Network, c => networkLink(c.Network)), host, addresses,
-    { ...text('names', 'Names', c => c.names.join(' '), c => lines(c.names.map(n => link(n, 'name', n)))), optional: true }, ...rates(),
+    name('Container', containerLink), health(c => c),
+    text('network', 'Network', c => c.networks.join(' '), c => lines(c.networks.map(networkLink))), host, addresses,
+    { ...text('names', 'Names', c => c.names.join(' '), c => lines(c.names.map(n => link(n, 'name', n)))), optional: true }, ...rates(c => c.host.known),
   ],
 };
 
 export const interfaces = {
   id: 'interfaces', title: 'Interfaces',
-  columns: [containers.columns[2], addresses, text('mac', 'MAC', c => c.MAC), ...rates()],
+  columns: [text('network', 'Network', c => c.Network, c => networkLink(c.Network)), addresses, text('mac', 'MAC', c => c.MAC), ...rates(c => c.host.known)],
 };
 
 export const links = {
   id: 'links', title: 'Links', order: ['state', 'host', 'name'], also: l => [l.Peer, l.Address],
   columns: [
-    { ...host, title: 'From' }, name('To', peerLink), state,
+    host, name('Peer', peerLink), state,
     text('path', 'Path', pathText, l => link(pathText(l) || 'none', ...linkPath(l))), text('encryption', 'Encryption', l => l.Encryption),
     numeric('rtt', 'Round trip', l => l.RTT, millis), numeric('loss', 'Loss', l => (established(l) ? l.Loss ?? 0 : undefined), percent),
     ...rates(established), note('Reason'),
@@ -105,7 +106,11 @@ const address = text('address', 'Address', row => row.Address);
 
 export const targets = {
   id: 'targets', title: 'Targets', order: ['state', 'name', 'address'],
-  columns: [text('name', 'Target', t => t.Target), state, address, owner],
+  columns: [text('name', 'Target', t => t.Target), state, address, owner, note('Problem')],
+};
+
+export const attempts = {
+  id: 'attempts', title: 'Failed attempts to connect', order: ['host', 'address'], columns: [{ ...host, title: 'From' }, address, note('Error')],
 };
 
 export const names = {
@@ -125,13 +130,14 @@ export const groups = {
   columns: [text('name', 'Group', g => g.Name), numeric('size', 'Addresses', g => g.Addresses)],
 };
 
-const subject = ({ kind, row }) => (kind === 'link' ? `${row.host.label} → ${row.label}` : row.label);
+const subject = ({ kind, row }) => (kind === 'link' ? `${row.host.label} – ${row.label}` : row.label);
 const subjectLinks = {
-  host: hostLink, service: serviceLink, client: clientLink, network: n => networkLink(n.Name),
+  host: hostLink, client: clientLink, network: n => networkLink(n.Name),
+  service: (row, rows) => [serviceLink(row), quiet(` on ${rows.length > 3 ? count(rows.length, 'host') : rows.map(s => s.host.label).join(', ')}`)],
   link: row => link(subject({ kind: 'link', row }), ...linkPath(row)),
 };
 
 export const problems = {
   id: 'problems', title: 'Problems', order: ['state', 'kind', 'name'],
-  columns: [text('name', 'Where', subject, p => subjectLinks[p.kind](p.row)), state, text('kind', 'Kind', p => p.kind), note('Problem')],
+  columns: [text('name', 'Where', subject, p => subjectLinks[p.kind](p.row, p.rows)), state, text('kind', 'Kind', p => p.kind), note('Problem')],
 };

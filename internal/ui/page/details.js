@@ -3,7 +3,7 @@
 import * as kinds from './columns.js';
 import { h } from './dom.js';
 import { BAD, IDLE, OK, WARN, badge, bytes, levelClass, lines, link, millis, number, percent, rate, time } from './format.js';
-import { sum } from './model.js';
+import { endState } from './links.js';
 import { table } from './table.js';
 import { facts } from './views.js';
 
@@ -26,10 +26,12 @@ function host(model, route, name) {
   const own = (kind, rows) => table(kind, rows, route, { without: ['host'] });
   return it && detail('hosts', it === model.self ? 'This host' : 'Host', it,
     facts({
-      Name: it.Name, Version: it.Version, 'Runs as': it.known && (it.Rootless ? 'a user' : 'root'), Addresses: lines(it.Addresses),
+      Name: it.Name, Version: it.Version, 'Down since': it.Down && (time(it.Since) ?? 'unknown'),
+      'Runs as': it.known && (it.Rootless ? 'a user' : 'root'), Addresses: lines(it.Addresses),
       ...it.known && rates(it), Map: link('Neighbours', 'map', 'host', it.Name),
     }),
-    own(kinds.links, it.links), own(kinds.containers, it.containers), own(kinds.clients, model.clients.filter(c => c.host === it)),
+    it.known ? own(kinds.links, model.linksOf(it)) : table(kinds.links, model.linksOf(it), route),
+    own(kinds.containers, it.containers), own(kinds.clients, model.clients.filter(c => c.host === it)),
     own(kinds.services, it.services), own(kinds.names, it.names));
 }
 
@@ -37,27 +39,26 @@ function host(model, route, name) {
 const has = (c, address) => c.Addresses?.some(prefix => prefix.split('/')[0] === address.replace(/^\[(.*)\]:\d+$|^([^:]*):\d+$/, '$1$2'));
 
 function container(model, route, hostName, id) {
-  const own = model.host(hostName)?.containers.filter(c => c.ID === id);
-  if (!own?.length) return undefined;
-  const [it] = own;
-  const Rate = { Sent: sum(own, c => c.Rate.Sent), Received: sum(own, c => c.Rate.Received) };
-  return detail('containers', 'Container', it,
-    facts({ Host: kinds.hostLink(it.host), ID: it.ID, ...rates({ Rate }) }),
-    table(kinds.interfaces, own, route),
+  const it = model.host(hostName)?.containers.find(c => c.ID === id);
+  return it && detail('containers', 'Container', it,
+    facts({ Host: kinds.hostLink(it.host), ID: it.ID, ...it.host.known && rates(it) }),
+    table(kinds.interfaces, it.interfaces, route),
     table(kinds.names, it.host.names.filter(n => n.Owner === id), route, { without: ['host', 'container'] }),
-    table(kinds.services, model.services.filter(s => s.targets.some(t => own.some(c => has(c, t.Address)))), route));
+    table(kinds.services, model.services.filter(s => s.targets.some(t => has(it, t.Address))), route));
 }
 
 function bothWays(model, route, from, to) {
-  const find = (a, b) => model.host(a)?.links.find(l => (l.Peer ?? l.Address) === b);
-  const ways = [find(from, to), find(to, from)].filter(Boolean);
+  const find = (a, b) => [...model.host(a)?.ends.values() ?? []].find(l => (l.Peer ?? l.Address) === b || l.Attempts?.some(at => at.Address === b));
+  const ways = [find(from, to), find(to, from)].filter(Boolean).map(l => ({ ...l, ...endState(l, model.host(l.Peer)) }));
+  const attempts = ways.flatMap(({ host, Attempts = [] }) => Attempts.map(a => ({ ...a, host, key: `${host.Name} ${a.Address}`, note: a.Error })));
   return ways.length > 0 && detail('links', 'Link', { label: `${ways[0].host.label} – ${ways[0].label}` },
-    ways.map(l => h('section', { key: l.key },
+    ways.map(l => h('section', { key: l.host.Name },
       h('h2', null, 'As ', kinds.hostLink(l.host), ' sees it'), noteOf(l),
       facts({
         State: badge(l), Path: kinds.pathText(l), Address: l.Address, Encryption: l.Encryption, MTU: l.MTU,
         'Round trip': l.RTT && millis(l.RTT), ...l.State === 'established' && { Loss: percent(l.Loss ?? 0), ...rates(l) },
-      }))));
+      }))),
+    table(kinds.attempts, attempts, route));
 }
 
 function network(model, route, name) {
@@ -82,7 +83,7 @@ function service(model, route, hostName, kind, proto, at) {
   return it && detail('services', 'Service', it,
     facts({ Host: kinds.hostLink(it.host), Kind: kind === 'export' ? 'export: leads into the network' : 'import: leads out of the network' }),
     table(kinds.targets, it.targets.map(t => ({
-      ...t, key: `${t.Target} ${t.Address}`, state: t.State, level: { up: OK, down: BAD }[t.State] ?? IDLE,
+      ...t, key: `${t.Target} ${t.Address}`, state: t.State, note: t.Reason, level: { up: OK, down: BAD }[t.State] ?? IDLE,
       container: model.containers.find(c => has(c, t.Address)),
     })), route));
 }

@@ -18,10 +18,16 @@ function scaled(value, units) {
 export const rate = bits => scaled(bits, ['bit/s', 'kbit/s', 'Mbit/s', 'Gbit/s', 'Tbit/s']);
 export const bytes = n => scaled(n, ['B', 'kB', 'MB', 'GB', 'TB', 'PB']);
 export const millis = ms => `${ms < 1 ? ms.toFixed(2) : digits(ms)} ms`;
-export const percent = share => `${digits(share)} %`;
+export const percent = share => `${Number(share.toFixed(1))} %`;
 export const number = n => n.toLocaleString('en');
 export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? '' : 's'}`;
 export const time = text => text && new Date(text).toLocaleString();
+
+// moment returns the time of day for a time of today, and otherwise the date.
+export function moment(text) {
+  const then = new Date(text);
+  return then.toDateString() === new Date().toDateString() ? then.toLocaleTimeString() : then.toLocaleDateString();
+}
 
 export const alphabetically = new Intl.Collator('en', { numeric: true }).compare;
 export const byLabel = (a, b) => alphabetically(a.label, b.label);

@@ -2,7 +2,7 @@
 
 import * as kinds from './columns.js';
 import { h } from './dom.js';
-import { WARN, byLabel, count, levelClass, millis, number, rate } from './format.js';
+import { WARN, byLabel, count, levelClass, millis, moment, number, rate } from './format.js';
 import { group, traffic } from './model.js';
 import { href } from './route.js';
 import { search, table } from './table.js';
@@ -63,10 +63,12 @@ function seat(id, nodes) {
 const clip = (text, length) => ([...text].length > length ? [...text].slice(0, length - 1).join('') + '…' : text);
 
 function drawNode({ name, label, host, containers, x, y, seat }) {
-  const shown = containers.toSorted(byLabel).slice(0, containers.length > card.rows ? card.rows - 1 : card.rows);
+  const room = card.rows - Boolean(host?.Since);
+  const shown = containers.toSorted(byLabel).slice(0, containers.length > room ? room - 1 : room);
   const rest = containers.length - shown.length;
+  const style = `node${seat < 0 ? ' centre' : ''}${host?.Down ? ' lost' : ''}`;
   const row = i => 52 + 19 * i;
-  return h('g', { key: name, class: seat < 0 ? 'node centre' : 'node', transform: `translate(${x - card.width / 2} ${y - card.height / 2})` },
+  return h('g', { key: name, class: style, transform: `translate(${x - card.width / 2} ${y - card.height / 2})` },
     h('a', { href: host && href('host', name) },
       h('title', null, label),
       h('rect', { width: card.width, height: card.height, rx: 10 }),
@@ -76,10 +78,11 @@ function drawNode({ name, label, host, containers, x, y, seat }) {
       h('title', null, c.label),
       h('text', { class: 'member', x: 14, y: row(i) }, clip(c.label, 14)),
       h('text', { class: 'word', x: card.width - 14, y: row(i) }, traffic(c) > 0 && rate(traffic(c))))),
-    h('text', { class: 'rest', x: 14, y: row(shown.length) }, rest > 0 ? `and ${number(rest)} more` : host?.known && !shown.length && 'no containers'));
+    h('text', { class: 'rest', x: 14, y: row(shown.length) }, rest > 0 ? `and ${number(rest)} more` : host?.known && !shown.length && 'no containers'),
+    host?.Since && h('text', { class: 'word bad', x: card.width - 14, y: row(room) }, `since ${moment(host.Since)}`));
 }
 
-const lineClass = l => (l.State !== 'established' || l.Path === 'none' ? 'down' : l.Path === 'kernel' || l.Path === 'direct' ? l.Path : 'detour');
+const lineClass = l => (l.down ? 'down' : l.Path === 'kernel' || l.Path === 'direct' ? l.Path : 'detour');
 
 // words returns the two lines of a link's caption.
 function words(l) {
@@ -122,11 +125,10 @@ function draw(id, middle, nodes, links) {
   [middle, ...seat(id, nodes)].forEach((node, i) => node && placed.set(node.name, { ...node, seat: i - 1, ...layout.place(i - 1, Boolean(middle)) }));
   const shown = links.filter(l => placed.has(l.host.Name) && placed.has(l.Peer ?? l.Address));
   const tight = [...placed.values()].some(node => node.seat >= 6);
-  const ways = shown.map(l => {
+  const lines = shown.map(l => {
     const [a, b] = [placed.get(l.host.Name), placed.get(l.Peer ?? l.Address)].sort((p, q) => p.seat - q.seat);
     return { l, a, b, key: `${a.name} ${b.name}`, points: layout.curve(a, b, tight) };
-  }).sort((p, q) => p.a.seat - q.a.seat || p.b.seat - q.b.seat || p.l.level - q.l.level);
-  const lines = [...group(ways, way => way.key).values()].map(([worse]) => worse);
+  }).sort((p, q) => p.a.seat - q.a.seat || p.b.seat - q.b.seat);
   const crowded = lines.length > calmLines;
   lines.forEach(line => { line.faint = crowded && line.l.level > WARN && !busy(line.l); });
   const height = Math.max(0, ...[...placed.values()].map(node => node.y)) + card.height / 2 + 22;
@@ -145,11 +147,15 @@ function draw(id, middle, nodes, links) {
 function ofHost(model, route, name) {
   const host = model.host(name);
   if (!host) return undefined;
-  const neighbours = search(kinds.links, host.links, route.words).map(l => {
-    const peer = model.host(l.Peer);
-    return { name: l.Peer ?? l.Address, label: l.label, host: peer, containers: peer?.containers ?? [], urgency: Number(l.level <= WARN), traffic: traffic(l) };
+  const links = model.linksOf(host);
+  const neighbours = search(kinds.links, links, route.words).map(l => {
+    const peer = l.host === host ? l.far : l.host;
+    return {
+      name: peer?.Name ?? l.Peer ?? l.Address, label: (peer ?? l).label, host: peer, containers: peer?.containers ?? [],
+      urgency: Number(l.level <= WARN || l.down), traffic: traffic(l),
+    };
   });
-  return [`Neighbours of ${host.label}`, draw(`host ${name} ${route.words}`, { name, label: host.label, host, containers: host.containers }, neighbours, host.links)];
+  return [`Neighbours of ${host.label}`, draw(`host ${name} ${route.words}`, { name, label: host.label, host, containers: host.containers }, neighbours, links)];
 }
 
 function ofNetwork(model, route, name) {
@@ -157,8 +163,9 @@ function ofNetwork(model, route, name) {
   if (!network) return undefined;
   const members = network === model.networks[0] ? model.hosts : network.hosts; // every host is in the default network
   const troubled = new Set(model.problems.filter(p => p.kind === 'link').flatMap(({ row }) => [row.host.Name, row.Peer]));
+  const byHost = group(network.containers, c => c.host);
   const nodes = members.flatMap(host => {
-    const all = host.containers.filter(c => c.Network === name);
+    const all = byHost.get(host) ?? [];
     const named = search(kinds.hosts, [host], route.words).length > 0;
     const containers = named ? all : search(kinds.containers, all, route.words);
     const urgency = host.level <= WARN ? 2 : Number(troubled.has(host.Name));

@@ -1,11 +1,13 @@
 // model.js turns the survey into rows. A row has a key that is unique in its table, and most have a level, a state and a note.
 
-import { BAD, WARN, IDLE, OK } from './format.js';
+import { BAD, WARN, IDLE, OK, byLabel, time } from './format.js';
+import { linkRow, pairs } from './links.js';
 
 const noRate = { Sent: 0, Received: 0 };
 const keyOf = (...parts) => JSON.stringify(parts);
 export const sum = (rows, value) => rows.reduce((total, row) => total + value(row), 0);
 export const traffic = row => row.Rate.Sent + row.Rate.Received;
+const totalRate = rows => ({ Sent: sum(rows, row => row.Rate.Sent), Received: sum(rows, row => row.Rate.Received) });
 
 // group returns the rows by key.
 export function group(rows, key) {
@@ -19,26 +21,28 @@ export function group(rows, key) {
 }
 
 function hostState(h) {
+  if (h.Down) return { level: BAD, state: 'down', note: (h.Since ? `since ${time(h.Since)}: ` : '') + h.Silent };
   if (h.Silent) return { level: BAD, state: 'silent', note: h.Silent };
   if (!h.Version) return { level: IDLE, state: 'waiting', note: 'has not answered yet' };
   if (h.Problems?.length) return { level: WARN, state: 'problem', note: h.Problems.join('; ') };
   return { level: OK, state: 'ok', note: '' };
 }
 
-function linkState(l) {
-  const note = [l.Problem, !l.Problem?.includes(l.Reason) && l.Reason].filter(Boolean).join('; ');
-  if (l.State !== 'established') return { level: l.Problem ? BAD : IDLE, state: l.State || 'unknown', note };
-  if (!l.Problem) return { level: OK, state: 'ok', note };
-  return l.Path === 'none' ? { level: BAD, state: 'down', note } : { level: WARN, state: 'degraded', note };
-}
-
 // healthState returns no state for a container that is healthy or has no health check.
 const healthState = c => ({ state: c.Health, level: c.Health ? { unhealthy: BAD }[c.Health] ?? IDLE : OK });
+
+// containersOf returns one row for each container that has some of the interfaces.
+const containersOf = interfaces => [...group(interfaces, c => keyOf(c.host.Name, c.ID))].map(([key, own]) => ({
+  ...own[0], key, interfaces: own, networks: [...new Set(own.map(c => c.Network))], Addresses: own.flatMap(c => c.Addresses ?? []), Rate: totalRate(own),
+}));
 
 function serviceRow(host, key, targets) {
   const down = targets.filter(t => t.State === 'down');
   const row = { ...targets[0], key, host, targets, label: `${targets[0].At}/${targets[0].Proto}` };
-  row.note = down.length ? `no answer from ${[...new Set(down.map(t => t.Target))].join(', ')}` : '';
+  row.note = [...group(down, t => t.Reason)].map(([reason, alike]) => {
+    const names = [...new Set(alike.map(t => t.Target))].join(', ');
+    return reason ? `${names}: ${reason}` : `no answer from ${names}`;
+  }).join('; ');
   if (down.length === targets.length) return { ...row, level: BAD, state: 'down' };
   if (down.length) return { ...row, level: WARN, state: 'degraded' };
   return targets.some(t => t.State === 'up') ? { ...row, level: OK, state: 'up' } : { ...row, level: IDLE, state: 'unknown' };
@@ -48,13 +52,16 @@ function serviceRow(host, key, targets) {
 function hostRow(h) {
   const host = { ...h, ...hostState(h), key: h.Name, label: h.NickName || h.Name, known: Boolean(h.Version) && !h.Silent };
   const owned = group(h.Names ?? [], n => n.Owner);
-  host.containers = (h.Containers ?? []).map(c => ({
-    ...c, ...healthState(c), host, key: keyOf(h.Name, c.ID, c.Network, c.MAC), label: c.Name || c.ID, names: [...new Set(owned.get(c.ID)?.map(n => n.Name))],
+  const lost = { level: IDLE, state: 'host down', style: 'lost' };
+  host.interfaces = ((h.Down ? h.LastContainers : h.Containers) ?? []).map(c => ({
+    ...c, ...h.Down ? lost : healthState(c), host, key: keyOf(h.Name, c.ID, c.Network, c.MAC), label: c.Name || c.ID,
+    names: [...new Set(owned.get(c.ID)?.map(n => n.Name))],
   }));
+  host.containers = containersOf(host.interfaces);
   const byID = group(host.containers, c => c.ID);
-  host.containerCount = byID.size;
-  host.links = (h.Links ?? []).map(l => ({
-    ...l, ...linkState(l), host, key: keyOf(h.Name, l.Peer, l.Address), label: l.NickName || l.Peer || l.Address,
+  host.ends = new Map((h.Links ?? []).map(l => {
+    const far = l.Peer ?? l.Address;
+    return [far, { ...l, host, key: [h.Name, far].sort().join(' '), label: l.NickName || far }];
   }));
   host.names = (h.Names ?? []).map(n => ({ ...n, host, key: keyOf(h.Name, n.Name, n.Address, n.Owner), container: byID.get(n.Owner)?.[0] }));
   host.services = [...group(h.Services ?? [], s => keyOf(h.Name, s.Kind, s.Proto, s.At))].map(([key, targets]) => serviceRow(host, key, targets));
@@ -66,6 +73,7 @@ export class Model {
   #hosts = new Map();
   #catalogue = {};
   #lists = new Map();
+  #pairs = new Map();
 
   apply(update) {
     this.selfName = update.Self;
@@ -86,19 +94,29 @@ export class Model {
   get self() { return this.host(this.selfName); }
   get hosts() { return this.#list('hosts', () => [...this.#hosts.values()]); }
   get containers() { return this.#ofHosts('containers'); }
-  get links() { return this.#ofHosts('links'); }
   get names() { return this.#ofHosts('names'); }
   get services() { return this.#ofHosts('services'); }
 
+  get links() {
+    return this.#list('links', () => {
+      this.#pairs = pairs(this.#hosts, this.#pairs);
+      return [...this.#pairs.values()];
+    });
+  }
+
+  // linksOf returns the links that a host reports, or else those that others report to it.
+  linksOf(host) {
+    return host.known ? [...host.ends.values()].map(end => linkRow(end, this.host(end.Peer))) : this.links.filter(l => l.far === host);
+  }
+
   get networks() {
     return this.#list('networks', () => {
-      const members = group(this.containers, c => c.Network);
+      const members = group(this.#ofHosts('interfaces'), c => c.Network);
       return (this.#catalogue.Networks ?? []).map(n => {
-        const containers = members.get(n.Name) ?? [];
+        const containers = containersOf(members.get(n.Name) ?? []);
         return {
           ...n, key: n.Name, label: n.Name, containers, hosts: [...new Set(containers.map(c => c.host))],
-          level: n.Problem ? BAD : OK, state: n.Problem ? 'problem' : 'ok', note: n.Problem,
-          Rate: { Sent: sum(containers, c => c.Rate.Sent), Received: sum(containers, c => c.Rate.Received) },
+          level: n.Problem ? BAD : OK, state: n.Problem ? 'problem' : 'ok', note: n.Problem, Rate: totalRate(containers),
         };
       });
     });
@@ -107,10 +125,10 @@ export class Model {
   get clients() {
     return this.#list('clients', () => {
       const sessions = new Map(this.hosts.flatMap(host => Object.entries(host.Clients ?? {}).map(([name, Rate]) => [name, { host, Rate }])));
-      const byLabel = group(this.hosts, host => host.label);
+      const labelled = group(this.hosts, host => host.label);
       return (this.#catalogue.Clients ?? []).map(c => ({
         ...c, key: c.Name, label: c.Name, state: c.State, note: c.Fault, level: { connected: OK, unusable: BAD }[c.State] ?? IDLE,
-        host: byLabel.get(c.Host)?.[0], Rate: noRate, ...sessions.get(c.Name),
+        host: labelled.get(c.Host)?.[0], Rate: noRate, ...sessions.get(c.Name),
       }));
     });
   }
@@ -138,9 +156,14 @@ export class Model {
     });
   }
 
-  // problems are the rows of all kinds that need attention.
+  // problems are the rows of all kinds that need attention. Services that fail alike on several hosts share one.
   get problems() {
-    return this.#list('problems', () => ['host', 'link', 'network', 'service', 'client'].flatMap(kind =>
-      this[kind + 's'].filter(row => row.level <= WARN).map(row => ({ kind, row, key: kind + row.key, level: row.level, state: row.state, note: row.note }))));
+    return this.#list('problems', () => ['host', 'link', 'network', 'service', 'client'].flatMap(kind => {
+      const ill = this[kind + 's'].filter(row => row.level <= WARN);
+      return [...group(ill, row => (kind === 'service' ? keyOf(row.label, row.state, row.note) : row.key))].map(([key, rows]) => {
+        const [row] = rows.sort((a, b) => byLabel(a.host, b.host));
+        return { kind, row, rows, key: kind + key, level: row.level, state: row.state, note: row.note };
+      });
+    }));
   }
 }

@@ -3,6 +3,7 @@
 // A kind of table has an id, a title, columns, and optionally order, the ids of the columns that sort it by default and break ties, and
 // also, which returns more text to search. A column has an id, a title and value(row), by which it is searched. cell(row) and rank(row)
 // replace the value for display and for sorting. Numeric columns are not searched, and sort from the largest down at first.
+// A row may have a style, which is a class of the style sheet.
 
 import { h } from './dom.js';
 import { alphabetically, number } from './format.js';
@@ -93,7 +94,7 @@ export function table(kind, all, route, { title = kind.title, without = [], prev
     h('div', { class: 'card' },
       h('table', { 'aria-label': title },
         h('thead', null, h('tr', null, columns.map(c => heading(kind, c, sorted, descending)))),
-        h('tbody', null, shown.map(row => h('tr', { key: row.key },
+        h('tbody', null, shown.map(row => h('tr', { key: row.key, class: row.style },
           columns.map(c => h('td', { key: c.id, class: classOf(c), 'data-title': c.title }, (c.cell ?? c.value)(row))))))),
       pages > 1 && h('footer', null, footer)));
 }

@@ -23,16 +23,23 @@ function healthTile(view, label, rows) {
   return tile(view, label, number(rows.length), ill ? count(ill, 'problem') : 'no problems', ill > 0);
 }
 
+function containersTile({ containers, networks }) {
+  const lost = sum(containers, c => !c.host.known);
+  const detail = lost ? `${number(lost)} with the host down` : `in ${count(sum(networks, n => n.containers.length > 0), 'network')}`;
+  return tile('containers', 'Containers', number(containers.length), detail, lost > 0);
+}
+
 function overview(model, route) {
   const searching = route.words.length > 0;
   const lists = ['problems', 'hosts', 'containers', 'clients', 'links', ...searching ? ['networks', 'services', 'names', 'rules'] : []];
-  const tables = lists.map(id => table(kinds[id], model[id], route, { preview: id === 'problems' ? 5 : 10 }));
+  const without = searching ? [] : ['note']; // the first table states the problems
+  const tables = lists.map(id => table(kinds[id], model[id], route, id === 'problems' ? { preview: 5 } : { preview: 10, without }));
   return {
     title: 'Overview',
     content: [
       !searching && h('div', { class: 'tiles' },
         healthTile('hosts', 'Hosts', model.hosts),
-        tile('containers', 'Containers', number(sum(model.hosts, host => host.containerCount)), `in ${count(model.networks.length, 'network')}`),
+        containersTile(model),
         healthTile('links', 'Links', model.links),
         tile('map', 'Traffic', rate(sum(model.hosts, host => host.Rate.Sent)), 'between hosts')),
       tables.some(Boolean) ? tables : h('p', { class: 'card empty' }, 'Nothing matches the search.'),
