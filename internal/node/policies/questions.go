@@ -27,7 +27,7 @@ func (l *Loop) EndpointsOf(ctx context.Context, origin peer.Name) []policy.Endpo
 
 // Denial returns the rule or the default that drops TCP connections from an address to a target, or "".
 func (l *Loop) Denial(ctx context.Context, from netip.Addr, to netip.AddrPort) string {
-	if p := l.Shown.Load(); p == nil {
+	if p := l.Shown.Load(); p == nil || p.Audit {
 		return ""
 	}
 	switch v, err := l.TestPolicy(ctx, api.Flow{From: from.String(), To: to.Addr().String(), Service: fmt.Sprint(to.Port())}); {
