@@ -8,20 +8,39 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
 	"weave.example/weave/netns-tests/browser"
 )
 
-// A fleet is a Surveyor for an invented network. Each watcher gets the first update, and one of them gets each later one.
+// A fleet is a daemon for an invented network.
 type fleet struct {
-	first    api.SurveyUpdate
-	updates  chan api.SurveyUpdate
+	feed[api.SurveyUpdate]
+	flows feed[api.FlowsUpdate]
+}
+
+// A feed is a stream. Each watcher gets the first update, and one of them gets each later one.
+type feed[U any] struct {
+	first    U
+	updates  chan U
 	watchers atomic.Int32
 }
 
-func (f *fleet) WatchSurvey(ctx context.Context, send func(api.SurveyUpdate) error) error {
+// awaitWatchers waits until the stream is open n times.
+func (f *feed[U]) awaitWatchers(t *testing.T, n int32) {
+	t.Helper()
+	for tick, limit := time.Tick(10*time.Millisecond), time.After(time.Minute); f.watchers.Load() != n; {
+		select {
+		case <-tick:
+		case <-limit:
+			t.Fatalf("the stream has %d watchers, want %d", f.watchers.Load(), n)
+		}
+	}
+}
+
+func (f *feed[U]) watch(ctx context.Context, send func(U) error) error {
 	f.watchers.Add(1)
 	defer f.watchers.Add(-1)
 	for u := f.first; ; {
@@ -69,9 +88,11 @@ func inventHost(i, n int) api.Host {
 }
 
 func newFleet(n int) *fleet {
-	f := &fleet{updates: make(chan api.SurveyUpdate, 1), first: api.SurveyUpdate{
+	f := &fleet{}
+	f.updates, f.flows.updates = make(chan api.SurveyUpdate, 1), make(chan api.FlowsUpdate, 1)
+	f.first = api.SurveyUpdate{
 		Self: peerName(0), Catalogue: &api.Catalogue{Networks: []api.SurveyNetwork{{Name: api.DefaultNetwork}, {Name: "shop"}}},
-	}}
+	}
 	for i := range n {
 		f.first.Hosts = append(f.first.Hosts, inventHost(i, n))
 	}
@@ -82,7 +103,10 @@ func newFleet(n int) *fleet {
 func (f *fleet) show(t *testing.T) (b *browser.Tab, address string) {
 	t.Helper()
 	s, err := server.Listen(server.Config{Socket: filepath.Join(t.TempDir(), "s"), HTTPAddr: "127.0.0.1:0"}, []api.Handler{
-		api.GetSurvey.By(nil), api.Value(api.WatchSurvey, func() api.Events[api.SurveyUpdate] { return f.WatchSurvey }),
+		api.GetSurvey.By(nil), api.Value(api.WatchSurvey, func() api.Events[api.SurveyUpdate] { return f.watch }),
+		api.WatchFlows.By(func(context.Context, api.FlowsRequest) (api.Events[api.FlowsUpdate], error) {
+			return f.flows.watch, nil
+		}),
 	})
 	if err != nil {
 		t.Fatal(err)

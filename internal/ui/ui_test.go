@@ -13,6 +13,8 @@ import (
 
 const (
 	firstRow = " tbody tr:first-child "
+	// hide is an expression that hides or shows the tab. A headless browser has no windows to hide.
+	hide = "[Object.defineProperty(document, 'hidden', {value: %v, configurable: true}), document.dispatchEvent(new Event('visibilitychange'))]"
 	// seats is an expression for the position on the screen of each node of the map.
 	seats = `$$('.node').map(n => { const r = n.querySelector('rect').getBoundingClientRect();
 		return n.querySelector('title').textContent + '@' + Math.round(r.x + scrollX) + '/' + Math.round(r.y + scrollY); }).join(' ')`
@@ -231,17 +233,9 @@ func TestPage(t *testing.T) {
 	})
 
 	subtest("a hidden tab does not watch", "#/", func(t *testing.T, b *browser.Tab) {
-		// A headless browser has no windows to hide.
-		const hide = "[Object.defineProperty(document, 'hidden', {value: %v, configurable: true}), document.dispatchEvent(new Event('visibilitychange'))]"
 		b.Eval(fmt.Sprintf(hide, true))
 		b.Shows("#status .badge", "paused")
-		for tick, limit := time.Tick(10*time.Millisecond), time.After(time.Minute); f.watchers.Load() > 0; {
-			select {
-			case <-tick:
-			case <-limit:
-				t.Fatal("the stream is still open")
-			}
-		}
+		f.awaitWatchers(t, 0)
 		b.Eval(fmt.Sprintf(hide, false))
 		b.Shows("#status .badge", "live")
 	})

@@ -1,7 +1,7 @@
 // columns.js defines the kinds of tables; table.js explains their fields.
 
 import { h } from './dom.js';
-import { OK, badge, bytes, count, lines, link, millis, number, percent, quiet, rate } from './format.js';
+import { OK, badge, bytes, count, lines, link, millis, moment, number, percent, quiet, rate } from './format.js';
 
 export const hostLink = host => host && link(host.label, 'host', host.Name);
 export const containerLink = c => link(c.label, 'container', c.host.Name, c.ID);
@@ -54,7 +54,7 @@ export const hosts = {
 };
 
 export const containers = {
-  id: 'containers', title: 'Containers', order: ['network', 'name', 'host'], also: c => [c.ID, c.interfaces.map(i => i.MAC)],
+  id: 'containers', title: 'Containers', order: ['network', 'name', 'host'], also: c => [c.ID, c.Service, c.interfaces.map(i => i.MAC)],
   columns: [
     name('Container', containerLink), health(c => c),
     text('network', 'Network', c => c.networks.join(' '), c => lines(c.networks.map(networkLink))), host, addresses,
@@ -121,6 +121,18 @@ export const names = {
 export const rules = {
   id: 'rules', title: 'Rules and other counters', order: ['line'],
   columns: [{ ...text('line', 'Line', r => r.Line), rank: r => r.order }, name('Rule', r => link(r.label, 'rule', r.Text)), ...counters],
+};
+
+const end = (id, title, of) => text(id, title, c => of(c).label, c => link(of(c).label, 'map', 'apps', c.Network || '*', ...of(c).path));
+
+export const connections = {
+  id: 'connections', title: 'Connections', order: ['state', 'name', 'to', 'port'],
+  also: c => c.parts.flatMap(f => [f.From, f.To]).map(e => [e.Name, e.Address, e.Host]),
+  columns: [
+    end('name', 'From', c => c.from), end('to', 'To', c => c.to), text('port', 'Port', c => c.port), state, text('network', 'Network', c => c.Network),
+    { ...text('rule', 'Rule', c => c.Rule, c => c.Rule && link(c.Rule, 'policy', c.Rule)), optional: true },
+    numeric('times', 'Count', c => c.Count), numeric('bytes', 'Bytes', c => c.Bytes, bytes), numeric('seen', 'Last seen', c => c.seen, moment),
+  ],
 };
 
 export const counts = { id: 'counts', title: 'Counters by host', columns: [host, ...counters] };

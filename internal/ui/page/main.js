@@ -2,8 +2,10 @@
 
 import { details } from './details.js';
 import { h, patch, visible } from './dom.js';
+import { narrow } from './drawing.js';
+import { flows } from './flows.js';
 import { link } from './format.js';
-import { map, narrow } from './map.js';
+import { map } from './map.js';
 import { Model } from './model.js';
 import { href, route, setParam } from './route.js';
 import { follow } from './stream.js';
@@ -35,6 +37,8 @@ function draw() {
   const began = performance.now();
   const at = route();
   const view = model ? allViews.get(at.view)?.(model, at, ...at.args) || missing : { title: 'Connecting' };
+  if (view.showsFlows) flows.start(drawSoon);
+  else flows.stop();
   const { level, text } = states[state];
   document.title = visible([view.title, model?.self?.label, 'weave'].filter(Boolean).join(' · '));
   document.body.dataset.state = state;
@@ -109,7 +113,7 @@ main.addEventListener('click', event => {
 main.addEventListener('change', event => location.assign(event.target.value));
 
 navigate();
-follow(onUpdate, next => {
+follow('survey/events', onUpdate, next => {
   state = next;
   drawSoon();
 });

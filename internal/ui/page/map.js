@@ -1,7 +1,9 @@
 // map.js draws the hosts of one network, or one host's neighbours. A host keeps its seat while others come and go.
 
+import { apps } from './apps.js';
 import * as kinds from './columns.js';
 import { h } from './dom.js';
+import { along, between, clip, firstNetwork, heading, narrow, options, pathOf, seat } from './drawing.js';
 import { WARN, byLabel, count, levelClass, millis, moment, number, rate } from './format.js';
 import { group, traffic } from './model.js';
 import { href } from './route.js';
@@ -38,29 +40,6 @@ const column = {
     return [{ x: edge, y: a.y }, { x: out, y: a.y }, { x: out, y: b.y }, { x: edge, y: b.y }];
   },
 };
-export const narrow = matchMedia('(max-width: 800px)');
-
-const seatings = new Map(); // for each map and search, the name of the host on each seat
-
-const between = (a, b, t) => ({ x: a.x + (b.x - a.x) * t, y: a.y + (b.y - a.y) * t });
-const along = (points, t) => (points.length === 1 ? points[0] : along(points.slice(1).map((p, i) => between(points[i], p, t)), t));
-
-// seat updates and returns the seating of a map. A host loses its seat only when it leaves, or to one of higher urgency.
-function seat(id, nodes) {
-  const byName = new Map(nodes.map(node => [node.name, node]));
-  const seats = ring.map((_, i) => byName.get(seatings.get(id)?.[i]));
-  const standing = nodes.filter(node => !seats.includes(node));
-  standing.sort((a, b) => (nodes.length > ring.length && (b.urgency - a.urgency || b.traffic - a.traffic)) || byLabel(a, b));
-  for (const node of standing) {
-    const urgencies = seats.map(other => other?.urgency ?? -1), lowest = Math.min(...urgencies);
-    if (lowest >= node.urgency) break;
-    seats[urgencies.indexOf(lowest)] = node;
-  }
-  seatings.set(id, seats.map(node => node?.name));
-  return seats;
-}
-
-const clip = (text, length) => ([...text].length > length ? [...text].slice(0, length - 1).join('') + '…' : text);
 
 function drawNode({ name, label, host, containers, x, y, seat }) {
   const room = card.rows - Boolean(host?.Since);
@@ -91,8 +70,7 @@ function words(l) {
 }
 
 function drawLine({ l, a, b, key, points, faint }) {
-  const [start, ...rest] = points.map(p => `${p.x} ${p.y}`);
-  const d = `M${start}C${rest}`;
+  const d = pathOf(points);
   return h('a', { key, class: `line ${lineClass(l)}${faint ? ' faint' : ''}`, href: href(...kinds.linkPath(l)), tabindex: -1 }, // keys use the table
     h('title', null, [`${a.label} – ${b.label}`, ...words(l), l.note].filter(Boolean).join('; ')),
     h('path', { class: 'target', d }),
@@ -122,7 +100,7 @@ const legend = h('ul', { class: 'legend' },
 function draw(id, middle, nodes, links) {
   const layout = narrow.matches ? column : wide;
   const placed = new Map();
-  [middle, ...seat(id, nodes)].forEach((node, i) => node && placed.set(node.name, { ...node, seat: i - 1, ...layout.place(i - 1, Boolean(middle)) }));
+  [middle, ...seat(id, ring.length, nodes)].forEach((node, i) => node && placed.set(node.name, { ...node, seat: i - 1, ...layout.place(i - 1, Boolean(middle)) }));
   const shown = links.filter(l => placed.has(l.host.Name) && placed.has(l.Peer ?? l.Address));
   const tight = [...placed.values()].some(node => node.seat >= 6);
   const lines = shown.map(l => {
@@ -161,7 +139,8 @@ function ofHost(model, route, name) {
 function ofNetwork(model, route, name) {
   const network = model.networks.find(n => n.Name === name);
   if (!network) return undefined;
-  const members = network === model.networks[0] ? model.hosts : network.hosts; // every host is in the default network
+  const members = model.hosts.length <= ring.length || network === model.networks[0] ? model.hosts : // every host is in the default network
+    model.hosts.filter(host => host.Down || network.hosts.includes(host));
   const troubled = new Set(model.problems.filter(p => p.kind === 'link').flatMap(({ row }) => [row.host.Name, row.Peer]));
   const byHost = group(network.containers, c => c.host);
   const nodes = members.flatMap(host => {
@@ -174,20 +153,16 @@ function ofNetwork(model, route, name) {
   return [`Network ${name}`, draw(`network ${name} ${route.words}`, undefined, nodes, model.links)];
 }
 
-export function map(model, route, kind = 'network', name = model.networks[0]?.Name) {
+export function map(model, route, kind = 'network', name = firstNetwork(model), ...service) {
+  if (kind === 'apps') return apps(model, route, name, service);
   const drawn = (kind === 'host' ? ofHost : ofNetwork)(model, route, name);
   if (!drawn) return undefined;
   const [title, [figure, links]] = drawn;
-  const current = href('map', kind, name);
-  const options = (label, of, rows) => h('optgroup', { label }, rows.toSorted(byLabel).map(row => {
-    const value = href('map', of, row.Name);
-    return h('option', { key: value, value }, row.label);
-  }));
   return {
     title,
     content: [
-      h('div', { class: 'title' }, h('h1', null, title),
-        h('select', { 'aria-label': 'What the map shows', 'data-current': current }, options('Network', 'network', model.networks), options('Neighbours of', 'host', model.hosts))),
+      heading({ title, kind, name, network: kind !== 'host' && name },
+        h('optgroup', { label: 'Network' }, options('network', model.networks)), h('optgroup', { label: 'Neighbours of' }, options('host', model.hosts))),
       figure, table(kinds.links, links, { ...route, words: [] }),
     ],
   };

@@ -4,7 +4,7 @@ import { BAD, WARN, IDLE, OK, byLabel, time } from './format.js';
 import { linkRow, pairs } from './links.js';
 
 const noRate = { Sent: 0, Received: 0 };
-const keyOf = (...parts) => JSON.stringify(parts);
+export const keyOf = (...parts) => JSON.stringify(parts);
 export const sum = (rows, value) => rows.reduce((total, row) => total + value(row), 0);
 export const traffic = row => row.Rate.Sent + row.Rate.Received;
 const totalRate = rows => ({ Sent: sum(rows, row => row.Rate.Sent), Received: sum(rows, row => row.Rate.Received) });

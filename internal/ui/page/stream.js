@@ -1,17 +1,20 @@
-// stream.js follows the daemon's survey. It stops while the tab is hidden, because hosts measure only while somebody looks.
+// stream.js follows a stream of the daemon. It stops while the tab is hidden, because hosts measure only while somebody looks.
 
 const retryDelay = 500; // milliseconds
 
 // follow calls onUpdate(update, first) for each update, and onState with 'live', 'paused', 'away' or 'refused'. The first update of a
-// connection replaces all earlier ones.
-export function follow(onUpdate, onState) {
+// connection replaces all earlier ones. It returns a function that ends the stream.
+export function follow(address, onUpdate, onState) {
   let source, timer;
-  function connect() {
+  function close() {
     clearTimeout(timer);
     source?.close();
+  }
+  function connect() {
+    close();
     if (document.hidden) return onState('paused');
     let first = true;
-    source = new EventSource('survey/events');
+    source = new EventSource(address);
     source.onmessage = event => {
       onUpdate(JSON.parse(event.data), first);
       if (first) onState('live');
@@ -26,4 +29,8 @@ export function follow(onUpdate, onState) {
   }
   document.addEventListener('visibilitychange', connect);
   connect();
+  return () => {
+    document.removeEventListener('visibilitychange', connect);
+    close();
+  };
 }

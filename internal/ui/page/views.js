@@ -49,13 +49,26 @@ function overview(model, route) {
 
 const listOf = (id, empty) => (model, route) => ({ title: kinds[id].title, content: table(kinds[id], model[id], route, { empty }) });
 
-function policy(model, route) {
+export const auditNotice = policy => policy?.Audit &&
+  h('p', { class: 'notice warn' }, 'The policy is only audited, so it denies nothing. “weave policy set” without --audit enforces it.');
+
+// decision names the rule that has decided a connection. That rule may have been replaced since, or belong to Kubernetes.
+function decision(rules, label) {
+  const rule = rules.find(r => r.label === label);
+  const place = !rule ? 'a rule that is not in the present policy' : rule.Line ? `line ${rule.Line}` : 'the default, because no rule matches';
+  return h('p', { class: 'notice decision' }, `Decided by ${place}: `, h('strong', null, label));
+}
+
+// policy marks the chosen rules.
+function policy(model, route, ...chosen) {
   const p = model.policy;
+  const rules = model.rules.map(r => (chosen.includes(r.label) ? { ...r, style: 'chosen' } : r));
   return {
     title: 'Policy',
     content: [
+      auditNotice(p), chosen.filter(Boolean).map(label => decision(rules, label)),
       p && facts({ Version: p.Version, 'Set on': kinds.nickname(p.Author), 'Set at': time(p.SetAt), Default: p.Default }),
-      table(kinds.rules, model.rules, route, { empty: 'There is no policy, so everything is allowed. “weave policy set” sets one.' }),
+      table(kinds.rules, rules, route, { empty: 'There is no policy, so everything is allowed. “weave policy set” sets one.' }),
       p && h('p', { class: 'quiet' }, 'Counters are the sums of all hosts. Of an allowed connection, only the first packet counts.'),
       table(kinds.groups, p?.Groups?.map(g => ({ ...g, key: g.Name })) ?? [], route),
     ],
