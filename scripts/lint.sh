@@ -24,7 +24,12 @@ step() { # name, command...
 
 gofumpt=$(scripts/gotool.sh "${GOFUMPT:?}") || exit 1
 staticcheck=$(scripts/gotool.sh "${STATICCHECK:?}") || exit 1
-scripts/tools.sh shellcheck || exit 1
+scripts/tools.sh shellcheck npm || exit 1
+eslint=9.39.1
+export ESLINT_DIR=${XDG_CACHE_HOME:-$HOME/.cache}/weave/eslint-$eslint # outside the module, because its packages contain Go files
+if [ ! -x "$ESLINT_DIR/node_modules/.bin/eslint" ]; then
+  npm install --prefix "$ESLINT_DIR" --loglevel error --ignore-scripts --no-audit --no-fund "eslint@$eslint" "@eslint/js@$eslint" globals@14.0.0 || exit 1
+fi
 
 mapfile -t files < <(find . -name '*.go' -not -path './.*' -not -name '*.pb.go')
 step gofumpt "$gofumpt" -l "${files[@]}"
@@ -36,4 +41,5 @@ step "staticcheck in bench" env -C bench "../$staticcheck" ./...
 older='/(vm/init|debian-root|gotool|kubernetes|test-as-user)\.sh$' # than this check
 mapfile -t files < <(find . -name '*.sh' -not -path './.*' -not -path './bin/*' -not -path './dist/*' | grep -Ev "$older")
 step shellcheck shellcheck .ci/run "${files[@]}"
+step eslint "$ESLINT_DIR/node_modules/.bin/eslint" --config scripts/eslint.config.mjs internal/ui/page scripts/eslint.config.mjs
 exit $bad
