@@ -10,19 +10,13 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// originQuestion asks for the endpoints of a peer. The channel has room for the answer.
-type originQuestion struct {
-	origin peer.Name
-	answer chan []policy.Endpoint
-}
-
 // EndpointsOf returns the endpoints that another peer has announced, or nil if ctx ends. They outlast the peer by two minutes.
 func (l *Loop) EndpointsOf(ctx context.Context, origin peer.Name) []policy.Endpoint {
-	q := originQuestion{origin, make(chan []policy.Endpoint, 1)}
-	if _, err := l.ask(ctx, q); err != nil {
+	var all []policy.Endpoint
+	if _, err := l.ask(ctx, inspection(func() { all = l.core.Endpoints(origin) })); err != nil {
 		return nil
 	}
-	return <-q.answer
+	return all
 }
 
 // Denial returns the rule or the default that drops TCP connections from an address to a target, or "".
