@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/capture"
 	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/flows"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/status"
 	"weave.example/weave/internal/node/survey"
@@ -90,7 +91,9 @@ func (n *node) announced(ctx context.Context, host peer.Name) (all []api.Interfa
 		for _, segment := range slices.Sorted(maps.Keys(bySegment)) {
 			var p ports.Port
 			p.Segment, p.Addresses = segment, bySegment[segment]
-			all = append(all, api.Interface{ID: e.ID, Name: name, Network: networkOf(p, known), Segment: segment, Addresses: p.Addresses})
+			all = append(all, api.Interface{
+				ID: e.ID, Name: name, Network: networkOf(p, known), Segment: segment, Addresses: p.Addresses, Service: flows.ServiceOf(e.ID, e.Names, e.Labels),
+			})
 		}
 	}
 	return all
