@@ -50,7 +50,8 @@ func keepStreaming(t *testing.T, from *lab.NS, to string, megabits float64) {
 }
 
 // busyShop builds a shop on four hosts, two of which cannot reach each other directly. It has traffic, a policy, a service and a client.
-func busyShop(t *testing.T) *lab.Host {
+// It returns the first host, and a container of the front.
+func busyShop(t *testing.T) (*lab.Host, *lab.NS) {
 	l := newLab(t, lab.Config{Hosts: 4})
 	berlin, dublin, oslo, paris := l.Hosts[0], l.Hosts[1], l.Hosts[2], l.Hosts[3]
 	must(t, l.BlockUDPBetween(dublin, oslo))
@@ -85,7 +86,7 @@ func busyShop(t *testing.T) *lab.Host {
 	keepStreaming(t, spaces["api"], addrs["db"], 31)
 	keepStreaming(t, spaces["api"], addrs["cache"], 4)
 	keepStreaming(t, spaces["db"], addrs["db-replica"], 7)
-	return berlin
+	return berlin, spaces["web-2"]
 }
 
 // picture saves the window if the flag -pictures is set.
@@ -102,10 +103,30 @@ func picture(t *testing.T, b *browser.Tab, name string) {
 	must(t, os.WriteFile(filepath.Join(*picturesDir, name+".png"), small.Bytes(), 0o644))
 }
 
+// showsDenial checks that the map shows a denied connection within two seconds. A busy machine gets three attempts.
+func showsDenial(t *testing.T, b *browser.Tab, from *lab.NS, to string) {
+	t.Helper()
+	const arrows = "texts('#map .arrow.bad')"
+	var took time.Duration
+	for i := range 3 {
+		before, began := b.Eval(arrows), time.Now()
+		if conn, err := from.Dial(fmt.Sprint(to, ":", 5432+i), 200*time.Millisecond); err == nil {
+			conn.Close()
+			t.Fatal("the policy allows the connection")
+		}
+		b.Wait(fmt.Sprintf("%s !== %q", arrows, before), "true")
+		if took = time.Since(began); took < 2*time.Second {
+			t.Logf("the denial showed after %v", took)
+			return
+		}
+	}
+	t.Errorf("the denial showed after %v", took)
+}
+
 // TestPageOfAShop follows the page's links through a network with real traffic. `make pictures` runs it for the pictures in docs.
 func TestPageOfAShop(t *testing.T) {
 	t.Parallel()
-	berlin := busyShop(t)
+	berlin, front := busyShop(t)
 	b := browser.New(t, berlin.Start)
 	b.Open("http://127.0.0.1:6784/")
 	b.Shows("#hosts td.name", "berlin", "dublin", "oslo", "paris")
@@ -123,6 +144,14 @@ func TestPageOfAShop(t *testing.T) {
 	b.Prefer("dark")
 	picture(t, b, "page-map")
 	b.Prefer("light")
+
+	b.Click(".switch a", "Applications")
+	b.Shows("#connections tr:has(.ok) td.port", "tcp/6379", "tcp/5432", "tcp/80", "tcp/5432", "tcp/80", "tcp/8080")
+	showsDenial(t, b, front, "10.32.1.5")
+	b.Resize(1280, 1146)
+	picture(t, b, "page-apps")
+	b.Click(".caption text", "denied")
+	b.Shows("#rules .chosen .name", "default deny")
 
 	b.Click("nav a", "Services")
 	b.Click("td.name a", "8080/tcp")
