@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,11 +49,13 @@ func keepStreaming(t *testing.T, from *lab.NS, to string, megabits float64) {
 	}()
 }
 
-// busyShop builds a shop on four hosts, two of which cannot exchange UDP. It has traffic, a policy, a service and a client.
-func busyShop(t *testing.T) *lab.Host {
+// busyShop builds a shop on four hosts, two of which cannot reach each other directly. It has traffic, a policy, a service and a client.
+// It returns the first host, and a container of the front.
+func busyShop(t *testing.T) (*lab.Host, *lab.NS) {
 	l := newLab(t, lab.Config{Hosts: 4})
 	berlin, dublin, oslo, paris := l.Hosts[0], l.Hosts[1], l.Hosts[2], l.Hosts[3]
 	must(t, l.BlockUDPBetween(dublin, oslo))
+	must(t, l.BlockTCPBetween(dublin, oslo))
 	for i, name := range []string{"berlin", "dublin", "oslo", "paris"} {
 		l.Hosts[i].Env = append(l.Hosts[i].Env, "WEAVE_PASSWORD=a long password for the shop")
 		launch(t, l.Hosts[i], "--nickname", name, berlin.IP)
@@ -83,7 +86,7 @@ func busyShop(t *testing.T) *lab.Host {
 	keepStreaming(t, spaces["api"], addrs["db"], 31)
 	keepStreaming(t, spaces["api"], addrs["cache"], 4)
 	keepStreaming(t, spaces["db"], addrs["db-replica"], 7)
-	return berlin
+	return berlin, spaces["web-2"]
 }
 
 // picture saves the window if the flag -pictures is set.
@@ -100,15 +103,37 @@ func picture(t *testing.T, b *browser.Tab, name string) {
 	must(t, os.WriteFile(filepath.Join(*picturesDir, name+".png"), small.Bytes(), 0o644))
 }
 
+// showsDenial checks that the map shows a denied connection within two seconds. A busy machine gets three attempts.
+func showsDenial(t *testing.T, b *browser.Tab, from *lab.NS, to string) {
+	t.Helper()
+	const arrows = "texts('#map .arrow.bad')"
+	var took time.Duration
+	for i := range 3 {
+		before, began := b.Eval(arrows), time.Now()
+		if conn, err := from.Dial(fmt.Sprint(to, ":", 5432+i), 200*time.Millisecond); err == nil {
+			conn.Close()
+			t.Fatal("the policy allows the connection")
+		}
+		b.Wait(fmt.Sprintf("%s !== %q", arrows, before), "true")
+		if took = time.Since(began); took < 2*time.Second {
+			t.Logf("the denial showed after %v", took)
+			return
+		}
+	}
+	t.Errorf("the denial showed after %v", took)
+}
+
 // TestPageOfAShop follows the page's links through a network with real traffic. `make pictures` runs it for the pictures in docs.
 func TestPageOfAShop(t *testing.T) {
 	t.Parallel()
-	b := browser.New(t, busyShop(t).Start)
+	berlin, front := busyShop(t)
+	b := browser.New(t, berlin.Start)
 	b.Open("http://127.0.0.1:6784/")
 	b.Shows("#hosts td.name", "berlin", "dublin", "oslo", "paris")
-	b.Shows("#problems td.name", "dublin → oslo", "oslo → dublin")
-	b.Wait("$$('#links td.path').slice(0, 2).every(e => e.textContent.startsWith('relayed via '))", "true")
-	b.Wait("$$('#problems td.note').every(e => e.textContent.includes('no answer by UDP'))", "true")
+	b.Shows("#problems td.name", "dublin – oslo")
+	b.Shows("#links .count", "6")
+	b.Wait("texts('#links td.path').startsWith('relayed via ')", "true")
+	b.Wait("/no answer by UDP.*; open .*UDP port 6783/.test(texts('#problems td.note'))", "true")
 	b.Shows("#clients td:is(.name, .state, .host)", "phone", "connected", "berlin")
 	b.Wait("$$('#hosts td.received').every(e => e.textContent.endsWith('Mbit/s'))", "true")
 	b.Resize(1280, 924)
@@ -119,6 +144,14 @@ func TestPageOfAShop(t *testing.T) {
 	b.Prefer("dark")
 	picture(t, b, "page-map")
 	b.Prefer("light")
+
+	b.Click(".switch a", "Applications")
+	b.Shows("#connections tr:has(.ok) td.port", "tcp/6379", "tcp/5432", "tcp/80", "tcp/5432", "tcp/80", "tcp/8080")
+	showsDenial(t, b, front, "10.32.1.5")
+	b.Resize(1280, 1146)
+	picture(t, b, "page-apps")
+	b.Click(".caption text", "denied")
+	b.Shows("#rules .chosen .name", "default deny")
 
 	b.Click("nav a", "Services")
 	b.Click("td.name a", "8080/tcp")
@@ -140,4 +173,20 @@ func TestPageOfAShop(t *testing.T) {
 		b.Wait("document.documentElement.scrollWidth", "390")
 	}
 	picture(t, b, "page-phone")
+
+	b.Open("http://127.0.0.1:6784/ui/icon.svg") // nobody watches when the host dies
+	must(t, berlin.Lab().Hosts[2].KillAll())
+	const denial = "the policy denies it (default deny); allow tcp 8080 from the exporting host"
+	for _, args := range [][]string{{"service", "export", "8081", "api:8080"}, {"service", "list"}} {
+		if r := berlin.Weave(args...); r.RC != 0 || strings.Count(r.Stderr, denial) != 1 {
+			t.Errorf("want one warning that %s: %v", denial, r)
+		}
+	}
+	b.Open("http://127.0.0.1:6784/")
+	b.Shows("#problems td.name", "oslo", "8081/tcp on berlin")
+	b.Shows("#problems tr:last-child td.note", "api:8080: "+denial)
+	b.Wait("[texts('#problems td.note').startsWith('since '), texts('tr.lost td.name')]", "true,db-replica")
+	if list := good(t, berlin.Weave("ps", "--all-hosts")); strings.Contains(list, "db-replica") {
+		t.Errorf("ps lists a container of the dead host:\n%s", list)
+	}
 }

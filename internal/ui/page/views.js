@@ -23,16 +23,23 @@ function healthTile(view, label, rows) {
   return tile(view, label, number(rows.length), ill ? count(ill, 'problem') : 'no problems', ill > 0);
 }
 
+function containersTile({ containers, networks }) {
+  const lost = sum(containers, c => !c.host.known);
+  const detail = lost ? `${number(lost)} with the host down` : `in ${count(sum(networks, n => n.containers.length > 0), 'network')}`;
+  return tile('containers', 'Containers', number(containers.length), detail, lost > 0);
+}
+
 function overview(model, route) {
   const searching = route.words.length > 0;
   const lists = ['problems', 'hosts', 'containers', 'clients', 'links', ...searching ? ['networks', 'services', 'names', 'rules'] : []];
-  const tables = lists.map(id => table(kinds[id], model[id], route, { preview: id === 'problems' ? 5 : 10 }));
+  const without = searching ? [] : ['note']; // the first table states the problems
+  const tables = lists.map(id => table(kinds[id], model[id], route, id === 'problems' ? { preview: 5 } : { preview: 10, without }));
   return {
     title: 'Overview',
     content: [
       !searching && h('div', { class: 'tiles' },
         healthTile('hosts', 'Hosts', model.hosts),
-        tile('containers', 'Containers', number(sum(model.hosts, host => host.containerCount)), `in ${count(model.networks.length, 'network')}`),
+        containersTile(model),
         healthTile('links', 'Links', model.links),
         tile('map', 'Traffic', rate(sum(model.hosts, host => host.Rate.Sent)), 'between hosts')),
       tables.some(Boolean) ? tables : h('p', { class: 'card empty' }, 'Nothing matches the search.'),
@@ -42,13 +49,26 @@ function overview(model, route) {
 
 const listOf = (id, empty) => (model, route) => ({ title: kinds[id].title, content: table(kinds[id], model[id], route, { empty }) });
 
-function policy(model, route) {
+export const auditNotice = policy => policy?.Audit &&
+  h('p', { class: 'notice warn' }, 'The policy is only audited, so it denies nothing. “weave policy set” without --audit enforces it.');
+
+// decision names the rule that has decided a connection. That rule may have been replaced since, or belong to Kubernetes.
+function decision(rules, label) {
+  const rule = rules.find(r => r.label === label);
+  const place = !rule ? 'a rule that is not in the present policy' : rule.Line ? `line ${rule.Line}` : 'the default, because no rule matches';
+  return h('p', { class: 'notice decision' }, `Decided by ${place}: `, h('strong', null, label));
+}
+
+// policy marks the chosen rules.
+function policy(model, route, ...chosen) {
   const p = model.policy;
+  const rules = model.rules.map(r => (chosen.includes(r.label) ? { ...r, style: 'chosen' } : r));
   return {
     title: 'Policy',
     content: [
+      auditNotice(p), chosen.filter(Boolean).map(label => decision(rules, label)),
       p && facts({ Version: p.Version, 'Set on': kinds.nickname(p.Author), 'Set at': time(p.SetAt), Default: p.Default }),
-      table(kinds.rules, model.rules, route, { empty: 'There is no policy, so everything is allowed. “weave policy set” sets one.' }),
+      table(kinds.rules, rules, route, { empty: 'There is no policy, so everything is allowed. “weave policy set” sets one.' }),
       p && h('p', { class: 'quiet' }, 'Counters are the sums of all hosts. Of an allowed connection, only the first packet counts.'),
       table(kinds.groups, p?.Groups?.map(g => ({ ...g, key: g.Name })) ?? [], route),
     ],
