@@ -39,11 +39,7 @@ func (n *node) describe(ctx context.Context, scope api.Scope) *api.Description {
 
 // openStatus opens the status, the report and the metrics of health.
 func (n *node) openStatus(_ context.Context, p *part) error {
-	all := status.AllHosts{Calls: n.calls, Members: func() map[peer.Name]string {
-		nicks := n.rangeOwners() // a call to one that is down fails at once
-		maps.Copy(nicks, nicknames(n.mesh.View.Load()))
-		return nicks
-	}}
+	all := status.AllHosts{Calls: n.calls, Members: n.members}
 	p.operations = append(status.Operations(n.describe), api.GetParts.By(all.Parts))
 	p.metrics = []prometheus.Collector{status.Health(n.describe)}
 	return nil

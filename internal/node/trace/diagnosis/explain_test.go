@@ -160,7 +160,7 @@ func TestPolicyLines(t *testing.T) {
 	for want, prepare := range map[string]change{
 		"group web name web|group db name db|allow web -> db tcp 80":            func(f *Facts) { f.To.OwnName = "shop-db-1" },
 		"group laptop client laptop|group db name db|allow laptop -> db tcp 80": fromClient,
-		"group g1a subnet 10.32.0.1|group db name db|allow g1a -> db tcp 80":        func(f *Facts) { f.From.Name = "1a,*" },
+		"group g1a subnet 10.32.0.1|group db name db|allow g1a -> db tcp 80":    func(f *Facts) { f.From.Name = "1a,*" },
 		"group web-2 name web|allow web-2 -> data tcp 80": func(f *Facts) {
 			f.Groups = []api.PolicyGroup{{Name: "web"}, {Name: "all", Addresses: 9}, {Name: "data", Addresses: 2}}
 			f.To.Inside.Policy.To.Groups = []string{"all", "data"}
