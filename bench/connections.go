@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -56,33 +55,6 @@ func connections(c *contender, _ options, _ *meter) (figures, error) {
 		return nil, fmt.Errorf("connections, after %d: %w", done.Load(), err)
 	}
 	return figures{"cps": float64(done.Load()) / took}, nil
-}
-
-// watched measures connections per second while `weave flows` watches, as a share of those just before or after.
-func watched(c *contender, o options, m *meter) (figures, error) {
-	if c.weave == nil {
-		return figures{}, nil
-	}
-	const start = 300 * time.Millisecond // for all hosts to begin or stop counting
-	var rates [2]float64
-	for i := range rates {
-		watch := (i + len(c.figures["watched"])) % 2 // the order alternates
-		listed := make(chan lab.Result, 1)
-		if watch == 1 {
-			go func() { listed <- c.weave("flows", "--for", (start + connectFor).String()) }()
-		}
-		time.Sleep(start)
-		f, err := connections(c, o, m)
-		if rates[watch] = f["cps"]; err != nil {
-			return nil, err
-		}
-		if watch == 1 {
-			if r := <-listed; r.Stderr != "" || !strings.Contains(r.Stdout, fmt.Sprint("tcp/", connectPort)) {
-				return nil, fmt.Errorf("the connections are not listed: %v", r)
-			}
-		}
-	}
-	return figures{"watched": rates[1] / rates[0]}, nil
 }
 
 func connectOnce(addr string) error {

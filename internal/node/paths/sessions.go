@@ -119,7 +119,7 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 	now := make(chan struct{}, 1) // a tick is due at once
 	queue.Wake(now)
 	for {
-		ticked := false
+		ticked, stirred := false, false
 		select {
 		case <-ctx.Done():
 			return nil
@@ -146,7 +146,7 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 		case <-l.fastReady():
 			l.fastDone(ctx, l.now())
 		case <-l.DP.Stirred:
-			ticked = true
+			ticked, stirred = true, true
 		case <-now:
 			ticked = true
 		case <-tick.C:
@@ -155,7 +155,7 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 		}
 		if ticked && l.late.allows(time.Now()) {
 			l.tick(ctx, l.now())
-			if next := l.pace(time.Now()); next != pace {
+			if next := l.pace(time.Now(), stirred); next != pace {
 				pace = next
 				tick.Reset(pace)
 				l.late.reset(time.Now(), pace)
@@ -177,10 +177,13 @@ func (l *SessionLoop) now() time.Time {
 }
 
 // pace returns the interval to the next tick. It is long while there is no traffic and nothing to probe. The first frame to a peer then
-// triggers a tick.
-func (l *SessionLoop) pace(now time.Time) time.Duration {
+// triggers a tick. After such a tick, stirred keeps the interval short even if no heartbeat is due, as on a host that lags. Every frame would
+// otherwise wake the loop.
+func (l *SessionLoop) pace(now time.Time, stirred bool) time.Duration {
 	pace := peer.PaceIdle
-	if l.Fast.active() {
+	if stirred {
+		pace = peer.PaceBusy
+	} else if l.Fast.active() {
 		pace = l.Fast.Core.Pace(now)
 	}
 	for _, p := range l.Book.peers {
