@@ -20,11 +20,16 @@ const (
 // connections measures connections per second. Each one connects, exchanges one byte each way and closes. The server closes first, so the
 // client's ports are free again at once.
 func connections(c *contender, _ options, _ *meter) (figures, error) {
+	rate, err := connectionRate(c.from, c.to, c.addr, connectFor)
+	return figures{"cps": rate}, err
+}
+
+func connectionRate(from, to *lab.NS, addr string, span time.Duration) (float64, error) {
 	var l int
-	if err := c.to.Do(func() (err error) { l, err = listenTCP(connectPort); return err }); err != nil {
-		return nil, err
+	if err := to.Do(func() (err error) { l, err = listenTCP(connectPort); return err }); err != nil {
+		return 0, err
 	}
-	serve := together(c.to, func() error {
+	serve := together(to, func() error {
 		for {
 			s, err := accept(l)
 			if err != nil {
@@ -39,9 +44,9 @@ func connections(c *contender, _ options, _ *meter) (figures, error) {
 	})
 	var done atomic.Int64
 	began := time.Now()
-	err := together(c.from, func() error {
-		for time.Since(began) < connectFor {
-			if err := connectOnce(c.addr); err != nil {
+	err := together(from, func() error {
+		for time.Since(began) < span {
+			if err := connectOnce(addr); err != nil {
 				return err
 			}
 			done.Add(1)
@@ -52,9 +57,9 @@ func connections(c *contender, _ options, _ *meter) (figures, error) {
 	_ = unix.Shutdown(l, unix.SHUT_RDWR)
 	err = errors.Join(err, serve(), unix.Close(l))
 	if err != nil {
-		return nil, fmt.Errorf("connections, after %d: %w", done.Load(), err)
+		return 0, fmt.Errorf("connections, after %d: %w", done.Load(), err)
 	}
-	return figures{"cps": float64(done.Load()) / took}, nil
+	return float64(done.Load()) / took, nil
 }
 
 func connectOnce(addr string) error {

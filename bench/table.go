@@ -102,6 +102,7 @@ func columns() []column {
 		{"beside.p99", "p99", "%.2f", false},
 		{"cps", "conn/s", "%.0f", false},
 		{"watched", "conn/s, watched ÷ not", "%.3f", false},
+		{"steady", "conn/s ÷ loopback's", "%.4f", false},
 		{"start", "`docker run`, ms more", "%.0f", false},
 		{"start.own", "in a user's bridge", "%.0f", false},
 		{"idle", "RSS idle MB", "%.0f", false},

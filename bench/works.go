@@ -37,7 +37,8 @@ func works() []work {
 		{name: "rr", takes: always(2500 * time.Millisecond), do: roundTrips},
 		{name: "beside", takes: always(2600 * time.Millisecond), do: besideStream},
 		{name: "cps", takes: always(connectFor + 200*time.Millisecond), do: connections},
-		{name: "watched", takes: always(2*connectFor + time.Second), do: watched, asked: true},
+		{name: "watched", takes: always(2 * (watchWarmUp + steadyFor)), do: watched, asked: true},
+		{name: "steady", takes: always(watchWarmUp + steadyFor), do: steady, asked: true},
 		{name: "start", takes: always(3 * time.Second), do: starts, asked: true},
 		{name: "tail", takes: always(40 * time.Second), do: tail, asked: true},
 	}

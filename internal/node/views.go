@@ -14,7 +14,6 @@ import (
 	"weave.example/weave/internal/node/capture"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/flows"
-	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/status"
 	"weave.example/weave/internal/node/survey"
 	"weave.example/weave/peer"
@@ -84,10 +83,10 @@ func (n *node) announced(ctx context.Context, host peer.Name) (all []api.Interfa
 			bySegment[segment] = append(bySegment[segment], netip.PrefixFrom(a, bits))
 		}
 		for _, segment := range slices.Sorted(maps.Keys(bySegment)) {
-			var p ports.Port
-			p.Segment, p.Addresses = segment, bySegment[segment]
+			addrs := bySegment[segment]
 			all = append(all, api.Interface{
-				ID: e.ID, Name: name, Network: networkOf(p, known), Segment: segment, Addresses: p.Addresses, Service: flows.ServiceOf(e.ID, e.Names, e.Labels),
+				ID: e.ID, Name: name, Network: networkAt(segment, addrs[0].Addr(), known), Segment: segment, Addresses: addrs,
+				Service: flows.ServiceOf(e.ID, e.Names, e.Labels),
 			})
 		}
 	}

@@ -70,3 +70,33 @@ func TestDenialsOfAScan(t *testing.T) {
 		t.Errorf("%d counts, %v; want a sample of the scan, its missed packets and the other client", len(list), err)
 	}
 }
+
+// A flood of connections is estimated from a sample while it lasts. Its client's other flows stay exact.
+func TestTallyOfAFlood(t *testing.T) {
+	h := host(t)
+	r := flowRigWith(t, h, false)
+	h.CountTraffic(true)
+	for v6, at := range map[bool]int{false: 14 + 20, true: 14 + 40} {
+		syn := flowFrame(v6, unix.IPPROTO_TCP, tcpSYN)
+		sampled := func(connections int) (is bool) {
+			for port := range connections {
+				must(t, r.from.Send(r.link, changed(changed(syn, at, 0x80|byte(port>>8), byte(port)), 5, 1))) // to its own MAC: the bridge drops it
+			}
+			r.arrives(changed(syn, at, 0x80, 2, 0, 81))
+			list, err := h.Tally()
+			byPort := map[uint16]int{}
+			for _, c := range list {
+				byPort[c.Port] += int(c.Events)
+				is = is || c.Kind == tally.Missed
+			}
+			if err != nil || byPort[80] != connections || byPort[81] != 1 {
+				t.Fatalf("counted %v, %v; want %d connections to port 80 and one to 81", list, err, connections)
+			}
+			return is
+		}
+		until(t, "the flood is sampled", func() bool { return sampled(512) })
+		if sampled(0); sampled(3) {
+			t.Error("the flow is still sampled")
+		}
+	}
+}

@@ -25,7 +25,7 @@ const (
 	Seen   Kind = iota // the traffic between a client and a service, whatever the policy then does with it
 	Midway             // one direction of a TCP connection whose start was missed, and whose ports do not reveal the client
 	Denied             // the packets that a policy has denied
-	Missed             // the packets of From that got no entry
+	Missed             // the packets of From that got no entry; without any, it marks a client whose counts are estimates
 )
 
 // Key identifies an entry.

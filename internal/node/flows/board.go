@@ -105,7 +105,7 @@ func (b *board) update() api.FlowsUpdate {
 	defer b.mu.Unlock()
 	u := api.FlowsUpdate{Notes: slices.Sorted(maps.Values(b.notes)), Sampled: len(b.flows.sampled) > 0, Waiting: len(b.waiting)}
 	for _, client := range slices.Sorted(maps.Keys(b.flows.sampled)) {
-		u.Notes = append(u.Notes, fmt.Sprintf("the flows from %s are sampled, because there are too many different ones", client))
+		u.Notes = append(u.Notes, fmt.Sprintf("the flows from %s are sampled, because it opens too many connections", client))
 	}
 	for id, f := range b.unsent {
 		if f == nil {

@@ -3,6 +3,7 @@ package firewall
 import (
 	"fmt"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -21,7 +22,8 @@ var (
 	begunSet  = tallySet{name: "begun", kind: tally.Seen, parts: 4, packets: true, keep: tally.Size / 2}
 	midwaySet = tallySet{name: "midway", kind: tally.Midway, parts: 5, packets: true, bytes: true, keep: tally.Size / 2}
 
-	observerSets = []tallySet{seenSet, begunSet, midwaySet, missedSet}
+	observerSets  = []tallySet{seenSet, begunSet, midwaySet, missedSet}
+	observerHooks = []string{"prerouting", "output"}
 )
 
 func (fw *Firewall) observerTable() nft.Table {
@@ -32,14 +34,17 @@ func (fw *Firewall) observerTable() nft.Table {
 type Observer struct {
 	fw     *Firewall
 	owner  *os.File
+	byName bool // see otherBridge
 	reader tallyReader
+	readAt time.Time
+	floods []tally.Key // the flows that are sampled
 }
 
 // Observe starts counting. A bridge can have one Observer at a time.
 func (fw *Firewall) Observe() (o *Observer, err error) {
-	o = &Observer{fw: fw, reader: tallyReader{}}
-	for _, byName := range []bool{false, true} {
-		if o.owner, err = nft.CommitOwned(fw.ns, fw.observerRules(byName)); err == nil {
+	o = &Observer{fw: fw, reader: tallyReader{}, readAt: time.Now()}
+	for _, o.byName = range []bool{false, true} {
+		if o.owner, err = nft.CommitOwned(fw.ns, o.content()); err == nil {
 			return o, nil
 		}
 	}
@@ -63,24 +68,37 @@ func (o *Observer) Read() ([]tally.Count, error) {
 		return nil, err
 	}
 	defer conn.Close()
-	return o.reader.read(conn, o.fw.observerTable(), observerSets, o.commit)
+	list, err := o.reader.read(conn, o.fw.observerTable(), observerSets, o.commit)
+	return o.sample(list, time.Now()), err
 }
 
-// observerRules returns the content of an Observer's table. See otherBridge for byName.
-func (fw *Firewall) observerRules(byName bool) *nft.Batch {
-	b := fw.observerTable().Batch()
+// content returns the sets, chains and rules of the table.
+func (o *Observer) content() *nft.Batch {
+	b := o.fw.observerTable().Batch()
 	addTally(b, observerSets)
 	for _, f := range families {
 		f.observe(b)
 	}
-	for _, hook := range []string{"prerouting", "output"} {
+	for _, hook := range observerHooks {
 		b.AddBaseChain(hook, nft.Hook{Num: policyHooks[hook], Priority: policyPriority - 1})
-		b.Rule(hook, fw.otherBridge(hook, byName), nft.Accept())
+	}
+	o.writeHooks(b, nil)
+	return b
+}
+
+// writeHooks replaces the rules of the base chains.
+func (o *Observer) writeHooks(b *nft.Batch, floods []tally.Key) {
+	for _, hook := range observerHooks {
+		b.FlushChain(hook)
+		for _, k := range floods {
+			b.Rule(hook, unsampled(k, false), nft.Accept())
+			b.Rule(hook, unsampled(k, true), nft.Accept())
+		}
+		b.Rule(hook, o.fw.otherBridge(hook, o.byName), nft.Accept())
 		for _, f := range families {
 			b.Rule(hook, nft.EtherType(f.etherType), nft.Goto(f.set("tcp")))
 		}
 	}
-	return b
 }
 
 // observe adds the chains of one IP version.
