@@ -22,6 +22,7 @@ const (
 
 	idleInterval = 10 * time.Second       // between readings while nobody watches
 	leastRest    = 200 * time.Millisecond // between any two readings that can wait
+	mostRest     = 900 * time.Millisecond // the same during a flood
 	// awaitNames is how long counts wait for the name of an end. A container sends packets before its engine has reported it.
 	awaitNames = 900 * time.Millisecond
 )
@@ -139,8 +140,12 @@ func (r *Recorder) collect(ctx context.Context, wait time.Duration) {
 	for w := range r.watches {
 		w.pending.trim()
 	}
-	const restFactor = 10 // bounds the share of a processor that a flood or a huge policy takes
-	r.nextRead = time.Now().Add(min(max(restFactor*time.Since(now.at), leastRest), time.Second))
+	const restFactor = 10 // bounds the share of a processor that many flows or a huge policy take
+	rest := min(max(restFactor*time.Since(now.at), leastRest), mostRest)
+	if slices.ContainsFunc(now.counts, func(c tally.Count) bool { return c.Kind == tally.Missed }) {
+		rest = mostRest
+	}
+	r.nextRead = time.Now().Add(rest)
 }
 
 func placesOf(k tally.Key) (from, to policies.Place) {
