@@ -11,7 +11,7 @@ import (
 const (
 	watchWarmUp = 800 * time.Millisecond // for all hosts to begin counting, and to notice the flood
 	watchSlice  = 25 * time.Millisecond
-	steadyFor    = 8 * time.Second
+	steadyFor   = 8 * time.Second
 )
 
 // watched measures connections per second while `weave flows` watches, as a share of those just before or after.
