@@ -234,7 +234,7 @@ var rules = map[string]rule{
 	"internal/node/expose": {
 		may: []string{
 			"internal/ticker", "internal/node/config", "internal/node/allocator", "internal/node/names", "internal/node/containers", "internal/node/rootless",
-			"internal/node/enginenets", "internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "dns", "ipam", "stack/policy", "runtime", "runtime/netlink", "stack/host",
+			"internal/node/enginenets", "internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "dns", "ipam", "stack/filter", "stack/policy", "runtime", "runtime/netlink", "stack/host",
 		},
 		reason: "the host is one more endpoint of the network, and leads to others",
 	},

@@ -46,6 +46,7 @@ func TestDockerFlowCache(t *testing.T) {
 
 	good(t, one.Policy("group sink name sink\nallow * -> sink tcp 5000\ndefault deny\n"))
 	skips("under a policy", true, true)
+	shortJobs(t, one, sink)
 
 	tcpdump, err := two.Serve("tcpdump", "tcpdump", "-i", "weave", "-w", "/dev/null", "arp")
 	must(t, err)
@@ -64,4 +65,20 @@ func TestDockerFlowCache(t *testing.T) {
 	good(t, one.Weave("stop"))
 	good(t, one.Weave("launch", two.Host.IP))
 	skips("after a restart", true, true)
+}
+
+// shortJobs checks that containers which end at once, and pass their address on, have their own names in the flows. The policy must deny
+// their connections to sink.
+func shortJobs(t *testing.T, m *lab.Machine, sink string) {
+	t.Helper()
+	if major, _, _ := strings.Cut(good(t, m.Docker("version", "-f", "{{.Server.Version}}")), "."); major < "28" {
+		t.Log("Docker " + major + " reveals a container only once it runs")
+		return
+	}
+	var want []string
+	for _, port := range []string{"7001", "7002", "7003"} {
+		m.Docker("run", "--rm", "--net", "weave", "--name", "job"+port, lab.ImageName, "sh", "-c", "nc "+sink+" "+port+" & busybox usleep 50000")
+		want = append(want, fmt.Sprintf("job%s sink tcp/%[1]s denied default deny", port))
+	}
+	listsFlows(t, m.Weave("flows", "--denied", "--json"), want...)
 }

@@ -191,7 +191,7 @@ default deny
 	if r := n.weave(1, "policy", "test", "web1", "web2", "81"); r.RC != 0 || !strings.Contains(r.Stdout, "would be denied by default") {
 		t.Error(r)
 	}
-	traces(t, n.on(1), "web1 web2 81", "none", "only audits its policy")
+	traces(t, n.on(1), "web1 web2 81", "none", "only audits its policy") // its ping is a fourth flow
 
 	n.rule(t, "deny web3 -> web1\n"+suggested.Stdout)
 	n.fail(t, unwanted...)
@@ -200,11 +200,12 @@ default deny
 	if f := got["web3 web1 tcp/80 denied deny web3 -> web1"]; f.Line != 1 {
 		t.Errorf("want line 1: %#v", f)
 	}
-	for filter, want := range map[string]int{"laptop": 2, "web1": 4, "web1 web3@host3": 2, "host2": 2, "--network weave": 6, "10.9.0.0/16": 0} {
+	for filter, want := range map[string]int{"laptop": 2, "web1": 5, "web1 web3@host3": 2, "host2": 3, "--network weave": 7, "10.9.0.0/16": 0} {
 		if got := flowsIn(t, n.weave(3, strings.Fields("flows --denied --json "+filter)...)); len(got) != want {
 			t.Errorf("flows %s: want %d: %v", filter, want, got)
 		}
 	}
+	refused(t, one.Host, 1, "invalid subnet", "flows", "10.0.0.0/99")
 	refused(t, one.Host, 1, "did you mean weave?", "flows", "--network", "waeve")
 	if r := n.weave(1, "flows", "--denied", "wbe1"); r.RC != 0 || !strings.Contains(r.Stderr, `nothing in the network is called "wbe1"`) {
 		t.Error(r)
@@ -230,6 +231,18 @@ default deny
 			t.Errorf("want a sample of the scan beside the other denials, have %d lines of it and %q", lines, r.Stderr)
 		}
 	}
+
+	began, restarted := time.Now(), false
+	r := during(n.on(3), func() { // a list outlasts its daemon
+		if n.pass(t, "web1 web2 80"); !restarted && time.Since(began) > 1500*time.Millisecond {
+			three.does(t, "stop")
+			three.launch(t)
+			restarted = true
+		}
+	}, "flows", "--json", "--for", "4s", "web2")
+	if listsFlows(t, r, "web1 web2 tcp/80 allowed allow web1,web3 -> web2 tcp 80"); !strings.Contains(r.Stderr, "weave stopped on this host") {
+		t.Error(r)
+	}
 }
 
 // A suggested policy keeps exported and imported services working, although the host's NAT changes their addresses.
@@ -244,7 +257,8 @@ func TestSuggestionForServices(t *testing.T) {
 	}
 	traffic()
 	suggested := during(hosts[1].Weave, traffic, "policy", "suggest", "--for", "2s")
-	if r := hosts[0].Policy(suggested.Stdout); r.RC != 0 || r.Stderr != "" || strings.Count(suggested.Stdout, "\nallow") != 3 {
+	if r := hosts[0].Policy(suggested.Stdout); r.RC != 0 || r.Stderr != "" || strings.Count(suggested.Stdout, "\nallow") != 3 ||
+		!slices.Contains(statements(suggested.Stdout), "group host1 peer host1 label weave.host") {
 		t.Fatalf("want a rule each from near, far and the host:\n%s%v", suggested.Stdout, r)
 	}
 	s.are(t, "8080", "", "stranger")

@@ -238,6 +238,7 @@ intrude() {
   $as host1 "! $engine exec shop-office-1 timeout 2 wget -qO- $(replicas db shop_back | head -n 1):5432"
   $as host3 'weave flows --denied office db' | tee "$tmp/denied"
   grep -E '^shop-office-1@.* shop-db-1@.* tcp/5432 +shop_back .* denied +default deny$' "$tmp/denied"
+  await says 'allow shop-office -> shop-db tcp 5432' "$as" host2 '! weave trace shop/office shop/db 5432'
 }
 
 reboot_all() {

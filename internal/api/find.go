@@ -178,7 +178,11 @@ func (s Survey) FindContainers(text string) []Placed {
 			return Candidate{Registered: others}
 		}
 		c := p.Interfaces[0]
-		return Candidate{ID: c.ID, Names: []string{c.Name}, Registered: registered[owner{p.Host, c.ID}]}
+		names := registered[owner{p.Host, c.ID}]
+		if strings.Contains(c.Service, "/") { // PROJECT/SERVICE, which no other name can be
+			names = append(names, c.Service)
+		}
+		return Candidate{ID: c.ID, Names: []string{c.Name}, Registered: names}
 	})
 	if found = slices.DeleteFunc(found, func(p Placed) bool { return p.Host == nil }); len(found) == 0 {
 		return nil

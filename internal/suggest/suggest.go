@@ -12,8 +12,8 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// Policy returns a policy for flows, below some comments. Denied flows stay denied; the rules that would allow them are comments. The
-// error says why `weave policy set` would refuse the text.
+// Policy returns a policy for flows, below some comments. Denied flows stay denied, and the flows of nameless containers become so; the
+// rules that would allow them are comments. The error says why `weave policy set` would refuse the text.
 func Policy(flows []api.SeenFlow, comments []string) (string, error) {
 	var b strings.Builder
 	for _, text := range comments {
@@ -21,14 +21,16 @@ func Policy(flows []api.SeenFlow, comments []string) (string, error) {
 	}
 	all := newGroups(flows)
 	all.write(&b)
-	passed, denied := reach{}, reach{}
+	passed, denied, unnamed := reach{}, reach{}, reach{}
 	for _, f := range flows {
-		if f.Verdict != api.FlowDenied {
+		if f.Verdict != api.FlowDenied && !Nameless(f) {
 			passed.add(all.rule(f), f.Port)
 		}
 	}
 	for _, f := range flows {
-		if r := all.rule(f); !passed[r][f.Port] {
+		if r := all.rule(f); f.Verdict != api.FlowDenied && Nameless(f) {
+			unnamed.add(r, f.Port)
+		} else if !passed[r][f.Port] {
 			denied.add(r, f.Port)
 		}
 	}
@@ -39,9 +41,18 @@ func Policy(flows []api.SeenFlow, comments []string) (string, error) {
 		b.WriteString("\n# The policy in force denied these, and so does this one:\n")
 		write(&b, "# allow", denied.rules())
 	}
+	if len(unnamed) > 0 {
+		b.WriteString("\n# These are left out, because a container had no name, and the next one with its address would get its rights:\n")
+		write(&b, "# allow", unnamed.rules())
+	}
 	_, _, err := filter.ParseNew(b.String())
 	return b.String(), err
 }
+
+// Nameless reports whether an end of a flow is a container that only its address identifies.
+func Nameless(f api.SeenFlow) bool { return nameless(f.From) || nameless(f.To) }
+
+func nameless(e api.FlowEnd) bool { return e.Kind == api.EndContainer && e.Match == "" }
 
 // service identifies the ends that form a group.
 type service struct{ name, kind, match string }
@@ -60,7 +71,7 @@ func newGroups(flows []api.SeenFlow) groups {
 	all := groups{}
 	for _, f := range flows {
 		for _, e := range []api.FlowEnd{f.From, f.To} {
-			if s := serviceOf(e); e.Kind != api.EndAddress {
+			if s := serviceOf(e); e.Kind != api.EndAddress && !nameless(e) {
 				all[s] = cmp.Or(all[s], &group{criteria: map[string]bool{}})
 				all[s].criteria[cmp.Or(e.Match, "subnet "+e.Address.String())] = true
 			}
@@ -95,10 +106,10 @@ func (all groups) write(b *strings.Builder) {
 // rule returns the rule for a flow, without its port.
 func (all groups) rule(f api.SeenFlow) rule {
 	operand := func(e api.FlowEnd) string {
-		if e.Kind == api.EndAddress {
-			return e.Address.WithZone("").String()
+		if g := all[serviceOf(e)]; g != nil {
+			return g.name
 		}
-		return all[serviceOf(e)].name
+		return e.Address.WithZone("").String()
 	}
 	return rule{from: operand(f.From), to: operand(f.To), protos: render.OneLine(f.Proto)}
 }

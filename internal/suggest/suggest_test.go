@@ -25,6 +25,7 @@ func TestPolicy(t *testing.T) {
 	}
 	web1, web2, db := replica(1, "web"), replica(2, "web"), replica(3, "db")
 	_, namesake := container(4, "shop-db", nil)
+	_, job := container(5, "", nil)
 	host := api.FlowEnd{Kind: api.EndHost, Service: "1st host", Address: netip.MustParseAddr("10.0.0.9")}
 	outside := api.FlowEnd{Kind: api.EndAddress, Address: netip.MustParseAddr("192.0.2.1")}
 	got, err := Policy([]api.SeenFlow{
@@ -36,6 +37,7 @@ func TestPolicy(t *testing.T) {
 		{From: web1, To: outside, Proto: "udp", Port: 53},
 		{From: web1, To: outside, Proto: "tcp", Port: 53},
 		{From: host, To: db, Proto: "icmp", Verdict: api.FlowDenied},
+		{From: job, To: db, Proto: "tcp", Port: 5432},
 	}, []string{"one\nline"})
 	if want := `# one\nline
 
@@ -51,6 +53,9 @@ default deny
 
 # The policy in force denied these, and so does this one:
 # allow g1st-host -> shop-db-2  icmp
+
+# These are left out, because a container had no name, and the next one with its address would get its rights:
+# allow 10.0.0.5 -> shop-db-2  tcp 5432
 `; got != want || err != nil {
 		t.Errorf("%v\n%s\nwant\n%s", err, got, want)
 	}

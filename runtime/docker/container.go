@@ -89,6 +89,26 @@ func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) 
 	return all, err
 }
 
+// Preview returns a container with only its ID, name and labels. Unlike Inspect, it does not wait for the end of the container's start.
+func (e *Engine) Preview(ctx context.Context, id string) (c runtime.Container, err error) {
+	err = e.call(ctx, "list "+id, func(ctx context.Context, api *client.Client) error {
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("id", id)})
+		if err != nil {
+			return err
+		}
+		for _, item := range found.Items {
+			for _, name := range item.Names {
+				if name = strings.TrimPrefix(name, "/"); item.ID == id && !strings.Contains(name, "/") { // the others are aliases of links
+					c = runtime.Container{ID: id, Name: name, Labels: item.Labels}
+					return nil
+				}
+			}
+		}
+		return runtime.ErrNoContainer
+	})
+	return c, err
+}
+
 // Kill sends SIGKILL to a container's first process. It is no error if the container is not running.
 func (e *Engine) Kill(ctx context.Context, id string) error {
 	if err := enginelist.CheckRef(e.name, id); err != nil {

@@ -1,6 +1,12 @@
 package filter
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
+
+// HostLabel is the label of a host's own addresses. With the criterion peer, it selects a host without its containers.
+const HostLabel = "weave.host"
 
 // serviceLabels lists the labels that name a container's service, the most telling first. A container needs all labels of a row.
 var serviceLabels = [][]string{
@@ -13,10 +19,13 @@ var serviceLabels = [][]string{
 }
 
 // Service returns the name of what the endpoint is a replica of, and the criteria of a group with all replicas. It prefers the label with
-// the key given, if any. Both results are "" for a host, and for an endpoint that has only its addresses.
+// the key given, if any. Both results are "" if only its addresses identify it, as they do a host of an earlier release.
 func (e *Endpoint) Service(label string) (name, criteria string) {
 	if e.Client != "" {
 		return e.Client, "client " + pattern(e.Client)
+	}
+	if host := cmp.Or(e.Nickname, e.Peer); e.Host && e.Labels[HostLabel] != "" {
+		return host, "peer " + pattern(host) + " label " + HostLabel
 	}
 	for _, keys := range append([][]string{{label}}, serviceLabels...) {
 		var values, pairs []string

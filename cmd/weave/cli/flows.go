@@ -86,24 +86,60 @@ func (inv *invocation) flows(c *cli.Context) (err error) {
 	return nil
 }
 
-// watchFlows passes updates to handle until the stream or ctx ends. It warns of each note that is not among notes, and adds it.
-func (inv *invocation) watchFlows(ctx context.Context, q api.FlowsRequest, notes map[string]bool, handle func(api.FlowsUpdate) error) error {
-	err := client.Watch(ctx, inv.Client(), api.WatchFlows, q, func(u api.FlowsUpdate) error {
-		for _, text := range u.Notes {
-			if !notes[text] {
-				notes[text] = true
-				inv.Warn("%s", render.OneLine(text))
+// watchFlows passes updates to handle until the request's time or ctx ends. It warns of each new note, and returns them all. If the daemon
+// stops meanwhile, it goes on with the next one, whose flows get new IDs.
+func (inv *invocation) watchFlows(ctx context.Context, q api.FlowsRequest, handle func(api.FlowsUpdate) error) (notes []string, err error) {
+	note := func(text string) {
+		if !slices.Contains(notes, text) {
+			notes = append(notes, text)
+			inv.Warn("%s", render.OneLine(text))
+		}
+	}
+	end := time.Now().Add(q.For)
+	var stopped time.Time // when the last stream broke off
+	var firstID uint64    // of this stream
+	wait.Until(ctx, reconnectInterval, func() bool {
+		var answered bool
+		var failed error
+		err = client.Watch(ctx, inv.Client(), api.WatchFlows, q, func(u api.FlowsUpdate) error {
+			answered = true
+			for _, text := range u.Notes {
+				note(text)
 			}
+			if failed = handle(continued(u, firstID, stopped)); failed == nil && u.Done {
+				failed = errFlowsDone
+			}
+			return failed
+		})
+		if ctx.Err() != nil || failed != nil || !answered && stopped.IsZero() {
+			return true
 		}
-		if err := handle(u); err != nil || !u.Done {
-			return err
+		if err = nil; answered {
+			stopped, firstID = time.Now(), firstID+1<<32
+			note("weave stopped on this host at " + stopped.Format(time.TimeOnly) + "; allowed flows are missing until it is back")
 		}
-		return errFlowsDone
+		if q.For == 0 {
+			return false
+		}
+		q.For = time.Until(end) - reconnectInterval
+		return q.For <= 0
 	})
 	if errors.Is(err, errFlowsDone) || ctx.Err() != nil {
-		return nil
+		err = nil
 	}
-	return err
+	return notes, err
+}
+
+// continued returns an update with its IDs above firstID, and without the denials that an earlier stream has had.
+func continued(u api.FlowsUpdate, firstID uint64, since time.Time) api.FlowsUpdate {
+	u.Flows = slices.DeleteFunc(u.Flows, func(f api.SeenFlow) bool { return f.LastSeen.Before(since) })
+	for i := range u.Flows {
+		u.Flows[i].ID += firstID
+	}
+	for i := range u.Gone {
+		u.Gone[i] += firstID
+	}
+	return u
 }
 
 var errFlowsDone = errors.New("all hosts have watched for long enough")
@@ -116,8 +152,8 @@ func (inv *invocation) gatherFlows(ctx context.Context, q api.FlowsRequest) (lis
 	defer cancel()
 	const lastReports = 1500 * time.Millisecond // for the traffic of just before the signal
 	defer context.AfterFunc(interrupted, func() { time.AfterFunc(lastReports, cancel) })()
-	all, noted := map[uint64]api.SeenFlow{}, map[string]bool{}
-	err = inv.watchFlows(ctx, q, noted, func(u api.FlowsUpdate) error {
+	all := map[uint64]api.SeenFlow{}
+	notes, err = inv.watchFlows(ctx, q, func(u api.FlowsUpdate) error {
 		for _, f := range u.Flows {
 			all[f.ID] = f
 		}
@@ -131,30 +167,15 @@ func (inv *invocation) gatherFlows(ctx context.Context, q api.FlowsRequest) (lis
 		return cmp.Or(cmp.Compare(a.Verdict, b.Verdict), cmp.Compare(a.From.String(), b.From.String()), cmp.Compare(a.To.String(), b.To.String()),
 			cmp.Compare(a.Proto, b.Proto), cmp.Compare(a.Port, b.Port), a.LastSeen.Compare(b.LastSeen))
 	})
-	return list, slices.Sorted(maps.Keys(noted)), err
+	return list, notes, err
 }
 
-// followFlows prints each flow when it is new or its count has grown. Without an end, it waits for a daemon that has stopped meanwhile.
-func (inv *invocation) followFlows(ctx context.Context, q api.FlowsRequest, asJSON bool) (err error) {
+// followFlows prints each flow when it is new or its count has grown.
+func (inv *invocation) followFlows(ctx context.Context, q api.FlowsRequest, asJSON bool) error {
 	ctx, stop := wait.Interruptible(ctx)
 	defer stop()
-	started := false
-	wait.Until(ctx, reconnectInterval, func() bool {
-		counts, answered := map[uint64]uint64{}, false
-		var unwritten error
-		err = inv.watchFlows(ctx, q, map[string]bool{}, func(u api.FlowsUpdate) error {
-			started, answered, unwritten = true, true, inv.Print(newFlows(u, counts, asJSON), nil)
-			return unwritten
-		})
-		if err == nil || unwritten != nil || !started || q.For > 0 {
-			return true
-		}
-		if answered {
-			inv.Warn("%s", inv.outage(err))
-		}
-		err = nil
-		return false
-	})
+	counts := map[uint64]uint64{}
+	_, err := inv.watchFlows(ctx, q, func(u api.FlowsUpdate) error { return inv.Print(newFlows(u, counts, asJSON), nil) })
 	return err
 }
 
@@ -197,6 +218,9 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 	comments := []string{fmt.Sprintf("This allows the traffic of %v from %s. Try it with 'weave policy set --audit FILE'.", took, began.Format(time.DateTime))}
 	for _, text := range notes {
 		comments = append(comments, "Warning: "+text)
+	}
+	if slices.ContainsFunc(list, suggest.Nameless) {
+		inv.Warn("the policy does not allow the flows of containers without a name; see its last lines")
 	}
 	text, invalid := suggest.Policy(list, comments)
 	if invalid != nil {

@@ -2,6 +2,7 @@ package calls
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -24,7 +25,7 @@ func (c *Calls) run(ctx context.Context, from peer.Name, method string, request 
 	case h != nil:
 		return h(ctx, from, request, w)
 	case method == "":
-		return c.about(self, fmt.Errorf("has restarted, or waited too long for %s", from))
+		return c.about(self, errors.New("has restarted, or waited too long for this host"))
 	}
 	return c.about(self, ErrOld)
 }

@@ -38,6 +38,7 @@ type Containers struct {
 
 	recording sync.Mutex        // guards records
 	records   map[string]record // by container ID
+	previews  sync.Map          // a runtime.Container by the ID of Docker's endpoint; see preview
 
 	reporting sync.Mutex     // guards reported
 	reported  map[string]int // containers per network, as last reported to the catalogue

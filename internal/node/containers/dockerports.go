@@ -53,6 +53,7 @@ func (w dockerPorts) Lease(ctx context.Context, id, sandbox string, segment uint
 	if w.mustStartAlone(ctx, r.Endpoint, t) {
 		return j, errStartsAlone
 	}
+	defer w.preview(id, t)()
 	if w.ownerOf(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
 		j.Routes = w.routes(!options.NoMulticastRoute)
 	}
@@ -94,6 +95,7 @@ func (w dockerPorts) Leave(_ context.Context, _, id string) error {
 }
 
 func (w dockerPorts) DeleteEndpoint(_ context.Context, _, id string) error {
+	defer w.previews.Delete(id)
 	return w.ReleasePort(w.ctx, id)
 }
 

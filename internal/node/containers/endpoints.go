@@ -37,6 +37,8 @@ func (cs *Containers) Endpoint(id string) policy.Endpoint {
 	name := textOf(list[0])
 	if r, recorded := cs.recordOf(id); recorded {
 		name, out.Labels = r.Name, r.Labels
+	} else if c, starting := cs.previews.Load(id); starting {
+		name, out.Labels = c.(runtime.Container).Name, c.(runtime.Container).Labels
 	}
 	if name != "" {
 		out.Names = []string{name}

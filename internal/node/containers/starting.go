@@ -92,18 +92,23 @@ func (cs *Containers) mustStartAlone(ctx context.Context, e ports.Endpoint, t ru
 	if e.Driver != ports.Docker || e.OwnsAddresses || t.ID.IsZero() || retrying == nil && docker.state.Load().connected {
 		return false
 	}
+	id, starting := cs.startingIn(t)
+	missed := starting && slices.ContainsFunc(e.Addresses, func(got netip.Prefix) bool {
+		had := inSubnet(cs.Had(id), got)
+		_, used := cs.endpointAt(had)
+		return had.IsValid() && !used
+	})
+	return missed && (retrying != nil && *retrying == cs.NameOf(id) || !docker.connectNow(ctx, restoreTimeout))
+}
+
+// startingIn returns the ID of the container that is starting in a namespace, and reports whether there is one.
+func (cs *Containers) startingIn(t runtime.Target) (id string, found bool) {
 	for pid, id := range startingContainers("/proc") {
-		if in, err := cs.resolvePID(pid); err != nil || in.ID != t.ID {
-			continue
+		if in, err := cs.resolvePID(pid); err == nil && in.ID == t.ID {
+			return id, true
 		}
-		missed := slices.ContainsFunc(e.Addresses, func(got netip.Prefix) bool {
-			had := inSubnet(cs.Had(id), got)
-			_, used := cs.endpointAt(had)
-			return had.IsValid() && !used
-		})
-		return missed && (retrying != nil && *retrying == cs.NameOf(id) || !docker.connectNow(ctx, restoreTimeout))
 	}
-	return false
+	return "", false
 }
 
 var containerID = regexp.MustCompile(`[0-9a-f]{64}`)

@@ -29,6 +29,7 @@ import (
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/stack/filter"
 	overlay "weave.example/weave/stack/host"
 	"weave.example/weave/stack/policy"
 )
@@ -469,7 +470,7 @@ func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
 	if ownerID != OwnerID {
 		return e.Containers.Endpoint(ownerID)
 	}
-	out := policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID)}
+	out := policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Labels: map[string]string{filter.HostLabel: "true"}}
 	all := append(e.Networks.interfaces(), api.Interface{Addresses: e.Exposed()})
 	links := map[netip.Addr]policy.Link{}
 	for _, one := range all {

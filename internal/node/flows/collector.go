@@ -7,8 +7,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -63,6 +65,9 @@ func (c *Collector) check(ctx context.Context, q api.FlowsRequest) (doubts []str
 	}
 	for _, text := range q.Ends {
 		if _, isAddress := parseSubnet(text); !isAddress {
+			if before, _, _ := strings.Cut(text, "/"); net.ParseIP(before) != nil {
+				return nil, api.Invalid(fmt.Sprintf("invalid subnet %q, should be like 10.32.1.0/24 or fd00:1::/64", text))
+			}
 			doubt("nothing in the network is called %q now; see 'weave ps --all-hosts'", text, func(e *filter.Endpoint) bool {
 				return means(text, describe(netip.Addr{}, e, ""), e)
 			})
@@ -144,8 +149,9 @@ func (c *Collector) fill(ctx context.Context, q api.FlowsRequest, b *board) {
 			all.Go(func() {
 				reply := c.Open(ctx, host, Method, request, api.SurveyInterval(len(members)/10))
 				defer reply.Close()
-				if err := read(reply, host, cmp.Or(nickname, host.String()), b); err != nil {
-					b.note(host, "flows are missing: "+err.Error())
+				label := cmp.Or(nickname, host.String())
+				if err := read(reply, host, label, b); err != nil { // calls know the nicknames of reachable hosts only
+					b.note(host, "flows are missing: "+strings.Replace(err.Error(), host.String(), label, 1))
 					close(failed)
 				}
 			})

@@ -55,7 +55,7 @@ func (s *source) Tally() (list []tally.Count, _ error) {
 
 func address(n byte) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, n}) }
 
-func (r *rig) directory(context.Context, map[policies.Place]bool) (d policies.Directory, _ error) {
+func (r *rig) directory(context.Context, map[policies.Place]bool, time.Time) (d policies.Directory, _ error) {
 	r.locked(func() {
 		d = policies.Directory{Policy: r.policy, Owners: map[policies.Place]*filter.Endpoint{}}
 		for n, name := range r.names {

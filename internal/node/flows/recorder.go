@@ -21,7 +21,7 @@ const (
 	keepDenials = time.Hour
 
 	idleInterval = 10 * time.Second       // between readings while nobody watches
-	leastRest    = 200 * time.Millisecond // between any two readings that can wait
+	leastRest    = 100 * time.Millisecond // between any two readings that can wait
 	mostRest     = 900 * time.Millisecond // the same during a flood
 	// awaitNames is how long counts wait for the name of an end. A container sends packets before its engine has reported it.
 	awaitNames = 900 * time.Millisecond
@@ -37,7 +37,7 @@ type Source interface {
 // Host holds the dependencies of a Recorder.
 type Host struct {
 	Source    Source
-	Directory func(context.Context, map[policies.Place]bool) (policies.Directory, error)
+	Directory func(context.Context, map[policies.Place]bool, time.Time) (policies.Directory, error)
 	Outdated  <-chan struct{} // see policies.Loop.Outdated
 	// Networks returns a function that names the network of a place.
 	Networks func() func(policies.Place) string
@@ -59,14 +59,15 @@ type Recorder struct {
 	unnamed  []reading
 	replies  map[tally.Key]bool // see orient
 	fault    error              // of the last reading
+	readAt   time.Time
 	nextRead time.Time
 }
 
 // reading holds the counts of one interval.
 type reading struct {
-	counts   []tally.Count
-	at       time.Time
-	policies []*filter.Document // in force during the interval, the older first
+	counts    []tally.Count
+	since, at time.Time
+	policies  []*filter.Document // in force during the interval, the older first
 }
 
 // NewRecorder returns the recorder of a host.
@@ -87,9 +88,8 @@ func (r *Recorder) Run(ctx context.Context) error {
 		}
 		r.mu.Lock()
 		r.collect(ctx, awaitNames)
-		rest := time.Until(r.nextRead)
 		r.mu.Unlock()
-		pause(ctx, rest)
+		pause(ctx, leastRest)
 	}
 }
 
@@ -105,35 +105,29 @@ func pause(ctx context.Context, d time.Duration) bool {
 // collect reads the source, and adds the flows to the denials and the watches. Counts younger than wait are held back while an end has no
 // name. The caller holds mu.
 func (r *Recorder) collect(ctx context.Context, wait time.Duration) {
-	now := reading{at: time.Now(), policies: []*filter.Document{r.policy}}
+	now := reading{since: r.readAt, at: time.Now(), policies: []*filter.Document{r.policy}}
 	now.counts, r.fault = r.Source.Tally()
 	now.counts = slices.DeleteFunc(r.orient(ctx, now.counts), func(c tally.Count) bool {
 		return c.Kind == tally.Seen && filter.Essential(c.Key, runtime.ServiceRange())
 	})
 	all := append(r.unnamed, now)
-	places := map[policies.Place]bool{}
-	for _, one := range all {
-		for _, c := range one.counts {
-			from, to := placesOf(c.Key)
-			places[from], places[to] = true, true
+	r.unnamed, r.readAt = nil, now.at
+	for i, one := range all {
+		directory, err := r.Directory(ctx, one.places(), one.since)
+		if err != nil { // the caller has left; the next one names the counts
+			r.unnamed = append(r.unnamed, all[i:]...)
+			break
 		}
-	}
-	directory, err := r.Directory(ctx, places)
-	if r.unnamed = all; err != nil { // the caller has left; the next one names the counts
-		return
-	}
-	if directory.Policy != r.policy {
-		r.policy, all[len(all)-1].policies = directory.Policy, append(now.policies, directory.Policy)
-	}
-	r.unnamed = nil
-	for _, one := range all {
-		ready, held := one, one
-		if now.at.Sub(one.at) < wait {
-			if ready.counts, held.counts = splitNamed(one.counts, directory); len(held.counts) > 0 {
+		if !slices.Contains(one.policies, directory.Policy) {
+			one.policies = append(one.policies, directory.Policy)
+		}
+		if held := one; now.at.Sub(one.at) < wait {
+			if one.counts, held.counts = splitNamed(one.counts, directory); len(held.counts) > 0 {
 				r.unnamed = append(r.unnamed, held)
 			}
 		}
-		r.record(ready, directory)
+		r.policy = directory.Policy
+		r.record(one, directory)
 	}
 	r.denials.trim()
 	r.denials.expire(now.at.Add(-keepDenials))
@@ -146,6 +140,15 @@ func (r *Recorder) collect(ctx context.Context, wait time.Duration) {
 		rest = mostRest
 	}
 	r.nextRead = time.Now().Add(rest)
+}
+
+func (r *reading) places() map[policies.Place]bool {
+	all := map[policies.Place]bool{}
+	for _, c := range r.counts {
+		from, to := placesOf(c.Key)
+		all[from], all[to] = true, true
+	}
+	return all
 }
 
 func placesOf(k tally.Key) (from, to policies.Place) {

@@ -1,7 +1,6 @@
 package flows
 
 import (
-	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -23,12 +22,12 @@ type key struct {
 }
 
 type endKey struct {
-	addr netip.Addr
-	id   string
+	addr       netip.Addr
+	name, peer string // not the ID, which changes while Docker starts a container
 }
 
 func keyOf(f *api.SeenFlow) key {
-	end := func(e *api.FlowEnd) endKey { return endKey{e.Address, cmp.Or(e.ID, e.Service)} }
+	end := func(e *api.FlowEnd) endKey { return endKey{e.Address, e.Name, e.Peer} }
 	return key{f.Network, f.Proto, f.Rule, end(&f.From), end(&f.To), f.Port, f.Verdict}
 }
 

@@ -36,10 +36,11 @@ type departure struct {
 	at  time.Time
 }
 
-// Directory returns the owners of some places, with the policy.
-func (l *Loop) Directory(ctx context.Context, places map[Place]bool) (Directory, error) {
+// Directory returns the owners of some places, with the policy. If an address has changed hands after since, it belongs to the first owner
+// that had a name.
+func (l *Loop) Directory(ctx context.Context, places map[Place]bool, since time.Time) (Directory, error) {
 	var d Directory
-	if _, err := l.ask(ctx, inspection(func() { d = l.directory(places) })); err != nil {
+	if _, err := l.ask(ctx, inspection(func() { d = l.directory(places, since) })); err != nil {
 		return Directory{}, err
 	}
 	return d, nil
@@ -56,7 +57,7 @@ func (l *Loop) AnyEndpoint(ctx context.Context, match func(*filter.Endpoint) boo
 	return err == nil && found, err
 }
 
-func (l *Loop) directory(places map[Place]bool) Directory {
+func (l *Loop) directory(places map[Place]bool, since time.Time) Directory {
 	d := Directory{Owners: map[Place]*filter.Endpoint{}}
 	if l.fault == "" {
 		d.Policy = l.doc
@@ -89,6 +90,11 @@ func (l *Loop) directory(places map[Place]bool) Directory {
 	for k, e := range l.known {
 		claim(k, e)
 	}
+	for _, gone := range slices.Backward(l.departed) {
+		if gone.at.After(since) && len(gone.was.Names) > 0 {
+			claim(gone.key, gone.was)
+		}
+	}
 	return d
 }
 
@@ -99,10 +105,8 @@ func (l *Loop) noteDeparture(k endKey, now policy.Endpoint) {
 		return
 	}
 	l.departed = append(l.departed[max(len(l.departed)+1-maxDeparted, 0):], departure{k, was, time.Now()})
-	if l.doc != nil {
-		queue.Wake(l.outdated)
-	}
+	queue.Wake(l.outdated)
 }
 
-// Outdated returns a channel that signals a new policy or an address that was given up. Earlier denials should then be named soon.
+// Outdated returns a channel that signals a new policy or an address that was given up. Earlier packets should then be named soon.
 func (l *Loop) Outdated() <-chan struct{} { return l.outdated }

@@ -48,14 +48,16 @@ func (t *Tracer) lookUp(ctx context.Context, r lookupRequest) (l diagnosis.Looku
 	if err := awaitTurn(ctx, t.searches); err != nil {
 		return l, err
 	}
-	for _, p := range t.host.Ports.Of(r.ID) {
-		t.host.Log.Info("looking up a name for a trace", "for", calls.Caller(ctx), "target", p.Target.Text, "name", r.Name)
-		if l, err = t.resolveAt(ctx, p, r.Name); err != nil {
-			l.Skipped = err.Error()
-		}
-		return l, nil
+	all := t.host.Ports.Of(r.ID)
+	if len(all) == 0 {
+		return diagnosis.Lookup{Skipped: "it has stopped"}, nil
 	}
-	return diagnosis.Lookup{Skipped: "it has stopped"}, nil
+	p := all[0]
+	t.host.Log.Info("looking up a name for a trace", "for", calls.Caller(ctx), "target", p.Target.Text, "name", r.Name)
+	if l, err = t.resolveAt(ctx, p, r.Name); err != nil {
+		l.Skipped = err.Error()
+	}
+	return l, nil
 }
 
 // resolveAt resolves a name with the hosts file and then the name servers of a port's container.

@@ -42,6 +42,7 @@ function overview(model, route) {
         containersTile(model),
         healthTile('links', 'Links', model.links),
         tile('map', 'Traffic', rate(sum(model.hosts, host => host.Rate.Sent)), 'between hosts')),
+      !searching && auditNotice(model.policy),
       tables.some(Boolean) ? tables : h('p', { class: 'card empty' }, 'Nothing matches the search.'),
     ],
   };
