@@ -129,7 +129,6 @@ func (f *family) observe(b *nft.Batch) {
 		nft.Seq(bareBack, known, accept),
 		newBare)
 	rest := chain("rest",
-		nft.Seq(f.laterFragment(), accept),
 		nft.Seq(f.noPorts(), bare),
 		nft.Seq(forth, known, begun),
 		nft.Seq(f.opens(), newFirst),
@@ -137,6 +136,7 @@ func (f *family) observe(b *nft.Batch) {
 		nft.Seq(toClient, newReply),
 		newFirst)
 	chain("tcp",
+		nft.Seq(f.laterFragment(), accept), // Linux 6.1 would take its data for ports
 		nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), rest),
 		nft.Seq(f.opens(), rest),
 		nft.Seq(forth, known, accept),
