@@ -46,6 +46,7 @@ type node struct {
 	cfg   config.Config
 	log   *slog.Logger
 	parts parts
+	guest Guest // may be nil
 
 	store  *store.Store
 	memory mesh.Memory
@@ -132,6 +133,7 @@ func (n *node) networkParts() []entry {
 		{"open captures", always, n.openCapture},
 		{"open traces", always, n.openTrace},
 		{"open the Docker proxy", always, n.openProxy},
+		{"open the guest", n.guest != nil, n.openGuest},
 		{"create the workers", always, n.openWorkers},
 		{"release memory", always, openTidy},
 		{"open the API socket", always, n.openAPI},
@@ -140,14 +142,17 @@ func (n *node) networkParts() []entry {
 
 // Run runs the daemon. It returns nil after ctx or the API has stopped it, and an error if it cannot start or continue. An error of the
 // start names the step that failed and wraps its cause.
-func Run(ctx context.Context, cfg config.Config) error {
+func Run(ctx context.Context, cfg config.Config) error { return RunWith(ctx, cfg, nil) }
+
+// RunWith is like Run, with one more part.
+func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	cfg, err := cfg.WithDefaults()
 	if err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	n := &node{cfg: cfg, log: cfg.Log, stop: stop}
+	n := &node{cfg: cfg, log: cfg.Log, guest: guest, stop: stop}
 	defer func() { n.parts.close() }()
 	if err := n.open(ctx, n.stateParts()); err != nil {
 		return err

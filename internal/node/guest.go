@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/mesh"
+)
+
+// A Guest is a part of the daemon that another package supplies. An error of one of its methods ends the daemon.
+type Guest interface {
+	// AddNames registers names before the name server denies any. Frames flow by then.
+	AddNames(context.Context, Parts) error
+	// AddInterfaces records existing interfaces before any address is allocated and any engine is followed.
+	AddInterfaces(context.Context, Parts) error
+	// Run begins before AddNames, and must return when its context ends.
+	Run(context.Context, Parts) error
+	// Describe adds to the host's description.
+	Describe(Parts, *api.Description)
+	// Warnings returns texts for the user who has launched the daemon.
+	Warnings() []string
+}
+
+// Parts are the parts of the daemon that a Guest may use.
+type Parts struct {
+	*containers.Containers // and its dependencies
+	Mesh                   *mesh.Loop
+	Exposure               *expose.Exposure
+}
+
+func (n *node) openGuest(_ context.Context, p *part) error {
+	parts := Parts{Containers: n.containers, Mesh: n.mesh, Exposure: n.exposure}
+	must := func(s stage, do func(context.Context, Parts) error) {
+		p.start(s, func(ctx context.Context, g *errgroup.Group) {
+			if err := do(ctx, parts); err != nil && ctx.Err() == nil {
+				g.Go(func() error { return err })
+				<-ctx.Done() // later steps must not build on it
+			}
+		})
+	}
+	p.start(decide, func(ctx context.Context, g *errgroup.Group) { g.Go(func() error { return n.guest.Run(ctx, parts) }) })
+	must(restoreNames, n.guest.AddNames)
+	must(takeInterfaces, n.guest.AddInterfaces)
+	p.describe = func(_ context.Context, d *api.Description) { n.guest.Describe(parts, d) }
+	p.warnings = func(context.Context) []string { return n.guest.Warnings() }
+	return nil
+}
