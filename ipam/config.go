@@ -29,6 +29,8 @@ type Init struct {
 	Mode  InitMode
 	Count int         // InitConsensus: the number of electors; 0 means Reachable.Electors
 	Seeds []peer.Name // InitSeeds
+	// Import, sorted by address, is the ring of an allocator that this peer succeeds. It takes precedence over Mode.
+	Import []Imported `json:"-"`
 }
 
 // ParseInit parses the value of --ipalloc-init: consensus[=N], seed=NAME,NAME… or observer. The empty string means consensus. The error
@@ -157,6 +159,9 @@ func New(cfg Config) *Core {
 	c.peers.nicks[cfg.Name] = cfg.Nickname
 	c.restore(cfg.Saved)
 	c.cfg.Saved = Saved{}
+	if len(cfg.Init.Import) > 0 {
+		c.importRing(cfg.Init.Import)
+	}
 	if c.ring == nil && cfg.Init.Mode == InitSeeds {
 		c.adopt(NewRing(Genesis{Range: cfg.Range, Seeds: cfg.Init.Seeds}))
 	}
