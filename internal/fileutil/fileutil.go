@@ -123,3 +123,13 @@ func LastLines(text []byte, n int) []byte {
 	}
 	return text[at:]
 }
+
+// Sync makes a file or a directory survive a power failure.
+func Sync(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return f.Sync()
+}

@@ -30,7 +30,7 @@ func (h *Host) Reset(ctx context.Context, force bool) error {
 	case !force:
 		return err
 	}
-	if _, err := h.stopForGood(ctx); err != nil {
+	if _, err := h.StopForGood(ctx); err != nil {
 		return err
 	}
 	if !h.Dirs.Launched() {

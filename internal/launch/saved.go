@@ -63,7 +63,7 @@ func (d Dirs) Save(launch Saved, mark bool) error {
 	if err := fileutil.Replace(d.optionsPath(), string(text)+"\n", 0o600); err != nil {
 		return err
 	}
-	if err := syncPath(d.optionsPath()); err != nil {
+	if err := fileutil.Sync(d.optionsPath()); err != nil {
 		return err
 	}
 	if mark {
@@ -71,24 +71,14 @@ func (d Dirs) Save(launch Saved, mark bool) error {
 			return err
 		}
 	}
-	return syncPath(d.State)
+	return fileutil.Sync(d.State)
 }
 
 func (d Dirs) unmark() error {
 	if !fileutil.Exists(d.markPath()) { // on a read-only disk, removing fails even then
 		return nil
 	}
-	return errors.Join(fileutil.Remove(d.markPath()), syncPath(d.State))
-}
-
-// syncPath makes a file or a directory survive a power failure.
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
+	return errors.Join(fileutil.Remove(d.markPath()), fileutil.Sync(d.State))
 }
 
 // saveLaunch saves the options of a launch whose daemon answers. A failure is a warning, because the daemon works without them.

@@ -80,6 +80,18 @@ func (h *Host) Front(ctx context.Context) (err error) {
 	return err
 }
 
+// EndFront ends the process of Front, and keeps it from starting until a daemon has found Docker again.
+func (h *Host) EndFront(ctx context.Context) error {
+	err := fileutil.Remove(config.Paths{State: h.Dirs.State}.DockerNote())
+	ctx, cancel := context.WithTimeout(ctx, 2*noteInterval)
+	defer cancel()
+	wait.Until(ctx, PollInterval, func() bool {
+		_, inactive := Systemctl(ctx, "is-active", dockerUnit)
+		return inactive != nil
+	})
+	return err
+}
+
 // awaitDriver waits up to driverTimeout for the daemon, if systemd is starting it.
 func awaitDriver(ctx context.Context, hasDriver func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, driverTimeout)

@@ -25,7 +25,7 @@ const (
 
 // Stop ends the daemon and its supervisor, and returns when both are gone. The daemon does not start at the next boot.
 func (h *Host) Stop(ctx context.Context) error {
-	running, err := h.stopForGood(ctx)
+	running, err := h.StopForGood(ctx)
 	if err == nil && !running {
 		fmt.Fprintln(h.Stderr, notRunning)
 		h.printOtherDaemon()
@@ -33,8 +33,8 @@ func (h *Host) Stop(ctx context.Context) error {
 	return err
 }
 
-// stopForGood is like EnsureStopped, but also keeps systemd from starting the daemon again, now or at boot.
-func (h *Host) stopForGood(ctx context.Context) (bool, error) {
+// StopForGood is like EnsureStopped, but also keeps systemd from starting the daemon again, now or at boot.
+func (h *Host) StopForGood(ctx context.Context) (bool, error) {
 	h.AdoptLaunch()
 	unit := h.stopUnit(ctx)
 	unmarked := h.Dirs.unmark()

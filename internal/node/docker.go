@@ -126,6 +126,14 @@ func Front(ctx context.Context, cfg config.PluginConfig, log *slog.Logger, while
 	return g.Wait()
 }
 
+// EndStandIn makes a StandIn exit, so that another program can be the driver.
+func EndStandIn(cfg config.PluginConfig) {
+	sockets, _ := listenAsDriver(cfg) // fails if a driver has them
+	for _, l := range sockets {
+		_ = l.Close()
+	}
+}
+
 // listenAsDriver opens all of the driver's sockets, or none. A StandIn that holds them exits.
 func listenAsDriver(cfg config.PluginConfig) ([]net.Listener, error) {
 	var sockets []net.Listener

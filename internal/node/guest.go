@@ -20,9 +20,7 @@ type Guest interface {
 	// Run begins before AddNames, and must return when its context ends.
 	Run(context.Context, Parts) error
 	// Describe adds to the host's description.
-	Describe(Parts, *api.Description)
-	// Warnings returns texts for the user who has launched the daemon.
-	Warnings() []string
+	Describe(*api.Description)
 }
 
 // Parts are the parts of the daemon that a Guest may use.
@@ -45,7 +43,6 @@ func (n *node) openGuest(_ context.Context, p *part) error {
 	p.start(decide, func(ctx context.Context, g *errgroup.Group) { g.Go(func() error { return n.guest.Run(ctx, parts) }) })
 	must(restoreNames, n.guest.AddNames)
 	must(takeInterfaces, n.guest.AddInterfaces)
-	p.describe = func(_ context.Context, d *api.Description) { n.guest.Describe(parts, d) }
-	p.warnings = func(context.Context) []string { return n.guest.Warnings() }
+	p.describe = func(_ context.Context, d *api.Description) { n.guest.Describe(d) }
 	return nil
 }

@@ -42,7 +42,7 @@ func (e *Engine) Inspect(ctx context.Context, ref string) (c runtime.Container, 
 	if err := enginelist.CheckRef(e.name, ref); err != nil {
 		return c, err
 	}
-	err = e.call(ctx, "inspect "+ref, func(ctx context.Context, api *client.Client) (err error) {
+	err = e.Call(ctx, "inspect "+ref, func(ctx context.Context, api *client.Client) (err error) {
 		c, err = e.inspect(ctx, api, ref)
 		return err
 	})
@@ -71,7 +71,7 @@ func (e *Engine) inspect(ctx context.Context, api *client.Client, ref string) (r
 
 // List implements runtime.Engine.
 func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) {
-	err = e.call(ctx, "list containers", func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "list containers", func(ctx context.Context, api *client.Client) error {
 		// Podman's compatible API lists paused containers only with a filter.
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{Filters: client.Filters{}.Add("status", "running", "paused")})
 		if err != nil {
@@ -91,7 +91,7 @@ func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) 
 
 // Preview returns a container with only its ID, name and labels. Unlike Inspect, it does not wait for the end of the container's start.
 func (e *Engine) Preview(ctx context.Context, id string) (c runtime.Container, err error) {
-	err = e.call(ctx, "list "+id, func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "list "+id, func(ctx context.Context, api *client.Client) error {
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("id", id)})
 		if err != nil {
 			return err
@@ -114,7 +114,7 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 	if err := enginelist.CheckRef(e.name, id); err != nil {
 		return err
 	}
-	return e.call(ctx, "kill "+id, func(ctx context.Context, api *client.Client) error {
+	return e.Call(ctx, "kill "+id, func(ctx context.Context, api *client.Client) error {
 		_, err := api.ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "KILL"})
 		if errdefs.IsConflict(err) || (err != nil && strings.Contains(err.Error(), "container state improper")) {
 			return nil // not running, as Docker and Podman's compatible API report it
@@ -125,7 +125,7 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 
 // Stranded returns the names of containers that have a restart policy and whose last start failed with one of these texts.
 func (e *Engine) Stranded(ctx context.Context, texts []string) (names []string, err error) {
-	err = e.call(ctx, "list stopped containers", func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "list stopped containers", func(ctx context.Context, api *client.Client) error {
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("status", "exited")})
 		for _, one := range found.Items {
 			got, err := api.ContainerInspect(ctx, one.ID, client.ContainerInspectOptions{})
@@ -141,7 +141,7 @@ func (e *Engine) Stranded(ctx context.Context, texts []string) (names []string, 
 
 // Start starts a container.
 func (e *Engine) Start(ctx context.Context, ref string) error {
-	return e.call(ctx, "start "+ref, func(ctx context.Context, api *client.Client) error {
+	return e.Call(ctx, "start "+ref, func(ctx context.Context, api *client.Client) error {
 		_, err := api.ContainerStart(ctx, ref, client.ContainerStartOptions{})
 		return err
 	})

@@ -70,8 +70,8 @@ func (e *Engine) dial(ctx context.Context, more ...client.Opt) (*client.Client, 
 	return api, nil
 }
 
-// call runs one operation. It retries once if the cached client belongs to an engine that has been replaced.
-func (e *Engine) call(ctx context.Context, op string, do func(context.Context, *client.Client) error) error {
+// Call runs one operation. It retries once if the cached client belongs to an engine that has been replaced.
+func (e *Engine) Call(ctx context.Context, op string, do func(context.Context, *client.Client) error) error {
 	return enginelist.Call(ctx, e.name, e.endpoint, op, func(ctx context.Context) error {
 		if api := e.api.Load(); api != nil {
 			if retry, err := e.try(ctx, api, do); !retry {

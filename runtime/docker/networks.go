@@ -26,7 +26,7 @@ func (e *Engine) LocalNetworks(ctx context.Context) ([]runtime.Network, error) {
 }
 
 func (e *Engine) networks(ctx context.Context, keep func(network.Network) bool) (all []runtime.Network, err error) {
-	err = e.call(ctx, "list networks", func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "list networks", func(ctx context.Context, api *client.Client) error {
 		found, err := api.NetworkList(ctx, client.NetworkListOptions{})
 		for _, n := range found.Items {
 			if keep(n.Network) {
@@ -49,7 +49,7 @@ var defaultPools = []runtime.SubnetPool{
 
 // Allocator describes how the engine chooses subnets.
 func (e *Engine) Allocator(ctx context.Context) (a runtime.Allocator, err error) {
-	err = e.call(ctx, "ask for the address pools", func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "ask for the address pools", func(ctx context.Context, api *client.Client) error {
 		got, err := api.Info(ctx, client.InfoOptions{})
 		for _, p := range got.Info.DefaultAddressPools {
 			if p.Base.Addr().Is4() && p.Size >= p.Base.Bits() && p.Size <= 32 {
@@ -81,7 +81,7 @@ func (e *Engine) CreateNetwork(ctx context.Context, n runtime.Network) (id strin
 		maps.DeleteFunc(reserved, func(_ string, a netip.Addr) bool { return !s.Prefix.Contains(a) })
 		how.IPAM.Config = append(how.IPAM.Config, network.IPAMConfig{Subnet: s.Prefix, IPRange: s.Range, Gateway: s.Gateway, AuxAddress: reserved})
 	}
-	err = e.call(ctx, "create network "+n.Name, func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "create network "+n.Name, func(ctx context.Context, api *client.Client) error {
 		made, err := api.NetworkCreate(ctx, n.Name, how)
 		id = made.ID
 		return err
@@ -91,7 +91,7 @@ func (e *Engine) CreateNetwork(ctx context.Context, n runtime.Network) (id strin
 
 // RemoveNetwork removes an unused network. It is no error if the network does not exist.
 func (e *Engine) RemoveNetwork(ctx context.Context, ref string) error {
-	return e.call(ctx, "remove network "+ref, func(ctx context.Context, api *client.Client) error {
+	return e.Call(ctx, "remove network "+ref, func(ctx context.Context, api *client.Client) error {
 		_, err := api.NetworkRemove(ctx, ref, client.NetworkRemoveOptions{})
 		if errdefs.IsNotFound(err) {
 			return nil
@@ -102,7 +102,7 @@ func (e *Engine) RemoveNetwork(ctx context.Context, ref string) error {
 
 // NetworkUsed reports whether a network has a container, running or not.
 func (e *Engine) NetworkUsed(ctx context.Context, id string) (used bool, err error) {
-	err = e.call(ctx, "list containers of network "+id, func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "list containers of network "+id, func(ctx context.Context, api *client.Client) error {
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("network", id)})
 		used = len(found.Items) > 0
 		return err
@@ -123,7 +123,7 @@ func convertNetwork(in network.Network) runtime.Network {
 
 // NetworkUsers returns the sorted names of a network's containers, running or not.
 func (e *Engine) NetworkUsers(ctx context.Context, id string) (names []string, err error) {
-	err = e.call(ctx, "list containers of network "+id, func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "list containers of network "+id, func(ctx context.Context, api *client.Client) error {
 		net, err := api.NetworkInspect(ctx, id, client.NetworkInspectOptions{})
 		if err != nil {
 			return err

@@ -15,7 +15,7 @@ import (
 
 // SwarmManagers returns the addresses of the swarm's other managers. It returns none if the engine is not in a swarm.
 func (e *Engine) SwarmManagers(ctx context.Context) (out []string, err error) {
-	err = e.call(ctx, "ask for the swarm's managers", func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "ask for the swarm's managers", func(ctx context.Context, api *client.Client) error {
 		got, err := api.Info(ctx, client.InfoOptions{})
 		if err != nil {
 			return err
@@ -37,7 +37,7 @@ const maxNetwork = 64 << 20
 // knows them.
 func (e *Engine) VirtualAddresses(ctx context.Context, network string) (map[string]netip.Addr, error) {
 	out := map[string]netip.Addr{}
-	err := e.call(ctx, "ask for the services in "+network, func(ctx context.Context, api *client.Client) error {
+	err := e.Call(ctx, "ask for the services in "+network, func(ctx context.Context, api *client.Client) error {
 		// NetworkInspect fails on "<nil>", which Docker reports for a service without a virtual address.
 		dial := api.Dialer()
 		direct := http.Client{Transport: &http.Transport{
@@ -73,7 +73,7 @@ func (e *Engine) VirtualAddresses(ctx context.Context, network string) (map[stri
 
 // InSwarm reports whether the engine is a node of a swarm, even one that is locked or still joining.
 func (e *Engine) InSwarm(ctx context.Context) (in bool, err error) {
-	err = e.call(ctx, "ask for the swarm", func(ctx context.Context, api *client.Client) error {
+	err = e.Call(ctx, "ask for the swarm", func(ctx context.Context, api *client.Client) error {
 		got, err := api.Info(ctx, client.InfoOptions{})
 		state := got.Info.Swarm.LocalNodeState
 		in = state != "" && state != swarm.LocalNodeStateInactive

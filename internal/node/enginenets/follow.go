@@ -65,6 +65,8 @@ type known struct {
 	Fault   string
 	Chosen  bool `json:",omitempty"` // it was created on this host without a subnet
 	Foreign bool // another host created it, and no client on this host has asked for it
+
+	Imported netip.Prefix `json:",omitzero"` // its subnet, if it stems from Import
 }
 
 const (
@@ -162,8 +164,9 @@ func (n *Nets) Sync(ctx context.Context) error {
 	var errs []error
 	has := map[string]bool{} // names that the engine still has
 	for _, net := range there {
-		if net.Name == CommonName {
+		if k, _ := n.lookup(net.ID); net.Name == CommonName || k.Imported.IsValid() {
 			n.record(net, Common{})
+			has[net.Name] = true
 			continue
 		}
 		removed, err := n.reconcile(ctx, net, common)
@@ -368,7 +371,7 @@ func (n *Nets) Withdraw(ctx context.Context) {
 	n.mu.Unlock()
 	for id, k := range all {
 		used, err := n.cfg.Engine.NetworkUsed(ctx, id)
-		if used || err != nil || k.Common == "" && k.Name != CommonName {
+		if used || err != nil || k.Imported.IsValid() || k.Common == "" && k.Name != CommonName {
 			continue
 		}
 		if err := n.remove(ctx, id); err != nil {
@@ -390,7 +393,7 @@ func (n *Nets) record(net runtime.Network, c Common) {
 	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
 	n.mu.Lock()
 	had, ok := n.known[net.ID]
-	k.Foreign = had.Foreign
+	k.Foreign, k.Imported = had.Foreign, had.Imported
 	n.known[net.ID] = k
 	for _, s := range net.Subnets {
 		delete(n.chosen, s.Prefix)

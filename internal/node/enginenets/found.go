@@ -34,24 +34,25 @@ func (s *Subnets) KeepFound(ctx context.Context, ticketed, others []netip.Prefix
 		if had[s.key(p)] {
 			continue
 		}
-		if err := s.claimFound(ctx, p); err != nil {
+		err := s.claimUsed(ctx, p)
+		if err != nil {
 			failed[p] = err
 		}
+		s.mu.Lock()
+		s.found[s.key(p)] = err == nil
+		s.mu.Unlock()
 	}
 	return failed
 }
 
-// claimFound gets a ticket for a found address, unless this host has one.
-func (s *Subnets) claimFound(ctx context.Context, p netip.Prefix) error {
+// claimUsed gets a ticket for an address that is on an interface, unless this host has one.
+func (s *Subnets) claimUsed(ctx context.Context, p netip.Prefix) error {
 	held, err := s.held(ctx)
 	if _, has := held[s.key(p)]; err == nil && !has {
 		if err = s.claim(ctx, request{tickets: tickets{p.Masked(), s.Range}, found: true}, p.Addr()); err == nil {
 			s.Unpin(p)
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.found[s.key(p)] = err == nil
 	return err
 }
 

@@ -23,8 +23,14 @@ type pool struct{ subnet, part netip.Prefix }
 // String returns the pool's ID.
 func (p pool) String() string { return p.subnet.String() + "," + p.part.String() }
 
+// importedPool begins the IDs that Weave Net gave to pools: weave-SUBNET-PART.
+const importedPool = "weave-"
+
 func parsePool(id string) (p pool, err error) {
 	subnet, part, _ := strings.Cut(id, ",")
+	if rest, ok := strings.CutPrefix(id, importedPool); ok {
+		subnet, part, _ = strings.Cut(rest, "-")
+	}
 	if p.subnet, err = netip.ParsePrefix(subnet); err == nil {
 		p.part, err = netip.ParsePrefix(part)
 	}
@@ -61,6 +67,9 @@ func (n *Nets) RequestPool(ctx context.Context, r plugin.PoolRequest) (plugin.Po
 	}
 	if p.part.Bits() < p.subnet.Bits() || !p.subnet.Contains(p.part.Addr()) {
 		return plugin.Pool{}, fmt.Errorf("the range %s is not within the subnet %s", p.part, p.subnet)
+	}
+	if n.isImported(p.subnet) { // dockerd asks again at its start, and the host may still return to Weave Net
+		return plugin.Pool{ID: fmt.Sprint(importedPool, p.subnet, "-", p.part), Subnet: p.subnet}, nil
 	}
 	return plugin.Pool{ID: p.String(), Subnet: p.subnet}, nil
 }

@@ -11,12 +11,15 @@ import (
 // Operations returns the operations that read the names and the name server's settings.
 func (l *Loop) Operations() []api.Handler {
 	return []api.Handler{
-		api.Value(api.ListNames, func() []api.DNSEntry { return l.report().Entries }),
+		api.Value(api.ListNames, l.Entries),
 		api.Value(api.GetDomain, l.Cfg.Domain.String),
 		api.Value(api.GetNameServer, func() netip.AddrPort { return l.address }),
 		api.Value(api.GetHostNameServer, func() netip.AddrPort { return l.host }),
 	}
 }
+
+// Entries implements api.ListNames.
+func (l *Loop) Entries() []api.DNSEntry { return l.report().Entries }
 
 // Describe adds the names to the host's description.
 func (l *Loop) Describe(_ context.Context, d *api.Description) {

@@ -49,6 +49,18 @@ func (ps *Ports) Lease(ctx context.Context, r Request) (free string, err error) 
 	})
 }
 
+// Import records a leased port whose interface another program has created. Moved completes it.
+func (ps *Ports) Import(r Request) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	p := r.port()
+	if _, known := ps.Endpoint(p.Endpoint.ID); !known {
+		_, port := p.lease().Names()
+		p.Target = runtime.Target{Text: port, Port: port}
+		ps.replace(Port{}, p)
+	}
+}
+
 // Placement describes where Docker has moved a leased port.
 type Placement struct {
 	Target runtime.Target // the namespace

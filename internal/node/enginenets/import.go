@@ -1,0 +1,38 @@
+package enginenets
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"weave.example/weave/internal/store"
+	"weave.example/weave/runtime"
+)
+
+// Import records a network that Weave Net's driver has served. It stays what it was there: local to this engine, and a part of the default
+// network. Import must be called before Open.
+func Import(st *store.Store, net runtime.Network, drivers []string) {
+	if len(net.Subnets) > 0 {
+		st.KeepJSON(networkPrefix+net.ID, known{Name: net.Name, Ours: slices.Contains(drivers, net.IPAM), Imported: net.Subnets[0].Prefix})
+	}
+}
+
+// isImported reports whether an imported network has this subnet.
+func (n *Nets) isImported(subnet netip.Prefix) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, k := range n.known {
+		if k.Imported == subnet {
+			return true
+		}
+	}
+	return false
+}
+
+// Import allocates addresses that a port has already, even if their owners are out of reach. It does nothing on a nil Subnets.
+func (s *Subnets) Import(ctx context.Context, list []netip.Prefix) (err error) {
+	for i := 0; s != nil && err == nil && i < len(list); i++ {
+		err = s.claimUsed(ctx, list[i])
+	}
+	return err
+}
