@@ -265,10 +265,11 @@ var rules = map[string]rule{
 		},
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
-	"internal/node": {may: []string{"*"}, reason: "the one place that connects the parts"},
+	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
+	"internal/migrate": {may: []string{"*"}, reason: "it imports internal/node, so only the command line can import it"},
 	"cmd/weave": {
 		may: []string{
-			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/lab", "internal/run",
+			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/lab", "internal/run", "internal/migrate",
 			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
 		},
 		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/check", "internal/fileutil", "internal/wait", "runtime/sandbox"},
@@ -277,7 +278,7 @@ var rules = map[string]rule{
 	"cmd/weave/cli": {
 		may: []string{
 			"internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/suggest", "internal/top",
-			"internal/console", "internal/fileutil", "internal/wait", "internal/textfile", "internal/pcapng",
+			"internal/console", "internal/fileutil", "internal/wait", "internal/textfile", "internal/pcapng", "internal/migrate",
 			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
 		},
 		tests:  []string{"cmd/weave/cli/clitest", "internal/console/consoletest"},

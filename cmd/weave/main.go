@@ -12,6 +12,7 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/lab"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/names"
@@ -23,7 +24,7 @@ import (
 
 func main() {
 	keepMainThread()
-	os.Exit(mainWith(launch.Host{RunNode: node.Run, ResetNode: node.Reset}))
+	os.Exit(mainWith(launch.Host{RunNode: migrate.RunNode, ResetNode: node.Reset}))
 }
 
 // keepMainThread reserves the main thread for main, which calls it before any other goroutine exists. A goroutine that enters a namespace

@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
 )
 
@@ -41,12 +42,16 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 		return err
 	}
 	var found []check.Finding
-	check.Run(c.Context, asked, func(f check.Finding) {
+	report := func(f check.Finding) {
 		found = append(found, f)
 		if !c.Bool("json") {
 			_ = inv.Print(fmt.Sprintf("%-7s  %s: %s\n", f.Level, f.Topic, f.Text), nil) // the reader may have closed the pipe
 		}
-	})
+	}
+	if err := migrate.Obstacle(c.Context, inv.Dirs, dockerEndpoint()); err != nil && !(migrate.IsGateway(err) && asked.Running) {
+		report(check.Finding{Level: check.Problem, Topic: "Weave Net", Text: err.Error()})
+	}
+	check.Run(c.Context, asked, report)
 	if c.Bool("json") {
 		if err := inv.Print(fileutil.IndentedJSON(found), nil); err != nil {
 			return err

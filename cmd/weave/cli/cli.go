@@ -136,6 +136,7 @@ func (inv *invocation) verbs() []*cli.Command {
 		under("Daemon", inv.launchVerb(), inv.checkVerb(), inv.kubeVerb()),
 		under("Daemon", inv.stopVerbs()...),
 		under("Daemon", inv.backupVerbs()...),
+		under("Daemon", inv.migrateVerb()),
 		under("Peers", inv.peerVerbs()...),
 		under("Containers", inv.attachVerbs()...),
 		under("Containers", inv.runVerb(), inv.psVerb()),

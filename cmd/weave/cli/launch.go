@@ -9,6 +9,7 @@ import (
 
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
 )
 
@@ -32,6 +33,9 @@ func (inv *invocation) start(c *cli.Context) error {
 	opts, err := readOptions(c, inv.Dirs)
 	if err != nil {
 		return inv.file.locate(err)
+	}
+	if err := migrate.CheckLaunch(c.Context, inv.Dirs, opts.Node); err != nil {
+		return err
 	}
 	opts.Node.Doubts = append(opts.Node.Doubts, inv.file.doubts()...)
 	given := inv.givenOptions(c, opts.Node)

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/migrate"
+)
+
+func (inv *invocation) migrateVerb() *cli.Command {
+	return &cli.Command{
+		Name: "migrate", Usage: "take this host over from Weave Net; containers keep running", Action: inv.migrate,
+		Description: "Run it on all hosts at once. Or make one host the gateway, move the others one by one, and that host last.\n" +
+			"After an interruption, run it again.",
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "dry-run", Usage: "print what it found and what it would do"},
+			&cli.BoolFlag{Name: "gateway", Usage: "stay on Weave Net, and connect it with the hosts that have moved"},
+			&cli.BoolFlag{Name: "back", Usage: "return this host to Weave Net"},
+			&cli.BoolFlag{Name: "finish", Usage: "remove what is left of Weave Net; there is no way back then"},
+		},
+	}
+}
+
+func (inv *invocation) migrate(c *cli.Context) error {
+	m := migrate.Command{
+		Back: c.Bool("back"), Gateway: c.Bool("gateway"), Finish: c.Bool("finish"), DryRun: c.Bool("dry-run"), Docker: dockerEndpoint(),
+		Confirm: func() bool { return inv.goOn(c) },
+	}
+	if m.Finish && (m.Back || m.Gateway) {
+		return usageError("--finish removes Weave Net, which --back and --gateway need", "Give only one of them.")
+	}
+	return m.Run(c.Context, &inv.Host)
+}
+
+// goOn asks a user at a terminal whether to go on. Scripts always do.
+func (inv *invocation) goOn(c *cli.Context) bool {
+	if !console.IsTerminal(os.Stdin) || !console.IsTerminal(inv.Stderr) {
+		return true
+	}
+	fmt.Fprint(inv.Stderr, "Go on? [y/N] ")
+	answer := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // the end of input means no
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case word := <-answer:
+		return word == "y" || word == "yes"
+	case <-c.Done():
+		return false
+	}
+}

@@ -1,0 +1,86 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	vnl "github.com/vishvananda/netlink"
+
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/links"
+	"weave.example/weave/runtime/docker"
+	"weave.example/weave/runtime/netlink"
+)
+
+// detectTimeout limits how long the search for Weave Net delays a launch.
+const detectTimeout = 2 * time.Second
+
+const takeOver = "'weave migrate' takes it over, and containers keep running. See 'weave migrate --dry-run'"
+
+var (
+	errRunning     = errors.New("this host runs Weave Net: " + takeOver)
+	errStopped     = errors.New("this host has a stopped Weave Net: " + takeOver)
+	errInterrupted = errors.New("this host is between Weave Net and weave: run 'weave migrate' or 'weave migrate --back'")
+	errGateway     = errors.New("this host is the gateway to Weave Net: 'weave migrate --gateway' launches weave, " +
+		"'weave migrate' takes the host over, and 'weave migrate --back' leaves it to Weave Net")
+)
+
+// Obstacle returns an error if the host's bridge belongs to Weave Net, so that weave must neither change nor remove it. endpoint is
+// Docker's, or "".
+func Obstacle(ctx context.Context, dirs launch.Dirs, endpoint string) error {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	j, err := readJournal(dirs.State)
+	if err != nil {
+		j = &journal{} // a damaged file must not keep a host that has moved from booting
+	}
+	switch j.Phase {
+	case bridging:
+		return errGateway
+	case moving, returning:
+		return errInterrupted
+	}
+	ctx, cancel := context.WithTimeout(ctx, detectTimeout)
+	defer cancel()
+	bridge, err := vnl.LinkByName(config.BridgeName)
+	wired := uplinked() || err == nil && bridge.Type() == "openvswitch"
+	if wired {
+		if _, err := defaultRouter.report(ctx); err == nil {
+			return errRunning
+		}
+	}
+	// Earlier releases ran on what Weave Net had left, and such hosts must still start.
+	settled := j.Phase != returned && (j.Phase == moved || dirs.Launched() || netlink.HasLink(links.TapName))
+	var in *installation
+	if engine, err := docker.Open(config.EngineDocker, endpoint); err == nil && endpoint != "" && (wired || !settled) {
+		defer engine.Close()
+		in, _ = findInstallation(ctx, engine) // Docker may be down
+	}
+	switch {
+	case in != nil && in.State.Running:
+		return errRunning
+	case !settled && (in != nil || wired || j.Phase == returned):
+		return errStopped
+	}
+	return nil
+}
+
+// CheckLaunch is like Obstacle, but allows the launches of a migration.
+func CheckLaunch(ctx context.Context, dirs launch.Dirs, cfg config.Config) error {
+	if j, err := readJournal(dirs.State); err == nil && cfg.Name == j.Snapshot.Router.Name {
+		switch asGateway := cfg.Port == j.Snapshot.gatewayPort(); {
+		case j.Phase == bridging && asGateway && !uplinked(): // Weave Net refuses a bridge that it has not created
+			return errors.New("this host is the gateway to Weave Net, which has to start first: docker start weave")
+		case j.Phase == bridging && asGateway, j.Phase == moving && !asGateway && !uplinked():
+			return nil
+		}
+	}
+	return Obstacle(ctx, dirs, cfg.Engines.Docker)
+}
+
+// IsGateway reports whether an error of Obstacle says that the host is the gateway, which is no fault.
+func IsGateway(err error) bool { return errors.Is(err, errGateway) }

@@ -1,0 +1,153 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	moby "github.com/moby/moby/client"
+
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/docker"
+)
+
+const routerProgram = "/home/weave/weaver"
+
+// An installation is the container in which Weave Net's script has put the router.
+type installation struct {
+	container.InspectResponse
+	engine *docker.Engine
+}
+
+// findInstallation returns the installation, or nil if Docker has none.
+func findInstallation(ctx context.Context, engine *docker.Engine) (in *installation, err error) {
+	err = engine.Call(ctx, "inspect weave", func(ctx context.Context, api *moby.Client) error {
+		got, err := api.ContainerInspect(ctx, "weave", moby.ContainerInspectOptions{})
+		if c := got.Container; err == nil && c.Path == routerProgram && c.State != nil && c.Config != nil && c.HostConfig != nil {
+			in = &installation{c, engine}
+		} else if errdefs.IsNotFound(err) {
+			return nil
+		}
+		return err
+	})
+	return in, err
+}
+
+// options returns the router's options, with its password and with the host's paths.
+func (in *installation) options() (options, error) {
+	o, err := parseOptions(in.Args)
+	if err != nil {
+		return nil, err
+	}
+	password, _ := runtime.Container{Env: in.Config.Env}.Getenv("WEAVE_PASSWORD")
+	o["password"] = []string{cmp.Or(o.get("password"), password)}
+	for _, name := range o.among(fileOptions) {
+		path, longest := o.get(name), 0
+		for _, m := range in.Mounts {
+			if rest, err := filepath.Rel(m.Destination, path); err == nil && filepath.IsLocal(rest) && len(m.Destination) > longest {
+				o[name], longest = []string{filepath.Join(m.Source, rest)}, len(m.Destination)
+			}
+		}
+	}
+	return o, nil
+}
+
+func (in *installation) setRestart(ctx context.Context, policy string) error {
+	return in.engine.Call(ctx, "update weave", func(ctx context.Context, api *moby.Client) error {
+		_, err := api.ContainerUpdate(ctx, in.ID, moby.ContainerUpdateOptions{RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)}})
+		return err
+	})
+}
+
+// start starts the router unless it runs, and waits until it is ready.
+func (in *installation) start(ctx context.Context, r router) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	if err := in.engine.Call(ctx, "start weave", func(ctx context.Context, api *moby.Client) error {
+		_, err := api.ContainerStart(ctx, in.ID, moby.ContainerStartOptions{})
+		return err
+	}); err != nil {
+		return err
+	}
+	var ready bool
+	wait.Until(ctx, pollInterval, func() bool {
+		report, err := r.report(ctx)
+		ready = err == nil && report.Ready
+		c, err := in.engine.Inspect(ctx, in.ID)
+		return ready || err == nil && !c.Running
+	})
+	if !ready {
+		return fmt.Errorf("the container weave has started, but Weave Net does not answer at %s: see 'docker logs weave'", r)
+	}
+	return nil
+}
+
+// kill ends the router, which saves its state with every change. It returns as soon as the process is gone, because traffic waits. Docker
+// takes longer to clean up; settle waits for that.
+func (in *installation) kill(ctx context.Context) (settle func(), err error) {
+	c, err := in.engine.Inspect(ctx, in.ID)
+	if err != nil || !c.Running {
+		return func() {}, err
+	}
+	process := fmt.Sprintf("/proc/%d", c.PID)
+	visible := fileutil.Exists(process)
+	killing, done := context.WithCancelCause(ctx)
+	go func() { done(in.engine.Kill(ctx, in.ID)) }()
+	if !wait.Until(killing, time.Millisecond, func() bool { return visible && !fileutil.Exists(process) }) {
+		if c, err = in.engine.Inspect(ctx, in.ID); err == nil && c.Running {
+			err = fmt.Errorf("cannot stop Weave Net: %w", context.Cause(killing))
+		}
+	}
+	return func() { <-killing.Done() }, err
+}
+
+// removeInstallation removes the router's container and those that hold its data. Docker keeps the volume of the wait program as long as
+// other containers mount it.
+func removeInstallation(ctx context.Context, engine *docker.Engine, in *installation) error {
+	return engine.Call(ctx, "remove Weave Net's containers", func(ctx context.Context, api *moby.Client) error {
+		all, err := api.ContainerList(ctx, moby.ContainerListOptions{All: true})
+		if err != nil {
+			return err
+		}
+		var ids []string
+		if in != nil {
+			ids = append(ids, in.ID)
+		}
+		holdsData := func(name string) bool { return name == "/weavedb" || strings.HasPrefix(name, "/weavevolumes-") }
+		var volumes []string
+		for _, c := range all.Items {
+			if c.State == container.StateCreated && slices.ContainsFunc(c.Names, holdsData) {
+				ids = append(ids, c.ID)
+				for _, m := range c.Mounts {
+					if m.Name != "" && !mountedByPath(all.Items, m.Name) {
+						volumes = append(volumes, m.Name)
+					}
+				}
+			}
+		}
+		for _, id := range ids {
+			if _, err := api.ContainerRemove(ctx, id, moby.ContainerRemoveOptions{}); err != nil {
+				return err
+			}
+		}
+		for _, name := range volumes {
+			_, _ = api.VolumeRemove(ctx, name, moby.VolumeRemoveOptions{}) // refused while a container mounts it
+		}
+		return nil
+	})
+}
+
+// mountedByPath reports whether a container mounts a volume's directory, as those of older proxies do. Docker does not count that as a use.
+func mountedByPath(all []container.Summary, volume string) bool {
+	return slices.ContainsFunc(all, func(c container.Summary) bool {
+		return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Name == "" && strings.Contains(m.Source, volume) })
+	})
+}

@@ -1,0 +1,59 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"weave.example/weave/internal/addon"
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/node/config"
+)
+
+// finish removes what is left of Weave Net.
+func (m *migration) finish(ctx context.Context) error {
+	switch obstacle := Obstacle(ctx, m.Dirs, m.Docker); {
+	case errors.Is(obstacle, errStopped) && m.old != nil:
+		return errors.New("this host has not moved, and would lose its addresses: run 'weave migrate'. To discard them, first run 'docker rm weave'")
+	case errors.Is(obstacle, errRunning), obstacle != nil && m.old != nil:
+		return obstacle
+	}
+	j := m.j
+	err := m.perform(ctx,
+		step{"Remove the containers weave, weavedb and weavevolumes", func(ctx context.Context) error {
+			return removeInstallation(ctx, m.engine, m.old)
+		}},
+		step{"Remove Weave Net's interfaces, firewall rules and CNI plugin", func(ctx context.Context) error {
+			port := cmp.Or(j.Snapshot.Router.Port, config.DefaultPort)
+			if err := errors.Join(removeDevices(), removeRules(port), removePlugin(addon.CNIBinDir, addon.CNIConfDir)); err != nil {
+				return err
+			}
+			if j.Gateway.Name != "" { // the connection stays, and a daemon that is down keeps a needless target
+				_ = client.Do(ctx, m.Client(), api.Forget, api.Targets{Peers: []string{j.Snapshot.gatewayAt(j.Gateway)}})
+			}
+			return fileutil.Remove(j.path)
+		}})
+	if err == nil && !m.DryRun {
+		m.printf("Weave Net is removed. You can delete its script and its images.")
+	}
+	return err
+}
+
+// removePlugin removes Weave Net's CNI plugin, and its configuration unless weave's plugin has taken its place.
+func removePlugin(binDir, confDir string) error {
+	const prefix = "weave-plugin-"
+	var paths []string
+	for _, name := range []string{"weave-ipam", "weave-net"} {
+		link := filepath.Join(binDir, name)
+		if to, _ := os.Readlink(link); strings.HasPrefix(filepath.Base(to), prefix) {
+			paths = append(paths, filepath.Join(confDir, "10-weave.conflist"), link)
+		}
+	}
+	programs, _ := filepath.Glob(filepath.Join(binDir, prefix+"*")) // Glob fails only for a bad pattern
+	return fileutil.Remove(append(paths, programs...)...)
+}

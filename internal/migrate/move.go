@@ -1,0 +1,357 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
+)
+
+// move takes the host over.
+func (m *migration) move(ctx context.Context) error {
+	if m.j.Phase == moved {
+		if m.printf("This host has moved to weave."); m.Running(ctx) {
+			return nil
+		}
+		return m.perform(ctx, step{"Launch weave again", m.resume})
+	}
+	wasGateway := m.j.Phase == bridging
+	var steps []step
+	if _, err := m.j.Router.report(ctx); m.j.Phase == moving && err != nil {
+		m.printf("An earlier move was interrupted.")
+	} else {
+		if found, err := m.survey(ctx); !found {
+			return err
+		}
+		if err := m.planPeers(ctx); err != nil {
+			return err
+		}
+		steps = append(steps, step{"Save Weave Net's addresses and names", m.save})
+	}
+	settle := func() {}
+	args := m.moveArgs()
+	err := m.perform(ctx, append(steps,
+		step{"Stop Weave Net, and keep Docker from starting it", func(ctx context.Context) (err error) {
+			if err := m.stopWeave(ctx); err != nil {
+				return err
+			}
+			settle, err = m.stopRouter(ctx)
+			return err
+		}},
+		step{"Take over: weave launch " + shellWords(args), func(ctx context.Context) error { return m.takeOver(ctx, args) }},
+		step{"Remove Weave Net's firewall rules", func(context.Context) error {
+			if err := removeRules(m.j.Snapshot.Router.Port); err != nil {
+				m.Warn("cannot remove Weave Net's firewall rules: %v; 'weave migrate --finish' tries again", err)
+			}
+			return m.j.enter(moved)
+		}})...)
+	switch settle(); {
+	case err != nil && m.j.Phase == moving:
+		return m.undoMove(context.WithoutCancel(ctx), err, wasGateway)
+	case err == nil && !m.DryRun:
+		for _, text := range m.j.Failures {
+			m.Warn("%s", text)
+		}
+		m.printf("This host has moved to weave. 'weave migrate --back' returns it, until you run 'weave migrate --finish'.")
+	}
+	return err
+}
+
+// undoMove returns the host after a move has failed.
+func (m *migration) undoMove(ctx context.Context, cause error, wasGateway bool) error {
+	m.printf("The move has failed. The host returns to Weave Net:")
+	err := m.perform(ctx, m.backSteps()...)
+	if err == nil && wasGateway {
+		err = m.becomeGateway(ctx)
+	}
+	if err != nil {
+		return errors.Join(cause, err, errInterrupted)
+	}
+	return fmt.Errorf("%w\nThis host is on Weave Net again", cause)
+}
+
+// survey reads Weave Net into the journal, without saving that, and prints what it found. It starts a stopped router, except in a dry run.
+func (m *migration) survey(ctx context.Context) (found bool, err error) {
+	if err := checkUnits("/etc/systemd/system"); err != nil {
+		return false, err
+	}
+	if m.j.Phase == untouched && m.Running(ctx) {
+		return false, errors.New("weave runs on this host already: 'weave migrate --finish' removes what is left of Weave Net")
+	}
+	if _, err := m.j.Router.report(ctx); err != nil && !m.old.State.Running {
+		m.printf("Weave Net is stopped.")
+		start := func(ctx context.Context) error { return m.old.start(ctx, m.j.Router) }
+		if err := m.perform(ctx, step{"Start Weave Net to read its state, as 'docker start weave' does", start}); err != nil || m.DryRun {
+			return false, err
+		}
+		m.awaitRouterPeers(ctx)
+	}
+	s, err := takeSnapshot(ctx, m.j.Router)
+	if err != nil {
+		return false, fmt.Errorf("%w; see 'docker logs weave'", err)
+	}
+	if s.Router.Encryption && m.options.get("password") == "" {
+		return false, errors.New("cannot find Weave Net's password in its container: launch Weave Net with WEAVE_PASSWORD")
+	}
+	m.j.Snapshot = s
+	if m.j.Gateway, err = s.findGateway(ctx, s.Others); err == nil {
+		err = m.printSurvey(ctx)
+	}
+	return err == nil, err
+}
+
+// awaitRouterPeers gives a router that has just started some time to connect.
+func (m *migration) awaitRouterPeers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	wait.Until(ctx, pollInterval, func() bool {
+		report, _ := m.j.Router.report(ctx)
+		return len(report.Router.Peers) > 1
+	})
+}
+
+// attachesRouter matches the unit that Weave Net's manual gives.
+var attachesRouter = regexp.MustCompile(`(?m)^ExecStart=.*docker\s+attach\s+weave\s*$`)
+
+// checkUnits returns an error if a unit in dir supervises Weave Net. systemd would stop or launch a daemon in the middle of the move.
+func checkUnits(dir string) error {
+	paths, _ := filepath.Glob(filepath.Join(dir, "*.service")) // Glob fails only for a bad pattern
+	for _, path := range paths {
+		if attachesRouter.MatchString(fileutil.Text(path)) {
+			return fmt.Errorf("%s runs Weave Net, and would start it again. Retire the unit, which pauses traffic for some seconds:\n"+
+				"systemctl disable --now %s; mv %[1]s %[1]s.old; systemctl daemon-reload; docker start weave", path, filepath.Base(path))
+		}
+	}
+	return nil
+}
+
+// printSurvey prints the hosts, containers and names that Weave Net has.
+func (m *migration) printSurvey(ctx context.Context) error {
+	s := m.j.Snapshot
+	all, err := findStations()
+	if err != nil {
+		return err
+	}
+	defer all.close()
+	containers, err := findContainers(ctx, m.engine, s)
+	if err != nil {
+		return err
+	}
+	m.printf("Weave Net %s runs as %s(%s), %s a password.", s.Version, s.Router.Name, s.Router.NickName, map[bool]string{true: "with", false: "without"}[s.Router.Encryption])
+	line := func(label, text string) {
+		if text != "" {
+			m.printf("  %-12s %s", label, text)
+		}
+	}
+	words := func(list any) string { return strings.Trim(fmt.Sprint(list), "[]") }
+	line("other hosts", listHosts(s.Others))
+	line("gateway", m.j.Gateway.Nickname)
+	line("exposed", words(all.exposed()))
+	unknown := len(all) - 1
+	slices.SortFunc(containers, func(a, b runtime.Container) int { return strings.Compare(a.Name, b.Name) })
+	for _, c := range containers {
+		if !c.Running {
+			line("stopped", c.Name+" "+words(s.addressesOf(c.ID)))
+		}
+		for _, st := range all.of(c) {
+			text := c.Name + " " + words(st.addresses)
+			if e, leased := st.endpoint(c); leased {
+				text += " in the network " + e.Network
+			}
+			line("container", text)
+			unknown--
+		}
+	}
+	var names []string
+	for _, e := range s.Names {
+		names = append(names, e.Name)
+	}
+	line("names", words(slices.Compact(names)))
+	if unknown > 0 {
+		m.Warn("%d of the bridge's ports lead to no container of Docker. They stay connected and keep their addresses, but weave does not manage them", unknown)
+	}
+	for _, name := range m.options.among(lostOptions) {
+		m.Warn("Weave Net's option --%s does not carry over", name)
+	}
+	return nil
+}
+
+// planPeers chooses the hosts to dial besides Weave Net's targets, and warns if the move cuts this host off.
+func (m *migration) planPeers(ctx context.Context) error {
+	s := m.j.Snapshot
+	if m.j.Gateway.Name != "" {
+		m.j.Peers = meetingPoints([]hostAt{m.j.Gateway})
+		return nil
+	}
+	if hosts := append(m.weavePeers(ctx), s.Others...); len(hosts) > 0 {
+		m.j.Peers = meetingPoints(hosts)
+	}
+	switch {
+	case len(s.Others) == 0:
+		return nil
+	case m.j.Phase == bridging:
+		return m.confirm("the gateway should move last. These hosts are cut off until they move too: %s", listHosts(s.Others))
+	}
+	return m.confirm("no gateway answers at TCP port %d, so this host is cut off from these until they move too: %s\n"+
+		"To move hosts one by one, first run 'weave migrate --gateway' on one of them", s.gatewayPort(), listHosts(s.Others))
+}
+
+// moveArgs returns the arguments of the launch that takes the host over.
+func (m *migration) moveArgs() []string {
+	s := m.j.Snapshot
+	args, peers := m.options.launchArgs(s, false), slices.Clone(s.Router.Targets)
+	if m.Docker != config.DefaultDocker {
+		args = append(args, "--docker-api="+m.Docker)
+	}
+	if m.options.get("no-discovery") != "true" {
+		peers = append(peers, m.j.Peers...)
+	}
+	if m.j.Gateway.Name != "" {
+		peers = append(peers, s.gatewayAt(m.j.Gateway))
+	}
+	slices.Sort(peers)
+	return append(args, slices.Compact(peers)...)
+}
+
+// save takes the last snapshot and begins the move.
+func (m *migration) save(ctx context.Context) (err error) {
+	j := *m.j
+	if s := j.Snapshot; s.IPAM != nil && len(s.IPAM.Entries) == 0 { // otherwise each network would divide the range for itself
+		if err := j.Router.call(ctx, http.MethodGet, "/ring", nil); err != nil {
+			return fmt.Errorf("the hosts of Weave Net have not divided their addresses: connect most of them, and repeat this command (%w)", err)
+		}
+	}
+	if j.Gateway.Name != "" {
+		giveNotice(ctx, j.Router, j.Snapshot)
+	}
+	if j.Phase != moving {
+		j.Restart = string(m.old.HostConfig.RestartPolicy.Name)
+	}
+	if j.Snapshot, err = takeSnapshot(ctx, j.Router); err != nil {
+		return err
+	}
+	j.Snapshot.Others = m.j.Snapshot.Others // some may have moved meanwhile
+	j.Imported, j.Failures = false, nil
+	if err = m.Dirs.Prepare(); err == nil {
+		err = j.enter(moving)
+	}
+	if err == nil {
+		m.j = &j
+	}
+	return m.Dirs.Explain(err)
+}
+
+// stopRouter ends Weave Net for good. See installation.kill for settle.
+func (m *migration) stopRouter(ctx context.Context) (settle func(), err error) {
+	if err := m.old.setRestart(ctx, "no"); err != nil {
+		return func() {}, err
+	}
+	if settle, err = m.old.kill(ctx); err == nil {
+		err = unplug()
+	}
+	return settle, err
+}
+
+// takeOver launches the daemon that imports the snapshot, and waits until it reaches the gateway.
+func (m *migration) takeOver(ctx context.Context, args []string) error {
+	err := m.reload()
+	if err == nil && !m.j.Imported {
+		err = forgetContainers(m.Dirs.State)
+	}
+	if err == nil {
+		err = errors.Join(m.launch(args...), m.reload())
+	}
+	if err != nil || m.j.Gateway.Name == "" {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatewayTimeout)
+	defer cancel()
+	if !wait.Until(ctx, pollInterval, func() bool { return len(m.weavePeers(ctx)) > 0 }) {
+		return fmt.Errorf("weave cannot connect to the gateway at %s: see 'weave log' here, and 'weave status' there", m.j.Snapshot.gatewayAt(m.j.Gateway))
+	}
+	return nil
+}
+
+// reload reads what the daemon has added to the journal.
+func (m *migration) reload() error {
+	j, err := readJournal(m.Dirs.State)
+	if err == nil {
+		m.j.Imported, m.j.Failures = j.Imported, j.Failures
+	}
+	return err
+}
+
+// resume launches weave as it last ran on a host that has moved.
+func (m *migration) resume(ctx context.Context) error {
+	settle, err := m.stopRouter(ctx)
+	if settle(); err == nil {
+		err = m.j.enter(moved)
+	}
+	if err != nil {
+		return err
+	}
+	return m.launch("--resume")
+}
+
+// becomeGateway launches weave beside Weave Net.
+func (m *migration) becomeGateway(ctx context.Context) error {
+	switch {
+	case m.j.Phase == moved || m.j.Phase == moving:
+		return errors.New("this host has left Weave Net: 'weave migrate --back --gateway' makes it the gateway")
+	case m.j.Phase == bridging && m.Running(ctx) && m.Dirs.Marked():
+		m.printf("This host is the gateway.")
+		return nil
+	}
+	if found, err := m.survey(ctx); !found {
+		return err
+	}
+	s := m.j.Snapshot
+	if g := m.j.Gateway; g.Name != "" {
+		return fmt.Errorf("%s is the gateway already, and frames would circle between two: run 'weave migrate' here", g.Nickname)
+	}
+	args := m.options.launchArgs(s, true)
+	for _, addr := range m.j.Peers { // from before a return
+		args = append(args, net.JoinHostPort(addr, strconv.Itoa(s.Router.Port)))
+	}
+	err := m.perform(ctx, step{"Join both networks: weave launch " + shellWords(args), func(ctx context.Context) error {
+		if err := errors.Join(m.Dirs.Prepare(), m.stopWeave(ctx), forgetContainers(m.Dirs.State)); err != nil {
+			return err
+		}
+		if err := m.j.enter(bridging); err != nil {
+			return err
+		}
+		if err := m.launch(args...); err != nil {
+			return errors.Join(err, m.withdraw(ctx))
+		}
+		return nil
+	}})
+	if err == nil && !m.DryRun {
+		m.printf("This host is the gateway. The others must reach it at TCP port %d and UDP ports %[1]d to %d.\n"+
+			"Run 'weave migrate' on each of them, and here last.", s.gatewayPort(), s.gatewayPort()+2)
+	}
+	return err
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// shellWords returns arguments as they are typed.
+func shellWords(args []string) string {
+	words := slices.Clone(args)
+	for i, w := range words {
+		if !plainWord.MatchString(w) {
+			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}
