@@ -179,19 +179,19 @@ func (all stations) fit(mtu int) error {
 	return errors.Join(errs...)
 }
 
-// announce tells the switches of both networks where the stations are now. A link may not carry frames yet, so it repeats that for two
-// seconds.
+// announce tells the switches of both networks where the stations are now. It repeats that for some seconds, because Weave Net
+// ignores a station at a new place until it has noticed the change of its peers.
 func (all stations) announce(ctx context.Context) {
-	for pause := 40 * time.Millisecond; ; pause += pause / 2 {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	wait.Until(ctx, time.Duration(50+len(all))*time.Millisecond, func() bool {
 		for _, s := range all {
 			for _, p := range s.addresses {
 				_ = s.ns.Send(s.link.Attrs().Index, runtime.Announcement(s.mac(), p.Addr())) // the container may have ended
 			}
 		}
-		if pause > time.Second || !wait.Sleep(ctx, pause) {
-			return
-		}
-	}
+		return false
+	})
 }
 
 // strip removes the addresses that only weave maintains: those of its name server, and those in its IPv6 range.

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -91,14 +93,15 @@ func (in *installation) start(ctx context.Context, r router) error {
 }
 
 // kill ends the router, which saves its state with every change. It returns as soon as the process is gone, because traffic waits. Docker
-// takes longer to clean up; settle waits for that.
-func (in *installation) kill(ctx context.Context) (settle func(), err error) {
+// takes longer to clean up; settle waits for that. The router's connection to last, if that is valid, ends after the others.
+func (in *installation) kill(ctx context.Context, last netip.Addr) (settle func(), err error) {
 	c, err := in.engine.Inspect(ctx, in.ID)
 	if err != nil || !c.Running {
 		return func() {}, err
 	}
 	process := fmt.Sprintf("/proc/%d", c.PID)
 	visible := fileutil.Exists(process)
+	release := holdConnections(c.PID, last)
 	killing, done := context.WithCancelCause(ctx)
 	go func() { done(in.engine.Kill(ctx, in.ID)) }()
 	if !wait.Until(killing, time.Millisecond, func() bool { return visible && !fileutil.Exists(process) }) {
@@ -106,7 +109,10 @@ func (in *installation) kill(ctx context.Context) (settle func(), err error) {
 			err = fmt.Errorf("cannot stop Weave Net: %w", context.Cause(killing))
 		}
 	}
-	return func() { <-killing.Done() }, err
+	var settled sync.WaitGroup
+	settled.Go(release)
+	settled.Go(func() { <-killing.Done() })
+	return settled.Wait, err
 }
 
 // removeInstallation removes the router's container and those that hold its data. Docker keeps the volume of the wait program as long as

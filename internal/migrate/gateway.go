@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,6 +59,51 @@ func (s snapshot) findGateway(ctx context.Context, hosts []hostAt) (hostAt, erro
 	}
 	return hostAt{}, fmt.Errorf("%s listen as gateways at port %d, and frames would circle between them: run 'weave migrate --back' on all but one",
 		listHosts(found), s.gatewayPort())
+}
+
+// gossipDelay is slightly more than the time that Weave Net's peers take to report a lost connection.
+const gossipDelay = 1150 * time.Millisecond
+
+// holdConnections keeps the TCP connections of a process to an address open beyond its end. release closes them after gossipDelay.
+//
+// The gateway's router drops the frames of a host that has moved until it has forgotten that peer. It checks for forgotten peers a second
+// after the others' reports, but at once when it loses a connection itself. Closing that one last thus saves almost a second. It needs
+// pidfd_getfd(2), from Linux 5.6.
+func holdConnections(pid int, to netip.Addr) (release func()) {
+	var held []int
+	if process, err := unix.PidfdOpen(pid, 0); err == nil {
+		defer unix.Close(process)
+		files, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+		for i := 0; to.IsValid() && i < len(files); i++ {
+			number, _ := strconv.Atoi(files[i].Name())
+			if fd, err := unix.PidfdGetfd(process, number, 0); err == nil && streamPeer(fd) == to {
+				held = append(held, fd)
+			} else if err == nil {
+				unix.Close(fd)
+			}
+		}
+	}
+	return func() {
+		if len(held) > 0 {
+			time.Sleep(gossipDelay)
+		}
+		for _, fd := range held {
+			unix.Close(fd)
+		}
+	}
+}
+
+// streamPeer returns the remote address of a TCP connection, or the zero Addr for any other file.
+func streamPeer(fd int) netip.Addr {
+	if kind, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE); kind == unix.SOCK_STREAM {
+		switch remote, _ := unix.Getpeername(fd); remote := remote.(type) {
+		case *unix.SockaddrInet4:
+			return netip.AddrFrom4(remote.Addr)
+		case *unix.SockaddrInet6:
+			return netip.AddrFrom16(remote.Addr).Unmap()
+		}
+	}
+	return netip.Addr{}
 }
 
 // A gateway is the node.Guest of a weave that shares the bridge with Weave Net. The bridge forwards between their uplinks by itself.

@@ -26,6 +26,7 @@ func RunNode(ctx context.Context, cfg config.Config) error {
 	case err != nil:
 		cfg.Log.Warn(err.Error()) // launch has made sure that Weave Net does not run
 	case j.Phase == bridging:
+		cfg.SharesBridge = true
 		return node.RunWith(ctx, cfg, &gateway{journal: j})
 	case j.Phase == moving, j.Phase == moved:
 		return runHeir(ctx, cfg, j, importContainers)

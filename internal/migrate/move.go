@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -257,7 +258,11 @@ func (m *migration) stopRouter(ctx context.Context) (settle func(), err error) {
 	if err := m.old.setRestart(ctx, "no"); err != nil {
 		return func() {}, err
 	}
-	if settle, err = m.old.kill(ctx); err == nil {
+	var last netip.Addr
+	if len(m.j.Snapshot.Others) > 1 {
+		last = m.j.Gateway.Addr
+	}
+	if settle, err = m.old.kill(ctx, last); err == nil {
 		err = unplug()
 	}
 	return settle, err

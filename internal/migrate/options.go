@@ -95,7 +95,14 @@ func (o options) launchArgs(s snapshot, asGateway bool) []string {
 	args := []string{"--name=" + s.Router.Name, "--nickname=" + s.Router.NickName, "--port=" + strconv.Itoa(port)}
 	for _, name := range o.among(lists...) {
 		for _, value := range o[name] {
-			args = append(args, "--"[:min(len(name), 2)]+name+"="+value)
+			switch {
+			case name == "H":
+				args = append(args, "-H", value)
+			case value == "true" && slices.Contains(slices.Concat(lists...), name):
+				args = append(args, "--"+name)
+			default:
+				args = append(args, "--"+name+"="+value)
+			}
 		}
 	}
 	return append(args, more...)

@@ -116,6 +116,9 @@ func (n *node) openExposure(_ context.Context, p *part) error {
 			return n.policy.Denial(ctx, from, to)
 		},
 	})
+	if n.cfg.SharesBridge {
+		return nil
+	}
 	if n.ipam != nil {
 		n.ipam.Readdress = n.exposure.Readdress
 	}

@@ -101,6 +101,8 @@ type Config struct {
 	// KeepSources preserves the source address of packets that enter exposed subnets from outside. It is for hosts that are the default
 	// gateway of all their containers.
 	KeepSources bool
+	// SharesBridge leaves the bridge's addresses and the host's firewall to another program. The host cannot be exposed.
+	SharesBridge bool `json:"-"`
 	// AllowCapture lets every host of the network capture the packets of this host's containers.
 	AllowCapture bool
 
