@@ -48,10 +48,23 @@ func (as *Addresses) add(a netip.Addr) {
 	}
 }
 
+func (as *Addresses) has(a netip.Addr) bool {
+	all, want := as.V6, a.AsSlice()
+	if a.Is4() {
+		all = as.V4
+	}
+	for b := range slices.Chunk(all, len(want)) {
+		if slices.Equal(b, want) {
+			return true
+		}
+	}
+	return false
+}
+
 // Set holds the live entries of one name, including those that have it as a host name. It is immutable.
 type Set struct {
 	Addresses
-	Fit     *Addresses // those that have no unfit holder; nil if that is all of them
+	Fit     *Addresses // those that have no unfit holder; nil if all holders are fit
 	Entries []Owned    // sorted by name, origin, owner ID and address
 	name    string
 }
@@ -272,25 +285,27 @@ func without(list []Owned, o Owned) []Owned {
 
 func newSet(name string, list []Owned) *Set {
 	s := &Set{Entries: list, name: name}
-	unfit := make(map[netip.Addr]bool, len(list))
+	health := make(map[netip.Addr]string, len(list))
 	for _, o := range list {
-		was, seen := unfit[o.Addr]
+		was, seen := health[o.Addr]
 		if !seen {
 			s.add(o.Addr)
 		}
-		unfit[o.Addr] = was || o.Health != ""
+		if !seen || was == Away || was == "" && o.Health != Away { // a holder that is away may have passed its address on
+			health[o.Addr] = o.Health
+		}
 		if o.Health != "" && s.Fit == nil {
 			s.Fit = &Addresses{}
 		}
 	}
-	if s.Fit == nil {
-		return s
-	}
-	for _, o := range list {
-		if !unfit[o.Addr] {
-			s.Fit.add(o.Addr)
-			unfit[o.Addr] = true // add it once
+	for i := 0; s.Fit != nil && i < len(list); i++ {
+		if a := list[i].Addr; health[a] == "" {
+			s.Fit.add(a)
+			health[a] = Away // add it once
 		}
 	}
 	return s
 }
+
+// Unfit reports whether the name has the address a, but not among those of Fit.
+func (s *Set) Unfit(a netip.Addr) bool { return s.Fit != nil && s.has(a) && !s.Fit.has(a) }

@@ -90,3 +90,19 @@ func TestPointerByRole(t *testing.T) {
 		}
 	}
 }
+
+// An entry that is away must not hide the address from its new holder, whichever sorts first.
+func TestAddressOfAbsentHolder(t *testing.T) {
+	a := netip.MustParseAddr("10.32.0.1")
+	for healths, unfit := range map[[2]string]bool{
+		{Away, ""}: false, {"", Away}: false, {Away, Away}: true, {Away, "paused"}: true, {"paused", ""}: true, {"", "paused"}: true,
+	} {
+		var list []Owned
+		for _, health := range healths {
+			list = append(list, Owned{Entry: &Entry{Record: &Record{Addr: a, Health: health}}})
+		}
+		if s := newSet("db", list); s.Unfit(a) != unfit || s.Unfit(a.Next()) {
+			t.Errorf("holders %q: unfit %t, want %t", healths, s.Unfit(a), unfit)
+		}
+	}
+}

@@ -273,10 +273,7 @@ func (l *Loop) Len() int { return l.index.Len() }
 
 // Lookup returns the records of a name, given in short or full form.
 func (l *Loop) Lookup(name string) []dns.Record {
-	if l == nil {
-		return nil
-	}
-	set := l.index.Name([]byte(dns.Canonical(l.Cfg.Domain.Qualify(strings.TrimSuffix(name, ".")))))
+	set := l.setOf(name)
 	if set == nil {
 		return nil
 	}
@@ -287,14 +284,19 @@ func (l *Loop) Lookup(name string) []dns.Record {
 	return out
 }
 
+func (l *Loop) setOf(name string) *dns.Set {
+	if l == nil {
+		return nil
+	}
+	return l.index.Name([]byte(dns.Canonical(l.Cfg.Domain.Qualify(strings.TrimSuffix(name, ".")))))
+}
+
 // Fit returns those of a name's addresses whose holders are fit, or all if there are none.
 func (l *Loop) Fit(name string, addrs []netip.Addr) []netip.Addr {
-	unfit := map[netip.Addr]bool{}
-	for _, r := range l.Lookup(name) {
-		unfit[r.Addr] = unfit[r.Addr] || r.Health != ""
-	}
-	if fit := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return unfit[a] }); len(fit) > 0 {
-		return fit
+	if set := l.setOf(name); set != nil {
+		if fit := slices.DeleteFunc(slices.Clone(addrs), set.Unfit); len(fit) > 0 {
+			return fit
+		}
 	}
 	return addrs
 }
