@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -71,8 +72,14 @@ func run(ctx context.Context, o options) error {
 	}
 	defer report.Close()
 	for _, kernel := range strings.Split(o.kernels, ",") {
-		if err := test(ctx, o, kernel, share, report); err != nil {
+		if err := test(ctx, o, kernel, tests, share, report); err != nil {
 			return err
+		}
+		if unit := o; kernel == "uml" && (o.run == "" || strings.Contains(o.run, "VM")) {
+			unit.run = cmp.Or(o.run, "^TestVM")
+			if err := test(ctx, unit, kernel, unitTests, share, report); err != nil {
+				return err
+			}
 		}
 	}
 	if _, err := report.Seek(0, 0); err != nil {
@@ -88,15 +95,16 @@ func run(ctx context.Context, o options) error {
 }
 
 const (
-	tests    = "./netns-tests/vm/guest"
-	onDebian = "^TestDebian" // tests that need features which User Mode Linux lacks
+	tests     = "netns-tests/vm/guest"
+	unitTests = "internal/migrate" // its tests named TestVM… need a guest
+	onDebian  = "^TestDebian"      // tests that need features which User Mode Linux lacks
 )
 
-// test builds the tests, runs them in a guest and appends the results to report.
-func test(ctx context.Context, o options, kernel, share string, report *os.File) error {
+// test builds a package's tests, runs them in a guest and appends the results to report.
+func test(ctx context.Context, o options, kernel, pkg, share string, report *os.File) error {
 	fmt.Fprintf(os.Stderr, "vm: %s: building the tests\n", kernel)
 	binary := filepath.Join(share, "guest.test")
-	if err := build(ctx, "test", "-c", "-o", binary, tests); err != nil {
+	if err := build(ctx, "test", "-c", "-o", binary, "./"+pkg); err != nil {
 		return err
 	}
 	weave := filepath.Join(share, "weave") // the guest may not see the original path
@@ -119,7 +127,7 @@ func test(ctx context.Context, o options, kernel, share string, report *os.File)
 		code = "1" // even if the tests passed
 		fmt.Fprintf(os.Stderr, "vm: %s: %v\n", kernel, failed)
 	}
-	convert := exec.CommandContext(ctx, "go", "tool", "test2json", "-t", "-p", "netns-tests/vm/guest/"+kernel,
+	convert := exec.CommandContext(ctx, "go", "tool", "test2json", "-t", "-p", pkg+"/"+kernel,
 		"sh", "-c", `cat "$0"; exit "$1"`, log, code)
 	convert.Stdout, convert.Stderr = report, os.Stderr
 	var exit *exec.ExitError
