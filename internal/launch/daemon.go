@@ -49,11 +49,6 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 		return err
 	}
 	defer release()
-	if opts.Node.PortFound && !supervised {
-		if err := h.keepPort(opts.Node.Port); err != nil {
-			return err
-		}
-	}
 	instance = cmp.Or(instance, NewID())
 	out, last := h.Stderr, io.Discard
 	switch {
@@ -90,6 +85,11 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 		cfg.Service = manager != nil && !cfg.Restarted
 		defer wait.Alongside(ctx, func(ctx context.Context) {
 			if wait.Until(ctx, PollInterval, func() bool { return h.answers(ctx, instance) }) {
+				if opts.Node.PortFound {
+					if err := h.keepPort(opts.Node.Port); err != nil {
+						log.Warn("cannot save the port; the next launch may choose another", "err", err)
+					}
+				}
 				if opts.Given != nil {
 					h.saveLaunch(*opts.Given, instance, false)
 				}
