@@ -14,6 +14,9 @@
 //
 // The loops in the picture belong to the stage carry: they start first and stop last.
 //
+// A start first tries the addresses that it needs (probes.go). If a part cannot be opened all the same, the state file and the bridge
+// return to what they were. Once the loops run, other hosts may rely on the state, and nothing is undone.
+//
 // Only one Run may use a state directory and network namespace. Reset must be called only while no daemon runs.
 //
 // With root, containers are wired by a bridge and veth pairs (runtime/netlink). Without root, this process holds a TAP device for each

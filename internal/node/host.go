@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 
 	"weave.example/weave/internal/api"
@@ -20,9 +21,15 @@ import (
 func (n *node) openHost(_ context.Context, p *part) (err error) {
 	own, tap, err := links.OpenTap(n.store, n.cfg)
 	n.tap = tap
+	var undo func() error
 	p.close = func() {
 		if n.tap != nil {
 			n.tap.Close()
+		}
+		if undo != nil && n.found != nil {
+			if err := undo(); err != nil {
+				n.log.Warn("cannot undo the changes to the host's interfaces; 'weave reset --force' removes them", "err", err)
+			}
 		}
 		if n.bridge != nil {
 			n.bridge.Close()
@@ -47,6 +54,9 @@ func (n *node) openHost(_ context.Context, p *part) (err error) {
 	}
 	n.host = n.bridge
 	p.reset = func(context.Context) error { return n.bridge.Reset() }
+	if undo, err = n.bridge.Checkpoint(); err != nil {
+		return fmt.Errorf("ensure bridge: %w", err)
+	}
 	if err := n.bridge.EnsureBridge(); err != nil {
 		return err
 	}

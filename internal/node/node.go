@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -50,6 +51,7 @@ type node struct {
 
 	store  *store.Store
 	memory mesh.Memory
+	found  *checkpoint // the state to return to if a part cannot be opened; nil once all are open
 
 	host      ports.Wiring       // wires containers to the default network
 	bridge    *netlink.Host      // host with root; else nil
@@ -93,13 +95,14 @@ const always = true
 
 // stateParts lists the parts that read what the daemon has stored. They complete the configuration.
 func (n *node) stateParts() []entry {
-	return []entry{
+	return slices.Concat([]entry{
 		{"create the directories", always, n.makeDirs},
-		{"open the state file", always, n.openStore},
+		{"open the state file", always, n.openStore}, // waits for an earlier daemon to end
+	}, n.probes(), []entry{
 		{"load the saved state", always, func(context.Context, *part) (err error) { n.memory, err = mesh.Recall(n.store, n.cfg); return err }},
-		{"use the invitation", always, func(ctx context.Context, _ *part) error { return n.memory.Redeem(ctx, n.store, &n.cfg) }},
+		{"use the invitation", n.cfg.Invitation != "", n.redeem},
 		{"choose the MTU", n.cfg.AutoMTU, n.chooseMTU},
-	}
+	})
 }
 
 // networkParts lists all other parts, each after those that it uses.
@@ -160,6 +163,7 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	if err := n.open(ctx, n.networkParts()); err != nil {
 		return err
 	}
+	n.found = nil
 	mesh.Begin(n.store, n.cfg)
 	if err := n.run(ctx); err != nil {
 		return err

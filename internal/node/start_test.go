@@ -79,7 +79,7 @@ func TestStartErrorsNameTheStep(t *testing.T) {
 		}
 	})
 	t.Run("invitation", func(t *testing.T) {
-		cfg := failingConfig(t)
+		cfg := loopbackConfig(t)
 		cfg.Invitation = "nonsense"
 		wantStep(t, Run(t.Context(), cfg), "use the invitation", "")
 	})

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io/fs"
+	"os"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -13,9 +15,12 @@ import (
 
 // openStore opens the state file.
 func (n *node) openStore(_ context.Context, p *part) (err error) {
+	_, err = os.Lstat(n.cfg.Paths.Store())
+	absent := errors.Is(err, fs.ErrNotExist) && !store.RestorePending(n.cfg.Paths.Store())
 	if n.store, err = store.OpenAs(n.cfg.Paths.Store(), api.Version); err != nil {
 		return err
 	}
+	n.found = &checkpoint{absent: absent, records: n.store.List("")}
 	p.loop(decide, "watch the disk", n.watchDisk)
 	p.operations = []api.Handler{
 		api.Query(api.Backup, func(context.Context) ([]byte, error) {
@@ -31,12 +36,44 @@ func (n *node) openStore(_ context.Context, p *part) (err error) {
 		}
 	}
 	p.close = func() {
-		if err := n.store.Close(); n.resetting.Load() {
+		if n.found != nil {
+			n.found.revert(n.store)
+		}
+		if err := n.store.Close(); n.resetting.Load() || n.found != nil && n.found.absent {
 			_ = store.Remove(n.cfg.Paths.Store())
 		} else if err != nil {
 			n.log.Warn("cannot close the state file; the last changes are lost", "err", err)
 		}
 	}
+	return nil
+}
+
+// A checkpoint is the content of the state file at one time.
+type checkpoint struct {
+	absent  bool // there was no file
+	records []store.Save
+}
+
+// revert undoes all changes since the checkpoint. It is safe only while no other host has heard of them.
+func (c *checkpoint) revert(st *store.Store) {
+	saves, had := c.records, map[string]bool{}
+	for _, r := range c.records {
+		had[r.Key] = true
+	}
+	for _, r := range st.List("") {
+		if !had[r.Key] {
+			saves = append(saves, store.Save{Key: r.Key})
+		}
+	}
+	st.Keep(saves...)
+}
+
+// redeem uses the invitation. That may work only once, so its result stays even if the start fails.
+func (n *node) redeem(ctx context.Context, _ *part) error {
+	if err := n.memory.Redeem(ctx, n.store, &n.cfg); err != nil {
+		return err
+	}
+	n.found = &checkpoint{records: n.store.List("")}
 	return nil
 }
 

@@ -125,6 +125,75 @@ func (h *Host) refuseHost(t runtime.Target) error {
 	return nil
 }
 
+// Checkpoint returns a function that gives the bridge its present MAC address, MTU, state and service addresses again, or removes it if
+// there is none now. That function also removes the kernel path and the rules, unless containers or the bridge's addresses may need them.
+func (h *Host) Checkpoint() (undo func() error, err error) {
+	was, err := h.bridge()
+	if err != nil {
+		return nil, err
+	}
+	var services []netip.Addr
+	if was.Present {
+		if services, err = h.ServiceAddresses(); err != nil {
+			return nil, err
+		}
+	}
+	return func() error {
+		err := h.revert(was, services)
+		if was.Present && was.MTU != h.MTU() {
+			err = errors.Join(err, h.SetMTU(was.MTU))
+		}
+		return err
+	}, nil
+}
+
+func (h *Host) revert(was runtime.Bridge, services []netip.Addr) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
+	if netns.IsGone(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var errs []error
+	for _, a := range h.services {
+		if !slices.Contains(services, a) {
+			errs = append(errs, h.ns.AddrDel(bridge, &vnl.Addr{IPNet: netns.IPNet(netns.Single(a))}))
+		}
+	}
+	if len(services) == 0 {
+		errs = append(errs, h.setServiceRules(bridge, true))
+	}
+	if h.unused(bridge) {
+		h.RemoveFast()
+		h.ResetRules()
+	}
+	if !was.Present {
+		return errors.Join(append(errs, h.ns.LinkDel(bridge))...)
+	}
+	if macOf(bridge) != was.MAC {
+		errs = append(errs, h.ns.LinkSetHardwareAddr(bridge, was.MAC[:]))
+		for _, a := range services { // containers have been told the other address
+			_ = h.ns.Send(bridge.Attrs().Index, runtime.Announcement(was.MAC, a))
+		}
+	}
+	if !was.Up {
+		errs = append(errs, h.ns.LinkSetDown(bridge))
+	}
+	return errors.Join(errs...)
+}
+
+// unused reports whether the bridge is known to have no containers, segments or addresses.
+func (h *Host) unused(bridge vnl.Link) bool {
+	links, errLinks := netns.Retry(h.ns.LinkList)
+	addrs, errAddrs := netns.Retry(func() ([]vnl.Addr, error) { return h.ns.AddrList(bridge, vnl.FAMILY_ALL) })
+	segments, errSegments := h.SegmentsLeft()
+	return errors.Join(errLinks, errAddrs, errSegments) == nil && len(segments) == 0 &&
+		!slices.ContainsFunc(addrs, func(a vnl.Addr) bool { return a.IP.To4() != nil || !a.IP.IsLinkLocalUnicast() }) &&
+		!slices.ContainsFunc(links, func(l vnl.Link) bool { return l.Type() == "veth" && h.owns(l) })
+}
+
 // EnsureBridge creates or adopts the bridge, sets its MAC address, MTU and sysctls, and sets it up. It is idempotent.
 func (h *Host) EnsureBridge() error {
 	h.mu.Lock()

@@ -84,6 +84,14 @@ func Listen(cfg Config, handlers []api.Handler) (*Server, error) {
 	return s, nil
 }
 
+// Probe returns the error of Listen for a control socket whose path is too long or taken. It removes a stale socket.
+func Probe(socket string) error {
+	if err := makeRoom(socket); err != nil {
+		return fmt.Errorf("api: %w", diskfault.Explain(err, socket, "WEAVE_RUN_DIR"))
+	}
+	return nil
+}
+
 // listenExtra opens an optional listener, and logs the error that it returns.
 func (s *Server) listenExtra(flag, addr string, full bool) error {
 	var l net.Listener
@@ -194,24 +202,8 @@ func (s *Server) Run(ctx context.Context) error {
 // listenUnix opens a socket that only the daemon's user and root can connect to. It replaces a stale socket, but not a live one or another
 // kind of file.
 func listenUnix(path string) (*net.UnixListener, error) {
-	if len(path) > maxSocketPath {
-		return nil, fmt.Errorf("socket path %s has %d bytes, the kernel takes %d: choose a shorter WEAVE_RUN_DIR",
-			path, len(path), maxSocketPath)
-	}
-	if info, err := os.Lstat(path); err == nil {
-		if info.Mode().Type() != fs.ModeSocket {
-			return nil, fmt.Errorf("%s is in the way and is not a socket: remove it", path)
-		}
-		conn, err := net.Dial("unix", path)
-		if err == nil {
-			conn.Close()
-		}
-		if err == nil || errors.Is(err, syscall.EAGAIN) { // EAGAIN: the listener's backlog is full
-			return nil, fmt.Errorf("another daemon answers on %s", path)
-		}
-		if err := os.Remove(path); err != nil {
-			return nil, err
-		}
+	if err := makeRoom(path); err != nil {
+		return nil, err
 	}
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
@@ -222,4 +214,26 @@ func listenUnix(path string) (*net.UnixListener, error) {
 		return nil, err
 	}
 	return l, nil
+}
+
+// makeRoom checks that path can name a new socket, and removes a stale one.
+func makeRoom(path string) error {
+	if len(path) > maxSocketPath {
+		return fmt.Errorf("socket path %s has %d bytes, the kernel takes %d: choose a shorter WEAVE_RUN_DIR",
+			path, len(path), maxSocketPath)
+	}
+	if info, err := os.Lstat(path); err == nil {
+		if info.Mode().Type() != fs.ModeSocket {
+			return fmt.Errorf("%s is in the way and is not a socket: remove it", path)
+		}
+		conn, err := net.Dial("unix", path)
+		if err == nil {
+			conn.Close()
+		}
+		if err == nil || errors.Is(err, syscall.EAGAIN) { // EAGAIN: the listener's backlog is full
+			return fmt.Errorf("another daemon answers on %s", path)
+		}
+		return os.Remove(path)
+	}
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"os"
 	"strings"
@@ -43,7 +44,7 @@ func OpenProxy(to *Engines) (*Proxy, error) {
 		return s, shim.Release(cs.Cfg.Paths.State)
 	case len(cs.Cfg.Proxy.Endpoints.List) == 0:
 		s.off = "weave was launched with --proxy=false"
-	case cs.Cfg.Engines.Auto && !listens(cs.Cfg.Proxy.Endpoints.Like), checkEngineOwner(cs.Cfg.Engines.Docker, cs.Cfg.Rootless) != nil:
+	case awaitsDocker(cs.Cfg):
 		cs.Log.Info("Docker is not available to this user yet; the proxy starts when it is", "socket", cs.Cfg.Proxy.Endpoints.Like)
 	default:
 		return s, s.open()
@@ -53,6 +54,23 @@ func OpenProxy(to *Engines) (*Proxy, error) {
 	}
 	_, err := s.installShim() // for containers created through an earlier daemon's proxy
 	return s, err
+}
+
+// ProbeProxy opens and closes the endpoints at which OpenProxy would listen, and returns the error that OpenProxy would.
+func ProbeProxy(cfg config.Config) error {
+	if cfg.Engines.Docker == "" || len(cfg.Proxy.Endpoints.List) == 0 || awaitsDocker(cfg) {
+		return nil
+	}
+	listeners, err := listenProxy(&cfg.Proxy, cfg.Engines.Docker, slog.New(slog.DiscardHandler))
+	if err == nil {
+		listeners.Close()
+	}
+	return err
+}
+
+// awaitsDocker reports whether the proxy must wait until Docker is available.
+func awaitsDocker(cfg config.Config) bool {
+	return cfg.Engines.Auto && !listens(cfg.Proxy.Endpoints.Like) || checkEngineOwner(cfg.Engines.Docker, cfg.Rootless) != nil
 }
 
 // listens reports whether a unix socket accepts connections. It returns true for "", which stands for an engine reached over TCP.
@@ -75,12 +93,7 @@ func (s *Proxy) open() error {
 		return err
 	}
 	cfg.Endpoints.HTTP2 = p.HTTP2
-	listeners, err := proxy.Listen(cfg.Endpoints)
-	if err != nil && cfg.Implied && !errors.Is(err, syscall.EADDRINUSE) { // the engine's address is not local
-		cs.Log.Info("cannot listen at the engine's host address; the proxy listens only on its unix socket", "engine", cs.Cfg.Engines.Docker, "err", err)
-		cfg.Endpoints.List = []string{"unix://" + cfg.Endpoints.Socket}
-		listeners, err = proxy.Listen(cfg.Endpoints)
-	}
+	listeners, err := listenProxy(&cfg, cs.Cfg.Engines.Docker, cs.Log)
 	if err != nil {
 		return err
 	}
@@ -91,6 +104,17 @@ func (s *Proxy) open() error {
 	defer s.mu.Unlock()
 	s.proxy, s.opened = p, listeners
 	return os.Chmod(cs.Cfg.Paths.Run, 0o711) // let the engine's users reach the proxy's socket
+}
+
+// listenProxy opens the endpoints, and leaves in cfg those that it has opened.
+func listenProxy(cfg *config.ProxyConfig, engine string, log *slog.Logger) (*proxy.Listeners, error) {
+	listeners, err := proxy.Listen(cfg.Endpoints)
+	if err != nil && cfg.Implied && !errors.Is(err, syscall.EADDRINUSE) { // the engine's address is not local
+		log.Info("cannot listen at the engine's host address; the proxy listens only on its unix socket", "engine", engine, "err", err)
+		cfg.Endpoints.List = []string{"unix://" + cfg.Endpoints.Socket}
+		listeners, err = proxy.Listen(cfg.Endpoints)
+	}
+	return listeners, err
 }
 
 // Run serves until ctx ends. It first waits for Docker if necessary.
