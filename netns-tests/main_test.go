@@ -15,6 +15,7 @@ import (
 
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
+	"weave.example/weave/netns-tests/weavenet"
 )
 
 // Patterns for the names of slow groups of tests. scripts/test-group.sh parses these constants.
@@ -25,6 +26,9 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	if os.Args[0] == weavenet.Path { // the root file system of current engines has no compiler to build the stand-in with
+		weavenet.Main()
+	}
 	// These tests wait more than they compute. Run parses the command line later, so -parallel overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(min(4*runtime.GOMAXPROCS(0), 24)))
 	os.Exit(skip.Relay(func() int { return lab.Main(m.Run) }))

@@ -1,0 +1,268 @@
+package netnstests
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"weave.example/weave/netns-tests/lab"
+)
+
+// TestDockerMigrateOneByOne moves three hosts through a gateway, under traffic. One of them goes back and moves again.
+func TestDockerMigrateOneByOne(t *testing.T) {
+	t.Parallel()
+	m := newMigration(t, 3)
+	gateway, two, three := m.hosts[0], m.hosts[1], m.hosts[2]
+	good(t, two.Docker(words("network create -d weavemesh --ipam-driver weavemesh --subnet 10.40.7.0/24 "+
+		"--label com.docker.compose.project=shop --label com.docker.compose.network=default shop_default")...))
+	m.byOldProxy(gateway, "proxy1", "")
+	m.byOldProxy(two, "proxy2", "--restart always")
+	m.byOldProxy(two, "fixed2", "-e WEAVE_CIDR=10.40.7.7/24")
+	m.byOldAttach(two, "attach2")
+	m.byPlugin(two, "plugin2", "weave")
+	m.byPlugin(two, "shop2", "shop_default")
+	m.byPlugin(three, "plugin3", "weave")
+	m.byOldProxy(two, "stopped-proxy2", "")
+	m.byPlugin(two, "stopped-plugin2", "weave")
+	m.stop("stopped-proxy2")
+	m.stop("stopped-plugin2")
+	m.stream("proxy1", "attach2")
+	m.stream("attach2", "plugin3")
+	m.stream("plugin3", "proxy1")
+	m.holds("on Weave Net")
+
+	m.pauses("host1 became the gateway", "proxy1", "plugin3", func() { gateway.migrate(t, "--gateway") })
+	gateway.migrate(t, "--gateway")
+	gateway.oldContainerIs(t, "running always")
+	unchangedBy(t, three, func() { bad(t, three.Weave("migrate", "--gateway"), "gateway") })
+
+	m.pauses("host2 moved", "proxy2", "plugin3", func() { two.migrate(t) })
+	two.hasMoved(t)
+	m.start(two, "stopped-proxy2")
+	m.start(two, "stopped-plugin2")
+	m.byNewProxy(two, "late2")
+	m.byOldProxy(three, "late3", "")
+	m.byPlugin(gateway, "late1", "weave")
+	m.stream("late3", "late2")
+	m.holds("with new containers on both sides")
+	for _, name := range []string{"stopped-proxy2", "stopped-plugin2", "late2"} {
+		if addr := m.tenants[name].addr(); addr < "10.40." || addr >= "10.46." {
+			t.Errorf("%s got %s, which a host on Weave Net may give out", name, addr)
+		}
+	}
+
+	m.pauses("host2 went back", "proxy2", "plugin3", func() { two.migrate(t, "--back") })
+	two.isBack(t)
+	m.byPlugin(two, "back2", "weave")
+	m.pauses("host2 moved again", "plugin2", "plugin3", func() { two.migrate(t) })
+	m.stop("back2")
+	m.stop("late1")
+	m.holds("with containers stopped on both sides")
+	m.pauses("host3 moved", "plugin3", "proxy2", func() { three.migrate(t) })
+	m.pauses("the gateway moved", "proxy1", "proxy2", func() { gateway.migrate(t) })
+	for _, h := range m.hosts {
+		h.hasMoved(t)
+		prints(t, `(?s)(established +encrypted.*\(old-host\d\).*){2}`, h.Weave, "status", "connections")
+	}
+	prints(t, `00:00:00:00:00:02\(old-host2\)`, two.Weave, "status")
+
+	good(t, two.Weave("stop"))
+	good(t, two.Weave("launch", "--resume"))
+	m.holds("after weave restarted")
+	for _, name := range []string{"proxy2", "fixed2"} {
+		if !m.restart(name) {
+			t.Errorf("%s has another address after a restart", name)
+		}
+	}
+	m.restart("plugin2")
+	m.restart("shop2")
+	m.holds("after containers restarted")
+	succeeds(t, two.Weave, "ipam", "check")
+}
+
+// TestDockerMigrateAllAtOnce types the commands of the page on two hosts at once.
+func TestDockerMigrateAllAtOnce(t *testing.T) {
+	t.Parallel()
+	m := newMigration(t, 2)
+	one, two := m.hosts[0], m.hosts[1]
+	m.byOldProxy(one, "proxy1", "")
+	m.byOldAttach(one, "attach1")
+	m.byPlugin(two, "plugin2", "weave")
+	m.stream("attach1", "plugin2")
+	m.holds("on Weave Net")
+
+	lines := slices.Collect(strings.Lines(codeBlock(t, "../docs/migration.md", "sh")))
+	if len(lines) != 4 {
+		t.Fatalf("the page begins with %q, want four commands", lines)
+	}
+	bin, err := lab.Binary()
+	must(t, err)
+	typing := func(line string) func() {
+		return func() {
+			must(t, onAll(m.hosts, func(h *oldHost) error {
+				if r := h.Run("sh", "-c", `weave() { "$0" "$@"; }; sudo() { "$@"; }; `+line, bin); r.RC != 0 || r.Held {
+					return fmt.Errorf("on host%d: %v", h.Host.Index, r)
+				}
+				return nil
+			}))
+		}
+	}
+	dryRun, move, back, finish := typing(lines[0]), typing(lines[1]), typing(lines[2]), typing(lines[3])
+
+	unchangedBy(t, one, dryRun)
+	m.pauses("all moved", "proxy1", "plugin2", move)
+	one.hasMoved(t)
+	unchangedBy(t, one, move)
+	m.pauses("all went back", "proxy1", "plugin2", back)
+	one.isBack(t)
+	unchangedBy(t, one, back)
+	m.pauses("all moved again", "proxy1", "plugin2", move)
+	m.pauses("all finished", "proxy1", "plugin2", finish)
+	finish()
+	bad(t, one.Weave("migrate", "--back"), "Weave Net")
+
+	left := strings.Fields(good(t, one.Run("sh", "-ec", "docker ps -a --format 'container:{{.Names}}'; ls /sys/class/net; iptables-save")))
+	for _, word := range []string{"container:weave", "container:weavedb", "container:" + oldVolumes, "vethwe-bridge", ":WEAVE-CANARY", ":WEAVE-EXPOSE"} {
+		if slices.Contains(left, word) {
+			t.Errorf("%s is left", word)
+		}
+	}
+	for _, file := range []string{oldConflist, oldPlugin} {
+		if _, err := os.Lstat(one.Path(file)); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s is left: %v", file, err)
+		}
+	}
+	good(t, one.Weave("stop"))
+	good(t, one.Weave("launch", "--password", oldPassword, "--resume"))
+	m.restart("proxy1")
+	m.byPlugin(two, "late2", "weave")
+	m.holds("after restarts without Weave Net")
+}
+
+// unchangedBy checks that f leaves a host's shape as it is.
+func unchangedBy(t *testing.T, h *oldHost, f func()) {
+	t.Helper()
+	before := h.shape(t)
+	f()
+	if diff := cmp.Diff(before, h.shape(t)); diff != "" {
+		t.Errorf("host%d changed (-before +after):\n%s", h.Host.Index, diff)
+	}
+}
+
+// TestDockerMigrateDoesNoHarm runs weave's other commands beside Weave Net, running and stopped. Then it moves the stopped host.
+func TestDockerMigrateDoesNoHarm(t *testing.T) {
+	t.Parallel()
+	m := newMigration(t, 1)
+	h := m.hosts[0]
+	m.byOldProxy(h, "proxy1", "")
+	harmless := func() {
+		for _, command := range []string{"launch", "launch --port 7000", "reset", "reset --force", "migrate --finish"} {
+			bad(t, h.Weave(strings.Fields(command)...), "weave migrate")
+		}
+		if r := h.Weave("check"); !strings.Contains(r.Stdout+r.Stderr, "weave migrate") {
+			t.Errorf("weave migrate is not named: %v", r)
+		}
+		h.migrate(t, "--dry-run")
+	}
+	unchangedBy(t, h, harmless)
+	m.holds("beside Weave Net")
+
+	good(t, h.Docker("stop", "weave"))
+	unchangedBy(t, h, harmless)
+	delete(m.names, "exposed1.weave.local") // Weave Net saves no names
+	delete(m.names, "printer1.weave.local")
+	h.migrate(t)
+	h.hasMoved(t)
+	m.holds("after a stopped host moved")
+}
+
+// killAfter is a script that runs a command and kills it when it announces step $1. It prints that line, or nothing if the command
+// succeeds with fewer steps.
+const killAfter = `n=$1
+shift
+[ -p /run/steps ] || mkfifo /run/steps
+"$@" >/run/steps &
+exec </run/steps
+while read -r line; do
+  if [ "${line%% *}" = - ] && [ $((n -= 1)) -eq 0 ]; then
+    kill -9 $!
+    wait $!
+    echo "\"$line\""
+    exit 0
+  fi
+done
+wait $!`
+
+// killedAt runs weave migrate and kills it at a step. It returns the step's line, or "" if there is no such step.
+func (h *oldHost) killedAt(t *testing.T, step int, args ...string) string {
+	t.Helper()
+	bin, err := lab.Binary()
+	must(t, err)
+	return good(t, h.Run(append([]string{"sh", "-c", killAfter, "sh", strconv.Itoa(step), bin, "migrate"}, args...)...))
+}
+
+// TestDockerMigrateKilled kills the command at each step of both directions. The next command goes on, or turns round.
+func TestDockerMigrateKilled(t *testing.T) {
+	t.Parallel()
+	begin := func(t *testing.T) (h *oldHost, move, back func(killed string)) {
+		t.Parallel()
+		m := newMigration(t, 2)
+		h = m.hosts[0]
+		m.byOldProxy(h, "proxy1", "")
+		m.byOldAttach(h, "attach1")
+		m.byPlugin(h, "plugin1", "weave")
+		m.byOldProxy(m.hosts[1], "proxy2", "")
+		m.hosts[1].migrate(t, "--gateway")
+		m.holds("on Weave Net")
+		holds := func(when string) {
+			m.holds(when)
+			// A lasting connection would wait ever longer between its retransmissions.
+			to := m.tenants["proxy2"]
+			_, err := lab.Transfer(m.tenants["plugin1"].NS, to.NS, to.addr()+":5001", 64<<10, settle)
+			must(t, err)
+		}
+		move = func(killed string) {
+			h.migrate(t)
+			h.hasMoved(t)
+			holds("on weave after a kill at " + killed)
+		}
+		back = func(killed string) {
+			h.migrate(t, "--back")
+			h.isBack(t)
+			holds("on Weave Net after a kill at " + killed)
+		}
+		return h, move, back
+	}
+	t.Run("goes on", func(t *testing.T) {
+		h, move, back := begin(t)
+		for step, more := 1, true; more; step++ {
+			there := h.killedAt(t, step)
+			move(there)
+			home := h.killedAt(t, step, "--back")
+			back(home)
+			more = there != "" || home != ""
+		}
+	})
+	t.Run("turns round", func(t *testing.T) {
+		h, move, back := begin(t)
+		eachStep := func(undo func(string), args ...string) {
+			for step := 1; ; step++ {
+				line := h.killedAt(t, step, args...)
+				if line == "" && step < 3 {
+					t.Fatalf("weave migrate %v prints only %d steps", args, step-1)
+				} else if line == "" {
+					return
+				}
+				undo(line)
+			}
+		}
+		eachStep(back)
+		eachStep(move, "--back")
+	})
+}
