@@ -113,11 +113,10 @@ func (d *daemon) claim(owner string, p netip.Prefix) error {
 			return fmt.Errorf("%s is in the range of %s", p, m.Name)
 		}
 	}
-	switch has := d.ownerOf(p.Addr()); has {
-	case "":
+	switch has := d.ownerOf(p.Addr()); {
+	case has == "":
 		d.record(owner, p)
-	case owner, p.Addr().String():
-	default:
+	case has != owner && owner != noOwner:
 		return fmt.Errorf("%s belongs to %s", p, has)
 	}
 	return nil
