@@ -179,6 +179,9 @@ func (h *oldHost) isBack(t *testing.T) {
 	t.Helper()
 	h.oldContainerIs(t, "running always")
 	must(t, h.awaitOld())
+	if notice := regexp.MustCompile(`"weave-moving\.[^}]*"Tombstone":0`).FindString(h.call(t, "GET", "/name")); notice != "" {
+		t.Fatalf("host%d still tells the gateway that it is moving: %s", h.Host.Index, notice)
+	}
 	if r := h.Weave("status"); r.RC == 0 {
 		t.Fatalf("weave still runs on host%d: %v", h.Host.Index, r)
 	}

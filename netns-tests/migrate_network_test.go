@@ -230,7 +230,8 @@ func (m *migration) reaches(c *tenant) error {
 
 func (m *migration) resolves(c *tenant) error {
 	for name, want := range m.names {
-		if got := c.ask(forA(name)); got != want {
+		// Weave Net repeats a record while the gateway holds a copy of it.
+		if got := strings.Join(slices.Compact(strings.Fields(c.ask(forA(name)))), " "); got != want {
 			return fmt.Errorf("%s is %q at %v, want %q", name, got, c.servers(), want)
 		}
 	}

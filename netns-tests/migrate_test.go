@@ -59,6 +59,10 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 
 	m.pauses("host2 went back", "proxy2", "plugin3", func() { two.migrate(t, "--back") })
 	two.isBack(t)
+	m.stop("stopped-plugin2")
+	if err := lab.Eventually(soon, func() error { return m.resolves(m.tenants["plugin3"]) }); err != nil {
+		t.Errorf("after a container stopped on the host that went back: %v", err)
+	}
 	m.byPlugin(two, "back2", "weave")
 	m.pauses("host2 moved again", "plugin2", "plugin3", func() { two.migrate(t) })
 	m.stop("back2")
@@ -139,10 +143,14 @@ func TestDockerMigrateAllAtOnce(t *testing.T) {
 		}
 	}
 	good(t, one.Weave("stop"))
-	good(t, one.Weave("launch", "--password", oldPassword, "--resume"))
+	good(t, one.Weave("launch", "--resume"))
 	m.restart("proxy1")
 	m.byPlugin(two, "late2", "weave")
 	m.holds("after restarts without Weave Net")
+
+	good(t, one.Weave("reset"))
+	good(t, one.Weave("launch", "--password", oldPassword, two.Host.IP))
+	prints(t, "established +encrypted", one.Weave, "status", "connections")
 }
 
 // unchangedBy checks that f leaves a host's shape as it is.
@@ -207,6 +215,17 @@ func (h *oldHost) killedAt(t *testing.T, step int, args ...string) string {
 	return good(t, h.Run(append([]string{"sh", "-c", killAfter, "sh", strconv.Itoa(step), bin, "migrate"}, args...)...))
 }
 
+// steps returns the number of steps that weave migrate would take.
+func (h *oldHost) steps(t *testing.T, args ...string) int {
+	t.Helper()
+	plan := h.migrate(t, append(args, "--dry-run")...)
+	n := strings.Count(plan, "\n- ")
+	if n < 2 {
+		t.Fatalf("want several steps in %q", plan)
+	}
+	return n
+}
+
 // TestDockerMigrateKilled kills the command at each step of both directions. The next command goes on, or turns round.
 func TestDockerMigrateKilled(t *testing.T) {
 	t.Parallel()
@@ -241,28 +260,20 @@ func TestDockerMigrateKilled(t *testing.T) {
 	}
 	t.Run("goes on", func(t *testing.T) {
 		h, move, back := begin(t)
-		for step, more := 1, true; more; step++ {
-			there := h.killedAt(t, step)
-			move(there)
-			home := h.killedAt(t, step, "--back")
-			back(home)
-			more = there != "" || home != ""
+		for step, last := 1, h.steps(t); step <= last; step++ {
+			move(h.killedAt(t, step))
+			last = max(last, h.steps(t, "--back"))
+			back(h.killedAt(t, step, "--back"))
 		}
 	})
 	t.Run("turns round", func(t *testing.T) {
 		h, move, back := begin(t)
-		eachStep := func(undo func(string), args ...string) {
-			for step := 1; ; step++ {
-				line := h.killedAt(t, step, args...)
-				if line == "" && step < 3 {
-					t.Fatalf("weave migrate %v prints only %d steps", args, step-1)
-				} else if line == "" {
-					return
-				}
-				undo(line)
-			}
+		for i := range h.steps(t) {
+			back(h.killedAt(t, i+1))
 		}
-		eachStep(back)
-		eachStep(move, "--back")
+		h.migrate(t)
+		for i := range h.steps(t, "--back") {
+			move(h.killedAt(t, i+1, "--back"))
+		}
 	})
 }
