@@ -141,6 +141,11 @@ func (c *Client) Patch(ctx context.Context, path string, change, into any) error
 	return c.exchange(ctx, http.MethodPatch, path, change, into)
 }
 
+// Delete deletes an object.
+func (c *Client) Delete(ctx context.Context, path string) error {
+	return c.exchange(ctx, http.MethodDelete, path, nil, nil)
+}
+
 // exchange sends a request after any pause that the server has asked for. It retries a throttled request.
 func (c *Client) exchange(ctx context.Context, method, path string, patch, into any) error {
 	for attempt := 1; ; attempt++ {

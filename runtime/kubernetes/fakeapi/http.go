@@ -24,6 +24,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		status(w, http.StatusNotFound, "NotFound", "the server could not find the requested resource")
 	case r.Method == http.MethodGet && where.name == "" && r.URL.Query().Has("watch"):
 		s.watch(w, r, where)
+	case r.Method == http.MethodDelete:
+		s.Delete(r.URL.Path)
 	default:
 		s.answer(w, r, where)
 	}
