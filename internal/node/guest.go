@@ -9,6 +9,7 @@ import (
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/podpolicies"
 )
 
 // A Guest is a part of the daemon that another package supplies. An error of one of its methods ends the daemon.
@@ -28,10 +29,11 @@ type Parts struct {
 	*containers.Containers // and its dependencies
 	Mesh                   *mesh.Loop
 	Exposure               *expose.Exposure
+	PodPolicies            *podpolicies.Loop // nil outside a cluster
 }
 
 func (n *node) openGuest(_ context.Context, p *part) error {
-	parts := Parts{Containers: n.containers, Mesh: n.mesh, Exposure: n.exposure}
+	parts := Parts{Containers: n.containers, Mesh: n.mesh, Exposure: n.exposure, PodPolicies: n.pods}
 	must := func(s stage, do func(context.Context, Parts) error) {
 		p.start(s, func(ctx context.Context, g *errgroup.Group) {
 			if err := do(ctx, parts); err != nil && ctx.Err() == nil {

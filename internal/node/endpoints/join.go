@@ -74,6 +74,31 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	return api.Endpoint{}, errors.Join(err, e.Wiring.ReleasePort(undo, p.Endpoint.ID))
 }
 
+// Import records an interface on the default network that another plugin has created, and leaves its addresses and routes as they are.
+// The endpoint owns req.Assigned, which the caller must have allocated. Its port must have the name that weave would have given it.
+func Import(ctx context.Context, w Wiring, req api.EndpointRequest) error {
+	mac, err := check(req)
+	if err != nil {
+		return err
+	}
+	owner := ownerIDOf(req.Container)
+	t, err := w.Namespace(ctx, req.Namespace, owner)
+	if err != nil {
+		return err
+	}
+	t.Link, t.Port = req.Interface, t.HostPort()
+	return w.JoinPort(ctx, ports.Request{
+		Owner: owner, Target: t, MAC: mac, Addresses: req.Assigned, Options: runtime.NetworkOptions{NoMulticastRoute: true},
+		Endpoint: ports.Endpoint{
+			Driver: ports.Plugin, ID: keyOf(req.EndpointID), Sandbox: req.Namespace, Addresses: req.Assigned, OwnsAddresses: true,
+			Reply: api.Endpoint{
+				EndpointID: req.EndpointID, Owner: req.Owner, Namespace: req.Namespace, Network: enginenets.CommonName,
+				Addresses: req.Assigned, MAC: req.MAC, MTU: req.MTU, HostPort: t.Port,
+			},
+		},
+	}, req)
+}
+
 // replyFor returns the reply to the request for a port.
 func (e *Endpoints) replyFor(of ports.Endpoint, t runtime.Target) api.Endpoint {
 	of.Reply.Intercepted, _ = e.Ports.Intercepts(t)

@@ -9,7 +9,7 @@
 // The cluster knows a pod's labels before the pod runs, but its addresses only later. The code that assigns the addresses therefore calls
 // AwaitPod, which returns once the kernel's rules cover them.
 //
-// AwaitPod, Explain, Addresses and Status are safe for concurrent use, even before Run.
+// AwaitPod, InForce, Explain, Addresses and Status are safe for concurrent use, even before Run.
 //
 // The network's own policy (internal/node/policies) applies in addition.
 //

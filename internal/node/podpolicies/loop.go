@@ -275,6 +275,13 @@ func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 	}
 }
 
+// InForce reports whether the kernel has the rules for the cluster's policies.
+func (l *Loop) InForce() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.written && l.fault == ""
+}
+
 // Addresses returns the addresses of a pod.
 func (l *Loop) Addresses(key kubernetes.Key) []netip.Addr {
 	l.mu.Lock()
