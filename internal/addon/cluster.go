@@ -11,10 +11,12 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
@@ -23,8 +25,8 @@ import (
 // mapName is the name of the ConfigMap that holds the settings shared by all nodes.
 const mapName = "weave"
 
-// keyRange is the key of the pods' IPv4 range in the ConfigMap.
-const keyRange = "range"
+// Keys of the pods' IPv4 range and their MTU in the ConfigMap.
+const keyRange, keyMTU = "range", "mtu"
 
 // Cluster reads the cluster's state from the API server.
 type Cluster struct {
@@ -40,6 +42,7 @@ type Plan struct {
 	Peers []string
 	Range netip.Prefix // IPv4 range of all pods
 	Part  netip.Prefix // the part of Range for this node's pods; invalid means all of it
+	MTU   int          // of pods; 0 leaves it to the options
 
 	Range6 netip.Prefix // IPv6 range of all pods; invalid if the cluster has none
 	Part6  netip.Prefix // this node's IPv6 podCIDR, if it has one
@@ -75,6 +78,9 @@ func (c *Cluster) Plan(ctx context.Context, wanted netip.Prefix) (Plan, error) {
 			p.Part = part
 		}
 	}
+	if err == nil {
+		p.MTU, err = c.mtu(ctx)
+	}
 	if err != nil || c.NoV6 {
 		return p, err
 	}
@@ -91,7 +97,7 @@ func (c *Cluster) mapPath() string {
 func (c *Cluster) Ignored(ctx context.Context, wanted netip.Prefix) (why []string) {
 	var m configMap
 	_ = c.Client.Get(ctx, c.mapPath(), &m) // Plan reports the error, if it matters
-	known := []string{keyRange, keyRange6}
+	known := []string{keyRange, keyRange6, keyMTU}
 	for _, key := range slices.Sorted(maps.Keys(m.Data)) {
 		switch text := strings.TrimSpace(m.Data[key]); {
 		case !slices.Contains(known, key):
@@ -125,6 +131,18 @@ func (c *Cluster) agreed(ctx context.Context, facts Facts) (netip.Prefix, error)
 			return r, err
 		}
 	}
+}
+
+// mtu returns the MTU in the ConfigMap, or 0.
+func (c *Cluster) mtu(ctx context.Context) (int, error) {
+	var m configMap
+	err := c.optional(ctx, c.mapPath(), &m)
+	text := strings.TrimSpace(m.Data[keyMTU])
+	mtu, _ := strconv.Atoi(text)
+	if text != "" && (mtu < config.MinMTU || mtu > config.MaxMTU) {
+		return 0, fmt.Errorf("the ConfigMap %s has the mtu %q, should be a number from %d to %d", mapName, text, config.MinMTU, config.MaxMTU)
+	}
+	return mtu, err
 }
 
 // propose writes a range to the ConfigMap m. It reports lost if another node has changed m since it was read.

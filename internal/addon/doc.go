@@ -5,6 +5,7 @@
 //   - A Cluster reads the nodes and the ranges of services and pods from the API server.
 //   - A Planner derives the node's ranges and peers, or uses those of the last start while the API server is unavailable.
 //   - A Watch updates the running daemon: its peers, the addresses that it takes over, and its passwords.
+//   - A Predecessor is another add-on, for whose end the Pod waits.
 //   - A Probe reports to the kubelet whether the node's network works, and if not, why.
 //
 // # Events

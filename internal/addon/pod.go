@@ -43,7 +43,8 @@ type Pod struct {
 	NoV6       bool    // the cluster does not decide on the IPv6 range
 	Log        *slog.Logger
 	// Options returns the daemon's options, with a plan and passwords filled in.
-	Options func(plan Plan, passwords []string) (launch.Options, error)
+	Options     func(plan Plan, passwords []string) (launch.Options, error)
+	Predecessor Predecessor // may be nil
 
 	probe   *Probe
 	api     client.Config
@@ -70,6 +71,7 @@ func (p *Pod) Run(ctx context.Context) error {
 	began := time.Now()
 	p.Host.Dirs.Own()
 	p.probe, p.memory = &Probe{}, Cache{Dir: filepath.Join(p.Host.Dirs.State, "kubernetes")}
+	p.probe.Set("start", "the daemon has not started yet")
 	var beside sync.WaitGroup
 	besides, end := context.WithCancel(context.WithoutCancel(ctx))
 	beside.Go(func() {
@@ -114,7 +116,7 @@ func (p *Pod) run(ctx context.Context) error {
 	if err := p.Host.Dirs.Prepare(); err != nil {
 		return explainDenial(err)
 	}
-	opts, err := p.options(ctx)
+	opts, err := p.succeed(ctx)
 	if err != nil {
 		return err
 	}
@@ -234,6 +236,9 @@ func (p *Pod) options(ctx context.Context) (opts launch.Options, err error) {
 	}
 	passwords, doubts := config.SiftPasswords(config.SecretSource, passwords)
 	opts, err = p.Options(plan, passwords)
+	if opts.Node.MTU == 0 && !opts.Node.AutoMTU {
+		opts.Node.MTU = plan.MTU
+	}
 	opts.Node.Doubts = append(opts.Node.Doubts, doubts...)
 	return opts, err
 }
@@ -303,7 +308,11 @@ func (p *Pod) remove() error {
 	if err := p.Host.AwaitLocks(ctx); ctx.Err() != nil {
 		return fmt.Errorf("cannot remove weave from the node while another weave pod runs; that pod will remove it: %w", err)
 	}
-	errs := []error{RemoveCNI(CNIBinDir, CNIConfDir), p.memory.Remove(), p.Host.ResetNode(ctx, p.Host.Dirs.State, p.Host.Dirs.Run, false), p.Host.RemoveFiles()}
+	var errs []error
+	if p.Predecessor == nil || !p.Predecessor.Present() {
+		errs = append(errs, RemoveCNI(CNIBinDir, CNIConfDir), p.Host.ResetNode(ctx, p.Host.Dirs.State, p.Host.Dirs.Run, false))
+	}
+	errs = append(errs, p.memory.Remove(), p.Host.RemoveFiles())
 	for _, dir := range []string{p.Host.Dirs.Run, p.Host.Dirs.State} {
 		if err := os.RemoveAll(dir); !errors.Is(err, syscall.EBUSY) { // a mount point stays, but is empty now
 			errs = append(errs, err)
