@@ -17,6 +17,7 @@ metadata:
 # data:
 #   range: 10.32.0.0/12
 #   range-v6: fd00:10:32::/56 # in a dual-stack cluster
+#   mtu: "8900"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -73,6 +74,15 @@ rules:
   - apiGroups: [apps]
     resources: [daemonsets]
     verbs: [list, watch]
+  # To take over from Weave Net. You can remove these two rules if the cluster does not run it.
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [weave-net]
+    verbs: [get, delete]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [weave-net]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

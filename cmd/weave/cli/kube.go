@@ -10,6 +10,7 @@ import (
 
 	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
 )
 
@@ -43,7 +44,7 @@ func (inv *invocation) kube(c *cli.Context) error {
 	pod := addon.Pod{
 		Host: &inv.Host, Node: node, Name: cmp.Or(c.String("pod"), os.Getenv("POD_NAME")),
 		Kubeconfig: c.String("kubeconfig"), Secret: c.String("secret"), NoV6: c.IsSet("ipalloc-range-v6") || !c.Bool("ipv6"),
-		Log: launch.NewLogger(inv.Stderr, c.String("log-level")),
+		Log: launch.NewLogger(inv.Stderr, c.String("log-level")), Predecessor: &migrate.Addon{},
 		Options: func(plan addon.Plan, passwords []string) (launch.Options, error) {
 			return inv.kubeOptions(c, node, plan, passwords)
 		},
