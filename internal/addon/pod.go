@@ -70,8 +70,7 @@ func (p *Pod) Run(ctx context.Context) error {
 	defer stop()
 	began := time.Now()
 	p.Host.Dirs.Own()
-	p.probe, p.memory = &Probe{}, Cache{Dir: filepath.Join(p.Host.Dirs.State, "kubernetes")}
-	p.probe.Set("start", "the daemon has not started yet")
+	p.probe, p.memory = &Probe{needsDaemon: true}, Cache{Dir: filepath.Join(p.Host.Dirs.State, "kubernetes")}
 	var beside sync.WaitGroup
 	besides, end := context.WithCancel(context.WithoutCancel(ctx))
 	beside.Go(func() {

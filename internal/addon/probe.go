@@ -21,6 +21,8 @@ const probeTimeout = 5 * time.Second
 
 // Probe answers the kubelet's probes. The kubelet runs a command in the pod, whose output appears in the pod's events.
 type Probe struct {
+	needsDaemon bool // the pod is not ready without one, even if no component has a problem
+
 	mu       sync.Mutex
 	problems map[string]string // current problems, by component
 	alive    func(context.Context) error
@@ -95,6 +97,8 @@ func (p *Probe) status(ctx context.Context, what string) string {
 		lines = append(lines, fmt.Sprintf("the daemon does not answer: %v", err))
 	} else if what == "alive" {
 		lines = nil
+	} else if p.needsDaemon && alive == nil && len(lines) == 0 {
+		return "the daemon does not run yet"
 	}
 	return cmp.Or(strings.Join(lines, "\n"), "ok")
 }
