@@ -96,6 +96,9 @@ func (a *Addon) inspect(ctx context.Context) error {
 	if _, err := defaultRouter.report(ctx); err != nil {
 		return nil
 	}
+	if ports, _ := filepath.Glob("/sys/class/net/vethwepl*"); len(ports) > 0 && len(all) == 1 {
+		return errors.New("the namespaces of this node's pods are not in /run/netns: weave needs a runtime that keeps them there, such as containerd or CRI-O")
+	}
 	s, err := takeSnapshot(ctx, defaultRouter)
 	slices.SortStableFunc(s.Allocations, func(a, b allocation) int { return cmp.Compare(a.Owner, b.Owner) })
 	if slices.Sort(s.Router.Targets); err != nil || reflect.DeepEqual(s, a.j.Snapshot) {
