@@ -318,7 +318,7 @@ var rules = map[string]rule{
 		tests:  []string{"runtime/kubernetes/fakeapi"},
 		reason: "it launches the daemon and tells it what the cluster says, as a user would",
 	},
-	"netns-tests/kube": {may: []string{"netns-tests/lab", "runtime/kubernetes/netpolicy/policytest"}, reason: "a cluster's users have the image, the manifest and kubectl"},
+	"netns-tests/kube": {may: []string{"netns-tests/lab", "netns-tests/weavenet", "runtime/kubernetes/netpolicy/policytest"}, reason: "a cluster's users have the image, the manifest and kubectl"},
 	"netns-tests/kube/kubernetes": {
 		reason: "Kubernetes is another module",
 	},
