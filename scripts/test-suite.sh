@@ -129,10 +129,10 @@ packaging/stories) # gets no second run either, because each step depends on the
   [ -z "$only" ] && asRoot "the stories of installed packages" || exit 0
   events scripts/test-packages.sh stories
   ;;
-netns-tests/kube) # one cluster; make test-kube has the others
+netns-tests/kube) # two clusters; make test-kube has the others
   asRoot "the tests of a Kubernetes cluster" || exit 0
   if scripts/kubernetes.sh --no-build >/dev/null; then
-    events scripts/test-kube.sh -timeout "$limit" -run "${only:-^TestDualStack$}"
+    events scripts/test-kube.sh -timeout "$limit" -run "${only:-^Test(DualStack|FromWeaveNet)$}"
   else
     leftOut "the tests of a cluster need Kubernetes, which micromamba installs or make test-kube builds"
   fi

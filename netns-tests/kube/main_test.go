@@ -10,12 +10,16 @@ import (
 
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
+	"weave.example/weave/netns-tests/weavenet"
 )
 
 // soon is the timeout for things that take a cluster seconds, allowing for a busy machine.
 const soon = 2 * time.Minute
 
 func TestMain(m *testing.M) {
+	if os.Args[0] == weavenet.Path {
+		weavenet.Main()
+	}
 	if Programs() == "" {
 		skip.Note("these tests need the programs of Kubernetes: run make test-kube")
 		return
