@@ -53,7 +53,7 @@ test-kube: ## the network of real Kubernetes clusters: installed by micromamba, 
 	@GO=$(GO) scripts/test-kube.sh $(KUBE)
 
 test-vm: build ## tests of encrypted fastdp and of clients, in guests with kernels that have IPsec and WireGuard (VM="-v -run Rekey")
-	@scripts/tools.sh nft ip linux.uml modprobe qemu-system-x86_64 wg-quick
+	@scripts/tools.sh nft ip iptables linux.uml modprobe qemu-system-x86_64 wg-quick
 	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) run ./netns-tests/vm -kernel uml,debian $(VM)
 
 test-engines: build ## the tests on current Docker and Podman alone (ENGINES="-run Podman"; SUITE=sid for another Debian release)

@@ -5,9 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
+	"os"
 	"slices"
+	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
@@ -20,6 +24,9 @@ import (
 func (m *migration) back(ctx context.Context) error {
 	if m.j.Phase == untouched || m.j.Phase == returned {
 		m.printf("This host is on Weave Net.")
+		if report, err := m.j.Router.report(ctx); err == nil && !m.DryRun { // a move may have ended right after its notice
+			return removeAuxiliary(ctx, m.j.Router, report.Router.Name)
+		}
 		return nil
 	}
 	if err := m.checkReturn(ctx); err != nil {
@@ -203,6 +210,8 @@ func (m *migration) withdraw(ctx context.Context) error {
 		for _, s := range all.of(c) {
 			if e, leased := s.endpoint(c); leased { // Weave Net finds the other ports by their index
 				errs = append(errs, s.rename(oldLeasedPort(e)))
+			} else if names := m.j.Snapshot.DNS; names != nil && c.Shimmed() && m.options.get("without-dns") != "true" {
+				errs = append(errs, addNameServer(c.ResolvPath, names.Address))
 			}
 		}
 	}
@@ -210,4 +219,16 @@ func (m *migration) withdraw(ctx context.Context) error {
 		return err
 	}
 	return m.j.enter(returned)
+}
+
+// addNameServer puts Weave Net's name server first in the resolv.conf of a container that weave's proxy has created. weave has intercepted
+// its queries instead. A container that asks Docker's own server keeps that, for the names of its other networks.
+func addNameServer(path, address string) error {
+	at, err := netip.ParseAddrPort(address)
+	text := fileutil.Text(path)
+	if words := strings.Fields(text); err != nil || text == "" || at.Addr().IsUnspecified() ||
+		slices.Contains(words, at.Addr().String()) || slices.Contains(words, "127.0.0.11") {
+		return nil
+	}
+	return os.WriteFile(path, []byte("nameserver "+at.Addr().String()+"\n"+text), 0o644) // in place, because it is mounted
 }

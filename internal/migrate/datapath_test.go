@@ -1,3 +1,5 @@
+//go:build vm
+
 package migrate
 
 import (
@@ -15,8 +17,7 @@ import (
 
 func TestVMTunnelAndDatapath(t *testing.T) {
 	if os.Getenv("WEAVE_VM") == "" {
-		skip.Note("a test is for a kernel with Open vSwitch and IPsec: make test-vm")
-		return
+		skip.Because(t, "it needs a kernel with Open vSwitch and IPsec: make test-vm")
 	}
 	k := newKernelTest(t)
 	k.run("modprobe ipv6", "") // the kernel deadlocks if a VXLAN device makes it load the module

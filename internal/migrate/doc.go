@@ -1,6 +1,7 @@
 // Package migrate takes a host over from Weave Net while its containers keep running. Only the command line imports it.
 //
-// The bridge and the containers' veths stay. The migration replaces the bridge's uplink and the daemon behind it.
+// The bridge and the containers' veths stay. The migration replaces the bridge's uplink and the daemon behind it. Command does that on a
+// Docker host, and cluster.go on the nodes of Kubernetes.
 //
 // # Terms
 //

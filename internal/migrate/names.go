@@ -38,13 +38,14 @@ type binding struct {
 type entry struct {
 	binding
 	Origin, Owner string
+	away          bool // Origin has left weave, which keeps its names for a while
 }
 
 // liveEntries returns the entries that a name server of Weave Net could answer with.
 func liveEntries(list []api.DNSEntry) (live []entry) {
 	for _, e := range list {
 		if a, _ := netip.ParseAddr(e.Address); a.Is4() && e.Tombstone == 0 {
-			live = append(live, entry{binding{dns.Canonical(e.Hostname), a}, e.Origin, e.ContainerID})
+			live = append(live, entry{binding{dns.Canonical(e.Hostname), a}, e.Origin, e.ContainerID, e.Health == dns.Away})
 		}
 	}
 	return live
@@ -134,8 +135,8 @@ func bindings(list []entry, keep func(entry) bool) map[binding]bool {
 
 // A mirror copies the names of each network to the other.
 type mirror struct {
-	self  string // the gateway's peer name
-	sides [2]catalogue
+	self  string          // the gateway's peer name
+	sides [2]catalogue    // Weave Net's and weave's
 	held  map[string]hold // by host
 }
 
@@ -153,6 +154,11 @@ func (m *mirror) sync(ctx context.Context, now time.Time) (err error) {
 			return err
 		}
 	}
+	present := map[string]bool{}
+	for _, e := range lists[0] {
+		present[e.Origin] = true
+	}
+	lists[1] = slices.DeleteFunc(lists[1], func(e entry) bool { return e.away && present[e.Origin] }) // it has returned
 	held := m.hold(slices.Concat(lists[:]...), now)
 	for i, side := range m.sides {
 		has := bindings(lists[i], func(e entry) bool { return e.Owner == copyOwner && e.Origin == m.self })

@@ -59,7 +59,7 @@ func (s *snapshot) update(st *store.Store) error {
 	var names []entry
 	store.Load(st, namesKey, func(_ string, r dns.Record) bool {
 		if r.Addr.Is4() {
-			names = append(names, entry{binding{dns.Canonical(r.Name), r.Addr}, s.Router.Name, r.OwnerID})
+			names = append(names, entry{binding: binding{dns.Canonical(r.Name), r.Addr}, Origin: s.Router.Name, Owner: r.OwnerID})
 		}
 		return true
 	})

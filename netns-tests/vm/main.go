@@ -104,7 +104,7 @@ const (
 func test(ctx context.Context, o options, kernel, pkg, share string, report *os.File) error {
 	fmt.Fprintf(os.Stderr, "vm: %s: building the tests\n", kernel)
 	binary := filepath.Join(share, "guest.test")
-	if err := build(ctx, "test", "-c", "-o", binary, "./"+pkg); err != nil {
+	if err := build(ctx, "test", "-tags=vm", "-c", "-o", binary, "./"+pkg); err != nil {
 		return err
 	}
 	weave := filepath.Join(share, "weave") // the guest may not see the original path

@@ -174,11 +174,13 @@ spec:
             - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
             - {name: netns, mountPath: /var/run/netns, mountPropagation: HostToContainer}
             - {name: password, mountPath: /etc/weave/secret, readOnly: true}
+            - {name: xtables, mountPath: /run/xtables.lock}
       volumes:
         - {name: state, hostPath: {path: /var/lib/cni, type: DirectoryOrCreate}}
         - {name: cni-bin, hostPath: {path: /opt/cni/bin, type: DirectoryOrCreate}}
         - {name: cni-conf, hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}}
         - {name: tun, hostPath: {path: /dev/net/tun, type: CharDevice}}
         - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
+        - {name: xtables, hostPath: {path: /run/xtables.lock, type: FileOrCreate}} # only to remove the rules of Weave Net
         # kubectl -n kube-system create secret generic weave-password --from-literal=password=…
         - {name: password, secret: {secretName: weave-password, optional: true}}
