@@ -37,7 +37,11 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 	m.stream("plugin3", "proxy1")
 	m.holds("on Weave Net")
 
+	// With this name the uplink looks like that of fastdp, which a gateway must give up.
+	good(t, gateway.Run("sh", "-ec", "ip link set vethwe-pcap down; ip link set vethwe-pcap name vethwe-datapath; ip link set vethwe-datapath up"))
 	m.pauses("host1 became the gateway", "proxy1", "plugin3", func() { gateway.migrate(t, "--gateway") })
+	prints(t, "^--no-fastdp", gateway.Docker, "container", "inspect", "-f", "{{index .Args 0}}", "weave")
+	good(t, gateway.Run("ip", "link", "show", "vethwe-pcap"))
 	gateway.migrate(t, "--gateway")
 	gateway.oldContainerIs(t, "running always")
 	unchangedBy(t, three, func() { bad(t, three.Weave("migrate", "--gateway"), "gateway") })
@@ -127,6 +131,7 @@ func TestDockerMigrateAllAtOnce(t *testing.T) {
 	one.isBack(t)
 	unchangedBy(t, one, back)
 	m.pauses("all moved again", "proxy1", "plugin2", move)
+	bad(t, one.Weave("reset"), "--finish")
 	m.pauses("all finished", "proxy1", "plugin2", finish)
 	finish()
 	bad(t, one.Weave("migrate", "--back"), "Weave Net")

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -161,6 +163,10 @@ func (m *migration) restoreRouter(ctx context.Context) error {
 		}
 	})()
 	var errs []error
+	if m.old.isCopy() { // it has lost the targets of `weave connect`, and the others would dial it only after a delay
+		peers := url.Values{"peer": append(meetingPoints(s.Others), s.Router.Targets...)}
+		_ = r.call(ctx, http.MethodPost, "/connect?"+peers.Encode(), nil) // a target's name need not resolve
+	}
 	if s.IPAM != nil && m.j.Imported {
 		errs = append(errs, restoreAllocations(ctx, r, s.Allocations, all))
 	}

@@ -231,9 +231,12 @@ func removeDevices() error {
 	return errors.Join(freeTunnel(), removeDatapath(), netlink.RemoveLink(hostNamespace, oldUplink))
 }
 
+// captures reports whether the router reads frames from a packet socket, and so has no fastdp.
+func captures() bool { return netlink.HasLink(oldCapture) }
+
 // finishFrames makes the kernel segment and checksum the frames for a router that captures them. Containers can then keep their offloads.
 func finishFrames() error {
-	if !netlink.HasLink(oldCapture) {
+	if !captures() {
 		return nil
 	}
 	return offloadChecksums(oldUplink, false)

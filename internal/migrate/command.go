@@ -190,15 +190,11 @@ func (m *migration) weavePeers(ctx context.Context) []hostAt {
 
 // listHosts names a few of the hosts.
 func listHosts(hosts []hostAt) string {
-	const most = 5
 	var names []string
-	for _, h := range hosts[:min(len(hosts), most)] {
+	for _, h := range hosts {
 		names = append(names, h.Nickname)
 	}
-	if len(hosts) > most {
-		names = append(names, fmt.Sprintf("and %d more", len(hosts)-most))
-	}
-	return strings.Join(names, ", ")
+	return someOf(names)
 }
 
 // meetingPoints returns the addresses of the first few hosts. All hosts choose much the same, and discover the rest through them.

@@ -75,11 +75,19 @@ func CheckLaunch(ctx context.Context, dirs launch.Dirs, cfg config.Config) error
 		switch asGateway := cfg.Port == j.Snapshot.gatewayPort(); {
 		case j.Phase == bridging && asGateway && !uplinked(): // Weave Net refuses a bridge that it has not created
 			return errors.New("this host is the gateway to Weave Net, which has to start first: docker start weave")
-		case j.Phase == bridging && asGateway, j.Phase == moving && !asGateway && !uplinked():
+		case j.Phase == bridging && asGateway && captures(), j.Phase == moving && !asGateway && !uplinked():
 			return nil
 		}
 	}
 	return Obstacle(ctx, dirs, cfg.Engines.Docker)
+}
+
+// CheckReset is like Obstacle, but also refuses a host that can still return. A reset gives away addresses that Weave Net has saved as its own.
+func CheckReset(ctx context.Context, dirs launch.Dirs, endpoint string) error {
+	if j, err := readJournal(dirs.State); err == nil && j.Phase == moved && j.Router != "" { // a cluster's node has no way back
+		return errors.New("this host can still return to Weave Net: first run 'weave migrate --finish'")
+	}
+	return Obstacle(ctx, dirs, endpoint)
 }
 
 // IsGateway reports whether an error of Obstacle says that the host is the gateway, which is no fault.

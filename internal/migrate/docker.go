@@ -3,7 +3,9 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -21,7 +23,12 @@ import (
 	"weave.example/weave/runtime/docker"
 )
 
-const routerProgram = "/home/weave/weaver"
+const (
+	routerProgram = "/home/weave/weaver"
+	routerName    = "weave"
+	// copyName is the name of a copy of the router's container until it replaces that, and its label for good.
+	copyName = "weave-gateway"
+)
 
 // An installation is the container in which Weave Net's script has put the router.
 type installation struct {
@@ -30,9 +37,16 @@ type installation struct {
 }
 
 // findInstallation returns the installation, or nil if Docker has none.
-func findInstallation(ctx context.Context, engine *docker.Engine) (in *installation, err error) {
-	err = engine.Call(ctx, "inspect weave", func(ctx context.Context, api *moby.Client) error {
-		got, err := api.ContainerInspect(ctx, "weave", moby.ContainerInspectOptions{})
+func findInstallation(ctx context.Context, engine *docker.Engine) (*installation, error) {
+	if in, err := inspectRouter(ctx, engine, routerName); in != nil || err != nil {
+		return in, err
+	}
+	return inspectRouter(ctx, engine, copyName)
+}
+
+func inspectRouter(ctx context.Context, engine *docker.Engine, name string) (in *installation, err error) {
+	err = engine.Call(ctx, "inspect "+name, func(ctx context.Context, api *moby.Client) error {
+		got, err := api.ContainerInspect(ctx, name, moby.ContainerInspectOptions{})
 		if c := got.Container; err == nil && c.Path == routerProgram && c.State != nil && c.Config != nil && c.HostConfig != nil {
 			in = &installation{c, engine}
 		} else if errdefs.IsNotFound(err) {
@@ -45,7 +59,11 @@ func findInstallation(ctx context.Context, engine *docker.Engine) (in *installat
 
 // options returns the router's options, with its password and with the host's paths.
 func (in *installation) options() (options, error) {
-	o, err := parseOptions(in.Args)
+	args := in.Args
+	if in.isCopy() && len(args) > 0 {
+		args = args[1:] // the user has not chosen it
+	}
+	o, err := parseOptions(args)
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +80,31 @@ func (in *installation) options() (options, error) {
 	return o, nil
 }
 
+func (in *installation) isCopy() bool { return in.Config.Labels[copyName] != "" }
+
+// dropFastdp replaces the container by a stopped copy with --no-fastdp. Both mount the same state.
+func (in *installation) dropFastdp(ctx context.Context) error {
+	config := *in.Config
+	config.Entrypoint, config.Cmd = []string{routerProgram}, append([]string{"--no-fastdp"}, in.Args...)
+	config.Image, config.Labels = in.Image, map[string]string{copyName: "true"}
+	maps.Copy(config.Labels, in.Config.Labels)
+	err := in.engine.Call(ctx, "create "+copyName, func(ctx context.Context, api *moby.Client) error {
+		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: copyName, Config: &config, HostConfig: in.HostConfig})
+		return err
+	})
+	replacement, unknown := inspectRouter(ctx, in.engine, copyName) // an earlier attempt may have created it
+	if replacement == nil {
+		return cmp.Or(err, unknown, errors.New("another program has removed the container "+copyName))
+	}
+	return in.engine.Call(ctx, "remove weave", func(ctx context.Context, api *moby.Client) error {
+		_, err := api.ContainerRemove(ctx, in.ID, moby.ContainerRemoveOptions{Force: true})
+		if err == nil {
+			*in = *replacement
+		}
+		return err
+	})
+}
+
 func (in *installation) setRestart(ctx context.Context, policy string) error {
 	return in.engine.Call(ctx, "update weave", func(ctx context.Context, api *moby.Client) error {
 		_, err := api.ContainerUpdate(ctx, in.ID, moby.ContainerUpdateOptions{RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)}})
@@ -73,7 +116,18 @@ func (in *installation) setRestart(ctx context.Context, policy string) error {
 func (in *installation) start(ctx context.Context, r router) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+	if in.isCopy() && !captures() { // it refuses the devices of fastdp
+		if err := removeDevices(); err != nil {
+			return err
+		}
+	}
 	if err := in.engine.Call(ctx, "start weave", func(ctx context.Context, api *moby.Client) error {
+		if in.Name == "/"+copyName {
+			if _, err := api.ContainerRename(ctx, in.ID, moby.ContainerRenameOptions{NewName: routerName}); err != nil {
+				return err
+			}
+			in.Name = "/" + routerName
+		}
 		_, err := api.ContainerStart(ctx, in.ID, moby.ContainerStartOptions{})
 		return err
 	}); err != nil {
@@ -130,7 +184,7 @@ func removeInstallation(ctx context.Context, engine *docker.Engine, in *installa
 		holdsData := func(name string) bool { return name == "/weavedb" || strings.HasPrefix(name, "/weavevolumes-") }
 		var volumes []string
 		for _, c := range all.Items {
-			if c.State == container.StateCreated && slices.ContainsFunc(c.Names, holdsData) {
+			if c.State == container.StateCreated && !slices.Contains(ids, c.ID) && (slices.ContainsFunc(c.Names, holdsData) || c.Labels[copyName] != "") {
 				ids = append(ids, c.ID)
 				for _, m := range c.Mounts {
 					if m.Name != "" && !mountedByPath(all.Items, m.Name) {

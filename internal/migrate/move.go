@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -91,6 +92,10 @@ func (m *migration) survey(ctx context.Context) (found bool, err error) {
 		return false, errors.New("weave runs on this host already: 'weave migrate --finish' removes what is left of Weave Net")
 	}
 	if _, err := m.j.Router.report(ctx); err != nil && !m.old.State.Running {
+		if m.j.Phase == untouched && m.Dirs.Launched() {
+			return false, errors.New("weave has run on this host, so the state of the stopped Weave Net may be outdated. " +
+				"'weave migrate --finish' removes it. To take it over all the same, first run 'docker start weave'")
+		}
 		m.printf("Weave Net is stopped.")
 		start := func(ctx context.Context) error { return m.old.start(ctx, m.j.Router) }
 		if err := m.perform(ctx, step{"Start Weave Net to read its state, as 'docker start weave' does", start}); err != nil || m.DryRun {
@@ -329,7 +334,11 @@ func (m *migration) becomeGateway(ctx context.Context) error {
 	for _, addr := range m.j.Peers { // from before a return
 		args = append(args, net.JoinHostPort(addr, strconv.Itoa(s.Router.Port)))
 	}
-	err := m.perform(ctx, step{"Join both networks: weave launch " + shellWords(args), func(ctx context.Context) error {
+	var steps []step
+	if !captures() {
+		steps = append(steps, step{"Restart Weave Net without fastdp, which pauses this host's traffic for some seconds", m.dropFastdp})
+	}
+	err := m.perform(ctx, append(steps, step{"Join both networks: weave launch " + shellWords(args), func(ctx context.Context) error {
 		if err := errors.Join(m.Dirs.Prepare(), m.stopWeave(ctx), forgetContainers(m.Dirs.State)); err != nil {
 			return err
 		}
@@ -340,12 +349,25 @@ func (m *migration) becomeGateway(ctx context.Context) error {
 			return errors.Join(err, m.withdraw(ctx))
 		}
 		return nil
-	}})
+	}})...)
 	if err == nil && !m.DryRun {
 		m.printf("This host is the gateway. The others must reach it at TCP port %d and UDP ports %[1]d to %d.\n"+
 			"Run 'weave migrate' on each of them, and here last.", s.gatewayPort(), s.gatewayPort()+2)
 	}
 	return err
+}
+
+// dropFastdp restarts the router so that it captures frames. With fastdp it would not notice for up to 20 minutes that a remote container is
+// now behind its own bridge. The restart counts as a return, which the next command completes after an interruption.
+func (m *migration) dropFastdp(ctx context.Context) error {
+	m.j.Restart, m.j.Imported = string(m.old.HostConfig.RestartPolicy.Name), false
+	if err := cmp.Or(m.Dirs.Prepare(), m.j.enter(returning)); err != nil {
+		return err
+	}
+	if err := m.old.dropFastdp(ctx); err != nil {
+		return err
+	}
+	return m.restoreRouter(ctx)
 }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)

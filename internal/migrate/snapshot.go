@@ -23,11 +23,13 @@ type report struct {
 		Targets                   []string
 		Peers                     []api.Peer `json:",omitempty"`
 	}
-	IPAM *struct { // nil if it allocates no addresses
-		Range   netip.Prefix
-		Entries []api.IPAMEntry
-	}
-	DNS *api.DNS // nil if it serves no names
+	IPAM *ringReport // nil if it allocates no addresses
+	DNS  *api.DNS    // nil if it serves no names
+}
+
+type ringReport struct {
+	Range   netip.Prefix
+	Entries []api.IPAMEntry
 }
 
 // A snapshot is what a host's router knows.

@@ -33,7 +33,7 @@ func (d *daemon) capture(pcap int, udp *net.UDPConn) {
 	buf := append([]byte(frameMark), make([]byte, longestFrame)...)
 	for {
 		n, err := unix.Read(pcap, buf[len(frameMark):])
-		if err == unix.EINTR {
+		if err == unix.EINTR || err == unix.ENETDOWN {
 			continue
 		}
 		check(err)

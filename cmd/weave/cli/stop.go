@@ -23,7 +23,7 @@ func (inv *invocation) stop(c *cli.Context) error {
 }
 
 func (inv *invocation) reset(c *cli.Context) error {
-	if err := migrate.Obstacle(c.Context, inv.Dirs, dockerEndpoint()); err != nil {
+	if err := migrate.CheckReset(c.Context, inv.Dirs, dockerEndpoint()); err != nil {
 		return err
 	}
 	return inv.Reset(c.Context, c.Bool("force"))
