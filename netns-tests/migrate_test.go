@@ -27,6 +27,9 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 	m.byOldAttach(two, "attach2")
 	m.byPlugin(two, "plugin2", "weave")
 	m.byPlugin(two, "shop2", "shop_default")
+	for i, network := range []string{"shop_default", "weave"} { // two projects with the same service
+		good(t, two.Docker("run", "-d", "--network", network, "--network-alias", "db", "--ip", fmt.Sprintf("10.40.%d.99", 7+i), lab.ImageName))
+	}
 	m.byPlugin(three, "plugin3", "weave")
 	m.byOldProxy(two, "stopped-proxy2", "")
 	m.byPlugin(two, "stopped-plugin2", "weave")
@@ -55,6 +58,9 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 	m.byPlugin(gateway, "late1", "weave")
 	m.stream("late3", "late2")
 	m.holds("with new containers on both sides")
+	if got := m.tenants["shop2"].ask(forA("db")); got != "10.40.7.99" {
+		t.Errorf("the shop's db is %q", got)
+	}
 	for _, name := range []string{"stopped-proxy2", "stopped-plugin2", "late2"} {
 		if addr := m.tenants[name].addr(); addr < "10.40." || addr >= "10.46." {
 			t.Errorf("%s got %s, which a host on Weave Net may give out", name, addr)
@@ -127,6 +133,7 @@ func TestDockerMigrateAllAtOnce(t *testing.T) {
 	m.pauses("all moved", "proxy1", "plugin2", move)
 	one.hasMoved(t)
 	unchangedBy(t, one, move)
+	good(t, one.Docker("rm", "weave")) // as a stray launch of Weave Net does
 	m.pauses("all went back", "proxy1", "plugin2", back)
 	one.isBack(t)
 	unchangedBy(t, one, back)
@@ -137,7 +144,7 @@ func TestDockerMigrateAllAtOnce(t *testing.T) {
 	bad(t, one.Weave("migrate", "--back"), "Weave Net")
 
 	left := strings.Fields(good(t, one.Run("sh", "-ec", "docker ps -a --format 'container:{{.Names}}'; ls /sys/class/net; iptables-save")))
-	for _, word := range []string{"container:weave", "container:weavedb", "container:" + oldVolumes, "vethwe-bridge", ":WEAVE-CANARY", ":WEAVE-EXPOSE"} {
+	for _, word := range []string{"container:weave", "container:weave-net-spare", "container:weavedb", "container:" + oldVolumes, "vethwe-bridge", ":WEAVE-CANARY", ":WEAVE-EXPOSE"} {
 		if slices.Contains(left, word) {
 			t.Errorf("%s is left", word)
 		}

@@ -24,8 +24,8 @@ var (
 	errRunning     = errors.New("this host runs Weave Net: " + takeOver)
 	errStopped     = errors.New("this host has a stopped Weave Net: " + takeOver)
 	errInterrupted = errors.New("this host is between Weave Net and weave: run 'weave migrate' or 'weave migrate --back'")
-	errGateway     = errors.New("this host is the gateway to Weave Net: 'weave migrate --gateway' launches weave, " +
-		"'weave migrate' takes the host over, and 'weave migrate --back' leaves it to Weave Net")
+	errGateway     = errors.New("this host is the gateway to Weave Net: 'weave migrate' takes it over, and 'weave migrate --back' leaves it to Weave Net. " +
+		"If weave is down, 'weave migrate --gateway' launches it")
 )
 
 // Obstacle returns an error if the host's bridge belongs to Weave Net, so that weave must neither change nor remove it. endpoint is

@@ -26,8 +26,10 @@ import (
 const (
 	routerProgram = "/home/weave/weaver"
 	routerName    = "weave"
-	// copyName is the name of a copy of the router's container until it replaces that, and its label for good.
-	copyName = "weave-gateway"
+	// spareName is the name of a copy that takes the place of the router's container when that is gone. Weave Net's launch removes a stopped
+	// one even if it then fails.
+	spareName    = "weave-net-spare"
+	gatewayLabel = "weave-gateway" // of a container from dropFastdp
 )
 
 // An installation is the container in which Weave Net's script has put the router.
@@ -41,7 +43,7 @@ func findInstallation(ctx context.Context, engine *docker.Engine) (*installation
 	if in, err := inspectRouter(ctx, engine, routerName); in != nil || err != nil {
 		return in, err
 	}
-	return inspectRouter(ctx, engine, copyName)
+	return inspectRouter(ctx, engine, spareName)
 }
 
 func inspectRouter(ctx context.Context, engine *docker.Engine, name string) (in *installation, err error) {
@@ -60,7 +62,7 @@ func inspectRouter(ctx context.Context, engine *docker.Engine, name string) (in 
 // options returns the router's options, with its password and with the host's paths.
 func (in *installation) options() (options, error) {
 	args := in.Args
-	if in.isCopy() && len(args) > 0 {
+	if in.fastdpDropped() && len(args) > 0 {
 		args = args[1:] // the user has not chosen it
 	}
 	o, err := parseOptions(args)
@@ -80,29 +82,52 @@ func (in *installation) options() (options, error) {
 	return o, nil
 }
 
-func (in *installation) isCopy() bool { return in.Config.Labels[copyName] != "" }
+func (in *installation) fastdpDropped() bool { return in.Config.Labels[gatewayLabel] != "" }
 
-// dropFastdp replaces the container by a stopped copy with --no-fastdp. Both mount the same state.
-func (in *installation) dropFastdp(ctx context.Context) error {
+// makeSpare creates a stopped copy of the container, with more options and labels. Both mount the same state.
+func (in *installation) makeSpare(ctx context.Context, args []string, labels map[string]string) error {
 	config := *in.Config
-	config.Entrypoint, config.Cmd = []string{routerProgram}, append([]string{"--no-fastdp"}, in.Args...)
-	config.Image, config.Labels = in.Image, map[string]string{copyName: "true"}
+	config.Image, config.Entrypoint, config.Cmd, config.Labels = in.Image, []string{routerProgram}, slices.Concat(args, in.Args), map[string]string{}
 	maps.Copy(config.Labels, in.Config.Labels)
-	err := in.engine.Call(ctx, "create "+copyName, func(ctx context.Context, api *moby.Client) error {
-		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: copyName, Config: &config, HostConfig: in.HostConfig})
+	maps.Copy(config.Labels, labels)
+	if err := in.removeSpare(ctx); err != nil {
 		return err
-	})
-	replacement, unknown := inspectRouter(ctx, in.engine, copyName) // an earlier attempt may have created it
-	if replacement == nil {
-		return cmp.Or(err, unknown, errors.New("another program has removed the container "+copyName))
 	}
-	return in.engine.Call(ctx, "remove weave", func(ctx context.Context, api *moby.Client) error {
-		_, err := api.ContainerRemove(ctx, in.ID, moby.ContainerRemoveOptions{Force: true})
-		if err == nil {
-			*in = *replacement
-		}
+	return in.engine.Call(ctx, "create "+spareName, func(ctx context.Context, api *moby.Client) error {
+		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: spareName, Config: &config, HostConfig: in.HostConfig})
 		return err
 	})
+}
+
+// removeSpare removes the spare, unless it is the installation.
+func (in *installation) removeSpare(ctx context.Context) error {
+	spare, err := inspectRouter(ctx, in.engine, spareName)
+	if spare == nil || spare.ID == in.ID {
+		return err
+	}
+	return spare.remove(ctx)
+}
+
+func (in *installation) remove(ctx context.Context) error {
+	return in.engine.Call(ctx, "remove "+in.Name, func(ctx context.Context, api *moby.Client) error {
+		_, err := api.ContainerRemove(ctx, in.ID, moby.ContainerRemoveOptions{Force: true})
+		return err
+	})
+}
+
+// dropFastdp replaces the container by a stopped one with --no-fastdp.
+func (in *installation) dropFastdp(ctx context.Context) error {
+	if err := in.makeSpare(ctx, []string{"--no-fastdp"}, map[string]string{gatewayLabel: "true"}); err != nil {
+		return err
+	}
+	spare, err := inspectRouter(ctx, in.engine, spareName)
+	if spare == nil {
+		return cmp.Or(err, errors.New("another program has removed the container "+spareName))
+	}
+	if err = in.remove(ctx); err == nil {
+		*in = *spare
+	}
+	return err
 }
 
 func (in *installation) setRestart(ctx context.Context, policy string) error {
@@ -116,13 +141,13 @@ func (in *installation) setRestart(ctx context.Context, policy string) error {
 func (in *installation) start(ctx context.Context, r router) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if in.isCopy() && !captures() { // it refuses the devices of fastdp
+	if in.fastdpDropped() && !captures() { // it refuses the devices of fastdp
 		if err := removeDevices(); err != nil {
 			return err
 		}
 	}
 	if err := in.engine.Call(ctx, "start weave", func(ctx context.Context, api *moby.Client) error {
-		if in.Name == "/"+copyName {
+		if in.Name == "/"+spareName {
 			if _, err := api.ContainerRename(ctx, in.ID, moby.ContainerRenameOptions{NewName: routerName}); err != nil {
 				return err
 			}
@@ -172,19 +197,21 @@ func (in *installation) kill(ctx context.Context, last netip.Addr) (settle func(
 // removeInstallation removes the router's container and those that hold its data. Docker keeps the volume of the wait program as long as
 // other containers mount it.
 func removeInstallation(ctx context.Context, engine *docker.Engine, in *installation) error {
+	if in != nil {
+		if err := errors.Join(in.removeSpare(ctx), in.remove(ctx)); err != nil {
+			return err
+		}
+	}
 	return engine.Call(ctx, "remove Weave Net's containers", func(ctx context.Context, api *moby.Client) error {
 		all, err := api.ContainerList(ctx, moby.ContainerListOptions{All: true})
 		if err != nil {
 			return err
 		}
 		var ids []string
-		if in != nil {
-			ids = append(ids, in.ID)
-		}
 		holdsData := func(name string) bool { return name == "/weavedb" || strings.HasPrefix(name, "/weavevolumes-") }
 		var volumes []string
 		for _, c := range all.Items {
-			if c.State == container.StateCreated && !slices.Contains(ids, c.ID) && (slices.ContainsFunc(c.Names, holdsData) || c.Labels[copyName] != "") {
+			if c.State == container.StateCreated && slices.ContainsFunc(c.Names, holdsData) {
 				ids = append(ids, c.ID)
 				for _, m := range c.Mounts {
 					if m.Name != "" && !mountedByPath(all.Items, m.Name) {

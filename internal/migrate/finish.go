@@ -24,6 +24,13 @@ func (m *migration) finish(ctx context.Context) error {
 		return obstacle
 	}
 	j := m.j
+	if j.Phase == moved {
+		if g, _ := j.Snapshot.findGateway(ctx, m.weavePeers(ctx)); g.Name != "" {
+			if err := m.confirm("the gateway %s is still on Weave Net, and this host could no longer return there", g.Nickname); err != nil {
+				return err
+			}
+		}
+	}
 	err := m.perform(ctx,
 		step{"Remove the containers weave, weavedb and weavevolumes", func(ctx context.Context) error {
 			return removeInstallation(ctx, m.engine, m.old)

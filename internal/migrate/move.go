@@ -232,6 +232,9 @@ func (m *migration) moveArgs() []string {
 
 // save takes the last snapshot and begins the move.
 func (m *migration) save(ctx context.Context) (err error) {
+	if err := m.old.makeSpare(ctx, nil, nil); err != nil {
+		return err
+	}
 	j := *m.j
 	if s := j.Snapshot; s.IPAM != nil && len(s.IPAM.Entries) == 0 { // otherwise each network would divide the range for itself
 		if err := j.Router.call(ctx, http.MethodGet, "/ring", nil); err != nil {
@@ -351,8 +354,12 @@ func (m *migration) becomeGateway(ctx context.Context) error {
 		return nil
 	}})...)
 	if err == nil && !m.DryRun {
+		next := "weave migrate"
+		if m.Back {
+			next += " --back"
+		}
 		m.printf("This host is the gateway. The others must reach it at TCP port %d and UDP ports %[1]d to %d.\n"+
-			"Run 'weave migrate' on each of them, and here last.", s.gatewayPort(), s.gatewayPort()+2)
+			"Run '%s' on each of them, and here last.", s.gatewayPort(), s.gatewayPort()+2, next)
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/podman"
 	"weave.example/weave/internal/spelling"
 )
@@ -125,6 +126,9 @@ func (inv *invocation) outcome(err error) (code int, text string) {
 		return console.CodeFailed, e.Text
 	}
 	if errors.Is(err, client.ErrNotRunning) {
+		if obstacle := migrate.Obstacle(context.Background(), inv.Dirs, ""); obstacle != nil {
+			return console.CodeNoDaemon, obstacle.Error()
+		}
 		return console.CodeNoDaemon, inv.Absence()
 	}
 	return console.CodeFailed, err.Error()

@@ -57,3 +57,10 @@ func (cs *Containers) joinImported(ctx context.Context, c runtime.Container, r r
 	}
 	return cs.join(ctx, p, &r)
 }
+
+// inLocalNetwork reports whether a port is in an imported network. Docker goes on resolving its short names, because weave cannot tell
+// the imported networks of two projects apart.
+func (cs *Containers) inLocalNetwork(p ports.Port) bool {
+	nets := cs.networks.Load()
+	return nets != nil && p.Endpoint.Driver == ports.Docker && nets.IsLocal(p.Endpoint.Network)
+}

@@ -51,6 +51,9 @@ func (cs *Containers) isLocal(id, name string) bool {
 	}
 	full := cs.Cfg.Names.Domain.Qualify(name)
 	return slices.ContainsFunc(holders, func(holder string) bool {
+		if slices.ContainsFunc(cs.Ports.Of(holder), cs.inLocalNetwork) {
+			return true
+		}
 		r, _ := cs.recordOf(holder)
 		labelled := slices.ContainsFunc(strings.Fields(r.Labels[runtime.LabelHostname]), func(asked string) bool { return cs.sameName(asked, full) })
 		return !labelled && !slices.ContainsFunc(cs.Ports.Of(holder), func(p ports.Port) bool {
@@ -71,7 +74,7 @@ func (cs *Containers) noteLocalNames(c runtime.Container) {
 	}
 	networks := map[string][]string{}
 	for _, e := range c.Endpoints {
-		if _, weaves := cs.Ports.Endpoint(e.ID); weaves || !c.Running || runtime.Predefined(e.Network) {
+		if p, weaves := cs.Ports.Endpoint(e.ID); weaves && !cs.inLocalNetwork(p) || !c.Running || runtime.Predefined(e.Network) {
 			continue
 		}
 		for _, name := range append([]string{c.Name, c.Hostname}, e.Aliases...) {

@@ -17,6 +17,12 @@ func Import(st *store.Store, net runtime.Network, drivers []string) {
 	}
 }
 
+// IsLocal reports whether one of the engine's networks is an imported one other than CommonName.
+func (n *Nets) IsLocal(id string) bool {
+	k, _ := n.lookup(id)
+	return k.Imported.IsValid() && k.Name != CommonName
+}
+
 // isImported reports whether an imported network has this subnet.
 func (n *Nets) isImported(subnet netip.Prefix) bool {
 	n.mu.Lock()
