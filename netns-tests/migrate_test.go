@@ -49,7 +49,11 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 	gateway.oldContainerIs(t, "running always")
 	unchangedBy(t, three, func() { bad(t, three.Weave("migrate", "--gateway"), "gateway") })
 
-	m.pauses("host2 moved", "proxy2", "plugin3", func() { two.migrate(t) })
+	m.pauses("host2 moved", "proxy2", "plugin3", func() {
+		if out := two.migrate(t); !strings.Contains(out, "renew their routes") || strings.Contains(out, "WARNING") {
+			t.Errorf("host2 moved with:\n%s", out)
+		}
+	})
 	two.hasMoved(t)
 	m.start(two, "stopped-proxy2")
 	m.start(two, "stopped-plugin2")

@@ -27,7 +27,7 @@ func (m *migration) back(ctx context.Context) error {
 	if m.j.Phase == untouched || m.j.Phase == returned {
 		m.printf("This host is on Weave Net.")
 		if report, err := m.j.Router.report(ctx); err == nil && !m.DryRun { // a move may have ended right after its notice
-			return errors.Join(m.old.removeSpare(ctx), removeAuxiliary(ctx, m.j.Router, report.Router.Name))
+			return errors.Join(m.old.removeOthers(ctx, spareName, visitorName), removeAuxiliary(ctx, m.j.Router, report.Router.Name))
 		}
 		return nil
 	}
@@ -211,7 +211,7 @@ func (m *migration) withdraw(ctx context.Context) error {
 	_ = removeAuxiliary(ctx, m.j.Router, m.j.Snapshot.Router.Name) // a router that is down has lost them
 	addresses, _ := config.ParseAddressFlags(config.AddressFlags{Range: m.options.get("ipalloc-range")})
 	containers, err := m.engine.List(ctx)
-	errs := []error{err, m.old.removeSpare(ctx), m.withBridge((*netlink.Host).Withdraw), all.strip(addresses.V6), shim.Release(m.Dirs.State)}
+	errs := []error{err, m.old.removeOthers(ctx, spareName, visitorName), m.withBridge((*netlink.Host).Withdraw), all.strip(addresses.V6), shim.Release(m.Dirs.State)}
 	for _, c := range containers {
 		for _, s := range all.of(c) {
 			if e, leased := s.endpoint(c); leased { // Weave Net finds the other ports by their index

@@ -18,6 +18,7 @@ import (
 	moby "github.com/moby/moby/client"
 
 	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/docker"
@@ -29,7 +30,8 @@ const (
 	// spareName is the name of a copy that takes the place of the router's container when that is gone. Weave Net's launch removes a stopped
 	// one even if it then fails.
 	spareName    = "weave-net-spare"
-	gatewayLabel = "weave-gateway" // of a container from dropFastdp
+	visitorName  = "weave-net-visitor" // see visit
+	gatewayLabel = "weave-gateway"     // of a container from dropFastdp
 )
 
 // An installation is the container in which Weave Net's script has put the router.
@@ -90,7 +92,7 @@ func (in *installation) makeSpare(ctx context.Context, args []string, labels map
 	config.Image, config.Entrypoint, config.Cmd, config.Labels = in.Image, []string{routerProgram}, slices.Concat(args, in.Args), map[string]string{}
 	maps.Copy(config.Labels, in.Config.Labels)
 	maps.Copy(config.Labels, labels)
-	if err := in.removeSpare(ctx); err != nil {
+	if err := in.removeOthers(ctx, spareName, visitorName); err != nil {
 		return err
 	}
 	return in.engine.Call(ctx, "create "+spareName, func(ctx context.Context, api *moby.Client) error {
@@ -99,13 +101,50 @@ func (in *installation) makeSpare(ctx context.Context, args []string, labels map
 	})
 }
 
-// removeSpare removes the spare, unless it is the installation.
-func (in *installation) removeSpare(ctx context.Context) error {
-	spare, err := inspectRouter(ctx, in.engine, spareName)
-	if spare == nil || spare.ID == in.ID {
+// removeOthers removes the routers' containers with these names, except the installation itself.
+func (in *installation) removeOthers(ctx context.Context, names ...string) error {
+	for _, name := range names {
+		other, err := inspectRouter(ctx, in.engine, name)
+		if other != nil && other.ID != in.ID {
+			err = other.remove(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// visitTime is longer than Weave Net takes to forget a peer.
+const visitTime = 3 * time.Second
+
+// visit lets a router without containers join Weave Net at target for a moment, from Docker's own network. A router with fastdp drops the
+// frames for a lost peer by a flow in the kernel. If it forgets that peer before it sees its containers behind the gateway, the flow stays
+// until the topology changes again.
+func (in *installation) visit(ctx context.Context, target, password string) error {
+	if err := in.removeOthers(ctx, visitorName); err != nil {
 		return err
 	}
-	return spare.remove(ctx)
+	config := container.Config{
+		Image: in.Image, Entrypoint: []string{routerProgram}, Env: append(slices.Clone(in.Config.Env), "WEAVE_PASSWORD="+password, "CHECKPOINT_DISABLE=1"),
+		Cmd: []string{
+			"--name", ports.NewMAC().String(), "--nickname", visitorName, "--no-fastdp", "--no-dns", "--no-discovery", "--docker-api=", "--db-prefix=/", target,
+		},
+	}
+	host := container.HostConfig{Privileged: in.HostConfig.Privileged, Binds: in.HostConfig.Binds, UsernsMode: in.HostConfig.UsernsMode}
+	err := in.engine.Call(ctx, "run "+visitorName, func(ctx context.Context, api *moby.Client) error {
+		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: visitorName, Config: &config, HostConfig: &host})
+		if err == nil {
+			_, err = api.ContainerStart(ctx, visitorName, moby.ContainerStartOptions{})
+		}
+		return err
+	})
+	if err == nil && wait.Sleep(ctx, visitTime) {
+		if c, _ := in.engine.Inspect(ctx, visitorName); !c.Running {
+			err = errors.New("the container " + visitorName + " has ended early")
+		}
+	}
+	return errors.Join(err, in.removeOthers(ctx, visitorName))
 }
 
 func (in *installation) remove(ctx context.Context) error {
@@ -198,7 +237,7 @@ func (in *installation) kill(ctx context.Context, last netip.Addr) (settle func(
 // other containers mount it.
 func removeInstallation(ctx context.Context, engine *docker.Engine, in *installation) error {
 	if in != nil {
-		if err := errors.Join(in.removeSpare(ctx), in.remove(ctx)); err != nil {
+		if err := errors.Join(in.removeOthers(ctx, spareName, visitorName), in.remove(ctx)); err != nil {
 			return err
 		}
 	}

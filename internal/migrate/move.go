@@ -43,7 +43,7 @@ func (m *migration) move(ctx context.Context) error {
 	}
 	settle := func() {}
 	args := m.moveArgs()
-	err := m.perform(ctx, append(steps,
+	steps = append(steps,
 		step{"Stop Weave Net, and keep Docker from starting it", func(ctx context.Context) (err error) {
 			if err := m.stopWeave(ctx); err != nil {
 				return err
@@ -56,8 +56,15 @@ func (m *migration) move(ctx context.Context) error {
 			if err := removeRules(m.j.Snapshot.Router.Port); err != nil {
 				m.Warn("cannot remove Weave Net's firewall rules: %v; 'weave migrate --finish' tries again", err)
 			}
-			return m.j.enter(moved)
-		}})...)
+			return nil
+		}})
+	if m.j.Gateway.Name != "" && len(m.j.Snapshot.Others) > 1 {
+		steps = append(steps, step{"Make Weave Net's other hosts renew their routes", m.renewRoutes})
+	}
+	err := m.perform(ctx, steps...)
+	if err == nil && !m.DryRun {
+		err = m.j.enter(moved)
+	}
 	switch settle(); {
 	case err != nil && m.j.Phase == moving:
 		return m.undoMove(context.WithoutCancel(ctx), err, wasGateway)
@@ -292,6 +299,15 @@ func (m *migration) takeOver(ctx context.Context, args []string) error {
 	defer cancel()
 	if !wait.Until(ctx, pollInterval, func() bool { return len(m.weavePeers(ctx)) > 0 }) {
 		return fmt.Errorf("weave cannot connect to the gateway at %s: see 'weave log' here, and 'weave status' there", m.j.Snapshot.gatewayAt(m.j.Gateway))
+	}
+	return nil
+}
+
+// renewRoutes changes Weave Net's topology; see installation.visit. A failure is only a warning, because most moves do not need that.
+func (m *migration) renewRoutes(ctx context.Context) error {
+	target := netip.AddrPortFrom(m.j.Gateway.Addr, uint16(m.j.Snapshot.Router.Port))
+	if err := m.old.visit(ctx, target.String(), m.options.get("password")); err != nil {
+		m.Warn("%v. If a host on Weave Net does not reach this one, move it too, or run 'docker restart weave' there", err)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func parseOptions(args []string) (o options) {
 	for _, name := range []string{"host-root", "weave-bridge", "datapath", "ipalloc-init", "conn-limit", "log-level"} {
 		f.String(name, "", "ignored")
 	}
-	for _, name := range []string{"no-fastdp", "no-masq-local"} {
+	for _, name := range []string{"no-fastdp", "no-masq-local", "no-discovery"} {
 		f.Bool(name, false, "ignored")
 	}
 	check(f.Parse(args))
@@ -93,7 +93,9 @@ func Main() {
 		serve(listenUnix(strings.TrimPrefix(d.proxySocket, "unix://")), http.NotFoundHandler())
 	}
 	d.load(d.makeBridge())
-	check(d.addRules())
+	if os.Getpid() != 1 { // without the host's PIDs it has no iptables
+		check(d.addRules())
+	}
 	for _, p := range addresses(host, must(host.LinkByName(bridgeName))) {
 		warn(d.claim(exposeOwner, p))
 	}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -79,7 +80,7 @@ func (d *daemon) missing() (all []netip.Addr) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, t := range d.targets {
-		all = append(all, netip.MustParseAddr(t))
+		all = append(all, netip.MustParseAddr(strings.TrimSuffix(t, fmt.Sprint(":", d.port))))
 	}
 	for _, l := range d.live() {
 		for _, c := range l.Connections {
