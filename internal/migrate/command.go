@@ -44,7 +44,7 @@ type migration struct {
 	*launch.Host
 	j       *journal
 	engine  *docker.Engine
-	old     *installation // nil if there is none
+	old     *installation // nil without Weave Net's container
 	options options
 }
 

@@ -32,12 +32,12 @@ type journal struct {
 	Router   router
 	Restart  string   // the restart policy that Weave Net's container had
 	Peers    []string // addresses of a few other hosts
-	Gateway  hostAt   // through which this host reaches Weave Net; zero if there is none
+	Gateway  hostAt   // through which this host reaches Weave Net; zero without a gateway
 	Imported bool     // weave's state has superseded the snapshot
 	Failures []string // what could not be imported
 }
 
-// readJournal returns the journal of a state directory, which is untouched if there is none.
+// readJournal returns the journal of a state directory. A missing file gives the phase untouched.
 func readJournal(stateDir string) (*journal, error) {
 	j := &journal{path: filepath.Join(stateDir, "migration.json")}
 	text, err := os.ReadFile(j.path)
