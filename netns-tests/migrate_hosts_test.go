@@ -54,7 +54,7 @@ docker run -d --name weave --restart always --privileged --net host --pid host -
   -v /var/run/docker.sock:/var/run/docker.sock -v /var/run/weave:/var/run/weave -v /etc:/var/run/weave/etc \
   -v /run/docker/plugins:/run/docker/plugins -v "$program:` + weavenet.Path + `:ro" \
   -e WEAVE_DEBUG -e WEAVE_HTTP_ADDR -e 'WEAVE_PASSWORD=` + oldPassword + `' --entrypoint ` + weavenet.Path + ` ` + lab.ImageName + ` \
-  --port 6783 --nickname "old-$(hostname)" --host-root=/host --docker-bridge docker0 --weave-bridge weave --datapath datapath --no-fastdp \
+  --port 6783 --nickname "old-$(hostname)" --host-root=/host --docker-bridge docker0 --weave-bridge weave --datapath datapath \
   --ipalloc-range 10.32.0.0/12 --dns-listen-address ` + oldDNS + `:53 --http-addr 127.0.0.1:6784 --status-addr 127.0.0.1:6782 \
   --resolv-conf /var/run/weave/etc/resolv.conf -H unix:///var/run/weave/weave.sock --plugin --proxy "$@" >&2
 basename "${w%/_data}"`
@@ -73,7 +73,8 @@ func standIn(t *testing.T) string {
 	return path
 }
 
-// install starts Docker and the stand-in. Only host 2 has a fixed peer name; the others depend on their bridge's MAC address.
+// install starts Docker and the stand-in. Only host 2 has a fixed peer name; the others depend on their bridge's MAC address. Only
+// host 2 has --no-fastdp; the others cannot simply start again.
 func (h *oldHost) install(program string) error {
 	err := errors.Join(h.StartDocker("--bip", oldDNS+"/16", "--ip6tables=false"),
 		h.Import("docker", lab.ImageName, `CMD ["sleep","9999"]`))
@@ -82,7 +83,7 @@ func (h *oldHost) install(program string) error {
 	}
 	args := []string{"sh", "-c", installOld, "sh", program}
 	if h.Host.Index == 2 {
-		args = append(args, "--name", "::2")
+		args = append(args, "--name", "::2", "--no-fastdp")
 	}
 	for _, other := range h.Host.Lab().Hosts {
 		if other != h.Host {

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/moby/api/types/container"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node"
@@ -44,7 +46,9 @@ func (m *migration) back(ctx context.Context) error {
 		return errors.Join(err, m.perform(ctx, step{"Launch weave again", m.resume}))
 	}
 	if err == nil && !m.DryRun {
-		m.printf("This host is on Weave Net again.")
+		if m.printf("This host is on Weave Net again."); m.old.fastdpDropped() {
+			m.printf("It runs without fastdp. To get that back, run Weave Net's 'stop', reboot, and launch it.")
+		}
 	}
 	return err
 }
@@ -163,7 +167,7 @@ func (m *migration) restoreRouter(ctx context.Context) error {
 		}
 	})()
 	var errs []error
-	if m.old.fastdpDropped() { // it has lost the targets of `weave connect`, and the others would dial it only after a delay
+	if m.old.State.Status == container.StateCreated { // a copy lacks the targets of `weave connect`, and the others would dial it only after a delay
 		peers := url.Values{"peer": append(meetingPoints(s.Others), s.Router.Targets...)}
 		_ = r.call(ctx, http.MethodPost, "/connect?"+peers.Encode(), nil) // a target's name need not resolve
 	}

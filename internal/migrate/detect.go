@@ -61,7 +61,7 @@ func Obstacle(ctx context.Context, dirs launch.Dirs, endpoint string) error {
 		in, _ = findInstallation(ctx, engine) // Docker may be down
 	}
 	switch {
-	case in != nil && in.State.Running:
+	case in != nil && in.runs():
 		return errRunning
 	case !settled && (in != nil || wired || j.Phase == returned):
 		return errStopped

@@ -18,10 +18,12 @@ import (
 	moby "github.com/moby/moby/client"
 
 	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/docker"
+	"weave.example/weave/runtime/netlink"
 )
 
 const (
@@ -31,7 +33,7 @@ const (
 	// one even if it then fails.
 	spareName    = "weave-net-spare"
 	visitorName  = "weave-net-visitor" // see visit
-	gatewayLabel = "weave-gateway"     // of a container from dropFastdp
+	droppedLabel = "weave-no-fastdp"   // of a container from dropFastdp
 )
 
 // An installation is the container in which Weave Net's script has put the router.
@@ -84,19 +86,36 @@ func (in *installation) options() (options, error) {
 	return o, nil
 }
 
-func (in *installation) fastdpDropped() bool { return in.Config.Labels[gatewayLabel] != "" }
+// runs reports whether the router ran when it was found. Docker also calls a container running between its failures to start.
+func (in *installation) runs() bool { return in.State.Running && !in.State.Restarting }
+
+func (in *installation) fastdpDropped() bool { return in.Config.Labels[droppedLabel] != "" }
 
 // makeSpare creates a stopped copy of the container, with more options and labels. Both mount the same state.
 func (in *installation) makeSpare(ctx context.Context, args []string, labels map[string]string) error {
-	config := *in.Config
-	config.Image, config.Entrypoint, config.Cmd, config.Labels = in.Image, []string{routerProgram}, slices.Concat(args, in.Args), map[string]string{}
-	maps.Copy(config.Labels, in.Config.Labels)
-	maps.Copy(config.Labels, labels)
-	if err := in.removeOthers(ctx, spareName, visitorName); err != nil {
+	cfg := *in.Config
+	cfg.Image, cfg.Entrypoint, cfg.Cmd, cfg.Labels = in.Image, []string{routerProgram}, slices.Concat(args, in.Args), map[string]string{}
+	maps.Copy(cfg.Labels, in.Config.Labels)
+	maps.Copy(cfg.Labels, labels)
+	if err := cmp.Or(in.takeName(ctx), in.removeOthers(ctx, spareName, visitorName)); err != nil {
 		return err
 	}
 	return in.engine.Call(ctx, "create "+spareName, func(ctx context.Context, api *moby.Client) error {
-		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: spareName, Config: &config, HostConfig: in.HostConfig})
+		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: spareName, Config: &cfg, HostConfig: in.HostConfig})
+		return err
+	})
+}
+
+// takeName renames a spare that has become the installation.
+func (in *installation) takeName(ctx context.Context) error {
+	if in.Name != "/"+spareName {
+		return nil
+	}
+	return in.engine.Call(ctx, "rename "+spareName, func(ctx context.Context, api *moby.Client) error {
+		_, err := api.ContainerRename(ctx, in.ID, moby.ContainerRenameOptions{NewName: routerName})
+		if err == nil {
+			in.Name = "/" + routerName
+		}
 		return err
 	})
 }
@@ -125,7 +144,7 @@ func (in *installation) visit(ctx context.Context, target, password string) erro
 	if err := in.removeOthers(ctx, visitorName); err != nil {
 		return err
 	}
-	config := container.Config{
+	cfg := container.Config{
 		Image: in.Image, Entrypoint: []string{routerProgram}, Env: append(slices.Clone(in.Config.Env), "WEAVE_PASSWORD="+password, "CHECKPOINT_DISABLE=1"),
 		Cmd: []string{
 			"--name", ports.NewMAC().String(), "--nickname", visitorName, "--no-fastdp", "--no-dns", "--no-discovery", "--docker-api=", "--db-prefix=/", target,
@@ -133,7 +152,7 @@ func (in *installation) visit(ctx context.Context, target, password string) erro
 	}
 	host := container.HostConfig{Privileged: in.HostConfig.Privileged, Binds: in.HostConfig.Binds, UsernsMode: in.HostConfig.UsernsMode}
 	err := in.engine.Call(ctx, "run "+visitorName, func(ctx context.Context, api *moby.Client) error {
-		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: visitorName, Config: &config, HostConfig: &host})
+		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: visitorName, Config: &cfg, HostConfig: &host})
 		if err == nil {
 			_, err = api.ContainerStart(ctx, visitorName, moby.ContainerStartOptions{})
 		}
@@ -156,7 +175,7 @@ func (in *installation) remove(ctx context.Context) error {
 
 // dropFastdp replaces the container by a stopped one with --no-fastdp.
 func (in *installation) dropFastdp(ctx context.Context) error {
-	if err := in.makeSpare(ctx, []string{"--no-fastdp"}, map[string]string{gatewayLabel: "true"}); err != nil {
+	if err := in.makeSpare(ctx, []string{"--no-fastdp"}, map[string]string{droppedLabel: "true"}); err != nil {
 		return err
 	}
 	spare, err := inspectRouter(ctx, in.engine, spareName)
@@ -176,22 +195,30 @@ func (in *installation) setRestart(ctx context.Context, policy string) error {
 	})
 }
 
+// fitBridge makes a stopped router and the host's devices agree about fastdp. The router refuses to start if they differ. A bridge lacks
+// the datapath if weave has created it after a reboot, or if the router has fallen back on a kernel without Open vSwitch.
+func (in *installation) fitBridge(ctx context.Context) error {
+	if c, err := in.engine.Inspect(ctx, in.ID); err != nil || c.Running {
+		return err
+	}
+	o, err := parseOptions(in.Args)
+	if err == nil && o.get("no-fastdp") != "true" && netlink.HasLink(config.BridgeName) && !netlink.HasLink(ovsDevice) {
+		err = in.dropFastdp(ctx)
+	}
+	if err == nil && in.fastdpDropped() && !captures() {
+		err = removeDevices()
+	}
+	return err
+}
+
 // start starts the router unless it runs, and waits until it is ready.
 func (in *installation) start(ctx context.Context, r router) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if in.fastdpDropped() && !captures() { // it refuses the devices of fastdp
-		if err := removeDevices(); err != nil {
-			return err
-		}
+	if err := cmp.Or(in.fitBridge(ctx), in.takeName(ctx)); err != nil {
+		return err
 	}
 	if err := in.engine.Call(ctx, "start weave", func(ctx context.Context, api *moby.Client) error {
-		if in.Name == "/"+spareName {
-			if _, err := api.ContainerRename(ctx, in.ID, moby.ContainerRenameOptions{NewName: routerName}); err != nil {
-				return err
-			}
-			in.Name = "/" + routerName
-		}
 		_, err := api.ContainerStart(ctx, in.ID, moby.ContainerStartOptions{})
 		return err
 	}); err != nil {

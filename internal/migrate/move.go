@@ -98,7 +98,7 @@ func (m *migration) survey(ctx context.Context) (found bool, err error) {
 	if m.j.Phase == untouched && m.Running(ctx) {
 		return false, errors.New("weave runs on this host already: 'weave migrate --finish' removes what is left of Weave Net")
 	}
-	if _, err := m.j.Router.report(ctx); err != nil && !m.old.State.Running {
+	if _, err := m.j.Router.report(ctx); err != nil && !m.old.runs() {
 		if m.j.Phase == untouched && m.Dirs.Launched() {
 			return false, errors.New("weave has run on this host, so the state of the stopped Weave Net may be outdated. " +
 				"'weave migrate --finish' removes it. To take it over all the same, first run 'docker start weave'")

@@ -29,7 +29,7 @@ type options struct {
 	dockerAPI, dockerBridge, proxySocket string
 	dnsAddr, domain, resolvConf          string
 	universe, subnet                     netip.Prefix
-	noDNS, plugin, proxy, npc            bool
+	noDNS, noFastdp, plugin, proxy, npc  bool
 	targets                              []string
 }
 
@@ -54,13 +54,14 @@ func parseOptions(args []string) (o options) {
 	f.TextVar(&o.universe, "ipalloc-range", netip.MustParsePrefix("10.32.0.0/12"), "")
 	f.TextVar(&o.subnet, "ipalloc-default-subnet", netip.Prefix{}, "")
 	f.BoolVar(&o.noDNS, "no-dns", false, "")
+	f.BoolVar(&o.noFastdp, "no-fastdp", false, "")
 	f.BoolVar(&o.plugin, "plugin", false, "")
 	f.BoolVar(&o.proxy, "proxy", false, "")
 	f.BoolVar(&o.npc, "expect-npc", false, "")
 	for _, name := range []string{"host-root", "weave-bridge", "datapath", "ipalloc-init", "conn-limit", "log-level"} {
 		f.String(name, "", "ignored")
 	}
-	for _, name := range []string{"no-fastdp", "no-masq-local", "no-discovery"} {
+	for _, name := range []string{"no-masq-local", "no-discovery"} {
 		f.Bool(name, false, "ignored")
 	}
 	check(f.Parse(args))

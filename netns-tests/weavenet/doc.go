@@ -7,6 +7,7 @@
 //
 // It differs from the original in these ways:
 //
+//   - Without --no-fastdp it acts like the original on a kernel without Open vSwitch: it creates a plain bridge, but refuses an existing one.
 //   - Peers relay nothing, and give each other no addresses. The first allocation waits for all targets and divides the range unevenly,
 //     in the order of nicknames: three hosts get 50, 37.5 and 12.5 per cent.
 //   - The proxy's socket serves nothing. Containers with the entrypoint /w/w are attached when they start.
