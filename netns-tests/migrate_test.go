@@ -82,6 +82,8 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 	m.stop("back2")
 	m.stop("late1")
 	m.holds("with containers stopped on both sides")
+	// The proxy registers a name last, so a container that starts during the move has an address but no name.
+	three.call(t, "DELETE", "/name/"+good(t, three.Docker("inspect", "-f", "{{.Id}}", "late3"))+"/"+m.tenants["late3"].addr())
 	m.pauses("host3 moved", "plugin3", "proxy2", func() { three.migrate(t) })
 	m.pauses("the gateway moved", "proxy1", "proxy2", func() { gateway.migrate(t) })
 	for _, h := range m.hosts {

@@ -90,6 +90,7 @@ func importContainer(ctx context.Context, p node.Parts, snap snapshot, c runtime
 
 	var partial []api.NameRequest
 	in.Names, partial = splitNames(snap.Names, c.ID, all)
+	in.OwnNames = !c.Running || c.Shimmed() && len(in.Names)+len(partial) == 0 // the proxy names a container some time after its start
 	var err error
 	if len(in.Places)+len(in.Leased) > 0 {
 		err = p.Import(ctx, in)

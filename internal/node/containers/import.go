@@ -18,6 +18,7 @@ type Imported struct {
 	NoMulticastRoute bool
 	Leased           []ports.Request // its interfaces in Docker's networks
 	Names            []string        // that it has for all its addresses while it runs
+	OwnNames         bool            // it gets the names that weave would give it, instead of Names
 }
 
 // Import records a container as if weave had attached it. Its ports must have the names that weave would have given them. Import must be
@@ -25,7 +26,7 @@ type Imported struct {
 func (cs *Containers) Import(ctx context.Context, in Imported) error {
 	c := in.Container
 	own := cs.namesOf(c)
-	if !c.Running {
+	if in.OwnNames {
 		in.Names = own
 	}
 	r := record{
