@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/trace/diagnosis"
 )
 
@@ -35,7 +36,7 @@ func byHolder(ends []diagnosis.End) (groups [][]diagnosis.End) {
 }
 
 // replicas returns a pair for each holder of destinations that the source's programs may connect to, sorted by address. If there is
-// none, it returns the closest pair. leftOut describes the other holders in the source's networks.
+// none, it returns the closest pair. leftOut describes the other holders, but of a name only those in the source's networks.
 func replicas(f diagnosis.Facts, sources, destinations []diagnosis.End) (pairs []pair, leftOut []string) {
 	var best pair
 	if best.from, best.to = closest(sources, destinations); f.Naming == diagnosis.Literal {
@@ -54,6 +55,8 @@ func replicas(f diagnosis.Facts, sources, destinations []diagnosis.End) (pairs [
 		switch from, to := closest(sources, ends); {
 		case identity(from) == identity(to):
 			leftOut = append(leftOut, to.Name+" (the source itself)")
+		case f.Naming == diagnosis.Selected && from.Segment != to.Segment && best.from.Segment == best.to.Segment:
+			leftOut = append(leftOut, omitted(to.Name, to.Host, "in another network"))
 		case !answered(to) && (from.Segment != to.Segment || to.Address.Addr().BitLen() != best.to.Address.Addr().BitLen()):
 		case used:
 			pairs = append(pairs, pair{from, to})
@@ -68,10 +71,29 @@ func replicas(f diagnosis.Facts, sources, destinations []diagnosis.End) (pairs [
 		return []pair{best}, nil
 	}
 	for _, p := range unused {
-		leftOut = append(leftOut, fmt.Sprintf("%s (%s)", strings.TrimSuffix(p.to.Name+" on "+p.to.Host, " on "), cmp.Or(unfit(p.to), "not in the answer")))
+		leftOut = append(leftOut, omitted(p.to.Name, p.to.Host, cmp.Or(unfit(p.to), "not in the answer")))
 	}
 	slices.SortStableFunc(pairs, func(a, b pair) int { return a.to.Address.Addr().Compare(b.to.Address.Addr()) })
 	return pairs, leftOut
+}
+
+// omitted describes a replica that is not traced.
+func omitted(name, host, reason string) string {
+	return fmt.Sprintf("%s (%s)", strings.TrimSuffix(name+" on "+host, " on "), reason)
+}
+
+// lostReplicas describes the containers that text named on hosts which are down.
+func lostReplicas(s api.Survey, text string) (leftOut []string) {
+	s.Hosts = slices.Clone(s.Hosts)
+	for i, h := range s.Hosts {
+		s.Hosts[i].Containers = slices.Concat(h.Containers, h.LastContainers)
+	}
+	for _, p := range s.FindContainers(text) {
+		if p.Host.Down {
+			leftOut = append(leftOut, omitted(p.Interfaces[0].Name, p.Host.Label(), "away"))
+		}
+	}
+	return leftOut
 }
 
 // unfit returns the state for which the name server omits an end, or "".
@@ -94,6 +116,10 @@ func closest(sources, destinations []diagnosis.End) (from, to diagnosis.End) {
 				if s.Address.Contains(d.Address.Addr()) {
 					d.Segment = s.Segment
 				}
+			}
+			s := s
+			if s.Network == "" && d.Address.Contains(s.Address.Addr()) { // the same for s
+				s.Segment, s.Address = d.Segment, netip.PrefixFrom(s.Address.Addr(), d.Address.Bits())
 			}
 			a, b := s.Address.Addr(), d.Address.Addr()
 			faults := []bool{identity(s) == identity(d), a.BitLen() != b.BitLen(), s.Segment != d.Segment, !s.Address.Contains(b), projectOf(s) != projectOf(d), !a.Is4()}

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/trace/diagnosis"
 )
 
@@ -20,6 +21,32 @@ func TestClosestToASilentHost(t *testing.T) {
 		if from.Network != want || from.Segment != to.Segment {
 			t.Errorf("to %s in segment %d: from %s in segment %d, want from %s", address, to.Segment, from.Network, from.Segment, want)
 		}
+	}
+}
+
+// The same holds for the source.
+func TestClosestFromASilentHost(t *testing.T) {
+	silent := func(address string) diagnosis.End {
+		return diagnosis.End{Name: "web", Address: netip.MustParsePrefix(address + "/32"), HostDown: true}
+	}
+	db := diagnosis.End{ID: "db", Network: "back", Segment: 1, Address: netip.MustParsePrefix("172.19.0.2/16")}
+	if from, _ := closest([]diagnosis.End{silent("172.18.0.1"), silent("172.19.0.1")}, []diagnosis.End{db}); !db.Address.Contains(from.Address.Addr()) {
+		t.Errorf("the trace starts at %s", from.Address)
+	}
+}
+
+// PROJECT/SERVICE means all its containers, so a trace names those that it does not follow.
+func TestReplicasOfAService(t *testing.T) {
+	at := func(name string, segment uint16) diagnosis.End {
+		return diagnosis.End{ID: name, Name: name, Host: "h1", Network: "net", Segment: segment, Address: netip.MustParsePrefix("10.0.0.1/24")}
+	}
+	pairs, leftOut := replicas(diagnosis.Facts{Naming: diagnosis.Selected}, []diagnosis.End{at("front", 1)}, []diagnosis.End{at("web-1", 1), at("web-2", 2)})
+	leftOut = append(leftOut, lostReplicas(api.Survey{Hosts: []api.Host{
+		{NickName: "h1", Containers: []api.Interface{{ID: "1", Name: "web-1", Service: "shop/web"}}},
+		{NickName: "h2", Down: true, LastContainers: []api.Interface{{ID: "3", Name: "web-3", Service: "shop/web"}, {ID: "4", Name: "db", Service: "shop/db"}}},
+	}}, "shop/web")...)
+	if got, want := fmt.Sprint(len(pairs), leftOut), "1 [web-2 on h1 (in another network) web-3 on h2 (away)]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

@@ -29,7 +29,9 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (all 
 	}
 	pairs := []pair{{sources[0], diagnosis.End{Name: f.Asked}}}
 	if len(destinations) > 0 {
-		pairs, f.LeftOut = replicas(f, sources, destinations)
+		if pairs, f.LeftOut = replicas(f, sources, destinations); f.Naming == diagnosis.Selected && !destinations[0].HostDown {
+			f.LeftOut = append(f.LeftOut, lostReplicas(s, f.Asked)...)
+		}
 	}
 	for _, p := range pairs[:min(len(pairs), maxReplicas)] {
 		if len(destinations) > 0 && identity(p.from) == identity(p.to) {

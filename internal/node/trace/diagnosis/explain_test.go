@@ -56,6 +56,7 @@ func firewall(f *Facts) { f.To.Inside.Firewalls = []string{"ip filter"} }
 
 func listening(l Listener) change { return func(f *Facts) { f.To.Inside.Listeners = []Listener{l} } }
 
+func noEcho(f *Facts)       { f.Probe.Size, f.Probe.Passed = 0, 0 }
 func frozen(f *Facts)       { f.To.Inside.Frozen = true }
 func unregistered(f *Facts) { f.Naming = Unregistered }
 
@@ -127,6 +128,7 @@ func TestExplain(t *testing.T) {
 		{"twin answers", []change{twin, func(f *Facts) { f.From.Seen.SentTo, f.To.Seen = "cc", &Seen{} }}, api.CauseDuplicateAddress, "something else answered", ""},
 		{"twin is slower", []change{twin}, api.CauseNone, "more than once", passed},
 		{"large packets are lost", []change{func(f *Facts) { f.Probe.Passed = 1200 }}, api.CauseMTU, "--mtu 1200", ""},
+		{"ping is denied", []change{noEcho}, api.CauseNone, "db; full-size packets were not tested", ""},
 		{"UDP without an answer", []change{udp, lostAt(inDestination)}, api.CauseNone, "did not answer", ""},
 		{"UDP without an answer behind a firewall", []change{udp, lostAt(inDestination), firewall}, api.CauseUnknown, "ip filter", ""},
 		{"UDP without a socket or a refusal", []change{udp, lostAt(inDestination), closed}, api.CauseNotListening, "", ""},
@@ -134,6 +136,10 @@ func TestExplain(t *testing.T) {
 		{"hidden end is silent", []change{lostAt(onTheWay), hidden}, api.CauseUnknown, "cannot be watched: h2 is old", ""},
 		{"hidden end refuses", []change{refused, hidden}, api.CauseNotListening, "or a firewall rejects it", ""},
 		{"host is down", []change{lostAt(onTheWay), hidden, func(f *Facts) { f.To.HostDown = true }}, api.CauseHostUnreachable, "h2", ""},
+		{"host is silent and only small packets are known to pass", []change{hidden, noEcho, func(f *Facts) { f.To.HostDown = true }}, api.CauseHostUnreachable, "h2", ""},
+		{"source's host is down", []change{unsent, denied, func(f *Facts) {
+			f.From.Inside, f.From.HostDown, f.To.Inside.Route.Device = nil, true, "eth0"
+		}}, api.CauseHostUnreachable, "start h1", ""},
 		{"daemon is down and the kernel forwards", []change{hidden, func(f *Facts) { f.To.HostDown = true }}, api.CauseNone, "", passed},
 	} {
 		t.Run(c.name, func(t *testing.T) {

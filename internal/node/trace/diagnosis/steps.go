@@ -252,8 +252,12 @@ func (t *tracing) path() {
 	from, to, l := t.From, t.To, t.Link
 	for _, e := range []End{from, to} {
 		if e.HostDown {
+			stops := beforeDestination
+			if t.Probe == nil || t.Probe.Size == 0 { // a link that loses large packets silences the host, and lets the probe pass
+				stops |= arrived
+			}
 			t.fail("path", api.Measured, finding{
-				api.CauseHostUnreachable, beforeDestination, fmt.Sprintf("%s, the host of %s, does not answer", e.Host, e.Name),
+				api.CauseHostUnreachable, stops, fmt.Sprintf("%s, the host of %s, does not answer", e.Host, e.Name),
 				fmt.Sprintf("start %s and weave on it, or open weave's TCP and UDP ports between the hosts; see 'weave status connections'", e.Host),
 			})
 			return
@@ -328,6 +332,9 @@ func (t *tracing) neighbour(e, other End, stops stage) {
 
 func (t *tracing) mtu() {
 	p, from, to := t.Probe, t.From.Inside, t.To.Inside
+	if p != nil && p.Size == 0 {
+		t.caveat("full-size packets were not tested, since ping is denied or unanswered")
+	}
 	switch {
 	case p != nil && p.Size > 0 && p.Passed >= p.Size:
 		t.add("mtu", api.Measured, "full-size packets of %d bytes pass", p.Size)

@@ -64,8 +64,12 @@ func (t *tracing) verdict() api.TraceVerdict {
 	s := t.stage()
 	if s == 0 {
 		f := finding{cause: api.CauseUnknown, text: "no probe could be sent: " + t.From.Hidden, remedy: "resolve that, or trace the opposite direction"}
+		stops := func(f finding) bool { return f.stops != arrived }
+		if t.From.HostDown { // the other findings rest on a guess at the source's address
+			stops = func(f finding) bool { return f.cause == api.CauseHostUnreachable }
+		}
 		if len(t.findings) > 0 {
-			f = t.findings[max(0, slices.IndexFunc(t.findings, func(f finding) bool { return f.stops != arrived }))]
+			f = t.findings[max(0, slices.IndexFunc(t.findings, stops))]
 		}
 		return api.TraceVerdict{Cause: f.cause, Text: f.text, Remedy: f.remedy}
 	}
