@@ -170,3 +170,14 @@ cedar  -          -             -        -    -
 		t.Errorf("by names: %+v, unknown: %q", asked, unknown)
 	}
 }
+
+func TestFlowsOfBothVersions(t *testing.T) {
+	for address, want := range map[string]string{"10.32.0.1": " tcp/80 ", "fd00::1": " tcp/80/v6 "} {
+		f := api.SeenFlow{To: api.FlowEnd{Name: "db", Address: netip.MustParseAddr(address)}, Proto: "tcp", Port: 80}
+		for _, text := range []string{Flow(f), Flows([]api.SeenFlow{f}, f.LastSeen)} {
+			if !strings.Contains(text, want) {
+				t.Errorf("want %q in %q", want, text)
+			}
+		}
+	}
+}
