@@ -143,6 +143,7 @@ func TestPage(t *testing.T) {
 		f.send(h, api.Host{Name: was.Name, NickName: was.NickName, Down: true, Silent: "gone", Since: time.Now(), LastContainers: was.Containers[:2]})
 		b.Shows("#problems td:is(.name, .state)", "node-2", "down")
 		b.Wait(`/^since .*\d.*: gone$/.test(texts('#problems td.note'))`, "true")
+		b.Shows(".tile:nth-child(3) .badge", "2 with a host down")
 		b.Click("nav a", "Containers")
 		b.Shows("tr.lost :is(.name, .health)", "app-2-1", "host down", "app-2-0", "host down")
 		for _, fragment := range []string{"#/map/network/shop", "#/map/host/" + was.Name} {

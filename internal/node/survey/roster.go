@@ -82,7 +82,7 @@ func (s *Survey) review(ctx context.Context) (*peer.View, map[peer.Name]api.Host
 			e.absent, e.since, e.containers = true, time.Now(), s.announced(ctx, name)
 		}
 		h := api.Host{Name: name.String(), NickName: e.nickname, Down: true, Since: e.since, LastContainers: e.containers}
-		h.Silent = fmt.Sprintf("%s is not reachable; if it is gone for good, run 'weave %s'", h.Label(), removal)
+		h.Silent = fmt.Sprintf("%s is not reachable; start it, or if it is gone for good, run 'weave %s'", h.Label(), removal)
 		absent[name] = h
 	}
 	return v, absent

@@ -20,7 +20,9 @@ function tile(view, label, value, detail, alarm) {
 
 function healthTile(view, label, rows) {
   const ill = sum(rows, row => row.level <= WARN);
-  return tile(view, label, number(rows.length), ill ? count(ill, 'problem') : 'no problems', ill > 0);
+  const lost = sum(rows, row => row.state === 'host down'); // links whose host is the problem
+  const calm = lost ? `${number(lost)} with a host down` : 'no problems';
+  return tile(view, label, number(rows.length), ill ? count(ill, 'problem') : calm, ill + lost > 0);
 }
 
 function containersTile({ containers, networks }) {
