@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -124,12 +125,25 @@ func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) 
 		} else if err := cs.Ports.LeaveQueries(ctx, t); err != nil {
 			return err
 		}
-		c.Aliases = e.Aliases
+		c.Aliases = cs.endpointAliases(c, e, p)
 		if err := cs.register(ctx, c.ID, &c, cs.namesOf(c), p.Addresses); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// endpointAliases returns a container's aliases in the network of e, whose port is p. They include its name if it is registered under its
+// host name. An imported network keeps its short aliases to Docker, as it did before.
+func (cs *Containers) endpointAliases(c runtime.Container, e runtime.Endpoint, p ports.Port) []string {
+	aliases := slices.DeleteFunc(slices.Clone(e.Aliases), func(alias string) bool { return cs.inLocalNetwork(p) && !strings.Contains(alias, ".") })
+	r, _ := cs.recordOf(c.ID)
+	for _, name := range cs.ownNames(runtime.Container{Name: c.Name, Labels: c.Labels}) {
+		if !cs.sameName(name, cs.ownName(c, r)) && !cs.hasName(aliases, name) {
+			aliases = append(aliases, name)
+		}
+	}
+	return aliases
 }
 
 // awaitSandbox configures a leased interface as soon as dockerd has moved it, and returns its namespace. It polls, because the container is

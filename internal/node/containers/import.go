@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 )
@@ -62,6 +63,5 @@ func (cs *Containers) joinImported(ctx context.Context, c runtime.Container, r r
 // inLocalNetwork reports whether a port is in an imported network. Docker goes on resolving its short names, because weave cannot tell
 // the imported networks of two projects apart.
 func (cs *Containers) inLocalNetwork(p ports.Port) bool {
-	nets := cs.networks.Load()
-	return nets != nil && p.Endpoint.Driver == ports.Docker && nets.IsLocal(p.Endpoint.Network)
+	return p.Endpoint.Driver == ports.Docker && enginenets.IsLocal(cs.Store, p.Endpoint.Network)
 }

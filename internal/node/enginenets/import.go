@@ -2,6 +2,7 @@ package enginenets
 
 import (
 	"context"
+	"encoding/json"
 	"net/netip"
 	"slices"
 
@@ -17,10 +18,11 @@ func Import(st *store.Store, net runtime.Network, drivers []string) {
 	}
 }
 
-// IsLocal reports whether one of the engine's networks is an imported one other than CommonName.
-func (n *Nets) IsLocal(id string) bool {
-	k, _ := n.lookup(id)
-	return k.Imported.IsValid() && k.Name != CommonName
+// IsLocal reports whether one of the engine's networks is an imported one other than CommonName. It works before Open.
+func IsLocal(st *store.Store, id string) bool {
+	var k known
+	text, ok := st.Get(networkPrefix + id)
+	return ok && json.Unmarshal(text, &k) == nil && k.Imported.IsValid() && k.Name != CommonName
 }
 
 // isImported reports whether an imported network has this subnet.
