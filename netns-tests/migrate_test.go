@@ -47,6 +47,9 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 	good(t, gateway.Run("ip", "link", "show", "vethwe-pcap"))
 	gateway.migrate(t, "--gateway")
 	gateway.oldContainerIs(t, "running always")
+	for _, command := range []string{"ps", "env", "expose", "attach proxy1", "dns-add proxy1 -h other.weave.local"} {
+		bad(t, gateway.Weave(strings.Fields(command)...), "use Weave Net's script")
+	}
 	unchangedBy(t, three, func() { bad(t, three.Weave("migrate", "--gateway"), "gateway") })
 
 	m.pauses("host2 moved", "proxy2", "plugin3", func() {
@@ -55,6 +58,7 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 		}
 	})
 	two.hasMoved(t)
+	bad(t, two.Weave("rmpeer", "old-host3"), "--finish")
 	m.start(two, "stopped-proxy2")
 	m.start(two, "stopped-plugin2")
 	m.byNewProxy(two, "late2")
@@ -64,6 +68,9 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 	m.holds("with new containers on both sides")
 	if got := m.tenants["shop2"].ask(forA("db")); got != "10.40.7.99" {
 		t.Errorf("the shop's db is %q", got)
+	}
+	if got := m.tenants["plugin3"].ask(forA("db.weave.local")); got != "10.40.8.99" {
+		t.Errorf("outside the shop, db is %q", got)
 	}
 	for _, name := range []string{"stopped-proxy2", "stopped-plugin2", "late2"} {
 		if addr := m.tenants[name].addr(); addr < "10.40." || addr >= "10.46." {
@@ -164,6 +171,8 @@ func TestDockerMigrateAllAtOnce(t *testing.T) {
 	good(t, one.Weave("launch", "--resume"))
 	m.restart("proxy1")
 	m.byPlugin(two, "late2", "weave")
+	good(t, two.Docker(words("run -d --name named2 -h host-name2.weave.local --net weave %s", lab.ImageName)...))
+	m.names["host-name2.weave.local"] = m.started(two, "named2").addr() // Weave Net's plugin registers both names too
 	m.holds("after restarts without Weave Net")
 
 	good(t, one.Weave("reset"))
@@ -191,8 +200,10 @@ func TestDockerMigrateDoesNoHarm(t *testing.T) {
 		for _, command := range []string{"launch", "launch --port 7000", "reset", "reset --force", "migrate --finish"} {
 			bad(t, h.Weave(strings.Fields(command)...), "weave migrate")
 		}
-		if r := h.Weave("check"); !strings.Contains(r.Stdout+r.Stderr, "weave migrate") {
-			t.Errorf("weave migrate is not named: %v", r)
+		for _, command := range []string{"check", "env"} {
+			if r := h.Weave(command); !strings.Contains(r.Stdout+r.Stderr, "weave migrate") {
+				t.Errorf("weave migrate is not named: %v", r)
+			}
 		}
 		h.migrate(t, "--dry-run")
 	}

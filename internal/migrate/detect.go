@@ -82,12 +82,23 @@ func CheckLaunch(ctx context.Context, dirs launch.Dirs, cfg config.Config) error
 	return Obstacle(ctx, dirs, cfg.Engines.Docker)
 }
 
-// CheckReset is like Obstacle, but also refuses a host that can still return. A reset gives away addresses that Weave Net has saved as its own.
-func CheckReset(ctx context.Context, dirs launch.Dirs, endpoint string) error {
+// CheckFinished returns an error if the host can still return. Until then, a reset or the removal of a peer passes on addresses that Weave
+// Net has saved as its own.
+func CheckFinished(dirs launch.Dirs) error {
 	if j, err := readJournal(dirs.State); err == nil && j.Phase == moved && j.Router != "" { // a cluster's node has no way back
-		return errors.New("this host can still return to Weave Net: first run 'weave migrate --finish'")
+		return errors.New("this host can still return to Weave Net, which would give out the same addresses: " +
+			"first move all hosts, and run 'weave migrate --finish'")
 	}
-	return Obstacle(ctx, dirs, endpoint)
+	return nil
+}
+
+// CheckContainers returns an error if the host is the gateway, whose daemon knows no containers.
+func CheckContainers(dirs launch.Dirs) error {
+	if j, err := readJournal(dirs.State); err == nil && j.Phase == bridging {
+		return errors.New("this host is the gateway, so its containers and names still belong to Weave Net: " +
+			"use Weave Net's script until you run 'weave migrate' here")
+	}
+	return nil
 }
 
 // IsGateway reports whether an error of Obstacle says that the host is the gateway, which is no fault.

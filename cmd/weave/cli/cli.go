@@ -88,6 +88,11 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	if inv.Dirs, err = launch.FindDirs(); err != nil && verb != "lab" { // a lab has no directories
 		return err
 	}
+	if slices.Contains([]string{"Containers", "Host and network", "Names"}, v.Category) && !v.Hidden {
+		if err := migrate.CheckContainers(inv.Dirs); err != nil {
+			return err
+		}
+	}
 	if v.Name == "launch" || v.Name == "restore" { // these create state
 		if err := inv.ClaimState(); err != nil {
 			return err

@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
 )
 
@@ -93,12 +94,15 @@ func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
 			return address, true
 		}
 	}
-	inv.Warn("docker does not use weave's network: %s", inv.whyNoProxy(err))
+	inv.Warn("docker does not use weave's network: %s", inv.whyNoProxy(ctx, err))
 	return "", false
 }
 
-func (inv *invocation) whyNoProxy(err error) string {
+func (inv *invocation) whyNoProxy(ctx context.Context, err error) string {
 	if errors.Is(err, client.ErrNotRunning) {
+		if obstacle := migrate.Obstacle(ctx, inv.Dirs, ""); obstacle != nil {
+			return obstacle.Error()
+		}
 		why := inv.Absence()
 		if other := inv.OtherDaemon(); os.Geteuid() != 0 && !strings.Contains(why, other) { // only root's daemon serves root's Docker
 			why += "\n" + other

@@ -11,6 +11,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/migrate"
 )
 
 func (inv *invocation) peerVerbs() []*cli.Command {
@@ -110,6 +111,9 @@ func (inv *invocation) prime(c *cli.Context) error {
 
 // rmpeer takes over the address ranges of dead peers. After a failure it continues with the next peer.
 func (inv *invocation) rmpeer(c *cli.Context) error {
+	if err := migrate.CheckFinished(inv.Dirs); err != nil {
+		return err
+	}
 	var result error
 	for _, peer := range c.Args().Slice() {
 		err := inv.Print(inv.callWithProgress(c, func(ctx context.Context) (string, error) {

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/migrate"
@@ -23,7 +25,7 @@ func (inv *invocation) stop(c *cli.Context) error {
 }
 
 func (inv *invocation) reset(c *cli.Context) error {
-	if err := migrate.CheckReset(c.Context, inv.Dirs, dockerEndpoint()); err != nil {
+	if err := cmp.Or(migrate.CheckFinished(inv.Dirs), migrate.Obstacle(c.Context, inv.Dirs, dockerEndpoint())); err != nil {
 		return err
 	}
 	return inv.Reset(c.Context, c.Bool("force"))
