@@ -34,7 +34,7 @@ fi
 cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')
 # The race detector finds nothing in packages that start no goroutine. It would make the tests of sizes, bounds and texts ten times as slow.
 sequential='internal/sim|ipam|stack/policy'
-large='Test(TemplateMemory|ThousandContainers|ThreeHundredHosts|LargeClusterInTheKernel|LargeCatalogueArrives|FormingIsLinear|Memory'
+large='Test(TemplateMemory|HostileTemplates|ThousandContainers|ThreeHundredHosts|LargeClusterInTheKernel|LargeCatalogueArrives|FormingIsLinear|Memory'
 large+='|NoAllocationPerFrame|CacheIsBounded|SourceTableIsBounded|PolicyDifferences|GoInstall|PathEqualsSegmentation|PipeKeepsPackets'
 large+='|Arrows|MarkdownLinks|SecurityClaimsAreTested|ConfigFileErrorsHaveLines|ResumeKeepsEveryOption)'
 
