@@ -254,6 +254,7 @@ func TestRootlessPodman(t *testing.T) {
 	}
 	traces(t, one.WeaveAsUser, "web nosuch", "unknown-name", "does not answer: podman on")
 	must(t, two.StartUserEngine("podman"))
+	prints(t, `Podman: \d`, two.WeaveAsUser, "status") // a command waits only two seconds for the connection
 	traces(t, one.WeaveAsUser, "second web", "none", "a query from second")
 	good(t, podman(two, "run", "-d", "--name", "lone", "--network", "none", "--userns", "auto", "--add-host", "web:10.47.255.9", lab.ImageName))
 	traces(t, one.WeaveAsUser, "web lone", "not-attached", "'weave attach lone'")
