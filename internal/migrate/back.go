@@ -47,7 +47,7 @@ func (m *migration) back(ctx context.Context) error {
 	}
 	if err == nil && !m.DryRun {
 		if m.printf("This host is on Weave Net again."); m.old.fastdpDropped() {
-			m.printf("Its container has the option --no-fastdp. To drop that, run Weave Net's 'stop', reboot, and launch it.")
+			m.printf("Its container has the option --no-fastdp. To drop that, run Weave Net's 'stop' and 'docker rm weave', reboot, and launch it.")
 		}
 	}
 	return err
