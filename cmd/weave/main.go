@@ -23,14 +23,13 @@ import (
 )
 
 func main() {
-	keepMainThread()
 	os.Exit(mainWith(launch.Host{RunNode: migrate.RunNode, ResetNode: node.Reset}))
 }
 
-// keepMainThread reserves the main thread for main, which calls it before any other goroutine exists. A goroutine that enters a namespace
-// permanently relies on its thread ending with it, but Go never ends the main thread. /proc would then show the wrong namespaces and
-// sockets, because it shows those of the main thread.
-func keepMainThread() { runtime.LockOSThread() }
+// init reserves the main thread for main. Only a lock taken during initialization does so: main may start on any thread. A goroutine that
+// enters a namespace permanently relies on its thread ending with it, but Go never ends the main thread. /proc would then show the wrong
+// namespaces and sockets, because it shows those of the main thread.
+func init() { runtime.LockOSThread() }
 
 // children are the main functions of the daemon's child processes, by verb.
 var children = map[string]func() error{rootless.InsideVerb: rootless.Inside, names.KeepVerb: names.Keep}

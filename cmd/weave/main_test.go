@@ -22,7 +22,6 @@ import (
 // TestMain lets test scripts and child processes run this binary under two names. weave is the program, and weave-fake is the program with
 // a fake node.
 func TestMain(m *testing.M) {
-	keepMainThread()
 	os.Setenv("GORACE", noExitPause)
 	cli.CompletionTimeout = testTimeout
 	testscript.Main(m, map[string]func(){
