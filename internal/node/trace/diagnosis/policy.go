@@ -87,7 +87,7 @@ func (t *tracing) allow(v *api.PolicyVerdict) string {
 	return "these lines"
 }
 
-var plainValue = regexp.MustCompile(`^[\w./-]{1,253}$`) // has no meaning in the policy's syntax
+var plainValue = regexp.MustCompile(`^[\w./-]+$`) // has no meaning in the policy's syntax
 
 // group returns the smallest group of an end, so that a rule allows no more than it must. If the end is in none, group records the line
 // for a new one and adds that to sizes.
@@ -102,7 +102,7 @@ func (t *tracing) group(e End, known api.PolicyEnd, sizes map[string]int) string
 		e.Name, criterion = e.Client.Name, "client "+e.Client.Name+" "+criterion
 	case e.Client != nil:
 		criterion = "client " + e.Client.Name
-	case e.Kind == Container && e.Name != e.ID && plainValue.MatchString(e.Name):
+	case e.Kind == Container && e.Name != e.ID && len(e.Name) <= 253 && plainValue.MatchString(e.Name):
 		criterion = "name " + e.Name
 	}
 	base := filter.GroupName(e.Name)
