@@ -6,7 +6,7 @@
 #   TEST_DIR      a directory for what is built
 #   NETNS_TESTS   the compiled netns-tests
 #   TEST_RACE     1 to use the race detector, or 0
-#   FULL          optional: yes to repeat far more tests on older engines and on Podman's socket for Docker's clients
+#   FULL          optional: yes to repeat tests on older engines, with all earlier releases, and on Podman's socket for Docker's clients
 #   TEST_TIMEOUT  optional: how long one suite of netns-tests may run. The default leaves room for a busy machine
 set -uo pipefail
 GO=${GO:-go}
@@ -23,20 +23,21 @@ basic='DockerReadme|^TestEngineNames$|^TestDocker(Proxy|ComposePage|Networks(Pag
 # These run again on older engines, which differ: Docker before 28 creates a container after its endpoints, Docker before 26 cannot ask a
 # loopback resolver, Podman before 4.5 joins by the hook, and only Podman before 5 has CNI.
 cni='^TestPodmanWithCNI'
-older='^TestDocker(Readme|Proxy|Networks(Page|BeforeWeave|SteadyRequests)?)$|^TestPodman(Hook|Launch|Page)$|^TestRootlessPodman$'
-older+="|^TestDockerNetworksWaysIn\$/^network\$|^TestEngineNames\$/^(CNI|docker_with_loopback)|$cni"
+older="^TestDocker(Readme|Proxy|Networks)\$|^TestPodmanHook\$|^TestEngineNames\$/^(CNI_with_ordinary|docker_with_loopback)|$cni"
 newer='^TestDockerNetworksKeepAddresses$' # needs Docker 28
 if [ "${FULL:-}" = yes ]; then
   older="DockerNetworks|EngineNames|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
   older+='|^TestEngine.*Release'
 fi
-# Cores use nothing outside their process, so the go command may reuse their results.
-cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')
-# The race detector finds nothing in packages that start no goroutine. It would make the tests of sizes, bounds and texts ten times as slow.
-sequential='internal/sim|ipam|stack/policy'
-large='Test(TemplateMemory|HostileTemplates|ThousandContainers|ThreeHundredHosts|LargeClusterInTheKernel|LargeCatalogueArrives|FormingIsLinear|Memory'
-large+='|NoAllocationPerFrame|CacheIsBounded|SourceTableIsBounded|PolicyDifferences|GoInstall|PathEqualsSegmentation|PipeKeepsPackets'
-large+='|Arrows|MarkdownLinks|SecurityClaimsAreTested|ConfigFileErrorsHaveLines|ResumeKeepsEveryOption)'
+# Cores use nothing outside their process, so the go command may reuse their results. They and the simulator start no goroutine.
+cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')'|internal/sim'
+# The race detector makes tests ten times as slow. Outside cores it checks all but the tests of sizes, bounds and texts.
+large='Test(ThousandContainers|ThreeHundredHosts|LargeClusterInTheKernel|NoAllocationPerFrame|CacheIsBounded|SourceTableIsBounded'
+large+='|PolicyDifferences|GoInstall|PathEqualsSegmentation|PipeKeepsPackets|Arrows|MarkdownLinks|SecurityClaimsAreTested'
+large+='|ConfigFileErrorsHaveLines|ResumeKeepsEveryOption)'
+# In cores it checks the tests in files that start a goroutine.
+concurrent=$(for dir in ${cores//|/ }; do grep -lE '^\s*go |\.Go\(' "$dir"/*_test.go; done |
+  xargs sed -n 's/^func \(Test\w*\)(.*/\1/p' | paste -sd'|')
 
 # gotest tests packages of the current directory's module. make lint runs go vet, so that the tests need not.
 gotest() { # race, flag or package…
@@ -45,20 +46,16 @@ gotest() { # race, flag or package…
   CGO_ENABLED=$race GORACE=atexit_sleep_ms=0 "$GO" test -vet=off -race=$race -json -run "$only" "$@"
 }
 
-# units tests the packages that standard input lists: first all tests but the large ones with the race detector, then the rest without.
-units() { # flag…
-  local dir raced=() withLarge=() plain=()
+# units tests the packages that standard input lists. The exceptions run last, with the opposite setting of the race detector.
+units() { # race, exceptions, flag…
+  local race=$1 exceptions=$2 dir all=() withExceptions=()
+  shift 2
   while read -r dir; do
-    if [[ $dir =~ ^\./($sequential)$ ]]; then
-      plain+=("$dir")
-    else
-      raced+=("$dir")
-      if grep -Eqs "^func $large\(" "$dir"/*_test.go; then withLarge+=("$dir"); fi
-    fi
+    all+=("$dir")
+    if grep -Eqs "^func ($exceptions)\(" "$dir"/*_test.go; then withExceptions+=("$dir"); fi
   done
-  [ ${#raced[@]} -eq 0 ] || gotest 1 "$@" -skip "^$large\$" "${raced[@]}"
-  [ ${#withLarge[@]} -eq 0 ] || only="^$large\$" gotest 0 "$@" "${withLarge[@]}"
-  [ ${#plain[@]} -eq 0 ] || gotest 0 "$@" "${plain[@]}"
+  gotest "$race" "$@" -skip "^($exceptions)\$" "${all[@]}"
+  only="^($exceptions)\$" gotest $((!race)) "$@" "${withExceptions[@]}"
 }
 packages() { "$GO" list ./... | sed "s#^$module/#./#" | grep -Evx '\./netns-tests(/kube|/vm/guest)?'; }
 
@@ -92,10 +89,10 @@ events() {
 
 case $suite in
 units)
-  packages | grep -Evx "\./($cores|$sequential)" | units -count=1
+  packages | grep -Evx "\./($cores)" | units 1 "$large" -count=1
   ;;
 cores)
-  packages | grep -Ex "\./($cores|$sequential)" | units
+  packages | grep -Ex "\./($cores)" | units 0 "$concurrent"
   cd bench && gotest 1 -count=1 ./...
   ;;
 bench | bench/*) # a module of its own
@@ -147,7 +144,8 @@ netns-tests-as-user)
   scripts/test-as-user.sh "$TEST_DIR" "${only:-^Test(Smoke|UsersAndRoot.*|RootlessRelaunch|RootlessExpose|RootlessEgress)$}"
   ;;
 *)
-  if [[ $suite =~ ^($sequential)$ || ${only//[\^$]/} =~ ^$large$ ]]; then race=0; else race=1; fi
+  name=${only//[\^$]/} race=1
+  if [[ $name =~ ^$large$ || ($suite =~ ^($cores)$ && ! $name =~ ^($concurrent)$) ]]; then race=0; fi
   gotest $race -count=1 "./$suite"
   ;;
 esac
