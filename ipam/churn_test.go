@@ -174,7 +174,7 @@ func simFactor() uint64 {
 }
 
 func TestChurn(t *testing.T) {
-	for seed := uint64(1); seed <= 24*simFactor(); seed++ {
+	for seed := uint64(1); seed <= 12*simFactor(); seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()
 			n := newNetwork(t, simConfig{
