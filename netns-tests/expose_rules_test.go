@@ -38,10 +38,7 @@ func system(t *testing.T, n *lab.NS, words ...string) string {
 // reaches waits until an address answers.
 func reaches(t *testing.T, from *lab.NS, addr string) {
 	t.Helper()
-	eventually(t, settle, func() error {
-		_, err := from.Ping(addr, 56, 200*time.Millisecond)
-		return err
-	})
+	pingsFrom(t, from, addr, settle)
 }
 
 // cutOff checks that addr does not answer pings.

@@ -181,9 +181,15 @@ func container(t *testing.T, h *lab.Host, cidrs ...string) *lab.Container {
 // pings waits until the container reaches addr and returns how long that took.
 func pings(t *testing.T, c *lab.Container, addr string, limit time.Duration) time.Duration {
 	t.Helper()
+	return pingsFrom(t, c.NS, addr, limit)
+}
+
+// pingsFrom is like pings, for any namespace. Later pings wait longer for their answer, because a busy machine may delay each one.
+func pingsFrom(t *testing.T, n *lab.NS, addr string, limit time.Duration) time.Duration {
+	t.Helper()
 	began := time.Now()
 	eventually(t, limit, func() error {
-		_, err := c.Ping(addr, 56, 200*time.Millisecond)
+		_, err := n.Ping(addr, 56, max(200*time.Millisecond, time.Since(began)/10))
 		return err
 	})
 	return time.Since(began)

@@ -53,10 +53,7 @@ func box(t *testing.T, u *lab.User, addrs ...string) (*lab.Box, string) {
 // boxPings waits until a box reaches an address.
 func boxPings(t *testing.T, b *lab.Box, addr string) {
 	t.Helper()
-	eventually(t, settle, func() error {
-		_, err := b.Ping(addr, 56, 200*time.Millisecond)
-		return err
-	})
+	pingsFrom(t, b.NS, addr, settle)
 }
 
 // capabilities returns the effective capabilities of a process, in hexadecimal.

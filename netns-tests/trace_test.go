@@ -174,7 +174,7 @@ func TestTrace(t *testing.T) {
 	t.Run("faults", func(t *testing.T) {
 		n.rule(t, "deny * -> * tcp 81\ndefault allow\n")
 		var cases errgroup.Group
-		cases.SetLimit(24) // they mostly wait for lost packets
+		cases.SetLimit(12) // they mostly wait for lost packets; more would starve the daemons beside other tests
 		for i, c := range traceCases(n) {
 			for hosts := range strings.FieldsSeq(cmp.Or(c.hosts, "13 31")) {
 				test := func(t *testing.T) {
