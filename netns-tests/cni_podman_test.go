@@ -31,7 +31,7 @@ func TestPodmanWithCNI(t *testing.T) {
 		good(t, m.Run("mkdir", "-p", "/etc/containers/containers.conf.d"))
 		good(t, m.RunEnv(nil, fmt.Sprintf("[network]\nnetwork_backend = \"cni\"\ncni_plugin_dirs = [%q]\n", bin),
 			"sh", "-c", "cat >/etc/containers/containers.conf.d/cni.conf"))
-		must(t, m.Import("podman", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+		must(t, m.Import("podman", lab.ImageName, idles))
 	}
 	one, two := ms[0], ms[1]
 	good(t, one.Podman("run", "-d", "--name", "web", "--network", "weave", "--ip", "10.32.7.7", "--mac-address", "02:11:22:33:44:55", "--network-alias", "www",

@@ -23,6 +23,9 @@ func TestCrowd(t *testing.T) {
 	t.Parallel()
 	inGroup(t, crowdTests, "the test of many daemons runs in make test-more")
 	l := newLab(t, lab.Config{Hosts: crowd, Routed: true})
+	for _, h := range l.Hosts {
+		h.Env = []string{"GOGC=400"} // the collector would take a fifth of the processors
+	}
 	began := time.Now()
 	launchAll(t, l.Hosts)
 	t.Logf("launched after %v", time.Since(began).Round(time.Millisecond))

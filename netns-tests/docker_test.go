@@ -207,7 +207,7 @@ func TestEnginesComeAndGo(t *testing.T) {
 	}
 	status("Docker: not reachable at unix:///var/run/docker.sock")
 	bad(t, m.Weave("attach", "cc"), "docker is not reachable")
-	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
 	status(" at unix:///var/run/docker.sock")
 	good(t, m.Docker("run", "-d", "--name", "cc", "--net", "none", "--label", "weave=true", lab.ImageName))
 	had := shown(t, m, "cc")

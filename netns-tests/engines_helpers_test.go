@@ -13,6 +13,9 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
+// idles is the command of an image whose containers do nothing until they are killed.
+const idles = `CMD ["sh","-c","while sleep 1000; do :; done"]`
+
 // machines returns n hosts that can run container engines.
 func machines(t *testing.T, n int) []*lab.Machine {
 	t.Helper()
@@ -76,7 +79,7 @@ func dockers(t *testing.T, n int, flags ...string) []*lab.Machine {
 	needs(t, "dockerd", "docker", "busybox")
 	all := machines(t, n)
 	for i, m := range all {
-		must(t, m.StartDocker(flags...), m.Import("docker", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+		must(t, m.StartDocker(flags...), m.Import("docker", lab.ImageName, idles))
 		var to []string
 		if i > 0 {
 			to = []string{all[0].Host.IP}

@@ -37,6 +37,9 @@ func TestEngines(t *testing.T) { // serial: it looks for leaked goroutines
 		rig.Close = func(e runtime.Engine) { e.(*podman.Engine).Close() }
 		enginetest.Run(t, rig)
 	})
+	if !full {
+		return
+	}
 	t.Run("podman's Docker API", func(t *testing.T) {
 		rig, m := podmanRig(t, 5)
 		throughDocker(&rig, m.PodmanSocket)

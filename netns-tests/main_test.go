@@ -25,6 +25,9 @@ const (
 	crowdTests   = "^TestCrowd$"
 )
 
+// full reports whether tests repeat in all their variants, as they should before a release. Every test runs at least once without it.
+var full = os.Getenv("FULL") == "yes"
+
 func TestMain(m *testing.M) {
 	if os.Args[0] == weavenet.Path { // the root file system of current engines has no compiler to build the stand-in with
 		weavenet.Main()

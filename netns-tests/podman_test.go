@@ -16,7 +16,7 @@ func podmans(t *testing.T, n int) []*lab.Machine {
 	needs(t, "podman", "runc", "busybox")
 	all := machines(t, n)
 	for i, m := range all {
-		must(t, m.Import("podman", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+		must(t, m.Import("podman", lab.ImageName, idles))
 		var to []string
 		if i > 0 {
 			to = []string{all[0].Host.IP}
@@ -167,7 +167,7 @@ func TestPodmanService(t *testing.T) {
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox")
 	m := machines(t, 1)[0]
-	must(t, m.Import("podman", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`), m.StartPodman())
+	must(t, m.Import("podman", lab.ImageName, idles), m.StartPodman())
 	good(t, m.Weave("launch", "--runtime=podman"))
 	good(t, m.Podman("run", "-d", "--name", "c", "--network", "none", lab.ImageName))
 	eventually(t, settle, func() error {
@@ -206,7 +206,7 @@ func TestRootlessPodman(t *testing.T) {
 	image, err := lab.Image()
 	must(t, err)
 	for i, m := range ms {
-		good(t, m.AsUserWith(string(image), "podman", "import", "-q", "--change", `CMD ["sh","-c","while sleep 1; do :; done"]`, "-", lab.ImageName))
+		good(t, m.AsUserWith(string(image), "podman", "import", "-q", "--change", idles, "-", lab.ImageName))
 		var to []string
 		if i > 0 {
 			to = []string{ms[0].Host.IP}

@@ -24,7 +24,7 @@ func TestProxyComesWithDocker(t *testing.T) {
 	unproxied(t, m.Weave("env"), "weave launch")
 	good(t, m.Weave("launch"))
 	unproxied(t, m.Weave("env"), "no Docker")
-	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
 	eventually(t, settle, func() error {
 		if got := m.Weave("env").Stdout; !strings.Contains(got, "DOCKER_HOST=unix://"+proxySocket) {
 			return fmt.Errorf("env prints %q", got)

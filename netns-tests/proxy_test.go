@@ -266,7 +266,7 @@ func TestProxyPodman(t *testing.T) {
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "docker")
 	m := machines(t, 1)[0]
-	must(t, m.StartPodman(), m.Import("podman", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+	must(t, m.StartPodman(), m.Import("podman", lab.ImageName, idles))
 	good(t, m.Weave("launch", "--runtime=docker", "--docker-api=unix:///run/podman/podman.sock"))
 	image := "localhost/" + lab.ImageName
 	good(t, m.Proxied("run", "-d", "--name", "web", "--net", "none", image))

@@ -13,7 +13,15 @@ import (
 // downgrade.
 func TestEngineContainersOfEarlierRelease(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, containersOfRelease)
+	withEngines(t, containersOfRelease, firstRelease, secondRelease)
+}
+
+// withEngines runs a test for the previous release, and with FULL=yes or -record also for the earlier ones.
+func withEngines(t *testing.T, test func(t *testing.T, release string), earlier ...string) {
+	if !full && !*record {
+		earlier = nil
+	}
+	forReleases(t, test, append(earlier, previousRelease)...)
 }
 
 func containersOfRelease(t *testing.T, release string) {
@@ -21,7 +29,7 @@ func containersOfRelease(t *testing.T, release string) {
 	earlier := releaseBinary(t, release)
 	m := machines(t, 1)[0]
 	now := m.Host.Bin
-	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
 	m.Host.Bin = earlier
 	good(t, m.Weave("launch"))
 	good(t, m.Proxied("run", "-d", "--name", "web", lab.ImageName))
@@ -57,12 +65,7 @@ func containersOfRelease(t *testing.T, release string) {
 // downgrade. Another host stays on that release throughout.
 func TestEngineNetworksOfEarlierRelease(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{secondRelease, previousRelease} { // the first release has no drivers
-		t.Run(release, func(t *testing.T) {
-			t.Parallel()
-			networksOfRelease(t, release)
-		})
-	}
+	withEngines(t, networksOfRelease, secondRelease) // the first release has no drivers
 }
 
 func networksOfRelease(t *testing.T, release string) {

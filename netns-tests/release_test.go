@@ -28,7 +28,11 @@ const (
 
 // eachRelease runs a test for each earlier release, in parallel.
 func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
-	for _, release := range []string{firstRelease, secondRelease, previousRelease} {
+	forReleases(t, test, firstRelease, secondRelease, previousRelease)
+}
+
+func forReleases(t *testing.T, test func(t *testing.T, release string), releases ...string) {
+	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			test(t, release)

@@ -46,7 +46,7 @@ func same(t *testing.T, plain, woven side) {
 			}
 		})
 	}
-	whole := plain.engine == byDocker || os.Getenv("WEAVE_ROUND") == "all" && (plain.engine == byPodman || os.Getenv("FULL") == "yes")
+	whole := plain.engine == byDocker || full && os.Getenv("WEAVE_ROUND") == "all"
 	for _, e := range exchanges {
 		if (whole || e.core) && (e.on == "" || strings.Contains(e.on, plain.engine)) {
 			turns <- e

@@ -160,7 +160,7 @@ func TestSpoofPodmanOfUser(t *testing.T) {
 	m := machines(t, 1)[0]
 	image, err := lab.Image()
 	must(t, err)
-	good(t, m.AsUserWith(string(image), "podman", "import", "-q", "--change", `CMD ["sh","-c","while sleep 1; do :; done"]`, "-", lab.ImageName))
+	good(t, m.AsUserWith(string(image), "podman", "import", "-q", "--change", idles, "-", lab.ImageName))
 	for _, allow := range []bool{false, true} {
 		args := []string{"launch", "--http-addr", "", "--status-addr", ""}
 		if allow {

@@ -17,7 +17,7 @@ func plugins(t *testing.T, n int) (dir string, all []*lab.Machine) {
 	needs(t, "dockerd", "docker", "busybox")
 	all = machines(t, n)
 	for _, m := range all {
-		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, `CMD ["sh","-c","while sleep 1; do :; done"]`))
+		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
 	}
 	return pluginDir(t), all
 }

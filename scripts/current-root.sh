@@ -19,4 +19,16 @@ scripts/debian-root.sh "$suite" "$dir/$suite" \
   podman runc netavark aardvark-dns uidmap slirp4netns passt fuse-overlayfs \
   systemd systemd-sysv dbus-user-session libpam-systemd apparmor rpm \
   busybox-static iproute2 iptables nftables iputils-ping procps curl jq tcpdump iperf3 >&2
+
+# Debian's build of Docker's client needs four times as long to start as the makers' own, and the tests start it thousands of times.
+client=$dir/$suite/usr/local/bin/docker
+if [ ! -e "$client" ] && command -v micromamba >/dev/null; then
+  major=$(chroot "$dir/$suite" /usr/bin/docker --version | sed -E 's/^Docker version ([0-9]+).*/\1/')
+  if micromamba create -y -q -p "$dir/client" --override-channels -c conda-forge "docker-cli=$major" >&2; then
+    install "$dir/client/bin/docker" "$client"
+  else
+    echo "Going on with Debian's client of Docker: the tests take longer." >&2
+  fi
+  rm -rf "$dir/client"
+fi
 echo "$dir/$suite"

@@ -20,7 +20,7 @@ chmod 755 "$tmp"
 if [ -z "${WEAVE_IMAGE:-}" ]; then
   WEAVE_IMAGE=$tmp/weave.oci.tar arch=$("$GO" env GOHOSTARCH)
   if [ -n "${WEAVE_BIN:-}" ]; then
-    SOURCE_DATE_EPOCH=0 "$GO" run ./packaging/ociimage -version test -name localhost/weave:latest -o "$WEAVE_IMAGE" "$arch=$WEAVE_BIN" >&2
+    SOURCE_DATE_EPOCH=0 "$GO" run ./packaging/ociimage -version test -level 1 -name localhost/weave:latest -o "$WEAVE_IMAGE" "$arch=$WEAVE_BIN" >&2
   else
     OUT=$WEAVE_IMAGE ARCHES=$arch scripts/image.sh >&2
   fi

@@ -41,7 +41,7 @@ state = "/run/containerd"
 		text, _ := os.ReadFile(filepath.Join(m.disk, "containerd.log"))
 		return fmt.Errorf("%w\n%s", err, text[max(0, len(text)-4000):])
 	}
-	image, err := Archive(map[string][]string{"docker.io/library/" + ImageName + ":latest": {"/bin/sh", "-c", "while sleep 1; do :; done"}})
+	image, err := Archive(map[string][]string{"docker.io/library/" + ImageName + ":latest": {"/bin/sh", "-c", "while sleep 1000; do :; done"}})
 	if err != nil {
 		return err
 	}

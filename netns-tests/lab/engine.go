@@ -161,12 +161,15 @@ func (m *Machine) Crash() error {
 	return nil
 }
 
+// allProcessors undoes a setting of command, so that weave runs as it does for users.
+var allProcessors = []string{"GOMAXPROCS="}
+
 // command returns a command that runs on the machine.
 func (m *Machine) command(ctx context.Context, args ...string) *exec.Cmd {
 	at := []string{"-t", strconv.Itoa(m.pid), "-m", "-u", "-n", "-p", "-r", "-w", "--"}
 	cmd := exec.CommandContext(ctx, "nsenter", append(at, args...)...)
 	cmd.Env = append(withoutStage(os.Environ()), "HOME=/root", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-		"GOGC=400") // saves up to a quarter of the start-up time of the engines' short-lived processes
+		"GOGC=400", "GOMAXPROCS=1") // they save up to a third of the processor time of the engines' short-lived processes
 	return cmd
 }
 
@@ -188,7 +191,7 @@ func (m *Machine) Weave(args ...string) Result {
 	if err != nil {
 		return Result{Args: args, RC: -1, Err: err}
 	}
-	return m.Run(append([]string{bin}, args...)...)
+	return m.RunEnv(allProcessors, "", append([]string{bin}, args...)...)
 }
 
 // Policy runs `weave policy set` with a policy.

@@ -103,7 +103,7 @@ func (m *Machine) WeaveAsUser(args ...string) Result {
 			return Result{Args: args, RC: -1, Err: err}
 		}
 	}
-	return m.AsUser(append([]string{bin}, args...)...)
+	return m.RunEnv(allProcessors, "", m.asUser(append([]string{bin}, args...)...)...)
 }
 
 // copyFile copies a file and makes the copy executable.
