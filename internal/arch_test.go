@@ -452,10 +452,6 @@ func allowed(may []string, pkg string) bool {
 func checkNode(t *testing.T, fset *token.FileSet, r rule, n ast.Node) {
 	t.Helper()
 	switch n := n.(type) {
-	case *ast.FuncDecl:
-		if n.Name.Name == "init" && n.Recv == nil {
-			t.Errorf("%s: init functions hide what runs when; call it from where it is needed", fset.Position(n.Pos()))
-		}
 	case *ast.GoStmt:
 		if r.pure {
 			t.Errorf("%s: a core starts no goroutine", fset.Position(n.Pos()))
@@ -477,6 +473,10 @@ func checkNode(t *testing.T, fset *token.FileSet, r rule, n ast.Node) {
 // misplaced returns the rule of ARCHITECTURE.md that a piece of a package breaks, or "".
 func misplaced(pkg string, n ast.Node) string {
 	switch n := n.(type) {
+	case *ast.FuncDecl:
+		if n.Name.Name == "init" && n.Recv == nil && pkg != "cmd/weave" { // only an init function can lock the main thread
+			return "init functions hide what runs when; call it from where it is needed"
+		}
 	case *ast.CompositeLit:
 		if n.Type == nil {
 			break
