@@ -32,8 +32,11 @@ func TestRootlessLogout(t *testing.T) {
 	if r := u.Weave("stop"); r.RC != 0 || r.Stderr != "" {
 		t.Error(r)
 	}
-	if left := u.Daemons(); len(left) > 0 {
-		t.Errorf("processes %v outlived stop", left)
-	}
+	eventually(t, soon, func() error { // a daemon that has recreated the directory leaves a keeper of queries for some seconds
+		if left := u.Daemons(); len(left) > 0 {
+			return fmt.Errorf("processes %v outlived stop", left)
+		}
+		return nil
+	})
 	userRun(t, u.Launch())
 }
