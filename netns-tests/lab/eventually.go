@@ -9,13 +9,13 @@ import (
 const (
 	pollEvery   = 20 * time.Millisecond
 	slowestPoll = 200 * time.Millisecond
-	longestRest = 500 * time.Millisecond
+	longestRest = time.Second
 )
 
 // rest returns the least pause after a check. Most checks start a process, and on a busy machine they would take the processors from
 // what they wait for.
 func rest(began time.Time) time.Duration {
-	return min(max(2*time.Since(began), pollEvery), longestRest)
+	return min(max(4*time.Since(began), pollEvery), longestRest)
 }
 
 // Eventually polls check until it returns nil. After limit it gives up and returns the last error. The pause between checks grows with the
