@@ -20,7 +20,7 @@ func TestEngines(t *testing.T) { // serial: it looks for leaked goroutines
 		needs(t, "dockerd", "docker", "busybox")
 		m := machines(t, 1)[0]
 		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, `CMD ["sh","-c","sleep 1000"]`))
-		rig := engineRig(m, "docker", 12)
+		rig := engineRig(m, "docker", 8)
 		rig.Domain = true
 		rig.Start = func() error { return m.StartDocker() }
 		rig.Stop, rig.Crash, rig.Pause = m.StopDocker, m.KillDocker, m.PauseDocker
@@ -28,7 +28,7 @@ func TestEngines(t *testing.T) { // serial: it looks for leaked goroutines
 		enginetest.Run(t, rig)
 	})
 	t.Run("podman", func(t *testing.T) {
-		rig, m := podmanRig(t, 12)
+		rig, m := podmanRig(t, 8)
 		open := func() (*podman.Engine, error) { return podman.Open("podman", "unix://"+m.PodmanSocket()) }
 		if _, err := open(); err != nil && strings.Contains(err.Error(), "built without") {
 			skip.Because(t, err)

@@ -125,7 +125,7 @@ func (b *bench) host(argv ...string) string {
 func unknown(b *bench) {
 	first := map[string]string{}
 	prefix := ""
-	for i := range 17 { // there are sixteen first digits
+	for i := 0; i < 3 || prefix == ""; i++ { // until two IDs share one of the sixteen first digits
 		id := b.created(fmt.Sprintf("some%d", i))
 		if first[id[:1]] != "" {
 			prefix = id[:1]
