@@ -44,7 +44,7 @@ pictures: build ## the pictures of the page in docs/, from four hosts with traff
 test: ## units with the race detector, hosts, and current Docker and Podman; ends with "N passed, N failed, N skipped"
 	@GO=$(GO) scripts/test.sh
 
-test-more: ## what CI runs after make test: the other tests on current engines, older engines, earlier releases, packages, Kubernetes, 36 hosts (FULL=yes: more repeats)
+test-more: ## what CI runs after make test: the other tests on current engines, older engines, earlier releases, packages, Kubernetes (FULL=yes: all variants, and 36 hosts)
 	@GO=$(GO) NFPM=$(NFPM) scripts/test.sh more
 
 test-all: test test-more ## both

@@ -21,7 +21,7 @@ const crowd = 36
 //	host1 … host36, each on its own link to one router; containers on every fifth
 func TestCrowd(t *testing.T) {
 	t.Parallel()
-	inGroup(t, crowdTests, "the test of many daemons runs in make test-more")
+	inGroup(t, crowdTests, "the test of many daemons runs in make test-more FULL=yes")
 	l := newLab(t, lab.Config{Hosts: crowd, Routed: true})
 	for _, h := range l.Hosts {
 		h.Env = []string{"GOGC=400"} // the collector would take a fifth of the processors

@@ -25,8 +25,16 @@ const (
 	crowdTests   = "^TestCrowd$"
 )
 
-// full reports whether tests repeat in all their variants, as they should before a release. Every test runs at least once without it.
+// full reports whether tests repeat in all their variants, as they should before a release. Without it each runs in at least one.
 var full = os.Getenv("FULL") == "yes"
+
+// variants returns a test's usual variants, and with FULL=yes also the others.
+func variants[T any](usual []T, others ...T) []T {
+	if full {
+		return append(usual, others...)
+	}
+	return usual
+}
 
 func TestMain(m *testing.M) {
 	if os.Args[0] == weavenet.Path { // the root file system of current engines has no compiler to build the stand-in with

@@ -95,17 +95,6 @@ func nameTable(t *testing.T) []nameSite {
 			{way: viaProxy, connect: "app", disconnect: "app"},
 			{way: viaAttach, network: "app", dns: true},
 		}},
-		{usersDocker, true, []nameRow{
-			{way: viaProxy, network: "app"},
-			{way: viaLabel, network: "app"},
-		}},
-		{podman, false, withDrivers(
-			nameRow{way: viaAll, network: "app"},
-			nameRow{way: viaAll, dns: true},
-			nameRow{way: viaLabel, network: "closed"},
-			nameRow{way: viaNetwork, network: "weave", dns: true},
-			nameRow{way: viaNetwork, network: "safe"},
-		)},
 		{podman, true, withDrivers(
 			nameRow{way: viaLabel, connect: "app", disconnect: "app"},
 			nameRow{way: viaAttach, connect: "app", disconnect: "app"},
@@ -118,12 +107,25 @@ func nameTable(t *testing.T) []nameSite {
 			nameRow{way: viaLabel, network: "none"},
 			nameRow{way: viaNetwork, network: "front", connect: "back", disconnect: "front"},
 		)},
-		{usersPodman, true, withDrivers(
+	}
+	sites = variants(sites,
+		nameSite{usersDocker, true, []nameRow{
+			{way: viaProxy, network: "app"},
+			{way: viaLabel, network: "app"},
+		}},
+		nameSite{podman, false, withDrivers(
+			nameRow{way: viaAll, network: "app"},
+			nameRow{way: viaAll, dns: true},
+			nameRow{way: viaLabel, network: "closed"},
+			nameRow{way: viaNetwork, network: "weave", dns: true},
+			nameRow{way: viaNetwork, network: "safe"},
+		)},
+		nameSite{usersPodman, true, withDrivers(
 			nameRow{way: viaAll},
 			nameRow{way: viaLabel, network: "app"},
 			nameRow{way: viaNetwork, network: "weave"},
 		)},
-	}
+	)
 	if !podmanSince(t, 5, 0) {
 		sites = append(sites,
 			nameSite{podman, false, []nameRow{{way: viaCNI, network: "weave"}, {way: viaCNI, network: "weave", dns: true}}},

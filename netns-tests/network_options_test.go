@@ -109,7 +109,7 @@ func TestDockerNetworksOptions(t *testing.T) {
 		}
 		rows = append(rows, o)
 	}
-	for _, ipam := range []string{"default", "weavemesh"} {
+	for _, ipam := range variants([]string{"weavemesh"}, "default") {
 		t.Run(ipam, func(t *testing.T) {
 			t.Parallel()
 			ms := dockers(t, 2)

@@ -13,15 +13,7 @@ import (
 // downgrade.
 func TestEngineContainersOfEarlierRelease(t *testing.T) {
 	t.Parallel()
-	withEngines(t, containersOfRelease, firstRelease, secondRelease)
-}
-
-// withEngines runs a test for the previous release, and with FULL=yes or -record also for the earlier ones.
-func withEngines(t *testing.T, test func(t *testing.T, release string), earlier ...string) {
-	if !full && !*record {
-		earlier = nil
-	}
-	forReleases(t, test, append(earlier, previousRelease)...)
+	forReleases(t, containersOfRelease, variants([]string{previousRelease}, firstRelease, secondRelease)...)
 }
 
 func containersOfRelease(t *testing.T, release string) {
@@ -65,7 +57,7 @@ func containersOfRelease(t *testing.T, release string) {
 // downgrade. Another host stays on that release throughout.
 func TestEngineNetworksOfEarlierRelease(t *testing.T) {
 	t.Parallel()
-	withEngines(t, networksOfRelease, secondRelease) // the first release has no drivers
+	forReleases(t, networksOfRelease, variants([]string{previousRelease}, secondRelease)...) // the first release has no drivers
 }
 
 func networksOfRelease(t *testing.T, release string) {

@@ -349,7 +349,7 @@ func stateOf(t *testing.T, release string) {
 //	web, db ── host1 (earlier, now, earlier) ═══ host2 (now, earlier, now) ── app
 func TestReleasesShareANetwork(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, shareANetwork)
+	forReleases(t, shareANetwork, variants([]string{previousRelease}, firstRelease, secondRelease)...)
 }
 
 func shareANetwork(t *testing.T, release string) {

@@ -21,7 +21,7 @@ type traceCase struct {
 	says        string // a part of the trace
 	port        string // the default is 80
 	v6          bool
-	hosts       string // pairs of the source's and the destination's host; the default is "13 31"
+	hosts       string // pairs of the source's and the destination's host; the default is "13", and "31" as a variant
 	plant       func(p *tracePair)
 }
 
@@ -176,7 +176,7 @@ func TestTrace(t *testing.T) {
 		var cases errgroup.Group
 		cases.SetLimit(12) // they mostly wait for lost packets; more would starve the daemons beside other tests
 		for i, c := range traceCases(n) {
-			for hosts := range strings.FieldsSeq(cmp.Or(c.hosts, "13 31")) {
+			for hosts := range strings.FieldsSeq(cmp.Or(c.hosts, strings.Join(variants([]string{"13"}, "31"), " "))) {
 				test := func(t *testing.T) {
 					p := newTracePair(t, n.gates[hosts[0]-'1'], n.gates[hosts[1]-'1'])
 					if p.port = cmp.Or(c.port, p.port); c.v6 {

@@ -118,14 +118,16 @@ func cniNetworks(t *testing.T, hosts []engineHost) {
 func TestEngineWaysIn(t *testing.T) {
 	t.Parallel()
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "rootlesskit", "slirp4netns")
-	tryWays(t,
+	usual := []way{
+		{"attach as user", engineHost{engine: "podman", user: true}, nil, byAttach},
+		{"proxy", engineHost{engine: "docker", proxied: true}, nil, byLabel},
+		{"label", engineHost{engine: "podman"}, nil, byLabel},
+	}
+	tryWays(t, variants(usual,
 		way{"attach", engineHost{engine: "docker"}, nil, byAttach},
-		way{"attach as user", engineHost{engine: "podman", user: true}, nil, byAttach},
-		way{"proxy", engineHost{engine: "docker", proxied: true}, nil, byLabel},
 		way{"proxy as user", engineHost{engine: "docker", proxied: true, user: true}, nil, byLabel},
-		way{"label", engineHost{engine: "podman"}, nil, byLabel},
 		way{"label as user", engineHost{engine: "podman", user: true}, nil, byLabel},
-	)
+	)...)
 }
 
 func TestPodmanWithCNIWaysIn(t *testing.T) {
@@ -137,16 +139,19 @@ func TestPodmanWithCNIWaysIn(t *testing.T) {
 func TestDockerNetworksWaysIn(t *testing.T) {
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
-	tryWays(t, way{"network", engineHost{engine: "docker"}, dockerNetworks, byNetwork}, way{"swarm", engineHost{engine: "docker"}, swarmNetworks, byNetwork})
+	tryWays(t, variants(
+		[]way{{"network", engineHost{engine: "docker"}, dockerNetworks, byNetwork}},
+		way{"swarm", engineHost{engine: "docker"}, swarmNetworks, byNetwork},
+	)...)
 }
 
 func TestPodmanNetworksWaysIn(t *testing.T) {
 	t.Parallel()
 	needsDrivers(t)
-	tryWays(t,
+	tryWays(t, variants(
+		[]way{{"network as user", engineHost{engine: "podman", user: true}, podmanNetworks, byNetwork}},
 		way{"network", engineHost{engine: "podman"}, podmanNetworks, byNetwork},
-		way{"network as user", engineHost{engine: "podman", user: true}, podmanNetworks, byNetwork},
-	)
+	)...)
 }
 
 func tryWays(t *testing.T, ways ...way) {

@@ -44,7 +44,7 @@ inside() {
     mount -o remount,bind,ro weave
     mkdir -p run/bin root/.cache/weave/releases
     mount --bind "$tmp/../releases" root/.cache/weave/releases
-    rm -f usr/bin/dpkg-query usr/bin/rpm # podman info would start them ten times, for versions that no test reads
+    rm -f usr/bin/dpkg-query usr/bin/rpm # podman info would start them for versions that no test reads
     cp "$tests" opt/tests
     cp "$weave" opt/weave
     pivot_root . old

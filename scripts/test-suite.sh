@@ -6,7 +6,7 @@
 #   TEST_DIR      a directory for what is built
 #   NETNS_TESTS   the compiled netns-tests
 #   TEST_RACE     1 to use the race detector, or 0
-#   FULL          optional: yes to repeat tests on older engines, with all earlier releases, and on Podman's socket for Docker's clients
+#   FULL          optional: yes to run all variants of the tests, and to repeat far more of them on older engines
 #   TEST_TIMEOUT  optional: how long one suite of netns-tests may run. The default leaves room for a busy machine
 set -uo pipefail
 GO=${GO:-go}
@@ -23,7 +23,7 @@ basic='DockerReadme|^TestEngineNames$|^TestDocker(Proxy|ComposePage|Networks(Pag
 # These run again on older engines, which differ: Docker before 28 creates a container after its endpoints, Docker before 26 cannot ask a
 # loopback resolver, Podman before 4.5 joins by the hook, and only Podman before 5 has CNI.
 cni='^TestPodmanWithCNI'
-older="^TestDocker(Readme|Proxy|Networks)\$|^TestPodmanHook\$|^TestEngineNames\$/^(CNI_with_ordinary|docker_with_loopback)|$cni"
+older="^TestDocker(Readme|Networks)\$|^TestPodmanHook\$|^TestEngineNames\$/^(CNI_with_ordinary|docker_with_loopback)|$cni"
 newer='^TestDockerNetworksKeepAddresses$' # needs Docker 28
 if [ "${FULL:-}" = yes ]; then
   older="DockerNetworks|EngineNames|NamesOfDocker|Prox|DockerRound|DockerReadme|EngineWaysIn|^TestPodman(Hook|Label|Launch|Page)|RootlessPodman|$cni"
@@ -31,12 +31,12 @@ if [ "${FULL:-}" = yes ]; then
 fi
 # Cores use nothing outside their process, so the go command may reuse their results. They and the simulator start no goroutine.
 cores=$(sed -n 's/^\t"\([^"]*\)": *{pure: true.*/\1/p' internal/arch_test.go | paste -sd'|')'|internal/sim'
-# The race detector makes tests ten times as slow. Outside cores it checks all but the tests of sizes, bounds and texts.
+# The race detector makes tests ten times as slow. Outside cores it checks all but the tests of sizes, bounds, texts and transcripts.
 large='Test(ThousandContainers|ThreeHundredHosts|LargeClusterInTheKernel|NoAllocationPerFrame|CacheIsBounded|SourceTableIsBounded'
 large+='|PolicyDifferences|GoInstall|PathEqualsSegmentation|PipeKeepsPackets|Arrows|MarkdownLinks|SecurityClaimsAreTested'
-large+='|ConfigFileErrorsHaveLines|ResumeKeepsEveryOption)'
+large+='|ConfigFileErrorsHaveLines|ResumeKeepsEveryOption|Script|TCPCarriesBulkBothWays)'
 # In cores it checks the tests in files that start a goroutine.
-concurrent=$(for dir in ${cores//|/ }; do grep -lE '^\s*go |\.Go\(' "$dir"/*_test.go; done |
+concurrent=$(for dir in ${cores//|/ }; do grep -lsE '^\s*go |\.Go\(' "$dir"/*_test.go; done |
   xargs sed -n 's/^func \(Test\w*\)(.*/\1/p' | paste -sd'|')
 
 # gotest tests packages of the current directory's module. make lint runs go vet, so that the tests need not.

@@ -51,7 +51,7 @@ case ${1:-} in
 more)
   first=(netns-tests/current-more) second=(packaging/installed netns-tests/kube netns-tests/older)
   third=(packaging/stories netns-tests/releases)
-  last=(netns-tests/crowd) # it leaves no processor time to others
+  [ "${FULL:-}" != yes ] || last=(netns-tests/crowd) # it leaves no processor time to others
   [ "$(id -u)" -ne 0 ] || install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit wireguard-go pkill
   [ "$(id -u)" -ne 0 ] || command -v nfpm >/dev/null || scripts/gotool.sh "${NFPM:?}" >/dev/null # before two lanes need it at once
   # The tests' namespaces have no network to fetch modules from. The tests of a release that cannot be built are skipped.
