@@ -12,10 +12,9 @@ import (
 // TestScale checks the limits promised for 1,000 peers, at sizes that an ordinary test can afford. All times are simulated. `make sim`
 // measures larger networks.
 func TestScale(t *testing.T) {
-	const small, large = 60, 180
 	idle := make(map[int]float64)
-	for _, n := range []int{small, large} {
-		if n > small && testing.Short() {
+	for _, n := range []int{100, 300} {
+		if n > 100 && testing.Short() {
 			continue
 		}
 		t.Run(fmt.Sprint(n), func(t *testing.T) { idle[n] = scale(t, n) })
@@ -23,8 +22,8 @@ func TestScale(t *testing.T) {
 	if testing.Short() || t.Failed() {
 		return
 	}
-	if idle[large] > 2*idle[small] {
-		t.Errorf("idle bytes grow from %.1f to %.1f per second and peer", idle[small], idle[large])
+	if idle[300] > 2*idle[100] {
+		t.Errorf("idle bytes grow from %.1f to %.1f per second and peer", idle[100], idle[300])
 	}
 }
 
