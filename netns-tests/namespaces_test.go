@@ -46,20 +46,26 @@ func newSpace(t *testing.T, h *lab.Host) space {
 func TestNumberOfANamespaceUsedAgain(t *testing.T) { // serial: other tests would take the number
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
-	old := newSpace(t, h)
-	ip := strings.TrimSpace(run(t, h, "attach", old.pid))
-	before := strings.Fields(run(t, h, "ps", old.pid))
-	old.end()
-	var now space
-	eventually(t, settle, func() error {
-		for now = newSpace(t, h); now.inode < old.inode; now = newSpace(t, h) { // the kernel takes the lowest free number
-			t.Cleanup(now.end)
-		}
-		if now.inode != old.inode {
-			now.end()
-			return fmt.Errorf("the kernel has not given %d to another namespace yet", old.inode)
-		}
-		return nil
+	var (
+		now    space
+		ip     string
+		before []string
+	)
+	eventually(t, settle, func() error { // it starts over if another test has taken the number
+		old := newSpace(t, h)
+		ip = strings.TrimSpace(run(t, h, "attach", old.pid))
+		before = strings.Fields(run(t, h, "ps", old.pid))
+		old.end()
+		return lab.Eventually(soon, func() error {
+			for now = newSpace(t, h); now.inode < old.inode; now = newSpace(t, h) { // the kernel takes the lowest free number
+				t.Cleanup(now.end)
+			}
+			if now.inode != old.inode {
+				now.end()
+				return fmt.Errorf("the kernel has not given %d to another namespace yet", old.inode)
+			}
+			return nil
+		})
 	})
 	defer now.end()
 	if again := strings.TrimSpace(run(t, h, "attach", now.pid)); again == ip {

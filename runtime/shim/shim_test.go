@@ -69,18 +69,16 @@ func start(t *testing.T, dir string, env []string, args ...string) *held {
 		t.Fatal(err)
 	}
 	ns, err := netns.GetFromPid(w.Process.Pid)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ns.Close()
-	if w.h, err = netlink.NewHandleAt(ns); err != nil {
-		t.Fatal(err)
-	}
 	go func() { w.done <- w.Wait() }()
-	t.Cleanup(func() {
-		_ = w.Process.Kill()
-		w.h.Close()
-	})
+	t.Cleanup(func() { _ = w.Process.Kill() })
+	if errors.Is(err, os.ErrNotExist) { // a shim that does not wait may have ended already
+		return w
+	}
+	must(t, err)
+	defer ns.Close()
+	w.h, err = netlink.NewHandleAt(ns)
+	must(t, err)
+	t.Cleanup(w.h.Close)
 	return w
 }
 
