@@ -3,6 +3,7 @@ package netnstests
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,8 +30,14 @@ func TestRootlessLogout(t *testing.T) {
 		t.Errorf("a second launch: %v", r)
 	}
 	must(t, os.RemoveAll(u.RunDir()))
+	running := u.Daemons()
 	if r := u.Weave("stop"); r.RC != 0 || r.Stderr != "" {
 		t.Error(r)
+	}
+	for _, pid := range u.Daemons() {
+		if slices.Contains(running, pid) {
+			t.Errorf("stop returned before process %d ended", pid)
+		}
 	}
 	eventually(t, soon, func() error { // a daemon that has recreated the directory leaves a keeper of queries for some seconds
 		if left := u.Daemons(); len(left) > 0 {

@@ -20,7 +20,7 @@ scripts/debian-root.sh "$suite" "$dir/$suite" \
   systemd systemd-sysv dbus-user-session libpam-systemd apparmor rpm \
   busybox-static iproute2 iptables nftables iputils-ping procps curl jq tcpdump iperf3 >&2
 
-# Debian's build of Docker's client needs four times as long to start as the makers' own, and the tests start it thousands of times.
+# Debian's build of Docker's client needs four times as long to start as conda-forge's, and the tests start it thousands of times.
 client=$dir/$suite/usr/local/bin/docker
 if [ ! -e "$client" ] && command -v micromamba >/dev/null; then
   major=$(chroot "$dir/$suite" /usr/bin/docker --version | sed -E 's/^Docker version ([0-9]+).*/\1/')
