@@ -13,6 +13,9 @@ import (
 // maxRetries is the largest number of failed tests that are run again. More failures are unlikely to be flaky, and would take too long.
 const maxRetries = 10
 
+// briefLines is how much of each failure the closing list repeats.
+const briefLines = 12
+
 // key names a test; Test is empty for the package itself.
 type key struct{ Package, Test string }
 
@@ -190,12 +193,24 @@ func (s *summary) finish() bool {
 		fmt.Fprint(s.out, "\nSkipped:\n  ", strings.Join(all.skips, "\n  "), "\n")
 	}
 	failed := len(all.failures)
+	if failed > 0 {
+		fmt.Fprint(s.out, "\nFailed:\n")
+	}
+	for _, text := range all.failures {
+		fmt.Fprint(s.out, indent(brief(text)))
+	}
 	if all.passed+failed+len(all.skips) == 0 {
 		fmt.Fprintln(s.out, "no test ran")
 		failed++
 	}
 	fmt.Fprintf(s.out, "\n%d passed, %d failed, %d skipped\n", all.passed, failed, len(all.skips))
 	return failed == 0
+}
+
+// brief shortens a failure to its first lines, without the daemons' logs, so that the end of a long log still says what failed.
+func brief(failure string) string {
+	lines := slices.DeleteFunc(slices.Collect(strings.Lines(failure)), func(line string) bool { return strings.Contains(line, " level=") })
+	return strings.Join(lines[:min(len(lines), briefLines)], "")
 }
 
 // within reports whether pkg is one of the roots, separated by commas, or below it.

@@ -37,6 +37,11 @@ func TestSummary(t *testing.T) {
 			want: []string{"FAIL  weave/x TestA/two", "      broken"},
 			last: "1 passed, 1 failed, 0 skipped",
 		},
+		"failures are repeated at the end, without the daemons' logs": {
+			in:   line("output", pkg, "TestA/two", "time=1 level=INFO msg=noise\\n") + fails + ended,
+			want: []string{"\nFailed:\n      FAIL  weave/x TestA/two (0.00s)\n            broken\n\n1 passed"},
+			last: "1 passed, 1 failed, 0 skipped",
+		},
 		"a skip shows its reason": {
 			in:   line("run", pkg, "TestA", "") + line("output", pkg, "TestA", "    a_test.go:5: no tun\\n") + line("skip", pkg, "TestA", ""),
 			want: []string{"weave/x TestA: a_test.go:5: no tun"},
