@@ -23,10 +23,10 @@ func (m *Mesh) reviewAttempts() {
 	k := &m.dialler
 	k.dirty = false
 	k.next = time.Time{}
-	var absent []*attempt
-	for _, a := range k.attempts {
+	var absent []string
+	for addr, a := range k.attempts {
 		if !a.present && a.fails >= maxFailures {
-			absent = append(absent, a)
+			absent = append(absent, addr)
 		}
 		a.wanted, a.explicit, a.portless, a.to, a.sibling, a.second = false, false, false, Name{}, "", false
 		a.present = false
@@ -41,8 +41,9 @@ func (m *Mesh) reviewAttempts() {
 			m.wantLost()
 		}
 	}
-	for _, a := range absent {
-		if a.present { // the outage is over
+	slices.Sort(absent) // each draws a random delay, and a seed must repeat them
+	for _, addr := range absent {
+		if a := k.attempts[addr]; a.present { // the outage is over
 			a.backoff, a.next = retryStart, m.now.Add(m.firstDelay(a.to, chosenRing))
 		}
 	}

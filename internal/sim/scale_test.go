@@ -107,10 +107,12 @@ func sparseChurn(t *testing.T, seed uint64) {
 		}
 		n.Step(peer.Connect{Targets: []string{sim.Address(0).String()}})
 	}
-	took := mustReach(t, w, 2*time.Minute, func() error { return sim.Settled(w.Running()) })
-	if err := sim.LoopFree(w.Running()); err != nil {
-		t.Error(err)
-	}
+	took := mustReach(t, w, 2*time.Minute, func() error {
+		if err := sim.Settled(w.Running()); err != nil {
+			return err
+		}
+		return sim.LoopFree(w.Running()) // routes follow the records after a short delay
+	})
 	if err := w.Run(time.Minute); err != nil {
 		t.Fatal(err)
 	}
@@ -119,4 +121,29 @@ func sparseChurn(t *testing.T, seed uint64) {
 		t.Errorf("%+v", s)
 	}
 	t.Logf("calm in %s, %+v", took, s)
+}
+
+// A seed repeats a run exactly, also when many peers return from an outage at once.
+func TestSeedRepeats(t *testing.T) {
+	run := func() string {
+		w := sim.New(sim.Config{Seed: 1, Spread: 20 * time.Millisecond, DialLoss: 0.05, Fast: true})
+		if err := w.Grow(12); err != nil {
+			t.Fatal(err)
+		}
+		settled := func() error { return sim.Settled(w.Running()) }
+		mustReach(t, w, time.Minute, settled)
+		w.Partition(func(i int) int { return i % 2 })
+		if err := w.Run(time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		w.Heal()
+		mustReach(t, w, 2*time.Minute, settled)
+		if err := w.Run(time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprintf("%+v", w.Stats)
+	}
+	if first, again := run(), run(); first != again {
+		t.Errorf("one seed gave %s and %s", first, again)
+	}
 }
