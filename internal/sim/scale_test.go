@@ -107,12 +107,8 @@ func sparseChurn(t *testing.T, seed uint64) {
 		}
 		n.Step(peer.Connect{Targets: []string{sim.Address(0).String()}})
 	}
-	took := mustReach(t, w, 2*time.Minute, func() error {
-		if err := sim.Settled(w.Running()); err != nil {
-			return err
-		}
-		return sim.LoopFree(w.Running()) // routes follow the records after a short delay
-	})
+	took := mustReach(t, w, 2*time.Minute, func() error { return sim.Settled(w.Running()) })
+	mustReach(t, w, time.Second, func() error { return sim.LoopFree(w.Running()) }) // routes follow the records within that time
 	if err := w.Run(time.Minute); err != nil {
 		t.Fatal(err)
 	}
