@@ -28,9 +28,9 @@ const (
 // full reports whether tests repeat in all their variants, as they should before a release. Without it each runs in at least one.
 var full = os.Getenv("FULL") == "yes"
 
-// variants returns a test's usual variants, and with FULL=yes also the others.
+// variants returns a test's usual variants, and with FULL=yes or -record also the others.
 func variants[T any](usual []T, others ...T) []T {
-	if full {
+	if full || *record {
 		return append(usual, others...)
 	}
 	return usual
