@@ -96,10 +96,11 @@ in_laptop() { # script for busybox
   nsenter -t "$(pid_of laptop)" -m -n -p -- chroot "$tmp/laptop" /bin/sh -ec "PATH=/bin; $1" </dev/null
 }
 
-# interfaces prints the host, service, network and address of each interface that the host's engine has made for a running container.
+# interfaces records the host, service, network and address of each interface that the host's engine has made for a running container.
+# It fails while there is none: after a boot, a container that starts between this list and the requests would answer them unlisted.
 interfaces() { # host
   $as "$1" "$engine ps -q | xargs -r $engine inspect" | jq -r --arg host "$1" '.[] | .Config.Labels["com.docker.compose.service"] as $service |
-    .NetworkSettings.Networks | to_entries[] | "\($host) \($service) \(.key) \(.value.IPAddress)"' | sort >"$tmp/$1.interfaces"
+    .NetworkSettings.Networks | to_entries[] | "\($host) \($service) \(.key) \(.value.IPAddress)"' | sort | grep . >"$tmp/$1.interfaces"
 }
 
 replicas() { # service, network: prints their addresses on the servers
