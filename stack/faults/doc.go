@@ -1,10 +1,14 @@
-// Package faults is an Ethernet switch whose links can be cut, delayed and slowed, and can lose frames. It is the network of weave lab.
+// Package faults is an Ethernet switch whose links can be cut, delayed and slowed, and can lose, repeat and damage frames. It is the network
+// of weave lab.
 //
-// Every ordered pair of ports is a link with faults and counters of its own. A frame passes these stages:
+// Every ordered pair of ports has a link with faults and counters of its own. A frame passes these stages of it:
 //
-//	down? ── loss ── queue, drained at the rate ── delay ± jitter ── down? ── deliver
+//	down? ── loss ── reset ── queue, drained at the rate ── corrupt, duplicate ── delay ± jitter ── down?
 //
-// Each link draws its own random numbers, with separate streams for loss and jitter. With the same seed, the n-th frame on a link therefore
+// A pair may have further links, each for the frames that a Match selects. A frame passes all that select it, and then the pair's own, so
+// their faults add up.
+//
+// Each link draws its own random numbers, with a separate stream for each fault. With the same seed, the n-th frame on a link therefore
 // meets the same fate, whatever other links carry.
 //
 // A Switch reads no clock, and is not safe for concurrent use.

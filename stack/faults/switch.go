@@ -2,7 +2,6 @@ package faults
 
 import (
 	"container/heap"
-	"math/rand/v2"
 	"slices"
 	"time"
 )
@@ -12,6 +11,7 @@ const (
 	maxMACs = 1 << 16   // frames for further addresses are flooded
 
 	heldOverhead = 96 // bytes that a held frame needs beside its content
+	headerLen    = 14 // of Ethernet
 )
 
 type mac [6]byte
@@ -38,7 +38,7 @@ func NewSwitch(ports int, seed uint64, deliver func(port int, frame []byte)) *Sw
 	for from := range s.links {
 		s.links[from] = make([]link, ports)
 		for to := range ports {
-			s.links[from][to].to = to
+			s.links[from][to] = link{from: from, to: to}
 		}
 	}
 	return s
@@ -53,7 +53,7 @@ func (s *Switch) Learn(address [6]byte, port int) {
 
 // Send forwards a frame from a port. Frames for a group or an unknown address go to all other ports.
 func (s *Switch) Send(now time.Time, from int, frame []byte) {
-	if len(frame) < 14 || slices.Contains(reportAddresses, mac(frame)) {
+	if len(frame) < headerLen || slices.Contains(reportAddresses, mac(frame)) {
 		return
 	}
 	s.Learn(mac(frame[6:]), from)
@@ -63,26 +63,63 @@ func (s *Switch) Send(now time.Time, from int, frame []byte) {
 	}
 	for i := range links {
 		if l := &links[i]; l.to != from {
-			s.send(now, l, frame)
+			s.forward(now, l, 0, frame)
 		}
 	}
 }
 
-func (s *Switch) send(now time.Time, l *link, frame []byte) {
-	due, ok := l.admit(now, len(frame))
-	switch {
-	case !ok:
-	case l.held == 0 && !due.After(now):
-		l.Passed++
-		s.deliver(l.to, frame)
-	case s.heldBytes >= maxHeld:
-		l.Dropped.Overflow++
-	default:
-		s.sequence++
-		s.heldBytes += len(frame) + heldOverhead
-		l.held, l.last = l.held+1, later(l.last, due)
-		heap.Push(&s.held, &heldFrame{due, s.sequence, l, slices.Clone(frame)})
+// forward passes a frame to the first link that selects it, among a pair's narrow links from an index on and its own.
+func (s *Switch) forward(now time.Time, own *link, from int, frame []byte) {
+	l := own
+	if rest := own.narrow[from:]; len(rest) > 0 {
+		p := parse(frame)
+		if i := slices.IndexFunc(rest, func(l *link) bool { return l.selects(p) }); i >= 0 {
+			l = rest[i]
+		}
 	}
+	if l.loses(now) {
+		return
+	}
+	if l.Reset > 0 && parse(frame).resettable() && l.draws(resetStream, l.Reset) {
+		l.Dropped.Reset++
+		var back []byte
+		frame, back = resets(frame)
+		s.deliver(l.from, back)
+	}
+	due, ok := l.admit(now, len(frame))
+	if !ok {
+		return
+	}
+	frame, copies := l.damage(frame)
+	for range copies {
+		switch {
+		case l.held == 0 && !due.After(now):
+			s.pass(now, l, frame)
+		case s.heldBytes >= maxHeld:
+			l.Dropped.Overflow++
+		default:
+			s.sequence++
+			s.heldBytes += len(frame) + heldOverhead
+			l.held, l.last = l.held+1, later(l.last, due)
+			heap.Push(&s.held, &heldFrame{due, s.sequence, l, slices.Clone(frame)})
+		}
+	}
+}
+
+// pass takes a frame from the end of a link to the next one, or delivers it.
+func (s *Switch) pass(now time.Time, l *link, frame []byte) {
+	l.Passed++
+	if own := &s.links[l.from][l.to]; l == own {
+		s.deliver(l.to, frame)
+	} else {
+		s.forward(now, own, slices.Index(own.narrow, l)+1, frame)
+	}
+}
+
+// down counts a drop and returns true if one of the links that select a held frame passes nothing at this time.
+func (s *Switch) down(now time.Time, f *heldFrame) bool {
+	own := &s.links[f.link.from][f.link.to]
+	return slices.ContainsFunc(own.narrow, func(l *link) bool { return l.selects(parse(f.frame)) && l.down(now) }) || own.down(now)
 }
 
 // Deadline returns when Advance has the next frame to deliver, or false if no frame is held.
@@ -98,9 +135,8 @@ func (s *Switch) Advance(now time.Time) {
 	for len(s.held) > 0 && !s.held[0].due.After(now) {
 		f := heap.Pop(&s.held).(*heldFrame)
 		s.release(f)
-		if !f.link.down(now) {
-			f.link.Passed++
-			s.deliver(f.link.to, f.frame)
+		if !s.down(now, f) {
+			s.pass(now, f.link, f.frame)
 		}
 	}
 }
@@ -110,12 +146,34 @@ func (s *Switch) release(f *heldFrame) {
 	f.link.held--
 }
 
-// Link returns the faults and counters of the link between two ports.
-func (s *Switch) Link(from, to int) Link { return s.links[from][to].Link }
+// Links returns the faults and counters of the links from one port to another. The first is the pair's own, which has no Match.
+func (s *Switch) Links(from, to int) []Link {
+	own := &s.links[from][to]
+	all := []Link{own.Link}
+	for _, l := range own.narrow {
+		all = append(all, l.Link)
+	}
+	return all
+}
+
+// link returns the link of a change, which it adds if necessary.
+func (s *Switch) link(c Change) *link {
+	own := &s.links[c.From][c.To]
+	if c.Match == (Match{}) {
+		return own
+	}
+	if i := slices.IndexFunc(own.narrow, func(l *link) bool { return l.Match == c.Match }); i >= 0 {
+		return own.narrow[i]
+	}
+	l := &link{Link: Link{Match: c.Match}, from: c.From, to: c.To}
+	own.narrow = append(own.narrow, l)
+	return l
+}
 
 // A Change sets the faults of one link.
 type Change struct {
 	From, To int
+	Match
 	Faults
 }
 
@@ -124,7 +182,7 @@ type Change struct {
 func (s *Switch) Apply(now time.Time, changes ...Change) {
 	latest := map[*link]time.Time{}
 	for _, c := range changes {
-		l := &s.links[c.From][c.To]
+		l := s.link(c)
 		if c.Flap != l.Flap {
 			l.flapStart = now
 		}
@@ -132,9 +190,8 @@ func (s *Switch) Apply(now time.Time, changes ...Change) {
 			latest[l] = now.Add(c.Delay + c.Jitter)
 			l.idle, l.last = now, earlier(l.last, latest[l])
 		}
-		if l.loss == nil {
-			stream := uint64(c.From)<<33 | uint64(c.To)<<1
-			l.loss, l.jitter = rand.New(rand.NewPCG(s.seed, stream)), rand.New(rand.NewPCG(s.seed, stream|1))
+		if l.random[0] == nil {
+			l.seed(s.seed)
 		}
 		if l.Faults = c.Faults; l.Cut {
 			l.idle, l.last = now, now
@@ -144,7 +201,7 @@ func (s *Switch) Apply(now time.Time, changes ...Change) {
 		if limit, ok := latest[f.link]; ok {
 			f.due = earlier(f.due, limit)
 		}
-		dropped := f.link.down(now)
+		dropped := s.down(now, f)
 		if dropped {
 			s.release(f)
 		}

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -59,7 +60,7 @@ func (r *rig) wait(d time.Duration) {
 	r.now = end
 }
 
-func (r *rig) set(f Faults) { r.Apply(r.now, Change{0, 1, f}) }
+func (r *rig) set(f Faults) { r.Apply(r.now, Change{From: 0, To: 1, Faults: f}) }
 
 func TestForwarding(t *testing.T) {
 	for _, c := range []struct {
@@ -94,7 +95,7 @@ func TestRate(t *testing.T) {
 		r.send(0, 1)
 	}
 	r.wait(time.Second)
-	if l := r.Link(0, 1); l.Passed != 101 || l.Dropped != (Drops{Overflow: 199}) {
+	if l := r.Links(0, 1)[0]; l.Passed != 101 || l.Dropped != (Drops{Overflow: 199}) {
 		t.Errorf("counters: %+v", l)
 	}
 	for i, d := range r.got {
@@ -116,8 +117,8 @@ func TestFlap(t *testing.T) {
 	for _, d := range r.got {
 		numbers = append(numbers, d.number)
 	}
-	if !slices.Equal(numbers, []int{2, 3, 6, 7}) || r.Link(0, 1).Dropped != (Drops{Flap: 4}) {
-		t.Errorf("frames %v passed, with the counters %+v", numbers, r.Link(0, 1))
+	if !slices.Equal(numbers, []int{2, 3, 6, 7}) || r.Links(0, 1)[0].Dropped != (Drops{Flap: 4}) {
+		t.Errorf("frames %v passed, with the counters %+v", numbers, r.Links(0, 1)[0])
 	}
 }
 
@@ -126,7 +127,7 @@ func TestSeed(t *testing.T) {
 	run := func(seed uint64, noise bool) (arrivals []time.Duration) {
 		r := newRig(seed)
 		f := Faults{Loss: 0.3, Delay: 5 * ms, Jitter: 2 * ms}
-		r.Apply(r.now, Change{0, 1, f}, Change{1, 0, f})
+		r.Apply(r.now, Change{From: 0, To: 1, Faults: f}, Change{From: 1, To: 0, Faults: f})
 		for range 1000 {
 			if r.send(0, 1); noise {
 				r.send(1, 0)
@@ -192,9 +193,23 @@ func TestProperties(t *testing.T) {
 				t.Fatalf("frame %d arrived after frame %d", r.got[i].number, r.got[i-1].number)
 			}
 		}
-		l := r.Link(0, 1)
+		l := r.Links(0, 1)[0]
 		if d := l.Dropped; int(l.Passed) != len(r.got) || int(l.Passed+d.Cut+d.Flap+d.Loss+d.Overflow) != len(r.sent) || r.heldBytes != 0 {
 			t.Fatalf("of %d frames %d arrived and %d bytes are held, with the counters %+v", len(r.sent), len(r.got), r.heldBytes, l)
 		}
 	})
+}
+
+// Users record seeds, so every release must draw the same numbers from one.
+func TestSeedOfEarlierReleases(t *testing.T) {
+	r := newRig(7)
+	r.Apply(r.now, Change{From: 2, To: 1, Faults: Faults{Loss: 0.5, Delay: 5 * ms, Jitter: 2 * ms}})
+	for range 12 {
+		r.send(2, 1)
+		r.wait(10 * ms)
+	}
+	const want = "[{2 1 1 15607169} {2 1 2 24181247} {2 1 6 66706916} {2 1 9 93508770} {2 1 10 106071807}]"
+	if got := fmt.Sprint(r.got); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }
