@@ -52,7 +52,7 @@ func writeWords(w *bufio.Writer, words ...uint32) {
 }
 
 func (c *captures) add(port int, frame []byte) {
-	if c.files == nil {
+	if port >= len(c.files) {
 		return
 	}
 	w, now := c.files[port], time.Now()

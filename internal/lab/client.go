@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"os"
@@ -21,16 +22,27 @@ type Client struct {
 	Lab string // its name; "" selects the only one
 }
 
-// Apply changes links. When it returns, the change applies to every frame that has not arrived yet.
-func (c Client) Apply(f Fault) error {
-	_, _, err := c.call(request{Fault: &f})
+// Do performs or schedules an action.
+func (c Client) Do(a Action) error {
+	_, _, err := c.call(request{Action: &a})
 	return err
 }
 
-// Signal sends SIGKILL, SIGSTOP or SIGCONT to all processes of nodes, and waits until they have died or stopped.
-func (c Client) Signal(nodes []string, sig unix.Signal) error {
-	_, _, err := c.call(request{Signal: &signalRequest{strings.Join(nodes, ","), sig}})
-	return err
+// Logs copies the output of nodes' programs to w, and the timeline if timeline is set. Without either it copies all.
+func (c Client) Logs(w io.Writer, nodes []string, timeline bool) error {
+	names := []string{}
+	for _, list := range nodes {
+		names = append(names, Expand(list)...)
+	}
+	_, files, err := c.call(request{Logs: &names})
+	if err != nil {
+		return err
+	}
+	defer files[0].Close()
+	if timeline {
+		names = append(names, timelineName)
+	}
+	return copyJournal(w, files[0], names)
 }
 
 // Status returns the state of all nodes and links.
@@ -53,7 +65,7 @@ func (c Client) Exec(node string, command []string) (int, error) {
 	if p.namespaces = files[2:]; sandbox.Within(user, "user") && sandbox.Within(pid, "pid") {
 		return 0, p.do(func() error { return sandbox.Exec(command, p.environment()) })
 	}
-	child, err := sandbox.Join(append([]string{ExecVerb, out.Lab, node}, command...), user)
+	child, err := sandbox.Join(append([]string{ExecVerb, out.Lab, node}, command...), 0, user)
 	if err != nil {
 		return 0, err
 	}
@@ -71,11 +83,7 @@ func Joined(args []string) (int, error) {
 		return 0, err
 	}
 	out.Place.namespaces = files[1:]
-	child, err := out.Place.spawn(args[2:])
-	if err != nil {
-		return 0, err
-	}
-	return parent.Supervise(child), nil
+	return parent.Supervise(out.Place.spawner(args[2:], os.ProcAttr{}))
 }
 
 // call sends a request. The files in the reply are closed when the process executes a program.
@@ -90,7 +98,7 @@ func (c Client) call(req request) (out reply, files []*os.File, err error) {
 		return out, nil, ended(err)
 	}
 	oob := make([]byte, unix.CmsgSpace(4*(2+len(namespaceKinds))))
-	_, n, _, _, err := conn.ReadMsgUnix([]byte{0}, oob)
+	_, n, flags, _, err := conn.ReadMsgUnix([]byte{0}, oob)
 	if err != nil {
 		return out, nil, ended(err)
 	}
@@ -106,8 +114,8 @@ func (c Client) call(req request) (out reply, files []*os.File, err error) {
 		return out, nil, ended(err)
 	case out.Error != "":
 		return out, nil, errors.New(out.Error)
-	case req.Enter != nil && len(files) != 2+len(namespaceKinds):
-		return out, nil, errors.New("cannot receive the node's namespaces: raise the limit of open files (ulimit -n)")
+	case flags&unix.MSG_CTRUNC != 0:
+		return out, nil, errors.New("cannot receive the lab's files: raise the limit of open files (ulimit -n)")
 	}
 	return out, files, nil
 }

@@ -6,8 +6,7 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
-	"strconv"
-	"strings"
+	"time"
 )
 
 // Tester is the name of the node that runs the lab's command.
@@ -32,26 +31,44 @@ type Node struct {
 	NAT  NAT    `json:"nat,omitempty"`
 }
 
+// A Setup describes what a node has and runs. The zero value shares all files with the machine, and runs nothing.
+type Setup struct {
+	Private        bool   // it has its own /tmp and /run, and a data directory
+	Image          string // its files are those of this image of Podman
+	Env            []string
+	Command, Ready Command
+	Timeout        time.Duration // for Ready
+}
+
+func (s Setup) hasProgram() bool { return s.Image != "" || !s.Command.IsZero() }
+
+// A Command is a script for the shell, or a program with its arguments.
+type Command struct {
+	Script string
+	Args   []string
+}
+
+// IsZero reports whether there is no command.
+func (c Command) IsZero() bool { return c.Script == "" && c.Args == nil }
+
+// Line returns the program that runs the command, with its arguments.
+func (c Command) Line() []string {
+	if c.Script != "" {
+		return []string{"/bin/sh", "-ec", c.Script}
+	}
+	return c.Args
+}
+
 // Config describes a lab.
 type Config struct {
 	Name    string
 	Nodes   []Node
-	Faults  []Fault // applied before the command starts
+	Setups  map[string]Setup // by the name of the node
+	Actions []Action
 	Seed    uint64
 	Capture string // directory for pcap files, or ""
+	Dir     string // directory for logs, the timeline and the nodes' data, or ""
 	JSON    bool   // print the status once the lab is ready
-}
-
-// numbered returns the names prefix1 to prefixN.
-func numbered(prefix string, n int) ([]string, error) {
-	if n < 0 || n > MaxNodes {
-		return nil, fmt.Errorf("a lab has 1 to %d nodes and hosts, not %d", MaxNodes, n)
-	}
-	names := make([]string, n)
-	for i := range names {
-		names[i] = prefix + strconv.Itoa(i+1)
-	}
-	return names, nil
 }
 
 // SetNAT puts the nodes in a comma-separated list behind routers of a kind.
@@ -71,7 +88,7 @@ func (c *Config) SetNAT(list string, kind NAT) error {
 
 var (
 	labName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
-	nodeName = regexp.MustCompile(`^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	nodeName = regexp.MustCompile(`^[a-z]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$`)
 )
 
 // Check returns an error if the lab cannot be built as described.
@@ -95,8 +112,8 @@ func (c Config) Check() error {
 // checkName checks the name of one of the nodes.
 func (c Config) checkName(name string) error {
 	switch {
-	case !nodeName.MatchString(name):
-		return fmt.Errorf("invalid name %q for a node: use lower-case letters, digits and dashes, and start with a letter", name)
+	case !nodeName.MatchString(name) || len(name) > 63:
+		return fmt.Errorf("invalid name %q for a node: use up to 63 lower-case letters, digits, dashes and dots, and start with a letter", name)
 	case name == Tester || name == "localhost":
 		return fmt.Errorf("the name %s is reserved: give the node another", name)
 	case indexOf(c.Nodes[indexOf(c.Nodes, name)+1:], name) >= 0:
@@ -122,45 +139,20 @@ func (c Config) publicHosts() (names []string) {
 // all returns the nodes and the tester, in the order of the switch's ports.
 func (c Config) all() []Node { return append(slices.Clone(c.Nodes), Node{Name: Tester}) }
 
-func indexOf(nodes []Node, name string) int {
-	return slices.IndexFunc(nodes, func(n Node) bool { return n.Name == name })
-}
-
-// findNodes returns the indexes of the nodes in a comma-separated list.
-func findNodes(nodes []Node, list string) (group []int, err error) {
-	for name := range strings.SplitSeq(list, ",") {
-		i := indexOf(nodes, name)
-		if i < 0 {
-			return nil, fmt.Errorf("the lab has no node %q: it has %s", name, summary(nodes))
-		}
-		group = append(group, i)
-	}
-	return group, nil
-}
-
-// summary lists the names of nodes, and omits the middle of a long list.
-func summary(nodes []Node) string {
-	var names []string
-	for _, n := range nodes {
-		names = append(names, n.Name)
-	}
-	if len(names) > 12 {
-		names = slices.Replace(names, 3, len(names)-2, "…")
-	}
-	return strings.Join(names, ", ")
-}
-
 // addresses are those of a port of the switch. The subnets overlap none of weave's defaults.
 type addresses struct {
 	mac      [6]byte
 	ip, ipv6 netip.Prefix
 }
 
-// addressesOf returns the addresses that end in the port's number plus one. The tester's end in 254.
+// addressesOf returns the addresses that end in the port's number plus one. The tester's end in 254, and the name server's in 253.
 func addressesOf(port int, n Node) addresses {
 	last := byte(port + 1)
-	if n.Name == Tester {
+	switch n {
+	case Node{Name: Tester}:
 		last = 254
+	case nameServer:
+		last = 253
 	}
 	return addresses{
 		mac:  [6]byte{0x02, 0, 10, 200, 0, last},

@@ -9,23 +9,16 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"weave.example/weave/stack/faults"
 )
 
 // A connection carries one request and its reply, both as JSON. One byte precedes the reply, and carries its descriptors.
 
 // A request has at most one of its fields set.
 type request struct {
-	Fault  *Fault
-	Signal *signalRequest
-	Enter  *string // a node's name
+	Action *Action
+	Enter  *string   // a node's name
+	Logs   *[]string // names of nodes; the reply's descriptor is the journal
 	Status bool
-}
-
-type signalRequest struct {
-	Nodes  string // comma-separated
-	Signal unix.Signal
 }
 
 type reply struct {
@@ -75,10 +68,10 @@ func (s *server) answer(conn *net.UnixConn) {
 	var err error
 	var fds []int
 	switch {
-	case req.Fault != nil:
-		err = s.apply(*req.Fault)
-	case req.Signal != nil:
-		err = s.signal(*req.Signal)
+	case req.Action != nil:
+		err = s.request(*req.Action)
+	case req.Logs != nil:
+		fds, err = s.logs(*req.Logs)
 	case req.Enter != nil:
 		out.Place, fds, err = s.enter(*req.Enter)
 	case req.Status:
@@ -94,35 +87,17 @@ func (s *server) answer(conn *net.UnixConn) {
 	}
 }
 
-func (s *server) apply(f Fault) (err error) {
-	s.network.settled(func(fabric *faults.Switch) {
-		var changes []faults.Change
-		if changes, err = f.changes(s.all(), fabric); err == nil {
-			fabric.Apply(time.Now(), changes...)
-			s.random = s.random || f.Loss != nil || f.Jitter != nil
+func (s *server) logs(names []string) (fds []int, err error) {
+	for _, name := range names {
+		if _, err := findNodes(s.all(), name); err != nil {
+			return nil, err
 		}
-	})
-	return err
-}
-
-func (s *server) signal(req signalRequest) error {
-	group, err := findNodes(s.all(), req.Nodes)
-	if err != nil {
-		return err
-	}
-	s.processes.Lock()
-	defer s.processes.Unlock()
-	var nodes []*node
-	for _, i := range group {
-		if s.nodes[i].Name == Tester {
-			return errors.New("the tester runs the lab's command, and cannot be killed or paused: name a node")
+		if !s.Setups[name].hasProgram() {
+			return nil, fmt.Errorf("%s has no log, because the topology file gives it no command: 'weave lab exec' prints a program's output itself", name)
 		}
-		nodes = append(nodes, s.nodes[i])
 	}
-	for _, n := range nodes {
-		n.paused = req.Signal == unix.SIGSTOP
-	}
-	return signalAll(nodes, req.Signal)
+	s.journal.settle()
+	return []int{int(s.journal.all.Fd())}, nil
 }
 
 func (s *server) enter(name string) (p place, fds []int, err error) {
@@ -137,7 +112,7 @@ func (s *server) enter(name string) (p place, fds []int, err error) {
 	s.processes.Lock()
 	defer s.processes.Unlock()
 	if n.paused {
-		return p, nil, fmt.Errorf("%s is paused: 'weave lab resume %[1]s' lets it go on", n.Name)
+		return p, nil, n.pausedError()
 	}
 	for _, f := range append(s.shared[:], n.namespaces...) {
 		fds = append(fds, int(f.Fd()))

@@ -9,8 +9,14 @@
 //	                      │ abstract unix socket, in the caller's network namespace and in every node
 //	weave lab cut, status, exec … (Client)
 //
-// A lab creates no file except captures. Its namespaces are open only in lab-init, and the kernel kills all processes of a PID namespace
-// with its first. Nothing therefore remains, however the lab ends.
+// lab-init also runs the programs that a topology gives to nodes, and keeps their output and the timeline in one journal. It finds a node's
+// processes by a mark that they inherit; see setMark.
+//
+// A node with an image differs only in its root. Podman mounts the image, and a holder process keeps it mounted. lab-init then runs in
+// Podman's user namespace, where the image's users exist. A real container would be outside the lab's PID namespace, and would outlive it.
+//
+// A lab creates no file unless an option names a directory. Its namespaces are open only in lab-init, and the kernel kills all processes of a
+// PID namespace with its first. Nothing therefore remains, however the lab ends.
 //
 // Every node has permanent neighbour entries for all others. With ARP, a one-way cut would soon block the other direction too, and a cut
 // would be reported as "no route to host". Also, 33 nodes would fill the kernel's neighbour table, which all namespaces share.

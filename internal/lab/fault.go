@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -18,20 +19,40 @@ type Fault struct {
 	// and no group selects all links between nodes.
 	Groups []string
 	OneWay bool // only from each group to the later ones
+	Match  faults.Match
 
-	Clear   bool // first remove delay, jitter, loss and rate
+	Clear   bool // first remove all faults but cuts and flaps
 	Cut     *bool
 	Flap    *time.Duration
 	Delay   *time.Duration
 	Jitter  *time.Duration
 	Reorder *bool
-	Loss    *float64
 	Rate    *int64
+
+	Loss, Reset, Corrupt, Duplicate *float64
 }
 
 // removes reports whether the fault only ends other faults. Unless it names the other side, it then includes the tester's links.
 func (f Fault) removes() bool {
-	return (f.Cut == nil || !*f.Cut) && (f.Flap == nil || *f.Flap == 0) && f.Delay == nil && f.Jitter == nil && f.Loss == nil && f.Rate == nil
+	return (f.Cut == nil || !*f.Cut) && (f.Flap == nil || *f.Flap == 0) && f.Delay == nil && f.Rate == nil && !f.random()
+}
+
+// random reports whether the fault sets something that depends on the seed.
+func (f Fault) random() bool {
+	return f.Jitter != nil || cmp.Or(f.Loss, f.Reset, f.Corrupt, f.Duplicate) != nil
+}
+
+// targets returns the links that the fault changes, among those from one node to another. Without a Match, a fault that ends others ends
+// them for all protocols and ports.
+func (f Fault) targets(links []faults.Link) []faults.Link {
+	if f.removes() && f.Reorder == nil && f.Match == (faults.Match{}) {
+		return links
+	}
+	links = slices.DeleteFunc(links, func(l faults.Link) bool { return l.Match != f.Match })
+	if len(links) == 0 && (!f.removes() || f.Reorder != nil) {
+		return []faults.Link{{Match: f.Match}}
+	}
+	return links
 }
 
 // groups returns the ports in each of the fault's groups, of which there are at least two. The last of nodes is the tester.
@@ -82,14 +103,19 @@ func (f Fault) changes(nodes []Node, s *faults.Switch) ([]faults.Change, error) 
 			}
 			for _, from := range senders {
 				for _, to := range receivers {
-					next, err := f.appliedTo(s.Link(from, to).Faults)
-					if err != nil {
-						return nil, fmt.Errorf("from %s to %s: %w", nodes[from].Name, nodes[to].Name, err)
+					for _, l := range f.targets(s.Links(from, to)) {
+						next, err := f.appliedTo(l.Faults)
+						if err != nil {
+							return nil, fmt.Errorf("from %s to %s: %w", nodes[from].Name, nodes[to].Name, err)
+						}
+						changes = append(changes, faults.Change{From: from, To: to, Match: l.Match, Faults: next})
 					}
-					changes = append(changes, faults.Change{From: from, To: to, Faults: next})
 				}
 			}
 		}
+	}
+	if len(changes) == 0 && f.Match != (faults.Match{}) && f.removes() {
+		return nil, errors.New("no fault of these links was set with this --protocol and --port: repeat those of the fault, or leave them out")
 	}
 	return changes, nil
 }
@@ -105,6 +131,9 @@ func (f Fault) appliedTo(old faults.Faults) (faults.Faults, error) {
 	set(&next.Jitter, f.Jitter)
 	set(&next.Reorder, f.Reorder)
 	set(&next.Loss, f.Loss)
+	set(&next.Reset, f.Reset)
+	set(&next.Corrupt, f.Corrupt)
+	set(&next.Duplicate, f.Duplicate)
 	set(&next.Rate, f.Rate)
 	switch {
 	case next.Jitter > next.Delay:
@@ -121,18 +150,25 @@ func set[T any](field, value *T) {
 	}
 }
 
-// CheckFaults returns the index of the first of the lab's faults that cannot be applied, and why.
-func (c Config) CheckFaults() (int, error) {
-	nodes := c.all()
-	s := faults.NewSwitch(len(nodes), 0, nil)
-	for i, f := range c.Faults {
-		changes, err := f.changes(nodes, s)
-		if err != nil {
-			return i, err
+var protocols = map[uint8]string{faults.ICMP: "icmp", faults.TCP: "tcp", faults.UDP: "udp"}
+
+// ParseMatch parses the name of a protocol and a port. Each may be empty.
+func ParseMatch(protocol, port string) (m faults.Match, err error) {
+	for number, name := range protocols {
+		if strings.EqualFold(name, protocol) {
+			m.Protocol = number
 		}
-		s.Apply(time.Time{}, changes...)
 	}
-	return 0, nil
+	number, err := strconv.ParseUint(port, 10, 16)
+	switch m.Port = uint16(number); {
+	case protocol != "" && m.Protocol == 0:
+		return m, fmt.Errorf("invalid value %q for --protocol: should be tcp, udp or icmp", protocol)
+	case port != "" && (err != nil || m.Port == 0):
+		return m, fmt.Errorf("invalid value %q for --port: should be a number from 1 to 65535", port)
+	case port != "" && m.Protocol == faults.ICMP:
+		return m, errors.New("icmp has no ports: leave out --port")
+	}
+	return m, nil
 }
 
 // ParseTime parses a delay, a jitter or a period.
@@ -144,8 +180,8 @@ func ParseTime(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// ParseLoss parses a percentage and returns a probability. The percent sign is required, because tools differ on what 0.1 means.
-func ParseLoss(text string) (float64, error) {
+// ParsePercent parses a percentage and returns a probability. The percent sign is required, because tools differ on what 0.1 means.
+func ParsePercent(text string) (float64, error) {
 	number, ok := strings.CutSuffix(text, "%")
 	percent, err := strconv.ParseFloat(number, 64)
 	if text == "0" || ok && err == nil && percent >= 0 && percent <= 100 {

@@ -75,7 +75,7 @@ func TestParseValues(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{"1%": "0.01", "100%": "1", "0": "0", "0.1": "invalid", "101%": "invalid", "-1%": "invalid", "NaN%": "invalid"} {
-		if got := show(ParseLoss(text)); got != want {
+		if got := show(ParsePercent(text)); got != want {
 			t.Errorf("loss %q: %s, want %s", text, got, want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -13,7 +14,7 @@ import (
 	"weave.example/weave/runtime/sandbox"
 )
 
-// InitVerb is the hidden command that calls Serve. Its arguments are the directory for captures and the lab's command, which JSON could not
+// InitVerb is the hidden command that calls Serve. Its arguments are the lab's two directories and its command, which JSON could not
 // carry unless they are UTF-8.
 const InitVerb = "lab-init"
 
@@ -28,12 +29,24 @@ func Run(cfg Config, command []string) (int, error) {
 	if err := sandbox.Check(); err != nil {
 		return 0, fmt.Errorf("weave lab cannot start: %w", err)
 	}
-	root := cfg.hasHosts() || os.Geteuid() == overflowUID
-	child, err := sandbox.Start(append([]string{InitVerb, cfg.Capture}, command...), unix.CLONE_NEWPID|unix.CLONE_NEWNS, root)
+	images, err := mountImages(cfg.Setups)
+	if err != nil {
+		return 0, fmt.Errorf("weave lab cannot start: %w", err)
+	}
+	defer images.close()
+	const namespaces = unix.CLONE_NEWPID | unix.CLONE_NEWNS
+	args := append([]string{InitVerb, cfg.Capture, cfg.Dir}, command...)
+	var child *sandbox.Child
+	if images.user != nil {
+		child, err = sandbox.Join(args, namespaces, images.user)
+	} else {
+		child, err = sandbox.Start(args, namespaces, cfg.hasHosts() || os.Geteuid() == overflowUID)
+	}
 	if err != nil {
 		return 0, err
 	}
-	_ = json.NewEncoder(child.Conn).Encode(handover{cfg, socketName(os.Geteuid(), cfg.Name)}) // if the child has died, Wait reports it
+	h := handover{cfg, socketName(os.Geteuid(), cfg.Name), sandbox.Privileged(), images.imageSet}
+	_ = json.NewEncoder(child.Conn).Encode(h) // if the child has died, Wait reports it
 	return child.Wait(), nil
 }
 
@@ -43,17 +56,22 @@ const overflowUID = 65534
 // handover is what Run sends to Serve.
 type handover struct {
 	Config
-	Socket string
+	Socket     string
+	Privileged bool // the lab has no user namespace
+	imageSet
 }
 
 // server is a running lab.
 type server struct {
 	handover
+	parent    *sandbox.Parent
 	nodes     []*node     // as in Config.all
 	shared    [2]*os.File // the user and PID namespaces
 	network   *network
-	random    bool       // loss or jitter has been set; guarded by network.mu
-	processes sync.Mutex // held while processes are searched or signalled; guards node.paused and node.tapLinks
+	journal   *journal
+	schedule  schedule
+	random    bool       // a fault depends on the seed; guarded by network.mu
+	processes sync.Mutex // held while processes are searched, signalled or started; guards node.tapLinks
 }
 
 // Serve is the first process in the lab's namespaces. It returns the exit code of the command. Everything that it opens ends with the
@@ -63,12 +81,15 @@ func Serve(args []string) (code int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	s, command := &server{}, args[1:]
+	s, command := &server{parent: parent}, args[2:]
 	if err := json.NewDecoder(parent.Conn).Decode(&s.handover); err != nil {
 		return 0, err
 	}
-	s.Capture = args[0]
+	s.Capture, s.Dir = args[0], args[1]
 	if err := parent.Interruptible(s.start); err != nil {
+		if s.journal != nil {
+			s.journal.settle()
+		}
 		if errors.Is(err, unix.EMFILE) {
 			err = fmt.Errorf("%w: each node takes about ten; raise the limit with ulimit -n", err)
 		}
@@ -86,16 +107,22 @@ func Serve(args []string) (code int, err error) {
 	if len(command) == 0 {
 		parent.Idle()
 	} else {
-		child, err := s.place(s.nodes[len(s.nodes)-1]).spawn(command)
-		if err != nil {
+		if code, err = parent.Supervise(s.place(s.nodes[len(s.nodes)-1]).spawner(command, os.ProcAttr{})); err != nil {
 			return 0, err
 		}
-		code = parent.Supervise(child)
+		s.journal.event("%s exited with code %d", Tester, code)
 	}
+	if !s.schedule.end() && code == 0 {
+		code = 1
+	}
+	s.journal.close()
 	s.network.mu.Lock() // for good, so that the captures end with a whole frame
 	s.dismantle()
 	if code != 0 && s.random {
-		fmt.Fprintf(os.Stderr, "weave lab: --seed %d repeats the choices of loss and jitter\n", s.Seed)
+		fmt.Fprintf(os.Stderr, "weave lab: --seed %d repeats the random choices of the faults\n", s.Seed)
+	}
+	if code != 0 && s.Dir == "" && len(s.journal.outputs) > 0 {
+		fmt.Fprintln(os.Stderr, "weave lab: --dir keeps the nodes' logs and the timeline")
 	}
 	return code, nil
 }
@@ -110,7 +137,14 @@ func (s *server) start() error {
 		return err
 	}
 	for port, n := range s.all() {
-		s.nodes = append(s.nodes, &node{Node: n, addresses: addressesOf(port, n)})
+		setup := s.Setups[n.Name]
+		s.nodes = append(s.nodes, &node{Node: n, Setup: setup, addresses: addressesOf(port, n), image: s.Images[setup.Image]})
+	}
+	if err := s.openJournal(); err != nil {
+		return err
+	}
+	if err := s.imageSet.open(); err != nil {
+		return err
 	}
 	captures, err := openCaptures(s.Capture, s.nodes)
 	if err != nil {
@@ -125,26 +159,42 @@ func (s *server) start() error {
 		}
 	}
 	for _, n := range s.nodes {
-		if err := sandbox.OnThread(func() error { return n.create(s.nodes, s.Socket) }); err != nil {
+		if err := sandbox.OnThread(func() error { return s.create(n) }); err != nil {
 			return fmt.Errorf("create %s: %w", n.Name, err)
 		}
 	}
-	if s.network, err = newNetwork(s.nodes, s.Seed, captures); err != nil {
+	if setMark(s.nodes[0].mark) != nil {
+		fmt.Fprintln(os.Stderr, "WARNING: weave lab: kill and pause miss a process that leaves its node's namespaces and its parent. "+
+			"Remove the limit of file locks (ulimit -x)")
+	}
+	names, err := s.serveNames()
+	if err != nil {
+		return fmt.Errorf("start the name server: %w", err)
+	}
+	if s.network, err = newNetwork(s.nodes, names, s.Seed, captures); err != nil {
 		return err
 	}
 	go s.network.run()
 	if err := s.launchHosts(); err != nil {
 		return err
 	}
-	for _, f := range s.Faults {
-		if err := s.apply(f); err != nil {
-			return err
+	later := slices.DeleteFunc(slices.Clone(s.Actions), func(a Action) bool { return a.After == 0 })
+	for _, a := range s.Actions {
+		if a.After == 0 {
+			if err := s.perform(a); err != nil {
+				return err
+			}
 		}
 	}
 	go s.serve(outside)
 	for _, n := range s.nodes {
 		go s.serve(n.control)
 	}
+	if err := s.startPrograms(s.nodes, true); err != nil {
+		return err
+	}
+	s.journal.event("lab %s is ready, with seed %d", s.Name, s.Seed)
+	s.schedule.add(later, s.performLate)
 	return nil
 }
 
@@ -154,7 +204,7 @@ func (s *server) dismantle() {
 		_ = unix.Kill(-1, unix.SIGKILL) // all other processes of the PID namespace, if any
 	}
 	var closing sync.WaitGroup
-	for _, n := range s.nodes {
+	for _, n := range s.network.nodes {
 		closing.Go(func() { n.tap.Close() })
 	}
 	closing.Wait()
@@ -169,5 +219,10 @@ func (s *server) mount() error {
 	if err := sandbox.Cover("/etc/hosts", hostsFile(s.nodes)); err != nil {
 		return err
 	}
-	return sandbox.ResolveWith("nameserver 127.0.0.1\n") // other names fail at once
+	if !s.Privileged {
+		if err := sandbox.CoverPodman("podman cannot run in a lab. To make a node of an image, give the node \"image: NAME\" in the topology file."); err != nil {
+			return err
+		}
+	}
+	return sandbox.ResolveWith(resolvConf())
 }

@@ -1,8 +1,10 @@
 package lab
 
 import (
+	"bytes"
 	"errors"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,9 +19,9 @@ const readBatch = 16
 
 // network moves frames between the nodes' TAP devices and the switch.
 type network struct {
-	nodes []*node
-	poll  int // epoll descriptor. An event's Fd is the port, or timerEvent
-	timer int // a timerfd. Go's timers are rounded to a millisecond
+	nodes []*node // by port, and then the name server, which the switch does not know
+	poll  int     // epoll descriptor. An event's Fd is the port, or timerEvent
+	timer int     // a timerfd. Go's timers are rounded to a millisecond
 
 	// mu is held while frames move. A write to a TAP device runs the receiver's IP stack, so no frame is on its way once mu is free.
 	mu       sync.Mutex
@@ -32,8 +34,8 @@ type network struct {
 
 const timerEvent = -1
 
-func newNetwork(nodes []*node, seed uint64, captures *captures) (w *network, err error) {
-	w = &network{nodes: nodes, captures: captures, buffer: make([]byte, tun.MaxPacket), parts: [][]byte{make([]byte, tun.HeaderLen), nil}}
+func newNetwork(nodes []*node, names *node, seed uint64, captures *captures) (w *network, err error) {
+	w = &network{nodes: append(slices.Clip(nodes), names), captures: captures, buffer: make([]byte, tun.MaxPacket), parts: [][]byte{make([]byte, tun.HeaderLen), nil}}
 	w.fabric = faults.NewSwitch(len(nodes), seed, w.deliver)
 	if w.poll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return nil, os.NewSyscallError("epoll_create", err)
@@ -47,6 +49,8 @@ func newNetwork(nodes []*node, seed uint64, captures *captures) (w *network, err
 	watch(w.timer, unix.EPOLLIN|unix.EPOLLET, timerEvent)
 	for port, n := range nodes {
 		w.fabric.Learn(n.mac, port)
+	}
+	for port, n := range w.nodes {
 		_ = n.tap.Queues()[0].Control(func(fd uintptr) { watch(int(fd), unix.EPOLLIN, port) }) // it is open
 	}
 	return w, os.NewSyscallError("epoll_ctl", err)
@@ -92,7 +96,17 @@ func (w *network) read(port, limit int) {
 		}
 		frame := w.buffer[tun.HeaderLen:n]
 		w.captures.add(port, frame)
-		w.fabric.Send(time.Now(), port, frame)
+		// Queries and answers go around the switch, so that they meet no fault and change no counter or random choice.
+		switch names := len(w.nodes) - 1; {
+		case port == names:
+			if to := slices.IndexFunc(w.nodes, func(n *node) bool { return bytes.HasPrefix(frame, n.mac[:]) }); to >= 0 {
+				w.deliver(to, frame)
+			}
+		case bytes.HasPrefix(frame, w.nodes[names].mac[:]):
+			w.deliver(names, frame)
+		default:
+			w.fabric.Send(time.Now(), port, frame)
+		}
 	}
 }
 

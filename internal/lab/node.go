@@ -21,18 +21,30 @@ const (
 	tapQueue = 10000
 )
 
-// namespaceKinds lists a node's namespaces, by their names in /proc/PID/ns.
-var namespaceKinds = []string{"net", "uts", "mnt"}
+// namespaceKinds lists a node's namespaces, by their names in /proc/PID/ns. Only a private node has the last.
+var namespaceKinds = []string{"net", "uts", "mnt", "ipc"}
 
 // A node is a running Node.
 type node struct {
 	Node
+	Setup
 	addresses
+	image      *image // nil if the node has the machine's files
+	user       imageUser
 	namespaces []*os.File  // as in namespaceKinds
+	mark, net  uint64      // the inode numbers of the UTS and the network namespace
 	tap        *tun.Device // in the router, if the node has one
 	tapLinks   *vnl.Handle // in the namespace of tap
 	control    net.Listener
-	paused     bool // guarded by server.processes
+	output     *os.File // for the program; nil without one
+
+	// These are guarded by server.processes.
+	paused bool
+	run    *run // the latest of the program, or nil
+}
+
+func (n *node) pausedError() error {
+	return fmt.Errorf("%s is paused: 'weave lab resume %[1]s' lets it go on", n.Name)
 }
 
 // hostsFile returns the /etc/hosts of all nodes. Names have only IPv4 addresses, because many servers listen only on those.
@@ -46,8 +58,12 @@ func hostsFile(nodes []*node) string {
 }
 
 // create creates the node's namespaces and its interface. It moves the calling thread there.
-func (n *node) create(all []*node, socket string) (err error) {
-	if err := sandbox.Unshare(unix.CLONE_NEWUTS | unix.CLONE_NEWNS); err != nil {
+func (s *server) create(n *node) (err error) {
+	kinds, flags := namespaceKinds[:3], unix.CLONE_NEWUTS|unix.CLONE_NEWNS
+	if n.Private {
+		kinds, flags = namespaceKinds, flags|unix.CLONE_NEWIPC
+	}
+	if err := sandbox.Unshare(flags); err != nil {
 		return err
 	}
 	if err := unix.Sethostname([]byte(n.Name)); err != nil {
@@ -56,7 +72,7 @@ func (n *node) create(all []*node, socket string) (err error) {
 	if err := sandbox.NewNetwork(); err != nil {
 		return err
 	}
-	if err := n.plugIn(all); err != nil {
+	if err := n.plugIn(s.all()); err != nil {
 		return err
 	}
 	if n.NAT != "" {
@@ -64,25 +80,23 @@ func (n *node) create(all []*node, socket string) (err error) {
 			return fmt.Errorf("set up NAT: %w", err)
 		}
 	}
-	if n.Host {
-		if err := mountRun(); err != nil {
-			return fmt.Errorf("mount /run: %w", err)
-		}
-	}
 	_ = sandbox.ShowInterfaces() // it fails where /proc does, for which Serve warns
-	for _, kind := range namespaceKinds {
+	for _, kind := range kinds {
 		f, err := os.Open("/proc/thread-self/ns/" + kind)
 		if err != nil {
 			return err
 		}
 		n.namespaces = append(n.namespaces, f)
 	}
-	n.control, err = net.Listen("unix", socket)
-	return err
+	n.mark, n.net = inode("/proc/thread-self/ns/uts"), inode("/proc/thread-self/ns/net")
+	if n.control, err = net.Listen("unix", s.Socket); err != nil {
+		return err
+	}
+	return s.mountFiles(n)
 }
 
 // plugIn creates the TAP device in the calling thread's network namespace, with addresses, routes and neighbours.
-func (n *node) plugIn(all []*node) (err error) {
+func (n *node) plugIn(all []Node) (err error) {
 	if n.tap, err = tun.Open(tun.Config{Name: interfaceName, MAC: n.mac[:], TxQueueLen: tapQueue, Backend: tun.Water}); err != nil {
 		return err
 	}
@@ -108,10 +122,10 @@ func (n *node) plugIn(all []*node) (err error) {
 			return fmt.Errorf("add the route to %v: %w", to, err)
 		}
 	}
-	for port, other := range all {
-		at := addressesOf(port, other.Node)
+	for port, other := range append(all, nameServer) {
+		at := addressesOf(port, other)
 		for _, ip := range []netip.Addr{at.ip.Addr(), at.ipv6.Addr()} {
-			if other == n || ip.Is6() && !hasIPv6 {
+			if other == n.Node || ip.Is6() && !hasIPv6 {
 				continue
 			}
 			if err := h.NeighSet(&vnl.Neigh{LinkIndex: index, State: vnl.NUD_PERMANENT, IP: ip.AsSlice(), HardwareAddr: at.mac[:]}); err != nil {

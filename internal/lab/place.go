@@ -17,12 +17,15 @@ const (
 	EnvLab   = "WEAVE_LAB"       // the lab's name. It also selects the lab for commands outside
 	EnvNode  = "WEAVE_LAB_NODE"  // the node's name
 	EnvNodes = "WEAVE_LAB_NODES" // the names of all nodes and hosts, separated by spaces
+	EnvData  = "WEAVE_LAB_DATA"  // a private node's data directory
 )
 
 // A place is all that a process needs to enter a node.
 type place struct {
 	Variables []string
 	Host      bool
+	Mark      uint64
+	Image     *imageUser // nil if the node has the machine's files
 
 	namespaces []*os.File // as in namespaceKinds
 }
@@ -32,24 +35,35 @@ func (s *server) place(n *node) place {
 	for _, n := range s.Nodes {
 		names = append(names, n.Name)
 	}
-	p := place{[]string{EnvLab + "=" + s.Name, EnvNode + "=" + n.Name, EnvNodes + "=" + strings.Join(names, " ")}, n.Host, n.namespaces}
+	p := place{Host: n.Host, Mark: n.mark, namespaces: n.namespaces}
+	if n.image != nil {
+		p.Image, p.Variables = &n.user, []string{"HOME=" + n.user.Home, defaultPath}
+		p.Variables = append(p.Variables, n.image.Env...)
+	}
 	if n.Host {
 		p.Variables = append(p.Variables, hostVariables...)
 	}
+	if n.Private {
+		p.Variables = append(p.Variables, EnvData+"="+dataDir)
+	}
+	p.Variables = slices.Concat(p.Variables, n.Env, []string{EnvLab + "=" + s.Name, EnvNode + "=" + n.Name, EnvNodes + "=" + strings.Join(names, " ")})
 	return p
 }
 
 // environment returns the environment of this process with the node's variables. On a host it omits weave's other variables, which are meant
-// for the machine's own daemon.
+// for the machine's own daemon. An image inherits only the kind of terminal.
 func (p place) environment() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
-		name, _, _ := strings.Cut(v, "=")
-		return p.Host && strings.HasPrefix(name, "WEAVE_") || slices.ContainsFunc(p.Variables, func(own string) bool { return strings.HasPrefix(own, name+"=") })
+		return p.Host && strings.HasPrefix(v, "WEAVE_") || strings.HasPrefix(v, EnvData+"=") || p.Image != nil && !strings.HasPrefix(v, "TERM=")
 	})
-	return append(env, p.Variables...)
+	for _, v := range p.Variables {
+		name, _, _ := strings.Cut(v, "=")
+		env = append(slices.DeleteFunc(env, func(old string) bool { return strings.HasPrefix(old, name+"=") }), v)
+	}
+	return env
 }
 
-// do calls f on a thread in the node, in the caller's working directory.
+// do calls f on a thread in the node, in the caller's working directory or the image's. It marks this process as the node's.
 //
 // Programs that f starts can configure and capture on the network, and can run weave lab exec. They get no other capabilities, so file
 // permissions apply as outside.
@@ -58,6 +72,10 @@ func (p place) do(f func() error) error {
 	if err != nil {
 		return fmt.Errorf("find the working directory: %w", err)
 	}
+	if p.Image != nil {
+		dir = p.Image.Dir
+	}
+	_ = setMark(p.Mark) // Serve warns
 	return sandbox.OnThread(func() error {
 		for _, ns := range p.namespaces {
 			err := unix.Setns(int(ns.Fd()), 0)
@@ -74,15 +92,23 @@ func (p place) do(f func() error) error {
 		if err := sandbox.PassOn(unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_NET_BIND_SERVICE, unix.CAP_SYS_ADMIN, unix.CAP_SYS_CHROOT); err != nil {
 			return err
 		}
+		if p.Image != nil {
+			if err := p.Image.become(); err != nil {
+				return err
+			}
+		}
 		return f()
 	})
 }
 
-// spawn starts a command in the node.
-func (p place) spawn(command []string) (child *os.Process, err error) {
-	err = p.do(func() (err error) {
-		child, err = sandbox.Spawn(command, p.environment(), nil)
-		return err
-	})
-	return child, err
+// spawner returns a function for sandbox.Parent that starts a command in the node.
+func (p place) spawner(command []string, attr os.ProcAttr) func() (*os.Process, error) {
+	attr.Env = p.environment()
+	return func() (child *os.Process, err error) {
+		err = p.do(func() (err error) {
+			child, err = sandbox.Spawn(command, attr)
+			return err
+		})
+		return child, err
+	}
 }

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,49 +16,104 @@ import (
 const (
 	signalTimeout = 10 * time.Second // for a process in an uninterruptible system call
 	signalPoll    = time.Millisecond
+	endPoll       = 20 * time.Millisecond
 )
 
-// processesOf returns the directories in /proc of each node's processes. A process belongs to a node if it shares the node's network or
-// UTS namespace. The latter also finds those in a network namespace that the node has created.
-func processesOf(nodes []*node) map[*node][]string {
-	kinds := namespaceKinds[:2]
-	owners := map[uint64]*node{}
+// setMark gives this process and its future children a node's mark, which is the inode number of the node's UTS namespace.
+//
+// A process can leave every namespace but that of PIDs, which nodes share so that a test can signal their programs. An ordinary user may
+// have no cgroup. The mark is therefore the soft value of RLIMIT_LOCKS, which is inherited, shows in /proc, and limits nothing since Linux 2.4.
+func setMark(mark uint64) error {
+	var limit unix.Rlimit
+	_ = unix.Getrlimit(unix.RLIMIT_LOCKS, &limit) // the arguments are valid
+	limit.Cur = mark
+	return unix.Setrlimit(unix.RLIMIT_LOCKS, &limit)
+}
+
+// markOf returns the mark of the process with a directory in /proc, or 0.
+func markOf(dir string) (mark uint64) {
+	limits, _ := os.ReadFile(dir + "/limits") // empty if the process has ended
+	_, rest, _ := strings.Cut(string(limits), "Max file locks")
+	_, _ = fmt.Sscan(rest, &mark) // it may be "unlimited"
+	return mark
+}
+
+// inode returns the number of a namespace in /proc, or 0.
+func inode(path string) uint64 {
 	var st unix.Stat_t
+	_ = unix.Stat(path, &st) // the process may have ended
+	return st.Ino
+}
+
+// parentOf returns the directory in /proc of a process's parent.
+func parentOf(dir string) string {
+	if fields := statFields(dir + "/stat"); len(fields) > 1 {
+		return "/proc/" + fields[1]
+	}
+	return ""
+}
+
+// processesOf returns the directories in /proc of each node's living processes. A process belongs to the node whose mark it has. One that
+// has lost its mark, as by a login or in a lab within the lab, belongs to the node whose network or UTS namespace it shares, or else to that
+// of its parent.
+func processesOf(nodes []*node) map[*node][]string {
+	owners := map[uint64]*node{}
 	for _, n := range nodes {
-		for i := range kinds {
-			if unix.Fstat(int(n.namespaces[i].Fd()), &st) == nil {
-				owners[st.Ino] = n
+		owners[n.mark], owners[n.net] = n, n
+	}
+	self, _ := filepath.EvalSymlinks("/proc/self") // it has the mark of the node in which it last started a program
+	known := map[string]*node{self: nil, "": nil}
+	var owner func(dir string) *node
+	owner = func(dir string) *node {
+		n, ok := known[dir]
+		if !ok {
+			known[dir] = nil // ends a cycle of reused PIDs
+			if n = cmp.Or(owners[markOf(dir)], owners[inode(dir+"/ns/net")], owners[inode(dir+"/ns/uts")]); n == nil {
+				n = owner(parentOf(dir))
 			}
+			known[dir] = n
 		}
+		return n
 	}
 	found := map[*node][]string{}
 	dirs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
 	for _, dir := range dirs {
-		for _, kind := range kinds {
-			if unix.Stat(dir+"/ns/"+kind, &st) == nil && owners[st.Ino] != nil {
-				found[owners[st.Ino]] = append(found[owners[st.Ino]], dir)
-				break
-			}
+		if n := owner(dir); n != nil && !obeys(dir, unix.SIGKILL) {
+			found[n] = append(found[n], dir)
 		}
 	}
 	return found
 }
 
-// signalAll sends SIGKILL, SIGSTOP or SIGCONT to the processes of nodes, and waits until it has taken effect. It repeats the search for
-// processes that were forked meanwhile.
-func signalAll(nodes []*node, sig unix.Signal) error {
+// processesIn returns the directories of the processes of some nodes.
+func (s *server) processesIn(nodes []*node) (dirs []string) {
+	all := processesOf(s.nodes)
+	for _, n := range nodes {
+		dirs = append(dirs, all[n]...)
+	}
+	return dirs
+}
+
+// awaitEnd waits for the processes of nodes to end, but no longer than signalTimeout.
+func (s *server) awaitEnd(nodes []*node) {
+	for start := time.Now(); len(s.processesIn(nodes)) > 0 && time.Since(start) < signalTimeout; {
+		time.Sleep(endPoll)
+	}
+}
+
+// signalAll sends a signal to the processes of nodes. For SIGKILL and SIGSTOP it waits until that has taken effect, and repeats the search
+// for processes that were forked meanwhile.
+func (s *server) signalAll(nodes []*node, sig unix.Signal) error {
 	var pending []string
 	for start := time.Now(); ; time.Sleep(signalPoll) {
-		for _, dirs := range processesOf(nodes) {
-			pending = append(pending, dirs...)
-		}
+		pending = append(pending, s.processesIn(nodes)...)
 		slices.Sort(pending)
 		pending = slices.DeleteFunc(slices.Compact(pending), func(dir string) bool { return obeys(dir, sig) })
 		for _, dir := range pending {
 			send(dir, sig)
 		}
 		switch {
-		case len(pending) == 0 || sig == unix.SIGCONT:
+		case len(pending) == 0 || sig != unix.SIGKILL && sig != unix.SIGSTOP:
 			return nil
 		case time.Since(start) > signalTimeout:
 			return fmt.Errorf("process %s has not reacted to %s for %v; it may wait for a disk", filepath.Base(pending[0]), unix.SignalName(sig), signalTimeout)
@@ -79,8 +135,13 @@ func obeys(dir string, sig unix.Signal) bool {
 	states := map[unix.Signal]string{unix.SIGKILL: "ZX", unix.SIGSTOP: "ZXTt"}[sig]
 	threads, _ := filepath.Glob(dir + "/task/*/stat") // the pattern is valid
 	return !slices.ContainsFunc(threads, func(path string) bool {
-		text, _ := os.ReadFile(path) // "PID (NAME) STATE …"; empty if the thread has ended
-		fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
+		fields := statFields(path)
 		return len(fields) > 0 && !strings.Contains(states, fields[0])
 	})
+}
+
+// statFields returns the state, the parent and the further fields of a file "stat" in /proc, or nothing if the process has ended.
+func statFields(path string) []string {
+	text, _ := os.ReadFile(path) // "PID (NAME) STATE PARENT …"
+	return strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"weave.example/weave/internal/spelling"
 )
@@ -15,8 +14,10 @@ type Topology struct {
 	Nodes, Hosts Names
 	Seed         *uint64
 	Faults       []Entry // command lines, without "weave lab"
+	Test         Command
 
-	nat []natEntry
+	nat    []natEntry
+	setups []setupEntry
 }
 
 // Names is a number of nodes, or a list of their names.
@@ -46,7 +47,7 @@ type natEntry struct {
 	kind NAT
 }
 
-var topologyKeys = []string{"nodes", "hosts", "nat", "seed", "faults"}
+var topologyKeys = []string{"nodes", "hosts", "nat", "seed", "faults", "test"}
 
 const exampleTopology = `  nodes: [a, b, c]
   hosts: 2
@@ -86,24 +87,30 @@ func (t *Topology) parse(file, text string) error {
 		s := section{file, key, root.pairs[key]}
 		switch {
 		case !slices.Contains(topologyKeys, key.text):
-			err = lineError{key.line, fmt.Sprintf("unknown key %s: %s", key.text, spelling.Advice(spelling.Plain(key.text), topologyKeys))}
+			err = unknownKey(key, topologyKeys)
 		case s.value == nil:
 		case key.text == "nodes":
-			t.Nodes, err = s.names()
+			t.Nodes, err = t.names(s)
 		case key.text == "hosts":
-			t.Hosts, err = s.names()
+			t.Hosts, err = t.names(s)
 		case key.text == "nat":
 			t.nat, err = s.nat()
 		case key.text == "seed":
 			t.Seed, err = s.seed()
 		case key.text == "faults":
 			t.Faults, err = s.entries(`a list of lines such as "- cut a b"`)
+		case key.text == "test":
+			t.Test, err = s.command()
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func unknownKey(key *value, known []string) error {
+	return lineError{key.line, fmt.Sprintf("unknown key %s: %s", key.text, spelling.Advice(spelling.Plain(key.text), known))}
 }
 
 // A section is a key of a topology file with its value.
@@ -141,7 +148,16 @@ func (s section) entries(should string) (list []Entry, err error) {
 	return list, nil
 }
 
-func (s section) names() (n Names, err error) {
+// names reads the nodes or the hosts.
+func (t *Topology) names(s section) (n Names, err error) {
+	if s.value.pairs != nil {
+		setups, err := s.setups()
+		for _, e := range setups {
+			n.List = append(n.List, e.Entry)
+		}
+		t.setups = append(t.setups, setups...)
+		return n, err
+	}
 	should := fmt.Sprintf("a number up to %d, or a list of names such as [a, b, c]", MaxNodes)
 	if n.Count, err = strconv.Atoi(s.value.text); err != nil {
 		n.List, err = s.entries(should)
@@ -179,7 +195,7 @@ func (s section) nat() (list []natEntry, err error) {
 
 // Config returns a lab with the topology's nodes and hosts.
 func (t Topology) Config() (Config, error) {
-	var c Config
+	c := Config{Setups: map[string]Setup{}}
 	for _, kind := range []struct {
 		Names
 		prefix string
@@ -192,17 +208,33 @@ func (t Topology) Config() (Config, error) {
 		for _, name := range names {
 			c.Nodes = append(c.Nodes, Node{Name: name, Host: kind.host})
 		}
-		for _, name := range kind.List {
-			c.Nodes = append(c.Nodes, Node{Name: name.Text, Host: kind.host})
+		for _, e := range kind.List {
+			for _, name := range Expand(e.Text) {
+				c.Nodes = append(c.Nodes, Node{Name: name, Host: kind.host})
+			}
 		}
 	}
-	for _, name := range slices.Concat(t.Nodes.List, t.Hosts.List) {
-		if err := c.checkName(name.Text); err != nil {
-			return c, name.Errorf("%v", err)
+	for _, e := range slices.Concat(t.Nodes.List, t.Hosts.List) {
+		for _, name := range Expand(e.Text) {
+			if err := c.checkName(name); err != nil {
+				return c, e.Errorf("%v", err)
+			}
+		}
+	}
+	for _, e := range t.setups {
+		group, err := findNodes(c.Nodes, e.Text) // an option may have replaced the names
+		if err != nil {
+			return c, e.Errorf("%v", err)
+		}
+		for _, i := range group {
+			if c.Nodes[i].Host && e.Image != "" {
+				return c, e.Errorf("a host runs this machine's weave, and cannot have an image: list it under nodes")
+			}
+			c.Setups[c.Nodes[i].Name] = e.Setup
 		}
 	}
 	for _, e := range t.nat {
-		if err := c.SetNAT(strings.ReplaceAll(e.Text, ", ", ","), e.kind); err != nil {
+		if err := c.SetNAT(e.Text, e.kind); err != nil {
 			return c, e.Errorf("%v", err)
 		}
 	}

@@ -12,6 +12,26 @@ var topologies = map[string]string{
 	`{"nodes": 2, "nat": {"n1,n2": "symmetric"}}`: "[{n1 false symmetric} {n2 false symmetric}]",
 	"---\nnodes: 1\t# – one\nfaults:\n---\n":      "[{n1 false }]",
 	"nodes: &all [a]\nnat: {<<: {a: cone}}":       "[{a false cone}]",
+	"nodes: [n8..n10, db01.test..db02.test]":      "[{n8 false } {n9 false } {n10 false } {db01.test false } {db02.test false }]",
+	"nodes:\n  a, b: {command: x}\n  c:":          "[{a false } {b false } {c false }]",
+
+	"nodes: [n3..n1]":                                 `f: line 1: nodes: invalid name "n3..n1"`,
+	"nodes: [a..b]":                                   `f: line 1: nodes: invalid name "a..b"`,
+	"nodes: [a.]":                                     `f: line 1: nodes: invalid name "a."`,
+	"nodes:\n  a: sleep 1":                            `f: line 2: a should be followed by indented keys such as command or image, not "sleep 1"`,
+	"nodes:\n  a:\n    comand: x":                     "f: line 3: unknown key comand: did you mean command?",
+	"nodes:\n  a:\n    command:":                      "f: line 3: command has no value",
+	"nodes:\n  a:\n    command: []":                   "f: line 3: command should be a line for the shell",
+	"nodes:\n  a:\n    command: {x: y}":               "f: line 3: command should be a line for the shell",
+	"nodes:\n  a:\n    ready: x":                      "f: line 2: ready waits for the node's program",
+	"nodes:\n  a: {command: x, timeout: 1s}":          "f: line 2: timeout limits the wait for ready",
+	"nodes:\n  a: {command: x, ready: x, timeout: 5}": `f: line 2: timeout should be a time such as 90s, not "5"`,
+	"nodes:\n  a: {env: [A=1]}":                       "f: line 2: env should be a value for each variable",
+	"nodes:\n  a: {private: maybe}":                   "f: line 2: private should be true or false",
+	"nodes:\n  a: {image: x, private: false}":         "f: line 2: a node with an image has its own files",
+	"nodes:\n  a: {image: --all}":                     "f: line 2: image should be the name of an image",
+	"hosts:\n  a: {image: x}":                         "f: line 2: hosts: a host runs this machine's weave",
+	"nodes:\n  a,b:\n  a: {command: x}":               "f: line 2: nodes: two nodes are named a",
 
 	"nodes: 200\nhosts: 51":     "a lab has 1 to 250 nodes and hosts, not 251",
 	"":                          "a lab has 1 to 250 nodes and hosts, not 0",
@@ -33,7 +53,7 @@ var topologies = map[string]string{
 	"nodes: 1\nfaults:\n  – cut n1":                  "f: line 3: faults should be a list of lines such as \"- cut a b\", not \"– cut n1\"\n– is an en dash",
 	"nodes:\n  - a\n  – b":                           "f: line 3: could not find expected ':'\n– is an en dash",
 	"nodes:\u00a03":                                  "f: line 1: a line should have a key, a colon, a space and a value\nthere is a non-breaking space",
-	"nodes:\n  - a\n  - “b”":                         "f: line 3: nodes: invalid name \"“b”\" for a node: use lower-case letters, digits and dashes, and start with a letter\n“ is a curly",
+	"nodes:\n  - a\n  - “b”":                         "f: line 3: nodes: invalid name \"“b”\" for a node: use up to 63 lower-case letters, digits, dashes and dots, and start with a letter\n“ is a curly",
 	`nodes: ["a\n1.2.3.4 b"]`:                        "f: line 1: nodes: invalid name",
 	"nodes: [../a]":                                  "f: line 1: nodes: invalid name",
 	"nodes: [tester]":                                "f: line 1: nodes: the name tester is reserved",
@@ -80,7 +100,7 @@ func FuzzTopology(f *testing.F) {
 		seen := map[addresses]bool{}
 		for port, n := range cfg.all() {
 			at := addressesOf(port, n)
-			if seen[at] || strings.ContainsAny(n.Name, " \t\n#/.,") {
+			if seen[at] || strings.ContainsAny(n.Name, " \t\n#/,") || n.Name[0] == '.' {
 				t.Errorf("node %q has %v", n.Name, at)
 			}
 			seen[at] = true

@@ -106,11 +106,12 @@ func Serve(command []string) (int, error) {
 		return 0, fmt.Errorf("open the way out: %w", err)
 	}
 	ports.own.Store(&own)
-	child, err := sandbox.Spawn(command, os.Environ(), h.attributes())
+	code, err := parent.Supervise(func() (*os.Process, error) {
+		return sandbox.Spawn(command, os.ProcAttr{Env: os.Environ(), Sys: h.attributes()})
+	})
 	if err != nil {
 		return 0, err
 	}
-	code := parent.Supervise(child)
 	_ = parent.Interruptible(linger) // the program's exit code counts
 	return code, nil
 }
@@ -122,6 +123,11 @@ func (h handover) enter() (*publisher, error) {
 	}
 	if h.ResolvConf != "" {
 		if err := sandbox.ResolveWith(h.ResolvConf); err != nil {
+			return nil, err
+		}
+	}
+	if h.Nested {
+		if err := sandbox.CoverPodman("podman cannot run under weave run. Run it outside, and give its container --network weave."); err != nil {
 			return nil, err
 		}
 	}

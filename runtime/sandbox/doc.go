@@ -12,5 +12,5 @@
 //
 // Check explains why a machine refuses all this. The functions in mounts.go act on the mount namespace of the calling thread.
 //
-// Nothing here is safe for concurrent use, except Check, Restricted and OnThread.
+// Nothing here is safe for concurrent use, except Check, Restricted, OnThread and Parent.Start.
 package sandbox

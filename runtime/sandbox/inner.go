@@ -3,11 +3,10 @@ package sandbox
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"os/exec"
 	"os/signal"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
@@ -31,9 +30,13 @@ type Parent struct {
 
 	caught  chan os.Signal      // sent to this process
 	relayed chan syscall.Signal // sent to the outer process; SIGKILL if it has died
+
+	mu       sync.Mutex       // held while a child starts or is reaped
+	children map[int]chan int // by PID; each gets its exit code
 }
 
-// Inner connects the inner process to the outer one. It must be called before any other process is started.
+// Inner connects the inner process to the outer one. It must be called before any other process is started. From then on the Parent
+// reaps all children, as the first process of a PID namespace must, so only Start and Supervise can wait for one.
 func Inner() (*Parent, error) {
 	var conn, relay, namespaces int
 	if _, err := fmt.Sscanf(os.Getenv(envLinks), "%d,%d,%d", &conn, &relay, &namespaces); err != nil {
@@ -47,7 +50,14 @@ func Inner() (*Parent, error) {
 	os.Unsetenv(envLinks)
 	unix.CloseOnExec(conn)
 	unix.CloseOnExec(relay)
-	p := &Parent{Conn: os.NewFile(uintptr(conn), "outer"), caught: catchSignals(), relayed: make(chan syscall.Signal, 16)}
+	p := &Parent{Conn: os.NewFile(uintptr(conn), "outer"), caught: catchSignals(), relayed: make(chan syscall.Signal, 16), children: map[int]chan int{}}
+	ended := make(chan os.Signal, 1)
+	signal.Notify(ended, unix.SIGCHLD)
+	go func() {
+		for range ended {
+			p.reap()
+		}
+	}()
 	go func() {
 		signals, b := os.NewFile(uintptr(relay), "signals"), []byte{0}
 		for {
@@ -59,6 +69,35 @@ func Inner() (*Parent, error) {
 		}
 	}()
 	return p, nil
+}
+
+// reap collects the children that have ended.
+func (p *Parent) reap() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for {
+		var status unix.WaitStatus
+		pid, _ := unix.Wait4(-1, &status, unix.WNOHANG, nil) // it fails only without children
+		if pid <= 0 {
+			return
+		}
+		if ended := p.children[pid]; ended != nil {
+			ended <- exitCode(status)
+			delete(p.children, pid)
+		}
+	}
+}
+
+// Start calls spawn, and returns its process with a channel for the exit code. Calls of spawn do not overlap.
+func (p *Parent) Start(spawn func() (*os.Process, error)) (*os.Process, <-chan int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	child, err := spawn()
+	if err != nil {
+		return nil, nil, err
+	}
+	p.children[child.Pid] = make(chan int, 1)
+	return child, p.children[child.Pid], nil
 }
 
 // Interruptible calls f in a goroutine and returns its error. If a signal arrives first, or the outer process dies, it returns a
@@ -78,21 +117,22 @@ func (p *Parent) Interruptible(f func() error) error {
 
 // Idle waits for a signal or for the death of the outer process. It is Supervise for an inner process without a program.
 func (p *Parent) Idle() {
-	signal.Ignore(unix.SIGCHLD) // the kernel then reaps children
 	select {
 	case <-p.caught:
 	case <-p.relayed:
 	}
 }
 
-// Supervise passes signals on to a child process until it has ended, and returns its exit code. It reaps all other children too, as the
-// first process of a PID namespace must.
+// Supervise calls spawn, passes signals on to its process until that has ended, and returns its exit code.
 //
 // A terminal sends its signals to the whole process group, which includes the child. Programs such as pytest give up their clean-up on
 // a second SIGINT, so a signal that reached this process too is not passed on.
-func (p *Parent) Supervise(child *os.Process) int {
-	ended, late := make(chan int, 1), make(chan syscall.Signal, 16)
-	go func() { ended <- waitFor(child.Pid, -1) }()
+func (p *Parent) Supervise(spawn func() (*os.Process, error)) (int, error) {
+	child, ended, err := p.Start(spawn)
+	if err != nil {
+		return 0, err
+	}
+	late := make(chan syscall.Signal, 16)
 	for len(p.caught) > 0 { // these came before the child existed
 		_ = child.Signal(<-p.caught)
 	}
@@ -101,7 +141,7 @@ func (p *Parent) Supervise(child *os.Process) int {
 		var pass os.Signal
 		select {
 		case code := <-ended:
-			return code
+			return code, nil
 		case sig := <-p.caught:
 			if seen[sig] = time.Now(); !fromKeyboard(sig) {
 				pass = sig
@@ -138,53 +178,4 @@ func OnThread(f func() error) error {
 		done <- f()
 	}()
 	return <-done
-}
-
-// A ProgramError reports that a program could not be started.
-type ProgramError struct {
-	Code int // the exit code that a shell would report
-	text string
-}
-
-func (e *ProgramError) Error() string { return e.text }
-
-// Spawn starts a program as a child of the calling thread, with the standard streams of this process. attr may be nil.
-func Spawn(args, env []string, attr *syscall.SysProcAttr) (child *os.Process, err error) {
-	err = withProgram(args[0], func(path string) (err error) {
-		child, err = os.StartProcess(path, args, &os.ProcAttr{Env: env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}, Sys: attr})
-		return err
-	})
-	return child, err
-}
-
-// Exec replaces this process with a program, which gets the namespaces of the calling thread.
-func Exec(args, env []string) error {
-	return withProgram(args[0], func(path string) error { return syscall.Exec(path, args, env) })
-}
-
-// Find returns a *ProgramError if there is no program of that name.
-func Find(name string) error { return withProgram(name, func(string) error { return nil }) }
-
-// withProgram looks a program up as a shell does, and calls start with its path. It returns nil or a *ProgramError.
-func withProgram(name string, start func(path string) error) error {
-	path, err := exec.LookPath(name)
-	found := err == nil || errors.Is(err, exec.ErrDot) // the user put a relative directory into PATH
-	if found {
-		err = start(path)
-	}
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, exec.ErrNotFound):
-		return &ProgramError{codeNotFound, name + ": command not found; check PATH, or give a path such as ./" + name}
-	case errors.Is(err, fs.ErrNotExist) && found:
-		return &ProgramError{codeNotFound, name + ": its interpreter does not exist; check the file's first line"}
-	case errors.Is(err, fs.ErrNotExist):
-		return &ProgramError{codeNotFound, name + ": no such file"}
-	case errors.Is(err, unix.EACCES):
-		return &ProgramError{codeUnrunnable, name + ": permission denied; make it executable with chmod +x"}
-	case errors.Is(err, unix.ENOEXEC):
-		return &ProgramError{codeUnrunnable, name + ": not a program for this machine; a script needs a first line such as #!/bin/sh"}
-	}
-	return &ProgramError{codeUnrunnable, err.Error()}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -29,14 +30,28 @@ func bind(source, target string) error {
 }
 
 // Cover replaces the text of a file. It fails with fs.ErrNotExist if there is no such file.
-func Cover(path, text string) error {
+func Cover(path, text string) error { return cover(path, text, 0o644) }
+
+func cover(path, text string, mode fs.FileMode) error {
 	return borrow("tmpfs", 0, func(dir string) error {
 		source := filepath.Join(dir, filepath.Base(path))
-		if err := errors.Join(os.WriteFile(source, []byte(text), 0o644), os.Chmod(source, 0o644)); err != nil { // whatever the umask
+		if err := errors.Join(os.WriteFile(source, []byte(text), mode), os.Chmod(source, mode)); err != nil { // whatever the umask
 			return err
 		}
 		return bind(source, path)
 	})
+}
+
+// CoverPodman replaces the program podman by one that fails with a message. An ordinary user's Podman cannot reach its own user namespace
+// from another one. It takes that for damage, deletes its record of the namespace, and so cuts the user off from running containers. A
+// Podman that its variables make a remote client stays.
+func CoverPodman(message string) error {
+	path, err := lookPath("podman", os.Environ())
+	if err != nil || os.Getenv("CONTAINER_HOST") != "" || os.Getenv("CONTAINER_CONNECTION") != "" {
+		return nil
+	}
+	message += "\nTo use Podman's service from here, set CONTAINER_HOST before you start weave."
+	return cover(path, "#!/bin/sh\necho '"+strings.ReplaceAll(message, "'", `'\''`)+"' >&2\nexit 125\n", 0o755)
 }
 
 // ResolveWith replaces /etc/resolv.conf, and keeps the C library from asking nscd or systemd-resolved. Both would answer for the host's

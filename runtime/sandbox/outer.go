@@ -31,13 +31,13 @@ func Start(args []string, namespaces uintptr, root bool) (*Child, error) {
 	})
 }
 
-// Join runs this executable with args in an existing user namespace that the caller owns. That may be the caller's own.
-func Join(args []string, user *os.File) (*Child, error) {
-	return start(0, func(env []string) (int, error) {
+// Join is like Start, but uses an existing user namespace that the caller owns. That may be the caller's own.
+func Join(args []string, namespaces uintptr, user *os.File) (*Child, error) {
+	return start(namespaces, func(env []string) (int, error) {
 		if Within(user, "user") {
-			return syscall.ForkExec(Executable(), commandLine(args), &syscall.ProcAttr{Env: env, Files: []uintptr{0, 1, 2}})
+			return syscall.ForkExec(Executable(), commandLine(args), &syscall.ProcAttr{Env: env, Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Cloneflags: namespaces}})
 		}
-		return forkInto(user, Executable(), commandLine(args), env)
+		return forkInto(user, namespaces, Executable(), commandLine(args), env)
 	})
 }
 
@@ -77,7 +77,7 @@ func (c *Child) Wait() int {
 	defer signal.Stop(c.caught)
 	defer c.relay.Close()
 	ended := make(chan int)
-	go func() { ended <- waitFor(c.Pid, c.Pid) }()
+	go func() { ended <- waitFor(c.Pid) }()
 	for {
 		select {
 		case sig := <-c.caught:
@@ -103,20 +103,25 @@ func reclaimTerminal() {
 	}
 }
 
-// waitFor reaps the children that which selects, as for wait4(2), until pid has ended. It returns the exit code that a shell would report.
-func waitFor(pid, which int) int {
+// waitFor waits until a child has ended, and returns its exit code.
+func waitFor(pid int) int {
 	for {
 		var status unix.WaitStatus
-		got, err := unix.Wait4(which, &status, 0, nil)
-		switch {
-		case err != nil && !errors.Is(err, unix.EINTR):
+		switch _, err := unix.Wait4(pid, &status, 0, nil); {
+		case err == nil:
+			return exitCode(status)
+		case !errors.Is(err, unix.EINTR):
 			return codeFailed
-		case got == pid && status.Signaled():
-			return codeSignal + int(status.Signal())
-		case got == pid:
-			return status.ExitStatus()
 		}
 	}
+}
+
+// exitCode returns the code that a shell would report.
+func exitCode(status unix.WaitStatus) int {
+	if status.Signaled() {
+		return codeSignal + int(status.Signal())
+	}
+	return status.ExitStatus()
 }
 
 // catchSignals returns a channel with the signals that are meant for the program. A signal that the caller ignores, as under nohup, stays

@@ -51,7 +51,7 @@ var terms = [][2]string{
 	{"<end>", "name or id of a container, also as NAME@HOST, or an address in the network"},
 	{"<mode>", "consensus[=count]: a majority of that many peers decides; seed=name,...: these peers do;\nobserver: wait for the others"},
 	{"<mapping>", "[IP:]port:host:port[/udp]: where to listen, and where that leads"},
-	{"<nodes>", "names of nodes, separated by commas: n1,n2"},
+	{"<nodes>", "names of nodes, separated by commas: n1,n2 or n1..n9"},
 	{"<exported>", "[ip:]port[/udp] of this host"},
 	{"<imported>", "name[:port][/udp] in the network"},
 }

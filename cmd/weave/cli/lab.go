@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
@@ -27,8 +26,8 @@ const (
 	maxTopologyFile = 1 << 20 // bytes
 )
 
-// labVerb returns the command lab. It passes each fault to apply.
-func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.Command {
+// labVerb returns the command lab. It passes each action to perform.
+func (inv *invocation) labVerb(perform func(*cli.Context, lab.Action) error) *cli.Command {
 	name := &cli.StringFlag{Name: "name", Usage: "`name` of the lab", DefaultText: "a random one to start; $WEAVE_LAB or the only lab to control"}
 	asJSON := &cli.BoolFlag{Name: "json", Usage: "print the status as JSON; at the start, once the lab is ready"}
 	start := under[cli.Flag]("Options to start a lab",
@@ -36,29 +35,30 @@ func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.C
 		&cli.StringFlag{Name: "hosts", Usage: "`number` of nodes that run weave, h1 to hN, or their names"},
 		&cli.StringSliceFlag{Name: "nat", Usage: "put each of these `nodes` behind a NAT router that keeps ports"},
 		&cli.StringSliceFlag{Name: "symmetric-nat", Usage: "put each of these `nodes` behind a NAT router that picks random ports"},
-		&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "read nodes, hosts and faults from a topology `file`"},
-		&cli.Uint64Flag{Name: "seed", Usage: "`number` that repeats the choices of loss and jitter", DefaultText: "a random one"},
+		&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "read nodes, their programs and faults from a topology `file`"},
+		&cli.BoolFlag{Name: "private", Usage: "give each node its own /tmp, /run and data directory"},
+		&cli.Uint64Flag{Name: "seed", Usage: "`number` that repeats the random choices of faults", DefaultText: "a random one"},
 		&cli.StringFlag{Name: "pcap", Usage: "write what each node sends and receives into this `directory`"},
+		&cli.StringFlag{Name: "dir", Usage: "keep the logs, the timeline and the nodes' data in this `directory`"},
 	)
-	faults, faultFlags := faultVerbs(apply)
-	signal := func(sig unix.Signal) cli.ActionFunc {
-		return func(c *cli.Context) error { return labClient(c).Signal(c.Args().Slice(), sig) }
-	}
+	faults, faultFlags := faultVerbs(perform)
+	timeline := &cli.BoolFlag{Name: "timeline", Usage: "logs: print the timeline of faults, starts and exits"}
 	verbs := slices.Concat([]*cli.Command{{
 		Name: "exec", ArgsUsage: "<node> <program> ...", Usage: "run a program in a node",
 		Action: func(c *cli.Context) error {
 			return console.ExitWith(labClient(c).Exec(c.Args().First(), c.Args().Tail()))
 		},
 	}}, faults, []*cli.Command{
-		{Name: "kill", ArgsUsage: "<nodes> ...", Usage: "kill all processes of nodes", Action: signal(unix.SIGKILL)},
-		{Name: "pause", ArgsUsage: "<nodes> ...", Usage: "stop all processes of nodes", Action: signal(unix.SIGSTOP)},
-		{Name: "resume", ArgsUsage: "<nodes> ...", Usage: "resume paused nodes", Action: signal(unix.SIGCONT)},
+		{
+			Name: "logs", ArgsUsage: "[<nodes> ...]", Usage: "print the output of the nodes' programs, by default all with the timeline", Flags: []cli.Flag{timeline},
+			Action: func(c *cli.Context) error { return labClient(c).Logs(inv.Stdout, c.Args().Slice(), c.Bool("timeline")) },
+		},
 		{Name: "status", Usage: "show nodes, faults and dropped frames", Flags: []cli.Flag{asJSON}, Action: inv.labStatus},
 	})
 	for _, v := range verbs {
 		v.Flags = append(v.Flags, name)
 	}
-	common := []cli.Flag{name, asJSON}
+	common := []cli.Flag{name, asJSON, timeline}
 	return &cli.Command{
 		Name: "lab", ArgsUsage: "[<program> ...]", Usage: "test a distributed system in a network with faults, without root",
 		UsageText: "weave lab [options] [-- <program> ...]\n       weave lab <command> [options] [arguments]",
@@ -68,13 +68,16 @@ func (inv *invocation) labVerb(apply func(*cli.Context, lab.Fault) error) *cli.C
 		Flags: slices.Concat(common, start, faultFlags), Subcommands: verbs,
 		Action: func(c *cli.Context) error {
 			if i := slices.IndexFunc(faultFlags, func(f cli.Flag) bool { return c.IsSet(f.Names()[0]) }); i >= 0 {
-				return misused(c.Command, dashed(faultFlags[i].Names()[0])+" belongs to a fault: set it with 'weave lab link', cut or flap, or in a --file")
+				return misused(c.Command, dashed(faultFlags[i].Names()[0])+" belongs to a fault: give it to a command such as 'weave lab link', or in a --file")
 			}
-			cfg, err := inv.labConfig(c)
+			if c.IsSet("timeline") {
+				return misused(c.Command, "--timeline belongs to 'weave lab logs'; --dir keeps the timeline in a file")
+			}
+			cfg, command, err := inv.labConfig(c)
 			if err != nil {
 				return err
 			}
-			return console.ExitWith(lab.Run(cfg, c.Args().Slice()))
+			return console.ExitWith(lab.Run(cfg, command))
 		},
 	}
 }
@@ -83,7 +86,7 @@ func labClient(c *cli.Context) lab.Client {
 	return lab.Client{Lab: cmp.Or(c.String("name"), os.Getenv(lab.EnvLab))}
 }
 
-func applyToLab(c *cli.Context, f lab.Fault) error { return labClient(c).Apply(f) }
+func applyToLab(c *cli.Context, a lab.Action) error { return labClient(c).Do(a) }
 
 func (inv *invocation) labStatus(c *cli.Context) error {
 	status, err := labClient(c).Status()
@@ -96,24 +99,42 @@ func (inv *invocation) labStatus(c *cli.Context) error {
 	return inv.Print(status.String(), nil)
 }
 
-// labConfig returns the lab that the options describe. They take precedence over the topology file.
-func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
+// labConfig returns the lab that the command line describes, and its command. The command line takes precedence over the topology file.
+func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, command []string, err error) {
 	var t lab.Topology
 	if c.IsSet("file") {
 		if t, err = readTopology(c.String("file")); err != nil {
-			return cfg, err
+			return cfg, nil, err
 		}
 	} else if !c.IsSet("hosts") {
 		t.Nodes.Count = defaultLabNodes
 	}
+	if command = c.Args().Slice(); len(command) == 0 {
+		command = t.Test.Line()
+	}
+	if cfg, err = withOptions(c, t); err != nil {
+		return cfg, nil, err
+	}
+	for _, line := range t.Faults {
+		a, err := inv.parseFault(c.Context, line)
+		if err != nil {
+			return cfg, nil, line.Errorf("%q: %v", line.Text, err)
+		}
+		cfg.Actions = append(cfg.Actions, a)
+	}
+	if i, err := cfg.CheckActions(); err != nil {
+		return cfg, nil, t.Faults[i].Errorf("%q: %v", t.Faults[i].Text, err)
+	}
+	return cfg, command, nil
+}
+
+// withOptions returns the lab of a topology, as the options change it.
+func withOptions(c *cli.Context, t lab.Topology) (cfg lab.Config, err error) {
 	for option, names := range map[string]*lab.Names{"nodes": &t.Nodes, "hosts": &t.Hosts} {
 		if n, err := strconv.Atoi(c.String(option)); err == nil {
 			*names = lab.Names{Count: n}
 		} else if c.IsSet(option) {
-			*names = lab.Names{}
-			for name := range strings.SplitSeq(c.String(option), ",") {
-				names.List = append(names.List, lab.Entry{Text: name})
-			}
+			*names = lab.Names{List: []lab.Entry{{Text: c.String(option)}}}
 		}
 	}
 	if cfg, err = t.Config(); err != nil {
@@ -135,7 +156,12 @@ func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
 	}
 	for i, n := range given.Nodes {
 		cfg.Nodes[i].NAT = cmp.Or(n.NAT, cfg.Nodes[i].NAT)
+		if setup := cfg.Setups[n.Name]; c.Bool("private") {
+			setup.Private = true
+			cfg.Setups[n.Name] = setup
+		}
 	}
+	cfg.Dir = c.String("dir")
 	cfg.Name, cfg.Capture, cfg.JSON = cmp.Or(c.String("name"), fmt.Sprintf("%08x", rand.Uint32())), c.String("pcap"), c.Bool("json")
 	switch {
 	case c.IsSet("seed"):
@@ -145,30 +171,17 @@ func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, err error) {
 	default:
 		cfg.Seed = uint64(rand.Uint32()) // short to type, and exact in every JSON parser
 	}
-	if err := cfg.Check(); err != nil {
-		return cfg, err
-	}
-	for _, line := range t.Faults {
-		f, err := inv.parseFault(c.Context, line)
-		if err != nil {
-			return cfg, line.Errorf("%q: %v", line.Text, err)
-		}
-		cfg.Faults = append(cfg.Faults, f)
-	}
-	if i, err := cfg.CheckFaults(); err != nil {
-		return cfg, t.Faults[i].Errorf("%q: %v", t.Faults[i].Text, err)
-	}
-	return cfg, nil
+	return cfg, cfg.Check()
 }
 
 // parseFault parses a fault of a topology file, which is written as on the command line.
-func (inv *invocation) parseFault(ctx context.Context, entry lab.Entry) (fault lab.Fault, err error) {
+func (inv *invocation) parseFault(ctx context.Context, entry lab.Entry) (fault lab.Action, err error) {
 	words := strings.Fields(entry.Text)
 	known, _ := faultVerbs(nil)
 	if len(words) == 0 || !slices.ContainsFunc(known, func(v *cli.Command) bool { return v.Name == words[0] }) {
-		return fault, errors.New("a fault starts with cut, heal, link or flap")
+		return fault, errors.New("a fault starts with cut, heal, link, flap, kill, restart, pause or resume")
 	}
-	v := inv.labVerb(func(c *cli.Context, f lab.Fault) error {
+	v := inv.labVerb(func(c *cli.Context, f lab.Action) error {
 		if fault = f; c.IsSet("name") {
 			return errors.New("the faults of a file apply to its own lab: leave out --name")
 		}

@@ -1,0 +1,243 @@
+package lab
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	readyPoll = 100 * time.Millisecond
+	reapTime  = time.Second // bounds the wait for the exit code of a killed program, which may have moved to another node
+)
+
+// States of a node's program.
+const (
+	starting = "starting"
+	running  = "running" // and ready
+	exited   = "exited"
+)
+
+// A run is one start of a node's program.
+type run struct {
+	ctx    context.Context // ends when the run can no longer become ready
+	cancel context.CancelCauseFunc
+	ended  chan struct{} // closed once code is set and the timeline has the exit
+	code   int
+	ready  chan struct{}
+}
+
+func closed(c chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// state returns the state of the run, and its exit code if it has one.
+func (r *run) state() (state string, code *int) {
+	switch {
+	case r == nil:
+		return "", nil
+	case closed(r.ended):
+		return exited, &r.code
+	case closed(r.ready):
+		return running, nil
+	}
+	return starting, nil
+}
+
+// signal performs an action on processes.
+func (s *server) signal(text string, req Signal) error {
+	group, err := s.targets(req)
+	if err != nil {
+		return err
+	}
+	var nodes []*node
+	for _, i := range group {
+		nodes = append(nodes, s.nodes[i])
+	}
+	if err := s.send(text, nodes, req.Signal); err != nil || !req.Restart {
+		return err
+	}
+	if req.Signal != unix.SIGKILL {
+		s.awaitEnd(nodes)
+		if err := s.send("", nodes, unix.SIGKILL); err != nil {
+			return err
+		}
+	}
+	for _, n := range nodes {
+		if n.Host {
+			if err := s.launch(n); err != nil {
+				return err
+			}
+		}
+	}
+	return s.startPrograms(nodes, !req.NoWait)
+}
+
+// send sends a signal to the processes of nodes. It notes text in the timeline, unless that is empty.
+func (s *server) send(text string, nodes []*node, sig unix.Signal) error {
+	s.processes.Lock()
+	defer s.processes.Unlock()
+	uncaught := sig == unix.SIGKILL || sig == unix.SIGSTOP || sig == unix.SIGCONT
+	if i := slices.IndexFunc(nodes, func(n *node) bool { return n.paused }); i >= 0 && !uncaught {
+		return nodes[i].pausedError()
+	}
+	if text != "" {
+		s.journal.event("%s", text)
+	}
+	for _, n := range nodes {
+		n.paused = sig == unix.SIGSTOP
+	}
+	err := s.signalAll(nodes, sig)
+	for _, n := range nodes {
+		if sig == unix.SIGKILL && n.run != nil {
+			n.run.cancel(errors.New("was killed before it was ready"))
+			select {
+			case <-n.run.ended:
+			case <-time.After(reapTime):
+			}
+		}
+	}
+	return err
+}
+
+// startPrograms starts the programs of those nodes that have one. If wait is set, it waits until all are ready: a cluster's members often are
+// ready only together.
+func (s *server) startPrograms(nodes []*node, wait bool) error {
+	failures, count := make(chan error, len(nodes)), 0
+	for _, n := range nodes {
+		if !n.hasProgram() {
+			continue
+		}
+		r, err := s.startProgram(n)
+		if err != nil {
+			return fmt.Errorf("start the program of %s: %v", n.Name, err) // not a sandbox.ProgramError, which stands for the lab's command
+		}
+		count++
+		go func() { failures <- s.awaitReady(n, r) }()
+	}
+	for ; wait && count > 0; count-- {
+		if err := <-failures; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *server) startProgram(n *node) (*run, error) {
+	s.processes.Lock()
+	defer s.processes.Unlock()
+	line := n.Command.Line()
+	if n.image != nil && n.Command.Script == "" {
+		if line == nil {
+			line = n.image.Cmd
+		}
+		if line = slices.Concat(n.image.Entrypoint, line); len(line) == 0 {
+			return nil, errors.New("the image has no command: give the node one")
+		}
+	}
+	s.journal.event("%s starts", n.Name)
+	child, ended, err := s.spawn(n, line, n.output)
+	if err != nil {
+		return nil, err
+	}
+	_ = child.Release() // signals go to all processes of a node
+	r := &run{ended: make(chan struct{}), ready: make(chan struct{})}
+	r.ctx, r.cancel = context.WithCancelCause(context.Background())
+	n.run = r
+	go func() {
+		r.code = <-ended
+		s.journal.event("%s exited with code %d", n.Name, r.code)
+		if close(r.ended); r.code != 0 { // a program that exits with 0 may have left a daemon behind
+			r.cancel(fmt.Errorf("exited with code %d before it was ready", r.code))
+		}
+	}()
+	return r, nil
+}
+
+// spawn starts a command in a node, apart from the terminal.
+func (s *server) spawn(n *node, command []string, output *os.File) (*os.Process, <-chan int, error) {
+	nothing, err := os.Open(os.DevNull)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer nothing.Close()
+	return s.parent.Start(s.place(n).spawner(command, os.ProcAttr{Files: []*os.File{nothing, output, output}, Sys: &syscall.SysProcAttr{Setsid: true}}))
+}
+
+// output runs a command in a node, and returns its output and exit code. It kills the command's process group when ctx ends.
+func (s *server) output(ctx context.Context, n *node, command []string) (string, int, error) {
+	file, err := unnamedFile()
+	if err != nil {
+		return "", 0, err
+	}
+	defer file.Close()
+	s.processes.Lock()
+	if n.paused {
+		s.processes.Unlock()
+		return n.pausedError().Error(), 1, nil
+	}
+	child, ended, err := s.spawn(n, command, file)
+	s.processes.Unlock()
+	if err != nil {
+		return "", 0, err
+	}
+	pid := child.Pid
+	_ = child.Release()
+	stop := context.AfterFunc(ctx, func() { _ = unix.Kill(-pid, unix.SIGKILL) }) // it may have just ended
+	code := <-ended
+	stop()
+	text, err := io.ReadAll(io.NewSectionReader(file, 0, maxLine))
+	return strings.TrimSpace(string(text)), code, err
+}
+
+// awaitReady repeats a node's command Ready until it succeeds.
+func (s *server) awaitReady(n *node, r *run) error {
+	if n.Ready.IsZero() {
+		close(r.ready)
+		return nil
+	}
+	ctx, cancel := context.WithTimeoutCause(r.ctx, n.Timeout, fmt.Errorf("is not ready after %v; its key timeout allows more time", n.Timeout))
+	defer cancel()
+	var said string
+	for ctx.Err() == nil {
+		out, code, err := s.output(ctx, n, n.Ready.Line())
+		switch {
+		case err != nil:
+			return fmt.Errorf("ask whether %s is ready: %v", n.Name, err)
+		case code == 0:
+			s.journal.event("%s is ready", n.Name)
+			close(r.ready)
+			return nil
+		}
+		said = cmp.Or(out, said)
+		select {
+		case <-ctx.Done():
+		case <-time.After(readyPoll):
+		}
+	}
+	s.journal.event("%s %v", n.Name, context.Cause(ctx))
+	return fmt.Errorf("%s %w%s%s", n.Name, context.Cause(ctx), quoted("Its command ready printed", said), quoted("Its log ends with", s.journal.tail(n.Name)))
+}
+
+// quoted returns the last lines of a text under a heading, or "" if there is no text.
+func quoted(heading, text string) string {
+	if text = strings.TrimSpace(text); text == "" {
+		return ""
+	}
+	lines := strings.Split(text, "\n")
+	return "\n" + heading + ":\n  " + strings.Join(lines[max(0, len(lines)-15):], "\n  ")
+}
