@@ -312,3 +312,84 @@ func TestLabAccuracy(t *testing.T) { // serial: it measures time
 	measure("--rate 20mbit", "TCP payload, Mbit/s", 19.1, 1, rate(4<<20))
 	measure("--rate 100mbit --delay 40ms", "TCP payload with slow start, Mbit/s", 95.6, 20, rate(64<<20))
 }
+
+// A fault for one port or protocol leaves the others alone.
+func TestLabFaultsByPort(t *testing.T) {
+	t.Parallel()
+	l := usersLab(t, "")
+	n1, n2 := l.node("n1"), l.node("n2")
+	web, other := hold(t, n1.NS, n2.NS, "10.200.0.2:80"), hold(t, n1.NS, n2.NS, "10.200.0.2:81")
+	l.do("cut n1 n2 --port 80")
+	if err := n1.AskTCP("10.200.0.2:80", []byte("x"), 300*time.Millisecond); err == nil {
+		t.Error("a connection passed the cut of its port")
+	}
+	other.asks(t, soon)
+	bad(t, l.try("weave lab heal --port 81"), "no fault of these links was set with this --protocol and --port")
+	l.do("cut n1 n2 --protocol icmp")
+	l.do("heal --port 80")
+	web.asks(t, soon)
+	if _, err := n1.Ping("10.200.0.2", 56, 300*time.Millisecond); err == nil {
+		t.Error("a ping passed the cut of its protocol")
+	}
+	l.do("heal")
+	_, err := n1.Ping("10.200.0.2", 56, soon)
+	must(t, err)
+}
+
+// Both kernels accept a reset, for an open connection and for a new one.
+func TestLabReset(t *testing.T) {
+	t.Parallel()
+	needs(t, "python3")
+	l := usersLab(t, "")
+	l.write("ends.py", `import socket, sys
+def attempt(f):
+    try: f()
+    except OSError as e: print(type(e).__name__, flush=True)
+if len(sys.argv) == 1:
+    listener = socket.create_server(("::", 80), family=socket.AF_INET6, dualstack_ipv6=True)
+    print(flush=True)
+    while True: attempt(lambda: listener.accept()[0].recv(1))
+c = socket.create_connection((sys.argv[1], 80))
+print(flush=True)
+input()
+attempt(lambda: (c.send(b"x"), c.recv(1)))
+attempt(lambda: socket.create_connection((sys.argv[1], 80)))
+`)
+	server := l.start("exec weave lab exec n2 python3 ends.py")
+	server.line()
+	for _, address := range []string{"n2", "fd00:200::2"} {
+		client := l.start("exec weave lab exec n1 python3 ends.py " + address)
+		client.line()
+		l.do("link n1 n2 --reset 100% --port 80")
+		fmt.Fprintln(client.stdin)
+		if got := client.line() + " " + client.line() + " " + server.line(); got != "ConnectionResetError ConnectionRefusedError ConnectionResetError" {
+			t.Errorf("%s: got %s", address, got)
+		}
+		l.do("link --clear")
+	}
+}
+
+// Programs get duplicates. Checksums discard corrupted packets.
+func TestLabDuplicateAndCorrupt(t *testing.T) {
+	t.Parallel()
+	l := usersLab(t, "--seed 1")
+	w := newWire(t, l.node("n1").NS, l.node("n2").NS, "10.200.0.2")
+	l.do("link n1 n2 --duplicate 30% --corrupt 20%")
+	w.send(200, 10, time.Millisecond)
+	link := l.link("n1", "n2")
+	if link.Duplicated < 40 || link.Corrupted < 20 || link.Passed != 200+link.Duplicated {
+		t.Errorf("the counters are %+v", link)
+	}
+	eventually(t, soon, func() error {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		distinct := map[int]bool{}
+		for _, a := range w.arrived {
+			distinct[a.number] = true
+		}
+		if len(distinct) != 200-link.Corrupted || len(w.arrived) < len(distinct)+20 {
+			return fmt.Errorf("%d datagrams arrived, %d of them distinct, with the counters %+v", len(w.arrived), len(distinct), link)
+		}
+		return nil
+	})
+}

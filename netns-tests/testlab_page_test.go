@@ -17,7 +17,7 @@ const testingPage = "../docs/testing.md"
 // The commands in docs/testing.md work for an ordinary user. They run as one script, without retries, as a reader's test would run them.
 func TestLabPage(t *testing.T) {
 	t.Parallel()
-	needs(t, "jq", "ping")
+	needs(t, "jq", "ping", "curl", "python3")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	commands := commandsOf(t, testingPage)
 	if len(commands) < 8 {
@@ -36,7 +36,10 @@ func TestLabPage(t *testing.T) {
 		}
 	}
 
-	o.write("lab.yaml", codeBlock(t, testingPage, "yaml"))
+	o.write("web.yaml", codeBlock(t, testingPage+"#Topology files", "yaml"))
+	o.prints("weave lab --file web.yaml", "web2.test")
+
+	o.write("lab.yaml", codeBlock(t, testingPage+"#Scheduled faults", "yaml"))
 	l := o.startLab("--file lab.yaml")
 	if a, b := l.link("lima", "paris"), l.link("tokyo", "lima"); a.Delay != 80 || a.Loss != 0.5 || a.Rate != 20e6 || a.Flap != 0 || b.Loss != 0 || b.Flap != 30e3 {
 		t.Errorf("the topology file gave:\n%s", l.do("status"))
@@ -67,6 +70,21 @@ func TestLabExamples(t *testing.T) {
 	for _, command := range []string{"weave lab -- ./partition.sh", "./partition.test", "pytest-3 -q test_partition.py"} {
 		o.does(command)
 	}
+	if r := o.try("./partition.test -test.count=x"); r.RC != 2 || strings.Contains(r.Stderr, "panic: ") {
+		t.Errorf("a test that fails: %v", r)
+	}
+}
+
+// examples/etcd passes for an ordinary user.
+func TestLabEtcd(t *testing.T) {
+	t.Parallel()
+	needs(t, "etcd", "etcdctl")
+	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
+	text, err := os.ReadFile("../examples/etcd/lab.yaml")
+	must(t, err)
+	o.write("lab.yaml", string(text))
+	o.prints("weave lab --file lab.yaml --dir out || { cat out/timeline.txt; exit 1; }", "all nodes have before-n1 before-n2 before-n3 during")
+	o.prints(`cut -d' ' -f3- out/timeline.txt | sed -n '/^cut/,$s/n[123]/N/p'`, "cut N\nrestart N\nN exited with code 137\nN starts\nN is ready")
 }
 
 // A lab in a container names what Docker withholds, and works with the options in docs/testing.md.

@@ -51,14 +51,14 @@ func (l testLab) node(name string) idler {
 }
 
 type labLink struct {
-	From, To string
-	Cut      bool
-	Delay    float64 `json:"delay_ms"`
-	Loss     float64 `json:"loss_percent"`
-	Rate     int64   `json:"rate_bits"`
-	Flap     float64 `json:"flap_ms"`
-	Passed   int
-	Dropped  struct{ Cut, Flap, Loss, Overflow int }
+	From, To                      string
+	Cut                           bool
+	Delay                         float64 `json:"delay_ms"`
+	Loss                          float64 `json:"loss_percent"`
+	Rate                          int64   `json:"rate_bits"`
+	Flap                          float64 `json:"flap_ms"`
+	Passed, Corrupted, Duplicated int
+	Dropped                       struct{ Cut, Flap, Loss, Overflow, Reset int }
 }
 
 type labStatus struct {
@@ -177,30 +177,43 @@ except OSError: print("refused")`, a.user.UID))
 	other.prints("python3 ask.py", "refused")
 }
 
+// kill and pause reach all processes that were started in a node, whatever they did next.
 func TestLabKillAndPause(t *testing.T) {
 	t.Parallel()
+	needs(t, "unshare", "setsid", "prlimit")
 	l := usersLab(t, "")
-	one, nested, other := l.node("n1"), l.idle("weave lab exec n1 unshare -n"), l.node("n2")
+	one, other := l.node("n1"), l.idle("weave lab exec n1 weave lab exec n2")
+	inN1 := []idler{one}
+	for _, prefix := range []string{
+		"unshare -Urnumi setsid -f", // it leaves its parent too
+		"prlimit --locks=unlimited: unshare -n setsid -f",
+		"weave lab --name inner --",
+	} {
+		inN1 = append(inN1, l.idle("weave lab exec n1 "+prefix))
+	}
 	states := func(want string) {
 		t.Helper()
-		if got := strings.ReplaceAll(one.state()+","+nested.state()+","+other.state(), "R", "S"); got != want {
-			t.Errorf("the processes are in the states %s, want %s", got, want)
+		for _, p := range inN1 {
+			if got := strings.ReplaceAll(p.state()+","+other.state(), "R", "S"); got != want {
+				t.Errorf("%v and n2's process are in the states %s, want %s", p.cmd.Args, got, want)
+			}
 		}
 	}
 	l.do("pause n1")
-	states("T,T,S")
+	states("T,S")
+	bad(t, l.try("weave lab kill n1 --signal TERM"), "n1 is paused")
 	bad(t, l.try("weave lab exec n1 true"), "n1 is paused: 'weave lab resume n1'")
 	l.do("resume n1")
-	states("S,S,S")
+	states("S,S")
 	l.do("pause n1")
 	l.do("kill n1")
-	states(",,S")
+	states(",S")
 	if r := one.wait(); r.RC != 137 {
 		t.Error(r)
 	}
 	l.prints("weave lab exec n1 hostname", "n1")
 	bad(t, l.try("weave lab kill n2 tester"), "the tester runs the lab's command")
-	states(",,S")
+	states(",S")
 }
 
 // The best of a few starts counts, because other tests share the machine.
@@ -273,6 +286,8 @@ func TestLabHosts(t *testing.T) {
 	if r := l.try("weave lab exec h1 ping -c 1 -W 0.2 h2"); r.RC != 1 {
 		t.Errorf("a router answers strangers: %v", r)
 	}
+	l.do("restart h3")
+	l.until("weave lab exec h3 weave dns-lookup web | grep .")
 	if left, _ := filepath.Glob(l.dir + "/*"); len(left) != 1 {
 		t.Errorf("the hosts wrote into the user's directories: %v", left)
 	}

@@ -33,7 +33,7 @@ if ! command -v "${CC:-gcc}" >/dev/null && ! command -v cc >/dev/null; then
 fi
 
 install nft ip ping curl python3 jq tcpdump pytest-3 zsh fish groff wg-quick iperf3 tshark prometheus chromium-headless-shell \
-  portmap busybox nsenter script iptables ipset
+  portmap busybox nsenter script iptables ipset etcd etcdctl
 echo "Building weave and its tests …"
 CGO_ENABLED=0 "$GO" build -o "$tmp/" ./scripts/testsummary ./cmd/weave || fail
 CGO_ENABLED=0 "$GO" test -c -vet=off -o "$NETNS_TESTS" ./netns-tests || fail

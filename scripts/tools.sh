@@ -14,6 +14,7 @@ declare -A package=(
   [unshare]=util-linux [setpriv]=util-linux [zsh]=zsh [fish]=fish [groff]=groff-base [rootlesskit]=rootlesskit [pkill]=procps
   [wg]=wireguard-tools [wg-quick]=wireguard-tools [wireguard-go]=wireguard-go
   [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck [npm]=npm
+  [etcd]=etcd-server [etcdctl]=etcd-client
 )
 missing=()
 PATH=$PATH:/usr/sbin:/sbin:/usr/lib/cni
@@ -36,7 +37,9 @@ if ! { apt-get update && apt-get install -y -o DPkg::Lock::Timeout=300 --no-inst
   exit 1
 fi
 rm -f "$log"
-# Debian starts Prometheus on all addresses. The tests run their own.
-if [[ " ${missing[*]} " == *" prometheus "* ]]; then
-  systemctl disable --now prometheus >/dev/null 2>&1 || true
-fi
+# Debian starts these servers, Prometheus on all addresses. The tests run their own.
+for server in prometheus etcd; do
+  if [[ " ${missing[*]} " == *" ${package[$server]} "* ]]; then
+    systemctl disable --now $server >/dev/null 2>&1 || true
+  fi
+done

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
+	"log"
 	"net/http"
 	"os"
 	"os/exec"
@@ -23,9 +24,10 @@ func TestMain(m *testing.M) {
 	}
 	cmd := exec.Command("weave", append([]string{"lab", "--nodes", "3", "--"}, os.Args...)...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	if err := cmd.Run(); err != nil {
-		panic(err)
+	if err := cmd.Run(); cmd.ProcessState == nil {
+		log.Fatal(err) // weave did not start
 	}
+	os.Exit(cmd.ProcessState.ExitCode())
 }
 
 func TestPartition(t *testing.T) {
@@ -85,8 +87,8 @@ func has(node, value string) bool {
 		return false
 	}
 	defer resp.Body.Close()
-	log, _ := io.ReadAll(resp.Body)
-	return bytes.Contains(log, []byte(value))
+	entries, _ := io.ReadAll(resp.Body)
+	return bytes.Contains(entries, []byte(value))
 }
 
 func eventually(t *testing.T, done func() bool) {
