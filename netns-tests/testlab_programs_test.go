@@ -24,16 +24,19 @@ echo $1 $GREETING $(cat /tmp/lock $WEAVE_LAB_DATA/runs) >&2
 touch /run/up
 while :; do sleep 100 & wait; done`)
 		o.write("lab.yaml", `nodes:
-  a,b:
+  a:
     command: [./server, one word]
     env: {GREETING: hello}
     ready: test -e /run/up
+  b:
+    command: ./server hello; echo never
+    ready: [test, -e, /run/up]
   plain: {private: false}`)
 		l := o.startLab("--file lab.yaml --dir out")
 		o.prints("weave lab logs a"+untimed, "a one word hello a run")
 		l.do("restart b --signal TERM")
 		l.do("kill a")
-		o.prints("weave lab logs b"+untimed, "b one word hello b run\nb one word ends\nb one word hello b b run run")
+		o.prints("weave lab logs b"+untimed, "b hello b run\nb hello ends\nb hello b b run run")
 		const timeline = "-- restart b --signal TERM\n-- b exited with code 3\n-- b starts\n-- b is ready\n-- kill a\n-- a exited with code 137"
 		o.prints("weave lab logs --timeline | tail -6"+untimed, timeline)
 		o.prints("weave lab status --json | jq -c '[.nodes[] | .program, .exit_code]'", `["exited",137,"running",null,null,null,null,null]`)
@@ -42,7 +45,10 @@ while :; do sleep 100 & wait; done`)
 		o.prints("weave lab exec plain sh -c 'ls /tmp/lock /run/up $WEAVE_LAB_DATA/runs 2>/dev/null | wc -l'", "0")
 		bad(t, o.try("weave lab restart plain"), "plain has no program to restart")
 		bad(t, o.try("weave lab logs plain"), "plain has no log")
-		good(t, l.wait())
+		bad(t, o.try("weave lab --dir out -- true"), "another lab is running in out")
+		if r := l.wait(); r.RC != 0 || r.Stderr != "" {
+			t.Error(r)
+		}
 		o.prints("cat out/a.log out/data/b/runs", "one word hello a run\nrun\nrun")
 		o.prints("tail -8 out/timeline.txt"+untimed, timeline+"\n-- kill b --signal hup\n-- tester exited with code 0")
 	})
@@ -54,7 +60,7 @@ func TestLabProgramFails(t *testing.T) {
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	for node, want := range map[string]string{
 		`{command: "printf 'no disk'; exit 4", ready: "false"}`:          "a exited with code 4 before it was ready\nIts log ends with:\n  no disk",
-		`{command: sleep 100, ready: echo busy; sleep 100, timeout: 2s}`: "a is not ready after 2s; its key timeout allows more time\nIts command ready printed:\n  busy",
+		`{command: sleep 100, ready: echo busy; sleep 100, timeout: 2s}`: "a is not ready after 2s: check its command ready, or raise its timeout\nIts command ready printed:\n  busy",
 		`{command: [nosuch]}`: "start the program of a: nosuch: command not found",
 	} {
 		o.write("lab.yaml", "nodes: {a: "+node+"}\ntest: echo ran")
@@ -62,6 +68,12 @@ func TestLabProgramFails(t *testing.T) {
 		if bad(t, r, want); r.Stdout != "" || r.RC != 1 {
 			t.Error(r)
 		}
+	}
+
+	// A later failure is a warning.
+	o.write("lab.yaml", "nodes: {a: {command: echo boom; exit 3}}\ntest: until weave lab status | grep -q exited; do sleep 0.1; done")
+	if r := o.try("weave lab --file lab.yaml"); r.RC != 0 || r.Stderr != "WARNING: weave lab: a exited with code 3\nIts log ends with:\n  boom\n" {
+		t.Error(r)
 	}
 }
 
@@ -84,13 +96,13 @@ test: |
   await failed
   weave lab status | tail -2`)
 	r := o.try("weave lab --file lab.yaml --name l --seed 1 --dir .")
-	bad(t, r, `"kill n2 --signal TERM --after 1ms" failed: n2 is paused`)
-	bad(t, r, `ended before "kill n2 --after 1h"`)
-	if r.Stdout != "SCHEDULED\nkill n2 --after 1h\n" {
+	bad(t, r, `"kill n2 --signal TERM" failed: n2 is paused`)
+	bad(t, r, `ended before "kill n2 --after 1h0m0s"`)
+	if r.Stdout != "SCHEDULED\nkill n2 --after 1h0m0s\n" {
 		t.Error(r)
 	}
 	o.prints("head -7 timeline.txt"+untimed,
-		"-- link --delay 1ms\n-- n1 starts\n-- n2 starts\n-- lab l is ready, with seed 1\n-- cut n1 --after 100ms\n-- pause n2 --after 200ms\n-- heal --after 300ms")
+		"-- link --delay 1ms\n-- n1 starts\n-- n2 starts\n-- lab l is ready, with seed 1\n-- cut n1\n-- pause n2\n-- heal")
 }
 
 // The name server answers through a cut and a NAT, moves no counter, and leaves port 53 to the nodes.
@@ -161,8 +173,8 @@ test: |
 		}
 		// From another terminal, and until kill -9.
 		got = good(t, sh("", `mkfifo up; weave lab --file lab.yaml --json -- sleep 100 >up & read -r _ <up
-weave lab exec web2 id -u; kill -9 $!`))
-		if got != "70" {
+weave lab exec web2 id -u; weave lab exec --root web2 id -u; kill -9 $!`))
+		if got != "70\n0" {
 			t.Errorf("exec ran as %s", got)
 		}
 		succeeds(t, func(script ...string) lab.Result { return sh("", script[0]) },

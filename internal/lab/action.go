@@ -18,11 +18,13 @@ import (
 
 // An Action is a fault of links or of processes. It has either Fault or Signal.
 type Action struct {
-	Text   string        // the command, for the timeline
+	Text   string        // the command without its time, for the timeline
 	After  time.Duration // counts from the request or, in a topology, from when the lab is ready
 	Fault  *Fault
 	Signal *Signal
 }
+
+func (a Action) scheduled() string { return fmt.Sprintf("%s --after %v", a.Text, a.After) }
 
 // A Signal goes to all processes of nodes.
 type Signal struct {
@@ -170,7 +172,7 @@ func (s *schedule) texts() (all []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, a := range s.pending {
-		all = append(all, a.Text)
+		all = append(all, a.scheduled())
 	}
 	return all
 }
@@ -179,7 +181,7 @@ func (s *schedule) texts() (all []string) {
 func (s *schedule) end() bool {
 	s.mu.Lock()
 	for _, a := range s.pending {
-		fmt.Fprintf(os.Stderr, "WARNING: weave lab ended before %q\n", a.Text)
+		warn("it has ended before %q", a.scheduled())
 	}
 	return !s.failed
 }

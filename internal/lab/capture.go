@@ -3,7 +3,6 @@ package lab
 import (
 	"bufio"
 	"encoding/binary"
-	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -67,7 +66,7 @@ func (c *captures) add(port int, frame []byte) {
 func (c *captures) flush() {
 	for _, w := range c.dirty {
 		if err := w.Flush(); err != nil && c.files != nil {
-			fmt.Fprintf(os.Stderr, "WARNING: weave lab: the captures end here: %v\n", err)
+			warn("the captures end here: %v", err)
 			c.files = nil
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -55,9 +56,10 @@ func (c Client) Status() (*Status, error) {
 const ExecVerb = "lab-exec"
 
 // Exec runs a command in a node and returns its exit code. Inside the lab the command replaces this process, so that the caller can signal
-// it directly. Outside, it must be a descendant, because no process can move into another PID namespace.
-func (c Client) Exec(node string, command []string) (int, error) {
-	out, files, err := c.call(request{Enter: &node})
+// it directly. Outside, it must be a descendant, because no process can move into another PID namespace. In an image, the command runs
+// as the image's user unless root is set.
+func (c Client) Exec(node string, root bool, command []string) (int, error) {
+	out, files, err := c.call(request{Enter: &node, Root: root})
 	if err != nil {
 		return 0, err
 	}
@@ -65,25 +67,25 @@ func (c Client) Exec(node string, command []string) (int, error) {
 	if p.namespaces = files[2:]; sandbox.Within(user, "user") && sandbox.Within(pid, "pid") {
 		return 0, p.do(func() error { return sandbox.Exec(command, p.environment()) })
 	}
-	child, err := sandbox.Join(append([]string{ExecVerb, out.Lab, node}, command...), 0, user)
+	child, err := sandbox.Join(append([]string{ExecVerb, out.Lab, node, strconv.FormatBool(root)}, command...), 0, user)
 	if err != nil {
 		return 0, err
 	}
 	return child.Wait(), nil
 }
 
-// Joined continues Exec in the lab's user namespace. Its arguments are the lab, the node and the command.
+// Joined continues Exec in the lab's user namespace. Its arguments are the lab and those of Exec.
 func Joined(args []string) (int, error) {
 	parent, err := sandbox.Inner()
 	if err != nil {
 		return 0, err
 	}
-	out, files, err := Client{args[0]}.call(request{Enter: &args[1]})
+	out, files, err := Client{args[0]}.call(request{Enter: &args[1], Root: args[2] == "true"})
 	if err != nil {
 		return 0, err
 	}
 	out.Place.namespaces = files[1:]
-	return parent.Supervise(out.Place.spawner(args[2:], os.ProcAttr{}))
+	return parent.Supervise(out.Place.spawner(args[3:], os.ProcAttr{}))
 }
 
 // call sends a request. The files in the reply are closed when the process executes a program.

@@ -42,6 +42,8 @@ type Setup struct {
 
 func (s Setup) hasProgram() bool { return s.Image != "" || !s.Command.IsZero() }
 
+const shell = "/bin/sh"
+
 // A Command is a script for the shell, or a program with its arguments.
 type Command struct {
 	Script string
@@ -54,7 +56,7 @@ func (c Command) IsZero() bool { return c.Script == "" && c.Args == nil }
 // Line returns the program that runs the command, with its arguments.
 func (c Command) Line() []string {
 	if c.Script != "" {
-		return []string{"/bin/sh", "-ec", c.Script}
+		return []string{shell, "-ec", c.Script}
 	}
 	return c.Args
 }

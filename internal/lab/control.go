@@ -13,12 +13,14 @@ import (
 
 // A connection carries one request and its reply, both as JSON. One byte precedes the reply, and carries its descriptors.
 
-// A request has at most one of its fields set.
+// A request has at most one of its first four fields set.
 type request struct {
 	Action *Action
 	Enter  *string   // a node's name
 	Logs   *[]string // names of nodes; the reply's descriptor is the journal
 	Status bool
+
+	Root bool // with Enter: ignore the user of the node's image
 }
 
 type reply struct {
@@ -73,7 +75,7 @@ func (s *server) answer(conn *net.UnixConn) {
 	case req.Logs != nil:
 		fds, err = s.logs(*req.Logs)
 	case req.Enter != nil:
-		out.Place, fds, err = s.enter(*req.Enter)
+		out.Place, fds, err = s.enter(*req.Enter, req.Root)
 	case req.Status:
 		out.Status = s.status()
 	default:
@@ -100,7 +102,7 @@ func (s *server) logs(names []string) (fds []int, err error) {
 	return []int{int(s.journal.all.Fd())}, nil
 }
 
-func (s *server) enter(name string) (p place, fds []int, err error) {
+func (s *server) enter(name string, root bool) (p place, fds []int, err error) {
 	group, err := findNodes(s.all(), name)
 	if err != nil {
 		return p, nil, err
@@ -117,5 +119,11 @@ func (s *server) enter(name string) (p place, fds []int, err error) {
 	for _, f := range append(s.shared[:], n.namespaces...) {
 		fds = append(fds, int(f.Fd()))
 	}
-	return s.place(n), fds, nil
+	switch p = s.place(n); {
+	case root && p.Image == nil:
+		return p, nil, fmt.Errorf("--root replaces the user of an image, and %s has none: leave it out", n.Name)
+	case root:
+		p.Image = &imageUser{Dir: p.Image.Dir}
+	}
+	return p, fds, nil
 }

@@ -14,6 +14,9 @@ import (
 // dataDir is where a private node sees its data directory.
 const dataDir = "/run/data"
 
+// privateDirs lists the directories of which a private node has its own, with their modes.
+var privateDirs = map[string]uint32{"/run": 0o755, "/tmp": 0o1777, "/dev/shm": 0o1777}
+
 // mountFiles gives the calling thread the node's own files.
 func (s *server) mountFiles(n *node) error {
 	var data string // the directory that keeps the node's data after the lab's end, or ""
@@ -43,7 +46,7 @@ func mountPrivate(data string) error {
 		}
 		defer kept.Close()
 	}
-	for dir, mode := range map[string]uint32{"/run": 0o755, "/tmp": 0o1777, "/dev/shm": 0o1777} {
+	for dir, mode := range privateDirs {
 		if err := mountEmpty(dir, mode); err != nil {
 			return err
 		}

@@ -164,6 +164,7 @@ func lookUpUser(spec string) (u imageUser, err error) {
 	if _, err := fmt.Sscan(id+" "+gid, &u.UID, &u.GID); err != nil {
 		return u, fmt.Errorf("the image's user %q is not in its /etc/passwd and /etc/group", spec)
 	}
+	u.Groups = append(u.Groups, u.GID)
 	return u, nil
 }
 

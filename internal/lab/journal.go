@@ -66,7 +66,13 @@ func (s *server) openJournal() (err error) {
 			return nil, nil
 		}
 		if err = os.MkdirAll(s.Dir, 0o777); err == nil {
-			f, err = os.Create(filepath.Join(s.Dir, name))
+			f, err = os.OpenFile(filepath.Join(s.Dir, name), os.O_WRONLY|os.O_CREATE, 0o666)
+		}
+		if err == nil && unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == unix.EWOULDBLOCK {
+			err = fmt.Errorf("another lab is running in %s: end it, or choose another directory", s.Dir)
+		}
+		if err == nil {
+			err = f.Truncate(0)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("--dir: %w", err)
@@ -153,7 +159,7 @@ func (j *journal) write(f *os.File, text []byte) {
 	}
 	if _, err := f.Write(text); err != nil && !j.full {
 		j.full = true
-		fmt.Fprintf(os.Stderr, "WARNING: weave lab: the logs are incomplete from here on: %v\n", err)
+		warn("the logs are incomplete from here on: %v", err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
@@ -127,6 +128,10 @@ func Serve(args []string) (code int, err error) {
 	return code, nil
 }
 
+func warn(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "WARNING: weave lab: "+format+"\n", args...)
+}
+
 // start builds the lab.
 func (s *server) start() error {
 	outside, err := net.Listen("unix", s.Socket)
@@ -164,7 +169,7 @@ func (s *server) start() error {
 		}
 	}
 	if setMark(s.nodes[0].mark) != nil {
-		fmt.Fprintln(os.Stderr, "WARNING: weave lab: kill and pause miss a process that leaves its node's namespaces and its parent. "+
+		warn("kill and pause miss a process that leaves its node's namespaces and its parent. " +
 			"Remove the limit of file locks (ulimit -x)")
 	}
 	names, err := s.serveNames()
@@ -215,6 +220,12 @@ func (s *server) mount() error {
 	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		fmt.Fprintln(os.Stderr, "WARNING: weave lab may not mount /proc and /sys here, so ps and pkill see wrong process IDs. "+
 			"Start the container with --security-opt systempaths=unconfined")
+	}
+	if s.Dir != "" { // a PID file that an earlier lab has left must not name a living process
+		_ = os.WriteFile("/proc/sys/kernel/ns_last_pid", fmt.Append(nil, 1000+rand.IntN(30000)), 0) // not every kernel has it
+	}
+	if cwd, _ := os.Getwd(); privateDirs[cwd] != 0 && slices.ContainsFunc(s.nodes, func(n *node) bool { return n.Private && n.image == nil }) {
+		warn("private nodes have their own %s, and do not see the files of the working directory. Start in another one", cwd)
 	}
 	if err := sandbox.Cover("/etc/hosts", hostsFile(s.nodes)); err != nil {
 		return err

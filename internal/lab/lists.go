@@ -78,6 +78,9 @@ func indexOf(nodes []Node, name string) int {
 func findNodes(nodes []Node, list string) (group []int, err error) {
 	for _, name := range Expand(list) {
 		i := indexOf(nodes, name)
+		if name == "" {
+			return nil, fmt.Errorf("a name is missing in %q: write a list without spaces, as in n1,n2", list)
+		}
 		if i < 0 {
 			return nil, fmt.Errorf("the lab has no node %q: it has %s", name, summary(nodes))
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -16,9 +17,13 @@ import (
 )
 
 const (
-	readyPoll = 100 * time.Millisecond
-	reapTime  = time.Second // bounds the wait for the exit code of a killed program, which may have moved to another node
+	readyPoll    = 100 * time.Millisecond
+	readyAttempt = 10 * time.Second // a cut can make an attempt hang
+	reapTime     = time.Second      // bounds the wait for the exit code of a killed program, which may have moved to another node
 )
+
+// outliveSignals precedes a node's script. The shell then waits for its program to handle a signal, and exits with the program's code.
+const outliveSignals = "trap : HUP INT QUIT TERM USR1 USR2; "
 
 // States of a node's program.
 const (
@@ -29,11 +34,12 @@ const (
 
 // A run is one start of a node's program.
 type run struct {
-	ctx    context.Context // ends when the run can no longer become ready
-	cancel context.CancelCauseFunc
-	ended  chan struct{} // closed once code is set and the timeline has the exit
-	code   int
-	ready  chan struct{}
+	ctx       context.Context // ends when the run can no longer become ready
+	cancel    context.CancelCauseFunc
+	ended     chan struct{} // closed once code is set and the timeline has the exit
+	code      int
+	ready     chan struct{}
+	signalled atomic.Bool // a fault may have ended it
 }
 
 func closed(c chan struct{}) bool {
@@ -99,7 +105,9 @@ func (s *server) send(text string, nodes []*node, sig unix.Signal) error {
 		s.journal.event("%s", text)
 	}
 	for _, n := range nodes {
-		n.paused = sig == unix.SIGSTOP
+		if n.paused = sig == unix.SIGSTOP; n.run != nil && !n.paused && sig != unix.SIGCONT {
+			n.run.signalled.Store(true)
+		}
 	}
 	err := s.signalAll(nodes, sig)
 	for _, n := range nodes {
@@ -127,7 +135,12 @@ func (s *server) startPrograms(nodes []*node, wait bool) error {
 			return fmt.Errorf("start the program of %s: %v", n.Name, err) // not a sandbox.ProgramError, which stands for the lab's command
 		}
 		count++
-		go func() { failures <- s.awaitReady(n, r) }()
+		go func() {
+			err := s.awaitReady(n, r)
+			if failures <- err; err != nil && !wait && !r.signalled.Load() {
+				warn("%v", err)
+			}
+		}()
 	}
 	for ; wait && count > 0; count-- {
 		if err := <-failures; err != nil {
@@ -140,8 +153,10 @@ func (s *server) startPrograms(nodes []*node, wait bool) error {
 func (s *server) startProgram(n *node) (*run, error) {
 	s.processes.Lock()
 	defer s.processes.Unlock()
-	line := n.Command.Line()
-	if n.image != nil && n.Command.Script == "" {
+	line := n.Command.Args
+	if n.Command.Script != "" {
+		line = Command{Script: outliveSignals + n.Command.Script}.Line()
+	} else if n.image != nil {
 		if line == nil {
 			line = n.image.Cmd
 		}
@@ -157,10 +172,15 @@ func (s *server) startProgram(n *node) (*run, error) {
 	_ = child.Release() // signals go to all processes of a node
 	r := &run{ended: make(chan struct{}), ready: make(chan struct{})}
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
-	n.run = r
+	if n.run = r; n.Ready.IsZero() {
+		close(r.ready)
+	}
 	go func() {
 		r.code = <-ended
 		s.journal.event("%s exited with code %d", n.Name, r.code)
+		if r.code != 0 && closed(r.ready) && !r.signalled.Load() {
+			warn("%s exited with code %d%s", n.Name, r.code, quoted("Its log ends with", s.journal.tail(n.Name)))
+		}
 		if close(r.ended); r.code != 0 { // a program that exits with 0 may have left a daemon behind
 			r.cancel(fmt.Errorf("exited with code %d before it was ready", r.code))
 		}
@@ -175,7 +195,12 @@ func (s *server) spawn(n *node, command []string, output *os.File) (*os.Process,
 		return nil, nil, err
 	}
 	defer nothing.Close()
-	return s.parent.Start(s.place(n).spawner(command, os.ProcAttr{Files: []*os.File{nothing, output, output}, Sys: &syscall.SysProcAttr{Setsid: true}}))
+	attr := os.ProcAttr{Files: []*os.File{nothing, output, output}, Sys: &syscall.SysProcAttr{Setsid: true}}
+	child, ended, err := s.parent.Start(s.place(n).spawner(command, attr))
+	if err != nil && command[0] == shell {
+		err = fmt.Errorf("%w; without a shell, write the command as a list: [program, argument]", err)
+	}
+	return child, ended, err
 }
 
 // output runs a command in a node, and returns its output and exit code. It kills the command's process group when ctx ends.
@@ -207,14 +232,15 @@ func (s *server) output(ctx context.Context, n *node, command []string) (string,
 // awaitReady repeats a node's command Ready until it succeeds.
 func (s *server) awaitReady(n *node, r *run) error {
 	if n.Ready.IsZero() {
-		close(r.ready)
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(r.ctx, n.Timeout, fmt.Errorf("is not ready after %v; its key timeout allows more time", n.Timeout))
+	ctx, cancel := context.WithTimeoutCause(r.ctx, n.Timeout, fmt.Errorf("is not ready after %v: check its command ready, or raise its timeout", n.Timeout))
 	defer cancel()
 	var said string
 	for ctx.Err() == nil {
-		out, code, err := s.output(ctx, n, n.Ready.Line())
+		attempt, done := context.WithTimeout(ctx, readyAttempt)
+		out, code, err := s.output(attempt, n, n.Ready.Line())
+		done()
 		switch {
 		case err != nil:
 			return fmt.Errorf("ask whether %s is ready: %v", n.Name, err)

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -140,8 +141,6 @@ func (s *Status) names(set map[string]bool) (names []string) {
 
 func (l LinkFaults) phrases() (set phrases) {
 	duration := func(ms float64) time.Duration { return time.Duration(ms*float64(time.Millisecond) + 0.5) }
-	set.add(l.Protocol != "", "only %s", l.Protocol)
-	set.add(l.Port != 0, "only port %d", l.Port)
 	set.add(l.Cut, "cut")
 	set.add(l.Flap > 0, "flap every %v", duration(l.Flap))
 	set.add(l.Delay > 0, "delay %v", duration(l.Delay))
@@ -152,6 +151,11 @@ func (l LinkFaults) phrases() (set phrases) {
 	set.add(l.Corrupt > 0, "corrupt %v%%", l.Corrupt)
 	set.add(l.Duplicate > 0, "duplicate %v%%", l.Duplicate)
 	set.add(l.Rate > 0, "rate %smbit", strconv.FormatFloat(float64(l.Rate)/1e6, 'f', -1, 64))
+	var scope phrases
+	scope.add(l.Protocol != "", "%s", l.Protocol)
+	if scope.add(l.Port != 0, "port %d", l.Port); len(scope) > 0 {
+		return phrases{fmt.Sprintf("%s: %s", strings.Join(scope, " "), cmp.Or(strings.Join(set, ", "), "none"))}
+	}
 	return set
 }
 

@@ -49,7 +49,10 @@ type natEntry struct {
 
 var topologyKeys = []string{"nodes", "hosts", "nat", "seed", "faults", "test"}
 
-const exampleTopology = `  nodes: [a, b, c]
+const exampleTopology = `  nodes:
+    a,b,c:
+      command: ./server --data $WEAVE_LAB_DATA
+      ready: curl -fs http://localhost
   hosts: 2
   nat: {h2: cone}
   seed: 7

@@ -42,11 +42,12 @@ func (inv *invocation) labVerb(perform func(*cli.Context, lab.Action) error) *cl
 		&cli.StringFlag{Name: "dir", Usage: "keep the logs, the timeline and the nodes' data in this `directory`"},
 	)
 	faults, faultFlags := faultVerbs(perform)
+	root := &cli.BoolFlag{Name: "root", Usage: "exec: run as root, and not as the user of the node's image"}
 	timeline := &cli.BoolFlag{Name: "timeline", Usage: "logs: print the timeline of faults, starts and exits"}
 	verbs := slices.Concat([]*cli.Command{{
-		Name: "exec", ArgsUsage: "<node> <program> ...", Usage: "run a program in a node",
+		Name: "exec", ArgsUsage: "<node> <program> ...", Usage: "run a program in a node", Flags: []cli.Flag{root},
 		Action: func(c *cli.Context) error {
-			return console.ExitWith(labClient(c).Exec(c.Args().First(), c.Args().Tail()))
+			return console.ExitWith(labClient(c).Exec(c.Args().First(), c.Bool("root"), c.Args().Tail()))
 		},
 	}}, faults, []*cli.Command{
 		{
@@ -58,7 +59,7 @@ func (inv *invocation) labVerb(perform func(*cli.Context, lab.Action) error) *cl
 	for _, v := range verbs {
 		v.Flags = append(v.Flags, name)
 	}
-	common := []cli.Flag{name, asJSON, timeline}
+	common := []cli.Flag{name, asJSON, root, timeline}
 	return &cli.Command{
 		Name: "lab", ArgsUsage: "[<program> ...]", Usage: "test a distributed system in a network with faults, without root",
 		UsageText: "weave lab [options] [-- <program> ...]\n       weave lab <command> [options] [arguments]",
@@ -70,8 +71,10 @@ func (inv *invocation) labVerb(perform func(*cli.Context, lab.Action) error) *cl
 			if i := slices.IndexFunc(faultFlags, func(f cli.Flag) bool { return c.IsSet(f.Names()[0]) }); i >= 0 {
 				return misused(c.Command, dashed(faultFlags[i].Names()[0])+" belongs to a fault: give it to a command such as 'weave lab link', or in a --file")
 			}
-			if c.IsSet("timeline") {
-				return misused(c.Command, "--timeline belongs to 'weave lab logs'; --dir keeps the timeline in a file")
+			for option, verb := range map[string]string{"root": "exec", "timeline": "logs"} {
+				if c.IsSet(option) {
+					return misused(c.Command, fmt.Sprintf("--%s belongs to 'weave lab %s'", option, verb))
+				}
 			}
 			cfg, command, err := inv.labConfig(c)
 			if err != nil {

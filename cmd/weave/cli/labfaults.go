@@ -37,8 +37,7 @@ func faultVerbs(perform func(*cli.Context, lab.Action) error) ([]*cli.Command, [
 	)
 	after, scope, every, shape, signal, restart := flags[:1], flags[1:4], flags[4:5], flags[5:14], flags[14:15], flags[14:]
 	verb := func(name, args, usage string, own []cli.Flag, fill func(*cli.Context, *lab.Action) error) *cli.Command {
-		own = slices.Concat(own, after)
-		return &cli.Command{Name: name, ArgsUsage: args, Usage: usage, Flags: own, Action: func(c *cli.Context) error {
+		return &cli.Command{Name: name, ArgsUsage: args, Usage: usage, Flags: slices.Concat(own, after), Action: func(c *cli.Context) error {
 			a := lab.Action{Text: actionText(c, own)}
 			wait, err := parsedFlag(c, "after", lab.ParseTime)
 			if err = errors.Join(err, fill(c, &a)); err != nil {
