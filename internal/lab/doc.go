@@ -21,5 +21,5 @@
 // Every node has permanent neighbour entries for all others. With ARP, a one-way cut would soon block the other direction too, and a cut
 // would be reported as "no route to host". Also, 33 nodes would fill the kernel's neighbour table, which all namespaces share.
 //
-// The server handles requests concurrently, and network.mu orders changes against frames.
+// The server handles requests concurrently, and network.mu orders changes against frames. journal.mu is taken last of all locks.
 package lab

@@ -116,8 +116,8 @@ func Serve(args []string) (code int, err error) {
 	if !s.schedule.end() && code == 0 {
 		code = 1
 	}
-	s.journal.close()
 	s.network.mu.Lock() // for good, so that the captures end with a whole frame
+	s.journal.close()   // only now, because a fault holds that lock while it writes to the journal
 	s.dismantle()
 	if code != 0 && s.random {
 		fmt.Fprintf(os.Stderr, "weave lab: --seed %d repeats the random choices of the faults\n", s.Seed)
