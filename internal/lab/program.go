@@ -39,7 +39,13 @@ type run struct {
 	ended     chan struct{} // closed once code is set and the timeline has the exit
 	code      int
 	ready     chan struct{}
-	signalled atomic.Bool // a fault may have ended it
+	signalled atomic.Pointer[time.Time] // when a fault last sent a signal that can end it
+}
+
+// faulted reports whether a fault may be why the run ends now. A program that has outlived a signal for long ends for another reason.
+func (r *run) faulted(now time.Time) bool {
+	at := r.signalled.Load()
+	return at != nil && now.Sub(*at) <= signalTimeout+reapTime
 }
 
 func closed(c chan struct{}) bool {
@@ -106,7 +112,7 @@ func (s *server) send(text string, nodes []*node, sig unix.Signal) error {
 	}
 	for _, n := range nodes {
 		if n.paused = sig == unix.SIGSTOP; n.run != nil && !n.paused && sig != unix.SIGCONT {
-			n.run.signalled.Store(true)
+			n.run.signalled.Store(new(time.Now()))
 		}
 	}
 	err := s.signalAll(nodes, sig)
@@ -137,7 +143,7 @@ func (s *server) startPrograms(nodes []*node, wait bool) error {
 		count++
 		go func() {
 			err := s.awaitReady(n, r)
-			if failures <- err; err != nil && !wait && !r.signalled.Load() {
+			if failures <- err; err != nil && !wait && !r.faulted(time.Now()) {
 				warn("%v", err)
 			}
 		}()
@@ -178,7 +184,7 @@ func (s *server) startProgram(n *node) (*run, error) {
 	go func() {
 		r.code = <-ended
 		s.journal.event("%s exited with code %d", n.Name, r.code)
-		if r.code != 0 && closed(r.ready) && !r.signalled.Load() {
+		if r.code != 0 && closed(r.ready) && !r.faulted(time.Now()) {
 			warn("%s exited with code %d%s", n.Name, r.code, quoted("Its log ends with", s.journal.tail(n.Name)))
 		}
 		if close(r.ended); r.code != 0 { // a program that exits with 0 may have left a daemon behind
