@@ -100,7 +100,11 @@ func subcommand(v *cli.Command, args []string) (*cli.Command, error) {
 	}
 	sub := v.Command(args[0])
 	if sub == nil {
-		return nil, misused(v, strings.TrimSpace("unknown command '"+args[0]+"'. "+didYouMean(v.Name+" ", args[0], v.Subcommands)))
+		hint := didYouMean(v.Name+" ", args[0], v.Subcommands)
+		if v.Action != nil && findFlag(v.Flags, "file") != nil && strings.ContainsAny(args[0], "./") {
+			hint = "Put --file before a file to read, or -- before a program to run."
+		}
+		return nil, misused(v, strings.TrimSpace("unknown command '"+args[0]+"'. "+hint))
 	}
 	if sub.HelpName = fullName(v) + " " + sub.Name; sub.Flags == nil {
 		sub.Flags = v.Flags
