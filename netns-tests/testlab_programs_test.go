@@ -60,7 +60,7 @@ func TestLabProgramFails(t *testing.T) {
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	for node, want := range map[string]string{
 		`{command: "printf 'no disk'; exit 4", ready: "false"}`:          "a exited with code 4 before it was ready\nIts log ends with:\n  no disk",
-		`{command: sleep 100, ready: echo busy; sleep 100, timeout: 2s}`: "a is not ready after 2s: check its command ready, or raise its timeout\nIts command ready printed:\n  busy",
+		`{command: sleep 100, ready: echo busy; sleep 100, timeout: 2s}`: "a is not ready after 2s: \"echo busy; sleep 100\" did not end; correct it, or raise the timeout\nThe check printed:\n  busy",
 		`{command: [nosuch]}`: "start the program of a: nosuch: command not found",
 	} {
 		o.write("lab.yaml", "nodes: {a: "+node+"}\ntest: echo ran")
@@ -147,7 +147,7 @@ func TestLabImageOfPodman(t *testing.T) {
   once:
     image: web
     command: echo $WEAVE_LAB_NODE $COLOUR $OUTSIDE >/dev/stdout
-    env: {COLOUR: red}
+    env: {COLOUR: red-$WEAVE_LAB_NODE}
 test: |
   get() { busybox wget -qO- http://$1/; }
   get web1
@@ -165,12 +165,20 @@ test: |
 		sh := func(stdin, script string) lab.Result {
 			return run(stdin, "env", path, "OUTSIDE=leaks", "sh", "-ec", "mkdir -p ~/lab; cd ~/lab; "+script)
 		}
-		good(t, run(string(image), "podman", "import", "-q", "-c", "USER 70:71", "-c", "WORKDIR /var", "-c", "ENV COLOUR=blue",
+		good(t, run(string(image), "podman", "import", "-q", "-c", "USER 70:71", "-c", "WORKDIR /var", "-c", "ENV COLOUR=blue", "-c", "VOLUME /bin",
 			"-c", `ENTRYPOINT ["sh", "-c"]`, "-c", `CMD ["`+serves+`"]`, "-", "web"))
 		got := good(t, sh(topology, "cat >lab.yaml; echo a file >given; weave lab --file lab.yaml"))
-		if want := web1 + "a file\nweb2 70:71 /var blue\n" + web1 + web1 + "cut off\nonce once red"; got != want {
+		if want := web1 + "a file\nweb2 70:71 /var blue\n" + web1 + web1 + "cut off\nonce once red-once"; got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
+		// A volume starts with the image's files, and --dir keeps it for the next lab.
+		got = good(t, sh("nodes: {a: {image: web}}", `cat >kept.yaml
+for _ in 1 2; do weave lab --file kept.yaml --dir out -- weave lab exec --root a sh -c 'echo run >>/bin/runs; echo $(cat /bin/runs)'; done
+echo $(cat out/volumes/a/bin/runs)`))
+		if got != "run\nrun run\nrun run" {
+			t.Errorf("the volume had %q", got)
+		}
+		bad(t, sh("nodes: {a: {image: web, command: exit 1, ready: 'false'}}", "weave lab --file - -- true"), "replaces the image's entry point")
 		// From another terminal, and until kill -9.
 		got = good(t, sh("", `mkfifo up; weave lab --file lab.yaml --json -- sleep 100 >up & read -r _ <up
 weave lab exec web2 id -u; weave lab exec --root web2 id -u; kill -9 $!`))

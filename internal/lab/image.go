@@ -49,8 +49,19 @@ func (s *server) enterImage(n *node, data string) (err error) {
 	for _, name := range []string{"null", "zero", "full", "random", "urandom", "tty"} {
 		sources["/dev/"+name] = "/dev/" + name
 	}
+	volumes := map[string]*os.Root{}
 	if data != "" {
 		sources[dataDir] = data
+		for _, path := range n.image.volumePaths() {
+			if sources[path] != "" {
+				continue
+			}
+			if volumes[path], err = s.openVolume(n, path); err != nil {
+				return err
+			}
+			defer volumes[path].Close()
+			sources[path] = volumes[path].Name()
+		}
 	}
 	mounts := map[string]*os.File{}
 	for path, source := range sources {
@@ -62,6 +73,16 @@ func (s *server) enterImage(n *node, data string) (err error) {
 		return err
 	}
 	unix.Umask(0o022) // of this thread alone
+	for _, path := range n.image.volumePaths() {
+		if err := os.MkdirAll(path, 0o755); err != nil {
+			return fmt.Errorf("create the image's volume: %w", err)
+		}
+	}
+	for path, volume := range volumes {
+		if err := fillVolume(volume, path); err != nil {
+			return fmt.Errorf("copy the image's files to the volume %s: %w", volume.Name(), err)
+		}
+	}
 	if err := mountDevices(); err != nil {
 		return err
 	}

@@ -142,7 +142,7 @@ func (s *server) start() error {
 		return err
 	}
 	for port, n := range s.all() {
-		setup := s.Setups[n.Name]
+		setup := s.Setups[n.Name].expanded(s.variables(n.Name))
 		s.nodes = append(s.nodes, &node{Node: n, Setup: setup, addresses: addressesOf(port, n), image: s.Images[setup.Image]})
 	}
 	if err := s.openJournal(); err != nil {

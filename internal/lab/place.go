@@ -30,11 +30,20 @@ type place struct {
 	namespaces []*os.File // as in namespaceKinds
 }
 
-func (s *server) place(n *node) place {
+// variables returns the lab's variables for a node.
+func (c Config) variables(node string) []string {
 	var names []string
-	for _, n := range s.Nodes {
+	for _, n := range c.Nodes {
 		names = append(names, n.Name)
 	}
+	all := []string{EnvLab + "=" + c.Name, EnvNode + "=" + node, EnvNodes + "=" + strings.Join(names, " ")}
+	if c.Setups[node].Private {
+		all = append(all, EnvData+"="+dataDir)
+	}
+	return all
+}
+
+func (s *server) place(n *node) place {
 	p := place{Host: n.Host, Mark: n.mark, namespaces: n.namespaces}
 	if n.image != nil {
 		p.Image, p.Variables = &n.user, []string{"HOME=" + n.user.Home, defaultPath}
@@ -43,10 +52,7 @@ func (s *server) place(n *node) place {
 	if n.Host {
 		p.Variables = append(p.Variables, hostVariables...)
 	}
-	if n.Private {
-		p.Variables = append(p.Variables, EnvData+"="+dataDir)
-	}
-	p.Variables = slices.Concat(p.Variables, n.Env, []string{EnvLab + "=" + s.Name, EnvNode + "=" + n.Name, EnvNodes + "=" + strings.Join(names, " ")})
+	p.Variables = slices.Concat(p.Variables, n.Env, s.variables(n.Name))
 	return p
 }
 

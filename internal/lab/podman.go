@@ -21,6 +21,7 @@ type image struct {
 	Path                 string // in the holder's mount namespace
 	Entrypoint, Cmd, Env []string
 	User, WorkingDir     string
+	Volumes              map[string]struct{} // by path
 }
 
 // An imageSet is the images of a lab.

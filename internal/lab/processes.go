@@ -94,11 +94,14 @@ func (s *server) processesIn(nodes []*node) (dirs []string) {
 	return dirs
 }
 
-// awaitEnd waits for the processes of nodes to end, but no longer than signalTimeout.
-func (s *server) awaitEnd(nodes []*node) {
-	for start := time.Now(); len(s.processesIn(nodes)) > 0 && time.Since(start) < signalTimeout; {
-		time.Sleep(endPoll)
+// awaitEnd waits for the processes of nodes to end, but no longer than signalTimeout. It reports whether they have.
+func (s *server) awaitEnd(nodes []*node) bool {
+	for start := time.Now(); len(s.processesIn(nodes)) > 0; time.Sleep(endPoll) {
+		if time.Since(start) >= signalTimeout {
+			return false
+		}
 	}
+	return true
 }
 
 // signalAll sends a signal to the processes of nodes. For SIGKILL and SIGSTOP it waits until that has taken effect, and repeats the search

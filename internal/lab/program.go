@@ -84,8 +84,11 @@ func (s *server) signal(text string, req Signal) error {
 		return err
 	}
 	if req.Signal != unix.SIGKILL {
-		s.awaitEnd(nodes)
-		if err := s.send("", nodes, unix.SIGKILL); err != nil {
+		var note string
+		if !s.awaitEnd(nodes) {
+			note = fmt.Sprintf("kill %s, %v after the signal", req.Nodes, signalTimeout)
+		}
+		if err := s.send(note, nodes, unix.SIGKILL); err != nil {
 			return err
 		}
 	}
@@ -185,7 +188,7 @@ func (s *server) startProgram(n *node) (*run, error) {
 		r.code = <-ended
 		s.journal.event("%s exited with code %d", n.Name, r.code)
 		if r.code != 0 && closed(r.ready) && !r.faulted(time.Now()) {
-			warn("%s exited with code %d%s", n.Name, r.code, quoted("Its log ends with", s.journal.tail(n.Name)))
+			warn("%s exited with code %d%s", n.Name, r.code, s.lastWords(n))
 		}
 		if close(r.ended); r.code != 0 { // a program that exits with 0 may have left a daemon behind
 			r.cancel(fmt.Errorf("exited with code %d before it was ready", r.code))
@@ -240,12 +243,16 @@ func (s *server) awaitReady(n *node, r *run) error {
 	if n.Ready.IsZero() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(r.ctx, n.Timeout, fmt.Errorf("is not ready after %v: check its command ready, or raise its timeout", n.Timeout))
+	ctx, cancel := context.WithTimeoutCause(r.ctx, n.Timeout, fmt.Errorf("is not ready after %v", n.Timeout))
 	defer cancel()
 	var said string
+	result := "did not end"
 	for ctx.Err() == nil {
 		attempt, done := context.WithTimeout(ctx, readyAttempt)
 		out, code, err := s.output(attempt, n, n.Ready.Line())
+		if attempt.Err() == nil {
+			result = fmt.Sprintf("exited with code %d", code)
+		}
 		done()
 		switch {
 		case err != nil:
@@ -262,7 +269,20 @@ func (s *server) awaitReady(n *node, r *run) error {
 		}
 	}
 	s.journal.event("%s %v", n.Name, context.Cause(ctx))
-	return fmt.Errorf("%s %w%s%s", n.Name, context.Cause(ctx), quoted("Its command ready printed", said), quoted("Its log ends with", s.journal.tail(n.Name)))
+	var advice string
+	if r.ctx.Err() == nil {
+		advice = fmt.Sprintf(": %q %s; correct it, or raise the timeout", cmp.Or(n.Ready.Script, strings.Join(n.Ready.Args, " ")), result)
+	}
+	return fmt.Errorf("%s %w%s%s%s", n.Name, context.Cause(ctx), advice, quoted("The check printed", said), s.lastWords(n))
+}
+
+// lastWords returns the end of a node's log, to follow the report of its failure.
+func (s *server) lastWords(n *node) string {
+	text := quoted("Its log ends with", s.journal.tail(n.Name))
+	if n.image != nil && len(n.image.Entrypoint) > 0 && n.Command.Script != "" {
+		text += "\nIts command is a script, which replaces the image's entry point. Write it as a list to keep that: [program, argument]"
+	}
+	return text
 }
 
 // quoted returns the last lines of a text under a heading, or "" if there is no text.

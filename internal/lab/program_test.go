@@ -1,9 +1,30 @@
 package lab
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
+
+// Lists and env get each node's own values of the lab's variables. Scripts and other variables are left to a shell.
+func TestExpanded(t *testing.T) {
+	const text = "$WEAVE_LAB_NODE ${WEAVE_LAB_NODE}x $WEAVE_LAB_NODES $WEAVE_LAB_DATA/pg $WEAVE_LAB_NODEx $HOME"
+	shared := Setup{Private: true, Env: []string{text}, Command: Command{Args: []string{text}}, Ready: Command{Script: text}}
+	c := Config{Nodes: []Node{{Name: "a"}, {Name: "b"}}, Setups: map[string]Setup{"a": shared, "b": shared}}
+	for _, n := range []string{"a", "b"} {
+		got, want := shared.expanded(c.variables(n)), n+" "+n+"x a b /run/data/pg $WEAVE_LAB_NODEx $HOME"
+		if got.Env[0] != want || got.Command.Args[0] != want || got.Ready.Script != text || got.Ready.Args != nil {
+			t.Errorf("%s has %+v, want %q", n, got, want)
+		}
+	}
+}
+
+func TestVolumePaths(t *testing.T) {
+	img := image{Volumes: map[string]struct{}{"/": {}, "/a/": {}, "a": {}, "/a-b": {}, "/a/b": {}, "/../../c": {}}}
+	if got, want := img.volumePaths(), []string{"/a", "/a-b", "/c"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
 
 // A crash long after a signal such as HUP is not taken for the signal's effect.
 func TestFaulted(t *testing.T) {

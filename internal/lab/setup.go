@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,27 @@ const defaultTimeout = time.Minute
 type setupEntry struct {
 	Entry
 	Setup
+}
+
+var labVariable = regexp.MustCompile(`\$WEAVE_LAB\w*|\$\{WEAVE_LAB\w*\}`)
+
+// expanded returns the setup with a node's variables replaced wherever no shell does that.
+func (s Setup) expanded(variables []string) Setup {
+	replace := func(reference string) string {
+		for _, v := range variables {
+			if value, ok := strings.CutPrefix(v, strings.Trim(reference, "${}")+"="); ok {
+				return value
+			}
+		}
+		return reference
+	}
+	for _, list := range []*[]string{&s.Env, &s.Command.Args, &s.Ready.Args} {
+		*list = slices.Clone(*list) // nodes share their entry
+		for i, text := range *list {
+			(*list)[i] = labVariable.ReplaceAllStringFunc(text, replace)
+		}
+	}
+	return s
 }
 
 var setupKeys = []string{"command", "ready", "timeout", "image", "env", "private"}

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -53,6 +54,7 @@ const exampleTopology = `  nodes:
     a,b,c:
       command: ./server --data $WEAVE_LAB_DATA
       ready: curl -fs http://localhost
+    db: {image: postgres, env: {POSTGRES_PASSWORD: secret}}
   hosts: 2
   nat: {h2: cone}
   seed: 7
@@ -112,8 +114,22 @@ func (t *Topology) parse(file, text string) error {
 	return nil
 }
 
+// composeKeys has what replaces the keys of a Compose file.
+var composeKeys = map[string]string{
+	"version":     "a topology is no Compose file, and has no version",
+	"services":    "a topology is no Compose file: list the nodes under nodes",
+	"environment": "write env",
+	"healthcheck": "write its command after ready",
+	"entrypoint":  "a command that is a script replaces the image's entry point",
+	"build":       "run 'podman build' first, and name the image",
+	"ports":       "nodes and the test reach all ports of each other",
+	"depends_on":  "all programs start together: let the command wait in a loop",
+	"volumes":     "an image's node has the working directory at " + workDir + ", and --dir keeps its volumes and $" + EnvData,
+}
+
 func unknownKey(key *value, known []string) error {
-	return lineError{key.line, fmt.Sprintf("unknown key %s: %s", key.text, spelling.Advice(spelling.Plain(key.text), known))}
+	advice := cmp.Or(composeKeys[key.text], spelling.Advice(spelling.Plain(key.text), known))
+	return lineError{key.line, fmt.Sprintf("unknown key %s: %s", key.text, advice)}
 }
 
 // A section is a key of a topology file with its value.
@@ -225,9 +241,9 @@ func (t Topology) Config() (Config, error) {
 		}
 	}
 	for _, e := range t.setups {
-		group, err := findNodes(c.Nodes, e.Text) // an option may have replaced the names
+		group, err := findNodes(c.Nodes, e.Text)
 		if err != nil {
-			return c, e.Errorf("%v", err)
+			return c, e.Errorf("--nodes or --hosts has replaced the file's names, so %v", err)
 		}
 		for _, i := range group {
 			if c.Nodes[i].Host && e.Image != "" {

@@ -7,7 +7,7 @@ import (
 )
 
 var topologies = map[string]string{
-	exampleTopology:      "[{a false } {b false } {c false } {h1 true } {h2 true cone}]",
+	exampleTopology:      "[{a false } {b false } {c false } {db false } {h1 true } {h2 true cone}]",
 	"nodes: [y, no, on]": "[{y false } {no false } {on false }]", // booleans in YAML 1.1
 	`{"nodes": 2, "nat": {"n1,n2": "symmetric"}}`: "[{n1 false symmetric} {n2 false symmetric}]",
 	"---\nnodes: 1\t# – one\nfaults:\n---\n":      "[{n1 false }]",
@@ -37,6 +37,7 @@ var topologies = map[string]string{
 	"":                          "a lab has 1 to 250 nodes and hosts, not 0",
 	"hosts: 1\nnat: {h1: cone}": "all hosts are behind NAT",
 
+	"services: {}":                                   "f: line 1: unknown key services: a topology is no Compose file: list the nodes under nodes",
 	"node: 3":                                        "f: line 1: unknown key node: did you mean nodes?",
 	"nodes:3":                                        "f: line 1: a line should have a key, a colon, a space and a value",
 	"nodes: 1\nseed: 1\nnodes: 2":                    "f: line 3: nodes stands in line 1 already",
