@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/runtime/netlink/netns"
 )
 
@@ -25,11 +27,19 @@ func TestWatch(t *testing.T) {
 		}))
 		defer own.Close()
 		defer client.Close()
-		passes := func() bool {
+		passes := func() (passed bool) {
 			_, err := client.Write([]byte(question))
-			must(t, err, own.SetReadDeadline(time.Now().Add(100*time.Millisecond)))
-			_, err = own.Read(make([]byte, 100))
-			return err == nil
+			// A read deadline that expires while the test is stalled would leave the query for the next call.
+			must(t, err, control(own, func(fd int) error {
+				for {
+					if _, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 100); err != unix.EINTR {
+						n, _ := unix.Read(fd, make([]byte, 100)) // fails if nothing has arrived
+						passed = n > 0
+						return err
+					}
+				}
+			}))
+			return passed
 		}
 		await := func(want bool) time.Duration {
 			t.Helper()
