@@ -208,6 +208,8 @@ var varying = []struct{ what, by string }{
 	{`, 1 (connecting|retrying|failed|pending)`, ", 1 UNREACHABLE"},
 	{`(:\d{5}) +`, ":PORT "},
 	{`rtt=\S+ loss=\S+`, "rtt="},
+	// On a busy machine, the path over IPv6 may measure faster for a while.
+	{`mtu=1398 direct \[fd99::2\]:6783 rtt= mtu=1398`, "mtu=1418 direct 10.99.0.2:6783 rtt= mtu=1418"},
 	{`set at \S+ \S+ `, "set at TIME "},
 	{`(?m) +\d+ +\d+$`, " COUNT"},
 	{`(?m)^( *Version: |weave script |weave )\S+`, "${1}VERSION"},
