@@ -13,8 +13,8 @@ import (
 // nameServer stands for the lab's name server where a Node is needed. It has a network namespace of its own, so that nodes can use port 53.
 var nameServer = Node{Name: "name server"}
 
-// resolvConf returns the /etc/resolv.conf of all nodes. A name that the lab's server refuses goes to the node's own, and fails at once if
-// there is none.
+// resolvConf returns the /etc/resolv.conf of all nodes. A name that the lab's server refuses goes to the node's own server.
+// Without one, the look-up fails at once.
 func resolvConf() string {
 	return "nameserver " + addressesOf(0, nameServer).ip.Addr().String() + "\nnameserver 127.0.0.1\n"
 }
