@@ -28,13 +28,14 @@ plug() { # PID, number
 }
 
 boot() { # name: starts a host with its own systemd, network, cgroup, boot ID and in-memory disk
-  local name=$1 starter
+  local name=$1 starter rack
+  rack=$(pid_of rack) # a substitution in the starter would be a second bash among its children
   mkdir -p "$cgroup/$name"
   rm -f "$tmp/$name.plugged"
   (
     echo $BASHPID >"$cgroup/$name/cgroup.procs"
     # shellcheck disable=SC2016 # for the inner shell
-    exec nsenter -t "$(pid_of rack)" -m unshare --mount --propagation private --pid --fork --uts --ipc --cgroup --net --kill-child bash -ec '
+    exec nsenter -t "$rack" -m unshare --mount --propagation private --pid --fork --uts --ipc --cgroup --net --kill-child bash -ec '
     lower=$1 tmp=$2 name=$3 disk=$2/disks/$3
     umask 022
     [ -d "$disk" ] || first=yes
