@@ -117,7 +117,7 @@ func TestTargets(t *testing.T) {
 	}}
 	text := renderTargets([]result{r})
 	for _, want := range []string{
-		"| TCP one stream | N1500 | ≥ 3.5 × wireguard-go | 3.00 | no |",
+		"| TCP one stream | N1500 | ≥ 3.5 × the best peer, wireguard-go | 3.00 | no |",
 		"| TCP one stream | N1500 | ≥ 0.7 × vxlan | 0.75 | yes |",
 		"| request/response p50 | N1500 | ≤ 0.6 × wireguard-go | 0.70 | no |",
 		"| UDP 64 B without loss | N1500 | ≥ 1 × the best peer, nebula | 1.20 | yes |",
@@ -128,7 +128,7 @@ func TestTargets(t *testing.T) {
 			t.Errorf("no line %q in\n%s", want, text)
 		}
 	}
-	if strings.Contains(text, "≥ 1.8 × nebula |") || strings.Contains(text, "V1500") {
+	if strings.Contains(text, "p50 | N1500 | ≤ 1.1 × nebula") || strings.Contains(text, "V1500") {
 		t.Errorf("a target appears that was not measured:\n%s", text)
 	}
 }

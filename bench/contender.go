@@ -43,7 +43,8 @@ func entries(also map[string]string) []entry {
 		{name: "fastd", title: "fastd (tap)", needs: []string{"fastd"}, hint: debian + "fastd", peer: true, join: fastd},
 		weaveEntry("weave", ""),
 		{name: "weave-user", title: "weave without root", asked: true, join: weaveUser, joinAlone: weaveUserAlone, joinUser: weaveUserAlone},
-		{name: "weave-publish", title: "weave, published port", asked: true, joinUser: weavePublished},
+		{name: "weave-publish", title: "weave, published port", asked: true, join: weavePublished, joinUser: weavePublished},
+		{name: "weave-publish-far", title: "weave, published port to another host", asked: true, join: weavePublishedFar},
 		{
 			name: "slirp4netns", title: "slirp4netns, published port", needs: []string{"slirp4netns"}, hint: debian + "slirp4netns",
 			asked: true, joinUser: slirp,
@@ -100,6 +101,7 @@ type contender struct {
 	from, to *lab.NS                         // the containers
 	addr     string                          // of `to`, as seen by `from`
 	dev      string                          // the containers' interface; "" if it is unknown or one end is the host
+	onePort  bool                            // only iperf3's TCP port leads to `to`
 	pids     []int                           // its daemons
 	procs    []*exec.Cmd                     // processes that the lab does not manage
 	opened   []*lab.NS                       // namespaces of containers that an engine created

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -97,6 +99,19 @@ func processSeconds() float64 {
 		}
 	}
 	return ticks / ticksPerSecond
+}
+
+// cpuTime returns the processor time that processes have used so far (clock_getcpuclockid(3)).
+func cpuTime(pids []int) (sum time.Duration, err error) {
+	const scheduled = 2 // CPUCLOCK_SCHED
+	for _, pid := range pids {
+		var t unix.Timespec
+		if err := unix.ClockGettime(int32(^pid<<3|scheduled), &t); err != nil {
+			return 0, fmt.Errorf("processor time of process %d: %w", pid, err)
+		}
+		sum += time.Duration(t.Nano())
+	}
+	return sum, nil
 }
 
 // rss returns the resident memory of a process, in megabytes.

@@ -27,6 +27,14 @@ func dockers() []entry {
 			joinAlone: func(c *contender) error { return c.dockered(c.weaveNetwork, "weave") },
 		},
 		{
+			name: "docker-exposed", title: "the same, hosts exposed", needs: needs, hint: hint, asked: true,
+			join: func(c *contender) error { return c.dockered(c.exposedNetwork, "weave") },
+		},
+		{
+			name: "docker-policy", title: "the same, exposed and with a policy", needs: needs, hint: hint, asked: true,
+			join: func(c *contender) error { return c.dockered(c.policedNetwork, "weave") },
+		},
+		{
 			name: "docker0", title: "Docker's bridge", needs: needs, hint: hint, asked: true,
 			joinAlone: func(c *contender) error {
 				return c.dockered(func([]*lab.Machine) error { return nil }, "bridge")
@@ -164,6 +172,38 @@ func (c *contender) weaveNetwork(all []*lab.Machine) error {
 		}
 		return nil
 	})
+}
+
+// exposedNetwork is like weaveNetwork, and exposes the hosts.
+func (c *contender) exposedNetwork(all []*lab.Machine) error {
+	err := c.weaveNetwork(all)
+	for i := 0; i < len(all) && err == nil; i++ {
+		_, err = output(all[i].Weave("expose"))
+	}
+	return err
+}
+
+// policy lets the first container reach the ports of all works in the second.
+const policy = `
+group client name c0
+group server name c1
+allow client -> server tcp 5000-5299
+allow client -> server udp 5000-5299
+allow client -> server icmp
+default deny
+`
+
+// policedNetwork is like exposedNetwork, and sets policy.
+func (c *contender) policedNetwork(all []*lab.Machine) error {
+	if err := c.exposedNetwork(all); err != nil {
+		return err
+	}
+	const file = "/run/bench.policy"
+	if err := os.WriteFile(all[0].Path(file), []byte(policy), 0o644); err != nil {
+		return err
+	}
+	_, err := output(all[0].Weave("policy", "set", file))
+	return err
 }
 
 // output returns a command's standard output, or an error if it failed.

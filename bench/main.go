@@ -40,8 +40,8 @@ type options struct {
 // not wait for Go's scheduler to take a P from a blocked one.
 const threads = 16
 
-// headline is the underlay whose table the manual shows.
-const headline = "N1500"
+// headline is the underlay whose table the manual shows. That of loaded follows, if it was measured.
+const headline, loaded = "N1500", "busy"
 
 func main() { os.Exit(lab.Main(run)) }
 
@@ -145,5 +145,11 @@ func bench(o options) error {
 	if i < 0 {
 		return fmt.Errorf("%s is unchanged: -write needs the underlay %s", o.write, headline)
 	}
-	return replaceBetweenMarks(o.write, head+renderUnderlay(p, results[i]))
+	text := head + renderUnderlay(p, results[i])
+	for _, r := range results {
+		if r.underlay.name == loaded {
+			text += renderUnderlay(p, r)
+		}
+	}
+	return replaceBetweenMarks(o.write, text)
 }

@@ -144,6 +144,12 @@ func (p *plan) measure(u underlay, m *meter) result {
 		}
 	}()
 	p.setUp(u, m, &r)
+	stop, err := u.load()
+	defer stop()
+	if err != nil {
+		r.note("cannot load the processors: %v", err)
+		return r
+	}
 	for round := range p.rounds {
 		for _, w := range p.worksFor(u) {
 			for _, c := range rotated(r.contenders, round) {
@@ -205,7 +211,7 @@ func (p *plan) setUp(u underlay, m *meter, r *result) {
 // others.
 func (p *plan) turn(r *result, round int, w work, c *contender, m *meter) {
 	const enough = 2
-	if c.failed[w.name] >= enough {
+	if c.failed[w.name] >= enough || c.onePort && !w.iperf {
 		return
 	}
 	began := time.Now()

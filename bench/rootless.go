@@ -51,7 +51,32 @@ func weavePublished(c *contender) error {
 	if err != nil {
 		return err
 	}
-	b, err := c.attachUser(u, 1)
+	return c.publish(u, u)
+}
+
+// weavePublishedFar is like weavePublished, with the container on the other host.
+func weavePublishedFar(c *contender) error {
+	mtu := fmt.Sprint(c.mtu - weaveOverhead)
+	near, err := c.launchUser(c.lab.Hosts[0], "--mtu", mtu, "")
+	if err != nil {
+		return err
+	}
+	far, err := c.launchUser(c.lab.Hosts[1], "--mtu", mtu, near.Address())
+	if err != nil {
+		return err
+	}
+	if err := c.publish(near, far); err != nil {
+		return err
+	}
+	return lab.Eventually(20*time.Second, func() error {
+		_, err := c.to.Ping("10.31.0.1", 56, time.Second)
+		return err
+	})
+}
+
+// publish attaches a container of owner, and publishes iperf3's port of it on u's host.
+func (c *contender) publish(u, owner *lab.User) error {
+	b, err := c.attachUser(owner, 1)
 	if err == nil {
 		err = b.Up("lo") // as engines do
 	}
@@ -100,7 +125,7 @@ func (c *contender) attachUser(u *lab.User, i int) (*lab.Box, error) {
 
 // fromHost makes the host the client. It connects to a local port that is forwarded to the container.
 func (c *contender) fromHost() {
-	c.from, c.addr, c.dev = c.lab.Hosts[0].NS, "127.0.0.1", ""
+	c.from, c.addr, c.dev, c.onePort = c.lab.Hosts[0].NS, "127.0.0.1", "", true
 }
 
 // userBox creates an ordinary user and a rootless container without a network.

@@ -48,26 +48,34 @@ type trip struct{ from, to time.Duration }
 
 // pingPongs makes count round trips between a contender's containers, or as many as fit in atMost.
 func pingPongs(c *contender, count int, atMost time.Duration) (trips []trip, err error) {
+	err = withEcho(c, func(s int) (err error) {
+		trips, err = pingPong(s, count, atMost)
+		return err
+	})
+	return trips, err
+}
+
+// withEcho calls client with a connection from one container to a server in the other, which sends back what arrives.
+func withEcho(c *contender, client func(s int) error) error {
 	ready := make(chan error, 1)
 	var server sync.WaitGroup
 	server.Go(func() { answer(c.to, ready) })
 	defer server.Wait() // the next measurement listens on the same port
 	if err := <-ready; err != nil {
-		return nil, err
+		return err
 	}
-	err = c.from.Do(func() error {
+	err := c.from.Do(func() error {
 		s, err := dialTCP(c.addr, pingPongPort)
 		if err != nil {
 			return err
 		}
 		defer unix.Close(s)
-		trips, err = pingPong(s, count, atMost)
-		return err
+		return client(s)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("round trips: %w", err)
+		return fmt.Errorf("round trips: %w", err)
 	}
-	return trips, nil
+	return nil
 }
 
 func pingPong(s, count int, atMost time.Duration) ([]trip, error) {

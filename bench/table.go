@@ -98,6 +98,8 @@ func columns() []column {
 		{"p50", "RR p50 µs", "%.0f", false},
 		{"p99", "p99", "%.0f", false},
 		{"p999", "p99.9", "%.0f", false},
+		{"paced1000", "a daemon's CPU % at 1,000 RR/s", "%.0f", false},
+		{"paced10000", "at 10,000", "%.0f", false},
 		{"beside", "RR beside a stream, ms", "%.2f", false},
 		{"beside.p99", "p99", "%.2f", false},
 		{"cps", "conn/s", "%.0f", false},

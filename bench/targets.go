@@ -20,8 +20,7 @@ const bestPeer = "best peer"
 
 func targets() []target {
 	all := []target{
-		{"TCP one stream", "N1500", "tcp1", false, 3.5, "wireguard-go", ""},
-		{"TCP one stream", "N1500", "tcp1", false, 1.8, "nebula", ""},
+		{"TCP one stream", "N1500", "tcp1", false, 3.5, bestPeer, ""},
 		{"TCP one stream", "N1500", "tcp1", false, 0.7, "vxlan", ""},
 	}
 	for _, w := range []struct {
@@ -51,16 +50,26 @@ func targets() []target {
 			target{"UDP 1,200 B without loss", u, "udp1200.noloss", false, 1.5, bestPeer, ""},
 			target{"connections a second", u, "cps", false, 1.5, bestPeer, ""},
 			target{"CPU-seconds per GB", u, "tcp1.cpu", true, 0.45, "wireguard-go", ""},
-			target{"Docker's containers, one stream", u, "tcp1", false, 1, "docker-overlay", "docker-weave"},
-			target{"Docker's containers, four streams", u, "tcp4", false, 1, "docker-overlay", "docker-weave"},
-			target{"Docker's containers, UDP 1,200 B without loss", u, "udp1200.noloss", false, 1, "docker-overlay", "docker-weave"},
-			target{"Docker's containers, a datagram's way", u, "way", true, 1, "docker-overlay", "docker-weave"},
 			target{"`docker run`, beside the default bridge", u, "start", true, 50, "ms", "docker-weave"},
 			target{"RSS idle", u, "idle", true, 30, "MB", ""},
 			target{"RSS after the load", u, "after", true, 60, "MB", ""})
+		for _, d := range []struct{ what, who string }{
+			{"Docker's containers", "docker-weave"}, {"exposed Docker hosts", "docker-exposed"}, {"exposed Docker hosts with a policy", "docker-policy"},
+		} {
+			all = append(all,
+				target{d.what + ", one stream", u, "tcp1", false, 1, "docker-overlay", d.who},
+				target{d.what + ", four streams", u, "tcp4", false, 1, "docker-overlay", d.who},
+				target{d.what + ", UDP 1,200 B without loss", u, "udp1200.noloss", false, 1, "docker-overlay", d.who},
+				target{d.what + ", a datagram's way", u, "way", true, 1, "docker-overlay", d.who},
+				target{d.what + ", connections a second", u, "cps", false, 1, "docker-overlay", d.who})
+		}
 	}
 	all = append(all,
 		target{"TCP one stream", "N1500", "tcp1", false, 0.8, "weave-fastdp", ""},
+		target{"request/response p50", "busy", "p50", true, 1, "fastd", ""},
+		target{"request/response p99", "busy", "p99", true, 1, "fastd", ""},
+		target{"without root, published port to another host", "N1500", "tcp1", false, 0.7, "weave-publish", "weave-publish-far"},
+		target{"without root, published port to another host", "N1500", "tcp1", false, 0.7, "weave-user", "weave-publish-far"},
 		target{"four workers, request/response p50", "N1500", "p50", true, 1.5, "weave", "weave-queues2"},
 		target{"request/response beside a stream, p50", "slow", "beside", true, 0.5, bestPeer, ""},
 		target{"Docker's containers on one host, one stream", "one-host", "tcp1", false, 0.97, "docker0", "docker-weave"},

@@ -23,6 +23,7 @@ type underlay struct {
 	delay time.Duration // each way
 	slow  uint64        // rate limit in bits per second, with a queue of slowQueue
 	apart bool          // each host is pinned to its own processor
+	busy  bool          // other programs keep all processors busy
 	alone bool          // no underlay at all: both containers are on one host
 	user  bool          // like alone, with a rootless container as the receiver
 	works string        // the default works
@@ -50,6 +51,7 @@ func underlays() []underlay {
 		{name: "N1500-20ms", mtu: 1500, plain: true, delay: 10 * time.Millisecond, works: lossy, about: "N1500 through a relay that holds each frame for 10 ms: 20 ms more per round trip"},
 		{name: "slow", mtu: 1500, plain: true, slow: 200e6, works: "tcp1,beside", about: "200 Mbit/s, and a queue of 20 ms before it: an uplink with its modem"},
 		{name: "N1500-apart", mtu: 1500, plain: true, apart: true, asked: true, works: "tcp1,rr,beside,cps", about: "N1500, each host with a processor of its own: what a change gains on a machine that it does not share"},
+		{name: "busy", mtu: 1500, plain: true, busy: true, asked: true, works: "rr,cps", about: "N1500, with a program on each processor that never sleeps: a loaded server"},
 		{name: "one-host", mtu: 1500, alone: true, works: "tcp1,tcp4,rr", about: "both containers on one host"},
 		{name: "one-user", mtu: 1500, user: true, works: "tcp1,tcp4,reverse", about: "a user's container, from another one or from the host"},
 		{name: "idlepeers", about: "anonymous memory of a daemon with 2, 12 and 32 connected peers, through user space", special: idlePeers, takes: idlePeersTime, show: renderIdlePeers},
@@ -91,11 +93,36 @@ func (u underlay) build() (*lab.Lab, error) {
 	}
 	if u.apart {
 		for i, h := range l.Hosts {
-			h.Processors = &unix.CPUSet{}
-			h.Processors.Set(i % runtime.NumCPU())
+			h.Processors = processor(i)
 		}
 	}
 	return l, err
+}
+
+// load starts the underlay's other programs, if it has any. They run until stop is called.
+func (u underlay) load() (stop func(), err error) {
+	var running []*exec.Cmd
+	stop = func() {
+		for _, cmd := range running {
+			_ = cmd.Process.Kill()
+			_ = cmd.Wait()
+		}
+	}
+	for i := 0; u.busy && i < runtime.NumCPU() && err == nil; i++ {
+		cmd := exec.Command("sh", "-c", "while :; do :; done")
+		if err = cmd.Start(); err == nil {
+			running = append(running, cmd)
+			err = unix.SchedSetaffinity(cmd.Process.Pid, processor(i))
+		}
+	}
+	return stop, err
+}
+
+// processor returns the set of one processor. i may exceed their number.
+func processor(i int) *unix.CPUSet {
+	var set unix.CPUSet
+	set.Set(i % runtime.NumCPU())
+	return &set
 }
 
 // relayCoalesce is how long a host's interface batches the frames that the relay sends one at a time. Without batching, the kernel would

@@ -7,6 +7,7 @@ type work struct {
 	name  string
 	takes func(options) time.Duration // roughly
 	do    func(*contender, options, *meter) (figures, error)
+	iperf bool // it needs only iperf3's TCP port
 	asked bool // measured only if it is named
 }
 
@@ -16,6 +17,7 @@ func works() []work {
 	stream := func(name string, streams int, more ...string) work {
 		return work{
 			name:  name,
+			iperf: true,
 			takes: func(o options) time.Duration { return time.Duration(o.seconds)*time.Second + 600*time.Millisecond },
 			do: func(c *contender, o options, m *meter) (figures, error) {
 				gbps, cpu, err := tcp(c, streams, o.seconds, m, more...)
@@ -35,6 +37,7 @@ func works() []work {
 		{name: "udp1200", takes: always(5500 * time.Millisecond), do: datagrams("udp1200", 1200)},
 		{name: "way", takes: always(wayFor), do: oneWay, asked: true},
 		{name: "rr", takes: always(2500 * time.Millisecond), do: roundTrips},
+		{name: "paced", takes: always(2 * (pacedWarmUp + pacedFor)), do: paced, asked: true},
 		{name: "beside", takes: always(2600 * time.Millisecond), do: besideStream},
 		{name: "cps", takes: always(connectFor + 200*time.Millisecond), do: connections},
 		{name: "watched", takes: always(2 * (watchWarmUp + steadyFor)), do: watched, asked: true},
