@@ -35,6 +35,9 @@ func Pipe(depth int) (a, b *End) {
 	return a, b
 }
 
+// one is what a write adds to an eventfd.
+var one = []byte{1, 0, 0, 0, 0, 0, 0, 0}
+
 // event makes an eventfd (eventfd(2)) from which every read takes one.
 func event() *os.File {
 	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_SEMAPHORE)
@@ -101,7 +104,7 @@ func (e *End) WriteV(parts [][]byte) error {
 	}
 	select {
 	case e.out <- p:
-		_, _ = e.far.Write([]byte{1, 0, 0, 0, 0, 0, 0, 0})
+		_, _ = e.far.Write(one)
 	default:
 		e.dropped.Add(1)
 	}
@@ -116,11 +119,13 @@ func (e *End) WriteFrame(frame []byte) error {
 // Dropped is how many packets written here found the other side's queue full.
 func (e *End) Dropped() uint64 { return e.dropped.Load() }
 
-// Close closes both ends and unblocks their readers. Closing again returns os.ErrClosed.
+// Close closes both ends and unblocks their readers and pollers. Closing again returns os.ErrClosed.
 func (e *End) Close() error {
 	err := os.ErrClosed
 	e.once.Do(func() {
 		close(e.closed)
+		_, _ = e.full.Write(one)
+		_, _ = e.far.Write(one)
 		err = nil
 	})
 	return err

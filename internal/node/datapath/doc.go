@@ -35,7 +35,7 @@
 //
 // Workers poll descriptors themselves, because Go's poller would wake a second thread for every datagram. With up to three processors,
 // one worker serves the TAP and the sockets. With more, each pair of TAP queues and each pair of sockets has its own. An idle worker first
-// busy-polls while that pays (spin), then blocks for up to 2 ms outside Go's scheduler (waiter.shortPoll), and then parks. Devices that
+// busy-polls while that pays (spin), then blocks briefly outside Go's scheduler (waiter.poll), and then parks. Devices that
 // have been idle for a while are polled together and less often (quiet).
 //
 // # Latency beside bulk flows

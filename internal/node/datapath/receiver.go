@@ -31,8 +31,6 @@ type receiver struct {
 	entry KeyEntry
 	table *Table
 
-	quiet quiet // of the socket
-
 	clients clientRelay
 	local   netip.Addr // the destination of the current run, if this host has clients
 }

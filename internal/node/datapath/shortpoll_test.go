@@ -2,6 +2,7 @@ package datapath
 
 import (
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,16 +10,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A short poll ends on timeout, on data and on wake, and reports false only on timeout.
+// A short poll ends on timeout and on wake, and tells them apart.
 func TestShortPollEnds(t *testing.T) {
 	w, err := newWaiter()
 	if err != nil {
 		t.Fatal(err)
 	}
+	woken := func() bool { w.poll(shortWait); return w.woken }
 	for tries := 0; ; tries++ { // a signal of the runtime may end one early
 		before := time.Now()
-		if !w.shortPoll(shortPollLimit) {
-			if took := time.Since(before); took < shortPollLimit {
+		if !woken() {
+			if took := time.Since(before); took < shortWait {
 				t.Errorf("a doze ended by itself after %v", took)
 			}
 			break
@@ -28,15 +30,45 @@ func TestShortPollEnds(t *testing.T) {
 		}
 	}
 	w.wake()
-	if !w.shortPoll(shortPollLimit) {
+	if !woken() {
 		t.Error("a doze missed that it was woken before")
 	}
 	for range 20 { // the wake-up is consumed, so later polls run to their timeout
-		if !w.shortPoll(shortPollLimit) {
+		if !woken() {
 			return
 		}
 	}
 	t.Error("twenty dozes were each ended by one wake")
+}
+
+// Every way to wait names the readable descriptors in order, with epoll and without.
+func TestWaiterNamesReadable(t *testing.T) {
+	w, err := newWaiter()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var writers []*PipeEnd
+	for range 3 {
+		a, b, err := NewPipe()
+		if err != nil || w.add(a) != nil {
+			t.Fatal("cannot add a pipe: ", err)
+		}
+		t.Cleanup(func() { _, _ = a.Close(), b.Close() })
+		writers = append(writers, b)
+	}
+	for _, i := range []int{2, 0} {
+		if err := writers[i].WriteV([][]byte{{1}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, with := range []string{"epoll", "ppoll"} {
+		for name, wait := range map[string]func() []int{"look": w.look, "wait": w.wait, "pace": func() []int { return w.poll(paceEvery) }} {
+			if w.wake(); !slices.Equal(wait(), []int{0, 2}) || !w.woken {
+				t.Errorf("%s with %s = %v, woken: %v", name, with, w.ready, w.woken)
+			}
+		}
+		w.closeSet()
+	}
 }
 
 // Repeated short polls block neither the garbage collector nor other goroutines, although they bypass the scheduler.
@@ -51,7 +83,7 @@ func TestShortPollHoldsNobodyUp(t *testing.T) {
 	go func() {
 		defer close(done)
 		for !stop.Load() {
-			w.shortPoll(shortPollLimit)
+			w.poll(shortPollLimit)
 		}
 	}()
 	turns := make(chan int)

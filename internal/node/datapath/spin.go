@@ -5,10 +5,12 @@ import "time"
 const (
 	// A turn that moves bulkBytes indicates bulk traffic. Throughput then matters more than latency, and spinning only wastes time.
 	bulkBytes = 4096
-	// shortPollLimit is the longest sleep that bypasses Go's scheduler. It is well below the 10 ms after which the scheduler preempts.
-	shortPollLimit = 2 * time.Millisecond
-	// soonEnough is the number of short waits after which the worker spins and uses short polls.
+	// shortPollLimit is the longest sleep that bypasses Go's scheduler. It exceeds the kernel's tick: for an earlier timeout, each sleep
+	// would program the processor's timer twice, which is slow in a virtual machine.
+	shortPollLimit = 20 * time.Millisecond
+	// After soonEnough waits of at most shortWait, the worker spins and uses short polls.
 	soonEnough = 8
+	shortWait  = 2 * time.Millisecond
 
 	// spinWorth is the polling time that a frame earns if it finds the worker spinning. On a virtual machine, waking a thread on an idle
 	// processor takes between a third of that and twice as long.
@@ -21,11 +23,12 @@ const (
 	// pollTime is the most that one poll costs. If it takes longer, another task has had the processor.
 	pollTime = 10 * time.Microsecond
 
-	// A yield that lasts longer than yieldLost suspends yielding for minYieldPause. The pause doubles up to maxYieldPause while yields are
-	// lost again at once, as they are beside a busy task. A processor that the hypervisor has stalled causes only the shortest pause.
-	yieldLost     = 1500 * time.Microsecond
-	minYieldPause = 2 * time.Millisecond
-	maxYieldPause = 300 * time.Millisecond
+	// A yield that lasts longer than yieldLost suspends spinning for minPause. The pause quadruples up to maxPause if less than spinProof
+	// was spent polling since the last one, as happens beside a busy task. A stall by the hypervisor causes only the shortest pause.
+	yieldLost = 1500 * time.Microsecond
+	spinProof = 16 * time.Millisecond
+	minPause  = 2 * time.Millisecond
+	maxPause  = time.Second
 )
 
 // spin decides whether an idle worker busy-polls or sleeps.
@@ -35,17 +38,19 @@ const (
 // up to outlast a slow start or a stall. If replies stay slow, the budget runs out and the worker sleeps.
 //
 // A spinning worker calls sched_yield(2) between polls, because the application that sends the next frame may be waiting for its processor.
-// Since Linux 6.18 a yield can cost a whole time slice of several milliseconds, so the worker stops yielding beside a busy task.
+// Since Linux 6.18 a yield can cost a whole time slice of several milliseconds, so the worker sleeps beside a busy task. Spinning there would
+// also use up its share of the processor, and the scheduler would no longer let it preempt that task.
 type spin struct {
 	loaded bool // the last non-empty turn moved at least bulkBytes
-	soon   int  // short waits, less the length of long ones in units of shortPollLimit
+	soon   int  // short waits, less the length of long ones in units of shortWait
 
 	budget time.Duration
 	left   time.Duration // the part of the budget for this wait
 	polled time.Time     // time of the last poll; zero unless spinning
 
-	pause time.Duration // length of the last pause of yields
-	yield time.Time     // its end
+	pause  time.Duration // length of the last pause
+	resume time.Time     // its end
+	spun   time.Duration // time spent polling since
 }
 
 // worked records a turn that moved bytes.
@@ -63,10 +68,10 @@ func (s *spin) worked(bytes int) {
 // slept records the duration of a sleep.
 func (s *spin) slept(d time.Duration) {
 	s.earn(d / spinIncome)
-	if d <= shortPollLimit {
+	if d <= shortWait {
 		s.soon = min(s.soon+1, 2*soonEnough)
 	} else {
-		s.soon -= int(min(d/shortPollLimit, time.Duration(s.soon)))
+		s.soon -= int(min(d/shortWait, time.Duration(s.soon)))
 	}
 }
 
@@ -76,29 +81,29 @@ func (s *spin) earn(d time.Duration) { s.budget = min(s.budget+d, spinSavings) }
 // wakes every 20 µs during a short poll.
 func (s *spin) often() bool { return s.soon >= soonEnough }
 
+// wanted reports whether the worker would spin now.
+func (s *spin) wanted(now time.Time) bool { return s.left > 0 && !now.Before(s.resume) }
+
 // again reports whether to keep polling after an empty turn.
 func (s *spin) again(now time.Time) bool {
 	if !s.polled.IsZero() {
 		cost := min(now.Sub(s.polled), pollTime)
-		s.budget, s.left = s.budget-cost, s.left-cost
+		s.budget, s.left, s.spun = s.budget-cost, s.left-cost, s.spun+cost
 	}
-	if s.polled = now; s.left <= 0 {
-		s.polled = time.Time{}
+	if s.polled = now; !s.wanted(now) {
+		s.polled, s.left = time.Time{}, 0
 	}
 	return s.left > 0
 }
-
-// yields reports whether to yield the processor before the next poll.
-func (s *spin) yields(now time.Time) bool { return !now.Before(s.yield) }
 
 // yielded records the start and end of a yield.
 func (s *spin) yielded(from, to time.Time) {
 	if to.Sub(from) <= yieldLost {
 		return
 	}
-	if from.Sub(s.yield) > yieldLost {
+	if s.spun > spinProof {
 		s.pause = 0
 	}
-	s.pause = min(max(2*s.pause, minYieldPause), maxYieldPause)
-	s.yield = to.Add(s.pause)
+	s.pause = min(max(4*s.pause, minPause), maxPause)
+	s.resume, s.spun = to.Add(s.pause), 0
 }

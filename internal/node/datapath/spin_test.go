@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"math"
 	"testing"
 	"time"
 )
@@ -75,33 +76,35 @@ func TestSpinOutlasts(t *testing.T) {
 	}
 }
 
-// A worker yields between polls. It pauses briefly after one lost yield, and for long beside a busy task.
-func TestSpinYields(t *testing.T) {
-	var s spin
-	now := time.Unix(1, 0)
-	yields := func(d, taken time.Duration) (n int) {
-		for end := now.Add(d); now.Before(end); now = now.Add(10 * time.Microsecond) {
-			if s.yields(now) {
-				n++
-				s.yielded(now, now.Add(taken))
-				now = now.Add(taken)
+// A worker that loses a yield sleeps for a moment. Beside a busy task it keeps sleeping, also if its traffic pauses.
+func TestSpinPauses(t *testing.T) {
+	s, now := rested(), time.Unix(1, 0)
+	// run simulates frames that arrive after one poll each. Every nth yield takes a time slice. It returns the number of polls.
+	run := func(d time.Duration, nth int) (polls int) {
+		for end := now.Add(d); now.Before(end); now = now.Add(pollTime) {
+			s.slept(0)
+			if s.worked(100); !s.again(now) {
+				continue
 			}
+			if polls++; polls%nth == 0 {
+				s.yielded(now, now.Add(3*time.Millisecond))
+				now = now.Add(3 * time.Millisecond)
+			}
+			s.again(now.Add(pollTime))
 		}
-		return n
+		return polls
 	}
-	for range 3 {
-		yields(time.Microsecond, 3*time.Millisecond)
-		if n := yields(10*time.Millisecond, 0); n < 750 {
-			t.Errorf("%d yields in 1,000 polls after a stall", n)
-		}
+	if n := run(time.Second, 3000); n < 80_000 {
+		t.Errorf("%d polls in a second with a stall every 30 ms", n)
 	}
-	yields(time.Second, 3*time.Millisecond)
-	if n := yields(time.Second, 3*time.Millisecond); n < 1 || n > 4 {
-		t.Errorf("%d yields in a second, each of which costs a time slice", n)
+	run(time.Second, 200)
+	now = now.Add(time.Minute)
+	if n := run(3*time.Second, 200); n < 200 || n > 600 {
+		t.Errorf("%d polls in three seconds beside a busy task, want one attempt a second", n)
 	}
-	yields(maxYieldPause, 0)
-	if n := yields(10*time.Millisecond, 0); n < 1000 {
-		t.Errorf("%d yields in 1,000 polls once nobody else is busy", n)
+	run(maxPause, math.MaxInt)
+	if n := run(10*time.Millisecond, math.MaxInt); n != 1000 {
+		t.Errorf("%d of 1,000 polls once nobody else is busy", n)
 	}
 }
 

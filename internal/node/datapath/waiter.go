@@ -3,12 +3,20 @@ package datapath
 import (
 	"fmt"
 	"os"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+)
+
+const (
+	// pollMost limits the descriptors that one call of epoll(7) reports. The next call begins with the others.
+	pollMost = 32
+	// wakeIndex stands for the eventfd, which precedes the added descriptors.
+	wakeIndex = -1
 )
 
 // pollable exposes its descriptor for poll(2).
@@ -30,14 +38,16 @@ type waiter struct {
 	event *os.File // the eventfd that wake writes to
 	fds   []unix.PollFd
 
-	set     int                 // epoll(7) of all fds
-	gate    *os.File            // epoll(7) of set; if nil, long waits use ppoll(2)
-	inGate  syscall.RawConn     // of gate
-	atGate  int                 // its descriptor
-	through unix.EpollEvent     // for letThrough
-	events  [32]unix.EpollEvent // for readable
-	ready   func(uintptr) bool
-	found   int // result of ready's last poll
+	set     int                // epoll(7) of all fds
+	gate    *os.File           // epoll(7) of set; if nil, long waits use ppoll(2)
+	inGate  syscall.RawConn    // of gate
+	atGate  int                // its descriptor
+	through unix.EpollEvent    // for letThrough
+	any     func(uintptr) bool // for inGate
+
+	events [pollMost]unix.EpollEvent
+	ready  []int // result of the last poll
+	woken  bool  // wake or a signal ended the last poll
 
 	Emptied atomic.Uint64 // counts the worker's turns that left all local ports empty
 }
@@ -48,10 +58,7 @@ func newWaiter() (*waiter, error) {
 		return nil, fmt.Errorf("eventfd: %w", err)
 	}
 	w := &waiter{event: os.NewFile(uintptr(fd), "eventfd"), fds: []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}}
-	w.ready = func(uintptr) bool {
-		w.found = w.look()
-		return w.found != 0
-	}
+	w.any = func(uintptr) bool { return len(w.look()) > 0 || w.woken }
 	w.openSet()
 	return w, nil
 }
@@ -83,19 +90,6 @@ func (w *waiter) enter(i int) {
 	if w.gate != nil && unix.EpollCtl(w.set, unix.EPOLL_CTL_ADD, int(w.fds[i].Fd), &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)}) != nil {
 		w.closeSet()
 	}
-}
-
-// readable returns the readable descriptors in one system call. The Fd of each event is an index into fds, where 0 is the eventfd. ok is
-// false if epoll is not available.
-func (w *waiter) readable() (list []unix.EpollEvent, ok bool) {
-	if w.gate == nil {
-		return nil, false
-	}
-	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(w.set), uintptr(unsafe.Pointer(&w.events[0])), uintptr(len(w.events)), 0, 0, 0)
-	if errno != 0 {
-		return nil, false
-	}
-	return w.events[:n], true
 }
 
 func (w *waiter) closeSet() {
@@ -131,55 +125,67 @@ func (w *waiter) add(p pollable) error {
 	})
 }
 
-// wait blocks until a descriptor is readable or has an error, or until wake is called. It may return spuriously.
-func (w *waiter) wait() {
+// wait is like poll without a limit. It parks the goroutine, and may return spuriously.
+func (w *waiter) wait() []int {
 	if w.gate != nil && w.setGate(unix.EPOLLIN) {
-		err := w.inGate.Read(w.ready)
+		err := w.inGate.Read(w.any)
 		w.setGate(0)
 		if err == nil {
-			w.woken(w.found)
-			return
+			return w.ready
 		}
 	}
-	n, _ := unix.Ppoll(w.fds, nil, nil)
-	w.woken(n)
+	_, _ = unix.Ppoll(w.fds, nil, nil)
+	return w.look()
 }
 
-// look returns the number of readable descriptors, or -1 on error. It bypasses Go's scheduler, to avoid waking the monitor thread.
-func (w *waiter) look() int {
-	n, errno := w.poll(0)
-	if errno != 0 {
-		return -1
+// look is like poll, but does not block.
+func (w *waiter) look() []int { return w.poll(0) }
+
+// poll returns the indexes of up to pollMost descriptors that are readable or have an error, in the order in which they were added. It
+// blocks until there is one, until wake is called, or for limit. The result is valid until the next call.
+//
+// Under traffic, a worker sleeps thousands of times a second for less than 0.1 ms. If Go's scheduler knew, it would hand off the worker's
+// processor each time, and its monitor thread would compete with the applications. So the call bypasses the scheduler. A signal, such as
+// the garbage collector's, still ends it.
+func (w *waiter) poll(limit time.Duration) []int {
+	w.ready = w.ready[:0]
+	var errno unix.Errno
+	if w.gate != nil && limit%time.Millisecond == 0 { // a finer limit would need Linux 5.11
+		errno = w.epoll(limit)
+	} else {
+		errno = w.ppoll(limit)
 	}
-	return n
-}
-
-// shortPoll is like wait, but returns false after limit. Under traffic, a worker sleeps thousands of times a second for less than 0.1 ms.
-// If Go's scheduler knew, it would hand off the worker's processor each time, and its monitor thread would compete with the applications.
-// So the call bypasses the scheduler. A signal, such as the garbage collector's, still ends it.
-func (w *waiter) shortPoll(limit time.Duration) bool {
-	n, errno := w.poll(limit)
-	if errno != 0 {
-		return errno == unix.EINTR
-	}
-	w.woken(n)
-	return n > 0
-}
-
-// poll calls ppoll(2), bypassing Go's scheduler.
-func (w *waiter) poll(limit time.Duration) (int, unix.Errno) {
-	until := unix.NsecToTimespec(int64(limit))
-	n, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&w.fds[0])), uintptr(len(w.fds)),
-		uintptr(unsafe.Pointer(&until)), 0, 0, 0)
-	return int(n), errno
-}
-
-// woken resets the eventfd if it is among the n readable descriptors.
-func (w *waiter) woken(n int) {
-	if n > 0 && w.fds[0].Revents != 0 {
+	if w.woken = errno != 0; len(w.ready) > 0 && w.ready[0] == wakeIndex {
 		var count [8]byte
 		_, _, _ = unix.RawSyscall(unix.SYS_READ, uintptr(w.fds[0].Fd), uintptr(unsafe.Pointer(&count[0])), uintptr(len(count)))
+		w.ready, w.woken = slices.Delete(w.ready, 0, 1), true
 	}
+	return w.ready
+}
+
+func (w *waiter) epoll(limit time.Duration) unix.Errno {
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(w.set), uintptr(unsafe.Pointer(&w.events[0])), uintptr(len(w.events)),
+		uintptr(limit/time.Millisecond), 0, 0)
+	if errno != 0 {
+		return errno
+	}
+	for _, e := range w.events[:n] {
+		w.ready = append(w.ready, int(e.Fd)+wakeIndex)
+	}
+	slices.Sort(w.ready)
+	return 0
+}
+
+func (w *waiter) ppoll(limit time.Duration) unix.Errno {
+	until := unix.NsecToTimespec(int64(limit))
+	_, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&w.fds[0])), uintptr(len(w.fds)),
+		uintptr(unsafe.Pointer(&until)), 0, 0, 0)
+	for i := 0; i < len(w.fds) && errno == 0; i++ {
+		if w.fds[i].Revents != 0 {
+			w.ready = append(w.ready, i+wakeIndex)
+		}
+	}
+	return errno
 }
 
 // wake ends the current wait, or else the next one.

@@ -36,15 +36,15 @@ type Worker struct {
 	several   bool // there are other workers
 	seen      *localPorts
 	inlets    []inlet
-	turns     uint // since the last sleep
-	moved     int  // bytes since the last poll for quiet devices
+	quiet     []quiet // of the devices: downs, then inlets
+	turns     uint    // since the last sleep
+	moved     int     // bytes since the last poll for quiet devices
 }
 
 // inlet is a queue of a local port that a worker reads.
 type inlet struct {
 	port  *LocalPort
 	queue TapQueue
-	quiet quiet
 }
 
 // NewWorkers returns one worker per reader of the TAP and one per pair of sockets, or a single worker if there is only one of each. plain
@@ -112,16 +112,17 @@ func (l *Worker) serve(ports *localPorts) error {
 	return l.watch()
 }
 
-// watch registers the worker's queues and sockets with its waiter. It ignores a closed queue, whose port is about to be removed.
+// watch registers the worker's sockets and queues with its waiter. It ignores a closed queue, whose port is about to be removed.
 func (l *Worker) watch() error {
 	l.Waiter.clear()
-	for _, in := range l.inlets {
-		_ = l.Waiter.add(in.queue)
-	}
+	l.quiet = make([]quiet, len(l.downs)+len(l.inlets))
 	for _, d := range l.downs {
 		if err := l.Waiter.add(d.recv); err != nil {
 			return err
 		}
+	}
+	for _, in := range l.inlets {
+		_ = l.Waiter.add(in.queue)
 	}
 	return nil
 }
@@ -130,46 +131,53 @@ func (l *Worker) watch() error {
 func (l *Worker) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, l.Waiter.wake)
 	defer stop()
+	var only []int
 	for ctx.Err() == nil {
-		bytes, err := l.Turn()
+		bytes, err := l.turn(only)
 		if errors.Is(err, os.ErrClosed) || errors.Is(err, net.ErrClosed) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if bytes > 0 {
-			l.spin.worked(bytes)
-			continue
+		if only = nil; bytes > 0 {
+			if l.spin.worked(bytes); l.spin.loaded {
+				continue
+			}
 		}
-		if l.up != nil && l.up.waits() {
-			l.Waiter.shortPoll(paceEvery)
-			continue
-		}
-		switch now := time.Now(); {
-		case !l.spin.again(now):
-			l.sleep(now)
-		case l.spin.yields(now):
+		switch now, held := time.Now(), l.up != nil && l.up.waits(); {
+		case bytes > 0 && (held || l.spin.wanted(now) || !l.shortPolls()): // look for more, unless a short poll does that
+		case held:
+			l.Waiter.poll(paceEvery)
+		case l.spin.again(now):
 			_, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // it cannot fail
 			l.spin.yielded(now, time.Now())
+		default:
+			if ready := l.sleep(); !l.spin.loaded {
+				only = ready
+			}
+			l.spin.slept(time.Since(now))
+			l.turns = 0 // a quiet device may have woken it; the next turn also advances the clocks
 		}
 	}
 	return nil
 }
 
-// sleep waits until a device is readable.
-func (l *Worker) sleep(now time.Time) {
-	if !l.shortPolls() || !l.Waiter.shortPoll(shortPollLimit) {
-		if l.up != nil && l.up.held != nil {
-			l.up.held.queue.trim()
-		}
-		l.Waiter.wait()
-		if l.several {
-			handOffPoller()
+// sleep waits for readable devices and returns them. It may return none.
+func (l *Worker) sleep() []int {
+	if l.shortPolls() {
+		if ready := l.Waiter.poll(shortPollLimit); len(ready) > 0 || l.Waiter.woken {
+			return ready
 		}
 	}
-	l.spin.slept(time.Since(now))
-	l.turns = 0 // a quiet device may have woken it; the next turn also advances the clocks
+	if l.up != nil && l.up.held != nil {
+		l.up.held.queue.trim()
+	}
+	ready := l.Waiter.wait()
+	if l.several {
+		handOffPoller()
+	}
+	return ready
 }
 
 // handOffPoller makes another thread take over the runtime's network poller. Only one thread polls, and it runs the goroutine that it wakes. The
@@ -181,74 +189,42 @@ func handOffPoller() { go func() {}() } // a new goroutine makes the scheduler w
 func (l *Worker) shortPolls() bool { return l.spin.often() && (l.spin.loaded || !l.dp.OwnStack) }
 
 // Turn serves each device once and returns the number of bytes moved. It skips quiet devices unless a poll finds them readable.
-func (l *Worker) Turn() (bytes int, err error) {
+func (l *Worker) Turn() (bytes int, err error) { return l.turn(nil) }
+
+// turn is like Turn. If only names devices, it skips all others: a small frame that has ended a sleep is usually alone.
+func (l *Worker) turn(only []int) (bytes int, err error) {
 	if ports := l.dp.Locals.Load(); ports != l.seen {
 		if err := l.serve(ports); err != nil {
 			return 0, err
 		}
+		only = nil // the devices have new indexes
 	}
-	asked, all := l.turns%QuietEvery == 0 || l.moved > quietBytes, false
+	asked, ready := l.turns%QuietEvery == 0 || l.moved > quietBytes, only
 	if l.turns++; asked {
 		l.dp.Advance(time.Now())
-		l.moved = 0
-		all = !l.pollQuiet()
-	}
-	for _, d := range l.downs {
-		if d.quiet.is() && !all {
-			continue
-		}
-		n, err := d.turn()
-		if err != nil {
-			return 0, err
-		}
-		d.quiet.found(n)
-		bytes += n
-	}
-	n, err := l.readPorts(asked, all)
-	bytes += n
-	l.moved += bytes
-	return bytes, err
-}
-
-// pollQuiet clears the quiet state of all readable devices. It reports false if it cannot tell which they are.
-func (l *Worker) pollQuiet() bool {
-	list, ok := l.Waiter.readable()
-	for _, e := range list {
-		switch i := int(e.Fd) - 1; {
-		case i < 0: // wake
-		case i < len(l.inlets):
-			l.inlets[i].quiet = 0
-		default:
-			l.downs[i-len(l.inlets)].quiet = 0
+		if l.moved = 0; len(only) == 0 {
+			ready = l.Waiter.look()
 		}
 	}
-	return ok
-}
-
-// readPorts serves the local ports for Turn. asked is set if this turn polled the quiet devices, and all if that poll failed.
-func (l *Worker) readPorts(asked, all bool) (bytes int, err error) {
+	for _, i := range ready {
+		l.quiet[i] = 0
+	}
 	emptied := true
-	for i := 0; i < len(l.inlets); i++ {
-		in := &l.inlets[i]
-		if in.quiet.is() && !all {
-			emptied = emptied && asked
+	for i := range l.quiet {
+		local := i >= len(l.downs)
+		if l.quiet[i].is() || len(only) > 0 && !slices.Contains(only, i) {
+			emptied = emptied && (asked || !local)
 			continue
 		}
-		n, err := l.up.turn(in)
-		if err == nil {
-			in.quiet.found(n)
-			bytes, emptied = bytes+n, emptied && n < burstBytes
-			continue
-		}
-		if in.port.Vital {
+		n, err := l.read(i)
+		if err != nil && (!local || l.inlets[i-len(l.downs)].port.Vital) {
 			return 0, err
 		}
-		queue.Offer(l.dp.Gone, in.port.Port)
-		l.inlets = slices.Delete(l.inlets, i, i+1)
-		i--
-		if err := l.watch(); err != nil {
-			return 0, err
+		if err != nil {
+			return bytes, l.drop(i - len(l.downs))
 		}
+		l.quiet[i].found(n)
+		bytes, emptied = bytes+n, emptied && (n < burstBytes || !local)
 	}
 	if l.up != nil && l.up.held != nil {
 		bytes += l.up.pace()
@@ -256,7 +232,23 @@ func (l *Worker) readPorts(asked, all bool) (bytes int, err error) {
 	if emptied && (l.up == nil || !l.up.waits()) {
 		l.Waiter.Emptied.Add(1)
 	}
+	l.moved += bytes
 	return bytes, nil
+}
+
+// read serves device i once.
+func (l *Worker) read(i int) (bytes int, err error) {
+	if i < len(l.downs) {
+		return l.downs[i].turn()
+	}
+	return l.up.turn(&l.inlets[i-len(l.downs)])
+}
+
+// drop stops serving an inlet that has failed, and reports its port.
+func (l *Worker) drop(inlet int) error {
+	queue.Offer(l.dp.Gone, l.inlets[inlet].port.Port)
+	l.inlets = slices.Delete(l.inlets, inlet, inlet+1)
+	return l.watch()
 }
 
 const (

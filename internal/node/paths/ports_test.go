@@ -28,9 +28,6 @@ func TestLocalPorts(t *testing.T) {
 	if err := tapSecond.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := first.WriteV([][]byte{small}); err != nil { // closing a pipe does not wake its poller
-		t.Fatal(err)
-	}
 	select {
 	case p := <-s.dp.Gone:
 		if p != 7 {
