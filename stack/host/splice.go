@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// spliceBuffer is the buffer size in bytes for one direction of a relayed connection: about one super-frame.
-const spliceBuffer = 64 << 10
+// One direction of a relayed connection has a buffer of about one super-frame. Once a read fills that, it has one of several, so that fewer
+// writes end in a short frame.
+const spliceBuffer, bulkBuffer = 64 << 10, 256 << 10
 
 // stream is a connection that supports half-close, such as *Conn and *net.TCPConn.
 type stream interface {
@@ -34,14 +35,34 @@ func splice(ctx context.Context, a, b stream) {
 }
 
 func spliceHalf(to, from stream) {
-	// The wrappers hide ReadFrom and WriteTo, which would bypass the buffer.
-	_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, spliceBuffer))
+	err := copyStream(to, from)
 	if err == nil {
 		err = to.CloseWrite()
 	}
 	if err != nil {
 		abort(to)
 		abort(from)
+	}
+}
+
+// copyStream is like io.Copy, with a buffer that grows for a bulk transfer.
+func copyStream(to io.Writer, from io.Reader) error {
+	for buf := make([]byte, spliceBuffer); ; {
+		n, err := from.Read(buf)
+		if n > 0 {
+			if _, err := to.Write(buf[:n]); err != nil {
+				return err
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if n == len(buf) && n < bulkBuffer {
+			buf = make([]byte, bulkBuffer)
+		}
 	}
 }
 
