@@ -50,18 +50,19 @@ type ruleState struct {
 //		}
 //		chain postrouting {
 //			type filter hook postrouting priority srcnat + 100; policy accept;
-//			iifname != "weave-vx*" udp dport 6784 udp sport 6783 meta skuid 0 accept
-//			iifname != "weave-vx*" udp dport 6784 meta skuid >= 0 counter drop
-//			iifname != "weave-vx*" udp dport 6784 fib saddr type local counter drop
+//			iifname "weave-vx*" accept
+//			udp dport 6784 udp sport 6783 meta skuid 0 accept
+//			udp dport 6784 meta skuid >= 0 counter drop
+//			udp dport 6784 fib saddr type local counter drop
 //		}
 //		chain prerouting {                                     only if the host has peers; likewise for IPv6
 //			type filter hook prerouting priority raw; policy accept;
 //			meta iifkind "bridge" udp dport 6784 ip saddr @on4 fib saddr . iif oif missing counter drop
-//			udp dport 6784 ip saddr @on4 counter notrack       only if it also tracks connections
+//			udp dport 6784 ip saddr @on4 notrack accept        only if it also tracks connections
 //		}
 //		chain output {                                         likewise
 //			type filter hook output priority raw; policy accept;
-//			udp dport 6784 ip daddr @on4 counter notrack
+//			udp dport 6784 ip daddr @on4 notrack accept
 //		}
 //	}
 //
@@ -98,14 +99,15 @@ func (d *Devices) guardChains() []guardChain {
 			prerouting = append(prerouting, nft.Seq(nft.FromKind("bridge"), from, nft.InSet(peers, nft.R0), nft.NoWayBack(), nft.Count(), nft.Drop()))
 		}
 		if len(s.allowed) > 0 && s.tracked && !s.noNotrack {
-			prerouting = append(prerouting, nft.Seq(from, nft.InSet(peers, nft.R0), nft.Count(), nft.NoTrack()))
-			output = append(output, nft.Seq(to, nft.InSet(peers, nft.R0), nft.Count(), nft.NoTrack()))
+			prerouting = append(prerouting, nft.Seq(from, nft.InSet(peers, nft.R0), nft.NoTrack(), nft.Accept()))
+			output = append(output, nft.Seq(to, nft.InSet(peers, nft.R0), nft.NoTrack(), nft.Accept()))
 		}
 	}
 	if !s.noSenders {
-		other := nft.Seq(nft.MetaIsNot(unix.NFT_META_IIFNAME, []byte(DevicePrefix(d.bridge))...), nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port))
+		other := nft.Seq(nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port))
 		daemon := nft.Seq(nft.Transport(0, 2, nft.R0), nft.Is(nft.R0, nft.U16(port-1)...), nft.MetaIs(unix.NFT_META_SKUID, nft.Native32(uint32(os.Geteuid()))...))
 		postrouting = []nft.Expr{
+			nft.Seq(nft.MetaIs(unix.NFT_META_IIFNAME, []byte(DevicePrefix(d.bridge))...), nft.Accept()),
 			nft.Seq(other, daemon, nft.Accept()),
 			nft.Seq(other, nft.FromSocket(), nft.Count(), nft.Drop()),
 			nft.Seq(other, nft.FromOwnAddress(), nft.Count(), nft.Drop()),
