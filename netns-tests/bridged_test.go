@@ -12,7 +12,7 @@ import (
 )
 
 // Packets that only cross the host's bridge bypass connection tracking, even though Docker enables bridge-nf-call-iptables. They are
-// tracked once the host is exposed and may route them.
+// tracked once the host is exposed and may route them, unless it has a flow cache.
 func TestBridgedPacketsAreNotTracked(t *testing.T) {
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})

@@ -10,8 +10,8 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A stream between Docker's containers on two hosts skips both bridges, also under a policy and after a restart of the daemons. It crosses
-// a bridge while tcpdump listens there or a rule limits frames, while no daemon runs, and with --no-flow-cache.
+// A stream between Docker's containers on two hosts skips both bridges, also under a policy, on exposed hosts and after a restart of the
+// daemons. It crosses a bridge while tcpdump listens there or a rule limits frames, while no daemon runs, and with --no-flow-cache.
 func TestDockerFlowCache(t *testing.T) {
 	t.Parallel()
 	needs(t, "nft", "tcpdump")
@@ -43,6 +43,27 @@ func TestDockerFlowCache(t *testing.T) {
 		})
 	}
 	skips("at first", true, true)
+
+	host, _, _ := strings.Cut(good(t, two.Weave("expose")), "\n")
+	good(t, one.Weave("expose"))
+	skips("exposed", true, true)
+	turns := func(port string) { // the host sends a container's connection back into the network
+		t.Helper()
+		eventually(t, settle, func() error {
+			if r := one.Docker("exec", "source", "sh", "-c", "dd if=/dev/zero bs=64k count=16 | nc -w 5 "+host+" "+port); strings.TrimSpace(r.Stdout) != "1048576" {
+				return fmt.Errorf("through port %s of the host: %v", port, r)
+			}
+			return nil
+		})
+	}
+	must(t, two.Host.Sysctl("net/bridge/bridge-nf-call-iptables", "1"))
+	good(t, two.Weave("expose", "--publish", "5001:"+sink+":5000"))
+	turns("5001")
+	skips("beside a published port", true, true)
+	good(t, two.Run("nft", "add table ip own; add chain ip own c { type nat hook prerouting priority -100; }; add rule ip own c tcp dport 5002 dnat to "+sink+":5000"))
+	turns("5002")
+	skips("beside the administrator's NAT", true, false)
+	good(t, two.Run("nft", "delete table ip own"))
 
 	good(t, one.Policy("group sink name sink\nallow * -> sink tcp 5000\ndefault deny\n"))
 	skips("under a policy", true, true)

@@ -61,6 +61,7 @@ type Rule struct {
 	Label                string // states the purpose in a few words; unique within the Place
 	In, Out              string // interfaces
 	NotIn, NotOut        string
+	Past                 MAC  // the frame is for a single station other than this one
 	Established          bool // ct state established,related
 	FromHost             bool // the source is an address of the host
 	Routed               bool // in Postrouting: neither bridged nor sent by the host; old kernels cannot tell, and match nothing

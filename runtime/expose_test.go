@@ -40,8 +40,8 @@ func TestExposeRules(t *testing.T) {
 	}
 	for name, rules := range map[string][]Rule{
 		"rules-of-nothing": ExposeRules("weave", nil), "rules": ExposeRules("weave", both), "rules-that-keep-sources": ExposeRules("weave", keeping), "rules-of-services": forwarding,
-		"guard-of-nothing": GuardRules("weave", nil, names), "guard": GuardRules("weave", both, names), "bridged": BridgedRules("weave", nil, nil),
-		"bridged-and-led": BridgedRules("weave", nil, services),
+		"guard-of-nothing": GuardRules("weave", nil, names), "guard": GuardRules("weave", both, names), "bridged": BridgedRules("weave", nil, nil, MAC{}),
+		"bridged-and-led": BridgedRules("weave", nil, services, MAC{}), "bridged-and-exposed": BridgedRules("weave", both, nil, MAC{2, 0, 0, 0, 0, 1}),
 	} {
 		var got strings.Builder
 		for _, r := range rules {
@@ -204,6 +204,9 @@ func (r Rule) String() string {
 	}
 	if r.NotOut != "" {
 		add("oifname != %q", r.NotOut)
+	}
+	if !r.Past.IsZero() {
+		add("ether daddr != %v unicast", r.Past)
 	}
 	if r.Established {
 		parts = append(parts, "ct state established,related")

@@ -89,13 +89,32 @@ func guardFamily(bridge string, exposed []Exposure, all, linkScope netip.Prefix,
 // BridgedRules returns the rules that exempt bridged packets from connection tracking. If net.bridge.bridge-nf-call-iptables is set, as
 // Docker does, and the host has any NAT, tracking would slow every packet on the kernel path.
 //
-// There are no such rules if the host is exposed or forwards ports. It may then route a packet whose reply is only bridged.
-func BridgedRules(bridge string, exposed []Exposure, led []Forwarding) []Rule {
-	if len(exposed)+len(led) > 0 {
+// A host that is exposed or forwards ports must track the packets that it routes. They arrive for its MAC address, router. If that is zero,
+// it tracks all packets.
+func BridgedRules(bridge string, exposed []Exposure, led []Forwarding, router MAC) []Rule {
+	past := ""
+	if len(exposed)+len(led) == 0 {
+		router = MAC{}
+	} else if past = " past " + router.String(); router.IsZero() {
 		return nil
 	}
 	return []Rule{
-		{Place: Raw, Label: "bridged by IPv4", In: bridge, NotDest: serviceRange, Verdict: NoTrack}, // DNS may be redirected
-		{Place: Raw, Label: "bridged by IPv6", In: bridge, NotDest: linkLocal6, Verdict: NoTrack},
+		{Place: Raw, Label: "bridged by IPv4" + past, In: bridge, Past: router, NotDest: serviceRange, Verdict: NoTrack}, // DNS may be redirected
+		{Place: Raw, Label: "bridged by IPv6" + past, In: bridge, Past: router, NotDest: linkLocal6, Verdict: NoTrack},
 	}
+}
+
+// GetsReplies reports whether the replies to all packets that the host routes or forwards into the bridge are addressed to the host. It
+// need not track bridged packets then.
+func GetsReplies(exposed []Exposure, led []Forwarding, sites []Site) bool {
+	toSite := func(f Forwarding) bool {
+		return slices.ContainsFunc(f.Targets, func(t netip.AddrPort) bool { return BehindBridge(nil, sites, t.Addr()) })
+	}
+	return !slices.ContainsFunc(exposed, func(e Exposure) bool { return !e.Masquerade || e.KeepSource }) && !slices.ContainsFunc(led, toSite)
+}
+
+// BehindBridge reports whether the host routes an address to the bridge.
+func BehindBridge(exposed []Exposure, sites []Site, a netip.Addr) bool {
+	return slices.ContainsFunc(exposed, func(e Exposure) bool { return e.Prefix.Contains(a) }) ||
+		slices.ContainsFunc(sites, func(s Site) bool { return s.Subnet.Contains(a) })
 }

@@ -107,6 +107,7 @@ func (h *Host) updateFlows() {
 	if err := f.cache.Meter(h.observation.observer != nil); err != nil {
 		why = err.Error()
 	}
+	f.cache.SetGrain(h.grain())
 	if why != f.off {
 		h.log.Info("switching the flow cache", "on", why == "", "reason", cmp.Or(why, "nothing needs to see all frames"))
 		f.off = why
@@ -118,10 +119,35 @@ func (h *Host) updateFlows() {
 
 // onlooker says what needs to see all frames on the bridge. It returns "" if nothing does.
 func (h *Host) onlooker() string {
+	captures := ""
 	if link, err := h.ns.LinkByName(h.cfg.Bridge); err == nil && link.Attrs().Promisc > 0 {
-		return "a program captures packets on " + h.cfg.Bridge
+		captures = "a program captures packets on " + h.cfg.Bridge
 	}
-	return cmp.Or(h.flows.cache.Onlooker(), h.Onlooker())
+	return cmp.Or(h.Untrack(), h.Onlooker(), h.flows.cache.Onlooker(), captures)
+}
+
+// grain returns which frames the bridge's rules tell apart.
+func (h *Host) grain() flowcache.Grain {
+	switch {
+	case h.HasPolicy():
+		return flowcache.Connections
+	case h.ReadsPorts():
+		return flowcache.Ports
+	}
+	return flowcache.Addresses
+}
+
+// SetPolicy calls Firewall.SetPolicy, and adapts the flow caches when a policy begins or ends.
+func (h *Host) SetPolicy(p *runtime.Policy) error {
+	had := h.HasPolicy()
+	err := h.Firewall.SetPolicy(p)
+	if had != h.HasPolicy() {
+		h.mu.Lock()
+		h.updateFlows()
+		h.mu.Unlock()
+		h.CheckSegmentFlows()
+	}
+	return err
 }
 
 // CheckSegmentFlows switches the flow cache of each segment as its rules and programs require, whose changes nobody watches.

@@ -165,11 +165,7 @@ func TestFlowsThatSkipTheBridge(t *testing.T) {
 		{"UDP", udp4, true},
 		{"UDP over IPv6", udp6, true},
 		{"TCP", flowFrame(false, unix.IPPROTO_TCP, tcpACK), true},
-		{"SYN", flowFrame(false, unix.IPPROTO_TCP, tcpSYN), false},
-		{"FIN", flowFrame(false, unix.IPPROTO_TCP, tcpFIN|tcpACK), false},
-		{"RST", flowFrame(false, unix.IPPROTO_TCP, tcpRST), false},
 		{"TCP over IPv6", flowFrame(true, unix.IPPROTO_TCP, tcpACK), true},
-		{"FIN over IPv6", flowFrame(true, unix.IPPROTO_TCP, tcpFIN|tcpACK), false},
 		{"ICMP", flowFrame(false, unix.IPPROTO_ICMP, 0), false},
 		{"ICMPv6", flowFrame(true, unix.IPPROTO_ICMPV6, 0), false},
 		{"first fragment", changed(udp4, 20, 0x20, 0), false},
@@ -189,11 +185,82 @@ func TestFlowsThatSkipTheBridge(t *testing.T) {
 	}
 }
 
-// A frame that differs from a cached flow in any address, port or protocol, or comes from another port, crosses the bridge and its rules.
+// portRule returns another program's table, which drops UDP to a port.
+func portRule(port uint16) *nft.Batch {
+	b := nft.Table{Family: nft.FamilyBridge, Name: "theirs"}.Batch()
+	b.AddTable()
+	b.AddBaseChain("out", nft.Hook{Num: nft.Postrouting})
+	b.Rule("out", nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port), nft.Drop())
+	return b
+}
+
+// allowAll is a policy that denies nothing.
+func allowAll() *runtime.Policy { return &runtime.Policy{Allow: true} }
+
+// The rules see as many segments of short connections as they need: hardly any, each SYN, or the handshake and the end.
+func TestFlowsOfShortConnections(t *testing.T) {
+	h := segmentedHost(t, newNamespace(t), t.TempDir())
+	for _, r := range []*flowRig{newFlowRig(t, h), newFlowRig(t, segment(t, h, 7))} {
+		port := byte(0)
+		crosses := func(when, want string) {
+			t.Helper()
+			for _, v6 := range []bool{false, true} {
+				at, got := map[bool]int{false: 35, true: 55}[v6], ""
+				for end := time.Now().Add(timeout); got != want && time.Now().Before(end); { // a lease may end on the way
+					got, port = "", port+1
+					r.arrives(flowFrame(v6, unix.IPPROTO_TCP, tcpACK))
+					for i, flags := range []byte{tcpSYN, tcpACK, tcpACK, tcpSYN, tcpFIN | tcpACK, tcpRST} {
+						r.crossed()
+						if !r.arrives(changed(flowFrame(v6, unix.IPPROTO_TCP, flags), at, port|1)) {
+							t.Fatalf("%s: segment %d is lost", when, i)
+						}
+						got += fmt.Sprint(r.crossed())
+					}
+				}
+				if got != want {
+					t.Errorf("%s: of SYN, ACK, ACK, SYN, FIN and RST %s cross the bridge, want %s", when, got, want)
+				}
+			}
+		}
+		crosses("without rules", "000000")
+		must(t, h.SetPolicy(allowAll()))
+		crosses("with a policy", "110111")
+		must(t, h.SetPolicy(nil))
+		crosses("after the policy", "000000")
+		must(t, nft.Commit(r.host.ns.NS, portRule(9)))
+		must(t, r.host.repairAllRules())
+		crosses("with a rule for a port", "100100")
+	}
+}
+
+// The policy of an earlier daemon stays in force until the next one replaces it.
+func TestFlowsUnderEarlierPolicy(t *testing.T) {
+	h, err := Open(Config{MAC: bridgeMAC, Namespace: newNamespace(t)}, nil)
+	must(t, err)
+	must(t, errors.Join(h.EnsureBridge(), h.SetPolicy(allowAll())))
+	h.Close()
+	h, err = Open(h.cfg, nil)
+	must(t, err)
+	t.Cleanup(h.Close)
+	if r := newFlowRig(t, h); r.skips(flowFrame(false, unix.IPPROTO_TCP, tcpSYN)) {
+		t.Error("a SYN skips the policy")
+	}
+}
+
+// A frame that differs from a cached flow in any address or protocol, or comes from another port, crosses the bridge and its rules. So does
+// one with other ports, if a rule reads them.
 func TestFlowsAreExact(t *testing.T) {
 	r := newFlowRig(t, host(t))
-	for v6, varying := range map[bool][]int{false: {16, 17, 18, 19, 24, 25}, true: {18, 19}} {
-		flow, end := flowFrame(v6, unix.IPPROTO_UDP, 0), map[bool]int{false: 38, true: 58}[v6]
+	flowsAreExact(t, r, 0)
+	must(t, nft.Commit(r.host.ns.NS, portRule(9)))
+	must(t, r.host.repairAllRules())
+	flowsAreExact(t, r, 4)
+}
+
+// flowsAreExact changes each byte of the headers, with so many bytes of the ports.
+func flowsAreExact(t *testing.T, r *flowRig, ports int) {
+	for v6, varying := range map[bool][]int{false: {16, 17, 18, 19, 24, 25}, true: {16, 17, 18, 19}} {
+		flow, end := flowFrame(v6, unix.IPPROTO_UDP, 0), map[bool]int{false: 34, true: 54}[v6]+ports
 		for at := range end {
 			if slices.Contains(varying, at) {
 				continue
@@ -220,24 +287,22 @@ func TestFlowsObeyRules(t *testing.T) {
 	if !r.skips(flow) {
 		t.Fatal("the flow is not cached")
 	}
-	b := crossingTable.Batch()
-	b.AddBaseChain("out", nft.Hook{Num: nft.Postrouting})
-	b.Rule("out", nft.Proto(unix.IPPROTO_UDP), nft.DestPort(80), nft.Drop())
 	committed := make(chan error, 1)
-	go func() { committed <- nft.Commit(r.host.ns.NS, b) }()
+	go func() { committed <- nft.Commit(r.host.ns.NS, portRule(80)) }()
 	until(t, "the flow outlives the rule that drops it", func() bool { return !r.arrives(flow) })
 	must(t, <-committed)
+	must(t, r.host.repairAllRules())
+	if !r.skips(changed(flow, 37, 81)) {
+		t.Error("a flow to another port is not cached")
+	}
 	for range flowBurst {
 		if r.arrives(flow) {
 			t.Fatal("a dropped flow has come back")
 		}
 	}
-	if !r.skips(changed(flow, 37, 81)) {
-		t.Error("a flow to another port is not cached")
-	}
 }
 
-// The cache is off while the bridge is promiscuous, while the host is exposed, and while no daemon runs.
+// The cache is off while the bridge is promiscuous, while the host tracks bridged packets, and while no daemon runs.
 func TestFlowsSwitch(t *testing.T) {
 	h, err := Open(Config{MAC: bridgeMAC, Namespace: newNamespace(t)}, nil)
 	must(t, err)
@@ -259,8 +324,10 @@ func TestFlowsSwitch(t *testing.T) {
 	is(true, "no longer promiscuous")
 
 	expose(t, h, nil, "10.2.1.9/24")
-	if r.skips(flow) {
-		t.Error("exposed: the flow skips the bridge")
+	is(true, "exposed")
+	_, err = h.Expose([]runtime.Exposure{{Prefix: netip.MustParsePrefix("10.2.1.9/24")}}, nil)
+	if must(t, err); r.skips(flow) {
+		t.Error("exposed without masquerading: the flow skips the bridge")
 	}
 	expose(t, h, exposures("10.2.1.9/24"))
 	is(true, "no longer exposed")

@@ -90,6 +90,10 @@ func TestFlowsActAlike(t *testing.T) {
 	}{
 		{name: "rule by flow", host: chain("inet", "forward", "ip saddr 10.2.1.1 tcp dport { 80, 443 } counter accept"), on: true},
 		{name: "iptables by flow", host: "iptables-nft -A FORWARD -p tcp -m multiport --dports 22,23 -m comment --comment no -j REJECT", on: true},
+		{name: "limit elsewhere", host: "iptables-nft -A FORWARD -i eth+ -m limit --limit 1/hour -j ACCEPT", on: true},
+		{name: "limit on the bridge", host: "iptables-nft -A FORWARD -i wea+ -m limit --limit 1/hour -j ACCEPT; iptables-nft -A FORWARD -o weave -p tcp -j DROP"},
+		{name: "limit behind weave's rule", host: "iptables-nft -P FORWARD DROP; iptables-nft -A FORWARD -m limit --limit 1/hour -j ACCEPT", on: true},
+		{name: "rule for a port of the bridge", host: chain("bridge", "forward", "iifname PORT "+half)},
 		{name: "limit for the host", host: chain("inet", "input", "limit rate 1/second accept"), on: true},
 		{name: "ingress qdisc", host: "tc qdisc add dev PORT ingress; tc qdisc del dev PORT ingress; tc qdisc add dev PORT clsact", on: true},
 		{name: "egress filter", host: "tc qdisc add dev SINK clsact; tc filter add dev SINK egress" + oddIDs, on: true},
@@ -129,6 +133,87 @@ func TestFlowsActAlike(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A flow to an open port does not open a closed one, however the rule names it.
+func TestFlowsBesideClosedPorts(t *testing.T) {
+	for _, rule := range []string{
+		"iptables-nft -A FORWARD -p tcp --dport 81 -j DROP",
+		"iptables-nft -N own; iptables-nft -A FORWARD -i weave -j own; iptables-nft -A own -p tcp -m multiport --dports 81,82 -j DROP",
+		"nft 'add table inet t; add chain inet t c { type filter hook prerouting priority 0; }; add rule inet t c th dport { 81, 82 } drop'",
+		"nft 'add table bridge t; add chain bridge t c { type filter hook forward priority 0; }; add rule bridge t c iifname PORT tcp dport 81 drop'",
+	} {
+		r := newFlowRig(t, host(t))
+		needsBridgeFilter(t, r.host, "nft", "iptables-nft")
+		r.sh(r.host.ns, rule)
+		must(t, r.host.repairAllRules())
+		if open := flowFrame(false, unix.IPPROTO_TCP, tcpACK); !r.skips(open) || r.arrives(changed(open, 37, 81)) {
+			t.Errorf("%s: the open port is not cached, or the closed one is reached", rule)
+		}
+	}
+}
+
+// An exposed host tracks bridged packets only for rules that need it. The cache is off then.
+func TestFlowsOnExposedHost(t *testing.T) {
+	const (
+		nat    = "nft 'add table inet t; add chain inet t c { type nat hook prerouting priority -100; }; add rule inet t c "
+		dnat   = "iptables-nft -t nat -A PREROUTING -p tcp --dport 8080 "
+		dnat6  = "ip6tables-nft -t nat -A PREROUTING -p tcp --dport 8080 "
+		states = " -m conntrack --ctstate NEW -j DROP"
+	)
+	r := newFlowRig(t, host(t))
+	needsBridgeFilter(t, r.host, "nft", "iptables-nft", "ip")
+	r.sh(r.host.ns, "ip link set lo up; iptables-nft -t nat -A POSTROUTING -o nowhere -j MASQUERADE")
+	stream(t, r.host.ns, r.host.ns, "127.0.0.1", 1) // the daemon notices tracking by its first connection
+	expose(t, r.host, nil, "10.2.1.9/24", "fd00:1::9/64")
+	for i, c := range []struct {
+		rules   string
+		tracked bool
+	}{
+		{"", false},
+		{dnat + "-j DNAT --to 172.17.0.2:80", false},
+		{dnat + "-j DNAT --to 10.2.1.2:80", true},
+		{dnat + "-j DNAT --to 10.2.0.1-10.2.2.1", true},
+		{dnat + "-j DNAT --to :80", true},
+		{dnat + "-i eth0 -j DNAT --to 10.2.1.2:80", false},
+		{dnat + "-j REDIRECT --to-ports 80", true},
+		{dnat6 + "-j DNAT --to fd00:2::2", false},
+		{dnat6 + "-j DNAT --to fd00:1::2", true},
+		{nat + "tcp dport 8080 dnat ip to 172.17.0.2:80'", false},
+		{nat + "tcp dport 8080 dnat ip to 10.2.1.2:80'", true},
+		{nat + "tcp dport 8080 dnat ip6 to fd00:2::2'", false},
+		{nat + "dnat ip to tcp dport map { 8080 : 10.2.1.2 }'", true},
+		{"iptables-nft -A FORWARD -o docker0" + states, false},
+		{"iptables-nft -A INPUT -p tcp" + states, false},
+		{"iptables-nft -A FORWARD -p tcp" + states, true},
+		{"iptables-nft -P FORWARD DROP; iptables-nft -A FORWARD" + states, false},
+		{"iptables-nft -P FORWARD DROP; iptables-nft -N DOCKER-USER; iptables-nft -A FORWARD -j DOCKER-USER; iptables-nft -A DOCKER-USER -p tcp" + states, true},
+		{"ip link set weave address 02:00:00:00:09:09", false},
+	} {
+		r.sh(r.host.ns, "nft flush ruleset; "+c.rules)
+		r.crossed = countCrossings(t, r.host)
+		must(t, r.host.repairAllRules())
+		port, host := 100+byte(i), hostMAC(t, r.host)
+		flow := changed(flowFrame(false, unix.IPPROTO_UDP, 0), 37, port)
+		flow = changed(flow, 38, 0, flowPacket-20, 0, 0) // a valid length, and no checksum
+		skips := r.skips(flow)
+		must(t, r.from.Send(r.link, changed(changed(flow, 0, host...), 33, 9)))
+		var table string
+		until(t, c.rules+": a packet for the host is not tracked", func() bool {
+			table = r.sh(r.host.ns, "cat /proc/net/nf_conntrack")
+			return strings.Contains(table, fmt.Sprintf("dst=10.2.1.9 sport=32768 dport=%d ", port))
+		})
+		if tracked := strings.Contains(table, fmt.Sprintf("dst=10.2.1.99 sport=32768 dport=%d ", port)); tracked != c.tracked || skips == c.tracked {
+			t.Errorf("%s: a bridged flow is tracked: %v, want %v; it skips the bridge: %v", c.rules, tracked, c.tracked, skips)
+		}
+	}
+}
+
+func hostMAC(t *testing.T, h *Host) net.HardwareAddr {
+	t.Helper()
+	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
+	must(t, err)
+	return bridge.Attrs().HardwareAddr
 }
 
 // TCP passes a host that drops invalid packets, whichever connections the host tracks.

@@ -44,6 +44,14 @@ func TestTallyWithFlowCache(t *testing.T) {
 			}
 		}
 	}
+	skipped, opened := r.skips(flowFrame(false, unix.IPPROTO_TCP, tcpSYN)), uint64(0)
+	list, err := h.Tally()
+	for _, c := range list {
+		opened += c.Events
+	}
+	if err != nil || !skipped || opened != flowBurst {
+		t.Errorf("counted %v, %v for %d connections; they skip the bridge: %v", list, err, flowBurst, skipped)
+	}
 	h.CountTraffic(false)
 	if seen, err := nft.Inspect(h.ns.NS, nft.Table{Family: nft.FamilyBridge, Name: "weave-flows"}); err != nil || seen.Exists {
 		t.Errorf("the table is left: %v, %v", seen, err)

@@ -128,7 +128,7 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 		rules = append(rules, runtime.ExposeRules(fw.bridge, fw.exposed)...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, fw.dockerRules()...)
-		rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings)...)
+		rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings, fw.router)...)
 		rules = slices.DeleteFunc(rules, fw.needless)
 	}
 	for try := range ruleAttempts {

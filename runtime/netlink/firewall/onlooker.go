@@ -1,15 +1,12 @@
 package firewall
 
 import (
-	"fmt"
-	"maps"
 	"os"
 	"slices"
 
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/nft"
 )
@@ -18,22 +15,31 @@ import (
 // flow get the same verdict and nothing else happens to them, so that one frame can stand for the others. From the first call on, Watch
 // reports every change of other programs' rules.
 //
-// Onlooker assumes that bridged frames pass iptables, because the kernel does not report when bridge-nf-call-iptables changes.
+// Onlooker leaves connection tracking to Untrack. It assumes that bridged frames pass iptables, because the kernel does not report when
+// bridge-nf-call-iptables changes.
 func (fw *Firewall) Onlooker() string {
 	fw.watchAll.Store(true)
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	if !fw.exposing || len(runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings)) == 0 { // an earlier daemon may have left the host exposed
-		return "an exposed host may track bridged packets"
-	}
 	if name := fw.legacyInUse(); name != "" {
 		return "weave cannot read the rules of " + name
 	}
-	why, err := fw.foreignOnlooker()
-	if err != nil {
-		return err.Error()
-	}
-	return why
+	return fw.findForeign(seesBridged, func(t nft.Table, rule []nft.RawExpr) string {
+		return notByFlow(rule, fw.untracks && t.Family != nft.FamilyBridge)
+	})
+}
+
+// ReadsPorts reports whether a rule of another program may judge bridged frames by their ports.
+func (fw *Firewall) ReadsPorts() bool {
+	return fw.findForeign(seesBridged, func(_ nft.Table, rule []nft.RawExpr) string {
+		for _, e := range rule {
+			name := partName(e)
+			if name == "payload" && e.Number(unix.NFTA_PAYLOAD_BASE) == unix.NFT_PAYLOAD_TRANSPORT_HEADER || slices.Contains(portMatches, name) {
+				return name
+			}
+		}
+		return ""
+	}) != ""
 }
 
 // legacyInUse returns the name of a packet filter besides nf_tables that has tables, or "".
@@ -59,67 +65,12 @@ func (fw *Firewall) owns(t nft.Table) bool {
 	return fw.isPodTable(t.Name) || slices.Contains(append(fastdp.Tables(fw.bridge), fw.table(), fw.guardTable(), fw.policy.table(), fw.observerTable()), t)
 }
 
-// foreignOnlooker names a rule of another program that bridged frames can reach and that does not judge by flow.
-func (fw *Firewall) foreignOnlooker() (string, error) {
-	conn, err := nft.Open(fw.ns)
-	if err != nil {
-		return "", err
-	}
-	defer conn.Close()
-	chains, err := conn.Chains(nft.FamilyAny)
-	if err != nil {
-		return "", err
-	}
-	entries, regular := map[nft.Table][]string{}, map[nft.Table][]string{}
-	for _, c := range chains {
-		switch t := tableOf(c); {
-		case fw.owns(t):
-		case c.Hooknum == nil:
-			regular[t] = append(regular[t], c.Name)
-		case seesBridged(c):
-			entries[t] = append(entries[t], c.Name)
-		}
-	}
-	for _, t := range slices.SortedFunc(maps.Keys(entries), nft.Table.Compare) {
-		for reached, i := entries[t], 0; i < len(reached); i++ {
-			rules, err := conn.RawRules(t, reached[i])
-			if err != nil {
-				return "", err
-			}
-			for _, r := range rules {
-				if part := notByFlow(r, fw.untracks && t.Family != nft.FamilyBridge); part != "" {
-					return fmt.Sprintf("chain %s of the nftables table %s has a rule with %s", reached[i], t.Name, part), nil
-				}
-				for _, next := range leadsTo(r, regular[t]) {
-					if !slices.Contains(reached, next) {
-						reached = append(reached, next)
-					}
-				}
-			}
-		}
-	}
-	return "", nil
-}
-
 // seesBridged reports whether a base chain may see untracked frames on their way from one port to another.
 func seesBridged(c *nftables.Chain) bool {
 	if c.Table.Family == nftables.TableFamilyNetdev {
 		return *c.Hooknum == *nftables.ChainHookIngress
 	}
 	return c.Table.Family != nftables.TableFamilyARP && c.Type != nftables.ChainTypeNAT && *c.Hooknum != nft.Input && *c.Hooknum != nft.Output
-}
-
-// leadsTo returns the chains that a rule may continue in. A verdict map may name any of all.
-func leadsTo(rule []nft.RawExpr, all []string) []string {
-	for _, e := range rule {
-		if e.Name == "lookup" && e.Has(unix.NFTA_LOOKUP_DREG) && e.Number(unix.NFTA_LOOKUP_DREG) == unix.NFT_REG_VERDICT {
-			return all
-		}
-		if chain := e.Chain(); chain != "" {
-			return []string{chain}
-		}
-	}
-	return nil
 }
 
 // What a rule may read, because it is the same for all frames of a flow.
@@ -130,13 +81,14 @@ var (
 		unix.NFT_META_OIF, unix.NFT_META_OIFNAME, unix.NFT_META_OIFTYPE, unix.NFT_META_OIFGROUP, unix.NFT_META_BRI_OIFNAME,
 	}
 	flowMatches = []string{"addrtype", "comment", "icmp", "icmp6", "iprange", "mac", "mark", "multiport", "physdev", "pkttype", "set", "udp"}
+	portMatches = []string{"multiport", "set", "tcp", "udp"}
 )
 
 // notByFlow returns the name of the first part of a rule that may treat two frames of one flow differently, or that changes or records a
 // frame. It returns "" for a rule that judges by flow. It allows a counter before a verdict, because iptables adds one to every rule.
 func notByFlow(rule []nft.RawExpr, untracked bool) string {
 	for i, e := range rule {
-		name, ok := e.Name, false
+		name, ok := partName(e), false
 		switch e.Name {
 		case "cmp", "range", "bitwise", "byteorder", "lookup", "fib", "immediate", "reject", "notrack":
 			ok = true
@@ -150,12 +102,10 @@ func notByFlow(rule []nft.RawExpr, untracked bool) string {
 			ok = e.Has(unix.NFTA_CT_DREG) && untracked
 		case "match":
 			const flagsAt = 8 // of option and flg_mask in struct xt_tcp
-			name = e.Text(unix.NFTA_MATCH_NAME)
 			info := e.Bytes(unix.NFTA_MATCH_INFO)
 			ok = slices.Contains(flowMatches, name) || untracked && (name == "conntrack" || name == "state") ||
 				name == "tcp" && len(info) > flagsAt+1 && info[flagsAt]|info[flagsAt+1] == 0
 		case "target":
-			name = e.Text(unix.NFTA_TARGET_NAME)
 			ok = name == "REJECT"
 		}
 		if !ok {

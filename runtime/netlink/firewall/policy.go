@@ -75,6 +75,17 @@ func (fw *Firewall) SetPolicy(p *runtime.Policy) error {
 	return nil
 }
 
+// HasPolicy reports whether a policy may be in force, possibly that of an earlier daemon.
+func (fw *Firewall) HasPolicy() bool {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	if fw.policy.policy != nil {
+		return true
+	}
+	seen, err := nft.Inspect(fw.ns, fw.policy.table())
+	return seen.Exists || err != nil
+}
+
 // ChangeMembers adds members to the policy's sides and removes members from them.
 func (fw *Firewall) ChangeMembers(list []runtime.PolicyChange) error {
 	fw.mu.Lock()

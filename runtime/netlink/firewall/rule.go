@@ -27,6 +27,7 @@ func ruleExpr(r runtime.Rule, inet bool) nft.Expr {
 	add(r.NotIn != "", nft.MetaIsNot(unix.NFT_META_IIFNAME, []byte(r.NotIn+"\x00")...))
 	add(r.Out != "", nft.MetaIs(unix.NFT_META_OIFNAME, []byte(r.Out+"\x00")...))
 	add(r.NotOut != "", nft.MetaIsNot(unix.NFT_META_OIFNAME, []byte(r.NotOut+"\x00")...))
+	add(!r.Past.IsZero(), nft.Link(0, 6, nft.R0), nft.IsNot(nft.R0, r.Past[:]...), nft.Mask(nft.R0, 1), nft.Is(nft.R0, 0))
 	add(r.Established, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED))
 	add(r.Routed, nft.MetaIsNot(unix.NFT_META_IIF, 0, 0, 0, 0))
 	add(r.FromHost, isLocal(true))

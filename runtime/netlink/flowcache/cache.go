@@ -15,14 +15,28 @@ import (
 // flowLimit is the size of the table. Only the flows of the last lease count, and the oldest make room.
 const flowLimit = 2048
 
+// Grain says which frames the bridge's rules tell apart. The cache must do the same.
+type Grain uint8
+
+const (
+	// Connections is for rules that follow the state of TCP. A flow has ports. The handshake and every FIN and RST cross the bridge.
+	Connections Grain = iota
+	// Ports is for rules that read ports. A flow has ports, and begins with each SYN.
+	Ports
+	// Addresses is for all other rules. A flow is all TCP, or all UDP, from one address to another.
+	Addresses
+)
+
 // Cache is the flow cache of one bridge. It is not safe for concurrent use.
 type Cache struct {
-	ns            *netns.NS
-	flows, gate   *ebpf.Map
-	entry, lookup *ebpf.Program
-	meter         *meter         // nil unless frames are counted
-	running       *ebpf.Program  // in the gate; nil while the cache is off
-	ports         map[int]string // names by index
+	ns          *netns.NS
+	flows, gate *ebpf.Map
+	entry       *ebpf.Program
+	lookup      *ebpf.Program // for meter and grain; nil until Switch needs it
+	grain       Grain
+	meter       *meter         // nil unless frames are counted
+	running     *ebpf.Program  // in the gate; nil while the cache is off
+	ports       map[int]string // names by index
 }
 
 // New loads a cache for the ports in a namespace. It is off until Switch. New fails in a user namespace and before Linux 6.6.
@@ -41,7 +55,7 @@ func New(ns *netns.NS) (*Cache, error) {
 		c.entry, err = newProgram("entry", entry(c.gate))
 	}
 	if err == nil {
-		c.lookup, err = newProgram("lookup", lookup(c.flows, nil))
+		err = c.loadLookup()
 	}
 	if err != nil {
 		c.Close()
@@ -54,6 +68,29 @@ func newProgram(name string, code asm.Instructions) (*ebpf.Program, error) {
 	return ebpf.NewProgram(&ebpf.ProgramSpec{Name: namePrefix + name, Type: ebpf.SchedCLS, Instructions: code})
 }
 
+func (c *Cache) loadLookup() (err error) {
+	var counting asm.Instructions
+	if c.meter != nil {
+		counting = count(c.meter.counts)
+	}
+	c.lookup, err = newProgram("lookup", lookup(c.flows, c.grain, counting))
+	return err
+}
+
+// outdate makes the next Switch load the lookup again. The gate keeps the old one until then.
+func (c *Cache) outdate() {
+	_ = c.lookup.Close() // it accepts nil
+	c.lookup = nil
+}
+
+// SetGrain takes effect with the next Switch.
+func (c *Cache) SetGrain(g Grain) {
+	if g != c.grain {
+		c.grain = g
+		c.outdate()
+	}
+}
+
 // Close switches the cache off for good.
 func (c *Cache) Close() {
 	c.meter.close()
@@ -62,23 +99,27 @@ func (c *Cache) Close() {
 
 // Switch switches the cache on or off. While it is off, all frames cross the bridge.
 func (c *Cache) Switch(on bool) (err error) {
+	var unloaded error
+	if on && c.lookup == nil {
+		unloaded = c.loadLookup()
+	}
 	wanted := c.lookup
 	if !on {
 		wanted = nil
-	} else if c.meter != nil {
-		wanted = c.meter.lookup
 	}
 	switch {
 	case wanted == c.running:
-	case on:
+	case wanted != nil:
 		err = c.gate.Put(uint32(0), wanted)
 	default:
 		err = c.gate.Delete(uint32(0))
 	}
-	if err != nil {
+	if err == nil {
+		c.running = wanted
+	}
+	if err = errors.Join(unloaded, err); err != nil {
 		return fmt.Errorf("switch the flow cache: %w", err)
 	}
-	c.running = wanted
 	return nil
 }
 

@@ -5,12 +5,12 @@
 //	port ─► ingress: is the flow in the table? ── no ──► bridge and rules ─► egress: record the flow ─► port
 //	                 └─ yes ─────────────────────────────────────────────────────────────────────────►─┘
 //
-// The cache decides nothing. It repeats for 20 ms what the bridge did with a frame from the same port with the same addresses, protocol and
-// ports. The flow's next frame then crosses the bridge again. The bridge therefore keeps learning, and the guard, the policy and the rules
-// of other programs still decide which flows pass.
+// The cache decides nothing. It repeats for 20 ms what the bridge did with a frame from the same port with the same addresses and
+// protocol, and with the same ports if a rule reads them. The flow's next frame then crosses the bridge again. The bridge therefore keeps
+// learning, and the guard, the policy and the rules of other programs still decide which flows pass.
 //
 // These frames always cross the bridge: all but TCP and UDP, multicast, link-local addresses, fragments, VLAN tags, IP options and extension
-// headers, and TCP's SYN, FIN and RST.
+// headers. The Grain decides about TCP's SYN, FIN and RST.
 //
 // The cache must change no outcome. The caller switches it off while anything needs to see every frame: a filter on a port (see Onlooker),
 // a rule that limits, counts or changes frames, or connection tracking, which would take the few segments that it still sees for invalid.

@@ -2,7 +2,6 @@ package flowcache
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -23,20 +22,19 @@ const (
 	serviceAt = flagsAt - serviceSize
 )
 
-// metered is the value of a service in a meter.
-type metered struct{ Bytes, Datagrams uint64 }
+// metered is the value of a service in a meter. Events are the client's datagrams or SYNs.
+type metered struct{ Bytes, Events uint64 }
 
 // A meter counts the frames that skip the bridge, by service. It knows only the services that it was given, and leaves all other frames to
 // the bridge. Each frame is therefore counted once, here or there.
 type meter struct {
 	counts *ebpf.Map
-	lookup *ebpf.Program
 	read   map[tally.Key]metered // the services in counts, with their values at the last reading
 }
 
 func (m *meter) close() {
 	if m != nil {
-		_ = errors.Join(m.counts.Close(), m.lookup.Close())
+		_ = m.counts.Close()
 	}
 }
 
@@ -46,16 +44,13 @@ func (c *Cache) Meter(on bool) (err error) {
 		return nil
 	}
 	c.meter.close()
+	c.outdate()
 	if c.meter = nil; !on {
 		return nil
 	}
 	m := &meter{read: map[tally.Key]metered{}}
 	m.counts, err = ebpf.NewMap(&ebpf.MapSpec{Name: "weave_meter", Type: ebpf.Hash, KeySize: serviceSize, ValueSize: 16, MaxEntries: flowLimit})
-	if err == nil {
-		m.lookup, err = newProgram("meter", lookup(c.flows, count(m.counts)))
-	}
 	if err != nil {
-		m.close()
 		return fmt.Errorf("load the flow cache's meter: %w", err)
 	}
 	c.meter = m
@@ -73,7 +68,7 @@ func (c *Cache) Metered(crossed []tally.Count) (list []tally.Count) {
 		var now metered
 		switch key := serviceKey(k); {
 		case m.counts.Lookup(key, &now) == nil && now != was:
-			m.read[k], list = now, append(list, tally.Count{Key: k, Events: now.Datagrams - was.Datagrams, Bytes: now.Bytes - was.Bytes})
+			m.read[k], list = now, append(list, tally.Count{Key: k, Events: now.Events - was.Events, Bytes: now.Bytes - was.Bytes})
 		case len(m.read) > flowLimit/2 && m.counts.Delete(key) == nil:
 			delete(m.read, k)
 		}
@@ -105,7 +100,7 @@ func count(counts *ebpf.Map) asm.Instructions {
 	}
 	find := func(ip ipHeader, label string) asm.Instructions {
 		all := slices.Concat(
-			findService(counts, ip, 0), asm.Instructions{asm.JNE.Imm(asm.R0, 0, "request")},
+			findService(counts, ip, 0), asm.Instructions{asm.JNE.Imm(asm.R0, 0, "request"), asm.JEq.Imm(flags, tcpSYN, "pass")},
 			findService(counts, ip, 1), asm.Instructions{asm.JNE.Imm(asm.R0, 0, "bytes"), asm.Ja.Label("pass")})
 		all[0] = all[0].WithSymbol(label)
 		return all
@@ -115,8 +110,9 @@ func count(counts *ebpf.Map) asm.Instructions {
 		asm.JNE.Imm(asm.R1, ip4.rawType(), "count6"),
 	}, find(ip4, "count4"), find(ip6, "count6"), asm.Instructions{
 		asm.LoadMem(asm.R1, asm.RFP, serviceAt+serviceProto, asm.Byte).WithSymbol("request"),
-		asm.JNE.Imm(asm.R1, unix.IPPROTO_UDP, "bytes"),
-		asm.Mov.Imm(asm.R1, 1),
+		asm.JEq.Imm(asm.R1, unix.IPPROTO_UDP, "event"),
+		asm.JNE.Imm(flags, tcpSYN, "bytes"),
+		asm.Mov.Imm(asm.R1, 1).WithSymbol("event"),
 		asm.AddAtomic.Mem(asm.R0, asm.R1, asm.DWord, 8),
 		asm.LoadMem(asm.R1, skb, skbLen, asm.Word).WithSymbol("bytes"),
 		asm.Sub.Imm(asm.R1, ethernetLen),

@@ -18,7 +18,7 @@ import (
 const lease = 20 * time.Millisecond
 
 // The programs' variables, as offsets from the frame pointer. A key is the ingress port, two bytes of padding, and the frame up to the end
-// of its ports. Lengths, ID and checksum are zero in it.
+// of its ports. Lengths, ID, checksum and most of IPv6's flow label are zero in it.
 const (
 	keySize, valueSize = 64, 16
 
@@ -27,6 +27,7 @@ const (
 	ipAt    = frameAt + ethernetLen
 	valueAt = keyAt - valueSize
 	flagsAt = valueAt - 8
+	savedAt = flagsAt + 4 // the ports, while the key lacks them
 
 	valueExpiry, valuePort = 0, 8 // offsets in a value
 )
@@ -44,13 +45,17 @@ const (
 const (
 	ethernetLen = 14
 	portsLen    = 4
-	tcpFlags    = 13   // offset in the TCP header
-	finSynRst   = 0x07 // flags
+	tcpFlags    = 13 // offset in the TCP header
 
-	missed     = 0x5765 // "We": the tc_index of a frame that ingress has left to the bridge
-	nextFilter = -1     // TCX_NEXT
+	tcpFIN, tcpSYN, tcpRST, tcpACK = 0x01, 0x02, 0x04, 0x10
 
-	skb = asm.R6 // holds the context across calls
+	missed     = 0x5765     // "We": the tc_index of a frame that ingress has left to the bridge
+	missedWide = missed + 1 // the same, if the flow has no ports
+	nextFilter = -1         // TCX_NEXT
+
+	skb   = asm.R6 // holds the context across calls
+	flags = asm.R9 // TCP's FIN, SYN, RST and ACK; 0 for UDP
+	ports = asm.R7 // the address of the ports in the key
 )
 
 // entry returns the ingress program. It runs the program in gate, if there is one.
@@ -60,15 +65,28 @@ func entry(gate *ebpf.Map) asm.Instructions {
 
 // lookup returns the program that redirects the frames of recorded flows, and marks the others for record. It runs count just before it
 // redirects a frame.
-func lookup(flows *ebpf.Map, count asm.Instructions) asm.Instructions {
-	return program(mark(0), readKey(), mark(missed), withKey(flows), asm.Instructions{
+func lookup(flows *ebpf.Map, grain Grain, count asm.Instructions) asm.Instructions {
+	crossSYN := asm.Instructions{asm.JSet.Imm(flags, tcpSYN, "pass")}
+	prepare, restore := slices.Concat(mark(missed), crossSYN), asm.Instructions{}
+	switch grain {
+	case Connections: // the client's SYN records nothing, so that the rules also see its next segment
+		prepare = slices.Concat(asm.Instructions{asm.JSet.Imm(flags, tcpFIN|tcpRST, "pass"), asm.JEq.Imm(flags, tcpSYN, "pass")}, prepare)
+	case Addresses:
+		prepare = slices.Concat(mark(missedWide), asm.Instructions{
+			asm.LoadMem(asm.R1, ports, 0, asm.Word), asm.StoreMem(asm.RFP, savedAt, asm.R1, asm.Word), asm.StoreImm(ports, 0, 0, asm.Word),
+		})
+		restore = asm.Instructions{asm.LoadMem(asm.R1, asm.RFP, savedAt, asm.Word), asm.StoreMem(ports, 0, asm.R1, asm.Word)}
+	}
+	return program(mark(0), readKey(true), prepare, withKey(flows), asm.Instructions{
 		asm.FnMapLookupElem.Call(),
 		asm.JEq.Imm(asm.R0, 0, "pass"),
-		asm.LoadMem(asm.R7, asm.R0, valueExpiry, asm.DWord),
 		asm.LoadMem(asm.R8, asm.R0, valuePort, asm.DWord),
+		asm.LoadMem(asm.R1, asm.R0, valueExpiry, asm.DWord),
+		asm.StoreMem(asm.RFP, valueAt+valueExpiry, asm.R1, asm.DWord),
 		asm.FnKtimeGetNs.Call(),
-		asm.JGT.Reg(asm.R0, asm.R7, "pass"),
-	}, mark(0), count, asm.Instructions{
+		asm.LoadMem(asm.R1, asm.RFP, valueAt+valueExpiry, asm.DWord),
+		asm.JGT.Reg(asm.R0, asm.R1, "pass"),
+	}, mark(0), restore, count, asm.Instructions{
 		asm.Mov.Reg(asm.R1, asm.R8),
 		asm.Mov.Imm(asm.R2, 0),
 		asm.FnRedirect.Call(),
@@ -84,10 +102,13 @@ func record(flows *ebpf.Map, station runtime.MAC) asm.Instructions {
 		addressed = append(addressed, asm.LoadMem(asm.R1, asm.RFP, int16(frameAt+i), asm.Half), asm.JNE.Imm(asm.R1, raw16(station[i:]...), "pass"))
 	}
 	return program(asm.Instructions{
-		asm.LoadMem(asm.R1, skb, skbTCIndex, asm.Word),
-		asm.JNE.Imm(asm.R1, missed, "pass"),
-	}, mark(0), readKey(), addressed, asm.Instructions{
-		asm.FnKtimeGetNs.Call(),
+		asm.LoadMem(asm.R8, skb, skbTCIndex, asm.Word),
+		asm.JLT.Imm(asm.R8, missed, "pass"),
+		asm.JGT.Imm(asm.R8, missedWide, "pass"),
+	}, mark(0), readKey(false), addressed, asm.Instructions{
+		asm.JEq.Imm(asm.R8, missed, "record"),
+		asm.StoreImm(ports, 0, 0, asm.Word),
+		asm.FnKtimeGetNs.Call().WithSymbol("record"),
 		asm.Add.Imm(asm.R0, int32(lease)),
 		asm.StoreMem(asm.RFP, valueAt+valueExpiry, asm.R0, asm.DWord),
 		asm.LoadMem(asm.R1, skb, skbIfindex, asm.Word),
@@ -104,15 +125,15 @@ func program(parts ...asm.Instructions) asm.Instructions {
 		asm.Instructions{asm.Mov.Imm(asm.R0, nextFilter).WithSymbol("pass"), asm.Return()})
 }
 
-// readKey builds the frame's key. It jumps to "pass" if the frame must cross the bridge.
-func readKey() asm.Instructions {
-	start := asm.Instructions{asm.LoadMem(asm.R1, skb, skbVLANPresent, asm.Word), asm.JNE.Imm(asm.R1, 0, "pass")}
+// readKey builds the frame's key. It jumps to "pass" if the frame must cross the bridge. withFlags also loads flags.
+func readKey(withFlags bool) asm.Instructions {
+	start := asm.Instructions{asm.Mov.Imm(flags, 0), asm.LoadMem(asm.R1, skb, skbVLANPresent, asm.Word), asm.JNE.Imm(asm.R1, 0, "pass")}
 	for at := int16(keyAt); at < 0; at += 8 {
 		start = append(start, asm.StoreMem(asm.RFP, at, asm.R1, asm.DWord))
 	}
 	start = append(start, asm.LoadMem(asm.R1, skb, skbIngress, asm.Word), asm.StoreMem(asm.RFP, keyAt, asm.R1, asm.Word))
 	return slices.Concat(
-		start, readHeaders(ip4, "ip4", "ip6"), readHeaders(ip6, "ip6", "pass"),
+		start, readHeaders(ip4, withFlags, "ip4", "ip6"), readHeaders(ip6, withFlags, "ip6", "pass"),
 		asm.Instructions{asm.LoadMem(asm.R1, asm.RFP, frameAt, asm.Byte).WithSymbol("read"), asm.JSet.Imm(asm.R1, 1, "pass")}, // multicast
 	)
 }
@@ -141,7 +162,7 @@ var (
 	}
 	ip6 = ipHeader{
 		etherType: unix.ETH_P_IPV6, size: 40, protocol: 6, addresses: []int16{8, 24}, linkLocal: netip.MustParsePrefix("fe80::/10"),
-		varying: []int16{4},
+		varying: []int16{2, 4},
 	}
 )
 
@@ -149,11 +170,11 @@ var (
 func (ip ipHeader) rawType() int32 { return raw16(byte(ip.etherType>>8), byte(ip.etherType)) }
 
 // readHeaders copies the headers of one IP version to the key and jumps to "read". It jumps to otherwise if the frame has another type.
-func readHeaders(ip ipHeader, label, otherwise string) asm.Instructions {
+func readHeaders(ip ipHeader, withFlags bool, label, otherwise string) asm.Instructions {
 	out := slices.Concat(asm.Instructions{
 		asm.LoadMem(asm.R1, skb, skbProtocol, asm.Word).WithSymbol(label),
 		asm.JNE.Imm(asm.R1, ip.rawType(), otherwise),
-	}, load(frameAt, 0, ethernetLen+ip.size+portsLen), ip.checks)
+	}, load(frameAt, 0, ethernetLen+ip.size+portsLen), address(ports, ipAt+ip.size), ip.checks)
 	for _, at := range ip.addresses { // the host tracks packets to link-local addresses, see runtime.BridgedRules
 		out = append(out, asm.LoadMem(asm.R1, asm.RFP, ipAt+at, asm.Half), asm.And.Imm(asm.R1, raw16(net.CIDRMask(ip.linkLocal.Bits(), 32)...)),
 			asm.JEq.Imm(asm.R1, raw16(ip.linkLocal.Addr().AsSlice()...), "pass"))
@@ -161,15 +182,17 @@ func readHeaders(ip ipHeader, label, otherwise string) asm.Instructions {
 	for _, at := range ip.varying {
 		out = append(out, asm.StoreImm(asm.RFP, ipAt+at, 0, asm.Half))
 	}
-	return slices.Concat(out, asm.Instructions{
+	out = append(out,
 		asm.LoadMem(asm.R1, asm.RFP, ipAt+ip.protocol, asm.Byte),
 		asm.JEq.Imm(asm.R1, unix.IPPROTO_UDP, "read"),
 		asm.JNE.Imm(asm.R1, unix.IPPROTO_TCP, "pass"),
-	}, load(flagsAt, ethernetLen+ip.size+tcpFlags, 1), asm.Instructions{
-		asm.LoadMem(asm.R1, asm.RFP, flagsAt, asm.Byte),
-		asm.JSet.Imm(asm.R1, finSynRst, "pass"),
-		asm.Ja.Label("read"),
-	})
+	)
+	if withFlags {
+		out = slices.Concat(out, load(flagsAt, ethernetLen+ip.size+tcpFlags, 1), asm.Instructions{
+			asm.LoadMem(flags, asm.RFP, flagsAt, asm.Byte), asm.And.Imm(flags, tcpFIN|tcpSYN|tcpRST|tcpACK),
+		})
+	}
+	return append(out, asm.Ja.Label("read"))
 }
 
 // load copies size bytes of the frame to a variable. It jumps to "pass" if the frame is too short.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
 	mnl "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
@@ -65,12 +66,25 @@ func (e RawExpr) Number(kind uint16) uint64 { return e.data.number(kind) }
 // Text returns an attribute that is a string.
 func (e RawExpr) Text(kind uint16) string { return e.data.text(kind) }
 
+// Value returns an attribute that is a constant.
+func (e RawExpr) Value(kind uint16) []byte {
+	return netns.Attribute(e.Bytes(kind), unix.NFTA_DATA_VALUE)
+}
+
+// Accepts reports whether the expression is the verdict accept.
+func (e RawExpr) Accepts() bool {
+	return e.verdict().number(unix.NFTA_VERDICT_CODE) == uint64(expr.VerdictAccept)
+}
+
 // Chain returns the chain that the expression jumps or goes to, or "".
-func (e RawExpr) Chain() string {
+func (e RawExpr) Chain() string { return e.verdict().text(unix.NFTA_VERDICT_CHAIN) }
+
+// verdict returns the expression's verdict, or nil.
+func (e RawExpr) verdict() object {
 	if e.Name != "immediate" {
-		return ""
+		return nil
 	}
-	return object(netns.Attribute(e.Bytes(unix.NFTA_IMMEDIATE_DATA), unix.NFTA_DATA_VERDICT)).text(unix.NFTA_VERDICT_CHAIN)
+	return netns.Attribute(e.Bytes(unix.NFTA_IMMEDIATE_DATA), unix.NFTA_DATA_VERDICT)
 }
 
 // RawRules is like Rules, which omits the expressions that the library does not know.
