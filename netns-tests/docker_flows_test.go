@@ -81,6 +81,9 @@ func TestDockerFlowCache(t *testing.T) {
 
 	good(t, one.Weave("stop"))
 	skips("without a daemon", false, true)
+	if rules := good(t, one.Run("nft", "list table inet weave")); strings.Contains(rules, "notrack") {
+		t.Errorf("without a daemon, the exposed host hides bridged packets from new rules:\n%s", rules)
+	}
 	good(t, one.Weave("launch", "--no-flow-cache", two.Host.IP))
 	skips("with --no-flow-cache", false, true)
 	good(t, one.Weave("stop"))

@@ -9,7 +9,8 @@
 // # Guarantees
 //
 //   - Every operation is idempotent. If a step fails, the steps before it are undone.
-//   - Closing a Host or its kernel path removes nothing from the kernel, but switches the flow cache off.
+//   - Closing a Host or its kernel path removes nothing from the kernel, but switches the flow cache off, and ends the exemption
+//     from connection tracking that an exposed host has for it.
 //   - A kernel without IPv6 or nf_tables, or with read-only sysctls, is not an error.
 //   - Weave owns the namespaces of WireGuard and of the segments entirely. In a container it owns its interface, the tables that packages
 //     firewall and queries list, the routing rules and tables of shortcut.go and queries.go, and the routes of sites.go.

@@ -106,6 +106,7 @@ func (h *Host) Close() {
 	defer h.mu.Unlock()
 	h.observation.stop()
 	h.flows.close()
+	h.Retrack()
 	h.ns.Close()
 }
 

@@ -21,7 +21,7 @@ func (fw *Firewall) Untrack() (why string) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	if !fw.exposing { // an earlier daemon may have left the host exposed
-		return "an exposed host may track bridged packets"
+		return "the host's rules are not written yet"
 	}
 	var router runtime.MAC
 	if len(fw.exposed)+len(fw.forwardings) > 0 {
@@ -31,14 +31,29 @@ func (fw *Firewall) Untrack() (why string) {
 			why = "the exposed host tracks bridged packets, because " + why
 		}
 	}
-	if was := fw.router; router != was {
-		fw.router = router
-		if _, err := fw.assertRules(); err != nil {
-			fw.router = was
-			return err.Error()
-		}
+	if err := fw.setRouter(router); err != nil {
+		return err.Error()
 	}
 	return why
+}
+
+// Retrack undoes Untrack, for a time in which nobody reads the rules of other programs. It only logs a failure.
+func (fw *Firewall) Retrack() {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	if err := fw.setRouter(runtime.MAC{}); err != nil {
+		fw.log.Warn("cannot track bridged packets again; new rules that read connections do not apply to them", "err", err)
+	}
+}
+
+func (fw *Firewall) setRouter(router runtime.MAC) (err error) {
+	if was := fw.router; router != was && fw.exposing {
+		fw.router = router
+		if _, err = fw.assertRules(); err != nil {
+			fw.router = was
+		}
+	}
+	return err
 }
 
 // needsTracking says what depends on tracking the bridged packets of a host that routes for the network, or returns "".
