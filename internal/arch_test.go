@@ -51,7 +51,7 @@ var rules = map[string]rule{
 	"dns":                          {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
 	"dns/server":                   {may: []string{"dns", "internal/textfile"}, reason: edgeReason},
 	"stack/policy":                 {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
-	"runtime/networks":             {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
+	"runtime/networks":             {pure: true, may: []string{"peer/gossip", "peer", "runtime"}, reason: coreReason + "; of peers it knows the name, and of engines the options"},
 	"runtime/kubernetes":           {pure: true, reason: coreReason},
 	"runtime/kubernetes/netpolicy": {pure: true, may: []string{"runtime/kubernetes", "stack/filter"}, tests: []string{"runtime/kubernetes/netpolicy/policytest"}, reason: coreReason + "; it says what one means in terms of the other"},
 	"runtime/kubernetes/client":    {may: []string{"runtime/kubernetes"}, tests: []string{"runtime/kubernetes/fakeapi"}, reason: edgeReason},

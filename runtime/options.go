@@ -23,11 +23,18 @@ var networkOptions = []string{optionMTU, optionDockerMTU, optionMulticast, Optio
 // IsEngineOption reports whether an option is in Docker's namespace. Engines and Compose pass such options to any driver.
 func IsEngineOption(key string) bool { return strings.HasPrefix(key, "com.docker.") }
 
-// CheckNewNetwork returns an error if a part of a network would not take effect. It is for networks that a user creates. Those that exist
-// must keep working, and get [IgnoredOptions] instead.
+// IsForeignOption reports whether an option is meant for another tool, as com.example.owner is. Its key has a dot, is outside weave's
+// namespaces, and resembles none of weave's keys.
+func IsForeignOption(key string) bool {
+	own := strings.HasPrefix(strings.TrimPrefix(strings.ToLower(key), "works."), "weave.")
+	return strings.Contains(key, ".") && !own && spelling.Closest(key, networkOptions) == ""
+}
+
+// CheckNewNetwork returns an error if a part of a network would not take effect, unless that is a foreign option. It is for networks that
+// a user creates. Those that exist must keep working, and get [IgnoredOptions] instead.
 func CheckNewNetwork(n Network) error {
 	for _, key := range slices.Sorted(maps.Keys(n.Options)) {
-		if !slices.Contains(networkOptions, key) && (!IsEngineOption(key) || spelling.Closest(key, networkOptions) != "") {
+		if !slices.Contains(networkOptions, key) && !IsForeignOption(key) {
 			return errors.New(unknownOption(key))
 		}
 	}

@@ -28,10 +28,15 @@ func TestCheckNewNetwork(t *testing.T) {
 		"mut=1200":                           `unknown option "mut" of a network: did you mean mtu?`,
 		"com.docker.network.driver.mut=1200": "did you mean com.docker.network.driver.mtu?",
 		"works.weave.multicats":              "did you mean works.weave.multicast?",
-		"“mtu=1200”":                         "“ is a curly quote",
-		"encrypted":                          "weave knows mtu, ",
-		"mtu=big":                            "the option mtu: an MTU is a number",
-		"mtu=1200 com.docker.network.driver.mtu=1300": "contradict each other",
+		"com.example.owner=x io.podman.compose.project=shop com.example.mtu=big": "<nil>",
+		"com.example.owner=x mut=1200":                                           "did you mean mtu?",
+		"works.weave.encrypted":                                                  "weave knows mtu, ",
+		"weave.mtu=1200":                                                         "weave knows mtu, ",
+		"work.weave.shared":                                                      "did you mean works.weave.shared?",
+		"“mtu=1200”":                                                             "“ is a curly quote",
+		"encrypted":                                                              "weave knows mtu, ",
+		"mtu=big":                                                                "the option mtu: an MTU is a number",
+		"mtu=1200 com.docker.network.driver.mtu=1300":                            "contradict each other",
 	} {
 		if got := fmt.Sprint(CheckNewNetwork(Network{Options: pairs(options)})); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", options, got, want)

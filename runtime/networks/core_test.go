@@ -315,6 +315,9 @@ func TestRefusals(t *testing.T) {
 	web := create(t, w, 0, Create{Network: Network{Name: "web", Subnet: prefix("192.168.0.0/24"), Options: map[string]string{"a": "b"}}})
 	w.step(1, Use{ID: web.ID, Containers: 2})
 	w.pass(time.Second)
+	if joined := create(t, w, 1, Create{Network: Network{Name: "web", Options: map[string]string{"com.example.owner": "x"}}}); joined.ID != web.ID {
+		t.Errorf("a foreign option leads to another network: %+v", joined)
+	}
 	for _, c := range []struct {
 		in   Input
 		want string

@@ -118,8 +118,12 @@ func (s *Server) routes() http.Handler {
 }
 
 func (s *Server) requestPool(ctx context.Context, r poolRequest) (reply poolReply, err error) {
-	if keys := usersKeys(r.Options); len(keys) > 0 {
-		return reply, fmt.Errorf("weave's IPAM driver has no options: leave out --ipam-opt %s", strings.Join(keys, ", "))
+	keys := usersKeys(r.Options)
+	if refused := slices.DeleteFunc(slices.Clone(keys), runtime.IsForeignOption); len(refused) > 0 {
+		return reply, fmt.Errorf("weave's IPAM driver has no options: leave out --ipam-opt %s", strings.Join(refused, ", "))
+	}
+	if len(keys) > 0 {
+		s.log.Warn("weave's IPAM driver has no options, and ignores --ipam-opt", "options", strings.Join(keys, ", "))
 	}
 	req := PoolRequest{V6: r.V6}
 	if req.Subnet, err = optional(r.Pool, netip.ParsePrefix); err != nil {

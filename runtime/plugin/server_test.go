@@ -257,7 +257,7 @@ func TestBusyStart(t *testing.T) {
 	}
 }
 
-// --ipam-opt is refused. --driver-opt is only logged, because dockerd sends it again whenever the container starts.
+// --ipam-opt is refused, unless it is another tool's. --driver-opt is only logged, because dockerd sends it again whenever the container starts.
 func TestUsersOptions(t *testing.T) {
 	var log strings.Builder
 	routes := New(&fakeDriver{}, slog.New(slog.NewTextHandler(&log, nil))).routes()
@@ -265,7 +265,9 @@ func TestUsersOptions(t *testing.T) {
 		{"IpamDriver.RequestPool", `{"Options":{"com.docker.network.ipam.serial":"true"}}`, `"PoolID"`, ""},
 		{"NetworkDriver.CreateEndpoint", `{"Interface":{},"Options":{"com.docker.network.portmap":[]}}`, "MacAddress", ""},
 		{"NetworkDriver.CreateEndpoint", `{"Interface":{},"Options":{"mtu":"1200"}}`, "MacAddress", "options=mtu"},
-		{"IpamDriver.RequestPool", `{"Options":{"size":"24"}}`, "leave out --ipam-opt size", "refused"},
+		{"NetworkDriver.CreateEndpoint", `{"Interface":{},"Options":{"com.example.port":"x"}}`, "MacAddress", "options=com.example.port"},
+		{"IpamDriver.RequestPool", `{"Options":{"com.example.owner":"x"}}`, `"PoolID"`, "options=com.example.owner"},
+		{"IpamDriver.RequestPool", `{"Options":{"com.example.owner":"x","size":"24"}}`, "leave out --ipam-opt size", "refused"},
 	} {
 		w := httptest.NewRecorder()
 		routes.ServeHTTP(w, httptest.NewRequest("POST", "/"+c.method, strings.NewReader(c.body)))

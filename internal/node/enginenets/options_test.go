@@ -33,6 +33,25 @@ func TestUnknownOptions(t *testing.T) {
 	}
 }
 
+// Another tool's option is only logged, whether Docker, Compose or a swarm creates the network.
+func TestForeignOptions(t *testing.T) {
+	ctx, options := t.Context(), map[string]string{"com.example.owner": "x"}
+	one, _ := hosts(t)
+	var log strings.Builder
+	one.Nets.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+	if err := one.CreateNetwork(ctx, network("n1", "10.9.0.0/24", options)); err != nil {
+		t.Errorf("Docker: %v", err)
+	}
+	subnets := []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.1.0/24")}}
+	if _, err := one.Provide(ctx, runtime.Network{Name: "shop_default", Options: options, Subnets: subnets}); err != nil || !strings.Contains(log.String(), "com.example.owner") {
+		t.Errorf("Compose: %v\n%s", err, &log)
+	}
+	manager := newNode(t, ofSwarm{&catalogue{use: map[string]int{}}})
+	if got, err := manager.AllocateNetwork(ctx, network("new", "10.0.1.0/24", options)); err != nil || got[optionFault] != "" {
+		t.Errorf("a swarm: %v, %v", got, err)
+	}
+}
+
 func TestSwarmUnknownOptions(t *testing.T) {
 	manager := newNode(t, ofSwarm{&catalogue{use: map[string]int{}}})
 	got, err := manager.AllocateNetwork(t.Context(), network("new", "10.0.1.0/24", map[string]string{"mut": "1200"}))
