@@ -79,8 +79,7 @@ func (w way) tryHealth(t *testing.T, service bool) {
 	}
 	shows := func(health string) {
 		t.Helper()
-		prints(t, checked+`/24[^(]*`+health+"$", h.weave, "ps", "checked")
-		prints(t, `(?m)^api +`+checked+` +\S+ \S+ ?`+health+"$", h.weave, "status", "dns")
+		h.showsHealth(t, "checked", checked, health)
 	}
 	check := func(result string) {
 		good(t, h.in("checked")("sh", "-c", "printf '#!/bin/sh\nexit "+result+"\n' >/next && chmod +x /next && mv /next /check"))
@@ -88,7 +87,7 @@ func (w way) tryHealth(t *testing.T, service bool) {
 			h.client("healthcheck", "run", "checked")
 		}
 	}
-	shows(`\((starting|unhealthy)\)`)
+	shows("starting|unhealthy")
 	resolves("api", plain)
 	resolves("checked", checked)
 	check("0")
@@ -105,7 +104,7 @@ func (w way) tryHealth(t *testing.T, service bool) {
 	good(t, h.weave("dns-add", "checked", "-h", "shop"))
 
 	relaunch(func() { check("1") })
-	shows(`\(unhealthy\)`)
+	shows("unhealthy")
 	resolves("api", plain)
 	prints(t, "name = shop.weave.local", h.in("checked"), "nslookup", "-type=ptr", reverse)
 	if w.name == "proxy" {
@@ -119,7 +118,7 @@ func (w way) tryHealth(t *testing.T, service bool) {
 		return
 	}
 	good(t, h.client("pause", "plain"))
-	prints(t, `\(paused\)$`, h.weave, "ps", "plain")
+	h.showsHealth(t, "plain", plain, "paused")
 	resolves("api", plain, checked) // none is healthy
 	check("0")
 	resolves("api", checked)
@@ -127,9 +126,22 @@ func (w way) tryHealth(t *testing.T, service bool) {
 	resolves("api", plain, checked)
 	if h.engine == "docker" {
 		good(t, h.client("kill", "--signal", "WINCH", "checked"))
-		shows(`\(stopping\)`)
+		shows("stopping")
 		shows("") // it has ignored the signal
 	}
+}
+
+// showsHealth waits until JSON shows a replica of api with a health that matches a pattern, or without any if that is empty. The text in a
+// pipe must have Weave Net's fields.
+func (h engineHost) showsHealth(t *testing.T, name, addr, health string) {
+	t.Helper()
+	if health != "" {
+		health = `,\s+"Health": "(` + health + `)"`
+	}
+	prints(t, addr+`/24"[^\]]*\]`+health+`\s+}`, h.weave, "ps", "--json", name)
+	prints(t, `"api\.[^}]*"`+addr+`"[^}]*"Origin": "\S+"`+health+`\s+}`, h.weave, "status", "dns", "--json")
+	prints(t, addr+`/24[^(]*$`, h.weave, "ps", name)
+	prints(t, `(?m)^api +`+addr+` +\S+ \S+$`, h.weave, "status", "dns")
 }
 
 // A container that lacks its IPv6 address has no name for it.

@@ -41,6 +41,7 @@ var commonOptions = []createOption{
 	{flags: "--subnet 239.0.N.0/24", refused: "reserved for multicast"},
 	{flags: "--subnet 169.254.64.0/24", refused: "reserved for weave's name server"},
 	{flags: "--subnet 10.32.0.0/11", refused: "overlaps"},
+	{flags: "-o com.example.owner=x -o mtu=1300", shows: `"com\.example\.owner": ?"x"`, gives: `mtu 1300`},
 	{flags: "-o mut=1300", refused: "did you mean mtu?"},
 }
 
@@ -97,6 +98,7 @@ func TestDockerNetworksOptions(t *testing.T) {
 		{flags: "--ingress", refused: "ngress"},
 		{flags: "-o works.weave.shared", refused: "add --subnet 10.32.0.0/12"},
 		{flags: "--ipam-opt a=b"},
+		{flags: "--ipam-opt com.example.owner=x"},
 	}, commonOptions...)
 	if dockerSince(t, 28) {
 		rows = append(rows,
@@ -138,7 +140,7 @@ func TestDockerNetworksOptions(t *testing.T) {
 					o.meetIn(t, name, one.Docker, two.Docker)
 				})
 			}
-			if got := good(t, two.Weave("status", "networks")); strings.Contains(got, " - ") {
+			if got := good(t, two.Weave("status", "networks", "--json")); strings.Contains(got, `"Fault"`) || strings.Contains(got, `"Warning"`) {
 				t.Errorf("some networks have faults:\n%s", got)
 			}
 		})
@@ -195,7 +197,7 @@ func announced(t *testing.T, m, from *lab.Machine, n int) {
 	t.Helper()
 	good(t, m.Run(words("ip route add 10.99.%d.0/24 dev lo", n)...))
 	good(t, from.Docker(words("network create -d weave --subnet 10.99.%d.0/24 probe%[1]d", n)...))
-	prints(t, fmt.Sprintf(`overlaps 10\.99\.%d\.0/24, which \S+ uses for a route through lo`, n), from.Weave, "status", "networks")
+	prints(t, fmt.Sprintf(`overlaps 10\.99\.%d\.0/24, which \S+ uses for a route through lo`, n), from.Weave, "status", "networks", "--json")
 }
 
 // Neither Docker nor weave chooses a subnet that another host uses, and an explicit one causes a warning.
@@ -230,12 +232,13 @@ func TestDockerNetworksAvoidLocalSubnets(t *testing.T) {
 	warning := `the subnet ` + own + ` of the network \W+named\W+ overlaps ` + own + `, which \S+ uses for Docker's network own. Containers there cannot`
 	for _, m := range ms {
 		prints(t, warning, m.Weave, "status")
-		prints(t, warning, m.Weave, "status", "networks")
+		prints(t, warning, m.Weave, "status", "networks", "--json")
+		prints(t, `(?m)^named .* none$`, m.Weave, "status", "networks")
 		prints(t, warning, m.Weave, "log")
 	}
 	good(t, one.Docker("network", "disconnect", "own", "web"))
 	good(t, one.Docker("network", "rm", "own"))
-	prints(t, `(?m)^named .* none$`, two.Weave, "status", "networks")
+	prints(t, `"Name": "named",[^}]*"Hosts": \[\]\s+}`, two.Weave, "status", "networks", "--json")
 
 	// With all of its pools in use elsewhere, Docker still creates its own networks, and weave's move.
 	good(t, one.Run("sh", "-c", "ip route add 172.16.0.0/12 dev lo && ip route add 192.168.128.0/17 dev lo && ip route add 192.168.64.0/18 dev lo"))
@@ -256,7 +259,7 @@ func TestPodmanNetworksAvoidLocalSubnets(t *testing.T) {
 	one, two := ms[0], ms[1]
 	good(t, one.Podman(words("network create --subnet 10.48.0.0/13 --subnet 10.56.0.0/14 --subnet 10.60.0.0/15 --subnet 10.63.0.0/17 own")...))
 	good(t, one.Podman(words("network create -d weave --subnet 10.48.7.0/24 named")...))
-	prints(t, `overlaps 10\.48\.0\.0/13, which \S+ uses for Podman's network own`, two.Weave, "status", "networks")
+	prints(t, `overlaps 10\.48\.0\.0/13, which \S+ uses for Podman's network own`, two.Weave, "status", "networks", "--json")
 	good(t, two.Podman("network", "create", "-d", "weave", "shop"))
 	if got := cataloguedSubnet(t, one, "shop"); got.Addr().Less(netip.MustParseAddr("10.62.0.0")) || netip.MustParsePrefix("10.63.0.0/17").Overlaps(got) {
 		t.Errorf("weave chose %s, which host1 uses", got)

@@ -92,7 +92,7 @@ func TestStalledReplicaFailsOver(t *testing.T) {
 	defer resume()
 	began := time.Now()
 	eventually(t, 25*time.Second, func() error { // sooner than the connection times out
-		if out := run(t, h[0], "status", "dns"); !strings.Contains(out, "away") {
+		if out := run(t, h[0], "status", "dns", "--json"); !strings.Contains(out, `"away"`) {
 			return fmt.Errorf("host1 has %s", out)
 		}
 		return nil

@@ -59,7 +59,15 @@ type AttachReply struct {
 // ContainersRequest selects containers.
 type ContainersRequest struct {
 	Names []string `form:"name"` // list only these, in this order and with the name as their ID
-	Show  string   `form:"show"` // "names" fills in Container.Name
+	Show  string   `form:"show"` // "names" is for a terminal: it fills in Container.Name, and the text also shows health
+}
+
+// Form returns the form of the text that the request asks for.
+func (q ContainersRequest) Form() Form {
+	if q.Show == "names" {
+		return FormTable
+	}
+	return FormText
 }
 
 // ContainerList is the reply of ListContainers.

@@ -23,7 +23,7 @@ var (
 	GetParts = Op[PartRequest, []HostPart]{Route: "GET /hosts/status"}
 )
 
-// Form is a way to print a part of the status.
+// Form is a way to print a part of the status, or a list of containers.
 type Form string
 
 // The forms of a part.

@@ -8,27 +8,27 @@ import (
 )
 
 // Containers returns the output of `weave ps`: ID, MAC and addresses, separated by single spaces. It shortens a container ID of 64
-// hex digits to 12, unless asked is set because the caller named the containers. A Name follows the ID in parentheses, and so
-// does a Health the addresses.
-func Containers(containers []api.Container, asked bool) string {
+// hex digits to 12, unless the request names the containers. A Name follows the ID in parentheses, and on a terminal so does a Health
+// the addresses.
+func Containers(containers []api.Container, q api.ContainersRequest) string {
 	var b strings.Builder
 	for _, c := range containers {
 		id := c.ID
-		if !asked && isEngineID(id) {
+		if len(q.Names) == 0 && isEngineID(id) {
 			id = id[:12]
 		}
 		if c.Name != "" {
 			id += "(" + c.Name + ")"
 		}
 		fields := append([]string{id, c.MAC.String()}, api.Texts(c.Addresses)...)
-		b.WriteString(strings.Join(fields, " ") + healthMark(c.Health) + "\n")
+		b.WriteString(strings.Join(fields, " ") + healthMark(c.Health, q.Form()) + "\n")
 	}
 	return b.String()
 }
 
-// healthMark returns what ends the line of a container that is not healthy.
-func healthMark(health string) string {
-	if health == "" {
+// healthMark returns what ends the line of a container that is not healthy. Only a terminal gets it, because scripts read the last field.
+func healthMark(health string, form api.Form) string {
+	if health == "" || form != api.FormTable {
 		return ""
 	}
 	return " (" + health + ")"
@@ -46,7 +46,7 @@ func Addresses(prefixes []netip.Prefix) string {
 func isEngineID(id string) bool { return len(id) == 64 && strings.Trim(id, "0123456789abcdef") == "" }
 
 // HostContainers returns the output of `weave ps --all-hosts`: a row for each interface, and one for each host that does not answer.
-func HostContainers(list []api.HostContainers) string {
+func HostContainers(list []api.HostContainers, form api.Form) string {
 	names := peerNames{}
 	for _, h := range list {
 		names[h.NickName]++
@@ -63,7 +63,7 @@ func HostContainers(list []api.HostContainers) string {
 			if isEngineID(c.ID) {
 				c.ID = c.ID[:12]
 			}
-			t.add(host, c.Name, c.ID, c.Network, c.MAC, strings.Join(api.Texts(c.Addresses), " ")+healthMark(c.Health))
+			t.add(host, c.Name, c.ID, c.Network, c.MAC, strings.Join(api.Texts(c.Addresses), " ")+healthMark(c.Health, form))
 		}
 	}
 	return t.String()

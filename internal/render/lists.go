@@ -10,7 +10,7 @@ import (
 )
 
 // Names returns the output of `weave status dns`: one line per entry, sorted by name, without the domain.
-func Names(r api.Report) string {
+func Names(r api.Report, form api.Form) string {
 	if r.DNS == nil {
 		return ""
 	}
@@ -23,18 +23,21 @@ func Names(r api.Report) string {
 		if cut := len(host) + 1 - len(r.DNS.Domain); cut > 0 && strings.EqualFold(host[cut:]+".", r.DNS.Domain) {
 			host = host[:cut-1]
 		}
-		fmt.Fprintf(&b, "%-12s %-15s %-12.12s %s%s\n", host, e.Address, e.ContainerID, e.Origin, healthMark(e.Health))
+		fmt.Fprintf(&b, "%-12s %-15s %-12.12s %s%s\n", host, e.Address, e.ContainerID, e.Origin, healthMark(e.Health, form))
 	}
 	return b.String()
 }
 
-// Networks returns the output of `weave status networks`.
-func Networks(r api.Report) string {
+// Networks returns the output of `weave status networks`. A network's fault ends its row, and on a terminal so does its warning.
+func Networks(r api.Report, form api.Form) string {
 	var t table
 	t.add("NETWORK", "SUBNET", "CONTAINERS", "HOSTS")
 	for _, n := range r.Networks {
-		hosts := list(n.Hosts)
-		if why := cmp.Or(n.Fault, n.Warning); why != "" {
+		hosts, why := list(n.Hosts), n.Fault
+		if form == api.FormTable {
+			why = cmp.Or(why, n.Warning)
+		}
+		if why != "" {
 			hosts += " - " + why
 		}
 		t.add(n.Name, strings.Join(n.Subnets, ","), n.Containers, hosts)

@@ -10,16 +10,28 @@ import (
 )
 
 var statusParts = map[string]struct {
-	text func(api.Report) string
+	text func(api.Report, api.Form) string
 	data func(api.Report) any
 }{
-	"":            {Status, summaryData},
-	"targets":     {Targets, func(r api.Report) any { return orEmpty(r.Router.Targets) }},
-	"connections": {Connections, connectionData},
-	"peers":       {Peers, peerData},
+	"":            {oneForm(Status), summaryData},
+	"targets":     {oneForm(Targets), func(r api.Report) any { return orEmpty(r.Router.Targets) }},
+	"connections": {connectionText, connectionData},
+	"peers":       {oneForm(Peers), peerData},
 	"dns":         {Names, nameData},
-	"ipam":        {Space, shareData},
+	"ipam":        {oneForm(Space), shareData},
 	"networks":    {Networks, networkData},
+}
+
+// oneForm adapts a part whose text is the same for scripts and for a terminal.
+func oneForm(text func(api.Report) string) func(api.Report, api.Form) string {
+	return func(r api.Report, _ api.Form) string { return text(r) }
+}
+
+func connectionText(r api.Report, form api.Form) string {
+	if form == api.FormTable {
+		return connectionTable(r)
+	}
+	return Connections(r)
 }
 
 // IsPart reports whether Part knows a part.
@@ -37,10 +49,8 @@ func Part(r api.Report, q api.PartRequest) (string, error) {
 	case q.Form == api.FormJSON:
 		text, err := json.Marshal(statusParts[q.Part].data(r))
 		return string(text), err
-	case q.Form == api.FormTable && q.Part == "connections":
-		return Visible(connectionTable(r)), nil
 	}
-	return Visible(statusParts[q.Part].text(r)), nil
+	return Visible(statusParts[q.Part].text(r, q.Form)), nil
 }
 
 // summary is the output of `weave status --json`.

@@ -163,11 +163,11 @@ func TestRenderContainers(t *testing.T) {
 		{ID: id, MAC: mac, Addresses: []netip.Prefix{netip.MustParsePrefix("10.2.1.1/24"), netip.MustParsePrefix("fd00::1/64")}},
 		{ID: "a-namespace-with-a-long-name", MAC: mac},
 	}
-	golden(t, "ps.txt", Containers(all, false))
-	if got, want := Containers(all[1:2], true), id+" 02:00:00:00:00:01 10.2.1.1/24 fd00::1/64\n"; got != want {
+	golden(t, "ps.txt", Containers(all, api.ContainersRequest{}))
+	if got, want := Containers(all[1:2], api.ContainersRequest{Names: []string{id}}), id+" 02:00:00:00:00:01 10.2.1.1/24 fd00::1/64\n"; got != want {
 		t.Errorf("asked for by name: got %q, want %q", got, want)
 	}
-	if got := Containers(nil, false); got != "" {
+	if got := Containers(nil, api.ContainersRequest{}); got != "" {
 		t.Errorf("nothing attached: got %q", got)
 	}
 }
@@ -219,8 +219,43 @@ func TestRenderNames(t *testing.T) {
 	const want = "db           10.2.1.3        0123456789ab 8a:3e:3e:3e:3e:3e\n" +
 		"foo.SUB      fd00::1         weave:extern 8a:3e:3e:3e:3e:3e\n" +
 		"web          10.2.1.3        0123456789ab 8a:3e:3e:3e:3e:3e (paused)\n"
-	if got := Names(r); got != want {
+	if got := Names(r, api.FormTable); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+// Health and a network's warning end a line on a terminal, and are absent from the text for scripts.
+func TestLastFields(t *testing.T) {
+	addresses := []netip.Prefix{netip.MustParsePrefix("10.2.1.3/24")}
+	containers := []api.Container{{ID: "web", Addresses: addresses, Health: "starting"}}
+	hosts := []api.HostContainers{{Containers: []api.ListedInterface{{ID: "web", Addresses: addresses, Health: "starting"}}}}
+	r := api.Report{
+		DNS:      &api.DNS{Domain: "weave.local.", Entries: []api.DNSEntry{{Hostname: "web.weave.local.", Origin: "01", Health: "away"}}},
+		Networks: []api.NetworkStatus{{Name: "shop", Warning: "it overlaps"}},
+	}
+	faulty := api.Report{Networks: []api.NetworkStatus{{Name: "shop", Fault: "it conflicts", Warning: "it overlaps"}}}
+	part := func(r api.Report, name string, form api.Form) string {
+		text, err := Part(r, api.PartRequest{Part: name, Form: form})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	for _, c := range []struct{ text, end string }{
+		{Containers(containers, api.ContainersRequest{}), " 10.2.1.3/24"},
+		{Containers(containers, api.ContainersRequest{Show: "names"}), " 10.2.1.3/24 (starting)"},
+		{HostContainers(hosts, api.FormText), " 10.2.1.3/24"},
+		{HostContainers(hosts, api.FormTable), " 10.2.1.3/24 (starting)"},
+		{part(r, "dns", ""), " 01"},
+		{part(r, "dns", api.FormText), " 01"},
+		{part(r, "dns", api.FormTable), " 01 (away)"},
+		{part(r, "networks", ""), " none"},
+		{part(r, "networks", api.FormTable), " none - it overlaps"},
+		{part(faulty, "networks", ""), " none - it conflicts"},
+	} {
+		if !strings.HasSuffix(c.text, c.end+"\n") {
+			t.Errorf("%q does not end with %q", c.text, c.end)
+		}
 	}
 }
 

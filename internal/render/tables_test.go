@@ -147,7 +147,7 @@ birch  03    -        -           -      0
 cedar  01    -        -           -      1
     cedar is old
 `,
-		HostContainers(all): `
+		HostContainers(all, api.FormText): `
 HOST   CONTAINER  ID            NETWORK  MAC  ADDRESSES
 ash    a\tb       ns            weave    m3   -
 ash    web        abababababab  weave    m1   10.32.0.1/12

@@ -58,7 +58,7 @@ func (inv *invocation) status(c *cli.Context) error {
 	case sub == "connections" && inv.OnTerminal():
 		text, _, err = statusQuery{client: inv.Client(), PartRequest: api.PartRequest{Part: sub, Form: api.FormTable}}.fetch(c.Context)
 	default:
-		text, err = client.Text(c.Context, inv.Client(), api.GetPart, api.PartRequest{Part: sub})
+		text, err = client.Text(c.Context, inv.Client(), api.GetPart, api.PartRequest{Part: sub, Form: inv.form()})
 	}
 	if err == nil {
 		return inv.Print(text, nil)
@@ -70,18 +70,23 @@ func (inv *invocation) status(c *cli.Context) error {
 	return console.Exit(console.CodeFailed, message)
 }
 
+// form returns the form of text that suits standard output.
+func (inv *invocation) form() api.Form {
+	if inv.OnTerminal() {
+		return api.FormTable
+	}
+	return api.FormText
+}
+
 func invalidPart(c *cli.Context, part string) error {
 	return usageError("Invalid 'weave status' sub-command: "+part, synopsis(c.Command))
 }
 
 // statusWithOptions prints a part of the status, of one host or of all, once or at each change.
 func (inv *invocation) statusWithOptions(c *cli.Context, part string) error {
-	s := statusQuery{client: inv.Client(), PartRequest: api.PartRequest{Part: part, Form: api.FormText}, allHosts: c.Bool("all-hosts")}
-	switch {
-	case c.Bool("json"):
+	s := statusQuery{client: inv.Client(), PartRequest: api.PartRequest{Part: part, Form: inv.form()}, allHosts: c.Bool("all-hosts")}
+	if c.Bool("json") {
 		s.Form, s.indent = api.FormJSON, inv.OnTerminal() || !c.Bool("watch")
-	case inv.OnTerminal():
-		s.Form = api.FormTable
 	}
 	if c.Bool("watch") {
 		return inv.watchStatus(c.Context, s)
@@ -195,7 +200,7 @@ func (inv *invocation) psFromSurvey(c *cli.Context, names []string) error {
 		survey.Hosts = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Name != survey.Self })
 	}
 	list, unknown := survey.ListContainers(names)
-	text := render.HostContainers(list)
+	text := render.HostContainers(list, inv.form())
 	if c.Bool("json") {
 		text = fileutil.IndentedJSON(list)
 	}

@@ -61,7 +61,7 @@ func addInterfaces(all routes) {
 		return asText(addresses(r))
 	})
 	answer(all, api.ListContainers, func(q api.ContainersRequest, l api.ContainerList) response {
-		return asText(render.Containers(l.Containers, len(q.Names) > 0))
+		return asText(render.Containers(l.Containers, q))
 	})
 
 	// Weave Net's script makes this request after it has allocated the address.

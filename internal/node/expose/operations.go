@@ -64,7 +64,7 @@ func (e *Exposure) listContainers(ctx context.Context, q api.ContainersRequest) 
 			l.Warnings = append(l.Warnings, err.Error())
 		}
 	}
-	if q.Show != "names" {
+	if q.Form() != api.FormTable {
 		for i := range l.Containers {
 			l.Containers[i].Name = ""
 		}

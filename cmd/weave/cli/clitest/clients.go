@@ -119,6 +119,12 @@ func (f *Clients) ListClients() []api.ClientStatus {
 // ServeClients serves f to the commands that the test runs.
 func ServeClients(t *testing.T, f *Clients) {
 	t.Helper()
+	Serve(t, f.Operations()...)
+}
+
+// Serve is like ServeClients, for any operations.
+func Serve(t *testing.T, operations ...api.Handler) {
+	t.Helper()
 	dir, err := os.MkdirTemp("", "weave") // a socket's path is limited
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +132,7 @@ func ServeClients(t *testing.T, f *Clients) {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	t.Setenv("WEAVE_RUN_DIR", dir)
 	t.Setenv("WEAVE_STATE_DIR", dir)
-	s, err := server.Listen(server.Config{Socket: filepath.Join(dir, api.SocketName)}, f.Operations())
+	s, err := server.Listen(server.Config{Socket: filepath.Join(dir, api.SocketName)}, operations)
 	if err != nil {
 		t.Fatal(err)
 	}
