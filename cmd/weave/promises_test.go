@@ -19,7 +19,7 @@ import (
 	"weave.example/weave/internal/lab"
 )
 
-// testdata/promises.txt lists the interface of the releases 0.1.0 to 0.3.0, one item per line, in the format of the functions below.
+// testdata/promises.txt lists the interface of the releases 0.1.0 to 0.4.0, one item per line, in the format of the functions below.
 // No line may be removed; new items are added with the release that has them. Package node checks the routes, and netns-tests checks the
 // metrics against a running daemon.
 
@@ -54,6 +54,7 @@ var jsonOutputs = map[string]reflect.Type{
 	"":       reflect.TypeFor[api.Report](),
 	"check":  reflect.TypeFor[check.Finding](),
 	"client": reflect.TypeFor[api.ClientStatus](),
+	"flows":  reflect.TypeFor[api.SeenFlow](),
 	"hosts":  reflect.TypeFor[api.HostSummary](),
 	"lab":    reflect.TypeFor[lab.Status](),
 	"ps":     reflect.TypeFor[api.HostContainers](),
@@ -123,7 +124,7 @@ var (
 // offeredWords lists the strings in the source code that have the form of an environment variable, or of a label of a container or network.
 func offeredWords(t *testing.T) []string {
 	var out []string
-	for _, dir := range []string{"../../cmd", "../../internal", "../../runtime"} {
+	for _, dir := range []string{"../../cmd", "../../internal", "../../runtime", "../../stack"} {
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
