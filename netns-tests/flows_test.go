@@ -265,7 +265,8 @@ func TestSuggestionForServices(t *testing.T) {
 	traffic()
 }
 
-// A host of an earlier release enforces neither an audited policy nor the one before. Its flows show at their other ends.
+// A host of an earlier release enforces neither an audited policy nor the one before. Before 0.4.0, its flows show only at their
+// other ends.
 func TestAuditBesideEarlierRelease(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, release string) {
@@ -277,7 +278,7 @@ func TestAuditBesideEarlierRelease(t *testing.T) {
 		}
 		n.pass(t, "web2 web1 80", "web1 web2 80")
 		r := n.weave(1, "flows", "--denied", "--json")
-		if listsFlows(t, r, "web2 web1 tcp/80 would-deny default deny"); !strings.Contains(r.Stderr, "runs an earlier release") {
+		if listsFlows(t, r, "web2 web1 tcp/80 would-deny default deny"); strings.Contains(r.Stderr, "runs an earlier release") == sinceFourth(release) {
 			t.Error(r)
 		}
 	})

@@ -125,8 +125,17 @@ func keptClients(t *testing.T, l *lab.Lab, release string) {
 	if time.Since(laptop.LastHandshake) < 364*24*time.Hour {
 		kinds = append(kinds, "client/")
 	}
+	if sinceFourth(release) {
+		kinds = append(kinds, "dns/peers", "hostnetworks", "network/", "secrets/doubts")
+	}
+	keptRecords(t, h, filepath.Join(dir, "killed.db"), kinds...)
+}
+
+// keptRecords stops a host's daemon. It checks that a recorded state file has keys of each kind, and that the host still has them all.
+func keptRecords(t *testing.T, h *lab.Host, file string, kinds ...string) {
+	t.Helper()
 	run(t, h, "stop")
-	recorded, kept := stateKeys(t, filepath.Join(dir, "killed.db")), stateKeys(t, filepath.Join(h.StateDir, "weave.db"))
+	recorded, kept := stateKeys(t, file), stateKeys(t, filepath.Join(h.StateDir, "weave.db"))
 	for _, kind := range kinds {
 		keys := slices.DeleteFunc(slices.Clone(recorded), func(key string) bool { return !strings.Contains(key, kind) })
 		if len(keys) == 0 {
@@ -155,12 +164,16 @@ func stateKeys(t *testing.T, path string) (keys []string) {
 	return keys
 }
 
-// Hosts of the previous release and of this one serve each other's clients, and answer each other's surveys and traces.
+// Hosts of an earlier release and of this one serve each other's clients, and answer each other's surveys and traces.
 //
-//	web1 ── host1 (now) ═══ host2 (previous release) ── web2
+//	web1 ── host1 (now) ═══ host2 (earlier) ── web2
 func TestFeaturesAcrossReleases(t *testing.T) {
 	t.Parallel()
-	n := newClientNet(t, "root "+previousRelease, "--password", "word")
+	forReleases(t, featuresAcross, thirdRelease, previousRelease)
+}
+
+func featuresAcross(t *testing.T, release string) {
+	n := newClientNet(t, "root "+release, "--password", "word")
 	for i, direction := range []string{"from now", "from previous"} {
 		own, other := n.gates[i], n.gates[1-i]
 		t.Run("client "+direction, func(t *testing.T) {
@@ -210,12 +223,19 @@ func TestFeaturesAcrossReleases(t *testing.T) {
 			return !l.Expires.IsZero() && len(l.Networks) == 1 && l.Networks[0].Name == "front"
 		})
 		c.tapTo(t, previous)
+		if release != thirdRelease { // that one serves only the default network
+			n.pass(t, "laptop shop 80")
+		}
 		n.isolated(t, c.name)
 		c.tapTo(t, now)
 		n.pass(t, "laptop shop 80")
 		_, request := previous.request(t, "rival", "front")
 		request["Addresses"] = []string{n.seat(t, now, c, "front").ip}
-		if code, text := previous.asks(t, http.MethodPost, "/endpoint", request, nil); code == http.StatusOK || !strings.Contains(text, "in use") {
+		why := "a WireGuard client has it"
+		if release == thirdRelease {
+			why = "in use"
+		}
+		if code, text := previous.asks(t, http.MethodPost, "/endpoint", request, nil); code == http.StatusOK || !strings.Contains(text, why) {
 			t.Errorf("a request for the client's address gets %d %s", code, text)
 		}
 
@@ -225,6 +245,16 @@ func TestFeaturesAcrossReleases(t *testing.T) {
 		c.tapTo(t, previous)
 		n.talks(t, c.name, n.gates...)
 		c.grant(t, now, "front")
-		n.loses(t, c, previous, soon)
+		if release == thirdRelease {
+			n.loses(t, c, previous, soon)
+			return
+		}
+		eventually(t, soon, func() error {
+			if n.try(c.name, previous.web, "icmp", false) == nil {
+				return fmt.Errorf("%s still reaches the default network", c.name)
+			}
+			return nil
+		})
+		n.pass(t, "laptop shop 80")
 	})
 }

@@ -13,7 +13,7 @@ import (
 // downgrade.
 func TestEngineContainersOfEarlierRelease(t *testing.T) {
 	t.Parallel()
-	forReleases(t, containersOfRelease, variants([]string{previousRelease}, firstRelease, secondRelease)...)
+	forReleases(t, containersOfRelease, variants([]string{previousRelease, thirdRelease}, firstRelease, secondRelease)...)
 }
 
 func containersOfRelease(t *testing.T, release string) {
@@ -57,7 +57,7 @@ func containersOfRelease(t *testing.T, release string) {
 // downgrade. Another host stays on that release throughout.
 func TestEngineNetworksOfEarlierRelease(t *testing.T) {
 	t.Parallel()
-	forReleases(t, networksOfRelease, variants([]string{previousRelease}, secondRelease)...) // the first release has no drivers
+	forReleases(t, networksOfRelease, variants([]string{previousRelease, thirdRelease}, secondRelease)...) // the first release has no drivers
 }
 
 func networksOfRelease(t *testing.T, release string) {
@@ -119,7 +119,10 @@ func networksOfRelease(t *testing.T, release string) {
 	}
 	populate(50)
 	if *record {
-		good(t, m.Proxied("run", "-d", "--name", "proxy", "-e", "WEAVE_CIDR=10.32.3.50/12", lab.ImageName))
+		good(t, m.Proxied("run", "-d", "--name", "proxy", "-e", "WEAVE_CIDR=10.32.3.50/12", "--hostname", "box", "--health-cmd", "false", "--health-interval", "1h", lab.ImageName))
+		good(t, m.Weave("dns-add", "192.0.2.9", "proxy", "-h", "added.weave.local"))
+		good(t, m.Weave("dns-add", "proxy", "-h", "second.weave.local"))
+		good(t, m.Weave("dns-add", "--service=http/tcp/80", "proxy"))
 		good(t, m.Run("ip", "netns", "add", "ipam"))
 		post(t, m, "/endpoint", fmt.Sprintf(request, "ipam", "ipam", "weave", "10.32.4.50", true))
 		check()
@@ -128,6 +131,8 @@ func networksOfRelease(t *testing.T, release string) {
 		return
 	}
 	change(now)
+	good(t, m.Docker(words("network create -d weavemesh --subnet 10.6.0.0/24 -o com.example.owner=x owned")...))
+	succeeds(t, peer.Docker, "run", "--rm", "--net", "owned", lab.ImageName, "true") // also where such a network cannot be created
 	populate(60)
 	change(earlier)
 	good(t, m.Docker("rm", "-f", "common60", "docker60")) // the earlier release frees what this one allocated

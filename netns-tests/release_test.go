@@ -18,17 +18,18 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The commits of the releases 0.1.0, 0.2.0 and 0.3.0, with which this version must stay compatible. The last one added clients, the survey
-// and trace. scripts/test.sh parses these constants.
+// The commits of the releases 0.1.0 to 0.4.0, with which this version must stay compatible. The third added clients, the survey and trace.
+// The last added health, audits, the saved launch, and hosts and clients in separate networks.
 const (
 	firstRelease    = "29f4466"
 	secondRelease   = "2e03614"
-	previousRelease = "92242b2"
+	thirdRelease    = "92242b2"
+	previousRelease = "f51679de"
 )
 
 // eachRelease runs a test for each earlier release, in parallel.
 func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
-	forReleases(t, test, firstRelease, secondRelease, previousRelease)
+	forReleases(t, test, firstRelease, secondRelease, thirdRelease, previousRelease)
 }
 
 func forReleases(t *testing.T, test func(t *testing.T, release string), releases ...string) {
@@ -43,11 +44,21 @@ func forReleases(t *testing.T, test func(t *testing.T, release string), releases
 // hasClients reports whether a release serves WireGuard clients.
 func hasClients(release string) bool { return release != firstRelease && release != secondRelease }
 
+// sinceFourth reports whether a release has what 0.4.0 added, such as flows, the saved launch and the records of furnish.
+func sinceFourth(release string) bool { return hasClients(release) && release != thirdRelease }
+
 // recordState copies a state file into testdata.
 func recordState(t *testing.T, from, release, name string) {
 	t.Helper()
 	state, err := os.ReadFile(from)
 	must(t, err, os.WriteFile(filepath.Join("testdata/release", release, name), state, 0o644))
+}
+
+// restoreState copies a state file from testdata.
+func restoreState(t *testing.T, release, name, to string) {
+	t.Helper()
+	state, err := os.ReadFile(filepath.Join("testdata/release", release, name))
+	must(t, err, os.WriteFile(to, state, 0o600))
 }
 
 var record = flag.Bool("record", false, "write what testdata has of a release; WEAVE_BIN is that release, and -run names its subtest")
@@ -188,31 +199,64 @@ var recordedOnly = map[string][][]string{
 		{"prime"},
 		{"launch"},
 	},
-	previousRelease: {
-		{"status", "networks"},
-		{"status", "--json", "targets"},
-		{"status", "--all-hosts", "targets"},
-		{"client", "list"},
-		{"policy", "test", "phone", "web", "80"},
-	},
+	thirdRelease: recordedSinceThird,
+	previousRelease: slices.Concat(recordedSinceThird, [][]string{
+		{"ps", "nobody", "@web"},
+		{"service", "ls"},
+		{"policy", "test", "app@two", "web:80"},
+		{"policy", "test", "web", "store", "53/udp"},
+		{"dns-lookup", "app@two"},
+		{"dns-lookup", "--network", "nowhere", "web"},
+		{"flows", "nobody"},
+	}),
 }
 
-// varying matches the parts of the output that differ between runs and between machines.
-var varying = []struct{ what, by string }{
-	{`(?m)^( *Upstream:).*`, "$1"}, // depends on the machine's resolv.conf
-	{`\(no fastdp: .*`, ""},        // depends on the machine's kernel
-	{`[0-9a-f]{2}(:[0-9a-f]{2}){5} `, "MAC "},
-	{`169\.254\.\d+\.\d+`, "SERVER"}, // has changed since; the old address still works
-	{`net:\[\d+`, "net:["},
-	{`(?m)^-> 10\.99\.0\.77:.*`, "UNREACHABLE"},
-	{`, 1 (connecting|retrying|failed|pending)`, ", 1 UNREACHABLE"},
-	{`(:\d{5}) +`, ":PORT "},
-	{`rtt=\S+ loss=\S+`, "rtt="},
+var recordedSinceThird = [][]string{
+	{"status", "networks"},
+	{"status", "--json", "targets"},
+	{"status", "--all-hosts", "targets"},
+	{"client", "list"},
+	{"policy", "test", "phone", "web", "80"},
+}
+
+// A variation says which outputs differ in a part.
+type variation int
+
+const (
+	runs   variation = iota // those of any two runs
+	setups                  // only those of different machines or scenarios, or of distant releases
+)
+
+// varying matches the parts of the output that differ.
+var varying = []struct {
+	between  variation
+	what, by string
+}{
+	{setups, `(?m)^( *Upstream:).*`, "$1"}, // depends on the machine's resolv.conf
+	{setups, `\(no fastdp: .*`, ""},        // depends on the machine's kernel
+	{runs, `[0-9a-f]{2}(:[0-9a-f]{2}){5} `, "MAC "},
+	{runs, `weave:client:[0-9a-f]+`, "weave:client:ID"},
+	{runs, `"MAC": "\S+"`, `"MAC": "MAC"`},
+	{setups, `169\.254\.\d+\.\d+`, "SERVER"}, // has changed since; the old address still works
+	{setups, `net:\[\d+`, "net:["},
+	{setups, `(?m)^-> 10\.99\.0\.77:.*`, "UNREACHABLE"},
+	{setups, `, 1 (connecting|retrying|failed|pending)`, ", 1 UNREACHABLE"},
+	{setups, `\n +Warning: link to 10\.99\.0\.77:.*\n`, ""}, // appears once an attempt has failed
+	{runs, `(:\d{5}) +`, ":PORT "},
+	{runs, `rtt=\S+ loss=\S+`, "rtt="},
 	// On a busy machine, the path over IPv6 may measure faster for a while.
-	{`mtu=1398 direct \[fd99::2\]:6783 rtt= mtu=1398`, "mtu=1418 direct 10.99.0.2:6783 rtt= mtu=1418"},
-	{`set at \S+ \S+ `, "set at TIME "},
-	{`(?m) +\d+ +\d+$`, " COUNT"},
-	{`(?m)^( *Version: |weave script |weave )\S+`, "${1}VERSION"},
+	{runs, `mtu=1398 direct \[fd99::2\]:6783 rtt= mtu=1398`, "mtu=1418 direct 10.99.0.2:6783 rtt= mtu=1418"},
+	{runs, `set at \S+ \S+ `, "set at TIME "},
+	{runs, `(?m) +\d+ +\d+$`, " COUNT"},
+	{setups, `(?m)^( *Version: |weave script |weave )\S+`, "${1}VERSION"},
+}
+
+// answerOf returns what a script gets from a command: its standard output and its exit code.
+func answerOf(r lab.Result) string {
+	if r.Stdout != "" && !strings.HasSuffix(r.Stdout, "\n") {
+		r.Stdout += "\n"
+	}
+	return fmt.Sprintf("%sexit code %d\n", r.Stdout, r.RC)
 }
 
 // transcript runs the commands that are recorded for a release on the first host.
@@ -221,14 +265,11 @@ func transcript(l *lab.Lab, release string) string {
 	for _, args := range slices.Concat(recorded, recordedOnly[release]) {
 		args = slices.Clone(args)
 		for i := range args {
-			args[i] = strings.Replace(args[i], "@", l.ID, 1)
+			if name, ok := strings.CutPrefix(args[i], "@"); ok {
+				args[i] = l.ID + name
+			}
 		}
-		r := l.Hosts[0].Weave(args...)
-		fmt.Fprintf(&b, "$ weave %s\n%s", strings.Join(args, " "), r.Stdout)
-		if r.Stdout != "" && !strings.HasSuffix(r.Stdout, "\n") {
-			b.WriteString("\n")
-		}
-		fmt.Fprintf(&b, "exit code %d\n", r.RC)
+		fmt.Fprintf(&b, "$ weave %s\n%s", strings.Join(args, " "), answerOf(l.Hosts[0].Weave(args...)))
 	}
 	text := strings.ReplaceAll(b.String(), l.ID, "")
 	for _, v := range varying {
@@ -236,6 +277,9 @@ func transcript(l *lab.Lab, release string) string {
 	}
 	return text
 }
+
+// passingSeries matches the series that come and go.
+var passingSeries = regexp.MustCompile(`type="unknown"|"handshake_re|"handshake_unknown_peer"`)
 
 // series returns the names and labels of weave's Prometheus series, without values or Go runtime metrics.
 func series(t *testing.T, h *lab.Host) []string {
@@ -245,7 +289,7 @@ func series(t *testing.T, h *lab.Host) []string {
 	var out []string
 	for line := range strings.Lines(r.Stdout) {
 		name := line[:max(0, strings.LastIndexByte(line, ' '))]
-		if strings.HasPrefix(name, "weave_") && !strings.Contains(name, `type="unknown"`) && !strings.Contains(name, `"handshake_re`) { // these series come and go
+		if strings.HasPrefix(name, "weave_") && !passingSeries.MatchString(name) {
 			out = append(out, regexp.MustCompile(`version="[^"]*"`).ReplaceAllString(name, `version="VERSION"`))
 		}
 	}
@@ -273,8 +317,15 @@ func answersOf(t *testing.T, release string) {
 		if hasClients(release) {
 			visit(t, l)
 		}
+		if sinceFourth(release) {
+			furnish(t, l)
+		}
 		must(t, l.Hosts[0].KillAll())
 		recordState(t, filepath.Join(l.Hosts[0].StateDir, "weave.db"), release, "killed.db")
+		if sinceFourth(release) {
+			recordState(t, filepath.Join(l.Hosts[0].StateDir, "weave.options"), release, "weave.options")
+			recordOpenRun(t, l.Hosts[0], release)
+		}
 		return
 	}
 	want, err := os.ReadFile(answersFile)
@@ -325,8 +376,10 @@ func TestStateOfEarlierRelease(t *testing.T) {
 func stateOf(t *testing.T, release string) {
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
-	state, err := os.ReadFile("testdata/release/" + release + "/killed.db")
-	must(t, err, os.WriteFile(filepath.Join(h.StateDir, "weave.db"), state, 0o600))
+	restoreState(t, release, "killed.db", filepath.Join(h.StateDir, "weave.db"))
+	if sinceFourth(release) {
+		restoreState(t, release, "weave.options", filepath.Join(h.StateDir, "weave.options"))
+	}
 	listens(t, h.NS, "0.0.0.0:7")
 	run(t, h, "launch", "--resume", "--nickname=one")
 	eventually(t, soon, func() error {
@@ -341,6 +394,9 @@ func stateOf(t *testing.T, release string) {
 			{"status ipam", "8a:00:00:00:00:01(one)                  786432 IPs\n8a:00:00:00:00:02(two)                  262144 IPs"},
 		}...)
 	})
+	if sinceFourth(release) {
+		keptFurniture(t, h)
+	}
 	if hasClients(release) {
 		keptClients(t, l, release)
 	}
@@ -351,7 +407,7 @@ func stateOf(t *testing.T, release string) {
 //	web, db ── host1 (earlier, now, earlier) ═══ host2 (now, earlier, now) ── app
 func TestReleasesShareANetwork(t *testing.T) {
 	t.Parallel()
-	forReleases(t, shareANetwork, variants([]string{previousRelease}, firstRelease, secondRelease)...)
+	forReleases(t, shareANetwork, variants([]string{previousRelease, thirdRelease}, firstRelease, secondRelease)...)
 }
 
 func shareANetwork(t *testing.T, release string) {
@@ -467,7 +523,9 @@ func stepBackAfterInvitation(t *testing.T, release string) {
 	} else {
 		waitMesh(t, h1, h2)
 	}
-	refused(t, h2, 4, "older than this program", "hide", "--network", "shop") // it would hide the default address
+	if !sinceFourth(release) {
+		refused(t, h2, 4, "older than this program", "hide", "--network", "shop") // it would hide the default address
+	}
 	if release == firstRelease || release == secondRelease {
 		refused(t, h2, 1, "older than this program", "status", "networks")
 	}
