@@ -118,7 +118,7 @@ func (d *Devices) openTunnel(spec vxlanSpec) (*tunnel, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &tunnel{name: spec.name, link: link, targets: map[netip.Addr]bool{}}
+	t := &tunnel{name: spec.name, link: link, mac: spec.mac, targets: map[netip.Addr]bool{}}
 	if err := d.wireTunnel(t); err != nil {
 		return nil, err
 	}
@@ -191,6 +191,11 @@ func (d *Devices) wireTunnel(t *tunnel) error {
 	}
 	index := t.link.Attrs().Index
 	_ = d.ns.SetSysctl("net/ipv6/conf/"+t.name+"/disable_ipv6", "1") // a port must not send packets of its own
+	if !slices.Equal(t.link.Attrs().HardwareAddr, t.mac[:]) {
+		if err := d.ns.LinkSetHardwareAddr(t.link, t.mac[:]); err != nil {
+			return fmt.Errorf("set the MAC address of %s: %w", t.name, err)
+		}
+	}
 	if t.link.Attrs().MTU != d.mtu() {
 		if err := d.ns.LinkSetMTU(t.link, d.mtu()); err != nil {
 			return fmt.Errorf("set the MTU of %s: %w", t.name, err)
@@ -239,14 +244,15 @@ func (d *Devices) RestoreFast(bridge vnl.Link) (did []string, err error) {
 			return did, fmt.Errorf("read the port flags of %s: %w", t.name, err)
 		}
 		a := now.Attrs()
-		right := a.MasterIndex == bridge.Attrs().Index && a.MTU == d.mtu() && netns.IsUp(a) == p.needed(Tunnel(i))
+		right := a.MasterIndex == bridge.Attrs().Index && a.MTU == d.mtu() && slices.Equal(a.HardwareAddr, t.mac[:]) &&
+			netns.IsUp(a) == p.needed(Tunnel(i))
 		for _, flag := range slices.Concat(tunnelPort, broadcastPort(!p.quiet)) {
 			right = right && (flag.Attr == nl.IFLA_BRPORT_MULTICAST_ROUTER || !flags.Has(a.Index, flag.Attr, 1-flag.Value))
 		}
 		if right {
 			continue
 		}
-		if err = d.wireTunnel(&tunnel{name: t.name, link: now}); err == nil {
+		if err = d.wireTunnel(&tunnel{name: t.name, link: now, mac: t.mac}); err == nil {
 			err = d.ns.SetPort(a.Index, broadcastPort(!p.quiet)...)
 		}
 		if err = errors.Join(err, p.updateLinkState()); err != nil {

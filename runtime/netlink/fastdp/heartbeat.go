@@ -77,7 +77,7 @@ func (p *Path) Heartbeat(payload []byte) error {
 		if t == nil || len(t.targets) == 0 {
 			continue
 		}
-		frame := append(append(t.out[:0], HeartbeatMAC...), t.link.Attrs().HardwareAddr...)
+		frame := append(append(t.out[:0], HeartbeatMAC...), t.mac[:]...)
 		frame = append(frame, HeartbeatType>>8, HeartbeatType&0xff)
 		frame = append(frame, payload...)
 		frame = append(frame, make([]byte, max(0, 14+p.d.mtu()-len(frame)))...)

@@ -24,7 +24,7 @@ func (p *Path) Knock(at netip.Addr, bridge [6]byte, hosts []netip.Addr) error {
 		return nil
 	}
 	errs := []error{p.Learn(bridge, at)}
-	own := []byte(t.link.Attrs().HardwareAddr)
+	own := t.mac[:]
 	for _, a := range hosts {
 		errs = append(errs, t.send(slices.Concat(bridge[:], own, []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, arpRequest}, own, make([]byte, 4+6), a.AsSlice())))
 	}
@@ -35,7 +35,7 @@ func (p *Path) Knock(at netip.Addr, bridge [6]byte, hosts []netip.Addr) error {
 func (p *Path) Answers(take func(bridge [6]byte)) error {
 	return receive(p.answers, p.buf, func(frame []byte) {
 		if len(frame) >= arpLen && slices.ContainsFunc(p.tunnels[:], func(t *tunnel) bool {
-			return t != nil && slices.Equal(frame[:6], []byte(t.link.Attrs().HardwareAddr))
+			return t != nil && slices.Equal(frame[:6], t.mac[:])
 		}) {
 			take([6]byte(frame[arpSender:]))
 		}

@@ -11,6 +11,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/encryption/wireguard"
 )
@@ -71,6 +72,7 @@ func TunnelTo(a netip.Addr) Tunnel {
 type tunnel struct {
 	name       string
 	link       vnl.Link
+	mac        runtime.MAC         // source of heartbeats and knocks; the bridge takes the answers only if the device has it
 	heartbeats *os.File            // AF_PACKET socket that sends and receives heartbeats
 	raw        syscall.RawConn     // of heartbeats
 	out        []byte              // the heartbeat being sent

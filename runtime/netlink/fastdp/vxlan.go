@@ -2,6 +2,7 @@ package fastdp
 
 import (
 	"cmp"
+	"crypto/rand"
 	"encoding/binary"
 	"net/netip"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
 
@@ -21,6 +23,7 @@ const (
 // vxlanSpec is the desired state of a VXLAN device.
 type vxlanSpec struct {
 	name      string
+	mac       runtime.MAC
 	vni       int
 	port      int        // UDP
 	v6        bool       // the underlay is IPv6
@@ -30,8 +33,12 @@ type vxlanSpec struct {
 }
 
 // vxlanOf returns the specification of a tunnel's device, and whether the host should have it.
+//
+// The MAC address is new for each Path. udev replaces an address that the kernel has chosen, and gives the same one to all hosts with the
+// same machine ID (systemd.link(5), MACAddressPolicy=persistent). It leaves alone one that a program has set.
 func (d *Devices) vxlanOf(t Tunnel, name string, cfg Config) (vxlanSpec, bool) {
 	spec := vxlanSpec{name: name, vni: vni, port: cfg.Port, v6: t == TunnelIPv6, local: cfg.Local, sockets: d.ns}
+	spec.mac = runtime.MACOf(name, rand.Text())
 	if t != TunnelWireGuard {
 		return spec, !cfg.Local.IsValid() || cfg.Local.Is6() == spec.v6
 	}
@@ -49,6 +56,7 @@ func (s vxlanSpec) create(mtu int, in *netns.NS) error {
 	req := nl.NewNetlinkRequest(unix.RTM_NEWLINK, unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK)
 	req.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
 	req.AddData(nl.NewRtAttr(unix.IFLA_IFNAME, nl.ZeroTerminated(s.name)))
+	req.AddData(nl.NewRtAttr(unix.IFLA_ADDRESS, s.mac[:]))
 	req.AddData(nl.NewRtAttr(unix.IFLA_MTU, nl.Uint32Attr(uint32(mtu))))
 	if in != s.sockets {
 		req.AddData(nl.NewRtAttr(unix.IFLA_NET_NS_FD, nl.Uint32Attr(uint32(in.FD()))))
