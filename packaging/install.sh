@@ -99,11 +99,22 @@ remove_all() {
   rmdir "$destdir$prefix/share/doc/weave" "$destdir$prefix/share/weave" "$destdir$units/system/docker.service.wants" 2>/dev/null || true
 }
 
-# TeX Live also has a program named weave. It must not be replaced, run or removed.
-if [ -e "$destdir$bindir/weave" ] && ! grep -qF 'weave script' "$destdir$bindir/weave"; then
-  echo "$destdir$bindir/weave is another program, probably TeX's: choose another PREFIX" >&2
+refuse() {
+  echo "$1" >&2
   exit 1
+}
+
+# TeX Live and Weave Net also have a program named weave, and Weave Net's users a unit. These must not be replaced, run or removed.
+program=$destdir$bindir/weave
+if [ -e "$program" ]; then
+  grep -qF 'weave script' "$program" || refuse "$program is another program, probably TeX's: choose another PREFIX"
+  [ "$(head -c 2 "$program")" != '#!' ] || refuse "$program is Weave Net's script: mv $program $program-net"
 fi
+for unit in "$destdir$units"/system/weave.service "$destdir$units"/user/weave.service; do
+  if [ -s "$unit" ] && ! grep -qF -e --foreground "$unit"; then
+    refuse "$unit runs another program, probably Weave Net: move it to /etc/systemd/$(basename "$(dirname "$unit")")"
+  fi
+done
 
 case ${1:-install} in
   install) install_all ;;

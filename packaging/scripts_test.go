@@ -20,6 +20,7 @@ var fakes = map[string]string{
 esac`,
 	"systemctl": `case $* in *docker*) exit 1 ;; esac
 case $1 in
+  cat) echo "ExecStart=$ROOT/bin/weave launch --foreground" ;;
   is-active | is-enabled) [ -e "$ROOT/${1#is-}" ] ;;
   start | stop | restart | try-restart)
     echo "${VIA:-systemctl} $1" >>"$ROOT/log"
@@ -60,6 +61,36 @@ func TestMaintainerScripts(t *testing.T) {
 			}
 			if got := runScripts(t, root, c.steps); got != c.want {
 				t.Errorf("calls: %q; want %q", got, c.want)
+			}
+		})
+	}
+}
+
+// Weave Net's unit has the name of the package's, and may call a script that had the path of the package's program.
+func TestMaintainerScriptsLeaveWeaveNet(t *testing.T) {
+	const enabled = "etc/systemd/system/multi-user.target.wants/weave.service"
+	for name, unit := range map[string]string{
+		"manual":  "ExecStartPre=@ launch --no-restart $PEERS\nExecStart=/usr/bin/docker attach weave\nExecStop=@ stop\n",
+		"oneshot": "Type=oneshot\nRemainAfterExit=yes\nExecStart=@ launch\nExecStop=@ stop\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			root := fakeHost(t, "")
+			unit = strings.ReplaceAll(unit, "@", root+"/bin/weave")
+			write(t, root, "weave-net", unit)
+			write(t, root, enabled, unit)
+			write(t, root, "bin/systemctl", `#!/bin/sh
+case $* in
+  cat*) cat "$ROOT/weave-net" ;;
+  is-*weave.service) ;;
+  *weave.service) echo systemctl "$@" >>"$ROOT/log" ;;
+esac`)
+			const steps = "postinstall configure, postinstall 1, postinstall 2, preremove remove, postinstall abort-remove, " +
+				"preremove 0, postremove 0, postremove purge"
+			if got := runScripts(t, root, steps); got != "" {
+				t.Errorf("calls: %q; want none", got)
+			}
+			if _, err := os.Stat(filepath.Join(root, enabled)); err != nil {
+				t.Errorf("the unit is disabled: %v", err)
 			}
 		})
 	}

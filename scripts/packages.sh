@@ -37,7 +37,7 @@ build() { # architecture, file
 }
 
 # config prints nfpm's configuration for a package of all files in a tree, with their modes.
-config() { # architecture, tree, stage, kind
+config() { # architecture, tree, stage
   cat <<END
 name: weave
 arch: $1
@@ -58,7 +58,7 @@ rpm:
   buildhost: weave.example
   group: System Environment/Daemons
 scripts:
-  preinstall: $([ "$4" != deb ] || echo "$3/scripts/preinstall.sh")
+  preinstall: $3/scripts/preinstall.sh
   postinstall: $3/scripts/postinstall.sh
   preremove: $3/scripts/preremove.sh
   postremove: $3/scripts/postremove.sh
@@ -97,7 +97,7 @@ for arch in "${arches[@]}"; do
     gzip -9n "$tree/usr/share/man/man1/weave.1"
     find "$tree" -exec touch -hd "@$SOURCE_DATE_EPOCH" {} +
     sed -i 's|@bindir@|/usr/bin|g' "$stage"/scripts/*.sh
-    config "$arch" "$tree" "$stage" $kind >"$tmp/$kind.yaml"
+    config "$arch" "$tree" "$stage" >"$tmp/$kind.yaml"
     "$nfpm" package --config "$tmp/$kind.yaml" --packager $kind --target "$out/" >/dev/null
   done
   progress "$arch: OCI image"

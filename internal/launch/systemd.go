@@ -138,14 +138,15 @@ func (h *Host) noteBoot(ctx context.Context) {
 }
 
 // stopUnit makes systemd stop the daemon's unit, which it might otherwise restart. It reports whether the unit was in use. It leaves alone
-// a unit that may be running this command: one of another type, or one in ExecStartPre= or ExecStop=.
+// another program's unit of that name, and one that may be running this command: one of another type, or in ExecStartPre= or ExecStop=.
 func (h *Host) stopUnit(ctx context.Context) bool {
 	if !h.hasUnitsState(ctx) {
 		return false
 	}
-	out, _ := Systemctl(ctx, "show", "--property=Type,SubState", daemonUnit)
+	out, _ := Systemctl(ctx, "show", "--property=Type,ExecStart,SubState", daemonUnit)
 	has := func(property string) bool { return slices.Contains(strings.Fields(out), property) }
-	if !has("Type=notify") || slices.ContainsFunc([]string{"SubState=dead", "SubState=failed", "SubState=start-pre", "SubState=stop"}, has) {
+	ours := has("Type=notify") && has("--foreground")
+	if !ours || slices.ContainsFunc([]string{"SubState=dead", "SubState=failed", "SubState=start-pre", "SubState=stop"}, has) {
 		return false
 	}
 	_, err := Systemctl(ctx, "stop", "--no-block", daemonUnit)

@@ -53,6 +53,13 @@ allowed() { [ ! -x /usr/sbin/policy-rc.d ] || /usr/sbin/policy-rc.d "$1" restart
 if systemctl is-active --quiet docker.service && allowed weave-docker; then
   systemctl restart weave-docker.service || true
 fi
+
+# own_unit reports whether weave.service runs this program. Weave Net's users have a unit of that name, which hides the package's.
+own_unit() { [ -d /run/systemd/system ] && systemctl cat weave.service 2>/dev/null | grep -F "$weave " | grep -q '^ExecStart=.* --foreground'; }
+if ! own_unit; then
+  echo "weave.service is masked or runs another program, and is left alone: see systemctl cat weave" >&2
+  exit 0
+fi
 case $action,$removed in
   start,*unit*) systemctl is-enabled --quiet weave.service || invoke=systemctl ;;
   try-restart,*) # the unit takes over from a daemon that 'weave launch' started

@@ -43,5 +43,9 @@ fi
 if grep -qs '^# written by weave' /etc/NetworkManager/dnsmasq.d/weave.conf; then
   rm -f /etc/NetworkManager/dnsmasq.d/weave.conf
 fi
-rm -f $state/program-for-purge $state/name-for-purge $state/docker.json /etc/systemd/system/multi-user.target.wants/weave.service
+rm -f $state/program-for-purge $state/name-for-purge $state/docker.json
+enabled=/etc/systemd/system/multi-user.target.wants/weave.service # it may lead to Weave Net's unit
+if [ ! -e $enabled ] || grep -qF "ExecStart=@bindir@/weave launch --foreground" $enabled; then
+  rm -f $enabled
+fi
 rmdir $state /run/weave /etc/weave 2>/dev/null || true # remaining files are not the package's: container data or a password

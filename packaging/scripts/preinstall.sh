@@ -1,9 +1,21 @@
 #!/bin/sh
-# Runs before dpkg unpacks the package. rpm has no diversions, so only the .deb has this script.
-#
-# texlive-binaries has a program and a manual page that are also named weave. The diversions move them to weave.texlive, whichever
-# package is installed first. postremove.sh moves them back.
+# Runs before the package is unpacked. dpkg passes the action, rpm the number of installed versions.
 set -e
+
+# dpkg and rpm overwrite a file that no package owns.
+weave=@bindir@/weave
+unit=${weave%/bin/weave}/lib/systemd/system/weave.service
+case "$1" in
+  install | 1)
+    if [ -s "$unit" ] && ! grep -qF -e --foreground "$unit"; then
+      echo "$unit runs another program, probably Weave Net: move it to /etc/systemd/system" >&2
+      exit 1
+    fi
+    ;;
+esac
+
+# texlive-binaries has a program and a manual page that are also named weave. The diversions move them to weave.texlive, whichever
+# package is installed first. postremove.sh moves them back. rpm has no diversions.
 case "$1" in
   install | upgrade) ;;
   *) exit 0 ;;

@@ -11,7 +11,10 @@ invoke=$(command -v deb-systemd-invoke) || invoke=systemctl # the first obeys po
 
 # removed notes what postinstall.sh restores if the removal is aborted.
 removed() { echo "$1" >>/run/weave.removed || true; }
-unit_runs() { [ -d /run/systemd/system ] && systemctl is-active --quiet weave.service; }
+
+# own_unit reports whether weave.service runs this program. Weave Net's users have a unit of that name, which hides the package's.
+own_unit() { [ -d /run/systemd/system ] && systemctl cat weave.service 2>/dev/null | grep -F "$weave " | grep -q '^ExecStart=.* --foreground'; }
+unit_runs() { own_unit && systemctl is-active --quiet weave.service; }
 
 # Podman starts no container at all when a hook's program is missing.
 hook=/etc/containers/oci/hooks.d/weave.json
@@ -27,14 +30,14 @@ if unit_runs; then
 else
   launched=${name:+by-hand}
 fi
-if [ -d /run/systemd/system ]; then
+if own_unit; then
   "$invoke" stop weave.service || true
   if [ "$1" = 0 ]; then
     systemctl --no-reload disable weave.service 2>/dev/null || true
   fi
 fi
 if ! unit_runs; then # else policy-rc.d has forbidden the stop
-  [ ! -d /run/systemd/system ] || systemctl kill --signal=KILL weave.service 2>/dev/null || true # the helpers that the unit leaves
+  ! own_unit || systemctl kill --signal=KILL weave.service 2>/dev/null || true # the helpers that the unit leaves
   [ -z "$launched" ] || [ ! -e /var/lib/weave/weave.boot ] || removed marked
   "$weave" stop 2>/dev/null || true
   if [ -e /var/lib/weave/docker.json ] && [ -n "$(timeout 5 docker network ls --quiet --filter driver=weavemesh 2>/dev/null)" ]; then
