@@ -114,10 +114,10 @@ test_get_started() {
   local heading headings
   scripts/tools.sh wg-quick wireguard-go curl
   page_files
-  boot_hosts 3
+  start_hosts "Get started" 3
   require "Get started: three hosts boot" each "host1 host2 host3" page_host
   require "Get started: a laptop boots" page_laptop
   mapfile -t headings < <(sed -n 's/^## //p' $page)
   for heading in "${headings[@]}"; do require "Get started: $heading" type_section "$heading"; done
-  halt_hosts
+  end_hosts
 }

@@ -8,7 +8,8 @@
 #
 # Each step is followed by the same checks, in holds.
 : "${tmp:?}" "${arch:?}" "${version:?}" "${install_new:?}" "${import_images:?}"
-previous=$(sed -n 's/^\tpreviousRelease *= "\(.*\)".*$/\1/p' netns-tests/release_test.go)
+previous=0.4.0
+declare -A commit_of=([0.3.0]=92242b2 [0.4.0]=f51679de)
 range=10.40.0.0/16 # not the default, so that a lost option shows
 
 # story_files writes the project and the policy. Both servers also listen on port 9000, which the policy denies.
@@ -30,22 +31,23 @@ END
   chmod -R a+rX "$tmp/packages/shop"
 }
 
-# previous_package builds the .deb of the previous release, with that release's units and scripts.
-previous_package() {
-  local dir=$tmp/previous script
+# release_package builds the .deb of an earlier release, with that release's units and scripts.
+release_package() { # release
+  local dir=$tmp/$1 commit=${commit_of[$1]} script
   mkdir -p "$dir/completion" "$dir/tree/DEBIAN"
-  git archive "$previous:packaging" | tar -x -C "$dir"
-  cp "$(scripts/release.sh "$previous")" "$dir/weave"
+  git archive "$commit:packaging" | tar -x -C "$dir"
+  cp "$(scripts/release.sh "$commit")" "$dir/weave"
   touch "$dir"/{weave.1,copyright,completion/weave.{bash,zsh,fish}}
   DESTDIR=$dir/tree PREFIX=/usr "$dir/install.sh" install
-  for script in postinstall:postinst preremove:prerm postremove:postrm; do
+  for script in preinstall:preinst postinstall:postinst preremove:prerm postremove:postrm; do
+    [ -e "$dir/scripts/${script%:*}.sh" ] || continue
     sed 's|@bindir@|/usr/bin|g' "$dir/scripts/${script%:*}.sh" | install -m 755 /dev/stdin "$dir/tree/DEBIAN/${script#*:}"
   done
   echo /etc/weave/weave.conf >"$dir/tree/DEBIAN/conffiles"
-  printf 'Package: weave\nVersion: 0.1.0~%s\nArchitecture: %s\nMaintainer: weave <packages@weave.example>\nDescription: weave\n' \
-    "$previous" "$arch" >"$dir/tree/DEBIAN/control"
+  printf 'Package: weave\nVersion: %s\nArchitecture: %s\nMaintainer: weave <packages@weave.example>\nDescription: weave\n' \
+    "$1" "$arch" >"$dir/tree/DEBIAN/control"
   chmod -R u=rwX,go=rX "$dir/tree"
-  dpkg-deb -Znone --build "$dir/tree" "$tmp/packages/previous.deb"
+  dpkg-deb -Znone --build "$dir/tree" "$tmp/packages/$1.deb"
 }
 
 each() { # hosts, command…: runs the command for all hosts at once, with the host as its first argument
@@ -64,7 +66,7 @@ as=      # runs a script as the network's owner: shell or anna
 engine=  # docker or podman
 servers= # the hosts whose replicas must answer
 sick=    # a host of which status may complain
-older=   # the hosts that run the previous release
+older=   # the hosts that run 0.3.0
 given=   # the laptop's networks
 port9000= # open, or denied by the policy
 
@@ -123,14 +125,14 @@ probe='name=$1 port=$2 want=$3; shift 3
     { timeout 2 wget -qO /dev/null $to:9000 && echo "$to:9000 is open" || echo "$to:9000 is denied"; } 2>/dev/null &
   done | { ! grep -v $want; }'
 
-# asks runs the probe from one client. Containers of the previous release find no names on current engines, and are asked by address.
+# asks runs the probe from one client. Containers of 0.3.0 find no names on current engines, and are asked by address.
 asks() { # office, web or laptop
   local host=host1 name=web port=80 networks=shop_front network addresses
   case $1 in
   web) host=host2 name=db port=5432 networks=shop_back ;;
   laptop)
     name=web.weave.local networks=$given
-    [[ $older != *host1* ]] || networks=weave # the previous release knows no others
+    [[ $older != *host1* ]] || networks=weave # 0.3.0 knows no others
     ;;
   esac
   addresses=$(for network in $networks; do replicas ${name%%.*} "$network"; done | xargs)
@@ -194,7 +196,9 @@ took_step() {
 # prepare installs weave and makes the engine start containers at boot, as its user would.
 prepare() { # host
   booted "$1"
-  shell "$1" "$install_new"
+  shell "$1" 'ip link add probe type bridge'
+  await on "$1" grep -x 3 /sys/class/net/probe/addr_assign_type # udev has replaced the kernel's address
+  shell "$1" "ip link del probe; $install_new"
   if [ "$engine" = podman ]; then
     shell "$1" 'systemctl disable --quiet --now docker.socket docker containerd'
     # Podman may restart a container during a shutdown. Its new pasta process misses systemd's signal, and would hold the host for 90 seconds.
@@ -253,10 +257,10 @@ reboot_all() {
   diff <(echo "$before") <(cat "$tmp"/host?.interfaces)
 }
 
-downgrade() { # host, options of launch
+downgrade() { # host, release, options of launch
   $as "$1" 'weave stop'
-  shell "$1" 'apt-get install -y --allow-downgrades /packages/previous.deb'
-  $as "$1" "weave launch --resume $2"
+  shell "$1" "apt-get install -y --allow-downgrades /packages/$2.deb"
+  $as "$1" "weave launch --resume ${3:-}"
 }
 
 upgrade() { # host
@@ -277,6 +281,14 @@ stall() {
     for to in web $(replicas web shop_front | xargs); do timeout 3 wget -qO /dev/null \$to; done; sleep 0.25; done'"
 }
 
+stall_steps() { # when
+  sick=host3
+  [ "$as" = shell ] || servers=host2 # a user's daemon carries its containers' frames
+  step "host3's daemon stalls $1" stall
+  sick='' servers="host2 host3"
+  step "it continues $1" signal_daemon CONT
+}
+
 story() { # shell or anna
   local host options
   as=$1 servers="host2 host3" sick='' older='' port9000=open
@@ -289,7 +301,7 @@ story() { # shell or anna
     story_files weave
   fi
   rm -rf "$tmp/laptop" "$tmp"/*.interfaces
-  boot_hosts 3
+  start_hosts "$engine" 3
   require "$engine: three hosts install the package" each "host1 host2 host3" prepare
   require "$engine: host1 invites the others" invite "$options"
   step "a Compose project runs on all three" compose_up
@@ -300,28 +312,29 @@ story() { # shell or anna
   step "all hosts reboot" reboot_all
   given="shop_front weave"
   step "the laptop also gets the default network" widen_laptop
+  [ "$as" = anna ] || stall_steps "after the reboot" # these daemons have created the kernel path's devices, and later ones adopt them
+  step "all hosts go back to $previous" each "host1 host2 host3" downgrade $previous
+  for host in host3 host1 host2; do step "$host is upgraded from $previous" upgrade $host; done
+  step "all hosts go back to $previous again" each "host1 host2 host3" downgrade $previous
   older="host1 host2 host3"
-  step "all hosts go back to the previous release" each "$older" downgrade "$options"
+  step "all hosts go back to 0.3.0" each "$older" downgrade 0.3.0 "$options" # it reads no saved options
   for host in host3 host1 host2; do
     older=${older/$host/}
-    step "$host is upgraded" upgrade $host
+    step "$host is upgraded from 0.3.0" upgrade $host
   done
-  sick=host3
-  [ "$as" = shell ] || servers=host2 # a user's daemon carries its containers' frames
-  step "host3's daemon stalls" stall
-  sick='' servers="host2 host3"
-  step "it continues" signal_daemon CONT
+  stall_steps "after the upgrades"
   sick=host3 servers=host2
   step "host3 loses power" cut_power host3
   sick='' servers="host2 host3"
   step "host3 returns" eval 'boot host3; booted host3'
   step "the policy is replaced by a suggested one" suggest_policy
   check "$engine: a probe from the front to the database is denied and listed" intrude
-  halt_hosts
+  end_hosts
 }
 
 test_stories() {
+  local release
   scripts/tools.sh jq wg-quick wireguard-go
-  require "the package of the previous release is built" previous_package
+  for release in 0.3.0 $previous; do require "the package of $release is built" release_package "$release"; done
   for owner in ${OWNERS:-shell anna}; do story "$owner"; done
 }

@@ -54,9 +54,14 @@ boot() { # name: starts a host with its own systemd, network, cgroup, boot ID an
       printf "[containers]\ndefault_ulimits = [\"nofile=1024:1024\", \"nproc=4096:4096\"]\npids_limit = 0\n[engine]\nruntime = \"runc\"\n" \
         >etc/containers/containers.conf
       # These units would change the kernel of this machine, or have no use here.
-      for unit in systemd-sysctl systemd-binfmt systemd-modules-load apparmor console-getty getty@tty1; do
+      for unit in systemd-sysctl systemd-binfmt systemd-modules-load systemd-udev-trigger systemd-hwdb-update apparmor console-getty getty@tty1; do
         ln -sf /dev/null "etc/systemd/system/$unit.service"
       done
+      # The kernel reports a network device only to its own namespace, but all other devices of this machine to every host. udev therefore
+      # keeps only two files of rules, which skip those others.
+      mkdir -p etc/udev/rules.d var/log/journal
+      for rules in usr/lib/udev/rules.d/*.rules; do ln -sf /dev/null "etc/udev/rules.d/${rules##*/}"; done
+      rm etc/udev/rules.d/{75-net-description,80-net-setup-link}.rules
     fi
     mount --bind "$tmp/packages" packages
     mount -t tmpfs -o mode=755 tmpfs run
@@ -69,10 +74,7 @@ boot() { # name: starts a host with its own systemd, network, cgroup, boot ID an
     mount -t cgroup2 cgroup2 sys/fs/cgroup
     mount -t tmpfs -o mode=755 tmpfs dev
     mkdir dev/net dev/pts dev/shm
-    for f in null zero full random urandom tty fuse; do
-      touch "dev/$f"
-      mount --bind "/dev/$f" "dev/$f"
-    done
+    cp -a /dev/{null,zero,full,random,urandom,tty,fuse} dev # copies, because systemd changes their modes
     mknod dev/net/tun c 10 200
     chmod 666 dev/net/tun # as distributions have it
     mount -t devpts -o newinstance,ptmxmode=0666 devpts dev/pts
@@ -150,9 +152,29 @@ halt_hosts() { # ends all hosts and the rack
   [ ! -d "$cgroup" ] || await find "$cgroup" -depth -type d -delete
 }
 
+# find_logs is a command that finds the logs of root's and the users' daemons.
+find_logs='find /var/lib/weave /home/*/.local/state /var/lib/kept /home/kept -name "weave.log*" 2>/dev/null'
+
+# keep_logs gives a host's logs a second name on their file system, so that they outlive a reset with all that the daemon writes during it.
+keep_logs() { # name
+  # shellcheck disable=SC2016 # for the host's shell
+  shell "$1" "$find_logs"' | while read -r log; do
+    case $log in /home/*) dir=/home/kept ;; *) dir=/var/lib/kept ;; esac
+    kept=$dir/weave.log.$(stat -c %i "$log")
+    [ -e "$kept" ] || { mkdir -p $dir && ln "$log" "$kept"; }
+  done'
+}
+
+# crashes prints the lines in which Go reports a race or a crash, from a host's logs and from the journals of all its users and boots.
+crashes() { # name
+  shell "$1" "cd /tmp; journalctl --sync; journalctl --quiet --all --output=with-unit >journal; test -s journal
+    grep -aHE 'DATA RACE|panic:|fatal error:' journal \$($find_logs) || [ \$? = 1 ]"
+}
+
 on() { # name, command…: runs a command as root
   local name=$1
   shift
+  [[ $* != *reset* && $* != *purge* ]] || keep_logs "$name" # these delete logs
   (
     # A process outside the host's cgroups could not move its children into them.
     mkdir -p "$cgroup/$name/test.scope"

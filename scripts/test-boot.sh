@@ -11,7 +11,9 @@ reboot_host() { power_off "$1" && boot "$1" && booted "$1"; } # host
 test_boot() {
   local h join web='docker run -d --name web --restart always --stop-timeout 0 --network weave nginx'
   check "boot: launch tells a user who does not linger" says "loginctl enable-linger" shell host1 'mv /var/lib/systemd/linger/anna /tmp
-    runuser -l anna -c "weave launch; weave reset"; mv /tmp/anna /var/lib/systemd/linger'
+    runuser -l anna -c "weave launch"'
+  check "boot: that user resets" shell host1 'runuser -l anna -c "weave reset"'
+  on host1 mv /tmp/anna /var/lib/systemd/linger
 
   require "boot: host1 launches at an address that the boot lacks" shell host1 "ip addr add 10.99.0.11/24 dev eth0; systemctl start docker
     weave launch --host 10.99.0.11 --ipalloc-range 10.50.0.0/16; $web"

@@ -4,8 +4,11 @@
 #   readme   installs the .deb and types the README's examples, each command once
 #   start    types docs/get-started.md on three hosts and a laptop; see get-started.sh
 #   stories  is start, and also takes three hosts through reboots, an upgrade and faults; see stories.sh
-#   ci       is readme, and also tests the units, TeX's weave, upgrades and removals, the .rpm, the archive, the image and the plugin
-#   all      does all that, builds for both architectures, twice, and types the examples for a build with cgo (the default)
+#   ci       is readme, and also tests the units, TeX's weave, Weave Net's unit, upgrades and removals, the .rpm, the archive, the image and
+#            the plugin
+#   all      does all that once, builds for both architectures, twice, and types the examples for a build with cgo (the default)
+#
+# A race or a crash in any log of a host fails the run.
 #
 # ROUNDS repeats the examples from a fresh launch. JSON=yes prints the events of 'go test -json'. current-root.sh gives the hosts' files.
 # shellcheck disable=SC2016 # the hosts' shells expand what is in single quotes
@@ -24,10 +27,10 @@ if [ "${JSON:-no}" = yes ]; then
   exit
 fi
 
-passed=0 failed=0 tmp=
+passed=0 failed=0 tmp='' scene=
 finish() {
   local code=$?
-  if declare -F halt_hosts >/dev/null; then halt_hosts || code=1; fi
+  if declare -F halt_hosts >/dev/null; then end_hosts || code=1; fi
   [ -z "$tmp" ] || rm -rf --one-file-system "$tmp"
   [ $failed -eq 0 ] || code=1
   [ $code -eq 0 ] || [ $failed -gt 0 ] || failed=1 # a step between the checks
@@ -71,6 +74,24 @@ says() { # text, command…: succeeds if the command does, and its output contai
   out=$("$@" 2>&1) || code=$?
   printf '%s\nwant: %s\n' "$out" "$text"
   [ $code -eq 0 ] && [[ $out == *"$text"* ]]
+}
+
+start_hosts() { # what they are for, number
+  scene=$1
+  boot_hosts "$2"
+}
+end_hosts() { # searches the hosts' logs, and halts them
+  [ -z "$scene" ] || check "$scene: no log has a race or a crash" no_crashes
+  scene=
+  halt_hosts
+}
+no_crashes() {
+  local file host
+  for file in "$tmp"/host?.pid; do
+    host=$(basename "$file" .pid)
+    crashes "$host" | sed "s/^/$host: /"
+  done >"$tmp/crashes"
+  ! grep . "$tmp/crashes"
 }
 
 if [ "$(id -u)" -ne 0 ]; then
@@ -225,7 +246,7 @@ image_example() {
   local h
   for h in host1 host2; do
     shell $h "docker load -q -i /packages/new/*-linux-$arch.oci.tar; mkdir -p /var/lib/weave
-      docker run -d --name weave --privileged --network host --pid host -v /var/lib/weave:/var/lib/weave -v /run:/run \
+      docker run -d --name weave --log-driver journald --privileged --network host --pid host -v /var/lib/weave:/var/lib/weave -v /run:/run \
         localhost/weave:$version launch --foreground host1"
     await on $h docker exec weave weave env
   done
@@ -397,10 +418,75 @@ test_life_cycle() {
   check "host2: and removes itself" shell host2 '/tmp/weave-*/install.sh purge && ! pgrep -x weave && ! ls -d /usr/local/bin/weave /var/lib/weave/weave.db 2>/dev/null'
   check "host2: Podman runs the image" says "weave $version" shell host2 'podman load -q -i /packages/new/*-linux-'"$arch"'.oci.tar &&
     podman run --rm --network=host "$(podman images -q localhost/weave)" version'
-  check "host2: a daemon in a container attaches another one" shell host2 'mkdir -p /var/lib/weave; podman run -d --name weave --privileged --network host --pid host \
+  check "host2: a daemon in a container attaches another one" shell host2 'mkdir -p /var/lib/weave; podman run -d --name weave --log-driver journald --privileged --network host --pid host \
       -v /var/lib/weave:/var/lib/weave -v /run:/run "$(podman images -q localhost/weave)"
     for n in {1..60}; do podman exec weave weave status >/dev/null 2>&1 && break; sleep 0.5; done
     podman exec weave weave attach c2'
+}
+
+# weave_net_files writes stand-ins for Weave Net's script and for the unit that its users have. The script notes its calls.
+weave_net_files() {
+  local dir=$tmp/packages/weave-net
+  mkdir "$dir"
+  printf '#!/bin/sh\n# weave script\necho "$1" >>"$HOME/weave-net.calls"\n' | install /dev/stdin "$dir/script"
+  cat >"$dir/weave.service" <<END
+[Service]
+Type=notify
+NotifyAccess=all
+Environment=HOME=%h
+ExecStartPre=/packages/weave-net/script launch --no-restart
+ExecStart=/bin/sh -c 'systemd-notify --ready; exec sleep infinity'
+ExecStop=/packages/weave-net/script stop
+[Install]
+WantedBy=multi-user.target default.target
+END
+}
+
+# weave_net_state prints what shows that host1's system and user units of Weave Net run undisturbed.
+weave_net_state() {
+  local show='show -p ActiveState,MainPID,InvocationID,FragmentPath weave; cat ~/weave-net.calls'
+  shell host1 "systemctl $show; ls /etc/systemd/system/*/weave.service"
+  anna host1 "systemctl --user $show; ls ~/.config/systemd/user/*/weave.service"
+}
+spares_weave_net() { # shell or anna, script
+  "$1" host1 "$2"
+  weave_net_state | diff "$tmp/weave-net.state" -
+}
+
+# test_weave_net installs, upgrades and removes weave in each way while units of Weave Net run. It needs a host1 without weave.
+test_weave_net() {
+  local as what script deb="/packages/new/*_$arch.deb" rpm install='/tmp/weave-*/install.sh'
+  rpm="--nodeps /packages/new/*.$(uname -m).rpm"
+  add_anna host1
+  require "Weave Net: root's unit starts" shell host1 "tar -C /tmp -xf /packages/new/*-linux-$arch.tar.gz
+    cp /packages/weave-net/weave.service /etc/systemd/system; systemctl enable --now weave"
+  require "Weave Net: a user's unit starts" anna host1 'install -Dm 644 -t ~/.config/systemd/user /packages/weave-net/weave.service
+    systemctl --user enable --now weave'
+  weave_net_state >"$tmp/weave-net.state"
+  while IFS='|' read -r as what script; do
+    check "Weave Net: it runs on after $what" spares_weave_net "$as" "$script"
+  done <<END
+shell|apt's installation|apt-get install -y /packages/old/*.deb
+shell|apt's upgrade|$install_new
+shell|weave stop and reset|weave stop; weave reset --force
+shell|apt's removal|apt-get remove -y weave
+shell|apt's purge|apt-get purge -y weave
+shell|rpm's installation|rpm -i --nodeps /packages/old/*.rpm
+shell|rpm's upgrade|rpm -U $rpm
+shell|rpm's removal|rpm -e weave
+shell|the archive's installation and upgrade|$install; $install
+shell|the archive's removal and purge|$install uninstall; $install purge
+anna|a user's installation and removal|$install; $install uninstall
+anna|a user's purge|$install; $install purge
+END
+
+  check "Weave Net: install.sh neither replaces nor runs its script" spares_weave_net shell "cp /packages/weave-net/script /usr/local/bin/weave
+    for verb in install uninstall purge; do if $install \$verb; then exit 1; fi; done
+    cmp /packages/weave-net/script /usr/local/bin/weave; rm /usr/local/bin/weave"
+  check "Weave Net: nothing overwrites its unit" spares_weave_net shell "unit=/usr/lib/systemd/system/weave.service
+    cp /packages/weave-net/weave.service \$unit
+    if dpkg -i $deb || rpm -i $rpm || PREFIX=/usr $install || PREFIX=/usr $install uninstall; then exit 1; fi
+    cmp /packages/weave-net/weave.service \$unit"
 }
 
 mkdir "$tmp/packages"
@@ -415,6 +501,7 @@ printf '{name: texlive, arch: %s, version: "1", contents: [{src: %s, dst: /usr/b
 nfpm=$(command -v nfpm || scripts/gotool.sh "${NFPM:-$(sed -n 's/^NFPM := //p' Makefile)}")
 "$nfpm" package --config "$tmp/texlive.yaml" --target "$tmp/packages/texlive.rpm" >/dev/null
 busybox_files
+weave_net_files
 echo "a password" >"$tmp/packages/password"
 chmod -R a+rX "$tmp/packages"
 
@@ -426,7 +513,7 @@ chmod -R a+rX "$tmp/packages"
 [ "$mode" != start ] || exit 0
 [ "$mode" = readme ] || [ "$mode" = ci ] || test_stories
 [ "$mode" != stories ] || exit 0
-boot_hosts 2
+start_hosts README 2
 test_readme
 [ "$mode" != readme ] || exit 0
 [ "$mode" != all ] || test_cgo
@@ -436,6 +523,7 @@ test_boot
 test_units
 test_image_and_plugin
 test_tex
-halt_hosts
-boot_hosts 2
+end_hosts
+start_hosts "life cycle" 2
 test_life_cycle
+test_weave_net
