@@ -277,16 +277,22 @@ signal_daemon() { # signal: signals the daemon on host3, and its supervisor if i
 # stall suspends host3's daemon for longer than its peers wait for it. Requests to its containers on the kernel path must not notice.
 stall() {
   signal_daemon STOP
-  [ "$as" = anna ] || $as host1 "$engine exec shop-office-1 sh -ec 'for n in \$(seq 100); do
-    for to in web $(replicas web shop_front | xargs); do timeout 3 wget -qO /dev/null \$to; done; sleep 0.25; done'"
+  [ "$as" = anna ] || keep_asking web
 }
 
-stall_steps() { # when
-  sick=host3
-  [ "$as" = shell ] || servers=host2 # a user's daemon carries its containers' frames
-  step "host3's daemon stalls $1" stall
-  sick='' servers="host2 host3"
-  step "it continues $1" signal_daemon CONT
+# keep_asking sends requests to a name and to all web servers, for longer than names outlast a host that has gone.
+keep_asking() { # name
+  $as host1 "$engine exec shop-office-1 sh -ec 'for n in \$(seq 100); do
+    for to in $1 $(replicas web shop_front | xargs); do timeout 3 wget -qO /dev/null \$to; done; sleep 0.25; done'"
+}
+
+# stop_daemon stops root's daemon on host3. Unlike a stall that ends its connections, so the peers keep its names only while its kernel
+# answers their VXLAN devices. udev must not have disturbed those. The name is host3's alone, because replicas on other hosts are preferred.
+stop_daemon() {
+  shell host3 'docker run -d --name lone --label tier=web --network shop_front nginx'
+  await on host1 docker exec shop-office-1 timeout 3 wget -qO /dev/null lone
+  shell host3 'weave stop'
+  keep_asking lone
 }
 
 story() { # shell or anna
@@ -312,7 +318,12 @@ story() { # shell or anna
   step "all hosts reboot" reboot_all
   given="shop_front weave"
   step "the laptop also gets the default network" widen_laptop
-  [ "$as" = anna ] || stall_steps "after the reboot" # these daemons have created the kernel path's devices, and later ones adopt them
+  if [ "$as" = shell ]; then # the running daemons have created their devices; later ones adopt them
+    sick=host3 servers=host2
+    step "host3's daemon is stopped" stop_daemon
+    sick='' servers="host2 host3"
+    step "it is launched again" shell host3 'weave launch --resume; docker rm -f lone'
+  fi
   step "all hosts go back to $previous" each "host1 host2 host3" downgrade $previous
   for host in host3 host1 host2; do step "$host is upgraded from $previous" upgrade $host; done
   step "all hosts go back to $previous again" each "host1 host2 host3" downgrade $previous
@@ -322,7 +333,11 @@ story() { # shell or anna
     older=${older/$host/}
     step "$host is upgraded from 0.3.0" upgrade $host
   done
-  stall_steps "after the upgrades"
+  sick=host3
+  [ "$as" = shell ] || servers=host2 # a user's daemon carries its containers' frames
+  step "host3's daemon stalls" stall
+  sick='' servers="host2 host3"
+  step "it continues" signal_daemon CONT
   sick=host3 servers=host2
   step "host3 loses power" cut_power host3
   sick='' servers="host2 host3"
