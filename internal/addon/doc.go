@@ -15,7 +15,7 @@
 //	a node is deleted           the daemons stop connecting to it and take over its addresses
 //	the API server is down      nothing changes
 //	the Secret changes          new passwords are accepted; removed ones are retired once all hosts accept the remaining ones
-//	the DaemonSet is updated    the new pod waits for the old one to exit and continues with its state
+//	the DaemonSet is updated    the new pod is ready once it has a plan; then the old one exits, and the new one continues with its state
 //	the DaemonSet is deleted    the pod removes weave from the node as it exits
 //
 // Pod.Run and Watch.Run may be called only once. Probe.Set is safe for concurrent use.

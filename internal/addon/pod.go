@@ -123,7 +123,7 @@ func (p *Pod) run(ctx context.Context) error {
 	opts.Node.KeepPasswords = true // a changed Secret does not reach all nodes at once
 	opts.Node.Pods = config.PodConfig{API: p.api, Node: p.cluster.Node, Only: true}
 	opts.Node.Addresses.NodeV6 = p.v6
-	if err := p.Host.AwaitLocks(ctx); err != nil {
+	if err := p.awaitTurn(ctx); err != nil {
 		return err
 	}
 	if _, err := net.InterfaceByName(config.BridgeName); err != nil {
@@ -154,6 +154,13 @@ func (p *Pod) run(ctx context.Context) error {
 		err = errors.Join(err, hostProblems(ctx, opts.Node))
 	}
 	return err
+}
+
+// awaitTurn waits until no other pod's daemon runs on the node. The pod is ready meanwhile, because an update ends the previous pod only
+// once its successor is.
+func (p *Pod) awaitTurn(ctx context.Context) error {
+	defer p.probe.needDaemon(true)
+	return p.Host.AwaitLocks(ctx, func() { p.probe.needDaemon(false) })
 }
 
 // hostProblems returns the problems that `weave check` finds on a node where the daemon failed, such as missing kernel modules.
@@ -304,7 +311,7 @@ func (p *Pod) remove() error {
 	p.Log.Info("the DaemonSet was deleted: weave leaves this node")
 	ctx, cancel := context.WithTimeout(context.Background(), podsTimeout)
 	defer cancel()
-	if err := p.Host.AwaitLocks(ctx); ctx.Err() != nil {
+	if err := p.Host.AwaitLocks(ctx, func() {}); ctx.Err() != nil {
 		return fmt.Errorf("cannot remove weave from the node while another weave pod runs; that pod will remove it: %w", err)
 	}
 	var errs []error

@@ -21,11 +21,17 @@ const probeTimeout = 5 * time.Second
 
 // Probe answers the kubelet's probes. The kubelet runs a command in the pod, whose output appears in the pod's events.
 type Probe struct {
-	needsDaemon bool // the pod is not ready without one, even if no component has a problem
+	mu          sync.Mutex
+	problems    map[string]string // current problems, by component
+	alive       func(context.Context) error
+	needsDaemon bool
+}
 
-	mu       sync.Mutex
-	problems map[string]string // current problems, by component
-	alive    func(context.Context) error
+// needDaemon sets whether the pod is not ready without a daemon of its own, even if no component has a problem.
+func (p *Probe) needDaemon(need bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.needsDaemon = need
 }
 
 // Set records why a component does not work; "" means that it works. It reports whether that is a change.
@@ -86,7 +92,7 @@ func (p *Probe) answer(ctx context.Context, conn net.Conn) {
 // status returns the current problems, or "ok". The probe "alive" fails only if a daemon runs and does not answer.
 func (p *Probe) status(ctx context.Context, what string) string {
 	p.mu.Lock()
-	alive := p.alive
+	alive, needsDaemon := p.alive, p.needsDaemon
 	lines := slices.Sorted(maps.Values(p.problems))
 	p.mu.Unlock()
 	var err error
@@ -97,7 +103,7 @@ func (p *Probe) status(ctx context.Context, what string) string {
 		lines = append(lines, fmt.Sprintf("the daemon does not answer: %v", err))
 	} else if what == "alive" {
 		lines = nil
-	} else if p.needsDaemon && alive == nil && len(lines) == 0 {
+	} else if needsDaemon && alive == nil && len(lines) == 0 {
 		return "the daemon does not run yet"
 	}
 	return cmp.Or(strings.Join(lines, "\n"), "ok")

@@ -155,13 +155,15 @@ func heldNote(path string) string {
 	return string(text)
 }
 
-// AwaitLocks waits until no other daemon holds the locks. During an update the previous pod runs until this one is ready.
-func (h *Host) AwaitLocks(ctx context.Context) error {
+// AwaitLocks waits until no other daemon holds the locks. It calls held whenever it finds that one does.
+func (h *Host) AwaitLocks(ctx context.Context, held func()) error {
 	var err error
 	free := wait.Until(ctx, exitPollInterval, func() bool {
 		var release func()
 		if release, err = takeLocks(h.Dirs, lockOwner); err == nil {
 			release()
+		} else if errors.Is(err, errLocked) {
+			held()
 		}
 		return !errors.Is(err, errLocked)
 	})

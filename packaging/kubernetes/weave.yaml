@@ -109,7 +109,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: weave
-  # The new pod starts beside the old one, waits for it to exit, and takes over.
+  # The new pod starts beside the old one, and is ready once it could take over. Then the old one exits.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
