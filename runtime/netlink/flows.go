@@ -39,7 +39,7 @@ func (h *Host) loadFlows() (err error) {
 	if err != nil {
 		return err
 	}
-	if f.changes, err = mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: h.ns.FD(), Groups: unix.RTMGRP_LINK | unix.RTMGRP_TC}); err != nil {
+	if f.changes, err = h.ns.Dial(unix.NETLINK_ROUTE, &mnl.Config{Groups: unix.RTMGRP_LINK | unix.RTMGRP_TC}); err != nil {
 		return err
 	}
 	if f.cache, err = flowcache.New(h.ns.NS); err != nil {

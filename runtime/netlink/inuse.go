@@ -46,7 +46,7 @@ func (h *Host) addressesInUse() (all []InUse, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("list interfaces: %w", err)
 	}
-	conn, err := mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: h.ns.FD()})
+	conn, err := h.ns.Dial(unix.NETLINK_ROUTE, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ type Disturbed struct {
 // WatchLinks calls changed whenever something may need Restore, until ctx ends. changed must not block. WatchLinks returns an error at once
 // if notifications are unavailable.
 func (h *Host) WatchLinks(ctx context.Context, changed func(Disturbed)) error {
-	conn, err := mnl.Dial(unix.NETLINK_ROUTE, &mnl.Config{NetNS: h.ns.FD()})
+	conn, err := h.ns.Dial(unix.NETLINK_ROUTE, nil)
 	if err != nil {
 		return fmt.Errorf("watch interfaces: %w", err)
 	}

@@ -33,7 +33,7 @@ type chainID struct {
 // Watch calls repair whenever another program may have removed weave's rules or added a chain that needs them. It returns nil when ctx
 // ends, and an error at once if notifications are unavailable.
 func (fw *Firewall) Watch(ctx context.Context, repair func() error) error {
-	conn, err := mnl.Dial(unix.NETLINK_NETFILTER, &mnl.Config{NetNS: fw.ns.FD()})
+	conn, err := fw.ns.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {
 		return fmt.Errorf("watch nf_tables: %w", err)
 	}

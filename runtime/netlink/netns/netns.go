@@ -11,6 +11,7 @@ import (
 	"time"
 	"unsafe"
 
+	mnl "github.com/mdlayher/netlink"
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -89,7 +90,7 @@ func Create(path string) (*NS, error) {
 		return nil, err
 	}
 	_ = s.SetSysctl("net/ipv4/ip_forward", "0") // inherited from the host, but nothing may pass between peers
-	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", s.file.Fd()), path, "", unix.MS_BIND, ""); err != nil {
+	if err := unix.Mount(s.Path(), path, "", unix.MS_BIND, ""); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("mount it at %s: %w", path, err)
 	}
@@ -109,6 +110,9 @@ func Unmount(path string) error {
 
 // FD returns the descriptor of the namespace file.
 func (s *NS) FD() int { return int(s.file.Fd()) }
+
+// Path returns a path by which this process can open the namespace until Close.
+func (s *NS) Path() string { return fmt.Sprintf("/proc/self/fd/%d", s.FD()) }
 
 // Close closes the sockets and the namespace file.
 func (s *NS) Close() {
@@ -142,6 +146,16 @@ func (s *NS) Do(fn func() error) error {
 		done <- err // a thread still locked dies with this goroutine
 	}()
 	return <-done
+}
+
+// Dial opens a netlink socket in the namespace. cfg may be nil. Use it instead of Config.NetNS, with which the library panics if the socket
+// cannot be created.
+func (s *NS) Dial(family int, cfg *mnl.Config) (conn *mnl.Conn, err error) {
+	err = s.Do(func() (err error) {
+		conn, err = mnl.Dial(family, cfg)
+		return err
+	})
+	return conn, err
 }
 
 // visit returns fn's error, and whether the thread is back in its original namespace.

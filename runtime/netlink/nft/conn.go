@@ -33,16 +33,19 @@ type Conn struct {
 
 // Open connects to nf_tables in a namespace. A nil ns selects the namespace of the calling thread.
 func Open(ns *netns.NS) (*Conn, error) {
-	c, fd := &Conn{}, 0
+	c, within := &Conn{}, func(f func() error) error { return f() }
 	if ns != nil {
-		fd = ns.FD()
+		within = ns.Do // not nftables.WithNetNSFd, see netns.NS.Dial
 	}
 	prepare := func(sock *mnl.Conn) error {
 		c.sock = sock
 		return errors.Join(c.extend(), sock.SetWriteBuffer(BufferSize), sock.SetReadBuffer(BufferSize))
 	}
-	var err error
-	if c.lib, err = nftables.New(nftables.WithNetNSFd(fd), nftables.AsLasting(), nftables.WithSockOptions(prepare)); err != nil {
+	err := within(func() (err error) {
+		c.lib, err = nftables.New(nftables.AsLasting(), nftables.WithSockOptions(prepare))
+		return err
+	})
+	if err != nil {
 		if c.sock != nil {
 			c.Close()
 		}
@@ -109,7 +112,7 @@ func OwnerID() uint32 { return 1<<30 + rand.Uint32N(1<<30) }
 // commitAndKeep is like Commit, but returns the connection's socket.
 func commitAndKeep(ns *netns.NS, b *Batch) (socket *os.File, err error) {
 	c := &Conn{}
-	if c.sock, err = mnl.Dial(unix.NETLINK_NETFILTER, &mnl.Config{NetNS: ns.FD(), PID: OwnerID()}); err != nil {
+	if c.sock, err = ns.Dial(unix.NETLINK_NETFILTER, &mnl.Config{PID: OwnerID()}); err != nil {
 		return nil, fmt.Errorf("open nf_tables: %w", err)
 	}
 	defer c.Close()
