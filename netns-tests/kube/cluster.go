@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -55,6 +56,8 @@ type Cluster struct {
 	cfg   Config
 	dir   string // on a disk, not a tmpfs
 	parts []*exec.Cmd
+	// stopKeeping stops keepLogs.
+	stopKeeping func()
 }
 
 // Programs returns the directory of the Kubernetes binaries, or the path of one binary that contains them all. It returns "" if
@@ -93,6 +96,7 @@ func Start(l *lab.Lab, cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{Lab: l, cfg: cfg, dir: dir}
+	c.stopKeeping = wait.Alongside(context.Background(), c.keepLogs)
 	if err := c.linkPrograms(); err != nil {
 		return c, err
 	}
@@ -114,7 +118,7 @@ func Start(l *lab.Lab, cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// Close stops the nodes and the control plane, and removes their files.
+// Close stops the nodes and the control plane, and removes their files. It returns an error if a pod of weave has crashed.
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, n := range c.Nodes {
@@ -124,7 +128,8 @@ func (c *Cluster) Close() error {
 		_ = p.Process.Kill()
 		_ = p.Wait()
 	}
-	return errors.Join(append(errs, os.RemoveAll(c.dir))...)
+	c.stopKeeping()
+	return errors.Join(append(errs, c.crashes(), os.RemoveAll(c.dir))...)
 }
 
 // Kubeconfig returns the path of an administrator's kubeconfig.

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// This is the cluster that CI runs: dual-stack, with policies, and with a kube-proxy that masquerades sources outside the pod
-// ranges. The second node's directories do not belong to root.
+// The cluster is dual-stack, has policies, and a kube-proxy that masquerades sources outside the pod ranges.
+// The second node's directories do not belong to root.
 func TestDualStack(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "nftables", PodRange: "10.244.0.0/16", PodRange6: "fd00:10:244::/56"})
 	old := c.leftOver(t, "10.244.0.1") // the first that would be allocated

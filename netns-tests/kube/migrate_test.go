@@ -67,7 +67,6 @@ iptables -I FORWARD -o weave -j DROP
 iptables -I FORWARD -o weave -j WEAVE-NPC
 `
 
-// CI runs this cluster too.
 func TestFromWeaveNet(t *testing.T) { fromWeaveNet(t, false) }
 
 func TestFromDeletedWeaveNet(t *testing.T) { fromWeaveNet(t, true) }
