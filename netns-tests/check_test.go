@@ -85,6 +85,48 @@ func TestCheck(t *testing.T) {
 	refused(t, h1, 1, "invalid --ipalloc-range", "check", "--ipalloc-range=x")
 }
 
+// weave check leaves the host as it was, and names the encryption that daemons then use.
+func TestCheckKernel(t *testing.T) {
+	t.Parallel()
+	needs(t, "nft")
+	l := newLab(t, lab.Config{Hosts: 2})
+	h1, h2 := l.Hosts[0], l.Hosts[1]
+	state := func() string {
+		const script = `ip -o link | cut -d: -f2; nft list ruleset; ip rule; ip xfrm state; ip xfrm policy; grep nsfs /proc/mounts
+			cat /proc/sys/net/ipv4/ip_forward`
+		return h1.Run(t.Context(), nil, "", "sh", "-c", script).Stdout
+	}
+	before := state()
+	said := run(t, h1, "check")
+	if after := state(); before == "" || after != before {
+		t.Errorf("the host had\n%s\nand has\n%s", before, after)
+	}
+	for _, topic := range []string{"interfaces", "guard", "flow counts", "NAT"} { // other tests need these features too
+		if strings.Contains(said, "  "+topic+": ") {
+			t.Errorf("want no finding about %s:\n%s", topic, said)
+		}
+	}
+	var want string
+	for text, path := range map[string]string{
+		"IPsec encrypts it": "shield=ipsec", "WireGuard encrypts it": "shield=wireguard", "encrypted traffic goes through user space": "no fastdp: encrypted, and here",
+	} {
+		if strings.Contains(said, "kernel path: "+text) {
+			want = path
+		}
+	}
+	if want == "" {
+		t.Fatalf("nothing about the encryption of the kernel path:\n%s", said)
+	}
+	launch(t, h1, "--password", "a long password")
+	launch(t, h2, "--password", "a long password", h1.IP)
+	eventually(t, settle, func() error {
+		if r := h1.Weave("status", "connections"); !strings.Contains(r.Stdout, want) {
+			return fmt.Errorf("want %q after\n%s%v", want, said, r)
+		}
+		return nil
+	})
+}
+
 // Probe packets find a small path MTU, both when it is reported and when large packets are silently dropped.
 func TestCheckPath(t *testing.T) {
 	t.Parallel()

@@ -47,7 +47,7 @@ type Host struct {
 
 // Run runs all checks and calls report with each finding as soon as it is known.
 func Run(ctx context.Context, asked Options, report func(Finding)) {
-	for _, check := range []func(context.Context, Options) []Finding{kernel, tunnels, ports, overlaps, firewall, clock, engines, names} {
+	for _, check := range []func(context.Context, Options) []Finding{kernel, ports, overlaps, firewall, clock, engines, names} {
 		for _, f := range check(ctx, asked) {
 			report(f)
 		}

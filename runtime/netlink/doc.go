@@ -4,7 +4,8 @@
 // A Host is the network namespace that the daemon started in: the machine's own, one made by `ip netns`, or one in a user namespace. "Host"
 // always means that namespace here. A Host also embeds the packet filter (package firewall) and the kernel path (package fastdp), and
 // coordinates them where a change concerns all parts: a reset, a new MTU, a segment. Packages netns and nft are their common base.
-// It also adds containers' ports to the flow cache (package flowcache).
+// It also adds containers' ports to the flow cache (package flowcache). A Scratch runs the same code in temporary namespaces, to find out
+// what the kernel lacks.
 //
 // # Guarantees
 //

@@ -40,18 +40,6 @@ func InterceptInside(a runtime.Attachment, streams bool) ([]*os.File, error) {
 	return s.intercept(a, streams)
 }
 
-// CheckIntercept returns an error if the kernel lacks what Intercept needs.
-func CheckIntercept() error {
-	ns, err := netns.New()
-	if err != nil {
-		return err
-	}
-	defer ns.Close()
-	files, err := queries.Open(ns)
-	queries.Close(files)
-	return err
-}
-
 func (s *namespace) intercept(a runtime.Attachment, streams bool) ([]*os.File, error) {
 	if streams {
 		return queries.Listen(s.NS)

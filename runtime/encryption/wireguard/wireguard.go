@@ -143,22 +143,23 @@ func Remove(bridge, path string, log *slog.Logger) {
 	}
 }
 
-// Support returns a message for users that says why the kernel cannot create a WireGuard device, or "" if it can. It creates one in a
+// Support returns a message for users that says why Open cannot create a WireGuard device, or "" if it can. It opens one in a
 // temporary namespace, which also loads the module.
 func Support() string {
+	const anyPort, mtu = 0, 1280
 	s, err := netns.New()
 	if err != nil {
 		return fmt.Sprintf("cannot try it: %v", err)
 	}
 	defer s.Close()
-	link := &vnl.Wireguard{LinkAttrs: vnl.NewLinkAttrs()}
-	link.Name = "wg"
-	switch err := s.LinkAdd(link); {
+	w, err := Open(s, "probe", s.Path(), anyPort, mtu)
+	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
 		return "the kernel has no WireGuard (module wireguard)"
 	case err != nil:
 		return fmt.Sprintf("the kernel refuses WireGuard: %v", err)
 	}
+	w.Close()
 	return ""
 }
 

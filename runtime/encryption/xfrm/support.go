@@ -13,6 +13,7 @@ import (
 
 	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 // probes are pairs of documentation addresses (RFC 5737, RFC 3849).
@@ -53,6 +54,11 @@ func probe(s *netns.NS, ipsec encryption.IPsec) string {
 		}
 	}
 	return ""
+}
+
+// ProbeRules writes k's Table for a peer. k must be in a temporary namespace.
+func ProbeRules(k *Kernel) error {
+	return nft.Commit(k.ns, k.table(1, []netip.Addr{probes[0].Peer}))
 }
 
 // espReserved is the first usable SPI.
