@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/wait"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -56,8 +55,8 @@ type Cluster struct {
 	cfg   Config
 	dir   string // on a disk, not a tmpfs
 	parts []*exec.Cmd
-	// stopKeeping stops keepLogs.
-	stopKeeping func()
+
+	closing chan struct{} // a send stops keepLogs
 }
 
 // Programs returns the directory of the Kubernetes binaries, or the path of one binary that contains them all. It returns "" if
@@ -95,8 +94,8 @@ func Start(l *lab.Lab, cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Lab: l, cfg: cfg, dir: dir}
-	c.stopKeeping = wait.Alongside(context.Background(), c.keepLogs)
+	c := &Cluster{Lab: l, cfg: cfg, dir: dir, closing: make(chan struct{})}
+	go c.keepLogs()
 	if err := c.linkPrograms(); err != nil {
 		return c, err
 	}
@@ -128,7 +127,7 @@ func (c *Cluster) Close() error {
 		_ = p.Process.Kill()
 		_ = p.Wait()
 	}
-	c.stopKeeping()
+	c.closing <- struct{}{}
 	return errors.Join(append(errs, c.crashes(), os.RemoveAll(c.dir))...)
 }
 

@@ -1,7 +1,6 @@
 package kube
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,8 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-
-	"weave.example/weave/internal/wait"
 )
 
 // keepInterval is well below the time between a container's start and the removal of its log.
@@ -19,10 +16,15 @@ const keepInterval = 100 * time.Millisecond
 // keptSuffix ends the names of the links that keepLogs makes.
 const keptSuffix = ".kept"
 
-// keepLogs calls linkLogs until ctx ends.
-func (c *Cluster) keepLogs(ctx context.Context) {
-	for wait.Sleep(ctx, keepInterval) {
-		c.linkLogs()
+// keepLogs calls linkLogs until Close.
+func (c *Cluster) keepLogs() {
+	for {
+		select {
+		case <-c.closing:
+			return
+		case <-time.After(keepInterval):
+			c.linkLogs()
+		}
 	}
 }
 
