@@ -15,7 +15,7 @@
 //	at the peer          decrypt the outer message · decrypt the inner one in place · deliver as usual
 //
 // A peer keeps its last hop while it has no route, so that a relay carries frames again as soon as its links are back. A handshake that
-// found no route is repeated when one appears.
+// found no route is repeated when one appears, and so is one whose control connection is replaced.
 //
 // # The kernel path
 //

@@ -9,8 +9,10 @@ import (
 // repeatFor is how long a handshake message may be repeated. The session machine then sends a new one.
 const repeatFor = 5 * time.Second
 
-// sentHandshakes holds the last initiation and the last response that were sent to a peer. Both are lost if they need a relay and there is
-// no route yet, as after a restart. They are therefore repeated when a route appears. The peer drops a message that it already has.
+// sentHandshakes holds the unanswered initiation and the last response that were sent to a peer. They are repeated when a route appears or
+// the control connection changes, because a restart loses them in two ways. One that needs a relay has no route yet. Or both ends dial at
+// once, and it takes the connection that is then closed as a duplicate. Even where UDP works, the copy of an initiation in that connection
+// may be the one that is answered. The peer drops a message that it already has.
 type sentHandshakes struct{ initiation, response sentHandshake }
 
 type sentHandshake struct {

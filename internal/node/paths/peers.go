@@ -31,7 +31,7 @@ const (
 type peerState struct {
 	*datapath.Remote
 	desired  neighbour // the mesh's latest description
-	news     bool      // the link must be reported to the mesh again
+	news     bool      // it has another control connection or incarnation
 	reported linkReport
 	busy     bool      // result of engaged at the last tick
 	yield    time.Time // this host starts no handshake before this time
@@ -135,7 +135,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		}
 		if l.engaged(p, now) {
 			l.offerCandidates(p, now)
-			if p.rerouted {
+			if p.rerouted || p.news {
 				l.repeatHandshakes(p, now)
 			}
 			if p.forgot {

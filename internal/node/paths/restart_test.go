@@ -1,9 +1,11 @@
 package paths
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/tun/tuntest"
@@ -61,6 +63,91 @@ func TestHandshakesFollowRoutes(t *testing.T) {
 	eventually(t, func() bool { return len(c.sides[2].dp.Table.Load().Keys) > 1 })
 	c.sides[2].sessions.Want(desiredFor(c.linked(1), c.behind(0, 1)))
 	c.meet()
+}
+
+// A streamEnd is a side whose only path is a control connection. Its loop does not run: the test takes its steps.
+type streamEnd struct {
+	*side
+	other neighbour
+	sent  map[uint64][][]byte // by connection
+}
+
+// newStreamEnds returns two ends that know each other. The second leaves the first handshake to the first.
+func newStreamEnds(t *testing.T) (initiator, responder *streamEnd) {
+	c := newPatientCrew(t)
+	var ends []*streamEnd
+	for i, s := range c.sides[:2] {
+		e := &streamEnd{side: s, other: c.member(1 - i), sent: map[uint64][][]byte{}}
+		s.dp.Stream = func(conn uint64, msg []byte) { e.sent[conn] = append(e.sent[conn], slices.Clone(msg)) }
+		t.Cleanup(s.dp.CloseSockets)
+		ends = append(ends, e)
+	}
+	slices.SortFunc(ends, func(a, b *streamEnd) int { return slices.Compare(a.sessions.Self[:], b.sessions.Self[:]) })
+	return ends[0], ends[1]
+}
+
+// connect makes conn the control connection. No time has passed since the start.
+func (e *streamEnd) connect(t *testing.T, conn uint64) {
+	e.other.conn = conn
+	e.sessions.Want(desiredFor(e.other))
+	e.sessions.sync(t.Context(), e.dp.Started)
+}
+
+// receive handles the handshake messages that the other end has sent on conn.
+func (e *streamEnd) receive(from *streamEnd, conn uint64) {
+	for _, msg := range from.sent[conn] {
+		e.sessions.handshake(datapath.Datagram{From: datapath.StreamOrigin(conn), Bytes: msg, At: time.Now()}, false)
+	}
+}
+
+func (e *streamEnd) hasKey() bool { return e.machine.Keys(e.other.key).Sending() != nil }
+
+// A handshake goes on when its control connection is closed as a duplicate, at whichever step that is.
+func TestHandshakesFollowConnections(t *testing.T) {
+	const closed, kept = 1, 2
+	for name, steps := range map[string]func(t *testing.T, a, b *streamEnd){
+		"the initiation is lost": func(t *testing.T, _, b *streamEnd) {
+			b.connect(t, kept)
+		},
+		"the response is lost": func(t *testing.T, a, b *streamEnd) {
+			b.receive(a, closed)
+			b.connect(t, kept)
+		},
+		"the initiation is read late": func(t *testing.T, a, b *streamEnd) {
+			b.connect(t, kept)
+			b.receive(a, closed)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := newStreamEnds(t)
+			a.connect(t, closed)
+			b.connect(t, closed)
+			steps(t, a, b)
+			a.connect(t, kept)
+			b.receive(a, kept)
+			a.receive(b, kept)
+			if !a.hasKey() {
+				t.Error("the initiator has no key")
+			}
+		})
+	}
+}
+
+// A restarted peer gets no initiation that its predecessor has answered. It would take that for a new one, and delay its own.
+func TestAnsweredInitiationIsNotRepeated(t *testing.T) {
+	a, b := newStreamEnds(t)
+	a.connect(t, 1)
+	b.connect(t, 1)
+	b.receive(a, 1)
+	a.receive(b, 1)
+	if !a.hasKey() {
+		t.Fatal("the initiator has no key")
+	}
+	a.other.uid++
+	a.connect(t, 2)
+	if len(a.sent[2]) > 0 {
+		t.Errorf("the new connection carries %x, want nothing", a.sent[2])
+	}
 }
 
 // A relay that has restarted carries frames before the mesh has any route.

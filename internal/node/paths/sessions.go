@@ -300,6 +300,7 @@ func (l *SessionLoop) install(i session.Install, from netip.AddrPort, now time.T
 	l.Book.keys[i.Keypair.LocalIndex()] = datapath.KeyEntry{Pair: i.Keypair, From: p.Remote}
 	if i.Keypair.Initiator() {
 		p.paths.Proven(now, datapath.CandidateOf(from))
+		p.handshakes.initiation = sentHandshake{} // a restarted peer would accept it, and refuse the next as too early
 	} else {
 		p.paths.Heard(datapath.CandidateOf(from), now)
 	}
@@ -307,13 +308,17 @@ func (l *SessionLoop) install(i session.Install, from netip.AddrPort, now time.T
 	l.tickNow = true // send heartbeats and probes at once
 }
 
-// send sends a handshake message to the address that it names, or else on the best path, or else on all candidate paths.
+// send sends a handshake message to the address that it names, or else on the best path, or else on all candidate paths. A response for a
+// control connection takes the peer's current one.
 func (l *SessionLoop) send(s session.Send) {
+	p := l.Book.peers[s.Peer]
 	if s.To.IsValid() {
+		if w := datapath.CandidateOf(s.To); w.Kind == peer.CandidateStream && p != nil && p.desired.conn != 0 {
+			s.To = p.at(w)
+		}
 		l.Out.Raw(s.To, s.Bytes)
 		return
 	}
-	p := l.Book.peers[s.Peer]
 	if p == nil {
 		return
 	}
