@@ -9,8 +9,10 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -90,7 +92,7 @@ func (o operator) start(line string) *job {
 	j := &job{t: o.t, cmd: cmd, stdout: bufio.NewReader(stdout), stderr: stderr.Name()}
 	j.stdin, err = cmd.StdinPipe()
 	cmd.Stdout, cmd.Stderr = written, stderr
-	must(o.t, err, stdout.SetReadDeadline(time.Now().Add(3*time.Minute)), o.host.Start(cmd))
+	must(o.t, err, stdout.SetReadDeadline(time.Now().Add(3*time.Minute)), withDefaultSignals(func() error { return o.host.Start(cmd) }))
 	o.t.Cleanup(func() {
 		if cmd.ProcessState == nil {
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
@@ -99,6 +101,23 @@ func (o operator) start(line string) *job {
 		stdout.Close()
 	})
 	return j
+}
+
+// dispositions is held while withDefaultSignals changes what this process does with signals.
+var dispositions sync.Mutex
+
+// withDefaultSignals calls start, whose processes then ignore neither SIGHUP nor SIGINT. They would inherit that if the tests run under
+// nohup or in a script's background. Exec resets only a caught signal.
+func withDefaultSignals(start func() error) error {
+	dispositions.Lock()
+	defer dispositions.Unlock()
+	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
+		if signal.Ignored(sig) {
+			signal.Notify(make(chan os.Signal, 1), sig)
+			defer signal.Ignore(sig)
+		}
+	}
+	return start()
 }
 
 // line returns the job's next line of output.
@@ -173,8 +192,11 @@ func (o operator) idle(prefix string) idler {
 }
 
 // state returns the letter that ps shows for the process, or "" if it has ended.
-func (r idler) state() string {
-	stat, _ := os.ReadFile(r.dir + "/stat")
+func (r idler) state() string { return processState(r.dir) }
+
+// processState is like idler.state for the process with a directory in /proc.
+func processState(dir string) string {
+	stat, _ := os.ReadFile(dir + "/stat")
 	_, after, _ := strings.Cut(string(stat), ") ")
 	return strings.Trim(after[:min(len(after), 1)], "Z")
 }
@@ -193,12 +215,14 @@ func (r idler) gone() {
 // passesSignals checks that a command such as "weave run --" passes on signals, descriptors and exit codes.
 func (o operator) passesSignals(prefix string) {
 	o.t.Helper()
-	needs(o.t, "python3")
-	o.write("signals.py", `import signal, sys
-for s in signal.SIGINT, signal.SIGHUP, signal.SIGUSR1:
-    signal.signal(s, lambda s, _: print(signal.Signals(s).name, flush=True))
+	needs(o.t, "python3", "nohup")
+	// The program has no handlers: Python would postpone one whose signal arrives just before a blocking call until that call returns.
+	o.write("signals.py", `import signal
+awaited = signal.SIGINT, signal.SIGHUP, signal.SIGUSR1
+signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
 print("ready", flush=True)
-sys.stdin.read()
+while True:
+    print(signal.Signals(signal.sigwait(awaited)).name, flush=True)
 `)
 	j := o.start("exec " + prefix + " python3 signals.py")
 	j.line()
@@ -215,10 +239,10 @@ sys.stdin.read()
 		}
 	}
 	must(o.t, lab.Steadily(300*time.Millisecond, func() error { return syscall.Kill(pid, 0) }), syscall.Kill(pid, syscall.SIGTERM))
-	_, _ = j.stdout.Peek(1) // the end, before wait closes the input
 	if r := j.wait(); r.RC != 128+int(syscall.SIGTERM) || r.Stdout != "" {
 		o.t.Errorf("after SIGTERM: %v", r)
 	}
+	o.prints("exec nohup "+prefix+` sh -c 'kill -HUP 0; echo survives'`, "survives")
 	o.prints(`echo in | `+prefix+` sh -c 'cat; printf %s "$0" | od -An -tx1 >&3; exit 42' "$(printf '\377')" 3>&1; echo $?`, "in\n ff\n42")
 	o.prints(prefix+` nosuch 2>&1; echo $?`, "weave: nosuch: command not found; check PATH, or give a path such as ./nosuch\n127")
 }
