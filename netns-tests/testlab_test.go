@@ -113,6 +113,20 @@ func TestLabSignals(t *testing.T) {
 	})
 }
 
+// Under nohup a hangup ends neither the lab nor its command, and a node's program still gets the signal from a fault.
+func TestLabUnderNohup(t *testing.T) {
+	t.Parallel()
+	needs(t, "nohup")
+	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
+	o.write("lab.yaml", "nodes: {a: {command: [sleep, 1000]}}")
+	j := o.start("exec nohup weave lab --file lab.yaml -- sh -c 'echo; cat'")
+	j.line()
+	must(t, syscall.Kill(-j.cmd.Process.Pid, syscall.SIGHUP))
+	o.does("weave lab kill a --signal HUP")
+	o.until("weave lab logs --timeline | grep 'a exited with code 129'")
+	good(t, j.wait())
+}
+
 // A script can read from its terminal again after an interactive shell in a lab.
 func TestLabGivesTheTerminalBack(t *testing.T) {
 	t.Parallel()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -205,7 +206,15 @@ func (s *server) spawn(n *node, command []string, output *os.File) (*os.Process,
 	}
 	defer nothing.Close()
 	attr := os.ProcAttr{Files: []*os.File{nothing, output, output}, Sys: &syscall.SysProcAttr{Setsid: true}}
-	child, ended, err := s.parent.Start(s.place(n).spawner(command, attr))
+	start := s.place(n).spawner(command, attr)
+	child, ended, err := s.parent.Start(func() (*os.Process, error) {
+		// Under nohup the command would inherit that SIGHUP is ignored, and miss a fault that sends it. Exec resets only a caught signal.
+		if signal.Ignored(unix.SIGHUP) {
+			signal.Notify(make(chan os.Signal, 1), unix.SIGHUP)
+			defer signal.Ignore(unix.SIGHUP)
+		}
+		return start()
+	})
 	if err != nil && command[0] == shell {
 		err = fmt.Errorf("%w; without a shell, write the command as a list: [program, argument]", err)
 	}

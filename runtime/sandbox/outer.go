@@ -124,8 +124,8 @@ func exitCode(status unix.WaitStatus) int {
 	return status.ExitStatus()
 }
 
-// catchSignals returns a channel with the signals that are meant for the program. A signal that the caller ignores, as under nohup, stays
-// ignored.
+// catchSignals returns a channel with the signals that are meant for the program. SIGHUP stays ignored under nohup, also in the program.
+// SIGINT does not in a script's background job, because main has caught it by now: such scripts end their jobs with kill -INT.
 func catchSignals() chan os.Signal {
 	caught := make(chan os.Signal, 16)
 	for _, sig := range []os.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} {
