@@ -163,6 +163,21 @@ func TestCapture(t *testing.T) {
 		j.says("2 packets captured")
 	})
 
+	step("a hangup under nohup", func(t *testing.T, root, _ operator) {
+		j := root.start("exec nohup weave capture web -w nohup.pcapng icmp")
+		j.says("Capturing")
+		must(t, j.cmd.Process.Signal(syscall.SIGHUP))
+		must(t, lab.Steadily(time.Second, func() error {
+			if said, _ := os.ReadFile(j.stderr); strings.Contains(string(said), "captured") {
+				return fmt.Errorf("the capture has ended: %s", said)
+			}
+			return nil
+		}))
+		ping(t, web.NS, cacheIP)
+		root.awaitPackets("nohup.pcapng", 2)
+		j.interrupted("2 packets captured")
+	})
+
 	step("the reader leaves a quiet capture", func(t *testing.T, root, _ operator) {
 		if r := root.start("weave capture db port 9 | head -c 4").endsWith("0 packets captured"); r.Stdout != "\n\r\r\n" {
 			t.Errorf("no header: %v", r)

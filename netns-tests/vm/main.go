@@ -43,7 +43,11 @@ func main() {
 	flag.DurationVar(&o.silence, "silence", 6*time.Minute, "how long a guest may write nothing; tests wait four minutes for new keys")
 	flag.BoolVar(&o.verbose, "v", false, "show the console of the guest as it goes, and what tests say")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, unix.SIGTERM, unix.SIGHUP, unix.SIGPIPE)
+	ending := []os.Signal{os.Interrupt, unix.SIGTERM, unix.SIGPIPE}
+	if !signal.Ignored(unix.SIGHUP) { // as it is under nohup
+		ending = append(ending, unix.SIGHUP)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), ending...)
 	defer stop()
 	if err := run(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "vm:", err)

@@ -115,7 +115,10 @@ func (inv *invocation) allowCaptures(c *cli.Context) error {
 // captured before, unless a second signal arrives.
 func (inv *invocation) record(ctx context.Context, file *captureFile) error {
 	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // as it is under nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
 	defer signal.Stop(signals)
 	signal.Ignore(syscall.SIGPIPE) // writes fail instead
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
