@@ -1,10 +1,11 @@
 package netnstests
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"weave.example/weave/netns-tests/lab"
 )
@@ -33,10 +34,14 @@ func TestDockerNetworksSteadyRequests(t *testing.T) {
 		prints(t, "^healthy$", m.Docker, "inspect", "-f", "{{.State.Health.Status}}", replica(m, "old"))
 	}
 
-	// The client starts five requests a second once /go exists. Each adds a line to /log: the replica's name, or why it failed.
-	const requests = `: >/log; until [ -e /go ]; do usleep 100000; done; while usleep 200000; do
-		(page=$(timeout 3 wget -qO- http://api 2>&1) || page="failed with $?: $page"; echo $page >>/log) &
-	done`
+	// The client starts five requests a second while /go exists. Each adds a line to /log: the uptime at its start and at its end, and the
+	// replica's name or why it failed. /ended appears after the last line.
+	const requests = `: >/log; until [ -e /go ]; do usleep 100000; done; while usleep 200000; [ -e /go ]; do (
+		read began idle </proc/uptime
+		page=$(timeout 20 wget -qO- http://api 2>&1) || page="failed with $?: $page"
+		read ended idle </proc/uptime
+		echo $began $ended $page >>/log
+	) & done; wait; echo yes >/ended; exec sleep 1000`
 	good(t, ms[0].Docker("run", "-d", "--name", "client", "--network", "shop", lab.ImageName, "sh", "-c", requests))
 	host := engineHost{Machine: ms[0], engine: "docker"}
 	for _, m := range ms {
@@ -46,9 +51,30 @@ func TestDockerNetworksSteadyRequests(t *testing.T) {
 	client := enter(t, host, "client")[0]
 	good(t, host.Inside("client", "touch", "/go"))
 
-	// try takes an action and waits for ten more requests, and for an answer from each of the replicas. It returns the requests that failed.
+	// A request may take three seconds, which is less than a resolver waits before it repeats a lost query. The time in which the client's
+	// own host restarts its daemon does not count, because queries wait for the next one.
+	const patience = 3
+	var away struct{ from, to float64 }
 	counted := 0
-	try := func(what string, action func(), replicas ...string) (failed []string) {
+	check := func(what, log string) {
+		t.Helper()
+		var failed []string
+		for line := range strings.Lines(log[counted:]) {
+			var began, ended float64
+			var page string
+			_, err := fmt.Sscan(line, &began, &ended, &page)
+			held := max(0, min(ended, away.to)-max(began, away.from))
+			if err != nil || page == "failed" || ended-began-held > patience {
+				failed = append(failed, line)
+			}
+		}
+		if counted = len(log); failed != nil {
+			t.Errorf("%s: requests have failed or taken more than %d s: %q", what, patience, failed)
+		}
+	}
+
+	// step takes an action and waits for ten more requests, and for an answer from each of the replicas.
+	step := func(what string, action func(), replicas ...string) {
 		t.Helper()
 		action()
 		done := len(client.read("/log"))
@@ -68,19 +94,7 @@ func TestDockerNetworksSteadyRequests(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-		for line := range strings.Lines(log[counted:]) {
-			if strings.HasPrefix(line, "failed") {
-				failed = append(failed, line)
-			}
-		}
-		counted = len(log)
-		return failed
-	}
-	step := func(what string, action func(), replicas ...string) {
-		t.Helper()
-		if failed := try(what, action, replicas...); failed != nil {
-			t.Errorf("%s: requests %q", what, failed)
-		}
+		check(what, log)
 	}
 	step("at the start", func() {}, "old1", "old2", "old3")
 	for _, m := range ms {
@@ -89,23 +103,35 @@ func TestDockerNetworksSteadyRequests(t *testing.T) {
 	}
 	for _, m := range ms {
 		what := fmt.Sprint("restart of weave on host", m.Host.Index)
-		var took time.Duration
-		restart := func() {
-			stopped, launched := m.Weave("stop"), m.Weave("launch", ms[0].Host.IP, ms[1].Host.IP)
-			good(t, stopped)
-			good(t, launched)
-			took = stopped.Took + launched.Took
-			t.Logf("%s took %v", what, took)
-		}
-		// The client's queries wait for its host's next daemon. A restart that outlasts a request shows only that the machine is busy.
-		failed := try(what, restart, "new1", "new2", "new3")
-		for again := 0; failed != nil && m == ms[0] && took > 3*time.Second && again < 3; again++ {
-			failed = try(what, restart, "new1", "new2", "new3")
-		}
-		if failed != nil {
-			t.Errorf("%s: requests %q", what, failed)
-		}
+		step(what, func() {
+			from := uptime(t)
+			good(t, m.Weave("stop"))
+			good(t, m.Weave("launch", ms[0].Host.IP, ms[1].Host.IP))
+			to := uptime(t)
+			t.Logf("%s from %.2f to %.2f", what, from, to)
+			if m == ms[0] {
+				away.from, away.to = from, to
+			}
+		}, "new1", "new2", "new3")
 	}
-	step("at the end", func() {}) // a request that hangs is logged only at its timeout
-	t.Logf("%d requests", strings.Count(client.read("/log"), "\n"))
+	good(t, host.Inside("client", "rm", "/go"))
+	eventually(t, settle, func() error {
+		if client.read("/ended") == "" {
+			return errors.New("requests are still under way")
+		}
+		return nil
+	})
+	log := client.read("/log")
+	check("at the end", log)
+	t.Logf("%d requests", strings.Count(log, "\n"))
+}
+
+// uptime returns the seconds since the boot, a clock that a container's shell can read without starting a process.
+func uptime(t *testing.T) (seconds float64) {
+	t.Helper()
+	text, err := os.ReadFile("/proc/uptime")
+	must(t, err)
+	_, err = fmt.Sscan(string(text), &seconds)
+	must(t, err)
+	return seconds
 }
