@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/netns-tests/lab"
@@ -61,38 +62,60 @@ func listenerOf(t *testing.T, path string) int {
 	return int(cred.Pid)
 }
 
-// findsNameBeforeDaemon checks that a new container's first query succeeds even if the daemon is slow. It suspends the daemon from the
-// moment Docker moves the container's interface until the container has sent that query.
+// gatedRunc stands in for runc. Before it starts a container's program, it creates /run/gate/reached and waits for /run/gate/open.
+const gatedRunc = `#!/bin/sh
+case " $* " in *" start "*)
+	: >/run/gate/reached
+	until [ -e /run/gate/open ]; do sleep 0.01; done
+esac
+exec /run/gate/runc "$@"
+`
+
+// findsNameBeforeDaemon checks that a new container's first query succeeds even if the daemon is slow. It suspends the daemon just before
+// runc starts the program, when Docker has made its last call to the driver and has not yet reported the container. The daemon goes on
+// once the query waits in its queue.
 func findsNameBeforeDaemon(t *testing.T, m *lab.Machine, name string) {
+	must(t, os.Mkdir(m.Path("/run/gate"), 0o755))
+	must(t, lab.WriteProgram(m.Path("/run/gate/gated"), []byte(gatedRunc)))
+	runc := good(t, m.Run("sh", "-ec", "runc=$(command -v runc); cp $runc /run/gate/runc; mount --bind /run/gate/gated $runc; echo $runc"))
+	defer func() { good(t, m.Run("umount", "--lazy", runc)) }()
 	pid := listenerOf(t, m.ProxySocket())
-	changes, done := make(chan netlink.LinkUpdate, 256), make(chan struct{})
-	defer close(done)
-	must(t, m.Host.Do(func() error { return netlink.LinkSubscribe(changes, done) }))
 	result := make(chan lab.Result, 1)
 	go func() {
 		result <- m.Docker("run", "--rm", "--net", "weave", lab.ImageName, "ping", "-c1", "-W20", name)
 	}()
-	for moved := false; !moved; {
-		select {
-		case c := <-changes:
-			moved = c.Header.Type == unix.RTM_DELLINK && strings.HasPrefix(c.Attrs().Name, "vethwecl")
-		case r := <-result:
-			t.Fatalf("no interface was moved: %v", r)
-		}
+	await := func(check func() error) {
+		t.Helper()
+		eventually(t, settle, func() error {
+			if len(result) > 0 {
+				t.Fatalf("the container has not waited for the daemon: %v", <-result)
+			}
+			return check()
+		})
 	}
+	await(func() error {
+		_, err := os.Stat(m.Path("/run/gate/reached"))
+		return err
+	})
 	must(t, unix.Kill(pid, unix.SIGSTOP))
-	// Docker 28 starts the program without calling the driver again. Other versions may wait for the daemon; the test then proves nothing,
-	// but does not fail.
-	err := lab.Eventually(soon, func() error {
-		if r := m.Run("sh", "-c", "pid=$(pgrep -x ping) && grep -q ':0035 ' /proc/$pid/net/udp"); r.RC != 0 {
-			return fmt.Errorf("the container has sent no query: %v", r)
+	resume := sync.OnceValue(func() error { return unix.Kill(pid, unix.SIGCONT) })
+	defer resume()
+	await(func() error {
+		if state := processState(fmt.Sprint("/proc/", pid)); state != "T" {
+			return fmt.Errorf("the daemon is in the state %s", state)
 		}
 		return nil
 	})
-	must(t, unix.Kill(pid, unix.SIGCONT))
-	if err != nil {
-		t.Log(err)
-	}
+	must(t, os.WriteFile(m.Path("/run/gate/open"), nil, 0o644))
+	await(func() error {
+		r := m.Run("sh", "-c", "cat /proc/$(pgrep -x ping)/net/netfilter/nfnetlink_queue")
+		var number, reader, waiting int
+		if _, _ = fmt.Sscan(r.Stdout, &number, &reader, &waiting); waiting == 0 {
+			return fmt.Errorf("no query of the container waits for the daemon: %v", r)
+		}
+		return nil
+	})
+	must(t, resume())
 	good(t, <-result)
 }
 
