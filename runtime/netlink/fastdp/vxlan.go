@@ -32,13 +32,27 @@ type vxlanSpec struct {
 	encrypted bool       // WireGuard protects it, so it needs no UDP checksum
 }
 
-// vxlanOf returns the specification of a tunnel's device, and whether the host should have it.
+// tunnelPrefix begins the MAC addresses that weave gives its VXLAN devices. They are locally administered.
+const tunnelPrefix = "vx"
+
+// tunnelMAC returns the address that weave has given a device, or else a new one.
 //
-// The MAC address is new for each Path. udev replaces an address that the kernel has chosen, and gives the same one to all hosts with the
-// same machine ID (systemd.link(5), MACAddressPolicy=persistent). It leaves alone one that a program has set.
+// udev replaces an address that the kernel has chosen, and gives the same one to all hosts with the same machine ID (systemd.link(5),
+// MACAddressPolicy=persistent). It leaves alone one that a program has set.
+func (d *Devices) tunnelMAC(name string) (mac runtime.MAC) {
+	if old, err := d.ns.LinkByName(name); err == nil {
+		copy(mac[:], old.Attrs().HardwareAddr)
+	}
+	if string(mac[:len(tunnelPrefix)]) != tunnelPrefix {
+		rand.Read(mac[copy(mac[:], tunnelPrefix):])
+	}
+	return mac
+}
+
+// vxlanOf returns the specification of a tunnel's device, and whether the host should have it.
 func (d *Devices) vxlanOf(t Tunnel, name string, cfg Config) (vxlanSpec, bool) {
 	spec := vxlanSpec{name: name, vni: vni, port: cfg.Port, v6: t == TunnelIPv6, local: cfg.Local, sockets: d.ns}
-	spec.mac = runtime.MACOf(name, rand.Text())
+	spec.mac = d.tunnelMAC(name)
 	if t != TunnelWireGuard {
 		return spec, !cfg.Local.IsValid() || cfg.Local.Is6() == spec.v6
 	}
