@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"weave.example/weave/netns-tests/lab"
 )
 
 // keepInterval is well below the time between a container's start and the removal of its log.
@@ -52,14 +54,9 @@ func (c *Cluster) crashes() error {
 	for _, log := range logs {
 		text, err := os.ReadFile(log)
 		errs = append(errs, err)
-		for _, report := range crashReports(criPrefix.ReplaceAllString(string(text), "")) {
+		for _, report := range lab.Crashes(criPrefix.ReplaceAllString(string(text), "")) {
 			errs = append(errs, fmt.Errorf("a pod crashed, see %s: %s", strings.TrimSuffix(filepath.Base(log), keptSuffix), report))
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// crashReports returns the lines of a log that report a race, a panic or a fatal error, each with the lines that follow.
-func crashReports(log string) []string {
-	return regexp.MustCompile(`.*(DATA RACE|panic:|fatal error:).*(\n.*){0,20}`).FindAllString(log, -1)
 }

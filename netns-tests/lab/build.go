@@ -15,7 +15,7 @@ const (
 	binaryVar    = "WEAVE_BIN"
 	binaryErrVar = "WEAVE_LAB_BIN_ERROR"
 	// raceVar, if set to 1, builds that binary with the race detector, which needs a C compiler. Race reports go to the daemon's log, where
-	// Host.Complaints finds them.
+	// Lab.Close finds them.
 	raceVar = "WEAVE_LAB_RACE"
 )
 

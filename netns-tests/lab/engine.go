@@ -75,6 +75,7 @@ func (h *Host) NewMachine(disk string) (*Machine, error) {
 		return nil, err
 	}
 	h.lab.machines = append(h.lab.machines, m)
+	h.lab.watch.add(filepath.Join(disk, "var/lib/weave"), filepath.Join(m.home(), homeState))
 	return m, m.Boot()
 }
 
@@ -148,6 +149,7 @@ func (m *Machine) Crash() error {
 	if m.init == nil {
 		return nil
 	}
+	defer m.Host.lab.watch.look() // the disk may be deleted next
 	defer removeCgroups(m.containerCgroups())
 	_ = m.init.Process.Kill() // this kills its child, the machine's init process
 	_ = unix.Kill(m.pid, unix.SIGKILL)
@@ -182,7 +184,7 @@ func (m *Machine) RunEnv(env []string, stdin string, args ...string) Result {
 	defer cancel()
 	cmd := m.command(ctx, args...)
 	cmd.Env = append(cmd.Env, env...)
-	return finish(ctx, cmd, cmd.Start, stdin, args)
+	return m.Host.lab.watch.around(func() Result { return finish(ctx, cmd, cmd.Start, stdin, args) })
 }
 
 // Weave runs the weave binary on the machine, at its usual paths.

@@ -46,13 +46,14 @@ func newHost(l *Lab, index int) (*Host, error) {
 			return nil, err
 		}
 	}
+	l.watch.add(h.StateDir)
 	return h, nil
 }
 
-// port returns the name of this host's port on the underlay bridge.
 // Lab returns the lab that the host belongs to.
 func (h *Host) Lab() *Lab { return h.lab }
 
+// port returns the name of this host's port on the underlay bridge.
 func (h *Host) port() string { return fmt.Sprintf("h%d", h.Index) }
 
 func (h *Host) address() error {
@@ -67,6 +68,16 @@ func (h *Host) address() error {
 // dirs returns the environment variables that give this host's daemon its own directories.
 func (h *Host) dirs() []string {
 	return []string{"WEAVE_STATE_DIR=" + h.StateDir, "WEAVE_RUN_DIR=" + h.RunDir}
+}
+
+// Run is like NS.Run. Lab.Close reports a crash of the command, or of a daemon in the state directory that env names.
+func (h *Host) Run(ctx context.Context, env []string, stdin, path string, args ...string) Result {
+	for _, e := range env {
+		if dir, ok := strings.CutPrefix(e, "WEAVE_STATE_DIR="); ok {
+			h.lab.watch.add(dir)
+		}
+	}
+	return h.lab.watch.around(func() Result { return h.NS.Run(ctx, env, stdin, path, args...) })
 }
 
 // Weave runs the weave binary on this host.
@@ -100,19 +111,6 @@ func (h *Host) Log() string {
 		all = append(all, b...)
 	}
 	return string(all)
-}
-
-// Complaints returns the log lines that report a data race, a panic or a fatal error.
-func (h *Host) Complaints() []string {
-	var out []string
-	for line := range strings.Lines(h.Log()) {
-		for _, bad := range []string{"DATA RACE", "panic:", "fatal error:"} {
-			if strings.Contains(line, bad) {
-				out = append(out, strings.TrimSpace(line))
-			}
-		}
-	}
-	return out
 }
 
 // DaemonPID returns the host's weave process that listens on the control port. It retries, because a scan of /proc is not atomic and can

@@ -31,6 +31,7 @@ type Lab struct {
 	cfg   Config
 	conts []*Container
 	boxes []*Box
+	watch crashWatch
 
 	machines []*Machine
 	others   []*NS // devices and the machines behind them
@@ -53,6 +54,7 @@ func New(cfg Config) (*Lab, error) {
 		return nil, err
 	}
 	l := &Lab{ID: filepath.Base(dir), Dir: dir, cfg: cfg}
+	l.watch.logs = map[*os.File]os.FileInfo{}
 	if err := l.build(); err != nil {
 		return nil, errors.Join(fmt.Errorf("lab: %w", err), l.Close())
 	}
@@ -130,7 +132,7 @@ func (l *Lab) plug(h *Host) error {
 	return h.address()
 }
 
-// Close kills the daemons and takes everything down.
+// Close kills the daemons and takes everything down. Its error reports every crash of a command, or of a daemon of a host, machine or user.
 func (l *Lab) Close() error {
 	var errs []error
 	for _, m := range l.machines {
@@ -139,6 +141,7 @@ func (l *Lab) Close() error {
 	for _, h := range l.Hosts {
 		errs = append(errs, h.KillAll())
 	}
+	errs = append(errs, l.watch.close()...)
 	for _, c := range l.conts {
 		errs = append(errs, c.Close())
 	}

@@ -64,6 +64,7 @@ func (h *Host) NewUser() (*User, error) {
 		return nil, err
 	}
 	h.users = append(h.users, u)
+	h.lab.watch.add(u.StateDir(), filepath.Join(u.Home, homeState))
 	return u, nil
 }
 
@@ -164,7 +165,9 @@ func (u *User) runWith(stdin string, args ...string) Result {
 	ctx, cancel := context.WithTimeout(context.Background(), commandLimit)
 	defer cancel()
 	cmd := u.Command(ctx, args...)
-	return finish(ctx, cmd, func() error { return u.Host.Start(cmd) }, stdin, append([]string{filepath.Base(args[0])}, args[1:]...))
+	return u.Host.lab.watch.around(func() Result {
+		return finish(ctx, cmd, func() error { return u.Host.Start(cmd) }, stdin, append([]string{filepath.Base(args[0])}, args[1:]...))
+	})
 }
 
 // Weave runs the weave binary as the user.

@@ -142,7 +142,7 @@ func (s *soak) play() error {
 	}
 	s.memory[1] = s.largest()
 	for _, h := range s.lab.Hosts {
-		s.faults = append(s.faults, h.Complaints()...)
+		s.faults = append(s.faults, lab.Crashes(h.Log())...)
 	}
 	if len(s.faults) > 0 {
 		return fmt.Errorf("%d faults", len(s.faults))
