@@ -8,13 +8,13 @@ declare -A package=(
   [nft]=nftables [ip]=iproute2 [iperf3]=iperf3 [tincd]=tinc [fastd]=fastd [dockerd]="docker.io" [docker]="docker.io" [runc]=runc
   [podman]="podman runc netavark aardvark-dns uidmap slirp4netns fuse-overlayfs" [busybox]=busybox-static [nsenter]=util-linux [script]=bsdutils
   [iptables]=iptables [ipset]=ipset [ping]=iputils-ping [docker-compose]=docker-compose [newuidmap]=uidmap [slirp4netns]=slirp4netns
-  [linux.uml]=user-mode-linux [qemu-system-x86_64]=qemu-system-x86 [modprobe]=kmod
+  [gcc]=gcc [flex]=flex [bison]=bison [bc]=bc [xz]=xz-utils [qemu-system-x86_64]=qemu-system-x86 [modprobe]=kmod
   [containerd]=containerd [ctr]=containerd [portmap]=containernetworking-plugins [tc]=iproute2 [bridge]=iproute2
   [curl]=curl [jq]=jq [tcpdump]=tcpdump [tshark]=tshark [pytest-3]=python3-pytest [python3]=python3 [debootstrap]=debootstrap [qemu-aarch64-static]=qemu-user-static
   [unshare]=util-linux [setpriv]=util-linux [zsh]=zsh [fish]=fish [groff]=groff-base [rootlesskit]=rootlesskit [pkill]=procps
   [wg]=wireguard-tools [wg-quick]=wireguard-tools [wireguard-go]=wireguard-go
   [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck [npm]=npm
-  [etcd]=etcd-server [etcdctl]=etcd-client
+  [ssh-keygen]=openssh-client [etcd]=etcd-server [etcdctl]=etcd-client
 )
 missing=()
 PATH=$PATH:/usr/sbin:/sbin:/usr/lib/cni

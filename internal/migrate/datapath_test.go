@@ -5,22 +5,18 @@ package migrate
 import (
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/vishvananda/netlink/nl"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/area"
 )
 
-func TestVMTunnelAndDatapath(t *testing.T) {
-	if os.Getenv("WEAVE_VM") == "" {
-		skip.Because(t, "it needs a kernel with Open vSwitch and IPsec: make test-vm")
-	}
+func TestTunnelAndDatapath(t *testing.T) {
+	area.In(t, area.Kernel)
 	k := newKernelTest(t)
-	k.run("modprobe ipv6", "") // the kernel deadlocks if a VXLAN device makes it load the module
 	state := func(from, to, spi, reqid uint32) {
 		k.run(fmt.Sprintf("ip xfrm state add src 192.0.2.%d dst 192.0.2.%d proto esp spi %#x reqid %d replay-window 256 flag esn aead rfc4106(gcm(aes)) 0x%s 128",
 			from, to, spi, reqid, strings.Repeat("ab", 36)), "")

@@ -6,7 +6,6 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,33 +21,25 @@ import (
 //go:embed init.sh
 var initScript []byte
 
-// boot starts a guest, runs a shell command in it as root and waits until it powers off. It returns the path of the file with the command's
-// output. A non-zero exit code is an error. share is the only directory of the machine that the guest can write to.
-func boot(ctx context.Context, o options, kernel, share, command string) (output string, err error) {
-	output = filepath.Join(share, "output")
+// boot starts a guest, runs a shell command in it as root, copies its output and waits until the guest powers off. A non-zero exit code is
+// an error. share is the only directory of the machine that the guest can write to.
+func boot(ctx context.Context, o options, share, command string) error {
 	for name, text := range map[string]string{"init": string(initScript), "command": command + "\n", "output": "", "code": ""} {
 		if err := os.WriteFile(filepath.Join(share, name), []byte(text), 0o755); err != nil {
-			return output, err
+			return err
 		}
 	}
-	cmd, err := kernelGuest(ctx, o, kernel, share)
+	cmd, err := kernelGuest(ctx, o, share)
 	if err != nil {
-		return output, err
+		return err
 	}
 	console, err := os.Create(filepath.Join(share, "console"))
 	if err != nil {
-		return output, err
+		return err
 	}
 	defer console.Close()
 	cmd.Stdout, cmd.Stderr = console, console
-	if o.verbose {
-		cmd.Stdout = io.MultiWriter(console, os.Stdout)
-	}
-	w := &watcher{out: os.Stderr, kernel: kernel, share: share, verbose: o.verbose, silence: o.silence, off: offTime}
-	if o.verbose {
-		w.out = os.Stdout
-	}
-	return output, runGuest(ctx, cmd, w, o.timeout)
+	return runGuest(ctx, cmd, &watcher{out: os.Stdout, share: share, silence: o.silence, off: offTime}, o.timeout)
 }
 
 // offTime is how long a guest may take to power off.
@@ -74,18 +65,18 @@ func runGuest(ctx context.Context, cmd *exec.Cmd, w *watcher, timeout time.Durat
 	return errors.Join(err, explain(context.Cause(ctx), strings.TrimSpace(string(code)), w.share))
 }
 
-func kernelGuest(ctx context.Context, o options, kernel, share string) (*exec.Cmd, error) {
-	switch kernel {
-	case "uml":
-		return umlGuest(o, share)
-	case "debian":
-		d, err := fetchDebian(ctx, o.cache)
-		if err != nil {
-			return nil, err
-		}
-		return d.guest(ctx, o, share)
+// kernelGuest returns the command that boots the guest. User Mode Linux uses the machine's root file system, and runs init.sh from the
+// shared directory as init. A kernel panic ends it.
+func kernelGuest(ctx context.Context, o options, share string) (*exec.Cmd, error) {
+	if o.kernel != "debian" {
+		return exec.Command(o.kernel, "mem="+o.memory, "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "seccomp=auto",
+			"init="+filepath.Join(share, "init"), "share="+share, "uml_dir="+share, "quiet", "con=null", "con0=null,fd:1", "panic=-1"), nil
 	}
-	return nil, fmt.Errorf("no kernel %q: uml or debian", kernel)
+	d, err := fetchDebian(ctx, o.cache)
+	if err != nil {
+		return nil, err
+	}
+	return d.guest(ctx, o, share)
 }
 
 // explain returns an error that describes how a guest ended, or nil if its command succeeded.

@@ -45,7 +45,7 @@ func bootRamdisk() error {
 	if err != nil {
 		return err
 	}
-	if err := mount("share", "/media", "9p", 0, how); err != nil { // a mount below /tmp would be hidden
+	if err := mount("share", "/media", "9p", 0, how); err != nil {
 		return err
 	}
 	env := []string{"share=" + share, "modules=" + modules, "TERM=dumb"}

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// A guest that hangs is killed, whether in a test or after its command, and its progress is shown.
+// A guest that hangs is killed, whether in a test or after its command, and its output is shown.
 func TestGuestEndsInTime(t *testing.T) {
-	const output = "\x16=== RUN   TestA\n\x16--- PASS: TestA (0.10s)\n\x16=== RUN   TestB\n"
+	const output = "=== RUN   TestA\n"
 	for _, c := range []struct {
 		name, code       string
 		silence, timeout time.Duration
 		want             string
 	}{
-		{"silent", "", time.Millisecond, time.Hour, "written nothing for 1ms, in TestB"},
+		{"silent", "", time.Millisecond, time.Hour, "written nothing for 1ms"},
 		{"slow", "", time.Hour, time.Millisecond, "has taken 1ms"},
 		{"not off", "0\n", time.Hour, time.Hour, ""},
 	} {
@@ -28,14 +28,14 @@ func TestGuestEndsInTime(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			var progress strings.Builder
-			w := &watcher{out: &progress, kernel: "uml", share: share, silence: c.silence}
+			var shown strings.Builder
+			w := &watcher{out: &shown, share: share, silence: c.silence}
 			err := runGuest(t.Context(), exec.Command("sleep", "1000"), w, c.timeout)
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
-			if !strings.Contains(progress.String(), ": PASS: TestA (0.10s)\n") {
-				t.Errorf("progress:\n%s", &progress)
+			if shown.String() != output {
+				t.Errorf("shown:\n%s", &shown)
 			}
 		})
 	}

@@ -25,7 +25,7 @@ func (e *end) nft(args ...string) string {
 
 // If the IPsec policies are removed or bypassed, the packet filter still blocks clear text in both directions. The test needs nf_tables,
 // which User Mode Linux lacks.
-func TestDebianFilterBehindPolicies(t *testing.T) {
+func TestFilterBehindPolicies(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
 		a, b := handshake(t)
 		p.a.shield(a)

@@ -10,7 +10,7 @@ import (
 
 // Users and containers of a member put no frame on an encrypted kernel path, in the network weave or a created one, with or without a
 // daemon.
-func TestDebianForged(t *testing.T) {
+func TestForged(t *testing.T) {
 	for _, c := range []struct {
 		name, by string
 		v6       bool

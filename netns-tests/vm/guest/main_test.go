@@ -1,16 +1,19 @@
 package guest
 
 import (
+	"flag"
 	"os"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("WEAVE_VM") == "" {
-		skip.Note("these tests are for a kernel with IPsec: make test-vm")
+	flag.Parse()
+	if !area.Selected(area.Kernel) {
+		skip.Note("left to make test AREA=kernel")
 		return
 	}
 	os.Exit(lab.Main(m.Run))

@@ -16,7 +16,7 @@ import (
 )
 
 // Segments are encrypted on the kernel path like the default network, by IPsec or WireGuard.
-func TestDebianEncryptedSegment(t *testing.T) {
+func TestEncryptedSegment(t *testing.T) {
 	for _, by := range []string{"ipsec", "wireguard"} {
 		t.Run(by, func(t *testing.T) {
 			d := newDaemons(t, false, "--fastdp-encryption", by)

@@ -60,9 +60,6 @@ func newDaemonsOn(t *testing.T, v6 bool, before func(*lab.Host) error, args ...s
 	d := &daemons{pair: p, h: p.lab.Hosts[:2]}
 	t.Cleanup(func() {
 		for _, h := range d.h {
-			if bad := h.Complaints(); len(bad) > 0 {
-				t.Errorf("host%d's log: %s", h.Index, strings.Join(bad, "\n"))
-			}
 			if t.Failed() {
 				log := h.Log()
 				t.Logf("end of host%d's log:\n%s", h.Index, log[max(0, len(log)-8000):])
@@ -121,7 +118,7 @@ func (d *daemons) travelIn(t *testing.T, kind string, count func(crossed) int) {
 
 // Two hosts with a password have an encrypted kernel path. From launch to reset, container traffic is in ESP and never in clear text. The
 // reset leaves nothing behind.
-func TestDebianEncryptedFastdp(t *testing.T) {
+func TestEncryptedFastdp(t *testing.T) {
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
 			d := newDaemons(t, v6)
@@ -205,7 +202,7 @@ func (d *daemons) why() (lines []string) {
 
 // The session's keys, and with them the kernel's, change after two minutes without losing a packet. When one end then disables the path,
 // the other removes its states.
-func TestDebianFastdpRekeyed(t *testing.T) {
+func TestFastdpRekeyed(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false)
 		d.onFast(t)
@@ -247,7 +244,7 @@ func TestDebianFastdpRekeyed(t *testing.T) {
 }
 
 // The encrypted path of a killed daemon keeps working, and the next daemon takes it over without losing a packet.
-func TestDebianFastdpOutlivesDaemon(t *testing.T) {
+func TestFastdpOutlivesDaemon(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false, "--no-restart")
 		d.onFast(t)

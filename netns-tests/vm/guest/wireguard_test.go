@@ -40,7 +40,7 @@ func inTunnels(t *testing.T, h *lab.Host, args ...string) string {
 
 // The device has exactly the wanted peers. The next daemon adopts it with its key and peers. A port that is in use is reported, and nothing
 // is left in the end.
-func TestDebianWireGuardPeers(t *testing.T) {
+func TestWireGuardPeers(t *testing.T) {
 	h := newPair(t, false).a.Host
 	k := openTunnelHost(t, h, "weave")
 	if why := k.WireGuardSupport(); why != "" {
@@ -103,7 +103,7 @@ func openTunnelHost(t *testing.T, h *lab.Host, bridge string) *netlink.Host {
 
 // If IPsec is disabled or the interfaces are exempt from it, the kernel path uses WireGuard. Nothing is sent in clear text from launch to
 // reset, even if the device is removed under traffic. Clear text from others is dropped, and the reset leaves nothing behind.
-func TestDebianWireGuard(t *testing.T) {
+func TestWireGuard(t *testing.T) {
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
 			args := []string{"--mtu=auto"}
@@ -222,7 +222,7 @@ func freePort(port int) error {
 
 // The WireGuard path of a killed daemon keeps working, and the next daemon takes it over without losing a packet. When one end then
 // disables the path, the other removes the peer.
-func TestDebianWireGuardOutlivesDaemon(t *testing.T) {
+func TestWireGuardOutlivesDaemon(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false, "--no-restart", byWireGuard)
 		d.onFast(t)
@@ -266,7 +266,7 @@ func TestDebianWireGuardOutlivesDaemon(t *testing.T) {
 }
 
 // WireGuard changes its keys after two minutes under traffic. No packet is lost or sent in clear text.
-func TestDebianWireGuardRekeyed(t *testing.T) {
+func TestWireGuardRekeyed(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false, byWireGuard)
 		d.onFast(t)
