@@ -10,7 +10,7 @@ VERSION :=
 MODULE := $(shell $(GO) list -m)
 LDFLAGS := -s -w $(if $(VERSION),-X $(MODULE)/internal/api.Version=$(VERSION))
 
-.PHONY: all build install uninstall packages image plugin demo pictures test test-more test-all test-kube test-vm test-engines test-science test-packages test-arm64 lint bench sim soak fuzz clean help
+.PHONY: all build install uninstall packages image plugin demo pictures test lint bench sim soak fuzz clean help
 
 all: build
 
@@ -41,32 +41,8 @@ pictures: build ## the pictures of the page in docs/, from four hosts with traff
 	@scripts/tools.sh nft chromium-headless-shell
 	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) test -count=1 -run '^TestPageOfAShop$$' ./netns-tests -pictures $(CURDIR)/docs
 
-test: ## units with the race detector, hosts, and current Docker and Podman; ends with "N passed, N failed, N skipped"
-	@GO=$(GO) scripts/test.sh
-
-test-more: ## what CI runs after make test: the other tests on current engines, older engines, earlier releases, packages, Kubernetes (FULL=yes: all variants, and 36 hosts)
-	@GO=$(GO) NFPM=$(NFPM) scripts/test.sh more
-
-test-all: test test-more ## both
-
-test-kube: ## the network of real Kubernetes clusters: installed by micromamba, or else built from the sources once (KUBE="-run TestAddon")
-	@GO=$(GO) scripts/test-kube.sh $(KUBE)
-
-test-vm: build ## tests of encrypted fastdp and of clients, in guests with kernels that have IPsec and WireGuard (VM="-v -run Rekey")
-	@scripts/tools.sh nft ip iptables linux.uml modprobe qemu-system-x86_64 wg-quick
-	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) run ./netns-tests/vm -kernel uml,debian $(VM)
-
-test-engines: build ## the tests on current Docker and Podman alone (ENGINES="-run Podman"; SUITE=sid for another Debian release)
-	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-engines.sh $(ENGINES)
-
-test-science: build ## the commands of examples/science, in rootless Podman on two hosts (SCIENCE=-v)
-	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-science.sh $(SCIENCE)
-
-test-packages: ## packages on two hosts with systemd: install, the README, upgrade, remove; also arm64 and reproducibility
-	@GO=$(GO) NFPM=$(NFPM) scripts/test-packages.sh
-
-test-arm64: build ## unit tests and two hosts with the program for arm64, in QEMU's emulation
-	@GO=$(GO) WEAVE_BIN=$(CURDIR)/$(BIN) scripts/test-arm64.sh
+test: ## units, hosts, and the README on Docker and Podman; or others: AREA=kube, AREA="docker race", AREA=slow (RUN=TestAddon selects)
+	@GO=$(GO) NFPM=$(NFPM) scripts/test.sh $(AREA)
 
 lint: ## gofumpt, go vet with the tags of tests and for arm64, staticcheck, shellcheck
 	@GO=$(GO) GOFUMPT=$(GOFUMPT) STATICCHECK=$(STATICCHECK) scripts/lint.sh

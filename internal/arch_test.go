@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/area"
 )
 
 // A rule lists what a package may import from this module, and whether it is a core.
@@ -107,6 +109,7 @@ var rules = map[string]rule{
 	"internal/sim/report":  {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
 	"runtime/netavark":     {may: []string{"runtime"}, reason: edgeReason},
 	"internal/nstest":      {may: []string{"internal/skip"}, reason: "test helpers are independent of the code under test"},
+	"internal/area":        {may: []string{"internal/skip"}, reason: "every test may import it"},
 	"internal/skip":        {reason: "every test may import it"},
 	"internal/ticker":      {reason: "timers are independent of their users"},
 	"internal/node/config": {
@@ -328,13 +331,13 @@ var rules = map[string]rule{
 		may:    []string{"netns-tests/lab", "runtime", "runtime/netlink", "runtime/encryption", "runtime/netlink/fastdp"},
 		reason: "the edge to the kernel and the built binary are tested on a kernel with IPsec and WireGuard",
 	},
-	"bench":               {may: []string{"netns-tests/lab"}, reason: "the bench measures the built binary"},
-	"bench/wireguard":     {reason: "a contender of the bench"},
-	"bench/relay":         {may: []string{"netns-tests/lab"}, reason: "the wire of the bench; its test has a lab"},
-	"examples/replica":    {reason: "it stands for a user's program"},
-	"packaging":           {reason: "packages are made of the built binary"},
-	"packaging/ociimage":  {reason: "packages are made of the built binary"},
-	"scripts/testsummary": {reason: "a filter of go test's output"},
+	"bench":              {may: []string{"netns-tests/lab"}, reason: "the bench measures the built binary"},
+	"bench/wireguard":    {reason: "a contender of the bench"},
+	"bench/relay":        {may: []string{"netns-tests/lab"}, reason: "the wire of the bench; its test has a lab"},
+	"examples/replica":   {reason: "it stands for a user's program"},
+	"packaging":          {reason: "packages are made of the built binary"},
+	"packaging/ociimage": {reason: "packages are made of the built binary"},
+	"scripts/testrun":    {may: []string{"internal/area", "netns-tests/lab"}, reason: "it knows tests only by their output"},
 }
 
 // bannedInCores lists the imports that a core must not have, with the reason.
@@ -369,6 +372,7 @@ func module(t *testing.T) string {
 }
 
 func TestArrows(t *testing.T) {
+	area.WithoutRace(t)
 	module := module(t)
 	fset := token.NewFileSet()
 	err := filepath.WalkDir("..", func(p string, d fs.DirEntry, err error) error {
@@ -422,7 +426,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
 	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && !allowed(r.may, ours) {
-		if !test || ours != pkg && ours != "internal/skip" && !allowed(r.tests, ours) { // an external test imports its own package
+		if !test || ours != pkg && ours != "internal/skip" && ours != "internal/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
 	}

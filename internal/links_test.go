@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/area"
 )
 
 var (
@@ -21,6 +23,7 @@ var (
 
 // Every relative link in a Markdown file leads to a file, and to a heading there if it has an anchor.
 func TestMarkdownLinks(t *testing.T) {
+	area.WithoutRace(t)
 	checked := 0
 	err := filepath.WalkDir("..", func(page string, d fs.DirEntry, err error) error {
 		if err != nil {

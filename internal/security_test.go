@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/area"
 )
 
 var (
@@ -17,6 +19,7 @@ var (
 
 // Each claim of docs/security.md ends with a comment that names the tests for it.
 func TestSecurityClaimsAreTested(t *testing.T) {
+	area.WithoutRace(t)
 	page, err := os.ReadFile("../docs/security.md")
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -12,6 +13,7 @@ import (
 //
 //	c1 ── host1
 func TestNoRange(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--ipalloc-range", "")
@@ -34,6 +36,7 @@ func TestNoRange(t *testing.T) {
 //
 //	c1 ── host1
 func TestWrongAddresses(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	for _, s := range []struct {
@@ -80,6 +83,7 @@ func TestWrongAddresses(t *testing.T) {
 
 // A range that overlaps a route of the host is refused if it is the default. An explicit range only causes a warning.
 func TestOverlappingRange(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	must(t, h.AddAddr("eth0", "10.40.0.1/16"))
@@ -95,6 +99,7 @@ func TestOverlappingRange(t *testing.T) {
 // A VPN's catch-all routes do not count as overlapping the range: neither two /1 routes (OpenVPN) nor a default route in a separate table
 // (wg-quick). A specific network behind the VPN does count, even if it is only in that table.
 func TestLaunchBesideVPN(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	for _, command := range []string{
@@ -117,6 +122,7 @@ func TestLaunchBesideVPN(t *testing.T) {
 //
 //	host1 (of three, of which two do not exist)
 func TestWaitingSaysWhy(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--ipalloc-init", "consensus=3")

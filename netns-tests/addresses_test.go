@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -35,6 +36,7 @@ func attachTo(t *testing.T, h *lab.Host, c *lab.Container, args ...string) strin
 //
 //	c, c ── host1 ═══ host2 ── c, c        (host3 as well)
 func TestAddressesOnThreeHosts(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3}, "--ipalloc-range", "10.32.0.0/16")
 	seen := map[string]*lab.Container{}
@@ -109,6 +111,7 @@ func checkShares(t *testing.T, hosts []*lab.Host) {
 //
 //	c1, c2 ── host1
 func TestAddressLife(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--ipalloc-range", "10.32.0.0/16", "--ipalloc-default-subnet", "10.32.1.0/24")
@@ -172,6 +175,7 @@ func v6Of(t *testing.T, c *lab.Container, ip string) string {
 //
 //	c1 † ── host1
 func TestAddressOfDeadContainer(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -206,6 +210,7 @@ func TestAddressOfDeadContainer(t *testing.T) {
 //
 //	c1 ── host1 (stopped, killed, launched) ═══ host2 ── c2
 func TestAddressesSurviveRestart(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--ipalloc-range", "10.32.0.0/16")
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -242,6 +247,7 @@ func TestAddressesSurviveRestart(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ═══ host3 (†, back) ── c3
 func TestRmpeer(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3}, "--ipalloc-range", "10.32.0.0/24")
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
@@ -292,6 +298,7 @@ func TestRmpeer(t *testing.T) {
 //
 //	host1 ═══ host2 ╳ host3
 func TestAddressesInPartition(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3}, "--ipalloc-range", "10.32.0.0/16")
 	seen := map[string]bool{}
@@ -318,6 +325,7 @@ func TestAddressesInPartition(t *testing.T) {
 //
 //	host1 (reset) ═══ host2
 func TestResetHandsOver(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--ipalloc-range", "10.32.0.0/16")
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -337,6 +345,7 @@ func TestResetHandsOver(t *testing.T) {
 //
 //	host1 (seed)   host2 (seed)   host3 (observer)
 func TestSeedsAndObserver(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -16,6 +17,7 @@ import (
 //
 //	host1 ── by name, by path, by the id of a process in it
 func TestAttachTargets(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -44,6 +46,7 @@ func TestAttachTargets(t *testing.T) {
 //
 //	host1 ── c1
 func TestAttachAndDetachAddresses(t *testing.T) {
+	area.In(t, area.Hosts, area.Race)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -83,6 +86,7 @@ func TestAttachAndDetachAddresses(t *testing.T) {
 //
 //	host1 ── c1
 func TestAttachRefusals(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -105,6 +109,7 @@ func TestAttachRefusals(t *testing.T) {
 //
 //	c1 10.2.1.1 ── host1 ═══ host2 ── c2 gets 10.2.1.2
 func TestAttachAnnouncesItself(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	onFast(t, l.Hosts...) // an announcement may miss a peer that is just switching to the kernel path
@@ -131,6 +136,7 @@ func gratuitous(ip ...byte) func([]byte) bool {
 //
 //	c1 10.2.1.1/24 ── host1 ═══ host2 ── c2 10.2.2.1/24
 func TestSubnetsAreIsolated(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	c1 := container(t, l.Hosts[0], "10.2.1.1/24")
@@ -149,6 +155,7 @@ func TestSubnetsAreIsolated(t *testing.T) {
 //
 //	c1 10.2.1.1 ── host1 ═══ host2 ── c2 10.2.1.2, c3 10.2.2.3 (all in the group)
 func TestMulticastStaysInItsSubnet(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	c1 := container(t, l.Hosts[0], "10.2.1.1/24")
@@ -173,6 +180,7 @@ func TestMulticastStaysInItsSubnet(t *testing.T) {
 
 // Linux limits the number of ports on a bridge. Attaching one more container fails with a clear error.
 func TestFullBridge(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -189,6 +197,7 @@ func TestFullBridge(t *testing.T) {
 
 // attach warns of options that have no effect.
 func TestAttachWarnsOfIdleOptions(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -14,6 +15,7 @@ import (
 // Packets that only cross the host's bridge bypass connection tracking, even though Docker enables bridge-nf-call-iptables. They are
 // tracked once the host is exposed and may route them, unless it has a flow cache.
 func TestBridgedPacketsAreNotTracked(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one := l.Hosts[0]

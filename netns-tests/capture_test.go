@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -92,6 +93,7 @@ func (o operator) capturesEnd() {
 
 // TestCapture has web and cache on root's h1, db on a user's h2, which allows captures, and mail on root's h3.
 func TestCapture(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "tshark", "capinfos", "tcpdump")
 	const webIP, cacheIP, dbIP, mailIP, lateIP, hostIP = "10.2.0.1", "10.2.0.2", "10.2.0.3", "10.2.0.4", "10.2.0.5", "10.2.0.6"
@@ -261,6 +263,7 @@ func TestCapture(t *testing.T) {
 
 // TestCaptureDocker captures in a network of Docker's, whose interfaces the engine moves and names.
 func TestCaptureDocker(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Docker("network", "create", "-d", "weavemesh", "back"))

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -30,6 +31,7 @@ func checked(t *testing.T, h *lab.Host, code int, args []string, want ...string)
 //
 //	host1 (not launched) ═══ host2        host3: behind a firewall, nothing runs
 func TestCheck(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3, Plain: true})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
@@ -86,8 +88,8 @@ func TestCheck(t *testing.T) {
 }
 
 // weave check leaves the host as it was, and names the encryption that daemons then use.
-func TestCheckKernel(t *testing.T) {
-	t.Parallel()
+func TestCheckKernel(t *testing.T) { // serial: it compares the mounts, which all labs share
+	area.In(t, area.Hosts, area.Kernel)
 	needs(t, "nft")
 	l := newLab(t, lab.Config{Hosts: 2})
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -129,6 +131,7 @@ func TestCheckKernel(t *testing.T) {
 
 // Probe packets find a small path MTU, both when it is reported and when large packets are silently dropped.
 func TestCheckPath(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2, MTU: 1400})
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -144,6 +147,7 @@ func TestCheckPath(t *testing.T) {
 
 // weave check detects NAT before launch.
 func TestCheckNAT(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	one, two := newLab(t, lab.Config{Hosts: 1}), newLab(t, lab.Config{Hosts: 1})
 	wan, err := lab.NewWAN(one)
@@ -158,6 +162,7 @@ func TestCheckNAT(t *testing.T) {
 
 // weave check finds the rules that drop weave's ports, and no others.
 func TestCheckFirewall(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "nft", "iptables-nft-restore", "iptables-legacy-restore")
 	h := newLab(t, lab.Config{Hosts: 1, Plain: true}).Hosts[0]
@@ -224,6 +229,7 @@ func TestCheckFirewall(t *testing.T) {
 
 // weave check finds a host that refuses the password, before and after launch.
 func TestCheckPassword(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h, shut, open := l.Hosts[0], l.Hosts[1], l.Hosts[2]

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"weave.example/weave/internal/area"
 )
 
 // resumeLimit is how long traffic may pause when a client's host changes. After 15 seconds of silence the client would start a handshake
@@ -26,6 +28,7 @@ const (
 //	phone ── NAT    ┄┄ 10.99.0.50 ┄┄ host1 ═══ host2 ═══ host3 (a user's)
 //	desk ── office  ┄┄┄┄┄┄┘
 func TestClientFailover(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	const floating = "10.99.0.50"
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
@@ -92,6 +95,7 @@ func TestClientFailover(t *testing.T) {
 //
 //	phone ┄┄ host1 ═══ host2 ═══ host3 (a user's)
 func TestClientMovesAndReplays(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
 	n.onKernelPath(t)

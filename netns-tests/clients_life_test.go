@@ -17,12 +17,15 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"weave.example/weave/internal/area"
 )
 
 // Any host adds, changes and removes any client.
 //
 //	client ┄┄ host1 ═══ host2 ═══ host3 (a user's) ┄┄ client
 func TestClientCommands(t *testing.T) {
+	area.In(t, area.Long, area.Race)
 	t.Parallel()
 	n := newClientNet(t, "root root user", "--password", "word", "--ipalloc-default-subnet", "10.32.0.0/16")
 	busy := n.connect(t, n.gates[0], "busy")
@@ -271,6 +274,7 @@ func (n *clientNet) keptNoKey(t *testing.T) {
 //
 //	host1 ═══ host2 (removed) ═══ host3 (reset)
 func TestClientOutlivesAddingHost(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	n := newClientNet(t, "root root root", "--password", "word", "--ipalloc-range", "10.50.0.0/28")
 	g := n.gates[0]
@@ -314,6 +318,7 @@ func TestClientOutlivesAddingHost(t *testing.T) {
 //
 //	client ┄┄ host1 ═══ host2 (second release) ═══ host3
 func TestClientBesideSecondRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	n := newClientNet(t, "root "+secondRelease+" root", "--password", "word")
 	c := n.connect(t, n.gates[0], "phone")

@@ -12,6 +12,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -107,6 +108,7 @@ func (c *stock) grant(t *testing.T, g *gate, networks ...string) {
 //	 front              shop      cart
 //	 back               db
 func TestClientNetworks(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
 	n.onKernelPath(t)

@@ -5,11 +5,13 @@ import (
 	"path/filepath"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // The commands in docs/clients.md work, with the real wg-quick on a laptop without weave. All machines share one working directory.
 func TestClientsPage(t *testing.T) { // serial: it changes the directory
+	area.In(t, area.Hosts)
 	needs(t, "wg-quick", "ping", "curl", "unshare")
 	page, err := filepath.Abs("../docs/clients.md")
 	must(t, err)

@@ -10,6 +10,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -17,6 +18,7 @@ import (
 //
 //	laptop ── router ┄┄ host1 ═══ host2 (a user's)
 func TestClientPlaces(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	n := newClientNet(t, "root user", "--password", "word")
 	g := n.gates[0]

@@ -14,6 +14,7 @@ import (
 	mdns "github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -23,6 +24,7 @@ import (
 //	client ┄┄ host1 ═══ host2 ═══ host3 (a user's) ┄┄ client
 //	           web1      web2      web3
 func TestClientTraffic(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	upstream := []string{"--dns-upstream", lab.OutsideIP}
 	t.Run("password", func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -37,6 +38,7 @@ func isClone(t *testing.T, clone, original *lab.Host) {
 //
 //	c1 ── host1 ═══ host2 ── c2        host3: a clone of host1
 func TestClonedHostKeepsOut(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -113,6 +115,7 @@ func TestClonedHostKeepsOut(t *testing.T) {
 //
 //	host1 ═══ host2
 func TestRestoredHostIsNoClone(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -143,6 +146,7 @@ func TestRestoredHostIsNoClone(t *testing.T) {
 //
 //	host1 ═══ host2        host3: a clone of host1
 func TestCloneIsToldToConnect(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 3}).Hosts
 	launch(t, h[1])
@@ -184,6 +188,7 @@ func TestCloneIsToldToConnect(t *testing.T) {
 //
 //	host1 ═══ host2        host3: gets a backup of host1
 func TestBackupAndRestore(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -20,6 +21,7 @@ func needsCNI(t *testing.T) {
 
 // Podman's CNI backend can use the network "weave", with static addresses, aliases and published ports.
 func TestPodmanWithCNI(t *testing.T) {
+	area.In(t, area.Older)
 	t.Parallel()
 	needsCNI(t)
 	ms := machines(t, 2)

@@ -9,12 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
-
-// cnitool is the package and version of the program at $CNITOOL.
-const cnitool = "github.com/containernetworking/cni/cnitool@v1.3.0"
 
 // cniResult holds the fields of a CNI plugin's output that tests check.
 type cniResult struct {
@@ -62,7 +60,7 @@ func (c cniHost) tool(t *testing.T, command, network, namespace string, env ...s
 	t.Helper()
 	path := os.Getenv("CNITOOL")
 	if path == "" {
-		skip.Because(t, "CNITOOL names no "+cnitool+": make test builds it")
+		skip.Because(t, "CNITOOL names no cnitool: make test builds it")
 	}
 	r := c.Run(t.Context(), append(env, "CNI_PATH="+c.bin, "NETCONFPATH="+c.conf, "WEAVE_RUN_DIR="+c.RunDir, "WEAVE_STATE_DIR="+c.StateDir), "", path, command, network, namespace)
 	var out cniResult
@@ -85,6 +83,7 @@ func (c cniHost) call(t *testing.T, plugin, command, config string, env ...strin
 
 // CNI containers on two hosts reach each other, and reach the outside through their hosts.
 func TestCNI(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := withCNI(t, l.Hosts[0]), withCNI(t, l.Hosts[1])
@@ -130,6 +129,7 @@ func linkAll(dir string, files []string) error {
 
 // Each CNI version gets results in its own format. Every call gets an answer, and every error has a CNI error code.
 func TestCNICalls(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
@@ -261,6 +261,7 @@ echo $CNI_COMMAND >>`+commands+`
 
 // Other plugins can use weave-ipam, weave-net can use other IPAM plugins, and chained plugins work on weave-net's interface.
 func TestCNIWithOtherPlugins(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
@@ -303,6 +304,7 @@ func TestCNIWithOtherPlugins(t *testing.T) {
 
 // A MAC address set by a chained plugin is accepted. One set by the container itself counts as forged.
 func TestCNITunedMAC(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
@@ -344,6 +346,7 @@ func TestCNITunedMAC(t *testing.T) {
 
 // setup-cni keeps existing configuration files and mentions them.
 func TestSetupCNI(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])

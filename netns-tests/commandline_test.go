@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // A command run with or without sudo by mistake says which user's daemon is running.
 func TestForgottenSudo(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	u := user(t, h)
@@ -34,6 +36,7 @@ func TestForgottenSudo(t *testing.T) {
 
 // A command fails with a clear error if the container is unknown.
 func TestUnknownContainer(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

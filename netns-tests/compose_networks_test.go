@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -60,6 +61,7 @@ func composeHosts(t *testing.T, file string) (hosts []*lab.Machine, compose func
 
 // A compose file that does not mention weave works across two hosts, which share its default network.
 func TestDockerNetworksOfCompose(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	hosts, compose := composeHosts(t, plainCompose)
 	one, two := hosts[0], hosts[1]
@@ -145,6 +147,7 @@ networks:
 
 // A compose file gives the same result with Docker's own networks on one host as with weave's on two.
 func TestDockerNetworksOfComposeTiers(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	hosts, compose := composeHosts(t, tiersCompose)
 	writeOn(t, hosts[0], "/run/compose.yaml", tiersCompose)

@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // The Compose file that uses the proxy and labels works on two hosts as the page shows.
 func TestDockerComposePage(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "docker-compose")
 	const page = "../docs/docker.md#Compose with the proxy"
@@ -28,6 +30,7 @@ func TestDockerComposePage(t *testing.T) {
 
 // The Compose file that uses weave's driver needs no proxy: its network spans both hosts.
 func TestDockerNetworksPage(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "docker-compose")
 	const page = "../docs/docker.md#Compose"

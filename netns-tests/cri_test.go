@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -114,6 +115,7 @@ func (c cri) end(id string) {
 // Pods started through CRI on two hosts reach each other, and have names, labels and host ports. They can be stopped while weave is not
 // running.
 func TestEnginePods(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
 	needs(t, "containerd", "ctr", "runc", "busybox", "iptables", "curl")
 	ms := machines(t, 2)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -20,8 +21,8 @@ const crowd = 36
 //
 //	host1 … host36, each on its own link to one router; containers on every fifth
 func TestCrowd(t *testing.T) {
+	area.In(t, area.Crowd)
 	t.Parallel()
-	inGroup(t, crowdTests, "the test of many daemons runs in make test-more FULL=yes")
 	l := newLab(t, lab.Config{Hosts: crowd, Routed: true})
 	for _, h := range l.Hosts {
 		h.Env = []string{"GOGC=400"} // the collector would take a fifth of the processors

@@ -11,6 +11,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -40,6 +41,7 @@ func smallDisk(t *testing.T, h *lab.Host) (fill func()) {
 //
 //	c1 ── host1 (its disk is full) ═══ host2 ── c2
 func TestFullDisk(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
@@ -100,6 +102,7 @@ func TestFullDisk(t *testing.T) {
 //
 //	c1 ── host1 (read-only) ═══ host2 ── c2
 func TestReadOnlyDisk(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts

@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // A stream between Docker's containers on two hosts skips both bridges, also under a policy, on exposed hosts and after a restart of the
 // daemons. It crosses a bridge while tcpdump listens there or a rule limits frames, while no daemon runs, and with --no-flow-cache.
 func TestDockerFlowCache(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "nft", "tcpdump")
 	const size = 50 << 20

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -18,6 +19,7 @@ func subnetOf(t *testing.T, m *lab.Machine, network string) string {
 
 // Networks created without a subnet get distinct subnets, the same on all hosts.
 func TestDockerNetworksChooseSubnets(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -62,6 +64,7 @@ func TestDockerNetworksChooseSubnets(t *testing.T) {
 
 // Commands and options that work with Docker's own networks, or did with Weave Net's.
 func TestDockerNetworksHabits(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2, "--bip=172.17.0.7/16")
 	one, two := ms[0], ms[1]
@@ -177,6 +180,7 @@ func TestDockerNetworksHabits(t *testing.T) {
 
 // A container that cannot start without other hosts fails with an error that says so.
 func TestDockerNetworksWithoutPeers(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	ms := machines(t, 2)
@@ -192,6 +196,7 @@ func TestDockerNetworksWithoutPeers(t *testing.T) {
 
 // Containers with a restart policy run after a boot in which dockerd came before weave.
 func TestDockerNetworksBeforeWeave(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Docker(words("run -d --restart always --name web --net weave --ip 10.32.7.7 %s", lab.ImageName)...))

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -121,6 +122,7 @@ func findsNameBeforeDaemon(t *testing.T, m *lab.Machine, name string) {
 
 // Containers of `docker run --net=weave` on two hosts reach each other by name, without a flag or the proxy.
 func TestDockerNetworks(t *testing.T) {
+	area.In(t, area.Docker, area.Older, area.Race)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -204,6 +206,7 @@ func TestDockerNetworks(t *testing.T) {
 // Docker waits a long time for each network whose driver is gone. So `weave stop` removes the networks that no container uses, and launch
 // restores them. The other networks stay, for containers that start later.
 func TestDockerNetworksWithoutDaemon(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Docker("network", "create", "-d", "weavemesh", "--label", "of=shop", "idle"))
@@ -256,6 +259,7 @@ func TestDockerNetworksWithoutDaemon(t *testing.T) {
 
 // A network created on one host appears on the other with its subnet and labels, with or without an explicit subnet.
 func TestDockerNetworksEverywhere(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -304,6 +308,7 @@ func TestDockerNetworksEverywhere(t *testing.T) {
 // Containers of two networks do not reach each other, on one host or two, whatever addresses they give themselves, and do not learn
 // each other's names.
 func TestDockerNetworksApart(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -345,6 +350,7 @@ func TestDockerNetworksApart(t *testing.T) {
 
 // IPv6 networks work like IPv4 ones: they span hosts, resolve names and are isolated, on the kernel path and in user space.
 func TestDockerNetworksIPv6(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -404,6 +410,7 @@ func TestDockerNetworksIPv6(t *testing.T) {
 
 // A policy selects containers of Docker networks by name, alias, label and address, on the default network and in separate networks.
 func TestDockerNetworksPolicy(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -463,6 +470,7 @@ func TestDockerNetworksPolicy(t *testing.T) {
 // A container with a static address is reachable again at once after it restarts or moves to another host, despite cached neighbour
 // entries.
 func TestDockerNetworksFindRestartedContainers(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2, "--bridge=none", "--iptables=false")
 	good(t, ms[0].Docker("network", "create", "-d", "weavemesh", "--subnet", "10.9.0.0/24", "front"))
@@ -512,6 +520,7 @@ func TestDockerNetworksFindRestartedContainers(t *testing.T) {
 
 // Containers keep their static addresses and their names across restarts of dockerd and of the host.
 func TestDockerNetworksOfRestartedHost(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2, "--live-restore", "--bridge=none", "--iptables=false")
 	one, two := ms[0], ms[1]

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -54,6 +55,7 @@ func middle(list []float64) float64 {
 
 // A hundred containers that start at once all have their network when their program begins.
 func TestDockerNetworksCrowd(t *testing.T) {
+	area.In(t, area.Docker)
 	m := besideBridge(t, 1)[0]
 	for _, network := range []string{"weave", "front"} {
 		t.Run(network, func(t *testing.T) {
@@ -81,6 +83,7 @@ func TestDockerNetworksCrowd(t *testing.T) {
 
 // Measures TCP throughput in weave's networks: on one host relative to Docker's bridge, between two hosts relative to the network "weave".
 func TestDockerNetworksThroughput(t *testing.T) {
+	area.In(t, area.Docker)
 	needs(t, "iperf3", "nsenter")
 	compare := func(t *testing.T, from, to *lab.Machine, networks ...string) {
 		t.Helper()

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // Containers started through the proxy on two hosts reach each other by name at once. Other Docker commands work as without the proxy.
 func TestDockerProxy(t *testing.T) {
+	area.In(t, area.Docker, area.Race)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -118,6 +120,7 @@ func proxyRefusals(t *testing.T, m *lab.Machine) {
 // A restarted container gets its addresses and names back, regardless of how it was attached and restarted. This also holds if weave or the
 // engine was down meanwhile.
 func TestDockerRestarts(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Proxied("run", "-d", "--name", "proxied", "--restart", "always", lab.ImageName))
@@ -176,6 +179,7 @@ func TestDockerRestarts(t *testing.T) {
 
 // A subnet of 14 addresses serves any number of containers, one after the other.
 func TestDockerShortLives(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	script := `for i in $(seq 50); do
@@ -192,6 +196,7 @@ func TestDockerShortLives(t *testing.T) {
 
 // An engine may start after weave, stop and return. weave reports its state and misses no container.
 func TestEnginesComeAndGo(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -67,6 +68,7 @@ func leaves(t *testing.T, h *lab.Host, id, dev string) {
 
 // Containers that a plugin attaches to the default network reach each other across hosts, reach their gateway, and have names.
 func TestPluginEndpoints(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -121,6 +123,7 @@ func TestPluginEndpoints(t *testing.T) {
 
 // A plugin's containers share networks with Docker's containers, get unique addresses, and may be in several networks.
 func TestPluginEndpointsInDockerNetworks(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]

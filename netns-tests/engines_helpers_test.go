@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -48,7 +49,7 @@ func needs(t *testing.T, programs ...string) {
 	t.Helper()
 	for _, p := range programs {
 		if p == "dockerd" || p == "podman" || p == "containerd" {
-			inGroup(t, engineTests, "tests on container engines run in make test-all")
+			inArea(t, area.Readme, area.Docker, area.Podman, area.Engines, area.Older)
 		}
 		if _, err := exec.LookPath(p); err != nil {
 			skip.Because(t, p, "is missing: make test installs it when it is root")

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/runtime"
@@ -16,6 +17,7 @@ import (
 
 // TestEngines tests the engine clients against real engines, without weave's daemon.
 func TestEngines(t *testing.T) { // serial: it looks for leaked goroutines
+	area.In(t, area.Engines)
 	t.Run("docker", func(t *testing.T) {
 		needs(t, "dockerd", "docker", "busybox")
 		m := machines(t, 1)[0]
@@ -37,9 +39,6 @@ func TestEngines(t *testing.T) { // serial: it looks for leaked goroutines
 		rig.Close = func(e runtime.Engine) { e.(*podman.Engine).Close() }
 		enginetest.Run(t, rig)
 	})
-	if !full {
-		return
-	}
 	t.Run("podman's Docker API", func(t *testing.T) {
 		rig, m := podmanRig(t, 5)
 		throughDocker(&rig, m.PodmanSocket)
@@ -49,6 +48,7 @@ func TestEngines(t *testing.T) { // serial: it looks for leaked goroutines
 
 // A machine's crash removes the cgroups of its containers.
 func TestEngineCgroupsEndWithMachine(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
 	_, m := podmanRig(t, 0)
 	id := good(t, m.Podman("run", "-d", "--network", "none", lab.ImageName))

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -29,6 +30,7 @@ func docker28Rules(t *testing.T, h *lab.Host) *lab.Container {
 
 // From Docker 28 on, weave's containers reach those on docker0 only through published ports, unless Docker allows direct routing.
 func TestExposeBesideDocker28(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	one := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	d := docker28Rules(t, one)

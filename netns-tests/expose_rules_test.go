@@ -13,6 +13,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -115,6 +116,7 @@ func dockerContainer(t *testing.T, h *lab.Host) *lab.Container {
 //
 //	outside ── host1 ── c1, c2, docker's d
 func TestExposeBesideDocker(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, outside := l.Hosts[0], l.Hosts[1]
@@ -205,6 +207,7 @@ const firewalldRules = `table inet firewalld {
 
 // Exposing works beside firewalld, which rejects in a final rule and recreates its table on reload.
 func TestExposeBesideFirewalld(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, outside := l.Hosts[0], l.Hosts[1]
@@ -231,6 +234,7 @@ func TestExposeBesideFirewalld(t *testing.T) {
 
 // If the host's firewall drops input by default, as ufw and firewalld do, containers still reach its name server but no other port.
 func TestNamesWhereInputIsClosed(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	one := l.Hosts[0]
@@ -276,6 +280,7 @@ func TestNamesWhereInputIsClosed(t *testing.T) {
 //	outside (host3) ── host1 ── c1
 //	                   host2 ── c2
 func TestExposeFamiliesAndMasquerade(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	one, two, outside := l.Hosts[0], l.Hosts[1], l.Hosts[2]
@@ -335,6 +340,7 @@ func TestExposeFamiliesAndMasquerade(t *testing.T) {
 
 // An invalid expose fails with a clear error and leaves nothing behind.
 func TestExposeRefusals(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -20,6 +21,7 @@ func nft(t *testing.T, h *lab.Host, args ...string) string {
 // An exposed host and the containers of all hosts reach each other, also by name, until the host is hidden. The exposure and its options
 // survive a daemon crash. Reset leaves other programs' rules as they were.
 func TestExpose(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -108,6 +110,7 @@ func TestExpose(t *testing.T) {
 
 // Traffic that leaves the network through an exposed host is masqueraded to the host's address.
 func TestExposeMasquerades(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -146,6 +149,7 @@ func TestExposeMasquerades(t *testing.T) {
 
 // ping, dial and nc also work on a host with root, once it is exposed.
 func TestHostPrograms(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -198,6 +202,7 @@ func TestHostPrograms(t *testing.T) {
 
 // expose works without root, including ports forwarded from the host to containers and back.
 func TestRootlessExpose(t *testing.T) {
+	area.In(t, area.Hosts, area.User)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
@@ -250,6 +255,7 @@ func TestRootlessExpose(t *testing.T) {
 // With --egress, containers reach the outside through the user's daemon, but reach neither the daemon itself nor the host's loopback.
 // Programs on the host reach containers through the daemon.
 func TestRootlessEgress(t *testing.T) {
+	area.In(t, area.Hosts, area.User)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0], "--egress")

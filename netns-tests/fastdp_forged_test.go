@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -15,6 +16,7 @@ import (
 //
 //	forger ── host1 ═══ host2
 func TestFastdpForged(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	needs(t, "nft")
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
@@ -91,6 +93,7 @@ func TestFastdpForged(t *testing.T) {
 //
 //	host2 ═══ host1 ═══ machine
 func TestFastdpPassesRouter(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	router, member := l.Hosts[0], l.Hosts[1]
@@ -113,6 +116,7 @@ func TestFastdpPassesRouter(t *testing.T) {
 
 // The daemon reaches a peer by UDP although NAT has given that peer the number of the kernel path's port.
 func TestFastdpPortOfPeer(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	must(t, l.Hosts[1].NAT(vxlanPort))

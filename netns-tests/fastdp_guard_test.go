@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -37,6 +38,7 @@ func vxlan(t *testing.T, from *lab.NS, to string, frame []byte) {
 //	c1 ── host1 ═══ host2 ── c2
 //	         ╚═ ✗ ═ host3, which runs no weave
 func TestFastdpSpoofed(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	for _, c := range []struct {
 		what string
@@ -106,6 +108,7 @@ func encryptsInKernel(h *lab.Host) bool {
 //
 //	host1 ═══ host2
 func TestFastdpPassword(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	const all = "10.99.0.0/24,fd99::/64"
 	for _, c := range []struct {
@@ -153,6 +156,7 @@ func TestFastdpPassword(t *testing.T) {
 //	c1 ── host1 ═══ host2 ── c2
 //	       †↺        †↺
 func TestFastdpOutlivesDaemon(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--no-restart")
@@ -246,6 +250,7 @@ func knownByKernel(t *testing.T, h *lab.Host, mac string) error {
 //
 //	host1 ═══ host2
 func TestFastdpRefused(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts

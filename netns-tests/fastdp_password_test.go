@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -22,6 +23,7 @@ func sniffed(t *testing.T, l *lab.Lab, marker string, do func()) lab.Sniffed {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdpPasswordLater(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{})
 	onFast(t, p.Hosts...)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -16,6 +17,7 @@ import (
 //
 //	c1 ── host1 ═══ host2 ═══ host3 ── c3     a full mesh at first
 func TestFastdpOnlyWithPeers(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	h := l.Hosts

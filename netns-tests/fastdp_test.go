@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -54,6 +55,7 @@ func overlays(h *lab.Host, overlay string, n int) error {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdp(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for _, family := range []string{"IPv4", "IPv6"} {
 		t.Run(family, func(t *testing.T) {
@@ -100,6 +102,7 @@ func TestFastdp(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestFastdpFallsBack(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	for _, fault := range []struct {
 		what, why string
@@ -281,6 +284,7 @@ func (c *chatter) end() int {
 //	c1 ── host1 ═══ host2 ── c2
 //	         ╚══════ ╩═════ host3 ── c3
 func TestFastdpFlapping(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -16,6 +17,7 @@ import (
 //
 //	c1 ── host1 ══5%══ host2 ── c2
 func TestLoss(t *testing.T) {
+	area.In(t, area.Hosts, area.Race)
 	t.Parallel()
 	p := newPair(t, lab.Config{Plain: true}, "--no-fastdp")
 	for _, h := range p.Hosts {
@@ -30,6 +32,7 @@ func TestLoss(t *testing.T) {
 //
 //	c1 ── host1 ══20%══ host2 ── c2
 func TestHeavyLoss(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{Plain: true}, "--no-fastdp")
 	for _, h := range p.Hosts {
@@ -46,6 +49,7 @@ func TestHeavyLoss(t *testing.T) {
 //
 //	c1 ── host1 ══100 ms══ host2 ── c2
 func TestLatency(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := usersLab(t, "--hosts 2")
 	l.do("link h1 h2 --delay 100ms")
@@ -72,6 +76,7 @@ func TestLatency(t *testing.T) {
 //
 //	c1 ── host1 ══1400══ host2 ── c2
 func TestSmallUnderlay(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	for _, c := range []struct {
 		what string
@@ -127,6 +132,7 @@ func fullSize(t *testing.T, p pair) {
 //
 //	c1 ── host1 ═══ host2 ── c2   |   host3 ── c3
 func TestPartitionAndHeal(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -156,6 +162,7 @@ func TestPartitionAndHeal(t *testing.T) {
 //	c1 ── host1 ═══ ✂ ═══ host2 ── c2
 //	        ╚═══ host3 ═══╝      host4 (frozen), connected with all
 func TestControlConnectionDropped(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	const noticed = 25 * time.Second // 15 s are promised, and the machine may be busy
 	l := mesh(t, lab.Config{Hosts: 4})
@@ -199,6 +206,7 @@ func lostConnection(h, with *lab.Host) bool {
 //
 //	c1 ── host1 ═══ ✂ host2 ── c2
 func TestCableOutAndIn(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{})
 	must(t, p.Hosts[1].Cut(true))
@@ -213,6 +221,7 @@ func TestCableOutAndIn(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2     net.ipv6.conf.*.disable_ipv6 = 1
 func TestWithoutIPv6(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, h := range l.Hosts {
@@ -237,6 +246,7 @@ func TestWithoutIPv6(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2     fd99::1, fd99::2
 func TestOverIPv6(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, h := range l.Hosts {

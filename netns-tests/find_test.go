@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -48,6 +49,7 @@ func fakeEngine(t *testing.T, dir, id, name string, pid int) string {
 //
 //	stranger, whose ID begins with "db" ── host1 ═══ host2 ── db
 func TestNamesWinOverIDs(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -78,6 +80,7 @@ func TestNamesWinOverIDs(t *testing.T) {
 
 // A pid wins over the start of a container's ID.
 func TestPIDsWinOverIDs(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
@@ -96,6 +99,7 @@ func TestPIDsWinOverIDs(t *testing.T) {
 
 // A web page cannot use Docker's API on TCP through DNS rebinding. Docker's clients may use any name.
 func TestReboundNameStartsNoContainer(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -122,6 +123,7 @@ func (n *clientNet) allHave(t *testing.T, command string, texts ...string) {
 
 // Flows lead to a policy, which is audited and then enforced. host1 and host2 are on the kernel path, and a user runs host3.
 func TestFlows(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	n := newFlowNet(t, "root root user")
 	one, three := n.gates[0], n.gates[2]
@@ -247,6 +249,7 @@ default deny
 
 // A suggested policy keeps exported and imported services working, although the host's NAT changes their addresses.
 func TestSuggestionForServices(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	s, hosts := openShop(t)
 	bridged(t, hosts[0], true)
@@ -268,6 +271,7 @@ func TestSuggestionForServices(t *testing.T) {
 // A host of an earlier release enforces neither an audited policy nor the one before. Before 0.4.0, its flows show only at their
 // other ends.
 func TestAuditBesideEarlierRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, release string) {
 		n := newFlowNet(t, "root "+release)

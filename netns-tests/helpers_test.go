@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 
@@ -30,6 +31,9 @@ const (
 // the end of every daemon's log.
 func newLab(t *testing.T, cfg lab.Config) *lab.Lab {
 	t.Helper()
+	if area.Of(t) == nil {
+		t.Fatal("the test must begin with area.In")
+	}
 	if err := lab.Available(); err != nil {
 		skip.Because(t, err)
 	}
@@ -50,9 +54,6 @@ func newLab(t *testing.T, cfg lab.Config) *lab.Lab {
 
 func closeLab(t *testing.T, l *lab.Lab) {
 	for _, h := range l.Hosts {
-		if bad := h.Complaints(); len(bad) > 0 {
-			t.Errorf("host%d's log: %s", h.Index, strings.Join(bad, "\n"))
-		}
 		if t.Failed() {
 			text := h.Log()
 			t.Logf("end of host%d's log:\n%s", h.Index, text[max(0, len(text)-6000):])

@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/area"
 )
 
 // A container whose hook has stopped waiting for an address still gets one when an address becomes free.
 func TestHookWithoutAddress(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	m := machines(t, 1)[0]
 	good(t, m.Weave("launch", "--ipalloc-range", "10.32.0.0/30"))

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -54,6 +55,7 @@ func open(t *testing.T, from *lab.NS, addr string) {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestHostIsClosedUntilExposed(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for name, flags := range map[string][]string{"fastdp": nil, "sleeve": {"--no-fastdp"}} {
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -61,6 +62,7 @@ func hostWithNetworks(t *testing.T, test func(t *testing.T, o, other operator, l
 
 // The host's commands find a container in any network, and ask which one is meant only if that matters.
 func TestHostFindsContainersOfNetworks(t *testing.T) {
+	area.In(t, area.Long)
 	hostWithNetworks(t, func(t *testing.T, o, other operator, l *lab.Lab, api idler) {
 		for line, want := range map[string]string{
 			"weave nc api 80": "api.", "weave nc api@host2 80": "api.", "weave nc --network blog db 80": "blog", "weave nc db.back:80": "shop",
@@ -132,6 +134,7 @@ f = s.makefile(); code = f.readline().split()[1]; f.readline(); print(f.read(4) 
 
 // An exposed address and a service stay in their network across a restart and a reboot, and return when the network is created again.
 func TestHostFollowsNetworks(t *testing.T) {
+	area.In(t, area.Long)
 	hostWithNetworks(t, func(t *testing.T, o, other operator, l *lab.Lab, api idler) {
 		other.createsNetwork("wiki", "10.9.4.0/24")
 		outside, port := l.Hosts[2].NS, o.host.IP+":8080"

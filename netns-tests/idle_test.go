@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -24,6 +25,7 @@ const (
 // An idle host rarely wakes up and uses little memory, on either path. The test counts context switches instead of time, so a busy machine
 // does not affect it.
 func TestIdleHostsSleep(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for _, path := range []string{"sleeve", "fastdp"} {
 		t.Run(path, func(t *testing.T) {

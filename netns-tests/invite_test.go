@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -31,6 +32,7 @@ func invited(t *testing.T, h *lab.Host, args ...string) []string {
 //
 //	host1 ═══ host2 ═══ host3   host3 is away meanwhile; host4 is a stranger, and then invited
 func TestInvitationClosesANetwork(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 4})
 	h := l.Hosts
@@ -79,6 +81,7 @@ func TestInvitationClosesANetwork(t *testing.T) {
 //
 //	host1 ═══ host2   never both up when one invites
 func TestPasswordsOfTwoHalves(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
@@ -109,6 +112,7 @@ func refusedInvitation(t *testing.T, h *lab.Host, command []string, why string) 
 
 // launch says in one line that a network without a password is open. It names the host's public address, if there is one.
 func TestLaunchWarnsOfAnOpenNetwork(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]

@@ -13,6 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"go.etcd.io/bbolt"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -51,6 +52,7 @@ func footprint(t *testing.T, h *lab.Host) (lines []string) {
 }
 
 func TestFailedLaunchChangesNothing(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for name, prepare := range map[string]func(*testing.T, *lab.Host){
 		"first":          func(*testing.T, *lab.Host) {},

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 
@@ -21,6 +22,7 @@ import (
 //	host1 ── underlay
 
 func TestLaunchTwice(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -35,6 +37,7 @@ func TestLaunchTwice(t *testing.T) {
 }
 
 func TestFlagsAfterPositionals(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "10.99.0.2", "--name", "::7", "10.99.0.3", "--nickname=left", "--password", "s3cret-word")
@@ -48,6 +51,7 @@ func TestFlagsAfterPositionals(t *testing.T) {
 }
 
 func TestPasswordFromTheEnvironment(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	h.Env = []string{"WEAVE_PASSWORD=from-env"}
@@ -58,6 +62,7 @@ func TestPasswordFromTheEnvironment(t *testing.T) {
 }
 
 func TestForegroundStaysAndStopsOnSIGTERM(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	bin, err := lab.Binary()
@@ -96,6 +101,7 @@ func TestForegroundStaysAndStopsOnSIGTERM(t *testing.T) {
 }
 
 func TestCommandsWithoutADaemon(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	const absent = "weave container is not present. Have you launched it?"
@@ -140,6 +146,7 @@ func TestCommandsWithoutADaemon(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	check := func(when string) {
@@ -156,6 +163,7 @@ func TestVersion(t *testing.T) {
 }
 
 func TestLogIsBounded(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	// An oversized log, as an earlier version could leave it.
@@ -174,6 +182,7 @@ func TestLogIsBounded(t *testing.T) {
 }
 
 func TestUnwritableStateDirectorySaysSo(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	must(t, os.WriteFile(filepath.Join(h.StateDir, "file"), nil, 0o600))
@@ -188,6 +197,7 @@ func TestUnwritableStateDirectorySaysSo(t *testing.T) {
 //	c1 ── host1, port 6783 ═══ host2 ── c2
 //	c3 ── host1, port 7783 ══════╯
 func TestTwoDaemonsInOneNamespace(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{})
 	h1 := p.Hosts[0]
@@ -218,6 +228,7 @@ func TestTwoDaemonsInOneNamespace(t *testing.T) {
 //
 //	host1 ─── host2, where no weave runs
 func TestLaunchWarnsOfPeers(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, down := l.Hosts[0], l.Hosts[1].IP
@@ -240,6 +251,7 @@ func TestLaunchWarnsOfPeers(t *testing.T) {
 
 // launch falls back to another run directory if the usual one is unavailable. As root of a user namespace, it requires WEAVE_STATE_DIR.
 func TestLaunchWithoutUsualDirectories(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "unshare")
 	u, err := newLab(t, lab.Config{Hosts: 1}).Hosts[0].NewUser()

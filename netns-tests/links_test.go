@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 
 	"github.com/vishvananda/netlink"
@@ -81,6 +82,7 @@ func multicastRoute(t *testing.T, c *lab.Container) bool {
 //
 //	c1 ── host1 (3 queues) ═══ host2 (1 queue) ── c2
 func TestQueues(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--queues", "3", "--no-fastdp")

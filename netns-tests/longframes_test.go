@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -17,6 +18,7 @@ import (
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestLongFrames(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-fastdp")
 	long := func() int {

@@ -5,36 +5,19 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/netns-tests/weavenet"
 )
-
-// Patterns for the names of slow groups of tests. scripts/test-group.sh parses these constants.
-const (
-	engineTests  = "Engine|Docker|Podman|Prox"
-	releaseTests = "Release"
-	crowdTests   = "^TestCrowd$"
-)
-
-// full reports whether tests repeat in all their variants, as they should before a release. Without it each runs in at least one.
-var full = os.Getenv("FULL") == "yes"
-
-// variants returns a test's usual variants, and with FULL=yes or -record also the others.
-func variants[T any](usual []T, others ...T) []T {
-	if full || *record {
-		return append(usual, others...)
-	}
-	return usual
-}
 
 func TestMain(m *testing.M) {
 	if os.Args[0] == weavenet.Path { // the root file system of current engines has no compiler to build the stand-in with
@@ -51,15 +34,11 @@ func topName(t *testing.T) string {
 	return name
 }
 
-// inGroup checks that the test's name places it in a slow group, and skips it unless -run selects tests. All groups together would exceed
-// the default timeout of go test.
-func inGroup(t *testing.T, group, where string) {
+// inArea fails a test that has named none of these areas, which provide what it needs.
+func inArea(t *testing.T, areas ...area.Area) {
 	t.Helper()
-	if !regexp.MustCompile(group).MatchString(topName(t)) {
-		t.Fatalf("the test's name must match %q, by which make selects it", group)
-	}
-	if flag.Lookup("test.run").Value.String() == "" {
-		skip.Because(t, where+", or with -run '"+group+"'")
+	if !slices.ContainsFunc(area.Of(t), func(a area.Area) bool { return slices.Contains(areas, a) }) {
+		t.Fatalf("the test must begin with area.In and one of the areas %v", areas)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -14,6 +15,7 @@ import (
 //
 //	host1 ═══ host2 ═══ host3   host3 is expelled, let in again, then reinstalled with the same --name
 func TestExpelledAndReinstalledHost(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts

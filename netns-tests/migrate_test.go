@@ -11,11 +11,13 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // TestDockerMigrateOneByOne moves three hosts through a gateway, under traffic. One of them goes back and moves again.
 func TestDockerMigrateOneByOne(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := newMigration(t, 3)
 	gateway, two, three := m.hosts[0], m.hosts[1], m.hosts[2]
@@ -115,6 +117,7 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 
 // TestDockerMigrateAllAtOnce types the commands of the page on two hosts at once.
 func TestDockerMigrateAllAtOnce(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := newMigration(t, 2)
 	one, two := m.hosts[0], m.hosts[1]
@@ -192,6 +195,7 @@ func unchangedBy(t *testing.T, h *oldHost, f func()) {
 
 // TestDockerMigrateDoesNoHarm runs weave's other commands beside Weave Net, running and stopped. Then it moves the stopped host.
 func TestDockerMigrateDoesNoHarm(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := newMigration(t, 1)
 	h := m.hosts[0]
@@ -257,6 +261,7 @@ func (h *oldHost) steps(t *testing.T, args ...string) int {
 
 // TestDockerMigrateKilled kills the command at each step of both directions. The next command goes on, or turns round.
 func TestDockerMigrateKilled(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	begin := func(t *testing.T) (h *oldHost, move, back func(killed string)) {
 		t.Parallel()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -36,6 +37,7 @@ func answersAs(t *testing.T, n *lab.NS, addr, word string) {
 //
 //	asker (host3), neighbour (host1) ── 10.32.0.99 on host1, host2, host1, …
 func TestAddressMoves(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 
 	"golang.org/x/sys/unix"
@@ -42,6 +43,7 @@ func passesWhole(t *testing.T, p pair, mtu int) {
 //
 //	c1 ── host1 ══1500, then 1400, then 1500══ host2 ── c2
 func TestMTUAuto(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	for _, args := range [][]string{{"--mtu", "auto"}, {"--mtu", "auto", "--no-fastdp"}} {
 		t.Run(fmt.Sprint(args[1:]), func(t *testing.T) {
@@ -76,6 +78,7 @@ func TestMTUAuto(t *testing.T) {
 
 // A path that drops large packets is reported while it does, and is used in full afterwards.
 func TestMTUAfterBlackHole(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2, Plain: true}, "--no-fastdp")
 	shows := func(want string, narrow bool) {
@@ -100,6 +103,7 @@ func TestMTUAfterBlackHole(t *testing.T) {
 //
 //	c1 ── host1 ══9000══ host2 ── c2,   host3 ══1500══
 func TestMTUAutoJumbo(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3, MTU: 9000, Plain: true})
 	launch(t, l.Hosts[0], "--mtu", "auto")
@@ -127,6 +131,7 @@ func TestMTUAutoJumbo(t *testing.T) {
 //
 //	c1 1376 ── host1 ═══ host2 ── 1280 c2
 func TestMTUTold(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0])
@@ -172,6 +177,7 @@ func TestMTUTold(t *testing.T) {
 //
 //	c1 (1500) ── host1 ══1500, then 1300══ host2 ── (1500) c2
 func TestMTURaisedInside(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2, Plain: true})
 	onFast(t, l.Hosts...)

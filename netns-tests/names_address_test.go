@@ -10,6 +10,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/runtime"
 )
@@ -33,6 +34,7 @@ func nameAt(t *testing.T, n *lab.NS, server, name string, want ...string) {
 //
 //	c ── host1
 func TestNameServerAddressStays(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
@@ -78,6 +80,7 @@ func TestNameServerAddressStays(t *testing.T) {
 
 // The name server's addresses also work without root.
 func TestNameServerAddressOfUsers(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	u := user(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	b, _ := box(t, u, "10.2.1.1/24", "--name", "web")
@@ -93,6 +96,7 @@ func TestNameServerAddressOfUsers(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestNameServerAddressStaysOnHost(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for name, flags := range map[string][]string{"fastdp": nil, "sleeve": {"--no-fastdp"}} {
 		t.Run(name, func(t *testing.T) {
@@ -143,6 +147,7 @@ func TestNameServerAddressStaysOnHost(t *testing.T) {
 //
 //	a ── one, host1, two ── b
 func TestNameServersOfTwoDaemons(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	system(t, h.NS, "sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1") // strict mode needs a return route to each daemon's containers

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // Users decide which of Docker's containers resolve the network's names. TestEngineNames has the answers of those that do.
 func TestNamesOfDockersContainersOnRequest(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1, "--bip", "172.30.0.1/24", "--ip6tables=false")[0]
 	const www, outside = "www.example.com", "192.0.2.80"
@@ -89,6 +91,7 @@ func TestNamesOfDockersContainersOnRequest(t *testing.T) {
 
 // A process in its own network namespace resolves the network's names through the host's resolv.conf, also with rootless weave.
 func TestNamesOfUsersProcesses(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "busybox")
 	m := machines(t, 1)[0]

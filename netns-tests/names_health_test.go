@@ -4,11 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // Answers follow a container's health, and its host names and reverse name resolve.
 func TestEngineHealth(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "newuidmap", "slirp4netns")
 	for _, c := range []struct {
@@ -30,6 +32,7 @@ func TestEngineHealth(t *testing.T) {
 }
 
 func TestPodmanNetworksHealth(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	way{"network", engineHost{engine: "podman"}, podmanNetworks, byNetwork}.tryHealth(t, false)
@@ -146,6 +149,7 @@ func (h engineHost) showsHealth(t *testing.T, name, addr, health string) {
 
 // A container that lacks its IPv6 address has no name for it.
 func TestPodmanWithoutIPv6(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	eachPodman(t, func(t *testing.T, h engineHost) {
 		for name, flag := range map[string]string{"both": "-l=weave.mtu=1300", "small": "-l=weave.mtu=1200", "off": "--sysctl=net.ipv6.conf.all.disable_ipv6=1"} {

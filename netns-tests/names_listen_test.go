@@ -12,11 +12,13 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // A daemon that listens on all addresses must not forward queries to itself, whichever of the host's addresses resolv.conf names.
 func TestNamesAtAllAddresses(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
@@ -66,6 +68,7 @@ func TestNamesAtAllAddresses(t *testing.T) {
 
 // With a specific listen address, the name server answers every machine that reaches it.
 func TestNamesForOtherMachines(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
@@ -82,6 +85,7 @@ func TestNamesForOtherMachines(t *testing.T) {
 //
 //	d ── docker0 ── host1 ── host2 (the LAN)
 func TestNamesAtDefaultBridge(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, lan := l.Hosts[0], l.Hosts[1]

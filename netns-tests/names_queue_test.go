@@ -13,12 +13,14 @@ import (
 	mdns "github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // The queries of a process follow the daemon's life, with and without root. Its own server runs in its namespace, and denies all names.
 func TestQueriesFollowTheDaemon(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	needs(t, "nft")
 	for _, who := range []string{"root", "user"} {

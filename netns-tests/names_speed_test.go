@@ -9,12 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // Measures how much longer an outside name takes in an attached container than in its twin without weave. The two take turns, each query
 // from a new socket. The machine should otherwise be idle: WEAVE_ROUNDS=2000.
 func TestEngineOutsideNameDelay(t *testing.T) {
+	area.In(t, area.Engines)
 	const allowed = 300 * time.Microsecond
 	rounds := dockerRounds(t)
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "rootlesskit", "slirp4netns")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -14,6 +15,7 @@ import (
 //
 //	host1: client, api ── host2: api ── host3: api
 func TestDockerNetworksSteadyRequests(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 3)
 	good(t, ms[0].Docker("network", "create", "-d", "weavemesh", "--internal", "shop"))

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/area"
 )
 
 // The ways in that a row can take.
@@ -107,25 +109,23 @@ func nameTable(t *testing.T) []nameSite {
 			nameRow{way: viaLabel, network: "none"},
 			nameRow{way: viaNetwork, network: "front", connect: "back", disconnect: "front"},
 		)},
-	}
-	sites = variants(sites,
-		nameSite{usersDocker, true, []nameRow{
+		{usersDocker, true, []nameRow{
 			{way: viaProxy, network: "app"},
 			{way: viaLabel, network: "app"},
 		}},
-		nameSite{podman, false, withDrivers(
+		{podman, false, withDrivers(
 			nameRow{way: viaAll, network: "app"},
 			nameRow{way: viaAll, dns: true},
 			nameRow{way: viaLabel, network: "closed"},
 			nameRow{way: viaNetwork, network: "weave", dns: true},
 			nameRow{way: viaNetwork, network: "safe"},
 		)},
-		nameSite{usersPodman, true, withDrivers(
+		{usersPodman, true, withDrivers(
 			nameRow{way: viaAll},
 			nameRow{way: viaLabel, network: "app"},
 			nameRow{way: viaNetwork, network: "weave"},
 		)},
-	)
+	}
 	if !podmanSince(t, 5, 0) {
 		sites = append(sites,
 			nameSite{podman, false, []nameRow{{way: viaCNI, network: "weave"}, {way: viaCNI, network: "weave", dns: true}}},
@@ -141,6 +141,7 @@ func nameTable(t *testing.T) []nameSite {
 //	far: the containers whose names are asked for ──┬── each site: rows, twins, a local db, a replica of api
 //	outside: each site's name servers ──────────────┘
 func TestEngineNames(t *testing.T) {
+	area.In(t, area.Engines, area.Older)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "rootlesskit", "slirp4netns", "iptables")
 	sites := nameTable(t)

@@ -17,6 +17,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -93,6 +94,7 @@ func named(t *testing.T, h *lab.Host, cidr string, flags ...string) *lab.Contain
 //	web 10.2.1.1 ── host1 ═══ host2 ── web 10.2.1.2
 //	                  ╚══════ host3 ── db  10.2.1.3
 func TestNamesAcrossHosts(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
@@ -154,6 +156,7 @@ func TestNamesAcrossHosts(t *testing.T) {
 //
 //	web ── host1 (restarted) ═══ host2 ── c2
 func TestNamesOverRestarts(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h1 := l.Hosts[0]
@@ -223,6 +226,7 @@ func keepsResolving(t *testing.T, c *lab.Container, names map[string]string) (en
 //
 //	host1 ═══ host2 ═══ host3
 func TestNamesKnownAfterLaunch(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
@@ -271,6 +275,7 @@ func TestNamesKnownAfterLaunch(t *testing.T) {
 //
 //	c1, c2 ── host1
 func TestHotSwap(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -312,6 +317,7 @@ func TestHotSwap(t *testing.T) {
 //
 //	c1 ── host1, dual-stack
 func TestNamesAsResolversAsk(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	if lab.Ordinary() {
 		skip.Because(t, "/etc/netns is root's")
@@ -409,6 +415,7 @@ func getent(t *testing.T, h *lab.Host, c *lab.Container) {
 //
 //	upstream 10.99.0.254:53 ── host1 ── c1
 func TestUpstreamAndNeighbours(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
@@ -466,6 +473,7 @@ func TestUpstreamAndNeighbours(t *testing.T) {
 //
 //	c1 ── host1 (another server at *:53)
 func TestBesideAnotherNameServer(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	must(t, h.Do(func() error {
@@ -497,6 +505,7 @@ func TestBesideAnotherNameServer(t *testing.T) {
 
 // With --no-dns, all name features are off.
 func TestNoNames(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--no-dns")

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -44,6 +45,7 @@ func newSpace(t *testing.T, h *lab.Host) space {
 //
 //	c1 † ── host1 ── c2, with c1's number
 func TestNumberOfANamespaceUsedAgain(t *testing.T) { // serial: other tests would take the number
+	area.In(t, area.Hosts)
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
 	var (

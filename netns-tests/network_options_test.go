@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -88,6 +89,7 @@ func dockerSince(t *testing.T, major int) bool {
 
 // Each option of `docker network create` works on both hosts or is refused at once, with either address driver.
 func TestDockerNetworksOptions(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker")
 	rows := append([]createOption{
@@ -111,7 +113,7 @@ func TestDockerNetworksOptions(t *testing.T) {
 		}
 		rows = append(rows, o)
 	}
-	for _, ipam := range variants([]string{"weavemesh"}, "default") {
+	for _, ipam := range []string{"weavemesh", "default"} {
 		t.Run(ipam, func(t *testing.T) {
 			t.Parallel()
 			ms := dockers(t, 2)
@@ -149,6 +151,7 @@ func TestDockerNetworksOptions(t *testing.T) {
 
 // Each option of `podman network create` works on both hosts or is refused at once.
 func TestPodmanNetworksOptions(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	ms := podmans(t, 2)
@@ -202,6 +205,7 @@ func announced(t *testing.T, m, from *lab.Machine, n int) {
 
 // Neither Docker nor weave chooses a subnet that another host uses, and an explicit one causes a warning.
 func TestDockerNetworksAvoidLocalSubnets(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]
@@ -253,6 +257,7 @@ func TestDockerNetworksAvoidLocalSubnets(t *testing.T) {
 
 // A network of Podman counts as a local subnet although it has no bridge yet.
 func TestPodmanNetworksAvoidLocalSubnets(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	ms := podmans(t, 2)

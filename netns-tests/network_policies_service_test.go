@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/runtime/kubernetes"
@@ -31,6 +32,7 @@ func (c *podCluster) allow(t *testing.T, spec string) {
 //	x/a ── 10.96.0.1:80 ► y/a:81    10.96.0.2:80 ► out1:80    10.96.0.3:80 ► x/a:80
 //	out1, out2 ── node1:3080 ► x/a:80
 func TestNetworkPoliciesBehindServices(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	c := newPodCluster(t)
 	for _, h := range c.Hosts {
@@ -85,6 +87,7 @@ func TestNetworkPoliciesBehindServices(t *testing.T) {
 
 // For packets that the host routes, connection tracking identifies replies, regardless of port numbers.
 func TestNetworkPoliciesOfRoutedPackets(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	c := newPodCluster(t)
 	const tracking = "table ip tracking { chain forward { type filter hook forward priority 0; ct state invalid counter; }; }" // as kube-proxy turns it on
@@ -143,6 +146,7 @@ func TestNetworkPoliciesOfRoutedPackets(t *testing.T) {
 
 // Ingress and egress policies apply to a pod started through CNI before its first process runs.
 func TestPodsAreClosedFromTheStart(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	c := newPodCluster(t)
 	c.allow(t, `{"podSelector":{"matchLabels":{"pod":"new"}},"policyTypes":["Ingress","Egress"],"ingress":[{"from":[{"podSelector":{}}]}]}`)

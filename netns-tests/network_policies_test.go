@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/fakeapi"
@@ -226,6 +227,7 @@ func (c *podCluster) holds(t *testing.T, test *policytest.Case) {
 
 // The cases of package policytest hold for real traffic, on the kernel path and in user space.
 func TestNetworkPolicies(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	t.Run("kernel", func(t *testing.T) {
 		c := newPodCluster(t)
@@ -264,6 +266,7 @@ func awaitPod(h *lab.Host, namespace, name string, a netip.Addr) error {
 // A policy change takes effect within a second, and a new pod is isolated from its first packet. Policies stay in force without the API
 // server, even if the daemon stops or restarts.
 func TestNetworkPoliciesThroughLife(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	c := newPodCluster(t)
 	closed := &policytest.Case{Name: "x is closed but for b"}

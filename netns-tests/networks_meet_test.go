@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -12,6 +13,7 @@ import (
 //
 //	a ── host1     host2 ── b     then host1 ═══ host2
 func TestNetworksThatMeetBecomeOne(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h1, h2 := l.Hosts[0], l.Hosts[1]

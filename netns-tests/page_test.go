@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/browser"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -31,6 +32,7 @@ func showsWithinASecond(t *testing.T, b *browser.Tab, prefix string, start func(
 }
 
 func TestPageFollowsTheNetwork(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
 		other := l.Hosts[1]
@@ -71,6 +73,7 @@ func TestPageFollowsTheNetwork(t *testing.T) {
 }
 
 func TestUICommand(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	o := rootOf(t, h)

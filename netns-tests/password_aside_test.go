@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -59,6 +60,7 @@ func passwordFile(t *testing.T, h *lab.Host, name, text string) string {
 //
 //	host1 ═══ host2 (closed, open, closed again) ─── host3, a stranger
 func TestOpenRunLeavesNoTrace(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for _, back := range []string{"password", "resume"} {
 		t.Run(back, func(t *testing.T) {
@@ -124,6 +126,7 @@ func TestOpenRunLeavesNoTrace(t *testing.T) {
 // A network that got its password while it ran admits its earlier members by their keys. One that is launched without the password stays
 // out all the same, because strangers can join it.
 func TestOpenRunIsNoGuest(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -137,6 +140,7 @@ func TestOpenRunIsNoGuest(t *testing.T) {
 
 // A network that is opened on purpose keeps its state. It stays open once the password is retired, or goes on with a new one.
 func TestNetworkOpenedOnPurpose(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--password", "ours")
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -172,6 +176,7 @@ func TestNetworkOpenedOnPurpose(t *testing.T) {
 //
 //	host1 (a comment and a password) ◄── host2 (both as passwords, like an earlier release), host3 (the comment alone)
 func TestCommentsInPasswordFiles(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -215,6 +220,7 @@ func TestCommentsInPasswordFiles(t *testing.T) {
 
 // expel names the clients that the host added, with commands that remove them.
 func TestExpelNamesClients(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--password", "ours")
 	h1, h2 := l.Hosts[0], l.Hosts[1]

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -38,6 +39,7 @@ func acceptedBy(t *testing.T, h *lab.Host, peers int, counts ...int) (ids []stri
 //
 //	c1 ── host1 ═══ host2 ── c2,  host3 joins with the new one; host4 knows only the old one
 func TestRollingPassword(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 4})
 	h := l.Hosts
@@ -79,6 +81,7 @@ func TestRollingPassword(t *testing.T) {
 
 // Hosts that follow a list of passwords can switch to a new password in any order, and always have one in common.
 func TestFollowedPasswords(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
@@ -126,6 +129,7 @@ func launchRefused(t *testing.T, h *lab.Host, warning string, args ...string) {
 //
 //	host1 (one) ◄── host2 (two), host3 (none), host4 (three)
 func TestWrongPassword(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 4})
 	h := l.Hosts
@@ -172,6 +176,7 @@ func gone(h *lab.Host) error {
 }
 
 func TestPasswordRefusals(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	with, without := l.Hosts[0], l.Hosts[1]

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -16,6 +17,7 @@ import (
 //	host2 ──► host1 ◄── host3       their targets
 //	host1 ═ host2 ═ host3 ═ host1   the resulting connections
 func TestOneAddressMakesAFullMesh(t *testing.T) {
+	area.In(t, area.Hosts, area.Race)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	for _, h := range l.Hosts {
@@ -27,6 +29,7 @@ func TestOneAddressMakesAFullMesh(t *testing.T) {
 //
 //	host1   host2   host3      no targets, no discovery
 func TestConnectForgetReplace(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -68,6 +71,7 @@ func TestConnectForgetReplace(t *testing.T) {
 //
 //	host1 ──► host2, nonsense
 func TestBadPeerNames(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts
@@ -84,6 +88,7 @@ func TestBadPeerNames(t *testing.T) {
 //	  ▲
 //	host3                  another password, or none
 func TestStrangersStayOutside(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for what, c := range map[string]struct {
 		password []string
@@ -126,6 +131,7 @@ func TestStrangersStayOutside(t *testing.T) {
 //
 //	host1 ──► host1, host2      host2 ──► host1, host2
 func TestOwnAddressAmongThePeers(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, h := range l.Hosts {
@@ -143,6 +149,7 @@ func TestOwnAddressAmongThePeers(t *testing.T) {
 //	host1 (::1) ──X── host2 (::1)
 //	      ╚═══ host3
 func TestNameCollision(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -162,6 +169,7 @@ func TestNameCollision(t *testing.T) {
 //
 //	host1, launched three times
 func TestNameSurvives(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -185,6 +193,7 @@ func TestNameSurvives(t *testing.T) {
 //
 //	c1 ── host1 ═══ host3 ═══ host2 ── c2
 func TestNoDiscovery(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -206,6 +215,7 @@ func TestNoDiscovery(t *testing.T) {
 //
 //	c1 ── host1 ═══ host3 ═══ host2 ── c2
 func TestNoDiscoveryIsSilent(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -237,6 +247,7 @@ func TestNoDiscoveryIsSilent(t *testing.T) {
 //
 //	host1 ═══ host2 ═══ host3     host1: one connection at most
 func TestConnLimit(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -255,6 +266,7 @@ func TestConnLimit(t *testing.T) {
 //
 //	host1   host2
 func TestResume(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h := l.Hosts

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -24,6 +25,7 @@ func survivesRestarts(t *testing.T, h engineHost, flags string) {
 }
 
 func TestPodmanLabelHabits(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	eachPodman(t, func(t *testing.T, h engineHost) {
 		t.Run("restarts", func(t *testing.T) { survivesRestarts(t, h, "--label weave=true") })
@@ -65,6 +67,7 @@ func TestPodmanLabelHabits(t *testing.T) {
 
 // An attach right after the launch waits for a service that is slow to answer.
 func TestPodmanAttachAfterLaunch(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	m := podmans(t, 1)[0]
 	good(t, m.Weave("stop"))
@@ -80,6 +83,7 @@ func TestPodmanAttachAfterLaunch(t *testing.T) {
 }
 
 func TestPodmanNetworksHabits(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	eachPodman(t, func(t *testing.T, h engineHost) {

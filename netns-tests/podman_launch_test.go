@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -46,6 +47,14 @@ type podmanShell struct {
 	*lab.Machine
 	user bool
 	bin  string // the directory of the weave command
+}
+
+// inForeground starts a command line that runs a daemon in the foreground. The lab searches its output for crashes.
+func (s podmanShell) inForeground(t *testing.T, line string) {
+	t.Helper()
+	good(t, s.Run("install", "-m", "666", "/dev/null", s.bin+"/weave.log"))
+	s.Host.Lab().Watch(s.bin)
+	good(t, s.sh(line+" >>$BIN/weave.log 2>&1 &"))
 }
 
 // newPodmanShell installs a copy of weave outside /run, which rootless Podman hides from its network drivers.
@@ -137,6 +146,7 @@ func follow(t *testing.T, page string, c typed, shells []podmanShell) (r lab.Res
 
 // launch, connect and expose are all that root's or a user's Podman needs on two hosts, and reset takes it back.
 func TestPodmanLaunch(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	for _, who := range []string{"root", "user"} {
 		t.Run(who, func(t *testing.T) {
@@ -176,6 +186,7 @@ func TestPodmanLaunch(t *testing.T) {
 
 // The README's commands for Podman and the first ones of docs/rootless.md work, and so does --resume after a logout.
 func TestPodmanLaunchInvited(t *testing.T) {
+	area.In(t, area.Readme)
 	t.Parallel()
 	const page = "../docs/rootless.md"
 	shells := podmanShells(t, 2, true)
@@ -206,6 +217,7 @@ func TestPodmanLaunchInvited(t *testing.T) {
 
 // launch changes nothing in Podman that it was not asked to change, or that others have set up. It warns and starts the daemon.
 func TestPodmanLaunchKeepsOthersSetup(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	const launch, unset = "weave launch --runtime=podman", "WARNING: Podman is not set up for this weave: "
 	s := podmanShells(t, 1, true)[0]
@@ -262,13 +274,14 @@ func TestPodmanLaunchKeepsOthersSetup(t *testing.T) {
 
 // The hook of root's launch, here in the foreground, disturbs neither other users' containers nor root's once weave is uninstalled.
 func TestPodmanLaunchHarmsNobody(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	root := podmanShells(t, 1, false)[0]
 	user := podmanShell{root.Machine, true, root.bin}
 	user.importImages(t)
-	good(t, root.sh("umask 077; weave launch --foreground --runtime=podman >/run/launch.log 2>&1 &"))
+	root.inForeground(t, "umask 077; weave launch --foreground --runtime=podman")
 	eventually(t, settle, func() error {
-		if log := root.Run("cat", "/run/launch.log").Stdout; !strings.Contains(log, "\nContainers join with: podman") {
+		if log := root.Run("cat", root.bin+"/weave.log").Stdout; !strings.Contains(log, "\nContainers join with: podman") {
 			return fmt.Errorf("launch says\n%s", log)
 		}
 		return nil
@@ -280,6 +293,7 @@ func TestPodmanLaunchHarmsNobody(t *testing.T) {
 
 // With Docker, launch ends with the line for Docker.
 func TestDockerLaunchSaysHowToJoin(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker")
 	s := newPodmanShell(t, machines(t, 1)[0], false)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -56,6 +57,7 @@ func podmanAddress(t *testing.T, m *lab.Machine, name, network string) string {
 
 // A network that Podman creates on one host has the same addresses, names and restrictions on the other.
 func TestPodmanNetworks(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	ms := podmans(t, 2)
@@ -163,6 +165,7 @@ func TestPodmanNetworks(t *testing.T) {
 
 // Networks are connected and disconnected, and weave stops and starts, while containers run.
 func TestPodmanNetworksChange(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	ms := podmans(t, 2)
@@ -233,6 +236,7 @@ func TestPodmanNetworksChange(t *testing.T) {
 
 // A network that Podman creates also appears in Docker on another host, and the containers of both reach each other.
 func TestPodmanNetworksDocker(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	needs(t, "dockerd", "docker")
@@ -258,6 +262,7 @@ func TestPodmanNetworksDocker(t *testing.T) {
 
 // Quadlet files and `podman kube play` can use weave's networks.
 func TestPodmanNetworksFiles(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	m := podmans(t, 1)[0]
@@ -289,6 +294,7 @@ func TestPodmanNetworksFiles(t *testing.T) {
 
 // Rootless Podman and a rootless daemon share a network with root's Podman on another host.
 func TestPodmanNetworksOfUser(t *testing.T) {
+	area.In(t, area.Podman, area.Race)
 	t.Parallel()
 	needsDrivers(t)
 	needs(t, "newuidmap")
@@ -340,6 +346,7 @@ func TestPodmanNetworksOfUser(t *testing.T) {
 
 // Compose manages a project through Podman's service. From version 5 on it fails unless every network and container has a gateway.
 func TestPodmanNetworksOfCompose(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	needs(t, "docker-compose", "curl")
@@ -372,6 +379,7 @@ networks:
 
 // Root's set-up leaves a user's own hooks and drivers in effect. From version 6 on, Podman reads root's drop-ins after the user's file.
 func TestPodmanNetworksKeepUsersSettings(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	root := podmanShells(t, 1, false)[0]

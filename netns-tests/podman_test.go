@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -31,6 +32,7 @@ func podmans(t *testing.T, n int) []*lab.Machine {
 
 // Without a proxy and without Podman's service: the hook attaches before the process starts.
 func TestPodmanHook(t *testing.T) {
+	area.In(t, area.Podman, area.Older)
 	t.Parallel()
 	ms := podmans(t, 2)
 	one, two := ms[0], ms[1]
@@ -96,6 +98,7 @@ func TestPodmanHook(t *testing.T) {
 
 // The commands in docs/podman.md work. The test image stands in for nginx and busybox.
 func TestPodmanPage(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox")
 	ms := machines(t, 2)
@@ -128,6 +131,7 @@ func TestPodmanPage(t *testing.T) {
 
 // Labels are found although Podman has many events, or has forgotten those about the container.
 func TestPodmanEvents(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	m := podmans(t, 1)[0]
 	const events = "/run/libpod/events/events.log"
@@ -164,6 +168,7 @@ func TestPodmanEvents(t *testing.T) {
 
 // With Podman's service, containers are known by name and are attached again after a restart.
 func TestPodmanService(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox")
 	m := machines(t, 1)[0]
@@ -200,6 +205,7 @@ func TestPodmanService(t *testing.T) {
 
 // Tests rootless Podman with rootless weave on two machines: the hook, user namespace modes, names and restarts.
 func TestRootlessPodman(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "newuidmap", "slirp4netns")
 	ms := machines(t, 2)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -17,6 +18,7 @@ const webToDB = "group web name web*\ngroup db name db*\nallow web -> db tcp 80\
 
 // Established connections survive and denied ones stay denied when a daemon is killed or relaunched, or the nftables rules are flushed.
 func TestPolicySurvives(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	s, hosts := rootScene(t)
 	one, two := hosts[0], hosts[1]
@@ -85,6 +87,7 @@ func TestPolicySurvives(t *testing.T) {
 
 // Several hosts set a policy at once, and another host joins late. All end up with the same policy.
 func TestPolicyTravels(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 4})
 	first, late := l.Hosts[:3], l.Hosts[3]
@@ -151,6 +154,7 @@ func TestPolicyTravels(t *testing.T) {
 
 // The receiver's host enforces the policy too. The test injects a frame at the sender's TAP, bypassing that host's bridge rules.
 func TestPolicyAtReceiver(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	s, hosts := rootScene(t)
 	s.policy(t, 1, webToDB)
@@ -237,6 +241,7 @@ func ipv4(from, to net.HardwareAddr, src, dst string, proto byte, body []byte) [
 
 // A policy applies to the host's exposed addresses like any others. The name server is reachable under every policy.
 func TestPolicyOfTheHost(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	s, hosts := rootScene(t)
 	one := hosts[0]

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // weave policy test knows which networks the containers of all hosts are in.
 func TestPolicyTestOfNetworks(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -137,6 +138,7 @@ func (s *shop) routed(t *testing.T) {
 
 // Policies apply to published ports and imported services, with or without bridge-nf-call-iptables.
 func TestPolicyOfServices(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	s, hosts := openShop(t)
 	one := hosts[0]
@@ -173,6 +175,7 @@ func TestPolicyOfServices(t *testing.T) {
 
 // A policy does not affect traffic on the host's other bridges.
 func TestPolicyLeavesOtherBridges(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	one := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, one)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -333,6 +334,7 @@ func speaksLater(t *testing.T, n *lab.NS, addr string) chan<- string {
 
 // With root, the kernel enforces the policy.
 func TestPolicy(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	s, hosts := rootScene(t)
 	plays(t, s)
@@ -345,6 +347,7 @@ func TestPolicy(t *testing.T) {
 
 // Without root, the daemon enforces the policy.
 func TestPolicyOfUsers(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	plays(t, userScene(t))
 }

@@ -6,12 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // A second weave on one machine picks free ports, reports them and keeps them. Its nickname distinguishes it from the first.
 func TestSecondLaunchFindsPorts(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	if lab.Ordinary() {
 		skip.Because(t, "it takes root to be two users")

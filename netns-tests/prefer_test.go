@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -35,6 +36,7 @@ func globalIPv6(t *testing.T, n *lab.NS) (addr string, deprecated bool) {
 //	c1 ── host1 ── c2 ── another network
 //	        └───── c3, fd99::3
 func TestIPv4ComesFirst(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -18,6 +19,7 @@ func unproxied(t *testing.T, r lab.Result, why string) {
 
 // The proxy starts once Docker is available, even if weave was launched first.
 func TestProxyComesWithDocker(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
@@ -42,6 +44,7 @@ func TestProxyComesWithDocker(t *testing.T) {
 // A rootless weave starts beside root's Docker and leaves its containers alone. A user with access to that Docker gets a warning, and
 // `weave env` points to the proxy of root's weave.
 func TestUserBesideRootsDocker(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
@@ -73,6 +76,7 @@ func TestUserBesideRootsDocker(t *testing.T) {
 
 // If Docker is reached by TCP, the proxy listens only on Docker's address and on loopback.
 func TestProxyBesideEngine(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]
@@ -96,6 +100,7 @@ func TestProxyBesideEngine(t *testing.T) {
 
 // Containers in user namespaces start, with their names, although they cannot have a domain name.
 func TestProxyUserNamespaces(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1, "--bridge=none", "--iptables=false", "--ip6tables=false", "--userns-remap="+lab.MachineUser)[0]
 	good(t, m.Proxied("run", "-d", "--name", "web", lab.ImageName))

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -47,6 +48,7 @@ func upgraded(t *testing.T, m *lab.Machine, request string) net.Conn {
 
 // Every kind of stream in Docker's API passes the proxy promptly and completely.
 func TestProxyStreams(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Proxied("run", "-d", "-i", "--name", "echo", lab.ImageName, "cat"))
@@ -145,6 +147,7 @@ func proxyFollows(t *testing.T, m *lab.Machine) {
 
 // The proxy's flags control what it rewrites.
 func TestProxyFlags(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Weave("stop"))
@@ -191,6 +194,7 @@ func weaveCommand(t *testing.T, m *lab.Machine) []string {
 
 // Containers that start all at once are all attached, each with an address of its own.
 func TestProxyCrowd(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	const crowd = 30
 	m := dockers(t, 1)[0]
@@ -217,6 +221,7 @@ func TestProxyCrowd(t *testing.T) {
 
 // docker-compose works through the proxy. Its services are attached unless they opt out.
 func TestProxyCompose(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "docker-compose")
 	m := dockers(t, 2)
@@ -263,6 +268,7 @@ services:
 
 // The proxy works between the docker client and Podman's Docker-compatible socket.
 func TestProxyPodman(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "docker")
 	m := machines(t, 1)[0]

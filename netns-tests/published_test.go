@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // A published port listens on the same addresses as with Podman's -p. It can be listed, changed and removed individually, by the same
 // commands with and without root.
 func TestPublishedPorts(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, outside := l.Hosts[0], l.Hosts[1]
@@ -97,6 +99,7 @@ func publishedPorts(t *testing.T, h, outside *lab.Host, weave func(args ...strin
 
 // A UDP client with a fixed source port reaches a service's target when it appears, and the new target after a change.
 func TestPublishedUDPFollowsItsTarget(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, outside := l.Hosts[0], l.Hosts[1]
@@ -137,6 +140,7 @@ func TestPublishedUDPFollowsItsTarget(t *testing.T) {
 
 // A target's addresses in subnets that the host is not in are left out.
 func TestServiceTargetInTwoSubnets(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

@@ -9,12 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // With one worker per direction, as on hosts with four or more processors, a busy worker must not hold the thread that would wake another.
 // The result is meaningful only on an otherwise idle machine.
 func TestWorkersWakeEachOther(t *testing.T) {
+	area.In(t, area.Hosts)
 	l := mesh(t, lab.Config{Hosts: 2}, "--queues=2", "--no-fastdp")
 	c := container(t, l.Hosts[0], "10.2.1.1/24")
 	echo := listens(t, container(t, l.Hosts[1], "10.2.1.2/24").NS, "10.2.1.2:7")

@@ -5,11 +5,13 @@ import (
 	"path/filepath"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // The README's Docker commands work. The test image stands in for nginx and busybox.
 func TestDockerReadme(t *testing.T) {
+	area.In(t, area.Readme, area.Older)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	hosts := machines(t, 2)
@@ -25,6 +27,7 @@ func TestDockerReadme(t *testing.T) {
 
 // The commands in docs/services.md work: a policy matches an exported port's connections by the exposed host's name.
 func TestServicesPage(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	if n := follows(t, "../docs/services.md", newLab(t, lab.Config{Hosts: 3}).Hosts); n < 12 {
 		t.Errorf("the page shows only %d commands", n)

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -17,6 +18,7 @@ func keptNames(t *testing.T, h engineHost, n int) string {
 
 // Containers in Docker's networks get their addresses and added names back, although Docker restarts them all at once.
 func TestDockerNetworksKeepAddresses(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	h := engineHost{Machine: machines(t, 1)[0], engine: "docker"}
@@ -67,6 +69,7 @@ func TestDockerNetworksKeepAddresses(t *testing.T) {
 
 // Containers in Podman's networks get their addresses, added names and services back, without Podman's service.
 func TestPodmanNetworksKeepAddresses(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	eachPodman(t, func(t *testing.T, h engineHost) {
@@ -97,6 +100,7 @@ func TestPodmanNetworksKeepAddresses(t *testing.T) {
 
 // An exposed host leaves IP forwarding to a Docker that is starting, which then sets the policy of FORWARD.
 func TestDockerForwardsFirst(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Weave("expose"))

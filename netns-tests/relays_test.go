@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -92,6 +93,7 @@ func (h held) asks(t *testing.T, limit time.Duration) {
 //
 //	c1 ── host1 ═══ host2 ═══ host3 ═══ host4 ── c4
 func TestChain(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l, c := joined(t, lab.Config{}, 4, [][2]int{{1, 2}, {2, 3}, {3, 4}}, "--password", "word")
 	for i, from := range c {
@@ -125,6 +127,7 @@ func TestChain(t *testing.T) {
 //	  ║         ║
 //	host4 ═══ host3
 func TestBroadcastInARing(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l, c := joined(t, lab.Config{}, 4, [][2]int{{1, 2}, {2, 3}, {3, 4}, {1, 4}})
 	for _, h := range l.Hosts { // a broadcast may miss a peer while that moves to the kernel path
@@ -160,6 +163,7 @@ func TestBroadcastInARing(t *testing.T) {
 //	c1 ── host1   host4 ── c4
 //	          host3
 func TestRelayDies(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for what, end := range map[string]func(*testing.T, *lab.Host){
 		"killed": func(t *testing.T, h *lab.Host) {
@@ -202,6 +206,7 @@ func pathTo(t *testing.T, h *lab.Host, peer string) string {
 //
 //	c1 ── host1 ✂udp═══ host2 ── c2
 func TestUDPBlocked(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	must(t, l.Hosts[0].BlockUDP(true))
@@ -227,6 +232,7 @@ func TestUDPBlocked(t *testing.T) {
 //
 //	c1 ── host1 ✂udp═══ host2 ── c2,   host3 with both
 func TestRelayIsBetterThanTCP(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	p := joinPair(t, l)
@@ -239,6 +245,7 @@ func TestRelayIsBetterThanTCP(t *testing.T) {
 //
 //	c1 ── host1 ═ NAT ═══ host3 ═══ NAT ═ host2 ── c2
 func TestTwoNATs(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts
@@ -264,6 +271,7 @@ func TestTwoNATs(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2     host2: 10.99.0.2, then 10.99.0.77
 func TestAddressChanges(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, x := range l.Hosts { // the IPv6 addresses would not change
@@ -285,6 +293,7 @@ func TestAddressChanges(t *testing.T) {
 //
 //	c1 ── host1 ══700══ host2 ── c2
 func TestBlackHoleOf700Bytes(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{Plain: true}, "--no-fastdp")
 	for _, h := range p.Hosts {
@@ -325,6 +334,7 @@ func metric(t *testing.T, h *lab.Host, name string) (n int, text string) {
 //
 //	c1 ── host1 ═══ host2 ── c2,  host3 knows host1's address from host2's gossip only
 func TestAdvertiseAddress(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--advertise-address", "192.0.2.7,10.99.0.99:7777")
@@ -339,6 +349,7 @@ func TestAdvertiseAddress(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 (--ipalloc-range "") ═══ host3 ── c3
 func TestRelayWithoutAddresses(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts

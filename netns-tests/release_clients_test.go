@@ -17,6 +17,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -168,6 +169,7 @@ func stateKeys(t *testing.T, path string) (keys []string) {
 //
 //	web1 ── host1 (now) ═══ host2 (earlier) ── web2
 func TestFeaturesAcrossReleases(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	forReleases(t, featuresAcross, thirdRelease, previousRelease)
 }

@@ -6,14 +6,16 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // Docker containers that were attached by an earlier release keep their addresses and names: across an upgrade, a container restart and a
 // downgrade.
 func TestEngineContainersOfEarlierRelease(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
-	forReleases(t, containersOfRelease, variants([]string{previousRelease, thirdRelease}, firstRelease, secondRelease)...)
+	forReleases(t, containersOfRelease, firstRelease, secondRelease, thirdRelease, previousRelease)
 }
 
 func containersOfRelease(t *testing.T, release string) {
@@ -56,8 +58,9 @@ func containersOfRelease(t *testing.T, release string) {
 // Containers attached through any driver of an earlier release keep their interfaces, addresses and names across an upgrade and a
 // downgrade. Another host stays on that release throughout.
 func TestEngineNetworksOfEarlierRelease(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
-	forReleases(t, networksOfRelease, variants([]string{previousRelease, thirdRelease}, secondRelease)...) // the first release has no drivers
+	forReleases(t, networksOfRelease, secondRelease, thirdRelease, previousRelease) // the first release has no drivers
 }
 
 func networksOfRelease(t *testing.T, release string) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -85,6 +86,7 @@ func oracleCommands() (all []string) {
 //
 //	web (healthy), store (unhealthy), queue (starting) ── host1 ═══ host2 ── app (a plain namespace)
 func TestDockerAnswersLikePreviousRelease(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox", "curl")
 	previousBin, thirdBin := releaseBinary(t, previousRelease), releaseBinary(t, thirdRelease)

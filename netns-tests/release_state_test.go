@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -67,6 +68,7 @@ func recordOpenRun(t *testing.T, h *lab.Host, release string) {
 
 // The state that the previous release set aside for a run without the password comes back with the password.
 func TestStateSetAsideByPreviousRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	restoreState(t, previousRelease, "open.db", filepath.Join(h.StateDir, "weave.db"))

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -66,7 +67,7 @@ var record = flag.Bool("record", false, "write what testdata has of a release; W
 // releaseBinary returns the program of a release, or skips the test if it cannot be built.
 func releaseBinary(t *testing.T, release string) string {
 	t.Helper()
-	inGroup(t, releaseTests, "tests with earlier releases run in make test-more")
+	inArea(t, area.Releases, area.Engines)
 	var stderr bytes.Buffer
 	cmd := exec.Command("../scripts/release.sh", release)
 	cmd.Stderr = &stderr
@@ -300,6 +301,7 @@ func series(t *testing.T, h *lab.Host) []string {
 // The current output contains all lines of an earlier release's output, in the same order; new lines may appear between them. All of that
 // release's metric series still exist.
 func TestAnswersOfEarlierRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	eachRelease(t, answersOf)
 }
@@ -369,6 +371,7 @@ func keptBy(h *lab.Host, want ...[2]string) error {
 
 // A state file that an earlier release left at a power failure loads completely after a reboot.
 func TestStateOfEarlierRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	eachRelease(t, stateOf)
 }
@@ -406,8 +409,9 @@ func stateOf(t *testing.T, release string) {
 //
 //	web, db ── host1 (earlier, now, earlier) ═══ host2 (now, earlier, now) ── app
 func TestReleasesShareANetwork(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
-	forReleases(t, shareANetwork, variants([]string{previousRelease, thirdRelease}, firstRelease, secondRelease)...)
+	forReleases(t, shareANetwork, firstRelease, secondRelease, thirdRelease, previousRelease)
 }
 
 func shareANetwork(t *testing.T, release string) {
@@ -494,6 +498,7 @@ func shareANetwork(t *testing.T, release string) {
 //
 //	c1 ── host1 (now) ═══ host2 (now, earlier, now) ── c2
 func TestEarlierReleaseAfterInvitation(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	eachRelease(t, stepBackAfterInvitation)
 }

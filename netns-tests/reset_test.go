@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -68,6 +69,7 @@ func sameAs(before, after string) error {
 // A reset removes all of weave's devices, addresses, routes, rules and sets, on the host and in its containers. It leaves those of Docker
 // and other programs alone.
 func TestResetLeavesWhatWasThere(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -126,6 +128,7 @@ func TestResetLeavesWhatWasThere(t *testing.T) {
 
 // A reset removes weave's networks from Docker and leaves no process, or names the containers that prevent it.
 func TestDockerReset(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	reset := func(left string, flags ...string) (warnings string) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -14,6 +15,7 @@ import (
 //
 //	c1 ── host1 ═══ host2 ═══ host3 ── c3
 func TestRestartsPauseRelayedTrafficBriefly(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	const limit = 4 * time.Second // a lost handshake is repeated after five
 	l := newLab(t, lab.Config{Hosts: 3})
@@ -34,6 +36,7 @@ func TestRestartsPauseRelayedTrafficBriefly(t *testing.T) {
 
 // A user's container keeps its interface and its neighbours while the daemon is down, and when the next one takes it over.
 func TestRootlessRestartKeepsNeighbours(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "ip")
 	u := user(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -32,6 +33,7 @@ func flowsAgain(t *testing.T, c *lab.Container, addr string) {
 //	c1 ── host1 ═══ host2 ── c2
 //	       †
 func TestKilledAndLaunchedAgain(t *testing.T) {
+	area.In(t, area.Hosts, area.Race)
 	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-restart")
 	h1 := p.Hosts[0]
@@ -71,6 +73,7 @@ func equal(a, b link) bool {
 //	c1 ── host1 ═══ host2 ── c2
 //	                  †↺
 func TestSupervisorStartsAgain(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{}, "--password", "kept")
 	h2 := p.Hosts[1]
@@ -112,6 +115,7 @@ func TestSupervisorStartsAgain(t *testing.T) {
 //
 //	c1, c3 ── host1 (stopped, launched) ═══ host2 ── c2
 func TestStopLeavesInterfaces(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{})
 	h1 := p.Hosts[0]
@@ -134,6 +138,7 @@ func TestStopLeavesInterfaces(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 (stopped, launched) ── c2 and 20 others
 func TestPeersBeforeContainers(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-fastdp")
 	h := p.Hosts[1]
@@ -156,6 +161,7 @@ func TestPeersBeforeContainers(t *testing.T) {
 //
 //	c1, c3 ── host1 (reset) ═══ host2 ── c2
 func TestResetRemovesEverything(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h1, h2 := l.Hosts[0], l.Hosts[1]

@@ -11,6 +11,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -19,6 +20,7 @@ import (
 //
 //	c1 ── host1 (another program interferes) ═══ host2 ── c2
 func TestInterfacesAreRestored(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
@@ -58,6 +60,7 @@ func TestInterfacesAreRestored(t *testing.T) {
 
 // If another program keeps changing the interfaces, weave reports that instead of repairing them forever.
 func TestInterfacesAreFoughtFor(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

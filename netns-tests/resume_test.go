@@ -6,11 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // A restore and --resume keep the options of the launch, and with them the host's addresses. A plain launch has the defaults.
 func TestResumeKeepsOptions(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]

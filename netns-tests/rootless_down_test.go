@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -14,6 +15,7 @@ import (
 //
 //	program ── host1 ══ host2 ── c2
 func TestRootlessDownLeaksNothing(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "ip")
 	const secret = "for the network only"
@@ -64,6 +66,7 @@ func TestRootlessDownLeaksNothing(t *testing.T) {
 
 // A reset removes the interfaces of a user's containers in all networks, with or without a daemon.
 func TestRootlessResetRemovesInterfaces(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	for i, commands := range [][]string{{"reset"}, {"stop", "reset --force"}} {

@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // The end of a user's last login session removes the run directory. The daemon and its containers keep running, and commands still find
 // them.
 func TestRootlessLogout(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	u := user(t, l.Hosts[0])

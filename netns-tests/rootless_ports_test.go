@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -104,6 +105,7 @@ func shortcutPort(t *testing.T, h *lab.Host, b *lab.Box) held {
 // Without root, a published port bypasses the switch for containers on the same host. This shortcut preserves the data, half-closed
 // connections and the source address.
 func TestRootlessPortShortcut(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
@@ -158,6 +160,7 @@ func TestRootlessPortShortcut(t *testing.T) {
 // A policy also applies to connections that bypass the switch. Forbidden ones cannot start, and a stalled one resumes when it is allowed
 // again.
 func TestRootlessPortPolicy(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
@@ -198,6 +201,7 @@ func TestRootlessPortPolicy(t *testing.T) {
 
 // Prepared sockets do not keep a container's network namespace alive. The next container with the same address gets its own.
 func TestRootlessPortRestart(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
@@ -237,6 +241,7 @@ func TestRootlessPortRestart(t *testing.T) {
 
 // IPv6 has shortcuts too. The source is the host's address of that family.
 func TestRootlessPortIPv6(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)
@@ -279,6 +284,7 @@ func TestRootlessPortIPv6(t *testing.T) {
 
 // A container with a firewall gets no shortcut. Its connections would arrive on lo, which a firewall may trust.
 func TestRootlessPortFirewall(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h, "--log-level=debug")

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -24,6 +25,7 @@ import (
 //	a 10.2.1.1, b 10.2.1.2, n 10.2.1.4 in a        c 10.2.1.3, other 10.2.9.3
 //	 └──────────── host1, one ════════════ host2, two ──────────┘
 func TestRootlessSwitch(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
@@ -71,6 +73,7 @@ func TestRootlessSwitch(t *testing.T) {
 
 // Connections between containers, on one host and across two, survive a relaunch of the daemon.
 func TestRootlessRelaunchKeepsConnections(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
@@ -132,6 +135,7 @@ func pester(t *testing.T, n *lab.NS, next func(i uint32) []byte) (stop func() in
 // A container floods the switch with new source MACs, ARP requests or multicast groups. It is limited to its share of the MAC table and of
 // flooding. Other containers on all hosts keep working, and new ones can join.
 func TestRootlessFloods(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0], "--status-addr", "127.0.0.1:6782")
@@ -182,6 +186,7 @@ func TestRootlessFloods(t *testing.T) {
 
 // Of three users on one machine, two share a network and the third has a separate one.
 func TestUsersOfOneMachine(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	if lab.Ordinary() {
 		skip.Because(t, "it takes root to be three users")

@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // A rootless host gets an address on the network only when it needs one. A request for a remote container either succeeds or fails at once
 // with the reason.
 func TestRootlessTakesPart(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0])
@@ -62,6 +64,7 @@ func TestRootlessTakesPart(t *testing.T) {
 
 // If the peers have not yet agreed on addresses, ping fails and says so.
 func TestRootlessTakesPartLater(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	one := user(t, l.Hosts[0], "10.99.0.77", "10.99.0.78")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -72,6 +73,7 @@ func capabilities(t *testing.T, pid int) string {
 // Two ordinary users on two hosts and root on a third, in one network: containers reach each other, and no process of a
 // user's daemon has any capability.
 func TestUsersAndRootInOneNetwork(t *testing.T) {
+	area.In(t, area.Hosts, area.Race, area.User)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	one := user(t, l.Hosts[0])
@@ -107,6 +109,7 @@ func TestUsersAndRootInOneNetwork(t *testing.T) {
 
 // A rootless daemon takes over its containers' interfaces and addresses after a stop or a kill, and they reach each other again.
 func TestRootlessRelaunch(t *testing.T) {
+	area.In(t, area.Hosts, area.User)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	u := user(t, l.Hosts[0])
@@ -151,6 +154,7 @@ func TestRootlessRelaunch(t *testing.T) {
 
 // If users may not open /dev/net/tun, launch says so and how to fix it.
 func TestUsersWithoutTUN(t *testing.T) { // serial: it mounts over /dev/net
+	area.In(t, area.Hosts)
 	if lab.Ordinary() {
 		skip.Because(t, "it takes root to close a device")
 	}
@@ -169,6 +173,7 @@ func TestUsersWithoutTUN(t *testing.T) { // serial: it mounts over /dev/net
 
 // Users of one machine cannot access each other's containers, sockets or state. Each refusal gives a reason.
 func TestUsersAreKeptApart(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	if lab.Ordinary() {

@@ -11,7 +11,7 @@ import "regexp"
 type exchange struct {
 	name  string
 	on    string // the engines, separated by spaces; "" means all
-	core  bool   // it also runs on older versions of Podman, and on current ones without FULL=yes
+	core  bool   // it also runs on older versions of Podman
 	lines string
 	file  string // the text of ./file
 	known []gap

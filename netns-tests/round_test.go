@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -46,7 +47,7 @@ func same(t *testing.T, plain, woven side) {
 			}
 		})
 	}
-	whole := plain.engine == byDocker || full && os.Getenv("WEAVE_ROUND") == "all"
+	whole := plain.engine == byDocker || !area.Selected(area.Older)
 	for _, e := range exchanges {
 		if (whole || e.core) && (e.on == "" || strings.Contains(e.on, plain.engine)) {
 			turns <- e
@@ -169,6 +170,7 @@ func prepared(t *testing.T, engine string, all ...*lab.Machine) {
 
 // Docker's commands give the same exit codes and output through weave as without it.
 func TestDockerRound(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "docker-compose", "busybox", "script", "iptables")
 	plain, woven := twins(t)
@@ -196,6 +198,7 @@ func podmanRound(t *testing.T) (plain, woven *lab.Machine) {
 
 // Docker's commands give the same results with and without weave on Podman's Docker-compatible socket.
 func TestPodmanSocketRound(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	plain, woven := podmanRound(t)
 	const engine = "unix:///run/podman/podman.sock"
@@ -208,6 +211,7 @@ func TestPodmanSocketRound(t *testing.T) {
 
 // Podman's own commands are the same with weave's hook.
 func TestPodmanRound(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	plain, woven := podmanRound(t)
 	good(t, woven.Weave("launch"))

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -36,6 +37,7 @@ func (o operator) until(line string) {
 //
 //	web ── host1 ══ host2 ── client
 func TestRunProgram(t *testing.T) { // serial: it counts mounts
+	area.In(t, area.Hosts)
 	needs(t, "ping", "ip")
 	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
 		if r := o.try("weave run -- echo ran"); r.RC != 7 || r.Stdout != "" || !strings.Contains(r.Stderr, "weave is not running") {
@@ -65,6 +67,7 @@ func TestRunProgram(t *testing.T) { // serial: it counts mounts
 
 // A program reaches what its host reaches, with a daemon that has no --egress and a host that is not exposed. Its last data arrives.
 func TestRunWayOut(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "python3")
 	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
@@ -94,6 +97,7 @@ func TestRunWayOut(t *testing.T) {
 
 // Published ports lead to the program. One that listens on its loopback stays closed to other hosts.
 func TestRunPublishes(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	asRootAndUser(t, 2, func(t *testing.T, o operator, l *lab.Lab) {
 		o.launch()

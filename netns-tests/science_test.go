@@ -1,5 +1,3 @@
-//go:build science
-
 package netnstests
 
 import (
@@ -10,18 +8,21 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The commands in examples/science work in an ordinary user's Podman on two hosts. scripts/test-science.sh runs this test.
+// The commands in examples/science work in an ordinary user's Podman on two hosts.
 //
 // WEAVE_SCIENCE_IMAGE is a tar file that stands in for Debian's image. It already holds the page's packages and has no package sources,
 // so the Containerfile builds unchanged without a network.
 func TestPodmanSciencePage(t *testing.T) {
+	area.In(t, area.Science)
 	const example, page = "../examples/science", "../examples/science/README.md"
 	image := os.Getenv("WEAVE_SCIENCE_IMAGE")
 	if image == "" {
-		t.Fatal("WEAVE_SCIENCE_IMAGE is not set: run scripts/test-science.sh")
+		skip.Because(t, "WEAVE_SCIENCE_IMAGE is not set: run make test AREA=science")
 	}
 	shared, err := os.MkdirTemp("/var/tmp", "weave-science-")
 	must(t, err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -19,6 +20,7 @@ import (
 //	            ▲            ▲
 //	     wire: never   control: always
 func TestNothingInClear(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for what, args := range map[string][]string{"with a password": {"--password", "word"}, "without": {"--no-fastdp"}} {
 		t.Run(what, func(t *testing.T) {
@@ -59,6 +61,7 @@ func TestNothingInClear(t *testing.T) {
 //
 //	host1
 func TestStateIsPrivate(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--password", "word")
@@ -85,6 +88,7 @@ func privateFiles(dir string) error {
 
 // All users of a machine can read command lines, so passwords and invitations must not appear in those of the daemon's processes.
 func TestSecretsAreOnNoCommandLine(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--password", "in confidence")
@@ -110,6 +114,7 @@ func TestSecretsAreOnNoCommandLine(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2     host2 trusts host1; host1 trusts host2 or not
 func TestTrustedSubnets(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for _, c := range []struct {
 		trusts, word string
@@ -150,6 +155,7 @@ func TestTrustedSubnets(t *testing.T) {
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestCiphers(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for name, c := range map[string]struct{ first, second, used string }{
 		"one end wants ChaCha20": {"auto", "chacha20", "chacha20-poly1305"},

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -178,6 +179,7 @@ func (p *plugged) listen(t *testing.T, all []*plugged) {
 //	network 2   10.2.1.1 ═══ 10.2.1.2
 //	1 and 4094  10.4.1.1     10.4.1.2      one container on each host, 10.3.1.x in 4094
 func TestSegments(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	for _, fast := range []bool{true, false} {
 		t.Run(map[bool]string{true: "kernel path", false: "user space"}[fast], func(t *testing.T) {
@@ -297,6 +299,7 @@ func inClear(t *testing.T, l *lab.Lab, from, to *plugged, fast bool) {
 
 // The host is unreachable from a separate network: none of its addresses answers and it forwards nothing. Only its name server answers.
 func TestSegmentsHideTheHost(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
 	run(t, h, "expose", "10.2.1.100/24")
@@ -325,6 +328,7 @@ func TestSegmentsHideTheHost(t *testing.T) {
 
 // A policy holds in every network, on the bridge and between hosts.
 func TestSegmentsHavePolicy(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	var c []*lab.Container
@@ -357,6 +361,7 @@ func TestSegmentsHavePolicy(t *testing.T) {
 
 // Rootless hosts share networks with hosts that run as root, and isolate them too.
 func TestSegmentsOfUsers(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	launch(t, l.Hosts[0])
@@ -397,6 +402,7 @@ func TestSegmentsOfUsers(t *testing.T) {
 
 // A host of an earlier release shares the default network with all others, and receives no frames of other networks.
 func TestSegmentsBesideEarlierRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	old := releaseBinary(t, firstRelease)
 	l := newLab(t, lab.Config{Hosts: 3})

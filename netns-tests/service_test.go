@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -92,6 +93,7 @@ func serviceShown(t *testing.T, one *lab.Host, ip1, ip2 string) {
 //	outside (host3) ── host1 :8080 ── c1
 //	                   host2 ──────── c2
 func TestServiceExport(t *testing.T) {
+	area.In(t, area.Hosts, area.Race)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	one, two, outside := l.Hosts[0], l.Hosts[1], l.Hosts[2]
@@ -178,6 +180,7 @@ func TestServiceExport(t *testing.T) {
 //
 //	c1 ── host1 :8080 ·· host2 ── c2
 func TestServiceJoinsNetworks(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]
@@ -201,6 +204,7 @@ func TestServiceJoinsNetworks(t *testing.T) {
 //
 //	outside ── host1 ── c1
 func TestServiceImport(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, outside := l.Hosts[0], l.Hosts[1]
@@ -247,6 +251,7 @@ func TestServiceImport(t *testing.T) {
 
 // Importing a service under a container's name prints a warning. Sharing the name with another import does not.
 func TestServiceSharesAName(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	hosts := mesh(t, lab.Config{Hosts: 2}).Hosts
 	one, two := hosts[0], hosts[1]
@@ -271,6 +276,7 @@ func TestServiceSharesAName(t *testing.T) {
 //
 //	outside (host2) ── host1, one ── a, b
 func TestRootlessService(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	h, outside := l.Hosts[0], l.Hosts[1]
@@ -329,6 +335,7 @@ func TestRootlessService(t *testing.T) {
 
 // Invalid services are refused with a reason.
 func TestServiceRefusals(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	one := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, one)
@@ -375,6 +382,7 @@ func TestServiceRefusals(t *testing.T) {
 // Services work even if their rules exceed a socket's default buffer. They and the exposed address are restored after the kernel has lost
 // them.
 func TestServiceMany(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, outside := l.Hosts[0], l.Hosts[1]

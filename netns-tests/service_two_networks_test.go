@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -11,6 +12,7 @@ import (
 //
 //	a 10.32.0.x ── host1, one │ host1, two ── b 10.32.0.x
 func TestServiceOfACommonHost(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	one, two := user(t, l.Hosts[0]), user(t, l.Hosts[0])
@@ -35,6 +37,7 @@ func TestServiceOfACommonHost(t *testing.T) {
 //
 //	a 10.32.0.x ── host1, root │ host1, a user ── b 10.32.0.x
 func TestServiceOfACommonHostWithRoot(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]

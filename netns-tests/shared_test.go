@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -61,6 +62,7 @@ func (u login) hasPeers(t *testing.T, nicknames ...string) {
 
 // Machines that share a home and a machine ID each keep their own state, whichever runs, and whatever it is called.
 func TestSharedHome(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 3}).Hosts
 	u := logins(t, "bob", h...)
@@ -98,6 +100,7 @@ func TestSharedHome(t *testing.T) {
 
 // The state of an earlier release stays its machine's, even if another machine is the first to run this release.
 func TestSharedHomeOfEarlierRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, release string) {
 		u := logins(t, "bob", newLab(t, lab.Config{Hosts: 2}).Hosts...)
@@ -126,6 +129,7 @@ func TestSharedHomeOfEarlierRelease(t *testing.T) {
 //
 //	host1, host2: alice at 6783, bob at 6793      host3: alice, and later bob
 func TestSharedMachines(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 3}).Hosts
 	alice, bob := logins(t, "alice", h...), logins(t, "bob", h...)
@@ -184,6 +188,7 @@ func TestSharedMachines(t *testing.T) {
 
 // A user who has state is not sent to root's daemon.
 func TestOwnStateNeedsNoSudo(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -197,6 +202,7 @@ func TestOwnStateNeedsNoSudo(t *testing.T) {
 
 // Two machines use one set-up of Podman in the home that they share, until both are reset. Podman's storage is local.
 func TestPodmanSharedHome(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "newuidmap", "slirp4netns")
 	m := machines(t, 2)
@@ -236,6 +242,7 @@ func TestPodmanSharedHome(t *testing.T) {
 
 // The network weave outlasts pruning, also under a service manager, which creates it too. Other networks stay removed.
 func TestPodmanPrune(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	if needs(t, "podman"); !hasDrivers(t) {
 		return
@@ -259,7 +266,7 @@ func TestPodmanPrune(t *testing.T) {
 			must(t, err)
 			defer manager.Close()
 			must(t, os.Chmod(manager.LocalAddr().String(), 0o666), manager.SetDeadline(time.Now().Add(2*time.Minute)))
-			good(t, s.sh("NOTIFY_SOCKET=$BIN/notify weave launch --foreground --runtime=podman >/dev/null 2>&1 &"))
+			s.inForeground(t, "NOTIFY_SOCKET=$BIN/notify weave launch --foreground --runtime=podman")
 			_, _, err = manager.ReadFrom(make([]byte, 64))
 			must(t, err)
 			good(t, s.sh(joins+" && podman network prune -f && "+joins+" && weave setup-podman --remove"))

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -27,6 +28,7 @@ func firstProcess(m *lab.Machine, name string) string {
 // Containers created through the proxy start in any state of weave. They start at once if they will not be attached, and wait if weave may
 // come back.
 func TestProxiedWithoutWeave(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	// With no timeout, a container that wrongly waits for weave never runs its program.
@@ -62,6 +64,7 @@ func TestProxiedWithoutWeave(t *testing.T) {
 // Creating a container while no address is free prints a warning. The container is attached once an address is free, even if the client has
 // stopped waiting.
 func TestProxiedWithoutAddress(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Weave("reset"))

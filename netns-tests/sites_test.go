@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -16,6 +17,7 @@ import (
 //	                     ║
 //	site 2 ═ NAT ════════╬════════ NAT ═ site 3: the same, behind NATs
 func TestSites(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	const sites = 3
 	var labs []*lab.Lab

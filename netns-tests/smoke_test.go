@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -13,6 +14,7 @@ import (
 //	 |                      |
 //	host1 ═══════════════ host2     (═ weave, over the underlay)
 func TestSmoke(t *testing.T) {
+	area.In(t, area.Hosts, area.User)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--password", "smoke")
 	c1 := container(t, l.Hosts[0], "10.2.1.1/24")

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -59,6 +60,7 @@ func (i impostor) tries(t *testing.T, guarded bool) {
 // Containers of engines may use only their own addresses, unless weave has --allow-spoof. The guard follows address changes, survives
 // restarts and flushes, and is removed by reset.
 func TestSpoofDocker(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	start := func(name string, args ...string) string {
@@ -136,6 +138,7 @@ func policyByLabel(t *testing.T, m *lab.Machine, start func(string, ...string) s
 
 // A plain namespace may be a router or a bridge: it is not guarded.
 func TestSpoofPlain(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -155,6 +158,7 @@ func addressOnly(cidr string) string {
 
 // With rootless Podman, the daemon itself prevents spoofing.
 func TestSpoofPodmanOfUser(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "newuidmap")
 	m := machines(t, 1)[0]

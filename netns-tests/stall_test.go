@@ -10,6 +10,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -28,6 +29,7 @@ func (p pair) reaches(t *testing.T, span time.Duration, when string) {
 //
 //	c1 ── host1 ═══ host2 (stalled) ── c2
 func TestStalledDaemon(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	p := newPair(t, lab.Config{})
 	one, two := p.Hosts[0], p.Hosts[1]
@@ -82,6 +84,7 @@ func TestStalledDaemon(t *testing.T) {
 //
 //	c1, web ── host1 ═══ host2 (stalled) ── web
 func TestStalledReplicaFailsOver(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := mesh(t, lab.Config{Hosts: 2}, "--no-fastdp").Hosts
 	c1 := named(t, h[0], "10.2.1.1/24", "--name", "web")
@@ -107,6 +110,7 @@ func TestStalledReplicaFailsOver(t *testing.T) {
 //
 //	host1 ═══ host2 (restarts) ═══ host3
 func TestFastdpTrustOverRestart(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	trust := []string{"--password", "word", "--trusted-subnets", "10.99.0.0/24,fd99::/64"}
 	h := mesh(t, lab.Config{Hosts: 3}, trust...).Hosts
@@ -141,6 +145,7 @@ func stayed(t *testing.T, hosts ...*lab.Host) {
 //
 //	c1 ── host1 ═══ host2 (stopped) ── web
 func TestNamesOfStoppedDaemon(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	onFast(t, l.Hosts...)

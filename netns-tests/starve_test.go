@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -20,6 +21,7 @@ import (
 // Twelve daemons share 1 % of a processor for the time in WEAVE_STARVE, and then three times what they need. The kernel forwards all the while, and every
 // path is back within 30 seconds.
 func TestStarvation(t *testing.T) {
+	area.In(t, area.Hosts)
 	span, err := time.ParseDuration(os.Getenv("WEAVE_STARVE"))
 	if err != nil {
 		skip.Because(t, "starving twelve daemons takes minutes; set WEAVE_STARVE=1m")

@@ -9,11 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // An empty or short state file is damage and no first start. Both remedies work on it.
 func TestDamagedStateFile(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
@@ -38,6 +40,7 @@ func TestDamagedStateFile(t *testing.T) {
 
 // Addresses that are newer than a restored backup are not given out again while they are on their interfaces.
 func TestAddressesNewerThanBackup(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]
@@ -99,6 +102,7 @@ func TestAddressesNewerThanBackup(t *testing.T) {
 
 // Addresses that other programs put on the bridge or behind a port are not allocated.
 func TestAddressesAddedByHand(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
@@ -113,6 +117,7 @@ func TestAddressesAddedByHand(t *testing.T) {
 
 // The later policy wins although its host has missed others, and both hosts say which one was overruled.
 func TestLaterPolicyWins(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := l.Hosts[0], l.Hosts[1]

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -28,10 +29,11 @@ func name(t *testing.T, h *lab.Host) string {
 }
 
 func TestStatusTexts(t *testing.T) {
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	for _, c := range []struct{ encryption, password, info, attrs, why string }{
 		{"disabled", "", "", "", `( \(no fastdp: .*\))?`},
-		{"enabled", "--password=word", "encrypted   ", "encrypted=true", `( \(no fastdp: encrypted, and .*\))?`},
+		{"enabled", "--password=word", "encrypted   ", "encrypted=true", `( shield=(ipsec|wireguard)| \(no fastdp: encrypted, and .*\))?`},
 	} {
 		t.Run("encryption "+c.encryption, func(t *testing.T) {
 			var args []string
@@ -78,6 +80,7 @@ func matches(t *testing.T, h *lab.Host, what []string, pattern string) {
 }
 
 func TestTargetsAsTyped(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "10.99.0.8:6783", "10.99.0.9")
@@ -122,6 +125,7 @@ type reportJSON struct {
 }
 
 func TestReport(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]
@@ -155,6 +159,7 @@ func TestReport(t *testing.T) {
 }
 
 func TestHTTPListeners(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "10.99.0.8")
@@ -211,6 +216,7 @@ func httpIn(n *lab.NS) *http.Client {
 }
 
 func TestPs(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h, "--no-dns") // so that the bridge has no address at all
@@ -231,6 +237,7 @@ func TestPs(t *testing.T) {
 
 // TestProblemsAgree keeps a host from enforcing its policy: another program owns the nftables table.
 func TestProblemsAgree(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
 	attached(t, h)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -43,6 +44,7 @@ func (g *gate) survey(t *testing.T) map[string]surveyedHost {
 
 // The rates of containers and links agree with iperf3's within 5 %, at both ends, on the kernel path and in user space.
 func TestSurveyRates(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "iperf3")
 	n := newClientNet(t, "root root user")

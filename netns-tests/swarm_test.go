@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -158,6 +159,7 @@ func resolved(m *lab.Machine, from, name string) []string {
 
 // Tests swarm services on two nodes that have only the plugin installed.
 func TestDockerSwarm(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	ms := swarm(t, 2)
 	one, two := ms[0], ms[1]
@@ -237,6 +239,7 @@ func TestDockerSwarm(t *testing.T) {
 
 // The stack in docs/docker.md works on two nodes as the page shows.
 func TestDockerSwarmPage(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	const page = "../docs/docker.md#Swarm"
 	dir, ms := plugins(t, 2)
@@ -263,6 +266,7 @@ func TestDockerSwarmPage(t *testing.T) {
 
 // The plugin uses the host's daemon if there is one, and reports problems to the client that starts a container.
 func TestDockerSwarmOnHostWithWeave(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	dir, ms := plugins(t, 1)
 	m := ms[0]

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 
@@ -29,6 +30,7 @@ func hostsFile(t *testing.T, l *lab.Lab) (write func(text string)) {
 //
 //	host1 ──► seed.example: no address, then host2, then host3
 func TestNameThatGetsAnAddressLater(t *testing.T) { // serial: it mounts over /etc/hosts
+	area.In(t, area.Hosts)
 	l := newLab(t, lab.Config{Hosts: 3})
 	h, write := l.Hosts, hostsFile(t, l)
 	launch(t, h[1], "--no-discovery")
@@ -47,6 +49,7 @@ func TestNameThatGetsAnAddressLater(t *testing.T) { // serial: it mounts over /e
 //
 //	host1 ──► host2
 func TestForgottenHostStaysAway(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 2}).Hosts
 	launch(t, h[1])
@@ -71,6 +74,7 @@ func TestForgottenHostStaysAway(t *testing.T) {
 //
 //	host1:7783 ──► host2:7783      host1:7783 ──► host3:6783
 func TestTargetsWithoutPort(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 3}).Hosts
 	launch(t, h[1], "--port", "7783", "--no-discovery")
@@ -84,6 +88,7 @@ func TestTargetsWithoutPort(t *testing.T) {
 //
 //	host1: two users ──► host2
 func TestSecondUserJoinsTheSameNetwork(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	if lab.Ordinary() {
 		skip.Because(t, "it takes root to be two users")

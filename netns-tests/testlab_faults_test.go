@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -95,6 +96,7 @@ func (w *wire) await(n int) (got []arrival) {
 //
 //	n1 ── n2 ─╳─ n3
 func TestLabCut(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := usersLab(t, "")
 	n1, n2, n3, tester := l.node("n1"), l.node("n2"), l.node("n3"), l.node("tester")
@@ -160,6 +162,7 @@ func TestLabCut(t *testing.T) {
 
 // A cut applies from the moment that the command returns, also to delayed frames. Every frame is counted.
 func TestLabCutIsImmediate(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := usersLab(t, "")
 	w := newWire(t, l.node("n1").NS, l.node("n2").NS, "10.200.0.2")
@@ -202,6 +205,7 @@ func TestLabCutIsImmediate(t *testing.T) {
 }
 
 func TestLabFlap(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := usersLab(t, "")
 	w := newWire(t, l.node("n2").NS, l.node("n1").NS, "10.200.0.1")
@@ -224,6 +228,7 @@ func TestLabFlap(t *testing.T) {
 
 // The same seed loses the same packets, and a failed run names it.
 func TestLabSeed(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	survivors := func(seed string) (numbers []int) {
@@ -244,6 +249,7 @@ func TestLabSeed(t *testing.T) {
 
 // With -v, this test prints the table in docs/testing.md. A measurement is repeated if it is off, because other tests share the machine.
 func TestLabAccuracy(t *testing.T) { // serial: it measures time
+	area.In(t, area.Hosts)
 	l := usersLab(t, "")
 	n1, n2 := l.node("n1"), l.node("n2")
 	measure := func(options, what string, want, tolerance float64, value func() float64) {
@@ -315,6 +321,7 @@ func TestLabAccuracy(t *testing.T) { // serial: it measures time
 
 // A fault for one port or protocol leaves the others alone.
 func TestLabFaultsByPort(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := usersLab(t, "")
 	n1, n2 := l.node("n1"), l.node("n2")
@@ -338,6 +345,7 @@ func TestLabFaultsByPort(t *testing.T) {
 
 // Both kernels accept a reset, for an open connection and for a new one.
 func TestLabReset(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "python3")
 	l := usersLab(t, "")
@@ -371,6 +379,7 @@ attempt(lambda: socket.create_connection((sys.argv[1], 80)))
 
 // Programs get duplicates. Checksums discard corrupted packets.
 func TestLabDuplicateAndCorrupt(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := usersLab(t, "--seed 1")
 	w := newWire(t, l.node("n1").NS, l.node("n2").NS, "10.200.0.2")

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -16,6 +17,7 @@ const testingPage = "../docs/testing.md"
 
 // The commands in docs/testing.md work for an ordinary user. They run as one script, without retries, as a reader's test would run them.
 func TestLabPage(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "jq", "ping", "curl", "python3")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
@@ -48,6 +50,7 @@ func TestLabPage(t *testing.T) {
 
 // The three tests in examples/replica pass for an ordinary user.
 func TestLabExamples(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "go", "jq", "curl", "pytest-3")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
@@ -77,6 +80,7 @@ func TestLabExamples(t *testing.T) {
 
 // examples/etcd passes for an ordinary user.
 func TestLabEtcd(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "etcd", "etcdctl")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
@@ -89,6 +93,7 @@ func TestLabEtcd(t *testing.T) {
 
 // A lab in a container names what Docker withholds, and works with the options in docs/testing.md.
 func TestLabInDocker(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
 	m := machines(t, 1)[0]

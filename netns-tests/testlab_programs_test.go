@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -12,6 +13,7 @@ const untimed = " | cut -d' ' -f2-"
 
 // Nodes run the programs of the file, and keep their own files across a restart.
 func TestLabPrograms(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "jq")
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
@@ -56,6 +58,7 @@ while :; do sleep 100 & wait; done`)
 
 // A program that does not get ready ends the lab with its last words, before the command runs.
 func TestLabProgramFails(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	for node, want := range map[string]string{
@@ -79,6 +82,7 @@ func TestLabProgramFails(t *testing.T) {
 
 // Scheduled faults happen in the order of their times. One that fails fails the lab, and one that never happens is reported.
 func TestLabSchedule(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	o.write("lab.yaml", `nodes:
@@ -107,6 +111,7 @@ test: |
 
 // The name server answers through a cut and a NAT, moves no counter, and leaves port 53 to the nodes.
 func TestLabNameServer(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "busybox", "python3")
 	l := usersLab(t, "--nodes db1.example.test,web,home --nat home")
@@ -135,6 +140,7 @@ func TestLabNameServer(t *testing.T) {
 
 // An image of Podman is a node like any other, and Podman itself comes to no harm in a lab.
 func TestLabImageOfPodman(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needs(t, "podman", "busybox", "newuidmap")
 	m := machines(t, 1)[0]
@@ -161,7 +167,7 @@ test: |
 	const web1 = "web1 70:71 /var blue\n"
 	path := "PATH=" + usersWeave(t, m) + ":/usr/sbin:/usr/bin:/sbin:/bin"
 	root := func(stdin string, args ...string) lab.Result { return m.RunEnv(nil, stdin, args...) }
-	for _, run := range variants([]func(string, ...string) lab.Result{m.AsUserWith}, root) {
+	for _, run := range []func(string, ...string) lab.Result{m.AsUserWith, root} {
 		sh := func(stdin, script string) lab.Result {
 			return run(stdin, "env", path, "OUTSIDE=leaks", "sh", "-ec", "mkdir -p ~/lab; cd ~/lab; "+script)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -83,6 +84,7 @@ func (l testLab) link(from, to string) labLink {
 
 // A node has a name, one interface, routes and the names of all nodes. Its programs are the caller's, from inside the lab and from outside.
 func TestLabNodes(t *testing.T) { // serial: it counts mounts
+	area.In(t, area.Hosts)
 	needs(t, "ip", "ping")
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		const own = `id -u; pwd; umask`
@@ -105,6 +107,7 @@ ping -c 1 n1 >/dev/null; ping -c 1 fd00:200::5 >/dev/null; ip link set eth0 mtu 
 }
 
 func TestLabSignals(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		o.passesSignals("weave lab --")
@@ -115,6 +118,7 @@ func TestLabSignals(t *testing.T) {
 
 // Under nohup a hangup ends neither the lab nor its command, and a node's program still gets the signal from a fault.
 func TestLabUnderNohup(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "nohup")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
@@ -129,6 +133,7 @@ func TestLabUnderNohup(t *testing.T) {
 
 // A script can read from its terminal again after an interactive shell in a lab.
 func TestLabGivesTheTerminalBack(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "script", "bash")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
@@ -142,6 +147,7 @@ func TestLabGivesTheTerminalBack(t *testing.T) {
 
 // However a lab ends, its processes end too, even one that has left its session.
 func TestLabLeavesNothing(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		for how, end := range map[string]func(testLab) error{
@@ -168,6 +174,7 @@ func TestLabLeavesNothing(t *testing.T) {
 
 // Labs are independent, and belong to their users.
 func TestLabsSideBySide(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	a := usersLab(t, "--name a")
 	b := a.startLab("--name b")
@@ -193,6 +200,7 @@ except OSError: print("refused")`, a.user.UID))
 
 // kill and pause reach all processes that were started in a node, whatever they did next.
 func TestLabKillAndPause(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "unshare", "setsid", "prlimit")
 	l := usersLab(t, "")
@@ -232,6 +240,7 @@ func TestLabKillAndPause(t *testing.T) {
 
 // The best of a few starts counts, because other tests share the machine.
 func TestLabStartsQuickly(t *testing.T) { // serial: it measures time
+	area.In(t, area.Hosts)
 	needs(t, "ping")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	for nodes, limit := range map[int]time.Duration{3: 500 * time.Millisecond, 100: 10 * time.Second} {
@@ -251,6 +260,7 @@ func TestLabStartsQuickly(t *testing.T) { // serial: it measures time
 
 // A lab names everything that the machine lacks, and does not run its command.
 func TestLabSaysWhatIsMissing(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "unshare", "setpriv")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
@@ -265,6 +275,7 @@ exec setpriv --bounding-set=-all weave lab -- echo ran'`)
 
 // A capture holds what a node sent and what reached it.
 func TestLabCaptures(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "tcpdump", "ping")
 	l := usersLab(t, "--pcap out/caps")
@@ -284,6 +295,7 @@ func TestLabCaptures(t *testing.T) {
 //	h3 ── cone ──┼── h1
 //	h4 ── symmetric
 func TestLabHosts(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	needs(t, "ping")
 	l := usersLab(t, "--hosts 4 --nat h2,h3 --symmetric-nat h4")

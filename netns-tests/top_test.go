@@ -15,12 +15,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
 // TestAllHosts tries status, ps, top and the monitoring files on one network. host1 has the container web. host2 has db, and is restarted.
 // host3 has none.
 func TestAllHosts(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
@@ -133,6 +135,7 @@ func TestAllHosts(t *testing.T) {
 
 // A host of the second release describes nothing. The views of all hosts list it with the reason.
 func TestAllHostsBesideSecondRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	needs(t, "jq")
 	l := newLab(t, lab.Config{Hosts: 2})

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -166,6 +167,7 @@ func traceCases(n *clientNet) []traceCase {
 
 // Each verdict must name the fault that was planted, and agree with a real connection.
 func TestTrace(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "nft", "ip")
 	n := newClientNet(t, "root root user")
@@ -176,7 +178,7 @@ func TestTrace(t *testing.T) {
 		var cases errgroup.Group
 		cases.SetLimit(12) // they mostly wait for lost packets; more would starve the daemons beside other tests
 		for i, c := range traceCases(n) {
-			for hosts := range strings.FieldsSeq(cmp.Or(c.hosts, strings.Join(variants([]string{"13"}, "31"), " "))) {
+			for hosts := range strings.FieldsSeq(cmp.Or(c.hosts, "13 31")) {
 				test := func(t *testing.T) {
 					p := newTracePair(t, n.gates[hosts[0]-'1'], n.gates[hosts[1]-'1'])
 					if p.port = cmp.Or(c.port, p.port); c.v6 {
@@ -261,6 +263,7 @@ func traceAwaitKernelPath(t *testing.T, gates ...*gate) {
 
 // An end is not a container, or is gone.
 func TestTraceFarEnds(t *testing.T) {
+	area.In(t, area.Long)
 	t.Parallel()
 	n := newClientNet(t, "root root user")
 	g := n.gates[0]
@@ -341,6 +344,7 @@ func traceFromClients(t *testing.T, n *clientNet) {
 
 // Hosts 1 and 3 reach each other only through host 2, whose link has a small MTU that no ICMP reports.
 func TestTraceRelayed(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	must(t, l.Join([2]int{1, 2}, [2]int{2, 3}), l.Hosts[1].SetMTU(1300))
@@ -374,6 +378,7 @@ func TestTraceRelayed(t *testing.T) {
 
 // A host of the second release cannot take part in a trace. The steps on that host are unknown.
 func TestTraceBesideSecondRelease(t *testing.T) {
+	area.In(t, area.Releases)
 	t.Parallel()
 	n := newClientNet(t, "root "+secondRelease)
 	p := newTracePair(t, n.gates[0], n.gates[1])
@@ -389,6 +394,7 @@ func TestTraceBesideSecondRelease(t *testing.T) {
 
 // Docker names the interfaces of these containers, which may use only their own addresses. web is in two networks.
 func TestTraceDocker(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Docker("network", "create", "-d", "weavemesh", "back"))

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -42,6 +43,7 @@ func (p pair) both() [][2]*lab.Container {
 
 // TestTraffic runs the traffic checks of TestFastdp on the user-space path.
 func TestTraffic(t *testing.T) {
+	area.In(t, area.Hosts, area.Race)
 	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-fastdp")
 	testKinds(t, p)
@@ -257,6 +259,7 @@ func testBulk(t *testing.T, p pair) {
 //	c1 ── host1 ═══ host2 ── c2: 02:…:99 is here first
 //	         ╚═════ host3 ── c3: then here
 func TestMovingMAC(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	t.Run("sleeve", func(t *testing.T) { testMovingMAC(t, mesh(t, lab.Config{Hosts: 3}, "--no-fastdp")) })
 	t.Run("fastdp", func(t *testing.T) {
@@ -299,6 +302,7 @@ func testMovingMAC(t *testing.T, l *lab.Lab) {
 //
 //	c1 ── host1 (--tap water) ═══ host2 ── c2
 func TestWithoutOffloads(t *testing.T) {
+	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--tap", "water")

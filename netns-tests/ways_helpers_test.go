@@ -80,10 +80,10 @@ func (h engineHost) importImage(t *testing.T) {
 	good(t, h.client("import", "--change", `CMD ["sh","-c","echo hello >/index.html; trap exit TERM; httpd -f -h / & wait"]`, "/run/image.tar", lab.ImageName))
 }
 
-// eachPodman runs a test on a host of a user's Podman, and as a variant on one of root's, with the hook and without the service.
+// eachPodman runs a test on a host of a user's Podman, and on one of root's, with the hook and without the service.
 func eachPodman(t *testing.T, test func(t *testing.T, h engineHost)) {
 	needs(t, "podman", "runc", "busybox", "newuidmap", "slirp4netns")
-	for _, who := range variants([]string{"user"}, "root") {
+	for _, who := range []string{"user", "root"} {
 		t.Run(who, func(t *testing.T) {
 			h := engineHost{Machine: machines(t, 1)[0], engine: "podman", user: who == "user"}
 			writeOn(t, h.Machine, "/etc/containers/containers.conf.d/infra.conf", "[engine]\ninfra_image = \""+lab.ImageName+"\"\n")

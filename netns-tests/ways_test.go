@@ -9,6 +9,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -116,42 +117,44 @@ func cniNetworks(t *testing.T, hosts []engineHost) {
 
 // Every feature works with every method of attaching. Docker networks, swarm networks and CNI need root.
 func TestEngineWaysIn(t *testing.T) {
+	area.In(t, area.Engines)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "rootlesskit", "slirp4netns")
-	usual := []way{
+	tryWays(t, []way{
+		{"attach", engineHost{engine: "docker"}, nil, byAttach},
 		{"attach as user", engineHost{engine: "podman", user: true}, nil, byAttach},
 		{"proxy", engineHost{engine: "docker", proxied: true}, nil, byLabel},
+		{"proxy as user", engineHost{engine: "docker", proxied: true, user: true}, nil, byLabel},
 		{"label", engineHost{engine: "podman"}, nil, byLabel},
-	}
-	tryWays(t, variants(usual,
-		way{"attach", engineHost{engine: "docker"}, nil, byAttach},
-		way{"proxy as user", engineHost{engine: "docker", proxied: true, user: true}, nil, byLabel},
-		way{"label as user", engineHost{engine: "podman", user: true}, nil, byLabel},
-	)...)
+		{"label as user", engineHost{engine: "podman", user: true}, nil, byLabel},
+	}...)
 }
 
 func TestPodmanWithCNIWaysIn(t *testing.T) {
+	area.In(t, area.Older)
 	t.Parallel()
 	needsCNI(t)
 	tryWays(t, way{"CNI", engineHost{engine: "podman"}, cniNetworks, byNetwork})
 }
 
 func TestDockerNetworksWaysIn(t *testing.T) {
+	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
-	tryWays(t, variants(
-		[]way{{"network", engineHost{engine: "docker"}, dockerNetworks, byNetwork}},
+	tryWays(t,
+		way{"network", engineHost{engine: "docker"}, dockerNetworks, byNetwork},
 		way{"swarm", engineHost{engine: "docker"}, swarmNetworks, byNetwork},
-	)...)
+	)
 }
 
 func TestPodmanNetworksWaysIn(t *testing.T) {
+	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
-	tryWays(t, variants(
-		[]way{{"network as user", engineHost{engine: "podman", user: true}, podmanNetworks, byNetwork}},
+	tryWays(t,
+		way{"network as user", engineHost{engine: "podman", user: true}, podmanNetworks, byNetwork},
 		way{"network", engineHost{engine: "podman"}, podmanNetworks, byNetwork},
-	)...)
+	)
 }
 
 func tryWays(t *testing.T, ways ...way) {

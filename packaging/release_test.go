@@ -24,7 +24,7 @@ func TestVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if first := regexp.MustCompile(`(?m)^## .*`).Find(changelog); string(first) != "## "+version {
+	if first := regexp.MustCompile(`(?m)^## \S*`).Find(changelog); string(first) != "## "+version {
 		t.Errorf("the changelog begins with %q; want %s", first, version)
 	}
 	if _, err := exec.LookPath("make"); err != nil {

@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
-# kubernetes.sh [--no-build]: prints the path of the Kubernetes binaries for the tests in netns-tests/kube.
+# kubernetes.sh: prints the path of the Kubernetes binaries for the tests in netns-tests/kube.
 #
 # WEAVE_KUBERNETES is used if it is set: a directory with etcd, kubelet and the others, or one binary that contains them all. Otherwise the
-# binaries are installed into the cache once: from conda-forge if micromamba is installed, or else built from their Go modules. With
-# --no-build the script fails instead of building them.
+# binaries are installed into the cache once: from conda-forge if micromamba is installed, or else built from their Go modules.
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."
@@ -36,7 +35,6 @@ source=netns-tests/kube/kubernetes
 version=$(awk '$1 == "k8s.io/kubernetes" { print $2; exit }' $source/go.mod)
 program=$cache/$version-$(cat $source/go.mod $source/main.go | sha256sum | cut -c1-12)
 if [ ! -x "$program" ]; then
-  [ "${1:-}" != --no-build ] || exit 1
   echo "Building Kubernetes $version into $cache: twelve minutes on two processors, once …" >&2
   IFS=. read -r major minor _ <<<"${version#v}"
   CGO_ENABLED=0 nice -n 19 "$GO" build -C $source ${WEAVE_KUBERNETES_FLAGS:-} -trimpath -o "$program.new" -ldflags "-s -w \

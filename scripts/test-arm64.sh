@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# test-arm64.sh: tests the arm64 build on this machine, under QEMU's user-mode emulation.
+# test-arm64.sh: tests the arm64 build on this machine, under QEMU's user-mode emulation. It needs root, and prints the events of
+# `go test -json`. WEAVE_BIN is the native binary.
 #
 # It first runs the unit tests that depend on the processor: ciphers, wire formats, frames and memory-mapped files. Then an arm64 host and
 # a native host form an encrypted connection, and one pings the other through the network. Both hosts are rootless, because the emulation
@@ -7,23 +8,17 @@
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."
-if [ "$(id -u)" -ne 0 ]; then
-  echo "The two hosts get a network of their own, which needs root: run make test-arm64 as root." >&2
-  exit 1
-fi
 scripts/tools.sh qemu-aarch64-static unshare setpriv ip
 emulator=$(command -v qemu-aarch64-static)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 chmod 755 "$tmp"
-"$GO" build -o "$tmp/testsummary" ./scripts/testsummary
 GOARCH=arm64 make -s --no-print-directory build GO="$GO" BIN="$tmp/weave-arm64"
 cp "$WEAVE_BIN" "$tmp/weave"
 install -d -m 700 -o 65534 -g 65534 "$tmp/home"
 
-export GOARCH=arm64 CGO_ENABLED=0 RAPID_SEED=1
-"$GO" test -exec "$emulator" -vet=off -json -timeout 20m ./peer/session/... ./peer/wire ./stack ./stack/filter ./internal/store |
-  "$tmp/testsummary"
+GOARCH=arm64 CGO_ENABLED=0 "$GO" test -exec "$emulator" -vet=off -json -count=1 -timeout 20m \
+  ./peer/session/... ./peer/wire ./stack ./stack/filter ./internal/store
 
 # shellcheck disable=SC2016 # for the inner shells
 unshare --net --mount --propagation private bash -ec '
@@ -49,5 +44,5 @@ unshare --net --mount --propagation private bash -ec '
   address=$(arm "$2" "$1/weave-arm64" expose --wait 1m) || { cat arm.log own.log; exit 1; }
   own "$1/weave" expose --wait 1m >own.address
   own "$1/weave" ping -c 3 "${address%%/*}" || { cat arm.log own.log; exit 1; }
-  own "$1/weave" status connections | grep "established encrypted"'
-echo "ok    a host with arm64 and one with $(uname -m) reach each other"
+  own "$1/weave" status connections | grep "established encrypted"' >&2
+echo '{"Action":"pass","Package":"scripts/test-arm64.sh","Test":"an arm64 host and a native one reach each other"}'

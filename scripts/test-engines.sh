@@ -1,15 +1,11 @@
 #!/usr/bin/env bash
-# test-engines.sh [FLAG…]: runs the tests on container engines with current Docker and Podman, in the root file system of current-root.sh.
+# test-engines.sh [FLAG…]: runs netns-tests with current Docker and Podman, in the root file system of current-root.sh. It needs root.
 #
-# Flags go to the test binary: -run Podman, -v. WEAVE_BIN is the binary to test. NETNS_TESTS is the compiled netns-tests, if it exists
-# already. JSON=yes prints the events of `go test -json` instead of a summary, under the name PACKAGE.
+# Flags go to the test binary: -test.run Podman -test.v. WEAVE_BIN is the binary to test. NETNS_TESTS is the compiled netns-tests, if it
+# exists already.
 set -euo pipefail
 GO=${GO:-go}
 cd "$(dirname "$0")/.."
-if [ "$(id -u)" -ne 0 ]; then
-  echo "Container engines need root: run make test-engines as root." >&2
-  exit 1
-fi
 cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave
 root=$(scripts/current-root.sh)
 
@@ -25,37 +21,31 @@ if [ -z "${NETNS_TESTS:-}" ]; then
 fi
 
 # The tests see only that root file system. Their writes to it go to an overlay in memory.
-inside() {
-  # shellcheck disable=SC2016 # for the inner shell
-  unshare --mount --propagation private bash -ec '
-    lower=$1 tmp=$2 tree=$3 tests=$4 weave=$5 root=$2/root
-    shift 5
-    mount -t tmpfs tmpfs "$root"
-    mkdir "$root/upper" "$root/work" "$root/all"
-    mount -t overlay -o "lowerdir=$lower,upperdir=$root/upper,workdir=$root/work" overlay "$root/all"
-    cd "$root/all"
-    mkdir -p weave old
-    mount --rbind /proc proc
-    mount --rbind /sys sys
-    mount --rbind /dev dev
-    mount -t tmpfs tmpfs run
-    mount --bind "$tmp/disk" var/tmp
-    mount --bind "$tree" weave
-    mount -o remount,bind,ro weave
-    mkdir -p run/bin root/.cache/weave/releases
-    mount --bind "$tmp/../releases" root/.cache/weave/releases
-    rm -f usr/bin/dpkg-query usr/bin/rpm # podman info would start them for versions that no test reads
-    cp "$tests" opt/tests
-    cp "$weave" opt/weave
-    pivot_root . old
-    cd /weave/netns-tests
-    umount -l /old
-    unset XDG_CACHE_HOME
-    export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/tmp WEAVE_BIN=/opt/weave WEAVE_ROUND=all
-    echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)" >&2
-    exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$@"
-}
-flags=(-test.v=test2json -test.run="$(scripts/test-group.sh engine)" -test.skip=WithCNI)
-for f in "$@"; do flags+=("${f/#-/-test.}"); done
-shown() { if [ "${JSON:-}" = yes ]; then cat; else "$GO" run ./scripts/testsummary -no-skips netns-tests; fi; }
-inside "${flags[@]}" | "$GO" tool test2json -t -p "${PACKAGE:-netns-tests/current}" | shown
+# shellcheck disable=SC2016 # for the inner shell
+unshare --mount --propagation private bash -ec '
+  lower=$1 tmp=$2 tree=$3 tests=$4 weave=$5 root=$2/root
+  shift 5
+  mount -t tmpfs tmpfs "$root"
+  mkdir "$root/upper" "$root/work" "$root/all"
+  mount -t overlay -o "lowerdir=$lower,upperdir=$root/upper,workdir=$root/work" overlay "$root/all"
+  cd "$root/all"
+  mkdir -p weave old
+  mount --rbind /proc proc
+  mount --rbind /sys sys
+  mount --rbind /dev dev
+  mount -t tmpfs tmpfs run
+  mount --bind "$tmp/disk" var/tmp
+  mount --bind "$tree" weave
+  mount -o remount,bind,ro weave
+  mkdir -p run/bin root/.cache/weave/releases
+  mount --bind "$tmp/../releases" root/.cache/weave/releases
+  rm -f usr/bin/dpkg-query usr/bin/rpm # podman info would start them for versions that no test reads
+  cp "$tests" opt/tests
+  cp "$weave" opt/weave
+  pivot_root . old
+  cd /weave/netns-tests
+  umount -l /old
+  unset XDG_CACHE_HOME
+  export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/tmp WEAVE_BIN=/opt/weave
+  echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)"
+  exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$@"

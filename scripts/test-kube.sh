@@ -1,15 +1,11 @@
 #!/usr/bin/env bash
 # test-kube.sh [FLAG…]: tests weave as the network of a real Kubernetes cluster, whose nodes are namespaces on this machine.
 #
-# The tests take about twelve minutes on two processors. kubernetes.sh gets Kubernetes. Flags go to the test binary: -run TestAddon.
-# WEAVE_IMAGE is an image to test, or WEAVE_BIN a static binary to build one from. With JSON=yes the output is that of `go test -json`.
+# It needs root, and kubernetes.sh gets Kubernetes. Flags go to the test binary: -test.run TestAddon -test.v. WEAVE_IMAGE is an image to
+# test, or WEAVE_BIN a static binary to build one from.
 set -euo pipefail
 export GO=${GO:-go}
 cd "$(dirname "$0")/.."
-if [ "$(id -u)" -ne 0 ]; then
-  echo "Nodes of a cluster need root: run make test-kube as root." >&2
-  exit 1
-fi
 scripts/tools.sh containerd runc busybox nsenter iptables nft ip ping portmap pkill >&2
 WEAVE_KUBERNETES=$(scripts/kubernetes.sh)
 export WEAVE_KUBERNETES
@@ -27,11 +23,5 @@ if [ -z "${WEAVE_IMAGE:-}" ]; then
 fi
 export WEAVE_IMAGE WEAVE_BIN=/bin/true # the tests run the binary in the image
 CGO_ENABLED=0 "$GO" test -c -vet=off -o "$tmp/tests" ./netns-tests/kube
-flags=(-test.v=test2json -test.timeout=40m)
-for f in "$@"; do flags+=("${f/#-/-test.}"); done
-shown=(cat)
-if [ "${JSON:-}" != yes ]; then
-  "$GO" build -o "$tmp/testsummary" ./scripts/testsummary
-  shown=("$tmp/testsummary" -no-skips "$("$GO" list -m)/netns-tests")
-fi
-(cd netns-tests/kube && "$tmp/tests" "${flags[@]}") | "$GO" tool test2json -t -p "$("$GO" list ./netns-tests/kube)" | "${shown[@]}"
+cd netns-tests/kube
+"$tmp/tests" -area=kube "$@"

@@ -95,7 +95,7 @@ no_crashes() {
 }
 
 if [ "$(id -u)" -ne 0 ]; then
-  echo "Hosts with systemd need root: run make test-packages as root." >&2
+  echo "Hosts with systemd need root: run this script as root." >&2
   exit 1
 fi
 scripts/tools.sh unshare ip pkill

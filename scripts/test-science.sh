@@ -2,16 +2,10 @@
 # test-science.sh [FLAG…]: runs the commands of examples/science in rootless Podman on two hosts.
 #
 # It needs no image registry: the base image is a Debian root file system with the page's packages, built once in the cache.
-# Flags go to go test, such as -v. WEAVE_BIN is the binary to test.
+# It needs root. Flags go to NETNS_TESTS, the compiled netns-tests. WEAVE_BIN is the binary to test.
 set -euo pipefail
-GO=${GO:-go}
 cd "$(dirname "$0")/.."
-if [ "$(id -u)" -ne 0 ]; then
-  echo "The test's hosts need root: run make test-science as root." >&2
-  exit 1
-fi
-scripts/tools.sh debootstrap unshare podman runc newuidmap slirp4netns curl
-command -v ssh-keygen >/dev/null || { echo "ssh-keygen is missing: install openssh-client." >&2; exit 1; }
+scripts/tools.sh debootstrap unshare ssh-keygen
 
 suite=$(sed -n 's/^FROM .*debian://p' examples/science/Containerfile)
 read -ra packages < <(sed -n '/^RUN apt-get update/{n;p}' examples/science/Containerfile)
@@ -24,4 +18,5 @@ trap 'rm -f "$image"' EXIT
 chmod 644 "$image"
 tar -C "$root" -cf "$image" --numeric-owner --exclude='./dev/*' --exclude='./etc/apt/sources.list*' --exclude='./var/lib/apt/lists/*' \
   --exclude='./usr/share/doc/*' .
-WEAVE_SCIENCE_IMAGE=$image CGO_ENABLED=0 "$GO" test -vet=off -count=1 -timeout 30m -tags science -run '^TestPodmanSciencePage$' "$@" ./netns-tests
+cd netns-tests
+WEAVE_SCIENCE_IMAGE=$image "$NETNS_TESTS" "$@"

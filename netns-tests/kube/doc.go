@@ -3,7 +3,7 @@
 //
 // A Cluster is a control plane (etcd, API server, scheduler, controller manager) on the lab's underlay, plus Nodes. A Node is a lab machine
 // with containerd, kubelet and kube-proxy. scripts/kubernetes.sh installs these programs from conda-forge, or builds them from the module
-// in the folder kubernetes. The tests need WEAVE_KUBERNETES to name them. `make test-more` runs TestDualStack, `make test-kube` all tests.
+// in the folder kubernetes. The tests need WEAVE_KUBERNETES to name them. `make test AREA=kube` runs them.
 //
 //	           underlay, 10.99.0.254: etcd, API server …
 //	     |                        |

@@ -2,12 +2,14 @@ package kube
 
 import (
 	"errors"
+	"flag"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/netns-tests/weavenet"
@@ -20,8 +22,9 @@ func TestMain(m *testing.M) {
 	if os.Args[0] == weavenet.Path {
 		weavenet.Main()
 	}
-	if Programs() == "" {
-		skip.Note("these tests need the programs of Kubernetes: run make test-kube")
+	flag.Parse()
+	if !area.Selected(area.Kube) {
+		skip.Note("left to make test AREA=kube")
 		return
 	}
 	os.Exit(lab.Main(m.Run))

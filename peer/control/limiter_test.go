@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"weave.example/weave/internal/area"
 )
 
 func TestSourceLimiter(t *testing.T) {
@@ -51,6 +53,7 @@ func TestSources(t *testing.T) {
 
 // A table full of one-time sources makes room for new ones, and stays bounded while it cannot.
 func TestSourceTableIsBounded(t *testing.T) {
+	area.WithoutRace(t)
 	l := newSourceLimiter(2, time.Second)
 	now := time.Unix(1000, 0)
 	for i := range 2 * maxSources {

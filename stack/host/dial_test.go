@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"weave.example/weave/internal/area"
 )
 
 var families = []struct {
@@ -23,6 +25,7 @@ var families = []struct {
 }
 
 func TestTCPCarriesBulkBothWays(t *testing.T) {
+	area.WithoutRace(t)
 	for _, f := range families {
 		for _, noGSO := range []bool{false, true} {
 			t.Run(f.name+map[bool]string{false: "/gso", true: "/plain"}[noGSO], func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/launch"
 )
 
@@ -135,6 +136,7 @@ func wide(text string) string {
 
 // Every option that refuses a value names the line that it is from.
 func TestConfigFileErrorsHaveLines(t *testing.T) {
+	area.WithoutRace(t)
 	path := filepath.Join(t.TempDir(), "weave.conf")
 	for _, row := range launchOptions() {
 		if err := os.WriteFile(path, []byte("\n"+row.name()+" = ((:/ x"), 0o600); err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/peer"
@@ -318,6 +319,7 @@ func (s *sink) WriteV([][]byte) error {
 
 // In steady state a frame costs no allocation on either host, alone, bundled or as a super-frame.
 func TestNoAllocationPerFrame(t *testing.T) {
+	area.WithoutRace(t)
 	sinkA, sinkB := newSink(), newSink()
 	a, b := newSide(t, sinkA), newSide(t, sinkB)
 	a.run(t)

@@ -1,7 +1,11 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -13,7 +17,8 @@ func line(action, pkg, test, output string) string {
 
 // example is a run of go test with its expected summary.
 type example struct {
-	strict string
+	strict bool
+	exit   error // of the first run
 	in     string
 	again  string   // the events of a second run
 	want   []string // in the output
@@ -34,12 +39,12 @@ func TestSummary(t *testing.T) {
 		},
 		"subtests stand for their parent": {
 			in:   fails + ended,
-			want: []string{"FAIL  weave/x TestA/two", "      broken"},
+			want: []string{"FAIL  a: weave/x TestA/two", "      broken"},
 			last: "1 passed, 1 failed, 0 skipped",
 		},
 		"failures are repeated at the end, without the daemons' logs": {
 			in:   line("output", pkg, "TestA/two", "time=1 level=INFO msg=noise\\n") + fails + ended,
-			want: []string{"\nFailed:\n      FAIL  weave/x TestA/two (0.00s)\n            broken\n\n1 passed"},
+			want: []string{"\nFailed:\n      FAIL  a: weave/x TestA/two (0.00s)\n            broken\n\n0 flaky\n1 passed"},
 			last: "1 passed, 1 failed, 0 skipped",
 		},
 		"a skip shows its reason": {
@@ -48,7 +53,7 @@ func TestSummary(t *testing.T) {
 			last: "0 passed, 0 failed, 1 skipped", ok: true,
 		},
 		"a skip where none is allowed": {
-			strict: "weave/other,weave/x",
+			strict: true,
 			in:     line("run", pkg, "TestA", "") + line("skip", pkg, "TestA", "") + line("pass", pkg, "", ""),
 			last:   "0 passed, 1 failed, 0 skipped",
 		},
@@ -71,7 +76,7 @@ func TestSummary(t *testing.T) {
 		},
 		"a flaky test": {
 			in: fails + ended, again: passes,
-			want: []string{"then passed alone):\n      FAIL  weave/x TestA/two (0.00s)\n            broken"},
+			want: []string{"then passed alone):\n      FAIL  a: weave/x TestA/two (0.00s)\n            broken", "\n1 flaky\n"},
 			last: "2 passed, 0 failed, 0 skipped", ok: true,
 		},
 		"a test that fails twice": {in: fails + ended, again: fails + ended, last: "1 passed, 1 failed, 0 skipped"},
@@ -83,6 +88,37 @@ func TestSummary(t *testing.T) {
 			in: fails + line("output", pkg, "", "FAIL\\tweave/x\\t0.1s\\n") + line("fail", pkg, "", ""), again: passes,
 			last: "2 passed, 1 failed, 0 skipped",
 		},
+		"a race in a daemon gets no second run": {
+			in: line("output", pkg, "TestA/two", "weave.log: WARNING: DATA RACE\\n") + fails + ended, again: passes,
+			last: "1 passed, 1 failed, 0 skipped",
+		},
+		"nor does a race in the test": {
+			in: line("output", pkg, "TestA/two", "race detected during execution of test\\n") + fails + ended, again: passes,
+			last: "1 passed, 1 failed, 0 skipped",
+		},
+		"nor a panic that the parent of a failed subtest finds": {
+			in: line("output", pkg, "TestA", "weave.log: panic: planted\\n") + fails + ended, again: passes,
+			want: []string{"panic: planted"},
+			last: "1 passed, 2 failed, 0 skipped",
+		},
+		"a fatal error outside the tests": {
+			in: line("output", pkg, "", "fatal error: planted\\n") + fails + ended, again: passes,
+			last: "2 passed, 1 failed, 0 skipped",
+		},
+		"a test of another area is not counted": {
+			strict: true,
+			in:     line("output", pkg, "TestB", "b_test.go:5: runs in another area: docker\\n") + line("skip", pkg, "TestB", "") + passes,
+			last:   "2 passed, 0 failed, 0 skipped", ok: true,
+		},
+		"a skip after subtests have passed": {
+			in:   one + line("skip", pkg, "TestA", "") + line("pass", pkg, "", ""),
+			last: "1 passed, 0 failed, 1 skipped", ok: true,
+		},
+		"a program that fails without a failed test": {
+			in: passes, exit: errors.New("exit status 3"),
+			want: []string{"FAIL  a: exit status 3"},
+			last: "2 passed, 1 failed, 0 skipped",
+		},
 		"nothing": {last: "0 passed, 1 failed, 0 skipped"},
 	} {
 		t.Run(name, c.check)
@@ -92,12 +128,16 @@ func TestSummary(t *testing.T) {
 func (c example) check(t *testing.T) {
 	var out strings.Builder
 	s := newSummary(&out, c.strict)
-	s.read(strings.NewReader(c.in))
-	s.retry(func(k key) io.Reader {
+	feed := func(s *summary, events string, exit error) {
+		_, _ = io.WriteString(&eventWriter{s: s, area: "a"}, events)
+		s.endArea("a", exit, 0, 0)
+	}
+	feed(s, c.in, c.exit)
+	s.retry(func(second *summary, k key) {
 		if k.Test != "TestA" {
 			t.Errorf("%v runs again", k)
 		}
-		return strings.NewReader(c.again)
+		feed(second, c.again, nil)
 	})
 	if ok := s.finish(); ok != c.ok {
 		t.Errorf("ok = %v", ok)
@@ -109,6 +149,33 @@ func (c example) check(t *testing.T) {
 	for _, w := range c.want {
 		if !strings.Contains(out.String(), w) {
 			t.Errorf("%q is missing in:\n%s", w, out.String())
+		}
+	}
+}
+
+// Every area runs, and a failed test runs again in its own area. Areas that a signal keeps from running count as failed.
+func TestRunAll(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "suite")
+	const script = `#!/bin/sh
+action=pass
+[ "$*" != b ] || action=fail
+echo '{"Action":"'$action'","Package":"p","Test":"TestA"}'
+[ "$*" = "b p TestA" ] || [ $# = 1 ]
+`
+	if err := os.WriteFile(program, []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for ctx, want := range map[context.Context]string{
+		t.Context(): "1 flaky\n3 passed, 0 failed, 0 skipped\n",
+		ended:       "0 flaky\n0 passed, 3 failed, 0 skipped\n",
+	} {
+		var out strings.Builder
+		s := newSummary(&out, true)
+		s.runAll(ctx, program, 2, []string{"a b", "c"})
+		if s.finish(); !strings.HasSuffix(out.String(), want) {
+			t.Errorf("want the end %q in:\n%s", want, &out)
 		}
 	}
 }

@@ -1,0 +1,85 @@
+package area
+
+import (
+	"flag"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"weave.example/weave/internal/skip"
+)
+
+// An Area is a set of tests that run together.
+type Area string
+
+// A test's first area is its subject.
+const (
+	Hosts    Area = "hosts"    // hosts that are network namespaces
+	Long     Area = "long"     // the same, but too slow for make test
+	Crowd    Area = "crowd"    // so many daemons that no processor time is left to other tests
+	Releases Area = "releases" // with the programs of earlier releases
+	Readme   Area = "readme"   // the README's examples on current engines
+	Docker   Area = "docker"   // on current Docker
+	Podman   Area = "podman"   // on current Podman
+	Engines  Area = "engines"  // on both
+	Science  Area = "science"  // examples/science, with an image of its programs
+	Kube     Area = "kube"     // on a Kubernetes cluster
+)
+
+// These areas repeat tests under other conditions. They are also the subject of a test that needs those conditions.
+const (
+	Older  Area = "older"  // on the engines of the machine's distribution
+	Kernel Area = "kernel" // in a guest whose kernel has all that weave uses
+	Race   Area = "race"   // with the race detector in the daemons
+	User   Area = "user"   // started by an ordinary user
+)
+
+var all = []Area{Hosts, Long, Crowd, Releases, Readme, Docker, Podman, Engines, Science, Kube, Older, Kernel, Race, User}
+
+// Elsewhere begins the message of a test that is left to another area. The summary does not count such a test as skipped.
+const Elsewhere = "runs in another area:"
+
+var (
+	selected = flag.String("area", "", "run only the tests of this `area`")
+	named    sync.Map // the areas of each top-level test
+)
+
+// In names the areas of a test, and ends the test unless one of them is selected. A subtest may name fewer areas than its parent.
+func In(t testing.TB, areas ...Area) {
+	t.Helper()
+	named.LoadOrStore(top(t), areas)
+	switch {
+	case slices.ContainsFunc(areas, Selected):
+	case *selected != "" && !slices.ContainsFunc(all, Selected):
+		t.Fatalf("there is no area %q, only %v", *selected, all)
+	case *selected != "":
+		t.Skip(Elsewhere, areas[0])
+	case areas[0] != Hosts && flag.Lookup("test.run").Value.String() == "":
+		skip.Because(t, "left to make test AREA="+areas[0])
+	}
+}
+
+// Of returns the areas that the top-level test of t has named.
+func Of(t testing.TB) []Area {
+	areas, _ := named.Load(top(t))
+	list, _ := areas.([]Area)
+	return list
+}
+
+func top(t testing.TB) string {
+	name, _, _ := strings.Cut(t.Name(), "/")
+	return name
+}
+
+// Selected reports whether the flag names a. The command line must have been parsed.
+func Selected(a Area) bool { return *selected == string(a) }
+
+// WithoutRace ends a unit test if it is built with the race detector. Use it for tests of sizes, bounds and texts, which would take ten
+// times as long and gain nothing.
+func WithoutRace(t testing.TB) {
+	t.Helper()
+	if raceDetector {
+		t.Skip(Elsewhere, "units")
+	}
+}

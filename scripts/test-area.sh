@@ -1,0 +1,145 @@
+#!/usr/bin/env bash
+# test-area.sh AREA [PACKAGE TEST]: runs an area, or one of its tests, and prints the events of `go test -json`.
+#
+# test.sh calls this script, with:
+#
+#   TEST_DIR      a directory for what is built
+#   WEAVE_BIN     the program
+#   NETNS_TESTS   the compiled netns-tests
+#   RUN           optional: a pattern for go test -run
+#   GUEST         optional: yes to run the areas of plain hosts in a guest
+set -uo pipefail
+cd "$(dirname "$0")/.." || exit
+module=$("$GO" list -m)
+area=$1 only=${2:-} pattern=${RUN:-}
+[ $# -eq 1 ] || pattern="^$3\$"
+flags=(-test.v=test2json -test.timeout=60m -test.run="$pattern" -area="$area")
+code=0
+
+# wanted reports whether a package is to be tested.
+wanted() { [ -z "$only" ] || [ "$only" = "$module/$1" ]; }
+
+# events runs a command in a package's directory, and converts its output.
+events() { # package, command…
+  wanted "$1" || return 0
+  (cd "$1" && exec "$GO" tool test2json -t -p "$module/$1" "${@:2}") || code=1
+}
+
+# leftOut reports the rest of the area as one skipped test. Where skips are not allowed, the summary counts it as failed.
+leftOut() {
+  local event='{"Action":"%s","Package":"%s","Test":"all","Output":"%s"}\n'
+  # shellcheck disable=SC2059 # the format is above
+  printf "$event" run "$module" "" output "$module" "$1\\n" skip "$module" ""
+  exit $code
+}
+needsRoot() { [ "$(id -u)" -eq 0 ] || leftOut "$1 need root"; }
+
+# units tests all packages but those that name areas. make lint runs go vet, so that the tests need not.
+units() { # flag…
+  local all list
+  [ "$only" != "$module/netns-tests" ] || return 0
+  gotest() { GORACE=atexit_sleep_ms=0 "$GO" test -vet=off -json -timeout=30m -run "$pattern" "$@" || code=1; }
+  if [ -n "$only" ]; then
+    (cd "${only#"$module"/}" && gotest "$@" -count=1 .)
+    return
+  fi
+  all=$("$GO" list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | grep -Ev '/netns-tests(/kube|/vm/guest)? ')
+  # The go command reuses the results of unchanged packages. It does not track what other programs read, and CI runs every test.
+  local untracked='os/exec|testscript'
+  [ "${CI:-}" != true ] || untracked=.
+  mapfile -t list < <(grep -E "$untracked" <<<"$all" | cut -d' ' -f1)
+  gotest "$@" -count=1 "${list[@]}"
+  mapfile -t list < <(grep -Ev "$untracked" <<<"$all" | cut -d' ' -f1)
+  [ ${#list[@]} -eq 0 ] || gotest "$@" "${list[@]}"
+  gotest -C bench "$@" -count=1 ./...
+}
+
+# releases builds the earlier releases, because the tests' namespaces have no network to fetch modules from. The tests of a release that
+# cannot be built are skipped.
+releases() {
+  for release in netns-tests/testdata/release/*; do
+    scripts/release.sh "${release##*/}" >/dev/null
+  done
+}
+
+# current runs netns-tests on current engines.
+current() {
+  needsRoot "container engines"
+  scripts/current-root.sh >/dev/null || exit
+  events netns-tests ../scripts/test-engines.sh "${flags[@]}" -test.parallel="$(($(nproc) * 2))"
+}
+
+# guest runs the tests of a package in a guest with a full kernel. It has one slow processor.
+guest() { # package, test binary, flag…
+  local kernel
+  kernel=$(scripts/kernel.sh) || exit
+  events "$1" "$TEST_DIR/vm" -kernel "$kernel" env WEAVE_BIN="$WEAVE_BIN" CNITOOL="${CNITOOL:-}" "${@:2}" -test.parallel=2
+}
+
+case $area in
+units)
+  units
+  ;;
+hosts | long | crowd)
+  if [ "${GUEST:-}" = yes ]; then
+    needsRoot "guests"
+    guest netns-tests "$NETNS_TESTS" "${flags[@]}"
+  else
+    events netns-tests "$NETNS_TESTS" "${flags[@]}"
+  fi
+  ;;
+releases)
+  releases
+  events netns-tests "$NETNS_TESTS" "${flags[@]}"
+  ;;
+readme | docker | podman)
+  current
+  ;;
+engines)
+  releases
+  current
+  ;;
+older)
+  needsRoot "container engines"
+  releases
+  echo "Docker $(dockerd --version | cut -d' ' -f3) $(podman --version)" >&2
+  events netns-tests "$NETNS_TESTS" "${flags[@]}" -test.parallel="$(($(nproc) * 2))"
+  ;;
+race)
+  command -v "${CC:-gcc}" >/dev/null || leftOut "the race detector needs a C compiler: install gcc"
+  export CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
+  RAPID_CHECKS=10 units -race # the area units draws all cases of the property tests
+  wanted netns-tests || exit $code
+  export WEAVE_BIN=$TEST_DIR/weave-race # static, because it also runs inside containers
+  "$GO" build -race -tags netgo,osusergo -ldflags '-linkmode external -extldflags -static' -o "$WEAVE_BIN" ./cmd/weave || exit
+  if [ "$(id -u)" -eq 0 ]; then current; else events netns-tests "$NETNS_TESTS" "${flags[@]}"; fi
+  ;;
+user)
+  events netns-tests ../scripts/test-as-user.sh "$NETNS_TESTS" "${flags[@]}"
+  ;;
+kernel)
+  needsRoot "guests"
+  "$GO" test -c -vet=off -tags vm -o "$TEST_DIR/" ./netns-tests/vm/guest ./internal/migrate || exit
+  (guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" && exit $code) &
+  guest netns-tests "$NETNS_TESTS" "${flags[@]}"
+  guest internal/migrate "$TEST_DIR/migrate.test" "${flags[@]}"
+  wait $! || code=1
+  ;;
+kube)
+  needsRoot "the nodes of a cluster"
+  events netns-tests/kube ../../scripts/test-kube.sh "${flags[@]}"
+  ;;
+packages | stories)
+  needsRoot "hosts with systemd"
+  JSON=yes scripts/test-packages.sh "${area/packages/ci}" || code=1
+  ;;
+arm64)
+  needsRoot "the hosts of the emulation"
+  scripts/test-arm64.sh || code=1
+  ;;
+science)
+  needsRoot "container engines"
+  events netns-tests ../scripts/test-science.sh "${flags[@]}"
+  ;;
+esac
+exit $code
