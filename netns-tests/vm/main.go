@@ -48,7 +48,7 @@ func main() {
 
 func run(ctx context.Context, o options, args []string) error {
 	if o.kernel == "" || len(args) == 0 {
-		return errors.New(`usage: vm -kernel "$(scripts/kernel.sh)" COMMAND...`)
+		return errors.New(`usage: vm -kernel "$(scripts/kernel.sh)" COMMAND`)
 	}
 	dir, err := os.Getwd()
 	if err != nil {
