@@ -34,6 +34,10 @@ leftOut() {
 }
 needsRoot() { [ "$(id -u)" -eq 0 ] || leftOut "$1 need root"; }
 
+# The race detector would make the tests of these packages ten times as slow, and find nothing: they start no goroutine.
+sequential='ipam|peer(/clients|/gossip|/wire)?|stack/(faults|filter|gateway|policy)|runtime/(encryption|networks|kubernetes(/netpolicy)?)'
+sequential+='|internal/(api|render|pcapfilter|pcapng|sim(/report)?|spelling|suggest|node/trace/diagnosis)'
+
 # units tests all packages but those that name areas. make lint runs go vet, so that the tests need not.
 units() { # flag…
   local all list
@@ -44,6 +48,7 @@ units() { # flag…
     return
   fi
   all=$("$GO" list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | grep -Ev '/netns-tests(/kube|/vm/guest)? ')
+  [ "$area" != race ] || all=$(grep -Ev "^$module/($sequential) " <<<"$all")
   # The go command reuses the results of unchanged packages. It does not track what other programs read, and CI runs every test.
   local untracked='os/exec|testscript'
   [ "${CI:-}" != true ] || untracked=.
@@ -108,7 +113,7 @@ older)
 race)
   command -v "${CC:-gcc}" >/dev/null || leftOut "the race detector needs a C compiler: install gcc"
   export CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
-  RAPID_CHECKS=10 units -race # the area units draws all cases of the property tests
+  units -race
   wanted netns-tests || exit $code
   export WEAVE_BIN=$TEST_DIR/weave-race # static, because it also runs inside containers
   "$GO" build -race -tags netgo,osusergo -ldflags '-linkmode external -extldflags -static' -o "$WEAVE_BIN" ./cmd/weave || exit

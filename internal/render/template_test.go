@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
-
-	"weave.example/weave/internal/area"
 )
 
 type sampleItem struct {
@@ -111,7 +109,6 @@ func TestTemplateEnds(t *testing.T) {
 }
 
 func TestTemplateMemory(t *testing.T) {
-	area.WithoutRace(t)
 	for _, text := range []string{
 		`{{$s := "1"}}{{range 28}}{{$s = $.When.Format $s}}{{end}}`, // the layouts "1" and "2" both become "12"
 		`{{if "1"` + strings.Repeat(" | .When.Format", 28) + `}}{{end}}`,

@@ -1,5 +1,3 @@
-//go:build !race
-
 package sim_test
 
 import (
