@@ -136,5 +136,6 @@ func serveCode(t *testing.T, n *lab.NS, at string, rcode int) {
 	t.Cleanup(func() { packets.Close() })
 	streams := listens(t, n, at+":53")
 	go func() { _ = mdns.ActivateAndServe(nil, packets, handle) }()
-	go func() { _ = mdns.ActivateAndServe(streams, nil, handle) }()
+	// A daemon connects before it diverts the client. On a busy machine, the query follows later than the default of two seconds.
+	go func() { _ = (&mdns.Server{Listener: streams, Handler: handle, ReadTimeout: settle}).ActivateAndServe() }()
 }
