@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"text/template"
 	"time"
 
@@ -116,9 +117,11 @@ func TestTemplateMemory(t *testing.T) {
 		`{{$s := "1"}}{{range 19}}{{$s = print $s $s}}{{end}}` + strings.Repeat(`{{$copy := print $s $s}}`, 200),
 	} {
 		data := sample{When: time.Date(2026, 12, 12, 0, 0, 0, 0, time.UTC)}
-		if _, err := Template(t.Context(), text, data); !errors.Is(err, errTemplateMemory) {
-			t.Errorf("%.60s: %v", text, err)
-		}
+		synctest.Test(t, func(t *testing.T) { // the clock stands still, or a busy machine would reach the limit of time first
+			if _, err := Template(t.Context(), text, data); !errors.Is(err, errTemplateMemory) {
+				t.Errorf("%.60s: %v", text, err)
+			}
+		})
 	}
 }
 
