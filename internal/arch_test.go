@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 )
 
 // A rule lists what a package may import from this module, and whether it is a core.
@@ -337,7 +337,7 @@ var rules = map[string]rule{
 	"examples/replica":   {reason: "it stands for a user's program"},
 	"packaging":          {reason: "packages are made of the built binary"},
 	"packaging/ociimage": {reason: "packages are made of the built binary"},
-	"scripts/testrun":    {may: []string{"internal/area", "netns-tests/lab"}, reason: "it knows tests only by their output"},
+	"scripts/testrun":    {may: []string{"internal/skip", "netns-tests/lab"}, reason: "it knows tests only by their output"},
 }
 
 // bannedInCores lists the imports that a core must not have, with the reason.
@@ -372,7 +372,7 @@ func module(t *testing.T) string {
 }
 
 func TestArrows(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	module := module(t)
 	fset := token.NewFileSet()
 	err := filepath.WalkDir("..", func(p string, d fs.DirEntry, err error) error {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 )
 
 var (
@@ -23,7 +23,7 @@ var (
 
 // Every relative link in a Markdown file leads to a file, and to a heading there if it has an anchor.
 func TestMarkdownLinks(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	checked := 0
 	err := filepath.WalkDir("..", func(page string, d fs.DirEntry, err error) error {
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 )
 
 var (
@@ -19,7 +19,7 @@ var (
 
 // Each claim of docs/security.md ends with a comment that names the tests for it.
 func TestSecurityClaimsAreTested(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	page, err := os.ReadFile("../docs/security.md")
 	if err != nil {
 		t.Fatal(err)

@@ -38,16 +38,20 @@ needsRoot() { [ "$(id -u)" -eq 0 ] || leftOut "$1 need root"; }
 sequential='ipam|peer(/clients|/gossip|/wire)?|stack/(faults|filter|gateway|policy)|runtime/(encryption|networks|kubernetes(/netpolicy)?)'
 sequential+='|internal/(api|render|pcapfilter|pcapng|sim(/report)?|spelling|suggest|node/trace/diagnosis)'
 
-# units tests all packages but those that name areas. make lint runs go vet, so that the tests need not.
+# gotest is go test without go vet, which make lint runs.
+gotest() { "$GO" test -vet=off -json -timeout=30m -run "$pattern" "$@" || code=1; }
+
+# packages prints a line for each package with unit tests: its path and what its tests import.
+packages() { "$GO" list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | grep -Ev '/netns-tests(/kube|/vm/guest)? '; }
+
 units() { # flag…
   local all list
   [ "$only" != "$module/netns-tests" ] || return 0
-  gotest() { GORACE=atexit_sleep_ms=0 "$GO" test -vet=off -json -timeout=30m -run "$pattern" "$@" || code=1; }
   if [ -n "$only" ]; then
-    (cd "${only#"$module"/}" && gotest "$@" -count=1 .)
+    (cd "${only#"$module"/}" && gotest "$@" -count=1 . && exit $code) || code=1
     return
   fi
-  all=$("$GO" list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | grep -Ev '/netns-tests(/kube|/vm/guest)? ')
+  all=$(packages)
   [ "$area" != race ] || all=$(grep -Ev "^$module/($sequential) " <<<"$all")
   # The go command reuses the results of unchanged packages. It does not track what other programs read, and CI runs every test.
   local untracked='os/exec|testscript'
@@ -56,7 +60,7 @@ units() { # flag…
   gotest "$@" -count=1 "${list[@]}"
   mapfile -t list < <(grep -Ev "$untracked" <<<"$all" | cut -d' ' -f1)
   [ ${#list[@]} -eq 0 ] || gotest "$@" "${list[@]}"
-  gotest -C bench "$@" -count=1 ./...
+  (cd bench && gotest "$@" -count=1 ./... && exit $code) || code=1
 }
 
 # releases builds the earlier releases, because the tests' namespaces have no network to fetch modules from. The tests of a release that
@@ -92,6 +96,10 @@ hosts | long | crowd)
   else
     events netns-tests "$NETNS_TESTS" "${flags[@]}"
   fi
+  [ "$area" = long ] || exit $code
+  for package in $(packages | grep "$module/internal/area[] ]" | cut -d' ' -f1); do
+    if wanted "${package#"$module"/}"; then gotest -count=1 "$package" -area=long; fi
+  done
   ;;
 releases)
   releases

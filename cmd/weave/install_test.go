@@ -51,7 +51,7 @@ func repository(t *testing.T) string {
 // `go install` works as soon as the module path leads to a repository. Here git finds the repository on this machine, and a proxy answers
 // for the host in the module path. The go command decides on cgo as it does for a user: it enables it if there is a C compiler.
 func TestGoInstall(t *testing.T) {
-	area.WithoutRace(t)
+	area.In(t, area.Long)
 	if err := exec.Command("git", "rev-parse", "--git-dir").Run(); err != nil {
 		skip.Because(t, "this is no git repository, or git is missing:", err)
 	}

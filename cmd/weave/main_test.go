@@ -15,8 +15,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"weave.example/weave/cmd/weave/cli"
-	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/internal/wait"
 )
 
@@ -41,7 +41,7 @@ const noExitPause = "atexit_sleep_ms=0"
 //	unexposed WORD        fail when the command line of the daemon or its supervisor has the word
 //	await LINE ARG…       repeat `weave-fake ARG…` until its output is that line
 func TestScript(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir: filepath.Join("testdata", "script"),

@@ -8,7 +8,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 )
 
 var noon = time.Unix(1_700_000_000, 0)
@@ -158,7 +158,7 @@ func TestKeys(t *testing.T) {
 
 // The cache stays within its size for answers of any length, and keeps the recently used ones.
 func TestCacheIsBounded(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	var kept cache
 	var large []string
 	for i := range 40 {

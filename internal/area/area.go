@@ -16,7 +16,7 @@ type Area string
 // A test's first area is its subject.
 const (
 	Hosts    Area = "hosts"    // hosts that are network namespaces
-	Long     Area = "long"     // the same, but too slow for make test
+	Long     Area = "long"     // the same, and unit tests, that are too slow for make test
 	Crowd    Area = "crowd"    // so many daemons that no processor time is left to other tests
 	Releases Area = "releases" // with the programs of earlier releases
 	Readme   Area = "readme"   // the README's examples on current engines
@@ -37,9 +37,6 @@ const (
 
 var all = []Area{Hosts, Long, Crowd, Releases, Readme, Docker, Podman, Engines, Science, Kube, Older, Kernel, Race, User}
 
-// Elsewhere begins the message of a test that is left to another area. The summary does not count such a test as skipped.
-const Elsewhere = "runs in another area:"
-
 var (
 	selected = flag.String("area", "", "run only the tests of this `area`")
 	named    sync.Map // the areas of each top-level test
@@ -54,9 +51,9 @@ func In(t testing.TB, areas ...Area) {
 	case *selected != "" && !slices.ContainsFunc(all, Selected):
 		t.Fatalf("there is no area %q, only %v", *selected, all)
 	case *selected != "":
-		t.Skip(Elsewhere, areas[0])
+		t.Skip(skip.Elsewhere, areas[0])
 	case areas[0] != Hosts && flag.Lookup("test.run").Value.String() == "":
-		skip.Because(t, "left to make test AREA="+areas[0])
+		skip.Because(t, skip.Elsewhere, "make test AREA="+areas[0])
 	}
 }
 
@@ -74,12 +71,3 @@ func top(t testing.TB) string {
 
 // Selected reports whether the flag names a. The command line must have been parsed.
 func Selected(a Area) bool { return *selected == string(a) }
-
-// WithoutRace ends a unit test if it is built with the race detector. Use it for tests of sizes, bounds and texts, which would take ten
-// times as long and gain nothing.
-func WithoutRace(t testing.TB) {
-	t.Helper()
-	if raceDetector {
-		t.Skip(Elsewhere, "units")
-	}
-}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weave.example/weave/internal/skip"
 )
 
 // recorder notes the message of a skip, and lets the test go on.
@@ -17,7 +19,7 @@ func (r *recorder) Skip(args ...any) { r.skipped = args }
 
 func TestFlagSelects(t *testing.T) {
 	defer func() { *selected = "" }()
-	for a, want := range map[Area][]any{Docker: nil, Older: nil, Hosts: {Elsewhere, Docker}} {
+	for a, want := range map[Area][]any{Docker: nil, Older: nil, Hosts: {skip.Elsewhere, Docker}} {
 		*selected = string(a)
 		r := &recorder{TB: t}
 		if In(r, Docker, Older); !slices.Equal(r.skipped, want) {
@@ -31,14 +33,14 @@ func TestFlagSelects(t *testing.T) {
 	})
 }
 
-// CI runs every area that a test can name. Only Kernel and Science run on request.
+// CI runs every area that a test can name. Only Science runs on request.
 func TestCIRunsAllAreas(t *testing.T) {
 	out, err := exec.Command("../../scripts/test.sh", "--list").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, a := range all {
-		if a != Kernel && a != Science && !slices.Contains(strings.Fields(string(out)), string(a)) {
+		if a != Science && !slices.Contains(strings.Fields(string(out)), string(a)) {
 			t.Errorf("scripts/test.sh does not run the area %s, only:\n%s", a, out)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/sim"
 	"weave.example/weave/peer"
 )
@@ -56,6 +57,7 @@ func TestOutage(t *testing.T) {
 
 // A third of the hosts are dead, and they are targets of all others. Dials stay rare, yet a host is back soon after its outage.
 func TestOutageAmongDeadHosts(t *testing.T) {
+	area.In(t, area.Long)
 	const hosts, dead = 60, 20
 	w := sim.New(sim.Config{Seed: 1, Fast: true})
 	if err := w.Grow(hosts); err != nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/sim"
 	"weave.example/weave/peer"
 )
@@ -12,14 +13,12 @@ import (
 // TestScale checks the limits promised for 1,000 peers, at sizes that an ordinary test can afford. All times are simulated. `make sim`
 // measures larger networks.
 func TestScale(t *testing.T) {
+	area.In(t, area.Long)
 	idle := make(map[int]float64)
 	for _, n := range []int{100, 300} {
-		if n > 100 && testing.Short() {
-			continue
-		}
 		t.Run(fmt.Sprint(n), func(t *testing.T) { idle[n] = scale(t, n) })
 	}
-	if testing.Short() || t.Failed() {
+	if t.Failed() {
 		return
 	}
 	if idle[300] > 2*idle[100] {
@@ -63,10 +62,8 @@ func scale(t *testing.T, n int) float64 {
 
 // TestSparseChurn injects random faults into a sparse network, with Check after every step, and then lets it settle.
 func TestSparseChurn(t *testing.T) {
+	area.In(t, area.Long)
 	for seed := range uint64(2) {
-		if seed > 0 && testing.Short() {
-			break
-		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { sparseChurn(t, seed) })
 	}
 }

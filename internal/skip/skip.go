@@ -11,6 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Elsewhere begins the message of a test that is left to another area. The summary does not count such a test as skipped.
+const Elsewhere = "runs in another area:"
+
 // notesVar names the file in which Relay collects the reasons.
 const notesVar = "WEAVE_TEST_SKIPS"
 
@@ -29,6 +32,15 @@ func Because(t Test, reason ...any) {
 		Note(strings.TrimSpace(fmt.Sprintln(reason...)))
 	}
 	t.Skip(reason...)
+}
+
+// UnderRace ends a unit test if it is built with the race detector. Use it for tests of sizes, bounds and texts, which would take ten
+// times as long and gain nothing.
+func UnderRace(t Test) {
+	t.Helper()
+	if raceDetector {
+		t.Skip(Elsewhere, "units")
+	}
 }
 
 // Note reports that tests are left out for a reason.

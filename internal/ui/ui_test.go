@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/browser"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 func TestThreeHundredHosts(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	const n = 300
 	f := newFleet(n)
 	f.first.Hosts[250].Problems = []string{"the disk is full"}

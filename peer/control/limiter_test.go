@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 )
 
 func TestSourceLimiter(t *testing.T) {
@@ -53,7 +53,7 @@ func TestSources(t *testing.T) {
 
 // A table full of one-time sources makes room for new ones, and stays bounded while it cannot.
 func TestSourceTableIsBounded(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	l := newSourceLimiter(2, time.Second)
 	now := time.Unix(1000, 0)
 	for i := range 2 * maxSources {

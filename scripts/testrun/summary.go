@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -113,7 +113,7 @@ func (s *summary) end(k key, e event) {
 		s.endPackage(k, e)
 	case e.Action == "fail":
 		s.fail(k, e)
-	case e.Action == "skip" && strings.Contains(said, area.Elsewhere):
+	case e.Action == "skip" && strings.Contains(said, skip.Elsewhere):
 	case e.Action == "pass" && s.parent[k]: // counted as its subtests
 	case e.Action == "pass":
 		r.passed++

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 )
 
 var families = []struct {
@@ -25,7 +25,7 @@ var families = []struct {
 }
 
 func TestTCPCarriesBulkBothWays(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	for _, f := range families {
 		for _, noGSO := range []bool{false, true} {
 			t.Run(f.name+map[bool]string{false: "/gso", true: "/plain"}[noGSO], func(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/skip"
 )
 
 // plainConfig has one option of every kind. plainSettings is its parsed form.
@@ -136,7 +136,7 @@ func wide(text string) string {
 
 // Every option that refuses a value names the line that it is from.
 func TestConfigFileErrorsHaveLines(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	path := filepath.Join(t.TempDir(), "weave.conf")
 	for _, row := range launchOptions() {
 		if err := os.WriteFile(path, []byte("\n"+row.name()+" = ((:/ x"), 0o600); err != nil {

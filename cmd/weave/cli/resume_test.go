@@ -10,10 +10,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/skip"
 )
 
 // launched reads a command line as launch does, and saves the options as after a launch that succeeded.
@@ -53,7 +53,7 @@ var quiet = []string{"--port=7000", "--http-addr=", "--status-addr=/s"}
 
 // Both a saved launch and one that is adopted from a supervisor resume with every option.
 func TestResumeKeepsEveryOption(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	all := []string{
 		"--name=8a:3e:3e:3e:3e:3e", "--nickname=n", "--host=192.0.2.1", "--advertise-address=192.0.2.9", "--advertise-address=192.0.2.8:1",
 		"--trusted-subnets=192.0.2.0/24,10.0.0.0/8", "--no-discovery", "--conn-limit=0", "--cipher=chacha20", "--mtu=auto", "--no-fastdp",

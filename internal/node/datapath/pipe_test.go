@@ -7,13 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/peer/wire"
 )
 
 // A pipe keeps packets whole and in order, refuses them only when it is full, and is readable exactly while some wait.
 func TestPipeKeepsPackets(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	buf := make([]byte, wire.MaxPacket)
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, err := NewPipe()

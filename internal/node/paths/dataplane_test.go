@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/link"
 	"weave.example/weave/peer/session"
@@ -319,7 +319,7 @@ func (s *sink) WriteV([][]byte) error {
 
 // In steady state a frame costs no allocation on either host, alone, bundled or as a super-frame.
 func TestNoAllocationPerFrame(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	sinkA, sinkB := newSink(), newSink()
 	a, b := newSide(t, sinkA), newSide(t, sinkB)
 	a.run(t)

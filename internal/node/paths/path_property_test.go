@@ -9,8 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/peer/wire"
 )
 
@@ -65,7 +65,7 @@ var pathMTUs = []int{576, 1280, 1500, 9000}
 // about its checksums; in order, unless the network changed the order. What is malformed is counted, once, and disturbs
 // nothing else. Soak: go test -run PathEquals -rapid.checks 20000; -rapid.seed repeats a run.
 func TestPathEqualsSegmentation(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	for _, aes := range []bool{false, true} {
 		t.Run(map[bool]string{false: "chacha", true: "aes"}[aes], func(outer *testing.T) {
 			rapid.Check(outer, func(t *rapid.T) {

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/nstest"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
@@ -213,7 +213,7 @@ func kernel(t *testing.T) *netlink.Host {
 // With 5,000 pods and 1,000 policies, a change must reach the kernel within 200 ms, and the state must fit in 100 MB. The test limits
 // processor time, which other work on the machine does not inflate, and leaves room for the race detector.
 func TestLargeClusterInTheKernel(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	server := fakeapi.New()
 	pods, spaces, list := policytest.Large("")
 	fill(server, pods, spaces, list)

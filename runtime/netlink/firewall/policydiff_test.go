@@ -14,7 +14,7 @@ import (
 	mnl "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/nft"
 )
@@ -136,7 +136,7 @@ func shuffled(rng *rand.Rand, last *runtime.Policy) *runtime.Policy {
 
 // Incremental changes of policies and members leave the same table as a full rewrite. Damage by other programs is noticed and repaired.
 func TestPolicyDifferences(t *testing.T) {
-	area.WithoutRace(t)
+	skip.UnderRace(t)
 	h := host(t)
 	seed, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // none: 0
 	rng := rand.New(rand.NewPCG(seed, 1))

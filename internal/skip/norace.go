@@ -1,5 +1,5 @@
 //go:build !race
 
-package area
+package skip
 
 const raceDetector = false
