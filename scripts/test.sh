@@ -8,13 +8,13 @@ export GO=${GO:-go}
 cd "$(dirname "$0")/.." || exit
 
 quick="hosts units readme"
-# Three areas run at once, the longest first. They wait as much as they compute. The last one leaves no processor time to others.
-slow="docker kube podman older engines packages stories race long releases user" alone=crowd
-onRequest="kernel arm64 science" # guests need an idle machine
+# Three areas run at once, the longest first. They wait as much as they compute. Guests and a crowd need the machine to themselves.
+slow="docker kube podman older engines packages stories race long releases user" alone="kernel crowd"
+onRequest="arm64 science"
 case $* in
 --list) echo "$quick $slow $alone" && exit ;;
 "") stages=("$quick") ;;
-slow) stages=("$slow" "$alone") ;;
+slow) read -ra stages <<<"$alone" && stages=("$slow" "${stages[@]}") ;;
 *) stages=("$*") ;;
 esac
 read -ra areas <<<"${stages[*]}"
