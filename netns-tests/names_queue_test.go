@@ -127,6 +127,37 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 	}
 }
 
+// The first query by TCP after an attachment passes, although the kernel still remembers connections that were diverted before it.
+func TestQueriesReusePorts(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	launch(t, h)
+	u, err := h.NewUser()
+	if errors.Is(err, lab.ErrNoUsers) {
+		skip.Because(t, err)
+	}
+	must(t, err)
+	c, err := u.NewBox()
+	must(t, err)
+	pid := strconv.Itoa(c.PID)
+	const own = "127.0.0.53"
+	serveCode(t, c.NS, own, mdns.RcodeNotAuth)
+	must(t, c.Sysctl("net/ipv4/ip_local_port_range", "40000 40030"), c.Sysctl("net/ipv4/tcp_max_tw_buckets", "0"))
+	for round := range 8 {
+		run(t, h, "attach", "--name", "web", "10.2.1.1/24", pid)
+		if m, err := query(c.NS, "tcp", own, "example.com.", mdns.TypeA); err != nil || m.Rcode != mdns.RcodeNotAuth {
+			t.Errorf("after attachment %d: %v, %v; want the answer of the container's server", round+1, m, err)
+		}
+		for range 8 {
+			if m, err := query(c.NS, "tcp", own, "web.", mdns.TypeA); err != nil || len(m.Answer) != 1 {
+				t.Fatalf("after attachment %d: %v, %v; want weave's answer", round+1, m, err)
+			}
+		}
+		run(t, h, "detach", "10.2.1.1/24", pid)
+	}
+}
+
 // serveCode runs a name server in a namespace that answers every query with a code.
 func serveCode(t *testing.T, n *lab.NS, at string, rcode int) {
 	t.Helper()
@@ -136,6 +167,5 @@ func serveCode(t *testing.T, n *lab.NS, at string, rcode int) {
 	t.Cleanup(func() { packets.Close() })
 	streams := listens(t, n, at+":53")
 	go func() { _ = mdns.ActivateAndServe(nil, packets, handle) }()
-	// A daemon connects before it diverts the client. On a busy machine, the query follows later than the default of two seconds.
-	go func() { _ = (&mdns.Server{Listener: streams, Handler: handle, ReadTimeout: settle}).ActivateAndServe() }()
+	go func() { _ = mdns.ActivateAndServe(streams, nil, handle) }()
 }

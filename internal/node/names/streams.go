@@ -63,6 +63,9 @@ func (x *interception) connect(ctx context.Context, m queries.Query) {
 // serveStream connects to the server first. If that fails, the client's packet goes on and meets the same fate, unless the client needs
 // weave's answer by TCP.
 func (x *interception) serveStream(ctx context.Context, m queries.Query, s *stream) {
+	// Listening starts connection tracking. If that began after the handshake with the server, an entry that an earlier daemon has left
+	// could divert the rest of the connection.
+	x.listen(ctx)
 	server := m.To.Addr()
 	var own net.Conn
 	if !x.client.Served(m.From.Addr(), server) {
@@ -75,7 +78,6 @@ func (x *interception) serveStream(ctx context.Context, m queries.Query, s *stre
 			return
 		}
 	}
-	x.listen(ctx)
 	s.diverted.Store(true)
 	x.queue.Divert(m)
 	select {
