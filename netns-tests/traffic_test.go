@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -267,6 +268,25 @@ func TestMovingMAC(t *testing.T) {
 		onFast(t, l.Hosts...) // earlier, a broadcast may miss a peer that is just switching paths
 		testMovingMAC(t, l)
 	})
+}
+
+// Frames for a MAC address that has moved are encrypted for its new host. The daemon also corrects a device that an earlier release made.
+func TestMovingMACWithIPsec(t *testing.T) {
+	area.In(t, area.Kernel)
+	t.Parallel()
+	l := mesh(t, lab.Config{Hosts: 3}, "--password", "word")
+	onFast(t, l.Hosts...)
+	h := l.Hosts[0]
+	index := func() string { return strings.Fields(system(t, h.NS, "ip", "-o", "link", "show", "weave-vx4"))[0] }
+	before := index()
+	run(t, h, "stop")
+	system(t, h.NS, "ip", "link", "set", "weave-vx4", "type", "vxlan", "tos", "0")
+	launch(t, h, "--password", "word")
+	onFast(t, l.Hosts...)
+	if after := index(); after != before {
+		t.Errorf("the device %s was replaced by %s", before, after)
+	}
+	testMovingMAC(t, l)
 }
 
 func testMovingMAC(t *testing.T, l *lab.Lab) {

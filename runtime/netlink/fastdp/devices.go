@@ -143,7 +143,8 @@ func (d *Devices) adoptTunnel(spec vxlanSpec) (vnl.Link, error) {
 	old, err := d.ns.LinkByName(spec.name)
 	if err == nil {
 		v, ok := old.(*vnl.Vxlan)
-		if ok && v.VxlanId == spec.vni && v.Port == spec.port && v.Learning && sameLocal(v.SrcAddr, spec.local) {
+		if ok && v.VxlanId == spec.vni && v.Port == spec.port && v.Learning && sameLocal(v.SrcAddr, spec.local) &&
+			(v.TOS == uncachedTOS || uncacheRoutes(d.ns, old) == nil) { // releases before 0.5.0 set none
 			return old, nil
 		}
 		if err := d.ns.DeleteLink(spec.name); err != nil {

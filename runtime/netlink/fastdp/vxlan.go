@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 
+	vnl "github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
@@ -81,6 +82,7 @@ func (s vxlanSpec) create(mtu int, in *netns.NS) error {
 	data.AddRtAttr(nl.IFLA_VXLAN_ID, nl.Uint32Attr(uint32(s.vni)))
 	data.AddRtAttr(nl.IFLA_VXLAN_PORT, binary.BigEndian.AppendUint16(nil, uint16(s.port)))
 	data.AddRtAttr(nl.IFLA_VXLAN_LEARNING, nl.Uint8Attr(1))
+	data.AddRtAttr(nl.IFLA_VXLAN_TOS, nl.Uint8Attr(uncachedTOS))
 	if !s.encrypted {
 		data.AddRtAttr(nl.IFLA_VXLAN_UDP_CSUM, nl.Uint8Attr(1))
 	}
@@ -94,6 +96,27 @@ func (s vxlanSpec) create(mtu int, in *netns.NS) error {
 	req.AddData(info)
 	_, err := req.Execute(unix.NETLINK_ROUTE, 0)
 	return err
+}
+
+// uncachedTOS is a type of service that makes a device look up the route of each packet. Otherwise a MAC address that moves to another host
+// keeps the route and the IPsec keys of the previous one (drivers/net/vxlan/vxlan_core.c, vxlan_snoop). Any value above 1 has that effect.
+// This one has only a bit of ECN, which the kernel replaces by that of the inner packet.
+const uncachedTOS = 2
+
+// uncacheRoutes gives a device uncachedTOS.
+func uncacheRoutes(ns *netns.NS, link vnl.Link) error {
+	req := nl.NewNetlinkRequest(unix.RTM_NEWLINK, unix.NLM_F_ACK)
+	msg := nl.NewIfInfomsg(unix.AF_UNSPEC)
+	msg.Index = int32(link.Attrs().Index)
+	req.AddData(msg)
+	info := nl.NewRtAttr(unix.IFLA_LINKINFO, nil)
+	info.AddRtAttr(nl.IFLA_INFO_KIND, nl.NonZeroTerminated("vxlan"))
+	info.AddRtAttr(nl.IFLA_INFO_DATA, nil).AddRtAttr(nl.IFLA_VXLAN_TOS, nl.Uint8Attr(uncachedTOS))
+	req.AddData(info)
+	return ns.Do(func() error {
+		_, err := req.Execute(unix.NETLINK_ROUTE, 0)
+		return err
+	})
 }
 
 // tunnelPort are the flags of a VXLAN port. It receives no unicast frames for unknown addresses.
