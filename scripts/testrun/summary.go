@@ -137,9 +137,11 @@ func (s *summary) fail(k key, e event) {
 	if crashed {
 		entry(s.results, k.top()).crashed = true
 	}
-	if !below || crashed { // otherwise counted and shown already
-		s.report(k, fmt.Sprintf("FAIL  %v (%.2fs)\n%s", k, e.Elapsed, indent(said)))
+	if below && !crashed { // counted already, but a parent has the daemons' logs
+		fmt.Fprint(s.out, indent(said))
+		return
 	}
+	s.report(k, fmt.Sprintf("FAIL  %v (%.2fs)\n%s", k, e.Elapsed, indent(said)))
 }
 
 // report counts and shows a failure.

@@ -47,6 +47,11 @@ func TestSummary(t *testing.T) {
 			want: []string{"\nFailed:\n      FAIL  a: weave/x TestA/two (0.00s)\n            broken\n\n0 flaky\n1 passed"},
 			last: "1 passed, 1 failed, 0 skipped",
 		},
+		"the parent of a failed subtest shows its logs": {
+			in:   line("output", pkg, "TestA", "end of host1's log\\n") + fails + ended,
+			want: []string{"end of host1's log"},
+			last: "1 passed, 1 failed, 0 skipped",
+		},
 		"a skip shows its reason": {
 			in:   line("run", pkg, "TestA", "") + line("output", pkg, "TestA", "    a_test.go:5: no tun\\n") + line("skip", pkg, "TestA", ""),
 			want: []string{"weave/x TestA: a_test.go:5: no tun"},
