@@ -78,11 +78,11 @@ current() {
   events netns-tests ../scripts/test-engines.sh "${flags[@]}" -test.parallel="$(($(nproc) * 2))"
 }
 
-# guest runs the tests of a package in a guest with a full kernel. It has one slow processor.
+# guest runs the tests of a package in a guest with a full kernel, one by one. It has one slow processor.
 guest() { # package, test binary, flag…
   local kernel
   kernel=$(scripts/kernel.sh) || exit
-  events "$1" "$TEST_DIR/vm" -kernel "$kernel" env WEAVE_BIN="$WEAVE_BIN" CNITOOL="${CNITOOL:-}" "${@:2}" -test.parallel=2
+  events "$1" "$TEST_DIR/vm" -kernel "$kernel" env WEAVE_BIN="$WEAVE_BIN" CNITOOL="${CNITOOL:-}" "${@:2}" -test.parallel=1
 }
 
 case $area in
