@@ -212,7 +212,7 @@ func TestPodmanSocketRound(t *testing.T) {
 
 // Podman's own commands are the same with weave's hook.
 func TestPodmanRound(t *testing.T) {
-	area.In(t, area.Podman)
+	area.In(t, area.Podman, area.Older)
 	t.Parallel()
 	plain, woven := podmanRound(t)
 	good(t, woven.Weave("launch"))
