@@ -468,6 +468,7 @@ test_weave_net() {
   done <<END
 shell|apt's installation|apt-get install -y /packages/old/*.deb
 shell|apt's upgrade|$install_new
+shell|a launch, which warns of it|weave launch --runtime none 2>/tmp/said; grep 'will not start at boot: the unit weave.service' /tmp/said
 shell|weave stop and reset|weave stop; weave reset --force
 shell|apt's removal|apt-get remove -y weave
 shell|apt's purge|apt-get purge -y weave

@@ -116,6 +116,13 @@ func lingers() bool {
 	return os.Geteuid() == 0 || slices.ContainsFunc(names, func(name string) bool { return name != "" && fileutil.Exists("/var/lib/systemd/linger/"+name) })
 }
 
+// isForeign reports whether another program's unit has the name of the daemon's, and hides it.
+func isForeign(ctx context.Context) bool {
+	out, _ := Systemctl(ctx, "show", "--property=ExecStart", "--value", daemonUnit)
+	words := strings.Fields(out)
+	return len(words) > 0 && !slices.Contains(words, "--foreground")
+}
+
 // noteBoot says what keeps a marked launch from coming back at boot. Where the units cannot apply at all, it tells only a terminal:
 // scripts start such daemons themselves.
 func (h *Host) noteBoot(ctx context.Context) {
@@ -129,6 +136,8 @@ func (h *Host) noteBoot(ctx context.Context) {
 		why = "systemd's units use another state directory" + byHand
 	case !isInstalled(bootUnit):
 		why = "its systemd units are missing; install the package, or run the archive's install.sh"
+	case isForeign(ctx):
+		why = "the unit " + daemonUnit + " runs another program, probably Weave Net; disable it, and remove the file that 'systemctl cat weave' names"
 	case !lingers():
 		why = "lingering is off for your user, so it waits for your next login; run 'loginctl enable-linger'"
 	}
@@ -140,13 +149,12 @@ func (h *Host) noteBoot(ctx context.Context) {
 // stopUnit makes systemd stop the daemon's unit, which it might otherwise restart. It reports whether the unit was in use. It leaves alone
 // another program's unit of that name, and one that may be running this command: one of another type, or in ExecStartPre= or ExecStop=.
 func (h *Host) stopUnit(ctx context.Context) bool {
-	if !h.hasUnitsState(ctx) {
+	if !h.hasUnitsState(ctx) || isForeign(ctx) {
 		return false
 	}
-	out, _ := Systemctl(ctx, "show", "--property=Type,ExecStart,SubState", daemonUnit)
+	out, _ := Systemctl(ctx, "show", "--property=Type,SubState", daemonUnit)
 	has := func(property string) bool { return slices.Contains(strings.Fields(out), property) }
-	ours := has("Type=notify") && has("--foreground")
-	if !ours || slices.ContainsFunc([]string{"SubState=dead", "SubState=failed", "SubState=start-pre", "SubState=stop"}, has) {
+	if !has("Type=notify") || slices.ContainsFunc([]string{"SubState=dead", "SubState=failed", "SubState=start-pre", "SubState=stop"}, has) {
 		return false
 	}
 	_, err := Systemctl(ctx, "stop", "--no-block", daemonUnit)
