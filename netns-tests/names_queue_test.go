@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -27,11 +26,7 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 		t.Run(who, func(t *testing.T) {
 			t.Parallel()
 			h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
-			u, err := h.NewUser()
-			if errors.Is(err, lab.ErrNoUsers) {
-				skip.Because(t, err)
-			}
-			must(t, err)
+			u := newUser(t, h)
 			weave, start := u.Weave, func() { userRun(t, u.Launch()) }
 			if who == "root" {
 				weave, start = h.Weave, func() { launch(t, h) }
@@ -133,11 +128,7 @@ func TestQueriesReusePorts(t *testing.T) {
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)
-	u, err := h.NewUser()
-	if errors.Is(err, lab.ErrNoUsers) {
-		skip.Because(t, err)
-	}
-	must(t, err)
+	u := newUser(t, h)
 	c, err := u.NewBox()
 	must(t, err)
 	pid := strconv.Itoa(c.PID)

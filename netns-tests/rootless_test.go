@@ -15,14 +15,21 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// user creates an ordinary user on a host and launches that user's daemon.
-func user(t *testing.T, h *lab.Host, args ...string) *lab.User {
+// newUser adds an ordinary user to a host, or skips the test if the lab has none.
+func newUser(t *testing.T, h *lab.Host) *lab.User {
 	t.Helper()
 	u, err := h.NewUser()
 	if errors.Is(err, lab.ErrNoUsers) {
 		skip.Because(t, err)
 	}
 	must(t, err)
+	return u
+}
+
+// user creates an ordinary user on a host and launches that user's daemon.
+func user(t *testing.T, h *lab.Host, args ...string) *lab.User {
+	t.Helper()
+	u := newUser(t, h)
 	t.Cleanup(func() {
 		if t.Failed() {
 			text := u.Log()

@@ -142,7 +142,6 @@ var roundNoise = []struct {
 	{regexp.MustCompile(`in state (stopped|exited)`), "in state ENDED"}, // Podman cleans up asynchronously
 	{regexp.MustCompile(`\^@`), ""},                                     // EOF, as a terminal sometimes echoes it
 	{regexp.MustCompile(`\b(172\.1[7-9]|10\.8\d)\.\d+\.\d+\b`), "ADDRESS"},
-	{regexp.MustCompile(`weave: this container waits for an address\..*\n`), ""}, // after five seconds, as on a busy machine
 }
 
 // normal replaces the parts of the output that vary: IDs, times and the engine's addresses.
