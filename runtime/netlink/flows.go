@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	mnl "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
@@ -137,7 +138,8 @@ func (h *Host) grain() flowcache.Grain {
 	return flowcache.Addresses
 }
 
-// SetPolicy calls Firewall.SetPolicy, and adapts the flow caches when a policy begins or ends.
+// SetPolicy calls Firewall.SetPolicy, and adapts the flow caches when a policy begins or ends. It returns when no cache repeats a
+// verdict of the policy before.
 func (h *Host) SetPolicy(p *runtime.Policy) error {
 	had := h.HasPolicy()
 	err := h.Firewall.SetPolicy(p)
@@ -146,6 +148,9 @@ func (h *Host) SetPolicy(p *runtime.Policy) error {
 		h.updateFlows()
 		h.mu.Unlock()
 		h.CheckSegmentFlows()
+	}
+	if p != nil {
+		time.Sleep(flowcache.Lease)
 	}
 	return err
 }

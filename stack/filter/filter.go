@@ -182,6 +182,11 @@ func (f *Filter) passes(now Stamp, p *packet) bool {
 	if pass, known := f.answer(now, p); known {
 		return pass
 	}
+	if slot == nil && p.flags&tcpACK != 0 && f.flows.mayAnswer(now, midwayTime, t) {
+		f.flows.put(now, f.flows.tag(t.reverse()), flowState(now+FlowTCP, false, 0))
+		pass, _ := f.answer(now, p)
+		return pass
+	}
 	rule := f.decide(t)
 	count, action := f.counts.fallback, f.fallback
 	if rule != nil {
@@ -207,7 +212,7 @@ func (f *Filter) passes(now Stamp, p *packet) bool {
 		f.renew(now, slot, state, p)
 		return true
 	}
-	if p.begins() {
+	if p.begins() && (t.proto == protoTCP || !f.flows.mayAnswer(now, inFlightTime, t)) {
 		f.flows.put(now, tag, flowState(now+p.initialTimeout(), false, f.gen))
 	}
 	return true
@@ -264,8 +269,8 @@ func (f *Filter) fresh(now Stamp, t tuple) bool {
 	return slot != nil && uint32(state)&genMask == f.gen
 }
 
-// answer evaluates a packet as the reply to a flow; known is false if there is no such flow. A flow that is no longer allowed is forgotten,
-// except for TCP, where a retransmitted reply would otherwise start a flow in the opposite direction.
+// answer evaluates a packet as the reply to a flow; known is false if there is no such flow. A flow that is no longer allowed stays until it
+// expires. Its next reply would otherwise start a flow in the opposite direction, and the client's packets would pass as replies to that.
 func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 	if p.opens() {
 		return false, false
@@ -282,9 +287,7 @@ func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 			if f.audit { // the client's next packet is recorded
 				return true, true
 			}
-			if f.record(now, p, &t); t.proto != protoTCP {
-				slot.state.Store(0)
-			}
+			f.record(now, p, &t)
 			return false, true
 		}
 	}

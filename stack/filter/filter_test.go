@@ -219,6 +219,29 @@ func TestFlows(t *testing.T) {
 	}
 }
 
+// The replies to a denied flow do not turn it around, whether it was allowed before or is older than the table.
+func TestRepliesDoNotReviveAFlow(t *testing.T) {
+	const denies = "deny * -> * tcp,udp 80\ndefault allow\n"
+	for name, exchange := range map[string][2][]byte{
+		"UDP": {udp("10.0.0.1", "10.0.1.1", 40000, 80), udp("10.0.1.1", "10.0.0.1", 80, 40000)},
+		"TCP": {tcp("10.0.0.1", "10.0.1.1", 40000, 80, tcpACK), tcp("10.0.1.1", "10.0.0.1", 80, 40000, tcpACK)},
+	} {
+		request, reply := exchange[0], exchange[1]
+		r := newRig(t, "default allow\n")
+		r.want(true, request, name+" at first")
+		r.set(denies)
+		for range 2 {
+			r.want(false, reply, name+": a reply")
+			r.want(false, request, name+": a request")
+		}
+
+		r = newRig(t, denies)
+		r.flows.Begin(r.now)
+		r.want(name == "UDP", reply, name+": a reply from before the policy")
+		r.want(false, request, name+": a request after it")
+	}
+}
+
 // The flow table keeps its size and evicts the flows that expire first.
 func TestFlowsFull(t *testing.T) {
 	r := newRig(t, "allow 10.0.0.1 -> *\ndefault deny\n")

@@ -47,6 +47,7 @@ type Flows struct {
 
 	seed    maphash.Seed
 	gen     atomic.Uint32
+	began   atomic.Uint32 // one more than the Stamp of Begin; 0 before
 	evicted atomic.Uint64
 	buckets [][flowWays]flowSlot
 }
@@ -54,6 +55,22 @@ type Flows struct {
 // NewFlows returns an empty table.
 func NewFlows(seed maphash.Seed) *Flows {
 	return &Flows{Denials: tally.New(seed), seed: seed, buckets: make([][flowWays]flowSlot, flowBuckets)}
+}
+
+// After Begin, an unknown packet from a low to an ephemeral port may be a reply for so many seconds. Such a TCP segment is judged as a
+// reply. Such a datagram starts no flow, which would let the real client's packets pass as replies.
+const midwayTime, inFlightTime = 60, 1
+
+// Begin records that the table has missed the start of all older connections.
+func (f *Flows) Begin(now Stamp) { f.began.Store(uint32(now) + 1) }
+
+// mayAnswer reports whether a packet goes from a low to an ephemeral port, within a time after Begin.
+func (f *Flows) mayAnswer(now, within Stamp, t *tuple) bool {
+	if !hasPorts(t.proto) || t.sport >= tally.FirstEphemeral || t.dport < tally.FirstEphemeral {
+		return false
+	}
+	began := Stamp(f.began.Load())
+	return began != 0 && now < began+within
 }
 
 // Evicted returns the number of flows that were evicted before they expired.

@@ -74,9 +74,6 @@ func (o *oracle) judge(now Stamp, t tuple, flags byte) bool {
 	f := o.live(now, t)
 	if back := o.live(now, t.reverse()); back != nil && !opens && !(f != nil && f.gen == o.gen) {
 		if !o.allowed(t.reverse()) {
-			if t.proto != protoTCP {
-				delete(o.flows, t.reverse())
-			}
 			return false
 		}
 		if back.gen = o.gen; ends {

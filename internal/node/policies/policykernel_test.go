@@ -285,6 +285,7 @@ func kernelAgrees(t *testing.T, seed uint64) {
 	}
 	f := &forge{rng: rand.New(rand.NewPCG(seed, 1)), addrs: [2][2]string{{"10.0.0.1", "fd00::1"}, {"10.0.0.2", "fd00::2"}}}
 	flows, counts := filter.NewFlows(maphash.MakeSeed()), filter.NewCounts()
+	flows.Begin(0)
 	number, passed := 0, 0
 	for _, text := range []string{
 		"group w name web\ngroup d name db\nallow w -> d tcp,udp 80\nallow w -> d icmp\ndefault deny\n",

@@ -26,6 +26,8 @@ type policyTable struct {
 	plain    bool // the kernel has no maps with ranges, so all rules are tried in order
 	byName   bool // the kernel cannot match a port's bridge, so ports are matched by name
 
+	generation uint64 // counts the changes that may forbid an allowed flow
+
 	unrecorded bool // the kernel cannot record denials
 	denials    tallyReader
 	unread     []tally.Count // denials from a table that was removed
@@ -128,7 +130,7 @@ func (t *policyTable) memberChanges(list []runtime.PolicyChange) *nft.Batch {
 	}
 	t.written.setReach(b, t.reachable(t.written))
 	if recheck {
-		forgetFast(b)
+		t.nextGeneration(b)
 	}
 	return b
 }
@@ -176,6 +178,7 @@ func (w *written) change(b *nft.Batch, c runtime.PolicyChange) {
 
 // set replaces the policy. It writes only the difference if the table's contents are known. nil removes the table.
 func (t *policyTable) set(policy *runtime.Policy) error {
+	t.generation++
 	switch t.policy = policy; {
 	case policy == nil:
 		return t.remove()

@@ -52,10 +52,11 @@ func TestPolicyTable(t *testing.T) {
 	}
 	flow := h.policy.table().Batch()
 	flow.AddElements("flows4", nft.Element{Key: make([]byte, 20)})
-	flow.AddElements("fast4", nft.Element{Key: make([]byte, 20)})
+	fast := func() string { return fmt.Sprint("fast4-", h.policy.generation) }
+	flow.AddElements(fast(), nft.Element{Key: make([]byte, 20)})
 	must(t, h.commit(flow))
 	must(t, h.ChangeMembers([]runtime.PolicyChange{{Side: 1, Addr: addrs("10.2.1.9")[0], Added: true}, {Side: 1, Addr: addrs("10.2.1.1")[0]}, {Side: 2, Addr: addrs("fd01::7")[0], Added: true}}))
-	if v4, v6, fast := elements("members4"), elements("members6"), elements("fast4"); v4 != 2 || v6 != 2 || fast != 0 {
+	if v4, v6, fast := elements("members4"), elements("members6"), elements(fast()); v4 != 2 || v6 != 2 || fast != 0 {
 		t.Errorf("%d and %d members, %d flows that need no look", v4, v6, fast)
 	}
 	next := samplePolicy()

@@ -18,19 +18,31 @@ func (p *program) chains() {
 	} else {
 		p.hooks()
 	}
+	p.remembered()
 	for _, f := range families {
-		p.known(f)
-		p.fragments(f)
 		p.first(f)
 		p.needed(f)
-		p.errors(f)
 		p.whole(f)
 		p.redo(f)
 		p.denied(f)
 		p.rules(variant{f, false})
 		p.rules(variant{f, true})
+	}
+}
+
+// remembered generates the sets of the present generation, and all chains that use them.
+func (p *program) remembered() {
+	p.generationSets()
+	for _, f := range families {
+		p.known(f)
+		p.fragments(f)
+		p.errors(f)
+		p.uncrowd(f)
 		p.note(f, f.set("allowed"), false)
 		p.note(f, f.set("answer"), true)
+		if !p.ofPods() {
+			p.hairpins(f)
+		}
 	}
 }
 
@@ -71,7 +83,7 @@ func (p *program) dropTagged(chain string) {
 // known accepts the packets of flows that were allowed since the last change. A FIN or RST shortens a flow's timeout. Later segments are
 // judged like a first packet, which does not extend it. Updating a full set ends a rule, so the last accepting rule updates nothing.
 func (p *program) known(f *family) {
-	c, fast, flows := f.set("known"), f.set("fast"), f.set("flows")
+	c, fast, flows := f.set("known"), p.current(f, "fast"), f.set("flows")
 	forth, back := f.key(false), f.key(true)
 	longer := func(by time.Duration) nft.Expr {
 		return nft.Seq(nft.Change(nft.SetUpdate, fast, by), nft.Change(nft.SetUpdate, flows, by), nft.Accept())
@@ -98,7 +110,7 @@ func (p *program) fragments(f *family) {
 	c := f.set("pieces")
 	p.rule(c, f.laterFragment(), f.fragmentKey(), nft.InSet(f.set("cut"), nft.R0), nft.Accept())
 	p.rule(c, f.laterFragment(), nft.CountIn(countFragments), p.drop())
-	known := nft.Seq(nft.InSet(f.set("fast"), nft.R0), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments), nft.Accept())
+	known := nft.Seq(nft.InSet(p.current(f, "fast"), nft.R0), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments), nft.Accept())
 	p.rule(c, f.key(false), known)
 	p.rule(c, f.opens(), nft.Return()) // a SYN is never a reply
 	p.rule(c, f.key(true), known)
@@ -116,12 +128,11 @@ func (p *program) first(f *family) {
 	p.rule(c, f.icmpIs(f.echoReply), f.keyWith(true, true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
 	p.rule(c, f.key(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
 	p.rule(c, f.noPorts(), nft.IsNot(f.spare(), f.icmp), f.keyWith(true, false), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
-	p.uncrowd(f, c)
+	p.rule(c, nft.Jump(f.set("uncrowd")))
 	if !p.ofPods() {
 		p.hairpinReplies(f, c)
-	} else {
-		p.midway(f, c)
 	}
+	p.midway(f, c)
 	p.rule(c, nft.Jump(f.set("whole")))
 	p.rule(c, nft.Goto(f.set("rules")))
 }
@@ -141,24 +152,19 @@ func (p *program) whole(f *family) {
 	p.rule(c, nft.CountIn(countMalformed), p.drop())
 }
 
-// redo judges a reply's flow again. A flow that is no longer allowed is forgotten, except for TCP: a retransmitted reply would then start a
-// flow in the other direction.
+// redo judges a reply's flow again. A flow that is no longer allowed stays until it expires. Its next reply would otherwise start a flow in
+// the other direction, and the client's packets would pass as replies to that.
 func (p *program) redo(f *family) {
 	c := f.set("redo")
 	if !p.ofPods() {
 		p.recheckHairpin(f, c)
 	}
 	p.rule(c, nft.Goto(f.set("again")))
-	if c = f.set("forget"); p.policy.Audit { // the client's next packet is recorded
+	if c = f.set("refuse"); p.policy.Audit { // the client's next packet is recorded
 		p.rule(c, nft.Accept())
 		return
 	}
 	p.rule(c, p.record(f, true))
-	forget := nft.Change(nft.SetDelete, f.set("flows"), 0)
-	p.rule(c, f.protoIs(unix.IPPROTO_TCP), nft.Drop())
-	p.rule(c, f.icmpIs(f.echoReply), f.keyWith(true, true), forget, nft.Drop())
-	p.rule(c, f.noPorts(), f.keyWith(true, false), forget, nft.Drop())
-	p.rule(c, f.key(true), forget, nft.Drop())
 	p.rule(c, nft.Drop())
 }
 
@@ -203,7 +209,7 @@ func (f *family) plainInside() nft.Expr {
 // errors accepts ICMP errors that quote a packet of a known flow, in either direction, and go to that packet's sender.
 func (p *program) errors(f *family) {
 	c, plain := f.set("error"), f.plainInside()
-	accept := nft.Seq(nft.InSet(f.set("fast"), nft.R0), nft.Accept())
+	accept := nft.Seq(nft.InSet(p.current(f, "fast"), nft.R0), nft.Accept())
 	quotedProto := func(to uint32) nft.Expr { return nft.Transport(errorHead+f.innerProto, 1, to) }
 	quotedPayload := func(offset, length, to uint32) nft.Expr { return nft.Transport(errorHead+f.inner+offset, length, to) }
 	ends := func(from, to uint32) nft.Expr {
@@ -233,18 +239,16 @@ func (p *program) note(f *family, c string, back bool) {
 		if !back {
 			p.rule(c, match, key, nft.Change(op, f.set("flows"), flows))
 		}
-		p.rule(c, match, key, nft.Change(nft.SetUpdate, f.set("fast"), fast), nft.Accept())
+		p.rule(c, match, key, nft.Change(nft.SetUpdate, p.current(f, "fast"), fast), nft.Accept())
 	}
 	once, echo := flowOnce, f.echo
 	if back { // the flow has had a reply
 		once, echo = flowNew, f.echoReply
 	} else {
-		if p.ofPods() {
-			// A datagram that may be a reply records no flow, which would let the real client's packets pass as replies.
-			p.rule(c, f.mayAnswer("inflight"), nft.Accept())
-		}
+		// A datagram that may be a reply records no flow, which would let the real client's packets pass as replies.
+		p.rule(c, f.mayAnswer("inflight"), nft.Accept())
 		// A new connection replaces one in the other direction between the same ports.
-		p.rule(c, f.opens(), f.key(true), nft.Change(nft.SetDelete, f.set("flows"), 0), nft.Change(nft.SetDelete, f.set("fast"), 0))
+		p.rule(c, f.opens(), f.key(true), nft.Change(nft.SetDelete, f.set("flows"), 0), nft.Change(nft.SetDelete, p.current(f, "fast"), 0))
 		asks := nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST), nft.Is(f.spare(), tcpSYN))
 		remember(asks, f.key(false), nft.SetAdd, flowSynSent, flowSynSent)
 	}
@@ -264,7 +268,7 @@ func (p *program) note(f *family, c string, back bool) {
 // crowd records a flow that the flow sets have no space for. It omits the client's port, so a flood of connections to one service is one
 // element.
 func (p *program) crowd(f *family, c string) {
-	key := nft.Seq(f.crowdKey(false), nft.Change(nft.SetUpdate, f.set("crowd"), flowCrowd), nft.CountIn(countUntracked), nft.Accept())
+	key := nft.Seq(f.crowdKey(false), nft.Change(nft.SetUpdate, p.current(f, "crowd"), flowCrowd), nft.CountIn(countUntracked), nft.Accept())
 	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, false), key)
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
 		p.rule(c, f.protoIs(proto), key)
@@ -272,8 +276,9 @@ func (p *program) crowd(f *family, c string) {
 }
 
 // uncrowd accepts replies to those flows. None of them can open a TCP connection.
-func (p *program) uncrowd(f *family, c string) {
-	key := nft.Seq(f.crowdKey(true), nft.InSet(f.set("crowd"), nft.R0), nft.Accept())
+func (p *program) uncrowd(f *family) {
+	c := f.set("uncrowd")
+	key := nft.Seq(f.crowdKey(true), nft.InSet(p.current(f, "crowd"), nft.R0), nft.Accept())
 	for _, flags := range []byte{tcpACK, tcpRST} {
 		p.rule(c, f.tcpFlags(flags, true), key)
 	}

@@ -43,7 +43,9 @@ func contents(t *testing.T, h *Firewall) string {
 	must(t, err)
 	out = append(out, "counters: "+strings.Join(slices.Sorted(maps.Keys(seen.Counters)), " "))
 	for _, set := range seen.Sets {
-		out = append(out, set+": "+strings.Join(elementsOf(t, h, set), " "))
+		if out = append(out, set); !isDynamic(set) { // the elements of those expire
+			out = append(out, set+": "+strings.Join(elementsOf(t, h, set), " "))
+		}
 	}
 	slices.Sort(out)
 	return strings.Join(out, "\n")

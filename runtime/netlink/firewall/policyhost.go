@@ -64,20 +64,24 @@ func (p *program) host() {
 	p.rule("forward", isJudged(), nft.Goto("turned"))
 	p.rule("turned", nft.SetPriority(0))
 	for _, f := range families {
-		c := f.set("turned")
-		p.rule("turned", nft.EtherType(f.etherType), nft.Goto(c))
-		p.rule(c, f.serviceKey(false), nft.Change(nft.SetUpdate, f.set("turned"), flowTCP))
-		p.rule(c, f.key(false), nft.Change(nft.SetUpdate, f.set("led"), flowTCP))
-		p.rule(c, f.key(false), nft.InSet(f.set("fast"), nft.R0), nft.Goto(f.set("known")))
-		p.rule(c, f.serviceKey(false), nft.JumpBy(f.set("reach")))
-		p.rule(c, nft.Goto(f.set("known")))
-		c = f.set("reached")
+		p.rule("turned", nft.EtherType(f.etherType), nft.Goto(f.set("turned")))
+		c := f.set("reached")
 		p.rule(c, f.key(true), nft.InSet(f.set("led"), nft.R0), nft.Goto(f.set("answer")))
 		p.rule(c, nft.Goto(f.set("allowed")))
 		c = f.set("barred")
-		p.rule(c, nft.CountIn(countDefault), f.key(true), nft.InSet(f.set("led"), nft.R0), nft.Goto(f.set("forget")))
+		p.rule(c, nft.CountIn(countDefault), f.key(true), nft.InSet(f.set("led"), nft.R0), nft.Goto(f.set("refuse")))
 		p.rule(c, nft.Goto(f.set("denied")))
 	}
+}
+
+// hairpins records a packet that the host's NAT has sent back to the bridge, and judges it.
+func (p *program) hairpins(f *family) {
+	c := f.set("turned")
+	p.rule(c, f.serviceKey(false), nft.Change(nft.SetUpdate, f.set("turned"), flowTCP))
+	p.rule(c, f.key(false), nft.Change(nft.SetUpdate, f.set("led"), flowTCP))
+	p.rule(c, f.key(false), nft.InSet(p.current(f, "fast"), nft.R0), nft.Goto(f.set("known")))
+	p.rule(c, f.serviceKey(false), nft.JumpBy(f.set("reach")))
+	p.rule(c, nft.Goto(f.set("known")))
 }
 
 func isJudged() nft.Expr {

@@ -27,9 +27,11 @@ import (
 //	                 ├► denied4      counts the packet by client and service, and drops it
 //	                 └► allowed4     records the flow
 //
-// fast4 holds the flows allowed since the policy or its members last changed, and flows4 all unexpired flows. A key is the source,
-// destination, protocol and ports of a flow's first packet. crowd4 holds the flows that did not fit, without the client's port. The chains
-// and sets for IPv6 end in 6.
+// flows4 holds all unexpired flows, and fast4-N those that generation N of the policy and its members has allowed. A key is the source,
+// destination, protocol and ports of a flow's first packet. crowd4-N holds the flows that did not fit, without the client's port. The
+// chains and sets for IPv6 have 6 in place of 4.
+//
+// Each generation has its own sets, because a flush would miss the elements that packets renew while the transaction is under way.
 const (
 	policyPriority = -200 // before br_netfilter passes the frame to iptables
 	policySuffix   = "-policy"
@@ -183,46 +185,59 @@ func counterName(text string) string {
 
 func (f *family) set(kind string) string { return kind + f.Suffix }
 
-// dynamicSets adds the sets whose elements come from packets or expire. They survive a change of the policy.
+// current returns the name of a set of the present generation.
+func (p *program) current(f *family, kind string) string {
+	return fmt.Sprintf("%s-%d", f.set(kind), p.generation)
+}
+
+// dynamicSet returns a set whose elements come from packets or expire.
+func (p *program) dynamicSet(f *family, kind string) nft.Set {
+	s := nft.Set{
+		Name: f.set(kind), KeyType: nft.Concat(f.Type, f.Type, nft.TypeProto, nft.TypePort, nft.TypePort), KeyLen: f.keyLen(),
+		Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Size: p.fw.flowLimit, Timeout: flowNew,
+	}
+	switch kind {
+	case "crowd":
+		s.KeyType, s.KeyLen = nft.Concat(f.Type, f.Type, nft.TypeProto, nft.TypePort), 2*f.Size+8
+	case "turned":
+		s.KeyType, s.KeyLen = nft.Concat(f.Type, nft.TypeProto, nft.TypePort), f.Size+8
+	case "midway":
+		s.KeyType, s.KeyLen, s.Timeout = nft.TypeProto, 1, midwayTime
+	case "inflight":
+		s.KeyType, s.KeyLen, s.Timeout = nft.TypeProto, 1, inFlightTime
+	}
+	return s
+}
+
+// generationSets registers the dynamic sets of the present generation.
+func (p *program) generationSets() {
+	for _, f := range families {
+		for _, kind := range []string{"fast", "crowd"} {
+			s := p.dynamicSet(f, kind)
+			s.Name = p.current(f, kind)
+			p.constants[s.Name] = constantSet{spec: s}
+		}
+	}
+}
+
+// dynamicSets adds the dynamic sets that survive a change of the policy.
 func (p *program) dynamicSets() {
 	addTally(p.Batch, denialSets)
 	for _, f := range families {
 		for _, kind := range dynamicKinds {
-			s := nft.Set{
-				Name: f.set(kind), KeyType: nft.Concat(f.Type, f.Type, nft.TypeProto, nft.TypePort, nft.TypePort), KeyLen: f.keyLen(),
-				Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Size: p.fw.flowLimit, Timeout: flowNew,
-			}
-			switch kind {
-			case "crowd":
-				s.KeyType, s.KeyLen = nft.Concat(f.Type, f.Type, nft.TypeProto, nft.TypePort), 2*f.Size+8
-			case "turned":
-				s.KeyType, s.KeyLen = nft.Concat(f.Type, nft.TypeProto, nft.TypePort), f.Size+8
-			case "midway":
-				s.KeyType, s.KeyLen, s.Timeout = nft.TypeProto, 1, midwayTime
-			case "inflight":
-				s.KeyType, s.KeyLen, s.Timeout = nft.TypeProto, 1, inFlightTime
-			}
-			p.AddSet(s)
+			p.AddSet(p.dynamicSet(f, kind))
 		}
 	}
 }
 
 var (
-	dynamicKinds = []string{"fast", "flows", "cut", "crowd", "turned", "led", "midway", "inflight"}
+	dynamicKinds = []string{"flows", "cut", "turned", "led", "midway", "inflight"}
 	denialKinds  = []string{deniedSet.name, missedSet.name, budgetKind}
 )
 
 // isDynamic reports whether a set is one of the dynamicSets. Another program that deletes their elements only makes weave forget flows.
 func isDynamic(set string) bool {
 	return slices.ContainsFunc(slices.Concat(dynamicKinds, denialKinds), func(kind string) bool { return set == kind+"4" || set == kind+"6" })
-}
-
-// forgetFast makes every flow be judged again.
-func forgetFast(b *nft.Batch) {
-	for _, f := range families {
-		b.FlushSet(f.set("fast"))
-		b.FlushSet(f.set("crowd"))
-	}
 }
 
 // fewNets is the number of interval bounds up to which they are compared one by one instead of through a set.

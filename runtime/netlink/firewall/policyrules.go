@@ -170,7 +170,7 @@ func (w variant) ending(counter string, allow bool) nft.Expr {
 	case w.back && allow:
 		return nft.Goto(w.set("answer"))
 	case w.back:
-		return nft.Goto(w.set("forget"))
+		return nft.Goto(w.set("refuse"))
 	case allow:
 		return nft.Seq(nft.CountIn(counter), nft.Goto(w.set("allowed")))
 	}

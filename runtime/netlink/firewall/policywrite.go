@@ -31,7 +31,9 @@ type chainMark struct {
 	rules, uses int // uses counts the rules that name a chain
 }
 
-// constantSet is a set that changes only with the policy.
+func markOf(c *nft.Batch) chainMark { return chainMark{c.Digest(), c.Len(), c.Jumps()} }
+
+// constantSet is a set that is only added and deleted as a whole.
 type constantSet struct {
 	spec     nft.Set
 	elements []nft.Element
@@ -46,6 +48,7 @@ type program struct {
 	plan       runtime.PolicyPlan
 	byName     bool
 	unrecorded bool
+	generation uint64
 	sides      []runtime.Side // including unions
 	before     *written
 	after      *written
@@ -57,18 +60,46 @@ type program struct {
 // policyHooks are the base chains of a policy's table.
 var policyHooks = map[string]uint32{"prerouting": nft.Prerouting, "input": nft.Input, "forward": nft.Forward, "output": nft.Output}
 
-// newProgram generates the desired contents of the table. before is what the table has, or empty if that is unknown.
-func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *program {
-	p := &program{
-		Batch: t.table().Batch(), podTable: t.podTable, fw: t.fw, policy: t.policy, plan: plan, byName: t.byName, unrecorded: t.unrecorded, before: before,
-		after: &written{chains: map[string]chainMark{}, constants: map[string]int{}, counters: map[string]bool{}, members: map[memberID]struct{}{}},
+// emptyProgram returns a program that has generated nothing yet.
+func (t *policyTable) emptyProgram() *program {
+	return &program{
+		Batch: t.table().Batch(), podTable: t.podTable, fw: t.fw, policy: t.policy, byName: t.byName, unrecorded: t.unrecorded, generation: t.generation,
 		fresh: map[string]*nft.Batch{}, constants: map[string]constantSet{}, nets: map[*family][][]nft.Element{},
 	}
+}
+
+// nextGeneration adds the changes to a batch that make every flow be judged again.
+func (t *policyTable) nextGeneration(b *nft.Batch) {
+	was := t.emptyProgram()
+	was.generationSets()
+	t.generation++
+	now := t.emptyProgram()
+	now.remembered()
+	for name, s := range now.constants {
+		b.AddSet(s.spec)
+		t.written.constants[name] = 0
+	}
+	for name, c := range now.fresh {
+		b.FlushChain(name)
+		b.Append(c)
+		t.written.chains[name] = markOf(c)
+	}
+	for name := range was.constants {
+		b.DelSet(name)
+		delete(t.written.constants, name)
+	}
+}
+
+// newProgram generates the desired contents of the table. before is what the table has, or empty if that is unknown.
+func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *program {
+	p := t.emptyProgram()
+	p.plan, p.before = plan, before
+	p.after = &written{chains: map[string]chainMark{}, constants: map[string]int{}, counters: map[string]bool{}, members: map[memberID]struct{}{}}
 	p.number(&t.sides)
 	p.netSets()
 	p.chains()
 	for name, c := range p.fresh {
-		p.after.chains[name] = chainMark{c.Digest(), c.Len(), c.Jumps()}
+		p.after.chains[name] = markOf(c)
 	}
 	for name, s := range p.constants {
 		p.after.constants[name] = 0
@@ -174,9 +205,7 @@ func (p *program) writeAll(seen nft.Contents) {
 		}
 	}
 	p.dynamicSets()
-	if p.ofPods() {
-		p.beginTracking(seen)
-	}
+	p.beginTracking(seen)
 	for _, f := range families {
 		p.AddSet(nft.Set{Name: memberSet(f), KeyType: nft.Concat(nft.TypeMark, f.Type), KeyLen: 4 + f.Size})
 		p.AddSet(f.reachMap())
@@ -217,7 +246,6 @@ func (p *program) difference() {
 		p.Append(p.fresh[name])
 	}
 	p.removals()
-	forgetFast(p.Batch)
 }
 
 // memberDifference deletes the members that have left and adds the new ones.

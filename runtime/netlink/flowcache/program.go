@@ -14,8 +14,8 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// lease is how long a flow skips the bridge. It bounds the delay of a changed rule and of a moved container.
-const lease = 20 * time.Millisecond
+// Lease is how long a flow skips the bridge. It bounds the delay of a changed rule and of a moved container.
+const Lease = 20 * time.Millisecond
 
 // The programs' variables, as offsets from the frame pointer. A key is the ingress port, two bytes of padding, and the frame up to the end
 // of its ports. Lengths, ID, checksum and most of IPv6's flow label are zero in it.
@@ -109,7 +109,7 @@ func record(flows *ebpf.Map, station runtime.MAC) asm.Instructions {
 		asm.JEq.Imm(asm.R8, missed, "record"),
 		asm.StoreImm(ports, 0, 0, asm.Word),
 		asm.FnKtimeGetNs.Call().WithSymbol("record"),
-		asm.Add.Imm(asm.R0, int32(lease)),
+		asm.Add.Imm(asm.R0, int32(Lease)),
 		asm.StoreMem(asm.RFP, valueAt+valueExpiry, asm.R0, asm.DWord),
 		asm.LoadMem(asm.R1, skb, skbIfindex, asm.Word),
 		asm.StoreMem(asm.RFP, valueAt+valuePort, asm.R1, asm.DWord),
