@@ -29,7 +29,7 @@ type Document struct {
 	Default  Action
 	Audit    bool      // it denies nothing, and only records what it would deny
 	Groups   []Group   // in the order of their first lines
-	Operands []Operand // without duplicates
+	Operands []Operand // one for each text in allow rules, and one for each in deny rules
 	Hosts    int       // index of the operand for hosts' own addresses, which may send DHCP replies
 	Rules    []Rule    // the first match decides
 }
@@ -62,9 +62,10 @@ func (t Term) OnlySubnets() bool {
 
 // Operand is one side of a rule.
 type Operand struct {
-	Text  string // as written in the policy
-	Any   bool   // matches every address
-	Terms []Term // the groups' terms, and the subnets written in the rule itself
+	Text   string // as written in the policy
+	Any    bool   // matches every address
+	Denies bool   // only deny rules use it, so it also contains the endpoints that may turn out to match
+	Terms  []Term // the groups' terms, and the subnets written in the rule itself
 }
 
 // Nets returns the subnets that the operand contains entirely.
@@ -82,6 +83,28 @@ func (o Operand) Nets() []netip.Prefix {
 func (o Operand) Dynamic() bool {
 	return slices.ContainsFunc(o.Terms, func(t Term) bool { return !t.OnlySubnets() })
 }
+
+// Mentions returns those of an endpoint's names, and of the keys of its labels, that a group depends on. d may be nil.
+func (d *Document) Mentions(names []string, labels map[string]string) (named, keys []string) {
+	for g := 0; d != nil && g < len(d.Groups); g++ {
+		for _, t := range d.Groups[g].Terms {
+			for _, n := range names {
+				if anyGlob(t.Names, n) && !slices.Contains(named, n) {
+					named = append(named, n)
+				}
+			}
+			for _, l := range t.Labels {
+				if _, has := labels[l.Key]; has && !slices.Contains(keys, l.Key) {
+					keys = append(keys, l.Key)
+				}
+			}
+		}
+	}
+	return named, keys
+}
+
+// ServiceKeys returns the keys of the labels that name a container's service.
+func ServiceKeys() []string { return slices.Concat(serviceLabels...) }
 
 // Ports is an inclusive range of ports.
 type Ports struct{ First, Last uint16 }

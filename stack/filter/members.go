@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"maps"
 	mathbits "math/bits"
 	"net/netip"
 	"slices"
@@ -17,6 +18,20 @@ type Endpoint struct {
 	Addrs    []netip.Addr
 	Host     bool   // the endpoint is the host itself
 	Client   string // the name of a WireGuard client, in lower case; "" for containers and hosts
+}
+
+// UnknownLabel marks an endpoint of which weave does not know all names, or all labels, yet. Its value contains UnknownNames, UnknownLabels
+// or both. Deny rules apply to such an endpoint if they may turn out to match it, and allow rules only if they do match.
+const UnknownLabel, UnknownNames, UnknownLabels = "weave.unknown", "names", "labels"
+
+// Doubted returns a copy of labels that also marks names or labels as unknown.
+func Doubted(labels map[string]string, unknown ...string) map[string]string {
+	out := make(map[string]string, len(labels)+1)
+	maps.Copy(out, labels)
+	all := append(strings.Fields(labels[UnknownLabel]), unknown...)
+	slices.Sort(all)
+	out[UnknownLabel] = strings.Join(slices.Compact(all), " ")
+	return out
 }
 
 // Change is the addition of an address to an operand, or its removal.
@@ -124,6 +139,9 @@ func termKeys(t *Term) []string {
 // candidates returns the terms that may match an endpoint, possibly with duplicates.
 func (m *Members) candidates(e *Endpoint) []termOf {
 	out := slices.Clone(m.others)
+	if unknown := e.Labels[UnknownLabel]; unknown != "" {
+		out = append(out, m.doubtful(e, unknown)...)
+	}
 	for _, n := range e.Names {
 		out = append(out, m.index["name "+n]...)
 	}
@@ -134,6 +152,28 @@ func (m *Members) candidates(e *Endpoint) []termOf {
 		out = append(out, m.index["label "+k+"="+v]...)
 	}
 	return append(append(out, m.index["peer "+e.Peer]...), m.index["peer "+e.Nickname]...)
+}
+
+// doubtful returns the terms of deny rules without the criteria that are unknown of an endpoint.
+func (m *Members) doubtful(e *Endpoint, unknown string) (out []termOf) {
+	for i, o := range m.doc.Operands {
+		for _, t := range o.Terms {
+			if !o.Denies || t.OnlySubnets() {
+				continue
+			}
+			if strings.Contains(unknown, UnknownNames) {
+				t.Names = nil
+			}
+			if strings.Contains(unknown, UnknownLabels) {
+				t.Labels = slices.DeleteFunc(slices.Clone(t.Labels), func(l Label) bool {
+					_, known := e.Labels[l.Key]
+					return !known && l.Key != HostLabel
+				})
+			}
+			out = append(out, termOf{i, &t})
+		}
+	}
+	return out
 }
 
 // Put adds or updates an endpoint and returns the resulting changes.

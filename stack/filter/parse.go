@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -55,7 +56,7 @@ func (f Faults) Error() string {
 type parser struct {
 	doc       Document
 	groups    map[string]int
-	operands  map[string]int
+	operands  map[operandKey]int
 	pending   []pendingRule
 	defaults  int // line of the default statement
 	noDefault bool
@@ -66,6 +67,11 @@ type parser struct {
 	text   string // of the line, without its comment
 	typed  bool   // see ParseNew
 	doubts Faults
+}
+
+type operandKey struct {
+	text string
+	of   Action
 }
 
 // pendingRule is a rule whose operands are not resolved yet.
@@ -96,7 +102,7 @@ func ParseNew(text string) (d *Document, warnings []string, err error) {
 }
 
 func (p *parser) parse(text string) (*Document, error) {
-	p.noDefault, p.groups, p.operands = true, map[string]int{}, map[string]int{}
+	p.noDefault, p.groups, p.operands = true, map[string]int{}, map[operandKey]int{}
 	if len(text) > MaxText {
 		return nil, Faults{{0, fmt.Sprintf("a policy has at most %d bytes, this one has %d", MaxText, len(text))}}
 	}
@@ -335,10 +341,34 @@ func (p *parser) ruleLine(a Action, words []string) {
 	if len(words) > 4 && !p.ports(&one.rule, words[4]) {
 		return
 	}
+	if i := slices.IndexFunc(one.rule.Protos, func(n uint8) bool { return !slices.Contains(usualProtos, n) }); i >= 0 {
+		p.doubt("%d is the number of an IP protocol here, not a port%s", one.rule.Protos[i], p.portHint())
+	}
 	if len(p.pending) == maxRules {
 		p.fault("a policy has at most %d rules", maxRules)
 	}
 	p.pending = append(p.pending, one)
+}
+
+// usualProtos are the IP protocols that a number in a rule plausibly means: those with names, IGMP, tunnels, IPsec and routing protocols.
+var usualProtos = []uint8{protoICMP, protoIGMP, 4, protoTCP, protoUDP, 33, 41, 47, 50, 51, 89, 103, 112, 115, protoSCTP, 136}
+
+// portHint returns the rule that the line likely means if it has ports among its protocols, after a semicolon, or "".
+func (p *parser) portHint() string {
+	words := strings.Fields(p.text)
+	var protos, ports []string
+	for _, word := range strings.FieldsFunc(words[4], func(r rune) bool { return strings.ContainsRune(",/:", r) }) {
+		switch {
+		case hasPorts(protoNames[word]):
+			protos = append(protos, word)
+		case strings.Trim(word, "0123456789-") == "":
+			ports = append(ports, word)
+		}
+	}
+	if len(words) > 5 || len(ports) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; did you mean '%s %s %s'?", strings.Join(words[:4], " "), cmp.Or(strings.Join(protos, ","), "tcp"), strings.Join(ports, ","))
 }
 
 func (p *parser) protocols(r *Rule, text string) bool {
@@ -352,7 +382,7 @@ func (p *parser) protocols(r *Rule, text string) bool {
 		}
 		switch {
 		case !known:
-			p.fault("unknown protocol %q, should be tcp, udp, sctp, icmp or a number up to 255", name)
+			p.fault("unknown protocol %q, should be tcp, udp, sctp, icmp or a number up to 255%s", name, p.portHint())
 			return false
 		case slices.Contains(r.Protos, n):
 			p.fault("protocol %s stands twice", name)
@@ -393,18 +423,18 @@ func (p *parser) ports(r *Rule, text string) bool {
 func (p *parser) resolve(one pendingRule) {
 	p.line, p.text = one.rule.Line, one.text
 	var okFrom, okTo bool
-	one.rule.From, okFrom = p.operand(one.from)
-	one.rule.To, okTo = p.operand(one.to)
+	one.rule.From, okFrom = p.operand(one.from, one.rule.Action)
+	one.rule.To, okTo = p.operand(one.to, one.rule.Action)
 	if okFrom && okTo {
 		p.doc.Rules = append(p.doc.Rules, one.rule)
 	}
 }
 
-func (p *parser) operand(text string) (int, bool) {
-	if i, known := p.operands[text]; known {
+func (p *parser) operand(text string, of Action) (int, bool) {
+	if i, known := p.operands[operandKey{text, of}]; known {
 		return i, true
 	}
-	o := Operand{Text: text, Any: text == "*"}
+	o := Operand{Text: text, Any: text == "*", Denies: of == Deny}
 	good := true
 	for _, part := range strings.Split(text, ",") {
 		g, known := p.groups[part]
@@ -434,7 +464,7 @@ func (p *parser) operand(text string) (int, bool) {
 	}
 	i := len(p.doc.Operands)
 	p.doc.Operands = append(p.doc.Operands, o)
-	p.operands[text] = i
+	p.operands[operandKey{text, of}] = i
 	return i, true
 }
 
