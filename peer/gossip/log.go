@@ -114,6 +114,17 @@ func (l *Log[K, V]) Listed(n peer.Name) bool {
 	return o != nil && o.lostSince.IsZero() && o.listed == nil
 }
 
+// Held returns the version up to which this peer has all changes of a peer, which may be itself.
+func (l *Log[K, V]) Held(n peer.Name) Held {
+	if o := l.origins[n]; o != nil {
+		return Held{n, o.incarnation, o.known}
+	}
+	if n == l.cfg.Name {
+		return Held{n, l.cfg.Incarnation, l.own.version}
+	}
+	return Held{Origin: n}
+}
+
 // Complete reports whether all reachable peers have listed their entries.
 func (l *Log[K, V]) Complete() bool {
 	return !slices.ContainsFunc(l.others, func(n peer.Name) bool { return !l.Listed(n) })

@@ -3,10 +3,8 @@ package policy
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"weave.example/weave/peer"
@@ -110,6 +108,9 @@ func (c *Core) Endpoints(of peer.Name) []Endpoint {
 	return out
 }
 
+// Held returns the version of a peer's endpoints that this peer has.
+func (c *Core) Held(of peer.Name) gossip.Held { return c.log.Held(of) }
+
 // Deadline returns when the next Tick is due, or the zero time if none is.
 func (c *Core) Deadline() time.Time { return c.log.Deadline() }
 
@@ -137,7 +138,7 @@ func (c *Core) recall(in Recall) {
 func entries(list []Endpoint) []entry {
 	out := make([]entry, 0, len(list))
 	for _, e := range list {
-		out = append(out, entry{Key: e.ID, Value: trimmed(e), Removed: len(e.Addrs) == 0})
+		out = append(out, entry{Key: e.ID, Value: e.Trimmed(nil, nil), Removed: len(e.Addrs) == 0})
 	}
 	return out
 }
@@ -155,46 +156,6 @@ func (c *Core) difference(list []Endpoint) []entry {
 		gone[i].Addrs = nil
 	}
 	return entries(append(gone, list...))
-}
-
-// trimmed truncates an endpoint to the limits of a message.
-func trimmed(e Endpoint) Endpoint {
-	e.Names = e.Names[:min(len(e.Names), MaxNames)]
-	e.Addrs = e.Addrs[:min(len(e.Addrs), MaxAddrs)]
-	e.Links = e.Links[:min(len(e.Links), MaxAddrs)]
-	room := MaxBytes - len(e.ID)
-	var names []string
-	for _, n := range e.Names {
-		if room -= len(n); room >= 0 {
-			names = append(names, strings.ToValidUTF8(n, "?"))
-		}
-	}
-	kept := map[string]string{}
-	for _, k := range slices.Sorted(maps.Keys(e.Labels)) {
-		if size := len(k) + len(e.Labels[k]); size <= room && len(kept) < MaxLabels {
-			kept[strings.ToValidUTF8(k, "?")] = strings.ToValidUTF8(e.Labels[k], "?")
-			room -= size
-		}
-	}
-	e.Names, e.Labels = names, kept
-	return e
-}
-
-func same(a, b Endpoint) bool {
-	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs) &&
-		slices.Equal(a.Links, b.Links)
-}
-
-// bytes returns the total length of the ID, names and labels.
-func (e *Endpoint) bytes() int {
-	size := len(e.ID)
-	for _, n := range e.Names {
-		size += len(n)
-	}
-	for k, v := range e.Labels {
-		size += len(k) + len(v)
-	}
-	return size
 }
 
 // Limits on versions from other peers, so that one message cannot exhaust the version space.

@@ -144,7 +144,7 @@ func (w *world) agree() {
 			want := map[string]bool{}
 			for _, e := range w.owns[o] {
 				want[e.ID] = true
-				if got := w.seen[n][o][e.ID]; !same(got, trimmed(e)) {
+				if got := w.seen[n][o][e.ID]; !same(got, e.Trimmed(nil, nil)) {
 					w.t.Fatalf("%s knows %v of %s, which has %v", n, got, o, e)
 				}
 			}
@@ -309,7 +309,7 @@ func TestTrimmed(t *testing.T) {
 		e.Names = append(e.Names, fmt.Sprint("name", i))
 		e.Labels[fmt.Sprint("label", i)] = string(make([]byte, 300)) + "\xff"
 	}
-	got := trimmed(e)
+	got := e.Trimmed(nil, nil)
 	if len(got.Names) != MaxNames || len(got.Labels) > MaxLabels || maps.Equal(got.Labels, e.Labels) {
 		t.Errorf("%d names, %d labels", len(got.Names), len(got.Labels))
 	}

@@ -18,6 +18,7 @@ type Document struct {
 
 	// These fields are not replicated.
 	Adopted   time.Time `json:",omitzero"`  // by this peer's clock
+	Before    *string   `json:",omitempty"` // the last text that differed; nil if this peer has missed a command since
 	Overruled []Command `json:",omitempty"` // what lost to it although its author did not know of it
 }
 

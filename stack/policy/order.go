@@ -21,7 +21,7 @@ const (
 // Next returns the document that Set would create, so that the caller can save it first.
 func (c *Core) Next(now time.Time, text string) Document {
 	d := Document{Version: c.nextVersion(now), Author: c.cfg.Name, Text: text, Time: now, Number: c.doc.Number + 1, Adopted: now}
-	d.Knew = slices.Clone(c.doc.Knew)
+	d.Before, d.Knew = c.doc.before(&d), slices.Clone(c.doc.Knew)
 	if d.Knew == nil && c.doc.Version > 0 { // there is no telling what an earlier release knew
 		d.Knew = []Known{{Version: c.doc.Version}}
 	}
@@ -54,6 +54,17 @@ func (c *Core) numberOf(d Document) uint64 {
 		return d.Version
 	}
 	return c.doc.Number + 1
+}
+
+// before returns the Before of a document that replaces d.
+func (d *Document) before(next *Document) *string {
+	switch {
+	case next.Number != d.Number+1:
+		return nil
+	case next.Text == d.Text:
+		return d.Before
+	}
+	return new(d.Text)
 }
 
 // condensed keeps the highest version of each author. Beyond maxKnown authors, one entry for all replaces the oldest.
@@ -92,6 +103,7 @@ func (d *Document) overrules(lost Command) bool {
 func (c *Core) weigh(d Document, fx *Effects) {
 	if d.newer(&c.doc) {
 		d.Number, d.Adopted = c.numberOf(d), c.now
+		d.Before = c.doc.before(&d)
 		d.Overruled = slices.DeleteFunc(slices.Clone(c.doc.Overruled), func(o Command) bool { return !d.overrules(o) })
 		c.doc, d = d, c.doc
 		fx.Save = new(c.doc)

@@ -1,0 +1,85 @@
+package policy
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// With returns e with the names, labels and addresses that only other has. It has no links if they are in doubt.
+func (e Endpoint) With(other Endpoint) Endpoint {
+	out := Endpoint{ID: e.ID, Names: slices.Clone(e.Names), Labels: map[string]string{}}
+	for _, n := range other.Names {
+		if !slices.Contains(out.Names, n) {
+			out.Names = append(out.Names, n)
+		}
+	}
+	links, certain := map[netip.Addr]Link{}, true
+	for _, one := range []*Endpoint{&other, &e} {
+		maps.Copy(out.Labels, one.Labels)
+		for i, a := range one.Addrs {
+			var link Link
+			if certain = certain && i < len(one.Links); certain {
+				had, twice := links[a]
+				link, certain = one.Links[i], !twice || had.Segment == one.Links[i].Segment
+			}
+			links[a] = link
+		}
+	}
+	out.Addrs = slices.SortedFunc(maps.Keys(links), netip.Addr.Compare)
+	for i := 0; certain && i < len(out.Addrs); i++ {
+		out.Links = append(out.Links, links[out.Addrs[i]])
+	}
+	return out
+}
+
+// Fits reports whether a message has room for all of the endpoint's names and labels.
+func (e *Endpoint) Fits() bool {
+	return len(e.Names) <= MaxNames && len(e.Labels) <= MaxLabels && e.bytes() <= MaxBytes
+}
+
+// Trimmed truncates an endpoint to the limits of a message. It prefers the first name, then the labels with these keys in their order, and
+// then these names.
+func (e Endpoint) Trimmed(keys, names []string) Endpoint {
+	out := Endpoint{ID: e.ID, Labels: map[string]string{}, Addrs: e.Addrs[:min(len(e.Addrs), MaxAddrs)], Links: e.Links[:min(len(e.Links), MaxAddrs)]}
+	room := MaxBytes - len(e.ID)
+	keepNames := func(list []string) {
+		for _, n := range list {
+			if n = strings.ToValidUTF8(n, "?"); len(n) <= room && len(out.Names) < MaxNames && !slices.Contains(out.Names, n) {
+				out.Names, room = append(out.Names, n), room-len(n)
+			}
+		}
+	}
+	keepLabels := func(list []string) {
+		for _, k := range list {
+			v, has := e.Labels[k]
+			k, v = strings.ToValidUTF8(k, "?"), strings.ToValidUTF8(v, "?")
+			if _, kept := out.Labels[k]; has && !kept && len(k)+len(v) <= room && len(out.Labels) < MaxLabels {
+				out.Labels[k], room = v, room-len(k)-len(v)
+			}
+		}
+	}
+	keepNames(e.Names[:min(len(e.Names), 1)])
+	keepLabels(keys)
+	keepNames(slices.Concat(names, e.Names))
+	keepLabels(slices.Sorted(maps.Keys(e.Labels)))
+	return out
+}
+
+func same(a, b Endpoint) bool {
+	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs) &&
+		slices.Equal(a.Links, b.Links)
+}
+
+// bytes returns the total length of the ID, names and labels.
+func (e *Endpoint) bytes() int {
+	size := len(e.ID)
+	for _, n := range e.Names {
+		size += len(n)
+	}
+	for k, v := range e.Labels {
+		size += len(k) + len(v)
+	}
+	return size
+}
