@@ -151,8 +151,8 @@ var rules = map[string]rule{
 	},
 	"internal/node/policies": {
 		may: []string{
-			"internal/node/coreloop", "internal/node/mesh", "internal/node/datapath", "internal/api", "internal/store", "internal/textfile",
-			"peer", "stack/policy", "runtime", "runtime/netlink", "stack", "stack/filter", "internal/node/queue",
+			"internal/node/calls", "internal/node/coreloop", "internal/node/mesh", "internal/node/datapath", "internal/api", "internal/store", "internal/textfile",
+			"peer", "peer/gossip", "stack/policy", "runtime", "runtime/netlink", "stack", "stack/filter", "internal/node/queue",
 		},
 		tests:  []string{"internal/nstest", "stack/tally"},
 		reason: "policies are about endpoints, wherever these come from",
@@ -228,7 +228,7 @@ var rules = map[string]rule{
 	"internal/node/containers": {
 		may: []string{
 			"internal/api/server", "internal/node/config", "internal/node/allocator", "internal/node/names", "internal/podman/hook", "internal/node/enginenets", "internal/node/ports",
-			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "dns/server", "ipam", "stack/policy", "peer/wire",
+			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "dns/server", "ipam", "stack/filter", "stack/policy", "peer/wire",
 			"runtime", "runtime/netlink", "runtime/docker", "runtime/podman", "runtime/netavark", "runtime/plugin", "runtime/proxy", "runtime/shim",
 		},
 		tests:  []string{"stack"},
@@ -299,7 +299,7 @@ var rules = map[string]rule{
 	"internal/podman": {
 		may: []string{
 			"internal/api/client", "internal/podman/hook", "internal/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
-			"internal/console", "internal/fileutil", "internal/wait", "internal/ticker", "runtime/sandbox",
+			"internal/console", "internal/fileutil", "internal/wait", "internal/ticker", "runtime/sandbox", "stack/filter",
 		},
 		reason: "it finds the daemon by its directories, and knows it only by its API",
 	},

@@ -13,6 +13,8 @@ var (
 	AuditPolicy = Op[PolicySource, Warnings]{Route: "PUT /policy/audit"}
 	// ClearPolicy removes the policy, which allows all traffic.
 	ClearPolicy = Op[None, Warnings]{Route: "DELETE /policy"}
+	// UndoPolicy sets the policy that the present one has replaced.
+	UndoPolicy = Op[None, Warnings]{Route: "POST /policy/undo"}
 	// GetPolicy returns the policy's source text.
 	GetPolicy = Op[None, string]{Route: "GET /policy"}
 	// GetPolicyStatus returns the policy's rules, with this host's counters.

@@ -16,9 +16,10 @@ import (
 func (n *node) openPolicy(_ context.Context, p *part) error {
 	n.policy = policies.Open(policies.Host{
 		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostOwnerID: expose.OwnerID,
-		Clients: n.policyClients,
+		Clients: n.policyClients, Members: n.members,
 	}, n.log.With("part", "policy"))
 	n.onChange(n.policy.Touch)
+	n.containers.Admit = n.policy.Admit
 	if n.judge = n.policy; n.pods != nil {
 		n.judge = n.pods.With(n.policy)
 	}
@@ -26,6 +27,7 @@ func (n *node) openPolicy(_ context.Context, p *part) error {
 	p.loop(decide, "apply the policy to clients", func(ctx context.Context) error {
 		return n.clients.Follow(ctx, func([]clients.Status) { n.policy.Wake() })
 	})
+	p.do(answer, func(context.Context) { n.policy.UseCalls(n.calls) })
 	p.operations, p.describe, p.metrics = n.policy.Operations(n.judge), n.policy.Describe, []prometheus.Collector{policies.Metrics{Loop: n.policy}}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/stack/filter"
 )
 
 // findLabels asks the daemon, which remembers containers that were attached before, and then looks in Podman's events. The error says why
@@ -28,6 +29,9 @@ func (r *hookRunner) findLabels(ctx context.Context, h *hookContainer) (found ap
 	found, _ = client.Call(limited, r.Client(), api.GetHookMemory, api.ContainerRef{ID: h.ID}) // the attach request reports the same error, if it matters
 	if !found.Known {
 		found.Name, found.Labels, err = podmanLabels(ctx, h.ID, createdAt(h.Bundle))
+		if err != nil {
+			found.Labels = filter.Doubted(nil, filter.UnknownNames, filter.UnknownLabels)
+		}
 	}
 	return found, err
 }
@@ -68,13 +72,16 @@ func podmanLabels(ctx context.Context, id string, made time.Time) (name string, 
 	return ev.Name, ev.Attributes, err
 }
 
-// labelsWithoutPodman returns a container's labels from Podman's event log, or nil. It is for callers that cannot run Podman.
+// labelsWithoutPodman returns a container's labels from Podman's event log, or marks them as unknown. It is for callers that cannot run Podman.
 func labelsWithoutPodman(ctx context.Context, id string) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
 	ev, found := eventInFile(eventsFile(), id, time.Unix(1, 0))
 	if !found {
-		ev, _, _ = eventInJournal(ctx, id)
+		ev, found, _ = eventInJournal(ctx, id)
+	}
+	if !found {
+		return filter.Doubted(nil, filter.UnknownLabels)
 	}
 	return ev.Attributes
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -89,22 +90,27 @@ func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) 
 	return all, err
 }
 
-// Preview returns a container with only its ID, name and labels. Unlike Inspect, it does not wait for the end of the container's start.
-func (e *Engine) Preview(ctx context.Context, id string) (c runtime.Container, err error) {
-	err = e.Call(ctx, "list "+id, func(ctx context.Context, api *client.Client) error {
-		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("id", id)})
+// Preview returns the container of a network's endpoint, with only its ID, name and labels. Unlike Inspect, it does not wait for the end of
+// the container's start. Docker names an endpoint after its container.
+func (e *Engine) Preview(ctx context.Context, network, endpoint string) (c runtime.Container, err error) {
+	err = e.Call(ctx, "find the container of endpoint "+endpoint, func(ctx context.Context, api *client.Client) error {
+		net, err := api.NetworkInspect(ctx, network, client.NetworkInspectOptions{})
 		if err != nil {
 			return err
 		}
-		for _, item := range found.Items {
-			for _, name := range item.Names {
-				if name = strings.TrimPrefix(name, "/"); item.ID == id && !strings.Contains(name, "/") { // the others are aliases of links
-					c = runtime.Container{ID: id, Name: name, Labels: item.Labels}
-					return nil
-				}
+		for _, one := range net.Network.Containers {
+			if one.EndpointID == endpoint {
+				c.Name = one.Name
 			}
 		}
-		return runtime.ErrNoContainer
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("name", "^/"+regexp.QuoteMeta(c.Name)+"$")})
+		for _, item := range found.Items {
+			if slices.Contains(item.Names, "/"+c.Name) {
+				c.ID, c.Labels = item.ID, item.Labels
+				return nil
+			}
+		}
+		return cmp.Or(err, runtime.ErrNoContainer)
 	})
 	return c, err
 }

@@ -50,6 +50,10 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 			Action: func(c *cli.Context) error { return client.Do(c.Context, inv.Client(), api.ClearPolicy, api.None{}) },
 		},
 		{
+			Name: "undo", Usage: "return to the policy before the last change",
+			Action: func(c *cli.Context) error { return client.Do(c.Context, inv.Client(), api.UndoPolicy, api.None{}) },
+		},
+		{
 			Name: "status", Aliases: []string{"list", "ls"}, Usage: "show groups, rules and this host's counters",
 			Action: func(c *cli.Context) error {
 				return inv.Print(client.Text(c.Context, inv.Client(), api.GetPolicyStatus, api.None{}))

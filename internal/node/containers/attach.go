@@ -47,8 +47,15 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	}
 	if req.Network != 0 { // such a network has no allocator, names or multicast route
 		r := ports.Request{Owner: p.owner, Target: p.target, Segment: req.Network, MAC: mac, Options: runtime.NetworkOptions{MTU: mtu, NoMulticastRoute: true}}
-		if r.Addresses, err = given(req.Addresses); err == nil {
-			err = cs.attach(ctx, r)
+		if r.Addresses, err = given(req.Addresses); err != nil {
+			return api.AttachReply{}, err
+		}
+		if p.container != nil && p.container.ID == p.owner {
+			cs.identify(*p.container)
+		}
+		done, err := cs.attach(ctx, r, p.container, nil)
+		if err == nil {
+			done()
 		}
 		return api.AttachReply{Addresses: r.Addresses}, err
 	}

@@ -22,6 +22,7 @@ import (
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/stack/policy"
 )
 
 // Containers gives containers and other namespaces their addresses, interfaces and names. Its methods finish their work before they return.
@@ -58,6 +59,9 @@ type Host struct {
 
 	// Resolve finds the network namespace that a target names.
 	Resolve func(target string) (runtime.Target, error)
+
+	// Admit is policies.Loop.Admit. It must be set before the first attach.
+	Admit func(context.Context, policy.Endpoint) (done func(), err error)
 
 	SwarmCatalogue enginenets.Catalogue // of a swarm's networks
 }

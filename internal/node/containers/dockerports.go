@@ -14,6 +14,7 @@ import (
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/plugin"
+	"weave.example/weave/stack/policy"
 )
 
 const (
@@ -54,12 +55,17 @@ func (w dockerPorts) Lease(ctx context.Context, id, sandbox string, segment uint
 	if w.mustStartAlone(ctx, r.Endpoint, t) {
 		return j, errStartsAlone
 	}
-	defer w.preview(id, t)()
+	previewed := w.preview(p.Endpoint)
 	if w.ownerOf(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
 		j.Routes = w.routes(!options.NoMulticastRoute)
 	}
 	if j.Move, err = w.Ports.Lease(ctx, r); err != nil {
 		return j, UserError(err)
+	}
+	previewed()
+	done, err := w.Admit(ctx, policy.Endpoint{ID: id}) // the port has all that is known
+	if err == nil {
+		done()
 	}
 	if ctx.Err() != nil { // dockerd has given up
 		return j, errors.Join(ctx.Err(), w.Leave(w.ctx, "", id))
@@ -103,34 +109,45 @@ func (w dockerPorts) DeleteEndpoint(_ context.Context, _, id string) error {
 // assignEndpoints assigns Docker's ports to a running container and registers its names. Docker does not reveal the container earlier.
 func (cs *Containers) assignEndpoints(ctx context.Context, c runtime.Container) error {
 	for _, e := range c.Endpoints {
-		p, ours := cs.Ports.Endpoint(e.ID)
-		if !ours || p.Unwired {
-			continue
-		}
-		t, err := cs.resolvePID(c.PID)
-		if err != nil {
-			return err
-		}
-		cs.identify(c)
-		if cs.canReturn(c, p.Endpoint) {
-			cs.keep(c.ID, p.Endpoint.Addresses)
-		}
-		cs.Ports.Assign(e.ID, c.ID)
-		cs.enter(p, t)
-		if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t}); err != nil {
-			return err
-		}
-		if r, _ := cs.recordOf(c.ID); cs.usesNames(c, r) {
-			cs.Ports.TakeQueries(e.ID) // an earlier daemon may have left them alone
-		} else if err := cs.Ports.LeaveQueries(ctx, t); err != nil {
-			return err
-		}
-		c.Aliases = cs.endpointAliases(c, e, p)
-		if err := cs.register(ctx, c.ID, &c, cs.namesOf(c), p.Addresses); err != nil {
-			return err
+		if p, ours := cs.Ports.Endpoint(e.ID); ours && !p.Unwired {
+			if err := cs.assign(ctx, c, e, p); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// assign does the work of assignEndpoints for the port p of an endpoint.
+func (cs *Containers) assign(ctx context.Context, c runtime.Container, e runtime.Endpoint, p ports.Port) error {
+	t, err := cs.resolvePID(c.PID)
+	if err != nil {
+		return err
+	}
+	cs.identify(c)
+	if cs.canReturn(c, p.Endpoint) {
+		cs.keep(c.ID, p.Endpoint.Addresses)
+	}
+	named := c
+	named.Aliases = cs.endpointAliases(c, e, p)
+	names := cs.namesOf(named)
+	p.ID = c.ID
+	done, err := cs.admit(ctx, p, &c, names)
+	if err != nil {
+		return err
+	}
+	defer done()
+	cs.Ports.Assign(e.ID, c.ID)
+	cs.enter(p, t)
+	if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t}); err != nil {
+		return err
+	}
+	if r, _ := cs.recordOf(c.ID); cs.usesNames(c, r) {
+		cs.Ports.TakeQueries(e.ID) // an earlier daemon may have left them alone
+	} else if err := cs.Ports.LeaveQueries(ctx, t); err != nil {
+		return err
+	}
+	return cs.register(ctx, c.ID, &named, names, p.Addresses)
 }
 
 // endpointAliases returns a container's aliases in the network of e, whose port is p. They include its name if it is registered under its

@@ -1,12 +1,15 @@
 package containers
 
 import (
+	"context"
 	"net/netip"
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
+	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
 
@@ -37,14 +40,38 @@ func (cs *Containers) Endpoint(id string) policy.Endpoint {
 	name := textOf(list[0])
 	if r, recorded := cs.recordOf(id); recorded {
 		name, out.Labels = r.Name, r.Labels
-	} else if c, starting := cs.previews.Load(id); starting {
-		name, out.Labels = c.(runtime.Container).Name, c.(runtime.Container).Labels
+	} else if c, starting := cs.previews.Load(id); starting { // a preview lacks the host name and the aliases
+		name, out.Labels = c.(runtime.Container).Name, filter.Doubted(c.(runtime.Container).Labels, filter.UnknownNames)
+	} else if list[0].Endpoint.ID == id && cs.engine(config.EngineDocker) != nil { // Docker has not revealed the port's container
+		out.Labels = filter.Doubted(nil, filter.UnknownNames, filter.UnknownLabels)
 	}
 	if name != "" {
 		out.Names = []string{name}
 	}
 	out.Names = append(out.Names, cs.Names.Of(id)...)
 	return out
+}
+
+// admit puts a port's addresses in force in the policy, with the name and labels of its container c and with the DNS names that it will
+// get. c is nil for a plain namespace. The caller creates the interface afterwards, and calls done when it has registered the names.
+func (cs *Containers) admit(ctx context.Context, p ports.Port, c *runtime.Container, names []string) (done func(), err error) {
+	e := policy.Endpoint{ID: p.OwnerID(), Addrs: SortedAddrs(p.Addresses)}
+	e.Links = linksOf([]ports.Port{p}, e.Addrs)
+	name := textOf(p)
+	if c != nil && c.ID != e.ID { // it shares the namespace of the container that the policy goes by
+		names = nil
+	} else if c != nil {
+		name, e.Labels = c.Name, c.Labels
+		r, _ := cs.recordOf(c.ID)
+		for _, x := range r.Extras {
+			names = append(slices.Clip(names), x.Name)
+		}
+	}
+	if name != "" {
+		e.Names = []string{name}
+	}
+	e.Names = append(e.Names, cs.Names.Spellings(cs.Names.Qualify(names))...)
+	return cs.Admit(ctx, e)
 }
 
 // linksOf returns the link of each address. It returns none if an address is on two segments.

@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/internal/podman/hook"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
+	"weave.example/weave/stack/filter"
 )
 
 // joinAttemptTimeout bounds one attempt of joinLater. A container that exits while it waits for an address is noticed within this time.
@@ -60,6 +61,10 @@ func (es *Engines) joinStarted(ctx context.Context, c runtime.Container) error {
 		for _, why := range runtime.IgnoredSettings(c, false) {
 			es.log.Warn(why, "container", c.Name)
 		}
+	}
+	if r, _ := es.cs.recordOf(c.ID); r.Labels[filter.UnknownLabel] != "" { // Podman's hook or plugin could not read them
+		r.Name, r.Labels = c.Name, c.Labels
+		es.cs.saveRecord(c.ID, r)
 	}
 	es.cs.noteLocalNames(c)
 	if err := es.cs.assignEndpoints(ctx, c); err != nil {
@@ -129,22 +134,25 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 	cs.giveUpShared(ctx, p, r)
 	cs.Addresses.Inherit(ctx, p.target.HostPort(), p.owner, r.Places)
 	fresh, err := cs.Addresses.Fill(ctx, p.owner, r.Places)
-	if err == nil {
-		cs.describe(ctx, p, *r)
-		had, _ := cs.commonPort(cs.ownerOf(p.target))
-		r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
-		if p.container != nil { // first, because the program starts as soon as the interface exists
-			cs.rewriteHosts(*p.container, *r)
-		}
-		err = cs.attach(ctx, ports.Request{
-			Owner: p.owner, Target: p.target, MAC: r.MAC, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()),
-			Options: runtime.NetworkOptions{MTU: r.MTU, NoMulticastRoute: r.NoMulticastRoute}, Queries: cs.queriesFor(p, *r),
-		})
-	}
 	if err != nil {
 		cs.Addresses.GiveBack(ctx, p.owner, fresh)
 		return err
 	}
+	cs.describe(ctx, p, *r)
+	had, _ := cs.commonPort(cs.ownerOf(p.target))
+	r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
+	if p.container != nil { // first, because the program starts as soon as the interface exists
+		cs.rewriteHosts(*p.container, *r)
+	}
+	done, err := cs.attach(ctx, ports.Request{
+		Owner: p.owner, Target: p.target, MAC: r.MAC, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()),
+		Options: runtime.NetworkOptions{MTU: r.MTU, NoMulticastRoute: r.NoMulticastRoute}, Queries: cs.queriesFor(p, *r),
+	}, p.container, r.Names)
+	if err != nil {
+		cs.Addresses.GiveBack(ctx, p.owner, fresh)
+		return err
+	}
+	defer done()
 	if p.container != nil {
 		r.Owner, r.Name, r.Labels = p.owner, p.container.Name, p.container.Labels
 		cs.saveRecord(p.container.ID, *r)
@@ -152,13 +160,20 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 	return cs.register(ctx, p.nameOwner, p.container, r.Names, cs.Cfg.Addresses.Dual(r.Places.Addresses()))
 }
 
-// attach creates a namespace's interface, or adds to an existing one.
-func (cs *Containers) attach(ctx context.Context, r ports.Request) error {
+// attach creates a namespace's interface, or adds to an existing one. c, names and done are those of admit.
+func (cs *Containers) attach(ctx context.Context, r ports.Request, c *runtime.Container, names []string) (done func(), err error) {
+	if done, err = cs.admit(ctx, r.Port(), c, names); err != nil {
+		return nil, err
+	}
 	warnings, err := cs.Ports.Attach(ctx, r)
 	for _, w := range warnings {
 		cs.Log.Warn(w, "target", r.Target.Text)
 	}
-	return UserError(err)
+	if err != nil {
+		done()
+		return nil, UserError(err)
+	}
+	return done, nil
 }
 
 // rewriteHosts updates a container's /etc/hosts if the record asks for it. A failure is only logged: it must not keep the container off the

@@ -9,6 +9,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
+	"weave.example/weave/stack/filter"
 )
 
 // Namespace implements endpoints.Wiring.
@@ -43,21 +44,30 @@ func (cs *Containers) JoinPort(ctx context.Context, r ports.Request, req api.End
 		return api.Invalid("routes of a network need the rights of root: create it again without them")
 	}
 	c := runtime.Container{ID: r.Owner, Name: req.Name, Aliases: req.Aliases, Labels: req.Labels}
-	cs.identify(c)                       // first: policies select by name and labels
+	if had, known := cs.recordOf(c.ID); known && c.Labels[filter.UnknownLabel] != "" { // labels never change
+		c.Labels = had.Labels
+	}
+	cs.identify(c)
 	_, pod := api.PodOf(req.Labels, nil) // a cluster has its own names
 	r.Queries.Intercepted = !req.NoNames && !pod && cs.usesNames(c, record{})
 	r.Queries.QueryRoute = r.Queries.Intercepted && cs.networkOf(r.Segment, r.Endpoint).Internal
-	if err := cs.attach(ctx, r); err != nil {
+	var names []string
+	if !req.NoNames {
+		names = cs.namesOf(c)
+	}
+	done, err := cs.attach(ctx, r, &c, names)
+	if err != nil {
 		cs.forgetUnowned(r.Owner)
 		return err
 	}
+	defer done()
 	if req.Owner == api.OwnerPodman && r.Endpoint.OwnsAddresses { // CNI runtimes mostly make a new sandbox for each start
 		cs.keep(r.Owner, r.Endpoint.Addresses)
 	}
 	if err := cs.Bridge.AddRoutes(r.Target, req.Interface, routes); err != nil || req.NoNames {
 		return err
 	}
-	return cs.register(ctx, r.Owner, &c, cs.namesOf(c), r.Addresses)
+	return cs.register(ctx, r.Owner, &c, names, r.Addresses)
 }
 
 // AdoptMAC implements endpoints.Wiring.

@@ -293,12 +293,12 @@ func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachRep
 	e.state.Places = slices.Clone(e.state.Places)
 	e.state.Places.Drop(list)
 	e.state.Plain = runtime.Remove(e.state.Plain, list)
-	e.Names.UnregisterNames(ctx, OwnerID, e.Cfg.Addresses.Dual(list))
 	e.state.Named = slices.DeleteFunc(slices.Clone(e.state.Named), func(x named) bool { return slices.Contains(list, x.At) })
 	warnings, err := e.apply(ctx)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
+	e.Names.UnregisterNames(ctx, OwnerID, e.Cfg.Addresses.Dual(list)) // last, because a policy may deny by them
 	e.Addresses.GiveBack(ctx, OwnerID, list)
 	return api.AttachReply{Addresses: list, Warnings: warnings}, nil
 }
@@ -338,6 +338,15 @@ func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
 	if err := e.save(); err != nil {
 		return nil, err
 	}
+	var names []string
+	for _, x := range e.state.Named {
+		names = append(names, x.Name)
+	}
+	done, err := e.admit(ctx, api.Interface{Addresses: all}, names)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	if e.Bridge != nil {
 		warnings, err = e.applyBridge(had)
 	} else {
@@ -470,8 +479,22 @@ func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
 	if ownerID != OwnerID {
 		return e.Containers.Endpoint(ownerID)
 	}
-	out := policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Labels: map[string]string{filter.HostLabel: "true"}}
-	all := append(e.Networks.interfaces(), api.Interface{Addresses: e.Exposed()})
+	return hostEndpoint(e.Names.Of(ownerID), append(e.Networks.interfaces(), api.Interface{Addresses: e.Exposed()}))
+}
+
+// admit puts an interface of the host and its names in force in the policy, before it is created. The caller calls done once Endpoint has
+// them.
+func (e *Exposure) admit(ctx context.Context, in api.Interface, names []string) (done func(), err error) {
+	known := e.Endpoint(OwnerID).Addrs
+	if !slices.ContainsFunc(in.Addresses, func(p netip.Prefix) bool { return !slices.Contains(known, p.Addr()) }) {
+		return func() {}, nil // also if ctx has ended, so that a failed change can be undone
+	}
+	return e.Containers.Admit(ctx, hostEndpoint(e.Names.Spellings(e.Names.Qualify(names)), []api.Interface{in, {}}))
+}
+
+// hostEndpoint returns the endpoint of the host with some interfaces. The last is that of the default network.
+func hostEndpoint(names []string, all []api.Interface) policy.Endpoint {
+	out := policy.Endpoint{ID: OwnerID, Names: names, Labels: map[string]string{filter.HostLabel: "true"}}
 	links := map[netip.Addr]policy.Link{}
 	for _, one := range all {
 		for _, p := range one.Addresses {

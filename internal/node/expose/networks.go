@@ -85,8 +85,9 @@ type Networks struct {
 	host *Exposure
 	view atomic.Pointer[[]joined] // sorted by name
 
-	sem     *semaphore.Weighted // guards members
-	members map[string]*membership
+	sem      *semaphore.Weighted // guards the fields below
+	members  map[string]*membership
+	admitted []func() // the results of Exposure.admit, until publish
 }
 
 // openNetworks loads the memberships and holds their segments, so that the host's interfaces outlive a restart.
@@ -194,6 +195,11 @@ func (n *Networks) join(ctx context.Context, m *membership, net enginenets.Commo
 			return nil, err
 		}
 	}
+	done, err := n.host.admit(ctx, api.Interface{Segment: m.Segment, Addresses: m.Addresses}, m.Names)
+	if err != nil {
+		return nil, err
+	}
+	n.admitted = append(n.admitted, done)
 	if n.host.Bridge == nil {
 		err = (&rootless.Presence{Host: m.stack}).SetAddresses(m.Addresses)
 	} else if err = n.passLinks(); err == nil {
@@ -319,6 +325,10 @@ func (n *Networks) publish() {
 		n.host.Containers.Ports.Changed(OwnerID)
 		queue.Wake(n.host.Services.kick)
 	}
+	for _, done := range n.admitted {
+		done()
+	}
+	n.admitted = nil
 }
 
 // list returns the memberships. It never blocks.

@@ -58,19 +58,21 @@ func (l *Loop) Registered(ownerID string) []dns.Record {
 
 // Of returns the local names of an owner ID, both with and without the domain.
 func (l *Loop) Of(ownerID string) []string {
-	all := l.Registered(ownerID)
-	var out []string
-	for _, r := range all {
-		if slices.Contains(out, r.Name) {
-			continue
-		}
-		out = append(out, r.Name)
-		if short, ok := strings.CutSuffix(r.Name, "."+string(l.Cfg.Domain)); ok {
-			out = append(out, short)
-		}
+	var names []string
+	for _, r := range l.Registered(ownerID) {
+		names = append(names, r.Name)
+	}
+	return l.Spellings(names)
+}
+
+// Spellings returns qualified names as Of does once they are registered.
+func (l *Loop) Spellings(names []string) (out []string) {
+	for i := 0; l != nil && i < len(names); i++ {
+		name := dns.Canonical(names[i])
+		out = append(out, name, strings.TrimSuffix(name, "."+string(l.Cfg.Domain)))
 	}
 	slices.Sort(out)
-	return out
+	return slices.Compact(out)
 }
 
 // saved returns the stored records with the given owner ID and canonical name, from their keys. An empty string matches everything.

@@ -59,7 +59,7 @@ func (l *Loop) AnyEndpoint(ctx context.Context, match func(*filter.Endpoint) boo
 
 func (l *Loop) directory(places map[Place]bool, since time.Time) Directory {
 	d := Directory{Owners: map[Place]*filter.Endpoint{}}
-	if l.fault == "" {
+	if l.trouble() == "" {
 		d.Policy = l.doc
 	}
 	l.departed = slices.DeleteFunc(l.departed, func(gone departure) bool { return time.Since(gone.at) > keepDeparted })

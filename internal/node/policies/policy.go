@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/gossip"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
@@ -44,7 +44,8 @@ type Loop struct {
 	Shown     atomic.Pointer[api.PolicyStatus]
 	touched   touched
 	doc       *filter.Document // nil if there is no policy
-	fault     string           // why the policy is not enforced
+	fault     string           // why the kernel has refused doc
+	unread    string           // why the network's policy is not doc
 	known     map[endKey]policy.Endpoint
 	nicknames map[peer.Name]string
 	reported  map[peer.Name]uint64
@@ -57,6 +58,8 @@ type Loop struct {
 	sites     map[string][]netip.Prefix // by the client's name
 	departed  []departure               // the latest last
 	outdated  chan struct{}
+	unsent    []peer.SendMessage
+	confirmations
 
 	untracked struct { // the counter's last value, and the earliest time for the next warning
 		count uint64
@@ -72,8 +75,9 @@ type Host struct {
 	Bridge      *netlink.Host       // enforces the policy in the kernel; nil without root
 	Data        *datapath.Dataplane // enforces the policy if Bridge is nil
 	Ends        Endpoints
-	HostOwnerID string          // owner ID of the host's own endpoint
-	Clients     func() []Client // may be nil; call Wake when the result changes
+	HostOwnerID string                      // owner ID of the host's own endpoint
+	Clients     func() []Client             // may be nil; call Wake when the result changes
+	Members     func() map[peer.Name]string // returns the nicknames of all hosts, reachable or not
 }
 
 // Endpoints provides this host's endpoints.
@@ -110,7 +114,9 @@ type (
 
 // The loop's inputs are those of the core, and these questions.
 type (
-	inspection      func() // reads the loop's state
+	inspection      func()   // reads the loop's state
+	catchUp         struct{} // applies what has changed on this host
+	undoCommand     struct{}
 	statusQuestion  struct{}
 	testQuestion    struct{ from, to, service string } // the arguments of `weave policy test`
 	addressQuestion struct {
@@ -120,10 +126,12 @@ type (
 )
 
 type policyReply struct {
-	status  api.PolicyStatus
-	verdict api.PolicyVerdict
-	addrs   []netip.Addr
-	err     error
+	status    api.PolicyStatus
+	verdict   api.PolicyVerdict
+	addrs     []netip.Addr
+	document  policy.Document
+	endpoints gossip.Held
+	err       error
 }
 
 // savedOrigin is the stored form of another peer's endpoints.
@@ -152,7 +160,7 @@ func (l *Loop) load() policy.Recall {
 // Run runs the loop until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
 	defer l.save()
-	l.Touch() // the first pass reads all endpoints
+	l.Touch(l.HostOwnerID) // the first pass reads all endpoints
 	return l.loop.Run(ctx)
 }
 
@@ -170,18 +178,27 @@ func (l *Loop) deadline() time.Time {
 // step feeds an input to the core, runs due work and replies.
 func (l *Loop) step(now time.Time, in any) (fx effects) {
 	var r policyReply
-	if set, ok := in.(policy.Set); ok { // saved first: if that fails, nothing changes and no peer is notified
+	if _, is := in.(undoCommand); is {
+		in, r.err = l.undo()
+	}
+	if set, ok := in.(policy.Set); ok && r.err == nil { // saved first: if that fails, nothing changes and no peer is notified
 		r.err = l.Store.Update([]store.Save{savePolicy(l.core.Next(now, set.Text))})
 	}
 	if in, ok := in.(policy.Input); ok && r.err == nil {
-		fx.Send = l.feed(now, in)
+		l.feed(now, in)
 	}
 	l.runDue(now)
+	fx.Reply = &r
 	switch in := in.(type) {
 	case policy.Set:
-		r.status.Fault = l.fault
+		r.document = l.core.Document()
 	case inspection:
 		in()
+	case catchUp:
+		for _, change := range l.poll() {
+			l.feed(now, change.(policy.Input))
+		}
+		r.endpoints = l.core.Held(l.Name)
 	case statusQuestion:
 		r.status = l.Show()
 	case testQuestion:
@@ -189,9 +206,10 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 	case addressQuestion:
 		r.addrs = l.addressesIn(in.segments, in.container)
 	default:
-		return fx
+		fx.Reply = nil
 	}
-	fx.Reply = &r
+	l.waiting = slices.DeleteFunc(l.waiting, func(ended func() bool) bool { return ended() })
+	fx.Send, l.unsent = l.unsent, nil
 	return fx
 }
 
@@ -208,11 +226,13 @@ func (l *Loop) runDue(now time.Time) {
 	}
 }
 
-// feed passes an input to the core, applies the changes and returns the messages to send. It does not wait for the disk, because data from
+// feed passes an input to the core, applies the changes and queues the messages to send. It does not wait for the disk, because data from
 // other hosts can be requested again.
-func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
+func (l *Loop) feed(now time.Time, in policy.Input) {
 	had := l.core.Document()
 	fx := l.core.Step(now, in)
+	l.unsent = append(l.unsent, fx.Send...)
+	l.changed(fx.Changes)
 	if d := fx.Save; d != nil {
 		l.Store.Keep(savePolicy(*d))
 		if d.Version != had.Version || d.Author != had.Author || d.Text != had.Text {
@@ -225,8 +245,6 @@ func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 				"overruled", l.command(c), "by", l.command(d.Command()))
 		}
 	}
-	l.changed(fx.Changes)
-	return fx.Send
 }
 
 func savePolicy(d policy.Document) store.Save {
@@ -288,41 +306,17 @@ func Open(host Host, log *slog.Logger) *Loop {
 		dirty:     map[peer.Name]bool{},
 		user:      policyUser{counts: filter.NewCounts()},
 	}
-	l.touched.all = true
+	l.touched.all, l.touched.owners = true, map[string]bool{}
 	was := l.load()
 	l.loop = coreloop.New(driver{
 		Step: l.step, Deadline: l.deadline, Look: l.poll, Tick: policy.Tick{},
 		Message: func(from peer.Name, data []byte) any { return policy.Message{From: from, Data: data} },
 	}, l.Mesh, peer.ChannelPolicy, l.Store)
-	for _, r := range slices.Concat(l.pollMesh(), []any{policy.Own{Endpoints: l.Ends.Endpoints()}, was}, l.pollClients()) {
+	for _, r := range slices.Concat(l.pollMesh(), []any{policy.Own{Endpoints: l.own(nil)}, was}, l.pollClients()) {
 		l.loop.Feed(r)
 	}
 	l.applyDocument()
 	return l
-}
-
-// touched holds the owner IDs whose addresses, names or labels may have changed since the loop last read them.
-type touched struct {
-	mu     sync.Mutex
-	owners map[string]bool // nil until Touch is called
-	all    bool            // read all endpoints: at the start, and while there are more than MaxEndpoints; owned by the loop
-}
-
-// Touch makes the loop read the endpoints with these owner IDs again. It does nothing on a nil Loop.
-func (l *Loop) Touch(owners ...string) {
-	if l == nil {
-		return
-	}
-	t := &l.touched
-	t.mu.Lock()
-	if t.owners == nil {
-		t.owners = map[string]bool{}
-	}
-	for _, id := range owners {
-		t.owners[id] = true
-	}
-	t.mu.Unlock()
-	l.loop.Wake()
 }
 
 // Wake makes the loop read the clients again.
@@ -334,42 +328,8 @@ func (l *Loop) poll() []any {
 	if now := l.Mesh.Carried(); !maps.Equal(now, l.carried) {
 		l.carried, all = now, append(all, policy.Carried{Peers: now})
 	}
-	if owners := l.touched.take(); owners != nil {
+	if owners := l.touched.take(); len(owners) > 0 {
 		all = append(all, l.ownChanges(owners))
 	}
 	return all
-}
-
-// take returns the touched owner IDs and forgets them.
-func (t *touched) take() map[string]bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	owners := t.owners
-	t.owners = nil
-	return owners
-}
-
-// CatchUp processes touched endpoints at once and returns how many it read. It must not be called while Run runs.
-func (l *Loop) CatchUp() int {
-	in := l.ownChanges(l.touched.take())
-	l.loop.Feed(in)
-	if some, ok := in.(policy.Changed); ok {
-		return len(some.Endpoints)
-	}
-	return len(in.(policy.Own).Endpoints)
-}
-
-// ownChanges returns the changes of this host's endpoints. At policy.MaxEndpoints it reads all of them, because a removal makes room for
-// one that was not announced.
-func (l *Loop) ownChanges(owners map[string]bool) policy.Input {
-	if l.touched.all || l.Ends.Count() >= policy.MaxEndpoints {
-		all := l.Ends.Endpoints()
-		l.touched.all = len(all) > policy.MaxEndpoints
-		return policy.Own{Endpoints: all}
-	}
-	var in policy.Changed
-	for id := range owners {
-		in.Endpoints = append(in.Endpoints, l.Ends.Endpoint(id))
-	}
-	return in
 }

@@ -35,6 +35,8 @@ func (l *Loop) Operations(j Judge) []api.Handler {
 			return l.setPolicy(ctx, q.Text, true)
 		}),
 		api.Query(api.ClearPolicy, l.ClearPolicy),
+		api.Query(api.UndoPolicy, l.undoPolicy),
+		confirmChange.By(l.confirm),
 		api.Query(api.GetPolicy, func(ctx context.Context) (string, error) {
 			s, err := l.PolicyStatus(ctx)
 			return s.Text, err
@@ -80,7 +82,7 @@ func (l *Loop) setPolicy(ctx context.Context, text string, audit bool) (warnings
 	if was := l.Shown.Load(); (audit || doc.Audit) && was != nil && !was.Audit {
 		doubts = append(doubts, "the audit replaces the policy that was enforced; nothing is denied until you set one without --audit")
 	}
-	if warnings, err = l.setText(ctx, text); err != nil {
+	if _, warnings, err = l.change(ctx, policy.Set{Text: text}); err != nil {
 		return nil, err
 	}
 	return slices.Concat(doubts, warnings, l.emptyGroupWarnings(doc)), nil
@@ -88,15 +90,41 @@ func (l *Loop) setPolicy(ctx context.Context, text string, audit bool) (warnings
 
 // ClearPolicy implements api.ClearPolicy.
 func (l *Loop) ClearPolicy(ctx context.Context) (api.Warnings, error) {
-	return l.setText(ctx, "")
+	_, warnings, err := l.change(ctx, policy.Set{})
+	return warnings, err
 }
 
-func (l *Loop) setText(ctx context.Context, text string) ([]string, error) {
-	r, err := l.ask(ctx, policy.Set{Text: text})
-	if err != nil || r.status.Fault == "" {
-		return nil, err
+// undoPolicy implements api.UndoPolicy.
+func (l *Loop) undoPolicy(ctx context.Context) (api.Warnings, error) {
+	text, warnings, err := l.change(ctx, undoCommand{})
+	if _, audit := filter.Source(text); audit {
+		warnings = append(warnings, "the policy before was an audit, so nothing is denied now")
+	} else if err == nil && text == "" {
+		warnings = append(warnings, "there was no policy before, so everything is allowed now")
 	}
-	return []string{"the policy is not enforced on this host yet: " + r.status.Fault}, nil
+	return warnings, err
+}
+
+// undo returns the input that brings back the policy before the present one.
+func (l *Loop) undo() (policy.Set, error) {
+	switch d := l.core.Document(); {
+	case d.Before != nil:
+		return policy.Set{Text: *d.Before}, nil
+	case d.Version == 0 || d.Text == "" && d.Number == 1:
+		return policy.Set{}, api.Invalid("there is nothing to undo: no policy was ever set")
+	case d.Author != l.Name:
+		return policy.Set{}, api.Invalid("this host does not know the policy before; run the command on " + l.peerName(d.Author) + ", where the present one was set")
+	}
+	return policy.Set{}, api.Invalid("this host does not know the policy before; set it from its file")
+}
+
+// change submits a command and returns the new policy's text. The warnings name the hosts on which it may not be in force.
+func (l *Loop) change(ctx context.Context, command any) (text string, warnings []string, err error) {
+	r, err := l.ask(ctx, command)
+	if err != nil {
+		return "", nil, err
+	}
+	return r.document.Text, l.unconfirmed(ctx, r.document), nil
 }
 
 // PolicyStatus implements api.GetPolicyStatus.
@@ -126,7 +154,7 @@ func (l *Loop) ask(ctx context.Context, in any) (policyReply, error) {
 // Show reads the counters and returns the policy's status. If there is a policy, it also publishes the status in Shown.
 func (l *Loop) Show() api.PolicyStatus {
 	d := l.core.Document()
-	s := api.PolicyStatus{Version: d.Number, Fault: l.fault, Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
+	s := api.PolicyStatus{Version: d.Number, Fault: l.trouble(), Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
 	s.Text, s.Audit = filter.Source(d.Text)
 	if d.Version > 0 {
 		s.Author, s.SetAt = l.peerName(d.Author), d.Time

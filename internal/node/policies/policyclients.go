@@ -32,8 +32,7 @@ func (c *Client) endpoint() policy.Endpoint {
 
 // Sync returns once the policy applies to the clients as they are now, or ctx has ended.
 func (l *Loop) Sync(ctx context.Context) {
-	l.Wake()
-	_, _ = l.loop.Call(ctx, statusQuestion{}) // the loop polls before it answers
+	_, _ = l.ask(ctx, catchUp{})
 }
 
 // pollClients applies the changes of the clients and of their sites. It returns an input if their addresses have changed.

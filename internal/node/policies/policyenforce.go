@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"cmp"
 	"fmt"
 	"hash/maphash"
 	"time"
@@ -17,7 +18,7 @@ func (l *Loop) applyDocument() {
 	l.due.retry = time.Time{}
 	d := l.core.Document()
 	if d.Text == "" {
-		l.doc, l.members, l.fault = nil, nil, ""
+		l.doc, l.members, l.unread = nil, nil, ""
 		l.due.count = time.Time{}
 		l.noteResult(l.enforce())
 		l.Shown.Store(nil)
@@ -25,13 +26,16 @@ func (l *Loop) applyDocument() {
 	}
 	doc, err := filter.Parse(d.Text)
 	if err != nil { // written by a newer version; the previous policy stays in force
-		l.fault = fmt.Sprintf("this host cannot read it: %v", err)
+		l.unread = fmt.Sprintf("this host cannot read it: %v", err)
 		l.log.Warn("this version of weave cannot read the network's policy; the previous one stays in force", "err", err)
 		l.Show()
 		return
 	}
 	doc = doc.WithSites(l.sites)
-	l.doc, l.members = doc, filter.NewMembers(doc)
+	l.doc, l.members, l.unread = doc, nil, ""
+	had := l.core.Held(l.Name)
+	l.feed(time.Now(), policy.Own{Endpoints: l.own(nil)}) // the policy may mention labels that were left out
+	l.members, l.refitted = filter.NewMembers(doc), had != l.core.Held(l.Name)
 	for k, e := range l.known {
 		l.members.Put(l.endpoint(k, e))
 		if l.remote(k) {
@@ -59,6 +63,9 @@ func (l *Loop) enforce() error {
 		l.user.flows = filter.NewFlows(maphash.MakeSeed())
 		l.Data.Denials.Store(l.user.flows.Denials)
 	}
+	if l.Data.Policy.Load() == nil {
+		l.user.flows.Begin(filter.Stamp(l.Data.Stamp()))
+	}
 	l.Data.Policy.Store(filter.New(l.doc, l.members, runtime.ServiceRange(), l.user.flows, l.user.counts))
 	return nil
 }
@@ -74,6 +81,9 @@ func (l *Loop) enforceChanges(list []filter.Change) error {
 	}
 	return l.enforce()
 }
+
+// trouble returns why the network's policy is not enforced on this host, or "".
+func (l *Loop) trouble() string { return cmp.Or(l.unread, l.fault) }
 
 // noteResult records the result of enforcement, and schedules a retry after a failure.
 func (l *Loop) noteResult(err error) {

@@ -32,7 +32,7 @@ func unwired(e Endpoint, ownerID string, mac runtime.MAC) Port {
 // Lease creates the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the
 // container.
 func (ps *Ports) Lease(ctx context.Context, r Request) (free string, err error) {
-	p := r.port()
+	p := r.Port()
 	if err := check(p.Attachment); err != nil {
 		return "", err
 	}
@@ -53,7 +53,7 @@ func (ps *Ports) Lease(ctx context.Context, r Request) (free string, err error) 
 func (ps *Ports) Import(r Request) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	p := r.port()
+	p := r.Port()
 	if _, known := ps.Endpoint(p.Endpoint.ID); !known {
 		_, port := p.lease().Names()
 		p.Target = runtime.Target{Text: port, Port: port}

@@ -110,7 +110,7 @@ func (ps *Ports) desired(p Port) runtime.Attachment {
 // Attach gives a namespace an interface in a segment, or adds addresses to the one that it has there. An existing interface keeps its MAC
 // address. If r asks for it, the namespace's queries are intercepted before the interface exists.
 func (ps *Ports) Attach(ctx context.Context, r Request) (warnings []string, err error) {
-	now := r.port()
+	now := r.Port()
 	want := now.Attachment
 	if err := check(want); err != nil {
 		return nil, err

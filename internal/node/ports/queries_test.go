@@ -63,7 +63,7 @@ func TestInterception(t *testing.T) {
 	}
 
 	// The wiring learns what an earlier release has redirected.
-	old := port.port()
+	old := port.Port()
 	old.Intercepted, old.Redirected = false, []netip.Addr{netip.MustParseAddr("192.0.2.1")}
 	ps.replace(old, old)
 	next()

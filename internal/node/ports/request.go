@@ -22,7 +22,8 @@ type Request struct {
 // Queries says what happens to a namespace's DNS queries. The fields are those of runtime.Attachment.
 type Queries struct{ Intercepted, QueryRoute, Alone bool }
 
-func (r Request) port() Port {
+// Port returns the port that is asked for.
+func (r Request) Port() Port {
 	return Port{Endpoint: r.Endpoint, Attachment: runtime.Attachment{
 		ID: r.Owner, Target: r.Target, Segment: r.Segment, Addresses: r.Addresses, MAC: r.MAC,
 		MTU: r.Options.MTU, MulticastRoute: !r.Options.NoMulticastRoute, NoHairpin: r.NoHairpin,
@@ -31,4 +32,4 @@ func (r Request) port() Port {
 }
 
 // FitMTU returns the MTU that the interface gets in a network with an MTU.
-func (r Request) FitMTU(network int) int { return r.port().FitMTU(network) }
+func (r Request) FitMTU(network int) int { return r.Port().FitMTU(network) }

@@ -1,0 +1,133 @@
+package policies
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/policy"
+)
+
+// touched holds the owner IDs whose addresses, names or labels may have changed since the loop last read them.
+type touched struct {
+	mu     sync.Mutex
+	owners map[string]bool
+	coming []*policy.Endpoint // see Admit
+	all    bool               // read all endpoints: at the start, and while there are more than MaxEndpoints; owned by the loop
+}
+
+// Touch makes the loop read the endpoints with these owner IDs again. It does nothing on a nil Loop.
+func (l *Loop) Touch(owners ...string) {
+	if l == nil {
+		return
+	}
+	t := &l.touched
+	t.mu.Lock()
+	for _, id := range owners {
+		t.owners[id] = true
+	}
+	t.mu.Unlock()
+	l.loop.Wake()
+}
+
+// take returns the touched owner IDs and forgets them.
+func (t *touched) take() map[string]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	owners := t.owners
+	t.owners = map[string]bool{}
+	return owners
+}
+
+// CatchUp processes touched endpoints at once and returns how many it read. It must not be called while Run runs.
+func (l *Loop) CatchUp() int {
+	in := l.ownChanges(l.touched.take())
+	l.loop.Feed(in)
+	if some, ok := in.(policy.Changed); ok {
+		return len(some.Endpoints)
+	}
+	return len(in.(policy.Own).Endpoints)
+}
+
+// ownChanges returns the changes of this host's endpoints. At policy.MaxEndpoints it reads all of them, because a removal makes room for
+// one that was not announced.
+func (l *Loop) ownChanges(owners map[string]bool) policy.Input {
+	if l.touched.all || l.Ends.Count() >= policy.MaxEndpoints {
+		all := l.own(nil)
+		l.touched.all = len(all) > policy.MaxEndpoints
+		return policy.Own{Endpoints: all}
+	}
+	return policy.Changed{Endpoints: l.own(owners)}
+}
+
+// Admit adds names, labels and addresses to an endpoint of this host, until done is called. The caller creates the interface after Admit
+// has returned, and calls done once Endpoints knows the same, or the interface has failed. Under a policy, Admit returns when they are in
+// force on this host, and the other hosts have had their time to confirm them. It fails only if ctx ends.
+func (l *Loop) Admit(ctx context.Context, e policy.Endpoint) (done func(), err error) {
+	t := &l.touched
+	t.mu.Lock()
+	t.coming = append(t.coming, &e)
+	t.mu.Unlock()
+	l.Touch(e.ID)
+	done = func() {
+		t.mu.Lock()
+		t.coming = slices.DeleteFunc(t.coming, func(other *policy.Endpoint) bool { return other == &e })
+		t.mu.Unlock()
+		l.Touch(e.ID)
+	}
+	if err := l.spread(ctx); err != nil {
+		done()
+		return nil, err
+	}
+	return done, nil
+}
+
+// admitted returns what Admit has added, by owner ID.
+func (t *touched) admitted() map[string]policy.Endpoint {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := map[string]policy.Endpoint{}
+	for _, e := range t.coming {
+		all[e.ID] = e.With(all[e.ID])
+	}
+	return all
+}
+
+// own returns this host's endpoints with some owner IDs, or all for nil, as they are announced.
+func (l *Loop) own(owners map[string]bool) (list []policy.Endpoint) {
+	coming := l.touched.admitted() // first, because each ends only after Endpoints has it
+	if owners == nil {
+		list = l.Ends.Endpoints()
+		for id := range coming {
+			if !slices.ContainsFunc(list, func(e policy.Endpoint) bool { return e.ID == id }) {
+				list = append(list, policy.Endpoint{ID: id})
+			}
+		}
+	}
+	for id := range owners {
+		list = append(list, l.Ends.Endpoint(id))
+	}
+	for i, e := range list {
+		if more, is := coming[e.ID]; is {
+			e = e.With(more)
+		}
+		list[i] = l.fitted(e)
+	}
+	return list
+}
+
+// fitted trims an endpoint to the size of a message. It keeps what the policy mentions, and marks the endpoint if even that is too much.
+func (l *Loop) fitted(e policy.Endpoint) policy.Endpoint {
+	if e.Fits() {
+		return e
+	}
+	names, keys := l.doc.Mentions(e.Names, e.Labels)
+	first := slices.Concat([]string{filter.UnknownLabel}, keys, filter.ServiceKeys())
+	out := e.Trimmed(first, names)
+	if keptNames, keptKeys := l.doc.Mentions(out.Names, out.Labels); len(keptNames) == len(names) && len(keptKeys) == len(keys) {
+		return out
+	}
+	e.Labels = filter.Doubted(e.Labels, filter.UnknownNames, filter.UnknownLabels)
+	return e.Trimmed(first, names)
+}
