@@ -97,10 +97,6 @@ func TestDockerFlowCache(t *testing.T) {
 // their connections to sink.
 func shortJobs(t *testing.T, m *lab.Machine, sink string) {
 	t.Helper()
-	if major, _, _ := strings.Cut(good(t, m.Docker("version", "-f", "{{.Server.Version}}")), "."); major < "28" {
-		t.Log("Docker " + major + " reveals a container only once it runs")
-		return
-	}
 	var want []string
 	for _, port := range []string{"7001", "7002", "7003"} {
 		m.Docker("run", "--rm", "--net", "weave", "--name", "job"+port, lab.ImageName, "sh", "-c", "nc "+sink+" "+port+" & busybox usleep 50000")

@@ -27,6 +27,7 @@ type wanted struct {
 	name, alias, mac string
 	front, back      string // its address in each network; "" if it is not a member
 	flags            string // extra flags for the engine
+	script           string // for the shell, in place of the image's command
 }
 
 // opt returns a flag with its value, or nothing without a value.
@@ -43,7 +44,11 @@ func (c wanted) cidrs() string {
 
 func (c wanted) create(t *testing.T, h engineHost, flags ...string) {
 	t.Helper()
-	good(t, h.client(slices.Concat(words("create --name %s --cap-add NET_RAW %s", c.name, c.flags), flags, []string{lab.ImageName})...))
+	command := slices.Concat(words("create --name %s --cap-add NET_RAW %s", c.name, c.flags), flags, []string{lab.ImageName})
+	if c.script != "" {
+		command = append(command, "sh", "-c", c.script)
+	}
+	good(t, h.client(command...))
 }
 
 func byAttach(t *testing.T, h engineHost, c wanted) {
@@ -163,25 +168,75 @@ func tryWays(t *testing.T, ways ...way) {
 	}
 }
 
-// try tests each feature with three containers:
-//
-//	peer: guest ── front ──┐
-//	      db ───── back ───┴── h: web
-func (w way) try(t *testing.T) {
-	t.Parallel()
+// hosts returns two hosts with the way's engine and networks.
+func (w way) hosts(t *testing.T) []engineHost {
 	hosts := []engineHost{w.host, w.host}
-	launch := func(t *testing.T, h engineHost) { good(t, h.launch(hosts[0].Host.IP)) }
 	for i, m := range machines(t, 2) {
 		hosts[i].Machine = m
 		hosts[i].startEngine(t)
 		hosts[i].importImage(t)
-		if launch(t, hosts[i]); w.host.engine == "podman" {
+		if good(t, hosts[i].launch(hosts[0].Host.IP)); w.host.engine == "podman" {
 			good(t, hosts[i].weave("setup-podman"))
 		}
 	}
 	if w.networks != nil {
 		w.networks(t, hosts)
 	}
+	return hosts
+}
+
+// firstPackets checks that a policy holds for the first connection of a container on h, whether a label, its name or an alias puts it in a
+// group. The container guest must run at 10.9.1.88.
+func (w way) firstPackets(t *testing.T, h engineHost) {
+	writeOn(t, h.Machine, "/run/policy", "group strangers label trust=no\ngroup strangers name intruder\ngroup hosts name guest\n"+
+		"deny strangers -> hosts\ndefault allow\n")
+	good(t, h.weave("policy", "set", "/run/policy"))
+	var many string
+	for i := range 70 {
+		many += fmt.Sprintf(" -l proxy.rule%d=x", i)
+	}
+	all := []wanted{{name: "stranger", flags: "-l trust=no" + many}, {name: "intruder"}, {name: "masked", alias: "intruder"}, {name: "friend"}}
+	for i, c := range all {
+		patience := map[bool]int{false: 1, true: 20}[c.name == "friend"]
+		c.front = fmt.Sprint("10.9.1.", 91+i)
+		c.script = fmt.Sprintf("until grep -q 0001090A /proc/net/route; do :; done; "+ // the route to 10.9.1.0
+			"echo got: $(timeout %d wget -qO- 10.9.1.88) >/got; exec sleep 1000", patience)
+		w.start(t, h, c)
+	}
+	remove := []string{"rm", "-f"}
+	for _, c := range all {
+		if got := prints(t, "got:", h.in(c.name), "cat", "/got"); (got == "got: hello") != (c.name == "friend") {
+			t.Errorf("the first connection of %s %s", c.name, got)
+		}
+		good(t, h.client("kill", c.name))
+		remove = append(remove, c.name)
+	}
+	good(t, h.client(remove...))
+	good(t, h.weave("policy", "clear"))
+}
+
+// Docker before 28 runs a container's program before it reports the container or creates its namespace.
+func TestDockerFirstPackets(t *testing.T) {
+	area.In(t, area.Older)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox")
+	for _, w := range []way{{"network", engineHost{engine: "docker"}, dockerNetworks, byNetwork}, {"proxy", engineHost{engine: "docker", proxied: true}, nil, byLabel}} {
+		t.Run(w.name, func(t *testing.T) {
+			hosts := w.hosts(t)
+			w.start(t, hosts[0], wanted{name: "guest", front: "10.9.1.88"})
+			w.firstPackets(t, hosts[1])
+		})
+	}
+}
+
+// try tests each feature with three containers:
+//
+//	peer: guest ── front ──┐
+//	      db ───── back ───┴── h: web
+func (w way) try(t *testing.T) {
+	t.Parallel()
+	hosts := w.hosts(t)
+	launch := func(t *testing.T, h engineHost) { good(t, h.launch(hosts[0].Host.IP)) }
 	const mac, front, back = "02:11:22:33:44:55", "10.9.1.77", "10.9.2.77"
 	peer, h, web := hosts[0], hosts[1], "web"
 	w.start(t, peer, wanted{name: "guest", front: "10.9.1.88", flags: "--sysctl net.ipv4.icmp_echo_ignore_broadcasts=0"})
@@ -279,6 +334,7 @@ func (w way) try(t *testing.T) {
 			peer.reaches(t, "db", back)
 			good(t, h.weave("policy", "clear"))
 		}},
+		{"policy at the start", func(t *testing.T) { w.firstPackets(t, h) }},
 		{"rename", func(t *testing.T) {
 			web = "shop"
 			if w.name == "swarm" { // Docker 20.10 cannot rename a container that runs in a swarm's network
