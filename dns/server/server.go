@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/dns"
+	"weave.example/weave/internal/fair"
 )
 
 // Config configures a Server.
@@ -50,7 +51,7 @@ type Server struct {
 	limit    limiter
 	waiting  waitSlots
 	flights  flights
-	streams  atomic.Int64
+	streams  fair.Table
 	counters counters
 }
 
@@ -75,7 +76,7 @@ func New(cfg Config) *Server {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Server{cfg: cfg, ttl: uint32(cfg.TTL / time.Second)}
+	return &Server{cfg: cfg, ttl: uint32(cfg.TTL / time.Second), streams: fair.Table{Limit: maxStreams, Recycle: true}}
 }
 
 // Stats returns the counters. It reads subsets before their totals, so a subset never exceeds its total.

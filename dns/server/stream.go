@@ -28,14 +28,14 @@ func (s *Server) serveStreams(ctx context.Context, g *errgroup.Group, l net.List
 			_ = c.Close()
 			continue
 		}
-		if s.streams.Add(1) > maxStreams {
-			s.streams.Add(-1)
+		if excess := s.streams.Add(c); excess != nil {
 			s.counters.dropped.Add(1)
-			_ = c.Close()
-			continue
+			if _ = excess.Close(); excess == c {
+				continue
+			}
 		}
 		g.Go(func() error {
-			defer s.streams.Add(-1)
+			defer s.streams.Remove(c)
 			s.serveStream(ctx, c)
 			return nil
 		})

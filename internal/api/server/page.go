@@ -8,11 +8,12 @@ import (
 	"net/url"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/fair"
 	"weave.example/weave/internal/ui"
 )
 
 // maxWatchers limits the concurrent surveys, and the streams of flows, on the TCP listener, so that open pages leave connections for readers of the status.
-const maxWatchers = maxReaders / 4
+const maxWatchers = 16
 
 // addPage adds the page, the survey and the flows to the routes of the TCP listener at Config.HTTPAddr.
 func (s *Server) addPage(mux *http.ServeMux) {
@@ -51,17 +52,19 @@ func withPageHeaders(next http.Handler) http.Handler {
 	})
 }
 
-// atMost serves n requests at a time and refuses more.
+// atMost serves n requests at a time, which it shares among the clients. It refuses more.
 func atMost(n int, next http.Handler) http.Handler {
-	places := make(chan struct{}, n)
+	places := &fair.Table{Limit: n}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case places <- struct{}{}:
-			defer func() { <-places }()
-			next.ServeHTTP(w, r)
-		default:
+		c := connOf(r)
+		if excess := places.Add(c); excess == c {
 			http.Error(w, fmt.Sprintf("%d readers watch the network already; close a page, or use 'weave top'", n), http.StatusServiceUnavailable)
+			return
+		} else if excess != nil {
+			_ = excess.Close()
 		}
+		defer places.Remove(c)
+		next.ServeHTTP(w, r)
 	})
 }
 

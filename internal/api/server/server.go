@@ -14,17 +14,17 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/net/netutil"
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/diskfault"
+	"weave.example/weave/internal/fair"
 )
 
 const (
 	maxBody        = 1 << 20         // bytes of a request's body
 	maxHeader      = 64 << 10        // bytes of a request's header, query included
-	maxReaders     = 64              // concurrent connections per TCP listener
+	maxReaders     = 256             // concurrent connections per TCP listener
 	maxSocketPath  = 107             // bytes; sockaddr_un has 108 including the NUL, see unix(7)
 	headerTimeout  = 5 * time.Second // for the request's header
 	requestTimeout = 15 * time.Second
@@ -129,13 +129,38 @@ func (s *Server) add(l net.Listener, addr string, full bool) {
 			s.addPage(routes)
 			s.page = l.Addr().(*net.TCPAddr)
 		}
-		l, srv.WriteTimeout = netutil.LimitListener(l, maxReaders), replyTimeout
+		srv.ConnContext, srv.ConnState, srv.WriteTimeout = withConn, limitReaders(), replyTimeout
 		srv.Handler = onlyOwnNames(addr, s.oneReport(s.guard(routes)))
 	default:
 		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.mux(full)))
 	}
 	s.frontends = append(s.frontends, frontend{listener: l, server: srv})
 }
+
+// limitReaders returns the ConnState hook that shares maxReaders connections among a listener's clients.
+func limitReaders() func(net.Conn, http.ConnState) {
+	readers := &fair.Table{Limit: maxReaders, Recycle: true}
+	return func(c net.Conn, state http.ConnState) {
+		switch state {
+		case http.StateNew:
+			if excess := readers.Add(c); excess != nil {
+				_ = excess.Close()
+			}
+		case http.StateClosed, http.StateHijacked:
+			readers.Remove(c)
+		}
+	}
+}
+
+type connKey struct{}
+
+// withConn adds a connection to the context of its requests.
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// connOf returns the connection of a request on a TCP listener.
+func connOf(r *http.Request) net.Conn { return r.Context().Value(connKey{}).(net.Conn) }
 
 // oneReport serves one report at a time. Any local user can request one, and a large network or a template takes much memory.
 func (s *Server) oneReport(next http.Handler) http.Handler {
