@@ -61,6 +61,8 @@ type Rule struct {
 	Label                string // states the purpose in a few words; unique within the Place
 	In, Out              string // interfaces
 	NotIn, NotOut        string
+	InPrefix             string // the name of the incoming interface begins with it
+	Mark                 uint32
 	Past                 MAC  // the frame is for a single station other than this one
 	Established          bool // ct state established,related
 	FromHost             bool // the source is an address of the host
@@ -82,9 +84,6 @@ type PortMatch struct {
 	OneIn int  // matches one connection in OneIn at random; 0 and 1 match all
 }
 
-// DockerBridge is Docker's default bridge.
-const DockerBridge = "docker0"
-
 const portDNS = 53
 
 var multicast6 = netip.MustParsePrefix("ff00::/8")
@@ -94,14 +93,11 @@ var multicast6 = netip.MustParsePrefix("ff00::/8")
 //
 //   - Bridged packets pass. They reach the packet filter if net.bridge.bridge-nf-call-iptables is set, as Docker does. They are most of the
 //     traffic, so this rule is first.
-//   - Docker's containers cannot open connections to weave's through the host. Their replies pass.
 //   - Containers reach the host's name server, even if the rest of the host is closed to them.
 //   - Packets from and to an exposed subnet are forwarded, and masqueraded if the Exposure asks for it.
 func ExposeRules(bridge string, exposed []Exposure) []Rule {
 	rules := []Rule{
 		{Place: Forward, Label: "within", In: bridge, Out: bridge, Verdict: Accept},
-		{Place: Forward, Label: "answers from " + DockerBridge, In: DockerBridge, Out: bridge, Established: true, Verdict: Accept},
-		{Place: Forward, Label: "not from " + DockerBridge, In: DockerBridge, Out: bridge, Verdict: Drop},
 		{Place: Foreign, Label: "within", In: bridge, Out: bridge, Verdict: Accept},
 	}
 	for _, proto := range []string{"udp", "tcp"} {

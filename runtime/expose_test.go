@@ -41,6 +41,7 @@ func TestExposeRules(t *testing.T) {
 	for name, rules := range map[string][]Rule{
 		"rules-of-nothing": ExposeRules("weave", nil), "rules": ExposeRules("weave", both), "rules-that-keep-sources": ExposeRules("weave", keeping), "rules-of-services": forwarding,
 		"guard-of-nothing": GuardRules("weave", nil, names), "guard": GuardRules("weave", both, names), "bridged": BridgedRules("weave", nil, nil, MAC{}),
+		"bridges":         BridgeRules("weave", both, nil, FindBridges([]string{"br-lan", "br-shop", "br-0123456789ab", "br0"}, []string{"br-shop", "shop0", "docker0"})),
 		"bridged-and-led": BridgedRules("weave", nil, services, MAC{}), "bridged-and-exposed": BridgedRules("weave", both, nil, MAC{2, 0, 0, 0, 0, 1}),
 	} {
 		var got strings.Builder
@@ -196,6 +197,9 @@ func (r Rule) String() string {
 	if r.In != "" {
 		add("iifname %q", r.In)
 	}
+	if r.InPrefix != "" {
+		add("iifname %q", r.InPrefix+"*")
+	}
 	if r.NotIn != "" {
 		add("iifname != %q", r.NotIn)
 	}
@@ -204,6 +208,9 @@ func (r Rule) String() string {
 	}
 	if r.NotOut != "" {
 		add("oifname != %q", r.NotOut)
+	}
+	if r.Mark != 0 {
+		add("meta mark %d", r.Mark)
 	}
 	if !r.Past.IsZero() {
 		add("ether daddr != %v unicast", r.Past)

@@ -21,9 +21,7 @@ func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
 	if len(list) == 0 {
 		return nil
 	}
-	rules := []Rule{{
-		Place: Forward, Label: "led from " + DockerBridge, In: DockerBridge, Out: bridge, DNATed: true, Verdict: Accept,
-	}}
+	var rules []Rule
 	for _, subnet := range subnets(exposed, false) {
 		rules = append(rules, Rule{
 			Place: Postrouting, Label: "led within " + subnet.String(), Out: bridge, Source: subnet, Destination: subnet,

@@ -172,7 +172,7 @@ func commonOf(net networks.Network) enginenets.Common {
 // openPodman restores the records of Podman's networks.
 func (n *node) openPodman(_ context.Context, p *part) error {
 	log := n.log.With("part", "networks")
-	podman := podmannets.Open(podmannets.Config{
+	cfg := podmannets.Config{
 		Self: n.memory.Name, Common: enginenets.CommonName, Default: n.cfg.Addresses.DefaultSubnet, Catalogue: n.catalogue, Store: n.store, Log: log,
 		Dir: podmannets.UsualDir(),
 		Avoid: func() []netip.Prefix {
@@ -182,7 +182,19 @@ func (n *node) openPodman(_ context.Context, p *part) error {
 			}
 			return list
 		},
-	})
+	}
+	if n.bridge != nil {
+		changed := make(chan struct{}, 1)
+		cfg.Changed, cfg.Bridges = changed, func(names []string) { n.bridge.CloseBridges(config.EnginePodman, names) }
+		p.loop(takeInterfaces, "notice Podman's bridges", func(ctx context.Context) error {
+			if err := netlink.WatchRoutes(ctx, func() { queue.Wake(changed) }); err != nil { // a bridge gets its route before its first container starts
+				log.Info("Podman's bridges with custom names are closed only after some seconds", "err", err)
+				<-ctx.Done()
+			}
+			return nil
+		})
+	}
+	podman := podmannets.Open(cfg)
 	p.loop(takeInterfaces, "maintain Podman's networks", podman.Run)
 	p.operations = podman.Operations()
 	return nil

@@ -25,6 +25,18 @@ func (e *Engine) LocalNetworks(ctx context.Context) ([]runtime.Network, error) {
 	return e.networks(ctx, func(n network.Network) bool { return n.Scope != "swarm" })
 }
 
+// Bridges returns the names that options give to the bridges of networks. Docker sets that option for its default network too.
+func (e *Engine) Bridges(ctx context.Context) (names []string, err error) {
+	all, err := e.Networks(ctx, "bridge")
+	for _, n := range all {
+		if name := n.Options["com.docker.network.bridge.name"]; name != "" {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names, err
+}
+
 func (e *Engine) networks(ctx context.Context, keep func(network.Network) bool) (all []runtime.Network, err error) {
 	err = e.Call(ctx, "list networks", func(ctx context.Context, api *client.Client) error {
 		found, err := api.NetworkList(ctx, client.NetworkListOptions{})

@@ -48,7 +48,7 @@ func outletsOf(rootless bool) Outlets {
 	all := runtime.OutletSubnet()
 	half := netip.PrefixFrom(all.Addr(), all.Bits()+1)
 	if !rootless {
-		return Outlets{"weaveout", half}
+		return Outlets{runtime.OutletBridge, half}
 	}
 	a := half.Addr().As4()
 	a[2] += 1 << (24 - half.Bits())

@@ -193,7 +193,9 @@ func (e *engine) watch(ctx context.Context, es *Engines) error {
 		for range events { // wait for Watch
 		}
 	}()
+	note := es.followBridges(ctx, e)
 	for ev := range events {
+		note(ev)
 		if ev.Change != runtime.Watching {
 			es.event(e, ev)
 		} else if err := e.connected(ctx, es, ev.ID); err != nil {

@@ -512,7 +512,8 @@ func (e *Exposure) restoreDefault(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if e.Bridge != nil { // first, so that the rules are never written without the sites
+	if e.Bridge != nil { // first, so that the rules are never written without the sites and the engines' bridges
+		e.Containers.RestoreBridges()
 		err = e.Bridge.PassSites(e.Containers.Ports.Sites())
 	}
 	return errors.Join(err, e.claimExposed(ctx), e.applyAndLog(ctx))

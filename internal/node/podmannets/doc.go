@@ -6,7 +6,7 @@
 // Unlike with Docker, weave creates no networks in Podman: `podman network create` on a second host joins the existing network. If another
 // host has removed a network whose file still exists here, the next container that joins restores it.
 //
-// The package also reads the files of Podman's other networks, so that all hosts avoid their subnets.
+// The package also reads the files of Podman's other networks, so that all hosts avoid their subnets and this host closes their bridges.
 //
 // All methods are safe for concurrent use. The package starts no goroutines.
 //

@@ -37,16 +37,31 @@ func (n *Networks) reportLocals() {
 	if !changed {
 		return
 	}
-	var list []networks.Local
+	n.cfg.Catalogue.SetLocals(engine, n.readLocals())
+}
+
+// readLocals returns the subnets of Podman's other networks, and reports their bridges. n.mu must be held.
+func (n *Networks) readLocals() (list []networks.Local) {
+	var bridges []string
 	for _, dir := range slices.Sorted(maps.Keys(n.dirs)) {
 		entries, _ := os.ReadDir(dir) // Podman may not be installed
 		for _, e := range entries {
-			if strings.HasSuffix(e.Name(), ".json") {
-				list = append(list, localsIn(filepath.Join(dir, e.Name()))...)
+			net, ok := readLocal(filepath.Join(dir, e.Name()))
+			if !ok {
+				continue
+			}
+			for _, s := range net.Subnets {
+				list = append(list, networks.Local{Subnet: s.Subnet, User: "Podman's network " + net.Name})
+			}
+			if net.Driver == "bridge" && net.Options.Mode != "unmanaged" { // other interfaces are the host's
+				bridges = append(bridges, net.Interface)
 			}
 		}
 	}
-	n.cfg.Catalogue.SetLocals(engine, list)
+	if n.cfg.Bridges != nil {
+		n.cfg.Bridges(bridges)
+	}
+	return list
 }
 
 // watch adds a directory of Podman's networks to those that reportLocals reads. n.mu must be held.
@@ -56,18 +71,20 @@ func (n *Networks) watch(dir string) {
 	}
 }
 
-// localsIn returns the subnets in a network's file, unless the network is weave's or the file is invalid.
-func localsIn(path string) (list []networks.Local) {
-	var net struct {
-		Name, Driver string
-		Subnets      []struct{ Subnet netip.Prefix }
+// local is the file of a network.
+type local struct {
+	Name, Driver string
+	Interface    string `json:"network_interface"`
+	Subnets      []struct{ Subnet netip.Prefix }
+	Options      struct{ Mode string }
+}
+
+// readLocal reads a network's file. It returns false if the network is weave's or the file is invalid.
+func readLocal(path string) (net local, ok bool) {
+	if !strings.HasSuffix(path, ".json") {
+		return net, false
 	}
 	text, _ := os.ReadFile(path)
-	if json.Unmarshal(text, &net) != nil || net.Driver == "weave" || net.Driver == "weavemesh" {
-		return nil
-	}
-	for _, s := range net.Subnets {
-		list = append(list, networks.Local{Subnet: s.Subnet, User: "Podman's network " + net.Name})
-	}
-	return list
+	err := json.Unmarshal(text, &net)
+	return net, err == nil && net.Driver != "weave" && net.Driver != "weavemesh"
 }

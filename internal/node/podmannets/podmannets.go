@@ -50,9 +50,13 @@ type Config struct {
 	Catalogue Catalogue
 	// Avoid returns destinations that the host reaches by other routes.
 	Avoid func() []netip.Prefix
-	Dir   string // where Podman keeps its networks, unless the plugin names another directory
-	Store *store.Store
-	Log   *slog.Logger
+	// Bridges is told the names of Podman's bridges, first by Open. It may be nil.
+	Bridges func(names []string)
+	// Changed signals that Podman may have set up a bridge. It may be nil.
+	Changed <-chan struct{}
+	Dir     string // where Podman keeps its networks, unless the plugin names another directory
+	Store   *store.Store
+	Log     *slog.Logger
 }
 
 // Networks records the networks that Podman's plugin reports, and answers the plugin's requests.
@@ -84,6 +88,7 @@ func Open(cfg Config) *Networks {
 		n.watch(filepath.Dir(path))
 		return true
 	})
+	n.readLocals()
 	return n
 }
 
@@ -100,6 +105,7 @@ func (n *Networks) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		case <-n.cfg.Changed:
 		}
 	}
 }

@@ -2,7 +2,7 @@
 //
 // A Firewall owns these tables in the namespace of a bridge, here "weave":
 //
-//	inet weave                          exposed subnets, forwarded ports, access to the host   hosttable.go, ports.go
+//	inet weave                          exposed subnets, forwarded ports, access to the host   hosttable.go, ports.go, bridges.go
 //	ip weave-service                    redirection of DNS to the name server                  redirect.go, dockernames.go
 //	bridge weave                        guards against spoofed addresses                       guard.go
 //	bridge weave-policy                 the network's policy                                   policy*.go

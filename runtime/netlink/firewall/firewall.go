@@ -30,6 +30,8 @@ type Firewall struct {
 	exposed     []runtime.Exposure
 	sites       []runtime.Site
 	hostLinks   []runtime.HostLink
+	named       map[string][]string  // see CloseBridges; by engine
+	links       []string             // names of the host's interfaces; current only while it is exposed
 	forwardings []runtime.Forwarding // desired
 	forwarded   []runtime.Forwarding // in the kernel
 	names       []runtime.NamePort   // see AnswerNames
@@ -55,7 +57,7 @@ type Firewall struct {
 func New(ns *netns.NS, bridge string, flowLimit uint32, log *slog.Logger) *Firewall {
 	fw := &Firewall{
 		ns: ns, bridge: bridge, flowLimit: cmp.Or(flowLimit, flowSetSize), log: log, changed: make(chan struct{}, 1),
-		guards: map[string]*guard{}, pods: map[podTable]*policyTable{}, segments: map[uint16]*Firewall{},
+		guards: map[string]*guard{}, pods: map[podTable]*policyTable{}, segments: map[uint16]*Firewall{}, named: map[string][]string{},
 	}
 	fw.policy = &policyTable{fw: fw, log: log}
 	return fw

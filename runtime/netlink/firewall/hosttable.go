@@ -81,6 +81,9 @@ func (fw *Firewall) SetExposed(exposed []runtime.Exposure) (warnings []string, e
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	fw.exposing, fw.exposed = true, slices.Clone(exposed)
+	if len(exposed) > 0 {
+		fw.listLinks()
+	}
 	if warnings, err = fw.assertRules(); err != nil {
 		return nil, err
 	}
@@ -122,14 +125,16 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 	var ports []runtime.PortChain
 	if fw.exposing {
 		ports = runtime.PortChains(fw.forwardings)
-		// The rules for forwarded ports come first, before another rule drops or masquerades their packets.
+		// The rules for forwarded ports come first, before another rule masquerades their packets.
 		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.SiteRules(fw.bridge, fw.exposed, fw.forwardings, fw.sites)...)
 		rules = append(rules, runtime.HostLinkRules(fw.bridge, fw.hostLinks)...)
 		rules = append(rules, runtime.ExposeRules(fw.bridge, fw.exposed)...)
+		rules = append(rules, runtime.BridgeRules(fw.bridge, fw.exposed, fw.forwardings, fw.bridges())...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, fw.dockerRules()...)
-		rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings, fw.router)...)
-		rules = slices.DeleteFunc(rules, fw.needless)
+		if fw.ns.TracksConnections() { // Watch notices when tracking begins
+			rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings, fw.router)...)
+		}
 	}
 	for try := range ruleAttempts {
 		if warnings, err = fw.changeRules(rules, ports, try == ruleAttempts-1); err == nil {
@@ -138,16 +143,6 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 		}
 	}
 	return nil, err
-}
-
-// needless reports whether a rule has no use at present. A notrack rule has none while nothing is tracked. The rule for replies from
-// Docker's bridge has none without that bridge, and would turn on connection tracking, which slows every packet on the kernel path. Watch
-// notices when either is needed.
-func (fw *Firewall) needless(r runtime.Rule) bool {
-	if r.Place == runtime.Raw {
-		return !fw.ns.TracksConnections()
-	}
-	return r.Established && r.In == runtime.DockerBridge && !fw.hasDockerBridge()
 }
 
 // changeRules reads the rules and corrects them. The host table and each foreign chain have their own transaction, so a table that another

@@ -3,6 +3,7 @@ package firewall
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"sync"
 	"testing"
@@ -141,7 +142,7 @@ func TestExposeChangesNothingTwice(t *testing.T) {
 	before := handles()
 	expose(t, h, "10.2.1.10/24")
 	must(t, h.RepairRules())
-	if now := handles(); !slices.Equal(now, before) || len(now) != 3+3+3 {
+	if now := handles(); !slices.Equal(now, before) || len(now) != 3+3+11 {
 		t.Errorf("handles %v, before %v", now, before)
 	}
 }
@@ -228,10 +229,12 @@ func TestWatchRules(t *testing.T) {
 	}
 }
 
-// The rule for replies from Docker's bridge exists only with that bridge, because connection tracking slows every packet.
-func TestExposeTracksForDockerOnly(t *testing.T) {
+// A host that translates no addresses tracks connections only while an engine has a bridge, because tracking slows every packet. A new
+// interface that only begins like Docker's bridges is exempt from their rule.
+func TestRulesFollowBridges(t *testing.T) {
 	h := host(t)
-	expose(t, h)
+	_, err := h.SetExposed([]runtime.Exposure{{Prefix: netip.MustParsePrefix("10.2.1.1/24")}})
+	must(t, err)
 	var watching sync.WaitGroup
 	watching.Go(func() { _ = h.Watch(t.Context(), h.RepairRules) })
 	t.Cleanup(watching.Wait) // before the namespace closes
@@ -241,21 +244,23 @@ func TestExposeTracksForDockerOnly(t *testing.T) {
 		must(t, err)
 		return h.labels(rules)
 	}
-	within, not := "within", "not from "+runtime.DockerBridge
-	closed := []string{"nothing from 0.0.0.0/0", "nothing from ::/0"}
-	if got := labels(); !slices.Equal(got, append([]string{within, not}, closed...)) {
-		t.Errorf("without Docker's bridge: %q", got)
+	drops := []string{
+		"not from docker0", "not from docker_gwbridge", "not from weaveout", "not from any br-", "not from any podman", "not from any cni-podman",
+		"nothing from ::/0",
 	}
-	a := vnl.NewLinkAttrs()
-	a.Name = runtime.DockerBridge
-	must(t, h.ns.LinkAdd(&vnl.Bridge{LinkAttrs: a}))
-	want := append([]string{within, "answers from " + runtime.DockerBridge, not}, closed...)
+	if got := labels(); !slices.Equal(got, append([]string{"within", "opened"}, drops...)) {
+		t.Errorf("without bridges: %q", got)
+	}
+	for _, name := range []string{"br-lan", "podman1"} {
+		must(t, h.ns.LinkAdd(&vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: name}}))
+	}
+	want := append([]string{"within", "answers", "led", "opened", "from br-lan"}, drops...)
 	var got []string
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end) && !slices.Equal(got, want); {
 		got = labels()
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("with it: %q", got)
+		t.Errorf("with them: %q", got)
 	}
 }
 

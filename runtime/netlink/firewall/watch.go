@@ -107,6 +107,7 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 	changes := fw.ns.Watch()
 	defer changes.Close()
 	last := surroundings{docker: fw.hasDockerBridge(), tracking: fw.ns.TracksConnections()}
+	fw.followLinks()
 	wait := time.NewTimer(0) // at once: something may have changed before the watch began
 	defer wait.Stop()
 	waiting, failing := true, false
@@ -124,6 +125,7 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 			now := surroundings{docker: last.docker, tracking: fw.ns.TracksConnections()}
 			if changes.Any(at) {
 				now.docker = fw.hasDockerBridge()
+				fw.followLinks()
 			}
 			if now != last {
 				last = now
