@@ -163,6 +163,7 @@ func TestPodmanBridges(t *testing.T) {
 	good(t, m.Podman(words("network create -d weave weave")...))
 	good(t, m.Podman(append(words("run -d --name db --network weave -p 8081:80"), podmanServes("data")...)...))
 	db := "http://" + podmanAddress(t, m, "db", "weave")
+	outlet, _, _ := strings.Cut(strings.Fields(good(t, m.Podman(words("exec db ip -4 -o addr show ethout")...)))[3], "/")
 	good(t, m.Weave("expose"))
 	good(t, m.Weave("service", "export", "8080", "db:80"))
 	prints(t, "data", m.Run, "curl", "-sm2", db)
@@ -175,4 +176,8 @@ func TestPodmanBridges(t *testing.T) {
 		}
 		prints(t, "data", m.Podman, append([]string{"exec", name}, fetches("http://"+m.Host.IP+":8080")...)...)
 	}
+	if r := m.Podman(append([]string{"exec", "usual"}, fetches("http://"+outlet)...)...); r.RC == 0 {
+		t.Errorf("a container reaches db at its second interface: %v", r)
+	}
+	prints(t, "data", m.Podman, append([]string{"exec", "usual"}, fetches("http://"+m.Host.IP+":8081")...)...)
 }

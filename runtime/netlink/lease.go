@@ -164,9 +164,9 @@ func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed 
 	return t.Link, err
 }
 
-// KeepApart stops the containers on a bridge from reaching each other, either across the bridge or through the host. They still reach the
-// host, other networks and published ports. path is a container's namespace and inner its interface. bridge is in the process's own
-// namespace.
+// KeepApart stops the containers on a bridge from reaching each other, either across the bridge or through the host, and other networks
+// from connecting to them. They still reach the host, other networks and published ports. path is a container's namespace and inner its
+// interface. bridge is in the process's own namespace.
 func KeepApart(path, inner, bridge string) error {
 	s, err := netns.Open(path)
 	if err != nil {

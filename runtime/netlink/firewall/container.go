@@ -46,16 +46,16 @@ func SetVirtual(ns *netns.NS, services []runtime.VirtualService) error {
 	return nft.Commit(ns, b)
 }
 
-// SetApart makes the calling thread's namespace drop the packets that it would route from a bridge back to the same bridge, unless they go
+// SetApart makes the calling thread's namespace drop the packets that it would route to a bridge, unless they are replies or go
 // to a published port. The rule is in a table named after the bridge. With on false, SetApart removes the table.
 func SetApart(bridge string, on bool) error {
 	b := nft.Table{Family: nft.FamilyInet, Name: bridge}.Batch()
 	b.DropTable()
 	if on {
-		name := nft.IfName(bridge)
 		b.AddTable()
 		b.AddBaseChain("forward", nft.Hook{Num: nft.Forward})
-		b.Rule("forward", nft.MetaIs(unix.NFT_META_IIFNAME, name...), nft.MetaIs(unix.NFT_META_OIFNAME, name...),
+		b.Rule("forward", nft.MetaIs(unix.NFT_META_OIFNAME, nft.IfName(bridge)...),
+			ctBits(unix.NFT_CMP_EQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED),
 			ctBits(unix.NFT_CMP_EQ, expr.CtKeySTATUS, ctStatusDNAT), nft.Count(), nft.Drop())
 	}
 	if err := nft.Commit(nil, b); err != nil {
