@@ -27,6 +27,8 @@ type scene struct {
 	weave   func(host int, args ...string) lab.Result
 	set     func(host int, text string) lab.Result
 	parties map[string]party
+
+	local, zone map[string]string // of each party: its link-local address, and the index of its interface
 }
 
 func (s *scene) enter(t *testing.T, name string, ns *lab.NS, ip string) {
@@ -34,6 +36,12 @@ func (s *scene) enter(t *testing.T, name string, ns *lab.NS, ip string) {
 	ip, _, _ = strings.Cut(ip, "/")
 	p := party{ns: ns, ip: ip, ip6: v6Of(t, &lab.Container{NS: ns}, ip)}
 	s.parties[name] = p
+	greets(t, ns, "[::]:89", "hey.")
+	if s.local == nil {
+		s.local, s.zone = map[string]string{}, map[string]string{}
+	}
+	s.local[name] = linkLocal(t, ns, "ethwe")
+	s.zone[name], _, _ = strings.Cut(system(t, ns, "ip", "-o", "link", "show", "ethwe"), ":")
 	for _, ip := range []string{p.ip, p.ip6} {
 		greets(t, ns, net.JoinHostPort(ip, "80"), "hey.")
 		greets(t, ns, net.JoinHostPort(ip, "81"), "hey.")
@@ -111,12 +119,16 @@ func (s *scene) policy(t *testing.T, host int, text string) {
 	}
 }
 
-// try makes one connection. service is a TCP port, "udp", "icmp", or "big" and "bigudp" for a fragmented ping or datagram.
+// try makes one connection. service is a TCP port, "udp", "icmp", or "big" and "bigudp" for a fragmented ping or datagram. Port 89 is
+// tried at the link-local address in place of the IPv6 one.
 func (s *scene) try(from, to, service string, v6 bool) error {
 	a, b := s.parties[from], s.parties[to]
 	ip := b.ip
 	if v6 {
 		ip = b.ip6
+	}
+	if v6 && service == "89" {
+		ip = s.local[to] + "%" + s.zone[from]
 	}
 	const limit = 300 * time.Millisecond
 	switch service {
@@ -188,7 +200,7 @@ func matrices(s *scene) []matrix {
 		},
 		{
 			"deny", "group guests name guest*\ngroup db name db*\ndeny guests -> db tcp,udp\ndeny db -> guests tcp 81\ndefault allow\n",
-			[]string{"web1 db1 80", "guest1 web1 80", "guest1 db1 icmp", "!guest1 db1 80", "!guest1 db1 udp", "!guest1 db1 bigudp", "db1 guest1 80", "!db1 guest1 81"},
+			[]string{"web1 db1 80", "guest1 web1 80", "guest1 db1 icmp", "!guest1 db1 80", "!guest1 db1 udp", "!guest1 db1 bigudp", "db1 guest1 80", "!db1 guest1 81", "guest1 web1 89", "web1 db1 89", "!guest1 db1 89"},
 		},
 		{
 			"order", "group web name web*\ngroup first name web1\nallow first -> * tcp 80\ndeny web -> *\nallow * -> *\ndefault deny\n",

@@ -54,7 +54,7 @@ func (m *Members) groupsOf(a netip.Addr) []string {
 	return out
 }
 
-// Sizes returns the number of known addresses in each group.
+// Sizes returns the number of known addresses in each group, without IPv6's link-local ones.
 func (m *Members) Sizes() []int {
 	out := make([]int, len(m.doc.Groups))
 	nets := map[int][]netip.Prefix{} // by group, for groups with subnets
@@ -65,6 +65,9 @@ func (m *Members) Sizes() []int {
 	}
 	first := len(m.doc.Operands)
 	for a, h := range m.byAddr {
+		if a.Is6() && a.IsLinkLocalUnicast() {
+			continue
+		}
 		for w, set := range h.in {
 			for ; set != 0; set &= set - 1 {
 				if g := 64*w + mathbits.TrailingZeros64(set) - first; g >= 0 {

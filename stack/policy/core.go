@@ -39,7 +39,9 @@ func New(cfg Config) *Core {
 	return &Core{cfg: cfg, taken: map[peer.Name]map[place]bool{}, log: gossip.New[string](gossip.Config[Endpoint]{
 		Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: rand.New(cfg.Rand), HashFactor: hashFactor, Linger: linger,
 		MaxEntries: MaxEndpoints, MaxBytes: 2 * MaxBytes * MaxEndpoints, Equal: same,
-		Size: func(e Endpoint) int { return e.bytes() + 8*(2+len(e.Names)+2*len(e.Labels)+3*len(e.Addrs)) },
+		Size: func(e Endpoint) int {
+			return e.bytes() + 8*(2+len(e.Names)+2*len(e.Labels)+3*len(e.Addrs)+3*len(e.LinkLocal))
+		},
 	})}
 }
 

@@ -7,7 +7,15 @@ import (
 	"strings"
 )
 
-// With returns e with the names, labels and addresses that only other has. It has no links if they are in doubt.
+// Interface returns an endpoint that has only the addresses of one interface.
+func Interface(segment uint16, linkLocal netip.Addr, addresses []netip.Prefix) (e Endpoint) {
+	for _, p := range addresses {
+		e.Addrs, e.Links, e.LinkLocal = append(e.Addrs, p.Addr()), append(e.Links, Link{segment, uint8(p.Bits())}), []netip.Addr{linkLocal}
+	}
+	return e
+}
+
+// With returns e with the names, labels and addresses that only other has. It has no links if one is missing, or an address is in two segments.
 func (e Endpoint) With(other Endpoint) Endpoint {
 	out := Endpoint{ID: e.ID, Names: slices.Clone(e.Names), Labels: map[string]string{}}
 	for _, n := range other.Names {
@@ -28,6 +36,7 @@ func (e Endpoint) With(other Endpoint) Endpoint {
 		}
 	}
 	out.Addrs = slices.SortedFunc(maps.Keys(links), netip.Addr.Compare)
+	out.LinkLocal = slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(e.LinkLocal, other.LinkLocal)), netip.Addr.Compare))
 	for i := 0; certain && i < len(out.Addrs); i++ {
 		out.Links = append(out.Links, links[out.Addrs[i]])
 	}
@@ -42,7 +51,7 @@ func (e *Endpoint) Fits() bool {
 // Trimmed truncates an endpoint to the limits of a message. It prefers the first name, then the labels with these keys in their order, and
 // then these names.
 func (e Endpoint) Trimmed(keys, names []string) Endpoint {
-	out := Endpoint{ID: e.ID, Labels: map[string]string{}, Addrs: e.Addrs[:min(len(e.Addrs), MaxAddrs)], Links: e.Links[:min(len(e.Links), MaxAddrs)]}
+	out := Endpoint{ID: e.ID, Labels: map[string]string{}, Addrs: atMost(e.Addrs, MaxAddrs), Links: atMost(e.Links, MaxAddrs), LinkLocal: atMost(e.LinkLocal, MaxAddrs)}
 	room := MaxBytes - len(e.ID)
 	keepNames := func(list []string) {
 		for _, n := range list {
@@ -60,16 +69,18 @@ func (e Endpoint) Trimmed(keys, names []string) Endpoint {
 			}
 		}
 	}
-	keepNames(e.Names[:min(len(e.Names), 1)])
+	keepNames(atMost(e.Names, 1))
 	keepLabels(keys)
 	keepNames(slices.Concat(names, e.Names))
 	keepLabels(slices.Sorted(maps.Keys(e.Labels)))
 	return out
 }
 
+func atMost[T any](list []T, n int) []T { return list[:min(len(list), n)] }
+
 func same(a, b Endpoint) bool {
 	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs) &&
-		slices.Equal(a.Links, b.Links)
+		slices.Equal(a.Links, b.Links) && slices.Equal(a.LinkLocal, b.LinkLocal)
 }
 
 // bytes returns the total length of the ID, names and labels.

@@ -54,6 +54,8 @@ type Endpoint struct {
 	Labels map[string]string
 	Addrs  []netip.Addr
 	Links  []Link `json:",omitempty"` // one per address; empty if unknown, as from earlier releases
+	// LinkLocal holds the addresses that its interfaces derive from their MAC addresses. Earlier releases do not announce them.
+	LinkLocal []netip.Addr `json:",omitempty"`
 }
 
 // Link is the segment and subnet of an address.

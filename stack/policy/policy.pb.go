@@ -329,8 +329,9 @@ type WireEndpoint struct {
 	Dead          bool                   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
 	Names         []string               `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Addresses     [][]byte               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"` // 4 or 16 bytes each
-	Links         []*WireLink            `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`         // one for each address, or none
+	Addresses     [][]byte               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`                  // 4 or 16 bytes each
+	Links         []*WireLink            `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`                          // one for each address, or none
+	LinkLocal     [][]byte               `protobuf:"bytes,7,rep,name=link_local,json=linkLocal,proto3" json:"link_local,omitempty"` // 16 bytes each
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -403,6 +404,13 @@ func (x *WireEndpoint) GetAddresses() [][]byte {
 func (x *WireEndpoint) GetLinks() []*WireLink {
 	if x != nil {
 		return x.Links
+	}
+	return nil
+}
+
+func (x *WireEndpoint) GetLinkLocal() [][]byte {
+	if x != nil {
+		return x.LinkLocal
 	}
 	return nil
 }
@@ -693,14 +701,16 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\tendpoints\x18\x04 \x03(\v2\x1d.weave.policy.v1.WireEndpointR\tendpoints\x12\x14\n" +
 	"\x05whole\x18\x05 \x01(\bR\x05whole\x12\x12\n" +
 	"\x04head\x18\x06 \x01(\x04R\x04head\x12\x14\n" +
-	"\x05floor\x18\a \x01(\x04R\x05floor\"\x95\x02\n" +
+	"\x05floor\x18\a \x01(\x04R\x05floor\"\xb4\x02\n" +
 	"\fWireEndpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12A\n" +
 	"\x06labels\x18\x04 \x03(\v2).weave.policy.v1.WireEndpoint.LabelsEntryR\x06labels\x12\x1c\n" +
 	"\taddresses\x18\x05 \x03(\fR\taddresses\x12/\n" +
-	"\x05links\x18\x06 \x03(\v2\x19.weave.policy.v1.WireLinkR\x05links\x1a9\n" +
+	"\x05links\x18\x06 \x03(\v2\x19.weave.policy.v1.WireLinkR\x05links\x12\x1d\n" +
+	"\n" +
+	"link_local\x18\a \x03(\fR\tlinkLocal\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +

@@ -133,6 +133,9 @@ func wireEndpoint(e entry) *WireEndpoint {
 	for _, a := range e.Value.Addrs {
 		w.Addresses = append(w.Addresses, a.AsSlice())
 	}
+	for _, a := range e.Value.LinkLocal {
+		w.LinkLocal = append(w.LinkLocal, a.AsSlice())
+	}
 	for _, l := range e.Value.Links {
 		w.Links = append(w.Links, &WireLink{Segment: uint32(l.Segment), Bits: uint32(l.Bits)})
 	}
@@ -147,6 +150,11 @@ func (w *WireEndpoint) entry() (entry, error) {
 		a, ok := netip.AddrFromSlice(b)
 		e.Addrs = append(e.Addrs, a.Unmap())
 		bad = bad || !ok
+	}
+	for _, b := range w.LinkLocal {
+		a, _ := netip.AddrFromSlice(b)
+		e.LinkLocal = append(e.LinkLocal, a)
+		bad = bad || !a.IsLinkLocalUnicast() || len(w.LinkLocal) > MaxAddrs
 	}
 	bad = bad || len(w.Links) > 0 && len(w.Links) != len(e.Addrs)
 	for _, l := range w.Links {

@@ -35,8 +35,7 @@ func (cs *Containers) Endpoint(id string) policy.Endpoint {
 	if len(list) == 0 {
 		return policy.Endpoint{ID: id}
 	}
-	out := policy.Endpoint{ID: id, Addrs: SortedAddrs(addressesOf(list))}
-	out.Links = linksOf(list, out.Addrs)
+	out := endpointOf(list...)
 	name := textOf(list[0])
 	if r, recorded := cs.recordOf(id); recorded {
 		name, out.Labels = r.Name, r.Labels
@@ -55,9 +54,7 @@ func (cs *Containers) Endpoint(id string) policy.Endpoint {
 // admit puts a port's addresses in force in the policy, with the name and labels of its container c and with the DNS names that it will
 // get. c is nil for a plain namespace. The caller creates the interface afterwards, and calls done when it has registered the names.
 func (cs *Containers) admit(ctx context.Context, p ports.Port, c *runtime.Container, names []string) (done func(), err error) {
-	e := policy.Endpoint{ID: p.OwnerID(), Addrs: SortedAddrs(p.Addresses)}
-	e.Links = linksOf([]ports.Port{p}, e.Addrs)
-	name := textOf(p)
+	e, name := endpointOf(p), textOf(p)
 	if c != nil && c.ID != e.ID { // it shares the namespace of the container that the policy goes by
 		names = nil
 	} else if c != nil {
@@ -74,22 +71,13 @@ func (cs *Containers) admit(ctx context.Context, p ports.Port, c *runtime.Contai
 	return cs.Admit(ctx, e)
 }
 
-// linksOf returns the link of each address. It returns none if an address is on two segments.
-func linksOf(list []ports.Port, addrs []netip.Addr) []policy.Link {
-	links := map[netip.Addr]policy.Link{}
+// endpointOf returns the endpoint with the addresses of an owner's ports.
+func endpointOf(list ...ports.Port) policy.Endpoint {
+	e := policy.Endpoint{ID: list[0].OwnerID()}
 	for _, p := range list {
-		for _, a := range p.Addresses {
-			if other, twice := links[a.Addr()]; twice && other.Segment != p.Segment {
-				return nil
-			}
-			links[a.Addr()] = policy.Link{Segment: p.Segment, Bits: uint8(a.Bits())}
-		}
+		e = e.With(policy.Interface(p.Segment, runtime.LinkLocal(p.MAC), p.Addresses))
 	}
-	var out []policy.Link
-	for _, a := range addrs {
-		out = append(out, links[a])
-	}
-	return out
+	return e
 }
 
 // addressesOf returns the addresses of the ports, without duplicates.

@@ -162,6 +162,7 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 
 // attach creates a namespace's interface, or adds to an existing one. c, names and done are those of admit.
 func (cs *Containers) attach(ctx context.Context, r ports.Request, c *runtime.Container, names []string) (done func(), err error) {
+	r.MAC = cmp.Or(r.MAC, ports.NewMAC()) // now, because the link-local address follows from it
 	if done, err = cs.admit(ctx, r.Port(), c, names); err != nil {
 		return nil, err
 	}

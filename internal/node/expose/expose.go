@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -342,7 +341,7 @@ func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
 	for _, x := range e.state.Named {
 		names = append(names, x.Name)
 	}
-	done, err := e.admit(ctx, api.Interface{Addresses: all}, names)
+	done, err := e.admit(ctx, 0, runtime.MAC(e.MAC), all, names)
 	if err != nil {
 		return nil, err
 	}
@@ -479,33 +478,29 @@ func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
 	if ownerID != OwnerID {
 		return e.Containers.Endpoint(ownerID)
 	}
-	return hostEndpoint(e.Names.Of(ownerID), append(e.Networks.interfaces(), api.Interface{Addresses: e.Exposed()}))
+	out := policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Labels: map[string]string{filter.HostLabel: "true"}}
+	out = out.With(policy.Interface(0, runtime.LinkLocal(runtime.MAC(e.MAC)), e.Exposed()))
+	separate := e.Networks.interfaces()
+	for _, one := range separate {
+		mac, _ := net.ParseMAC(one.MAC) // formatted by publish
+		out = out.With(policy.Interface(one.Segment, runtime.LinkLocal(runtime.MAC(mac)), one.Addresses))
+	}
+	if len(separate) == 0 { // without links, the addresses count as reachable from every subnet of the default network
+		out.Links = nil
+	}
+	return out
 }
 
 // admit puts an interface of the host and its names in force in the policy, before it is created. The caller calls done once Endpoint has
 // them.
-func (e *Exposure) admit(ctx context.Context, in api.Interface, names []string) (done func(), err error) {
-	known := e.Endpoint(OwnerID).Addrs
-	if !slices.ContainsFunc(in.Addresses, func(p netip.Prefix) bool { return !slices.Contains(known, p.Addr()) }) {
+func (e *Exposure) admit(ctx context.Context, segment uint16, mac runtime.MAC, addresses []netip.Prefix, names []string) (done func(), err error) {
+	known := e.Endpoint(OwnerID)
+	if !slices.ContainsFunc(addresses, func(p netip.Prefix) bool { return !slices.Contains(known.Addrs, p.Addr()) }) {
 		return func() {}, nil // also if ctx has ended, so that a failed change can be undone
 	}
-	return e.Containers.Admit(ctx, hostEndpoint(e.Names.Spellings(e.Names.Qualify(names)), []api.Interface{in, {}}))
-}
-
-// hostEndpoint returns the endpoint of the host with some interfaces. The last is that of the default network.
-func hostEndpoint(names []string, all []api.Interface) policy.Endpoint {
-	out := policy.Endpoint{ID: OwnerID, Names: names, Labels: map[string]string{filter.HostLabel: "true"}}
-	links := map[netip.Addr]policy.Link{}
-	for _, one := range all {
-		for _, p := range one.Addresses {
-			links[p.Addr()] = policy.Link{Segment: one.Segment, Bits: uint8(p.Bits())}
-		}
-	}
-	out.Addrs = slices.SortedFunc(maps.Keys(links), netip.Addr.Compare)
-	for i := 0; i < len(out.Addrs) && len(all) > 1; i++ { // without links, the addresses count as reachable from every subnet of the default network
-		out.Links = append(out.Links, links[out.Addrs[i]])
-	}
-	return out
+	coming := policy.Interface(segment, runtime.LinkLocal(mac), addresses)
+	coming.ID, coming.Names = OwnerID, e.Names.Spellings(e.Names.Qualify(names))
+	return e.Containers.Admit(ctx, coming)
 }
 
 const (

@@ -195,7 +195,7 @@ func (n *Networks) join(ctx context.Context, m *membership, net enginenets.Commo
 			return nil, err
 		}
 	}
-	done, err := n.host.admit(ctx, api.Interface{Segment: m.Segment, Addresses: m.Addresses}, m.Names)
+	done, err := n.host.admit(ctx, m.Segment, n.macOf(m), m.Addresses, m.Names)
 	if err != nil {
 		return nil, err
 	}
@@ -281,11 +281,19 @@ func (n *Networks) save() error {
 	return saveJSON(n.host.Store, keyNetworks, n.members, len(n.members) == 0)
 }
 
-// linkOf returns a membership's interface on a host with a bridge. Its MAC address differs from the segment's bridge, which has the host's.
-func (n *Networks) linkOf(m *membership) runtime.HostLink {
+// macOf returns the MAC address of a membership's interface. It differs from that of a segment's bridge, which has the host's.
+func (n *Networks) macOf(m *membership) runtime.MAC {
+	if n.host.Bridge == nil {
+		return runtime.MAC(n.host.MAC)
+	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%x/%d", n.host.MAC, m.Segment))
 	sum[0] = sum[0]&^1 | 2 // unicast, locally administered
-	return runtime.HostLink{Segment: m.Segment, MAC: runtime.MAC(sum[:6]), Addresses: m.Addresses, Open: m.Exposed, Forwards: m.served}
+	return runtime.MAC(sum[:6])
+}
+
+// linkOf returns a membership's interface on a host with a bridge.
+func (n *Networks) linkOf(m *membership) runtime.HostLink {
+	return runtime.HostLink{Segment: m.Segment, MAC: n.macOf(m), Addresses: m.Addresses, Open: m.Exposed, Forwards: m.served}
 }
 
 // passLinks writes the rules for the host's interfaces.
@@ -310,10 +318,7 @@ func (n *Networks) publish() {
 		one := joined{Interface: api.Interface{ID: OwnerID, Name: OwnerID, Network: name, Segment: m.Segment}, exposed: m.Exposed}
 		switch {
 		case m.fault == nil && m.taken:
-			one.Addresses, one.stack, one.MAC = m.Addresses, m.stack, n.host.MAC.String()
-			if n.host.Bridge != nil {
-				one.MAC = n.linkOf(m).MAC.String()
-			}
+			one.Addresses, one.stack, one.MAC = m.Addresses, m.stack, n.macOf(m).String()
 		case m.fault != nil && (m.Exposed || m.served):
 			one.problem = fmt.Sprintf("this host waits to join the network %s: %v", name, m.fault)
 		}

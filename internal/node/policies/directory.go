@@ -76,7 +76,7 @@ func (l *Loop) directory(places map[Place]bool, since time.Time) Directory {
 		}
 	}
 	claim := func(k endKey, e policy.Endpoint) { // a later claim wins
-		for i, a := range e.Addrs {
+		for i, a := range slices.Concat(e.Addrs, e.LinkLocal) {
 			for _, segment := range segments[a] {
 				if i >= len(e.Links) || e.Links[i].Segment == segment {
 					d.Owners[Place{segment, a}] = new(l.endpoint(k, e))

@@ -13,6 +13,9 @@
 // one small versioned message per change; digests detect lost messages. filter.Members maps endpoints to the addresses on each side of a
 // rule, and reports what a change adds and removes.
 //
+// Another host confirms a change through a call, which it answers once the change is in force there (confirm.go). Commands on the policy
+// wait for that, and so does Admit, which precedes every new interface (own.go). What is not known by then carries filter.UnknownLabel.
+//
 // # Enforcement
 //
 // With a bridge, runtime/netlink writes an nftables table of the bridge family. A new text is applied as one transaction that holds only

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash/maphash"
+	"slices"
 	"time"
 
 	"weave.example/weave/internal/node/queue"
@@ -105,7 +106,7 @@ func (l *Loop) endpoint(k endKey, e policy.Endpoint) filter.Endpoint {
 	}
 	return filter.Endpoint{
 		ID: k.origin.String() + "/" + k.id, Peer: k.origin.String(), Nickname: l.nicknames[k.origin],
-		Names: e.Names, Labels: e.Labels, Addrs: e.Addrs, Host: k.id == l.HostOwnerID,
+		Names: e.Names, Labels: e.Labels, Addrs: slices.Concat(e.Addrs, e.LinkLocal), Host: k.id == l.HostOwnerID,
 	}
 }
 
