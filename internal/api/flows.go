@@ -11,6 +11,22 @@ import (
 // stream lasts. The page's listener ignores the request, so it serves all flows without end.
 var WatchFlows = Op[FlowsRequest, Events[FlowsUpdate]]{Route: "GET /flows/events"}
 
+// ListKnownEnds returns an end for each address of the containers, hosts and clients in the network, and then for those that were given up
+// in the last half minute.
+var ListKnownEnds = Op[KnownEndsRequest, []KnownEnd]{Route: "GET /flows/ends"}
+
+// KnownEndsRequest is the request of ListKnownEnds.
+type KnownEndsRequest struct {
+	Label string `form:"label"` // as in FlowsRequest
+}
+
+// KnownEnd is a possible end of flows, with all that the Match of any end may ask of it.
+type KnownEnd struct {
+	FlowEnd
+	Names  []string          `json:",omitempty"`
+	Labels map[string]string `json:",omitempty"`
+}
+
 // FlowsRequest is the request of WatchFlows.
 type FlowsRequest struct {
 	Ends    []string      `form:"end"`          // containers, services, clients, hosts or addresses; a flow must have each as an end
@@ -78,7 +94,7 @@ type FlowEnd struct {
 	// Service names what the end is a replica of: PROJECT/SERVICE of Compose, a label's value, or else its name or address. Ends with the
 	// same Kind and Service belong together.
 	Service string
-	Match   string `json:",omitempty"` // the criteria of a policy's group for the service; "" if only addresses identify it
+	Match   string `json:",omitempty"` // a group's criteria for the service, which others may meet too; "" if only addresses identify it
 }
 
 // EndKind is the kind of a FlowEnd.

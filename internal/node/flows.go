@@ -36,8 +36,14 @@ func (n *node) openFlows(_ context.Context, p *part) error {
 		Open: n.calls.Open, Members: n.members, AnyEndpoint: n.policy.AnyEndpoint,
 		Catalogue: func() api.Catalogue { return n.describe(context.Background(), api.WithCatalogue).Catalogue() },
 	}
-	p.operations = []api.Handler{api.WatchFlows.By(collector.WatchFlows)}
+	p.operations = []api.Handler{api.WatchFlows.By(collector.WatchFlows), api.ListKnownEnds.By(n.knownEnds)}
 	return nil
+}
+
+// knownEnds implements api.ListKnownEnds.
+func (n *node) knownEnds(ctx context.Context, q api.KnownEndsRequest) ([]api.KnownEnd, error) {
+	all, err := n.policy.Known(ctx)
+	return flows.KnownEnds(all, q.Label), err
 }
 
 // members returns the nicknames of the reachable hosts, and of those that are down but own addresses. A call to the latter fails at once.

@@ -1,7 +1,11 @@
 // Package suggest writes the policy that allows some flows and denies everything else.
 //
-// The replicas of a service become one group, so the policy holds when they move or multiply. Beyond that it allows nothing that was not
-// seen: rules are joined only if they differ in just their sources, their destinations or their protocols.
+// The replicas of a service become one group, so the policy holds when they move or multiply. Names and labels are not unique, and a
+// policy has wildcards but no quotes, so the criteria of one service may match another. Each group is therefore tried on all known ends,
+// and narrowed until it has no stranger.
+//
+// Rules are joined only if they differ in just their sources, their destinations or their protocols. The only ports that they allow unseen
+// are those of the transfers of FTP and TFTP.
 //
 // Its functions are pure.
 package suggest

@@ -2,6 +2,7 @@ package filter
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 )
 
@@ -19,19 +20,20 @@ var serviceLabels = [][]string{
 }
 
 // Service returns the name of what the endpoint is a replica of, and the criteria of a group with all replicas. It prefers the label with
-// the key given, if any. Both results are "" if only its addresses identify it, as they do a host of an earlier release.
+// the key given, if any. Both results are "" if only its addresses identify it, as they do a host of an earlier release. The criteria may
+// match other services too.
 func (e *Endpoint) Service(label string) (name, criteria string) {
 	if e.Client != "" {
-		return e.Client, "client " + pattern(e.Client)
+		return e.Client, "client " + Pattern(e.Client)
 	}
 	if host := cmp.Or(e.Nickname, e.Peer); e.Host && e.Labels[HostLabel] != "" {
-		return host, "peer " + pattern(host) + " label " + HostLabel
+		return host, "peer " + Pattern(host) + " label " + HostLabel
 	}
 	for _, keys := range append([][]string{{label}}, serviceLabels...) {
 		var values, pairs []string
 		for _, key := range keys {
 			if v := e.Labels[key]; v != "" && ValidLabel(key) {
-				values, pairs = append(values, v), append(pairs, key+"="+pattern(v))
+				values, pairs = append(values, v), append(pairs, key+"="+Pattern(v))
 			}
 		}
 		if len(values) == len(keys) {
@@ -41,16 +43,27 @@ func (e *Endpoint) Service(label string) (name, criteria string) {
 	if e.Host || len(e.Names) == 0 || e.Names[0] == "" {
 		return "", ""
 	}
-	return e.Names[0], "name " + pattern(e.Names[0])
+	return e.Names[0], "name " + Pattern(e.Names[0])
+}
+
+// ServiceLabels returns those of the endpoint's labels that the criteria of any Service(label) may ask for.
+func (e *Endpoint) ServiceLabels(label string) map[string]string {
+	labels := map[string]string{}
+	for _, key := range append(slices.Concat(serviceLabels...), HostLabel, label) {
+		if v, there := e.Labels[key]; there {
+			labels[key] = v
+		}
+	}
+	return labels
 }
 
 // ValidLabel reports whether a policy can name a label's key.
 func ValidLabel(key string) bool {
-	return key != "" && pattern(key) == key && !strings.Contains(key, "=")
+	return key != "" && Pattern(key) == key && !strings.Contains(key, "=")
 }
 
-// pattern returns a value for a criterion that matches text. A policy has no quotes, so ? stands for each byte that cannot be written.
-func pattern(text string) string {
+// Pattern returns a value for a criterion that matches text. A policy has no quotes, so ? stands for each byte that cannot be written.
+func Pattern(text string) string {
 	b := []byte(text)
 	for i, c := range b {
 		if c <= ' ' || c > '~' || strings.IndexByte(`,#*"';`, c) >= 0 {

@@ -207,9 +207,15 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 	if console.IsTerminal(os.Stderr) {
 		fmt.Fprintf(inv.Stderr, "Watching all hosts until %s. Use every part of your applications now; Ctrl-C ends sooner.\n", began.Add(q.For).Format(time.TimeOnly))
 	}
+	finish := inv.gatherEnds(c.Context, q.Label)
 	list, notes, err := inv.gatherFlows(c.Context, q)
+	known, listed := finish()
 	if err != nil {
 		return err
+	}
+	if !listed {
+		notes = append(notes, "groups may match other services too, because the daemon did not list the containers; if 'weave version' shows an older one, restart it")
+		inv.Warn("%s", notes[len(notes)-1])
 	}
 	took := min(time.Since(began).Round(time.Second), q.For)
 	if list = slices.DeleteFunc(list, func(f api.SeenFlow) bool { return f.LastSeen.Before(began) }); len(list) == 0 {
@@ -219,12 +225,36 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 	for _, text := range notes {
 		comments = append(comments, "Warning: "+text)
 	}
-	if slices.ContainsFunc(list, suggest.Nameless) {
-		inv.Warn("the policy does not allow the flows of containers without a name; see its last lines")
-	}
-	text, invalid := suggest.Policy(list, comments)
-	if invalid != nil {
-		inv.Warn("shorten the policy before you set it: %v", invalid)
+	text, warnings := suggest.Policy(list, known, comments)
+	for _, w := range warnings {
+		inv.Warn("%s", render.OneLine(w))
 	}
 	return inv.Print(text, nil)
+}
+
+// gatherEnds collects the ends that the daemon knows until finish is called. That reports whether the daemon has ever answered.
+func (inv *invocation) gatherEnds(ctx context.Context, label string) (finish func() ([]api.KnownEnd, bool)) {
+	const interval = 5 * time.Second // well within the time for which the daemon remembers a container
+
+	ctx = context.WithoutCancel(ctx) // a signal only ends the watch
+	var all map[api.FlowEnd]api.KnownEnd
+	read := func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, interval)
+		defer cancel()
+		list, err := client.Call(ctx, inv.Client(), api.ListKnownEnds, api.KnownEndsRequest{Label: label})
+		if err == nil && all == nil {
+			all = map[api.FlowEnd]api.KnownEnd{}
+		}
+		for _, e := range slices.Backward(list) {
+			all[e.FlowEnd] = e
+		}
+	}
+	stop := wait.Alongside(ctx, func(ctx context.Context) {
+		wait.Until(ctx, interval, func() bool { read(ctx); return false })
+	})
+	return func() ([]api.KnownEnd, bool) {
+		stop()
+		read(ctx)
+		return slices.SortedFunc(maps.Values(all), func(a, b api.KnownEnd) int { return a.Address.Compare(b.Address) }), all != nil
+	}
 }

@@ -16,6 +16,17 @@ func ServiceOf(id string, names []string, labels map[string]string) string {
 	return describe(netip.Addr{}, &filter.Endpoint{ID: "/" + id, Names: names, Labels: labels}, "").Service
 }
 
+// KnownEnds returns an end for each address of some endpoints. label is that of api.FlowsRequest.
+func KnownEnds(all []filter.Endpoint, label string) []api.KnownEnd {
+	ends := []api.KnownEnd{}
+	for _, e := range all {
+		for _, a := range e.Addrs {
+			ends = append(ends, api.KnownEnd{FlowEnd: describe(a, &e, label), Names: e.Names, Labels: e.ServiceLabels(label)})
+		}
+	}
+	return ends
+}
+
 // describe returns the end with an address. owner may be nil. label is that of api.FlowsRequest.
 func describe(a netip.Addr, owner *filter.Endpoint, label string) api.FlowEnd {
 	if owner == nil {
