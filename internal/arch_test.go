@@ -144,7 +144,7 @@ var rules = map[string]rule{
 		may:    []string{"internal/api", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis", "internal/wait", "dns", "peer", "runtime", "runtime/netlink", "stack/filter"},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
-	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "stack/filter"}, tests: []string{"internal/render"}, reason: coreReason},
+	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/suggest", "stack/filter"}, tests: []string{"internal/render"}, reason: coreReason},
 	"internal/node/coreloop": {
 		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
 		reason: "it drives any core alike",

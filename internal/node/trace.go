@@ -19,7 +19,7 @@ func (n *node) openTrace(_ context.Context, p *part) error {
 			}
 			return 0
 		},
-		FindRunning: n.containers.FindRunning, Log: n.log.With("part", "trace"),
+		KnownEnds: n.knownEnds, FindRunning: n.containers.FindRunning, Log: n.log.With("part", "trace"),
 	}
 	if n.ipam != nil {
 		host.Ranges = n.ipam.Report

@@ -23,6 +23,9 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (all 
 		return nil, err
 	}
 	f := surroundings(s)
+	if f.Known, err = t.host.KnownEnds(ctx, api.KnownEndsRequest{}); err != nil {
+		return nil, err
+	}
 	destinations, err := t.destinations(ctx, s, flow, sources, &f)
 	if err != nil {
 		return nil, err

@@ -38,6 +38,7 @@ type Host struct {
 	Calls      *calls.Calls
 	Survey     func(ctx context.Context, rates bool) (api.Survey, error)
 	TestPolicy func(context.Context, api.Flow) (api.PolicyVerdict, error)
+	KnownEnds  func(context.Context, api.KnownEndsRequest) ([]api.KnownEnd, error)
 	Ports      *ports.Ports
 	Lookup     func(name string) []dns.Record
 	Ranges     func() *api.IPAM // nil if addresses are not allocated

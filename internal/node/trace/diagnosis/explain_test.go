@@ -8,6 +8,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/render"
+	"weave.example/weave/stack/filter"
 )
 
 // working returns the facts of a TCP connection from web to db that works.
@@ -106,7 +107,8 @@ func TestExplain(t *testing.T) {
 		{"no address of the family", []change{unsent, func(f *Facts) { f.From.Address = netip.Prefix{} }}, api.CauseAddressMissing, "no IPv4 address", ""},
 		{"no carrier", []change{lostAt(unresolved), func(f *Facts) { f.To.Inside.Carrier = false }}, api.CauseInterfaceDown, "no carrier", ""},
 		{"first fault wins without a probe", []change{unsent, closed, func(f *Facts) { f.From.Inside.Route.Refusal = "none" }}, api.CauseNoRoute, "", ""},
-		{"policy before listener", []change{lostAt(onTheWay), denied, closed}, api.CausePolicy, "on h2 denies tcp/80 by line 3", ""},
+		{"policy", []change{lostAt(onTheWay), denied}, api.CausePolicy, "on h2 denies tcp/80 by line 3", ""},
+		{"listener before policy", []change{lostAt(onTheWay), denied, closed}, api.CauseNotListening, "listens on tcp/80; besides, the policy on h2 denies", ""},
 		{"Kubernetes", []change{lostAt(onTheWay), func(f *Facts) {
 			f.To.Inside.Policy.Pods = []api.PodVerdict{{Direction: "ingress", Pod: "shop/db", Policies: []string{"shop/closed"}}}
 		}}, api.CausePolicy, "shop/closed", ""},
@@ -155,25 +157,42 @@ func TestExplain(t *testing.T) {
 			if !strings.HasPrefix(v.Disagreement, c.disagreement) || c.disagreement == "" && v.Disagreement != "" {
 				t.Errorf("want the disagreement %q, got\n%s", c.disagreement, render.Trace(got))
 			}
-			if want := f.Probe != nil && c.cause != api.CauseUnknown; v.Confirmed != want {
+			unreached := v.PolicyLines != nil && v.Cause != api.CausePolicy // the policy has stopped the probe before the port
+			if want := f.Probe != nil && c.cause != api.CauseUnknown && !unreached; v.Confirmed != want {
 				t.Errorf("Confirmed = %t, want %t", v.Confirmed, want)
 			}
 		})
 	}
 }
 
+// known returns a container as the daemon knows it, with an optional label app.
+func known(e End, app string, names ...string) api.KnownEnd {
+	k := api.KnownEnd{Names: names, Labels: map[string]string{}}
+	if k.FlowEnd = (api.FlowEnd{Kind: api.EndContainer, Address: e.Address.Addr(), Name: names[0], ID: "id-" + names[0], Peer: e.Peer, Host: e.Host}); app != "" {
+		k.Labels["app"] = app
+	}
+	k.Service, k.Match = (&filter.Endpoint{Names: k.Names, Labels: k.Labels}).Service("")
+	return k
+}
+
 func TestPolicyLines(t *testing.T) {
 	for want, prepare := range map[string]change{
-		"group web name web|group db name db|allow web -> db tcp 80":            func(f *Facts) { f.To.OwnName = "shop-db-1" },
+		"group web name web|group db name db|allow web -> db tcp 80": func(f *Facts) { f.Known[1] = known(f.To, "", "db-1", "db") },
+		"group worker label app=worker|group pg label app=pg|allow worker -> pg tcp 80": func(f *Facts) {
+			f.Known = []api.KnownEnd{known(f.From, "worker", "worker-1"), known(f.To, "pg", "pg-1", "db")}
+		},
+		"group web name web peer h1|group db name db|allow web -> db tcp 80": func(f *Facts) {
+			f.Known = append(f.Known, known(End{Host: "h3", Peer: "h3"}, "", "other", "web"))
+		},
 		"group laptop client laptop|group db name db|allow laptop -> db tcp 80": fromClient,
-		"group g1a subnet 10.32.0.1|group db name db|allow g1a -> db tcp 80":    func(f *Facts) { f.From.Name = "1a,*" },
+		"group g1a subnet 10.32.0.1|group db name db|allow g1a -> db tcp 80":    func(f *Facts) { f.From.Name, f.Known = "1a,*", f.Known[1:] },
 		"group web-2 name web|allow web-2 -> data tcp 80": func(f *Facts) {
 			f.Groups = []api.PolicyGroup{{Name: "web"}, {Name: "all", Addresses: 9}, {Name: "data", Addresses: 2}}
 			f.To.Inside.Policy.To.Groups = []string{"all", "data"}
 		},
 	} {
 		f := working()
-		f.From.ID, f.To.ID = "1", "2"
+		f.Known = []api.KnownEnd{known(f.From, "", "web"), known(f.To, "", "db")}
 		for _, change := range []change{denied, lostAt(onTheWay), prepare} {
 			change(&f)
 		}

@@ -22,6 +22,7 @@ type Facts struct {
 
 	Policy      *api.PolicyVerdict // of the host that traces, if neither end has given one
 	Groups      []api.PolicyGroup  // of the policy
+	Known       []api.KnownEnd     // all that a new group could match
 	Link        *api.Link          // from the source's host to the destination's; nil if unknown
 	Unreachable []string           // hosts
 	Unasked     []string           // engines that may run a container called Asked, as ENGINE on HOST

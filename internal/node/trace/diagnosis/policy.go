@@ -3,11 +3,11 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/suggest"
 	"weave.example/weave/stack/filter"
 )
 
@@ -74,11 +74,9 @@ func (t *tracing) allow(v *api.PolicyVerdict) string {
 		for _, g := range t.Groups {
 			sizes[g.Name] = g.Addresses
 		}
-		to := t.To
-		if t.Naming == Registered && to.Client == nil { // that name covers all replicas
-			to.OwnName = strings.ToLower(strings.TrimSuffix(t.Asked, "."))
-		}
-		rule := fmt.Sprintf("allow %s -> %s %s", t.group(t.From, v.From, sizes), t.group(to, v.To, sizes), strings.Replace(t.Service.String(), "/", " ", 1))
+		from := t.group(t.From, t.Known, v.From, sizes)
+		to := t.group(t.To, t.replicasByName(), v.To, sizes)
+		rule := fmt.Sprintf("allow %s -> %s %s", from, to, strings.Replace(t.Service.String(), "/", " ", 1))
 		t.policyLines = append(t.policyLines, clip(rule))
 	}
 	if len(t.policyLines) == 1 {
@@ -87,28 +85,42 @@ func (t *tracing) allow(v *api.PolicyVerdict) string {
 	return "these lines"
 }
 
-var plainValue = regexp.MustCompile(`^[\w./-]+$`) // has no meaning in the policy's syntax
+// replicasByName returns the known ends. Containers that no label makes replicas count as such if they share the destination's name in DNS.
+func (t *tracing) replicasByName() []api.KnownEnd {
+	all, name := slices.Clone(t.Known), strings.ToLower(strings.TrimSuffix(t.Asked, "."))
+	for i, k := range all {
+		if t.Naming == Registered && strings.HasPrefix(k.Match, "name ") && slices.Contains(k.Names, name) {
+			all[i].Service, all[i].Match = (&filter.Endpoint{Names: []string{name}}).Service("")
+		}
+	}
+	return all
+}
 
-// group returns the smallest group of an end, so that a rule allows no more than it must. If the end is in none, group records the line
-// for a new one and adds that to sizes.
-func (t *tracing) group(e End, known api.PolicyEnd, sizes map[string]int) string {
-	if len(known.Groups) > 0 {
-		return slices.MinFunc(known.Groups, func(a, b string) int { return cmp.Compare(sizes[a], sizes[b]) })
+// group returns the smallest group of an end, so that a rule allows no more than it must. If the end is in none, group records the lines
+// for the one that `weave policy suggest` would give it, and adds that to sizes.
+func (t *tracing) group(e End, known []api.KnownEnd, in api.PolicyEnd, sizes map[string]int) string {
+	if len(in.Groups) > 0 {
+		return slices.MinFunc(in.Groups, func(a, b string) int { return cmp.Compare(sizes[a], sizes[b]) })
 	}
-	e.Name = cmp.Or(e.OwnName, e.Name)
-	criterion := "subnet " + e.Address.Addr().String()
-	switch {
+	a := e.Address.Addr()
+	service, lines := e.Name, []string{"subnet " + a.String()}
+	switch i := slices.IndexFunc(known, func(k api.KnownEnd) bool { return k.Address == a && k.Peer == e.Peer }); {
 	case e.Client != nil && e.Kind == Site:
-		e.Name, criterion = e.Client.Name, "client "+e.Client.Name+" "+criterion
+		service, lines[0] = e.Client.Name, "client "+e.Client.Name+" "+lines[0]
 	case e.Client != nil:
-		criterion = "client " + e.Client.Name
-	case e.Kind == Container && e.Name != e.ID && len(e.Name) <= 253 && plainValue.MatchString(e.Name):
-		criterion = "name " + e.Name
+		lines[0] = "client " + e.Client.Name
+	case i >= 0:
+		if exact := suggest.Group(known[i].FlowEnd, known); exact != nil {
+			service, lines = known[i].Service, exact
+		}
 	}
-	base := filter.GroupName(e.Name)
+	base := filter.GroupName(service)
 	for n, name := 2, base; ; n, name = n+1, fmt.Sprintf("%s-%d", base, n) {
 		if _, taken := sizes[name]; !taken {
-			sizes[name], t.policyLines = 1, append(t.policyLines, clip("group "+name+" "+criterion))
+			for _, criteria := range lines {
+				t.policyLines = append(t.policyLines, clip("group "+name+" "+criteria))
+			}
+			sizes[name] = 1
 			return name
 		}
 	}

@@ -33,6 +33,11 @@ type finding struct {
 	text, remedy string
 }
 
+// closed reports whether the fault is that no socket serves the destination.
+func (f finding) closed() bool {
+	return f.cause == api.CauseNotListening || f.cause == api.CauseWrongBinding
+}
+
 // tracing collects the steps and findings for some facts.
 type tracing struct {
 	Facts
@@ -68,10 +73,15 @@ func clip(text string) string {
 func Explain(f Facts) api.Trace {
 	t := examine(f)
 	v := t.verdict()
-	v.Text, v.Remedy, v.Disagreement = clip(v.Text), clip(v.Remedy), clip(v.Disagreement)
 	if v.Cause == api.CausePolicy {
 		v.PolicyLines = t.policyLines
+		if i := slices.IndexFunc(t.findings, finding.closed); i >= 0 { // a rule for a wrong port would open it in vain
+			f := t.findings[i]
+			v.Cause, v.Confirmed = f.cause, false
+			v.Text, v.Remedy = f.text+"; besides, "+v.Text, f.remedy+"; if the port is right, also "+v.Remedy
+		}
 	}
+	v.Text, v.Remedy, v.Disagreement = clip(v.Text), clip(v.Remedy), clip(v.Disagreement)
 	return api.Trace{From: f.From.public(), To: f.To.public(), Service: f.Service.String(), Steps: t.steps, Verdict: v}
 }
 

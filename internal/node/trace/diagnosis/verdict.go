@@ -106,9 +106,8 @@ func (f Facts) arrival(at string, caveats []string) string {
 func (t *tracing) explanation(s stage) (finding, bool) {
 	for _, f := range t.findings {
 		// The kernel refuses packets for a closed port, so silence has another cause. Its refusals of UDP are limited in rate, though.
-		closed := f.cause == api.CauseNotListening || f.cause == api.CauseWrongBinding
 		dropped := t.Service.Protocol == TCP && t.To.Seen != nil && !t.To.Seen.Rejection
-		if f.stops&s != 0 && !(closed && dropped) {
+		if f.stops&s != 0 && !(f.closed() && dropped) {
 			return f, true
 		}
 	}
