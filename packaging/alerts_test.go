@@ -56,6 +56,7 @@ var alertCases = map[string][]struct{ series, bad, harmless string }{
 		{`weave_build_info`, "1x20", "1x20"},
 	},
 	"WeaveForgedAddresses": {{`weave_spoofed_total`, "0+1x30", "0x15 9x14"}},
+	"WeaveLastingDenial":   {{`weave_problems{kind="denial"}`, "1x20", "0x7 1x3 0x9"}},
 }
 
 func TestAlerts(t *testing.T) {

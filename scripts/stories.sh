@@ -157,12 +157,12 @@ unique_addresses() {
   awk '$4 == "" || seen[$4]++ { print "missing or used twice: " $0; bad = 1 } END { exit bad }' "$tmp"/*.interfaces && $as host1 'weave ipam check'
 }
 
-only_real_problems() {
+only_real_problems() { # The checks keep trying denied connections.
   $as host1 'weave status --all-hosts --json' >"$tmp/status"
   jq -c '.[] | [.NickName, .Problems]' "$tmp/status"
   jq -e --arg sick "${sick:-none}" --arg address "10.99.0.${sick#host}:" '
     map(select(.NickName | contains($sick) | not)) | length == (if $sick == "none" then 3 else 2 end)
-    and (map(.Problems[]) | all(contains($sick) or contains($address)))' "$tmp/status"
+    and (map(.Problems[]) | all(contains($sick) or contains($address) or test("^the policy (has been|keeps) denying")))' "$tmp/status"
 }
 
 holds_now() {

@@ -70,6 +70,7 @@ const (
 	ProblemInterference ProblemKind = "interference" // another program keeps changing weave's interfaces
 	ProblemDisk         ProblemKind = "disk"         // the state cannot be saved
 	ProblemPolicy       ProblemKind = "policy"       // a policy is not enforced
+	ProblemDenial       ProblemKind = "denial"       // the policy keeps denying a flow
 	ProblemAllocation   ProblemKind = "allocation"   // a request waits for an address
 	ProblemDuplicate    ProblemKind = "duplicate"    // containers on two hosts use one address
 	ProblemDisagreement ProblemKind = "disagreement" // a peer has another range or ring
@@ -83,7 +84,7 @@ const (
 // ProblemKinds lists all kinds.
 var ProblemKinds = []ProblemKind{
 	ProblemClone, ProblemPassword, ProblemInterference, ProblemDisk, ProblemPolicy, ProblemAllocation, ProblemDuplicate, ProblemDisagreement,
-	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet,
+	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet, ProblemDenial,
 }
 
 // String returns the problem's text, with a command that tells more if the text lacks one.

@@ -60,7 +60,7 @@ type SeenFlow struct {
 	LastSeen time.Time // by the clock of the host that was asked
 	Verdict  FlowVerdict
 	// Rule is the text of the PolicyRule that decided, "default allow" or "default deny", or else names Kubernetes network policies. It is
-	// "" without a policy, or if the rule is unknown. It may belong to a policy that has been replaced since.
+	// "" without a policy. It may belong to a policy that has been replaced since.
 	Rule string `json:",omitempty"`
 	Line int    `json:",omitempty"` // of a PolicyRule
 }

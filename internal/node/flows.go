@@ -31,6 +31,7 @@ func (n *node) openFlows(_ context.Context, p *part) error {
 	}
 	recorder := flows.NewRecorder(host)
 	n.calls.Handle(flows.Method, recorder.Serve)
+	p.describe = recorder.Describe
 	p.loop(answer, "record denials", recorder.Run)
 	collector := &flows.Collector{
 		Open: n.calls.Open, Members: n.members, AnyEndpoint: n.policy.AnyEndpoint,

@@ -40,11 +40,8 @@ func flowPort(f api.SeenFlow) string {
 func flowBytes(f api.SeenFlow) string { return strings.ReplaceAll(byteSize(f.Bytes), " ", "") }
 
 func flowRule(f api.SeenFlow) string {
-	switch {
-	case f.Line > 0:
+	if f.Line > 0 {
 		return fmt.Sprintf("line %d: %s", f.Line, f.Rule)
-	case f.Rule == "" && f.Verdict != api.FlowAllowed:
-		return "unknown: the rules allow it by now"
 	}
 	return f.Rule
 }

@@ -130,3 +130,11 @@ groups:
         annotations:
           summary: "A container on {{ $labels.instance }} keeps sending with addresses that are not its own."
           remedy: "Weave drops these frames. Compare the containers' addresses with 'weave ps' there. If one must route, launch with --allow-spoof."
+
+      - alert: WeaveLastingDenial
+        expr: weave_problems{kind="denial"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The policy on {{ $labels.instance }} keeps denying a connection."
+          remedy: "'weave status' there names the services and the rule, and 'weave trace' proposes one that allows it. Otherwise stop the client."

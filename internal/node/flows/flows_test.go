@@ -23,6 +23,7 @@ import (
 // rig is a network of two hosts that count the same packets, under a simulated clock.
 type rig struct {
 	t         *testing.T
+	recorders [2]*Recorder
 	collector Collector
 
 	mu       sync.Mutex
@@ -68,10 +69,9 @@ func (r *rig) directory(context.Context, map[policies.Place]bool, time.Time) (d 
 func withRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t, names: map[byte]string{1: "web", 2: "db"}}
-		var recorders [2]*Recorder
-		for i := range recorders {
+		for i := range r.recorders {
 			r.sources[i].rig = r
-			recorders[i] = NewRecorder(Host{
+			r.recorders[i] = NewRecorder(Host{
 				Source: &r.sources[i], Directory: r.directory, Hosts: func() int { return 2 },
 				Networks: func() func(policies.Place) string { return func(policies.Place) string { return "weave" } },
 			})
@@ -82,7 +82,7 @@ func withRig(t *testing.T, test func(*rig)) {
 			r.locked(func() { r.breakers = append(r.breakers, func() { cancel(errors.New("no answer")) }) })
 			in, out := io.Pipe()
 			go func() {
-				_ = recorders[to[0]].Serve(ctx, to, request, out)
+				_ = r.recorders[to[0]].Serve(ctx, to, request, out)
 				out.CloseWithError(context.Cause(ctx))
 			}()
 			return in
@@ -227,5 +227,71 @@ func TestDenialsAreBounded(t *testing.T) {
 		if r.shows(); r.last.Sampled {
 			t.Error("the flows are still sampled")
 		}
+	})
+}
+
+// Packets that were dropped although the rules allow them are neither denied nor allowed, also if an earlier release reports them.
+func TestDropsWithoutRule(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.set("group web name web\nallow web -> * tcp 80\ndefault deny")
+		r.watch(api.FlowsRequest{})
+		r.count(1, 80, tally.Seen, tally.Denied)
+		r.count(1, 81, tally.Seen, tally.Denied)
+		r.shows("web 81 1 denied default deny")
+	})
+	b := newBoard()
+	if b.post(peer.Name{}, report{Flows: []api.SeenFlow{{Verdict: api.FlowDenied}}}, true, time.Now()); len(b.update().Flows) > 0 {
+		t.Error("the board lists a denial without a rule")
+	}
+}
+
+func TestLastingDenials(t *testing.T) {
+	withRig(t, func(r *rig) {
+		go func() { // like Run, whose ticker is not simulated
+			for ctx := r.t.Context(); pause(ctx, idleInterval); {
+				r.recorders[0].collect(ctx, 0)
+			}
+		}()
+		r.after(time.Second)
+		try := func(times int, every time.Duration, from byte, ports ...int) {
+			for range times {
+				for _, port := range ports {
+					r.count(from, port, tally.Denied)
+				}
+				r.after(every)
+			}
+		}
+		has := func(when string, n int, text string) {
+			r.t.Helper()
+			var d api.Description
+			if r.recorders[0].Describe(r.t.Context(), &d); len(d.Problems) != n || !strings.Contains(fmt.Sprint(d.Problems), text) {
+				r.t.Errorf("%s: want %d problems with %q: %v", when, n, text, d.Problems)
+			}
+		}
+		r.set("deny * -> * tcp 81\ndefault deny")
+		try(5, 10*time.Second, 1, 80)
+		has("after a short while", 0, "")
+		r.after(maxPause)
+		try(3, 2*time.Minute, 1, 80)
+		has("after rare attempts", 0, "")
+		try(2, time.Minute, 1, 80)
+		has("after two attempts", 1, "denying web -> db tcp/80 since 2000-01-01 00:08:30 UTC (default deny)")
+		r.after(time.Minute)
+		has("after the last attempt", 0, "")
+
+		for from := byte(10); from < 14; from++ {
+			r.locked(func() { r.names[from] = "job" })
+			try(1, 20*time.Second, from, 81)
+		}
+		has("with a new address each time", 1, "job -> db tcp/81 since 2000-01-01 00:11:30 UTC (line 1: deny * -> * tcp 81)")
+		r.set("allow * -> * tcp 81\ndefault deny")
+		r.after(idleInterval)
+		has("once it is allowed", 0, "")
+
+		try(2, time.Minute, 1, 1, 2, 3, 4, 5, 6, 7, 8)
+		has("with many ports", maxLasting+1, "more flows")
+		r.set(filter.Audited("default deny"))
+		try(3, time.Minute, 1, 1)
+		has("in an audit", 0, "")
 	})
 }

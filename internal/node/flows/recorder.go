@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -51,6 +52,8 @@ type Host struct {
 // Recorder turns this host's counts into flows.
 type Recorder struct {
 	Host
+
+	lasting atomic.Pointer[[]string] // see Describe
 
 	mu       sync.Mutex
 	denials  *table
@@ -131,6 +134,7 @@ func (r *Recorder) collect(ctx context.Context, wait time.Duration) {
 	}
 	r.denials.trim()
 	r.denials.expire(now.at.Add(-keepDenials))
+	r.lasting.Store(new(r.lastingDenials(now.at)))
 	for w := range r.watches {
 		w.pending.trim()
 	}
@@ -185,7 +189,7 @@ func (r *Recorder) record(one reading, d policies.Directory) {
 	slices.SortStableFunc(one.counts, func(a, b tally.Count) int { return int(b.Kind) - int(a.Kind) }) // Missed, Denied, Seen
 	for _, c := range sum(one.counts) {
 		from, to := placesOf(c.Key)
-		f := row{from: d.Owners[from], to: d.Owners[to]}
+		f := row{counted: c.Key, from: d.Owners[from], to: d.Owners[to]}
 		f.From, f.To = describe(c.From, f.from, ""), describe(c.To, f.to, "")
 		if c.Kind == tally.Missed {
 			missed[from] = true
@@ -204,6 +208,13 @@ func (r *Recorder) record(one reading, d policies.Directory) {
 		f.Network, f.Proto, f.Port = network(from), filter.ProtoName(c.Proto), c.Port
 		f.Count, f.Bytes, f.LastSeen = c.Events, c.Bytes, one.at.Add(-c.Idle)
 		f.Verdict, f.Rule, f.Line = verdict.verdict, verdict.rule, verdict.line
+		if seen := c.Key; f.Verdict == api.FlowDenied {
+			seen.Kind = tally.Seen
+			dropped[seen] = c
+		}
+		if ruleless(&f.SeenFlow) {
+			continue
+		}
 		if c.Kind == tally.Denied {
 			if r.denials.add(f); missed[from] {
 				r.denials.sample(f.From.String(), one.at)
@@ -211,9 +222,6 @@ func (r *Recorder) record(one reading, d policies.Directory) {
 		}
 		for w := range r.watches {
 			w.add(f, c.Kind)
-		}
-		if c.Kind = tally.Seen; f.Verdict == api.FlowDenied {
-			dropped[c.Key] = c
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/tally"
 )
 
 // maxSampled is the number of sampled clients that a table names.
@@ -34,7 +35,9 @@ func keyOf(f *api.SeenFlow) key {
 // row is a flow in a table.
 type row struct {
 	api.SeenFlow
+	counted  tally.Key        // in a Recorder
 	from, to *filter.Endpoint // in a Recorder: the owners of the addresses, or nil
+	since    time.Time        // in a Recorder: the first LastSeen after the latest pause of more than maxPause
 }
 
 // table holds a bounded number of flows. It is not safe for concurrent use.
@@ -51,7 +54,11 @@ func newTable(limit int) *table {
 // add adds a row's counts to its flow, and returns the sum. The caller must call trim after its last row.
 func (t *table) add(r row) *row {
 	k := keyOf(&r.SeenFlow)
+	r.since = r.LastSeen
 	if had := t.rows[k]; had != nil {
+		if r.LastSeen.Sub(had.LastSeen) <= maxPause {
+			r.since = had.since
+		}
 		r.ID, r.Count, r.Bytes = had.ID, r.Count+had.Count, r.Bytes+had.Bytes
 		if had.LastSeen.After(r.LastSeen) {
 			r.LastSeen = had.LastSeen

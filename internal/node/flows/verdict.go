@@ -55,3 +55,7 @@ func rule(judges []judge, k tally.Key) (ruling, bool) {
 	}
 	return ruling{}, false
 }
+
+// ruleless reports whether a flow is denied although the rules allow it. Its packets have met a container that was not in its groups yet,
+// or no longer. No change of the policy would help them, so they are not listed.
+func ruleless(f *api.SeenFlow) bool { return f.Verdict != api.FlowAllowed && f.Rule == "" }

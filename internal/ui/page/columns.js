@@ -130,7 +130,7 @@ export const connections = {
   also: c => c.parts.flatMap(f => [f.From, f.To]).map(e => [e.Name, e.Address, e.Host]),
   columns: [
     end('name', 'From', c => c.from), end('to', 'To', c => c.to), text('port', 'Port', c => c.port), state, text('network', 'Network', c => c.Network),
-    { ...text('rule', 'Rule', c => c.Rule, c => c.Rule ? link(c.Rule, 'policy', c.Rule) : c.parts[0].Verdict === 'allowed' ? '' : 'unknown: allowed by now'), optional: true },
+    { ...text('rule', 'Rule', c => c.Rule, c => c.Rule ? link(c.Rule, 'policy', c.Rule) : ''), optional: true },
     numeric('times', 'Count', c => c.Count), numeric('bytes', 'Bytes', c => c.Bytes, bytes), numeric('seen', 'Last seen', c => c.seen, moment),
   ],
 };
