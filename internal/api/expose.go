@@ -24,6 +24,8 @@ var (
 	Ping = Op[Destination, Echo]{Route: "GET /ping/{host}"}
 	// Dial connects to a TCP port. The caller closes the connection.
 	Dial = Op[DialRequest, net.Conn]{Route: "POST /dial/{host}/{port}"}
+	// GetDenial returns what denies this host's own packets to a destination, or "" if nothing does.
+	GetDenial = Op[DenialRequest, string]{Route: "GET /denial/{host}"}
 )
 
 // ExposeRequest lists the host's addresses, names and ports to add.
@@ -158,4 +160,10 @@ func (q *DialRequest) Complete() error {
 		return Invalid(`invalid port "0"`)
 	}
 	return nil
+}
+
+// DenialRequest is the request of GetDenial.
+type DenialRequest struct {
+	Destination
+	Service string `form:"service"` // as in Flow
 }

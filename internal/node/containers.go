@@ -115,6 +115,7 @@ func (n *node) openExposure(_ context.Context, p *part) error {
 		Denial: func(ctx context.Context, from netip.Addr, to netip.AddrPort) string {
 			return n.policy.Denial(ctx, from, to)
 		},
+		TestPolicy: func(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) { return n.judge.TestPolicy(ctx, f) },
 	})
 	if n.cfg.SharesBridge {
 		return nil

@@ -272,9 +272,19 @@ func (inv *invocation) ping(c *cli.Context) error {
 		}
 	}
 	if lost > 0 {
-		return console.Exit(console.CodeFailed, fmt.Sprintf("%d of %d got no answer within %v", lost, c.Int("c"), *timeout))
+		return inv.unanswered(c.Context, fmt.Sprintf("%d of %d got no answer within %v", lost, c.Int("c"), *timeout), to, "icmp")
 	}
 	return nil
+}
+
+// unanswered returns the error for a destination that this host has not reached. A second line names the rule, if the policy denies it.
+func (inv *invocation) unanswered(ctx context.Context, text string, to api.Destination, service string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if why, err := client.Call(ctx, inv.Client(), api.GetDenial, api.DenialRequest{Destination: to, Service: service}); err == nil && why != "" {
+		text += "\n" + render.OneLine(why)
+	}
+	return console.Exit(console.CodeFailed, text)
 }
 
 // parseSeconds parses a positive time: a number of seconds as in ping(8), or a time with a unit.
@@ -326,7 +336,7 @@ func (inv *invocation) dialRequest(c *cli.Context) (q api.DialRequest, err error
 func (inv *invocation) stream(ctx context.Context, q api.DialRequest) (*client.Stream, error) {
 	s, err := inv.Client().Dial(ctx, q)
 	if refused, ok := err.(*api.Error); ok {
-		return nil, console.Exit(console.CodeFailed, refused.Text)
+		return nil, inv.unanswered(ctx, refused.Text, q.Destination, fmt.Sprint(q.Port))
 	}
 	return s, err
 }

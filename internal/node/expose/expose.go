@@ -107,6 +107,8 @@ type Host struct {
 	AddressesAt func(ctx context.Context, container string) ([]netip.Addr, error)
 	// Denial returns the part of the policy that drops TCP connections from an address to a target, or "".
 	Denial func(ctx context.Context, from netip.Addr, to netip.AddrPort) string
+	// TestPolicy implements api.TestPolicy.
+	TestPolicy func(context.Context, api.Flow) (api.PolicyVerdict, error)
 }
 
 // New returns an Exposure with nothing exposed. Call Restore to load the saved state.

@@ -17,6 +17,7 @@ func (e *Exposure) Operations() []api.Handler {
 		api.ListContainers.By(e.listContainers),
 		api.SetHostProxy.By(e.HostProxy),
 		api.Dial.By(e.Dial),
+		api.GetDenial.By(e.denial),
 		api.Ping.By(func(ctx context.Context, q api.Destination) (echo api.Echo, err error) {
 			echo.From, echo.RTT, err = e.Ping(ctx, q)
 			return echo, err

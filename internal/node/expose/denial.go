@@ -1,0 +1,57 @@
+package expose
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime"
+)
+
+// denial implements api.GetDenial.
+func (e *Exposure) denial(ctx context.Context, q api.DenialRequest) (string, error) {
+	addrs, err := e.forPrograms(ctx, q.Destination)
+	if err != nil {
+		return "", err
+	}
+	for _, to := range addrs {
+		from := e.sourceFor(to)
+		if !from.IsValid() {
+			continue
+		}
+		v, err := e.TestPolicy(ctx, api.Flow{From: from.String(), To: to.String(), Service: q.Service})
+		denies := fmt.Sprintf("the policy denies %s from this host (%s) to %s by", v.Service, from, to)
+		switch pod := slices.IndexFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed }); {
+		case err != nil:
+			return "", err
+		case pod >= 0:
+			return v.Pods[pod].String(), nil
+		case v.Allowed || v.Apart:
+		case v.Rule == "":
+			return denies + " default, since no rule matches", nil
+		default:
+			return fmt.Sprintf("%s line %d: %s", denies, v.Line, v.Rule), nil
+		}
+	}
+	return "", nil
+}
+
+// sourceFor returns the address from which this host sends to another. It is invalid if there is none.
+func (e *Exposure) sourceFor(to netip.Addr) netip.Addr {
+	own := slices.Concat(e.Networks.at(to).Addresses, e.Exposed())
+	if i := slices.IndexFunc(own, func(p netip.Prefix) bool { return p.Contains(to) }); i >= 0 {
+		return own[i].Addr()
+	}
+	if e.Wiring != nil && e.Wiring.Has(to) { // a user's own containers need no exposed address
+		if to.Is6() {
+			return e.Presence.LinkLocal()
+		}
+		return runtime.ServiceAddress()
+	}
+	if i := slices.IndexFunc(own, func(p netip.Prefix) bool { return p.Addr().Is4() == to.Is4() }); i >= 0 { // by a route, as to a site
+		return own[i].Addr()
+	}
+	return netip.Addr{}
+}
