@@ -161,7 +161,7 @@ var rules = map[string]rule{
 		may:    []string{"internal/api", "internal/node/policies", "internal/node/queue", "internal/ticker", "peer", "runtime", "stack/filter", "stack/tally"},
 		reason: "flows are counts with names, wherever the packets are counted",
 	},
-	"internal/suggest": {pure: true, may: []string{"internal/api", "internal/render", "stack/filter"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
+	"internal/suggest": {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
 	"internal/node/allocator": {
 		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
 		reason: "the allocator knows holders only by their owner IDs",

@@ -65,7 +65,7 @@ func TestSuggestionIsExact(t *testing.T) {
 	n.pass(t, "web1 web2 80")
 
 	suggested := during(n.gates[0].weave, func() { transfers(); n.pass(t, "web1 web2 80") }, "policy", "suggest", "--for", "1s")
-	if suggested.Stderr != "" || strings.Count(suggested.Stdout, "32768-65535") != 4 {
+	if suggested.Stderr != "" || strings.Count(suggested.Stdout, "1024-65535") != 4 {
 		t.Fatalf("want two ranges with their comments: %v", suggested)
 	}
 	n.rule(t, suggested.Stdout)

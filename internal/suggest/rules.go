@@ -9,6 +9,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/tally"
 )
 
 // A rule holds the parts of a line.
@@ -36,50 +37,40 @@ func (all reach) has(r rule, port uint16) bool {
 	return there
 }
 
-// The ports of transfers, and those from which the transfers' own are chosen.
-const (
-	portFTP, portFTPS, portTFTP = 21, 990, 69
+// The ports at which transfers are requested.
+const portFTP, portFTPS, portTFTP = 21, 990, 69
 
-	firstUnprivileged = 1 << 10
-	firstEphemeral    = 1 << 15
-)
+// transferPorts are those that a transfer may take. A few samples do not narrow them: vsftpd, for one, picks from all.
+var transferPorts = filter.Ports{First: 1024, Last: math.MaxUint16}
 
-// transfers returns, for each rule that carries the transfers of FTP or TFTP, the port from which it must allow all. The requests for
-// them are in control.
-func (all reach) transfers(control reach) map[rule]uint16 {
-	open := map[rule]uint16{}
-	widen := func(r rule, port uint16) {
-		if port < firstEphemeral {
-			open[r] = firstUnprivileged
-		} else if open[r] == 0 {
-			open[r] = firstEphemeral
-		}
-	}
+// transfers returns the rules that carry the transfers of FTP or TFTP. The requests for them are in control.
+func (all reach) transfers(control reach) map[rule]bool {
+	open := map[rule]bool{}
 	for r, seen := range all {
 		asks := func(port uint16) bool { return control.has(r, port) || control.has(r.reverse(), port) }
 		for port, count := range seen {
 			switch {
-			case port < firstUnprivileged:
+			case port < transferPorts.First:
 			case r[protos] == "tcp": // the client connects in passive mode, and the server in active mode
-				if (asks(portFTP) || asks(portFTPS)) && (port >= firstEphemeral || count == 1) { // a fixed port is used again
-					widen(r, port)
+				if (asks(portFTP) || asks(portFTPS)) && (port >= tally.FirstEphemeral || count == 1) { // a fixed port is used again
+					open[r] = true
 				}
 			case r[protos] != "udp":
 			case control.has(r.reverse(), portTFTP): // the server answers from a new port, which makes it a client
-				widen(r, port)
+				open[r] = true
 			case control.has(r, portTFTP): // the same, but flows take the end with the lower port for the server
-				widen(r.reverse(), firstEphemeral)
+				open[r.reverse()] = true
 			}
 		}
 	}
 	return open
 }
 
-// rules returns few rules that allow exactly the same, and the ports that open adds unless they are in except.
-func (all reach) rules(open map[rule]uint16, except reach) (list []rule) {
+// rules returns few rules that allow exactly the same, and for those in open the transferPorts that are not in except.
+func (all reach) rules(open map[rule]bool, except reach) (list []rule) {
 	allowed := map[rule][]filter.Ports{}
-	for r, first := range open {
-		allowed[r] = without(filter.Ports{First: first, Last: math.MaxUint16}, except[r])
+	for r := range open {
+		allowed[r] = without(transferPorts, except[r])
 	}
 	for r, seen := range all {
 		if all.has(r, 0) {
@@ -129,13 +120,13 @@ func merge(ranges []filter.Ports) (list []filter.Ports) {
 }
 
 // explain writes the reasons for the ranges in open.
-func explain(b *strings.Builder, open map[rule]uint16) {
+func explain(b *strings.Builder, open map[rule]bool) {
 	for _, r := range slices.SortedFunc(maps.Keys(open), func(a, b rule) int { return slices.Compare(a[:], b[:]) }) {
 		why := fmt.Sprintf("FTP takes a new port for each transfer. Narrow this to the ports that %s is set up to use", r[to])
 		if r[protos] == "udp" {
 			why = "a TFTP server answers from a new port, to any port of its client"
 		}
-		fmt.Fprintf(b, "# %s -> %s %s %d-%d: %s.\n", r[from], r[to], r[protos], open[r], math.MaxUint16, why)
+		fmt.Fprintf(b, "# %s -> %s %s %s: %s.\n", r[from], r[to], r[protos], transferPorts, why)
 	}
 }
 

@@ -215,19 +215,19 @@ func TestTransfers(t *testing.T) {
 		seen       []api.SeenFlow
 		want, says string
 	}{
-		{"passive", []api.SeenFlow{ftp, often, flow(c, s, "tcp", 40001), flow(c, s, "tcp", 51234)}, "c -> s tcp 21,8080,32768-65535", "FTP takes"},
+		{"passive", []api.SeenFlow{ftp, flow(c, s, "tcp", 40001), flow(c, s, "tcp", 51234)}, "c -> s tcp 21,1024-65535", "FTP takes"},
 		{"low ports", []api.SeenFlow{ftp, flow(c, s, "tcp", 21100)}, "c -> s tcp 21,1024-65535", "FTP takes"},
-		{"active", []api.SeenFlow{ftp, flow(s, c, "tcp", 40001)}, "c -> s tcp 21|s -> c tcp 32768-65535", "FTP takes"},
+		{"active", []api.SeenFlow{ftp, flow(s, c, "tcp", 40001)}, "c -> s tcp 21|s -> c tcp 1024-65535", "FTP takes"},
 		{
 			"denied ports stay so",
 			[]api.SeenFlow{ftp, flow(c, s, "tcp", 2000), denied(flow(c, s, "tcp", 22)), denied(flow(c, s, "tcp", 5432)), denied(flow(c, s, "tcp", 65535))},
 			"c -> s tcp 21,1024-5431,5433-65534", "FTP takes",
 		},
-		{"denied transfers", []api.SeenFlow{ftp, denied(flow(c, s, "tcp", 40001))}, "c -> s tcp 21", "# allow c -> s  tcp 32768-65535"},
+		{"denied transfers", []api.SeenFlow{ftp, denied(flow(c, s, "tcp", 40001))}, "c -> s tcp 21", "# allow c -> s  tcp 1024-65535"},
 		{"denied FTP", []api.SeenFlow{denied(ftp), flow(c, s, "tcp", 40001)}, "c -> s tcp 40001", ""},
-		{"no transfer", []api.SeenFlow{ftp, tftp}, "c -> s tcp 21|c -> s udp 69", ""},
-		{"TFTP", []api.SeenFlow{tftp, flow(s, c, "udp", 40001)}, "c -> s udp 69|s -> c udp 32768-65535", "a TFTP server"},
-		{"TFTP from a low port", []api.SeenFlow{tftp, flow(c, s, "udp", 4000)}, "c -> s udp 69,4000|s -> c udp 32768-65535", "a TFTP server"},
+		{"no transfer", []api.SeenFlow{ftp, often, tftp}, "c -> s tcp 21,8080|c -> s udp 69", ""},
+		{"TFTP", []api.SeenFlow{tftp, flow(s, c, "udp", 40001)}, "c -> s udp 69|s -> c udp 1024-65535", "a TFTP server"},
+		{"TFTP from a low port", []api.SeenFlow{tftp, flow(c, s, "udp", 4000)}, "c -> s udp 69,4000|s -> c udp 1024-65535", "a TFTP server"},
 	} {
 		text, _, _ := n.suggest(t, test.seen)
 		_, got, _ := strings.Cut(strings.TrimSuffix(bare(text), "\ndefault deny\n"), "allow ")
