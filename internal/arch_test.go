@@ -145,7 +145,7 @@ var rules = map[string]rule{
 		may:    []string{"internal/api", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis", "internal/wait", "dns", "peer", "runtime", "runtime/netlink", "stack/filter"},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
-	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "stack/filter"}, tests: []string{"internal/render"}, reason: coreReason},
+	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/suggest", "stack/filter"}, tests: []string{"internal/render"}, reason: coreReason},
 	"internal/node/coreloop": {
 		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
 		reason: "it drives any core alike",
@@ -162,7 +162,7 @@ var rules = map[string]rule{
 		may:    []string{"internal/api", "internal/node/policies", "internal/node/queue", "internal/ticker", "peer", "runtime", "stack/filter", "stack/tally"},
 		reason: "flows are counts with names, wherever the packets are counted",
 	},
-	"internal/suggest": {pure: true, may: []string{"internal/api", "internal/render", "stack/filter"}, reason: "a policy follows from flows alone"},
+	"internal/suggest": {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
 	"internal/node/allocator": {
 		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
 		reason: "the allocator knows holders only by their owner IDs",
