@@ -103,9 +103,6 @@ func (d *Document) Mentions(names []string, labels map[string]string) (named, ke
 	return named, keys
 }
 
-// ServiceKeys returns the keys of the labels that name a container's service.
-func ServiceKeys() []string { return slices.Concat(serviceLabels...) }
-
 // Ports is an inclusive range of ports.
 type Ports struct{ First, Last uint16 }
 
