@@ -9,6 +9,7 @@ import (
 	goruntime "runtime"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
@@ -17,11 +18,13 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
+	"weave.example/weave/stack/policy"
 )
 
 // manySpaces is a wiring with any number of namespaces, named c0, c1 and so on.
@@ -69,9 +72,10 @@ func newManyNode(tb testing.TB) *node {
 			tb.Fatal(err)
 		}
 	}
+	n.policy.Ends = &countedEnds{provider: n.policy.Ends}
 	g, ctx := errgroup.WithContext(tb.Context())
 	ctx, stop := context.WithCancel(ctx)
-	for _, loop := range []func(context.Context) error{n.ipam.Run, n.names.Run} {
+	for _, loop := range []func(context.Context) error{n.ipam.Run, n.names.Run, n.policy.Run} {
 		g.Go(func() error { return loop(ctx) })
 	}
 	tb.Cleanup(func() {
@@ -83,12 +87,28 @@ func newManyNode(tb testing.TB) *node {
 	if err := n.ipam.Prime(tb.Context()); err != nil {
 		tb.Fatal(err)
 	}
-	n.policy.CatchUp() // the first pass reads all endpoints
+	n.followPolicy() // the first pass reads all endpoints
 	return n
 }
 
-// followPolicy processes changed endpoints as the policy loop would.
-func (n *node) followPolicy() (looked int) { return n.policy.CatchUp() }
+// countedEnds counts how often the policy reads all endpoints.
+type countedEnds struct {
+	provider
+	listings atomic.Int32
+}
+
+type provider = policies.Endpoints
+
+func (c *countedEnds) Endpoints() []policy.Endpoint {
+	c.listings.Add(1)
+	return c.provider.Endpoints()
+}
+
+// followPolicy waits until the policy knows all changes. It reports whether the policy has read all endpoints since the last call.
+func (n *node) followPolicy() (listed bool) {
+	n.policy.Sync(context.Background())
+	return n.policy.Ends.(*countedEnds).listings.Swap(0) > 0
+}
 
 func attachOne(tb testing.TB, n *node, i int) {
 	tb.Helper()
@@ -126,8 +146,8 @@ func TestThousandContainers(t *testing.T) {
 		return func() {
 			for i := from; i < from+100; i++ {
 				do(t, n, i)
-				if looked := n.followPolicy(); looked != 1 {
-					t.Fatalf("the policy looked at %d endpoints for one", looked)
+				if n.followPolicy() {
+					t.Fatal("the policy looked at all endpoints for one")
 				}
 			}
 		}
@@ -138,7 +158,7 @@ func TestThousandContainers(t *testing.T) {
 		each(i, attachOne)()
 	}
 	last := allocated(each(900, attachOne))
-	if status := n.policy.Show(); status.Endpoints != 1000 || n.names.Len() != 4000 || n.containers.Count() != 1000 {
+	if status, _ := n.policy.PolicyStatus(t.Context()); status.Endpoints != 1000 || n.names.Len() != 4000 || n.containers.Count() != 1000 {
 		t.Fatalf("%d endpoints, %d names, %d attached", status.Endpoints, n.names.Len(), n.containers.Count())
 	}
 	lastLeft := allocated(each(900, detachOne))

@@ -78,7 +78,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 				was = host.space.OwnerID()
 			}
 			one := runtime.Attachment{Target: host.space, ID: was, MAC: runtime.MAC{2, 1}, Addresses: []netip.Prefix{netip.MustParsePrefix("10.32.0.1/12")}}
-			if err := n.attach(t.Context(), ports.Request{Owner: one.ID, Target: one.Target, Addresses: one.Addresses, MAC: one.MAC}); err != nil {
+			if _, err := all.Attach(t.Context(), ports.Request{Owner: one.ID, Target: one.Target, Addresses: one.Addresses, MAC: one.MAC}); err != nil {
 				t.Fatal(err)
 			}
 			host.space.Cookie, host.present = c.now, c.present
@@ -94,7 +94,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 				t.Errorf("ident %s, want %s; attached before: %v, want %v", p.owner, want, kept, c.same)
 			}
 			again := runtime.Attachment{Target: host.space, ID: p.owner, MAC: runtime.MAC{2, 2}, Addresses: one.Addresses}
-			if err := n.attach(t.Context(), ports.Request{Owner: again.ID, Target: again.Target, Addresses: again.Addresses, MAC: again.MAC}); err != nil {
+			if _, err := all.Attach(t.Context(), ports.Request{Owner: again.ID, Target: again.Target, Addresses: again.Addresses, MAC: again.MAC}); err != nil {
 				t.Fatal(err)
 			}
 			if at := all.All()[0]; (at.MAC == one.MAC) != c.same || at.OwnerID() != want {

@@ -40,16 +40,6 @@ func (t *touched) take() map[string]bool {
 	return owners
 }
 
-// CatchUp processes touched endpoints at once and returns how many it read. It must not be called while Run runs.
-func (l *Loop) CatchUp() int {
-	in := l.ownChanges(l.touched.take())
-	l.loop.Feed(in)
-	if some, ok := in.(policy.Changed); ok {
-		return len(some.Endpoints)
-	}
-	return len(in.(policy.Own).Endpoints)
-}
-
 // ownChanges returns the changes of this host's endpoints. At policy.MaxEndpoints it reads all of them, because a removal makes room for
 // one that was not announced.
 func (l *Loop) ownChanges(owners map[string]bool) policy.Input {
