@@ -137,6 +137,9 @@ func (cs *Containers) assign(ctx context.Context, c runtime.Container, e runtime
 		return err
 	}
 	defer done()
+	if now, ours := cs.Ports.Endpoint(e.ID); !ours || now.Unwired { // it has left the network meanwhile
+		return nil
+	}
 	cs.Ports.Assign(e.ID, c.ID)
 	cs.enter(p, t)
 	if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t}); err != nil {
