@@ -78,9 +78,9 @@ func TestNamesWinOverIDs(t *testing.T) {
 	}
 }
 
-// A pid wins over the start of a container's ID.
+// A pid wins over the start of a container's ID. In the guest, the container's flow cache also runs in the kernel's eBPF interpreter.
 func TestPIDsWinOverIDs(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Hosts, area.Kernel)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := l.Hosts[0]

@@ -58,9 +58,11 @@ const (
 	ports = asm.R7 // the address of the ports in the key
 )
 
-// entry returns the ingress program. It runs the program in gate, if there is one.
+// entry returns the ingress program. It runs the program in gate, if there is one. It claims the largest stack first: without a JIT
+// compiler, some kernels give that program only this one's stack, and crash.
 func entry(gate *ebpf.Map) asm.Instructions {
-	return program(asm.Instructions{asm.LoadMapPtr(asm.R2, gate.FD()), asm.Mov.Imm(asm.R3, 0), asm.FnTailCall.Call()})
+	const maxStack = 512
+	return program(asm.Instructions{asm.StoreImm(asm.RFP, -maxStack, 0, asm.Word), asm.LoadMapPtr(asm.R2, gate.FD()), asm.Mov.Imm(asm.R3, 0), asm.FnTailCall.Call()})
 }
 
 // lookup returns the program that redirects the frames of recorded flows, and marks the others for record. It runs count just before it
