@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -72,4 +73,30 @@ func TestPolicyUndo(t *testing.T) {
 	waitMesh(t, one, two)
 	undoes(two, first, "")
 	undoes(one, second, "")
+}
+
+// Other hosts know all labels of a container, so a new policy applies to it while its daemon is down. They also know if labels are missing.
+func TestPolicyKnowsAllLabels(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	hosts := mesh(t, lab.Config{Hosts: 2}).Hosts
+	many := map[string]string{"zone": "dmz"}
+	for i := range 70 {
+		many[fmt.Sprint("proxy.rule", i)] = "x"
+	}
+	for i, f := range []*figure{{name: "proxy", labels: many}, {name: "plain", labels: map[string]string{}}, {name: "unread", labels: map[string]string{"weave.unknown": "labels"}}} {
+		c, err := hosts[1].NewContainer()
+		must(t, err)
+		f.number, f.labels["weave.cidr"] = i, placeAddr(i).String()+"/24"
+		must(t, (&modelHost{runDir: hosts[1].RunDir}).hook(f, c.PID, "creating"))
+		succeeds(t, hosts[0].Weave, "policy", "test", f.name, "10.9.0.1")
+	}
+	run(t, hosts[1], "stop")
+	waitConnected(t, hosts[0], 0)
+	good(t, hosts[0].Policy("group dmz label zone=dmz\ndeny dmz -> *\ndefault allow\n"))
+	for name, want := range map[string]int{"proxy": 2, "plain": 0, "unread": 2} {
+		if r := hosts[0].Weave("policy", "test", name, "10.9.0.1"); r.RC != want || strings.Contains(r.Stderr, "does not know all") != (name == "unread") {
+			t.Errorf("want the exit code %d: %v", want, r)
+		}
+	}
 }

@@ -107,4 +107,5 @@ type PolicyEnd struct {
 	Name, Address, Peer string
 	Groups              []string
 	Origin              string `json:",omitempty"` // the name of Peer, without its nickname
+	Unknown             bool   `json:",omitempty"` // weave lacks some of its names or labels, so deny rules that may match it apply
 }

@@ -84,25 +84,6 @@ func (o Operand) Dynamic() bool {
 	return slices.ContainsFunc(o.Terms, func(t Term) bool { return !t.OnlySubnets() })
 }
 
-// Mentions returns those of an endpoint's names, and of the keys of its labels, that a group depends on. d may be nil.
-func (d *Document) Mentions(names []string, labels map[string]string) (named, keys []string) {
-	for g := 0; d != nil && g < len(d.Groups); g++ {
-		for _, t := range d.Groups[g].Terms {
-			for _, n := range names {
-				if anyGlob(t.Names, n) && !slices.Contains(named, n) {
-					named = append(named, n)
-				}
-			}
-			for _, l := range t.Labels {
-				if _, has := labels[l.Key]; has && !slices.Contains(keys, l.Key) {
-					keys = append(keys, l.Key)
-				}
-			}
-		}
-	}
-	return named, keys
-}
-
 // Ports is an inclusive range of ports.
 type Ports struct{ First, Last uint16 }
 

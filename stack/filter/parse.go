@@ -357,7 +357,7 @@ var usualProtos = []uint8{protoICMP, protoIGMP, 4, protoTCP, protoUDP, 33, 41, 4
 func (p *parser) portHint() string {
 	words := strings.Fields(p.text)
 	var protos, ports []string
-	for _, word := range strings.FieldsFunc(words[4], func(r rune) bool { return strings.ContainsRune(",/:", r) }) {
+	for _, word := range strings.FieldsFunc(strings.Join(words[4:], ","), func(r rune) bool { return strings.ContainsRune(",/:", r) }) {
 		switch {
 		case hasPorts(protoNames[word]):
 			protos = append(protos, word)
@@ -365,7 +365,7 @@ func (p *parser) portHint() string {
 			ports = append(ports, word)
 		}
 	}
-	if len(words) > 5 || len(ports) == 0 {
+	if len(ports) == 0 || len(words) > 5 && protoNames[words[5]] == 0 {
 		return ""
 	}
 	return fmt.Sprintf("; did you mean '%s %s %s'?", strings.Join(words[:4], " "), cmp.Or(strings.Join(protos, ","), "tcp"), strings.Join(ports, ","))
@@ -396,7 +396,7 @@ func (p *parser) protocols(r *Rule, text string) bool {
 func (p *parser) ports(r *Rule, text string) bool {
 	for _, n := range r.Protos {
 		if !hasPorts(n) {
-			p.fault("%s has no ports", ProtoName(n))
+			p.fault("%s has no ports%s", ProtoName(n), p.portHint())
 			return false
 		}
 	}

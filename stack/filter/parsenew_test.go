@@ -32,7 +32,7 @@ func TestParseNew(t *testing.T) {
 }
 
 func TestPortsInThePlaceOfProtocols(t *testing.T) {
-	for protocols, want := range map[string]string{"5432": "tcp 5432", "udp/53": "udp 53", "tcp,8000-8010": "tcp 8000-8010", "tcp:80": "tcp 80"} {
+	for protocols, want := range map[string]string{"5432": "tcp 5432", "udp/53": "udp 53", "tcp,8000-8010": "tcp 8000-8010", "tcp:80": "tcp 80", "22 tcp": "tcp 22", "5353 udp": "udp 5353"} {
 		if _, err := Parse("deny * -> * " + protocols + "\ndefault allow"); !strings.HasSuffix(fmt.Sprint(err), "did you mean 'deny * -> * "+want+"'?") {
 			t.Errorf("%s: %v", protocols, err)
 		}

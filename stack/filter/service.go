@@ -19,9 +19,6 @@ var serviceLabels = [][]string{
 	{"service"},
 }
 
-// ServiceKeys returns the keys of the labels that name a container's service.
-func ServiceKeys() []string { return slices.Concat(serviceLabels...) }
-
 // Service returns the name of what the endpoint is a replica of, and the criteria of a group with all replicas. It prefers the label with
 // the key given, if any. Both results are "" if only its addresses identify it, as they do a host of an earlier release. The criteria may
 // match other services too.
@@ -52,7 +49,7 @@ func (e *Endpoint) Service(label string) (name, criteria string) {
 // ServiceLabels returns those of the endpoint's labels that the criteria of any Service(label) may ask for.
 func (e *Endpoint) ServiceLabels(label string) map[string]string {
 	labels := map[string]string{}
-	for _, key := range append(ServiceKeys(), HostLabel, label) {
+	for _, key := range append(slices.Concat(serviceLabels...), HostLabel, label) {
 		if v, there := e.Labels[key]; there {
 			labels[key] = v
 		}

@@ -38,7 +38,7 @@ type (
 func New(cfg Config) *Core {
 	return &Core{cfg: cfg, taken: map[peer.Name]map[place]bool{}, log: gossip.New[string](gossip.Config[Endpoint]{
 		Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: rand.New(cfg.Rand), HashFactor: hashFactor, Linger: linger,
-		MaxEntries: MaxEndpoints, MaxBytes: 2 * MaxBytes * MaxEndpoints, Equal: same,
+		MaxEntries: MaxEndpoints, MaxBytes: 16 << 10 * MaxEndpoints, Equal: same,
 		Size: func(e Endpoint) int {
 			return e.bytes() + 8*(2+len(e.Names)+2*len(e.Labels)+3*len(e.Addrs)+3*len(e.LinkLocal))
 		},
@@ -140,7 +140,7 @@ func (c *Core) recall(in Recall) {
 func entries(list []Endpoint) []entry {
 	out := make([]entry, 0, len(list))
 	for _, e := range list {
-		out = append(out, entry{Key: e.ID, Value: e.Trimmed(nil, nil), Removed: len(e.Addrs) == 0})
+		out = append(out, entry{Key: e.ID, Value: e.Trimmed(""), Removed: len(e.Addrs) == 0})
 	}
 	return out
 }

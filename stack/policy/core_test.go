@@ -3,7 +3,6 @@ package policy
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -144,7 +143,7 @@ func (w *world) agree() {
 			want := map[string]bool{}
 			for _, e := range w.owns[o] {
 				want[e.ID] = true
-				if got := w.seen[n][o][e.ID]; !same(got, e.Trimmed(nil, nil)) {
+				if got := w.seen[n][o][e.ID]; !same(got, e.Trimmed("")) {
 					w.t.Fatalf("%s knows %v of %s, which has %v", n, got, o, e)
 				}
 			}
@@ -303,19 +302,26 @@ func TestLinger(t *testing.T) {
 	}
 }
 
+// An endpoint arrives whole up to the limits, in a message that earlier releases accept.
 func TestTrimmed(t *testing.T) {
-	e := endpoint(1)
-	for i := range 200 {
-		e.Names = append(e.Names, fmt.Sprint("name", i))
-		e.Labels[fmt.Sprint("label", i)] = string(make([]byte, 300)) + "\xff"
-	}
-	got := e.Trimmed(nil, nil)
-	if len(got.Names) != MaxNames || len(got.Labels) > MaxLabels || maps.Equal(got.Labels, e.Labels) {
-		t.Errorf("%d names, %d labels", len(got.Names), len(got.Labels))
-	}
-	w := wireEndpoint(entry{Key: got.ID, Value: got})
-	if back, err := w.entry(); err != nil || !same(back.Value, got) || proto.Size(w) > 2*MaxBytes {
-		t.Errorf("%v, %d bytes", err, proto.Size(w))
+	for count, fits := range map[int]bool{200: true, 2000: false} {
+		e := endpoint(1)
+		for i := range count {
+			e.Names = append(e.Names, fmt.Sprint("name", i))
+			e.Labels[fmt.Sprint("label", i)] = string(make([]byte, 300)) + "\xff"
+		}
+		e.Labels["last"] = "x"
+		got := e.Trimmed("last")
+		if e.Fits() != fits || !got.Fits() || (len(got.Labels) == len(e.Labels)) != fits || got.Labels["last"] == "" {
+			t.Errorf("of %d: %d names, %d labels", count, len(got.Names), len(got.Labels))
+		}
+		w := wireEndpoint(entry{Key: got.ID, Value: got})
+		if back, err := w.entry(); err != nil || !same(back.Value, got) || proto.Size(w) > 2*MaxBytes {
+			t.Errorf("of %d: %v, %d bytes", count, err, proto.Size(w))
+		}
+		if seen := (Endpoint{ID: w.Id, Names: w.Names, Labels: w.Labels}); len(w.Names) != 32 || len(w.Labels) > 64 || seen.bytes() > 8<<10 {
+			t.Errorf("of %d: earlier releases get %d names and %d labels in %d bytes", count, len(w.Names), len(w.Labels), seen.bytes())
+		}
 	}
 }
 

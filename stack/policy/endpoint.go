@@ -48,32 +48,34 @@ func (e *Endpoint) Fits() bool {
 	return len(e.Names) <= MaxNames && len(e.Labels) <= MaxLabels && e.bytes() <= MaxBytes
 }
 
-// Trimmed truncates an endpoint to the limits of a message. It prefers the first name, then the labels with these keys in their order, and
-// then these names.
-func (e Endpoint) Trimmed(keys, names []string) Endpoint {
-	out := Endpoint{ID: e.ID, Labels: map[string]string{}, Addrs: atMost(e.Addrs, MaxAddrs), Links: atMost(e.Links, MaxAddrs), LinkLocal: atMost(e.LinkLocal, MaxAddrs)}
-	room := MaxBytes - len(e.ID)
-	keepNames := func(list []string) {
-		for _, n := range list {
-			if n = strings.ToValidUTF8(n, "?"); len(n) <= room && len(out.Names) < MaxNames && !slices.Contains(out.Names, n) {
-				out.Names, room = append(out.Names, n), room-len(n)
-			}
+// Trimmed truncates an endpoint to the limits of a message. It prefers the label with a key.
+func (e Endpoint) Trimmed(key string) Endpoint {
+	e.Addrs, e.Links, e.LinkLocal = atMost(e.Addrs, MaxAddrs), atMost(e.Links, MaxAddrs), atMost(e.LinkLocal, MaxAddrs)
+	e.Names, e.Labels = e.within(MaxNames, MaxLabels, MaxBytes, key)
+	return e
+}
+
+// within returns the first names, and as many labels as there is room for, as valid UTF-8. It begins with the label that has a key.
+func (e *Endpoint) within(maxNames, maxLabels, room int, key string) (names []string, labels map[string]string) {
+	room, labels = room-len(e.ID), map[string]string{}
+	keep := func(k string) {
+		v, has := e.Labels[k]
+		k, v = strings.ToValidUTF8(k, "?"), strings.ToValidUTF8(v, "?")
+		if _, kept := labels[k]; has && !kept && len(k)+len(v) <= room && len(labels) < maxLabels {
+			labels[k], room = v, room-len(k)-len(v)
 		}
 	}
-	keepLabels := func(list []string) {
-		for _, k := range list {
-			v, has := e.Labels[k]
-			k, v = strings.ToValidUTF8(k, "?"), strings.ToValidUTF8(v, "?")
-			if _, kept := out.Labels[k]; has && !kept && len(k)+len(v) <= room && len(out.Labels) < MaxLabels {
-				out.Labels[k], room = v, room-len(k)-len(v)
-			}
+	keep(key)
+	for _, n := range atMost(e.Names, maxNames) {
+		if len(n) > room {
+			break
 		}
+		names, room = append(names, strings.ToValidUTF8(n, "?")), room-len(n)
 	}
-	keepNames(atMost(e.Names, 1))
-	keepLabels(keys)
-	keepNames(slices.Concat(names, e.Names))
-	keepLabels(slices.Sorted(maps.Keys(e.Labels)))
-	return out
+	for _, k := range slices.Sorted(maps.Keys(e.Labels)) {
+		keep(k)
+	}
+	return names, labels
 }
 
 func atMost[T any](list []T, n int) []T { return list[:min(len(list), n)] }

@@ -66,9 +66,9 @@ type Link struct {
 
 // Limits of an endpoint, an origin and a document.
 const (
-	MaxNames     = 32
-	MaxLabels    = 64
-	MaxBytes     = 8 << 10 // of an endpoint's names and labels together
+	MaxNames     = 1024
+	MaxLabels    = 1024
+	MaxBytes     = 64 << 10 // of an endpoint's names and labels together
 	MaxAddrs     = 64
 	MaxEndpoints = 20000
 	MaxText      = 192 << 10

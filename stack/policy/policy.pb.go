@@ -324,14 +324,17 @@ func (x *WireDelta) GetFloor() uint64 {
 }
 
 type WireEndpoint struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Dead          bool                   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
-	Names         []string               `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Addresses     [][]byte               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`                  // 4 or 16 bytes each
-	Links         []*WireLink            `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`                          // one for each address, or none
-	LinkLocal     [][]byte               `protobuf:"bytes,7,rep,name=link_local,json=linkLocal,proto3" json:"link_local,omitempty"` // 16 bytes each
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Dead      bool                   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
+	Names     []string               `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
+	Labels    map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Addresses [][]byte               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`                  // 4 or 16 bytes each
+	Links     []*WireLink            `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`                          // one for each address, or none
+	LinkLocal [][]byte               `protobuf:"bytes,7,rep,name=link_local,json=linkLocal,proto3" json:"link_local,omitempty"` // 16 bytes each
+	// Earlier releases refuse an endpoint with more than 32 names, 64 labels or 16 KiB of both. They skip these fields, which hold the rest.
+	MoreNames     []string          `protobuf:"bytes,8,rep,name=more_names,json=moreNames,proto3" json:"more_names,omitempty"`
+	MoreLabels    map[string]string `protobuf:"bytes,9,rep,name=more_labels,json=moreLabels,proto3" json:"more_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -411,6 +414,20 @@ func (x *WireEndpoint) GetLinks() []*WireLink {
 func (x *WireEndpoint) GetLinkLocal() [][]byte {
 	if x != nil {
 		return x.LinkLocal
+	}
+	return nil
+}
+
+func (x *WireEndpoint) GetMoreNames() []string {
+	if x != nil {
+		return x.MoreNames
+	}
+	return nil
+}
+
+func (x *WireEndpoint) GetMoreLabels() map[string]string {
+	if x != nil {
+		return x.MoreLabels
 	}
 	return nil
 }
@@ -701,7 +718,7 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\tendpoints\x18\x04 \x03(\v2\x1d.weave.policy.v1.WireEndpointR\tendpoints\x12\x14\n" +
 	"\x05whole\x18\x05 \x01(\bR\x05whole\x12\x12\n" +
 	"\x04head\x18\x06 \x01(\x04R\x04head\x12\x14\n" +
-	"\x05floor\x18\a \x01(\x04R\x05floor\"\xb4\x02\n" +
+	"\x05floor\x18\a \x01(\x04R\x05floor\"\xe2\x03\n" +
 	"\fWireEndpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -710,8 +727,15 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\taddresses\x18\x05 \x03(\fR\taddresses\x12/\n" +
 	"\x05links\x18\x06 \x03(\v2\x19.weave.policy.v1.WireLinkR\x05links\x12\x1d\n" +
 	"\n" +
-	"link_local\x18\a \x03(\fR\tlinkLocal\x1a9\n" +
+	"link_local\x18\a \x03(\fR\tlinkLocal\x12\x1d\n" +
+	"\n" +
+	"more_names\x18\b \x03(\tR\tmoreNames\x12N\n" +
+	"\vmore_labels\x18\t \x03(\v2-.weave.policy.v1.WireEndpoint.MoreLabelsEntryR\n" +
+	"moreLabels\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
+	"\x0fMoreLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +
 	"\bWireLink\x12\x18\n" +
@@ -746,7 +770,7 @@ func file_stack_policy_policy_proto_rawDescGZIP() []byte {
 	return file_stack_policy_policy_proto_rawDescData
 }
 
-var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_stack_policy_policy_proto_goTypes = []any{
 	(*WireMessage)(nil),  // 0: weave.policy.v1.WireMessage
 	(*WireDocument)(nil), // 1: weave.policy.v1.WireDocument
@@ -758,22 +782,24 @@ var file_stack_policy_policy_proto_goTypes = []any{
 	(*WireDigest)(nil),   // 7: weave.policy.v1.WireDigest
 	(*WireHeld)(nil),     // 8: weave.policy.v1.WireHeld
 	nil,                  // 9: weave.policy.v1.WireEndpoint.LabelsEntry
+	nil,                  // 10: weave.policy.v1.WireEndpoint.MoreLabelsEntry
 }
 var file_stack_policy_policy_proto_depIdxs = []int32{
-	1, // 0: weave.policy.v1.WireMessage.document:type_name -> weave.policy.v1.WireDocument
-	3, // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta
-	6, // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
-	7, // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
-	2, // 4: weave.policy.v1.WireDocument.knew:type_name -> weave.policy.v1.WireKnown
-	4, // 5: weave.policy.v1.WireDelta.endpoints:type_name -> weave.policy.v1.WireEndpoint
-	9, // 6: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
-	5, // 7: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
-	8, // 8: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	1,  // 0: weave.policy.v1.WireMessage.document:type_name -> weave.policy.v1.WireDocument
+	3,  // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta
+	6,  // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
+	7,  // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
+	2,  // 4: weave.policy.v1.WireDocument.knew:type_name -> weave.policy.v1.WireKnown
+	4,  // 5: weave.policy.v1.WireDelta.endpoints:type_name -> weave.policy.v1.WireEndpoint
+	9,  // 6: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
+	5,  // 7: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
+	10, // 8: weave.policy.v1.WireEndpoint.more_labels:type_name -> weave.policy.v1.WireEndpoint.MoreLabelsEntry
+	8,  // 9: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_stack_policy_policy_proto_init() }
@@ -787,7 +813,7 @@ func file_stack_policy_policy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_stack_policy_policy_proto_rawDesc), len(file_stack_policy_policy_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"net/netip"
 	"time"
@@ -129,7 +130,12 @@ func wireEndpoint(e entry) *WireEndpoint {
 	if e.Removed {
 		return &WireEndpoint{Id: e.Key, Dead: true}
 	}
-	w := &WireEndpoint{Id: e.Key, Names: e.Value.Names, Labels: e.Value.Labels}
+	w := &WireEndpoint{Id: e.Key, MoreLabels: maps.Clone(e.Value.Labels)}
+	w.Names, w.Labels = e.Value.within(32, 64, 8<<10, "") // what earlier releases send
+	w.MoreNames = e.Value.Names[len(w.Names):]
+	for k := range w.Labels {
+		delete(w.MoreLabels, k)
+	}
 	for _, a := range e.Value.Addrs {
 		w.Addresses = append(w.Addresses, a.AsSlice())
 	}
@@ -144,8 +150,10 @@ func wireEndpoint(e entry) *WireEndpoint {
 
 // entry decodes and validates an endpoint from another peer.
 func (w *WireEndpoint) entry() (entry, error) {
-	e := Endpoint{ID: w.Id, Names: w.Names, Labels: w.Labels}
-	bad := e.ID == "" || len(e.Names) > MaxNames || len(e.Labels) > MaxLabels || e.bytes() > 2*MaxBytes || len(w.Addresses) > MaxAddrs
+	e := Endpoint{ID: w.Id, Names: append(w.Names, w.MoreNames...), Labels: map[string]string{}}
+	maps.Copy(e.Labels, w.MoreLabels)
+	maps.Copy(e.Labels, w.Labels)
+	bad := e.ID == "" || !e.Fits() || len(w.Addresses) > MaxAddrs
 	for _, b := range w.Addresses {
 		a, ok := netip.AddrFromSlice(b)
 		e.Addrs = append(e.Addrs, a.Unmap())

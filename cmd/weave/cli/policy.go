@@ -72,6 +72,12 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	for _, end := range []api.PolicyEnd{v.From, v.To} {
+		if end.Unknown {
+			inv.Warn("weave does not know all names and labels of %s, so every deny rule that may match it applies; "+
+				"let weave on its host reach the engine's API, such as podman.socket", end.Name)
+		}
+	}
 	if err := inv.Print(render.Verdict(v), nil); err != nil || v.Allowed {
 		return err
 	}

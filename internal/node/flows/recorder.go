@@ -163,7 +163,7 @@ func placesOf(k tally.Key) (from, to policies.Place) {
 func splitNamed(counts []tally.Count, d policies.Directory) (named, others []tally.Count) {
 	hasName := func(p policies.Place) bool {
 		e := d.Owners[p]
-		return !p.Addr.IsGlobalUnicast() || e != nil && (e.Host || len(e.Names) > 0)
+		return !p.Addr.IsGlobalUnicast() || e != nil && (e.Host || len(e.Names) > 0) && e.Labels[filter.UnknownLabel] == ""
 	}
 	for _, c := range counts {
 		if from, to := placesOf(c.Key); hasName(from) && hasName(to) {

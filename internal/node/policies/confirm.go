@@ -42,8 +42,7 @@ func (l *Loop) UseCalls(c *calls.Calls) { l.calls.Store(c) }
 type confirmations struct {
 	calls atomic.Pointer[calls.Calls]
 
-	waiting  []func() (ended bool) // the loop calls each after every step
-	refitted bool                  // the last policy has changed what this host announces
+	waiting []func() (ended bool) // the loop calls each after every step
 
 	spreading sync.Mutex // one round serves all containers that wait for it
 	spreadTo  uint64     // the version of this host's endpoints in the last round
@@ -55,16 +54,12 @@ func (l *Loop) confirm(ctx context.Context, c change) (reply confirmation, err e
 	if err != nil {
 		return reply, api.Invalid(err.Error())
 	}
-	type outcome struct {
-		fault    string
-		refitted bool
-	}
-	arrived := make(chan outcome, 1)
+	arrived := make(chan confirmation, 1)
 	ended := func() bool {
 		held := l.core.Held(origin)
 		has := l.core.Document().Version >= c.Policy && (c.Endpoints == 0 || held.Incarnation == c.Incarnation && held.Version >= c.Endpoints)
 		if has {
-			arrived <- outcome{l.trouble(), l.refitted}
+			arrived <- confirmation{Fault: l.trouble()}
 		}
 		return has || ctx.Err() != nil
 	}
@@ -72,11 +67,8 @@ func (l *Loop) confirm(ctx context.Context, c change) (reply confirmation, err e
 		return reply, err
 	}
 	select {
-	case o := <-arrived:
-		if c.Policy != 0 && o.refitted {
-			err = l.spread(ctx)
-		}
-		return confirmation{Fault: o.fault}, err
+	case reply = <-arrived:
+		return reply, nil
 	case <-ctx.Done():
 		return reply, ctx.Err()
 	}

@@ -104,6 +104,13 @@ func (l *Loop) noteDeparture(k endKey, now policy.Endpoint) {
 	if !slices.ContainsFunc(was.Addrs, func(a netip.Addr) bool { return !slices.Contains(now.Addrs, a) }) {
 		return
 	}
+	if was.Labels[filter.UnknownLabel] != "" && len(was.Names) > 0 {
+		for other, e := range l.known {
+			if other != k && other.origin == k.origin && slices.Contains(e.Addrs, was.Addrs[0]) && slices.Contains(e.Names, was.Names[0]) {
+				return // it was only the first sight of that container
+			}
+		}
+	}
 	l.departed = append(l.departed[max(len(l.departed)+1-maxDeparted, 0):], departure{k, was, time.Now()})
 	queue.Wake(l.outdated)
 }

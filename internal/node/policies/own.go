@@ -102,22 +102,16 @@ func (l *Loop) own(owners map[string]bool) (list []policy.Endpoint) {
 		if more, is := coming[e.ID]; is {
 			e = e.With(more)
 		}
-		list[i] = l.fitted(e)
+		list[i] = fitted(e)
 	}
 	return list
 }
 
-// fitted trims an endpoint to the size of a message. It keeps what the policy mentions, and marks the endpoint if even that is too much.
-func (l *Loop) fitted(e policy.Endpoint) policy.Endpoint {
+// fitted trims an endpoint to the size of a message, and marks it if anything is lost.
+func fitted(e policy.Endpoint) policy.Endpoint {
 	if e.Fits() {
 		return e
 	}
-	names, keys := l.doc.Mentions(e.Names, e.Labels)
-	first := slices.Concat([]string{filter.UnknownLabel}, keys, filter.ServiceKeys())
-	out := e.Trimmed(first, names)
-	if keptNames, keptKeys := l.doc.Mentions(out.Names, out.Labels); len(keptNames) == len(names) && len(keptKeys) == len(keys) {
-		return out
-	}
 	e.Labels = filter.Doubted(e.Labels, filter.UnknownNames, filter.UnknownLabels)
-	return e.Trimmed(first, names)
+	return e.Trimmed(filter.UnknownLabel)
 }

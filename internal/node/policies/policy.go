@@ -58,7 +58,6 @@ type Loop struct {
 	sites     map[string][]netip.Prefix // by the client's name
 	departed  []departure               // the latest last
 	outdated  chan struct{}
-	unsent    []peer.SendMessage
 	confirmations
 
 	untracked struct { // the counter's last value, and the earliest time for the next warning
@@ -185,7 +184,7 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 		r.err = l.Store.Update([]store.Save{savePolicy(l.core.Next(now, set.Text))})
 	}
 	if in, ok := in.(policy.Input); ok && r.err == nil {
-		l.feed(now, in)
+		fx.Send = l.feed(now, in)
 	}
 	l.runDue(now)
 	fx.Reply = &r
@@ -196,7 +195,7 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 		in()
 	case catchUp:
 		for _, change := range l.poll() {
-			l.feed(now, change.(policy.Input))
+			fx.Send = append(fx.Send, l.feed(now, change.(policy.Input))...)
 		}
 		r.endpoints = l.core.Held(l.Name)
 	case statusQuestion:
@@ -209,7 +208,6 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 		fx.Reply = nil
 	}
 	l.waiting = slices.DeleteFunc(l.waiting, func(ended func() bool) bool { return ended() })
-	fx.Send, l.unsent = l.unsent, nil
 	return fx
 }
 
@@ -226,13 +224,11 @@ func (l *Loop) runDue(now time.Time) {
 	}
 }
 
-// feed passes an input to the core, applies the changes and queues the messages to send. It does not wait for the disk, because data from
+// feed passes an input to the core, applies the changes and returns the messages to send. It does not wait for the disk, because data from
 // other hosts can be requested again.
-func (l *Loop) feed(now time.Time, in policy.Input) {
+func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 	had := l.core.Document()
 	fx := l.core.Step(now, in)
-	l.unsent = append(l.unsent, fx.Send...)
-	l.changed(fx.Changes)
 	if d := fx.Save; d != nil {
 		l.Store.Keep(savePolicy(*d))
 		if d.Version != had.Version || d.Author != had.Author || d.Text != had.Text {
@@ -245,6 +241,8 @@ func (l *Loop) feed(now time.Time, in policy.Input) {
 				"overruled", l.command(c), "by", l.command(d.Command()))
 		}
 	}
+	l.changed(fx.Changes)
+	return fx.Send
 }
 
 func savePolicy(d policy.Document) store.Save {

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,16 +18,6 @@ import (
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
-
-// listed provides all endpoints at once.
-type listed struct {
-	ends
-	list []policy.Endpoint
-}
-
-type ends = Endpoints
-
-func (l listed) Endpoints() []policy.Endpoint { return slices.Clone(l.list) }
 
 // BenchmarkPolicyOfThousands measures a host's work, including the kernel's, for a new policy of a thousand rules and for a change to one
 // of a thousand containers.
@@ -58,7 +47,6 @@ func BenchmarkPolicyOfThousands(b *testing.B) {
 			Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), netip.AddrFrom16([16]byte{0: 0xfd, 14: byte(i >> 8), 15: byte(i)})},
 		})
 	}
-	l.Ends = listed{list: list}
 	l.feed(time.Now(), policy.Own{Endpoints: list})
 	b.Run("one rule changes", func(b *testing.B) {
 		for n := 0; b.Loop(); n++ {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
 
@@ -51,7 +52,7 @@ func (l *Loop) find(text string) ([]end, error) {
 		}
 	}
 	slices.Sort(addresses)
-	return nil, api.Invalid(fmt.Sprintf("%d containers are called %q; give a container's own name, or an address: %s", len(found), text, api.Some(addresses)))
+	return nil, api.Invalid(fmt.Sprintf("%d containers are called %q; give a container's own name, NAME@HOST or an address: %s", len(found), text, api.Some(addresses)))
 }
 
 // matches returns the ends of each endpoint that an address, a name or an ID stands for. Each may be followed by @HOST.
@@ -152,7 +153,7 @@ func (l *Loop) describe(e end) api.PolicyEnd {
 		if out.Name = e.holder.id; !e.holder.origin.IsZero() {
 			out.Peer, out.Origin = l.peerName(e.holder.origin), e.holder.origin.String()
 		}
-		if len(known.Names) > 0 {
+		if out.Unknown = known.Labels[filter.UnknownLabel] != ""; len(known.Names) > 0 {
 			out.Name = known.Names[0]
 		}
 	}

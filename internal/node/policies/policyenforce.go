@@ -33,10 +33,7 @@ func (l *Loop) applyDocument() {
 		return
 	}
 	doc = doc.WithSites(l.sites)
-	l.doc, l.members, l.unread = doc, nil, ""
-	had := l.core.Held(l.Name)
-	l.feed(time.Now(), policy.Own{Endpoints: l.own(nil)}) // the policy may mention labels that were left out
-	l.members, l.refitted = filter.NewMembers(doc), had != l.core.Held(l.Name)
+	l.doc, l.members, l.unread = doc, filter.NewMembers(doc), ""
 	for k, e := range l.known {
 		l.members.Put(l.endpoint(k, e))
 		if l.remote(k) {
