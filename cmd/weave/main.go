@@ -49,7 +49,7 @@ func mainWith(host launch.Host) int {
 	case name == filepath.Base(config.ShimPath):
 		return shim.Main(os.Args, os.Environ(), os.Stderr)
 	case addon.IsCNIPlugin(name):
-		return addon.RunCNIPlugin(context.Background(), name, os.Stdin, os.Stdout)
+		return addon.RunCNIPlugin(context.Background(), name, os.Stdin, os.Stdout, podman.LabelsFromEvents)
 	case len(args) == 1 && children[verb] != nil:
 		return host.Finish(children[verb]())
 	}

@@ -29,13 +29,13 @@ const (
 func IsCNIPlugin(name string) bool { return name == cniNet || name == cniIPAM }
 
 // RunCNIPlugin runs the CNI plugin with the given name and returns the exit code.
-func RunCNIPlugin(ctx context.Context, name string, in io.Reader, out io.Writer) int {
+func RunCNIPlugin(ctx context.Context, name string, in io.Reader, out io.Writer, podmanLabels func(context.Context, string) map[string]string) int {
 	d, err := launch.FindDirs()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return console.CodeFailed
 	}
-	var p cni.Plugin = cniplugin.Net{Socket: d.SocketPath()}
+	var p cni.Plugin = cniplugin.Net{Socket: d.SocketPath(), PodmanLabels: podmanLabels}
 	if name == cniIPAM {
 		p = cniplugin.IPAM{Socket: d.SocketPath()}
 	}

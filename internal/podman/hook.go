@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,6 +22,7 @@ import (
 	"weave.example/weave/internal/podman/hook"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
+	"weave.example/weave/stack/filter"
 )
 
 const (
@@ -86,7 +88,10 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 	var none api.HookReply
 	known, unseen := r.findLabels(ctx, h)
 	h.request.Name, h.request.Labels = known.Name, known.Labels
-	for _, why := range hook.Ignored(h.request) {
+	asked := h.request
+	asked.Labels = maps.Clone(asked.Labels)
+	delete(asked.Labels, filter.UnknownLabel) // weave's own mark
+	for _, why := range hook.Ignored(asked) {
 		r.reportTrouble(h, why)
 	}
 	wanted, err := hook.Wanted(h.request)

@@ -72,8 +72,8 @@ func podmanLabels(ctx context.Context, id string, made time.Time) (name string, 
 	return ev.Name, ev.Attributes, err
 }
 
-// labelsWithoutPodman returns a container's labels from Podman's event log, or marks them as unknown. It is for callers that cannot run Podman.
-func labelsWithoutPodman(ctx context.Context, id string) map[string]string {
+// LabelsFromEvents returns a container's labels from Podman's event log, or marks them as unknown. It is for callers that cannot run Podman.
+func LabelsFromEvents(ctx context.Context, id string) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
 	ev, found := eventInFile(eventsFile(), id, time.Unix(1, 0))

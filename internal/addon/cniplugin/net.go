@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -22,6 +23,9 @@ const Timeout = 40 * time.Second
 // Net is the plugin weave-net. It gives containers interfaces.
 type Net struct {
 	Socket string // of the daemon's API, unless the configuration names another
+
+	// PodmanLabels returns the labels of a container of Podman, which does not pass them. It may be nil.
+	PodmanLabels func(ctx context.Context, id string) map[string]string
 }
 
 func (n Net) client(c *cni.Call) *client.Client { return client.New(socket(n.Socket, c)) }
@@ -37,6 +41,9 @@ func (n Net) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 	req, err := request(c)
 	if err != nil {
 		return cni.Result{}, err
+	}
+	if _, pod := api.PodOf(req.Labels, nil); !pod && !req.NoNames && n.PodmanLabels != nil { // only Podman gives a name without a namespace
+		maps.Copy(req.Labels, n.PodmanLabels(ctx, c.Container))
 	}
 	dns := c.Config.DNS
 	var given cni.Result
@@ -399,7 +406,9 @@ func (p IPAM) Check(ctx context.Context, c *cni.Call) error {
 }
 
 // Status implements cni.Plugin.
-func (p IPAM) Status(ctx context.Context, c *cni.Call) error { return Net(p).Status(ctx, c) }
+func (p IPAM) Status(ctx context.Context, c *cni.Call) error {
+	return Net{Socket: p.Socket}.Status(ctx, c)
+}
 
 // GC implements cni.Plugin.
 func (p IPAM) GC(ctx context.Context, c *cni.Call) error {
