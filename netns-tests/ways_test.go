@@ -203,6 +203,15 @@ func (w way) firstPackets(t *testing.T, h engineHost) {
 			"echo got: $(timeout %d wget -qO- 10.9.1.88) >/got; exec sleep 1000", patience)
 		w.start(t, h, c)
 	}
+	if w.name == "attach" {
+		wanted{name: "loose"}.create(t, h)
+		good(t, h.client("start", "loose"))
+		r := h.weave("attach", good(t, h.client("inspect", "-f", "{{.State.Pid}}", "loose")))
+		if r.RC != 0 || !strings.Contains(r.Stderr, "the policy does not see the name and labels") {
+			t.Errorf("attached by its process ID: %v", r)
+		}
+		good(t, h.client("rm", "-f", "loose"))
+	}
 	remove := []string{"rm", "-f"}
 	for _, c := range all {
 		if got := prints(t, "got:", h.in(c.name), "cat", "/got"); (got == "got: hello") != (c.name == "friend") {
@@ -210,6 +219,9 @@ func (w way) firstPackets(t *testing.T, h engineHost) {
 		}
 		good(t, h.client("kill", c.name))
 		remove = append(remove, c.name)
+	}
+	if denied := good(t, h.weave("flows", "--denied")); strings.Contains(denied, "friend") || !strings.Contains(denied, "stranger") {
+		t.Errorf("want the denials of stranger, and none of friend:\n%s", denied)
 	}
 	good(t, h.client(remove...))
 	good(t, h.weave("policy", "clear"))

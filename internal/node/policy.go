@@ -19,7 +19,7 @@ func (n *node) openPolicy(_ context.Context, p *part) error {
 		Clients: n.policyClients, Members: n.members,
 	}, n.log.With("part", "policy"))
 	n.onChange(n.policy.Touch)
-	n.containers.Admit = n.policy.Admit
+	n.containers.Admit, n.containers.HasPolicy = n.policy.Admit, func() bool { return n.policy.Shown.Load() != nil }
 	if n.judge = n.policy; n.pods != nil {
 		n.judge = n.pods.With(n.policy)
 	}

@@ -71,6 +71,9 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	if p.container == nil && (req.RewriteHosts || len(req.AddHosts) > 0) {
 		reply.Warnings = append(reply.Warnings, "--rewrite-hosts and --add-host have no effect: weave rewrites /etc/hosts only in an engine's container")
 	}
+	if p.container == nil && p.target.Kind == runtime.ByPID && cs.HasPolicy() && containerOf("/proc/"+p.target.Text) != containerOf("/proc/self") {
+		reply.Warnings = append(reply.Warnings, "the policy does not see the name and labels of a container that is attached by its process ID; attach it by name")
+	}
 	if req.WithoutDNS {
 		return reply, cs.Ports.LeaveQueries(ctx, p.target)
 	}

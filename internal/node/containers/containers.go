@@ -60,8 +60,9 @@ type Host struct {
 	// Resolve finds the network namespace that a target names.
 	Resolve func(target string) (runtime.Target, error)
 
-	// Admit is policies.Loop.Admit. It must be set before the first attach.
-	Admit func(context.Context, policy.Endpoint) (done func(), err error)
+	// Admit is policies.Loop.Admit, and HasPolicy reports whether the network has one. Both must be set before the first attach.
+	Admit     func(context.Context, policy.Endpoint) (done func(), err error)
+	HasPolicy func() bool
 
 	SwarmCatalogue enginenets.Catalogue // of a swarm's networks
 }

@@ -113,6 +113,15 @@ func (cs *Containers) startingIn(t runtime.Target) (id string, found bool) {
 
 var containerID = regexp.MustCompile(`[0-9a-f]{64}`)
 
+// containerOf returns the ID of the container of the process with a directory in the proc file system, or "".
+func containerOf(dir string) string {
+	text, _ := os.ReadFile(dir + "/cgroup") // the process may have ended
+	if ids := containerID.FindAll(text, -1); len(ids) > 0 {
+		return string(ids[len(ids)-1])
+	}
+	return ""
+}
+
 // startingContainers returns the IDs of the containers that runc has created but not started, by the pid of their first process. proc is the
 // mount point of the proc file system.
 func startingContainers(proc string) map[int]string {
@@ -127,10 +136,7 @@ func startingContainers(proc string) map[int]string {
 		if err != nil || string(read("comm")) != "runc:[2:INIT]\n" || bytes.Contains(read("environ"), []byte("_LIBCONTAINER_INITTYPE=setns")) {
 			continue // setns is for `docker exec` and health checks
 		}
-		found[pid] = ""
-		if ids := containerID.FindAll(read("cgroup"), -1); len(ids) > 0 {
-			found[pid] = string(ids[len(ids)-1])
-		}
+		found[pid] = containerOf(proc + "/" + entry.Name())
 	}
 	return found
 }
