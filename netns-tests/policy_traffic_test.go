@@ -69,8 +69,8 @@ func (k *talker) talk(t *testing.T, targets []netip.Addr) {
 				return err
 			}
 			k.use(client, func() { k.readDatagrams(client, true, func(netip.AddrPort, time.Duration) {}) })
-			k.all.Go(func() { k.repeat(func() bool { _, _ = client.WriteToUDPAddrPort(k.packet(), to); return true }) })
-			k.all.Go(func() { k.repeat(func() bool { k.connect(to); return true }) })
+			k.all.Go(func() { k.repeat(talkPace, func() bool { _, _ = client.WriteToUDPAddrPort(k.packet(), to); return true }) })
+			k.all.Go(func() { k.repeat(5*talkPace, func() bool { k.connect(to); return true }) })
 		}
 		return nil
 	}))
@@ -91,9 +91,9 @@ func (k *talker) use(c io.Closer, work func()) {
 	})
 }
 
-// repeat calls f at the talker's pace, until it returns false or the talker ends.
-func (k *talker) repeat(f func() bool) {
-	tick := time.NewTicker(talkPace)
+// repeat calls f at a pace, until it returns false or the talker ends.
+func (k *talker) repeat(pace time.Duration, f func() bool) {
+	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	for k.ctx.Err() == nil && f() {
 		<-tick.C
@@ -125,7 +125,7 @@ func (k *talker) connect(to netip.AddrPort) {
 // stream sends and receives on a connection until it goes silent.
 func (k *talker) stream(c net.Conn, serving bool) {
 	_ = c.(*net.TCPConn).SetLinger(0) // nothing of it may outlive the talker
-	k.all.Go(func() { k.repeat(func() bool { _, err := c.Write(k.packet()); return err == nil }) })
+	k.all.Go(func() { k.repeat(talkPace, func() bool { _, err := c.Write(k.packet()); return err == nil }) })
 	for packet := make([]byte, talkPacket); c.SetReadDeadline(time.Now().Add(talkPatience)) == nil; k.arrived("tcp", packet, !serving) {
 		if _, err := io.ReadFull(c, packet); err != nil {
 			return
@@ -146,7 +146,7 @@ func (k *talker) readDatagrams(c *net.UDPConn, reply bool, got func(from netip.A
 func (k *talker) serveDatagrams(c *net.UDPConn) {
 	var clients sync.Map // when each has last sent
 	k.all.Go(func() {
-		k.repeat(func() bool {
+		k.repeat(talkPace, func() bool {
 			for client, sent := range clients.Range {
 				if time.Since(k.began)-sent.(time.Duration) < talkEcho {
 					_, _ = c.WriteToUDPAddrPort(k.packet(), client.(netip.AddrPort))
