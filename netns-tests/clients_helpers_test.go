@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -305,6 +306,9 @@ func (n *clientNet) isolated(t *testing.T, name string) {
 	n.fail(t, all...)
 }
 
+// cannotConfirm matches the warning about a host whose release confirms no policy.
+var cannotConfirm = regexp.MustCompile(`(?m)^WARNING: \S+ has not confirmed .* it runs an earlier release of weave; upgrade it\n`)
+
 // rule sets a policy until the test ends, and waits until all hosts have it.
 func (n *clientNet) rule(t *testing.T, text string) {
 	t.Helper()
@@ -318,13 +322,17 @@ func (n *clientNet) rule(t *testing.T, text string) {
 			})
 		}
 	}
+	quiet := func(r lab.Result) {
+		t.Helper()
+		if r.RC != 0 || r.Err != nil || cannotConfirm.ReplaceAllString(r.Stderr, "") != "" {
+			t.Fatal(r)
+		}
+	}
 	t.Cleanup(func() {
-		n.gates[0].does(t, "policy", "clear")
+		quiet(n.gates[0].weave("policy", "clear"))
 		everywhere("")
 	})
-	if r := n.gates[0].Policy(text); r.RC != 0 || r.Stderr != "" {
-		t.Fatal(r)
-	}
+	quiet(n.gates[0].Policy(text))
 	everywhere(text)
 }
 

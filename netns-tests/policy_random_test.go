@@ -310,7 +310,7 @@ func (m *model) addUser(u *lab.User) {
 // While policies change, containers are replaced and hosts are exposed, a packet arrives only if the policy allows it for what its ends
 // really are. Everything that is allowed arrives.
 func TestPolicyAgreesWithModel(t *testing.T) {
-	area.In(t, area.Long) // not in parallel: its hundreds of goroutines would starve those of other tests
+	area.In(t, area.Long)                                         // not in parallel: its hundreds of goroutines would starve those of other tests
 	seed, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // 0 if unset
 	for i, path := range []string{"kernel path", "flow cache", "user space"} {
 		t.Run(path, func(t *testing.T) {

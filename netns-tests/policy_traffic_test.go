@@ -69,7 +69,9 @@ func (k *talker) talk(t *testing.T, targets []netip.Addr) {
 				return err
 			}
 			k.use(client, func() { k.readDatagrams(client, true, func(netip.AddrPort, time.Duration) {}) })
-			k.all.Go(func() { k.repeat(talkPace, func() bool { _, _ = client.WriteToUDPAddrPort(k.packet(), to); return true }) })
+			k.all.Go(func() {
+				k.repeat(talkPace, func() bool { _, _ = client.WriteToUDPAddrPort(k.packet(), to); return true })
+			})
 			k.all.Go(func() { k.repeat(5*talkPace, func() bool { k.connect(to); return true }) })
 		}
 		return nil
