@@ -149,7 +149,7 @@ func TestFlows(t *testing.T) {
 	}
 
 	rounds := 0
-	got := listsFlows(t, during(n.on(3), func() { rounds++; traffic() }, "flows", "--json", "--for", "2s"),
+	got := listsFlows(t, during(n.on(3), func() { rounds++; traffic() }, "flows", "--json", "--for", "4s"),
 		"web1 web2 tcp/80 allowed", "web3 web2 tcp/80 allowed", "web1 web3 udp/90 allowed", "laptop web3 tcp/81 allowed",
 		"laptop web1 icmp/0 allowed", "web2 web3 tcp/65000 allowed")
 	if f, old := got["web1 web2 tcp/80 allowed"], got["web2 web3 tcp/65000 allowed"]; len(got) != 6 || f.Count == 0 || f.Count > 2*rounds+2 ||
@@ -157,7 +157,7 @@ func TestFlows(t *testing.T) {
 		t.Errorf("after %d rounds, want six flows that are counted once: %#v", rounds, got)
 	}
 
-	suggested := during(n.on(1), traffic, "policy", "suggest", "--for", "2s")
+	suggested := during(n.on(1), traffic, "policy", "suggest", "--for", "4s")
 	if !slices.Equal(statements(suggested.Stdout), statements(`
 group laptop  client laptop
 group web1    name web1
@@ -197,7 +197,7 @@ default deny
 
 	n.rule(t, "deny web3 -> web1\n"+suggested.Stdout)
 	n.fail(t, unwanted...)
-	got = listsFlows(t, during(n.on(1), traffic, "flows", "--json", "--for", "2s"), "web1 web2 tcp/81 denied default deny",
+	got = listsFlows(t, during(n.on(1), traffic, "flows", "--json", "--for", "4s"), "web1 web2 tcp/81 denied default deny",
 		"web3 web1 tcp/80 denied deny web3 -> web1", "laptop web3 udp/90 denied default deny", "web1 web2 tcp/80 allowed allow web1,web3 -> web2 tcp 80")
 	if f := got["web3 web1 tcp/80 denied deny web3 -> web1"]; f.Line != 1 {
 		t.Errorf("want line 1: %#v", f)

@@ -8,8 +8,8 @@ import (
 	"weave.example/weave/stack/tally"
 )
 
-// orientTime bounds the time that one reading spends on looking into containers.
-const orientTime = time.Second
+// orientTime bounds the time that one reading spends on looking into containers. Without root, each look starts a process.
+const orientTime = 5 * time.Second
 
 // orient turns the counts of the kind Midway into those of a client and a service. The end with a listening socket is the server. If
 // neither end can be asked, it is the one with the lower port.
