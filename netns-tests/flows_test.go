@@ -61,7 +61,11 @@ func newFlowNet(t *testing.T, kinds string) *clientNet {
 	n.weave = func(host int, args ...string) lab.Result {
 		r := n.gates[host-1].weave(args...)
 		for name, p := range n.parties {
-			r.Stdout, r.Stderr = strings.ReplaceAll(r.Stdout, p.ns.Name, name), strings.ReplaceAll(r.Stderr, p.ns.Name, name)
+			was := p.ns.Name
+			if strings.Trim(was, "0123456789") == "" && slices.Contains(args, "--json") { // a process ID may be part of any number
+				was, name = `"`+was+`"`, `"`+name+`"`
+			}
+			r.Stdout, r.Stderr = strings.ReplaceAll(r.Stdout, was, name), strings.ReplaceAll(r.Stderr, was, name)
 		}
 		return r
 	}
