@@ -9,7 +9,7 @@ import (
 	goruntime "runtime"
 	"strconv"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
@@ -91,23 +91,36 @@ func newManyNode(tb testing.TB) *node {
 	return n
 }
 
-// countedEnds counts how often the policy reads all endpoints.
+// countedEnds records which endpoints the policy reads.
 type countedEnds struct {
 	provider
-	listings atomic.Int32
+	read sync.Map // by ID
 }
 
 type provider = policies.Endpoints
 
-func (c *countedEnds) Endpoints() []policy.Endpoint {
-	c.listings.Add(1)
-	return c.provider.Endpoints()
+func (c *countedEnds) Endpoint(id string) policy.Endpoint {
+	c.read.Store(id, true)
+	return c.provider.Endpoint(id)
 }
 
-// followPolicy waits until the policy knows all changes. It reports whether the policy has read all endpoints since the last call.
-func (n *node) followPolicy() (listed bool) {
+func (c *countedEnds) Endpoints() []policy.Endpoint {
+	all := c.provider.Endpoints()
+	for _, e := range all {
+		c.read.Store(e.ID, true)
+	}
+	return all
+}
+
+// followPolicy waits until the policy knows all changes, and returns how many endpoints it has read since the last call.
+func (n *node) followPolicy() (looked int) {
 	n.policy.Sync(context.Background())
-	return n.policy.Ends.(*countedEnds).listings.Swap(0) > 0
+	read := &n.policy.Ends.(*countedEnds).read
+	for id := range read.Range {
+		read.Delete(id)
+		looked++
+	}
+	return looked
 }
 
 func attachOne(tb testing.TB, n *node, i int) {
@@ -146,8 +159,8 @@ func TestThousandContainers(t *testing.T) {
 		return func() {
 			for i := from; i < from+100; i++ {
 				do(t, n, i)
-				if n.followPolicy() {
-					t.Fatal("the policy looked at all endpoints for one")
+				if looked := n.followPolicy(); looked != 1 {
+					t.Fatalf("the policy looked at %d endpoints for one", looked)
 				}
 			}
 		}

@@ -199,7 +199,7 @@ func (all *groups) write(b *strings.Builder, flows []api.SeenFlow) {
 	}
 }
 
-// rule returns the rule for a flow, without its port. It reports false if that has an address that may pass to another service.
+// rule returns the rule for a flow, without its port. It reports false if the rule must name a container by its address.
 func (all *groups) rule(f api.SeenFlow) (r rule, exact bool) {
 	r[protos], exact = render.OneLine(f.Proto), true
 	for part, e := range [...]api.FlowEnd{from: f.From, to: f.To} {

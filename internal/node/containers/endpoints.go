@@ -97,13 +97,6 @@ func addrsOf(list []netip.Prefix) []netip.Addr {
 	return out
 }
 
-// SortedAddrs returns the addresses of the prefixes, sorted and without duplicates.
-func SortedAddrs(list []netip.Prefix) []netip.Addr {
-	out := addrsOf(list)
-	slices.SortFunc(out, netip.Addr.Compare)
-	return slices.Compact(out)
-}
-
 // textOf returns the name that a plain namespace was attached with, or "" for a path or a pid.
 func textOf(p ports.Port) string {
 	if text := p.Target.Text; !runtime.IsEngineID(p.ID) && !strings.Contains(text, "/") && strings.Trim(text, "0123456789") != "" {

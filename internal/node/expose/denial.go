@@ -38,7 +38,7 @@ func (e *Exposure) denial(ctx context.Context, q api.DenialRequest) (string, err
 	return "", nil
 }
 
-// sourceFor returns the address from which this host sends to another. It is invalid if there is none.
+// sourceFor returns this host's source address for a destination, or the zero address.
 func (e *Exposure) sourceFor(to netip.Addr) netip.Addr {
 	own := slices.Concat(e.Networks.at(to).Addresses, e.Exposed())
 	if i := slices.IndexFunc(own, func(p netip.Prefix) bool { return p.Contains(to) }); i >= 0 {

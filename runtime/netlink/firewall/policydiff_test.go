@@ -43,7 +43,7 @@ func contents(t *testing.T, h *Firewall) string {
 	must(t, err)
 	out = append(out, "counters: "+strings.Join(slices.Sorted(maps.Keys(seen.Counters)), " "))
 	for _, set := range seen.Sets {
-		if out = append(out, set); !isDynamic(set) { // the elements of those expire
+		if out = append(out, set); !strings.HasPrefix(set, "midway") && !strings.HasPrefix(set, "inflight") { // their elements expire
 			out = append(out, set+": "+strings.Join(elementsOf(t, h, set), " "))
 		}
 	}
