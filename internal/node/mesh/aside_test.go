@@ -133,3 +133,27 @@ func TestStoredComment(t *testing.T) {
 		}
 	}
 }
+
+// A restart takes peers and passwords from a file only if that was edited, and keeps the targets that commands have added.
+func TestRestartWithFile(t *testing.T) {
+	old, added := peer.SecretOf("old"), peer.SecretOf("added")
+	for word, want := range map[string][]peer.Secret{"old": {old, added}, "edited": {peer.SecretOf("edited")}} {
+		st := newStore(t)
+		start(t, st, config.Config{Passwords: []string{"old"}})
+		st.Keep(secretSaves([]peer.Secret{old, added})...)
+		End(st)
+		if got := start(t, st, config.Config{Passwords: []string{word}, Resume: true, Restarted: true}); !slices.Equal(got, want) {
+			t.Errorf("with the password %q: %v, want %v", word, peer.IDsOf(got), peer.IDsOf(want))
+		}
+	}
+	m := Memory{launched: []string{"filed", "forgotten"}, Mesh: peer.Saved{Targets: []string{"filed", "connected"}}}
+	for _, c := range [][2][]string{
+		{nil, {"filed", "connected"}},
+		{{"filed", "forgotten"}, {"filed", "connected"}},
+		{{"new"}, {"new", "connected"}},
+	} {
+		if got := m.Targets(config.Config{Peers: c[0], Resume: true, Restarted: true}); !slices.Equal(got, c[1]) {
+			t.Errorf("with the peers %q: %q, want %q", c[0], got, c[1])
+		}
+	}
+}

@@ -87,7 +87,7 @@ func wantsStored(st *store.Store, cfg config.Config) bool {
 }
 
 // recallSecrets returns the passwords to accept at start, normally those given to launch. It uses the last run's passwords instead after a
-// crash, if launch was given the same passwords as then. It also does so if launch was given none, and either asks for the stored ones or
+// crash or a restart, if launch was given the same passwords as then. It also does so if launch was given none, and either asks for the stored ones or
 // they were learnt from the network. Otherwise a launch without passwords sets the state of the closed network aside.
 func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, crashed bool) ([]peer.Secret, error) {
 	kept, _ := st.Get(keySecrets)
@@ -104,7 +104,7 @@ func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, cras
 	same := !known || bytes.Equal(before, launched) // earlier releases did not store it
 	list, saves := given, []store.Save{{Key: keyLearnt}}
 	switch {
-	case known && cfg.KeepPasswords, len(given) > 0 && crashed && same && len(kept) > 0:
+	case known && cfg.KeepPasswords, len(given) > 0 && (crashed || cfg.Restarted) && same && len(kept) > 0:
 		last, err := peer.UnmarshalSecrets(kept)
 		if err != nil {
 			return nil, err

@@ -159,15 +159,20 @@ func name(st *store.Store, given string, id peer.Identity) (n peer.Name, err err
 }
 
 // Targets returns the initial targets: those given to launch, or the saved list with --resume or after a crash of a launch with the same
-// targets. A service keeps the saved list too, unless its configuration names other targets than before.
+// targets. A service keeps the saved list too, unless its configuration names other targets than before. With --resume, given
+// targets are from an edited file, and replace only those that were given before.
 func (m Memory) Targets(cfg config.Config) []string {
 	same := slices.Equal(m.launched, cfg.Peers)
+	besides := func(given []string) []string {
+		return slices.DeleteFunc(slices.Clone(m.Mesh.Targets), func(t string) bool { return slices.Contains(given, t) })
+	}
 	switch {
+	case cfg.Resume && !same && len(cfg.Peers) > 0:
+		return slices.Concat(cfg.Peers, besides(slices.Concat(cfg.Peers, m.launched)))
 	case cfg.Resume, m.Crashed && same:
 		return m.Mesh.Targets
 	case cfg.Service && (same || len(cfg.Peers) == 0):
-		others := slices.DeleteFunc(slices.Clone(m.Mesh.Targets), func(t string) bool { return slices.Contains(cfg.Peers, t) })
-		return slices.Concat(cfg.Peers, others)
+		return slices.Concat(cfg.Peers, besides(cfg.Peers))
 	}
 	return cfg.Peers
 }
