@@ -3,9 +3,10 @@ package netnstests
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"strings"
 	"testing"
+
+	"github.com/vishvananda/netlink"
 
 	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
@@ -27,9 +28,9 @@ func TestBridgedPacketsAreNotTracked(t *testing.T) {
 	container(t, l.Hosts[1], "10.2.1.2/24")
 	tracked := func() (n int) {
 		must(t, one.Do(func() error {
-			text, err := os.ReadFile("/proc/thread-self/net/nf_conntrack")
-			for line := range strings.Lines(string(text)) {
-				if strings.Contains(line, "src=10.2.1.1 ") && strings.Contains(line, "dst=10.2.1.2 ") {
+			flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.FAMILY_V4) // many kernels lack /proc/net/nf_conntrack
+			for _, f := range flows {
+				if f.Forward.SrcIP.String() == "10.2.1.1" && f.Forward.DstIP.String() == "10.2.1.2" {
 					n++
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -198,12 +199,18 @@ func TestFlowsOnExposedHost(t *testing.T) {
 		flow = changed(flow, 38, 0, flowPacket-20, 0, 0) // a valid length, and no checksum
 		skips := r.skips(flow)
 		must(t, r.from.Send(r.link, changed(changed(flow, 0, host...), 33, 9)))
-		var table string
-		until(t, c.rules+": a packet for the host is not tracked", func() bool {
-			table = r.sh(r.host.ns, "cat /proc/net/nf_conntrack")
-			return strings.Contains(table, fmt.Sprintf("dst=10.2.1.9 sport=32768 dport=%d ", port))
-		})
-		if tracked := strings.Contains(table, fmt.Sprintf("dst=10.2.1.99 sport=32768 dport=%d ", port)); tracked != c.tracked || skips == c.tracked {
+		isTracked := func(to string) bool {
+			var flows []*vnl.ConntrackFlow
+			must(t, r.host.ns.Do(func() (err error) {
+				flows, err = vnl.ConntrackTableList(vnl.ConntrackTable, vnl.FAMILY_V4) // many kernels lack /proc/net/nf_conntrack
+				return err
+			}))
+			return slices.ContainsFunc(flows, func(f *vnl.ConntrackFlow) bool {
+				return f.Forward.DstIP.String() == to && f.Forward.SrcPort == 32768 && f.Forward.DstPort == uint16(port)
+			})
+		}
+		until(t, c.rules+": a packet for the host is not tracked", func() bool { return isTracked("10.2.1.9") })
+		if tracked := isTracked("10.2.1.99"); tracked != c.tracked || skips == c.tracked {
 			t.Errorf("%s: a bridged flow is tracked: %v, want %v; it skips the bridge: %v", c.rules, tracked, c.tracked, skips)
 		}
 	}
