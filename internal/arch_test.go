@@ -292,7 +292,7 @@ var rules = map[string]rule{
 	"internal/launch": {
 		may: []string{
 			"internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
-			"internal/diskfault", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim",
+			"internal/diskfault", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim", "packaging",
 		},
 		tests:  []string{"internal/console/consoletest"},
 		reason: "it runs the node as a whole; options and Podman are given to it",

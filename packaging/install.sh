@@ -80,11 +80,7 @@ install_all() {
     chmod 600 "$destdir$etc/weave.conf"
   fi
   step postinstall configure
-  if [ -n "$user" ]; then
-    echo "Installed. Next: systemctl --user daemon-reload; weave launch"
-  elif [ -z "$destdir" ]; then
-    echo "Installed. Next: weave launch, or systemctl enable --now weave with the configuration in $etc/weave.conf"
-  fi
+  [ -n "$destdir" ] || echo "Installed. Next: weave launch. It also takes options from $etc/weave.conf"
 }
 
 remove_all() {

@@ -35,6 +35,9 @@ func (h *Host) Absence() string {
 	if holders, _ := h.Dirs.Holders(); len(holders) > 0 {
 		return h.describe(restarting)
 	}
+	if h.Dirs.unitRuns() {
+		return h.describe(absenceText{"weave is restarting. '" + journalCommand() + "' says why.", restarting.legacy})
+	}
 	if !h.Dirs.Launched() {
 		return cmp.Or(h.OtherDaemonHint(), h.describe(notPresent))
 	}

@@ -22,7 +22,7 @@ import (
 )
 
 // daemon runs node.Run in this process until it is stopped. A supervised daemon writes the log file. One in the foreground logs to stderr,
-// for systemd or the user.
+// for systemd or the user. One in the unit does both.
 func (h *Host) daemon(opts Options, supervised bool) error {
 	ctx, stop := wait.Interruptible(context.Background())
 	defer stop()
@@ -37,7 +37,7 @@ func (h *Host) Serve(ctx context.Context, opts Options) error {
 
 // daemonUntil is like daemon, but stops when ctx ends instead of on a signal.
 func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) error {
-	place, instance := int64(lockOwner), ""
+	place, instance := int64(lockOwner), opts.instance
 	if supervised {
 		place, instance = lockDaemon, os.Getenv(envInstance)
 	}
@@ -52,7 +52,7 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 	instance = cmp.Or(instance, NewID())
 	out, last := h.Stderr, io.Discard
 	switch {
-	case !supervised && h.Dirs.Marked() && opts.Inherited: // 'weave log' works as before the boot
+	case !supervised && h.Dirs.serviceLogs() && os.Getenv(envNotify) != "":
 		file, err := openLog(h.Dirs.logPath(), logLimit, false)
 		if err != nil {
 			return err
@@ -82,21 +82,10 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
 	if !supervised {
 		manager, watchdog := findServiceManager(log)
-		cfg.Service = manager != nil && !cfg.Restarted
+		cfg.Service = manager != nil && !cfg.Restarted && opts.instance == ""
 		defer wait.Alongside(ctx, func(ctx context.Context) {
-			if wait.Until(ctx, PollInterval, func() bool { return h.answers(ctx, instance) }) {
-				if opts.Node.PortFound {
-					if err := h.keepPort(opts.Node.Port); err != nil {
-						log.Warn("cannot save the port; the next launch may choose another", "err", err)
-					}
-				}
-				if opts.Given != nil {
-					h.saveLaunch(*opts.Given, instance, false)
-				}
-				h.startFront(ctx, opts.Node)
-				if report, ok := h.Report(ctx); ok {
-					h.prepareEngines(ctx, opts.Node, report, manager != nil)
-				}
+			if opts.instance == "" && wait.Until(ctx, PollInterval, func() bool { return h.answers(ctx, instance) }) {
+				h.concludeForeground(ctx, opts, instance, manager != nil, log)
 			}
 			if manager != nil {
 				h.informManager(ctx, manager, watchdog, instance)
@@ -113,6 +102,24 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 	}
 	log.Info("weave stopped")
 	return nil
+}
+
+// concludeForeground is like conclude, but runs in the daemon. service is true under a service manager.
+func (h *Host) concludeForeground(ctx context.Context, opts Options, instance string, service bool, log *slog.Logger) {
+	if opts.Node.PortFound {
+		if err := h.keepPort(opts.Node.Port); err != nil {
+			log.Warn("cannot save the port; the next launch may choose another", "err", err)
+		}
+	}
+	if opts.Given != nil {
+		// A launch that the unit takes up again comes back at boot, as with --resume. An enabled unit leaves that to systemd.
+		mark := opts.Inherited && (h.Dirs.Marked() || !opts.NoRestart && h.Dirs.unitRuns() && !isEnabled(ctx))
+		h.saveLaunch(*opts.Given, instance, mark)
+	}
+	h.startFront(ctx, opts.Node)
+	if report, ok := h.Report(ctx); ok {
+		h.prepareEngines(ctx, opts.Node, report, service)
+	}
 }
 
 // runWithRestores runs the node, and again with the new state after each `weave restore`.
@@ -139,6 +146,8 @@ func (f *failure) Unwrap() error { return console.Exit(console.CodeFailed, "") }
 // it stops. They are datagrams to the socket in NOTIFY_SOCKET; see sd_notify(3).
 
 const (
+	envNotify = "NOTIFY_SOCKET"
+
 	notifyReady    = "READY=1"
 	notifyWatchdog = "WATCHDOG=1"
 	notifyStopping = "STOPPING=1"
@@ -150,8 +159,8 @@ const (
 // notification before it considers the daemon dead; 0 means no watchdog. The manager's variables are removed from the environment, so that
 // child processes do not inherit them.
 func findServiceManager(log *slog.Logger) (manager net.Conn, watchdog time.Duration) {
-	socket, usec, pid := os.Getenv("NOTIFY_SOCKET"), os.Getenv("WATCHDOG_USEC"), os.Getenv("WATCHDOG_PID")
-	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"} {
+	socket, usec, pid := os.Getenv(envNotify), os.Getenv("WATCHDOG_USEC"), os.Getenv("WATCHDOG_PID")
+	for _, name := range []string{envNotify, "WATCHDOG_USEC", "WATCHDOG_PID"} {
 		os.Unsetenv(name)
 	}
 	if socket == "" {

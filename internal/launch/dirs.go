@@ -197,9 +197,6 @@ func within(path, dir string) bool {
 // Launched reports whether a daemon has left state here.
 func (d Dirs) Launched() bool { return fileutil.Exists(filepath.Join(d.State, stateFile)) }
 
-// Booting reports whether weave has state on this host but was not launched since boot. Podman may start its containers first.
-func (d Dirs) Booting() bool { return d.Launched() && !fileutil.IsDir(d.Run) }
-
 // logPath returns the path of the daemon's log.
 func (d Dirs) logPath() string { return filepath.Join(d.State, "weave.log") }
 

@@ -4,7 +4,8 @@
 //
 //	Dirs         the state directory and the run directory; daemons with different ones are independent
 //	Host         the operations on the daemon of one Dirs
-//	supervisor   a process in its own session that restarts the daemon when it dies
+//	unit         systemd's weave.service, which runs the daemon wherever systemd manages the host
+//	supervisor   elsewhere, a process in its own session that restarts the daemon when it dies
 //	stand-in     a small process that answers Docker while no daemon runs
 //	role         what a process of a launch is: supervisor, daemon or stand-in
 //	instance     the ID of a launch, which stays the same when the daemon restarts
@@ -12,8 +13,11 @@
 //	mark         a file that makes the saved launch start again at boot
 //	home         a user's default state directory, which several machines may share
 //
-// A launch in the background starts the supervisor, which starts the daemon. Both run this program, and get their role and Options from
-// the environment. At boot systemd runs the daemon in the foreground, without a supervisor.
+// A launch in the background starts the unit, and hands its Options to the daemon there (handover.go). After a crash, a restart or a boot,
+// that daemon reads the saved launch and weave.conf itself.
+//
+// Without a unit, the launch starts the supervisor, which starts the daemon. Both run this program, and get their role and Options from the
+// environment.
 //
 // # Concurrency
 //

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"runtime/debug"
 	"slices"
 	"syscall"
 	"time"
@@ -87,6 +88,8 @@ func (l *logFile) open() error {
 			f.Close()
 			return err
 		}
+	} else {
+		_ = debug.SetCrashOutput(f, debug.CrashOptions{}) // stderr gets the report in any case
 	}
 	l.file, l.size = f, fileSize(l.path)
 	return nil
@@ -160,7 +163,7 @@ func (h *Host) PrintLog(ctx context.Context, lines int, follow bool) error {
 		return err
 	}
 	defer func() { file.Close() }()
-	if h.foreground(ctx) && !h.Dirs.Marked() {
+	if h.foreground(ctx) && !h.Dirs.serviceLogs() {
 		h.Warn("this log is of an earlier run: weave runs in the foreground and logs to its standard error")
 	}
 	if lines < 0 && follow {
@@ -199,6 +202,9 @@ func (h *Host) noLog(ctx context.Context) string {
 	}
 	return text + "\n" + h.Absence()
 }
+
+// serviceLogs reports whether a service writes the log file too: it is the unit, or continues a launch.
+func (d Dirs) serviceLogs() bool { return d.unitRuns() || d.Marked() }
 
 // foreground reports whether a daemon runs without a supervisor. Only one process holds a lock then.
 func (h *Host) foreground(ctx context.Context) bool {

@@ -22,9 +22,13 @@ type Options struct {
 	Level     string        // a key of logLevels
 	NoRestart bool
 
+	// For a daemon in the background:
+	Unit *Unit `json:"-"` // where it runs; nil for a supervisor
+
 	// For a daemon in the foreground:
 	Given     *Saved `json:"-"` // what it saves once it answers; nil for nothing
 	Inherited bool   `json:"-"` // it is a service with the options of the last launch
+	instance  string // of the launch command that handed the options over, and finishes the launch
 }
 
 // The processes of a launch get its options through the environment, because the options include passwords and only their user can read it.

@@ -46,6 +46,9 @@ func (h *Host) Reset(ctx context.Context, force bool) error {
 	}
 	h.resetDocker(ctx)
 	h.Podman.Reset(ctx)
+	if h.hasUnitsState(ctx) && len(h.Dirs.Others()) == 0 && !fileutil.Exists(config.Paths{State: h.Dirs.State}.DockerNote()) {
+		return removeUnits(ctx) // otherwise other machines of the home need them, or Docker needs answers at boot
+	}
 	return nil
 }
 
@@ -75,7 +78,7 @@ func (h *Host) RemoveFiles() error {
 	released := shim.Release(h.Dirs.State)
 	d, own := h.Dirs, Dirs{Run: h.Dirs.ownRun()} // own is used by a launch without a login session
 	removed := fileutil.Remove(d.logPath(), d.logPath()+".1", d.portPath(), d.optionsPath(), d.markPath(), d.failedPath(),
-		d.lockPath(), d.stateLockPath(), own.lockPath())
+		d.handoverLockPath(), d.lockPath(), d.stateLockPath(), own.lockPath())
 	_ = os.Remove(own.Run) // fails if it holds other files
 	return errors.Join(released, removed)
 }

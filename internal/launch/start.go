@@ -44,6 +44,11 @@ const (
 	startingOrStopping = "weave is created, paused, or restarting; you can stop it with 'weave stop'."
 )
 
+var (
+	errInterrupted = console.Exit(console.CodeFailed, "interrupted")
+	errRunning     = console.Exit(console.CodeRunning, alreadyRunning)
+)
+
 // MakeWay fails if this process may not launch a daemon, as when one runs. A service first stops a marked launch, which it takes over.
 func (h *Host) MakeWay(ctx context.Context, service bool) error {
 	if err := h.Dirs.checkRoot(); err != nil {
@@ -60,20 +65,23 @@ func (h *Host) MakeWay(ctx context.Context, service bool) error {
 // Foreground runs the daemon in this process until it is stopped.
 func (h *Host) Foreground(opts Options) error { return h.daemon(opts, false) }
 
-// Background starts the daemon under a supervisor, saves the given options, and prints the daemon's ID. It calls check first, and starts
-// nothing if that fails. check writes its warnings to out.
+// Background starts the daemon in its unit or under a supervisor, saves the given options, and prints the daemon's ID. It calls check
+// first, and starts nothing if that fails. check writes its warnings to out.
 func (h *Host) Background(ctx context.Context, opts Options, given Saved, check func(out console.Streams) error) (err error) {
 	// Hold these warnings back: the daemon's begin with the offer of --resume, which must be the first line.
 	var held bytes.Buffer
 	early := *h
 	early.Stderr = &held
-	instance := NewID()
-	if err = check(early.Streams); err == nil {
-		err = h.startAndAwait(ctx, opts, instance)
+	instance, mark := NewID(), !opts.NoRestart && os.Getenv(EnvUnmarked) == ""
+	save := func() { mark = early.saveLaunch(given, instance, mark) && mark }
+	switch err = check(early.Streams); {
+	case err != nil:
+	case opts.Unit != nil && mark && early.install(ctx, opts.Unit):
+		err = h.startUnit(ctx, opts, instance, save)
+	default:
+		err = h.startSupervised(ctx, opts, instance, save)
 	}
-	mark := !opts.NoRestart && os.Getenv(EnvUnmarked) == ""
 	if err == nil {
-		mark = early.saveLaunch(given, instance, mark) && mark
 		_ = client.Do(ctx, h.Client(), api.GetLaunchWarnings, api.None{}) // a failure here does not fail the launch
 	}
 	_, _ = held.WriteTo(h.Stderr)
@@ -133,7 +141,7 @@ func (h *Host) RunRole() (err error) {
 // refuseSecond fails if a daemon is running or about to run.
 func (h *Host) refuseSecond(ctx context.Context) error {
 	if h.Running(ctx) {
-		return console.Exit(console.CodeRunning, alreadyRunning)
+		return errRunning
 	}
 	holders, err := h.Dirs.Holders()
 	if err != nil {
@@ -145,14 +153,22 @@ func (h *Host) refuseSecond(ctx context.Context) error {
 	return nil
 }
 
-// startAndAwait starts the supervisor and waits until the daemon answers, or has died.
-func (h *Host) startAndAwait(ctx context.Context, opts Options, instance string) error {
+// startSupervised starts the supervisor, waits until the daemon answers, and calls save.
+func (h *Host) startSupervised(ctx context.Context, opts Options, instance string, save func()) error {
 	logStart := fileSize(h.Dirs.logPath())
 	link, err := h.startSupervisor(opts, instance)
 	if err != nil {
 		return err
 	}
 	defer link.Close()
+	if err = h.await(ctx, link, instance, logStart); err == nil {
+		save()
+	}
+	return err
+}
+
+// await waits until the daemon answers, or has died. link leads to the supervisor, or to the daemon in the unit.
+func (h *Host) await(ctx context.Context, link io.ReadWriter, instance string, logStart int64) error {
 	verdict := make(chan string, 1)
 	go func() {
 		words := bufio.NewReader(link)
@@ -166,7 +182,7 @@ func (h *Host) startAndAwait(ctx context.Context, opts Options, instance string)
 	for {
 		select {
 		case <-ctx.Done(): // closing the link stops the supervisor and the daemon
-			return console.Exit(console.CodeFailed, "interrupted")
+			return errInterrupted
 		case word := <-verdict:
 			if word == msgLocked {
 				return console.Exit(console.CodeFailed, startingOrStopping)

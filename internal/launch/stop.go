@@ -10,6 +10,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/wait"
 )
 
@@ -39,6 +40,10 @@ func (h *Host) StopForGood(ctx context.Context) (bool, error) {
 	unit := h.stopUnit(ctx)
 	unmarked := h.Dirs.unmark()
 	running, err := h.EnsureStopped(ctx)
+	if unit {
+		_, _ = Systemctl(ctx, "stop", daemonUnit) // wait until systemd agrees
+	}
+	_ = fileutil.Remove(h.Dirs.environmentPath()) // the next launch replaces it
 	if err == nil && unmarked != nil {
 		h.Warn("cannot turn off the start at boot, so weave will start again then: %v", h.Dirs.Explain(unmarked))
 	}

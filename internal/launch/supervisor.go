@@ -21,7 +21,8 @@ import (
 	"weave.example/weave/runtime/sandbox"
 )
 
-// Messages on the link between the launch command and the supervisor, one per line.
+// Messages on the link between the launch command and the supervisor, one per line. In the unit the daemon takes the
+// supervisor's part.
 const (
 	msgReady    = "ready"    // launch → supervisor: the daemon answered, so restart it from now on
 	msgWatching = "watching" // supervisor → launch: acknowledges msgReady
@@ -65,13 +66,18 @@ func (h *Host) supervise(opts Options) error {
 	syscall.CloseOnExec(linkFD)
 	defer link.Close()
 	err := h.superviseWith(opts, link)
+	h.tellEnd(link, err)
+	return err
+}
+
+// tellEnd tells the launch command why it has no daemon. After the launch has returned, the message has no reader.
+func (h *Host) tellEnd(link io.Writer, err error) {
 	switch {
 	case errors.Is(err, errLocked):
 		_, _ = io.WriteString(link, msgLocked+"\n")
-	case err != nil: // after the launch has returned, this write has no reader
+	case err != nil:
 		_, _ = io.WriteString(link, msgDied+" "+h.Dirs.Explain(err).Error()+"\n")
 	}
-	return err
 }
 
 func (h *Host) superviseWith(opts Options, link *os.File) error {

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -20,9 +21,9 @@ import (
 	"weave.example/weave/internal/wait"
 )
 
-// The packages install three units of systemd. Only the first runs a daemon, and only it can be enabled.
+// The packages install three units of systemd, or a launch writes them (unit.go). Only the first runs a daemon, and only it can be enabled.
 //
-//	weave.service         runs `weave launch --foreground`. It continues a marked launch (saved.go), and otherwise reads weave.conf.
+//	weave.service         runs `weave launch --foreground`, with the options of the last launch above those of weave.conf.
 //	weave-boot.service    starts weave.service at boot if a launch is marked.
 //	weave-docker.service  starts with Docker, and answers it whenever the daemon does not (standin.go).
 const (
@@ -41,12 +42,45 @@ const (
 	failurePause  = 2 * time.Second
 	// hostTimeout is how long a service waits for the address of --host. It is less than the 90 s that systemd allows a start.
 	hostTimeout = time.Minute
+	// startTimeout is how long a container waits for a daemon that is coming. It is less than those 90 s too.
+	startTimeout = time.Minute
+	// bootTimeout is how long it waits after a boot for an enabled unit or a script to begin.
+	bootTimeout = 10 * time.Second
 )
 
 // DueAtBoot reports whether a launch is marked and its daemon does not run.
 func (h *Host) DueAtBoot() bool {
 	holders, _ := h.Dirs.Holders() // a user's service manager also starts at a login, when the daemon may still run
 	return h.Dirs.Marked() && len(holders) == 0
+}
+
+// AwaitStart waits until the daemon accepts connections, while it is starting or due to start. Podman may start its containers first.
+func (d Dirs) AwaitStart(ctx context.Context) {
+	began := time.Now()
+	wait.Until(ctx, PollInterval, func() bool {
+		if time.Since(began) >= d.patience() {
+			return true
+		}
+		conn, err := new(net.Dialer).DialContext(ctx, "unix", d.SocketPath())
+		if err == nil {
+			conn.Close()
+		}
+		return !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.ECONNREFUSED)
+	})
+}
+
+// patience returns how long a container waits for a daemon that does not answer.
+func (d Dirs) patience() time.Duration {
+	holders, _ := d.Holders()
+	switch {
+	case len(holders) > 0 || d.unitRuns():
+		return startTimeout
+	case !d.Launched() || fileutil.Exists(d.lockPath()): // it has run since the boot
+		return 0
+	case d.Marked():
+		return startTimeout
+	}
+	return bootTimeout
 }
 
 // DueAfterUpgrade adopts the running launch. It reports whether that launch is marked and runs a program that has been replaced.
@@ -73,32 +107,78 @@ func (d Dirs) failedPath() string { return filepath.Join(d.Run, "weave.failed") 
 
 func hasSystemd() bool { return fileutil.IsDir("/run/systemd/system") }
 
+// unitRuns reports whether the daemon's unit is starting, running or restarting. systemd keeps a directory for it meanwhile.
+func (d Dirs) unitRuns() bool { return fileutil.IsDir(d.Run + ".unit") }
+
 // Systemctl runs a command of this user's service manager, and returns its output.
 func Systemctl(ctx context.Context, args ...string) (string, error) {
-	if os.Geteuid() != 0 {
-		args = append([]string{"--user"}, args...)
-	}
 	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, "systemctl", args...).Output()
+	out, err := systemctl(ctx, args...).Output()
 	return string(out), err
+}
+
+// systemctl returns a command of this user's service manager.
+func systemctl(ctx context.Context, args ...string) *exec.Cmd {
+	if os.Geteuid() == 0 {
+		return exec.CommandContext(ctx, "systemctl", args...)
+	}
+	cmd := exec.CommandContext(ctx, "systemctl", append([]string{"--user"}, args...)...)
+	cmd.Env = append(os.Environ(), "XDG_RUNTIME_DIR="+managerDir()) // su and cron do not set it
+	return cmd
+}
+
+// managerDir returns the runtime directory of this user's service manager.
+func managerDir() string {
+	if os.Geteuid() == 0 {
+		return "/run"
+	}
+	return filepath.Join("/run/user", strconv.Itoa(os.Geteuid()))
+}
+
+// fields parses lines of the form NAME=VALUE.
+func fields(text string) map[string]string {
+	all := map[string]string{}
+	for line := range strings.SplitSeq(text, "\n") {
+		name, value, _ := strings.Cut(line, "=")
+		all[name] = value
+	}
+	return all
+}
+
+// unitProperties returns what systemd knows of the daemon's unit, by name. It returns none if the service manager does not answer.
+func unitProperties(ctx context.Context) map[string]string {
+	out, _ := Systemctl(ctx, "show", "--property=LoadState,FragmentPath,NeedDaemonReload,Type,ExecStart,Environment,SubState,MainPID", daemonUnit)
+	return fields(out)
+}
+
+// unitsEnv returns a function like os.Getenv for the variables that choose the directories of this user's units.
+func unitsEnv(ctx context.Context) func(string) string {
+	var text string
+	if os.Geteuid() != 0 {
+		text, _ = Systemctl(ctx, "show-environment")
+	}
+	env := fields(text)
+	return func(name string) string {
+		if value := env[name]; !strings.HasPrefix(value, "$'") && (value != "" || name != "HOME") {
+			return value
+		}
+		return os.Getenv(name) // the manager has quoted the value, or does not run
+	}
 }
 
 // hasUnitsState reports whether systemd runs, and its units would use this state directory.
 func (h *Host) hasUnitsState(ctx context.Context) bool {
-	base := os.Getenv("XDG_STATE_HOME")
-	switch {
-	case !hasSystemd():
+	if !hasSystemd() || os.Geteuid() != 0 && os.Getenv("WEAVE_STATE_DIR") != "" {
 		return false
-	case os.Geteuid() == 0:
-		return h.Dirs.State == rootState
-	case os.Getenv("WEAVE_STATE_DIR") != "":
-		return false
-	case !filepath.IsAbs(base) || filepath.Clean(base) == filepath.Join(os.Getenv("HOME"), ".local/state"):
-		return true
 	}
-	environment, _ := Systemctl(ctx, "show-environment")
-	return slices.Contains(strings.Split(environment, "\n"), "XDG_STATE_HOME="+base)
+	state, _ := findState(unitsEnv(ctx), os.Geteuid())
+	return state == h.Dirs.State || os.Geteuid() != 0 && state == string(h.Dirs.home)
+}
+
+func isEnabled(ctx context.Context) bool {
+	_, err := Systemctl(ctx, "is-enabled", daemonUnit)
+	return err == nil
 }
 
 // isInstalled reports whether systemd finds a unit for this user. It asks no service manager, because after su a user has none.
@@ -117,9 +197,8 @@ func lingers() bool {
 }
 
 // isForeign reports whether another program's unit has the name of the daemon's, and hides it.
-func isForeign(ctx context.Context) bool {
-	out, _ := Systemctl(ctx, "show", "--property=ExecStart", "--value", daemonUnit)
-	words := strings.Fields(out)
+func isForeign(unit map[string]string) bool {
+	words := strings.Fields(unit["ExecStart"])
 	return len(words) > 0 && !slices.Contains(words, "--foreground")
 }
 
@@ -134,10 +213,12 @@ func (h *Host) noteBoot(ctx context.Context) {
 		why = "this host has no systemd" + byHand
 	case !applies:
 		why = "systemd's units use another state directory" + byHand
-	case !isInstalled(bootUnit):
+	case !isInstalled(bootUnit) && lingers():
 		why = "its systemd units are missing; install the package, or run the archive's install.sh"
-	case isForeign(ctx):
+	case isForeign(unitProperties(ctx)):
 		why = "the unit " + daemonUnit + " runs another program, probably Weave Net; disable it, and remove the file that 'systemctl cat weave' names"
+	case !isInstalled(bootUnit):
+		why = "your user has no service manager; run 'loginctl enable-linger', then 'weave restart'"
 	case !lingers():
 		why = "lingering is off for your user, so it waits for your next login; run 'loginctl enable-linger'"
 	}
@@ -149,12 +230,11 @@ func (h *Host) noteBoot(ctx context.Context) {
 // stopUnit makes systemd stop the daemon's unit, which it might otherwise restart. It reports whether the unit was in use. It leaves alone
 // another program's unit of that name, and one that may be running this command: one of another type, or in ExecStartPre= or ExecStop=.
 func (h *Host) stopUnit(ctx context.Context) bool {
-	if !h.hasUnitsState(ctx) || isForeign(ctx) {
+	if !h.hasUnitsState(ctx) {
 		return false
 	}
-	out, _ := Systemctl(ctx, "show", "--property=Type,SubState", daemonUnit)
-	has := func(property string) bool { return slices.Contains(strings.Fields(out), property) }
-	if !has("Type=notify") || slices.ContainsFunc([]string{"SubState=dead", "SubState=failed", "SubState=start-pre", "SubState=stop"}, has) {
+	unit := unitProperties(ctx)
+	if isForeign(unit) || unit["Type"] != "notify" || slices.Contains([]string{"dead", "failed", "start-pre", "stop"}, unit["SubState"]) {
 		return false
 	}
 	_, err := Systemctl(ctx, "stop", "--no-block", daemonUnit)

@@ -29,7 +29,7 @@ func RunPlugin(ctx context.Context, out console.Streams, d launch.Dirs, args []s
 	}
 	d = d.OnThisMachine()
 	p := plugin.Plugin{
-		Client: d.NewClient(out), Version: api.Version, Booting: d.Booting, Rootless: uid != 0, Socket: filepath.Join(d.Run, api.SocketName),
+		Client: d.NewClient(out), Version: api.Version, AwaitStart: d.AwaitStart, Rootless: uid != 0, Socket: filepath.Join(d.Run, api.SocketName),
 		Holder: []string{sandbox.Executable(), PluginVerb, "hold"}, Labels: LabelsFromEvents, Stderr: out.Stderr,
 	}
 	if code := p.Run(ctx, args, os.Stdin, os.Stdout); code != 0 {

@@ -26,11 +26,10 @@ import (
 )
 
 const (
-	maxHookInput   = 1 << 20                // bytes of the runtime's state
-	hookTimeout    = 30                     // seconds that the runtime waits for the hook
-	addressTimeout = 10 * time.Second       // for an address; meanwhile Podman locks the container, which blocks `podman ps`
-	reasonLead     = 2 * time.Second        // how long before addressTimeout the hook asks what the daemon waits for
-	hookPoll       = 200 * time.Millisecond // between attempts to reach the daemon during boot
+	maxHookInput   = 1 << 20          // bytes of the runtime's state
+	hookTimeout    = 30               // seconds that the runtime waits for the hook
+	addressTimeout = 10 * time.Second // for an address; meanwhile Podman locks the container, which blocks `podman ps`
+	reasonLead     = 2 * time.Second  // how long before addressTimeout the hook asks what the daemon waits for
 )
 
 // labelsTimeout bounds the wait for the engine's answer, because the container waits too. Tests raise it.
@@ -149,17 +148,14 @@ func (r *hookRunner) writeNames(h *hookContainer, reply api.HookReply) error {
 
 // attach asks the daemon to attach the container. After a timeout, why says what the daemon was waiting for.
 func (r *hookRunner) attach(ctx context.Context, req api.HookRequest) (reply api.HookReply, why string, err error) {
+	r.Dirs.AwaitStart(ctx)
 	limited, cancel := context.WithTimeout(ctx, addressTimeout)
 	defer cancel()
 	reasons := make(chan string, 1)
 	// Ask while the request is still pending: afterwards the daemon has no reason to report.
 	look := time.AfterFunc(addressTimeout-reasonLead, func() { reasons <- r.WaitReason(ctx) })
 	defer look.Stop()
-	booting := r.Dirs.Booting()
-	wait.Until(limited, hookPoll, func() bool {
-		reply, err = client.Call(limited, r.Client(), api.Hook, req)
-		return !booting || !errors.Is(err, client.ErrNotRunning)
-	})
+	reply, err = client.Call(limited, r.Client(), api.Hook, req)
 	if errors.Is(err, context.DeadlineExceeded) {
 		why = <-reasons
 	}

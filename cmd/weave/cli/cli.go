@@ -21,7 +21,8 @@ import (
 // An invocation is one run of the command line.
 type invocation struct {
 	launch.Host
-	file settings // what launch took from its configuration file and the environment
+	file settings     // what launch took from its configuration file and the environment
+	unit *launch.Unit // where launch runs the daemon, or nil
 }
 
 // Main runs the arguments after the program's name and returns the exit code. It finds the directories of host itself.
@@ -36,7 +37,7 @@ func usageError(reason, remedy string) error { return errors.New(reason + "\n" +
 
 // removedVerbs lists the commands that Weave Net 2.0 removed. Users still type them.
 var removedVerbs = []string{
-	"start", "restart", "launch-router", "stop-router", "launch-proxy", "stop-proxy", "launch-plugin",
+	"start", "launch-router", "stop-router", "launch-proxy", "stop-proxy", "launch-plugin",
 	"stop-plugin",
 }
 
@@ -64,10 +65,13 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	case "--version":
 		verb = "version"
 	}
-	if slices.Contains(removedVerbs, verb) || verb == "run" && isOldRun(rest) {
+	if slices.Contains(removedVerbs, verb) || verb == "run" && isOldRun(rest) || verb == "restart" && len(rest) > 0 && !isHelpFlag(rest[0]) {
 		text := "The 'weave " + verb + "' command has been removed as of Weave Net version 2.0\nPlease see release notes for further information"
 		if verb == "run" {
 			text += runHint(app.Command(verb), rest, console.IsTerminal(inv.Stderr))
+		}
+		if verb == "restart" {
+			text += "\nWithout arguments, 'weave restart' restarts the daemon."
 		}
 		return console.Exit(console.CodeFailed, text)
 	}

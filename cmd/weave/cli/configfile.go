@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"regexp"
 	"slices"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/internal/textfile"
 )
@@ -38,8 +41,13 @@ type settings struct {
 	recalled bool // --resume supplied the path, so the stored peers and passwords replace the file's
 	used     []setting
 
-	inherited bool // a service has the options of the last launch in place of its own file
-	continued bool // it also has that launch's peers and passwords, as after a crash
+	implied bool     // path is the unit's file, which may be missing
+	chosen  []string // the choices that a command line has made in place of that file
+	peers   []string // that file's, if the launch also resumes
+
+	last      *launch.Saved // the launch that this one repeats, or nil
+	inherited bool          // a service has the options of that launch
+	continued bool          // the daemon also has its peers and passwords, as after a crash
 }
 
 // has reports whether an option came from the file.
@@ -106,23 +114,38 @@ func overridden(c *cli.Context) map[string]bool {
 	return names
 }
 
-// readConfigFile applies the file that --config names. The command line and the environment take precedence.
+// readConfigFile applies the file that --config names, or the unit's. The command line and the environment take precedence.
 func (inv *invocation) readConfigFile(c *cli.Context) error {
-	path := c.String(configFlag)
-	if !c.IsSet(configFlag) || path == "" && (c.Bool("resume") || inv.file.inherited) {
+	f := &inv.file
+	path := cmp.Or(c.String(configFlag), f.path)
+	if path == "" && (!c.IsSet(configFlag) || c.Bool("resume") || f.inherited) {
 		return nil
 	}
 	all, err := loadSettings(path, c.Command.Flags)
+	if errors.Is(err, fs.ErrNotExist) && c.String(configFlag) == "" && f.implied {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	inv.file.path = path
+	f.path = path
 	skip := overridden(c)
 	for _, row := range launchOptions() {
-		skip[row.name()] = skip[row.name()] || inv.file.recalled && row.choice != ""
+		switch name := row.name(); {
+		case row.choice == "":
+		case f.implied:
+			skip[name] = slices.Contains(f.chosen, row.choice)
+		case f.recalled:
+			skip[name] = true
+		}
 	}
 	for _, one := range all {
-		if skip[one.name] {
+		switch {
+		case skip[one.name]:
+			inv.warnOverridden(c, one)
+			continue
+		case one.name == peerFlag && c.Bool("resume"):
+			f.peers, f.used = append(f.peers, one.value), append(f.used, one)
 			continue
 		}
 		if err := c.Set(one.name, one.value); err != nil {
@@ -135,6 +158,30 @@ func (inv *invocation) readConfigFile(c *cli.Context) error {
 		inv.Warn("other users of this machine can read the password in %s: chmod 600 %[1]s", path)
 	}
 	return nil
+}
+
+// warnOverridden warns of a setting of the unit's file that has no effect, unless the launch has the same value.
+func (inv *invocation) warnOverridden(c *cli.Context, one setting) {
+	if inv.file.implied && !slices.Contains(flagValues(c, findFlag(c.Command.Flags, one.name)), one.value) {
+		inv.Warn("%s: the options of 'weave launch' override %s; a new launch without them uses the file", inv.file.place(one), one.name)
+	}
+}
+
+// sayFile says what a launch takes from the unit's file, which its command line does not name.
+func (inv *invocation) sayFile() {
+	var taken []string
+	for _, one := range inv.file.used {
+		switch {
+		case one.line == 0:
+		case one.name == "password" || one.name == "join":
+			taken = append(taken, one.name)
+		default:
+			taken = append(taken, one.name+"="+one.value)
+		}
+	}
+	if inv.file.implied && len(taken) > 0 {
+		inv.Say("From " + inv.file.path + ": " + strings.Join(taken, " "))
+	}
 }
 
 // loadSettings reads and parses a configuration file in any encoding that package textfile accepts.

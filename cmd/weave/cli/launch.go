@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"os"
@@ -17,36 +18,43 @@ func (inv *invocation) launchVerb() *cli.Command {
 	return &cli.Command{
 		Name: "launch", ArgsUsage: "[<peer> ...]", Usage: "start weave on this host and connect to peers", Flags: launchFlags(),
 		Description: "Prints the daemon's id. One peer that is already in the network is enough.\n" +
+			"Under systemd the daemon runs in weave.service, and also takes options from weave.conf.\n" +
 			"With --runtime=podman it also sets Podman up; 'weave reset' undoes that.\n" +
 			"A password encrypts all traffic, which is slower: every host stops using the unencrypted kernel path.",
-		Before: inv.prepareLaunch, Action: inv.launch,
+		Action: inv.launch,
 	}
 }
 
 // launch starts the daemon, in the background unless --foreground is given.
-func (inv *invocation) launch(c *cli.Context) error { return inv.Dirs.Explain(inv.start(c)) }
+func (inv *invocation) launch(c *cli.Context) error {
+	if isService(c) {
+		if taken, err := inv.TakeLaunch(c.Context); taken {
+			return err
+		}
+	}
+	if err := inv.prepareLaunch(c); err != nil {
+		return err
+	}
+	return inv.Dirs.Explain(inv.start(c))
+}
 
 func (inv *invocation) start(c *cli.Context) error {
 	if err := inv.MakeWay(c.Context, isService(c)); err != nil { // before readOptions, which would wait for the running daemon's port
 		return err
 	}
-	opts, err := readOptions(c, inv.Dirs)
+	opts, err := inv.options(c)
 	if err != nil {
-		return inv.file.locate(err)
+		return err
 	}
 	if err := migrate.CheckLaunch(c.Context, inv.Dirs, opts.Node); err != nil {
 		return err
 	}
-	opts.Node.Doubts = append(opts.Node.Doubts, inv.file.doubts()...)
 	given := inv.givenOptions(c, opts.Node)
 	if c.Bool("foreground") {
 		if isService(c) {
 			inv.AwaitAddress(c.Context, opts.Node.Host)
 		}
-		opts.Node.Restarted, opts.Inherited = inv.file.continued, inv.file.inherited
-		if !inv.file.inherited {
-			opts.Given = &given
-		}
+		opts.Given = &given
 		if err := inv.checkHost(c, opts); err != nil {
 			return err
 		}
@@ -62,11 +70,27 @@ func (inv *invocation) start(c *cli.Context) error {
 	})
 }
 
+// options returns the checked options of a launch that prepareLaunch has completed.
+func (inv *invocation) options(c *cli.Context) (launch.Options, error) {
+	opts, err := readOptions(c, inv.Dirs)
+	if err = cmp.Or(err, checkPeers(inv.file.peers, false)); err != nil {
+		return opts, inv.file.locate(err)
+	}
+	cfg := &opts.Node
+	cfg.Peers = append(cfg.Peers, inv.file.peers...)
+	cfg.Doubts = append(cfg.Doubts, inv.file.doubts()...)
+	// Passwords that the unit's file had at the last start must not replace those that were added since.
+	cfg.Restarted = inv.file.continued || cfg.Resume && inv.file.implied && (inv.file.has("password") || inv.file.has("password-file"))
+	opts.Unit, opts.Inherited = inv.unit, inv.file.inherited
+	return opts, nil
+}
+
 // isService reports whether a service manager runs this launch.
 func isService(c *cli.Context) bool { return c.Bool("foreground") && os.Getenv("NOTIFY_SOCKET") != "" }
 
 // checkHost warns of options and settings of the host that may not work as the user expects, and creates the directories.
 func (inv *invocation) checkHost(c *cli.Context, opts launch.Options) error {
+	inv.sayFile()
 	for _, address := range opts.Node.Proxy.Open() {
 		inv.Warn("whoever reaches %s can be root on this host: let the proxy ask for certificates (--tlsverify), or listen elsewhere (-H)", address)
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,9 +18,13 @@ import (
 
 // givenOptions returns what a launch saves.
 func (inv *invocation) givenOptions(c *cli.Context, cfg config.Config) (saved launch.Saved) {
+	if inv.file.inherited && !inv.file.implied {
+		return *inv.file.last
+	}
 	if path := absolute(inv.file.path); isRereadable(path) {
 		saved.Config = path
 	}
+	saved.Implied, saved.Chosen = inv.file.implied, inv.file.chosen
 	tls := c.Bool("tls") || c.Bool("tlsverify")
 	for _, row := range launchOptions() {
 		name := row.name()
@@ -30,15 +35,11 @@ func (inv *invocation) givenOptions(c *cli.Context, cfg config.Config) (saved la
 		if !wanted || row.once || row.choice != "" || row.ignored != "" {
 			continue
 		}
-		values := []string{fmt.Sprint(c.Value(name))}
-		if _, repeats := row.flag.(*cli.StringSliceFlag); repeats {
-			values = c.StringSlice(name)
-		}
 		list, weak := &saved.Options, !c.IsSet(name) || slices.ContainsFunc(inv.file.used, func(s setting) bool { return s.name == name && s.weak })
 		if inv.file.has(name) {
 			list, weak = &saved.File, true
 		}
-		for _, value := range values {
+		for _, value := range flagValues(c, row.flag) {
 			if row.path {
 				value = absolute(value)
 			}
@@ -54,7 +55,18 @@ func (inv *invocation) givenOptions(c *cli.Context, cfg config.Config) (saved la
 			saved.Options = append(saved.Options, moved)
 		}
 	}
+	if inv.file.inherited { // the service's own flags and variables are not the launch's
+		saved.Options = inv.file.last.Options
+	}
 	return saved
+}
+
+// flagValues returns the values of a flag as text.
+func flagValues(c *cli.Context, f cli.Flag) []string {
+	if _, repeats := f.(*cli.StringSliceFlag); repeats {
+		return c.StringSlice(f.Names()[0])
+	}
+	return []string{fmt.Sprint(c.Value(f.Names()[0]))}
 }
 
 // absolute returns path as an absolute path. It leaves "" and "-", which name no file.
@@ -72,46 +84,100 @@ func isRereadable(path string) bool {
 		!slices.ContainsFunc([]string{"/dev/stdin", "/dev/fd/", "/proc/"}, func(own string) bool { return strings.HasPrefix(path, own) })
 }
 
-// recallOptions applies the options of the last launch, if this one has --resume. A service also gets them while that launch is marked,
-// or if its own file has no options.
+// recallOptions applies the options of the launch that this one repeats, finds the unit, and chooses the configuration file.
 func (inv *invocation) recallOptions(c *cli.Context) error {
-	service := isService(c)
+	if err := inv.findLastLaunch(c); err != nil {
+		return err
+	}
+	f, last, path := &inv.file, cmp.Or(inv.file.last, new(launch.Saved)), c.String(configFlag)
+	chosen := choicesOf(func(row option) bool { return row.name() != "resume" && row.given(c) })
+	inv.applySaved(c, last.Options)
+
+	unitFile := ""
+	if f.inherited {
+		unitFile = path
+	} else if !c.Bool("foreground") && !c.Bool("no-restart") {
+		if inv.unit = inv.FindUnit(c.Context); inv.unit != nil {
+			unitFile = inv.unit.Config
+		}
+	}
+	typed := c.IsSet(configFlag) && !f.inherited
+	switch {
+	case typed:
+	case last.Implied:
+		path, unitFile, chosen = "", cmp.Or(unitFile, last.Config), append(chosen, last.Chosen...)
+	case last.Config == unitFile:
+		path = ""
+	default:
+		path = last.Config
+	}
+	if f.last != nil && !typed {
+		_ = c.Set(configFlag, "") // the flag exists
+	}
+
+	switch {
+	case unitFile != "" && (path == "" || absolute(path) == unitFile):
+		if f.last != nil && !typed && !last.Implied && last.Config == "" { // that launch has never read the file
+			stale, err := loadSettings(unitFile, c.Command.Flags)
+			if f.inherited && err != nil && !errors.Is(err, fs.ErrNotExist) {
+				inv.Warn("%v; weave continues the last launch without this file", err)
+				return nil
+			}
+			chosen = append(chosen, choicesOf(func(row option) bool {
+				return slices.ContainsFunc(stale, func(one setting) bool { return one.name == row.name() })
+			})...)
+		}
+		f.path, f.implied, f.chosen = unitFile, true, slices.Compact(slices.Sorted(slices.Values(chosen)))
+	case typed || path == "":
+	case isRereadable(path):
+		f.path, f.recalled = path, c.Bool("resume")
+		if f.inherited && hasSettings(unitFile, c) {
+			inv.Warn("%s has no effect: the last launch has --config %s", unitFile, path)
+		}
+	default:
+		inv.Warn("%s is gone: weave uses the options that it had", path)
+		inv.applySaved(c, last.File)
+	}
+	return nil
+}
+
+// choicesOf returns the choices of the options that match.
+func choicesOf(match func(option) bool) (choices []string) {
+	for _, row := range launchOptions() {
+		if row.choice != "" && match(row) {
+			choices = append(choices, row.choice)
+		}
+	}
+	return choices
+}
+
+// findLastLaunch finds the launch that this one repeats: with --resume, or in a service. A service repeats a launch that is marked or was
+// made for the unit, and any other if its own file has no options.
+func (inv *invocation) findLastLaunch(c *cli.Context) error {
+	service, path := isService(c), c.String(configFlag)
+	if !service && !c.Bool("resume") {
+		return nil
+	}
 	if service {
 		inv.AdoptLaunch()
 	}
-	path := c.String(configFlag)
 	marked := service && inv.Dirs.Marked() && c.NArg() == 0
 	empty := service && path != "" && !hasSettings(path, c)
-	if !marked && !empty && !c.Bool("resume") {
-		return nil
-	}
 	last, err := inv.Dirs.LastLaunch()
-	if last == nil {
+	if last == nil && (marked || empty || c.Bool("resume")) {
 		return err
 	}
-	ownFile := path != "" && path == last.Config // then the file decides on peers and passwords, as without a launch
-	inv.file.inherited, inv.file.continued = marked || empty && !ownFile, marked && !ownFile
+	if service && last != nil {
+		implied := path != "" && last.Implied && c.NArg() == 0
+		ownFile := path != "" && path == last.Config && !implied // then the file decides on peers and passwords, as without a launch
+		inv.file.inherited, inv.file.continued = marked || implied || empty && !ownFile, implied || marked && !ownFile
+	}
 	if inv.file.continued {
-		if path != "" && !empty {
-			inv.Warn("%s has no effect while the service continues 'weave launch'. To use it: weave stop; then start the service", path)
-		}
 		_ = c.Set("resume", "true") // the flag exists
 	}
-	if !inv.file.inherited && !c.Bool("resume") {
-		return nil
+	if inv.file.inherited || c.Bool("resume") {
+		inv.file.last = last
 	}
-	options := last.Options
-	if inv.file.inherited || !c.IsSet(configFlag) {
-		if path = last.Config; !isRereadable(path) {
-			if path != "" {
-				inv.Warn("%s is gone: weave uses the options that it had", path)
-			}
-			path, options = "", slices.Concat(options, last.File)
-		}
-		inv.file.recalled = c.Bool("resume")
-		_ = c.Set(configFlag, path) // the flag exists
-	}
-	inv.applySaved(c, options)
 	return nil
 }
 

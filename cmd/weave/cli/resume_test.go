@@ -23,10 +23,11 @@ func launched(t *testing.T, d launch.Dirs, args ...string) (o launch.Options, in
 	inv = testInvocation(io.Discard, &said)
 	inv.Dirs = d
 	verb := &cli.Command{Name: "launch", ArgsUsage: "[<peer> ...]", Flags: launchFlags(), Before: inv.prepareLaunch, Action: func(c *cli.Context) (err error) {
-		if o, err = readOptions(c, d); err != nil || inv.file.inherited {
+		if o, err = inv.options(c); err != nil {
 			return err
 		}
-		return d.Save(inv.givenOptions(c, o.Node), !c.Bool("foreground"))
+		inv.sayFile()
+		return d.Save(inv.givenOptions(c, o.Node), !c.Bool("foreground") || o.Inherited && d.Marked())
 	}}
 	if err := runCommand(t, verb, args...); err != nil {
 		t.Fatalf("launch %q: %v", args, err)
@@ -173,6 +174,51 @@ func TestServiceOptions(t *testing.T) {
 			o, inv, _ := launched(t, d, "--foreground", "--config", path)
 			if o.Node.Nickname != c.nickname || o.Node.Resume != c.resumes || inv.file.continued != c.resumes || d.Marked() != c.marked {
 				t.Errorf("marked %t, continued %t, %s", d.Marked(), inv.file.continued, packed(o))
+			}
+		})
+	}
+}
+
+// The unit's file applies below the options of a launch, whether or not that was stopped. --resume reads it in the same way.
+func TestUnitsFile(t *testing.T) {
+	const edited = "nickname = filed\nqueues = 2\npeer = p\npassword = filed\n"
+	for _, c := range []struct {
+		name, file       string
+		last             launch.Saved
+		stopped          bool
+		queues           int
+		peers, passwords int
+		said             string
+	}{
+		{name: "launched", file: edited, last: launch.Saved{Implied: true}, queues: 2, peers: 1, passwords: 1, said: ": queues=2 peer=p password\n"},
+		{name: "stopped", file: edited, last: launch.Saved{Implied: true}, stopped: true, queues: 2, peers: 1, passwords: 1, said: "override nickname"},
+		{name: "with peers", file: edited, last: launch.Saved{Implied: true, Chosen: []string{"peers"}}, queues: 2, passwords: 1, said: "override peer"},
+		{name: "with a password", file: edited, last: launch.Saved{Implied: true, Chosen: []string{"secret"}}, queues: 2, peers: 1, said: "override password"},
+		{name: "without a file", last: launch.Saved{Implied: true}},
+		{name: "by 0.4.0", file: edited, queues: 2, said: "override password"},
+		{name: "by 0.4.0, with a mistake", file: edited + "qeues = 1\n", said: "continues the last launch without this file"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			d, path := launchDirs(t), filepath.Join(t.TempDir(), "weave.conf")
+			if c.file != "" {
+				writeFile(t, path, c.file)
+			}
+			for _, option := range append(quiet, "--nickname=typed") {
+				name, value, _ := strings.Cut(option[2:], "=")
+				c.last.Options = append(c.last.Options, launch.SavedOption{Name: name, Value: value})
+			}
+			if err := d.Save(c.last, !c.stopped); err != nil {
+				t.Fatal(err)
+			}
+			service := []string{"--foreground", "--config", path}
+			t.Setenv("NOTIFY_SOCKET", "/n")
+			for _, args := range [][]string{service, service, {"--resume"}} {
+				o, _, said := launched(t, d, args...)
+				n := o.Node
+				if n.Nickname != "typed" || n.Queues != c.queues || len(n.Peers) != c.peers || len(n.Passwords) != c.passwords || !n.Resume ||
+					c.passwords > 0 && !n.Restarted || len(args) > 1 && !strings.Contains(said, c.said) || strings.Contains(said, "=filed") {
+					t.Errorf("%q: %s%s", args, said, packed(o))
+				}
 			}
 		})
 	}

@@ -2,15 +2,25 @@ package cli
 
 import (
 	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strconv"
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/migrate"
+	"weave.example/weave/internal/node/config"
 )
 
 func (inv *invocation) stopVerbs() []*cli.Command {
 	return []*cli.Command{
 		{Name: "stop", Usage: "stop the daemon; containers keep their interfaces", Action: inv.stop},
+		{
+			Name: "restart", Usage: "restart the daemon with its options", Action: inv.restart,
+			Description: "Reads weave.conf again. The daemon runs on if that file has a mistake.",
+		},
 		{
 			Name: "reset", Usage: "stop the daemon, and remove everything that weave made on this host",
 			Action: inv.reset,
@@ -22,6 +32,55 @@ func (inv *invocation) stopVerbs() []*cli.Command {
 func (inv *invocation) stop(c *cli.Context) error {
 	inv.warnProxied(c.Context)
 	return inv.Stop(c.Context)
+}
+
+// restart checks the options that the daemon will get, and restarts it. A daemon outside the unit is launched anew, and so moves into it.
+func (inv *invocation) restart(c *cli.Context) error {
+	if !inv.Dirs.Launched() {
+		return client.ErrNotRunning
+	}
+	inv.AdoptLaunch()
+	inUnit, err := inv.InUnit(c.Context)
+	if err != nil {
+		return err
+	}
+	checker := *inv
+	if !inUnit {
+		checker.Stderr = io.Discard // the launch has the same warnings
+	}
+	if err := checker.resume(c.Context, checker.checkOptions); err != nil {
+		return fmt.Errorf("%w\nweave was not restarted", err)
+	}
+	if inUnit {
+		return inv.RestartUnit(c.Context, checker.unit)
+	}
+	wasRunning, err := inv.EnsureStopped(c.Context)
+	if err != nil {
+		return err
+	}
+	inv.Stdout, inv.file.continued = io.Discard, wasRunning
+	return inv.resume(c.Context, inv.launch)
+}
+
+// resume calls action with the command line of 'weave launch --resume'.
+func (inv *invocation) resume(ctx context.Context, action cli.ActionFunc) error {
+	verb := &cli.Command{Name: "launch", Flags: launchFlags(), Action: action}
+	return newApp([]*cli.Command{verb}, inv.Stderr).RunContext(ctx, []string{"weave", "launch", "--resume"})
+}
+
+// checkOptions reads the options of a launch while a daemon still runs.
+func (inv *invocation) checkOptions(c *cli.Context) error {
+	if err := inv.prepareLaunch(c); err != nil {
+		return err
+	}
+	if !c.IsSet("port") { // do not wait for that daemon's
+		_ = c.Set("port", strconv.Itoa(config.DefaultPort)) // the flag exists
+	}
+	_, err := inv.options(c)
+	if err == nil {
+		inv.sayFile()
+	}
+	return err
 }
 
 func (inv *invocation) reset(c *cli.Context) error {

@@ -219,4 +219,4 @@ func refusal(resp *http.Response) error {
 }
 
 const olderText = "the running daemon is older than this program and does not support the request, so nothing was done.\n" +
-	"Restart it, then try again: 'systemctl restart weave', or 'weave stop' and 'weave launch --resume'."
+	"Restart it with 'weave restart', then try again."

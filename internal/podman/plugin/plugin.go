@@ -24,9 +24,8 @@ import (
 )
 
 const (
-	timeout     = 10 * time.Second       // for the daemon; Podman blocks all other network changes meanwhile
-	undoTimeout = 5 * time.Second        // for undoing a partial setup
-	bootPoll    = 200 * time.Millisecond // between attempts to reach the daemon while the machine boots
+	timeout     = 10 * time.Second // for the daemon; Podman blocks all other network changes meanwhile
+	undoTimeout = 5 * time.Second  // for undoing a partial setup
 )
 
 // containerOptions are the options in --network NAME:KEY=VALUE that take effect. Podman parses them itself.
@@ -36,17 +35,21 @@ var containerOptions = []string{"alias", "interface_name", "ip", "ip6", "mac"}
 type Plugin struct {
 	Client   *client.Client
 	Version  string
-	Stderr   io.Writer   // for warnings, which Podman shows
-	Booting  func() bool // reports whether weave is expected on this host but has not started since the boot
+	Stderr   io.Writer // for warnings, which Podman shows
 	Rootless bool
 	Socket   string   // the daemon's socket; teardowns while no daemon runs are recorded next to it
 	Holder   []string // the command that runs Hold; the namespace's path is appended
+	// AwaitStart waits for a daemon that is starting or due to start.
+	AwaitStart func(context.Context)
 	// Labels returns a container's labels. Podman does not pass them, and it keeps the container locked during the call.
 	Labels func(ctx context.Context, id string) map[string]string
 }
 
 // Run executes the command in args, reading the request from in and writing the response to out. It returns the exit code.
 func (p Plugin) Run(ctx context.Context, args []string, in io.Reader, out io.Writer) int {
+	if len(args) > 0 && (args[0] == "create" || args[0] == "setup") {
+		p.AwaitStart(ctx)
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply, err := p.answer(ctx, args, in)
@@ -115,20 +118,10 @@ func networkRequest(net netavark.Network) api.NetworkRequest {
 	return req
 }
 
-// join asks the daemon for a network. While the machine boots, it waits for the daemon.
-func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (made api.Network, err error) {
-	booting := p.Booting()
-	for {
-		made, err = client.Call(ctx, p.Client, api.JoinNetwork, req)
-		if !booting || !errors.Is(err, client.ErrNotRunning) {
-			return made, notRunning(err)
-		}
-		select {
-		case <-ctx.Done():
-			return made, notRunning(err)
-		case <-time.After(bootPoll):
-		}
-	}
+// join asks the daemon for a network.
+func (p Plugin) join(ctx context.Context, req api.NetworkRequest) (api.Network, error) {
+	made, err := client.Call(ctx, p.Client, api.JoinNetwork, req)
+	return made, notRunning(err)
 }
 
 // notRunning replaces client.ErrNotRunning with advice for the user.

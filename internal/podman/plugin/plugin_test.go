@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"context"
 	"errors"
 	"net/netip"
 	"os"
@@ -14,7 +15,7 @@ import (
 
 // without returns a plugin on a host without a daemon.
 func without(t *testing.T) Plugin {
-	return Plugin{Client: client.New(filepath.Join(t.TempDir(), "weave.sock")), Version: "1.2.3", Booting: func() bool { return false }}
+	return Plugin{Client: client.New(filepath.Join(t.TempDir(), "weave.sock")), Version: "1.2.3", AwaitStart: func(context.Context) {}}
 }
 
 // The output is always JSON.
