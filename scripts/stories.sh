@@ -348,8 +348,10 @@ story() { # shell or anna
 }
 
 test_stories() {
-  local release
+  local release name
   scripts/tools.sh jq wg-quick wireguard-go
   for release in 0.3.0 $previous; do require "the package of $release is built" release_package "$release"; done
-  for owner in ${OWNERS:-shell anna}; do story "$owner"; done
+  for name in ${STORIES:-shell anna starts}; do
+    if [ "$name" = starts ]; then test_starts; else story "$name"; fi
+  done
 }

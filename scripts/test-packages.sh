@@ -3,7 +3,7 @@
 #
 #   readme   installs the .deb and types the README's examples, each command once
 #   start    types docs/get-started.md on three hosts and a laptop; see get-started.sh
-#   stories  is start, and also takes three hosts through reboots, an upgrade and faults; see stories.sh
+#   stories  is start, and also takes three hosts through reboots, an upgrade and faults; see stories.sh and starts.sh
 #   ci       is readme, and also tests the units, TeX's weave, Weave Net's unit, upgrades and removals, the .rpm, the archive, the image and
 #            the plugin
 #   all      does all that once, builds for both architectures, twice, and types the examples for a build with cgo (the default)
@@ -508,9 +508,11 @@ chmod -R a+rX "$tmp/packages"
 
 # shellcheck source=scripts/stories.sh
 . scripts/stories.sh
+# shellcheck source=scripts/starts.sh
+. scripts/starts.sh
 # shellcheck source=scripts/get-started.sh
 . scripts/get-started.sh
-[ "$mode" = readme ] || [ "$mode" = ci ] || test_get_started
+[ "$mode" = readme ] || [ "$mode" = ci ] || [ -n "${STORIES:-}" ] || test_get_started
 [ "$mode" != start ] || exit 0
 [ "$mode" = readme ] || [ "$mode" = ci ] || test_stories
 [ "$mode" != stories ] || exit 0

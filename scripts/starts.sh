@@ -1,0 +1,213 @@
+# shellcheck shell=bash disable=SC2016 # the hosts' shells expand what is in single quotes
+# starts.sh: the three ways to start weave, in one network. test-packages.sh sources it after stories.sh.
+#
+#   host1   root types 'weave launch'; Docker restarts two containers
+#   host2   root edits weave.conf and uses systemctl; the same containers
+#   host3   a user has only the program, in ~/bin; two Quadlets
+#
+# All three kill a session's processes at its logout. Each command runs in a login session of its own.
+: "${tmp:?}" "${range:?}" "${previous:?}" "${install_new:?}" "${import_images:?}" "${version:?}" "${arch:?}"
+hosts="host1 host2 host3"
+
+# login runs a script in a login session of the daemon's owner. systemctl talks to that user's manager, and $conf is the unit's file.
+login() { # host, script
+  if [ "$1" = host3 ]; then
+    on host3 runuser -l anna -c 'set -e; PATH=~/bin:$PATH conf=~/.config/weave/weave.conf engine=podman
+      systemctl() { command systemctl --user "$@"; }'$'\n'"$2"
+  else
+    on "$1" runuser -l root -c 'set -e; conf=/etc/weave/weave.conf engine=docker'$'\n'"$2"
+  fi
+}
+
+prepare_start() { # host
+  booted "$1"
+  shell "$1" 'printf "[Login]\nKillUserProcesses=yes\nKillExcludeUsers=\n" | install -Dm 644 /dev/stdin /etc/systemd/logind.conf.d/kill.conf
+    systemctl restart systemd-logind'
+  if [ "$1" = host3 ]; then
+    shell host3 'systemctl disable --quiet --now docker.socket docker containerd
+      systemctl --global mask --quiet podman-user-wait-network-online.service # nothing here reaches network-online.target'
+    add_anna host3
+    login host3 'chmod 700 ~; install -D /packages/program ~/bin/weave'
+  else
+    shell "$1" "$install_new"
+  fi
+  login "$1" "$import_images"
+}
+
+start_each_way() {
+  login host1 "weave launch --ipalloc-range $range --password-file /packages/password --nickname typed | grep -Ex '[0-9a-f]{64}'"
+  login host2 "printf '%s\n' 'ipalloc-range = $range' 'password-file = /packages/password' 'peer = host1' >>\$conf; systemctl enable --now weave"
+  login host3 "WEAVE_PASSWORD=\$(cat /packages/password) weave launch --ipalloc-range $range --runtime=podman host1"
+}
+
+start_containers() { # host
+  if [ "$1" != host3 ]; then
+    login "$1" "for name in $1-a $1-b; do docker run -d --name \$name --restart always --stop-timeout 0 --network weave nginx; done"
+    return
+  fi
+  login host3 'quadlet() {
+      printf "%s\n" [Container] Image=localhost/nginx "ContainerName=$1" "$2" StopSignal=SIGKILL [Install] WantedBy=default.target |
+        install -Dm 644 /dev/stdin ~/.config/containers/systemd/$1.container
+    }
+    quadlet host3-a Network=weave; quadlet host3-b Label=weave=true
+    systemctl daemon-reload; systemctl start host3-a host3-b'
+}
+
+in_unit() { # host: the only daemon is the unit's, and has this release and the range
+  login "$1" 'systemctl is-active weave; test "$(pgrep -f "^[^ ]*weave launch")" = "$(systemctl show -P MainPID weave)"'
+  has_version login "$1" 'weave version'
+  says "Range: $range" login "$1" 'weave status'
+}
+
+all_answer() {
+  on host1 docker exec host1-a sh -ec 'for name in host1-b host2-a host2-b host3-a host3-b; do
+    [ "$(timeout 3 wget -qO- $name)" = "hello from web" ] || { echo "no answer from $name"; exit 1; }; done'
+}
+
+all_back() {
+  local host
+  if ! await all_answer; then
+    for host in $hosts; do login "$host" '$engine ps -a; weave status connections; weave log | tail -n 15 | cut -c 17-250' || true; done
+    return 1
+  fi
+  each "$hosts" in_unit
+  says "typed" on host1 weave report -f '{{.Router.NickName}}'
+  each "$hosts" login 'weave status | grep "Encryption: enabled"'
+}
+
+then_all_back() { # command…
+  "$@"
+  all_back
+}
+
+has_ttl() { says "TTL: $2" login "$1" 'weave status'; } # host, seconds
+
+edit_and_restart() { # host, seconds, command
+  login "$1" "mkdir -p \${conf%/*}; touch \$conf; sed -i /^dns-ttl/d \$conf; echo 'dns-ttl = $2' >>\$conf; $3"
+  has_ttl "$1" "$2"
+}
+
+refuses_mistake() { # host
+  login "$1" 'before=$(systemctl show -P MainPID weave); echo "dns-tll = 5" >>$conf
+    if weave restart 2>~/said; then exit 1; fi
+    sed -i /dns-tll/d $conf; grep "did you mean dns-ttl" ~/said; test $before = $(systemctl show -P MainPID weave)'
+}
+
+# stops_agree stops the daemon with each command, and starts it with the other. The last start has to last through the next boot.
+stops_agree() { # host
+  login "$1" 'systemctl stop weave; if weave status; then exit 1; fi
+    weave launch --resume 2>&1 | grep "^From $conf: .*dns-ttl=8"; systemctl is-active weave
+    code=0; weave launch || code=$?; test $code = 3
+    weave stop; test "$(systemctl is-active weave)" = inactive; systemctl start weave'
+}
+
+# fails_cleanly launches a daemon that dies as it starts. The unit must not go back to the launch before.
+fails_cleanly() {
+  shell host1 'weave stop; cp /var/lib/weave/weave.options /tmp/options
+    if weave launch --host 192.0.2.1 2>/tmp/said; then exit 1; fi
+    cat /tmp/said; grep -q "weave died as it started" /tmp/said; grep -q 192.0.2.1 /tmp/said
+    test "$(systemctl is-active weave)" = inactive; cmp /tmp/options /var/lib/weave/weave.options; weave restart'
+}
+
+# reboot_loaded reboots all hosts beside busy processes. The user's daemon also starts later than Podman waits for an answer.
+reboot_loaded() {
+  local n
+  login host3 'printf "[Service]\nExecStartPre=/bin/sleep 15\n" | install -Dm 644 /dev/stdin ~/.config/systemd/user/weave.service.d/slow.conf'
+  each "$hosts" power_off
+  for ((n = 0; n < $(nproc); n++)); do timeout 20 sh -c 'while :; do :; done' & done
+  each "$hosts" boot
+  each "$hosts" booted
+  all_back
+  login host3 'rm -r ~/.config/systemd/user/weave.service.d; systemctl daemon-reload'
+}
+
+quadlet_waits_for_restart() {
+  login host3 'mkdir -p $XDG_RUNTIME_DIR/systemd/user/weave.service.d; cd $XDG_RUNTIME_DIR/systemd/user
+    printf "[Service]\nExecStartPre=/bin/sleep 3\n" >weave.service.d/slow.conf; systemctl daemon-reload; systemctl restart --no-block weave
+    until [ "$(systemctl show -P SubState weave)" = start-pre ]; do sleep 0.1; done
+    systemctl restart host3-a host3-b; rm -r weave.service.d; systemctl daemon-reload'
+}
+
+# start_earlier replaces weave by the previous release, and starts that in each way. It has no units for a lone program.
+start_earlier() { # host
+  if [ "$1" = host3 ]; then
+    login host3 'weave stop; rm -r ~/.local/share/systemd $conf; systemctl daemon-reload; install /packages/earlier-program ~/bin/weave'
+    anna host3 "~/bin/weave launch --ipalloc-range $range --runtime=podman --password-file /packages/password host1" # no session, which would end it
+    return
+  fi
+  shell "$1" "weave stop; apt-get install -y --allow-downgrades /packages/$previous.deb"
+  if [ "$1" = host2 ]; then
+    shell host2 'systemctl start weave'
+  else # that release ignores the file, whose password must not cut the host off after the upgrade
+    shell host1 "echo 'password = stale' >/etc/weave/weave.conf; weave launch --ipalloc-range $range --password-file /packages/password --nickname typed"
+  fi
+}
+
+upgrade_start() { # host
+  if [ "$1" = host3 ]; then
+    login host3 'install /packages/program ~/bin/weave; weave restart'
+  else
+    shell "$1" "$install_new" # dpkg would ask about the edited weave.conf if the packaged one changed
+  fi
+}
+
+reboot_hosts() {
+  each "$hosts" power_off
+  each "$hosts" boot
+  each "$hosts" booted
+}
+
+# Without lingering, the user's manager ends with the last session that has a process.
+outlives_logout_without_lingering() {
+  shell host3 'printf "[Login]\nUserStopDelaySec=0\n" >/etc/systemd/logind.conf.d/kill.conf; loginctl disable-linger anna
+    systemctl restart systemd-logind; systemctl stop user@1000.service'
+  says "loginctl enable-linger" login host3 'weave launch'
+  await says closing shell host3 'loginctl show-user -P State anna'
+  login host3 'systemctl is-active weave; weave reset'
+  await not on host3 pgrep -u anna -x 'weave|systemd'
+}
+
+root_has_only_the_program() {
+  shell host3 'install /packages/program /tmp/weave; /tmp/weave launch --runtime none; ! systemctl cat weave'
+  shell host3 '/tmp/weave reset; install /packages/program /usr/local/bin/weave; weave launch --runtime none
+    systemctl is-active weave; test -e /usr/local/lib/systemd/system/multi-user.target.wants/weave-boot.service
+    weave reset; ! systemctl cat weave && ! find /usr/local/lib -path "*/systemd/*" | grep .'
+}
+
+stays_outside_the_unit() {
+  shell host1 'docker rm -f host1-a host1-b; weave reset; : >/etc/weave/weave.conf
+    outside() { "$@"; if systemctl is-active weave; then exit 1; fi; }
+    outside weave launch --no-restart; weave stop
+    outside unshare --net sh -ec "ip link set lo up; weave launch --runtime none"; weave stop
+    outside unshare --mount weave launch; weave stop
+    outside systemd-run -p Type=forking --unit own weave launch; weave status; weave stop
+    export WEAVE_STATE_DIR=/tmp/other; outside weave launch --runtime none; weave restart; outside weave reset'
+}
+
+test_starts() {
+  dpkg-deb --fsys-tarfile "$tmp/packages/new/"*_"$arch".deb | tar -xO ./usr/bin/weave >"$tmp/packages/program"
+  cp "$tmp/$previous/weave" "$tmp/packages/earlier-program"
+  chmod a+rx "$tmp/packages/"{,earlier-}program
+  start_hosts starts 3
+  require "starts: three hosts boot" each "$hosts" prepare_start
+  require "starts: by launch, by systemctl, and from a user's lone program" start_each_way
+  require "starts: each daemon runs in its unit after the logout" then_all_back each "$hosts" start_containers
+  check "starts: systemctl restart applies an edit" each "$hosts" edit_and_restart 7 'systemctl restart weave'
+  check "starts: weave restart applies an edit" each "$hosts" edit_and_restart 8 'weave restart'
+  check "starts: the command line overrides the file" says "override nickname" login host1 'echo "nickname = filed" >>$conf; weave restart'
+  check "starts: weave restart refuses a mistake in the file" each "$hosts" refuses_mistake
+  check "starts: a launch that fails changes nothing" fails_cleanly
+  check "starts: weave and systemctl agree" each "host1 host3" stops_agree
+  check "starts: Quadlets wait for a daemon that restarts" then_all_back quadlet_waits_for_restart
+  check "starts: all containers come back after a reboot under load" reboot_loaded
+  check "starts: the edits last" each "$hosts" has_ttl 8
+  require "starts: $previous starts in each way" each "$hosts" start_earlier
+  check "starts: an upgrade keeps each way" then_all_back each "$hosts" upgrade_start
+  check "starts: also after a reboot" then_all_back reboot_hosts
+  check "starts: a user's reset removes the units" login host3 'systemctl stop host3-a host3-b; rm -r ~/.config/containers/systemd
+    weave reset; ! systemctl cat weave && ! test -e ~/.local/share/systemd'
+  check "starts: a user's daemon outlives a logout without lingering" outlives_logout_without_lingering
+  check "starts: root's launch writes units for a program that only root can replace" root_has_only_the_program
+  check "starts: some launches stay outside the unit" stays_outside_the_unit
+  end_hosts
+}
