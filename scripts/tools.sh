@@ -31,8 +31,9 @@ if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
 fi
 echo "Installing ${missing[*]} …"
 export DEBIAN_FRONTEND=noninteractive
+exec 9</var/lib/apt && flock 9 # tests and linters install side by side, and apt-get update does not wait for its lock
 log=$(mktemp)
-if ! { apt-get update && apt-get install -y -o DPkg::Lock::Timeout=300 --no-install-recommends "${missing[@]}"; } >"$log" 2>&1; then
+if ! { apt-get update && apt-get install -y -o DPkg::Lock::Timeout=300 --no-install-recommends "${missing[@]}"; } >"$log" 2>&1 9<&-; then
   tail -20 "$log" >&2
   exit 1
 fi
