@@ -132,7 +132,7 @@ quadlet_waits_for_restart() {
 start_earlier() { # host
   if [ "$1" = host3 ]; then
     login host3 'weave stop; rm -r ~/.local/share/systemd $conf; systemctl daemon-reload; install /packages/earlier-program ~/bin/weave'
-    anna host3 "~/bin/weave launch --ipalloc-range $range --runtime=podman --password-file /packages/password host1" # no session, which would end it
+    anna host3 "bin/weave launch --ipalloc-range $range --runtime=podman --password-file /packages/password host1" # no session, which would end it
     return
   fi
   shell "$1" "weave stop; apt-get install -y --allow-downgrades /packages/$previous.deb"
