@@ -9,6 +9,8 @@
 //	setup ─┬─► daemon: an interface with addresses and names
 //	       └─► netavark: a bridge to the host, published ports ─► isolated from the other containers on that bridge
 //
+// A teardown succeeds only once for each successful setup, because rootless Podman counts both.
+//
 // Without root, the container's namespace file is visible only in Podman's mounts. The plugin therefore starts a holder, a process that
 // stays in the namespace until the container's own process runs, and gives the daemon the holder's /proc path.
 //

@@ -144,6 +144,13 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 	for _, key := range req.Ignored { // a refusal would keep a container that has them from restarting
 		fmt.Fprintf(p.Stderr, "WARNING: weave ignores the option %q in --network %s: %s\n", key, req.Network.Name, spelling.Advice(key, containerOptions))
 	}
+	outside, err := markOf(req, netns)
+	if err == nil {
+		_, err = outside.set() // first, because this process may be killed
+	}
+	if err != nil {
+		return nil, err
+	}
 	net := networkRequest(req.Network)
 	for i := range net.Subnets { // Podman adds a default gateway that does not exist
 		if s := &net.Subnets[i]; s.Gateway == s.Prefix.Addr().Next() {
@@ -161,7 +168,6 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		ask.MAC = req.MAC.String()
 	}
 	if p.Rootless {
-		var err error
 		if ask.Namespace, err = p.hold(netns); err != nil {
 			return nil, err
 		}
@@ -175,7 +181,10 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 	if !req.Network.Internal {
 		both.Go(func() error { return openOutlet(ctx, req, netns) }) // not joint: cancelling would leave half of the firewall rules
 	}
-	if err := both.Wait(); err != nil {
+	if err = both.Wait(); err == nil {
+		err = outside.clear()
+	}
+	if err != nil {
 		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 		defer cancel()
 		if left := client.Do(undo, p.Client, api.LeaveEndpoint, api.EndpointRef{EndpointID: ask.EndpointID}); !errors.Is(left, client.ErrNotRunning) {
@@ -205,8 +214,21 @@ func statusOf(req netavark.Request, got api.Endpoint, labels map[string]string) 
 }
 
 // teardown disconnects a container. Podman does not retry, so without a daemon teardown removes the interface itself and leaves a note for
-// the next daemon.
+// the next daemon. It fails if the container was not connected, but still removes what an interrupted setup has left.
 func (p Plugin) teardown(ctx context.Context, req netavark.Request, netns string) error {
+	outside, err := markOf(req, netns)
+	if err != nil {
+		return errors.Join(err, p.disconnect(ctx, req, netns))
+	}
+	was, err := outside.set()
+	if was {
+		err = fmt.Errorf("the container is not connected to the network %s, so there is nothing to disconnect", req.Network.Name)
+	}
+	return errors.Join(err, p.disconnect(ctx, req, netns))
+}
+
+// disconnect removes a container's interface and outlet, as far as they exist.
+func (p Plugin) disconnect(ctx context.Context, req netavark.Request, netns string) error {
 	err := client.Do(ctx, p.Client, api.LeaveEndpoint, api.EndpointRef{EndpointID: endpointOf(req)})
 	if errors.Is(err, client.ErrNotRunning) {
 		err = errors.Join(left.Record(p.Socket, endpointOf(req)), netlink.RemoveLink(netns, req.Interface))

@@ -86,3 +86,26 @@ func TestOptionsWithoutEffect(t *testing.T) {
 		t.Errorf("%s, want %s", &out, want)
 	}
 }
+
+// A mark is for one network and namespace, and lasts until it is cleared or the namespace has gone.
+func TestMarks(t *testing.T) {
+	state, one, two := t.TempDir(), t.TempDir(), t.TempDir()
+	set := func(network, netns string, want bool) {
+		t.Helper()
+		if was, err := markIn(state, network, netns).set(); was != want || err != nil {
+			t.Errorf("%s in %s: was set: %v, %v; want %v", network, netns, was, err, want)
+		}
+	}
+	set("a", one, false)
+	set("b", one, false)
+	set("a", two, false)
+	set("a", one, true)
+	if err := errors.Join(markIn(state, "a", one).clear(), os.Remove(two)); err != nil {
+		t.Fatal(err)
+	}
+	set("a", two, true)
+	set("a", one, false)
+	if left, _ := os.ReadDir(filepath.Join(state, outsideDir)); len(left) != 2 {
+		t.Errorf("%d marks are left, want the 2 of the first namespace", len(left))
+	}
+}

@@ -1,0 +1,44 @@
+package netnstests
+
+import (
+	"strings"
+	"testing"
+
+	"weave.example/weave/internal/area"
+)
+
+// A start that fails leaves the user's other containers as they are. Podman counts the networks of running containers, and removes its
+// namespace with their way out when the count reaches zero. For a container with a user namespace of its own it calls teardown even after a
+// failed setup, and twice after a later failure.
+func TestRootlessPodmanFailedStart(t *testing.T) {
+	area.In(t, area.Podman)
+	t.Parallel()
+	needsDrivers(t)
+	s := podmanShells(t, 1, true)[0]
+	good(t, s.sh("weave launch --runtime=podman && podman network create -d weave --internal --subnet 10.60.0.0/24 safe"))
+	good(t, s.sh("podman run -d --name web --network weave -p 8080:80 nginx"))
+	taken := good(t, s.sh("podman inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' web"))
+	const run = "podman run --rm --userns=keep-id "
+	for _, c := range []struct{ line, why string }{
+		{run + "--network weave --ip " + taken + " busybox true", "is in use"},
+		{run + "--network safe --ip 192.0.2.1 busybox true", "is outside the network safe"},
+		{run + "--network weave:interface_name=ethout busybox true", "ethout"},
+		{run + "--network weave --network safe:ip=192.0.2.1 busybox true", "is outside the network safe"},
+		{run + "--network weave -p 8080:80 busybox true", "address already in use"},
+		{"weave stop && " + run + "--network weave busybox true", "weave is not running"},
+	} {
+		bad(t, s.sh(c.line), c.why)
+		if routes := good(t, s.sh("podman exec web ip route")); !strings.Contains(routes, "default via") {
+			t.Fatalf("after %s, web has only these routes:\n%s", c.line, routes)
+		}
+	}
+	good(t, s.sh("weave launch --resume"))
+	for _, line := range []string{"podman restart -t 0 web", "podman rm -f -t 0 web"} {
+		if r := s.sh(line); r.RC != 0 || strings.Contains(r.Stderr, "level=error") {
+			t.Error(r)
+		}
+	}
+	if left := good(t, s.sh("find $XDG_RUNTIME_DIR -name ref-count")); left != "" {
+		t.Errorf("Podman still counts networks in %s", left)
+	}
+}
