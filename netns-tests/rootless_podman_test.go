@@ -42,3 +42,19 @@ func TestRootlessPodmanFailedStart(t *testing.T) {
 		t.Errorf("Podman still counts networks in %s", left)
 	}
 }
+
+// Containers whose root is not the user join, although their users cannot enter the directory of the program.
+func TestRootlessPodmanPrivateHome(t *testing.T) {
+	area.In(t, area.Podman)
+	t.Parallel()
+	needsDrivers(t)
+	s := podmanShells(t, 1, true)[0]
+	good(t, s.sh("mkdir ~/bin && cp $BIN/weave ~/bin && chmod 700 ~ ~/bin && ~/bin/weave launch --runtime=podman"))
+	for _, mode := range []string{"--userns=auto", "--userns=nomap", "--uidmap 0:1:1000"} {
+		if r := s.sh("podman run --rm --network weave " + mode + " busybox ip -4 -o addr"); !strings.Contains(r.Stdout, " 10.32.") {
+			t.Errorf("%s: %v", mode, r)
+		}
+	}
+	good(t, s.sh("chmod 700 ~/bin/weave"))
+	bad(t, s.sh("podman run --rm --network weave --userns=auto busybox true"), "chmod a+x")
+}

@@ -18,13 +18,16 @@ import (
 
 const (
 	childFD      = 3       // the child's end of the socket pair
+	programFD    = 4       // the child's descriptor of the program
 	replyLimit   = 1 << 20 // bytes
 	maxFiles     = 253     // SCM_MAX_FD, see unix(7)
 	childTimeout = 20 * time.Second
+
+	codeUnrunnable = 126 // the exit code of nsenter if it cannot execute the program
 )
 
-// Run starts the command args in the user and network namespaces of process pid, and sends it a request. It returns the reply and the
-// files that came with it, which the caller must close. An error contains what the child wrote to stderr.
+// Run starts this program with args in the user and network namespaces of process pid, and sends it a request. It returns the reply and
+// the files that came with it, which the caller must close. An error contains what the child wrote to stderr.
 func Run(ctx context.Context, pid int, args []string, request []byte) (reply []byte, files []*os.File, err error) {
 	ctx, cancel := context.WithTimeout(ctx, childTimeout)
 	defer cancel()
@@ -32,15 +35,22 @@ func Run(ctx context.Context, pid int, args []string, request []byte) (reply []b
 	if err != nil {
 		return nil, nil, err
 	}
+	// The child executes a descriptor. It may become a user who cannot enter the program's directory.
+	program, err := os.OpenFile("/proc/self/exe", unix.O_PATH, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer program.Close()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("socketpair: %w", err)
 	}
 	parentEnd, childEnd := os.NewFile(uintptr(pair[0]), "child"), os.NewFile(uintptr(pair[1]), "parent")
 	defer parentEnd.Close()
-	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat([]string{"-t", strconv.Itoa(pid), "-U", "-n"}, flags, []string{"--"}, args)...)
+	command := []string{"--", "/proc/self/fd/" + strconv.Itoa(programFD)}
+	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat([]string{"-t", strconv.Itoa(pid), "-U", "-n"}, flags, command, args)...)
 	var stderr bytes.Buffer
-	cmd.Stderr, cmd.ExtraFiles = &stderr, []*os.File{childEnd}
+	cmd.Stderr, cmd.ExtraFiles = &stderr, []*os.File{childEnd, program}
 	err = cmd.Start()
 	childEnd.Close()
 	if errors.Is(err, exec.ErrNotFound) {
@@ -54,6 +64,10 @@ func Run(ctx context.Context, pid int, args []string, request []byte) (reply []b
 	}
 	if waited := cmd.Wait(); waited != nil || err != nil {
 		CloseAll(files)
+		if info, err := program.Stat(); err == nil && info.Mode()&0o001 == 0 && cmd.ProcessState.ExitCode() == codeUnrunnable {
+			path, _ := os.Executable() // /proc/self/exe has just been opened
+			return nil, nil, fmt.Errorf("the container's root is another user, who may not execute weave: allow that with 'chmod a+x %s'", path)
+		}
 		return nil, nil, failed(ctx, stderr.String(), waited, err)
 	}
 	return reply, files, nil

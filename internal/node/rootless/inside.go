@@ -18,7 +18,7 @@ import (
 // InsideVerb is the subcommand that runs Inside in a container's namespaces.
 const InsideVerb = "inside"
 
-// insideRequest is the daemon's request to the child. After an upgrade, the child may be of a later release.
+// insideRequest is the daemon's request to the child. After an upgrade, a daemon of release 0.4.0 or earlier runs this release's child.
 type insideRequest struct {
 	Attachment runtime.Attachment
 	Beside     []netip.Prefix // carries Attachment.Beside
@@ -43,7 +43,7 @@ type insideReply struct {
 func (h *Wiring) inside(ctx context.Context, pid int, req insideRequest) ([]string, []*os.File, error) {
 	req.Beside, req.Sites = req.Attachment.Beside, req.Attachment.Sites
 	body, _ := json.Marshal(req) // plain data
-	text, files, err := rootless.Run(ctx, pid, []string{h.program, InsideVerb}, body)
+	text, files, err := rootless.Run(ctx, pid, []string{InsideVerb}, body)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -30,7 +30,6 @@ import (
 // The devices outlive this process. Without them, packets for the network would follow the container's default route.
 type Wiring struct {
 	dp      *datapath.Dataplane
-	program string // path of this executable
 	mtu     int
 	service netip.Addr   // containers get a route to it
 	egress  []netip.Addr // default gateways for containers that have none
@@ -57,12 +56,8 @@ type containerTap struct {
 }
 
 func newWiring(dp *datapath.Dataplane, cfg Config) (*Wiring, error) {
-	program, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
 	return &Wiring{
-		dp: dp, program: program, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log,
+		dp: dp, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log,
 		taps: map[runtime.Identity]*containerTap{}, shortcuts: map[netip.Addr]*rootless.Pool{},
 	}, checkUser()
 }
@@ -421,16 +416,12 @@ func (h *Wiring) releaseAll(stay bool) {
 }
 
 // Remove removes the interfaces that a daemon has left when it ended.
-func Remove(ctx context.Context, left []runtime.Attachment) error {
-	program, err := os.Executable()
-	if err != nil {
-		return err
-	}
+func Remove(ctx context.Context, left []runtime.Attachment) (err error) {
 	for _, a := range left {
 		if a.Addresses = nil; isGone(a.Target) {
 			continue
 		}
-		tap, _, failed := (&Wiring{program: program}).makeTap(ctx, a)
+		tap, _, failed := new(Wiring).makeTap(ctx, a)
 		if failed == nil {
 			failed = tap.close(false)
 		}
