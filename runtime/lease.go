@@ -58,7 +58,7 @@ func PlanLease(l Lease, bridge string, mtu int, ns Identity) []Step {
 	free, port := l.Names()
 	p := plan{ns: ns, host: port, inside: free, bridge: bridge, want: Attachment{MAC: l.MAC, MTU: l.MTU, PortMTU: mtu}}
 	p.add(Step{Op: CreateVeth, Namespace: ns, Link: port, Peer: free, MAC: l.MAC, MTU: l.MTU})
-	p.add(Step{Op: Tune, Link: port, Key: "net/ipv6/conf/%/disable_ipv6", Value: "1"})
+	p.steps = append(p.steps, PortTuning(port)...)
 	p.seen.Port = Port{Present: true, MTU: l.MTU}
 	p.port()
 	return p.steps

@@ -98,6 +98,18 @@ func (p *plan) set(op Op, ns Identity, link, was, value string) {
 	}
 }
 
+// setMTU adds the steps that set an MTU. If that brings IPv6 back, they set the interface's sysctls again.
+func (p *plan) setMTU(ns Identity, link string, was, mtu int, sysctls [][2]string) {
+	p.set(SetMTU, ns, link, strconv.Itoa(was), strconv.Itoa(mtu))
+	if RegainsIPv6(was, mtu) {
+		p.steps = append(p.steps, tuning(ns, link, sysctls)...)
+	}
+}
+
+// RegainsIPv6 reports whether a change of an interface's MTU brings IPv6 back. Below MinIPv6MTU the kernel drops the interface's IPv6
+// addresses, routes and sysctls.
+func RegainsIPv6(was, mtu int) bool { return was < MinIPv6MTU && mtu >= MinIPv6MTU }
+
 // create adds the steps that create the veth. An existing host end without its inner end is deleted first. It belongs to an earlier
 // namespace with the same inode, or its inner end has been renamed.
 func (p *plan) create() {
@@ -108,10 +120,12 @@ func (p *plan) create() {
 	p.seen = Seen{
 		Present: true, MAC: p.want.MAC, MTU: p.want.MTU, Filter: p.seen.Filter, QueryRoute: p.seen.QueryRoute, Port: Port{Present: true, MTU: p.want.MTU},
 	}
-	// A bridge port needs no addresses, and must not send packets of its own.
-	p.add(Step{Op: Tune, Link: p.host, Key: "net/ipv6/conf/%/disable_ipv6", Value: "1"})
+	p.steps = append(p.steps, PortTuning(p.host)...)
 	p.steps = append(p.steps, tuning(p.ns, p.inside, innerTuning)...)
 }
+
+// portTuning holds the sysctls of a bridge port, which needs no addresses and must not send packets of its own.
+var portTuning = [][2]string{{"net/ipv6/conf/%/disable_ipv6", "1"}}
 
 // linkTuning holds the sysctls of the bridge and of a container's interface. Both ignore router advertisements (CVE-2020-13597), and find
 // an address that has moved to another host within seconds.
@@ -141,10 +155,13 @@ func tuning(ns Identity, link string, sysctls [][2]string) (steps []Step) {
 // BridgeTuning returns the steps that set the sysctls of a bridge.
 func BridgeTuning(name string) []Step { return tuning(Identity{}, name, linkTuning) }
 
+// PortTuning returns the steps that set the sysctls of a bridge port.
+func PortTuning(name string) []Step { return tuning(Identity{}, name, portTuning) }
+
 // port adds the steps for the host's end.
 func (p *plan) port() {
 	s, host := p.seen.Port, Identity{}
-	p.set(SetMTU, host, p.host, strconv.Itoa(s.MTU), strconv.Itoa(max(p.want.MTU, p.want.PortMTU)))
+	p.setMTU(host, p.host, s.MTU, max(p.want.MTU, p.want.PortMTU), portTuning)
 	if s.Master != p.bridge {
 		p.set(SetHairpin, host, p.host, onOff(s.Hairpin), off) // the flag is lost with the old bridge, and an undo must restore it
 		s.Hairpin, s.Cut = false, false
@@ -164,7 +181,7 @@ func (p *plan) inner() {
 	if !w.MAC.IsZero() {
 		p.set(SetMAC, p.ns, p.inside, s.MAC.String(), w.MAC.String())
 	}
-	p.set(SetMTU, p.ns, p.inside, strconv.Itoa(s.MTU), strconv.Itoa(w.MTU))
+	p.setMTU(p.ns, p.inside, s.MTU, w.MTU, innerTuning)
 	if w.Segment == 0 {
 		p.set(FilterMulticast, p.ns, p.inside, s.Filter.String(), FilterFor(w.Addresses).String())
 	}
@@ -292,10 +309,10 @@ func uplinkSteps(want Uplink, bridge string, seen Uplink) []Step {
 	}
 	p := plan{}
 	if seen.Master != bridge {
-		p.add(Step{Op: Tune, Link: want.Name, Key: "net/ipv6/conf/%/disable_ipv6", Value: "1"})
+		p.steps = PortTuning(want.Name)
 	}
 	if want.MTU != 0 {
-		p.set(SetMTU, Identity{}, want.Name, strconv.Itoa(seen.MTU), strconv.Itoa(want.MTU))
+		p.setMTU(Identity{}, want.Name, seen.MTU, want.MTU, portTuning)
 	}
 	if seen.Master != bridge {
 		// The port must be isolated before it forwards, or frames would loop between it and the kernel path.

@@ -95,6 +95,11 @@ func noIPv6(err error) bool {
 	return errors.Is(err, unix.EACCES) || errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EOPNOTSUPP)
 }
 
+// lacksIPv6 reports whether an address or a route for a failed with err because an interface with this MTU has no IPv6.
+func lacksIPv6(mtu int, a netip.Addr, err error) bool {
+	return err != nil && a.Is6() && (noIPv6(err) || mtu < runtime.MinIPv6MTU)
+}
+
 // Detach removes addresses, or all of them if addresses is nil. The interface is removed with its last address. A missing address or
 // interface is not an error.
 func (h *Host) Detach(ctx context.Context, t runtime.Target, addresses []netip.Prefix) error {

@@ -86,7 +86,7 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 			step.Value = runtime.Deprecated
 		}
 		err := h.ns.address(step, link)
-		if err != nil && p.Addr().Is6() && (noIPv6(err) || link.Attrs().MTU < runtime.MinIPv6MTU) {
+		if lacksIPv6(link.Attrs().MTU, p.Addr(), err) {
 			warnings = append(warnings, fmt.Sprintf("address %s was not exposed: the host has no IPv6 on %s (%v)", p, h.cfg.Bridge, err))
 			continue
 		}

@@ -52,8 +52,10 @@ func (h *Host) ensureHostLink(l runtime.HostLink) error {
 	if err := s.plugHostPort(); err != nil {
 		return err
 	}
-	if link.Attrs().MTU != h.MTU() {
-		err = h.ns.LinkSetMTU(link, h.MTU())
+	if was := link.Attrs().MTU; was != h.MTU() {
+		if err = h.ns.LinkSetMTU(link, h.MTU()); runtime.RegainsIPv6(was, h.MTU()) {
+			h.tuneHostLink(l)
+		}
 	}
 	if err == nil && !netns.IsUp(link.Attrs()) {
 		err = h.ns.LinkSetUp(link)
@@ -75,16 +77,20 @@ func (h *Host) createHostLink(s *Host, l runtime.HostLink) (vnl.Link, error) {
 	if err := s.createVeth(runtime.Step{Link: runtime.HostPort, Peer: name, MAC: l.MAC, MTU: h.MTU()}, h.ns); err != nil {
 		return nil, err
 	}
+	h.tuneHostLink(l)
+	return h.ns.LinkByName(name)
+}
+
+func (h *Host) tuneHostLink(l runtime.HostLink) {
 	tuning := slices.Clip(hostLinkTuning)
 	if !slices.ContainsFunc(l.Addresses, func(p netip.Prefix) bool { return p.Addr().Is6() }) {
 		tuning = append(tuning, [2]string{"net/ipv6/conf/%/disable_ipv6", "1"})
 	}
 	for _, k := range tuning {
-		if err := h.ns.SetSysctl(strings.ReplaceAll(k[0], "%", name), k[1]); err != nil {
+		if err := h.ns.SetSysctl(strings.ReplaceAll(k[0], "%", l.Name(h.cfg.Bridge)), k[1]); err != nil {
 			h.log.Debug("cannot set a sysctl", "key", k[0], "err", err)
 		}
 	}
-	return h.ns.LinkByName(name)
 }
 
 // plugHostPort makes the far end of a host link a port of the segment's bridge.
@@ -124,7 +130,7 @@ func (h *Host) addressHostLink(link vnl.Link, want []netip.Prefix) error {
 		switch err := h.ns.address(runtime.Step{Op: runtime.AddAddress, Prefix: p}, link); {
 		case err == nil:
 			_ = h.ns.Send(link.Attrs().Index, runtime.Announcement(macOf(link), p.Addr())) // ARP repairs a loss
-		case p.Addr().Is4() || !noIPv6(err) && h.MTU() >= runtime.MinIPv6MTU:
+		case !lacksIPv6(h.MTU(), p.Addr(), err):
 			return fmt.Errorf("add address %s: %w", p, err)
 		}
 	}

@@ -63,7 +63,7 @@ func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, lo
 	return warnings, err
 }
 
-// defaultRoute adds a default route through a gateway on an interface, unless there is one.
+// defaultRoute adds a default route through a gateway on an interface, unless there is one or the interface lacks its IP version.
 func (s *namespace) defaultRoute(name string, gateway netip.Addr) error {
 	link, err := s.LinkByName(name)
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *namespace) defaultRoute(name string, gateway netip.Addr) error {
 		return err
 	}
 	all.LinkIndex, all.Gw, all.Flags = link.Attrs().Index, gateway.AsSlice(), int(vnl.FLAG_ONLINK)
-	if err := s.RouteAdd(all); err != nil {
+	if err := s.RouteAdd(all); err != nil && !lacksIPv6(link.Attrs().MTU, gateway, err) {
 		return fmt.Errorf("add default route: %w", err)
 	}
 	return nil

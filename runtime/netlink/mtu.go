@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
@@ -18,7 +19,8 @@ func (h *Host) MTU() int { return int(h.mtu.Load()) }
 func (h *Host) SetMTU(mtu int) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	grows := int64(mtu) > h.mtu.Swap(int64(mtu))
+	was := int(h.mtu.Swap(int64(mtu)))
+	grows := mtu > was
 	tunnels := fastdp.DeviceNames(h.cfg.Bridge)
 	var errs []error
 	if grows { // WireGuard must never have a smaller MTU than the VXLAN on top of it needs
@@ -39,13 +41,33 @@ func (h *Host) SetMTU(mtu int) error {
 	if !grows {
 		errs = append(errs, h.ResizeWireGuard(mtu))
 	}
+	if runtime.RegainsIPv6(was, mtu) {
+		errs = append(errs, h.regainIPv6(append(tunnels[:], h.uplink)))
+	}
 	for _, s := range h.segments {
 		errs = append(errs, s.SetMTU(mtu))
 	}
 	return errors.Join(errs...)
 }
 
-// Resize sets the MTU of both ends of an attachment's veth. TCP in the container adapts at once.
+// regainIPv6 restores the sysctls of the bridge and of these ports, and the exposed addresses with their routes.
+func (h *Host) regainIPv6(ports []string) error {
+	steps := runtime.BridgeTuning(h.cfg.Bridge)
+	for _, name := range ports {
+		if name != "" {
+			steps = append(steps, runtime.PortTuning(name)...)
+		}
+	}
+	_, _ = h.performAll(context.Background(), steps) // sysctls are optional
+	if len(h.exposed) == 0 {
+		return nil
+	}
+	_, err := h.exposeAddresses(h.exposed, nil)
+	return errors.Join(err, h.restoreSites())
+}
+
+// Resize sets the MTU of both ends of an attachment's veth. TCP in the container adapts at once. If IPv6 comes back, so do the
+// attachment's IPv6 addresses.
 func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,11 +85,16 @@ func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error 
 		a.PortMTU = h.MTU()
 	}
 	a.Target.ID, a.MTU, a.Service, a.Segment = inside.ID, mtu, h.service.IsValid(), h.segment
-	a.Addresses, a.MulticastRoute, a.QueryRoute, a.Sites = seen.Addresses, seen.MulticastRoute, seen.QueryRoute, seen.Sites
+	a.MulticastRoute, a.QueryRoute = seen.MulticastRoute, seen.QueryRoute
+	if runtime.RegainsIPv6(seen.MTU, mtu) {
+		a.Addresses = runtime.Add(seen.Addresses, slices.DeleteFunc(slices.Clone(a.Addresses), is4))
+	} else {
+		a.Addresses, a.Sites, a.Beside = seen.Addresses, seen.Sites, nil
+	}
 	if len(a.Addresses) == 0 {
 		return nil
 	}
-	if _, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, nil); err != nil {
+	if _, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, tolerance(a)); err != nil {
 		return fmt.Errorf("resize %s: %w", a.Target, err)
 	}
 	h.fitSuperFrames(inside, cmp.Or(seen.Interface, inside.inner), a.MTU)

@@ -150,6 +150,7 @@ func isSelective(r vnl.Rule) bool {
 }
 
 // AddRoutes adds routes through an interface in a target's namespace. An existing route stays, because another interface came first.
+// IPv6 routes are left out if the interface has no IPv6.
 func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) error {
 	if len(list) == 0 {
 		return nil
@@ -176,7 +177,7 @@ func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) 
 		if r.Scope != nil {
 			route.Scope = vnl.Scope(*r.Scope)
 		}
-		if err := inside.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
+		if err := inside.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) && !lacksIPv6(link.Attrs().MTU, r.To.Addr(), err) {
 			return fmt.Errorf("add the route to %s by %s: %w", r.To, r.Via, err)
 		}
 	}

@@ -224,3 +224,34 @@ func TestNameUsedAgain(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The kernel drops an interface's IPv6 addresses and settings while its MTU is below 1280. They return with the MTU.
+func TestIPv6ReturnsWithMTU(t *testing.T) {
+	h := host(t)
+	target := resolved(t, h, newNamespace(t))
+	a := attachment(target, "10.2.1.5/24", "fd00:1::5/64")
+	attach(t, h, a)
+	_, err := h.Expose([]runtime.Exposure{{Prefix: netip.MustParsePrefix("fd00:1::1/64")}}, nil)
+	must(t, err)
+	must(t, errors.Join(h.Resize(t.Context(), a, 1200), h.SetMTU(1200)))
+	in := inside(t, target.Path)
+	gateway := netip.MustParseAddr("fd00:1::1")
+	if err := errors.Join(h.AddRoutes(target, "ethwe", []runtime.NextHop{{To: netip.MustParsePrefix("::/0"), Via: gateway}}), in.defaultRoute("ethwe", gateway)); err != nil {
+		t.Errorf("IPv6 routes are not left out: %v", err)
+	}
+	must(t, errors.Join(h.SetMTU(1300), h.Resize(t.Context(), a, 1300)))
+	if got := fmt.Sprint(inspect(t, h, target).Addresses); got != "[10.2.1.5/24 fd00:1::5/64]" {
+		t.Errorf("the container has %s", got)
+	}
+	if _, got, _ := h.Exposed(); fmt.Sprint(got) != "[fd00:1::1/64]" {
+		t.Errorf("the host has %s", got)
+	}
+	for _, c := range []struct {
+		in        *namespace
+		key, want string
+	}{{in, "ethwe/accept_ra", "0"}, {h.ns, h.cfg.Bridge + "/accept_ra", "0"}, {h.ns, target.HostPort() + "/disable_ipv6", "1"}} {
+		if got, err := c.in.Sysctl("net/ipv6/conf/" + c.key); got != c.want {
+			t.Errorf("%s is %q, want %s: %v", c.key, got, c.want, err)
+		}
+	}
+}

@@ -276,7 +276,7 @@ func (ps *Ports) Resize(ctx context.Context, mtu int) error {
 		if w == nil || p.Unplaced() {
 			continue
 		}
-		if err := w.Resize(ctx, p.Attachment, p.FitMTU(mtu)); err != nil && !errors.Is(err, netlink.ErrNoTarget) && w.Lives(p.Target) {
+		if err := w.Resize(ctx, ps.desired(p), p.FitMTU(mtu)); err != nil && !errors.Is(err, netlink.ErrNoTarget) && w.Lives(p.Target) {
 			errs = append(errs, err)
 		}
 	}

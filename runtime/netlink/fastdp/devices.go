@@ -191,7 +191,6 @@ func (d *Devices) wireTunnel(t *tunnel) error {
 		return fmt.Errorf("look for the bridge of %s: %w", t.name, err)
 	}
 	index := t.link.Attrs().Index
-	_ = d.ns.SetSysctl("net/ipv6/conf/"+t.name+"/disable_ipv6", "1") // a port must not send packets of its own
 	if !slices.Equal(t.link.Attrs().HardwareAddr, t.mac[:]) {
 		if err := d.ns.LinkSetHardwareAddr(t.link, t.mac[:]); err != nil {
 			return fmt.Errorf("set the MAC address of %s: %w", t.name, err)
@@ -202,6 +201,8 @@ func (d *Devices) wireTunnel(t *tunnel) error {
 			return fmt.Errorf("set the MTU of %s: %w", t.name, err)
 		}
 	}
+	// A port must not send packets of its own. This follows the MTU, because an interface has no such setting below 1280.
+	_ = d.ns.SetSysctl("net/ipv6/conf/"+t.name+"/disable_ipv6", "1")
 	if t.link.Attrs().MasterIndex != bridge.Attrs().Index {
 		if err := errors.Join(d.ns.LinkSetDown(t.link), d.ns.LinkSetMaster(t.link, bridge)); err != nil {
 			return fmt.Errorf("join %s to %s: %w", t.name, d.bridge, err)
