@@ -237,6 +237,12 @@ echo $CNI_COMMAND >>`+commands+`
 			t.Errorf("the alias has the addresses %q", text)
 		}
 	})
+	t.Run("small", func(t *testing.T) { // an MTU below 1280 leaves IPv6 out
+		got, r := h.call(t, "weave-net", "ADD", config("1.1.0", `,"ipam":{"type":"other"},"mtu":1200`), env...)
+		if len(got.IPs) != 1 || got.IPs[0].Gateway != "192.0.2.1" || strings.Contains(r.Stdout, "2001:") {
+			t.Error(r)
+		}
+	})
 	t.Run("down", func(t *testing.T) { // DEL must work while weave is stopped
 		good(t, ran(h.call(t, "weave-net", "ADD", config("1.0.0", ""), env...)))
 		run(t, l.Hosts[0], "stop")
@@ -246,7 +252,7 @@ echo $CNI_COMMAND >>`+commands+`
 		}
 		good(t, ran(h.call(t, "weave-net", "DEL", delegated, env[0], env[1], "CNI_NETNS="+commands))) // a namespace that is unmounted already
 		fails(11, "weave launch", "GC", delegated)
-		if text, err := os.ReadFile(commands); err != nil || string(text) != "ADD\nDEL\nGC\n" {
+		if text, err := os.ReadFile(commands); err != nil || string(text) != "ADD\nADD\nDEL\nGC\n" {
 			t.Errorf("the address manager got %q, %v", text, err)
 		}
 		launch(t, l.Hosts[0])

@@ -70,8 +70,10 @@ func (n Net) Add(ctx context.Context, c *cni.Call) (cni.Result, error) {
 		return cni.Result{}, err
 	}
 	out := result(got, dns)
-	for i, ip := range given.IPs { // got has them in this order
-		out.IPs[i].Gateway = cmp.Or(ip.Gateway, out.IPs[i].Gateway)
+	for _, ip := range given.IPs {
+		if i := slices.Index(got.Addresses, ip.Address); i >= 0 { // a small MTU leaves IPv6 out
+			out.IPs[i].Gateway = cmp.Or(ip.Gateway, out.IPs[i].Gateway)
+		}
 	}
 	return c.After(out), nil
 }

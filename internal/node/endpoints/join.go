@@ -99,8 +99,14 @@ func Import(ctx context.Context, w Wiring, req api.EndpointRequest) error {
 	}, req)
 }
 
-// replyFor returns the reply to the request for a port.
+// replyFor returns the reply to the request for a port. It lists nothing of IPv6 if the MTU is too small for that. The port keeps those
+// addresses and routes for a larger MTU.
 func (e *Endpoints) replyFor(of ports.Endpoint, t runtime.Target) api.Endpoint {
+	if r := &of.Reply; r.MTU != 0 && r.MTU < runtime.MinIPv6MTU {
+		r.Addresses = slices.DeleteFunc(slices.Clone(r.Addresses), func(p netip.Prefix) bool { return p.Addr().Is6() })
+		r.Gateways = slices.DeleteFunc(slices.Clone(r.Gateways), netip.Addr.Is6)
+		r.Routes = slices.DeleteFunc(slices.Clone(r.Routes), func(to api.EndpointRoute) bool { return to.To.Addr().Is6() })
+	}
 	of.Reply.Intercepted, _ = e.Ports.Intercepts(t)
 	return of.Reply
 }
