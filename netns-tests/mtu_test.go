@@ -10,6 +10,7 @@ import (
 
 	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
+	"weave.example/weave/runtime"
 
 	"golang.org/x/sys/unix"
 )
@@ -213,5 +214,52 @@ func TestMTURaisedInside(t *testing.T) {
 	run(t, l.Hosts[0], "reset")
 	if r := p.c1.Run(t.Context(), nil, "", "nft", "list", "tables"); r.RC != 0 || r.Stdout != "" {
 		t.Errorf("rules outlive the attachment: %v", r)
+	}
+}
+
+// IPv6 needs an MTU of 1280. Addresses, routes, names and settings return when --mtu auto reaches that again, and come to containers that
+// joined meanwhile.
+func TestMTUAutoBelowIPv6(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 3, Plain: true})
+	launch(t, l.Hosts[0], "--mtu", "auto")
+	launch(t, l.Hosts[1], "--mtu", "auto", l.Hosts[0].IP)
+	waitMesh(t, l.Hosts[:2]...)
+	h := withCNI(t, l.Hosts[0])
+	join := func(name, options string, families int) *lab.Container {
+		t.Helper()
+		c, err := h.NewContainer()
+		must(t, err)
+		config, env := `{"cniVersion":"1.0.0","name":"n","type":"weave-net"`+options, []string{
+			"CNI_CONTAINERID=" + name, "CNI_IFNAME=ethwe", "CNI_NETNS=" + c.Path(), "CNI_ARGS=K8S_POD_NAME=" + name,
+		}
+		got, r := h.call(t, "weave-net", "ADD", config+"}", env...)
+		if len(got.IPs) != families || len(got.Routes) != families {
+			t.Fatalf("want %d addresses and routes: %v", families, r)
+		}
+		good(t, ran(h.call(t, "weave-net", "CHECK", config+`,"prevResult":`+r.Stdout+"}", env...)))
+		return c
+	}
+	early, small := join("early", "", 2), join("small", `,"mtu":1200`, 1)
+	launch(t, l.Hosts[2], "--mtu", "1200", l.Hosts[0].IP)
+	hasMTU(t, settle, 1200, early)
+	shows := func(c *lab.NS, line, want string) {
+		t.Helper()
+		prints(t, want, func(...string) lab.Result { return c.Run(t.Context(), nil, "", "sh", "-c", line) })
+	}
+	shows(h.NS, "ip link show weave", "mtu 1200")
+	late := join("late", "", 1)
+	run(t, l.Hosts[2], "reset")
+	hasMTU(t, comeBack, 1500-102, early, late)
+	hasMTU(t, soon, 1200, small)
+	for name, c := range map[string]*lab.Container{"early": early, "late": late} {
+		shows(c.NS, "ip -6 route", "default via")
+		shows(c.NS, "ping -c1 -W1 $(ip -6 route | awk '/^default/ {print $3}')", "1 (packets )?received")
+		shows(c.NS, "busybox nslookup -type=AAAA "+name+".weave.local "+runtime.ServiceAddress().String(), "Address: fd")
+	}
+	const others = `ip -6 -o addr | awk '$2 !~ /^(lo|eth0|weave)$/'`
+	if ports := good(t, h.Run(t.Context(), nil, "", "sh", "-c", others)); ports != "" {
+		t.Errorf("ports of the bridge have addresses:\n%s", ports)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"net/netip"
 	"os"
 	"slices"
@@ -56,4 +57,71 @@ func (cs *Containers) checkIPv6(ctx context.Context, id string) {
 		defer release()
 		cs.unregisterAbsent(ctx, id, cs.absentIPv6(id))
 	}
+}
+
+// Resize sets the MTU of all interfaces. Those that get their IPv6 addresses back with it also get the routes and names for them.
+func (cs *Containers) Resize(ctx context.Context, mtu int) error {
+	absent := map[string][]netip.Prefix{}
+	for _, p := range cs.Ports.All() {
+		absent[p.OwnerID()] = cs.absentIPv6(p.OwnerID())
+	}
+	errs := []error{cs.Ports.Resize(ctx, mtu)}
+	for owner, list := range absent {
+		if len(list) > 0 {
+			errs = append(errs, cs.regainIPv6(ctx, owner, list))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// regainIPv6 adds the routes and names for those of an owner's absent addresses that have returned.
+func (cs *Containers) regainIPv6(ctx context.Context, owner string, absent []netip.Prefix) error {
+	back := runtime.Remove(absent, cs.absentIPv6(owner))
+	named := slices.DeleteFunc(cs.recordedIDs(), func(id string) bool { // the containers that share its namespace
+		r, _ := cs.recordOf(id)
+		return r.Owner != owner || id == owner
+	})
+	var errs []error
+	for _, p := range cs.Ports.Of(owner) {
+		list := slices.DeleteFunc(slices.Clone(back), func(a netip.Prefix) bool { return !slices.Contains(p.Addresses, a) })
+		if len(list) == 0 {
+			continue
+		}
+		var routes []runtime.NextHop
+		for _, route := range p.Endpoint.Reply.Routes {
+			if route.To.Addr().Is6() {
+				routes = append(routes, runtime.NextHop(route))
+			}
+		}
+		errs = append(errs, cs.Bridge.AddRoutes(p.Target, p.Name(), routes))
+		for _, id := range append(named, owner) {
+			errs = append(errs, cs.extendNames(ctx, id, p, list))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// extendNames registers the names that id has on a port for more of the port's addresses.
+func (cs *Containers) extendNames(ctx context.Context, id string, p ports.Port, more []netip.Prefix) error {
+	release, err := cs.Hold(ctx, id)
+	if err != nil {
+		return err
+	}
+	defer release()
+	had, _ := cs.recordOf(id)
+	var records []dns.Record
+	for _, r := range cs.Names.Records(id) {
+		single := func(x extra) bool { return x.Addr == r.Addr && cs.sameName(x.Name, r.Name) } // dns-add gave it for one address
+		if r.Addr.Is6() || !slices.Contains(addrsOf(p.Addresses), r.Addr) || slices.ContainsFunc(had.Extras, single) {
+			continue
+		}
+		for _, a := range more {
+			r.Addr = a.Addr()
+			records = append(records, r)
+		}
+	}
+	if len(records) == 0 { // names may be off
+		return nil
+	}
+	return cs.Names.Add(ctx, records)
 }
