@@ -42,7 +42,8 @@ type engine struct {
 	client   runtime.Engine
 	log      *slog.Logger
 	state    atomic.Pointer[engineState]
-	major    atomic.Int32 // of its version; set before its containers are listed
+	answers  atomic.Pointer[sync.Map] // of recall since the last event, by reference
+	major    atomic.Int32             // of its version; set before its containers are listed
 	opened   time.Time
 	tried    chan struct{} // closed when the first attempt to connect has ended
 	reached  chan struct{} // closed at the first successful connection
@@ -61,6 +62,7 @@ func newEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg c
 	e.markTried = sync.OnceFunc(func() { close(e.tried) })
 	e.markReached = sync.OnceFunc(func() { close(e.reached) })
 	e.state.Store(&engineState{reason: "not asked yet"})
+	e.answers.Store(new(sync.Map))
 	return e
 }
 
@@ -195,6 +197,7 @@ func (e *engine) watch(ctx context.Context, es *Engines) error {
 	}()
 	note := es.followBridges(ctx, e)
 	for ev := range events {
+		e.answers.Store(new(sync.Map))
 		note(ev)
 		if ev.Change != runtime.Watching {
 			es.event(e, ev)
@@ -245,6 +248,27 @@ func (e *engine) inspect(ctx context.Context, ref string) (runtime.Container, er
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	return e.client.Inspect(ctx, ref)
+}
+
+// An inspector is engine.inspect or engine.recall.
+type inspector func(e *engine, ctx context.Context, ref string) (runtime.Container, error)
+
+// recall is like inspect, but repeats the engine's answer until its next event. It is for periodic lookups, because Podman's service logs
+// each request.
+func (e *engine) recall(ctx context.Context, ref string) (runtime.Container, error) {
+	type answer struct {
+		container runtime.Container
+		err       error
+	}
+	answers := e.answers.Load() // first, so that an event during the request discards its answer
+	if had, ok := answers.Load(ref); ok && e.state.Load().connected {
+		return had.(answer).container, had.(answer).err
+	}
+	c, err := e.inspect(ctx, ref)
+	if err == nil || errors.Is(err, runtime.ErrNoContainer) {
+		answers.Store(ref, answer{c, err})
+	}
+	return c, err
 }
 
 // Report returns the engines' part of status and report, or nil if there is nothing to show.

@@ -48,7 +48,7 @@ func TestEngineOverSSH(t *testing.T) {
 			t.Errorf("%d logins in an hour, want about one a minute", client.asked)
 		}
 		cs := &Containers{engines: []*engine{e}}
-		if _, answers := cs.askEngines(t.Context(), "web"); answers != "podman is not reachable: nobody is there" {
+		if _, answers := cs.askEngines(t.Context(), "web", (*engine).inspect); answers != "podman is not reachable: nobody is there" {
 			t.Errorf("the user reads %q, want the reason", answers)
 		}
 	})

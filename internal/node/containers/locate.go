@@ -41,13 +41,13 @@ func (cs *Containers) locate(ctx context.Context, text string) (location, error)
 	for _, e := range cs.engines {
 		e.connectNow(ctx, inspectTimeout) // it may have just started
 	}
-	found, by, asked := cs.meanings(ctx, text, 1)
+	found, by, asked := cs.meanings(ctx, text, 1, (*engine).inspect)
 	return cs.locateAmong(ctx, text, found, by, asked)
 }
 
 // meanings returns the best meanings of a target, containers first. asked is as in askEngines.
-func (cs *Containers) meanings(ctx context.Context, text string, minPrefix int) (found []meaning, by api.Match, asked string) {
-	all, asked := cs.askEngines(ctx, text)
+func (cs *Containers) meanings(ctx context.Context, text string, minPrefix int, inspect inspector) (found []meaning, by api.Match, asked string) {
+	all, asked := cs.askEngines(ctx, text, inspect)
 	if _, ref, named := strings.Cut(text, ":"); named && len(all) > 0 {
 		text = ref
 	} else {
@@ -151,7 +151,7 @@ func (cs *Containers) locateRunning(ctx context.Context, text string) (location,
 // AddressesOf returns the addresses of a service's target: those of a container here, or else those of a name on all hosts. The target is
 // looked up again and again, so a short word is never the start of an ID.
 func (cs *Containers) AddressesOf(ctx context.Context, text string) (out []netip.Addr) {
-	if found, by, asked := cs.meanings(ctx, text, api.MinIDPrefix); by != api.ByRegisteredName {
+	if found, by, asked := cs.meanings(ctx, text, api.MinIDPrefix, (*engine).recall); by != api.ByRegisteredName {
 		if p, err := cs.locateAmong(ctx, text, found, by, asked); err == nil && cs.Ports.Has(p.owner) {
 			return addrsOf(addressesOf(cs.Ports.Of(p.owner)))
 		}
@@ -196,7 +196,7 @@ func (cs *Containers) resolveOwner(ctx context.Context, t runtime.Target, want s
 
 // askEngines looks ref up in the engines, which take even one character for the start of an ID. asked summarizes their negative answers
 // for the user; it is "" if no engine was asked.
-func (cs *Containers) askEngines(ctx context.Context, ref string) (found []meaning, asked string) {
+func (cs *Containers) askEngines(ctx context.Context, ref string, inspect inspector) (found []meaning, asked string) {
 	only, rest, named := strings.Cut(ref, ":")
 	var answers []string
 	for _, e := range cs.engines {
@@ -213,7 +213,7 @@ func (cs *Containers) askEngines(ctx context.Context, ref string) (found []meani
 		var c runtime.Container
 		var err error
 		if state.connected || e.NoService == nil {
-			c, err = e.inspect(ctx, look)
+			c, err = inspect(e, ctx, look)
 		} else if c, err = cs.attachedAs(e, look); err != nil {
 			answers = append(answers, e.advice(state, look))
 			continue
