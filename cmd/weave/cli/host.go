@@ -92,7 +92,7 @@ const dialHelp = "web@host2 is the container web of that host. web:80 is the sam
 func exposeRequest(c *cli.Context) (q api.ExposeRequest, err error) {
 	for _, arg := range c.Args().Slice() {
 		if !looksLikeAddress(arg) {
-			return q, misused(c.Command, "'"+arg+"' is no address")
+			return q, fmt.Errorf("%w\n%s", misused(c.Command, "'"+arg+"' is no address"), publishAdvice(c.Command.Name, arg))
 		}
 	}
 	q = api.ExposeRequest{
@@ -107,6 +107,23 @@ func exposeRequest(c *cli.Context) (q api.ExposeRequest, err error) {
 	}
 	q.Addresses, err = parseAddresses(c, c.Args().Slice())
 	return q, err
+}
+
+// publishAdvice shows the option --publish of expose or hide to a user who gave arg, which may be a port, a container or a mapping.
+func publishAdvice(verb, arg string) string {
+	port, mapping := "8080", "8080:NAME:80"
+	arg = api.ProtocolLast(arg)
+	if _, err := api.ParsePublication(arg, false); err == nil {
+		mapping = arg
+	} else if number, proto, ok := api.SplitPort(arg); ok {
+		port, mapping = arg, strings.TrimSuffix(number+":NAME:"+number+"/"+proto, "/")
+	} else if arg != "" && !strings.ContainsAny(arg, ":/ ") {
+		mapping = "8080:" + arg + ":80"
+	}
+	if verb == "hide" {
+		return "To remove a published port: weave hide --publish " + port
+	}
+	return "To forward a port of this host to a container: weave expose --publish " + mapping
 }
 
 func (inv *invocation) expose(c *cli.Context) error {
