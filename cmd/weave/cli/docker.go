@@ -3,11 +3,15 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -16,6 +20,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
@@ -38,13 +43,55 @@ func (inv *invocation) dockerVerbs() []*cli.Command {
 	}
 }
 
-// dockerEndpoint returns the endpoint of the user's Docker. If DOCKER_HOST points at weave's proxy, ORIG_DOCKER_HOST has the original.
-func dockerEndpoint() string {
+// dockerEndpoint returns the endpoint of the user's Docker: the chosen one, or else that of the user's rootless Docker, or else root's.
+func dockerEndpoint() string { return cmp.Or(chosenDocker(), rootlessDocker(), config.DefaultDocker) }
+
+// chosenDocker returns the endpoint that the user has chosen for the docker command, or "". If DOCKER_HOST points at weave's proxy,
+// ORIG_DOCKER_HOST has the original.
+func chosenDocker() string {
 	endpoint := os.Getenv(envDockerHost)
 	if namesProxy(endpoint) {
 		endpoint = os.Getenv(envOriginalHost)
 	}
-	return cmp.Or(endpoint, config.DefaultDocker)
+	if endpoint != "" {
+		return endpoint
+	}
+	// A context for another machine must not keep weave from this machine's containers.
+	if endpoint = contextEndpoint(); strings.HasPrefix(endpoint, "unix:///") && !namesProxy(endpoint) {
+		return endpoint
+	}
+	return ""
+}
+
+// contextEndpoint returns the endpoint of the docker command's current context. It returns "" if none is selected, or if its files cannot be
+// read.
+func contextEndpoint() string {
+	dir := cmp.Or(os.Getenv("DOCKER_CONFIG"), filepath.Join(cmp.Or(os.Getenv("HOME"), "/"), ".docker"))
+	var settings struct{ CurrentContext string }
+	_ = json.Unmarshal([]byte(fileutil.Text(filepath.Join(dir, "config.json"))), &settings)
+	name := cmp.Or(os.Getenv("DOCKER_CONTEXT"), settings.CurrentContext)
+	switch name {
+	case "":
+		return ""
+	case "default":
+		return config.DefaultDocker
+	}
+	var meta struct {
+		Endpoints struct{ Docker struct{ Host string } }
+	}
+	id := sha256.Sum256([]byte(name))
+	_ = json.Unmarshal([]byte(fileutil.Text(filepath.Join(dir, "contexts", "meta", hex.EncodeToString(id[:]), "meta.json"))), &meta)
+	return meta.Endpoints.Docker.Host
+}
+
+// rootlessDocker returns the endpoint of an ordinary user's own Docker, or "" if its socket does not exist.
+func rootlessDocker() string {
+	path := filepath.Join(cmp.Or(os.Getenv("XDG_RUNTIME_DIR"), fmt.Sprintf("/run/user/%d", os.Geteuid())), "docker.sock")
+	link, _ := os.Readlink(path) // the package podman-docker links it to Podman's socket
+	if os.Geteuid() == 0 || !filepath.IsAbs(path) || !fileutil.Exists(path) || filepath.Base(link) == "podman.sock" {
+		return ""
+	}
+	return "unix://" + path
 }
 
 // namesProxy reports whether endpoint looks like a default endpoint of weave's proxy.
@@ -89,7 +136,7 @@ func (inv *invocation) proxyAddress(ctx context.Context) (string, bool) {
 	if err == nil && len(all) > 0 {
 		return reachable(all[0]), true
 	}
-	if launch.UsesRootsDocker(dockerEndpoint()) {
+	if launch.UsesRootsDocker(cmp.Or(chosenDocker(), config.DefaultDocker)) {
 		if address := launch.RootsProxy(ctx); address != "" {
 			return address, true
 		}
