@@ -43,13 +43,22 @@ func TestRootlessPodmanFailedStart(t *testing.T) {
 	}
 }
 
-// Containers whose root is not the user join, although their users cannot enter the directory of the program.
+// Containers whose root is not the user join, although their users cannot enter the directory of the program. The user follows the advice of
+// setup-podman to get there.
 func TestRootlessPodmanPrivateHome(t *testing.T) {
 	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	s := podmanShells(t, 1, true)[0]
-	good(t, s.sh("mkdir ~/bin && cp $BIN/weave ~/bin && chmod 700 ~ ~/bin && ~/bin/weave launch --runtime=podman"))
+	good(t, s.sh("mkdir ~/bin && cp $BIN/weave ~/bin && chmod 700 ~ ~/bin && ~/bin/weave launch"))
+	const create = "podman network create -d weave weave"
+	if r := s.sh("~/bin/weave setup-podman"); !strings.Contains(r.Stderr, create) || strings.Contains(r.Stdout, create) {
+		t.Errorf("want advice on the missing network: %v", r)
+	}
+	good(t, s.sh(create))
+	if r := s.sh("~/bin/weave setup-podman"); r.RC != 0 || r.Stderr != "" {
+		t.Errorf("the network exists: %v", r)
+	}
 	for _, mode := range []string{"--userns=auto", "--userns=nomap", "--uidmap 0:1:1000"} {
 		if r := s.sh("podman run --rm --network weave " + mode + " busybox ip -4 -o addr"); !strings.Contains(r.Stdout, " 10.32.") {
 			t.Errorf("%s: %v", mode, r)

@@ -27,6 +27,7 @@ const (
 	joinByNetwork = "Containers join with: podman run --network weave ..."
 	joinByLabel   = "Containers join with: podman run --label weave=true ..."
 	joinBySetup   = "Podman's containers cannot join yet: run 'weave setup-podman', or launch with --runtime=podman"
+	createNetwork = "For --network weave, create that network while weave runs: podman network create -d weave weave"
 )
 
 // Prepare returns how Podman's containers join, or "". It sets Podman up only if --runtime names it, or if it is set up for this daemon
@@ -86,14 +87,21 @@ func (p *Setup) prepare(ctx context.Context, s installation, subnet string, unit
 }
 
 // Install writes the OCI hook and the network drivers, and prints their paths. The hook goes to hooksDir, or with "" to a directory that
-// Install adds to Podman's configuration. With all, the hook attaches every container.
+// Install adds to Podman's configuration. With all, the hook attaches every container. If the default network is missing, Install says
+// how to create it.
 func (p *Setup) Install(ctx context.Context, hooksDir string, all bool) error {
 	base, files, err := p.setupFiles(hooksDir, all)
 	if err != nil {
 		return err
 	}
 	version, _ := installedPodman(ctx) // without Podman, write what suits all versions
-	return p.reloading(ctx, base, false, func() error { return p.installByHand(files, version) })
+	if err := p.reloading(ctx, base, false, func() error { return p.installByHand(files, version) }); err != nil {
+		return err
+	}
+	if !version.before(podmanWithDrivers) && !fileutil.Exists(defaultNetworkPath()) {
+		p.Say(joinByLabel + "\n" + createNetwork)
+	}
+	return nil
 }
 
 // installByHand writes the files of setup-podman and prints their paths. The hook comes first.
