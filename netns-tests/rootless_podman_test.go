@@ -33,7 +33,7 @@ func TestRootlessPodmanFailedStart(t *testing.T) {
 		}
 	}
 	good(t, s.sh("weave launch --resume"))
-	for _, line := range []string{"podman restart -t 0 web", "podman rm -f -t 0 web"} {
+	for _, line := range []string{"podman network reload web", "podman restart -t 0 web", "podman rm -f -t 0 web"} {
 		if r := s.sh(line); r.RC != 0 || strings.Contains(r.Stderr, "level=error") {
 			t.Error(r)
 		}

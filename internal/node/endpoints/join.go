@@ -239,12 +239,16 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 			reply.Addresses = append(reply.Addresses, got)
 		}
 	}
-	if len(wanted) > 0 {
-		return api.Invalid(fmt.Sprintf("the address %s is outside the network %s, which has %s", wanted[0], network.Name, network.Subnets[0].Prefix))
-	}
+	all := reply.Addresses
 	if network.Segment == 0 {
-		reply.Addresses = e.Dual(reply.Addresses)
+		all = e.Dual(all)
 	}
+	for _, want := range wanted { // 'podman network reload' also asks for the IPv6 address that came with the IPv4 one
+		if !slices.ContainsFunc(all, func(p netip.Prefix) bool { return p.Addr() == want }) {
+			return api.Invalid(fmt.Sprintf("the address %s is outside the network %s, which has %s", want, network.Name, network.Subnets[0].Prefix))
+		}
+	}
+	reply.Addresses = all
 	return nil
 }
 
