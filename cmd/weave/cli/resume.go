@@ -32,6 +32,9 @@ func (inv *invocation) givenOptions(c *cli.Context, cfg config.Config) (saved la
 		if row.env == certEnv { // the default depends on HOME, which differs at boot
 			wanted = tls || c.IsSet(name)
 		}
+		if name == "docker-api" { // the default depends on the shell's variables, and on a socket that may be missing at boot
+			wanted = wanted || c.String(name) != config.DefaultDocker
+		}
 		if !wanted || row.once || row.choice != "" || row.ignored != "" {
 			continue
 		}

@@ -223,3 +223,19 @@ func TestUnitsFile(t *testing.T) {
 		})
 	}
 }
+
+// The Docker that a launch has found stays, although a unit lacks the shell's variables. DOCKER_HOST still replaces it.
+func TestResumeKeepsFoundDocker(t *testing.T) {
+	dir, d := t.TempDir(), launchDirs(t)
+	dockerContexts(t, dir, "rootless", map[string]string{"rootless": "unix:///mine.sock"})
+	t.Setenv("DOCKER_HOST", "")
+	t.Setenv("DOCKER_CONFIG", dir)
+	launched(t, d, quiet...)
+	t.Setenv("DOCKER_CONFIG", t.TempDir())
+	for _, c := range [][2]string{{"", "unix:///mine.sock"}, {"unix:///other.sock", "unix:///other.sock"}} {
+		t.Setenv("DOCKER_HOST", c[0])
+		if o, _, _ := launched(t, d, "--resume"); o.Node.Engines.Docker != c[1] {
+			t.Errorf("with DOCKER_HOST=%s it resumes with %s, want %s", c[0], o.Node.Engines.Docker, c[1])
+		}
+	}
+}
