@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// StallTimeout is how long a driver may take for a call that needs no work before it counts as stalled.
+	// StallTimeout is how long a suspended driver may take for a call that needs no work before it counts as stalled. Any other gets Timeout.
 	StallTimeout = 2 * time.Second
 	// claimInterval is how often a Front checks that the socket is still its own.
 	claimInterval = 500 * time.Millisecond
@@ -44,6 +45,7 @@ type Front struct {
 	absent       http.Handler
 	stalled      http.Handler
 	yield        chan struct{}
+	running      func() bool // reports whether the driver's process may be at work
 
 	moving sync.RWMutex // held while the driver's socket is between two names
 
@@ -59,6 +61,16 @@ type probe struct {
 	err   error // valid once done is closed
 }
 
+// endsWithin waits until the probe has ended or has lasted for limit. It reports whether it has ended.
+func (p *probe) endsWithin(limit time.Duration) bool {
+	select {
+	case <-p.done:
+		return true
+	case <-time.After(limit - time.Since(p.began)):
+		return false
+	}
+}
+
 type call struct {
 	method string
 	body   []byte
@@ -70,6 +82,7 @@ func NewFront(path string, log *slog.Logger) *Front {
 		path: path, behind: filepath.Join(filepath.Dir(path), ".weave", filepath.Base(path)), // dockerd does not look there
 		log: log, absent: New(absent{ErrAbsent}, log).routes(), stalled: New(absent{errStalled}, log).routes(), yield: make(chan struct{}, 1),
 	}
+	f.running = func() bool { return runs(f.behind) }
 	f.client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		f.moving.RLock()
 		defer f.moving.RUnlock()
@@ -172,13 +185,16 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, errStalled):
 		standIn = f.stalled
 	case err == nil:
-		ctx, cancel := context.WithTimeout(r.Context(), startTimeout)
+		ctx, cancel := context.WithTimeout(r.Context(), Timeout)
 		defer cancel()
 		if status, reply, err := f.ask(ctx, c); err == nil {
 			w.Header().Set("Content-Type", contentType)
 			w.WriteHeader(status)
 			_, _ = w.Write(reply) // fails only if the client has gone
 			return
+		}
+		if ctx.Err() != nil {
+			standIn = f.stalled
 		}
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
@@ -208,9 +224,8 @@ func (f *Front) awaitDriver(ctx context.Context, c call) error {
 	}
 	p := f.probe
 	f.mu.Unlock()
-	select {
-	case <-p.done:
-	case <-time.After(StallTimeout - time.Since(p.began)):
+	for limit := StallTimeout; !p.endsWithin(limit) && limit < Timeout && f.running(); {
+		limit = min(limit+StallTimeout, Timeout)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -221,6 +236,24 @@ func (f *Front) awaitDriver(ctx context.Context, c call) error {
 		f.missed = append(f.missed, c)
 	}
 	return errStalled
+}
+
+// runs reports whether the process that listens at a socket exists and is not suspended. It reports false if it cannot tell.
+func runs(path string) bool {
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	if unix.Connect(fd, &unix.SockaddrUnix{Name: path}) != nil {
+		return false
+	}
+	cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	if err != nil {
+		return false
+	}
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cred.Pid))
+	return err == nil && !bytes.Contains(bytes.ToUpper(status), []byte("\nSTATE:\tT")) // T is a signal's stop, and t a debugger's
 }
 
 // runProbe waits until the driver has answered and has seen the missed removals, or is gone. A new driver finds out about them by itself.

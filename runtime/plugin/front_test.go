@@ -1,15 +1,23 @@
 package plugin
 
 import (
+	"bufio"
 	"context"
+	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -44,6 +52,7 @@ func TestFront(t *testing.T) {
 	}
 	claimed := make(chan struct{}, 8)
 	f := NewFront(path, log)
+	f.running = func() bool { return false }
 	first, l := new(fakeDriver), listenAsDriver()
 	stopFirst := start(func(ctx context.Context) error { return New(first, log).Run(ctx, l) })
 	stopFront := start(func(ctx context.Context) error { return f.Run(ctx, func() { claimed <- struct{}{} }) })
@@ -85,5 +94,77 @@ func TestFront(t *testing.T) {
 	}
 	if stopFront(); !strings.Contains(join(), "veth1") {
 		t.Errorf("the driver has not got its socket back: %s", join())
+	}
+}
+
+// slowTransport passes requests to a handler that begins to work at a certain time.
+type slowTransport struct {
+	http.Handler
+	from time.Time
+}
+
+func (s slowTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	<-time.After(time.Until(s.from))
+	w := httptest.NewRecorder()
+	s.ServeHTTP(w, r)
+	return w.Result(), nil
+}
+
+// A Front waits longer for a driver that runs than for a suspended one, but not forever.
+func TestFrontWaitsForBusyDriver(t *testing.T) {
+	for _, c := range []struct {
+		running      bool
+		takes, waits time.Duration
+		reply        string
+	}{
+		{true, 20 * time.Second, 20 * time.Second, "veth1"},
+		{true, time.Minute, Timeout, TextAbsent},
+		{false, 20 * time.Second, StallTimeout, TextAbsent},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			log, w, began := slog.New(slog.DiscardHandler), httptest.NewRecorder(), time.Now()
+			f := NewFront("unused.sock", log)
+			f.running = func() bool { return c.running }
+			f.client.Transport = slowTransport{New(new(fakeDriver), log).routes(), began.Add(c.takes)}
+			f.serve(w, httptest.NewRequest("POST", "/NetworkDriver.Join", strings.NewReader("{}")))
+			if took := time.Since(began); took != c.waits || !strings.Contains(w.Body.String(), c.reply) {
+				t.Errorf("%+v: after %v %s", c, took, w.Body)
+			}
+			<-time.After(c.takes) // the probe ends
+		})
+	}
+}
+
+// The process at a socket runs until it is suspended.
+func TestRuns(t *testing.T) {
+	const variable = "WEAVE_TEST_LISTEN"
+	if path := os.Getenv(variable); path != "" { // in the child
+		l, err := Listen(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		fmt.Println()
+		_, _ = io.ReadAll(os.Stdin)
+		return
+	}
+	path := filepath.Join(t.TempDir(), "w.sock")
+	if runs(path) {
+		t.Error("a missing process runs")
+	}
+	child := exec.Command(os.Args[0], "-test.run=^TestRuns$")
+	child.Env = append(os.Environ(), variable+"="+path)
+	_, _ = child.StdinPipe()
+	out, _ := child.StdoutPipe()
+	if err := child.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = child.Process.Kill(), child.Wait() }()
+	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil || !runs(path) {
+		t.Fatalf("the process does not run: %v", err)
+	}
+	_ = child.Process.Signal(syscall.SIGSTOP)
+	if _, err := syscall.Wait4(child.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil || runs(path) {
+		t.Errorf("the suspended process runs: %v", err)
 	}
 }

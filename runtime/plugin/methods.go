@@ -97,17 +97,17 @@ func (s *Server) routes() http.Handler {
 		})
 	}
 	for path, h := range map[string]http.HandlerFunc{
-		"IpamDriver.RequestPool":    serve(s, Timeout, s.requestPool),
-		"IpamDriver.ReleasePool":    serve(s, Timeout, s.releasePool),
-		"IpamDriver.RequestAddress": serve(s, startTimeout, s.requestAddress),
-		"IpamDriver.ReleaseAddress": serve(s, Timeout, s.releaseAddress),
+		"IpamDriver.RequestPool":    serve(s, s.requestPool),
+		"IpamDriver.ReleasePool":    serve(s, s.releasePool),
+		"IpamDriver.RequestAddress": serve(s, s.requestAddress),
+		"IpamDriver.ReleaseAddress": serve(s, s.releaseAddress),
 
-		"NetworkDriver.CreateNetwork":  serve(s, Timeout, s.createNetwork),
-		"NetworkDriver.DeleteNetwork":  serve(s, Timeout, s.deleteNetwork),
-		"NetworkDriver.CreateEndpoint": serve(s, startTimeout, s.createEndpoint),
-		"NetworkDriver.DeleteEndpoint": serve(s, startTimeout, s.deleteEndpoint),
-		"NetworkDriver.Join":           serve(s, startTimeout, s.join),
-		"NetworkDriver.Leave":          serve(s, startTimeout, s.leave),
+		"NetworkDriver.CreateNetwork":  serve(s, s.createNetwork),
+		"NetworkDriver.DeleteNetwork":  serve(s, s.deleteNetwork),
+		"NetworkDriver.CreateEndpoint": serve(s, s.createEndpoint),
+		"NetworkDriver.DeleteEndpoint": serve(s, s.deleteEndpoint),
+		"NetworkDriver.Join":           serve(s, s.join),
+		"NetworkDriver.Leave":          serve(s, s.leave),
 	} {
 		mux.HandleFunc("POST /"+path, h)
 	}
@@ -251,7 +251,7 @@ func optional[T any](text string, parse func(string) (T, error)) (zero T, err er
 
 // addSwarmRoutes registers the methods that only a Swarm has.
 func (s *Server) addSwarmRoutes(mux *http.ServeMux, d Swarm) {
-	mux.HandleFunc("POST /NetworkDriver.AllocateNetwork", serve(s, Timeout, func(ctx context.Context, r allocateRequest) (allocateReply, error) {
+	mux.HandleFunc("POST /NetworkDriver.AllocateNetwork", serve(s, func(ctx context.Context, r allocateRequest) (allocateReply, error) {
 		all, err := subnets(r.IPv4Data, r.IPv6Data)
 		if err != nil {
 			return allocateReply{}, err
@@ -259,7 +259,7 @@ func (s *Server) addSwarmRoutes(mux *http.ServeMux, d Swarm) {
 		options, err := d.AllocateNetwork(ctx, Network{ID: r.NetworkID, Options: r.Options, Subnets: all})
 		return allocateReply{options}, err
 	}))
-	mux.HandleFunc("POST /NetworkDriver.FreeNetwork", serve(s, Timeout, func(ctx context.Context, r networkRequest) (none, error) {
+	mux.HandleFunc("POST /NetworkDriver.FreeNetwork", serve(s, func(ctx context.Context, r networkRequest) (none, error) {
 		return none{}, d.FreeNetwork(ctx, r.NetworkID)
 	}))
 }

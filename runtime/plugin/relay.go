@@ -51,7 +51,7 @@ func (r *Relay) routes() http.Handler {
 		})
 	}
 	client := &http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return r.dial(ctx) }, ResponseHeaderTimeout: 2 * Timeout,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return r.dial(ctx) }, ResponseHeaderTimeout: Timeout,
 	}}
 	mux.HandleFunc("POST /", func(w http.ResponseWriter, req *http.Request) {
 		err := r.Fault

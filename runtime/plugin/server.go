@@ -19,20 +19,24 @@ import (
 )
 
 const (
-	// Timeout is the longest that dockerd waits for the answer to most calls.
-	Timeout = time.Second
-	// startTimeout applies to the calls that start or restart a container. If they fail the container does not run, and one second is short
-	// on a busy host.
-	startTimeout = 5 * time.Second
-	// margin is the part of a timeout that is reserved for sending the answer.
-	margin = 100 * time.Millisecond
+	// Timeout is the longest that dockerd waits for a driver that is alive. It is generous, because dockerd does not repeat a call that has
+	// failed. It stays below the 30 seconds that dockerd gives a managed plugin.
+	Timeout = 25 * time.Second
+	// margin is the part of Timeout that is reserved for sending the answer.
+	margin = time.Second
 
 	maxRequest  = 1 << 20 // bytes
 	contentType = "application/vnd.docker.plugins.v1.2+json"
 )
 
+// TextSlow begins the error of a call that has run out of time, in all releases.
+const TextSlow = "weave did not finish within"
+
 // Server answers dockerd.
 type Server struct {
+	// Refused is called when a call has failed, or dockerd has missed its result. It must not block. It may be set before Run.
+	Refused func()
+
 	driver Driver
 	log    *slog.Logger
 	yield  func() // stops a stand-in because the driver is back; nil in the driver itself
@@ -41,7 +45,7 @@ type Server struct {
 
 // New returns a Server, which does nothing until Run.
 func New(d Driver, log *slog.Logger) *Server {
-	return &Server{driver: d, log: log}
+	return &Server{Refused: func() {}, driver: d, log: log}
 }
 
 // Listen opens a socket at which dockerd looks for a driver. It replaces a stale socket or that of StandIn, and fails if any other process
@@ -165,15 +169,15 @@ func fixed(mux *http.ServeMux, method string, reply any) {
 	mux.HandleFunc("POST /"+method, func(w http.ResponseWriter, _ *http.Request) { answer(w, reply) })
 }
 
-// serve returns the handler for a method. It answers within the timeout even if the method does not return.
-func serve[Request, Reply any](s *Server, timeout time.Duration, do func(context.Context, Request) (Reply, error)) http.HandlerFunc {
+// serve returns the handler for a method. It answers within Timeout even if the method does not return.
+func serve[Request, Reply any](s *Server, do func(context.Context, Request) (Reply, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var req Request
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(&req); err != nil && r.ContentLength != 0 {
 			refuse(w, fmt.Errorf("unreadable request: %w", err))
 			return
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), timeout-margin)
+		ctx, cancel := context.WithTimeout(r.Context(), Timeout-margin)
 		type result struct {
 			reply Reply
 			err   error
@@ -189,11 +193,14 @@ func serve[Request, Reply any](s *Server, timeout time.Duration, do func(context
 		defer func() { s.log.Debug("dockerd asked", "what", r.URL.Path, "took", time.Since(began)) }()
 		select {
 		case got = <-done:
-		case <-time.After(timeout - margin/2):
+		case <-time.After(Timeout - margin/2):
 			got.err = context.DeadlineExceeded
 		}
 		if errors.Is(got.err, context.DeadlineExceeded) || errors.Is(got.err, context.Canceled) {
-			got.err = fmt.Errorf("weave did not finish within %v; try again, and see 'weave status' (%w)", timeout, got.err)
+			got.err = fmt.Errorf("%s %v; try again, and see 'weave status' (%w)", TextSlow, Timeout, got.err)
+		}
+		if got.err != nil || r.Context().Err() != nil {
+			s.Refused()
 		}
 		if got.err != nil {
 			s.log.Info("refused a request of dockerd", "what", r.URL.Path, "err", got.err)

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weave.example/weave/runtime"
@@ -174,20 +175,16 @@ func TestProtocol(t *testing.T) {
 	}
 }
 
-// dockerd gets the reason for a refusal, and gets it in time even if the driver ignores its deadline.
+// dockerd gets the reason for a refusal.
 func TestRefusals(t *testing.T) {
 	f := &fakeDriver{err: errors.New("no more addresses")}
 	d := serving(t, f)
 	refused := func(method, body, why string) {
 		t.Helper()
-		began := time.Now()
 		_, text := d.ask(method, body)
 		var reply struct{ Err, Error string }
 		if err := json.Unmarshal([]byte(text), &reply); err != nil || !strings.Contains(reply.Err, why) || reply.Error != reply.Err {
 			t.Errorf("%s %s: %s", method, body, text)
-		}
-		if took := time.Since(began); took > Timeout {
-			t.Errorf("%s: answered after %v", method, took)
 		}
 	}
 	refused("IpamDriver.RequestAddress", `{"PoolID":"p"}`, "no more addresses")
@@ -196,10 +193,6 @@ func TestRefusals(t *testing.T) {
 	refused("NetworkDriver.CreateEndpoint", `{"Interface":{"MacAddress":"02:00"}}`, "invalid MAC")
 	refused("NetworkDriver.CreateEndpoint", `{}`, "without an interface")
 	refused("NetworkDriver.Leave", `{`, "unreadable")
-	hang := make(chan struct{})
-	defer close(hang)
-	f.hang, f.err = hang, nil
-	refused("NetworkDriver.CreateNetwork", `{}`, "within 1s")
 }
 
 // A stale socket is replaced. A live socket and a file of another type are not.
@@ -230,30 +223,22 @@ func TestSockets(t *testing.T) {
 	}
 }
 
-// busyDriver takes longer than Timeout for a container's start or restart.
-type busyDriver struct{ fakeDriver }
-
-func (b *busyDriver) Join(ctx context.Context, network, id, _ string) (Joined, error) {
-	return Joined{Move: "veth1"}, b.Leave(ctx, network, id)
-}
-
-func (b *busyDriver) Leave(ctx context.Context, _, _ string) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(Timeout * 3 / 2):
-		return nil
-	}
-}
-
-// On a busy host a container starts late instead of failing.
-func TestBusyStart(t *testing.T) {
-	d := serving(t, &busyDriver{})
-	if _, reply := d.ask("NetworkDriver.Leave", `{"EndpointID":"e"}`); strings.Contains(reply, "Err") {
-		t.Errorf("a restart that takes long: %s", reply)
-	}
-	if _, reply := d.ask("NetworkDriver.Join", `{"EndpointID":"e"}`+"\n"); !strings.Contains(reply, "veth1") {
-		t.Errorf("a start that takes long: %s", reply)
+// On a busy host a call ends late instead of failing. dockerd gets an answer even if the driver ignores its deadline.
+func TestBusyDriver(t *testing.T) {
+	for _, method := range []string{"IpamDriver.RequestPool", "IpamDriver.RequestAddress", "NetworkDriver.CreateNetwork", "NetworkDriver.Join", "NetworkDriver.Leave"} {
+		for takes, fails := range map[time.Duration]bool{20 * time.Second: false, time.Minute: true} {
+			synctest.Test(t, func(t *testing.T) {
+				f, w, refused := &fakeDriver{hang: make(chan struct{})}, httptest.NewRecorder(), false
+				time.AfterFunc(takes, func() { close(f.hang) })
+				s, began := New(f, slog.New(slog.DiscardHandler)), time.Now()
+				s.Refused = func() { refused = true }
+				s.routes().ServeHTTP(w, httptest.NewRequest("POST", "/"+method, strings.NewReader("{}")))
+				if took := time.Since(began); strings.Contains(w.Body.String(), TextSlow) != fails || refused != fails || took > Timeout {
+					t.Errorf("%s that takes %v: after %v %s", method, takes, took, w.Body)
+				}
+				s.calls.Wait()
+			})
+		}
 	}
 }
 

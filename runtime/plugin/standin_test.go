@@ -50,7 +50,7 @@ func TestStandIn(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(10 * Timeout):
+	case <-time.After(Timeout):
 		t.Error("two answer for one driver")
 	}
 	if _, err := Listen(path); err == nil || !strings.Contains(err.Error(), "another network driver") {
@@ -62,7 +62,7 @@ func TestStandIn(t *testing.T) {
 func TestListenWaitsForStandIn(t *testing.T) {
 	for name, holder := range map[string]func(net.Listener){
 		"slow": func(l net.Listener) {
-			time.AfterFunc(Timeout*3/2, func() { _ = StandIn(t.Context(), slog.New(slog.DiscardHandler), l) })
+			time.AfterFunc(yieldTimeout/3, func() { _ = StandIn(t.Context(), slog.New(slog.DiscardHandler), l) })
 		},
 		"ending": func(l net.Listener) {
 			defer l.Close()
