@@ -161,7 +161,7 @@ func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (i
 		return r, &api.TakenError{Text: string(r.Fault), User: r.User}
 	case r.Fault != ipam.ErrCancelled:
 		return r, api.Invalid(string(r.Fault))
-	case r.Text != "" && errors.Is(ctx.Err(), context.DeadlineExceeded):
+	case r.Text != "" && errors.Is(context.Cause(ctx), context.DeadlineExceeded):
 		return r, &api.Error{Kind: api.KindUnavailable, Text: r.Text}
 	}
 	return r, &api.Error{Kind: api.KindCancelled, Text: string(r.Fault)}

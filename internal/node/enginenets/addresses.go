@@ -26,10 +26,16 @@ const (
 	holderPrefix = "docker:"
 	// pluginMark distinguishes the holders of CNI and netavark from Docker's. The previous release reads it too.
 	pluginMark = "#plugin-"
-	// takeTimeout limits the wait for an address, so that the error reaches dockerd in time.
+	// takeTimeout limits how long dockerd waits for an address that depends on other hosts.
 	takeTimeout = 4 * time.Second
 	// againTimeout limits the wait for an earlier address that has passed to another host.
 	againTimeout = time.Second
+)
+
+// TextNoAddress and TextNoClaim are parts of the errors for an address that is not available yet, in all releases.
+const (
+	TextNoAddress = "there is no address yet"
+	TextNoClaim   = "cannot be claimed now"
 )
 
 // Subnets allocates addresses of any subnet, each to one holder across all hosts. All methods may be called concurrently.
@@ -98,7 +104,7 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	if n.cfg.Subnets.Reserved(want) { // dockerd requests it on every host when it creates the network; CreateEndpoint refuses it
 		return netip.PrefixFrom(want, p.subnet.Bits()), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
+	ctx, cancel := n.cfg.Subnets.limitWait(ctx, takeTimeout)
 	defer cancel()
 	var got netip.Prefix
 	if s := n.cfg.Subnets; want.IsValid() || s.Starting == nil {
@@ -110,6 +116,22 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 		n.cfg.Subnets.offer(got, time.Now().Add(offerTimeout))
 	}
 	return got, err
+}
+
+// limitWait returns a context that expires if the allocator waits for other hosts after limit, or after a multiple of it. A host that is
+// merely busy keeps the time that ctx gives it.
+func (s *Subnets) limitWait(ctx context.Context, limit time.Duration) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var check func()
+	check = func() {
+		if len(s.Addresses.Waiting()) > 0 {
+			cancel(context.DeadlineExceeded)
+		} else if ctx.Err() == nil {
+			time.AfterFunc(limit, check)
+		}
+	}
+	first := time.AfterFunc(limit, check)
+	return ctx, func() { first.Stop(); cancel(nil) }
 }
 
 // Take allocates an address of a subnet. That is want if it is valid, otherwise one of part, or of the whole subnet if part is invalid too.
@@ -138,9 +160,9 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		got, err = s.pick(ctx, t)
 	}
 	if err != nil && ctx.Err() != nil {
-		what := "there is no address yet"
+		what := TextNoAddress
 		if want.IsValid() {
-			what = fmt.Sprintf("the address %s cannot be claimed now", want)
+			what = fmt.Sprintf("the address %s %s", want, TextNoClaim)
 		}
 		const remedy = "see 'weave status ipam': connect the missing hosts, or run 'weave rmpeer' for those that are gone for good"
 		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; %s", what, err, remedy)}
@@ -158,7 +180,7 @@ func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part ne
 		if !s.OwnsTicket(p) {
 			limit = againTimeout
 		}
-		limited, cancel := context.WithTimeout(ctx, limit)
+		limited, cancel := s.limitWait(ctx, limit)
 		got, err := s.Take(limited, d, subnet, part, p.Addr())
 		if cancel(); err == nil {
 			return got, nil

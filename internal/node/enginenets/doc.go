@@ -30,7 +30,7 @@
 // A release names only the address, and may come late or twice. An address is therefore freed only if no port has it and it is not pinned.
 // A pin lasts from before the allocator is asked until a port has the address.
 //
-// All methods may be called concurrently. Only Follow starts goroutines.
+// All methods may be called concurrently. Only timers start goroutines.
 //
 // What does not belong here: the protocols (runtime/plugin), creating interfaces (Wiring), names of containers.
 package enginenets

@@ -109,11 +109,13 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 		return e.MAC, err
 	}
 	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Common, e.Network), e.Addresses[0].Addr().String()))
+	limited, cancel := n.cfg.Subnets.limitWait(ctx, takeTimeout)
+	defer cancel()
 	var pinned []netip.Prefix
 	for _, p := range e.Addresses {
 		// Without an offer Docker chose the address, or an earlier daemon granted it. An IPv6 address need not have a ticket.
 		if !k.Ours || n.cfg.Subnets.Reserved(p.Addr()) || !n.cfg.Subnets.accept(p) && p.Addr().Is4() {
-			if _, err = n.cfg.Subnets.Take(ctx, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
+			if _, err = n.cfg.Subnets.Take(limited, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
 				break
 			}
 		}

@@ -25,6 +25,8 @@ type Addresses interface {
 	Free(ctx context.Context, ownerID string, a netip.Addr) error
 	Holdings(ctx context.Context) ([]ipam.Holding, error)
 	Owner(a netip.Addr) (self, away bool)
+	// Waiting returns the reasons for which requests wait for other hosts.
+	Waiting() []string
 }
 
 // Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
