@@ -129,20 +129,26 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 	})
 }
 
-// Stranded returns the names of containers that have a restart policy and whose last start failed with one of these texts.
-func (e *Engine) Stranded(ctx context.Context, texts []string) (names []string, err error) {
+// A Failure is a container that has a restart policy and whose last start has failed. Docker does not try again.
+type Failure struct{ ID, Name, Error string }
+
+// Failures lists the containers that Docker has given up on, the oldest first.
+func (e *Engine) Failures(ctx context.Context) (all []Failure, err error) {
 	err = e.Call(ctx, "list stopped containers", func(ctx context.Context, api *client.Client) error {
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("status", "exited")})
-		for _, one := range found.Items {
+		all = nil
+		for _, one := range slices.Backward(found.Items) {
 			got, err := api.ContainerInspect(ctx, one.ID, client.ContainerInspectOptions{})
-			if c := got.Container; err == nil && c.State != nil && c.HostConfig != nil && !c.HostConfig.RestartPolicy.IsNone() &&
-				slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(c.State.Error, text) }) {
-				names = append(names, strings.TrimPrefix(c.Name, "/"))
+			if err != nil && !errdefs.IsNotFound(err) {
+				return err
+			}
+			if c := got.Container; c.State != nil && c.State.Error != "" && c.HostConfig != nil && !c.HostConfig.RestartPolicy.IsNone() {
+				all = append(all, Failure{c.ID, strings.TrimPrefix(c.Name, "/"), c.State.Error})
 			}
 		}
 		return err
 	})
-	return names, err
+	return all, err
 }
 
 // Start starts a container.

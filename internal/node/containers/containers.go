@@ -35,7 +35,7 @@ type Containers struct {
 	inspection inspection
 	engines    []*engine
 	networks   atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
-	retrying   atomic.Pointer[string]          // the container that startAlone is starting, if it would try again
+	stranded   *stranded
 
 	recording sync.Mutex        // guards records
 	records   map[string]record // by container ID
@@ -70,6 +70,7 @@ type Host struct {
 // Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
 	cs := &Containers{Host: host, records: map[string]record{}, holds: holds{held: map[string]*hold{}}}
+	cs.stranded = newStranded(cs.Store, cs.Cfg.Plugin.Drivers, cs.Log)
 	cs.servers = newHostServers(cs.Cfg.Names.ResolvConf)
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
 	if cs.Names != nil {

@@ -66,7 +66,7 @@ func (cs *Containers) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		if err := cs.writeDockerNote(); err != nil {
 			log.Warn("cannot record that Docker uses weave; 'weave reset' may not find Docker's networks", "err", err)
 		}
-		g.Go(func() error { cs.watchStranded(ctx, engine, l.connects); return nil })
+		g.Go(func() error { cs.stranded.watch(ctx, engine, l.connects); return nil })
 		return nets.Follow(ctx)
 	})
 }
@@ -113,7 +113,9 @@ func (cs *Containers) serveNetworks(ctx context.Context, g *errgroup.Group, nets
 		return nil
 	})
 	g.Go(func() error {
-		err := plugin.New(nets, log).Run(serving, sockets...)
+		server := plugin.New(nets, log)
+		server.Refused = cs.stranded.suspect
+		err := server.Run(serving, sockets...)
 		if cs.Cfg.LeavesNetworks != nil && nets.HasNetworks() {
 			cs.Cfg.LeavesNetworks()
 		}

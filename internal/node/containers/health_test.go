@@ -84,7 +84,7 @@ func TestOptionalServiceIsNoProblem(t *testing.T) {
 	kind := config.Engine{Name: config.EnginePodman, NoService: func(string, string, bool) string { return "" }}
 	socket := filepath.Join(t.TempDir(), "socket")
 	e := newEngine(kind, "unix://"+socket, nil, config.Config{}, slog.New(slog.DiscardHandler))
-	es := &Engines{cs: &Containers{engines: []*engine{e}}}
+	es := &Engines{cs: &Containers{engines: []*engine{e}, stranded: &stranded{}}}
 	check := func(state string, want int) {
 		for _, version := range []string{"", "5.8.0"} {
 			e.state.Store(&engineState{version: version})

@@ -30,6 +30,7 @@ func (es *Engines) Operations() []api.Handler {
 
 // Describe adds the engines and their problems to the host's description.
 func (es *Engines) Describe(_ context.Context, d *api.Description) {
+	d.AddProblems(api.ProblemStart, es.cs.stranded.problems()...)
 	if d.Runtime = es.cs.Report(); d.Runtime == nil {
 		return
 	}

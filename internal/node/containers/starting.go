@@ -22,7 +22,7 @@ import (
 // address. Otherwise it gets a new one, never that of another container.
 //
 // A dockerd that starts restarts its containers all at once. Join reveals the container, too late to change the address. It then fails, and
-// startStranded starts those containers one by one. No program has run by then, and no client has seen the error.
+// stranded starts those containers one by one. No program has run by then, and no client has seen the error.
 
 // restoreTimeout is how long Docker's API must be silent for Docker to count as still starting.
 const restoreTimeout = time.Second
@@ -88,7 +88,7 @@ func (cs *Containers) endpointAt(p netip.Prefix) (ports.Port, bool) {
 // mustStartAlone reports whether the container in a namespace has missed an earlier address that is free, and will be started again if this
 // start fails.
 func (cs *Containers) mustStartAlone(ctx context.Context, e ports.Endpoint, t runtime.Target) bool {
-	docker, retrying := cs.engine(config.EngineDocker), cs.retrying.Load()
+	docker, retrying := cs.engine(config.EngineDocker), cs.stranded.retrying.Load()
 	if e.Driver != ports.Docker || e.OwnsAddresses || t.ID.IsZero() || retrying == nil && docker.state.Load().connected {
 		return false
 	}
@@ -98,7 +98,7 @@ func (cs *Containers) mustStartAlone(ctx context.Context, e ports.Endpoint, t ru
 		_, used := cs.endpointAt(had)
 		return had.IsValid() && !used
 	})
-	return missed && (retrying != nil && *retrying == cs.NameOf(id) || !docker.connectNow(ctx, restoreTimeout))
+	return missed && (retrying != nil && *retrying == id || !docker.connectNow(ctx, restoreTimeout))
 }
 
 // startingIn returns the ID of the container that is starting in a namespace, and reports whether there is one.
