@@ -53,7 +53,12 @@ func (n *churner) input(h *simHost) Input {
 	r := spanOf(netip.MustParsePrefix(n.cfg.rng))
 	addr := toAddr(r.first + uint32(n.rng.Uint64N(r.size())))
 	id := n.id()
-	switch n.rng.IntN(12) {
+	switch n.rng.IntN(13) {
+	case 12:
+		if n.rng.IntN(2) == 0 {
+			return Acquire{ID: id, Prefix: n.subnet()}
+		}
+		return Acquire{ID: id, Prefix: netip.PrefixFrom(addr, 32)}
 	case 0, 1, 2, 3, 4:
 		return Allocate{ID: id, OwnerID: n.ownerID(h), Subnet: n.subnet(), Container: n.rng.IntN(2) == 0}
 	case 5, 6:

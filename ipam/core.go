@@ -25,6 +25,8 @@ func (c *Core) handle(in Input) {
 		c.allocate(in)
 	case Claim:
 		c.claim(in)
+	case Acquire:
+		c.acquire(in)
 	case Lookup:
 		c.lookup(in)
 	case List:

@@ -358,3 +358,32 @@ func TestReplacedHolderIsForgotten(t *testing.T) {
 		t.Errorf("the holders are %v", h.core.holders)
 	}
 }
+
+// Acquire moves free addresses to a peer, which can then use them alone. It holds none, so other peers can still claim them.
+func TestAcquire(t *testing.T) {
+	n := quiet(t, 2, "10.32.0.0/24")
+	first, other := 0, 1
+	if n.alloc(first, "a", "10.32.0.0/24"); !n.hosts[first].core.space.owns(toUint(netip.MustParseAddr("10.32.0.9"))) {
+		first, other = other, first
+	}
+	n.must(first, claimOf(2, "b", "10.32.0.8/24"), 2)
+	acquire := func(p string) Acquire { return Acquire{ID: 3, Prefix: netip.MustParsePrefix(p)} }
+	before := len(n.must(other, List{ID: 4}, 4).Holdings)
+	for _, p := range []string{"10.32.0.9/32", "10.32.0.10/32", "10.32.0.32/27"} {
+		n.must(other, acquire(p), 3)
+	}
+	n.expectFault(other, time.Minute, acquire("10.32.0.8/32"), 3, "in use by b")
+	n.expectFault(other, time.Minute, acquire("10.48.0.8/32"), 3, "10.48.0.8")
+	if got := n.must(other, List{ID: 4}, 4).Holdings; len(got) != before {
+		t.Errorf("it holds %v", got)
+	}
+	n.must(first, claimOf(5, "c", "10.32.0.10/24"), 5)
+
+	n.cut(func(i int) int { return i })
+	n.must(other, claimOf(6, "d", "10.32.0.9/24"), 6)
+	n.alloc(other, "e", "10.32.0.32/27")
+	n.expectFault(first, time.Minute, claimOf(7, "f", "10.32.0.9/24"), 7, "not reachable")
+	if _, done := n.do(other, time.Second, acquire("10.32.0.11/32"), 3); done || len(n.hosts[other].core.view().Pending) > 0 {
+		t.Errorf("answered %t, pending %v", done, n.hosts[other].core.view().Pending)
+	}
+}

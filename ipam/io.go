@@ -44,6 +44,13 @@ type Claim struct {
 	From string
 }
 
+// Acquire makes this peer the owner of a free address in Prefix, which is a subnet or a single address. It asks other peers as Allocate and
+// Claim do, but holds nothing. The View does not list it as pending, because no user waits for it.
+type Acquire struct {
+	ID     ReqID
+	Prefix netip.Prefix
+}
+
 // Describe sets a holder's display name and lists the addresses that a user chose for it. A chosen address is never replaced.
 type Describe struct {
 	OwnerID, Name string
@@ -116,6 +123,7 @@ type Message struct {
 func (Tick) input()      {}
 func (Allocate) input()  {}
 func (Claim) input()     {}
+func (Acquire) input()   {}
 func (Describe) input()  {}
 func (Lookup) input()    {}
 func (List) input()      {}

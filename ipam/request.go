@@ -53,6 +53,7 @@ type request struct {
 	anon     bool
 	assume   bool
 	starts   bool
+	unheld   bool                // see Acquire
 	from     string              // see Claim.From
 	last     map[netip.Addr]bool // see Allocate.Last
 	reason   string              // what the request waits for
@@ -93,6 +94,21 @@ func (c *Core) allocate(in Allocate) {
 	c.enqueue(r)
 }
 
+// acquirer is the owner ID under which Acquire asks other peers.
+const acquirer = "weave:acquire"
+
+func (c *Core) acquire(in Acquire) {
+	r := &request{id: in.ID, kind: kindClaim, hold: Holding{OwnerID: acquirer, CIDR: in.Prefix}, unheld: true}
+	if !in.Prefix.IsSingleIP() || !c.inRange(in.Prefix.Addr()) {
+		if err := CheckSubnet(in.Prefix, c.cfg.Range); err != nil {
+			c.fail(in.ID, Fault(err.Error()))
+			return
+		}
+		r.kind = kindAllocate
+	}
+	c.enqueue(r)
+}
+
 // tryAllocate answers r from the local space and reports whether it could.
 func (c *Core) tryAllocate(r *request) bool {
 	subnet := r.hold.CIDR
@@ -111,6 +127,10 @@ func (c *Core) tryAllocate(r *request) bool {
 	at, found := c.space.lowest(subnet, r.last)
 	if !found {
 		return false
+	}
+	if r.unheld {
+		c.reply(Reply{ID: r.id})
+		return true
 	}
 	h := Holding{OwnerID: r.hold.OwnerID, CIDR: netip.PrefixFrom(toAddr(at), subnet.Bits()), Container: r.hold.Container}
 	if r.anon {
@@ -249,6 +269,10 @@ func (c *Core) tryClaim(r *request) bool {
 }
 
 func (c *Core) grantClaim(r *request) {
+	if r.unheld {
+		c.reply(Reply{ID: r.id})
+		return
+	}
 	c.hold(r.hold)
 	c.out.count.Claimed++
 	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{r.hold.CIDR}})

@@ -76,6 +76,9 @@ func (c *Core) view() *View {
 	}
 	v.Segments = c.out.table
 	for _, r := range c.work.pending {
+		if r.unheld {
+			continue
+		}
 		p := PendingView{Claim: r.kind == kindClaim, OwnerID: r.hold.OwnerID, Reason: r.reason}
 		if r.kind != kindPrime {
 			p.CIDR = r.hold.CIDR
@@ -134,7 +137,7 @@ func (c *Core) status() (string, *PaxosView) {
 		}
 		return "idle", nil
 	}
-	if slices.ContainsFunc(c.work.pending, func(r *request) bool { return r.kind == kindAllocate }) {
+	if slices.ContainsFunc(c.work.pending, func(r *request) bool { return r.kind == kindAllocate && !r.unheld }) {
 		otherReachable := slices.ContainsFunc(c.segs, func(s Segment) bool { return c.peers.reachable[s.Owner.Name] })
 		if !otherReachable && len(c.owners()) > 1 {
 			return "all IP ranges owned by unreachable peers - use 'rmpeer' if they are dead", nil

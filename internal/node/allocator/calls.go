@@ -70,6 +70,12 @@ func (l *Loop) claim(ctx context.Context, in ipam.Claim) (holder string, err err
 	return r.Holder, err
 }
 
+// Acquire makes this host the owner of a free address in p, without allocating it.
+func (l *Loop) Acquire(ctx context.Context, p netip.Prefix) error {
+	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Acquire{ID: req, Prefix: p} })
+	return err
+}
+
 // refuseOnClone returns an error if this host is a clone of another, because its space belongs to the original. It allows a holder to
 // request an address that it already has.
 func (l *Loop) refuseOnClone(ctx context.Context, id string, wanted func(netip.Addr) bool) error {
