@@ -47,6 +47,9 @@ func (n *node) openContainers(_ context.Context, p *part) (err error) {
 		}
 	})
 	p.start(followEngines, n.containers.StartNetworks)
+	if subnets != nil {
+		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return subnets.Stock(ctx, n.containers.Catalogue) })
+	}
 	p.operations, p.describe = n.containers.Operations(), n.describeContainers
 	return nil
 }

@@ -78,7 +78,7 @@ func Open(host Host) (*Containers, error) {
 	}
 	if cs.Addresses != nil {
 		cs.Addresses.Inspect = func(ctx context.Context) { cs.inspect(ctx, false) }
-		cs.Addresses.Kept = cs.kept
+		cs.Addresses.Kept = cs.keptInRange
 	}
 	if cs.Subnets != nil {
 		cs.Subnets.Refresh, cs.Subnets.Kept, cs.Subnets.Starting = cs.Addresses.Refresh, cs.kept, cs.hadByStarting

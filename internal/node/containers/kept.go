@@ -60,6 +60,15 @@ func (cs *Containers) kept() map[netip.Addr]bool {
 	return all
 }
 
+// keptInRange returns the addresses that the allocator chooses last.
+func (cs *Containers) keptInRange() map[netip.Addr]bool {
+	all := cs.kept()
+	if cs.Subnets != nil {
+		cs.Subnets.AddStocked(all)
+	}
+	return all
+}
+
 // unwatched returns the stopped containers that only Podman's network driver has reported.
 func (cs *Containers) unwatched() []string {
 	return slices.DeleteFunc(cs.containersOf(""), func(id string) bool { return cs.Ports.Has(id) || len(cs.Had(id)) == 0 })

@@ -55,6 +55,7 @@ type Subnets struct {
 
 	picking sync.Mutex // one choice of a ticket at a time
 	freeing sync.Mutex // one release at a time
+	stock   stock
 
 	mu    sync.Mutex
 	pins  map[string]pin  // by holder
@@ -160,12 +161,11 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		got, err = s.pick(ctx, t)
 	}
 	if err != nil && ctx.Err() != nil {
-		what := TextNoAddress
+		what, remedy := TextNoAddress, "connect the missing hosts, or run 'weave rmpeer' for those that are gone for good"
 		if want.IsValid() {
-			what = fmt.Sprintf("the address %s %s", want, TextNoClaim)
+			what, remedy = fmt.Sprintf("the address %s %s", want, TextNoClaim), "connect that host, or let weave choose the address"
 		}
-		const remedy = "see 'weave status ipam': connect the missing hosts, or run 'weave rmpeer' for those that are gone for good"
-		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; %s", what, err, remedy)}
+		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; see 'weave status ipam': %s", what, err, remedy)}
 	}
 	return netip.PrefixFrom(got, p.subnet.Bits()), err
 }
@@ -193,10 +193,18 @@ func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part ne
 // sparseBits is the number of random bits that make an IPv6 address unique without a ticket.
 const sparseBits = 48
 
+// isSparse reports whether the random addresses of a subnet need no tickets.
+func isSparse(p netip.Prefix) bool { return p.Addr().BitLen()-p.Bits() >= sparseBits }
+
 // pick6 chooses a random IPv6 address. If this host has a free ticket for it, pick6 claims the ticket too, so that no container can request
 // the same address. In a small subnet the address must have a ticket, if necessary one of another host.
 func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
-	for i := 0; i < 32*tries && ctx.Err() == nil; i++ {
+	own := 4 * tries // the number of draws that accept only this host's tickets
+	if !isSparse(t.part) {
+		own = surveyed
+	}
+	taken := map[netip.Addr]bool{}
+	for i := 0; i < own+28*tries && ctx.Err() == nil; i++ {
 		b, random := t.part.Masked().Addr().As16(), [16]byte{}
 		_, _ = rand.Read(random[:]) // crypto/rand never fails
 		for i := t.part.Bits(); i < 128; i++ {
@@ -204,12 +212,15 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 		}
 		a := netip.AddrFrom16(b)
 		switch self, away := s.Addresses.Owner(t.of(a)); {
-		case a == t.subnet.Addr() || s.withheld(a):
-		case i >= 4*tries && 128-t.part.Bits() >= sparseBits:
+		case !self && i < own || taken[a] || a == t.subnet.Addr() || s.withheld(a):
+		case i >= own && isSparse(t.part):
 			return a, nil
-		case self || i >= 4*tries && !away:
-			if s.claim(ctx, t, a) == nil {
+		case !away:
+			if taken[a] = s.claim(ctx, t, a) != nil; !taken[a] {
 				return a, nil
+			}
+			if len(taken) == 4*tries { // this host has few free tickets
+				own = min(own, i)
 			}
 		}
 	}
@@ -347,12 +358,14 @@ func (t tickets) offset() uint32 {
 // of returns the first ticket of an address.
 func (t tickets) of(a netip.Addr) netip.Addr { return t.try(a, 0) }
 
+// leap is the distance between the tickets of one address. It is odd, so that its multiples reach all numbers below a power of two.
+const leap = 0x9e3779b1
+
 // try returns the ticket of an address after that many collisions.
 func (t tickets) try(a netip.Addr, after uint32) netip.Addr {
 	if t.own() {
 		return a
 	}
-	const leap = 0x9e3779b1 // odd, so that the sequence reaches all tickets
 	if a.Is6() {
 		h := fnv.New32a()
 		b := a.As16()

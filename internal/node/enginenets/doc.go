@@ -25,6 +25,8 @@
 // The engine knows which containers exist, also across restarts. It owns an address from RequestAddress to ReleaseAddress. Releases are
 // lost while no daemon runs, so the next daemon calls FreeUnused to free the unused addresses.
 //
+// A host acquires tickets before it needs them, so that it can start containers alone: see Stock.
+//
 // A container that starts again claims its earlier address like any free one: see TakeAgain.
 //
 // A release names only the address, and may come late or twice. An address is therefore freed only if no port has it and it is not pinned.

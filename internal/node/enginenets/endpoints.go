@@ -116,6 +116,9 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 		// Without an offer Docker chose the address, or an earlier daemon granted it. An IPv6 address need not have a ticket.
 		if !k.Ours || n.cfg.Subnets.Reserved(p.Addr()) || !n.cfg.Subnets.accept(p) && p.Addr().Is4() {
 			if _, err = n.cfg.Subnets.Take(limited, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
+				if !k.Ours && limited.Err() != nil {
+					err = fmt.Errorf("%w; for that, create the network with --ipam-driver %s", err, n.cfg.Drivers[0])
+				}
 				break
 			}
 		}

@@ -186,7 +186,9 @@ func (n *Nets) Sync(ctx context.Context) error {
 			_, err := n.createInEngine(ctx, c)
 			errs = append(errs, err)
 		}
+		errs = append(errs, n.takeOver(ctx, c))
 	}
+	n.noteLow()
 	return errors.Join(errs...)
 }
 

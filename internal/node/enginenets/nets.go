@@ -22,6 +22,8 @@ const CommonName = "weave"
 type Addresses interface {
 	AllocateFor(ctx context.Context, ownerID string, subnet netip.Prefix, container bool) (netip.Prefix, error)
 	ClaimFor(ctx context.Context, ownerID string, cidr netip.Prefix, assume, container bool) error
+	// Acquire makes this host the owner of a free address in a part of the range, without allocating it.
+	Acquire(ctx context.Context, p netip.Prefix) error
 	Free(ctx context.Context, ownerID string, a netip.Addr) error
 	Holdings(ctx context.Context) ([]ipam.Holding, error)
 	Owner(a netip.Addr) (self, away bool)
@@ -91,6 +93,7 @@ func Open(cfg Config) *Nets {
 		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
 	}
 	load(cfg.Store, networkPrefix, n.known)
+	n.noteLow()
 	return n
 }
 

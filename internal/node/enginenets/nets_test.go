@@ -86,6 +86,8 @@ func (r ringOf) Owner(a netip.Addr) (self, away bool) { return r.has(a), false }
 
 func (ringOf) Waiting() []string { return nil }
 
+func (ringOf) Acquire(context.Context, netip.Prefix) error { return nil }
+
 // catalogue is shared by all hosts of a test, so changes reach them at once.
 type catalogue struct {
 	mu   sync.Mutex
