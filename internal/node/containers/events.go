@@ -6,11 +6,13 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/shim"
@@ -186,8 +188,8 @@ func (es *Engines) Interface(id string) (net.HardwareAddr, []netip.Prefix) {
 	return net.HardwareAddr(r.MAC[:]), r.Places.Addresses()
 }
 
-// started attaches a running container, if it asks for that. On failure it kills a container that is waiting in the shim, so that its
-// engine can restart it.
+// started attaches a running container, if it asks for that. It retries while the disk is slow. After any other failure it kills a
+// container that is waiting in the shim, which Docker then does not restart.
 func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 	c, err := e.client.Inspect(ctx, id)
 	if errors.Is(err, runtime.ErrNoContainer) || (err == nil && !c.Running) {
@@ -201,6 +203,9 @@ func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 	}
 	es.killed.set(id, nil)
 	err = es.joinStarted(ctx, c)
+	for err != nil && strings.Contains(err.Error(), store.ErrSlow.Error()) && sleep(ctx, attachRetryMin) { // the cores pass on only the text
+		err = es.joinStarted(ctx, c)
+	}
 	switch {
 	case err == nil || ctx.Err() != nil:
 	case es.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since

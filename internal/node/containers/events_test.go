@@ -3,10 +3,13 @@ package containers
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
@@ -87,6 +90,35 @@ func TestExitBeforeTheEngineNotices(t *testing.T) {
 			if got := es.hasExited(t.Context(), e, runtime.Container{ID: id, PID: 7}); got != want {
 				t.Errorf("%s has exited: %v, want %v", id, got, want)
 			}
+		}
+	})
+}
+
+// shimmedEngine has one running container, which waits in the shim.
+type shimmedEngine struct {
+	runtime.Engine
+	killed bool
+}
+
+func (*shimmedEngine) Inspect(_ context.Context, id string) (runtime.Container, error) {
+	return runtime.Container{ID: id, PID: 7, Running: true, Entrypoint: []string{"/w/w"}, Labels: map[string]string{"weave": "true"}}, nil
+}
+
+func (e *shimmedEngine) Kill(context.Context, string) error {
+	e.killed = true
+	return nil
+}
+
+// A slow disk delays an attach. It must not get the container killed, because Docker then ignores its restart policy.
+func TestSlowDiskKillsNoContainer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tries, client := 0, &shimmedEngine{}
+		slow := func(string) (runtime.Target, error) { tries++; return runtime.Target{}, store.ErrSlow }
+		es := NewEngines(&Containers{Host: Host{Resolve: slow, Ports: &ports.Ports{}, Log: slog.New(slog.DiscardHandler)}, holds: holds{held: map[string]*hold{}}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _ = es.started(ctx, &engine{client: client}, "id"); client.killed || tries < 10 {
+			t.Errorf("killed %v after %d tries", client.killed, tries)
 		}
 	})
 }
