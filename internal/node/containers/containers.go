@@ -35,7 +35,7 @@ type Containers struct {
 	inspection inspection
 	engines    []*engine
 	networks   atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
-	retrying   atomic.Pointer[string]          // the container that startAlone is starting, if it would try again
+	stranded   *stranded
 
 	recording sync.Mutex        // guards records
 	records   map[string]record // by container ID
@@ -70,6 +70,7 @@ type Host struct {
 // Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
 	cs := &Containers{Host: host, records: map[string]record{}, holds: holds{held: map[string]*hold{}}}
+	cs.stranded = newStranded(cs.Store, cs.Cfg.Plugin.Drivers, cs.Log)
 	cs.servers = newHostServers(cs.Cfg.Names.ResolvConf)
 	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
 	if cs.Names != nil {
@@ -77,7 +78,7 @@ func Open(host Host) (*Containers, error) {
 	}
 	if cs.Addresses != nil {
 		cs.Addresses.Inspect = func(ctx context.Context) { cs.inspect(ctx, false) }
-		cs.Addresses.Kept = cs.kept
+		cs.Addresses.Kept = cs.keptInRange
 	}
 	if cs.Subnets != nil {
 		cs.Subnets.Refresh, cs.Subnets.Kept, cs.Subnets.Starting = cs.Addresses.Refresh, cs.kept, cs.hadByStarting

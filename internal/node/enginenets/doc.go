@@ -25,12 +25,14 @@
 // The engine knows which containers exist, also across restarts. It owns an address from RequestAddress to ReleaseAddress. Releases are
 // lost while no daemon runs, so the next daemon calls FreeUnused to free the unused addresses.
 //
+// A host acquires tickets before it needs them, so that it can start containers alone: see Stock.
+//
 // A container that starts again claims its earlier address like any free one: see TakeAgain.
 //
 // A release names only the address, and may come late or twice. An address is therefore freed only if no port has it and it is not pinned.
 // A pin lasts from before the allocator is asked until a port has the address.
 //
-// All methods may be called concurrently. Only Follow starts goroutines.
+// All methods may be called concurrently. Only timers start goroutines.
 //
 // What does not belong here: the protocols (runtime/plugin), creating interfaces (Wiring), names of containers.
 package enginenets
