@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/flows"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
@@ -47,7 +48,7 @@ func (n *node) openContainers(_ context.Context, p *part) (err error) {
 		}
 	})
 	p.start(followEngines, n.containers.StartNetworks)
-	if subnets != nil {
+	if subnets != nil && n.cfg.Addresses.Init.Mode != ipam.InitObserver { // a short-lived host would take its shares with it
 		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return subnets.Stock(ctx, n.containers.Catalogue) })
 	}
 	p.operations, p.describe = n.containers.Operations(), n.describeContainers

@@ -27,9 +27,10 @@ import (
 
 const (
 	maxHookInput   = 1 << 20          // bytes of the runtime's state
-	hookTimeout    = 30               // seconds that the runtime waits for the hook
-	addressTimeout = 10 * time.Second // for an address; meanwhile Podman locks the container, which blocks `podman ps`
+	hookTimeout    = 90               // seconds that the runtime waits for the hook
+	addressTimeout = 10 * time.Second // for an address from other hosts; meanwhile Podman locks the container, which blocks `podman ps`
 	reasonLead     = 2 * time.Second  // how long before addressTimeout the hook asks what the daemon waits for
+	busyTimeout    = 25 * time.Second // for a daemon that is at work
 )
 
 // labelsTimeout bounds the wait for the engine's answer, because the container waits too. Tests raise it.
@@ -102,8 +103,8 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 	case !wanted && !known.Known:
 		return r.sharedNetworkReply(ctx, h), nil
 	}
-	reply, why, err := r.attach(ctx, h.request)
 	all := h.request.All
+	reply, why, err := r.attach(ctx, h.request, wanted && !all)
 	switch {
 	case err == nil:
 		return reply, nil
@@ -117,7 +118,7 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 		r.reportTrouble(h, fmt.Sprintf("weave has no address for this container yet%s. It starts without the network and is attached as soon as there is one", why))
 		return none, nil
 	case errors.Is(err, context.DeadlineExceeded):
-		err = fmt.Errorf("the container asks for weave's network, but in %v there was no address for it%s. Start it again when there is one", addressTimeout, why)
+		err = fmt.Errorf("the container asks for weave's network, but there was no address for it in time%s. Start it again when there is one", why)
 	case errors.Is(err, client.ErrNotRunning):
 		err = errors.New("the container asks for weave's network, but weave is not running: start it with 'weave launch --resume'")
 	}
@@ -146,18 +147,33 @@ func (r *hookRunner) writeNames(h *hookContainer, reply api.HookReply) error {
 	return r.startLater(laterTask{State: h.request, Reply: reply})
 }
 
-// attach asks the daemon to attach the container. After a timeout, why says what the daemon was waiting for.
-func (r *hookRunner) attach(ctx context.Context, req api.HookRequest) (reply api.HookReply, why string, err error) {
-	r.Dirs.AwaitStart(ctx)
-	limited, cancel := context.WithTimeout(ctx, addressTimeout)
+// attach asks the daemon to attach the container. After a timeout, why says what the daemon was waiting for. A container that can start
+// without the network waits less long.
+func (r *hookRunner) attach(ctx context.Context, req api.HookRequest, needed bool) (reply api.HookReply, why string, err error) {
+	starting, limit := ctx, busyTimeout
+	if !needed {
+		var cancel func()
+		starting, cancel = context.WithTimeout(ctx, addressTimeout)
+		defer cancel()
+		limit = addressTimeout
+	}
+	r.Dirs.AwaitStart(starting)
+	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	reasons := make(chan string, 1)
 	// Ask while the request is still pending: afterwards the daemon has no reason to report.
-	look := time.AfterFunc(addressTimeout-reasonLead, func() { reasons <- r.WaitReason(ctx) })
+	reasons := make(chan string, 1)
+	look := time.AfterFunc(addressTimeout-reasonLead, func() {
+		reason := r.WaitReason(ctx)
+		if reasons <- reason; reason != "" {
+			time.AfterFunc(reasonLead, cancel)
+		}
+	})
 	defer look.Stop()
-	reply, err = client.Call(limited, r.Client(), api.Hook, req)
-	if errors.Is(err, context.DeadlineExceeded) {
-		why = <-reasons
+	if reply, err = client.Call(limited, r.Client(), api.Hook, req); err != nil && limited.Err() != nil && ctx.Err() == nil {
+		if !look.Stop() {
+			why = <-reasons
+		}
+		err = context.DeadlineExceeded
 	}
 	return reply, why, err
 }
@@ -292,7 +308,7 @@ func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, unseen s
 		return failed + err.Error()
 	}
 	for first := true; wanted && (first || h.alive()); first = false {
-		reply, _, err := r.attach(ctx, h.request)
+		reply, _, err := r.attach(ctx, h.request, false)
 		if err == nil {
 			_, err = hook.WriteFiles(h.request, reply)
 		}

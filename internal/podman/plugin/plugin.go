@@ -24,8 +24,9 @@ import (
 )
 
 const (
-	timeout     = 10 * time.Second // for the daemon; Podman blocks all other network changes meanwhile
-	undoTimeout = 5 * time.Second  // for undoing a partial setup
+	timeout        = 25 * time.Second // for a daemon that is at work; Podman blocks all other network changes meanwhile
+	addressTimeout = 10 * time.Second // for an address from other hosts
+	undoTimeout    = 5 * time.Second  // for undoing a partial setup
 )
 
 // containerOptions are the options in --network NAME:KEY=VALUE that take effect. Podman parses them itself.
@@ -155,7 +156,7 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 	}
 	ask := api.EndpointRequest{
 		EndpointID: endpointOf(req), Owner: api.OwnerPodman, Namespace: netns, Network: req.Network.Name, Addresses: req.Addresses, Options: req.Network.Options,
-		Name: req.Name, Aliases: req.Aliases, Labels: p.Labels(ctx, req.Container), NoNames: req.Network.NoDNS,
+		Name: req.Name, Aliases: req.Aliases, Labels: p.Labels(ctx, req.Container), NoNames: req.Network.NoDNS, Wait: addressTimeout,
 	}
 	if !req.MAC.IsZero() {
 		ask.MAC = req.MAC.String()
