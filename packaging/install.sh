@@ -49,6 +49,7 @@ END
 link ../weave-boot.service $units/system/multi-user.target.wants/weave-boot.service
 644 systemd/system/weave-docker.service $units/system/weave-docker.service
 link ../weave-docker.service $units/system/docker.service.wants/weave-docker.service
+644 weave.conf $prefix/share/weave/weave.conf
 644 apparmor-profile $prefix/share/weave/apparmor-profile
 END
 }

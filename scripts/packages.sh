@@ -66,7 +66,7 @@ contents:
 END
   (cd "$2" && find . -type f -printf '%m %P\n' | sort -k 2) | while read -r mode file; do
     type=
-    [ "$file" != etc/weave/weave.conf ] || type="type: config|noreplace, "
+    [ "$file" != etc/weave/weave.conf ] || type="type: config|noreplace, packager: rpm, " # for the .deb, postinstall.sh creates it
     echo "  - {src: $2/$file, dst: /$file, ${type}file_info: {mode: 0$mode, owner: root, group: root}}"
   done
   (cd "$2" && find . -type l -printf '  - {src: %l, dst: /%P, type: symlink}\n' | sort)

@@ -135,7 +135,7 @@ start_earlier() { # host
     anna host3 "bin/weave launch --ipalloc-range $range --runtime=podman --password-file /packages/password host1" # no session, which would end it
     return
   fi
-  shell "$1" "weave stop; apt-get install -y --allow-downgrades /packages/$previous.deb"
+  shell "$1" "weave stop; apt-get install -y --allow-downgrades -o Dpkg::Options::=--force-confold /packages/$previous.deb"
   if [ "$1" = host2 ]; then
     shell host2 'systemctl start weave'
   else # that release ignores the file, whose password must not cut the host off after the upgrade
@@ -147,7 +147,7 @@ upgrade_start() { # host
   if [ "$1" = host3 ]; then
     login host3 'install /packages/program ~/bin/weave; weave restart'
   else
-    shell "$1" "$install_new" # dpkg would ask about the edited weave.conf if the packaged one changed
+    shell "$1" "$install_new" # dpkg must not ask about the edited weave.conf
   fi
 }
 

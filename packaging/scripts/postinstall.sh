@@ -11,6 +11,9 @@ invoke=$(command -v deb-systemd-invoke) || invoke=systemctl # the first obeys po
 removed=$(cat /run/weave.removed 2>/dev/null) || removed=   # by preremove.sh
 rm -f /run/weave.removed /var/lib/weave/program-for-purge /var/lib/weave/name-for-purge
 
+# weave.conf is no conffile of the .deb: whenever its comments changed, dpkg would stop the upgrade to ask about an edited copy.
+[ -e /etc/weave/weave.conf ] || install -Dm 600 "${weave%/bin/weave}/share/weave/weave.conf" /etc/weave/weave.conf
+
 # Ubuntu lets only programs with an AppArmor profile use user namespaces. Parsers before AppArmor 4 reject the profile and would fail at
 # every boot, so it is activated only if the parser accepts it. A file without the mark is the administrator's.
 profile=${weave%/bin/weave}/share/weave/apparmor-profile

@@ -18,6 +18,10 @@ if [ "${DPKG_MAINTSCRIPT_PACKAGE:-}" = weave ]; then
       if dpkg --compare-versions "$2" lt 0.4.0 && [ ! -e /usr/bin/weave.texlive ]; then
         undivert --no-rename
       fi
+      # Before 0.5.0 weave.conf was a conffile, and dpkg asks about a copy that it did not install.
+      if dpkg --compare-versions "$2" lt 0.5.0 && [ "$1" = upgrade ] && cmp -s /usr/share/weave/weave.conf /etc/weave/weave.conf; then
+        rm /etc/weave/weave.conf
+      fi
       ;;
   esac
 fi
@@ -43,7 +47,7 @@ fi
 if grep -qs '^# written by weave' /etc/NetworkManager/dnsmasq.d/weave.conf; then
   rm -f /etc/NetworkManager/dnsmasq.d/weave.conf
 fi
-rm -f $state/program-for-purge $state/name-for-purge $state/docker.json
+rm -f $state/program-for-purge $state/name-for-purge $state/docker.json /etc/weave/weave.conf
 enabled=/etc/systemd/system/multi-user.target.wants/weave.service # it may lead to Weave Net's unit
 if [ ! -e $enabled ] || grep -qF "ExecStart=@bindir@/weave launch --foreground" $enabled; then
   rm -f $enabled
