@@ -88,9 +88,16 @@ edit_and_restart() { # host, seconds, command
 }
 
 refuses_mistake() { # host
-  login "$1" 'before=$(systemctl show -P MainPID weave); echo "dns-tll = 5" >>$conf
-    if weave restart 2>~/said; then exit 1; fi
-    sed -i /dns-tll/d $conf; grep "did you mean dns-ttl" ~/said; test $before = $(systemctl show -P MainPID weave)'
+  login "$1" 'before=$(systemctl show -P MainPID weave)
+    refused() { echo "$1" >>$conf; if weave restart 2>~/said; then exit 1; fi; sed -i "\$d" $conf; grep -e "$2" ~/said; }
+    refused "dns-tll = 5" "did you mean dns-ttl"; refused "host = 192.0.2.1" "--host is from $conf line"
+    test $before = $(systemctl show -P MainPID weave)'
+}
+
+# warns_of_opening takes host2's password and its file away, and gives them back.
+warns_of_opening() {
+  login host2 'mv $conf /tmp/conf; if weave restart; then exit 1; fi; weave status
+    grep -v ^password /tmp/conf >$conf; weave restart 2>~/said; mv /tmp/conf $conf; weave restart; grep "the last run had a password" ~/said'
 }
 
 # stops_agree stops the daemon with each command, and starts it with the other. The last start has to last through the next boot.
@@ -175,9 +182,9 @@ root_has_only_the_program() {
 }
 
 stays_outside_the_unit() {
-  shell host1 'docker rm -f host1-a host1-b; weave reset; : >/etc/weave/weave.conf
+  shell host1 'docker rm -f host1-a host1-b; weave reset
     outside() { "$@"; if systemctl is-active weave; then exit 1; fi; }
-    outside weave launch --no-restart; weave stop
+    outside weave launch --no-restart 2>/tmp/said; grep "does not read /etc/weave/weave.conf" /tmp/said; weave stop
     outside unshare --net sh -ec "ip link set lo up; weave launch --runtime none"; weave stop
     outside unshare --mount weave launch; weave stop
     outside systemd-run -p Type=forking --unit own weave launch; weave status; weave stop
@@ -196,6 +203,7 @@ test_starts() {
   check "starts: weave restart applies an edit" each "$hosts" edit_and_restart 8 'weave restart'
   check "starts: the command line overrides the file" says "override nickname" login host1 'echo "nickname = filed" >>$conf; weave restart'
   check "starts: weave restart refuses a mistake in the file" each "$hosts" refuses_mistake
+  check "starts: weave restart warns as a launch does" warns_of_opening
   check "starts: a launch that fails changes nothing" fails_cleanly
   check "starts: weave and systemctl agree" each "host1 host3" stops_agree
   check "starts: Quadlets wait for a daemon that restarts" then_all_back quadlet_waits_for_restart
@@ -208,6 +216,7 @@ test_starts() {
     weave reset; ! systemctl cat weave && ! test -e ~/.local/share/systemd'
   check "starts: a user's daemon outlives a logout without lingering" outlives_logout_without_lingering
   check "starts: root's launch writes units for a program that only root can replace" root_has_only_the_program
+  check "starts: a reset warns of an enabled unit" says "systemctl disable weave" shell host2 'docker rm -f host2-a host2-b; weave reset'
   check "starts: some launches stay outside the unit" stays_outside_the_unit
   end_hosts
 }

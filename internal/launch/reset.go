@@ -46,10 +46,23 @@ func (h *Host) Reset(ctx context.Context, force bool) error {
 	}
 	h.resetDocker(ctx)
 	h.Podman.Reset(ctx)
-	if h.hasUnitsState(ctx) && len(h.Dirs.Others()) == 0 && !fileutil.Exists(config.Paths{State: h.Dirs.State}.DockerNote()) {
-		return removeUnits(ctx) // otherwise other machines of the home need them, or Docker needs answers at boot
+	return h.resetUnits(ctx)
+}
+
+// resetUnits removes the units that a launch has written, unless other machines of the home need them or Docker needs answers at boot. It
+// warns of a unit that the user has enabled.
+func (h *Host) resetUnits(ctx context.Context) (err error) {
+	if !h.hasUnitsState(ctx) {
+		return nil
 	}
-	return nil
+	if len(h.Dirs.Others()) == 0 && !fileutil.Exists(config.Paths{State: h.Dirs.State}.DockerNote()) {
+		err = removeUnits(ctx)
+	}
+	if isEnabled(ctx) && !isForeign(unitProperties(ctx)) {
+		disable := strings.Join(systemctl(ctx, "disable", "weave").Args, " ")
+		h.Warn("%s is enabled, and starts a new host at the next boot, with only the options and password of weave.conf. To prevent that: %s", daemonUnit, disable)
+	}
+	return err
 }
 
 // resetRunning asks the running daemon to hand over its addresses and reset, and waits for it to exit.

@@ -250,18 +250,21 @@ func (h *Host) startFront(ctx context.Context, cfg config.Config) {
 
 // AwaitAddress waits until this host has an address, or until hostTimeout has passed. At boot the network may be late.
 func (h *Host) AwaitAddress(ctx context.Context, host netip.Addr) {
-	present := func() bool {
-		socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(host, 0)))
-		if err == nil {
-			socket.Close()
-		}
-		return !errors.Is(err, syscall.EADDRNOTAVAIL)
-	}
-	if !host.IsValid() || present() {
+	present := func() bool { return HasAddress(host) }
+	if present() {
 		return
 	}
 	h.Warn("waiting for this host to get the address %v of --host", host)
 	ctx, cancel := context.WithTimeout(ctx, hostTimeout)
 	defer cancel()
 	wait.Until(ctx, PollInterval, present)
+}
+
+// HasAddress reports whether a daemon can listen on the address of --host.
+func HasAddress(host netip.Addr) bool {
+	socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(host, 0)))
+	if err == nil {
+		socket.Close()
+	}
+	return !host.IsValid() || !errors.Is(err, syscall.EADDRNOTAVAIL)
 }

@@ -14,7 +14,8 @@ import (
 	"syscall"
 	"unicode"
 
-	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/packaging"
 )
@@ -40,10 +41,7 @@ func (h *Host) FindUnit(ctx context.Context) *Unit {
 	if err != nil || unit["LoadState"] == "" {
 		return nil
 	}
-	u := &Unit{Config: "/etc/weave/weave.conf", stale: unit["NeedDaemonReload"] == "yes", isNew: !fileutil.Exists(unit["FragmentPath"])}
-	if os.Geteuid() != 0 {
-		u.Config = filepath.Join(xdgDir(unitsEnv(ctx), "XDG_CONFIG_HOME", ".config"), "weave/weave.conf")
-	}
+	u := &Unit{Config: h.UnitConfig(ctx), stale: unit["NeedDaemonReload"] == "yes", isNew: !fileutil.Exists(unit["FragmentPath"])}
 	if u.isNew || isWritten(unit["FragmentPath"]) {
 		if u.program = self; !suitsUnit(self) {
 			return nil
@@ -60,6 +58,17 @@ func (h *Host) FindUnit(ctx context.Context) *Unit {
 		return nil
 	}
 	return u
+}
+
+// UnitConfig returns the configuration file of the unit that has this state directory, or "" if there can be no such unit.
+func (h *Host) UnitConfig(ctx context.Context) string {
+	switch {
+	case !h.hasUnitsState(ctx):
+		return ""
+	case os.Geteuid() == 0:
+		return "/etc/weave/weave.conf"
+	}
+	return filepath.Join(xdgDir(unitsEnv(ctx), "XDG_CONFIG_HOME", ".config"), "weave/weave.conf")
 }
 
 // xdgDir returns the directory that a variable names, or its default in the home directory.
@@ -228,18 +237,15 @@ func (h *Host) InUnit(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// RestartUnit restarts the daemon in its unit, and returns when it works. u may be nil.
+// RestartUnit restarts the daemon in its unit, waits until it works, and prints the warnings of a launch. u may be nil.
 func (h *Host) RestartUnit(ctx context.Context, u *Unit) error {
 	if u != nil {
 		h.install(ctx, u) // after an upgrade; the unit's earlier files work too
 	}
-	logStart := fileSize(h.Dirs.logPath())
-	if err := runJob(ctx, "restart", withoutWaiting, daemonUnit); err != nil {
-		if words := strings.TrimSpace(tail(h.Dirs.logPath(), logStart)); words != "" {
-			h.Say(words[strings.LastIndexByte(words, '\n')+1:])
-		}
-		return console.Exit(console.CodeFailed, fmt.Sprintf("weave did not start again. '%s' says why", journalCommand()))
+	if runJob(ctx, "restart", withoutWaiting, daemonUnit) != nil {
+		return fmt.Errorf("weave did not start again. '%s' says why", journalCommand())
 	}
+	_ = client.Do(ctx, h.Client(), api.GetLaunchWarnings, api.None{}) // a failure here does not fail the restart
 	return nil
 }
 

@@ -131,7 +131,7 @@ func (n *node) openExposure(_ context.Context, p *part) error {
 		if err := n.exposure.Services.Restore(); err != nil {
 			n.log.Warn("cannot restore all services of the previous run; see 'weave service list'", "err", err)
 		}
-		if err := n.exposure.Restore(ctx); err != nil {
+		if err := n.exposure.Restore(ctx); err != nil && ctx.Err() == nil {
 			n.log.Warn("cannot expose the host as in the previous run; repeat 'weave expose'", "err", err)
 		}
 	})

@@ -91,6 +91,11 @@ func isService(c *cli.Context) bool { return c.Bool("foreground") && os.Getenv("
 // checkHost warns of options and settings of the host that may not work as the user expects, and creates the directories.
 func (inv *invocation) checkHost(c *cli.Context, opts launch.Options) error {
 	inv.sayFile()
+	if inv.file.path == "" && !c.Bool("foreground") {
+		if path := inv.UnitConfig(c.Context); path != "" && hasSettings(path, c) && inv.unit == nil {
+			inv.Warn("this launch runs outside weave.service, and does not read %s: add --config %[1]s", path)
+		}
+	}
 	for _, address := range opts.Node.Proxy.Open() {
 		inv.Warn("whoever reaches %s can be root on this host: let the proxy ask for certificates (--tlsverify), or listen elsewhere (-H)", address)
 	}

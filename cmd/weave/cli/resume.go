@@ -92,10 +92,11 @@ func (inv *invocation) recallOptions(c *cli.Context) error {
 	if err := inv.findLastLaunch(c); err != nil {
 		return err
 	}
-	f, last, path := &inv.file, cmp.Or(inv.file.last, new(launch.Saved)), c.String(configFlag)
+	f, path := &inv.file, c.String(configFlag)
 	chosen := choicesOf(func(row option) bool { return row.name() != "resume" && row.given(c) })
-	inv.applySaved(c, last.Options)
-
+	if f.last != nil {
+		inv.applySaved(c, f.last.Options)
+	}
 	unitFile := ""
 	if f.inherited {
 		unitFile = path
@@ -104,44 +105,46 @@ func (inv *invocation) recallOptions(c *cli.Context) error {
 			unitFile = inv.unit.Config
 		}
 	}
-	typed := c.IsSet(configFlag) && !f.inherited
-	switch {
-	case typed:
-	case last.Implied:
-		path, unitFile, chosen = "", cmp.Or(unitFile, last.Config), append(chosen, last.Chosen...)
-	case last.Config == unitFile:
-		path = ""
-	default:
-		path = last.Config
-	}
-	if f.last != nil && !typed {
+	if f.last != nil && (f.inherited || !c.IsSet(configFlag)) {
 		_ = c.Set(configFlag, "") // the flag exists
-	}
-
-	switch {
-	case unitFile != "" && (path == "" || absolute(path) == unitFile):
-		if f.last != nil && !typed && !last.Implied && last.Config == "" { // that launch has never read the file
-			stale, err := loadSettings(unitFile, c.Command.Flags)
-			if f.inherited && err != nil && !errors.Is(err, fs.ErrNotExist) {
-				inv.Warn("%v; weave continues the last launch without this file", err)
-				return nil
-			}
-			chosen = append(chosen, choicesOf(func(row option) bool {
-				return slices.ContainsFunc(stale, func(one setting) bool { return one.name == row.name() })
-			})...)
-		}
-		f.path, f.implied, f.chosen = unitFile, true, slices.Compact(slices.Sorted(slices.Values(chosen)))
-	case typed || path == "":
-	case isRereadable(path):
-		f.path, f.recalled = path, c.Bool("resume")
-		if f.inherited && hasSettings(unitFile, c) {
-			inv.Warn("%s has no effect: the last launch has --config %s", unitFile, path)
-		}
-	default:
-		inv.Warn("%s is gone: weave uses the options that it had", path)
-		inv.applySaved(c, last.File)
+		inv.recallFile(c, unitFile, chosen)
+	} else if unitFile != "" && (path == "" || absolute(path) == unitFile) {
+		f.imply(unitFile, chosen)
 	}
 	return nil
+}
+
+// recallFile chooses the configuration file for a launch that repeats the last one. unitFile is "" outside the unit.
+func (inv *invocation) recallFile(c *cli.Context, unitFile string, chosen []string) {
+	f, last := &inv.file, inv.file.last
+	switch {
+	case last.Config != "" && !isRereadable(last.Config):
+		inv.Warn("%s is gone: weave uses the options that it had", last.Config)
+		inv.applySaved(c, last.File)
+	case last.Implied, last.Config == unitFile:
+		f.imply(cmp.Or(unitFile, last.Config), append(chosen, last.Chosen...))
+	case last.Config != "":
+		f.path, f.recalled = last.Config, c.Bool("resume")
+		if unitFile != "" && hasSettings(unitFile, c) {
+			inv.Warn("%s has no effect: the last launch has --config %s", unitFile, last.Config)
+		}
+	default: // the last launch did not read the unit's file, whose peers and passwords may be stale
+		stale, err := loadSettings(unitFile, c.Command.Flags)
+		if f.inherited && err != nil && !errors.Is(err, fs.ErrNotExist) {
+			inv.Warn("%v; weave continues the last launch without this file", err)
+			return
+		}
+		f.imply(unitFile, append(chosen, choicesOf(func(row option) bool {
+			return slices.ContainsFunc(stale, func(one setting) bool { return one.name == row.name() })
+		})...))
+	}
+}
+
+// imply makes a launch read the unit's file, unless path is "".
+func (s *settings) imply(path string, chosen []string) {
+	if path != "" {
+		s.path, s.implied, s.chosen = path, true, slices.Compact(slices.Sorted(slices.Values(chosen)))
+	}
 }
 
 // choicesOf returns the choices of the options that match.

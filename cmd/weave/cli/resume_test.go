@@ -224,6 +224,21 @@ func TestUnitsFile(t *testing.T) {
 	}
 }
 
+// A launch keeps the options of the unit's file while that is gone, and reads the file again once it is back.
+func TestUnitsFileIsGone(t *testing.T) {
+	d, path := launchDirs(t), filepath.Join(t.TempDir(), "weave.conf")
+	if err := d.Save(launch.Saved{Implied: true, Config: path, File: []launch.SavedOption{{Name: "nickname", Value: "kept"}}}, true); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("NOTIFY_SOCKET", "/n")
+	for _, want := range []string{"kept", "back"} {
+		if o, _, said := launched(t, d, append(quiet, "--foreground", "--config", path)...); o.Node.Nickname != want {
+			t.Errorf("want the nickname %s: %s%s", want, said, packed(o))
+		}
+		writeFile(t, path, "nickname = back\n")
+	}
+}
+
 // The Docker that a launch has found stays, although a unit lacks the shell's variables. DOCKER_HOST still replaces it.
 func TestResumeKeepsFoundDocker(t *testing.T) {
 	dir, d := t.TempDir(), launchDirs(t)

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
 )
@@ -76,11 +77,16 @@ func (inv *invocation) checkOptions(c *cli.Context) error {
 	if !c.IsSet("port") { // do not wait for that daemon's
 		_ = c.Set("port", strconv.Itoa(config.DefaultPort)) // the flag exists
 	}
-	_, err := inv.options(c)
-	if err == nil {
-		inv.sayFile()
+	opts, err := inv.options(c)
+	switch last := inv.file.last; {
+	case err != nil:
+		return err
+	case !launch.HasAddress(opts.Node.Host):
+		return inv.file.locate(fmt.Errorf("--host %v is not an address of this host", opts.Node.Host))
+	case last != nil && last.Config != "" && !inv.Dirs.Marked() && !last.Implied && !isRereadable(last.Config): // the unit has only that file
+		return fmt.Errorf("%s is gone: restore it", last.Config)
 	}
-	return err
+	return inv.checkHost(c, opts)
 }
 
 func (inv *invocation) reset(c *cli.Context) error {

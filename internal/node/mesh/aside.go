@@ -135,6 +135,6 @@ func (s *Secrets) asideWarning(which string) string {
 	if _, movedOn := s.mesh.Store.Get(keyMovedOn); movedOn {
 		launch = "a launch with that password"
 	}
-	return fmt.Sprintf("this host has left a network with a password. 'weave stop' and %s return to it, and drop what was changed meanwhile. "+
+	return fmt.Sprintf("this host has left a network with a password. 'weave stop' and %s return to it if you give its other options again, and drop what was changed meanwhile. "+
 		"To stay for good: 'weave password retire %s'", launch, which)
 }
