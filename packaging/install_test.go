@@ -77,6 +77,7 @@ func TestInstallAndUninstall(t *testing.T) {
 		"-rw-r--r-- /opt/weave/share/weave/apparmor-profile",
 		"-rw-r--r-- /opt/weave/share/weave/grafana-dashboard.json",
 		"-rw-r--r-- /opt/weave/share/weave/prometheus-alerts.yml",
+		"-rw-r--r-- /opt/weave/share/weave/weave.conf",
 		"-rw-r--r-- /opt/weave/share/zsh/site-functions/_weave",
 		"-rwxr-xr-x /opt/weave/bin/weave",
 		"Lrwxrwxrwx /opt/weave/lib/systemd/system/docker.service.wants/weave-docker.service",
