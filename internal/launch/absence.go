@@ -153,14 +153,6 @@ func servedByRoot(ctx context.Context, path string) bool {
 		return false
 	}
 	defer conn.Close()
-	raw, err := conn.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return false
-	}
-	root := false
-	err = raw.Control(func(fd uintptr) {
-		peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-		root = err == nil && peer.Uid == 0
-	})
-	return err == nil && root
+	peer, err := peerOf(conn)
+	return err == nil && peer.Uid == 0
 }

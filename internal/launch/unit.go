@@ -155,7 +155,10 @@ func unitFiles(ctx context.Context) []unitFile {
 func (f unitFile) text(program string) string {
 	kind := filepath.Base(filepath.Dir(f.path))
 	text, _ := packaging.Units.ReadFile(filepath.Join("systemd", kind, filepath.Base(f.path))) // unitFiles names embedded files
-	return writtenMark + strings.ReplaceAll(string(text), "@bindir@/weave", `"`+strings.ReplaceAll(program, "%", "%%")+`"`)
+	if strings.Contains(program, " ") { // the packages' scripts recognize only a plain path
+		program = `"` + program + `"`
+	}
+	return writtenMark + strings.ReplaceAll(string(text), "@bindir@/weave", strings.ReplaceAll(program, "%", "%%"))
 }
 
 // write writes the unit and its link, and reports whether the unit has changed.
