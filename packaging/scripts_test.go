@@ -129,6 +129,23 @@ func TestAppArmorProfileIsActivated(t *testing.T) {
 	}
 }
 
+// An installation creates weave.conf and never replaces it. Only a purge removes it.
+func TestConfigurationIsCreated(t *testing.T) {
+	const conf = "etc/weave/weave.conf"
+	root := fakeHost(t, "")
+	for _, c := range [][2]string{
+		{"postinstall configure", "packaged\n"},
+		{"postremove upgrade, postinstall configure, postremove remove", "edited\n"},
+		{"postremove purge", ""},
+	} {
+		runScripts(t, root, c[0])
+		if got, _ := os.ReadFile(filepath.Join(root, conf)); string(got) != c[1] {
+			t.Errorf("after %s it is %q; want %q", c[0], got, c[1])
+		}
+		write(t, root, conf, "edited\n")
+	}
+}
+
 func write(t *testing.T, root, name, text string) {
 	t.Helper()
 	path := filepath.Join(root, name)
@@ -141,12 +158,13 @@ func write(t *testing.T, root, name, text string) {
 func fakeHost(t *testing.T, state string) string {
 	t.Helper()
 	root := t.TempDir()
+	write(t, root, "share/weave/weave.conf", "packaged\n")
 	for name, text := range fakes {
 		if name != "deb-systemd-invoke" || !strings.Contains(state, "not-debian") {
 			write(t, root, "bin/"+name, "#!/bin/sh\n"+text+"\n")
 		}
 	}
-	for _, name := range []string{"cat", "grep", "rm"} { // the only real programs in PATH
+	for _, name := range []string{"cat", "grep", "rm", "install"} { // the only real programs in PATH
 		path, err := exec.LookPath(name)
 		if err := errors.Join(err, os.Symlink(path, filepath.Join(root, "bin", name))); err != nil {
 			t.Fatal(err)
