@@ -36,7 +36,7 @@ unshare --net --mount --propagation private bash -ec '
   options="--foreground --password-file password --runtime none --http-addr= --status-addr="
   arm "$2" "$1/weave-arm64" launch $options --port 6783 2>arm.log &
   own "$1/weave" launch $options --port 6793 127.0.0.1:6783 2>own.log &
-  trap "kill %1 %2; wait" EXIT
+  trap "own $1/weave stop; arm $1/weave stop; wait" EXIT
   for try in {1..60}; do
     if own "$1/weave" status connections 2>/dev/null | grep -q "established encrypted"; then break; fi
     sleep 0.5
