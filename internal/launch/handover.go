@@ -162,8 +162,8 @@ func (h *Host) TakeLaunch(ctx context.Context) (taken bool, err error) {
 func (d Dirs) environmentPath() string { return filepath.Join(d.Run, "weave.env") }
 
 // daemonVariable matches the variables of a launch that are not options, and that the daemon or its libraries read.
-var daemonVariable = regexp.MustCompile(`^(PATH|HOME|SSH_AUTH_SOCK|XTABLES_LOCKFILE|XDG_(CONFIG|DATA)_HOME|SSL_CERT_(DIR|FILE)|CONTAINERS?_\w+|` +
-	`DOCKER_(BRIDGE|CERT_PATH|TLS_VERIFY)|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|(?i:(https?|no)_proxy))$`)
+const daemonVariable = `^(PATH|HOME|SSH_AUTH_SOCK|XTABLES_LOCKFILE|XDG_(CONFIG|DATA)_HOME|SSL_CERT_(DIR|FILE)|CONTAINERS?_\w+|` +
+	`DOCKER_(BRIDGE|CERT_PATH|TLS_VERIFY)|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|(?i:(https?|no)_proxy))$`
 
 // writeEnvironment passes the variables of this process on to the unit.
 func (d Dirs) writeEnvironment() error {
@@ -173,9 +173,10 @@ func (d Dirs) writeEnvironment() error {
 // environmentFile returns the daemon's variables in the form that systemd reads.
 func environmentFile(environ []string) string {
 	var text strings.Builder
+	wanted := regexp.MustCompile(daemonVariable) // not at the start of every command
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`")
 	for _, entry := range environ {
-		if name, value, _ := strings.Cut(entry, "="); daemonVariable.MatchString(name) && !strings.ContainsFunc(value, isUnprintable) {
+		if name, value, _ := strings.Cut(entry, "="); wanted.MatchString(name) && !strings.ContainsFunc(value, isUnprintable) {
 			fmt.Fprintf(&text, "%s=\"%s\"\n", name, escape.Replace(value))
 		}
 	}
