@@ -211,7 +211,7 @@ func TestPodmanSocketRound(t *testing.T) {
 
 // Podman's own commands are the same with weave's hook.
 func TestPodmanRound(t *testing.T) {
-	area.In(t, area.Podman, area.Older)
+	area.In(t, area.Podman)
 	t.Parallel()
 	plain, woven := podmanRound(t)
 	good(t, woven.Weave("launch"))

@@ -265,7 +265,6 @@ downgrade() { # host, release, options of launch
 
 upgrade() { # host
   shell "$1" "$install_new"
-  [ "$as" = shell ] || anna "$1" 'weave stop; weave launch --resume'
   await has_version "$as" "$1" 'weave version'
   says "Range: $range" "$as" "$1" 'weave status'
 }
@@ -295,8 +294,21 @@ stop_daemon() {
   keep_asking lone
 }
 
+earlier_releases() { # options of launch
+  local host
+  step "all hosts go back to $previous" each "host1 host2 host3" downgrade $previous
+  for host in host3 host1 host2; do step "$host is upgraded from $previous" upgrade $host; done
+  step "all hosts go back to $previous again" each "host1 host2 host3" downgrade $previous
+  older="host1 host2 host3"
+  step "all hosts go back to 0.3.0" each "$older" downgrade 0.3.0 "$1" # it reads no saved options
+  older="host1 host2"
+  step "host3 is upgraded from 0.3.0" upgrade host3
+  older=
+  step "the others are upgraded from 0.3.0" each "host1 host2" upgrade
+}
+
 story() { # shell or anna
-  local host options
+  local options
   as=$1 servers="host2 host3" sick='' older='' port9000=open
   if [ "$as" = shell ]; then
     # The kernel path then works also on a kernel without IPsec and WireGuard.
@@ -324,15 +336,7 @@ story() { # shell or anna
     sick='' servers="host2 host3"
     step "it is launched again" shell host3 'weave launch --resume; docker rm -f lone'
   fi
-  step "all hosts go back to $previous" each "host1 host2 host3" downgrade $previous
-  for host in host3 host1 host2; do step "$host is upgraded from $previous" upgrade $host; done
-  step "all hosts go back to $previous again" each "host1 host2 host3" downgrade $previous
-  older="host1 host2 host3"
-  step "all hosts go back to 0.3.0" each "$older" downgrade 0.3.0 "$options" # it reads no saved options
-  for host in host3 host1 host2; do
-    older=${older/$host/}
-    step "$host is upgraded from 0.3.0" upgrade $host
-  done
+  [ "$as" = anna ] || earlier_releases "$options" # starts.sh upgrades a user's daemon
   sick=host3
   [ "$as" = shell ] || servers=host2 # a user's daemon carries its containers' frames
   step "host3's daemon stalls" stall

@@ -37,6 +37,8 @@ needsRoot() { [ "$(id -u)" -eq 0 ] || leftOut "$1 need root"; }
 # The race detector would make the tests of these packages ten times as slow, and find nothing: they start no goroutine.
 sequential='ipam|peer(/clients|/gossip|/wire)?|stack/(faults|filter|gateway|policy)|runtime/(encryption|networks|kubernetes(/netpolicy)?)'
 sequential+='|internal/(api|render|pcapfilter|pcapng|sim(/report)?|spelling|suggest|node/trace/diagnosis)'
+sequential+='|internal|packaging|peer/session/gcm|runtime/(cni|netavark|netlink/nft)'
+sequential+='|internal/(api/wire|check|console|diskfault|fileutil|node/config|textfile|top|ui)'
 
 # gotest is go test without go vet, which make lint runs.
 gotest() { "$GO" test -vet=off -json -timeout=30m -run "$pattern" "$@" || code=1; }

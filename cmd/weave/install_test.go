@@ -74,7 +74,7 @@ func TestGoInstall(t *testing.T) {
 		"HTTP_PROXY=" + proxy.URL, "HTTPS_PROXY=" + proxy.URL, "http_proxy=", "https_proxy=", "NO_PROXY=", "no_proxy=",
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url." + repository(t) + ".insteadOf", "GIT_CONFIG_VALUE_0=" + remote,
 		"GOPRIVATE=" + host, "GOINSECURE=" + host, "GOPROXY=file://" + cache + "/cache/download", "GOSUMDB=off",
-		"GOFLAGS=-modcacherw " + command(t, ".", nil, "go", "env", "GOFLAGS"), "GOBIN=" + bin, "CGO_ENABLED=",
+		"GOFLAGS=-modcacherw -gcflags=" + module + "/...=-N " + command(t, ".", nil, "go", "env", "GOFLAGS"), "GOBIN=" + bin, "CGO_ENABLED=",
 		"GODEBUG=goindex=0", // the index would list the files of an earlier tree with the same tag
 	}
 	program := filepath.Join(bin, "weave")
