@@ -155,7 +155,8 @@ func unitFiles(ctx context.Context) []unitFile {
 func (f unitFile) text(program string) string {
 	kind := filepath.Base(filepath.Dir(f.path))
 	text, _ := packaging.Units.ReadFile(filepath.Join("systemd", kind, filepath.Base(f.path))) // unitFiles names embedded files
-	if strings.Contains(program, " ") { // the packages' scripts recognize only a plain path
+	// The packages' scripts recognize only a plain path.
+	if strings.Contains(program, " ") {
 		program = `"` + program + `"`
 	}
 	return writtenMark + strings.ReplaceAll(string(text), "@bindir@/weave", strings.ReplaceAll(program, "%", "%%"))

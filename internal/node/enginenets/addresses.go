@@ -123,9 +123,10 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 // merely busy keeps the time that ctx gives it.
 func (s *Subnets) limitWait(ctx context.Context, limit time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
+	waiting := s.Addresses.Waiting // the timer may outlive the call
 	var check func()
 	check = func() {
-		if len(s.Addresses.Waiting()) > 0 {
+		if len(waiting()) > 0 {
 			cancel(context.DeadlineExceeded)
 		} else if ctx.Err() == nil {
 			time.AfterFunc(limit, check)

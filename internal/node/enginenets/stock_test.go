@@ -125,7 +125,6 @@ func TestBusyAllocator(t *testing.T) {
 		if got, err := one.RequestAddress(t.Context(), pool{common, common}.String(), netip.Addr{}); got != had || err != nil {
 			t.Errorf("%v, %v", got, err)
 		}
-		synctest.Wait() // for the timer that read the field
 		s.Addresses = slow{mine, []string{"its owner is not reachable"}}
 		began := time.Now()
 		if _, err := one.RequestAddress(t.Context(), pool{common, common}.String(), had.Addr().Next()); err == nil || time.Since(began) != takeTimeout {
