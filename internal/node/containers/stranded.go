@@ -127,7 +127,7 @@ func (s *stranded) round(ctx context.Context, engine starter) error {
 			due = append(due, f)
 		}
 	}
-	if len(due) == 0 { // the others wait for a container that is none of weave's business, unless it has just started
+	if len(due) == 0 { // Take over no new dependents: weave has not stranded the containers that they need.
 		dependent = slices.DeleteFunc(dependent, func(f docker.Failure) bool { _, taken := had[f.ID]; return !taken })
 	}
 	list := slices.Concat(due, dependent)
