@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"weave.example/weave/internal/resolvconf"
 )
 
 // LabelDNS is "false" on containers whose DNS queries and resolv.conf weave leaves alone.
@@ -23,20 +25,18 @@ type Resolver struct {
 func (r Resolver) Merge(was string) string {
 	search := []string{strings.TrimSuffix(r.Domain, ".")}
 	var servers, rest string
-	for line := range strings.Lines(was) {
-		line = strings.TrimSuffix(line, "\n") + "\n"
-		switch fields := strings.Fields(line); {
-		case len(fields) == 0:
-		case fields[0] == "nameserver":
-			servers += line
-		case fields[0] == "search" || fields[0] == "domain":
-			for _, d := range fields[1:] {
+	for line := range resolvconf.Lines(was) {
+		switch line.Kind {
+		case resolvconf.Server:
+			servers += line.Text
+		case resolvconf.Search:
+			for _, d := range line.Values {
 				if d != "." && !slices.Contains(search, d) {
 					search = append(search, d)
 				}
 			}
 		default:
-			rest += line
+			rest += line.Text
 		}
 	}
 	if i := slices.Index(search, PodmanDomain); i > 0 {

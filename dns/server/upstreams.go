@@ -5,10 +5,10 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/textfile"
 )
 
@@ -16,7 +16,6 @@ const (
 	recheck         = time.Second // minimum interval between checks of the file and the host's addresses
 	maxServers      = 8
 	defaultFallback = 5 * time.Second
-	maxResolvConf   = 64 << 10
 )
 
 // Upstreams is the list of upstream name servers. The exported fields must not change after first use.
@@ -83,7 +82,7 @@ func (u *Upstreams) refresh() {
 // reread reloads the file if it has changed. It keeps the previous servers while the file is unreadable.
 func (u *Upstreams) reread() {
 	if u.fromFile == nil {
-		u.fromFile = ParseResolvConf(nil) // a missing file counts as empty
+		u.fromFile = serversIn(nil) // a missing file counts as empty
 	}
 	info, err := os.Stat(u.File)
 	if err != nil {
@@ -93,10 +92,10 @@ func (u *Upstreams) reread() {
 		return
 	}
 	text, err := os.ReadFile(u.File)
-	if err != nil || len(text) > maxResolvConf {
+	if err != nil || len(text) > resolvconf.MaxSize {
 		return
 	}
-	u.loaded, u.fromFile = info, ParseResolvConf(text)
+	u.loaded, u.fromFile = info, serversIn(text)
 }
 
 // isSelf reports whether a query sent to at would reach this server.
@@ -138,21 +137,13 @@ func HostAddrs() ([]netip.Addr, error) {
 	return out, nil
 }
 
-// ParseResolvConf returns the name servers in a resolv.conf(5) and skips invalid lines. If the file lists none, the result is 127.0.0.1.
-func ParseResolvConf(raw []byte) []netip.AddrPort {
-	var out []netip.AddrPort
-	text, _ := textfile.Decode(raw)
-	for line := range strings.Lines(text) {
-		words := strings.Fields(line)
-		if len(words) < 2 || words[0] != "nameserver" {
-			continue
+// serversIn returns the distinct servers that a resolver with this resolv.conf(5) queries.
+func serversIn(raw []byte) (out []netip.AddrPort) {
+	text, _ := textfile.Decode(raw) // invalid bytes spoil only their line
+	for _, a := range resolvconf.Parse(text).ServersOrDefault() {
+		if at := netip.AddrPortFrom(a, 53); !slices.Contains(out, at) {
+			out = append(out, at)
 		}
-		if a, err := netip.ParseAddr(words[1]); err == nil && !slices.Contains(out, netip.AddrPortFrom(a, 53)) {
-			out = append(out, netip.AddrPortFrom(a, 53))
-		}
-	}
-	if len(out) == 0 {
-		out = append(out, netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), 53))
 	}
 	return out
 }

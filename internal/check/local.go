@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/textfile"
 )
 
@@ -142,12 +142,8 @@ func names(_ context.Context, asked Options) []Finding {
 	}
 	text, _ := textfile.Decode(raw)
 	var servers []string
-	for line := range strings.Lines(text) {
-		if f := strings.Fields(line); len(f) > 1 && f[0] == "nameserver" {
-			if _, err := netip.ParseAddr(f[1]); err == nil {
-				servers = append(servers, f[1])
-			}
-		}
+	for _, a := range resolvconf.Parse(text).Servers {
+		servers = append(servers, a.String())
 	}
 	if len(servers) == 0 {
 		return warning(topic, asked.Resolv+" names no server: containers can resolve only weave's names. Servers can be given by --dns-upstream")

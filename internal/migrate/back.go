@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/container"
 
@@ -19,6 +18,7 @@ import (
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/shim"
@@ -236,8 +236,8 @@ func (m *migration) withdraw(ctx context.Context) error {
 func addNameServer(path, address string) error {
 	at, err := netip.ParseAddrPort(address)
 	text := fileutil.Text(path)
-	if words := strings.Fields(text); err != nil || text == "" || at.Addr().IsUnspecified() ||
-		slices.Contains(words, at.Addr().String()) || slices.Contains(words, "127.0.0.11") {
+	if servers := resolvconf.Parse(text).Servers; err != nil || text == "" || at.Addr().IsUnspecified() ||
+		slices.Contains(servers, at.Addr()) || slices.Contains(servers, netip.MustParseAddr("127.0.0.11")) {
 		return nil
 	}
 	return os.WriteFile(path, []byte("nameserver "+at.Addr().String()+"\n"+text), 0o644) // in place, because it is mounted

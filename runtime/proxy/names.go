@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/textfile"
 	"weave.example/weave/runtime"
 )
@@ -65,8 +66,6 @@ func (cfg Config) resolve(host object, name string, engine engineTraits) error {
 	return nil
 }
 
-const maxResolvConf = 64 << 10
-
 // search returns a container's search domains: the domain of its host name, weave's domain, and the host's search domains. Docker adds the
 // last only if the request has none.
 func search(host, domain string, hosts []string) (all []string) {
@@ -79,26 +78,20 @@ func search(host, domain string, hosts []string) (all []string) {
 	return all
 }
 
-// readResolvConf returns the search domains of a resolv.conf(5), and its loopback server, if any. The last search or domain line wins.
+// readResolvConf returns the search domains of a resolv.conf(5), and its last loopback server, if any.
 func readResolvConf(path string) (domains []string, loopback netip.Addr) {
 	raw, err := os.ReadFile(path)
-	if err != nil || len(raw) > maxResolvConf {
+	if err != nil || len(raw) > resolvconf.MaxSize {
 		return nil, loopback // the host's resolver has none either
 	}
-	text, err := textfile.Decode(raw)
-	if err != nil {
-		return nil, loopback
-	}
-	for line := range strings.Lines(text) {
-		if f := strings.Fields(line); len(f) > 1 && (f[0] == "search" || f[0] == "domain") {
-			domains = f[1:]
-		} else if len(f) > 1 && f[0] == "nameserver" {
-			if a, _ := netip.ParseAddr(f[1]); a.IsLoopback() {
-				loopback = a
-			}
+	text, _ := textfile.Decode(raw) // invalid bytes spoil only their line
+	conf := resolvconf.Parse(text)
+	for _, a := range conf.Servers {
+		if a.IsLoopback() {
+			loopback = a
 		}
 	}
-	return domains, loopback
+	return conf.Search, loopback
 }
 
 // infoTTL is how long the engine's settings are cached. They can change when it restarts.

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/node/trace/diagnosis"
+	"weave.example/weave/internal/resolvconf"
 )
 
 const (
@@ -35,18 +36,13 @@ type resolver struct {
 // An exchange sends a query to the resolver's server with an index, and returns the answer.
 type exchange func(server int, q *mdns.Msg) (*mdns.Msg, error)
 
-// parseResolver parses the text of a resolv.conf(5).
+// parseResolver returns the resolver that the text of a resolv.conf(5) configures.
 func parseResolver(text string) resolver {
-	conf, _ := mdns.ClientConfigFromReader(strings.NewReader(text)) // a string cannot fail
-	r := resolver{conf: cmp.Or(conf, &mdns.ClientConfig{})}
-	r.conf.Search = r.conf.Search[:min(len(r.conf.Search), maxSearch)]
-	for _, s := range r.conf.Servers {
-		if a, err := netip.ParseAddr(s); err == nil && len(r.servers) < maxServers {
-			r.servers = append(r.servers, a.Unmap().WithZone(""))
-		}
-	}
-	if r.servers == nil {
-		r.servers = []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
+	conf := resolvconf.Parse(text)
+	r := resolver{conf: &mdns.ClientConfig{Search: conf.Search[:min(len(conf.Search), maxSearch)], Ndots: conf.Ndots}}
+	servers := conf.ServersOrDefault()
+	for _, a := range servers[:min(len(servers), maxServers)] {
+		r.servers = append(r.servers, a.Unmap().WithZone(""))
 	}
 	return r
 }
