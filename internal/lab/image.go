@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/runtime/sandbox"
+	"weave.example/weave/internal/thread"
 )
 
 const (
@@ -105,8 +105,8 @@ func (s *server) enterImage(n *node, data string) (err error) {
 // changeRoot replaces the root by an overlay of an image, which keeps its changes in memory.
 func (s *server) changeRoot(img *image) error {
 	var lower *os.File
-	err := sandbox.OnThread(func() (err error) {
-		if err := unix.Setns(int(s.mounts.Fd()), unix.CLONE_NEWNS); err != nil {
+	err := thread.Run(func() (err error) {
+		if err := thread.Enter(s.mounts, unix.CLONE_NEWNS); err != nil {
 			return fmt.Errorf("enter Podman's mount namespace: %w", err)
 		}
 		lower, err = cloneMount(img.Path)

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/thread"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -84,7 +85,7 @@ func (p place) do(f func() error) error {
 	_ = setMark(p.Mark) // Serve warns
 	return sandbox.OnThread(func() error {
 		for _, ns := range p.namespaces {
-			err := unix.Setns(int(ns.Fd()), 0)
+			err := thread.Enter(ns, 0)
 			if errors.Is(err, unix.EPERM) {
 				return errors.New("this process has lost the lab's capabilities and cannot enter a node: run the command from the test itself, or from outside the lab")
 			}

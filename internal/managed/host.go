@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/thread"
 	"weave.example/weave/runtime/plugin"
 )
 
@@ -77,10 +78,7 @@ func enterHost(l filer) error {
 	if err != nil {
 		return err
 	}
-	if err := unix.Unshare(unix.CLONE_FS); err != nil { // setns requires this in a process with threads
-		return os.NewSyscallError("unshare", err)
-	}
-	if err := unix.Setns(int(host.Fd()), unix.CLONE_NEWNS); err != nil {
+	if err := thread.Enter(host, unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("enter the host's mount namespace: %w", err)
 	}
 	env := append(os.Environ(), envListener+"="+strconv.Itoa(fd))

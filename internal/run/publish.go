@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/runtime/sandbox"
+	"weave.example/weave/internal/thread"
 	"weave.example/weave/stack/host"
 )
 
@@ -59,7 +59,7 @@ func publish(ports []Port) (p *publisher, err error) {
 		return nil, err
 	}
 	relay := host.NewRelay()
-	return p, sandbox.OnThread(func() error { // a new thread is in the host's network
+	return p, thread.Run(func() error { // a new thread is in the host's network
 		for _, port := range ports {
 			listen := func(addr netip.Addr) error {
 				target := []netip.AddrPort{netip.AddrPortFrom(loopbacks[0], port.Inside)}
@@ -93,8 +93,8 @@ func (p *publisher) dial(ctx context.Context, network string, to netip.AddrPort)
 	if host.Client(ctx).Addr().IsLoopback() {
 		addrs = slices.Concat(loopbacks, addrs)
 	}
-	err = sandbox.OnThread(func() error {
-		if err := unix.Setns(int(p.namespace.Fd()), unix.CLONE_NEWNET); err != nil {
+	err = thread.Run(func() error {
+		if err := thread.Enter(p.namespace, unix.CLONE_NEWNET); err != nil {
 			return os.NewSyscallError("setns", err)
 		}
 		conn, err = host.DialFirst(ctx, network, host.WithPort(addrs, to.Port()), host.DialKernel)

@@ -1,18 +1,19 @@
 package netlink
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	goruntime "runtime"
 	"slices"
 	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/thread"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -140,8 +141,8 @@ func (h *Host) WithinTarget(t runtime.Target, f func() error) error {
 	return s.Do(f)
 }
 
-// Hostname returns the host name of a process, with its domain name appended if it has one. It returns "" if the target is not a process or
-// shares the daemon's UTS namespace.
+// Hostname returns the host name of a process, with its domain name appended if it has one. It returns "" if the target is not a process, or
+// if its UTS namespace is the daemon's or cannot be entered.
 func Hostname(target string) (string, error) {
 	t, err := runtime.ParseTarget(target)
 	if err != nil || t.Kind != runtime.ByPID {
@@ -159,23 +160,13 @@ func Hostname(target string) (string, error) {
 	if id, err := netns.Stat(theirs.Name()); err == nil && id == ours {
 		return "", nil
 	}
-	name := make(chan string, 1)
-	go func() {
-		goruntime.LockOSThread() // never unlocked: the thread ends with the goroutine
-		name <- utsName(int(theirs.Fd()))
-	}()
-	return <-name, nil
-}
-
-// utsName enters a UTS namespace and returns its host and domain name, or "" on failure.
-func utsName(fd int) string {
 	var u unix.Utsname
-	if unix.Setns(fd, unix.CLONE_NEWUTS) != nil || unix.Uname(&u) != nil {
-		return ""
+	if thread.Run(func() error { return cmp.Or(thread.Enter(theirs, unix.CLONE_NEWUTS), unix.Uname(&u)) }) != nil {
+		return "", nil
 	}
 	name, domain := unix.ByteSliceToString(u.Nodename[:]), unix.ByteSliceToString(u.Domainname[:])
 	if domain != "" && domain != "(none)" {
 		name += "." + domain
 	}
-	return name
+	return name, nil
 }

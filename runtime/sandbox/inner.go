@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime"
 	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/thread"
 )
 
 // Exit codes, as shells use them.
@@ -165,17 +166,12 @@ func (p *Parent) Supervise(spawn func() (*os.Process, error)) (int, error) {
 
 func fromKeyboard(sig os.Signal) bool { return sig == unix.SIGINT || sig == unix.SIGQUIT }
 
-// OnThread runs f on a thread of its own, which ends with f. f may therefore change the thread's namespaces, working directory and
-// capabilities. The main thread must be locked by another goroutine, because Go never ends it.
+// OnThread is like thread.Run, but f may also change the working directory and the umask.
 func OnThread(f func() error) error {
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread()
+	return thread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_FS); err != nil {
-			done <- os.NewSyscallError("unshare", err)
-			return
+			return os.NewSyscallError("unshare", err)
 		}
-		done <- f()
-	}()
-	return <-done
+		return f()
+	})
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/thread"
 )
 
 // holdPoll is the time between checks for the container's process.
@@ -51,7 +53,7 @@ const isReady = "ready"
 func Hold(netns string, out *os.File) error {
 	file, err := os.Open(netns)
 	if err == nil {
-		err = errors.Join(unix.Setns(int(file.Fd()), unix.CLONE_NEWNET), file.Close())
+		err = errors.Join(thread.Enter(file, unix.CLONE_NEWNET), file.Close())
 	}
 	if err != nil {
 		fmt.Fprint(out, err)

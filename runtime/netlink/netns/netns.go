@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	goruntime "runtime"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/thread"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime"
 )
@@ -63,16 +63,13 @@ func Open(path string) (*NS, error) {
 // New creates a network namespace that lives until Close.
 func New() (*NS, error) {
 	var s *NS
-	done := make(chan error, 1)
-	go func() {
-		goruntime.LockOSThread() // never unlocked: the thread ends with the goroutine
-		err := unix.Unshare(unix.CLONE_NEWNET)
-		if err == nil {
+	err := thread.Run(func() (err error) {
+		if err = unix.Unshare(unix.CLONE_NEWNET); err == nil {
 			s, err = Open("/proc/thread-self/ns/net")
 		}
-		done <- err
-	}()
-	if err := <-done; err != nil {
+		return err
+	})
+	if err != nil {
 		return nil, fmt.Errorf("make a network namespace: %w", err)
 	}
 	return s, nil
@@ -134,19 +131,8 @@ func (s *NS) Close() {
 	}
 }
 
-// Do calls fn on a thread in the namespace. If the thread cannot return to its own namespace, it is discarded.
-func (s *NS) Do(fn func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		goruntime.LockOSThread()
-		err, back := s.visit(fn)
-		if back {
-			goruntime.UnlockOSThread()
-		}
-		done <- err // a thread still locked dies with this goroutine
-	}()
-	return <-done
-}
+// Do calls fn on a thread in the namespace.
+func (s *NS) Do(fn func() error) error { return thread.InNetwork(s.file, fn) }
 
 // Dial opens a netlink socket in the namespace. cfg may be nil. Use it instead of Config.NetNS, with which the library panics if the socket
 // cannot be created.
@@ -156,20 +142,6 @@ func (s *NS) Dial(family int, cfg *mnl.Config) (conn *mnl.Conn, err error) {
 		return err
 	})
 	return conn, err
-}
-
-// visit returns fn's error, and whether the thread is back in its original namespace.
-func (s *NS) visit(fn func() error) (err error, back bool) {
-	own, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		return fmt.Errorf("open own network namespace: %w", err), true
-	}
-	defer own.Close()
-	if err := unix.Setns(s.FD(), unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("enter network namespace %s: %w", s.file.Name(), err), true
-	}
-	err = fn()
-	return err, unix.Setns(int(own.Fd()), unix.CLONE_NEWNET) == nil
 }
 
 // openNamespace opens path and checks that it is a network namespace. O_NONBLOCK keeps a path to a FIFO from blocking.
@@ -213,7 +185,7 @@ func Identify(path string) (id runtime.Identity, cookie uint64, err error) {
 	}
 	defer file.Close()
 	if id, err = identify(file); err == nil {
-		_ = (&NS{file: file}).Do(func() error { cookie = cookieHere(); return nil })
+		_ = thread.InNetwork(file, func() error { cookie = cookieHere(); return nil })
 	}
 	return id, cookie, err
 }
