@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -66,7 +65,7 @@ func explain(t runtime.Target, err error) error {
 		return fmt.Errorf("%w: %s does not exist", ErrNoTarget, t.Path)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("open the network namespace of %s: %w (the daemon needs the rights of the namespace's owner)", t.Text, err)
-	case strings.Contains(err.Error(), "not a network namespace"):
+	case errors.Is(err, netns.ErrNotNamespace):
 		return fmt.Errorf("%w: %w; give a file such as /proc/PID/ns/net or /run/netns/NAME", ErrNoTarget, err)
 	}
 	return fmt.Errorf("open the network namespace of %s: %w", t.Text, err)

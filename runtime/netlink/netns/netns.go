@@ -22,6 +22,9 @@ import (
 // SocketTimeout bounds the wait for a reply from the kernel.
 const SocketTimeout = 10 * time.Second
 
+// ErrNotNamespace means that a file exists but is not a network namespace.
+var ErrNotNamespace = errors.New("not a network namespace")
+
 // NS is an open network namespace with a route netlink socket in it.
 type NS struct {
 	*vnl.Handle
@@ -153,7 +156,7 @@ func openNamespace(path string) (*os.File, error) {
 	kind, err := unix.IoctlRetInt(int(file.Fd()), unix.NS_GET_NSTYPE)
 	if err != nil || kind != unix.CLONE_NEWNET {
 		file.Close()
-		return nil, fmt.Errorf("%s is not a network namespace", path)
+		return nil, fmt.Errorf("%s is %w", path, ErrNotNamespace)
 	}
 	return file, nil
 }
