@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/peercred"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -137,7 +138,7 @@ func (c Client) dial() (*net.UnixConn, error) {
 		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket})
 		switch {
 		case err != nil:
-		case sameUser(conn):
+		case peercred.SameUser(conn):
 			labs[name] = conn
 		default:
 			conn.Close()

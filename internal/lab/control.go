@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/peercred"
 )
 
 // A connection carries one request and its reply, both as JSON. One byte precedes the reply, and carries its descriptors.
@@ -34,17 +35,6 @@ const socketPrefix = "@weave-lab/"
 
 func socketName(uid int, lab string) string { return fmt.Sprintf("%s%d/%s", socketPrefix, uid, lab) }
 
-// sameUser reports whether the other end of a connection belongs to this process's user. An abstract socket has no permissions.
-func sameUser(conn *net.UnixConn) bool {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return false
-	}
-	var peer *unix.Ucred
-	_ = raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	return peer != nil && err == nil && int(peer.Uid) == os.Geteuid()
-}
-
 // serve answers the requests of the lab's owner.
 func (s *server) serve(l net.Listener) {
 	for {
@@ -52,7 +42,7 @@ func (s *server) serve(l net.Listener) {
 		switch {
 		case err != nil: // too many open files
 			time.Sleep(50 * time.Millisecond)
-		case sameUser(conn.(*net.UnixConn)):
+		case peercred.SameUser(conn): // an abstract socket has no permissions
 			go s.answer(conn.(*net.UnixConn))
 		default:
 			conn.Close()

@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/peercred"
 )
 
 // An absenceText says why no daemon answers. legacy is Weave Net's message, which scripts search for in standard error.
@@ -153,6 +154,6 @@ func servedByRoot(ctx context.Context, path string) bool {
 		return false
 	}
 	defer conn.Close()
-	peer, err := peerOf(conn)
+	peer, err := peercred.Of(conn)
 	return err == nil && peer.Uid == 0
 }

@@ -15,10 +15,9 @@ import (
 	"time"
 	"unicode"
 
-	"golang.org/x/sys/unix"
-
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/peercred"
 	"weave.example/weave/internal/resident"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
@@ -114,23 +113,11 @@ func acceptOwn(listener net.Listener) net.Conn {
 		if err != nil {
 			return nil
 		}
-		if peer, err := peerOf(conn); err == nil && int(peer.Uid) == os.Geteuid() {
+		if peercred.SameUser(conn) {
 			return conn
 		}
 		conn.Close()
 	}
-}
-
-// peerOf returns the credentials of the other end of a unix connection.
-func peerOf(conn net.Conn) (peer *unix.Ucred, err error) {
-	raw, err := conn.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	if failure := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); failure != nil {
-		return nil, failure
-	}
-	return peer, err
 }
 
 // TakeLaunch runs the daemon for a launch command that waits for the unit. It returns false at once if none does.

@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/peercred"
 	"weave.example/weave/packaging"
 )
 
@@ -87,7 +88,7 @@ func besideManager(ctx context.Context) bool {
 		return false
 	}
 	defer conn.Close()
-	manager, err := peerOf(conn)
+	manager, err := peercred.Of(conn)
 	if err != nil || manager.Pid == 0 { // 0 is a process of another namespace
 		return false
 	}

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/peercred"
 )
 
 const (
@@ -240,15 +242,12 @@ func (f *Front) awaitDriver(ctx context.Context, c call) error {
 
 // runs reports whether the process that listens at a socket exists and is not suspended. It reports false if it cannot tell.
 func runs(path string) bool {
-	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	conn, err := net.Dial("unix", path) // fails at once if the backlog is full
 	if err != nil {
 		return false
 	}
-	defer unix.Close(fd)
-	if unix.Connect(fd, &unix.SockaddrUnix{Name: path}) != nil {
-		return false
-	}
-	cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	defer conn.Close()
+	cred, err := peercred.Of(conn)
 	if err != nil {
 		return false
 	}

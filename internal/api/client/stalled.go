@@ -11,8 +11,9 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
+
+	"weave.example/weave/internal/peercred"
 )
 
 // ErrStalled means that a daemon exists but answers no request.
@@ -95,14 +96,10 @@ func (c *Client) silent(ctx context.Context) bool {
 
 // listenerOf returns the ID of the process at the other end of a unix socket, or 0 if it is unknown.
 func listenerOf(conn net.Conn) (pid int32) {
-	if raw, err := conn.(syscall.Conn).SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			if who, err := syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED); err == nil {
-				pid = who.Pid
-			}
-		})
+	if peer, err := peercred.Of(conn); err == nil {
+		return peer.Pid
 	}
-	return pid
+	return 0
 }
 
 // isStopped reports whether a signal has stopped a process.

@@ -11,26 +11,19 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/peercred"
 )
 
 type credentialsKey struct{}
 
-// withCredentials adds the credentials of a unix connection's peer to ctx (SO_PEERCRED, unix(7)).
+// withCredentials adds the credentials of a unix connection's peer to ctx.
 func withCredentials(ctx context.Context, c net.Conn) context.Context {
-	conn, ok := c.(*net.UnixConn)
-	if !ok {
-		return ctx
-	}
-	raw, err := conn.SyscallConn()
+	cred, err := peercred.Of(c)
 	if err != nil {
-		return ctx
+		return ctx // without credentials, onlyOwner refuses the caller
 	}
-	_ = raw.Control(func(fd uintptr) { // without credentials, onlyOwner refuses the caller
-		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			ctx = context.WithValue(ctx, credentialsKey{}, *cred)
-		}
-	})
-	return ctx
+	return context.WithValue(ctx, credentialsKey{}, *cred)
 }
 
 // onlyOwner refuses callers other than the daemon's user and root. The socket's mode does the same, but it may have been changed, or the

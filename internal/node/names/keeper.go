@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/dns/server"
+	"weave.example/weave/internal/peercred"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/queries"
 	"weave.example/weave/runtime/rootless"
@@ -192,11 +193,7 @@ func acceptOwn(l *net.UnixListener) (*net.UnixConn, error) {
 		if err != nil {
 			return nil, err
 		}
-		var peer *unix.Ucred
-		if raw, err := c.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { peer, _ = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-		}
-		if peer != nil && int(peer.Uid) == os.Geteuid() {
+		if peercred.SameUser(c) {
 			return c, c.SetDeadline(time.Now().Add(keepTime))
 		}
 		_ = c.Close()
