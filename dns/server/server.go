@@ -15,6 +15,7 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/fair"
+	"weave.example/weave/internal/wait"
 )
 
 // Config configures a Server.
@@ -285,10 +286,5 @@ func (s *Server) recovers(ctx context.Context, what string, err error) bool {
 		return false
 	}
 	s.cfg.Log.Debug(what, "err", err)
-	select {
-	case <-time.After(readErrors):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.Sleep(ctx, readErrors)
 }

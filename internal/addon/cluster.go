@@ -14,10 +14,10 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
 )
@@ -199,19 +199,9 @@ func (c *Cluster) await(ctx context.Context, path string, into any) error {
 		if err := c.Client.Get(ctx, path, into); !unavailable(err) {
 			return err
 		}
-		if !sleep(ctx, pollInterval) {
+		if !wait.Sleep(ctx, pollInterval) {
 			return ctx.Err()
 		}
-	}
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"weave.example/weave/internal/wait"
 )
 
 const (
@@ -82,7 +84,7 @@ func (p *Planner) fetch(ctx context.Context, onRetry func(error)) (Plan, error) 
 			return plan, err
 		}
 		onRetry(err)
-		if !sleep(ctx, apiRetry) {
+		if !wait.Sleep(ctx, apiRetry) {
 			return plan, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/kubernetes/client"
 )
 
@@ -33,7 +34,7 @@ const peersTimeout = 10 * time.Second
 func AwaitPeers(ctx context.Context, daemon *apiclient.Client, count int) {
 	ctx, cancel := context.WithTimeout(ctx, peersTimeout)
 	defer cancel()
-	for ; ctx.Err() == nil; sleep(ctx, 100*time.Millisecond) {
+	for ; ctx.Err() == nil; wait.Sleep(ctx, 100*time.Millisecond) {
 		report, err := apiclient.Get(ctx, daemon, api.GetReport)
 		established := slices.DeleteFunc(report.Router.Connections, func(c api.Connection) bool { return c.State != api.StateEstablished })
 		if err == nil && len(established) >= count {
@@ -46,7 +47,7 @@ func AwaitPeers(ctx context.Context, daemon *apiclient.Client, count int) {
 // restarts.
 func (p *CNIInstaller) Run(ctx context.Context) {
 	p.Probe.Set("cni", "the CNI plugin is not installed yet")
-	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; wait.Sleep(ctx, pollInterval) {
 		switch err := p.ensure(ctx); {
 		case ctx.Err() != nil:
 		case err == nil && p.Probe.Set("cni", ""):

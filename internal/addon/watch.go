@@ -17,6 +17,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
 )
@@ -142,7 +143,7 @@ func (w *Watch) reclaim(ctx context.Context, nodes []*kubernetes.Node) error {
 	}
 	var errs []error
 	for _, o := range gone(owners, w.everSeen, nodes) {
-		if !sleep(ctx, rand.N(min(reclaimSpread, w.Every))) {
+		if !wait.Sleep(ctx, rand.N(min(reclaimSpread, w.Every))) {
 			return ctx.Err()
 		}
 		text, err := apiclient.Text(ctx, w.Daemon, api.RemovePeer, api.PeerRef{Peer: o.Peer})
@@ -220,7 +221,7 @@ func (w *Watch) followPasswords(ctx context.Context) {
 	var want []string
 	var since time.Time
 	sent, settled := false, true
-	for ; ctx.Err() == nil; sleep(ctx, w.Every) {
+	for ; ctx.Err() == nil; wait.Sleep(ctx, w.Every) {
 		switch now, err := ReadPasswords(w.Passwords); {
 		case err != nil || slices.Equal(now, want):
 		case len(now) == 0:

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/wait"
 )
 
 const (
@@ -272,10 +274,7 @@ func (s *server) awaitReady(n *node, r *run) error {
 			return nil
 		}
 		said = cmp.Or(out, said)
-		select {
-		case <-ctx.Done():
-		case <-time.After(readyPoll):
-		}
+		wait.Sleep(ctx, readyPoll)
 	}
 	s.journal.event("%s %v", n.Name, context.Cause(ctx))
 	var advice string

@@ -1,3 +1,3 @@
-// Package wait holds the ways in which commands wait: for a time, a condition, a goroutine or a signal. Each ends with its context.
+// Package wait holds the ways to wait: for a time, a condition, a goroutine or a signal. Each ends with its context.
 // The functions share no state.
 package wait

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"weave.example/weave/internal/wait"
 )
 
 // acceptFrom accepts connections until l is closed. Only open handshakes and the rate of new handshakes per source are limited, so a
@@ -22,7 +24,7 @@ func (t *Transport) acceptFrom(ctx context.Context, l *net.TCPListener) {
 			return
 		}
 		if err != nil { // probably out of file descriptors; some may be freed soon
-			if !sleep(ctx, t.limits.Interval) {
+			if !wait.Sleep(ctx, t.limits.Interval) {
 				return
 			}
 			continue
@@ -33,24 +35,11 @@ func (t *Transport) acceptFrom(ctx context.Context, l *net.TCPListener) {
 
 // admit waits until the rate limit of the source allows another handshake.
 func (t *Transport) admit(ctx context.Context, from netip.Addr) error {
-	wait, err := t.sources.take(time.Now(), from)
-	if err == nil && !sleep(ctx, wait) {
+	delay, err := t.sources.take(time.Now(), from)
+	if err == nil && !wait.Sleep(ctx, delay) {
 		err = ctx.Err()
 	}
 	return err
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // incoming performs the handshake on an accepted connection and serves it.

@@ -15,6 +15,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/firewall"
 	"weave.example/weave/runtime/netlink/netns"
@@ -282,10 +283,8 @@ func (h *Host) awaitForwarding(ctx context.Context, port string) error {
 		if link.Attrs().OperState == vnl.OperUp {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return fmt.Errorf("%s is not operational (%v)", port, link.Attrs().OperState)
-		case <-time.After(pause):
 		}
 	}
 }

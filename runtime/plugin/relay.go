@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"weave.example/weave/internal/wait"
 )
 
 // startPoll is how often a Relay tries to reach a daemon that is about to start.
@@ -77,10 +79,8 @@ func (r *Relay) dial(ctx context.Context) (net.Conn, error) {
 		if err == nil || !r.Starting() {
 			return conn, err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, startPoll) {
 			return nil, ctx.Err()
-		case <-time.After(startPoll):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 )
 
@@ -105,10 +106,7 @@ func (p *Proxy) accept(ctx context.Context, l net.Listener, all *errgroup.Group)
 			return nil
 		case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.ECONNABORTED):
 			p.cfg.Log.Warn("cannot accept a client's connection", "err", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(acceptPause):
-			}
+			wait.Sleep(ctx, acceptPause)
 		case err != nil:
 			return fmt.Errorf("proxy: %w", err)
 		default:

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weave.example/weave/internal/wait"
 )
 
 // sessions holds the UDP clients of one Forward. Each has its own socket to the target, so that replies can be mapped back to it.
@@ -38,7 +40,7 @@ func (f *Forward) serveUDP(ctx context.Context, pc net.PacketConn) {
 	for ctx.Err() == nil {
 		n, from, err := pc.ReadFrom(buf)
 		if err != nil { // closing ends the loop through ctx; other errors, such as port unreachable, are transient
-			pause(ctx, 5*time.Millisecond)
+			wait.Sleep(ctx, 5*time.Millisecond)
 			continue
 		}
 		if one, err := s.session(ctx, from); err == nil {

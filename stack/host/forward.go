@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weave.example/weave/internal/wait"
 )
 
 // Dialer connects on one side of the Host.
@@ -143,7 +145,7 @@ func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, serve
 			return
 		}
 		if err != nil { // transient, such as too many open files
-			pause(ctx, 50*time.Millisecond)
+			wait.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
 		select {
@@ -155,14 +157,6 @@ func acceptUntil(ctx context.Context, l net.Listener, slots chan struct{}, serve
 		default:
 			abort(c)
 		}
-	}
-}
-
-// pause sleeps for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/ports"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+
+	"weave.example/weave/internal/wait"
 )
 
 // Shortcuts provides sockets in the network namespaces of local containers, for connections that bypass the switch and the stack.
@@ -117,7 +119,7 @@ func connectFrom(ctx context.Context, file *os.File, from, to netip.AddrPort) (*
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	for wait := time.Millisecond; ; wait *= 2 {
+	for delay := time.Millisecond; ; delay *= 2 {
 		ready := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}
 		if n, err := unix.Poll(ready, 0); err == nil && n > 0 {
 			break
@@ -125,7 +127,7 @@ func connectFrom(ctx context.Context, file *os.File, from, to netip.AddrPort) (*
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		pause(ctx, wait)
+		wait.Sleep(ctx, delay)
 	}
 	if code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR); err != nil || code != 0 {
 		return nil, errors.Join(err, unix.Errno(uintptr(code)))

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"gvisor.dev/gvisor/pkg/tcpip/header"
+
+	"weave.example/weave/internal/wait"
 )
 
 // TCP flags (RFC 9293, section 3.1).
@@ -61,7 +63,7 @@ func (s *shortcut) permitted(ctx context.Context, of segments, flags byte, paylo
 		if waited >= sendTimeout {
 			return os.ErrDeadlineExceeded
 		}
-		pause(ctx, again)
+		wait.Sleep(ctx, again)
 		waited += again
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -130,7 +132,7 @@ func (s *shortcut) half(ctx context.Context, to, from *net.TCPConn, of segments,
 func (s *shortcut) keepAlive(ctx context.Context, end func(), to, of segments, moved *atomic.Uint64) {
 	var last uint64
 	for lost := 0; lost < keepAlivesLost; {
-		if pause(ctx, keepAliveTime); ctx.Err() != nil {
+		if wait.Sleep(ctx, keepAliveTime); ctx.Err() != nil {
 			return
 		}
 		if now := moved.Load(); now != last || s.h.shortcuts.Permits(to.next(tcpACK, 0)) && s.h.shortcuts.Permits(of.next(tcpACK, 0)) {

@@ -21,6 +21,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/peer"
 )
 
@@ -249,16 +250,11 @@ func (c *Calls) send(ctx context.Context, to peer.Name, p *Packet) error {
 
 // spend waits until the budget allows a message of size bytes.
 func (c *Calls) spend(ctx context.Context, size int) error {
-	wait := c.budget.ReserveN(time.Now(), peer.MessageCost(size)).Delay()
-	if wait == 0 {
-		return nil
-	}
-	select {
-	case <-time.After(wait):
-		return nil
-	case <-ctx.Done():
+	delay := c.budget.ReserveN(time.Now(), peer.MessageCost(size)).Delay()
+	if delay > 0 && !wait.Sleep(ctx, delay) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // unseal decrypts and parses a message. It returns nil if the message is invalid.

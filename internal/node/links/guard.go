@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/netlink"
 )
 
@@ -101,10 +102,8 @@ func (g *Guard) Run(ctx context.Context) error {
 			changes.add(netlink.Disturbed{All: true})
 		case <-changes.pending:
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, max(settleLinks, c.backoff)) {
 			return nil
-		case <-time.After(max(settleLinks, c.backoff)):
 		}
 		if err := g.restore(ctx, &c, &changes); err != nil {
 			return err

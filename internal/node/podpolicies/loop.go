@@ -11,6 +11,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
@@ -344,10 +345,7 @@ func (l *Loop) FollowAddresses(ctx context.Context, report func([]netip.Addr)) {
 		l.mu.Unlock()
 		if known {
 			report(list)
-			select {
-			case <-ctx.Done():
-			case <-time.After(reportPause):
-			}
+			wait.Sleep(ctx, reportPause)
 		}
 		select {
 		case <-ctx.Done():

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"weave.example/weave/internal/wait"
 )
 
 const (
@@ -269,13 +271,8 @@ func (c *Client) awaitPause(ctx context.Context) error {
 	c.mu.Lock()
 	why, left := c.refusal, time.Until(c.resume)
 	c.mu.Unlock()
-	if left <= 0 {
-		return nil
-	}
-	select {
-	case <-time.After(left):
-		return nil
-	case <-ctx.Done():
+	if left > 0 && !wait.Sleep(ctx, left) {
 		return why
 	}
+	return nil
 }

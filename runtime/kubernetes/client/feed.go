@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"time"
 
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/kubernetes"
 )
 
@@ -48,7 +49,7 @@ type Feed[T kubernetes.Object] struct {
 
 // Run follows the objects until ctx ends.
 func (f *Feed[T]) Run(ctx context.Context) {
-	wait := retryFirst
+	backoff := retryFirst
 	for ctx.Err() == nil {
 		version, since := f.version, time.Now()
 		err := f.follow(ctx)
@@ -56,7 +57,7 @@ func (f *Feed[T]) Run(ctx context.Context) {
 			return
 		}
 		if f.version != version {
-			wait = retryFirst
+			backoff = retryFirst
 		}
 		if err == nil && time.Since(since) > retryLast {
 			continue // the watch ended normally
@@ -64,13 +65,10 @@ func (f *Feed[T]) Run(ctx context.Context) {
 		if err != nil {
 			f.report(err)
 		}
-		pause := wait/2 + rand.N(wait) // jitter, so that a cluster's nodes do not all retry at once
+		pause := backoff/2 + rand.N(backoff) // jitter, so that a cluster's nodes do not all retry at once
 		pause = max(pause, retryAfter(err))
-		wait = min(2*wait, retryLast)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		backoff = min(2*backoff, retryLast)
+		wait.Sleep(ctx, pause)
 	}
 }
 
