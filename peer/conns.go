@@ -30,6 +30,7 @@ type conn struct {
 	tiebreak uint64 // ours, sent in our Hello
 
 	// The following fields are set from the other end's Hello.
+	ourself     bool // the other end is this daemon
 	joined      bool
 	joinedAt    time.Time
 	peer        Name

@@ -51,17 +51,18 @@ const (
 
 // attempt is the dialling state of one address, "host:port".
 type attempt struct {
-	state   attemptState
-	conn    ConnID        // while connected
-	peer    Name          // the peer that this address last led to
-	backoff time.Duration // mean wait after the next failure
-	next    time.Time     // not dialled before
-	never   bool          // not dialled again unless the operator asks
-	reason  string        // of the last failure; "" = none yet
-	cause   Cause         // of the last failure
-	fails   int           // failures since the last connection
-	surplus bool          // the connection was closed as unneeded; not redialled while the peer is reachable
-	ended   time.Time     // when the connection to a restarting peer ended; zero once the address has answered
+	state    attemptState
+	conn     ConnID        // while connected
+	peer     Name          // the peer that this address last led to
+	backoff  time.Duration // mean wait after the next failure
+	next     time.Time     // not dialled before
+	never    bool          // not dialled again unless the operator asks
+	reason   string        // of the last failure; "" = none yet
+	cause    Cause         // of the last failure
+	needless bool          // the last failure was a connection to ourselves, or one closed as unneeded
+	fails    int           // failures since the last connection
+	surplus  bool          // the connection was closed as unneeded; not redialled while the peer is reachable
+	ended    time.Time     // when the connection to a restarting peer ended; zero once the address has answered
 	// Each reviewAttempts sets the following fields, which say why the address is dialled.
 	wanted   bool
 	to       Name     // the peer expected at this address; zero if unknown
@@ -226,7 +227,7 @@ func (k *dialler) retry(match func(*attempt) bool) {
 
 // failed records a failure and schedules the next try.
 func (k *dialler) failed(m *Mesh, address string, a *attempt, reason string) {
-	a.state, a.conn, a.reason = attemptWaiting, 0, reason
+	a.state, a.conn, a.reason, a.needless = attemptWaiting, 0, reason, false
 	k.touch()
 	m.stale = true
 	if since := m.now.Sub(a.ended); since < restartingFor {
@@ -302,6 +303,7 @@ func (k *dialler) down(m *Mesh, c *conn, reason string, lasted time.Duration) {
 		a.ended = m.now
 	}
 	k.failed(m, c.dialled, a, reason)
+	a.needless = c.ourself || c.usage.surplus
 	if a.surplus = c.usage.surplus; a.surplus || c.joined && stopped || lasted > lastingAge {
 		a.backoff = retryStart
 	}

@@ -28,8 +28,9 @@ func goodbye(reason string) *wire.Control {
 
 // verdict is the result of checking a Hello.
 type verdict struct {
-	refuse string // "" = accepted
-	never  bool   // do not redial the address automatically
+	refuse  string // "" = accepted
+	never   bool   // do not redial the address automatically
+	ourself bool   // the other end is this daemon
 }
 
 // helloReceived handles the first message on a connection.
@@ -53,7 +54,7 @@ func (m *Mesh) finishHello(c *conn, s *Signed, v verdict) {
 	}
 	if v.refuse != "" {
 		m.counters.Refused++
-		if v.never {
+		if c.ourself = v.ourself; v.never {
 			m.dialler.never(c)
 		}
 		m.event(LevelInfo, c.label()+": connection shutting down due to error: "+v.refuse)
@@ -78,7 +79,7 @@ func (m *Mesh) checkHello(c *conn, h *wire.Hello) (*Signed, verdict) {
 	}
 	r := &s.Record
 	if r.Key == m.cfg.Identity.PublicKey() && r.Incarnation == m.cfg.Incarnation {
-		return s, verdict{refuse: textOurself, never: true}
+		return s, verdict{refuse: textOurself, never: true, ourself: true}
 	}
 	if m.sameSelf(r) {
 		return s, verdict{refuse: m.meetClone(c, s)}

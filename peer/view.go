@@ -190,7 +190,7 @@ func (m *Mesh) liveView(c *conn) ConnView {
 // attemptView describes an address that is being dialled, and reports whether to show it. For example, it hides discovered addresses that
 // turned out to be our own.
 func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
-	v := ConnView{Address: addr, Outbound: true, State: StateConnecting, Cause: a.cause, Needless: a.reason == textOurself || a.reason == textSurplus}
+	v := ConnView{Address: addr, Outbound: true, State: StateConnecting, Cause: a.cause, Needless: a.needless}
 	v.Expected = cmp.Or(a.to, a.peer)
 	switch {
 	case a.state == attemptConnected && m.conns.joinedConn(a.conn), a.seeksLost():
