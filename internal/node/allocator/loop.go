@@ -51,9 +51,9 @@ type Callbacks struct {
 }
 
 type (
-	loop    = coreloop.Loop[ipam.Input, ipam.View, ipam.Reply]
-	driver  = coreloop.Driver[ipam.Input, ipam.View, ipam.Reply]
-	effects = coreloop.Effects[ipam.View, ipam.Reply]
+	loop    = coreloop.Loop[ipam.Input, ipam.View, reply]
+	driver  = coreloop.Driver[ipam.Input, ipam.View, reply]
+	effects = coreloop.Effects[ipam.View, reply]
 )
 
 // Open creates the allocator for the peer named in self and restores its saved state.
@@ -94,7 +94,7 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 		out.Save = append(out.Save, store.Save{Key: ipamPrefix + s.Key, Value: s.Value})
 	}
 	for _, r := range fx.Replies {
-		out.Replies = append(out.Replies, coreloop.Answer[ipam.Reply]{ID: uint64(r.ID), Reply: r})
+		out.Replies = append(out.Replies, coreloop.Answer[reply]{ID: uint64(r.ID), Reply: reply{Reply: r}})
 	}
 	for _, e := range fx.Events {
 		out.After = append(out.After, func(ctx context.Context) { l.log.Log(ctx, slog.Level(e.Level), e.Text, e.Attrs...) })
@@ -108,13 +108,25 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 	return out
 }
 
+// reply is the core's reply, or the store's error in its place.
+type reply struct {
+	ipam.Reply
+	unsaved error
+}
+
 // refuse turns a reply into a failure when its changes could not be saved.
-func refuse(r ipam.Reply, err error) ipam.Reply {
+func refuse(r reply, err error) reply {
 	if r.Fault != "" || r.Holdings != nil { // a listing does not depend on the write
 		return r
 	}
-	return ipam.Reply{ID: r.ID, Fault: ipam.Fault(err.Error())}
+	return reply{unsaved: err}
 }
+
+// unsavedError is the error of a request whose changes could not be saved. It wraps the store's error and has api.KindInvalid.
+type unsavedError struct{ cause error }
+
+func (e unsavedError) Error() string   { return e.cause.Error() }
+func (e unsavedError) Unwrap() []error { return []error{api.Invalid(e.Error()), e.cause} }
 
 // look returns a Reachable input if the reachable peers or the electors have changed.
 func (l *Loop) look() []ipam.Input {
@@ -150,21 +162,30 @@ func electors(v *peer.View) int {
 	return n
 }
 
-// ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request. Errors have the kind
-// that scripts expect.
+// ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request.
 func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (ipam.Reply, error) {
 	r, err := l.Ask(ctx, func(id uint64) ipam.Input { return input(ipam.ReqID(id)) })
-	switch {
-	case err != nil || r.Fault == "":
-		return r, err
-	case r.Taken:
-		return r, &api.TakenError{Text: string(r.Fault), User: r.User}
-	case r.Fault != ipam.ErrCancelled:
-		return r, api.Invalid(string(r.Fault))
-	case r.Text != "" && errors.Is(context.Cause(ctx), context.DeadlineExceeded):
-		return r, &api.Error{Kind: api.KindUnavailable, Text: r.Text}
+	if err == nil {
+		err = r.failure(ctx)
 	}
-	return r, &api.Error{Kind: api.KindCancelled, Text: string(r.Fault)}
+	return r.Reply, err
+}
+
+// failure returns the error in the reply to a request with the context ctx, or nil. It has the kind that scripts expect.
+func (r reply) failure(ctx context.Context) error {
+	switch {
+	case r.unsaved != nil:
+		return unsavedError{r.unsaved}
+	case r.Fault == "":
+		return nil
+	case r.Taken:
+		return &api.TakenError{Text: string(r.Fault), User: r.User}
+	case r.Fault != ipam.ErrCancelled:
+		return api.Invalid(string(r.Fault))
+	case r.Text != "" && errors.Is(context.Cause(ctx), context.DeadlineExceeded):
+		return &api.Error{Kind: api.KindUnavailable, Text: r.Text}
+	}
+	return &api.Error{Kind: api.KindCancelled, Text: string(r.Fault)}
 }
 
 // podsTimeout is how long an allocation waits for the first list of pods' addresses.
