@@ -104,16 +104,19 @@ func (l *Loop) Hosted() (all []api.HostedName) {
 	return all
 }
 
-// Add saves records and then registers them.
+// Add saves records and then registers them. If the core refuses one, it adds none, and those that were registered before stay.
 func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	records = slices.DeleteFunc(records, func(r dns.Record) bool { return !l.Cfg.Domain.Holds(dns.Canonical(r.Name)) })
 	if len(records) == 0 {
 		return nil
 	}
-	saves := make([]store.Save, len(records))
+	saves, undo := make([]store.Save, len(records)), make([]store.Save, len(records))
 	for i, r := range records {
 		saves[i].Key = keyOf(r)
 		saves[i].Value, _ = json.Marshal(savedName{l.Boot, r}) // cannot fail
+		if undo[i].Key = saves[i].Key; l.serves(r) {
+			undo[i].Value, _ = l.Store.Get(undo[i].Key)
+		}
 	}
 	if err := l.Store.Update(saves); err != nil {
 		return err
@@ -127,13 +130,15 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	defer l.publishing.Unlock()
 	r, err := l.publish(ctx, records)
 	if err == nil && r.Fault != "" {
-		for i := range saves {
-			saves[i].Value = nil
-		}
-		l.Store.Keep(saves...)
+		l.Store.Keep(undo...)
 		err = api.Invalid(r.Fault)
 	}
 	return err
+}
+
+// serves reports whether the catalogue has a record with r's owner, name and address.
+func (l *Loop) serves(r dns.Record) bool {
+	return slices.ContainsFunc(l.At(r.OwnerID, r.Addr), func(name string) bool { return dns.Canonical(name) == dns.Canonical(r.Name) })
 }
 
 // publish passes records to the core, with their owners' health. l.publishing must be held.
