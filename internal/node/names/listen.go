@@ -48,12 +48,7 @@ func OpenService(bridge *netlink.Host, cfg config.NameConfig, own netip.Addr) er
 // open opens the server's sockets, on the service addresses unless a listen address is configured.
 func (l *Loop) open(ctx context.Context) (err error) {
 	at := l.Cfg.Listen
-	l.address, l.host = at, at
-	if !at.IsValid() {
-		l.address, l.host = netip.AddrPortFrom(runtime.ServiceAddress(), config.PortDNS), netip.AddrPortFrom(l.Own, config.PortDNS)
-	} else if at.Addr().IsUnspecified() {
-		l.address, l.host = netip.AddrPortFrom(runtime.ServiceAddress(), at.Port()), netip.AddrPortFrom(l.Own, at.Port())
-	}
+	l.address, l.host = advertised(at, l.Own)
 	var serves func(netip.Addr) bool
 	switch {
 	case at.IsValid() && at.Addr().IsUnspecified():
@@ -78,6 +73,18 @@ func (l *Loop) open(ctx context.Context) (err error) {
 	}
 	l.server = l.newServer(0, serves)
 	return nil
+}
+
+// advertised returns the server's addresses for containers and for programs on the host. listen is the configured address, if any, and own
+// the host's service address.
+func advertised(listen netip.AddrPort, own netip.Addr) (containers, host netip.AddrPort) {
+	port := listen.Port()
+	if !listen.IsValid() {
+		port = config.PortDNS
+	} else if !listen.Addr().IsUnspecified() {
+		return listen, listen
+	}
+	return netip.AddrPortFrom(runtime.ServiceAddress(), port), netip.AddrPortFrom(own, port)
 }
 
 // answerDocker serves the containers on Docker's bridge at that bridge's address, as Weave Net did. Only the host's first daemon does so,

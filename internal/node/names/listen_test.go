@@ -29,3 +29,16 @@ func TestNamesAreNotAskedOfOurselves(t *testing.T) {
 		t.Errorf("asked are %v", got)
 	}
 }
+
+func TestAdvertisedAddresses(t *testing.T) {
+	for listen, want := range map[string]string{
+		"":             "[169.254.64.53:53 169.254.64.54:53]",
+		"0.0.0.0:5353": "[169.254.64.53:5353 169.254.64.54:5353]",
+		"[::]:53":      "[169.254.64.53:53 169.254.64.54:53]",
+		"192.0.2.1:54": "[192.0.2.1:54 192.0.2.1:54]",
+	} {
+		at, _ := netip.ParseAddrPort(listen)
+		containers, host := advertised(at, runtime.HostServiceAddress(1))
+		expect(t, listen, []netip.AddrPort{containers, host}, want)
+	}
+}

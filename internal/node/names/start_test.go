@@ -1,7 +1,10 @@
 package names
 
 import (
+	"log/slog"
+	"slices"
 	"testing"
+	"time"
 
 	"weave.example/weave/peer"
 )
@@ -30,6 +33,48 @@ func TestStartAwaitsPeers(t *testing.T) {
 		}
 		if got := (&start{had: c.had, hadSome: c.hadSome}).meets(v); got != c.want {
 			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+func TestWhenNamesAreKnown(t *testing.T) {
+	st, until := openStore(t), time.Unix(1000, 0)
+	for name, c := range map[string]struct{ restored, met, complete, late, want bool }{
+		"nothing is lacking":           {restored: true, met: true, complete: true, want: true},
+		"a peer is missing":            {restored: true, complete: true},
+		"a peer's names are missing":   {restored: true, met: true},
+		"the wait for peers is over":   {restored: true, late: true, want: true},
+		"local names are not restored": {met: true, complete: true, late: true},
+	} {
+		l := &Loop{Host: Host{Store: st, Log: slog.New(slog.DiscardHandler)}}
+		l.start = start{until: until, restored: c.restored, met: c.met, complete: func() bool { return c.complete }}
+		if l.review(until.Add(-1)); c.late {
+			l.review(until)
+		}
+		if l.Known() != c.want {
+			t.Errorf("%s: got %v", name, l.Known())
+		}
+	}
+}
+
+func TestPeersAreSavedForTheNextRun(t *testing.T) {
+	st := openStore(t)
+	for _, c := range []struct {
+		name      string
+		reachable map[peer.Name]uint64 // nil: the previous run has saved nothing
+		had       []peer.Name
+		hadSome   bool
+	}{
+		{"upgraded", nil, nil, true},
+		{"with a peer", map[peer.Name]uint64{thisHost: 1, otherHost: 1}, []peer.Name{otherHost}, false},
+		{"alone", map[peer.Name]uint64{thisHost: 1}, nil, false},
+	} {
+		l := &Loop{Host: Host{Name: thisHost, Joined: true, Store: st}, reported: c.reachable}
+		if c.reachable != nil {
+			l.savePeers()
+		}
+		if l.begin(nil); !slices.Equal(l.start.had, c.had) || l.start.hadSome != c.hadSome {
+			t.Errorf("%s: got %v and %v", c.name, l.start.had, l.start.hadSome)
 		}
 	}
 }
