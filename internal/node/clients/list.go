@@ -24,7 +24,7 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 	for _, p := range c.Mesh.View.Load().Peers {
 		hosts[p.Name] = p.Nickname
 	}
-	live, r, out := *c.live.Load(), c.roster(), []api.ClientStatus{}
+	live, r, now, out := *c.live.Load(), c.roster(), time.Now(), []api.ClientStatus{}
 	for _, s := range r.clients.Clients {
 		if v, ok := live[s.ID]; ok && v.Compare(s.Visit.Claim) >= 0 {
 			if s.Visit = v.current(); s.Visit.Endpoint == v.Moves.Previous { // the Gateway has not seen this change yet
@@ -40,28 +40,32 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 		if !s.Visit.Host.IsZero() {
 			line.Host, line.Endpoint = cmp.Or(nickname, s.Visit.Host.String()), s.Visit.Endpoint.String()
 		}
-		switch {
-		case s.Fault != "":
-			line.State, line.Fault = api.ClientUnusable, "it was added during a network partition, and "+s.Fault
-		case s.Disabled:
-			line.State = api.ClientDisabled
-		case s.Expired:
-			line.State = api.ClientExpired
-		case c.retired(&s.Client):
-			line.State = api.ClientUnusable
-			line.Fault = fmt.Sprintf("it was added under the password %s, which this host does not accept: remove the client and add it again", s.Secret)
-		case reachable && s.Visit.Era == s.Era && time.Since(s.Visit.Handshake) < connectedFor:
-			line.State = api.ClientConnected
-			if m := s.Visit.Moves; m.Alternates(time.Now()) {
-				line.OtherEndpoint = m.Previous.String()
-			}
-		default:
-			line.State = api.ClientOffline
+		line.State, line.Fault = stateOf(&s, c.retired(&s.Client), reachable, now)
+		if m := s.Visit.Moves; line.State == api.ClientConnected && m.Alternates(now) {
+			line.OtherEndpoint = m.Previous.String()
 		}
 		out = append(out, line)
 	}
 	slices.SortStableFunc(out, func(a, b api.ClientStatus) int { return strings.Compare(a.Name, b.Name) })
 	return out
+}
+
+// stateOf returns a client's state, and the reason if it is unusable. retired says that this host does not accept its password, and
+// reachable that this host reaches the host of its visit.
+func stateOf(s *clients.Status, retired, reachable bool, now time.Time) (_ api.ClientState, fault string) {
+	switch {
+	case s.Fault != "":
+		return api.ClientUnusable, "it was added during a network partition, and " + s.Fault
+	case s.Disabled:
+		return api.ClientDisabled, ""
+	case s.Expired:
+		return api.ClientExpired, ""
+	case retired:
+		return api.ClientUnusable, fmt.Sprintf("it was added under the password %s, which this host does not accept: remove the client and add it again", s.Secret)
+	case reachable && s.Visit.Era == s.Era && now.Sub(s.Visit.Handshake) < connectedFor:
+		return api.ClientConnected, ""
+	}
+	return api.ClientOffline, ""
 }
 
 // Traffic returns what each client that is connected to this host has sent and received here, by name.

@@ -155,8 +155,7 @@ func (g *Gateway) visit(ctx context.Context, now time.Time) {
 		v, was := c.own.current(), &c.reported
 		v.Moves = c.own.After(v.Endpoint, now)
 		c.own.Endpoint, c.own.Moves = v.Endpoint, v.Moves
-		changed, reseated := v.Claim != was.Claim || v.Endpoint != was.Endpoint || v.Moves != was.Moves, !slices.EqualFunc(v.Seats, was.Seats, clients.Seat.Equal)
-		if reseated || changed && now.Sub(c.reportedAt) >= reportGap || count && v.Received+v.Sent > was.Received+was.Sent+idleBytes {
+		if reportDue(&v, was, now.Sub(c.reportedAt), count) {
 			v.Update = was.Update + 1
 			due[c.ID], c.reported, c.reportedAt = v, v, now
 		}
@@ -165,6 +164,13 @@ func (g *Gateway) visit(ctx context.Context, now time.Time) {
 	if g.live.Store(&live); len(due) > 0 {
 		_ = g.loop.Send(ctx, clients.Report{Visits: due}) // fails only when ctx ends
 	}
+}
+
+// reportDue reports whether a visit differs enough from its last report, was, which has the given age. count says that the counters are due.
+func reportDue(v, was *clients.Visit, age time.Duration, count bool) bool {
+	reseated := !slices.EqualFunc(v.Seats, was.Seats, clients.Seat.Equal)
+	changed := v.Claim != was.Claim || v.Endpoint != was.Endpoint || v.Moves != was.Moves
+	return reseated || changed && age >= reportGap || count && v.Received+v.Sent > was.Received+was.Sent+idleBytes
 }
 
 // follow updates a guest's own visit, and notes a client that has just become present.
