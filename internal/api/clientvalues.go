@@ -4,9 +4,7 @@ import (
 	"crypto/ecdh"
 	"encoding/base64"
 	"fmt"
-	"math"
 	"net/netip"
-	"regexp"
 	"strings"
 	"time"
 )
@@ -88,39 +86,15 @@ func (l *Lifetime) Set(text string) (err error) {
 	return err
 }
 
-// lifetimeSyntax splits a lifetime into weeks, days and the rest.
-var lifetimeSyntax = regexp.MustCompile(`^(?:([0-9.]+)w)?(?:([0-9.]+)d)?([0-9.].*)?$`)
-
 // ParseLifetime parses the time until a client expires: "never", for which it returns zero, or at least a second in the syntax of
-// time.ParseDuration, which weeks and days may precede, as in "2w" or "1d12h".
+// ParseDuration.
 func ParseLifetime(text string) (Lifetime, error) {
 	if text == "never" {
 		return 0, nil
 	}
-	invalid := Invalid(fmt.Sprintf("invalid time %q, should be a second or more, such as 90s, 12h, 30d or 2w, or never", text))
-	m := lifetimeSyntax.FindStringSubmatch(text)
-	if m == nil {
-		return 0, invalid
+	d, err := ParseDuration(text)
+	if err != nil || d < time.Second {
+		return 0, Invalid(fmt.Sprintf("invalid time %q, should be a second or more, such as 90s, 12h, 30d or 2w, or never", text))
 	}
-	var total time.Duration
-	for i, unit := range []struct {
-		suffix string
-		factor time.Duration
-	}{{"h", 7 * 24}, {"h", 24}, {"", 1}} {
-		if m[i+1] == "" {
-			continue
-		}
-		d, err := time.ParseDuration(m[i+1] + unit.suffix)
-		if err != nil {
-			return 0, invalid
-		}
-		if d > (math.MaxInt64-total)/unit.factor {
-			return 0, Invalid(fmt.Sprintf("the time %q is too long: write never", text))
-		}
-		total += d * unit.factor
-	}
-	if total < time.Second {
-		return 0, invalid
-	}
-	return Lifetime(total), nil
+	return Lifetime(d), nil
 }

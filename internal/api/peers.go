@@ -70,12 +70,9 @@ const MaxInvitation = 30 * 24 * time.Hour
 
 func (t InvitationTime) String() string { return time.Duration(t).String() }
 
-// Set parses a time in the syntax of time.ParseDuration or ParseLifetime.
+// Set parses a time in the syntax of ParseDuration.
 func (t *InvitationTime) Set(text string) error {
-	d, err := time.ParseDuration(text)
-	if long, invalid := ParseLifetime(text); invalid == nil && long > 0 {
-		d, err = time.Duration(long), nil
-	}
+	d, err := ParseDuration(text)
 	if err != nil || d < time.Second || d > MaxInvitation {
 		return Invalid(fmt.Sprintf("invalid time %q, should be 1s to %gh, such as 30m", text, MaxInvitation.Hours()))
 	}

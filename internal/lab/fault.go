@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/stack/faults"
 )
 
@@ -173,7 +174,7 @@ func ParseMatch(protocol, port string) (m faults.Match, err error) {
 
 // ParseTime parses a delay, a jitter or a period.
 func ParseTime(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
+	d, err := api.ParseDuration(text)
 	if err != nil || d < 0 || d > 24*time.Hour {
 		return 0, errors.New("should be a time of up to 24h, such as 40ms or 10s")
 	}

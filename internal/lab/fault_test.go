@@ -79,7 +79,7 @@ func TestParseValues(t *testing.T) {
 			t.Errorf("loss %q: %s, want %s", text, got, want)
 		}
 	}
-	for text, want := range map[string]string{"40ms": "40ms", "0": "0s", "40": "invalid", "-1s": "invalid", "25h": "invalid"} {
+	for text, want := range map[string]string{"40ms": "40ms", "0": "0s", "40": "invalid", "-1s": "invalid", "25h": "invalid", "1d": "24h0m0s"} {
 		if got := show(ParseTime(text)); got != want {
 			t.Errorf("time %q: %s, want %s", text, got, want)
 		}

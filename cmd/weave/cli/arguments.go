@@ -223,8 +223,8 @@ func valueHint(f cli.Flag) string {
 	switch f.(type) {
 	case *cli.BoolFlag:
 		return "should be true or false"
-	case *cli.DurationFlag:
-		return "should be a time such as 30s or 2h"
+	case *timeFlag:
+		return "should be a time such as 30s, 2h or 7d"
 	}
 	return "should be a whole number"
 }
@@ -234,7 +234,7 @@ func badValue(c *cli.Context, err error, _ bool) error {
 	v := c.Command
 	fromEnv := regexp.MustCompile(`^could not parse (".*") as \w+ value from environment variable "(\w+)" for flag (\S+): .*`)
 	text := fromEnv.ReplaceAllString(err.Error(), "invalid value $1 of the variable $2 for flag -$3: parse error")
-	m := regexp.MustCompile(`^(invalid .* -(\S+): )[a-z ]+$`).FindStringSubmatch(text)
+	m := regexp.MustCompile(`^(invalid (?:boolean )?value "(?:[^"\\]|\\.)*" [\w ]+ -(\S+): )`).FindStringSubmatch(text)
 	if m == nil {
 		return misused(v, text)
 	}

@@ -64,7 +64,7 @@ func TestFlagValues(t *testing.T) {
 		v := &cli.Command{
 			Name: "do",
 			Flags: []cli.Flag{
-				&cli.DurationFlag{Name: "wait", Value: time.Minute}, &cli.BoolFlag{Name: "on"},
+				timeOption(cli.DurationFlag{Name: "wait", Value: time.Minute}), &cli.BoolFlag{Name: "on"},
 				&cli.StringSliceFlag{Name: "list", Value: cli.NewStringSlice("a")}, &cli.StringSliceFlag{Name: "keep", KeepSpace: true},
 				&cli.IntFlag{Name: "port", Aliases: []string{"p"}, EnvVars: []string{"CLI_PORT"}},
 			},
@@ -84,10 +84,12 @@ func TestFlagValues(t *testing.T) {
 		"-p=9;--on;--wait;2s":              `2s true 9 ["a"] [] [on port wait]`,
 		"-p=9;--port=0x10;--on=false":      `1m0s false 16 ["a"] [] [on port]`,
 		"--list= b ;--list=c,d;--keep= x ": `1m0s false 7 ["b" "c,d"] [" x "] [keep list port]`,
+		"--wait=1d12h":                     `36h0m0s false 7 ["a"] [] [port wait]`,
+		"--wait=a -on: b":                  `weave do: invalid value "a -on: b" for flag -wait: should be a time such as 30s, 2h or 7d`,
 		"--port=x":                         `weave do: invalid value "x" for flag -port: should be a whole number`,
 		"--port=99999999999999999999":      `weave do: invalid value "99999999999999999999" for flag -port: should be a whole number`,
 		"--on=maybe":                       `weave do: invalid boolean value "maybe" for -on: should be true or false`,
-		"--wait=soon":                      `weave do: invalid value "soon" for flag -wait: should be a time such as 30s or 2h`,
+		"--wait=soon":                      `weave do: invalid value "soon" for flag -wait: should be a time such as 30s, 2h or 7d`,
 		"---on":                            `weave do: bad flag syntax: ---on`,
 	} {
 		if got := run(args); got != want {

@@ -35,10 +35,10 @@ func (inv *invocation) captureVerb() *cli.Command {
 			&cli.StringFlag{Name: "w", Usage: "write to this `file`", DefaultText: "standard output"},
 			&cli.IntFlag{Name: "c", Aliases: []string{"count"}, Usage: "stop after this `number` of packets", DefaultText: "no limit"},
 			&cli.StringFlag{Name: "size", Usage: "stop at this `size` of the output, such as 500kB or 2GB; 0 is no limit", Value: "100MB"},
-			&cli.DurationFlag{Name: "for", Usage: "stop after this `time`; 0 is no limit", Value: time.Hour, DefaultText: "1h"},
+			timeOption(cli.DurationFlag{Name: "for", Usage: "stop after this `time`; 0 is no limit", Value: time.Hour, DefaultText: "1h"}),
 			&cli.IntFlag{Name: "s", Aliases: []string{"snaplen"}, Usage: "keep this many `bytes` of each packet", Value: api.MaxSnaplen},
 			&cli.BoolFlag{Name: "both-ends", Usage: "show a packet between two captured containers at its receiver too"},
-			&cli.DurationFlag{Name: "allow", Usage: "only let other hosts capture here for this `time`; 0 forbids it", DefaultText: "as launched"},
+			timeOption(cli.DurationFlag{Name: "allow", Usage: "only let other hosts capture here for this `time`; 0 forbids it", DefaultText: "as launched"}),
 		},
 		Description: "Example: weave capture web tcp port 80 | wireshark -k -i -\n" +
 			"web:80 is the same as web port 80.\n" +

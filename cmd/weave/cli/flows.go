@@ -29,7 +29,7 @@ func (inv *invocation) flowsVerb() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "denied", Usage: "only what the policy denies, or would deny in an audit"},
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "print a line for new connections as they come"},
-			&cli.DurationFlag{Name: "for", Usage: "watch for this `time`", Value: 3 * time.Second, DefaultText: "3s"},
+			timeOption(cli.DurationFlag{Name: "for", Usage: "watch for this `time`", Value: 3 * time.Second, DefaultText: "3s"}),
 			&cli.StringFlag{Name: "network", Usage: "only the network with this `name`"},
 			&cli.BoolFlag{Name: "json", Usage: "print JSON; with --follow, one flow per line"},
 		},
@@ -42,7 +42,7 @@ func (inv *invocation) suggestCommand() *cli.Command {
 	return &cli.Command{
 		Name: "suggest", Usage: "watch the traffic, and print a policy that allows just that", Action: inv.suggestPolicy,
 		Flags: []cli.Flag{
-			&cli.DurationFlag{Name: "for", Usage: "watch for this `time`; Ctrl-C ends it sooner", Value: time.Minute, DefaultText: "1m"},
+			timeOption(cli.DurationFlag{Name: "for", Usage: "watch for this `time`; Ctrl-C ends it sooner", Value: time.Minute, DefaultText: "1m"}),
 			&cli.StringFlag{Name: "label", Usage: "group containers by the label with this `key`, if they have it"},
 		},
 	}

@@ -116,7 +116,7 @@ func TestDescribe(t *testing.T) {
 		{&cli.StringFlag{Name: "f", Usage: "read a `file`", Value: "x"}, "-f <file>", "read a file (default: x)"},
 		{&cli.StringFlag{Name: "f", Usage: "read a `file`"}, "-f <file>", "read a file"},
 		{&cli.IntFlag{Name: "port", Usage: "UDP `port`", Value: 1, EnvVars: []string{"P"}}, "--port <port>", "UDP port (default: 1 or $P)"},
-		{&cli.DurationFlag{Name: "wait", Usage: "for this `time`"}, "--wait <time>", "for this time"},
+		{timeOption(cli.DurationFlag{Name: "wait", Usage: "for this `time`"}), "--wait <time>", "for this time"},
 		{&cli.StringSliceFlag{Name: "h", Usage: "`name` to add", DefaultText: "none"}, "-h <name>...", "name to add (default: none)"},
 	} {
 		if left, right := describe(c.flag); left != c.left || right != c.right {

@@ -309,7 +309,7 @@ func parseSeconds(text string) (time.Duration, error) {
 	if strings.Trim(text, "0123456789.") == "" {
 		text += "s"
 	}
-	d, err := time.ParseDuration(text)
+	d, err := api.ParseDuration(text)
 	if err != nil || d <= 0 {
 		return 0, errors.New("should be a positive number of seconds such as 2 or 0.2")
 	}

@@ -237,7 +237,7 @@ func addressOptions(cfg *config.Config) optionGroup {
 		},
 		{flag: &cli.BoolFlag{Name: "ipv6", Usage: "allocate no IPv6 addresses", Value: true}, read: negated(&f.NoIPv6)},
 		{
-			flag: &cli.DurationFlag{Name: "reclaim-after", Usage: "take over the addresses of peers gone for this `time`", DefaultText: "never"},
+			flag: timeOption(cli.DurationFlag{Name: "reclaim-after", Usage: "take over the addresses of peers gone for this `time`", DefaultText: "never"}),
 			read: into(&f.ReclaimAfter),
 		},
 	}, finish: func(*cli.Context) (err error) {
@@ -266,7 +266,7 @@ func nameOptions(cfg *config.NameConfig) optionGroup {
 			read: parsed(&cfg.Upstreams, parseUpstreams),
 		},
 		{
-			flag: &cli.DurationFlag{Name: "dns-fallback-timeout", Usage: "`time` that each of these servers may take", Value: config.DefaultFallback},
+			flag: timeOption(cli.DurationFlag{Name: "dns-fallback-timeout", Usage: "`time` that each of these servers may take", Value: config.DefaultFallback}),
 			read: into(&cfg.Fallback, checkFallback),
 		},
 		{

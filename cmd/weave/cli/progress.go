@@ -20,7 +20,7 @@ const (
 
 // waitFlag returns the flag that limits how long a command waits for other peers.
 func waitFlag() cli.Flag {
-	return &cli.DurationFlag{Name: "wait", Usage: "give up after this `time`, such as 30s", DefaultText: "never"}
+	return timeOption(cli.DurationFlag{Name: "wait", Usage: "give up after this `time`, such as 30s", DefaultText: "never"})
 }
 
 // callWithProgress makes a call that may wait for other peers, within the limit of --wait. After progressDelay it prints the reason for

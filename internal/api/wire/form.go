@@ -122,7 +122,7 @@ func (f field) parse(v reflect.Value, text string) (err error) {
 		*p, err = strconv.ParseBool(text)
 		want = "true or false"
 	case *time.Duration:
-		*p, err = time.ParseDuration(text)
+		*p, err = api.ParseDuration(text)
 		want = "a time such as 30m"
 	default:
 		if v.Kind() == reflect.String {
