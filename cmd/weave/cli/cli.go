@@ -92,11 +92,6 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	if inv.Dirs, err = launch.FindDirs(); err != nil && verb != "lab" { // a lab has no directories
 		return err
 	}
-	if slices.Contains([]string{"Containers", "Host and network", "Names"}, v.Category) && !v.Hidden {
-		if err := migrate.CheckContainers(inv.Dirs); err != nil {
-			return err
-		}
-	}
 	if v.Name == "launch" || v.Name == "restore" { // these create state
 		if err := inv.ClaimState(); err != nil {
 			return err
@@ -151,19 +146,21 @@ func (inv *invocation) verbs() []*cli.Command {
 		under("Daemon", inv.backupVerbs()...),
 		under("Daemon", inv.migrateVerb()),
 		under("Peers", inv.peerVerbs()...),
-		under("Containers", inv.attachVerbs()...),
-		under("Containers", inv.runVerb(), inv.psVerb()),
-		under("Containers", inv.dockerVerbs()...),
-		under("Containers", inv.podmanVerbs()...),
-		under("Containers", inv.cniVerb()),
-		under("Host and network", inv.hostVerbs()...),
+		inv.notOnGateway(
+			under("Containers", inv.attachVerbs()...),
+			under("Containers", inv.runVerb(), inv.psVerb()),
+			under("Containers", inv.dockerVerbs()...),
+			under("Containers", inv.podmanVerb(), inv.cniVerb()),
+			under("Host and network", inv.hostVerbs()...),
+		),
 		under("Access", inv.policyVerb(), inv.clientVerb()),
-		under("Names", inv.nameVerbs()...),
+		inv.notOnGateway(under("Names", inv.nameVerbs()...)),
 		under("Testing", inv.labVerb(applyToLab)),
 		under("Status", inv.statusVerb(), inv.uiVerb(), inv.topVerb(), inv.flowsVerb(), inv.traceVerb(), inv.captureVerb()),
 		under("Status", inv.reportVerbs()...),
 		under("Status", helpVerb()),
 		inv.completionVerbs(),
+		inv.podmanCallbacks(),
 		[]*cli.Command{inv.managedVerb(), inv.systemdVerb()},
 	)
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -35,6 +36,15 @@ func (inv *invocation) migrate(c *cli.Context) error {
 		return usageError("--finish removes Weave Net, which --back and --gateway need", "Give only one of them.")
 	}
 	return m.Run(c.Context, &inv.Host)
+}
+
+// notOnGateway joins lists of commands, and makes them fail on the gateway of a migration, whose containers and names belong to Weave Net.
+func (inv *invocation) notOnGateway(lists ...[]*cli.Command) []*cli.Command {
+	verbs := slices.Concat(lists...)
+	for _, v := range verbs {
+		v.Before = func(*cli.Context) error { return migrate.CheckContainers(inv.Dirs) }
+	}
+	return verbs
 }
 
 // goOn asks a user at a terminal whether to go on. Scripts always do.

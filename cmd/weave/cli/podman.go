@@ -6,23 +6,26 @@ import (
 	"weave.example/weave/internal/podman"
 )
 
-// podmanVerbs returns the command that sets Podman up, and those that Podman then runs.
-func (inv *invocation) podmanVerbs() []*cli.Command {
-	return []*cli.Command{
-		{
-			Name: "setup-podman", Usage: "install weave's hook and network driver in Podman",
-			Action: func(c *cli.Context) error {
-				setup := podman.Setup{Streams: inv.Streams, Dirs: &inv.Dirs}
-				if c.Bool("remove") {
-					return setup.Remove(c.Context, c.String("hooks-dir"))
-				}
-				return setup.Install(c.Context, c.String("hooks-dir"), c.Bool("all"))
-			},
-			Flags: []cli.Flag{
-				allFlag(), &cli.BoolFlag{Name: "remove", Usage: "undo it"},
-				&cli.StringFlag{Name: "hooks-dir", Usage: "write to this `directory`", DefaultText: "where Podman looks"},
-			},
+func (inv *invocation) podmanVerb() *cli.Command {
+	return &cli.Command{
+		Name: "setup-podman", Usage: "install weave's hook and network driver in Podman",
+		Action: func(c *cli.Context) error {
+			setup := podman.Setup{Streams: inv.Streams, Dirs: &inv.Dirs}
+			if c.Bool("remove") {
+				return setup.Remove(c.Context, c.String("hooks-dir"))
+			}
+			return setup.Install(c.Context, c.String("hooks-dir"), c.Bool("all"))
 		},
+		Flags: []cli.Flag{
+			allFlag(), &cli.BoolFlag{Name: "remove", Usage: "undo it"},
+			&cli.StringFlag{Name: "hooks-dir", Usage: "write to this `directory`", DefaultText: "where Podman looks"},
+		},
+	}
+}
+
+// podmanCallbacks returns the commands that Podman runs once it is set up.
+func (inv *invocation) podmanCallbacks() []*cli.Command {
+	return []*cli.Command{
 		{
 			Name: "oci-hook", Hidden: true, Usage: "what Podman runs",
 			Action: func(c *cli.Context) error {
