@@ -101,7 +101,7 @@ func (inv *invocation) allowCaptures(c *cli.Context) error {
 	if c.NArg() > 0 || d < 0 {
 		return misused(c.Command, "--allow takes a time such as 30m, or 0, and no arguments: run it on the host that is to allow captures")
 	}
-	inv.warnIdle(c, "with --allow", "w", "c", "size", "for", "s", "both-ends")
+	inv.warnIdle(c, when("with --allow"), "w", "c", "size", "for", "s", "both-ends")
 	if err := client.Do(c.Context, inv.Client(), api.AllowCaptures, api.CapturePermission{For: &d}); err != nil {
 		return err
 	}

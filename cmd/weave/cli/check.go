@@ -89,10 +89,10 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 			subnet = report.IPAM.Range
 		}
 		if c.Int("port") != asked.Port {
-			inv.warnIdle(c, "while weave runs with another value", "port")
+			inv.warnIdle(c, when("while weave runs with another value"), "port")
 		}
 		if c.String("ipalloc-range") != subnet {
-			inv.warnIdle(c, "while weave runs with another value", "ipalloc-range")
+			inv.warnIdle(c, when("while weave runs with another value"), "ipalloc-range")
 		}
 	}
 	// A running daemon's passwords take precedence over the environment.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/internal/textfile"
 )
@@ -66,13 +66,15 @@ func (s settings) place(one setting) string {
 	return fmt.Sprintf("%s line %d", s.path, one.line)
 }
 
-// locate adds to err the place of each setting whose name or value it mentions.
+// locate adds to a config.OptionError the place of each setting that has caused it. It returns other errors as they are.
 func (s settings) locate(err error) error {
+	cause, ok := errors.AsType[*config.OptionError](err)
+	if !ok {
+		return err
+	}
 	var at, values []string
 	for _, one := range s.used {
-		named := regexp.MustCompile(dashed(one.name) + `([^\w-]|$)`).MatchString(err.Error())
-		shown := one.value != "" && (strings.Contains(err.Error(), strconv.Quote(one.value)) || strings.Contains(err.Error(), " "+one.value+": "))
-		if named || shown && one.name != "password" {
+		if slices.Contains(cause.Options, one.name) && (cause.Value == "" || cause.Value == one.value) {
 			at, values = append(at, dashed(one.name)+" is from "+s.place(one)), append(values, one.value)
 		}
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"io"
 	"maps"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/skip"
 )
 
@@ -151,6 +153,23 @@ func TestConfigFileErrorsHaveLines(t *testing.T) {
 		}}, "--config", path, map[bool]string{true: "--resume=false", false: "--port=7000"}[row.name() == "port"])
 		if err != nil && !strings.Contains(err.Error(), "weave.conf line 2") {
 			t.Errorf("%s: %v", row.name(), err)
+		}
+	}
+}
+
+// An error names the places of the options that have caused it, whatever its text mentions.
+func TestLocate(t *testing.T) {
+	file := settings{path: "f", used: []setting{
+		{name: "mtu", value: "9", line: 1}, {name: "nickname", value: "a", line: 2}, {name: "peer", value: "a", line: 3}, {name: "peer", value: "b", line: 4},
+	}}
+	cause := errors.New(`--mtu "a"`)
+	for want, err := range map[string]error{
+		"":                              cause,
+		"\n--nickname is from f line 2": config.CausedBy(config.CausedBy(cause, "nickname", "port"), "mtu"),
+		"\n--peer is from f line 4":     &config.OptionError{Options: []string{"peer"}, Value: "b", Err: cause},
+	} {
+		if got := file.locate(err); got.Error() != cause.Error()+want || !errors.Is(got, cause) {
+			t.Errorf("got %q, want the cause and %q", got, want)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/spelling"
 )
 
@@ -52,11 +53,21 @@ func octal(f cli.Flag, value string) string {
 	return fmt.Sprintf("%s %s is octal for %d: leave out the leading 0", dashed(f.Names()[0]), value, read)
 }
 
-// warnIdle warns of those of the named options that are given. They have no effect under the condition, such as "with --no-dns".
-func (inv *invocation) warnIdle(c *cli.Context, condition string, names ...string) {
+// A condition is a state in which some options have no effect.
+type condition struct {
+	text    string   // such as "with --no-dns"
+	options []string // that bring it about
+}
+
+// when returns a condition.
+func when(text string, options ...string) condition { return condition{text, options} }
+
+// warnIdle warns of those of the named options that are given, and have no effect under a condition.
+func (inv *invocation) warnIdle(c *cli.Context, under condition, names ...string) {
 	for _, name := range names {
 		if c.IsSet(name) {
-			inv.Warn("%v", inv.file.locate(fmt.Errorf("%s has no effect %s", dashed(name), condition)))
+			err := fmt.Errorf("%s has no effect %s", dashed(name), under.text)
+			inv.Warn("%v", inv.file.locate(config.CausedBy(err, append([]string{name}, under.options...)...)))
 		}
 	}
 }
@@ -97,24 +108,24 @@ func (inv *invocation) prepareLaunch(c *cli.Context) error {
 func (inv *invocation) warnIdleOptions(c *cli.Context, kube bool) {
 	on := func(name string) bool { return c.Bool(name) && (!kube || c.IsSet(name)) }
 	if c.Bool("no-dns") || kube && !c.IsSet("no-dns") {
-		inv.warnIdle(c, "with --no-dns", "dns-domain", "dns-ttl", "dns-listen-address", "dns-upstream", "dns-fallback-timeout", "resolv-conf")
+		inv.warnIdle(c, when("with --no-dns", "no-dns"), "dns-domain", "dns-ttl", "dns-listen-address", "dns-upstream", "dns-fallback-timeout", "resolv-conf")
 	}
 	switch {
 	case !on("proxy"):
-		inv.warnIdle(c, "with --proxy=false", "H", "tls", "tlsverify", "tlscacert", "tlscert", "tlskey", "no-default-ipalloc", "rewrite-inspect")
+		inv.warnIdle(c, when("with --proxy=false", "proxy"), "H", "tls", "tlsverify", "tlscacert", "tlscert", "tlskey", "no-default-ipalloc", "rewrite-inspect")
 	case !c.Bool("tls") && !c.Bool("tlsverify"):
-		inv.warnIdle(c, "without --tls or --tlsverify", "tlscacert", "tlscert", "tlskey")
+		inv.warnIdle(c, when("without --tls or --tlsverify", "tls", "tlsverify"), "tlscacert", "tlscert", "tlskey")
 	case !c.Bool("tlsverify"):
-		inv.warnIdle(c, "without --tlsverify", "tlscacert")
+		inv.warnIdle(c, when("without --tlsverify", "tlsverify"), "tlscacert")
 	}
 	if !on("plugin") {
-		inv.warnIdle(c, "with --plugin=false", "plugin-socket", "plugin-mesh-socket")
+		inv.warnIdle(c, when("with --plugin=false", "plugin"), "plugin-socket", "plugin-mesh-socket")
 	}
 	switch {
 	case kube:
-		inv.warnIdle(c, "in 'weave kube', which has --kubeconfig and --node", "network-policies", "kubernetes-node")
+		inv.warnIdle(c, when("in 'weave kube', which has --kubeconfig and --node"), "network-policies", "kubernetes-node")
 	case c.String("network-policies") == "":
-		inv.warnIdle(c, "without --network-policies", "kubernetes-node")
+		inv.warnIdle(c, when("without --network-policies", "network-policies"), "kubernetes-node")
 	}
 }
 

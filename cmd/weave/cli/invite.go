@@ -71,7 +71,7 @@ func launchInvitation(c *cli.Context, passwords []string) (string, error) {
 	case text == "" && !c.IsSet("join"):
 		return "", nil
 	case len(passwords) > 0:
-		return "", misused(c.Command, "either --join or a password, not both: the invitation brings the password")
+		return "", config.CausedBy(misused(c.Command, "either --join or a password, not both: the invitation brings the password"), "join", "password", "password-file")
 	}
 	if err := config.CheckInvitation(text); err != nil {
 		return "", misused(c.Command, "--join: "+err.Error())

@@ -87,7 +87,7 @@ func readOptions(c *cli.Context, d launch.Dirs) (launch.Options, error) {
 				continue
 			}
 			if err := row.read(c, row.name()); err != nil {
-				return launch.Options{}, err
+				return launch.Options{}, config.CausedBy(err, row.name())
 			}
 		}
 		if g.finish != nil {
@@ -116,7 +116,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 			env: "WEAVE_PASSWORD", choice: "secret",
 			read: func(c *cli.Context, _ string) (err error) {
 				cfg.Passwords, cfg.Doubts, err = givenPasswords(c)
-				return err
+				return config.CausedBy(err, "password", "password-file")
 			},
 		},
 		{flag: &cli.StringFlag{Name: "password-file", Usage: "`file` with passwords, one per line; - is standard input"}, choice: "secret"},
@@ -158,7 +158,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 			cfg.Port = launch.ChoosePort(c.Context, launch.Dirs{State: cfg.Paths.State}, cfg.Host)
 		}
 		if cfg.Advertise, err = parseAdvertised(cfg.Advertise, cfg.Port); err != nil {
-			return err
+			return config.CausedBy(err, "advertise-address")
 		}
 		if cfg.Nickname == "" {
 			if cfg.Nickname, err = launch.DefaultNickname(cfg.Port); err != nil {
@@ -377,9 +377,9 @@ func pluginOptions(cfg *config.Config) optionGroup {
 		}
 		switch {
 		case cfg.Plugin.Compose && len(cfg.Plugin.Sockets) == 0:
-			return errors.New("--compose needs Docker's networks, which weave serves when it runs as root, with Docker and without --plugin=false")
+			return config.CausedBy(errors.New("--compose needs Docker's networks, which weave serves when it runs as root, with Docker and without --plugin=false"), "compose", "plugin", "runtime")
 		case cfg.Plugin.Compose && !c.Bool("proxy"):
-			return errors.New("--compose needs the proxy, which sees the networks that compose makes: leave out --proxy=false")
+			return config.CausedBy(errors.New("--compose needs the proxy, which sees the networks that compose makes: leave out --proxy=false"), "compose", "proxy")
 		}
 		return nil
 	}}

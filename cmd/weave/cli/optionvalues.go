@@ -103,7 +103,7 @@ func checkPeers(peers []string, resume bool) error {
 	}
 	for _, peer := range peers {
 		if _, _, err := api.ParseTarget(peer); err != nil {
-			return err
+			return &config.OptionError{Options: []string{peerFlag}, Value: peer, Err: err}
 		}
 	}
 	return nil
@@ -273,11 +273,11 @@ func readPodConfig(kubeconfig, node string) (pods config.PodConfig, err error) {
 		return pods, nil
 	}
 	if pods.API, err = client.Kubeconfig(kubeconfig); err != nil {
-		return pods, fmt.Errorf("--network-policies: %w", err)
+		return pods, config.CausedBy(fmt.Errorf("--network-policies: %w", err), "network-policies")
 	}
 	host, err := os.Hostname()
 	if err != nil && node == "" {
-		return pods, fmt.Errorf("--kubernetes-node: %w", err)
+		return pods, config.CausedBy(fmt.Errorf("--kubernetes-node: %w", err), "kubernetes-node")
 	}
 	pods.Node = cmp.Or(node, strings.ToLower(host)) // in lower case, as kubelets do
 	return pods, nil

@@ -82,7 +82,7 @@ func (inv *invocation) checkOptions(c *cli.Context) error {
 	case err != nil:
 		return err
 	case !launch.HasAddress(opts.Node.Host):
-		return inv.file.locate(fmt.Errorf("--host %v is not an address of this host", opts.Node.Host))
+		return inv.file.locate(config.CausedBy(fmt.Errorf("--host %v is not an address of this host", opts.Node.Host), "host"))
 	case last != nil && last.Config != "" && !inv.Dirs.Marked() && !last.Implied && !isRereadable(last.Config): // the unit has only that file
 		return fmt.Errorf("%s is gone: restore it", last.Config)
 	}

@@ -49,36 +49,36 @@ func ParseAddressFlags(f AddressFlags) (AddressConfig, error) {
 	if f.Range == "" {
 		switch {
 		case f.DefaultSubnet != "":
-			return c, errSubnetAlone
+			return c, CausedBy(errSubnetAlone, "ipalloc-default-subnet", "ipalloc-range")
 		case f.Init != "":
-			return c, errInitAlone
+			return c, CausedBy(errInitAlone, "ipalloc-init", "ipalloc-range")
 		case f.RangeV6 != "" || f.ReclaimAfter != 0:
-			return c, errors.New("--ipalloc-range-v6 and --reclaim-after need an --ipalloc-range")
+			return c, CausedBy(errors.New("--ipalloc-range-v6 and --reclaim-after need an --ipalloc-range"), "ipalloc-range-v6", "reclaim-after", "ipalloc-range")
 		}
 		return c, nil
 	}
 	var err error
 	if c.Range, err = netip.ParsePrefix(f.Range); err != nil {
-		return c, fmt.Errorf("invalid --ipalloc-range %q, should look like %s", f.Range, DefaultRange)
+		return c, CausedBy(fmt.Errorf("invalid --ipalloc-range %q, should look like %s", f.Range, DefaultRange), "ipalloc-range")
 	}
 	if err := ipam.CheckSubnet(c.Range, c.Range); err != nil {
-		return c, fmt.Errorf("invalid --ipalloc-range: %w", err)
+		return c, CausedBy(fmt.Errorf("invalid --ipalloc-range: %w", err), "ipalloc-range")
 	}
 	c.DefaultSubnet = c.Range
 	if f.DefaultSubnet != "" {
 		if c.DefaultSubnet, err = netip.ParsePrefix(f.DefaultSubnet); err != nil {
-			return c, fmt.Errorf("invalid --ipalloc-default-subnet %q, should look like %s", f.DefaultSubnet, DefaultRange)
+			return c, CausedBy(fmt.Errorf("invalid --ipalloc-default-subnet %q, should look like %s", f.DefaultSubnet, DefaultRange), "ipalloc-default-subnet")
 		}
 		if err := ipam.CheckSubnet(c.DefaultSubnet, c.Range); err != nil {
-			return c, fmt.Errorf("invalid --ipalloc-default-subnet: %w", err)
+			return c, CausedBy(fmt.Errorf("invalid --ipalloc-default-subnet: %w", err), "ipalloc-default-subnet", "ipalloc-range")
 		}
 	}
 	if c.Init, err = ipam.ParseInit(f.Init); err != nil {
 		//lint:ignore ST1005 scripts look for this text, as Weave Net wrote it
-		return c, fmt.Errorf("Unable to parse --ipalloc-init: %w", err)
+		return c, CausedBy(fmt.Errorf("Unable to parse --ipalloc-init: %w", err), "ipalloc-init")
 	}
 	if c.ReclaimAfter = f.ReclaimAfter; c.ReclaimAfter < 0 || c.ReclaimAfter > 0 && c.ReclaimAfter < minReclaim {
-		return c, fmt.Errorf("invalid --reclaim-after %v, should be %v at least, or 0 for never", f.ReclaimAfter, minReclaim)
+		return c, CausedBy(fmt.Errorf("invalid --reclaim-after %v, should be %v at least, or 0 for never", f.ReclaimAfter, minReclaim), "reclaim-after")
 	}
 	c.V6 = ipam.DeriveV6(c.Range)
 	if f.RangeV6 != "" {
@@ -87,7 +87,7 @@ func ParseAddressFlags(f AddressFlags) (AddressConfig, error) {
 	if f.NoIPv6 {
 		c.V6 = netip.Prefix{}
 	}
-	return c, err
+	return c, CausedBy(err, "ipalloc-range-v6")
 }
 
 // Flags is the inverse of ParseAddressFlags. It leaves defaults empty.

@@ -37,7 +37,7 @@ func (c *ProxyConfig) ResolveEndpoints(on bool, runDir, docker string) error {
 	}
 	for _, text := range c.Endpoints.List {
 		if _, _, err := proxy.ParseEndpoint(text); err != nil {
-			return fmt.Errorf("-H: %w", err)
+			return CausedBy(fmt.Errorf("-H: %w", err), "H")
 		}
 	}
 	c.Endpoints.Socket = filepath.Join(runDir, ProxySocket)

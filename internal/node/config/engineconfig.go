@@ -99,10 +99,10 @@ func ParseEngineFlags(choice string, typed map[string]string) (EngineConfig, err
 	for _, name := range wanted {
 		if name == "auto" || name == "none" {
 			if len(wanted) > 1 {
-				return c, fmt.Errorf("invalid --runtime %q: %s cannot be combined with other values", choice, name)
+				return c, CausedBy(fmt.Errorf("invalid --runtime %q: %s cannot be combined with other values", choice, name), "runtime")
 			}
 		} else if !slices.ContainsFunc(Engines, func(e Engine) bool { return e.Name == name }) {
-			return c, fmt.Errorf("invalid --runtime %q, should be %s, auto or none", choice, strings.Join(EngineChoices(), ", "))
+			return c, CausedBy(fmt.Errorf("invalid --runtime %q, should be %s, auto or none", choice, strings.Join(EngineChoices(), ", ")), "runtime")
 		}
 	}
 	for _, e := range Engines {
@@ -114,10 +114,10 @@ func ParseEngineFlags(choice string, typed map[string]string) (EngineConfig, err
 			endpoint = cmp.Or(endpoint, e.Default())
 		}
 		if endpoint == "" && !c.Auto {
-			return c, fmt.Errorf("--runtime=%s needs an endpoint in --%s-api", choice, e.Name)
+			return c, CausedBy(fmt.Errorf("--runtime=%s needs an endpoint in --%s-api", choice, e.Name), "runtime", e.Name+"-api")
 		}
 		if err := e.checkEndpoint(endpoint); err != nil {
-			return c, err
+			return c, CausedBy(err, e.Name+"-api")
 		}
 		if e.Name == EngineDocker {
 			c.Docker = endpoint
