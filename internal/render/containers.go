@@ -13,10 +13,7 @@ import (
 func Containers(containers []api.Container, q api.ContainersRequest) string {
 	var b strings.Builder
 	for _, c := range containers {
-		id := c.ID
-		if len(q.Names) == 0 && isEngineID(id) {
-			id = id[:12]
-		}
+		id := shownID(c, q)
 		if c.Name != "" {
 			id += "(" + c.Name + ")"
 		}
@@ -24,6 +21,22 @@ func Containers(containers []api.Container, q api.ContainersRequest) string {
 		b.WriteString(strings.Join(fields, " ") + healthMark(c.Health, q.Form()) + "\n")
 	}
 	return b.String()
+}
+
+// ContainerTable is like Containers, with a header and in columns.
+func ContainerTable(containers []api.Container, q api.ContainersRequest) string {
+	t := table{dash: true}
+	for _, c := range containers {
+		t.add(shownID(c, q), c.Name, c.MAC, strings.Join(api.Texts(c.Addresses), " ")+healthMark(c.Health, api.FormTable))
+	}
+	return t.headed("ID", "NAME", "MAC", "ADDRESSES")
+}
+
+func shownID(c api.Container, q api.ContainersRequest) string {
+	if len(q.Names) == 0 && isEngineID(c.ID) {
+		return c.ID[:12]
+	}
+	return c.ID
 }
 
 // healthMark returns what ends the line of a container that is not healthy. Only a terminal gets it, because scripts read the last field.

@@ -3,6 +3,7 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ func Names(r api.Report, form api.Form) string {
 		return ""
 	}
 	var b strings.Builder
+	var t table
 	for _, e := range r.DNS.Entries {
 		if e.Tombstone != 0 {
 			continue
@@ -23,9 +25,20 @@ func Names(r api.Report, form api.Form) string {
 		if cut := len(host) + 1 - len(r.DNS.Domain); cut > 0 && strings.EqualFold(host[cut:]+".", r.DNS.Domain) {
 			host = host[:cut-1]
 		}
-		fmt.Fprintf(&b, "%-12s %-15s %-12.12s %s%s\n", host, e.Address, e.ContainerID, e.Origin, healthMark(e.Health, form))
+		fmt.Fprintf(&b, "%-12s %-15s %-12.12s %s\n", host, e.Address, e.ContainerID, e.Origin)
+		if form == api.FormTable {
+			t.add(host, e.Address, fmt.Sprintf("%.12s", e.ContainerID), e.Origin+healthMark(e.Health, form))
+		}
+	}
+	if form == api.FormTable {
+		return t.headed("NAME", "ADDRESS", "CONTAINER", "PEER")
 	}
 	return b.String()
+}
+
+// Lookup returns the output of `weave dns-lookup`.
+func Lookup(addrs []netip.Addr, form api.Form) string {
+	return withHeader(form, "ADDRESS", Lines(api.Texts(addrs)))
 }
 
 // Networks returns the output of `weave status networks`. A network's fault ends its row, and on a terminal so does its warning.
@@ -45,8 +58,15 @@ func Networks(r api.Report, form api.Form) string {
 	return t.String()
 }
 
-// Services returns the output of `weave service list`: kind, protocol, service, target, address, state.
-func Services(list []api.ServiceTarget) string {
+// Services returns the output of `weave service list`: kind, protocol, service, target, address, state. A terminal also gets the network.
+func Services(list []api.ServiceTarget, form api.Form) string {
+	if form == api.FormTable {
+		t := table{dash: true}
+		for _, s := range list {
+			t.add(s.Kind, s.Proto, s.At, s.Target, s.Address, s.State, cmp.Or(s.Network, api.DefaultNetwork))
+		}
+		return t.headed("KIND", "PROTOCOL", "SERVICE", "TARGET", "ADDRESS", "STATE", "NETWORK")
+	}
 	var b strings.Builder
 	for _, t := range list {
 		fmt.Fprintf(&b, "%s %s %s %s %s %s\n", t.Kind, t.Proto, t.At, t.Target, cmp.Or(t.Address, "-"), t.State)
@@ -55,7 +75,14 @@ func Services(list []api.ServiceTarget) string {
 }
 
 // Passwords returns the output of `weave password list`.
-func Passwords(all []api.Password) string {
+func Passwords(all []api.Password, form api.Form) string {
+	if form == api.FormTable {
+		var t table
+		for _, p := range all {
+			t.add(p.ID, fmt.Sprintf("%d of %d peers", p.Accepted, p.Peers))
+		}
+		return t.headed("ID", "ACCEPTED BY")
+	}
 	var b strings.Builder
 	for _, p := range all {
 		fmt.Fprintf(&b, "%s accepted by %d of %d peers\n", p.ID, p.Accepted, p.Peers)

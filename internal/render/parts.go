@@ -14,17 +14,22 @@ var statusParts = map[string]struct {
 	data func(api.Report) any
 }{
 	"":            {oneForm(Status), summaryData},
-	"targets":     {oneForm(Targets), func(r api.Report) any { return orEmpty(r.Router.Targets) }},
+	"targets":     {headedBy("TARGET", Targets), func(r api.Report) any { return orEmpty(r.Router.Targets) }},
 	"connections": {connectionText, connectionData},
-	"peers":       {oneForm(Peers), peerData},
+	"peers":       {headedBy(fmt.Sprintf("%-27s %-37s %s", "PEER AND CONNECTIONS", "TO", "STATE"), Peers), peerData},
 	"dns":         {Names, nameData},
-	"ipam":        {oneForm(Space), shareData},
+	"ipam":        {headedBy(fmt.Sprintf("%-37s %12s", "PEER", "SHARE"), Space), shareData},
 	"networks":    {Networks, networkData},
 }
 
 // oneForm adapts a part whose text is the same for scripts and for a terminal.
 func oneForm(text func(api.Report) string) func(api.Report, api.Form) string {
 	return func(r api.Report, _ api.Form) string { return text(r) }
+}
+
+// headedBy adapts a part whose text gains only a header on a terminal.
+func headedBy(header string, text func(api.Report) string) func(api.Report, api.Form) string {
+	return func(r api.Report, form api.Form) string { return withHeader(form, header, text(r)) }
 }
 
 func connectionText(r api.Report, form api.Form) string {

@@ -218,9 +218,16 @@ func TestRenderNames(t *testing.T) {
 	}}}
 	const want = "db           10.2.1.3        0123456789ab 8a:3e:3e:3e:3e:3e\n" +
 		"foo.SUB      fd00::1         weave:extern 8a:3e:3e:3e:3e:3e\n" +
-		"web          10.2.1.3        0123456789ab 8a:3e:3e:3e:3e:3e (paused)\n"
-	if got := Names(r, api.FormTable); got != want {
+		"web          10.2.1.3        0123456789ab 8a:3e:3e:3e:3e:3e\n"
+	if got := Names(r, api.FormText); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+	const table = "NAME     ADDRESS   CONTAINER     PEER\n" +
+		"db       10.2.1.3  0123456789ab  8a:3e:3e:3e:3e:3e\n" +
+		"foo.SUB  fd00::1   weave:extern  8a:3e:3e:3e:3e:3e\n" +
+		"web      10.2.1.3  0123456789ab  8a:3e:3e:3e:3e:3e (paused)\n"
+	if got := Names(r, api.FormTable); got != table {
+		t.Errorf("got\n%s\nwant\n%s", got, table)
 	}
 }
 

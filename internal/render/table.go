@@ -2,8 +2,11 @@ package render
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"weave.example/weave/internal/api"
 )
 
 const (
@@ -77,6 +80,23 @@ func (t *table) String() string {
 		}
 	}
 	return b.String()
+}
+
+// headed returns a table with a header, or "" if it has no other row.
+func (t *table) headed(header ...string) string {
+	if len(t.rows) == 0 {
+		return ""
+	}
+	t.rows = slices.Insert(t.rows, 0, row{cells: header})
+	return t.String()
+}
+
+// withHeader puts a line before the text of a list for a terminal, unless the list is empty.
+func withHeader(form api.Form, header, text string) string {
+	if form != api.FormTable || text == "" {
+		return text
+	}
+	return header + "\n" + text
 }
 
 func elide(text string, width int) string {

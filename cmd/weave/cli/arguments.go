@@ -106,10 +106,23 @@ func subcommand(v *cli.Command, args []string) (*cli.Command, error) {
 		}
 		return nil, misused(v, strings.TrimSpace("unknown command '"+args[0]+"'. "+hint))
 	}
+	return adopt(v, sub), nil
+}
+
+// subcommands returns all subcommands of v, as subcommand would.
+func subcommands(v *cli.Command) []*cli.Command {
+	for _, sub := range v.Subcommands {
+		adopt(v, sub)
+	}
+	return v.Subcommands
+}
+
+// adopt gives a subcommand of v its full name, and the flags that it inherits.
+func adopt(v, sub *cli.Command) *cli.Command {
 	if sub.HelpName = fullName(v) + " " + sub.Name; sub.Flags == nil {
 		sub.Flags = v.Flags
 	}
-	return sub, nil
+	return sub
 }
 
 // checkCount checks the number of arguments against ArgsUsage. There <word> is required, [<word>] is optional, and "..." allows any number

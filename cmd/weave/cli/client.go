@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -46,10 +47,7 @@ func (inv *invocation) clientVerb() *cli.Command {
 					waitFlag(),
 				},
 			},
-			{
-				Name: "list", Aliases: []string{"ls"}, Usage: "list the clients, and where they are connected", Action: inv.listClients,
-				Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print them as JSON"}},
-			},
+			listing(&cli.Command{Name: "list", Aliases: []string{"ls"}, Usage: "list the clients, and where they are connected", Action: inv.listClients}),
 			{
 				Name: "remove", Aliases: []string{"rm"}, ArgsUsage: "<client>", Usage: "cut a client off, and free its name and addresses",
 				Action: func(c *cli.Context) error {
@@ -78,7 +76,8 @@ func (inv *invocation) listClients(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("json") {
+	if c.Bool("json") { // with the indentation of earlier releases
+		fillLists(reflect.ValueOf(&list))
 		text, err := json.MarshalIndent(list, "", "    ")
 		return inv.Print(render.Visible(string(text))+"\n", err)
 	}

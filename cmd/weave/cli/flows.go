@@ -17,25 +17,22 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/suggest"
 	"weave.example/weave/internal/wait"
 )
 
 func (inv *invocation) flowsVerb() *cli.Command {
-	return &cli.Command{
+	return networkListing(&cli.Command{
 		Name: "flows", ArgsUsage: "[<end> [<end>]]", Usage: "list who talks to whom, and what the policy has denied", Action: inv.flows,
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "denied", Usage: "only what the policy denies, or would deny in an audit"},
-			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "print a line for new connections as they come"},
+			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "print a line for new connections as they come; with --json, one flow per line"},
 			timeOption(cli.DurationFlag{Name: "for", Usage: "watch for this `time`", Value: 3 * time.Second, DefaultText: "3s"}),
-			&cli.StringFlag{Name: "network", Usage: "only the network with this `name`"},
-			&cli.BoolFlag{Name: "json", Usage: "print JSON; with --follow, one flow per line"},
 		},
 		Description: "It lists the denials of the last hour, and the connections that are active while it watches, on all hosts.\n" +
 			"An end may also be a Compose service or project, a client, a host or a subnet.",
-	}
+	})
 }
 
 func (inv *invocation) suggestCommand() *cli.Command {
@@ -75,7 +72,7 @@ func (inv *invocation) flows(c *cli.Context) (err error) {
 	case err != nil:
 		return err
 	case c.Bool("json"):
-		return inv.Print(fileutil.IndentedJSON(list), nil)
+		return printList(inv, c, list, "")
 	case len(list) == 0 && q.Denied:
 		fmt.Fprintln(inv.Stderr, "No denials in the last hour.")
 	case len(list) == 0:

@@ -188,10 +188,24 @@ func (inv *invocation) serviceSubcommands() []*cli.Command {
 			}
 			return nil
 		}},
-		{Name: "list", Aliases: []string{"ls"}, Usage: "list services, and which targets answer", Action: func(c *cli.Context) error {
-			return inv.Print(client.Text(c.Context, inv.Client(), api.ListServices, api.None{}))
-		}},
+		networkListing(&cli.Command{Name: "list", Aliases: []string{"ls"}, Usage: "list services, and which targets answer", Action: inv.listServices}),
 	}
+}
+
+func (inv *invocation) listServices(c *cli.Context) error {
+	network := c.String("network")
+	if network != "" {
+		report, err := client.Get(c.Context, inv.Client(), api.GetReport)
+		if err := cmp.Or(err, checkNetwork(report, network)); err != nil {
+			return err
+		}
+	}
+	return callList(inv, c, api.ListServices, api.None{}, func(reply api.ServiceList) error {
+		list := slices.DeleteFunc(reply.Targets, func(t api.ServiceTarget) bool {
+			return network != "" && cmp.Or(t.Network, api.DefaultNetwork) != network
+		})
+		return printList(inv, c, list, render.Services(list, inv.form()))
+	})
 }
 
 // setService adds an export or an import, or binds one. The daemon tells them apart by their first argument: only an import has a name.

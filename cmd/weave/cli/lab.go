@@ -16,7 +16,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/lab"
 	"weave.example/weave/internal/textfile"
 )
@@ -93,13 +92,10 @@ func applyToLab(c *cli.Context, a lab.Action) error { return labClient(c).Do(a) 
 
 func (inv *invocation) labStatus(c *cli.Context) error {
 	status, err := labClient(c).Status()
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case c.Bool("json"):
-		return inv.Print(fileutil.IndentedJSON(status), nil)
 	}
-	return inv.Print(status.String(), nil)
+	return printList(inv, c, status, status.String())
 }
 
 // labConfig returns the lab that the command line describes, and its command. The command line takes precedence over the topology file.

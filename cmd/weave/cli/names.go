@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/spelling"
 )
 
@@ -30,7 +31,7 @@ func (inv *invocation) nameVerbs() []*cli.Command {
 			Description: "Without <target> the name belongs to addresses outside the network; this needs -h.",
 		},
 		{Name: "dns-remove", ArgsUsage: "[<ip> ...] [<target>]", Usage: "remove names", Flags: nameFlags("all of the target's"), Action: inv.dnsRemove},
-		{Name: "dns-lookup", ArgsUsage: "<name>", Usage: "print the addresses of a name", Flags: []cli.Flag{networkFlag()}, Action: inv.dnsLookup},
+		networkListing(&cli.Command{Name: "dns-lookup", ArgsUsage: "<name>", Usage: "print the addresses of a name", Action: inv.dnsLookup}),
 		{Name: "dns-args", Usage: "print the DNS options for 'docker run'", Action: inv.dnsArgs},
 		inv.dnsSetupVerb(),
 	}
@@ -135,36 +136,41 @@ func (inv *invocation) serverAndDomain(ctx context.Context, address api.Op[api.N
 	return at, domain, err
 }
 
-// dnsLookup prints the addresses of a name. If the daemon's API cannot look it up, dnsLookup queries the daemon's name server, as a
-// container would.
+// dnsLookup prints the IPv4 addresses of a name. Scripts rely on the empty output and the exit code 0 for an unknown one, as with Weave Net.
 func (inv *invocation) dnsLookup(c *cli.Context) error {
-	if _, _, found := api.CutHost(c.Args().First()); found {
-		addrs, err := inv.addressesAt(c.Context, c.Args().First(), c.String("network"))
-		var b strings.Builder
-		for _, a := range slices.DeleteFunc(addrs, netip.Addr.Is6) {
-			fmt.Fprintln(&b, a)
-		}
-		return inv.Print(b.String(), err)
-	}
 	q := api.NameRef{Name: c.Args().First(), Network: c.String("network")}
-	if text, err := client.Text(c.Context, inv.Client(), api.LookupName, q); !launch.IsAbsent(err) {
-		if text == "" && err == nil {
-			inv.sayUnknown(q.Name)
-		}
-		return inv.Print(text, err)
-	}
-	address, domain, err := inv.serverAndDomain(c.Context, api.GetHostNameServer)
+	addrs, err := inv.lookUp(c.Context, q)
 	if err != nil {
 		return err
 	}
-	name := c.Args().First()
+	if len(addrs) == 0 && inv.OnTerminal() {
+		inv.Say("No container is called " + q.Name + "; 'weave status dns' lists the names.")
+	}
+	return printList(inv, c, addrs, render.Lookup(addrs, inv.form()))
+}
+
+// lookUp returns the IPv4 addresses of a name. If the daemon's API cannot look it up, lookUp queries the daemon's name server, as a
+// container would.
+func (inv *invocation) lookUp(ctx context.Context, q api.NameRef) ([]netip.Addr, error) {
+	if _, _, found := api.CutHost(q.Name); found {
+		addrs, err := inv.addressesAt(ctx, q.Name, q.Network)
+		return slices.DeleteFunc(addrs, netip.Addr.Is6), err
+	}
+	if addrs, err := client.Call(ctx, inv.Client(), api.LookupName, q); !launch.IsAbsent(err) {
+		return addrs, err
+	}
+	address, domain, err := inv.serverAndDomain(ctx, api.GetHostNameServer)
+	if err != nil {
+		return nil, err
+	}
+	name := q.Name
 	if bare := strings.TrimSuffix(name, "."); !strings.Contains(bare, ".") {
 		name = bare + "." + domain
 	}
 	if !strings.HasSuffix(name, ".") {
 		name += "."
 	}
-	ctx, cancel := context.WithTimeout(c.Context, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
 		var d net.Dialer
@@ -172,23 +178,14 @@ func (inv *invocation) dnsLookup(c *cli.Context) error {
 	}}
 	found, err := resolver.LookupNetIP(ctx, "ip4", name)
 	if none, ok := errors.AsType[*net.DNSError](err); ok && none.IsNotFound {
-		inv.sayUnknown(q.Name)
-		return nil
+		return nil, nil
 	}
 	if err != nil {
-		return fmt.Errorf("look up %s at %s: %w", name, address, err)
+		return nil, fmt.Errorf("look up %s at %s: %w", name, address, err)
 	}
 	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
-	var b strings.Builder
-	for _, a := range found {
-		fmt.Fprintln(&b, a.Unmap())
+	for i := range found {
+		found[i] = found[i].Unmap()
 	}
-	return inv.Print(b.String(), nil)
-}
-
-// sayUnknown tells a person that a name has no address. Scripts rely on the empty output and the exit code 0, as with Weave Net.
-func (inv *invocation) sayUnknown(name string) {
-	if inv.OnTerminal() {
-		inv.Say("No container is called " + name + "; 'weave status dns' lists the names.")
-	}
+	return found, nil
 }

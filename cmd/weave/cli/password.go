@@ -60,12 +60,16 @@ func (inv *invocation) passwordSubcommands() []*cli.Command {
 	return []*cli.Command{
 		{Name: "add", ArgsUsage: "[<password>]", Usage: "accept another password", Action: change(inv.addPassword)},
 		{Name: "retire", ArgsUsage: "[<password>|<id>]", Usage: "stop accepting a password", Action: change(retire)},
-		{Name: "list", Aliases: []string{"ls"}, Usage: "list accepted passwords, and how many peers accept each", Action: func(c *cli.Context) error {
-			if c.IsSet("file") {
-				return misused(c.Command, "--file is for add and retire")
-			}
-			return inv.Print(client.Text(c.Context, inv.Client(), api.ListPasswords, api.None{}))
-		}},
+		listing(&cli.Command{
+			Name: "list", Aliases: []string{"ls"}, Usage: "list accepted passwords, and how many peers accept each",
+			Action: func(c *cli.Context) error {
+				list, err := client.Get(c.Context, inv.Client(), api.ListPasswords)
+				if err != nil {
+					return err
+				}
+				return printList(inv, c, list, render.Passwords(list, inv.form()))
+			},
+		}),
 	}
 }
 

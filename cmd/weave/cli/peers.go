@@ -15,6 +15,7 @@ import (
 )
 
 func (inv *invocation) peerVerbs() []*cli.Command {
+	repair := &cli.BoolFlag{Name: "repair", Usage: "settle disagreements first"}
 	return []*cli.Command{
 		{
 			Name: "connect", ArgsUsage: "[<peer> ...]", Usage: "connect to more peers", Action: inv.connect,
@@ -34,8 +35,10 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 		{Name: "prime", Usage: "wait until the peers have divided the address range", Flags: []cli.Flag{waitFlag()}, Action: inv.prime},
 		{
 			Name: "ipam", Usage: "check how the peers divide the address range",
-			Flags:       []cli.Flag{&cli.BoolFlag{Name: "repair", Usage: "settle disagreements first"}},
-			Subcommands: []*cli.Command{{Name: "check", Usage: "show each peer's share, and any conflicts", Action: inv.checkSpace}},
+			Flags: []cli.Flag{repair},
+			Subcommands: []*cli.Command{
+				listing(&cli.Command{Name: "check", Usage: "show each peer's share, and any conflicts", Flags: []cli.Flag{repair}, Action: inv.checkSpace}),
+			},
 		},
 		inv.passwordVerb(),
 	}
@@ -132,9 +135,22 @@ func (inv *invocation) rmpeer(c *cli.Context) error {
 // checkSpace prints how the address range is divided and any inconsistencies. With --repair it repairs them first.
 func (inv *invocation) checkSpace(c *cli.Context) error {
 	if c.Bool("repair") {
-		if err := inv.Print(client.Text(c.Context, inv.Client(), api.RepairSpace, api.None{})); err != nil {
+		done, err := client.Text(c.Context, inv.Client(), api.RepairSpace, api.None{})
+		if err == nil && c.Bool("json") { // standard output is one JSON value
+			inv.Say(strings.TrimSuffix(done, "\n"))
+		} else if err := inv.Print(done, err); err != nil {
 			return err
 		}
+	}
+	if c.Bool("json") {
+		report, err := client.Get(c.Context, inv.Client(), api.GetReport)
+		switch {
+		case err != nil:
+			return err
+		case report.IPAM == nil:
+			return console.Exit(console.CodeFailed, api.NoAllocator)
+		}
+		return printList(inv, c, report.IPAM, "")
 	}
 	text, err := client.Text(c.Context, inv.Client(), api.CheckSpace, api.None{})
 	if launch.IsAbsent(err) {

@@ -53,16 +53,16 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 			Name: "undo", Usage: "return to the policy before the last change",
 			Action: func(c *cli.Context) error { return client.Do(c.Context, inv.Client(), api.UndoPolicy, api.None{}) },
 		},
-		{
+		listing(&cli.Command{
 			Name: "status", Aliases: []string{"list", "ls"}, Usage: "show groups, rules and this host's counters",
 			Action: func(c *cli.Context) error {
-				return inv.Print(client.Text(c.Context, inv.Client(), api.GetPolicyStatus, api.None{}))
+				return callList(inv, c, api.GetPolicyStatus, api.None{}, func(s api.PolicyStatus) error { return printList(inv, c, s, render.Policy(s)) })
 			},
-		},
-		{
+		}),
+		listing(&cli.Command{
 			Name: "test", ArgsUsage: "<end> <end> [<port>]", Usage: "check a connection; the port is 80, 53/udp or icmp, for example",
-			Action: inv.testPolicy,
-		},
+			Description: "The exit code is 2 if the policy denies it.", Action: inv.testPolicy,
+		}),
 	}
 }
 
@@ -78,7 +78,7 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 				"let weave on its host reach the engine's API, such as podman.socket", end.Name)
 		}
 	}
-	if err := inv.Print(render.Verdict(v), nil); err != nil || v.Allowed {
+	if err := printList(inv, c, v, render.Verdict(v)); err != nil || v.Allowed {
 		return err
 	}
 	return console.Exit(console.CodeDenied, "")

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -17,32 +18,25 @@ import (
 )
 
 func (inv *invocation) statusVerb() *cli.Command {
-	return &cli.Command{
+	return networkListing(&cli.Command{
 		Name: "status", ArgsUsage: "[targets|connections|peers|dns|ipam|networks]", Usage: "show a summary, or one part in detail", Action: inv.status,
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "all-hosts", Usage: "ask every host; the summary is one row per host"},
-			&cli.BoolFlag{Name: "json", Usage: "print JSON; with --watch, one value per line"},
-			&cli.BoolFlag{Name: "watch", Usage: "show each change until Ctrl-C"},
+			&cli.BoolFlag{Name: "watch", Usage: "show each change until Ctrl-C; with --json, one value per line"},
 		},
-	}
-}
-
-func (inv *invocation) psVerb() *cli.Command {
-	return &cli.Command{
-		Name: "ps", ArgsUsage: "[<target> ...]", Usage: "list attached containers with their MAC and IP addresses", Action: inv.ps,
-		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "all-hosts", Usage: "list those of every host; <target> may also be an address, or name any host"},
-			&cli.BoolFlag{Name: "json", Usage: "print JSON"},
-		},
-	}
+		Description: "--network is for the part dns.",
+	})
 }
 
 // status prints the daemon's status. The summary has an empty line before and after it. Every failure has exit code 1.
 func (inv *invocation) status(c *cli.Context) error {
 	sub := strings.Join(c.Args().Slice(), " ")
-	if c.Bool("all-hosts") || c.Bool("json") || c.Bool("watch") {
+	if c.Bool("all-hosts") || c.Bool("json") || c.Bool("watch") || c.IsSet("network") {
 		if !render.IsPart(sub) {
 			return invalidPart(c, sub)
+		}
+		if c.IsSet("network") && sub != "dns" {
+			return misused(c.Command, "--network is for 'weave status dns'")
 		}
 		if code, message := inv.outcome(withReason(inv.statusWithOptions(c, sub))); code != 0 {
 			return console.Exit(console.CodeFailed, message)
@@ -70,21 +64,13 @@ func (inv *invocation) status(c *cli.Context) error {
 	return console.Exit(console.CodeFailed, message)
 }
 
-// form returns the form of text that suits standard output.
-func (inv *invocation) form() api.Form {
-	if inv.OnTerminal() {
-		return api.FormTable
-	}
-	return api.FormText
-}
-
 func invalidPart(c *cli.Context, part string) error {
 	return usageError("Invalid 'weave status' sub-command: "+part, synopsis(c.Command))
 }
 
 // statusWithOptions prints a part of the status, of one host or of all, once or at each change.
 func (inv *invocation) statusWithOptions(c *cli.Context, part string) error {
-	s := statusQuery{client: inv.Client(), PartRequest: api.PartRequest{Part: part, Form: inv.form()}, allHosts: c.Bool("all-hosts")}
+	s := statusQuery{client: inv.Client(), PartRequest: api.PartRequest{Part: part, Form: inv.form()}, allHosts: c.Bool("all-hosts"), network: c.String("network")}
 	if c.Bool("json") {
 		s.Form, s.indent = api.FormJSON, inv.OnTerminal() || !c.Bool("watch")
 	}
@@ -100,18 +86,19 @@ type statusQuery struct {
 	client *client.Client
 	api.PartRequest
 	allHosts bool
-	indent   bool // JSON
+	network  string // of the names; "" is any
+	indent   bool   // JSON
 }
 
 // fetch returns the output, and the number of hosts that were asked.
 func (s statusQuery) fetch(ctx context.Context) (text string, hosts int, err error) {
 	switch {
 	case !s.allHosts:
-		report, err := client.Get(ctx, s.client, api.GetReport) // the daemon of an earlier release serves only the text
+		report, err := s.report(ctx) // the daemon of an earlier release serves only the text
 		if err != nil {
 			return "", 1, err
 		}
-		if text, err = render.Part(report, s.PartRequest); s.Form == api.FormJSON {
+		if text, err = render.Part(namesIn(report, s.network), s.PartRequest); s.Form == api.FormJSON {
 			text = s.json(json.RawMessage(text))
 		}
 		return text, 1, err
@@ -119,11 +106,75 @@ func (s statusQuery) fetch(ctx context.Context) (text string, hosts int, err err
 		survey, err := client.Call(ctx, s.client, api.GetSurvey, api.SurveyRequest{})
 		return s.summaries(survey), len(survey.Hosts), err
 	}
-	parts, err := client.Call(ctx, s.client, api.GetParts, s.PartRequest)
+	parts, err := s.parts(ctx)
 	if s.Form == api.FormJSON {
 		return s.json(parts), len(parts), err
 	}
 	return render.Parts(parts, s.Form), len(parts), err
+}
+
+// report returns this host's report. It fails if that lacks the network of the query.
+func (s statusQuery) report(ctx context.Context) (api.Report, error) {
+	report, err := client.Get(ctx, s.client, api.GetReport)
+	if err != nil {
+		return report, err
+	}
+	return report, checkNetwork(report, s.network)
+}
+
+// parts returns the answers of all hosts. It selects the names of a network itself, so that hosts of any release can answer.
+func (s statusQuery) parts(ctx context.Context) ([]api.HostPart, error) {
+	if s.network == "" {
+		return client.Call(ctx, s.client, api.GetParts, s.PartRequest)
+	}
+	report, err := s.report(ctx)
+	if err != nil {
+		return nil, err
+	}
+	parts, err := client.Call(ctx, s.client, api.GetParts, api.PartRequest{Part: s.Part, Form: api.FormJSON})
+	for i, p := range parts {
+		if p.Error != "" {
+			continue
+		}
+		theirs := api.Report{Networks: report.Networks, DNS: &api.DNS{}}
+		if report.DNS != nil {
+			theirs.DNS.Domain = report.DNS.Domain
+		}
+		bad := json.Unmarshal(p.Status, &theirs.DNS.Entries)
+		text, _ := render.Part(namesIn(theirs, s.network), s.PartRequest) // the report has the part
+		switch parts[i].Status = nil; {
+		case bad != nil:
+			parts[i].Error = "read its names: " + bad.Error()
+		case s.Form == api.FormJSON:
+			parts[i].Status = json.RawMessage(text)
+		default:
+			parts[i].Text = text
+		}
+	}
+	return parts, err
+}
+
+// namesIn returns the report with only the names of a network, or with all for "". An address outside the subnets of all created networks
+// is in the default network. The names of external addresses resolve in every network.
+func namesIn(report api.Report, network string) api.Report {
+	if network == "" || report.DNS == nil {
+		return report
+	}
+	names := *report.DNS
+	names.Entries = slices.DeleteFunc(slices.Clone(names.Entries), func(e api.DNSEntry) bool {
+		address, _ := netip.ParseAddr(e.Address) // an invalid one is in no subnet
+		var in []string
+		for _, n := range report.Networks {
+			for _, text := range n.Subnets {
+				if subnet, err := netip.ParsePrefix(text); err == nil && subnet.Contains(address) {
+					in = append(in, n.Name)
+				}
+			}
+		}
+		return e.ContainerID != api.Extern && !slices.Contains(in, network) && (in != nil || network != api.DefaultNetwork)
+	})
+	report.DNS = &names
+	return report
 }
 
 // follow calls show with the output again and again, until ctx ends or the daemon fails to answer.
@@ -162,52 +213,4 @@ func (s statusQuery) json(v any) string {
 	}
 	text, _ := json.Marshal(v) // plain data
 	return string(text) + "\n"
-}
-
-// ps lists attached containers. It prints nothing and succeeds if no daemon was ever launched. An unknown name is only a warning.
-func (inv *invocation) ps(c *cli.Context) error {
-	names := c.Args().Slice()
-	if c.Bool("all-hosts") {
-		return inv.psFromSurvey(c, names)
-	}
-	for i := range names {
-		var err error
-		if names[i], err = inv.localTarget(c, names[i]); err != nil {
-			return err
-		}
-	}
-	if c.Bool("json") {
-		return inv.psFromSurvey(c, names)
-	}
-	q := api.ContainersRequest{Names: names}
-	if inv.OnTerminal() {
-		q.Show = "names"
-	}
-	text, err := client.Text(c.Context, inv.Client(), api.ListContainers, q)
-	if code, _ := inv.outcome(err); code == console.CodeNoDaemon && !inv.Dirs.Launched() && inv.OtherDaemonHint() == "" {
-		return nil
-	}
-	return inv.Print(text, err)
-}
-
-// psFromSurvey lists the containers of all hosts, or those of this one as JSON. It treats unknown names as ps does.
-func (inv *invocation) psFromSurvey(c *cli.Context, names []string) error {
-	survey, err := client.Call(c.Context, inv.Client(), api.GetSurvey, api.SurveyRequest{})
-	if err != nil {
-		return err
-	}
-	if !c.Bool("all-hosts") {
-		survey.Hosts = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Name != survey.Self })
-	}
-	list, unknown := survey.ListContainers(names)
-	text := render.HostContainers(list, inv.form())
-	if c.Bool("json") {
-		text = fileutil.IndentedJSON(list)
-	}
-	err = inv.Print(text, nil)
-	for _, name := range unknown {
-		_, why := survey.FindContainer(name)
-		inv.Warn("%v", why)
-	}
-	return err
 }

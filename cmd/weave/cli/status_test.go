@@ -1,16 +1,13 @@
 package cli
 
 import (
-	"bufio"
 	"context"
-	"io"
 	"net/netip"
 	"strings"
 	"testing"
 
 	"weave.example/weave/cmd/weave/cli/clitest"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console/consoletest"
 	"weave.example/weave/internal/render"
 )
 
@@ -27,22 +24,11 @@ func TestHealthOnTerminal(t *testing.T) {
 		api.GetSurvey.By(func(context.Context, api.SurveyRequest) (api.Survey, error) { return survey, nil }),
 	)
 	for command, last := range map[string]string{"ps": " 10.2.1.3/24", "ps --all-hosts": " 10.2.1.3/24", "status dns": " 01"} {
-		var piped, errs strings.Builder
-		screen, terminal := consoletest.Terminal(t)
-		for _, out := range []io.Writer{&piped, terminal} {
-			if code := testInvocation(out, &errs).run(t.Context(), strings.Fields(command)); code != 0 {
-				t.Fatalf("%s: exit code %d: %s", command, code, &errs)
-			}
+		if piped := output(t, command); !strings.HasSuffix(piped, last+"\n") {
+			t.Errorf("%s in a pipe: %q does not end with %q", command, piped, last)
 		}
-		if !strings.HasSuffix(piped.String(), last+"\n") {
-			t.Errorf("%s in a pipe: %q does not end with %q", command, &piped, last)
-		}
-		shown := bufio.NewScanner(screen)
-		for range strings.Lines(piped.String()) {
-			shown.Scan()
-		}
-		if want := last + " (starting)"; !strings.HasSuffix(shown.Text(), want) {
-			t.Errorf("%s on a terminal: %q does not end with %q", command, shown.Text(), want)
+		if shown, want := outputOnTerminal(t, command), last+" (starting)\n"; !strings.HasSuffix(shown, want) {
+			t.Errorf("%s on a terminal: %q does not end with %q", command, shown, want)
 		}
 	}
 }

@@ -102,8 +102,22 @@ func readText(text string, reply any) error {
 		*reply = text
 	case *[]string:
 		*reply = strings.FieldsFunc(text, isNewline)
-	case *[]api.Password: // only their number
-		*reply = make([]api.Password, len(strings.FieldsFunc(text, isNewline)))
+	case *[]api.Password:
+		for line := range strings.FieldsFuncSeq(text, isNewline) {
+			var p api.Password
+			if _, err := fmt.Sscanf(line, "%s accepted by %d of %d peers", &p.ID, &p.Accepted, &p.Peers); err != nil {
+				return fmt.Errorf("read the daemon's answer: %w", err)
+			}
+			*reply = append(*reply, p)
+		}
+	case *[]netip.Addr:
+		for word := range strings.FieldsSeq(text) {
+			a, err := netip.ParseAddr(word)
+			if err != nil {
+				return fmt.Errorf("read the daemon's answer: %w", err)
+			}
+			*reply = append(*reply, a)
+		}
 	case *api.AttachReply: // without the lengths of the prefixes
 		for word := range strings.FieldsSeq(text) {
 			if a, err := netip.ParseAddr(word); err == nil {
