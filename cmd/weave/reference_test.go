@@ -46,11 +46,20 @@ func TestReferenceOfCommands(t *testing.T) {
 func referenceOfCommands() string {
 	var b strings.Builder
 	for _, v := range cli.Commands() {
-		if !v.Hidden {
-			var help strings.Builder
-			cli.Main(context.Background(), launch.Host{Streams: console.Streams{Stdout: &help, Stderr: &help}}, []string{"help", v.Name})
-			b.WriteString("\n### " + v.Name + "\n\n```\n" + strings.TrimSpace(help.String()) + "\n```\n")
+		if v.Hidden {
+			continue
+		}
+		b.WriteString(section("###", v.Name))
+		for _, sub := range v.Subcommands {
+			b.WriteString(section("####", v.Name, sub.Name))
 		}
 	}
 	return b.String()
+}
+
+// section returns the help of a command below a heading.
+func section(level string, words ...string) string {
+	var help strings.Builder
+	cli.Main(context.Background(), launch.Host{Streams: console.Streams{Stdout: &help, Stderr: &help}}, append([]string{"help"}, words...))
+	return "\n" + level + " " + strings.Join(words, " ") + "\n\n```\n" + strings.TrimSpace(help.String()) + "\n```\n"
 }

@@ -32,7 +32,7 @@ func newApp(verbs []*cli.Command, stderr io.Writer) *cli.App {
 }
 
 // normalize checks the arguments of a command and returns the command line in the order that package cli needs: commands, flags, "--",
-// positional arguments. It returns flag.ErrHelp if the arguments ask for help.
+// positional arguments. It returns a helpRequest if the arguments ask for help.
 func normalize(v *cli.Command, args []string) ([]string, error) {
 	line := []string{"weave", v.Name}
 	if len(v.Subcommands) > 0 {
@@ -41,7 +41,7 @@ func normalize(v *cli.Command, args []string) ([]string, error) {
 		case err != nil:
 			return nil, err
 		case len(rest) > 0 && rest[0] == "help":
-			return nil, flag.ErrHelp
+			return nil, helpRequest{helpTopic(v, rest[1:])}
 		case v.Action != nil && (len(rest) == 0 || rest[0] == "--"):
 			v.Subcommands = nil // a program may have the name of one
 		default:
@@ -62,6 +62,20 @@ func normalize(v *cli.Command, args []string) ([]string, error) {
 	}
 	positionals = respell(v, positionals)
 	return slices.Concat(line, flags, []string{"--"}, positionals), checkCount(v, positionals)
+}
+
+// A helpRequest is the error for arguments that ask for the help of a command. It wraps flag.ErrHelp.
+type helpRequest struct{ topic *cli.Command }
+
+func (helpRequest) Error() string { return flag.ErrHelp.Error() }
+func (helpRequest) Unwrap() error { return flag.ErrHelp }
+
+// helpTopic returns the subcommand of v that the first argument names, or else v.
+func helpTopic(v *cli.Command, args []string) *cli.Command {
+	if sub, err := subcommand(v, args); err == nil {
+		return sub
+	}
+	return v
 }
 
 // isHelpFlag reports whether an argument asks for help.
@@ -150,7 +164,7 @@ func checkCount(v *cli.Command, args []string) error {
 }
 
 // sortArgs separates flags from positional arguments. The flag parser stops at the first positional argument, but users write `weave launch
-// HOST --password x`. Everything after "--" is positional, and so are the arguments of a <program>. sortArgs returns flag.ErrHelp if the
+// HOST --password x`. Everything after "--" is positional, and so are the arguments of a <program>. sortArgs returns a helpRequest if the
 // arguments ask for help.
 func sortArgs(v *cli.Command, args []string) (flags, positionals []string, err error) {
 	program := slices.IndexFunc(strings.Fields(v.ArgsUsage), func(field string) bool { return strings.Contains(field, "<program>") })
@@ -262,7 +276,7 @@ func badValue(c *cli.Context, err error, _ bool) error {
 
 func unknownFlag(v *cli.Command, name string) error {
 	if name == "help" || name == "h" {
-		return flag.ErrHelp
+		return helpRequest{v}
 	}
 	var known []string
 	for _, f := range v.VisibleFlags() {
@@ -272,5 +286,5 @@ func unknownFlag(v *cli.Command, name string) error {
 	if best := spelling.Closest(name, known); best != "" {
 		proposal = "Did you mean " + dashed(best) + "? "
 	}
-	return usageError(fullName(v)+": unknown option "+dashed(name), proposal+"'"+strings.Join(strings.Fields(fullName(v))[:2], " ")+" --help' lists the options.")
+	return usageError(fullName(v)+": unknown option "+dashed(name), proposal+"'"+fullName(v)+" --help' lists the options.")
 }

@@ -40,8 +40,7 @@ func (inv *invocation) captureVerb() *cli.Command {
 			&cli.BoolFlag{Name: "both-ends", Usage: "show a packet between two captured containers at its receiver too"},
 			timeOption(cli.DurationFlag{Name: "allow", Usage: "only let other hosts capture here for this `time`; 0 forbids it", DefaultText: "as launched"}),
 		},
-		Description: "Example: weave capture web tcp port 80 | wireshark -k -i -\n" +
-			"web:80 is the same as web port 80.\n" +
+		Description: "web:80 is the same as web port 80.\n" +
 			"<filter> is tcpdump's: [src|dst] host, net, port, portrange; ether host; ip, ip6, arp, tcp, udp, icmp, icmp6;\n" +
 			"broadcast, multicast, less, greater; tcp[tcpflags] & tcp-syn != 0; and, or, not. 'host web' takes a container's name.\n" +
 			"Another host must allow captures, with --allow or 'weave launch --allow-capture'.",

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"flag"
 	"slices"
 	"strings"
 
@@ -80,8 +79,8 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 		return unknownVerb(app, verb)
 	}
 	line, err := normalize(v, rest)
-	if errors.Is(err, flag.ErrHelp) {
-		return inv.Print(helpOn(v), nil)
+	if asked, ok := errors.AsType[helpRequest](err); ok {
+		return inv.Print(helpOn(asked.topic), nil)
 	}
 	if err != nil {
 		return err
@@ -100,7 +99,7 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	return app.RunContext(ctx, line)
 }
 
-// help prints the help of the named command, or the overview, to standard output.
+// help prints the help of the named command or subcommand, or the overview, to standard output.
 func (inv *invocation) help(app *cli.App, args []string) error {
 	if len(args) == 0 || isHelpFlag(args[0]) {
 		return inv.Print(overview(app), nil)
@@ -109,7 +108,7 @@ func (inv *invocation) help(app *cli.App, args []string) error {
 	if v == nil {
 		return unknownVerb(app, args[0])
 	}
-	return inv.Print(helpOn(v), nil)
+	return inv.Print(helpOn(helpTopic(v, args[1:])), nil)
 }
 
 // outcome maps an error to the exit code and the text on stderr that Weave Net's users expect.

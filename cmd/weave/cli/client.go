@@ -26,11 +26,11 @@ func (inv *invocation) clientVerb() *cli.Command {
 	}
 	return &cli.Command{
 		Name: "client", Usage: "let phones, laptops and routers join with a WireGuard app",
-		Description: "'add' prints a file for wg-quick, and on a terminal also its QR code: weave client add laptop > laptop.conf\n" +
-			"The private key in it is shown only once. Any host can change any client.",
+		Description: "'add' prints a file for wg-quick, and on a terminal also its QR code. Any host can change any client.",
 		Subcommands: []*cli.Command{
 			{
 				Name: "add", ArgsUsage: "<name>", Usage: "add a client and print its configuration", Action: inv.addClient,
+				Description: "It prints a file for wg-quick, and on a terminal also its QR code. The private key in it is shown only once.",
 				Flags: []cli.Flag{
 					&cli.StringSliceFlag{Name: "network", Usage: "`network` that it may reach, such as shop_front", DefaultText: "weave, the default network"},
 					&cli.BoolFlag{Name: "exit", Usage: "send all its traffic through its host, not only that for the network"},

@@ -13,11 +13,12 @@ import (
 )
 
 // The help derives from the commands and flags. A flag's Usage is its line of help, and the word in backquotes there names its value. A
-// command's Usage is its line in `weave help`, ArgsUsage describes its arguments, and Description adds details.
+// command's Usage is its line in `weave help`, ArgsUsage describes its arguments, and Description adds details. Examples are in
+// examples.go.
 
 // helpVerb returns the entry of help in the overview. It has no action, because dispatch handles it.
 func helpVerb() *cli.Command {
-	return &cli.Command{Name: "help", ArgsUsage: "[<command>]", Usage: "explain weave, or a command"}
+	return &cli.Command{Name: "help", ArgsUsage: "[<command> ...]", Usage: "explain weave, or a command"}
 }
 
 // under puts flags or commands under a heading of the help.
@@ -69,7 +70,12 @@ Run 'weave launch' on the first host, and 'weave launch <first host>' on the oth
 
 	commandTemplate = `{{synopsis .}}
 
-{{explanation .}}{{range parts .}}{{template "lists" .}}{{end}}`
+{{explanation .}}{{range parts .}}{{template "lists" .}}{{end}}{{with examples .}}
+Examples:
+{{range .}}  {{.}}
+{{end}}{{end}}{{if .Subcommands}}
+'{{fullName .}} <command> --help' explains a command and its options.
+{{end}}`
 
 	// listsTemplate prints lists whose second columns all start at the same offset.
 	listsTemplate = `{{define "lists"}}{{$offset := columnOffset .}}{{range .}}
@@ -88,6 +94,7 @@ func renderHelp(template string, data any) string {
 	var b strings.Builder
 	cli.HelpPrinterCustom(&b, template+listsTemplate, data, map[string]any{
 		"commandLists": commandLists, "synopsis": synopsis, "explanation": explanation, "parts": parts, "columnOffset": columnOffset,
+		"examples": examplesOf, "fullName": fullName,
 	})
 	return b.String()
 }
@@ -125,7 +132,7 @@ func explanation(v *cli.Command) string {
 	return text
 }
 
-// parts returns the lists in a command's help: its subcommands, its options and theirs, and the terms that it uses.
+// parts returns the lists in a command's help: its subcommands, its options, and the terms that it uses.
 func parts(v *cli.Command) [][]list {
 	subcommands := grouped(v.Subcommands, func(s *cli.Command) (group, left, right string) {
 		return "Commands", strings.TrimSpace(s.Name + " " + s.ArgsUsage), s.Usage
@@ -134,13 +141,6 @@ func parts(v *cli.Command) [][]list {
 		left, right = describe(f)
 		return cmp.Or(f.(cli.CategorizableFlag).GetCategory(), "Options"), left, right
 	})
-	for _, s := range v.Subcommands {
-		own := slices.DeleteFunc(s.VisibleFlags(), func(f cli.Flag) bool { return findFlag(v.Flags, f.Names()[0]) != nil })
-		options = append(options, grouped(own, func(f cli.Flag) (group, left, right string) {
-			left, right = describe(f)
-			return "Options of " + s.Name, left, right
-		})...)
-	}
 	text := synopsis(v) + explanation(v) + fmt.Sprint(subcommands, options)
 	used := slices.DeleteFunc(slices.Clone(terms), func(t [2]string) bool { return !strings.Contains(text, t[0]) })
 	return [][]list{subcommands, options, grouped(used, func(t [2]string) (group, left, right string) { return "Where", t[0], t[1] })}
@@ -260,14 +260,23 @@ func manual(verbs []*cli.Command) string {
 		writeTagged(&b, l)
 	}
 	for _, v := range verbs {
-		fmt.Fprintf(&b, ".SH %s\n%s\n.PP\n%s", strings.ToUpper(roff(v.Name)), roff(strings.TrimPrefix(synopsis(v), "Usage: ")), roff(explanation(v)))
-		for _, part := range parts(v) {
-			for _, l := range part {
-				writeTagged(&b, l)
-			}
+		writeCommand(&b, v)
+		for _, sub := range subcommands(v) {
+			writeCommand(&b, sub)
 		}
 	}
 	return b.String()
+}
+
+func writeCommand(b *strings.Builder, v *cli.Command) {
+	title := strings.ToUpper(strings.TrimPrefix(fullName(v), "weave "))
+	fmt.Fprintf(b, ".SH %s\n%s\n.PP\n%s", roff(title), roff(strings.TrimPrefix(synopsis(v), "Usage: ")), roff(explanation(v)))
+	for _, part := range parts(v) {
+		for _, l := range part {
+			writeTagged(b, l)
+		}
+	}
+	fmt.Fprintf(b, ".SS Examples\n.nf\n%s\n.fi\n", roff(strings.Join(examplesOf(v), "\n")))
 }
 
 func writeTagged(b *strings.Builder, l list) {

@@ -25,22 +25,29 @@ func TestHelp(t *testing.T) {
 		if listed := strings.Contains(all, "\n  "+v.Name+" "); listed == v.Hidden {
 			t.Errorf("weave %s: hidden %t, listed %t", v.Name, v.Hidden, listed)
 		}
-		text := helpOn(v)
-		checkWidth(t, v.Name, text)
-		for _, f := range v.VisibleFlags() {
-			value, usage := valueName(f.(cli.DocGenerationFlag).GetUsage())
-			if _, isBool := f.(*cli.BoolFlag); usage == "" || isBool != (value == "") {
-				t.Errorf("weave %s %s: its Usage is %q, should say what it does, with the name of a value in backquotes",
-					v.Name, dashed(f.Names()[0]), f.(cli.DocGenerationFlag).GetUsage())
-			}
-			if left, right := describe(f); !strings.Contains(text, "\n  "+left+" ") || !strings.Contains(text, "  "+right+"\n") {
-				t.Errorf("weave %s --help lacks %q, %q", v.Name, left, right)
-			}
-		}
-		for _, s := range v.Subcommands {
+		checkHelp(t, v)
+		for _, s := range subcommands(v) {
 			if s.Usage == "" || s.Action == nil {
-				t.Errorf("weave %s %s has no Usage or no Action", v.Name, s.Name)
+				t.Fatalf("weave %s %s has no Usage or no Action", v.Name, s.Name)
 			}
+			checkHelp(t, s)
+		}
+	}
+}
+
+// checkHelp checks that the help of a command fits a terminal and has all its options.
+func checkHelp(t *testing.T, v *cli.Command) {
+	t.Helper()
+	text := helpOn(v)
+	checkWidth(t, fullName(v), text)
+	for _, f := range v.VisibleFlags() {
+		value, usage := valueName(f.(cli.DocGenerationFlag).GetUsage())
+		if _, isBool := f.(*cli.BoolFlag); usage == "" || isBool != (value == "") {
+			t.Errorf("%s %s: its Usage is %q, should say what it does, with the name of a value in backquotes",
+				fullName(v), dashed(f.Names()[0]), f.(cli.DocGenerationFlag).GetUsage())
+		}
+		if left, right := describe(f); !strings.Contains(text, "\n  "+left+" ") || !strings.Contains(text, "  "+right+"\n") {
+			t.Errorf("%s --help lacks %q, %q", fullName(v), left, right)
 		}
 	}
 }
@@ -90,8 +97,14 @@ func TestRequestedHelp(t *testing.T) {
 		if len(v.Subcommands) > 0 {
 			asks(want, v.Name, "help")
 		}
-		for _, s := range v.Subcommands {
+		for _, s := range subcommands(v) {
+			want := helpOn(s)
+			if !strings.HasPrefix(want, "Usage: weave "+v.Name+" "+s.Name) {
+				t.Errorf("the help of %s begins with %.40q", fullName(s), want)
+			}
 			asks(want, v.Name, s.Name, "--help")
+			asks(want, v.Name, s.Name, "-h")
+			asks(want, v.Name, "help", s.Name)
 			asks(want, "help", v.Name, s.Name)
 		}
 	}

@@ -26,7 +26,10 @@ func TestManualHasTheHelp(t *testing.T) {
 		t.Log("groff is missing: the page is compared before it is formatted")
 	}
 	for _, v := range verbs {
-		texts := []string{synopsis(v)[len("Usage: "):], explanation(v)}
+		verbs = append(verbs, subcommands(v)...)
+	}
+	for _, v := range verbs {
+		texts := append([]string{synopsis(v)[len("Usage: "):], explanation(v)}, examplesOf(v)...)
 		for _, part := range parts(v) {
 			for _, l := range part {
 				for _, row := range l.Rows {
