@@ -274,8 +274,8 @@ func TestRmpeer(t *testing.T) {
 			t.Errorf("a second rmpeer printed %q", out)
 		}
 	}
-	if out := run(t, h1, "rmpeer", "nobody"); out != "0 IPs taken over from nobody\n" {
-		t.Errorf("rmpeer of nobody printed %q", out)
+	if r := h1.Weave("rmpeer", "nobody"); r.RC != 0 || r.Stdout != "0 IPs taken over from nobody\n" || !strings.Contains(r.Stderr, "no other peer called nobody") {
+		t.Errorf("rmpeer of nobody: %v", r)
 	}
 	launch(t, h3, "--ipalloc-range", "10.32.0.0/24", h1.IP)
 	waitMesh(t, l.Hosts...)

@@ -51,7 +51,13 @@ func TestConnectForgetReplace(t *testing.T) {
 	silent("connect", h[1].IP)
 	waitConnected(t, h[0], 1)
 	targets(h[1].IP)
-	silent("forget", h[1].IP, "10.99.0.99")
+	warns := func(want string, args ...string) {
+		t.Helper()
+		if r := h[0].Weave(args...); r.RC != 0 || r.Stdout != "" || strings.Count(r.Stderr, "\n") != 1 || !strings.HasPrefix(r.Stderr, "WARNING: "+want) {
+			t.Errorf("want only the warning %q: %v", want, r)
+		}
+	}
+	warns("10.99.0.99 is neither a target nor a known peer", "forget", h[1].IP, "10.99.0.99")
 	targets("")
 	if n, text := established(h[0]); n != 1 {
 		t.Errorf("forget ended a connection: %s", text)
@@ -65,6 +71,9 @@ func TestConnectForgetReplace(t *testing.T) {
 		}
 		return nil
 	})
+	warns("--replace has removed these targets: "+h[2].IP, "connect", "--replace")
+	targets("")
+	warns("this host has no open invitation", "invite", "--cancel")
 }
 
 // Targets that cannot be resolved or parsed are refused. The other targets of the same command are still added.

@@ -28,11 +28,17 @@ var (
 	Prime = Op[None, None]{Route: "GET /ring"}
 	// HandOver gives all of this peer's space to another peer, before a reset.
 	HandOver = Op[None, None]{Route: "DELETE /peer"}
-	// RemovePeer takes over the space of a dead peer, and returns the number of its addresses.
-	RemovePeer = Op[PeerRef, uint64]{Route: "DELETE /peer/{peer}"}
+	// RemovePeer takes over the space of a dead peer. It warns if the peer has none.
+	RemovePeer = Op[PeerRef, Takeover]{Route: "DELETE /peer/{peer}"}
 	// RepairSpace resolves address conflicts, and returns what it has done, or "".
 	RepairSpace = Op[None, string]{Route: "POST /ipinfo/repair"}
 )
+
+// Takeover is the reply of RemovePeer.
+type Takeover struct {
+	Addresses uint64 // how many
+	Warnings
+}
 
 // Holding is a holder of addresses, with an address or a subnet.
 type Holding struct {

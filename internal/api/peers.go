@@ -15,16 +15,16 @@ var (
 	// Connect adds addresses for the daemon to dial. It adds those that are valid and resolve; the error has a line for each other one. It
 	// warns about targets that refuse the passwords or do not answer.
 	Connect = Op[Targets, Warnings]{Route: "POST /connect"}
-	// Forget removes targets, compared as strings. It ignores unknown ones.
-	Forget = Op[Targets, None]{Route: "POST /forget"}
+	// Forget removes targets, compared as strings. It warns about those that match nothing.
+	Forget = Op[Targets, Warnings]{Route: "POST /forget"}
 	// Expel makes all hosts refuse a host, and returns its name.
 	Expel = Op[PeerRef, string]{Route: "POST /expel"}
 	// Admit accepts a host that was expelled, or reinstalled with a new key, and returns its name.
 	Admit = Op[PeerRef, string]{Route: "POST /admit"}
 	// Invite returns an invitation for hosts that do not know the password. A network without a password gets one.
 	Invite = Op[InviteRequest, string]{Route: "POST /invite"}
-	// CancelInvitations withdraws all of the host's open invitations.
-	CancelInvitations = Op[None, None]{Route: "DELETE /invite"}
+	// CancelInvitations withdraws all of the host's open invitations. It warns if there are none.
+	CancelInvitations = Op[None, Warnings]{Route: "DELETE /invite"}
 )
 
 // Targets lists addresses of peers, as the user typed them.

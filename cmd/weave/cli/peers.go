@@ -65,7 +65,7 @@ func (inv *invocation) expel(c *cli.Context) error {
 		}
 		inv.warnOfClients(c.Context, peer, name)
 		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) {
-			return client.Text(ctx, inv.Client(), api.RemovePeer, api.PeerRef{Peer: name})
+			return client.Text(ctx, inv.quietClient(), api.RemovePeer, api.PeerRef{Peer: name}) // the host need not own addresses
 		})
 		if err != nil && !launch.IsAbsent(err) { // absent: this daemon does not allocate addresses
 			_, message := inv.outcome(err)

@@ -94,7 +94,7 @@ func addAddresses(all routes) {
 	text(all, api.LookupAddresses, func(list []netip.Prefix) string { return strings.Join(api.Texts(list), " ") })
 	text(all, api.GetWaiting, render.Lines)
 	text(all, api.RepairSpace, render.Repaired)
-	answer(all, api.RemovePeer, func(q api.PeerRef, count uint64) response { return asText(render.TakenOver(q.Peer, count)) })
+	answer(all, api.RemovePeer, func(q api.PeerRef, t api.Takeover) response { return asText(render.TakenOver(q.Peer, t.Addresses)) })
 	answer(all, api.ListAddresses, func(_ api.None, owned []api.OwnedAddresses) response {
 		return asJSON(map[string]any{"owned": append([]api.OwnedAddresses{}, owned...)}, "") // never null
 	})

@@ -51,13 +51,13 @@ var (
 func (r *recorder) handlers() []api.Handler {
 	attached := api.AttachReply{Addresses: two}
 	return []api.Handler{
-		fixed(r, api.Connect, nil), fixed(r, api.Forget, api.None{}), fixed(r, api.Expel, "02:01"), fixed(r, api.Invite, "weave1-x"), fixed(r, api.CancelInvitations, api.None{}),
+		fixed(r, api.Connect, nil), fixed(r, api.Forget, nil), fixed(r, api.Expel, "02:01"), fixed(r, api.Invite, "weave1-x"), fixed(r, api.CancelInvitations, nil),
 		fixed(r, api.AddPassword, api.None{}), fixed(r, api.FollowPasswords, []string{"a", "b"}), fixed(r, api.ListPasswords, []api.Password{{ID: "ab", Accepted: 1, Peers: 2}}),
 		fixed(r, api.Attach, attached), fixed(r, api.Detach, attached), fixed(r, api.Expose, attached), fixed(r, api.Hide, api.AttachReply{}),
 		fixed(r, api.ListContainers, api.ContainerList{Containers: []api.Container{{ID: "c1", MAC: net.HardwareAddr{2, 0, 0, 0, 0, 1}, Addresses: two}}}),
 		fixed(r, api.AllocateAddress, two[0]), fixed(r, api.ClaimAddress, api.None{}), fixed(r, api.LookupAddresses, two), fixed(r, api.FreeAddress, api.None{}),
 		fixed(r, api.ListAddresses, []api.OwnedAddresses{{ContainerID: "c1", Addrs: []string{"10.32.0.1/12"}}}), fixed(r, api.GetDefaultSubnet, prefix("10.32.0.0/12")),
-		fixed(r, api.GetWaiting, []string{"for this", "for that"}), fixed(r, api.Prime, api.None{}), fixed(r, api.RemovePeer, 16), fixed(r, api.RepairSpace, ""),
+		fixed(r, api.GetWaiting, []string{"for this", "for that"}), fixed(r, api.Prime, api.None{}), fixed(r, api.RemovePeer, api.Takeover{Addresses: 16}), fixed(r, api.RepairSpace, ""),
 		fixed(r, api.AddName, api.None{}), fixed(r, api.RemoveName, api.None{}), fixed(r, api.ListNames, nil), fixed(r, api.GetDomain, "weave.local."),
 		fixed(r, api.GetNameServer, netip.MustParseAddrPort("169.254.64.1:53")), fixed(r, api.LookupName, []netip.Addr{two[0].Addr()}),
 		fixed(r, api.AddService, nil), fixed(r, api.RemoveService, api.None{}),

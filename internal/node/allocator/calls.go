@@ -133,15 +133,19 @@ func (l *Loop) Prime(ctx context.Context) error {
 }
 
 // removePeer implements api.RemovePeer.
-func (l *Loop) removePeer(ctx context.Context, q api.PeerRef) (uint64, error) {
+func (l *Loop) removePeer(ctx context.Context, q api.PeerRef) (api.Takeover, error) {
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Remove{ID: req, Peer: q.Peer} })
 	if err != nil {
-		return 0, err
+		return api.Takeover{}, err
 	}
 	for _, f := range l.onRemove {
 		f(ctx, q.Peer)
 	}
-	return uint64(r.Count), nil
+	taken := api.Takeover{Addresses: uint64(r.Count)}
+	if r.Count == 0 {
+		taken.Warnings = api.Warnings{"no other peer called " + q.Peer + " owns addresses; 'weave status ipam' lists the owners"}
+	}
+	return taken, nil
 }
 
 // OnRemove subscribes to the removal of peers, which f gets by name or nickname. It must be called before Run.

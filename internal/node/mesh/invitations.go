@@ -60,10 +60,13 @@ func (s *Secrets) Invite(ctx context.Context, addresses []string, many time.Dura
 }
 
 // CancelInvitations implements api.CancelInvitations.
-func (s *Secrets) CancelInvitations() error {
+func (s *Secrets) CancelInvitations(context.Context) (warnings api.Warnings, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.keepInvitations(nil)
+	if !slices.ContainsFunc(s.invitations, func(i invitation) bool { return time.Now().Before(i.Until) }) {
+		warnings = api.Warnings{"this host has no open invitation; to withdraw one, run the command on the host that made it"}
+	}
+	return warnings, s.keepInvitations(nil)
 }
 
 // keepInvitations stores and activates a new list of invitations. The caller holds s.mu.

@@ -3,7 +3,11 @@ package mesh
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"net"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,15 +22,13 @@ const resolveTimeout = 10 * time.Second
 func (s *Secrets) Operations() []api.Handler {
 	return []api.Handler{
 		api.Connect.By(s.connect),
-		api.Action(api.Forget, func(ctx context.Context, q api.Targets) error {
-			return s.mesh.Submit(ctx, peer.Forget{Targets: q.Peers})
-		}),
+		api.Forget.By(s.forget),
 		api.Expel.By(s.mesh.Expel),
 		api.Admit.By(s.mesh.Admit),
 		api.Invite.By(func(ctx context.Context, q api.InviteRequest) (string, error) {
 			return s.Invite(ctx, q.Addresses, time.Duration(q.For))
 		}),
-		api.Action(api.CancelInvitations, func(context.Context, api.None) error { return s.CancelInvitations() }),
+		api.Query(api.CancelInvitations, s.CancelInvitations),
 		api.Action(api.AddPassword, func(ctx context.Context, q api.PasswordRequest) error { return s.AddPassword(ctx, q.Password) }),
 		api.RetirePassword.By(s.retire),
 		api.FollowPasswords.By(func(ctx context.Context, q api.PasswordFile) ([]string, error) {
@@ -59,13 +61,51 @@ func (s *Secrets) connect(ctx context.Context, q api.Targets) (warnings api.Warn
 	if err := s.mesh.Submit(ctx, peer.Rejoin{}); err != nil {
 		return nil, err
 	}
+	before := s.mesh.View.Load().Targets
 	if err := s.mesh.Apply(ctx, peer.Connect{Targets: good, Replace: q.Replace}); err != nil {
 		return nil, err
 	}
 	if len(good) > 0 {
 		warnings = s.TargetWarnings(ctx, good)
 	}
+	// The user may not expect to lose the old list if the new one is empty or lacks some of what was typed.
+	dropped := slices.DeleteFunc(slices.Clone(before), func(t string) bool { return slices.Contains(good, t) })
+	if q.Replace && len(dropped) > 0 && (len(good) == 0 || bad != nil) {
+		warnings = append(warnings, "--replace has removed these targets: "+strings.Join(dropped, " "))
+	}
 	return warnings, bad
+}
+
+// forget implements api.Forget.
+func (s *Secrets) forget(ctx context.Context, q api.Targets) (api.Warnings, error) {
+	warnings := forgetWarnings(s.mesh.View.Load(), q.Peers)
+	return warnings, s.mesh.Submit(ctx, peer.Forget{Targets: q.Peers})
+}
+
+// forgetWarnings explains each text that removes no target, if a target spells its host differently, or if it names nothing in the view.
+func forgetWarnings(v *peer.View, texts []string) (warnings api.Warnings) {
+	for _, text := range texts {
+		if slices.Contains(v.Targets, text) {
+			continue
+		}
+		host, port, err := api.ParseTarget(text)
+		sameAddress := func(address string) bool {
+			h, p, _ := api.ParseTarget(address)
+			return err == nil && strings.EqualFold(h, host) && (p == port || p == "" || port == "")
+		}
+		named := func(nickname string) bool { return nickname != "" && (nickname == text || nickname == host) }
+		stays := slices.IndexFunc(v.Targets, func(t string) bool { return sameAddress(t) && !slices.Contains(texts, t) })
+		switch {
+		case stays >= 0:
+			warnings = append(warnings, fmt.Sprintf("%s stays a target, because it is not spelled %s: run 'weave forget %[1]s'", v.Targets[stays], text))
+		case slices.ContainsFunc(v.Connections, func(c peer.ConnView) bool { return sameAddress(c.Address) || named(c.Nickname) }):
+		case slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.Name != v.Self.Name && named(p.Nickname) }):
+		case slices.ContainsFunc(slices.Collect(maps.Values(v.Lost)), sameAddress):
+		default:
+			warnings = append(warnings, text+" is neither a target nor a known peer; 'weave status targets' and 'weave status connections' list them")
+		}
+	}
+	return warnings
 }
 
 // checkTargets returns the targets that are valid and resolve, and an error with a line for each other one. It resolves them concurrently,
