@@ -17,6 +17,7 @@ func (inv *invocation) cniVerb() *cli.Command {
 		},
 		Action: func(c *cli.Context) error {
 			if c.Bool("remove") {
+				inv.warnIdle(c, when("with --remove"), "copy")
 				return addon.RemoveCNI(c.String("bin-dir"), c.String("conf-dir"))
 			}
 			return addon.SetUpCNI(inv.Streams, inv.Dirs, c.String("bin-dir"), c.String("conf-dir"), c.Bool("copy"))

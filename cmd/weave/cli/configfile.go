@@ -31,6 +31,7 @@ type setting struct {
 	name, value string
 	line        int
 	quoted      bool
+	literal     bool   // it is in single quotes, within which no reader expects a variable to be replaced
 	variable    string // the variable that it is from, or ""
 	saved, weak bool   // it is from the last launch; see SavedOption
 }
@@ -254,6 +255,7 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 	if one.value, one.quoted, err = parseValue(strings.TrimSpace(rest), one.name); err != nil {
 		return nil, err
 	}
+	one.literal = strings.HasPrefix(strings.TrimSpace(rest), "'")
 	bare := one.value == "" && !one.quoted
 	if !takesValue(f) {
 		if bare && !equals && !colon {

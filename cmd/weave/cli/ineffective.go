@@ -3,6 +3,8 @@ package cli
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -96,12 +98,51 @@ func (inv *invocation) prepareLaunch(c *cli.Context) error {
 		if why := octal(findFlag(c.Command.Flags, one.name), one.value); why != "" {
 			inv.Warn("%s: %s", inv.file.place(one), why)
 		}
+		if one.hasVariable() {
+			inv.Warn("%s: weave replaces no variables, so the $ is part of the value of %s. Write the value itself, or keep this one in single quotes",
+				inv.file.place(one), one.name)
+		}
 	}
 	for _, why := range ignoredVariables(os.Environ(), kube) {
 		inv.Warn("%s", why)
 	}
 	inv.warnIdleOptions(c, kube)
+	inv.warnResolvConf(c)
 	return nil
+}
+
+// References to variables and commands, as a shell has them. A password may contain a dollar sign, so only a whole one counts.
+var (
+	variableInValue    = regexp.MustCompile(`\$[A-Za-z_{(]`)
+	variableAsPassword = regexp.MustCompile(`^\$([A-Za-z_]\w*|\{.+\}|\(.+\))$`)
+)
+
+// hasVariable reports whether a line of a configuration file seems to expect the expansion of a shell.
+func (one setting) hasVariable() bool {
+	switch {
+	case one.line == 0, one.literal, one.name == "hostname-match", one.name == "hostname-replacement":
+		return false
+	case one.name == "password":
+		return variableAsPassword.MatchString(one.value)
+	}
+	return variableInValue.MatchString(one.value)
+}
+
+// warnResolvConf warns of a --resolv-conf that depends on the working directory, or that cannot be read. The daemon starts without the
+// file, which may appear later.
+func (inv *invocation) warnResolvConf(c *cli.Context) {
+	const name = "resolv-conf"
+	path := c.String(name)
+	if !c.IsSet(name) || path == "" || c.Bool("no-dns") {
+		return
+	}
+	warn := func(err error) { inv.Warn("%v", inv.file.locate(config.CausedBy(err, name))) }
+	if !filepath.IsAbs(path) {
+		warn(fmt.Errorf("--resolv-conf %s is a relative path, so weave reads %s; write an absolute one", path, absolute(path)))
+	}
+	if _, err := os.Stat(absolute(path)); err != nil {
+		warn(fmt.Errorf("--resolv-conf names no servers until the file can be read: %w", err))
+	}
 }
 
 // warnIdleOptions warns of options for parts of the daemon that are off.
@@ -117,6 +158,19 @@ func (inv *invocation) warnIdleOptions(c *cli.Context, kube bool) {
 		inv.warnIdle(c, when("without --tls or --tlsverify", "tls", "tlsverify"), "tlscacert", "tlscert", "tlskey")
 	case !c.Bool("tlsverify"):
 		inv.warnIdle(c, when("without --tlsverify", "tlsverify"), "tlscacert")
+	}
+	if c.Bool("no-fastdp") {
+		inv.warnIdle(c, when("with --no-fastdp", "no-fastdp"), "fastdp-encryption")
+	}
+	if !c.Bool("ipv6") {
+		inv.warnIdle(c, when("with --ipv6=false", "ipv6"), "ipalloc-range-v6")
+	}
+	for _, e := range config.Engines {
+		name, choice := e.Name+"-api", c.String("runtime")
+		found := slices.ContainsFunc(inv.file.used, func(one setting) bool { return one.name == name && one.weak }) // by the last launch
+		if choice != "auto" && !slices.Contains(strings.Split(choice, ","), e.Name) && c.String(name) != "" && !found {
+			inv.warnIdle(c, when("with --runtime="+choice, "runtime"), name)
+		}
 	}
 	if !on("plugin") {
 		inv.warnIdle(c, when("with --plugin=false", "plugin"), "plugin-socket", "plugin-mesh-socket")

@@ -41,6 +41,8 @@ func (inv *invocation) invite(c *cli.Context) error {
 		if err := q.For.Set(text); err != nil {
 			return err
 		}
+	} else {
+		inv.warnIdle(c, when("without a time, so one host may join, within a day"), "for")
 	}
 	first := inv.lacksPassword(c.Context)
 	invitation, err := client.Call(c.Context, inv.Client(), api.Invite, q)

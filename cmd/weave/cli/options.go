@@ -271,7 +271,7 @@ func nameOptions(cfg *config.NameConfig) optionGroup {
 		},
 		{
 			flag: &cli.StringFlag{Name: "resolv-conf", Usage: "`file` that names the host's servers", Value: config.DefaultResolv},
-			path: true, read: parsed(&cfg.ResolvConf, func(path string) (string, error) { return cmp.Or(path, config.DefaultResolv), nil }),
+			path: true, read: parsed(&cfg.ResolvConf, func(path string) (string, error) { return absolute(cmp.Or(path, config.DefaultResolv)), nil }),
 		},
 	}}
 }

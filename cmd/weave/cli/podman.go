@@ -12,6 +12,7 @@ func (inv *invocation) podmanVerb() *cli.Command {
 		Action: func(c *cli.Context) error {
 			setup := podman.Setup{Streams: inv.Streams, Dirs: &inv.Dirs}
 			if c.Bool("remove") {
+				inv.warnIdle(c, when("with --remove"), "all")
 				return setup.Remove(c.Context, c.String("hooks-dir"))
 			}
 			return setup.Install(c.Context, c.String("hooks-dir"), c.Bool("all"))

@@ -57,11 +57,11 @@ func TestResumeKeepsEveryOption(t *testing.T) {
 	skip.UnderRace(t)
 	all := []string{
 		"--name=8a:3e:3e:3e:3e:3e", "--nickname=n", "--host=192.0.2.1", "--advertise-address=192.0.2.9", "--advertise-address=192.0.2.8:1",
-		"--trusted-subnets=192.0.2.0/24,10.0.0.0/8", "--no-discovery", "--conn-limit=0", "--cipher=chacha20", "--mtu=auto", "--no-fastdp",
+		"--trusted-subnets=192.0.2.0/24,10.0.0.0/8", "--no-discovery", "--conn-limit=0", "--cipher=chacha20", "--mtu=auto",
 		"--no-flow-cache", "--fastdp-encryption=ipsec", "--tap=water", "--queues=2", "--ipalloc-range=10.2.0.0/16",
 		"--ipalloc-default-subnet=10.2.1.0/24", "--ipalloc-init=seed=8a:3e:3e:3e:3e:3e,::2", "--ipalloc-range-v6=fd00:1::/64", "--reclaim-after=1h",
 		"--dns-domain=a.b", "--dns-ttl=7", "--dns-listen-address=192.0.2.1:54", "--dns-upstream=192.0.2.53", "--dns-fallback-timeout=1s",
-		"--resolv-conf=/r.conf", "--runtime=docker,podman", "--docker-api=unix:///d", "--podman-api=unix:///p", "--allow-spoof", "--allow-capture",
+		"--resolv-conf=/dev/null", "--runtime=docker,podman", "--docker-api=unix:///d", "--podman-api=unix:///p", "--allow-spoof", "--allow-capture",
 		"--egress", "-H=tcp://127.0.0.1:1", "-H=/h", "--hostname-from-label=l", "--hostname-match=^(x+),$", "--hostname-replacement=y$1", "--tlscacert=/ca",
 		"--tlscert=/c", "--tlskey=/k", "--without-dns", "--no-multicast-route", "--no-rewrite-hosts", "--no-default-ipalloc", "--rewrite-inspect",
 		"--tls", "--tlsverify", "--plugin-socket=/a.sock", "--plugin-mesh-socket=/b.sock", "--no-restart", "--log-level=debug",
@@ -70,7 +70,7 @@ func TestResumeKeepsEveryOption(t *testing.T) {
 		nil, all,
 		{"--no-dns", "--ipalloc-range=", "--runtime=none", "--mtu=900"},
 		{"--ipv6=false", "--ipalloc-init=consensus=3", "--proxy=false", "--plugin=false"},
-		{"--ipalloc-init=observer", "--plugin-mesh-socket="},
+		{"--ipalloc-init=observer", "--plugin-mesh-socket=", "--no-fastdp"},
 		{"--docker-api="},
 	}
 	if os.Geteuid() == 0 {

@@ -88,6 +88,9 @@ func (inv *invocation) runProgram(c *cli.Context) error {
 	if len(networks) > 0 && c.IsSet("addr") || slices.Contains(networks, "") {
 		return misused(c.Command, "--network takes the name of a network, which gives the program its address; leave --addr out")
 	}
+	if len(networks) > 0 {
+		inv.warnIdle(c, when(fmt.Sprint("with --network, which waits up to ", runWait)), "wait")
+	}
 	if _, err := client.Get(c.Context, inv.Client(), api.GetInstance); err != nil {
 		return err
 	}
