@@ -80,3 +80,9 @@ func IgnoredOptions(options map[string]string, ipv6 bool) (why []string) {
 func unknownOption(key string) string {
 	return fmt.Sprintf("unknown option %q of a network: %s", key, spelling.Advice(key, networkOptions))
 }
+
+// IsShared reports whether OptionShared is set. The option needs no value.
+func IsShared(options map[string]string) bool {
+	value, ok := options[OptionShared]
+	return ok && value != "false"
+}

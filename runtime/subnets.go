@@ -55,3 +55,7 @@ type SubnetPool struct {
 	Base netip.Prefix
 	Bits int
 }
+
+// GatewaySubnet returns the subnet for docker_gwbridge, which carries containers' outbound traffic. By default Docker would take one of its
+// pools, which another host may use for a separate network. It is the last subnet of the catalogue's default pool.
+func GatewaySubnet() netip.Prefix { return netip.MustParsePrefix("10.63.240.0/20") }

@@ -2,17 +2,15 @@ package node
 
 import (
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/node/allocator"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
-	"weave.example/weave/runtime/networks"
+	"weave.example/weave/runtime"
 )
 
 // openAddresses opens the allocator.
@@ -29,11 +27,6 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 	return nil
 }
 
-// reserved reports whether any network reserves a, or a client has it in one, so that containers must not get it.
-func (n *node) reserved(a netip.Addr) bool {
-	return n.clients.Seated(a) || slices.ContainsFunc(n.catalogue.List(), func(s networks.Status) bool { return slices.Contains(slices.Collect(maps.Values(s.Reserved)), a) })
-}
-
 // excludeAddresses keeps the allocator from handing out what networks have reserved, and the addresses of clients. It runs until ctx ends.
 func (n *node) excludeAddresses(ctx context.Context) error {
 	changed, stop := n.catalogue.Watch()
@@ -48,7 +41,7 @@ func (n *node) excludeAddresses(ctx context.Context) error {
 		}
 		var in ipam.Exclude
 		for _, s := range n.catalogue.List() {
-			if s.Shared && !enginenets.IsShared(s.Options) {
+			if s.Shared && !runtime.IsShared(s.Options) {
 				in.Prefixes = append(in.Prefixes, s.Subnet)
 			}
 			for _, a := range s.Reserved {

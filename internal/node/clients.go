@@ -60,7 +60,7 @@ func (n *node) holdBridge(number uint16) (clientloop.Bridge, func(), error) {
 }
 
 // takeSeat implements Wiring.Take of package clients.
-func (n *node) takeSeat(ctx context.Context, in *networks.Status, v6 bool) (addrs []netip.Prefix, done func(), err error) {
+func (n *node) takeSeat(ctx context.Context, in *networks.Network, v6 bool) (addrs []netip.Prefix, done func(), err error) {
 	subnets := n.containers.Subnets
 	a, err := subnets.Take(ctx, ports.Plugin, in.Subnet, in.Range, netip.Addr{})
 	if err != nil {

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/flows"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -25,17 +25,19 @@ import (
 
 // openContainers opens the records of containers, and the operations that attach them.
 func (n *node) openContainers(_ context.Context, p *part) (err error) {
-	var subnets *enginenets.Subnets
+	var allocated *subnets.Subnets
 	if n.ipam != nil {
-		subnets = &enginenets.Subnets{
-			Range: n.cfg.Addresses.Range, Addresses: n.ipam, Reserved: n.reserved, Gateway: n.isGateway, Endpoints: n.addressUsers,
-			Log: n.log.With("part", "networks"),
+		allocated = &subnets.Subnets{
+			Range: n.cfg.Addresses.Range, Addresses: n.ipam, Endpoints: n.addressUsers,
+			Reserved: func(a netip.Addr) bool { return n.clients.Seated(a) || n.catalogue.List().Reserves(a) },
+			Gateway:  func(a netip.Addr) bool { return n.catalogue.List().IsGateway(a) },
+			Log:      n.log.With("part", "networks"),
 		}
 		n.ipam.Reap = func(ctx context.Context) (bool, error) { return n.containers.Reap(ctx, "") }
 	}
 	n.containers, err = containers.Open(containers.Host{
-		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: subnets, Names: n.names,
-		Catalogue: catalogue{n.catalogue, config.EngineDocker}, SwarmCatalogue: catalogue{n.catalogue, networks.EngineSwarm}, Log: n.log,
+		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: allocated, Names: n.names,
+		Catalogue: enginenets.CatalogueOf(n.catalogue, config.EngineDocker), SwarmCatalogue: enginenets.CatalogueOf(n.catalogue, networks.EngineSwarm), Log: n.log,
 	})
 	if err != nil {
 		return err
@@ -48,8 +50,8 @@ func (n *node) openContainers(_ context.Context, p *part) (err error) {
 		}
 	})
 	p.start(followEngines, n.containers.StartNetworks)
-	if subnets != nil && n.cfg.Addresses.Init.Mode != ipam.InitObserver { // a short-lived host would take its shares with it
-		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return subnets.Stock(ctx, n.containers.Catalogue) })
+	if allocated != nil && n.cfg.Addresses.Init.Mode != ipam.InitObserver { // a short-lived host would take its shares with it
+		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return allocated.Stock(ctx, n.catalogue) })
 	}
 	p.operations, p.describe = n.containers.Operations(), n.describeContainers
 	return nil
@@ -83,25 +85,12 @@ func nameOfNamespace(p ports.Port, names []api.HostedName) string {
 }
 
 // networkOf returns the name of a port's network.
-func networkOf(p ports.Port, known []networks.Status) string {
+func networkOf(p ports.Port, known networks.List) string {
 	var first netip.Addr
 	if len(p.Addresses) > 0 {
 		first = p.Addresses[0].Addr()
 	}
-	return networkAt(p.Segment, first, known)
-}
-
-// networkAt returns the name of the network with an address. Engines' networks on the default network differ by their subnets.
-func networkAt(segment uint16, a netip.Addr, known []networks.Status) string {
-	for _, s := range known {
-		if s.Segment == segment && (segment != 0 || s.Subnet.Contains(a)) {
-			return s.Name
-		}
-	}
-	if segment != 0 {
-		return fmt.Sprintf("#%d", segment)
-	}
-	return api.DefaultNetwork
+	return known.NameAt(p.Segment, first)
 }
 
 // openExposure opens the host's own addresses and its services.

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/plugin"
@@ -82,7 +81,7 @@ func removeNetworks(ctx context.Context, engine *docker.Engine, drivers []string
 
 // isOurGateway reports whether n is a docker_gwbridge that weave created. One with another subnet may be an administrator's.
 func isOurGateway(n runtime.Network) bool {
-	return n.Name == "docker_gwbridge" && len(n.Subnets) == 1 && n.Subnets[0].Prefix == enginenets.Gateway
+	return n.Name == "docker_gwbridge" && len(n.Subnets) == 1 && n.Subnets[0].Prefix == runtime.GatewaySubnet()
 }
 
 // standInInterval is how often StandIn checks whether Docker still has weave networks.

@@ -20,7 +20,7 @@ func (n *node) openFlows(_ context.Context, p *part) error {
 		Hosts: func() int { return len(n.mesh.View.Load().Peers) },
 		Networks: func() func(policies.Place) string {
 			known := n.catalogue.List()
-			return func(at policies.Place) string { return networkAt(at.Segment, at.Addr, known) }
+			return func(at policies.Place) string { return known.NameAt(at.Segment, at.Addr) }
 		},
 	}
 	if n.bridge != nil {

@@ -70,14 +70,14 @@ func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
 	if segment == 0 && (client == n.hostService() || client.IsLoopback()) && n.exposure.Networks.Shows(a) {
 		return true
 	}
-	known, home := segment == 0, uint16(0)
-	for _, s := range n.catalogue.List() {
-		known = known || s.Segment == segment
-		if (home == 0 || s.Segment == segment) && (s.Subnet.Contains(a) || s.Subnet6.Contains(a)) {
-			home = s.Segment
-		}
+	all, home := n.catalogue.List(), uint16(0)
+	if own := all.At(segment, a); own == nil && segment != 0 || own != nil && own.Has(a) { // a network with only a number sees all
+		return true
 	}
-	return !known || home == segment || n.ports.AlsoIn(client, segment, home)
+	if other := all.Home(a); other != nil {
+		home = other.Segment
+	}
+	return home == segment || n.ports.AlsoIn(client, segment, home)
 }
 
 // serveSegment runs a name server in a segment's network namespace.

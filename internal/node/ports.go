@@ -14,7 +14,7 @@ import (
 // openPorts opens the registry of containers' interfaces, with those that an earlier daemon recorded.
 func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 	cfg := ports.Config{
-		Common: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(),
+		Default: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(),
 		Guard: !n.cfg.AllowSpoof, Cache: !n.cfg.NoFlowCache, Names: n.cfg.Names.Domain != "",
 		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "ports"),
 	}

@@ -14,7 +14,7 @@ func (n *node) openTrace(_ context.Context, p *part) error {
 		Calls: n.calls, Survey: n.survey.Survey, TestPolicy: n.judge.TestPolicy, Ports: n.ports, Lookup: n.names.Lookup, Bridged: n.bridge != nil,
 		StandIn: func(a netip.Addr, take func([]byte) bool) (trace.StandIn, error) { return n.tunnels.StandIn(a, take) },
 		SegmentOf: func(network string) uint16 {
-			if s := n.catalogue.View().Get(network); s != nil && network != api.DefaultNetwork {
+			if s := n.catalogue.Get(network); s != nil && network != api.DefaultNetwork {
 				return s.Segment
 			}
 			return 0

@@ -85,7 +85,7 @@ func (n *node) announced(ctx context.Context, host peer.Name) (all []api.Interfa
 		for _, segment := range slices.Sorted(maps.Keys(bySegment)) {
 			addrs := bySegment[segment]
 			all = append(all, api.Interface{
-				ID: e.ID, Name: name, Network: networkAt(segment, addrs[0].Addr(), known), Segment: segment, Addresses: addrs,
+				ID: e.ID, Name: name, Network: known.NameAt(segment, addrs[0].Addr()), Segment: segment, Addresses: addrs,
 				Service: flows.ServiceOf(e.ID, e.Names, e.Labels),
 			})
 		}

@@ -334,7 +334,8 @@ func (c *Core) view() *View {
 	v := &View{Hosts: c.locals()}
 	live := c.live()
 	for i, r := range live {
-		s := Status{Network: r.Network, Use: r.use}
+		s := r.Network
+		s.Use = r.use
 		for _, a := range r.aliases {
 			s.Aliases = append(s.Aliases, a.ID)
 		}

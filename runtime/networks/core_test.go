@@ -138,7 +138,7 @@ func (w *world) pass(d time.Duration) {
 }
 
 // agree checks that all hosts have the same consistent view.
-func (w *world) agree(when string) []Status {
+func (w *world) agree(when string) []Network {
 	w.t.Helper()
 	all := w.hosts[0].view.Networks
 	for i, h := range w.hosts {
@@ -202,7 +202,7 @@ func TestCataloguesConverge(t *testing.T) {
 				w.meet()
 			case 1, 2:
 				tried[id] = true
-				if s := h.view.Get(id); s != nil {
+				if s := h.view.Networks.Get(id); s != nil {
 					for _, alias := range s.Aliases {
 						tried[alias] = true
 					}
@@ -240,7 +240,7 @@ func TestCataloguesConverge(t *testing.T) {
 		w.pass(5 * time.Minute)
 		all := w.agree(fmt.Sprint("seed ", seed))
 		for id := range promised {
-			there := slices.ContainsFunc(all, func(s Status) bool { return s.ID == id || slices.Contains(s.Aliases, id) })
+			there := slices.ContainsFunc(all, func(s Network) bool { return s.ID == id || slices.Contains(s.Aliases, id) })
 			if there && removed[id] || !there && !tried[id] {
 				t.Fatalf("seed %d: network %s is there: %v, removed: %v", seed, id, there, removed[id])
 			}
@@ -285,10 +285,10 @@ func TestCreateTwice(t *testing.T) {
 	w.pass(time.Minute)
 	w.agree("together")
 	v := w.hosts[1].view
-	if s := v.Get(c.ID); s.Winner != b.ID || !strings.Contains(s.Fault, `another network "db", created earlier on host0`) || s.Segment == b.Segment || s.Subnet != c.Subnet {
+	if s := v.Networks.Get(c.ID); s.Winner != b.ID || !strings.Contains(s.Fault, `another network "db", created earlier on host0`) || s.Segment == b.Segment || s.Subnet != c.Subnet {
 		t.Errorf("%+v", s)
 	}
-	if s := v.Get(same[0].ID); s != v.Get(same[1].ID) || s.Fault != "" || len(s.Use) != 2 || s.Segment != same[0].Segment {
+	if s := v.Networks.Get(same[0].ID); s != v.Networks.Get(same[1].ID) || s.Fault != "" || len(s.Use) != 2 || s.Segment != same[0].Segment {
 		t.Errorf("%+v", s)
 	}
 	if r := w.step(1, Remove{ID: same[1].ID}); !strings.Contains(r.Fault, "1 on host0, 1 on host1") {
@@ -304,7 +304,7 @@ func TestCreateTwice(t *testing.T) {
 	if all := w.agree("removed"); len(all) != 3 {
 		t.Errorf("%+v", all)
 	}
-	if s := v.Get("db"); s == nil || s.ID != b.ID || s.Segment != b.Segment || v.Get("nobody") != nil {
+	if s := v.Networks.Get("db"); s == nil || s.ID != b.ID || s.Segment != b.Segment || v.Networks.Get("nobody") != nil {
 		t.Errorf("%+v", s)
 	}
 }
@@ -369,7 +369,7 @@ func TestRemovedInUse(t *testing.T) {
 	w.hosts[1].part = 0
 	w.meet()
 	w.pass(time.Minute)
-	s := w.hosts[1].view.Get(web.ID)
+	s := w.hosts[1].view.Networks.Get(web.ID)
 	if s == nil || s.Fault != `the network "web" was removed on host0, and these containers are still in it: 1 on host1` {
 		t.Fatalf("%+v", s)
 	}
@@ -378,7 +378,7 @@ func TestRemovedInUse(t *testing.T) {
 	}
 	w.step(1, Use{ID: web.ID})
 	w.pass(time.Second)
-	if s := w.hosts[0].view.Get(web.ID); s != nil {
+	if s := w.hosts[0].view.Networks.Get(web.ID); s != nil {
 		t.Errorf("%+v", s)
 	}
 }
@@ -419,7 +419,7 @@ func TestHostsComeAndGo(t *testing.T) {
 	late.part = 0
 	w.meet()
 	w.pass(time.Second)
-	if s := late.view.Get("web"); s == nil || s.ID != web.ID {
+	if s := late.view.Networks.Get("web"); s == nil || s.ID != web.ID {
 		t.Errorf("%+v", late.view)
 	}
 	w.hosts[0].part = 0

@@ -4,7 +4,7 @@
 // The nouns:
 //
 //   - Network: what `docker network create` creates. It has a name, a fixed ID, subnets, and a segment, which is the number of the Ethernet
-//     that its containers are on. Shared networks are part of the default network, segment 0.
+//     that its containers are on. A separate network has a segment of its own. A shared one is a subnet of the default network, segment 0.
 //   - Record: the latest revision of a network, or its removal. Every host saves all records.
 //   - Use: the number of containers that a host has in a network.
 //   - Local subnet: one that a host uses outside of weave, for a route or for a network of another driver.
@@ -17,7 +17,7 @@
 //
 // Partitioned hosts may create conflicting networks. The older network wins, by creation time and then by ID, so all hosts with the same
 // records decide alike without coordination. If the younger one differs only in its ID, as after the same compose file ran on both hosts,
-// the two merge and either ID refers to the network. Otherwise the younger one stays, since it may have containers, and its Status reports
+// the two merge and either ID refers to the network. Otherwise the younger one stays, since it may have containers, and its Fault reports
 // the conflict:
 //
 //   - If it has the name or subnet of a different network, a user must remove it.

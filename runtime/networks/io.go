@@ -3,8 +3,6 @@ package networks
 import (
 	"math/rand/v2"
 	"net/netip"
-	"slices"
-	"time"
 
 	"weave.example/weave/peer"
 )
@@ -16,9 +14,6 @@ const (
 	DefaultPool = "10.48.0.0/12"
 	PoolBits    = 20
 )
-
-// EngineSwarm is the Engine of a swarm's networks. The swarm's managers distribute those to the nodes and assign their addresses.
-const EngineSwarm = "swarm"
 
 // LastSegment is the highest segment number.
 const LastSegment = 4094
@@ -32,42 +27,6 @@ type Config struct {
 
 	Range  netip.Prefix // the allocator's range; only shared networks may be in it
 	Shared netip.Prefix // default subnet of shared networks
-}
-
-// Network is a network of an engine, the same on all hosts.
-type Network struct {
-	ID     string // 64 hexadecimal digits
-	Name   string // unique across all engines
-	Engine string // that created it: "docker" or "podman"
-
-	Shared  bool         // part of the default network: Segment is 0
-	Segment uint16       // 1 to LastSegment; changes if an older network turns out to have it
-	Subnet  netip.Prefix // IPv4
-	Range   netip.Prefix // the part of Subnet that containers get addresses from; invalid: all
-	Gateway netip.Addr   // invalid: none
-	Subnet6 netip.Prefix // invalid: none
-	// Range6 and Gateway6 are to Subnet6 what Range and Gateway are to Subnet. Earlier releases ignore them.
-	Range6   netip.Prefix
-	Gateway6 netip.Addr
-
-	Internal        bool
-	Options, Labels map[string]string     // read-only
-	Reserved        map[string]netip.Addr // addresses that no container gets, by name
-
-	Created time.Time
-	Host    string    // nickname of the host that created it
-	Creator peer.Name // name of that host
-}
-
-// Status is a network with its current state.
-type Status struct {
-	Network
-	Aliases []string          // IDs under which other hosts created the same network before they met
-	Use     map[peer.Name]int // containers by host; hosts without any are omitted
-	// Fault tells users why the network should not be used: it conflicts with another, or it was removed while it had containers. It is
-	// empty otherwise.
-	Fault  string
-	Winner string // ID of the conflicting network, if there is one
 }
 
 // Input is an event for Core.Step.
@@ -147,21 +106,6 @@ type Reply struct {
 
 // View is an immutable snapshot of the catalogue.
 type View struct {
-	Networks []Status     // the oldest first
+	Networks List
 	Hosts    []HostLocals // the hosts that have announced local subnets
-}
-
-// Get returns the network with this ID, or else the usable network with this name. It returns nil if there is none.
-func (v *View) Get(which string) *Status {
-	for i := range v.Networks {
-		if s := &v.Networks[i]; s.ID == which || slices.Contains(s.Aliases, which) {
-			return s
-		}
-	}
-	for i := range v.Networks {
-		if s := &v.Networks[i]; s.Name == which && s.Fault == "" {
-			return s
-		}
-	}
-	return nil
 }

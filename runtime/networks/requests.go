@@ -98,7 +98,7 @@ func NoFreeSubnet(bits int) string {
 func (c *Core) freeSubnet(name string, bits int, avoid []netip.Prefix, live []*network) netip.Prefix {
 	v := View{Hosts: c.locals()}
 	for _, n := range live {
-		v.Networks = append(v.Networks, Status{Network: n.Network})
+		v.Networks = append(v.Networks, n.Network)
 	}
 	return v.FreeSubnet(gossip.Hash(31, []byte(name)), bits, append(slices.Clip(avoid), c.cfg.Range))
 }

@@ -81,7 +81,7 @@ func FuzzMessage(f *testing.F) {
 		w.step(0, Message{From: hostName(1), Data: data})
 		w.now = w.now.Add(time.Minute)
 		w.step(0, Tick{})
-		if v := w.hosts[0].view; v.Get("ours") == nil && len(v.Networks) < 2 {
+		if v := w.hosts[0].view; v.Networks.Get("ours") == nil && len(v.Networks) < 2 {
 			t.Fatalf("our network is gone: %+v", v)
 		}
 	})

@@ -35,7 +35,7 @@ type Wiring struct {
 	Segment func(number uint16) (_ Bridge, release func(), err error)
 	// Take allocates a seat's addresses in a network, in IPv6 too if v6 is set. The caller must call done once Catalogue.Taken lists them,
 	// or never will. Take is nil if this host allocates no addresses.
-	Take func(ctx context.Context, in *networks.Status, v6 bool) (addrs []netip.Prefix, done func(), err error)
+	Take func(ctx context.Context, in *networks.Network, v6 bool) (addrs []netip.Prefix, done func(), err error)
 	// Enforce returns once the policy applies to the seats that the catalogue has now.
 	Enforce func(context.Context)
 }

@@ -14,7 +14,7 @@ import (
 // Membership is a client's place in one of its networks.
 type Membership struct {
 	clients.Grant
-	Network *networks.Status // nil for the default network, and while there is no usable network with the name
+	Network *networks.Network // nil for the default network, and while there is no usable network with the name
 	Segment uint16
 	Subnets []netip.Prefix // of the network, in the families that the client has
 	Addrs   []netip.Prefix // the client's there; none until it has a seat
@@ -56,7 +56,7 @@ func (c *Catalogue) roster() *roster {
 		}
 		for _, seat := range s.Visit.Seats { // also in a network that the client has lost, because it may regain that before its next visit
 			for _, p := range seat.Addrs {
-				if nets.Get(seat.Network) != nil {
+				if nets.Networks.Get(seat.Network) != nil {
 					r.seated[p.Addr()] = p
 				}
 			}
@@ -74,7 +74,7 @@ func memberships(c *clients.Client, seats []clients.Seat, nets *networks.View) (
 	}
 	for _, g := range grants {
 		m := Membership{Grant: g}
-		n := nets.Get(g.Name)
+		n := nets.Networks.Get(g.Name)
 		switch {
 		case g.Name == clients.DefaultNetwork:
 			m.Subnets, m.Addrs = masked(c.Addrs), c.Addrs
@@ -169,13 +169,13 @@ func (c *Catalogue) grant(client clients.Client, names []string) ([]clients.Gran
 	client.Networks = nil
 	for _, name := range names {
 		g := clients.Grant{Name: name}
-		n, kept := nets.Get(name), slices.IndexFunc(had, func(g clients.Grant) bool { return g.Name == name })
+		n, kept := nets.Networks.Get(name), slices.IndexFunc(had, func(g clients.Grant) bool { return g.Name == name })
 		switch {
 		case name == clients.DefaultNetwork:
-		case n != nil && n.Engine == networks.EngineSwarm:
+		case n != nil && n.Swarm():
 			return nil, api.Invalid(fmt.Sprintf("Swarm assigns the addresses of the network %s, so a client cannot have one; publish a port of the service", n.Name))
 		case n != nil && n.Fault == "":
-			g = clients.Grant{Name: n.Name, Subnets: slices.DeleteFunc([]netip.Prefix{n.Subnet, n.Subnet6}, func(p netip.Prefix) bool { return !p.IsValid() })}
+			g = clients.Grant{Name: n.Name, Subnets: n.Prefixes()}
 		case kept >= 0:
 			g = had[kept]
 		default:
@@ -190,16 +190,10 @@ func (c *Catalogue) grant(client clients.Client, names []string) ([]clients.Gran
 
 // unknownNetwork tells users why a network cannot be given to a client.
 func unknownNetwork(name string, nets *networks.View) error {
-	var known []string
-	for _, n := range nets.Networks {
-		if n.Name == name || n.ID == name {
-			return api.Invalid(fmt.Sprintf("the network %s cannot be used: %s", n.Name, n.Fault))
-		}
-		if n.Fault == "" {
-			known = append(known, n.Name)
-		}
+	if n := nets.Networks.Find(name); n != nil {
+		return api.Invalid(fmt.Sprintf("the network %s cannot be used: %s", n.Name, n.Fault))
 	}
-	return api.NoNetwork(name, known)
+	return api.NoNetwork(name, nets.Networks.Names())
 }
 
 // describeNetworks returns a client's networks for the API.

@@ -59,7 +59,7 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		}
 		return api.AttachReply{Addresses: r.Addresses}, err
 	}
-	if had, ok := cs.commonPort(cs.ownerOf(p.target)); ok && !mac.IsZero() && mac != had.MAC {
+	if had, ok := cs.defaultPort(cs.ownerOf(p.target)); ok && !mac.IsZero() && mac != had.MAC {
 		return api.AttachReply{}, api.Invalid(fmt.Sprintf("%s is attached with the MAC address %s: detach it first", req.Target, had.MAC))
 	}
 	r := cs.recordFor(p, req)

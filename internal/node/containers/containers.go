@@ -19,6 +19,7 @@ import (
 	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -52,7 +53,7 @@ type Host struct {
 	Ports     *ports.Ports
 	Bridge    *netlink.Host        // nil without root
 	Addresses *allocator.Loop      // nil if addresses are not allocated
-	Subnets   *enginenets.Subnets  // nil if addresses are not allocated
+	Subnets   *subnets.Subnets     // nil if addresses are not allocated
 	Names     *names.Loop          // nil if names are not served
 	Catalogue enginenets.Catalogue // of the engines' networks
 	Log       *slog.Logger
@@ -81,7 +82,7 @@ func Open(host Host) (*Containers, error) {
 		cs.Addresses.Kept = cs.keptInRange
 	}
 	if cs.Subnets != nil {
-		cs.Subnets.Refresh, cs.Subnets.Kept, cs.Subnets.Starting = cs.Addresses.Refresh, cs.kept, cs.hadByStarting
+		cs.Subnets.Refresh, cs.Subnets.Kept = cs.Addresses.Refresh, cs.kept
 	}
 	for _, kind := range config.Engines {
 		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)

@@ -65,7 +65,7 @@ func (cs *Containers) ReportUse() {
 		case e.Driver == ports.Swarm:
 			use[ofSwarm[e.Network]]++
 		case nets != nil:
-			use[nets.CommonID(e.Network)]++
+			use[nets.CatalogueID(e.Network)]++
 		}
 	}
 	for _, ids := range []map[string]int{cs.reported, use} {
@@ -154,8 +154,8 @@ func (cs *Containers) adoptRecorded(ctx context.Context, host string) error {
 	return nil
 }
 
-// commonPort returns an owner's port on the default network.
-func (cs *Containers) commonPort(owner string) (ports.Port, bool) {
+// defaultPort returns an owner's port on the default network.
+func (cs *Containers) defaultPort(owner string) (ports.Port, bool) {
 	for _, p := range cs.Ports.Of(owner) {
 		if p.Segment == 0 && !p.Unplaced() {
 			return p, true

@@ -139,7 +139,7 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 		return err
 	}
 	cs.describe(ctx, p, *r)
-	had, _ := cs.commonPort(cs.ownerOf(p.target))
+	had, _ := cs.defaultPort(cs.ownerOf(p.target))
 	r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
 	if p.container != nil { // first, because the program starts as soon as the interface exists
 		cs.rewriteHosts(*p.container, *r)

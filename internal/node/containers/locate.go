@@ -251,7 +251,7 @@ func (e *engine) advice(s *engineState, ref string) string {
 func (cs *Containers) attachedAs(e *engine, ref string) (runtime.Container, error) {
 	id := cs.recorded(e.Name, ref)
 	if r, ok := cs.recordOf(id); ok {
-		at, _ := cs.commonPort(r.Owner)
+		at, _ := cs.defaultPort(r.Owner)
 		if pid, err := strconv.Atoi(at.Target.Text); err == nil {
 			return runtime.Container{ID: id, Name: r.Name, Engine: r.Engine, Labels: r.Labels, Running: true, PID: pid}, nil
 		}

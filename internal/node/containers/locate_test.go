@@ -67,7 +67,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 			defer st.Close()
 			host := &oneSpace{space: runtime.Target{Text: "42", ID: number, Cookie: c.old}}
 			all, err := ports.Open(t.Context(), ports.Config{
-				Common: host, Segments: noSegments{}, Store: st, Beside: func([]netip.Prefix) []netip.Prefix { return nil }, Log: slog.New(slog.DiscardHandler),
+				Default: host, Segments: noSegments{}, Store: st, Beside: func([]netip.Prefix) []netip.Prefix { return nil }, Log: slog.New(slog.DiscardHandler),
 			})
 			if err != nil {
 				t.Fatal(err)

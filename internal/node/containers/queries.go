@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 // usesNames reports whether a container with the record r is to get its answers from weave. Only Docker knows a swarm's names.
@@ -138,7 +138,7 @@ func (cs *Containers) sealed(list []ports.Port) bool {
 }
 
 // networkOf returns the created network of a port, or the zero value.
-func (cs *Containers) networkOf(segment uint16, e ports.Endpoint) enginenets.Common {
+func (cs *Containers) networkOf(segment uint16, e ports.Endpoint) networks.Network {
 	for _, n := range cs.Catalogue.List() {
 		if n.Segment != segment {
 			continue
@@ -148,13 +148,13 @@ func (cs *Containers) networkOf(segment uint16, e ports.Endpoint) enginenets.Com
 			return n
 		}
 	}
-	return enginenets.Common{}
+	return networks.Network{}
 }
 
 // commonID returns the catalogue's ID for the network of an endpoint.
 func (cs *Containers) commonID(e ports.Endpoint) string {
 	if nets := cs.networks.Load(); e.Driver == ports.Docker && nets != nil {
-		return nets.CommonID(e.Network)
+		return nets.CatalogueID(e.Network)
 	}
 	return e.Network
 }
@@ -165,7 +165,7 @@ func (cs *Containers) networkNames(p ports.Port) (names []string) {
 		names = append(names, strings.ToLower(n.Name))
 	}
 	if p.Segment == 0 {
-		names = append(names, enginenets.CommonName)
+		names = append(names, networks.Default)
 	}
 	return names
 }

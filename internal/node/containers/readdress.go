@@ -50,7 +50,7 @@ func (cs *Containers) giveUpShared(ctx context.Context, p location, r *record) {
 // Readdress gives a running container another address. It adds the new address before it removes the old one, so that the interface and its
 // routes stay.
 func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
-	at, found := cs.commonPort(h.OwnerID)
+	at, found := cs.defaultPort(h.OwnerID)
 	if !found {
 		return netip.Prefix{}, api.Invalid("it is not attached")
 	}

@@ -48,8 +48,8 @@ func majorOf(version string) int32 {
 	return int32(n)
 }
 
-// hadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
-func (cs *Containers) hadByStarting(subnet netip.Prefix) []netip.Prefix {
+// HadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
+func (cs *Containers) HadByStarting(subnet netip.Prefix) []netip.Prefix {
 	if !cs.anyReturns(subnet) {
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime/docker"
@@ -54,7 +54,7 @@ type stranded struct {
 
 func newStranded(st *store.Store, drivers []string, log *slog.Logger) *stranded {
 	s := &stranded{store: st, log: log, refused: make(chan struct{}, 1), taken: map[string]docker.Failure{}, texts: []string{
-		plugin.TextAbsent, plugin.TextSlow, errStartsAlone.Error(), enginenets.TextNoAddress, enginenets.TextNoClaim, store.ErrSlow.Error(),
+		plugin.TextAbsent, plugin.TextSlow, errStartsAlone.Error(), subnets.TextNoAddress, subnets.TextNoClaim, store.ErrSlow.Error(),
 	}}
 	for _, driver := range drivers {
 		s.texts = append(s.texts, "plugin "+strconv.Quote(driver), driver+".sock")

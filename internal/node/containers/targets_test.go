@@ -41,7 +41,7 @@ func TestTargetIsAskedForOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer st.Close()
-	all, err := ports.Open(t.Context(), ports.Config{Common: &oneSpace{}, Segments: noSegments{}, Store: st, Log: log})
+	all, err := ports.Open(t.Context(), ports.Config{Default: &oneSpace{}, Segments: noSegments{}, Store: st, Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}

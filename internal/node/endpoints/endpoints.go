@@ -12,16 +12,16 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/left"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 // Endpoints serves the requests of CNI and netavark plugins.
 type Endpoints struct {
 	Default  netip.Prefix // the default subnet on the default network; invalid if allocation is off
 	Subnets  Subnets
-	Networks func() []enginenets.Common // lists the catalogue
+	Networks func() networks.List // lists the catalogue
 	Ports    Registry
 	Wiring   Wiring
 	// Gateway returns the host's addresses in a subnet of the default network. It exposes the host there if necessary.
@@ -33,7 +33,7 @@ type Endpoints struct {
 	Log  *slog.Logger
 }
 
-// Subnets allocates addresses: see enginenets.Subnets.
+// Subnets allocates addresses: see subnets.Subnets.
 type Subnets interface {
 	Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error)
 	TakeAgain(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, had []netip.Prefix) (netip.Prefix, error)

@@ -13,9 +13,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/left"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 var common = netip.MustParsePrefix("10.32.0.0/16")
@@ -62,10 +62,8 @@ func (h *host) Free(_ context.Context, list ...netip.Prefix) error {
 	return nil
 }
 
-func (h *host) List() []enginenets.Common {
-	shop := runtime.Network{ID: "id", Name: "shop", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/24")}}}
-	bad := runtime.Network{ID: "bad", Name: "bad"}
-	return []enginenets.Common{{Network: shop, Segment: 7}, {Network: bad, Fault: "another counts"}}
+func (h *host) List() networks.List {
+	return networks.List{{ID: "id", Name: "shop", Segment: 7, Subnet: netip.MustParsePrefix("10.9.0.0/24")}, {ID: "bad", Name: "bad", Fault: "another counts"}}
 }
 
 func (h *host) Hold(context.Context, string) (func(), error) { return func() {}, nil }

@@ -14,10 +14,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/left"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 // undoTimeout limits the cleanup after a failed join.
@@ -92,7 +92,7 @@ func Import(ctx context.Context, w Wiring, req api.EndpointRequest) error {
 		Endpoint: ports.Endpoint{
 			Driver: ports.Plugin, ID: keyOf(req.EndpointID), Sandbox: req.Namespace, Addresses: req.Assigned, OwnsAddresses: true,
 			Reply: api.Endpoint{
-				EndpointID: req.EndpointID, Owner: req.Owner, Namespace: req.Namespace, Network: enginenets.CommonName,
+				EndpointID: req.EndpointID, Owner: req.Owner, Namespace: req.Namespace, Network: networks.Default,
 				Addresses: req.Assigned, MAC: req.MAC, MTU: req.MTU, HostPort: t.Port,
 			},
 		},
@@ -162,7 +162,7 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 	reply.NameServers, reply.Search = e.Wiring.NameServers()
 	reply.Network, p.Endpoint.Network, p.Endpoint.Addresses = network.Name, network.ID, reply.Addresses
 	if !req.AddressOnly {
-		options, _ := runtime.ParseNetworkOptions(network.Options, len(network.Subnets) > 1) // the previous release accepted any value
+		options, _ := runtime.ParseNetworkOptions(network.Options, len(network.Subnets()) > 1) // the previous release accepted any value
 		options.MTU = cmp.Or(req.MTU, options.MTU)
 		p.Segment, p.Addresses, p.Options = network.Segment, reply.Addresses, options
 		if reply.MAC, reply.MTU = p.MAC.String(), p.FitMTU(e.MTU()); p.Segment == 0 { // otherwise the port is in another namespace
@@ -173,48 +173,38 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 }
 
 // network returns the requested network.
-func (e *Endpoints) network(req api.EndpointRequest) (enginenets.Common, error) {
+func (e *Endpoints) network(req api.EndpointRequest) (networks.Network, error) {
 	all := e.Networks()
-	i := slices.IndexFunc(all, func(c enginenets.Common) bool {
-		return req.Network != "" && (c.Name == req.Network || c.ID == req.Network)
-	})
-	switch {
-	case i >= 0 && all[i].Fault != "":
-		return all[i], api.Invalid(all[i].Fault)
-	case i >= 0 && req.Subnet.IsValid() && !slices.ContainsFunc(all[i].Subnets, func(s runtime.NetworkSubnet) bool { return s.Prefix == req.Subnet.Masked() }):
-		return all[i], api.Invalid(fmt.Sprintf("the network %s does not have the subnet %s", all[i].Name, req.Subnet))
-	case i >= 0:
-		return all[i], nil
-	case req.Network != "" && req.Network != enginenets.CommonName:
-		var names []string
-		for _, c := range all {
-			names = append(names, c.Name)
-		}
+	switch n := all.Find(req.Network); {
+	case n != nil && n.Fault != "":
+		return *n, api.Invalid(n.Fault)
+	case n != nil && req.Subnet.IsValid() && !slices.Contains(n.Prefixes(), req.Subnet.Masked()):
+		return *n, api.Invalid(fmt.Sprintf("the network %s does not have the subnet %s", n.Name, req.Subnet))
+	case n != nil:
+		return *n, nil
+	case req.Network != "" && req.Network != networks.Default:
 		advice := "create it with its engine first, or leave the name out for the default network"
-		if near := spelling.Closest(req.Network, names); near != "" {
+		if near := spelling.Closest(req.Network, all.Names()); near != "" {
 			advice = "did you mean " + near + "? Otherwise " + advice
 		}
-		return enginenets.Common{}, api.Invalid(fmt.Sprintf("there is no network %s: %s", req.Network, advice))
+		return networks.Network{}, api.Invalid(fmt.Sprintf("there is no network %s: %s", req.Network, advice))
 	}
-	net := enginenets.Common{Network: runtime.Network{Name: enginenets.CommonName, Options: req.Options}}
-	if subnet := cmp.Or(req.Subnet, e.Default); subnet.IsValid() {
-		net.Subnets = []runtime.NetworkSubnet{{Prefix: subnet.Masked()}}
-	}
-	return net, nil
+	subnets := []runtime.NetworkSubnet{{Prefix: cmp.Or(req.Subnet, e.Default)}}
+	return networks.Asked("", runtime.Network{Name: networks.Default, Options: req.Options, Subnets: subnets}), nil
 }
 
 // take allocates the requested addresses, and at least one in each subnet of the network.
-func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network enginenets.Common, reply *api.Endpoint) error {
+func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network networks.Network, reply *api.Endpoint) error {
 	if req.Wait > 0 {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, req.Wait)
 		defer cancel()
 	}
 	wanted := slices.Clone(req.Addresses)
-	if !e.Default.IsValid() || len(network.Subnets) == 0 {
+	if !e.Default.IsValid() || len(network.Subnets()) == 0 {
 		return api.Invalid(api.NoAllocation)
 	}
-	for _, s := range network.Subnets {
+	for _, s := range network.Subnets() {
 		part := s.Range
 		if req.Range.IsValid() && req.Range.Addr().Is4() == s.Prefix.Addr().Is4() {
 			part = req.Range
@@ -245,7 +235,7 @@ func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network e
 	}
 	for _, want := range wanted { // 'podman network reload' also asks for the IPv6 address that came with the IPv4 one
 		if !slices.ContainsFunc(all, func(p netip.Prefix) bool { return p.Addr() == want }) {
-			return api.Invalid(fmt.Sprintf("the address %s is outside the network %s, which has %s", want, network.Name, network.Subnets[0].Prefix))
+			return api.Invalid(fmt.Sprintf("the address %s is outside the network %s, which has %s", want, network.Name, network.Subnets()[0].Prefix))
 		}
 	}
 	reply.Addresses = all
@@ -265,9 +255,9 @@ func userError(err error) error {
 }
 
 // addRoutes adds the gateways and routes of the interface to the reply.
-func (e *Endpoints) addRoutes(ctx context.Context, req api.EndpointRequest, network enginenets.Common, reply *api.Endpoint) error {
+func (e *Endpoints) addRoutes(ctx context.Context, req api.EndpointRequest, network networks.Network, reply *api.Endpoint) error {
 	if req.Gateway && network.Segment == 0 && e.Gateway != nil {
-		for _, s := range network.Subnets {
+		for _, s := range network.Subnets() {
 			list, err := e.Gateway(ctx, s.Prefix)
 			if err != nil {
 				return fmt.Errorf("give the host a gateway address: %w", err)

@@ -9,19 +9,11 @@ import (
 	"net/netip"
 	"slices"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
 )
-
-// OptionShared is the driver option that makes a network part of the default network.
-const OptionShared = runtime.OptionShared
-
-// IsShared reports whether OptionShared is set. The option needs no value.
-func IsShared(options map[string]string) bool {
-	value, ok := options[OptionShared]
-	return ok && value != "false"
-}
 
 // CreateNetwork implements plugin.Driver. It makes the checks that do not depend on the network's name, which only Sync learns.
 func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
@@ -41,7 +33,7 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 	if err := runtime.CheckNewNetwork(asked); err != nil {
 		return err
 	}
-	shared := IsShared(net.Options)
+	shared := runtime.IsShared(net.Options)
 	if net.IPv6 && !slices.ContainsFunc(net.Subnets, func(s netip.Prefix) bool { return s.Addr().Is6() }) { // before Docker 27
 		return fmt.Errorf("this release of Docker chooses no IPv6 subnet: add one, such as --subnet %s", randomSubnet6(64))
 	}
@@ -49,14 +41,14 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 		switch ours := n.cfg.Range.Overlaps(s); {
 		case s.Addr().Is6():
 		case shared && !ours:
-			return fmt.Errorf("a network with --opt %s shares the default network and its range %s: add --subnet %s, or a part of it", OptionShared, n.cfg.Range, n.cfg.Default)
+			return fmt.Errorf("a network with --opt %s shares the default network and its range %s: add --subnet %s, or a part of it", runtime.OptionShared, n.cfg.Range, n.cfg.Default)
 		case ours && s.Bits() < n.cfg.Range.Bits():
 			return fmt.Errorf("the subnet %s overlaps %s, the address range of the default network: choose a part of that range, or one beside it", s, n.cfg.Range)
 		}
 		for _, o := range n.cfg.Catalogue.List() {
-			for _, theirs := range o.Subnets {
+			for _, theirs := range o.Subnets() {
 				// An equal subnet may belong to the same network, unless the engine already has that network.
-				if !shared && !IsShared(o.Options) && theirs.Prefix.Overlaps(s) && (theirs.Prefix != s || o.Swarm || n.has(o.ID)) {
+				if !shared && !runtime.IsShared(o.Options) && theirs.Prefix.Overlaps(s) && (theirs.Prefix != s || o.Swarm() || n.has(o.ID)) {
 					return fmt.Errorf("the subnet %s overlaps %s of the network %s: choose another one with --subnet", s, theirs.Prefix, o.Name)
 				}
 			}
@@ -76,10 +68,10 @@ func described(net plugin.Network) runtime.Network {
 }
 
 // has reports whether the engine has the network with this catalogue ID.
-func (n *Nets) has(common string) bool {
+func (n *Nets) has(id string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.ContainsFunc(slices.Collect(maps.Values(n.known)), func(k known) bool { return k.Common == common })
+	return slices.ContainsFunc(slices.Collect(maps.Values(n.known)), func(k known) bool { return k.Listed == id })
 }
 
 // DeleteNetwork implements plugin.Driver.
@@ -88,11 +80,11 @@ func (n *Nets) DeleteNetwork(ctx context.Context, id string) error {
 	k, ours := n.known[id], n.removing[id]
 	n.deleted[id] = true
 	n.mu.Unlock()
-	if k.Common == "" || ours {
+	if k.Listed == "" || ours {
 		return nil
 	}
 	n.forget(id)
-	if err := n.cfg.Catalogue.Remove(ctx, k.Common); err != nil { // dockerd removes it regardless, and Sync restores it
+	if err := n.cfg.Catalogue.Remove(ctx, k.Listed); err != nil { // dockerd removes it regardless, and Sync restores it
 		n.cfg.Log.Warn("cannot remove a network from the other hosts; it will be recreated here", "network", k.Name, "why", err)
 	}
 	n.Poke()
@@ -108,27 +100,18 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 	if err != nil {
 		return e.MAC, err
 	}
-	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Common, e.Network), e.Addresses[0].Addr().String()))
-	limited, cancel := n.cfg.Subnets.limitWait(ctx, takeTimeout)
-	defer cancel()
-	var pinned []netip.Prefix
-	for _, p := range e.Addresses {
-		// Without an offer Docker chose the address, or an earlier daemon granted it. An IPv6 address need not have a ticket.
-		if !k.Ours || n.cfg.Subnets.Reserved(p.Addr()) || !n.cfg.Subnets.accept(p) && p.Addr().Is4() {
-			if _, err = n.cfg.Subnets.Take(limited, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
-				if !k.Ours && limited.Err() != nil {
-					err = fmt.Errorf("%w; for that, create the network with --ipam-driver %s", err, n.cfg.Drivers[0])
-				}
-				break
-			}
+	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Listed, e.Network), e.Addresses[0].Addr().String()))
+	if err := n.cfg.Subnets.Accept(ctx, e.Addresses, k.Ours); err != nil {
+		if !k.Ours && api.KindOf(err) == api.KindUnavailable {
+			err = fmt.Errorf("%w; for that, create the network with --ipam-driver %s", err, n.cfg.Drivers[0])
 		}
-		pinned = append(pinned, p)
+		return e.MAC, err
 	}
-	if err = cmp.Or(err, ctx.Err()); err == nil { // dockerd does not delete an endpoint that it gave up on
+	if err = ctx.Err(); err == nil { // dockerd does not delete an endpoint that it gave up on
 		err = n.Reserve(ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours}, e.MAC)
 	}
-	if n.cfg.Subnets.Unpin(pinned...); err != nil {
-		err = errors.Join(err, n.cfg.Subnets.Free(ctx, pinned...))
+	if n.cfg.Subnets.Unpin(e.Addresses...); err != nil {
+		err = errors.Join(err, n.cfg.Subnets.Free(ctx, e.Addresses...))
 	}
 	return e.MAC, err
 }

@@ -13,36 +13,8 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
-
-// Catalogue is the list of networks that all hosts agree on.
-type Catalogue interface {
-	// Create creates a network on all hosts, or joins the one with the same name. It chooses the fields that n leaves empty.
-	Create(ctx context.Context, n runtime.Network) (Common, error)
-	Remove(ctx context.Context, id string) error
-	List() []Common
-	// SetUse sets the number of containers that this host has in a network.
-	SetUse(id string, containers int)
-	// Places returns the range and prefix length for subnets that users do not choose.
-	Places() (pool netip.Prefix, bits int)
-	// FreeSubnet returns a random subnet of that range that no network and no host uses, and that overlaps nothing in avoid.
-	FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, error)
-	// SetLocal sets the engine's networks that are not weave's, so that other hosts avoid their subnets.
-	SetLocal([]runtime.Network)
-	// Locals returns the subnets that this host uses outside of weave, and those that any host does.
-	Locals() (own, all []netip.Prefix)
-	// Watch returns a channel that is signalled when List or Locals changes.
-	Watch() (changed <-chan struct{}, stop func())
-}
-
-// Common is a network of the catalogue. Its ID is the catalogue's, not the engine's.
-type Common struct {
-	runtime.Network
-	Segment uint16
-	Fault   string // why it must not be used, or ""
-	Loses   bool   // the fault is a conflict with an older network's name or subnet
-	Swarm   bool   // it belongs to a swarm, whose managers create it on the nodes
-}
 
 // Engine manages the networks of a container engine.
 type Engine interface {
@@ -58,7 +30,7 @@ type Engine interface {
 // known links one of the engine's networks to its counterpart in the catalogue. It is saved as JSON.
 type known struct {
 	Name    string
-	Common  string // catalogue ID
+	Listed  string `json:"Common"` // its ID in the catalogue
 	Segment uint16
 	Options runtime.NetworkOptions
 	Ours    bool // weave allocates its addresses
@@ -154,9 +126,9 @@ func (n *Nets) Sync(ctx context.Context) error {
 			others[net.Name] = net.Driver
 		}
 	}
-	common := map[string]Common{}
+	listed := map[string]networks.Network{}
 	for _, c := range n.cfg.Catalogue.List() {
-		common[c.ID] = c
+		listed[c.ID] = c
 	}
 	if err := n.setAside(ctx, all); err != nil {
 		n.cfg.Log.Warn("cannot reserve the subnets of other hosts' networks; Docker may choose overlapping ones", "err", err)
@@ -164,25 +136,24 @@ func (n *Nets) Sync(ctx context.Context) error {
 	var errs []error
 	has := map[string]bool{} // names that the engine still has
 	for _, net := range there {
-		if k, _ := n.lookup(net.ID); net.Name == CommonName || k.Imported.IsValid() {
-			n.record(net, Common{})
+		if k, _ := n.lookup(net.ID); net.Name == networks.Default || k.Imported.IsValid() {
+			n.record(net, networks.Network{})
 			has[net.Name] = true
 			continue
 		}
-		removed, err := n.reconcile(ctx, net, common)
+		removed, err := n.reconcile(ctx, net, listed)
 		has[net.Name] = has[net.Name] || !removed
 		errs = append(errs, err)
 	}
 	for _, name := range n.forgetUnlisted(there) {
 		has[name] = true
 	}
-	if !n.shadowed(CommonName, others) && !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == CommonName }) {
-		local := runtime.Network{Name: CommonName, Subnets: []runtime.NetworkSubnet{{Prefix: n.cfg.Default}}, Options: map[string]string{OptionShared: "true"}}
-		_, err := n.createInEngine(ctx, Common{Network: local})
+	if !n.shadowed(networks.Default, others) && !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == networks.Default }) {
+		_, err := n.createInEngine(ctx, networks.Network{Name: networks.Default, Subnet: n.cfg.Default, Options: map[string]string{runtime.OptionShared: "true"}})
 		errs = append(errs, err)
 	}
 	for _, c := range n.cfg.Catalogue.List() {
-		if !has[c.Name] && c.Fault == "" && !c.Swarm && !n.shadowed(c.Name, others) {
+		if !has[c.Name] && c.Fault == "" && !c.Swarm() && !n.shadowed(c.Name, others) {
 			_, err := n.createInEngine(ctx, c)
 			errs = append(errs, err)
 		}
@@ -203,15 +174,15 @@ func (n *Nets) shadowed(name string, others map[string]string) bool {
 	return yes
 }
 
-// makeGateway creates docker_gwbridge as Docker would (moby/moby, libnetwork), but with the subnet Gateway.
+// makeGateway creates docker_gwbridge as Docker would (moby/moby, libnetwork), but with the subnet runtime.GatewaySubnet.
 func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 	const name = "docker_gwbridge"
 	const bridge = "com.docker.network.bridge."
-	if slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == name }) || n.cfg.Overlap(Gateway) != "" {
+	if slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == name }) || n.cfg.Overlap(runtime.GatewaySubnet()) != "" {
 		return nil
 	}
 	_, err := n.cfg.Engine.CreateNetwork(ctx, runtime.Network{
-		Name: name, Driver: "bridge", Subnets: []runtime.NetworkSubnet{{Prefix: Gateway}},
+		Name: name, Driver: "bridge", Subnets: []runtime.NetworkSubnet{{Prefix: runtime.GatewaySubnet()}},
 		Options: map[string]string{bridge + "name": name, bridge + "enable_icc": "false", bridge + "enable_ip_masquerade": "true"},
 	})
 	return err
@@ -219,18 +190,18 @@ func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 
 // reconcile finds or creates the catalogue's counterpart of one of the engine's networks. It removes the engine's network if another host
 // removed it, or if it must be recreated.
-func (n *Nets) reconcile(ctx context.Context, net runtime.Network, common map[string]Common) (removed bool, err error) {
+func (n *Nets) reconcile(ctx context.Context, net runtime.Network, listed map[string]networks.Network) (removed bool, err error) {
 	k, _ := n.lookup(net.ID)
 	if n.isDeleted(net.ID) {
 		return false, nil
 	}
-	c, there := common[k.Common]
-	for _, winner := range common { // two hosts may have created the same network during a partition
-		if c.Fault != "" && winner.Fault == "" && winner.Name == c.Name && sameSubnets(winner.Network, net) {
+	c, there := listed[k.Listed]
+	for _, winner := range listed { // two hosts may have created the same network during a partition
+		if c.Fault != "" && winner.Fault == "" && winner.Name == c.Name && sameSubnets(winner.ForEngine(), net) {
 			c = winner
 		}
 	}
-	if there && !(c.Loses && k.Chosen) {
+	if there && !(c.Winner != "" && k.Chosen) {
 		n.record(net, c)
 		return false, nil
 	}
@@ -241,7 +212,7 @@ func (n *Nets) reconcile(ctx context.Context, net runtime.Network, common map[st
 	case there && (used || n.cfg.Catalogue.Remove(ctx, c.ID) != nil): // it cannot move to another subnet
 		n.record(net, c)
 		return false, nil
-	case !there && k.Common != "" && !used: // a network with stopped containers is published again, since they refer to its ID
+	case !there && k.Listed != "" && !used: // a network with stopped containers is published again, since they refer to its ID
 		if err = n.remove(ctx, net.ID); err == nil {
 			n.cfg.Log.Info("a network was removed on another host", "network", net.Name)
 		}
@@ -265,7 +236,7 @@ func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (rem
 	default:
 		tries = append(tries, elsewhere)
 	}
-	var c Common
+	var c networks.Network
 	for _, try := range tries {
 		if c, err = n.cfg.Catalogue.Create(ctx, try); err == nil {
 			break
@@ -276,12 +247,12 @@ func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (rem
 		if k, _ := n.lookup(net.ID); k.Fault != fault {
 			n.cfg.Log.Warn(fault)
 		}
-		n.record(net, Common{Fault: fault})
+		n.record(net, networks.Network{Fault: fault})
 		return false, nil
 	}
 	// Docker's own allocator would repeat the addresses that it allocated on the first host.
-	if !sameSubnets(c.Network, net) || joins && !used && !slices.Contains(n.cfg.Drivers, net.IPAM) {
-		n.cfg.Log.Info("a network is recreated to match other hosts", "network", net.Name, "subnet", c.Subnets[0].Prefix)
+	if !sameSubnets(c.ForEngine(), net) || joins && !used && !slices.Contains(n.cfg.Drivers, net.IPAM) {
+		n.cfg.Log.Info("a network is recreated to match other hosts", "network", net.Name, "subnet", c.Subnet)
 		err = n.remove(ctx, net.ID)
 		return err == nil, err
 	}
@@ -312,7 +283,7 @@ func (n *Nets) autoSubnet(net runtime.Network) bool {
 }
 
 func (n *Nets) exists(name string) bool {
-	return slices.ContainsFunc(n.cfg.Catalogue.List(), func(c Common) bool { return c.Name == name })
+	return slices.ContainsFunc(n.cfg.Catalogue.List(), func(c networks.Network) bool { return c.Name == name })
 }
 
 func sameSubnets(a, b runtime.Network) bool {
@@ -320,10 +291,10 @@ func sameSubnets(a, b runtime.Network) bool {
 }
 
 // createInEngine creates a network of the catalogue in the engine.
-func (n *Nets) createInEngine(ctx context.Context, c Common) (id string, err error) {
-	n.creating.Store(&c.Subnets)
+func (n *Nets) createInEngine(ctx context.Context, c networks.Network) (id string, err error) {
+	net := c.ForEngine()
+	n.creating.Store(&net.Subnets)
 	defer n.creating.Store(nil)
-	net := c.Network
 	net.Driver, net.IPAM = n.cfg.Drivers[0], n.cfg.Drivers[0]
 	if id, err = n.cfg.Engine.CreateNetwork(ctx, net); err != nil {
 		return "", err
@@ -373,7 +344,7 @@ func (n *Nets) Withdraw(ctx context.Context) {
 	n.mu.Unlock()
 	for id, k := range all {
 		used, err := n.cfg.Engine.NetworkUsed(ctx, id)
-		if used || err != nil || k.Imported.IsValid() || k.Common == "" && k.Name != CommonName {
+		if used || err != nil || k.Imported.IsValid() || k.Listed == "" && k.Name != networks.Default {
 			continue
 		}
 		if err := n.remove(ctx, id); err != nil {
@@ -390,8 +361,8 @@ func (n *Nets) HasNetworks() bool {
 }
 
 // record saves the link between one of the engine's networks and its counterpart c.
-func (n *Nets) record(net runtime.Network, c Common) {
-	k := known{Name: net.Name, Common: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.autoSubnet(net)}
+func (n *Nets) record(net runtime.Network, c networks.Network) {
+	k := known{Name: net.Name, Listed: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.autoSubnet(net)}
 	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
 	n.mu.Lock()
 	had, ok := n.known[net.ID]
@@ -434,7 +405,7 @@ func (n *Nets) forgetUnlisted(there []runtime.Network) (leaving []string) {
 		switch {
 		case !gone(id, true):
 			continue
-		case was == nil || k.Common == "" || seen && time.Since(since) >= deleteGrace: // first sync: removed while no daemon ran
+		case was == nil || k.Listed == "" || seen && time.Since(since) >= deleteGrace: // first sync: removed while no daemon ran
 			n.forget(id)
 			continue
 		case !seen:

@@ -1,13 +1,13 @@
 package enginenets
 
 import (
-	"context"
 	"encoding/json"
 	"net/netip"
 	"slices"
 
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 // Import records a network that Weave Net's driver has served. It stays what it was there: local to this engine, and a part of the default
@@ -18,11 +18,11 @@ func Import(st *store.Store, net runtime.Network, drivers []string) {
 	}
 }
 
-// IsLocal reports whether one of the engine's networks is an imported one other than CommonName. It works before Open.
+// IsLocal reports whether one of the engine's networks is an imported one other than networks.Default. It works before Open.
 func IsLocal(st *store.Store, id string) bool {
 	var k known
 	text, ok := st.Get(networkPrefix + id)
-	return ok && json.Unmarshal(text, &k) == nil && k.Imported.IsValid() && k.Name != CommonName
+	return ok && json.Unmarshal(text, &k) == nil && k.Imported.IsValid() && k.Name != networks.Default
 }
 
 // isImported reports whether an imported network has this subnet.
@@ -35,12 +35,4 @@ func (n *Nets) isImported(subnet netip.Prefix) bool {
 		}
 	}
 	return false
-}
-
-// Import allocates addresses that a port has already, even if their owners are out of reach. It does nothing on a nil Subnets.
-func (s *Subnets) Import(ctx context.Context, list []netip.Prefix) (err error) {
-	for i := 0; s != nil && err == nil && i < len(list); i++ {
-		err = s.claimUsed(ctx, list[i])
-	}
-	return err
 }

@@ -9,27 +9,11 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
 )
-
-// CommonName is the name under which every host's engine has the default network.
-const CommonName = "weave"
-
-// Addresses allocates addresses that are unique across all hosts.
-type Addresses interface {
-	AllocateFor(ctx context.Context, ownerID string, subnet netip.Prefix, container bool) (netip.Prefix, error)
-	ClaimFor(ctx context.Context, ownerID string, cidr netip.Prefix, assume, container bool) error
-	// Acquire makes this host the owner of a free address in a part of the range, without allocating it.
-	Acquire(ctx context.Context, p netip.Prefix) error
-	Free(ctx context.Context, ownerID string, a netip.Addr) error
-	Holdings(ctx context.Context) ([]ipam.Holding, error)
-	Owner(a netip.Addr) (self, away bool)
-	// Waiting returns the reasons for which requests wait for other hosts.
-	Waiting() []string
-}
 
 // Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
 type Wiring interface {
@@ -40,12 +24,14 @@ type Wiring interface {
 	DeleteEndpoint(ctx context.Context, network, id string) error
 	// ReportUse tells the catalogue how many containers each network has on this host.
 	ReportUse()
+	// HadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
+	HadByStarting(subnet netip.Prefix) []netip.Prefix
 }
 
 // Config holds the dependencies of Nets.
 type Config struct {
 	Range, Default netip.Prefix // the allocator's range, and the default subnet on the default network
-	Subnets        *Subnets
+	Subnets        *subnets.Subnets
 	Wiring         Wiring
 	Catalogue      Catalogue
 	Engine         Engine
@@ -113,8 +99,8 @@ func (n *Nets) lookup(id string) (known, bool) {
 	return k, ok
 }
 
-// CommonID returns the catalogue ID of one of the engine's networks, or "".
-func (n *Nets) CommonID(id string) string {
+// CatalogueID returns the catalogue ID of one of the engine's networks, or "".
+func (n *Nets) CatalogueID(id string) string {
 	k, _ := n.lookup(id)
-	return k.Common
+	return k.Listed
 }

@@ -14,131 +14,71 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/node/subnets/subnetstest"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/runtime/plugin"
 )
 
 var (
-	span     = netip.MustParsePrefix("10.32.0.0/16")
-	common   = netip.MustParsePrefix("10.32.0.0/17")
+	span     = subnetstest.Range
+	standard = netip.MustParsePrefix("10.32.0.0/17")
 	freeOnes = netip.MustParsePrefix("10.48.0.0/12")
 )
 
-// ring is the allocator of a whole network: the first host has the lower half of the range, the second the upper one.
-type ring struct {
-	mu   sync.Mutex
-	held map[netip.Addr]ipam.Holding
-}
-
-type ringOf struct {
-	*ring
-	upper bool
-}
-
-func (r ringOf) has(a netip.Addr) bool { return a.As4()[2] >= 128 == r.upper }
-
-func (r ringOf) AllocateFor(ctx context.Context, ownerID string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
-	for a := subnet.Addr().Next(); subnet.Contains(a); a = a.Next() {
-		p := netip.PrefixFrom(a, subnet.Bits())
-		if r.has(a) && r.ClaimFor(ctx, ownerID, p, false, container) == nil {
-			return p, nil
-		}
-	}
-	return netip.Prefix{}, errors.New("no more")
-}
-
-func (r ringOf) ClaimFor(ctx context.Context, ownerID string, p netip.Prefix, _, _ bool) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if h, taken := r.held[p.Addr()]; taken {
-		return &api.TakenError{Text: "already owned by " + h.OwnerID, User: h.OwnerID}
-	}
-	r.held[p.Addr()] = ipam.Holding{OwnerID: ownerID, CIDR: p}
-	return ctx.Err()
-}
-
-func (r ringOf) Free(_ context.Context, ownerID string, a netip.Addr) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.held[a].OwnerID != ownerID {
-		return fmt.Errorf("%s has not %s", ownerID, a)
-	}
-	delete(r.held, a)
-	return nil
-}
-
-func (r ringOf) Holdings(context.Context) (out []ipam.Holding, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for a, h := range r.held {
-		if r.has(a) {
-			out = append(out, h)
-		}
-	}
-	return out, nil
-}
-
-func (r ringOf) Owner(a netip.Addr) (self, away bool) { return r.has(a), false }
-
-func (ringOf) Waiting() []string { return nil }
-
-func (ringOf) Acquire(context.Context, netip.Prefix) error { return nil }
-
 // catalogue is shared by all hosts of a test, so changes reach them at once.
-type catalogue struct {
+type fakeCatalogue struct {
 	mu   sync.Mutex
-	list []Common
+	list networks.List
 	use  map[string]int
 }
 
-func (c *catalogue) Create(_ context.Context, n runtime.Network) (Common, error) {
+func (c *fakeCatalogue) Create(_ context.Context, n runtime.Network) (networks.Network, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, had := range c.list {
 		switch {
-		case had.Name == n.Name && len(n.Subnets) > 0 && !sameSubnets(had.Network, n):
-			return Common{}, fmt.Errorf("the network %q exists and is different", n.Name)
+		case had.Name == n.Name && len(n.Subnets) > 0 && !sameSubnets(had.ForEngine(), n):
+			return networks.Network{}, fmt.Errorf("the network %q exists and is different", n.Name)
 		case had.Name == n.Name:
 			return had, nil
 		}
 	}
-	n.ID = "common-" + n.Name
-	made := Common{Network: n, Segment: uint16(len(c.list) + 1)}
+	made := networks.Asked("docker", n)
+	made.ID, made.Segment = "common-"+n.Name, uint16(len(c.list)+1)
 	c.list = append(c.list, made)
 	return made, nil
 }
 
-func (c *catalogue) Remove(_ context.Context, id string) error {
+func (c *fakeCatalogue) Remove(_ context.Context, id string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.use[id] > 0 {
 		return errors.New("it still has containers")
 	}
-	c.list = slices.DeleteFunc(c.list, func(n Common) bool { return n.ID == id })
+	c.list = slices.DeleteFunc(c.list, func(n networks.Network) bool { return n.ID == id })
 	return nil
 }
 
-func (c *catalogue) List() []Common {
+func (c *fakeCatalogue) List() networks.List {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.list)
 }
 
-func (c *catalogue) SetUse(id string, n int) {
+func (c *fakeCatalogue) SetUse(id string, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.use[id] = n
 }
 
-func (c *catalogue) Places() (netip.Prefix, int) { return freeOnes, 20 }
-
-func (c *catalogue) FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, error) {
+func (c *fakeCatalogue) FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, error) {
 	for _, n := range c.List() {
-		avoid = append(avoid, n.Subnets[0].Prefix)
+		avoid = append(avoid, n.Subnet)
 	}
 	for p := range subnetsOf([]runtime.SubnetPool{{Base: freeOnes, Bits: bits}}) {
 		if !slices.ContainsFunc(avoid, p.Overlaps) {
@@ -148,10 +88,10 @@ func (c *catalogue) FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, er
 	return netip.Prefix{}, errors.New("no free subnet")
 }
 
-func (c *catalogue) SetLocal([]runtime.Network)        {}
-func (c *catalogue) Locals() (own, all []netip.Prefix) { return nil, nil }
+func (c *fakeCatalogue) SetLocal([]runtime.Network)        {}
+func (c *fakeCatalogue) Locals() (own, all []netip.Prefix) { return nil, nil }
 
-func (c *catalogue) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+func (c *fakeCatalogue) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
 // docker is a fake engine that calls the driver as dockerd does.
 type docker struct {
@@ -234,7 +174,12 @@ func (d *docker) network(name string) runtime.Network {
 }
 
 // wires stands for the registry of ports.
-type wires struct{ ports map[string]ports.Port }
+type wires struct {
+	ports map[string]ports.Port
+	had   []netip.Prefix
+}
+
+func (w wires) HadByStarting(netip.Prefix) []netip.Prefix { return w.had }
 
 func (w wires) Reserve(e ports.Endpoint, mac runtime.MAC) error {
 	w.ports[e.ID] = ports.Port{Endpoint: e, Attachment: runtime.Attachment{MAC: mac, Addresses: e.Addresses}}
@@ -266,17 +211,16 @@ type host struct {
 
 func hosts(t *testing.T) (one, two host) {
 	t.Helper()
-	r, c := &ring{held: map[netip.Addr]ipam.Holding{}}, &catalogue{use: map[string]int{}}
-	make := func(upper bool) host {
+	c := &fakeCatalogue{use: map[string]int{}}
+	make := func(mine subnetstest.Ring) host {
 		st, err := store.Open(filepath.Join(t.TempDir(), "state"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = st.Close() })
-		mine := ringOf{r, upper}
-		h := host{docker: &docker{}, wires: wires{map[string]ports.Port{}}}
+		h := host{docker: &docker{}, wires: wires{ports: map[string]ports.Port{}}}
 		h.cfg = Config{
-			Range: span, Default: common, Subnets: &Subnets{Range: span, Addresses: mine, Reserved: func(netip.Addr) bool { return false }, Log: slog.New(slog.DiscardHandler)},
+			Range: span, Default: standard, Subnets: &subnets.Subnets{Range: span, Addresses: mine, Reserved: func(netip.Addr) bool { return false }, Log: slog.New(slog.DiscardHandler)},
 			Wiring: h.wires, Catalogue: c, Engine: h.docker,
 			Drivers: []string{"weavemesh", "weave"},
 			Overlap: func(netip.Prefix) string { return "" }, SetAside: func([]netip.Prefix) error { return nil }, Store: st, Log: slog.New(slog.DiscardHandler),
@@ -286,7 +230,8 @@ func hosts(t *testing.T) (one, two host) {
 		h.docker.driver = h.Nets
 		return h
 	}
-	return make(false), make(true)
+	lower, upper := subnetstest.Rings()
+	return make(lower), make(upper)
 }
 
 func (h host) sync(t *testing.T) {
@@ -333,7 +278,7 @@ func (h host) start(t *testing.T, network, id, ip string) (netip.Addr, error) {
 func TestSameNetworks(t *testing.T) {
 	one, two := hosts(t)
 	one.sync(t)
-	if n := one.docker.network("weave"); n.Subnets[0].Prefix != common || n.IPAM != "weavemesh" {
+	if n := one.docker.network("weave"); n.Subnets[0].Prefix != standard || n.IPAM != "weavemesh" {
 		t.Errorf("the default network is %+v", n)
 	}
 	made := one.create(t, "shop", "weavemesh", "")
@@ -345,7 +290,7 @@ func TestSameNetworks(t *testing.T) {
 	if _, err := two.start(t, "shop", "e1", ""); err != nil {
 		t.Fatal(err)
 	}
-	two.cfg.Catalogue.SetUse(two.CommonID(there.ID), 1)
+	two.cfg.Catalogue.SetUse(two.CatalogueID(there.ID), 1)
 	if got := two.wires.ports["e1"].Segment; got != 1 {
 		t.Errorf("the wiring was told of segment %d", got)
 	}
@@ -356,7 +301,7 @@ func TestSameNetworks(t *testing.T) {
 	if n := one.docker.network("shop"); n.Name == "" {
 		t.Error("a network is gone that another host has containers in")
 	}
-	two.cfg.Catalogue.SetUse(two.CommonID(there.ID), 0)
+	two.cfg.Catalogue.SetUse(two.CatalogueID(there.ID), 0)
 	if err := two.DeleteEndpoint(t.Context(), there.ID, "e1"); err != nil || len(two.wires.ports) > 0 {
 		t.Error(err, two.wires.ports)
 	}
@@ -433,13 +378,13 @@ func TestRefusedNetworks(t *testing.T) {
 	if err := one.CreateNetwork(t.Context(), six); err == nil || !strings.Contains(err.Error(), "add one, such as --subnet fd") {
 		t.Error(err)
 	}
-	shared := runtime.Network{Name: "s", Driver: "weavemesh", IPAM: "weavemesh", Options: map[string]string{OptionShared: ""}}
+	shared := runtime.Network{Name: "s", Driver: "weavemesh", IPAM: "weavemesh", Options: map[string]string{runtime.OptionShared: ""}}
 	if _, err := one.docker.CreateNetwork(t.Context(), shared); err == nil || !strings.Contains(err.Error(), "add --subnet 10.32.0.0/17") {
 		t.Error(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*syncPoll)
 	defer cancel()
-	e := plugin.Endpoint{ID: "e", Network: "unheard of", Addresses: []netip.Prefix{common}}
+	e := plugin.Endpoint{ID: "e", Network: "unheard of", Addresses: []netip.Prefix{standard}}
 	if _, err := one.CreateEndpoint(ctx, e); err == nil || !strings.Contains(err.Error(), "not agreed") {
 		t.Error(err)
 	}
@@ -453,27 +398,27 @@ func TestRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lost, err := one.RequestAddress(t.Context(), pool{common, common}.String(), netip.Addr{})
+	lost, err := one.RequestAddress(t.Context(), pool{standard, standard}.String(), netip.Addr{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	subnets := one.cfg.Subnets
-	subnets.pins = nil
+	was := one.cfg.Subnets
+	one.cfg.Subnets = &subnets.Subnets{Range: span, Addresses: was.Addresses, Reserved: was.Reserved, Endpoints: was.Endpoints, Log: was.Log}
 	again := Open(one.cfg)
-	if got := again.CommonID(one.docker.network("shop").ID); got != "common-shop" {
+	if got := again.CatalogueID(one.docker.network("shop").ID); got != "common-shop" {
 		t.Errorf("the network is %q", got)
 	}
-	if err := subnets.FreeUnused(t.Context()); err != nil {
+	if err := one.cfg.Subnets.FreeUnused(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if held, err := subnets.held(t.Context()); err != nil || len(held) != 1 || held[kept.String()+"/20"].OwnerID == "" {
+	if held, err := was.Addresses.Holdings(t.Context()); err != nil || len(held) != 1 || !strings.Contains(held[0].OwnerID, kept.String()+"/20#") {
 		t.Errorf("%v, %v", held, err)
 	}
 	// dockerd was still starting that container.
 	if _, err := again.CreateEndpoint(t.Context(), plugin.Endpoint{ID: "e2", Network: one.docker.network("weave").ID, Addresses: []netip.Prefix{lost}}); err != nil {
 		t.Fatal(err)
 	}
-	if held, err := subnets.held(t.Context()); err != nil || len(held) != 2 {
+	if held, err := was.Addresses.Holdings(t.Context()); err != nil || len(held) != 2 {
 		t.Errorf("%v, %v", held, err)
 	}
 }
@@ -576,12 +521,12 @@ func TestWithdrawAsksNoAllocator(t *testing.T) {
 	one.sync(t)
 	one.cfg.Subnets.Addresses = stoppedAllocator{}
 	one.Withdraw(t.Context())
-	if err := one.ReleaseAddress(t.Context(), pool{common, common}.String(), common.Addr().Next()); err != nil {
+	if err := one.ReleaseAddress(t.Context(), pool{standard, standard}.String(), standard.Addr().Next()); err != nil {
 		t.Error(err)
 	}
 }
 
-type stoppedAllocator struct{ Addresses }
+type stoppedAllocator struct{ subnets.Addresses }
 
 func (stoppedAllocator) Holdings(context.Context) ([]ipam.Holding, error) {
 	return nil, context.DeadlineExceeded
@@ -619,7 +564,7 @@ func TestRemovalIsLoggedOnce(t *testing.T) {
 }
 
 // latecomer is a host that owns nothing of the range.
-type latecomer struct{ Addresses }
+type latecomer struct{ subnets.Addresses }
 
 func (latecomer) Owner(netip.Addr) (self, away bool) { return false, false }
 

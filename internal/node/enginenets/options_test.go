@@ -46,14 +46,14 @@ func TestForeignOptions(t *testing.T) {
 	if _, err := one.Provide(ctx, runtime.Network{Name: "shop_default", Options: options, Subnets: subnets}); err != nil || !strings.Contains(log.String(), "com.example.owner") {
 		t.Errorf("Compose: %v\n%s", err, &log)
 	}
-	manager := newNode(t, ofSwarm{&catalogue{use: map[string]int{}}})
+	manager := newNode(t, ofSwarm{&fakeCatalogue{use: map[string]int{}}})
 	if got, err := manager.AllocateNetwork(ctx, network("new", "10.0.1.0/24", options)); err != nil || got[optionFault] != "" {
 		t.Errorf("a swarm: %v, %v", got, err)
 	}
 }
 
 func TestSwarmUnknownOptions(t *testing.T) {
-	manager := newNode(t, ofSwarm{&catalogue{use: map[string]int{}}})
+	manager := newNode(t, ofSwarm{&fakeCatalogue{use: map[string]int{}}})
 	got, err := manager.AllocateNetwork(t.Context(), network("new", "10.0.1.0/24", map[string]string{"mut": "1200"}))
 	if err != nil || !strings.Contains(got[optionFault], "did you mean mtu?") {
 		t.Errorf("a new network: %v, %v", got, err)

@@ -10,12 +10,9 @@ import (
 	"strings"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/runtime/plugin"
 )
-
-// Gateway is the subnet for docker_gwbridge, which carries containers' outbound traffic. By default Docker would take one of its pools,
-// which another host may use for a weave network. Gateway is the last subnet of the catalogue's default pool.
-var Gateway = netip.MustParsePrefix("10.63.240.0/20")
 
 // pool is the subnet of a network, and the part of it from which containers get addresses.
 type pool struct{ subnet, part netip.Prefix }
@@ -44,7 +41,7 @@ func parsePool(id string) (p pool, err error) {
 func (n *Nets) RequestPool(ctx context.Context, r plugin.PoolRequest) (plugin.Pool, error) {
 	p := pool{r.Subnet.Masked(), r.Range.Masked()}
 	asked := runtime.NetworkSubnet{Prefix: p.subnet, Range: p.part}
-	_, bits := n.cfg.Catalogue.Places()
+	bits := networks.PoolBits
 	if r.V6 {
 		bits = 64
 	}

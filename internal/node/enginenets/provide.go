@@ -7,17 +7,22 @@ import (
 	"time"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
-// sameTimeout limits the wait for a network that another host has just created to appear in the engine.
-const sameTimeout = time.Second
+const (
+	// sameTimeout limits the wait for a network that another host has just created to appear in the engine.
+	sameTimeout = time.Second
+	// undoTimeout limits a removal whose caller has given up.
+	undoTimeout = 5 * time.Second
+)
 
 // AdoptExisting finds a matching network that another host created, for a client that wants to create it. It returns the engine's ID only the first
 // time; after that the network counts as existing, like any other. It returns "" if no network matches.
 func (n *Nets) AdoptExisting(ctx context.Context, name, driver string, subnets []string) (id string) {
-	wanted := func(c Common) bool {
+	wanted := func(c networks.Network) bool {
 		return c.Name == name && c.Fault == "" && !slices.ContainsFunc(subnets, func(text string) bool {
-			return !slices.ContainsFunc(c.Subnets, func(s runtime.NetworkSubnet) bool { return s.Prefix.String() == text })
+			return !slices.ContainsFunc(c.Subnets(), func(s runtime.NetworkSubnet) bool { return s.Prefix.String() == text })
 		})
 	}
 	if !slices.Contains(n.cfg.Drivers, driver) || !slices.ContainsFunc(n.cfg.Catalogue.List(), wanted) {

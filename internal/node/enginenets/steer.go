@@ -2,6 +2,7 @@ package enginenets
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"iter"
 	"net/netip"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 // Docker's own allocator takes the first subnet of its pools that no network and no route of the host overlaps. It asks no driver, and
@@ -42,10 +44,10 @@ func (n *Nets) readPools(ctx context.Context) error {
 // Docker's networks. The caller holds n.syncing.
 func (n *Nets) setAside(ctx context.Context, engine []runtime.Network) error {
 	var routes, shared, here []netip.Prefix
-	pool, _ := n.cfg.Catalogue.Places()
+	pool := netip.MustParsePrefix(networks.DefaultPool)
 	for _, c := range n.cfg.Catalogue.List() {
-		if shared = append(shared, c.Subnets[0].Prefix); c.Segment != 0 && !pool.Overlaps(c.Subnets[0].Prefix) {
-			routes = append(routes, c.Subnets[0].Prefix)
+		if shared = append(shared, c.Subnet); c.Segment != 0 && !pool.Overlaps(c.Subnet) {
+			routes = append(routes, c.Subnet)
 		}
 	}
 	for _, net := range engine {
@@ -92,8 +94,10 @@ func steer(pools []runtime.SubnetPool, avoided, own, all []netip.Prefix) (routes
 func subnetsOf(pools []runtime.SubnetPool) iter.Seq[netip.Prefix] {
 	return func(yield func(netip.Prefix) bool) {
 		for _, pool := range pools {
+			base := binary.BigEndian.Uint32(pool.Base.Masked().Addr().AsSlice())
 			for i := range uint32(1) << (pool.Bits - pool.Base.Bits()) {
-				if !yield(netip.PrefixFrom(toAddr(toUint(pool.Base.Masked().Addr())+i<<(32-pool.Bits)), pool.Bits)) {
+				first, _ := netip.AddrFromSlice(binary.BigEndian.AppendUint32(nil, base+i<<(32-pool.Bits)))
+				if !yield(netip.PrefixFrom(first, pool.Bits)) {
 					return
 				}
 			}
@@ -113,10 +117,10 @@ func (n *Nets) mustMove(net runtime.Network) bool {
 
 // reportLocals tells the catalogue the engine's networks that are not weave's.
 func (n *Nets) reportLocals(engine []runtime.Network) {
-	common := n.cfg.Catalogue.List()
+	listed := n.cfg.Catalogue.List()
 	n.cfg.Catalogue.SetLocal(slices.DeleteFunc(slices.Clone(engine), func(net runtime.Network) bool {
 		_, ofSwarm := net.Options[optionSegment]
 		return ofSwarm || slices.Contains(n.cfg.Drivers, net.Driver) || net.Driver == "null" || // null: --config-only
-			slices.ContainsFunc(common, func(c Common) bool { return c.Swarm && c.Name == net.ID })
+			slices.ContainsFunc(listed, func(c networks.Network) bool { return c.Swarm() && c.Name == net.ID })
 	}))
 }

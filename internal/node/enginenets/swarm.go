@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/runtime/plugin"
 )
 
@@ -95,7 +96,7 @@ func (s *Swarm) removeFreed(ctx context.Context) {
 	freed := maps.Clone(s.freed)
 	s.mu.Unlock()
 	for _, c := range s.cfg.Catalogue.List() {
-		if c.Swarm && freed[c.Name] && s.cfg.Catalogue.Remove(ctx, c.ID) != nil {
+		if c.Swarm() && freed[c.Name] && s.cfg.Catalogue.Remove(ctx, c.ID) != nil {
 			delete(freed, c.Name) // it still has containers
 		}
 	}
@@ -125,18 +126,18 @@ func (s *Swarm) AllocateNetwork(ctx context.Context, n plugin.Network) (map[stri
 	return out, nil
 }
 
-func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (Common, error) {
-	if IsShared(n.Options) {
-		return Common{}, fmt.Errorf("a swarm allocates addresses itself, so its networks cannot share the default network: create it again without --opt %s", OptionShared)
+func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (networks.Network, error) {
+	if runtime.IsShared(n.Options) {
+		return networks.Network{}, fmt.Errorf("a swarm allocates addresses itself, so its networks cannot share the default network: create it again without --opt %s", runtime.OptionShared)
 	}
 	_, exists := n.Options[optionSegment] // a new leader asks again, with the options that the last one returned
-	exists = exists || slices.ContainsFunc(s.cfg.Catalogue.List(), func(c Common) bool { return c.Swarm && c.Name == n.ID })
+	exists = exists || slices.ContainsFunc(s.cfg.Catalogue.List(), func(c networks.Network) bool { return c.Swarm() && c.Name == n.ID })
 	asked := described(n)
 	asked.Options = maps.Clone(n.Options)
 	delete(asked.Options, optionSegment)
 	delete(asked.Options, optionFault)
 	if err := runtime.CheckNewNetwork(asked); err != nil && !exists {
-		return Common{}, err
+		return networks.Network{}, err
 	}
 	if why := runtime.IgnoredOptions(asked.Options, n.IPv6); len(why) > 0 {
 		s.cfg.Log.Warn("options of a network have no effect", "network", n.ID, "why", strings.Join(why, "; "))
@@ -156,7 +157,7 @@ func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (Common, error) 
 // FreeNetwork call was missed. Networks with containers stay.
 func (s *Swarm) clear(ctx context.Context, wanted runtime.Network) (cleared bool) {
 	for _, c := range s.cfg.Catalogue.List() {
-		if c.Swarm && c.Name != wanted.Name && overlapping(c.Network, wanted) && s.cfg.Catalogue.Remove(ctx, c.ID) == nil {
+		if c.Swarm() && c.Name != wanted.Name && overlapping(c.ForEngine(), wanted) && s.cfg.Catalogue.Remove(ctx, c.ID) == nil {
 			cleared = true
 		}
 	}
@@ -191,7 +192,7 @@ func (s *Swarm) CreateNetwork(_ context.Context, n plugin.Network) error {
 	options, _ := runtime.ParseNetworkOptions(n.Options, n.IPv6) // the manager has checked them
 	here := swarmNetwork{uint16(segment), options, n.Options[optionFault]}
 	for _, c := range s.cfg.Catalogue.List() {
-		if c.Swarm && c.Name == n.ID {
+		if c.Swarm() && c.Name == n.ID {
 			here = swarmNetwork{c.Segment, options, c.Fault}
 		}
 	}

@@ -12,23 +12,26 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/runtime/plugin"
 )
 
 // ofSwarm is the catalogue for a swarm's networks, which refuses subnets that overlap.
-type ofSwarm struct{ *catalogue }
+type ofSwarm struct{ *fakeCatalogue }
 
-func (c ofSwarm) Create(ctx context.Context, n runtime.Network) (Common, error) {
+func (c ofSwarm) Create(ctx context.Context, n runtime.Network) (networks.Network, error) {
 	for _, had := range c.List() {
-		if had.Name != n.Name && overlapping(had.Network, n) {
-			return Common{}, fmt.Errorf("the subnet %s overlaps that of %s", n.Subnets[0].Prefix, had.Name)
+		if had.Name != n.Name && overlapping(had.ForEngine(), n) {
+			return networks.Network{}, fmt.Errorf("the subnet %s overlaps that of %s", n.Subnets[0].Prefix, had.Name)
 		}
 	}
-	made, err := c.catalogue.Create(ctx, n)
+	made, err := c.fakeCatalogue.Create(ctx, n)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.list {
-		c.list[i].Swarm = c.list[i].Swarm || c.list[i].Name == n.Name
+		if c.list[i].Name == n.Name {
+			c.list[i].Engine = networks.EngineSwarm
+		}
 	}
 	return made, err
 }
@@ -47,7 +50,7 @@ func newNode(t *testing.T, c Catalogue) *node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = st.Close() })
-	n := &node{wires: wires{map[string]ports.Port{}}}
+	n := &node{wires: wires{ports: map[string]ports.Port{}}}
 	n.cfg = SwarmConfig{
 		Catalogue: c, Wiring: n.wires, Store: st, Log: slog.New(slog.DiscardHandler),
 	}
@@ -67,8 +70,8 @@ func network(id, subnet string, options map[string]string) plugin.Network {
 // A manager gets a segment for a network. Each node uses it for its tasks, even before the catalogue has reached the node.
 func TestSwarmNetwork(t *testing.T) {
 	ctx := t.Context()
-	shared := &catalogue{use: map[string]int{}}
-	manager, worker := newNode(t, ofSwarm{shared}), newNode(t, ofSwarm{&catalogue{use: map[string]int{}}}) // the worker's is still empty
+	shared := &fakeCatalogue{use: map[string]int{}}
+	manager, worker := newNode(t, ofSwarm{shared}), newNode(t, ofSwarm{&fakeCatalogue{use: map[string]int{}}}) // the worker's is still empty
 	options, err := manager.AllocateNetwork(ctx, network("n1", "10.0.1.0/24", nil))
 	if err != nil || options[optionSegment] != "1" {
 		t.Fatalf("%v, %v", options, err)
@@ -97,7 +100,7 @@ func TestSwarmNetwork(t *testing.T) {
 // A network's fault is reported when a task starts, since Docker shows it nowhere else.
 func TestSwarmRefuses(t *testing.T) {
 	ctx := t.Context()
-	shared := &catalogue{use: map[string]int{}}
+	shared := &fakeCatalogue{use: map[string]int{}}
 	n := newNode(t, ofSwarm{shared})
 	if _, err := shared.Create(ctx, runtime.Network{Name: "front", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/16")}}}); err != nil {
 		t.Fatal(err)
@@ -119,7 +122,7 @@ func TestSwarmRefuses(t *testing.T) {
 		why     string
 	}{
 		{network("n1", "10.9.1.0/24", nil), "overlaps that of front; create it again with another --subnet"},
-		{network("n2", "10.0.1.0/24", map[string]string{OptionShared: ""}), "without --opt works.weave.shared"},
+		{network("n2", "10.0.1.0/24", map[string]string{runtime.OptionShared: ""}), "without --opt works.weave.shared"},
 	} {
 		options, err := n.AllocateNetwork(ctx, c.network)
 		if err != nil {
@@ -137,7 +140,7 @@ func TestSwarmRefuses(t *testing.T) {
 // A freed network is removed with its last container. If FreeNetwork was missed, it is removed when its subnet is needed again.
 func TestSwarmFrees(t *testing.T) {
 	ctx := t.Context()
-	shared := &catalogue{use: map[string]int{}}
+	shared := &fakeCatalogue{use: map[string]int{}}
 	n := newNode(t, ofSwarm{shared})
 	for i, id := range []string{"n1", "n2"} {
 		if _, err := n.AllocateNetwork(ctx, network(id, fmt.Sprintf("10.0.%d.0/24", i+1), nil)); err != nil {

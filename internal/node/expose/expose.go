@@ -187,10 +187,10 @@ func (e *Exposure) splitNetworks(names []string, specs *[]api.AddressSpec, missi
 			return nil, err
 		case err != nil || net.Segment != 0:
 			separate = append(separate, name)
-		case len(net.Subnets) == 0:
+		case len(net.Subnets()) == 0:
 			*specs = append(*specs, api.AddressSpec{Allocate: true})
 		default:
-			*specs = append(*specs, api.AddressSpec{Allocate: true, Prefix: net.Subnets[0].Prefix})
+			*specs = append(*specs, api.AddressSpec{Allocate: true, Prefix: net.Subnet})
 		}
 	}
 	return separate, nil

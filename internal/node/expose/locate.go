@@ -10,12 +10,12 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/enginenets"
+	"weave.example/weave/runtime/networks"
 )
 
 // network returns the created network with a name. The default network has no subnets here.
-func (e *Exposure) network(name string) (enginenets.Common, error) {
-	var found *enginenets.Common
+func (e *Exposure) network(name string) (networks.Network, error) {
+	var found *networks.Network
 	var names []string
 	for _, net := range e.Containers.Catalogue.List() {
 		if names = append(names, net.Name); net.Name == name && (found == nil || found.Fault != "") {
@@ -24,32 +24,32 @@ func (e *Exposure) network(name string) (enginenets.Common, error) {
 	}
 	switch {
 	case name == "" || name == api.DefaultNetwork:
-		return enginenets.Common{}, nil
+		return networks.Network{}, nil
 	case found == nil:
-		return enginenets.Common{}, api.NoNetwork(name, names)
+		return networks.Network{}, api.NoNetwork(name, names)
 	case found.Fault != "":
-		return enginenets.Common{}, api.Invalid(found.Fault)
+		return networks.Network{}, api.Invalid(found.Fault)
 	}
 	return *found, nil
 }
 
 // homeOf returns the separate network that has an address, or the zero value. A subnet in which the host is exposed takes precedence.
-func (e *Exposure) homeOf(a netip.Addr) enginenets.Common {
+func (e *Exposure) homeOf(a netip.Addr) networks.Network {
 	if within(e.Exposed(), a) {
-		return enginenets.Common{}
+		return networks.Network{}
 	}
 	for _, net := range e.Containers.Catalogue.List() {
-		if net.Segment != 0 && net.Fault == "" && within(subnetsOf(net), a) {
+		if net.Segment != 0 && net.Fault == "" && within(net.Prefixes(), a) {
 			return net
 		}
 	}
-	return enginenets.Common{}
+	return networks.Network{}
 }
 
 // only returns the addresses that are in a network.
-func (e *Exposure) only(net enginenets.Common, addrs []netip.Addr) []netip.Addr {
+func (e *Exposure) only(net networks.Network, addrs []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool {
-		return e.homeOf(a).Segment != net.Segment || len(net.Subnets) > 0 && !within(subnetsOf(net), a)
+		return e.homeOf(a).Segment != net.Segment || len(net.Subnets()) > 0 && !within(net.Prefixes(), a)
 	})
 }
 
@@ -71,9 +71,9 @@ var errNoContainer = errors.New("no container")
 
 // A place is where a name leads: a network, and the name's addresses in it.
 type place struct {
-	enginenets.Common // zero for the default network
-	name              string
-	addrs             []netip.Addr
+	networks.Network // zero for the default network
+	name             string
+	addrs            []netip.Addr
 }
 
 // locate decides for all of the host's commands where a name or an address leads. addressesOf returns a name's addresses in all networks.
@@ -91,13 +91,13 @@ func (e *Exposure) locate(text, network string, addressesOf func(name string) []
 		}
 		all, network = addressesOf(p.name), cmp.Or(suffix, network)
 	}
-	if p.Common, err = e.network(network); err != nil {
+	if p.Network, err = e.network(network); err != nil {
 		return p, err
 	}
-	if p.addrs = e.only(p.Common, all); len(p.addrs) > 0 {
+	if p.addrs = e.only(p.Network, all); len(p.addrs) > 0 {
 		return p, nil
 	}
-	homes := map[string]enginenets.Common{}
+	homes := map[string]networks.Network{}
 	for _, a := range all {
 		net := e.homeOf(a)
 		homes[cmp.Or(net.Name, api.DefaultNetwork)] = net
@@ -113,8 +113,8 @@ func (e *Exposure) locate(text, network string, addressesOf func(name string) []
 		return p, fmt.Errorf("%s names different containers in the networks %s; choose one, as in %[1]s.%[3]s or with --network %[3]s",
 			text, strings.Join(names, " and "), names[0])
 	}
-	p.Common = homes[names[0]]
-	p.addrs = e.only(p.Common, all)
+	p.Network = homes[names[0]]
+	p.addrs = e.only(p.Network, all)
 	return p, nil
 }
 
@@ -160,7 +160,7 @@ func (e *Exposure) ownersAt(name string, addrs []netip.Addr) (owners []string) {
 // sharedNetwork returns the name of the created network that has an address in a subnet of its own on the default Ethernet, or "".
 func (e *Exposure) sharedNetwork(a netip.Addr) string {
 	for _, net := range e.Containers.Catalogue.List() {
-		if net.Segment == 0 && within(subnetsOf(net), a) && net.Subnets[0].Prefix != e.Cfg.Addresses.DefaultSubnet {
+		if net.Segment == 0 && within(net.Prefixes(), a) && net.Subnet != e.Cfg.Addresses.DefaultSubnet {
 			return net.Name
 		}
 	}

@@ -17,13 +17,13 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/containers"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
 	overlay "weave.example/weave/stack/host"
 )
 
@@ -164,7 +164,7 @@ func (n *Networks) sync(ctx context.Context, name string) (warnings []string, er
 	if err == nil && net.Segment == 0 {
 		err = api.Invalid(fmt.Sprintf("the network %s is now part of the default network", name))
 	}
-	if m.Segment != 0 && (err != nil || m.Segment != net.Segment || m.taken && !slices.Equal(subnetsOf(net), masked(m.Addresses))) {
+	if m.Segment != 0 && (err != nil || m.Segment != net.Segment || m.taken && !slices.Equal(net.Prefixes(), masked(m.Addresses))) {
 		err = errors.Join(err, n.leave(ctx, m))
 	}
 	if err == nil {
@@ -175,8 +175,8 @@ func (n *Networks) sync(ctx context.Context, name string) (warnings []string, er
 }
 
 // join completes or repairs a membership.
-func (n *Networks) join(ctx context.Context, m *membership, net enginenets.Common) (warnings []string, err error) {
-	if net.Swarm {
+func (n *Networks) join(ctx context.Context, m *membership, net networks.Network) (warnings []string, err error) {
+	if net.Swarm() {
 		return nil, api.Invalid(fmt.Sprintf("Swarm assigns the addresses of the network %s, so this host cannot have one; publish a port of the service", net.Name))
 	}
 	if m.Segment = net.Segment; m.release == nil {
@@ -207,7 +207,7 @@ func (n *Networks) join(ctx context.Context, m *membership, net enginenets.Commo
 	}
 	if errors.Is(err, netlink.ErrConflict) {
 		err = api.Invalid(fmt.Sprintf("this host cannot join the network %s, because another of its interfaces is in the subnet %s; "+
-			"create the network with another --subnet", net.Name, net.Subnets[0].Prefix))
+			"create the network with another --subnet", net.Name, net.Subnet))
 	}
 	if err == nil && (fresh || m.fault != nil) {
 		err = n.register(ctx, m)
@@ -227,7 +227,7 @@ func (n *Networks) hold(m *membership) error {
 }
 
 // take allocates an address in each of the network's subnets, if possible the earlier one. The addresses stay pinned until leave.
-func (n *Networks) take(ctx context.Context, m *membership, net enginenets.Common) error {
+func (n *Networks) take(ctx context.Context, m *membership, net networks.Network) error {
 	subnets := n.host.Containers.Subnets
 	if subnets == nil {
 		return api.Invalid("this host allocates no addresses, so it cannot join the network " + net.Name)
@@ -235,7 +235,7 @@ func (n *Networks) take(ctx context.Context, m *membership, net enginenets.Commo
 	limited, cancel := context.WithTimeout(ctx, exposeTimeout)
 	defer cancel()
 	var got []netip.Prefix
-	for _, s := range net.Subnets {
+	for _, s := range net.Subnets() {
 		p, err := subnets.TakeAgain(limited, ports.Plugin, s.Prefix, s.Range, m.Addresses)
 		if err != nil {
 			subnets.Unpin(got...)
@@ -450,13 +450,6 @@ func (n *Networks) serve(ctx context.Context, names map[string]bool) (faults map
 // restore joins the networks of the previous run. serve must have been called.
 func (n *Networks) restore(ctx context.Context) error {
 	return n.locked(ctx, func() error { n.syncAll(ctx); return nil })
-}
-
-func subnetsOf(net enginenets.Common) (list []netip.Prefix) {
-	for _, s := range net.Subnets {
-		list = append(list, s.Prefix)
-	}
-	return list
 }
 
 func masked(addresses []netip.Prefix) (subnets []netip.Prefix) {

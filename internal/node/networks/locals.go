@@ -54,7 +54,7 @@ func (l *Loop) collisions(v *networks.View) (list []string) {
 		if s.Creator == l.self {
 			among = v
 		}
-		if warning := among.Collision(&s.Network); warning != "" && s.Fault == "" {
+		if warning := among.Collision(&s); warning != "" && s.Fault == "" {
 			list = append(list, warning)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -171,10 +170,10 @@ func (l *Loop) Remove(ctx context.Context, id string) error {
 }
 
 // List returns all networks, the oldest first.
-func (l *Loop) List() []networks.Status { return l.View().Networks }
+func (l *Loop) List() networks.List { return l.View().Networks }
 
 // Get returns the network with this ID or name, or nil.
-func (l *Loop) Get(which string) *networks.Status { return l.View().Get(which) }
+func (l *Loop) Get(which string) *networks.Network { return l.List().Get(which) }
 
 // Watch returns a channel that is signalled once at the start and whenever List changes. Signals are coalesced. stop ends them.
 func (l *Loop) Watch() (changed <-chan struct{}, stop func()) {
@@ -215,12 +214,7 @@ func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	}
 	v, catalogue := l.mesh.View.Load(), l.View()
 	for _, s := range catalogue.Networks {
-		one := api.NetworkStatus{Name: s.Name, Fault: s.Fault, Warning: catalogue.Collision(&s.Network)}
-		for _, subnet := range []netip.Prefix{s.Subnet, s.Subnet6} {
-			if subnet.IsValid() {
-				one.Subnets = append(one.Subnets, subnet.String())
-			}
-		}
+		one := api.NetworkStatus{Name: s.Name, Subnets: api.Texts(s.Prefixes()), Fault: s.Fault, Warning: catalogue.Collision(&s)}
 		for name, count := range s.Use {
 			host := name.String()
 			if p := v.Peer(name); p != nil {

@@ -73,7 +73,7 @@ func connect(t *testing.T, a, b *host) {
 }
 
 // until waits for a change that brings a network into the expected state.
-func until(t *testing.T, l *host, name string, good func(*networks.Status) bool) {
+func until(t *testing.T, l *host, name string, good func(*networks.Network) bool) {
 	t.Helper()
 	changed, stop := l.Watch()
 	defer stop()
@@ -98,12 +98,12 @@ func TestTwoHosts(t *testing.T) {
 	if err != nil || joined {
 		t.Fatal(joined, err)
 	}
-	until(t, b, "web", func(s *networks.Status) bool { return s != nil })
+	until(t, b, "web", func(s *networks.Network) bool { return s != nil })
 	if again, joined, err := b.Create(t.Context(), networks.Create{Network: networks.Network{Name: "web"}}); err != nil || !joined || again.ID != web.ID {
 		t.Errorf("%+v, %v, %v", again, joined, err)
 	}
 	b.SetUse(web.ID, 3)
-	until(t, a, "web", func(s *networks.Status) bool { return len(s.Use) > 0 })
+	until(t, a, "web", func(s *networks.Network) bool { return len(s.Use) > 0 })
 	if err := a.Remove(t.Context(), web.ID); err == nil || !strings.Contains(err.Error(), "3 on two") {
 		t.Errorf("removed with containers: %v", err)
 	}
@@ -127,7 +127,7 @@ func TestNothingIsLeft(t *testing.T) {
 	if err := l.Remove(t.Context(), "web"); err == nil { // after all of these
 		t.Error("removed what is not there")
 	}
-	none := func(s *networks.Status) bool { return s == nil }
+	none := func(s *networks.Network) bool { return s == nil }
 	until(t, l, "web", none)
 	l.file.Close()
 	if _, _, err := l.Create(t.Context(), create); err == nil || !strings.Contains(err.Error(), "was not created") {

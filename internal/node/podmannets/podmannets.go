@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/peer"
@@ -37,7 +36,7 @@ const (
 type Catalogue interface {
 	Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error)
 	Remove(ctx context.Context, id string) error
-	List() []networks.Status
+	List() networks.List
 	// SetLocals sets the subnets that this host uses outside of weave, as far as one source knows them.
 	SetLocals(source string, list []networks.Local) (changed bool)
 }
@@ -45,10 +44,9 @@ type Catalogue interface {
 // Config holds the dependencies of Networks.
 type Config struct {
 	Self      peer.Name
-	Common    string       // name of the default network, which every host has without creating it
-	Default   netip.Prefix // its subnet
+	Default   netip.Prefix // the default subnet of the default network
 	Catalogue Catalogue
-	// Avoid returns destinations that the host reaches by other routes.
+	// Avoid returns the subnets that a new network must not have.
 	Avoid func() []netip.Prefix
 	// Bridges is told the names of Podman's bridges, first by Open. It may be nil.
 	Bridges func(names []string)
@@ -153,8 +151,8 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 		n.reportLocals()
 		n.mu.Unlock()
 	}
-	if req.Name == n.cfg.Common {
-		return n.common(req)
+	if req.Name == networks.Default {
+		return n.defaultNetwork(req)
 	}
 	create, err := n.wanted(req)
 	if err != nil {
@@ -173,21 +171,17 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 		return api.Network{}, err
 	}
 	n.track(req, made.ID)
-	out := api.Network{ID: made.ID, Subnets: []api.NetworkSubnet{{Prefix: made.Subnet, Range: made.Range, Gateway: made.Gateway}}}
-	if made.Subnet6.IsValid() {
-		out.Subnets = append(out.Subnets, api.NetworkSubnet{Prefix: made.Subnet6, Range: made.Range6, Gateway: made.Gateway6})
+	out := api.Network{ID: made.ID}
+	for _, s := range made.Subnets() {
+		out.Subnets = append(out.Subnets, api.NetworkSubnet(s))
 	}
 	return out, nil
 }
 
 // check refuses options that would have no effect in a new network. It only logs those of a network that exists, here or on other hosts.
 func (n *Networks) check(req api.NetworkRequest) error {
-	exists := slices.ContainsFunc(n.cfg.Catalogue.List(), func(s networks.Status) bool { return s.Name == req.Name && maps.Equal(s.Options, req.Options) })
-	asked := runtime.Network{Options: req.Options, IPv6: req.IPv6}
-	for _, s := range req.Subnets {
-		asked.Subnets = append(asked.Subnets, runtime.NetworkSubnet(s))
-	}
-	if err := runtime.CheckNewNetwork(asked); err != nil && req.New && !exists {
+	exists := slices.ContainsFunc(n.cfg.Catalogue.List(), func(s networks.Network) bool { return s.Name == req.Name && maps.Equal(s.Options, req.Options) })
+	if err := runtime.CheckNewNetwork(asked(req)); err != nil && req.New && !exists {
 		return err
 	}
 	if why := runtime.IgnoredOptions(req.Options, req.IPv6); len(why) > 0 {
@@ -212,8 +206,8 @@ func (n *Networks) track(req api.NetworkRequest, id string) {
 	n.files[path] = f
 }
 
-// common handles a request for the default network, which always exists.
-func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
+// defaultNetwork handles a request for the default network, which always exists.
+func (n *Networks) defaultNetwork(req api.NetworkRequest) (api.Network, error) {
 	for _, s := range req.Subnets {
 		if s.Prefix != n.cfg.Default || s.Range.IsValid() {
 			return api.Network{}, api.Invalid(fmt.Sprintf("the network %s exists on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
@@ -228,28 +222,25 @@ func (n *Networks) common(req api.NetworkRequest) (api.Network, error) {
 	return api.Network{Subnets: []api.NetworkSubnet{{Prefix: n.cfg.Default}}}, nil
 }
 
+// asked returns the network that a request describes.
+func asked(req api.NetworkRequest) runtime.Network {
+	net := runtime.Network{Name: req.Name, Internal: req.Internal, Options: req.Options, Labels: req.Labels, IPv6: req.IPv6}
+	for _, s := range req.Subnets {
+		net.Subnets = append(net.Subnets, runtime.NetworkSubnet(s))
+	}
+	return net
+}
+
 // wanted converts a request for the catalogue.
 func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
-	out := networks.Create{IPv6: req.IPv6, MayShare: true, Avoid: []netip.Prefix{enginenets.Gateway, runtime.OutletSubnet()}, Network: networks.Network{
-		Name: req.Name, Engine: engine, Shared: enginenets.IsShared(req.Options), Internal: req.Internal, Options: req.Options, Labels: req.Labels,
-	}}
-	out.Avoid = append(out.Avoid, n.cfg.Avoid()...)
-	net := &out.Network
-	for _, s := range req.Subnets {
-		mine := &net.Subnet
-		if s.Prefix.Addr().Is6() {
-			mine = &net.Subnet6
-		}
-		if mine.IsValid() {
-			return out, api.Invalid(fmt.Sprintf("a network has one subnet of IPv4 and one of IPv6, not %s as well as %s", s.Prefix, *mine))
-		}
-		if *mine = s.Prefix.Masked(); s.Prefix.Addr().Is4() {
-			net.Range, net.Gateway = s.Range, s.Gateway
-		} else {
-			net.Range6, net.Gateway6 = s.Range, s.Gateway
+	for i, s := range req.Subnets {
+		for _, other := range req.Subnets[:i] {
+			if other.Prefix.Addr().Is6() == s.Prefix.Addr().Is6() {
+				return networks.Create{}, api.Invalid(fmt.Sprintf("a network has one subnet of IPv4 and one of IPv6, not %s as well as %s", s.Prefix, other.Prefix.Masked()))
+			}
 		}
 	}
-	return out, nil
+	return networks.Create{Network: networks.Asked(engine, asked(req)), IPv6: req.IPv6, MayShare: true, Avoid: n.cfg.Avoid()}, nil
 }
 
 // removeStale removes a network that this host's Podman created and no longer has. It reports whether it removed one.

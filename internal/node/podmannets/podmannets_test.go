@@ -50,7 +50,7 @@ func (c *catalogue) Remove(_ context.Context, id string) error {
 	return err
 }
 
-func (c *catalogue) List() []networks.Status { return c.view.Networks }
+func (c *catalogue) List() networks.List { return c.view.Networks }
 
 func (c *catalogue) SetLocals(_ string, list []networks.Local) bool {
 	_, err := c.do(networks.Locals{List: list})
@@ -85,7 +85,7 @@ func newRig(t *testing.T) *rig {
 	t.Cleanup(func() { st.Close() })
 	r := &rig{catalogue: c, dir: t.TempDir(), clock: time.Unix(1e9, 0)}
 	r.Networks = Open(Config{
-		Self: peer.Name{1}, Common: "weave", Default: shared, Catalogue: c, Store: st, Log: slog.New(slog.DiscardHandler),
+		Self: peer.Name{1}, Default: shared, Catalogue: c, Store: st, Log: slog.New(slog.DiscardHandler),
 		Avoid: func() []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix("10.48.0.0/13")} },
 	})
 	r.now = func() time.Time { return r.clock }
@@ -199,7 +199,7 @@ func TestBroughtBack(t *testing.T) {
 	}
 }
 
-func TestCommon(t *testing.T) {
+func TestDefaultNetwork(t *testing.T) {
 	r := newRig(t)
 	if got, err := r.create(t, "weave", ""); err != nil || got.Subnets[0].Prefix.String() != "10.32.0.0/12" || r.catalogue.names() != "" {
 		t.Errorf("weave is %+v, %v", got, err)

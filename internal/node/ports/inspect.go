@@ -60,7 +60,7 @@ func (ps *Ports) lives(p Port) bool {
 	case p.Endpoint.Sandbox == "":
 		return !p.leased()
 	}
-	_, err := ps.Common.Resolve(p.Endpoint.Sandbox)
+	_, err := ps.Default.Resolve(p.Endpoint.Sandbox)
 	return err == nil
 }
 

@@ -50,7 +50,7 @@ type Wiring interface {
 
 // Config holds the dependencies of Ports.
 type Config struct {
-	Common     Wiring
+	Default    Wiring
 	Segments   Opener // opens all other segments
 	Store      *store.Store
 	Boot       string                              // the kernel's boot ID

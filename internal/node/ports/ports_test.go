@@ -138,7 +138,7 @@ func daemon(t *testing.T, k *kernel, st *store.Store) *Ports {
 	t.Helper()
 	common, _ := k.Open(0)
 	ps, err := Open(t.Context(), Config{
-		Common: common, Segments: k, Store: st, Boot: "this one", Guard: true, Beside: func([]netip.Prefix) []netip.Prefix { return nil },
+		Default: common, Segments: k, Store: st, Boot: "this one", Guard: true, Beside: func([]netip.Prefix) []netip.Prefix { return nil },
 		Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

@@ -41,7 +41,7 @@ type segment struct {
 // wiring returns the Wiring of a segment, or nil if the segment is not open.
 func (ps *Ports) wiring(number uint16) Wiring {
 	if number == 0 {
-		return ps.Common
+		return ps.Default
 	}
 	if s := ps.segments[number]; s != nil {
 		return s.Segment

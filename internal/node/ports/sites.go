@@ -65,7 +65,7 @@ func (ps *Ports) reroute(ctx context.Context, k key) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	p := ps.list[k]
-	if p.Unplaced() || !ps.Common.Lives(p.Target) {
+	if p.Unplaced() || !ps.Default.Lives(p.Target) {
 		return nil
 	}
 	return ps.rewire(ctx, p)

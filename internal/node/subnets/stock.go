@@ -1,4 +1,4 @@
-package enginenets
+package subnets
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/ipam"
-	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 // Only the owner of a ticket can grant it, so a host that is alone can use no others. Stock therefore acquires tickets in advance. It
@@ -36,6 +36,13 @@ const (
 )
 
 var errOwnerAway = errors.New("the host that owns it is not reachable")
+
+// Catalogue is the list of networks that all hosts agree on.
+type Catalogue interface {
+	List() networks.List
+	// Watch returns a channel that is signalled when List changes.
+	Watch() (changed <-chan struct{}, stop func())
+}
 
 // stock is the state of Subnets.Stock.
 type stock struct {
@@ -61,7 +68,13 @@ func (k *stock) lowAddresses() []netip.Prefix {
 	return k.low
 }
 
-func (k *stock) setLow(list []netip.Prefix) {
+// StockLow sets the networks in which Docker's own allocator chooses the addresses on this host.
+func (s *Subnets) StockLow(in networks.List) {
+	var list []netip.Prefix
+	for _, n := range in {
+		list = append(list, lowOf(n)...)
+	}
+	k := &s.stock
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !slices.Equal(k.low, list) {
@@ -71,9 +84,9 @@ func (k *stock) setLow(list []netip.Prefix) {
 }
 
 // lowOf returns the addresses that Docker's own allocator takes first in a network. It leaves half of a small subnet to other hosts.
-func lowOf(net runtime.Network) (list []netip.Prefix) {
+func lowOf(net networks.Network) (list []netip.Prefix) {
 	reserved := slices.Collect(maps.Values(net.Reserved))
-	for _, s := range net.Subnets {
+	for _, s := range net.Subnets() {
 		part := cmp.Or(s.Range, s.Prefix).Masked()
 		left := min(lowStock, 1<<min(part.Addr().BitLen()-part.Bits(), 16)/2)
 		for a := part.Addr(); left > 0 && part.Contains(a); a = a.Next() {
@@ -93,9 +106,9 @@ func (s *Subnets) AddStocked(set map[netip.Addr]bool) {
 	}
 }
 
-// lacksOwner reports whether the ticket of any of the addresses belongs to an unreachable host.
-func (s *Subnets) lacksOwner(list []netip.Prefix) bool {
-	return slices.ContainsFunc(list, func(p netip.Prefix) bool {
+// LacksLow reports whether an unreachable host owns one of the addresses that Docker's own allocator takes first in a network.
+func (s *Subnets) LacksLow(n networks.Network) bool {
+	return slices.ContainsFunc(lowOf(n), func(p netip.Prefix) bool {
 		_, away := s.Addresses.Owner(tickets{p.Masked(), s.Range}.of(p.Addr()))
 		return away
 	})
@@ -128,7 +141,7 @@ func (s *Subnets) Stock(ctx context.Context, c Catalogue) error {
 }
 
 // restock is one round of Stock.
-func (s *Subnets) restock(ctx context.Context, all []Common) error {
+func (s *Subnets) restock(ctx context.Context, all networks.List) error {
 	if len(all) == 0 {
 		return nil
 	}
@@ -145,8 +158,8 @@ func (s *Subnets) restock(ctx context.Context, all []Common) error {
 	}
 	var errs []error
 	for _, c := range all {
-		for _, sub := range c.Subnets {
-			if !c.Swarm && c.Fault == "" {
+		for _, sub := range c.Subnets() {
+			if !c.Swarm() && c.Fault == "" {
 				errs = append(errs, s.stockShare(ctx, request{tickets: tickets{sub.Prefix, s.Range}, part: cmp.Or(sub.Range, sub.Prefix)}, held))
 			}
 		}
@@ -261,52 +274,5 @@ func (s *Subnets) acquire(ctx context.Context, p netip.Prefix) error {
 	if _, taken := errors.AsType[*api.TakenError](err); taken {
 		return nil
 	}
-	return err
-}
-
-// noteLow tells Subnets which addresses Docker's own allocator will take on this host.
-func (n *Nets) noteLow() {
-	var low []netip.Prefix
-	for _, c := range n.cfg.Catalogue.List() {
-		if id := n.chosenByDocker(c); id != "" {
-			low = append(low, lowOf(c.Network)...)
-		}
-	}
-	n.cfg.Subnets.stock.setLow(low)
-}
-
-// chosenByDocker returns the engine's ID of a network if weave does not choose its addresses on this host, and otherwise "".
-func (n *Nets) chosenByDocker(c Common) string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for id, k := range n.known {
-		if k.Common == c.ID && !k.Ours && c.Fault == "" {
-			return id
-		}
-	}
-	return ""
-}
-
-// takeOver recreates a network with weave's allocator, if it has no containers and Docker's would choose the addresses of an unreachable
-// host. The caller holds n.syncing.
-func (n *Nets) takeOver(ctx context.Context, c Common) error {
-	id := n.chosenByDocker(c)
-	if id == "" || n.isDeleted(id) || !n.cfg.Subnets.lacksOwner(lowOf(c.Network)) {
-		return nil
-	}
-	if used, err := n.cfg.Engine.NetworkUsed(ctx, id); used || err != nil {
-		return err
-	}
-	k, _ := n.lookup(id)
-	if err := n.remove(ctx, id); err != nil {
-		return err
-	}
-	n.cfg.Log.Info("a network is recreated with weave's allocator, because Docker would choose addresses of an unreachable host", "network", c.Name)
-	if k.Chosen { // it may still have to move
-		n.mu.Lock()
-		n.chosen[c.Subnets[0].Prefix] = true
-		n.mu.Unlock()
-	}
-	_, err := n.createInEngine(ctx, c)
 	return err
 }

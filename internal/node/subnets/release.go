@@ -1,4 +1,4 @@
-package enginenets
+package subnets
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/ipam"
 )
 
@@ -49,8 +50,46 @@ func (s *Subnets) pinned(ctx context.Context, holder string, ask func(holder str
 	return ticket, err
 }
 
-// offer passes the pin of an address to dockerd. It expires, because dockerd may never use the address.
-func (s *Subnets) offer(p netip.Prefix, until time.Time) { s.repin(p, false, until) }
+// Offer is like Take for want, or else like TakeAgain, for an engine that creates the port later. The pin expires unless Accept takes it
+// over, because the engine may never use the address.
+func (s *Subnets) Offer(ctx context.Context, subnet, part netip.Prefix, want netip.Addr, had []netip.Prefix) (got netip.Prefix, err error) {
+	ctx, cancel := s.limitWait(ctx, takeTimeout)
+	defer cancel()
+	if want.IsValid() {
+		got, err = s.Take(ctx, ports.Docker, subnet, part, want)
+	} else {
+		got, err = s.TakeAgain(ctx, ports.Docker, subnet, part, had)
+	}
+	if err == nil {
+		s.repin(got, false, time.Now().Add(offerTimeout))
+	}
+	return got, err
+}
+
+// Accept pins the addresses of a port that an engine is about to create, as Take does. offered says whether they came from Offer. It
+// allocates those that lack an offer, because the engine has chosen them or an earlier daemon granted them. After an error none is pinned.
+func (s *Subnets) Accept(ctx context.Context, list []netip.Prefix, offered bool) error {
+	ctx, cancel := s.limitWait(ctx, takeTimeout)
+	defer cancel()
+	for i, p := range list {
+		if offered && !s.Reserved(p.Addr()) && (s.accept(p) || p.Addr().Is6()) { // an IPv6 address need not have a ticket
+			continue
+		}
+		if _, err := s.Take(ctx, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
+			s.Unpin(list[:i]...)
+			return errors.Join(err, s.Free(ctx, list[:i]...))
+		}
+	}
+	return nil
+}
+
+// Release is like Free, but also ends an offer of the address.
+func (s *Subnets) Release(ctx context.Context, p netip.Prefix) error {
+	if s.accept(p) {
+		s.Unpin(p)
+	}
+	return s.Free(ctx, p)
+}
 
 // accept takes the pin of an address back from dockerd. It reports whether there was an offer.
 func (s *Subnets) accept(p netip.Prefix) bool { return s.repin(p, true, time.Time{}) }
@@ -76,22 +115,6 @@ func (s *Subnets) Unpin(list ...netip.Prefix) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.pins, func(_ string, p pin) bool { return !p.offered() && slices.Contains(keys, p.key) })
-}
-
-// ReleaseAddress implements plugin.Driver. Releasing a free address is not an error: dockerd repeats releases after a crash.
-func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) error {
-	p, err := parsePool(id)
-	if err != nil || a == p.subnet.Addr() { // the placeholder for the gateway, which was never allocated
-		return err
-	}
-	if n.stopping.Load() { // the allocator has stopped and would keep the engine waiting; the next daemon frees the address
-		return nil
-	}
-	address := netip.PrefixFrom(a, p.subnet.Bits())
-	if n.cfg.Subnets.accept(address) {
-		n.cfg.Subnets.Unpin(address)
-	}
-	return n.cfg.Subnets.Free(ctx, address)
 }
 
 // Free releases those of the addresses that are not in use, even if ctx has ended. It ignores addresses that Take did not return.

@@ -1,8 +1,8 @@
-package enginenets
+package subnets
 
 import (
 	"context"
-	"fmt"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -12,9 +12,18 @@ import (
 	"pgregory.net/rapid"
 
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/plugin"
+	"weave.example/weave/internal/node/subnets/subnetstest"
 )
+
+var span = subnetstest.Range
+
+// open returns the Subnets of a host without ports.
+func open(a Addresses) *Subnets {
+	return &Subnets{
+		Range: span, Addresses: a, Reserved: func(netip.Addr) bool { return false }, Endpoints: func() []ports.Port { return nil },
+		Log: slog.New(slog.DiscardHandler),
+	}
+}
 
 // interrupted is an allocator that calls after between granting an address and answering.
 type interrupted struct {
@@ -34,14 +43,11 @@ func (i interrupted) ClaimFor(ctx context.Context, ownerID string, p netip.Prefi
 
 // No address has two owners and none is lost, whenever and however often addresses are released.
 func TestReleasesInAnyOrder(t *testing.T) {
-	one, _ := hosts(t)
-	one.create(t, "shop", "weavemesh", "")
-	ctx, s := t.Context(), one.cfg.Subnets
-	allocator := s.Addresses
+	allocator, _ := subnetstest.Rings()
+	ctx, s, wired := t.Context(), open(allocator), map[int]ports.Port{}
+	s.Endpoints = func() []ports.Port { return slices.Collect(maps.Values(wired)) }
 	rapid.Check(t, func(t *rapid.T) {
-		network := one.docker.network(rapid.SampledFrom([]string{"weave", "shop"}).Draw(t, "network"))
-		subnet := network.Subnets[0].Prefix
-		id := pool{subnet, subnet}.String()
+		subnet := netip.MustParsePrefix(rapid.SampledFrom([]string{"10.32.0.0/17", "10.48.0.0/20"}).Draw(t, "subnet"))
 		var given, taken, offered []netip.Prefix // at any time; to plugins, and to dockerd, which have no port yet
 		must := func(err error) {
 			if err != nil {
@@ -64,7 +70,7 @@ func TestReleasesInAnyOrder(t *testing.T) {
 			case 0:
 				must(s.Free(ctx, p))
 			case 1:
-				must(one.ReleaseAddress(ctx, id, p.Addr()))
+				must(s.Release(ctx, p))
 			case 2:
 				must(s.FreeUnused(ctx))
 			case 3:
@@ -73,6 +79,11 @@ func TestReleasesInAnyOrder(t *testing.T) {
 		}
 		s.Addresses = interrupted{allocator, release}
 		made := 0
+		join := func(p netip.Prefix) {
+			made++
+			wired[made] = ports.Port{Endpoint: ports.Endpoint{Addresses: []netip.Prefix{p}}}
+			s.Unpin(p)
+		}
 		t.Repeat(map[string]func(*rapid.T){
 			"release": func(*rapid.T) { release() },
 			"take": func(*rapid.T) {
@@ -80,30 +91,26 @@ func TestReleasesInAnyOrder(t *testing.T) {
 				must(err)
 				given, taken = append(given, p), append(taken, p)
 			},
-			"join": func(*rapid.T) {
-				p := pop(&taken)
-				made++
-				must(one.wires.Reserve(ports.Endpoint{ID: fmt.Sprint(made), Addresses: []netip.Prefix{p}}, runtime.MAC{}))
-				s.Unpin(p)
-			},
+			"join": func(*rapid.T) { join(pop(&taken)) },
 			"request": func(*rapid.T) {
-				p, err := one.RequestAddress(ctx, id, netip.Addr{})
+				p, err := s.Offer(ctx, subnet, subnet, netip.Addr{}, nil)
 				must(err)
 				given, offered = append(given, p), append(offered, p)
 			},
 			"create": func(*rapid.T) { // fails if the address was released and given out again
-				made++
-				_, _ = one.CreateEndpoint(ctx, plugin.Endpoint{ID: fmt.Sprint(made), Network: network.ID, Addresses: []netip.Prefix{pop(&offered)}})
+				if p := pop(&offered); s.Accept(ctx, []netip.Prefix{p}, true) == nil {
+					join(p)
+				}
 			},
 			"end": func(t *rapid.T) {
-				if len(one.wires.ports) == 0 {
+				if len(wired) == 0 {
 					t.Skip()
 				}
-				delete(one.wires.ports, rapid.SampledFrom(slices.Sorted(maps.Keys(one.wires.ports))).Draw(t, "port"))
+				delete(wired, rapid.SampledFrom(slices.Sorted(maps.Keys(wired))).Draw(t, "port"))
 			},
 			"": func(t *rapid.T) {
 				owned := slices.Clone(taken)
-				for _, p := range one.wires.ports {
+				for _, p := range wired {
 					owned = append(owned, p.Endpoint.Addresses...)
 				}
 				held, err := s.held(ctx)
@@ -116,10 +123,10 @@ func TestReleasesInAnyOrder(t *testing.T) {
 				}
 			},
 		})
-		clear(one.wires.ports)
+		clear(wired)
 		s.Unpin(taken...)
 		for _, p := range given {
-			must(one.ReleaseAddress(ctx, id, p.Addr()))
+			must(s.Release(ctx, p))
 		}
 		if held, err := s.held(ctx); err != nil || len(held)+len(s.pins) > 0 {
 			t.Fatalf("left: %v and %v, %v", held, s.pins, err)
@@ -129,8 +136,8 @@ func TestReleasesInAnyOrder(t *testing.T) {
 
 // An address that has its second ticket is not given out again when the first one is free.
 func TestSecondTicket(t *testing.T) {
-	one, _ := hosts(t)
-	ctx, s := t.Context(), one.cfg.Subnets
+	one, _ := subnetstest.Rings()
+	ctx, s := t.Context(), open(one)
 	subnet, a := netip.MustParsePrefix("172.18.0.0/24"), netip.MustParseAddr("172.18.0.2")
 	first := tickets{subnet, span}.of(a)
 	if err := s.Addresses.ClaimFor(ctx, "other", netip.PrefixFrom(first, span.Bits()), false, false); err != nil {

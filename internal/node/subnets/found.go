@@ -1,4 +1,4 @@
-package enginenets
+package subnets
 
 import (
 	"context"
@@ -67,4 +67,12 @@ func (s *Subnets) isFound(key string) bool {
 func (s *Subnets) OwnsTicket(p netip.Prefix) bool {
 	self, _ := s.Addresses.Owner(tickets{p.Masked(), s.Range}.of(p.Addr()))
 	return self
+}
+
+// Import allocates addresses that a port has already, even if their owners are out of reach. It does nothing on a nil Subnets.
+func (s *Subnets) Import(ctx context.Context, list []netip.Prefix) (err error) {
+	for i := 0; s != nil && err == nil && i < len(list); i++ {
+		err = s.claimUsed(ctx, list[i])
+	}
+	return err
 }

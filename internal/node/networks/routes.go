@@ -1,0 +1,66 @@
+package networks
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
+)
+
+// Limits of the work for a host whose routes keep changing.
+const (
+	routesPoll  = time.Minute            // between listings if the kernel reports nothing
+	routesPause = 100 * time.Millisecond // after each listing, and longer after a slow one
+	routesEvery = 10 * time.Second       // between announcements, after the first routesBurst
+	routesBurst = 10
+)
+
+// AnnounceRoutes keeps the host's routes among its local subnets until ctx ends. It leaves out those of weave's bridges.
+func (l *Loop) AnnounceRoutes(ctx context.Context) error {
+	changed := make(chan struct{}, 1)
+	defer wait.Alongside(ctx, func(ctx context.Context) {
+		if err := netlink.WatchRoutes(ctx, func() { queue.Wake(changed) }); err != nil {
+			l.log.Info("other hosts learn of new routes only after a minute", "err", err)
+		}
+	})()
+	tick, limit := ticker.New(routesPoll), rate.NewLimiter(rate.Every(routesEvery), routesBurst)
+	defer tick.Stop()
+	for failed := false; ; {
+		began := time.Now()
+		routes, err := netlink.OtherRoutes(config.BridgeName, runtime.HostPrefix)
+		if err != nil && !failed {
+			l.log.Info("cannot read the host's routes; a new subnet may overlap them", "err", err)
+		}
+		var list []networks.Local
+		for _, r := range routes {
+			list = append(list, networks.Local{Subnet: r.Prefix, User: "a route through " + r.Device})
+		}
+		pause := max(routesPause, min(20*time.Since(began), routesPoll))
+		if failed = err != nil; !failed && l.SetLocals("routes", list) {
+			pause = max(pause, limit.Reserve().Delay())
+		}
+		wait.Sleep(ctx, pause)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-tick.C:
+		}
+	}
+}
+
+// Avoided returns the parts of the pool that a new network must not have. It reads the host's routes afresh, because Docker keeps requesting
+// another subnet as long as the one it gets overlaps a route. With an error it returns what does not depend on them.
+func Avoided() ([]netip.Prefix, error) {
+	routes, err := netlink.RoutesInto(netip.MustParsePrefix(networks.DefaultPool))
+	return append(routes, runtime.GatewaySubnet(), runtime.OutletSubnet()), err
+}

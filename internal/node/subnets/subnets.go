@@ -1,0 +1,308 @@
+package subnets
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	mathrand "math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/ipam"
+)
+
+const (
+	// holderPrefix begins the owner IDs under which the allocator records engines' addresses.
+	holderPrefix = "docker:"
+	// pluginMark distinguishes the holders of CNI and netavark from Docker's. The previous release reads it too.
+	pluginMark = "#plugin-"
+	// takeTimeout limits how long dockerd waits for an address that depends on other hosts.
+	takeTimeout = 4 * time.Second
+	// againTimeout limits the wait for an earlier address that has passed to another host.
+	againTimeout = time.Second
+)
+
+// TextNoAddress and TextNoClaim are parts of the errors for an address that is not available yet, in all releases.
+const (
+	TextNoAddress = "there is no address yet"
+	TextNoClaim   = "cannot be claimed now"
+)
+
+// Addresses allocates addresses that are unique across all hosts.
+type Addresses interface {
+	AllocateFor(ctx context.Context, ownerID string, subnet netip.Prefix, container bool) (netip.Prefix, error)
+	ClaimFor(ctx context.Context, ownerID string, cidr netip.Prefix, assume, container bool) error
+	// Acquire makes this host the owner of a free address in a part of the range, without allocating it.
+	Acquire(ctx context.Context, p netip.Prefix) error
+	Free(ctx context.Context, ownerID string, a netip.Addr) error
+	Holdings(ctx context.Context) ([]ipam.Holding, error)
+	Owner(a netip.Addr) (self, away bool)
+	// Waiting returns the reasons for which requests wait for other hosts.
+	Waiting() []string
+}
+
+// Subnets allocates addresses of any subnet, each to one holder across all hosts. All methods may be called concurrently.
+type Subnets struct {
+	Range     netip.Prefix // the allocator's range, from which tickets come
+	Addresses Addresses
+	Reserved  func(netip.Addr) bool // reports whether a network keeps an address from containers
+	// Gateway reports whether an address is a network's gateway, which a container gets only if it asks for it. It may be nil.
+	Gateway   func(netip.Addr) bool
+	Endpoints func() []ports.Port   // lists the ports that use such addresses
+	Refresh   func(context.Context) // calls KeepFound before an address is taken; may be nil
+	// Kept returns the addresses that containers may return to, which are chosen last. It may be nil.
+	Kept func() map[netip.Addr]bool
+	Log  *slog.Logger
+
+	picking sync.Mutex // one choice of a ticket at a time
+	freeing sync.Mutex // one release at a time
+	stock   stock
+
+	mu    sync.Mutex
+	pins  map[string]pin  // by holder
+	found map[string]bool // keys from KeepFound; true once the ticket is held or needless
+}
+
+// newHolder returns a new owner ID for the allocator. The holder of a ticket contains the address, which tells hosts of all releases that
+// the address is in use.
+func (t request) newHolder(address string) string {
+	var b [6]byte
+	_, _ = rand.Read(b[:]) // crypto/rand never fails
+	mark := "#"
+	if t.driver == ports.Plugin {
+		mark = pluginMark
+	}
+	return fmt.Sprintf("%s%s%s%x", holderPrefix, address, mark, b)
+}
+
+// request is one call of Take.
+type request struct {
+	tickets
+	driver ports.Driver
+	part   netip.Prefix
+	found  bool // the address is on an interface already
+}
+
+// keyOf returns the address that a holding stands for, in the format of tickets.key.
+func keyOf(h ipam.Holding) string {
+	address, _, _ := strings.Cut(strings.TrimPrefix(h.OwnerID, holderPrefix), "#")
+	return cmp.Or(address, h.CIDR.Addr().String())
+}
+
+// limitWait returns a context that expires if the allocator waits for other hosts after limit, or after a multiple of it. A host that is
+// merely busy keeps the time that ctx gives it.
+func (s *Subnets) limitWait(ctx context.Context, limit time.Duration) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	waiting := s.Addresses.Waiting // the timer may outlive the call
+	var check func()
+	check = func() {
+		if len(waiting()) > 0 {
+			cancel(context.DeadlineExceeded)
+		} else if ctx.Err() == nil {
+			time.AfterFunc(limit, check)
+		}
+	}
+	first := time.AfterFunc(limit, check)
+	return ctx, func() { first.Stop(); cancel(nil) }
+}
+
+// Take allocates an address of a subnet. That is want if it is valid, otherwise one of part, or of the whole subnet if part is invalid too.
+// The address is pinned: the caller must call Unpin once a port has the address, or none will get it.
+func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error) {
+	subnet, part = subnet.Masked(), cmp.Or(part, subnet).Masked()
+	if want.IsValid() && !subnet.Contains(want) {
+		return netip.Prefix{}, fmt.Errorf("the address %s is not within the network's subnet %s", want, subnet)
+	}
+	t := request{tickets: tickets{subnet, s.Range}, driver: d, part: part}
+	if s.Refresh != nil {
+		s.Refresh(ctx)
+	}
+	var got netip.Addr
+	var err error
+	switch {
+	case s.Reserved(want):
+		err = fmt.Errorf("the address %s is reserved in its network (--aux-address), or a WireGuard client has it: choose another one", want)
+	case want.IsValid():
+		got, err = want, s.claim(ctx, t, want)
+	case subnet.Addr().Is6():
+		got, err = s.pick6(ctx, t)
+	case t.own():
+		got, err = s.allocate(ctx, t)
+	default:
+		got, err = s.pick(ctx, t)
+	}
+	if err != nil && ctx.Err() != nil {
+		what, remedy := TextNoAddress, "connect the missing hosts, or run 'weave rmpeer' for those that are gone for good"
+		if want.IsValid() {
+			what, remedy = fmt.Sprintf("the address %s %s", want, TextNoClaim), "connect that host, or let weave choose the address"
+		}
+		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; see 'weave status ipam': %s", what, err, remedy)}
+	}
+	return netip.PrefixFrom(got, subnet.Bits()), err
+}
+
+// TakeAgain is like Take for any address, but prefers one that the container had before.
+func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, had []netip.Prefix) (netip.Prefix, error) {
+	for _, p := range had {
+		if p.Masked() != subnet.Masked() || !cmp.Or(part, subnet).Contains(p.Addr()) {
+			continue
+		}
+		limit := takeTimeout
+		if !s.OwnsTicket(p) {
+			limit = againTimeout
+		}
+		limited, cancel := s.limitWait(ctx, limit)
+		got, err := s.Take(limited, d, subnet, part, p.Addr())
+		if cancel(); err == nil {
+			return got, nil
+		}
+		s.Log.Info("a container's previous address is no longer free; it gets another", "address", p, "why", err)
+	}
+	return s.Take(ctx, d, subnet, part, netip.Addr{})
+}
+
+// sparseBits is the number of random bits that make an IPv6 address unique without a ticket.
+const sparseBits = 48
+
+// isSparse reports whether the random addresses of a subnet need no tickets.
+func isSparse(p netip.Prefix) bool { return p.Addr().BitLen()-p.Bits() >= sparseBits }
+
+// pick6 chooses a random IPv6 address. If this host has a free ticket for it, pick6 claims the ticket too, so that no container can request
+// the same address. In a small subnet the address must have a ticket, if necessary one of another host.
+func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
+	own := 4 * tries // the number of draws that accept only this host's tickets
+	if !isSparse(t.part) {
+		own = surveyed
+	}
+	taken := map[netip.Addr]bool{}
+	for i := 0; i < own+28*tries && ctx.Err() == nil; i++ {
+		b, random := t.part.Masked().Addr().As16(), [16]byte{}
+		_, _ = rand.Read(random[:]) // crypto/rand never fails
+		for i := t.part.Bits(); i < 128; i++ {
+			b[i/8] |= random[i/8] & (0x80 >> (i % 8))
+		}
+		a := netip.AddrFrom16(b)
+		switch self, away := s.Addresses.Owner(t.of(a)); {
+		case !self && i < own || taken[a] || a == t.subnet.Addr() || s.withheld(a):
+		case i >= own && isSparse(t.part):
+			return a, nil
+		case !away:
+			if taken[a] = s.claim(ctx, t, a) != nil; !taken[a] {
+				return a, nil
+			}
+			if len(taken) == 4*tries { // this host has few free tickets
+				own = min(own, i)
+			}
+		}
+	}
+	return netip.Addr{}, cmp.Or(ctx.Err(), fmt.Errorf("no free address was found in %s", t.part))
+}
+
+// withheld reports whether an address must not be chosen for a container that asks for any.
+func (s *Subnets) withheld(a netip.Addr) bool {
+	return s.Reserved(a) || s.Gateway != nil && s.Gateway(a)
+}
+
+// allocate lets the allocator choose an address of a subnet within its range.
+func (s *Subnets) allocate(ctx context.Context, t request) (netip.Addr, error) {
+	return s.pinned(ctx, t.newHolder(""), func(holder string) (netip.Addr, string, error) {
+		got, err := s.Addresses.AllocateFor(ctx, holder, t.part, false)
+		return got.Addr(), got.Addr().String(), err
+	})
+}
+
+// tries is the number of alternative tickets for one address.
+const tries = 8
+
+var errInUse = errors.New("in use")
+
+// claim allocates a specific address.
+func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
+	key, holder := t.key(a), t.newHolder("")
+	taken := fmt.Errorf("the address %s is %w, by another container of the network", a, errInUse)
+	if !t.found && s.isFound(key) {
+		return taken
+	}
+	if !t.own() {
+		holder = t.newHolder(key)
+		// The address may be held by a later ticket even though its first ticket is free again.
+		if held, err := s.held(ctx); err != nil || held[key].OwnerID != "" {
+			return cmp.Or(err, taken)
+		}
+	}
+	for after := range uint32(tries) {
+		ticket := t.try(a, after)
+		_, err := s.pinned(ctx, holder, func(holder string) (netip.Addr, string, error) {
+			return ticket, key, s.Addresses.ClaimFor(ctx, holder, netip.PrefixFrom(ticket, t.span.Bits()), t.found, false)
+		})
+		switch held, isHeld := errors.AsType[*api.TakenError](err); {
+		case !isHeld || ctx.Err() != nil: // after any other error the ticket may be free
+			return err
+		case strings.Contains(held.User, holderPrefix+key+"#"): // an error about the ticket would confuse users
+			return taken
+		case t.own() || after == tries-1:
+			return fmt.Errorf("the address %s is %w (%w)", a, errInUse, err)
+		}
+	}
+	return nil
+}
+
+// pick chooses a free address. It tries this host's tickets, those of reachable hosts, kept addresses and the tickets of unreachable hosts,
+// in that order. It searches upwards from the middle of the range and then downwards, because users and Docker's own allocator prefer low
+// addresses.
+func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
+	s.picking.Lock()
+	defer s.picking.Unlock()
+	all, err := s.Addresses.Holdings(ctx)
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	held := make(map[netip.Addr]bool, len(all))
+	for _, h := range all {
+		held[h.CIDR.Addr()] = true
+	}
+	var kept map[netip.Addr]bool
+	if s.Kept != nil {
+		kept = s.Kept()
+	}
+	var others, last, unreachable []netip.Addr
+	part := tickets{t.part, t.span}
+	for i := range part.count() {
+		a := part.at(part.count()/2 + 1 + i)
+		if part.count()/2+1+i >= part.count() {
+			a = part.at(part.count() - 1 - i)
+		}
+		switch self, away := s.Addresses.Owner(t.of(a)); {
+		case a == t.subnet.Addr() || !t.subnet.Contains(a.Next()): // the first and the broadcast address
+		case away:
+			unreachable = append(unreachable, a)
+		case kept[a]:
+			last = append(last, a)
+		case !self:
+			others = append(others, a)
+		case !held[t.of(a)] && !s.withheld(a):
+			if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
+				return a, err
+			}
+		}
+	}
+	// Each owner has allocated its first addresses, so a random one is more likely to be free.
+	mathrand.Shuffle(len(others)/2, func(i, j int) { others[i], others[j] = others[j], others[i] })
+	for _, a := range slices.Concat(others, last, unreachable) {
+		if s.withheld(a) {
+			continue
+		}
+		if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
+			return a, err
+		}
+	}
+	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use", t.part)
+}
