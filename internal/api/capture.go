@@ -30,7 +30,7 @@ const MaxSnaplen = 256 << 10
 
 // CaptureRequest says what to capture.
 type CaptureRequest struct {
-	Target   string        // a container as for Survey.FindContainer, a host, or "all"
+	Target   string        // a container as in package directory, a host, or "all"
 	Filter   string        // in tcpdump's syntax
 	Snaplen  int           // bytes to keep of each frame; 0: MaxSnaplen
 	Duration time.Duration // 0: no limit

@@ -96,7 +96,9 @@ func (h HostPorts) parse(one func(text string, imported bool) (PortService, erro
 // addresses of the host, or imported on all its overlay addresses.
 func ParsePublication(text string, imported bool) (PortService, error) {
 	invalid := Invalid(fmt.Sprintf("invalid port %q, should be [ADDRESS:]PORT:HOST:PORT[/udp]", text))
-	rest, proto, _ := strings.Cut(text, "/")
+	last := strings.LastIndexByte(text, ':') + 1 // HOST may be PROJECT/SERVICE
+	port, proto, hasProto := strings.Cut(text[last:], "/")
+	rest := text[:last] + port
 	colon := strings.LastIndexByte(rest, ':')
 	if colon < 0 {
 		return PortService{}, invalid
@@ -110,11 +112,11 @@ func ParsePublication(text string, imported bool) (PortService, error) {
 		return PortService{}, invalid
 	}
 	listen, target := rest[:colon], rest[colon+1:]
-	if strings.Contains(text, "/") {
+	if hasProto {
 		listen += "/" + proto
 	}
 	id, err := ParseServiceID(listen)
-	if err != nil || id.Name != "" || CheckServiceTarget(target) != nil || imported && strings.Contains(target, "@") {
+	if err != nil || id.Name != "" || CheckServiceTarget(target) != nil || imported && strings.ContainsAny(target, "@/") {
 		return PortService{}, invalid
 	}
 	id.Import = imported

@@ -80,32 +80,16 @@ type ListedInterface struct {
 	Health                 string `json:",omitempty"`
 }
 
-// ListContainers returns the containers of each host, sorted by name. With names, it returns only the containers that FindContainers finds,
-// and the names for which it finds none.
-func (s Survey) ListContainers(names []string) (list []HostContainers, unknown []string) {
-	type key struct{ host, id, mac string }
-	asked := map[key]bool{}
-	for _, name := range names {
-		found := s.FindContainers(name)
-		if found == nil {
-			unknown = append(unknown, name)
-		}
-		for _, p := range found {
-			for _, c := range p.Interfaces {
-				asked[key{p.Host.Name, c.ID, c.MAC}] = true
-			}
-		}
-	}
-	list = []HostContainers{}
+// ListContainers returns the containers of each host, sorted by name.
+func (s Survey) ListContainers() []HostContainers {
+	list := []HostContainers{}
 	for _, h := range s.byLabel() {
 		own := []ListedInterface{}
 		for _, c := range h.Containers {
-			if len(names) == 0 || asked[key{h.Name, c.ID, c.MAC}] {
-				own = append(own, ListedInterface{c.ID, c.Name, c.Network, c.MAC, append([]netip.Prefix{}, c.Addresses...), c.Health})
-			}
+			own = append(own, ListedInterface{c.ID, c.Name, c.Network, c.MAC, append([]netip.Prefix{}, c.Addresses...), c.Health})
 		}
 		slices.SortStableFunc(own, func(a, b ListedInterface) int { return strings.Compare(a.Name, b.Name) })
 		list = append(list, HostContainers{h.Name, h.NickName, h.absence(), own})
 	}
-	return list, unknown
+	return list
 }

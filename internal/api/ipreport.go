@@ -79,11 +79,10 @@ type Shared struct {
 	Text   string // a full description, with the remedy
 }
 
-// Duplicates describes the shared addresses of the named containers, or of all if names is empty.
-func (i *IPAM) Duplicates(names []string) (texts []string) {
+// Duplicates describes the shared addresses of some containers, or all of them if only is nil.
+func (i *IPAM) Duplicates(only []Container) (texts []string) {
 	for _, s := range i.Shared {
-		c := Candidate{ID: s.Ident, Names: []string{s.Name}}
-		if len(names) == 0 || slices.ContainsFunc(names, func(n string) bool { return c.match(n, MinIDPrefix) != NoMatch }) {
+		if only == nil || slices.ContainsFunc(only, func(c Container) bool { return slices.Contains(Texts(c.Addresses), s.CIDR) }) {
 			texts = append(texts, s.Text)
 		}
 	}

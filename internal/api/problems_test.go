@@ -49,7 +49,7 @@ func TestEachProblemIsFoundOnce(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if rows := s.Summaries(); len(rows[0].Problems) != 2 || rows[2].Containers != 0 || s.FindContainers("db") != nil {
+	if rows := s.Summaries(); len(rows[0].Problems) != 2 || rows[2].Containers != 0 || len(s.ListContainers()[2].Containers) != 0 {
 		t.Errorf("the dead host's links or containers count: %+v", rows)
 	}
 	s.Hosts[0].Links[1].Attempts = []Attempt{{Refused: true}}

@@ -91,6 +91,9 @@ func (s *PortService) Complete() error {
 		if s.Imported() && strings.Contains(text, "@") {
 			return Invalid("the target " + text + " of an import is outside the network, so it takes no @HOST; give NAME:PORT or ADDRESS:PORT")
 		}
+		if s.Imported() && strings.Contains(text, "/") {
+			return Invalid("the target " + text + " of an import is outside the network; give NAME:PORT or ADDRESS:PORT")
+		}
 		if slices.Contains(s.Targets[:i], text) {
 			return Invalid("target " + text + " is given twice")
 		}

@@ -66,27 +66,40 @@ func CutHost(text string) (name, host string, found bool) {
 // AtHost splits NAME@HOST, and returns the items that are on HOST. If there are none, it returns text and nil. Both halves may contain @,
 // as the nickname USER@MACHINE:PORT does. HOST may be that MACHINE alone, unless a host has this very name.
 func AtHost[T any](text string, items []T, hostOf func(T) (name, nickname string)) (name string, there []T) {
-	onMachine := func(text, _, nickname string) bool {
-		_, machine, found := CutHost(nickname)
-		machine, _, _ = strings.Cut(machine, ":")
-		return found && machine == text
-	}
 	for _, is := range []func(text, name, nickname string) bool{isHost, onMachine} {
 		for at := 1; at < len(text)-1; at++ {
 			if text[at] != '@' {
 				continue
 			}
-			for _, item := range items {
-				if name, nickname := hostOf(item); is(text[at+1:], name, nickname) {
-					there = append(there, item)
-				}
-			}
-			if there != nil {
+			if there = onHost(text[at+1:], items, hostOf, is); there != nil {
 				return text[:at], there
 			}
 		}
 	}
 	return text, nil
+}
+
+// OnHost returns the items that are on a HOST of AtHost.
+func OnHost[T any](host string, items []T, hostOf func(T) (name, nickname string)) []T {
+	if there := onHost(host, items, hostOf, isHost); there != nil {
+		return there
+	}
+	return onHost(host, items, hostOf, onMachine)
+}
+
+func onHost[T any](host string, items []T, hostOf func(T) (name, nickname string), is func(text, name, nickname string) bool) (there []T) {
+	for _, item := range items {
+		if name, nickname := hostOf(item); is(host, name, nickname) {
+			there = append(there, item)
+		}
+	}
+	return there
+}
+
+func onMachine(text, _, nickname string) bool {
+	_, machine, found := CutHost(nickname)
+	machine, _, _ = strings.Cut(machine, ":")
+	return found && machine == text
 }
 
 // CutPort splits CONTAINER:PORT, where SplitPort accepts PORT. An IPv6 address needs brackets, which are removed. A peer's name needs none,
@@ -126,8 +139,11 @@ func isHost(text, name, nickname string) bool {
 	return strings.EqualFold(name, text) || nickname == text
 }
 
-// validContainer reports whether text is a name or an address, optionally followed by @HOST.
+// validContainer reports whether text is a name, PROJECT/SERVICE or an address, optionally followed by @HOST.
 func validContainer(text string) bool {
 	name, host, _ := CutHost(text)
+	if project, service, found := strings.Cut(name, "/"); found && plain(project) && plain(service) && strings.Trim(service, "0123456789") != "" {
+		name = project + "." + service
+	}
 	return validHost(name) && !strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == '/' })
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"fmt"
-	"net/netip"
 	"testing"
 )
 
@@ -110,12 +109,14 @@ func TestImportTakesNoHost(t *testing.T) {
 	}
 }
 
-func TestDefaultAddresses(t *testing.T) {
-	p := Placed{Interfaces: []Interface{
-		{Segment: 1, Addresses: []netip.Prefix{netip.MustParsePrefix("10.2.1.9/24")}},
-		{Addresses: []netip.Prefix{netip.MustParsePrefix("fd00::1/64"), netip.MustParsePrefix("10.2.1.1/24")}},
-	}}
-	if got, want := fmt.Sprint(p.Addresses("")), "[10.2.1.1 fd00::1]"; got != want {
-		t.Errorf("got %s, want %s", got, want)
+func TestServiceAsTarget(t *testing.T) {
+	for text, want := range map[string]string{"80:shop/db:5432": "80 [shop/db:5432]", "53:shop/dns@two:53/udp": "53/udp [shop/dns@two:53]", "80:a/b/c:1": "", "80:db/1:1": ""} {
+		got := ""
+		if p, err := ParsePublication(text, false); err == nil {
+			got = fmt.Sprint(p.ServiceID, " ", p.Targets)
+		}
+		if _, err := ParsePublication(text, true); got != want || err == nil {
+			t.Errorf("%s: got %q, want %q, and an error for an import: %v", text, got, want, err)
+		}
 	}
 }

@@ -23,6 +23,9 @@ type SurveyRequest struct {
 // DefaultNetwork is the name of the network that containers join by default.
 const DefaultNetwork = "weave"
 
+// HostOwner is the owner ID of a host's own addresses and names.
+const HostOwner = "weave:expose"
+
 // Survey describes all hosts of the network. Its texts come from containers and other hosts, and must be escaped for display.
 type Survey struct {
 	Self  string // the name of the host that made it
@@ -40,6 +43,7 @@ type SurveyUpdate struct {
 
 // Catalogue is the part of a Survey that belongs to no host.
 type Catalogue struct {
+	Domain   string          `json:",omitempty"` // of the names, without a final dot
 	Networks []SurveyNetwork `json:",omitempty"` // the default network first
 	Clients  []ClientStatus  `json:",omitempty"`
 }
@@ -47,6 +51,7 @@ type Catalogue struct {
 // SurveyNetwork is one Ethernet that spans the hosts.
 type SurveyNetwork struct {
 	Name    string
+	Segment uint16   `json:",omitempty"` // 0 for the default network and its subnets
 	Subnets []string `json:",omitempty"`
 	Problem string   `json:",omitempty"`
 }

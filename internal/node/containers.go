@@ -38,6 +38,7 @@ func (n *node) openContainers(_ context.Context, p *part) (err error) {
 	n.containers, err = containers.Open(containers.Host{
 		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: allocated, Names: n.names,
 		Catalogue: enginenets.CatalogueOf(n.catalogue, config.EngineDocker), SwarmCatalogue: enginenets.CatalogueOf(n.catalogue, networks.EngineSwarm), Log: n.log,
+		Self: n.memory.Name.String(), Directory: n.known.Directory,
 	})
 	if err != nil {
 		return err
@@ -97,17 +98,8 @@ func networkOf(p ports.Port, known networks.List) string {
 func (n *node) openExposure(_ context.Context, p *part) error {
 	n.exposure = expose.New(expose.Host{
 		Cfg: n.cfg, Store: n.store, Bridge: n.bridge, Presence: n.presence, Wiring: n.rootless, Containers: n.containers,
-		MAC: n.memory.Name[:], Addresses: n.ipam, Names: n.names, WatchNetworks: n.catalogue.Watch, Log: n.log,
-		AddressesAt: func(ctx context.Context, container string) ([]netip.Addr, error) {
-			segments := []uint16{0}
-			for _, s := range n.catalogue.List() {
-				segments = append(segments, s.Segment)
-			}
-			return n.policy.AddressesOf(ctx, container, segments) // the policy is opened later
-		},
-		Denial: func(ctx context.Context, from netip.Addr, to netip.AddrPort) string {
-			return n.policy.Denial(ctx, from, to)
-		},
+		MAC: n.memory.Name[:], Addresses: n.ipam, Names: n.names, Catalogue: n.catalogue, Log: n.log,
+		Directory:  n.known.Directory,
 		TestPolicy: func(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) { return n.judge.TestPolicy(ctx, f) },
 	})
 	if n.cfg.SharesBridge {

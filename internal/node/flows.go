@@ -8,7 +8,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/flows"
-	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/trace"
 	"weave.example/weave/peer"
 )
@@ -16,11 +16,11 @@ import (
 // openFlows lets this host record its flows, and list those of all hosts.
 func (n *node) openFlows(_ context.Context, p *part) error {
 	host := flows.Host{
-		Source: n.dp, Directory: n.policy.Directory, Outdated: n.policy.Outdated(), Listening: n.listening,
+		Source: n.dp, Policy: n.policy.InForce, Owners: n.known.Owners, Outdated: n.policy.Outdated(), Listening: n.listening,
 		Hosts: func() int { return len(n.mesh.View.Load().Peers) },
-		Networks: func() func(policies.Place) string {
+		Networks: func() func(members.Place) string {
 			known := n.catalogue.List()
-			return func(at policies.Place) string { return known.NameAt(at.Segment, at.Addr) }
+			return func(at members.Place) string { return known.NameAt(at.Segment, at.Addr) }
 		},
 	}
 	if n.bridge != nil {
@@ -34,28 +34,27 @@ func (n *node) openFlows(_ context.Context, p *part) error {
 	p.describe = recorder.Describe
 	p.loop(answer, "record denials", recorder.Run)
 	collector := &flows.Collector{
-		Open: n.calls.Open, Members: n.members, AnyEndpoint: n.policy.AnyEndpoint,
-		Catalogue: func() api.Catalogue { return n.describe(context.Background(), api.WithCatalogue).Catalogue() },
+		Open: n.calls.Open, Members: n.hosts, Directory: n.known.Directory,
+		Catalogue: n.surveyCatalogue,
 	}
 	p.operations = []api.Handler{api.WatchFlows.By(collector.WatchFlows), api.ListKnownEnds.By(n.knownEnds)}
 	return nil
 }
 
 // knownEnds implements api.ListKnownEnds.
-func (n *node) knownEnds(ctx context.Context, q api.KnownEndsRequest) ([]api.KnownEnd, error) {
-	all, err := n.policy.Known(ctx)
-	return flows.KnownEnds(all, q.Label), err
+func (n *node) knownEnds(_ context.Context, q api.KnownEndsRequest) ([]api.KnownEnd, error) {
+	return flows.KnownEnds(n.known.Known(), q.Label), nil
 }
 
-// members returns the nicknames of the reachable hosts, and of those that are down but own addresses. A call to the latter fails at once.
-func (n *node) members() map[peer.Name]string {
+// hosts returns the nicknames of the reachable hosts, and of those that are down but own addresses. A call to the latter fails at once.
+func (n *node) hosts() map[peer.Name]string {
 	nicks := n.rangeOwners()
 	maps.Copy(nicks, nicknames(n.mesh.View.Load()))
 	return nicks
 }
 
 // listening implements flows.Host.Listening.
-func (n *node) listening(ctx context.Context, at policies.Place) map[uint16]bool {
+func (n *node) listening(ctx context.Context, at members.Place) map[uint16]bool {
 	for _, p := range n.ports.All() {
 		if p.Segment == at.Segment && slices.ContainsFunc(p.Addresses, func(a netip.Prefix) bool { return a.Addr() == at.Addr }) {
 			return trace.Listening(ctx, n.ports, p)

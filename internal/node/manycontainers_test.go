@@ -66,7 +66,7 @@ func newManyNode(tb testing.TB) *node {
 	n.mesh.View.Store(&peer.View{Self: peer.PeerView{}})
 	n.secrets = &mesh.Secrets{}
 	for _, open := range []func(context.Context, *part) error{
-		n.openPorts, n.openAddresses, n.openNames, n.openContainers, n.openExposure, n.openClients, n.openPolicy,
+		n.openPorts, n.openAddresses, n.openCatalogue, n.openNames, n.openContainers, n.openExposure, n.openClients, n.openPolicy,
 	} {
 		if err := open(tb.Context(), &part{}); err != nil {
 			tb.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/members"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/podmannets"
 	"weave.example/weave/internal/node/queue"
@@ -12,12 +13,12 @@ import (
 	"weave.example/weave/runtime/networks"
 )
 
-// openCatalogue opens the catalogue of networks, which all hosts share.
+// openCatalogue opens the catalogue of networks, which all hosts share, and the table of their members.
 func (n *node) openCatalogue(_ context.Context, p *part) error {
 	n.catalogue = networkloop.Open(networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}, n.store, n.mesh, n.log.With("part", "networks"))
 	p.loop(decide, "manage networks", n.catalogue.Run)
 	p.loop(decide, "announce the host's subnets", n.catalogue.AnnounceRoutes)
-	p.describe = n.catalogue.Describe
+	p.describe, n.known = n.catalogue.Describe, members.New(n.catalogue.View)
 	return nil
 }
 

@@ -26,6 +26,7 @@ import (
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/names"
 	networkloop "weave.example/weave/internal/node/networks"
@@ -69,6 +70,7 @@ type node struct {
 	ipam       *allocator.Loop // nil if addresses are not allocated
 	names      *names.Loop     // nil if names are not served
 	catalogue  *networkloop.Loop
+	known      *members.Table
 	containers *containers.Containers
 	engines    *containers.Engines
 	exposure   *expose.Exposure

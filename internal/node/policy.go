@@ -5,7 +5,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/peer/clients"
@@ -15,8 +14,8 @@ import (
 // openPolicy restores the saved policy and enforces it.
 func (n *node) openPolicy(_ context.Context, p *part) error {
 	n.policy = policies.Open(policies.Host{
-		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, HostOwnerID: expose.OwnerID,
-		Clients: n.policyClients, Members: n.members,
+		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, Table: n.known,
+		Clients: n.policyClients, Hosts: n.hosts,
 	}, n.log.With("part", "policy"))
 	n.onChange(n.policy.Touch)
 	n.containers.Admit, n.containers.HasPolicy = n.policy.Admit, func() bool { return n.policy.Shown.Load() != nil }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/trace"
 )
 
@@ -12,14 +11,8 @@ import (
 func (n *node) openTrace(_ context.Context, p *part) error {
 	host := trace.Host{
 		Calls: n.calls, Survey: n.survey.Survey, TestPolicy: n.judge.TestPolicy, Ports: n.ports, Lookup: n.names.Lookup, Bridged: n.bridge != nil,
-		StandIn: func(a netip.Addr, take func([]byte) bool) (trace.StandIn, error) { return n.tunnels.StandIn(a, take) },
-		SegmentOf: func(network string) uint16 {
-			if s := n.catalogue.Get(network); s != nil && network != api.DefaultNetwork {
-				return s.Segment
-			}
-			return 0
-		},
-		KnownEnds: n.knownEnds, FindRunning: n.containers.FindRunning, Log: n.log.With("part", "trace"),
+		StandIn:   func(a netip.Addr, take func([]byte) bool) (trace.StandIn, error) { return n.tunnels.StandIn(a, take) },
+		KnownEnds: n.knownEnds, Directory: n.known.Directory, FindRunning: n.containers.FindRunning, Log: n.log.With("part", "trace"),
 	}
 	if n.ipam != nil {
 		host.Ranges = n.ipam.Report

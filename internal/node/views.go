@@ -2,9 +2,6 @@ package node
 
 import (
 	"context"
-	"maps"
-	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,7 +9,6 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/capture"
-	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/flows"
 	"weave.example/weave/internal/node/status"
 	"weave.example/weave/internal/node/survey"
@@ -38,7 +34,7 @@ func (n *node) describe(ctx context.Context, scope api.Scope) *api.Description {
 
 // openStatus opens the status, the report and the metrics of health.
 func (n *node) openStatus(_ context.Context, p *part) error {
-	all := status.AllHosts{Calls: n.calls, Members: n.members}
+	all := status.AllHosts{Calls: n.calls, Members: n.hosts}
 	p.operations = append(status.Operations(n.describe), api.GetParts.By(all.Parts))
 	p.metrics = []prometheus.Collector{status.Health(n.describe)}
 	return nil
@@ -49,7 +45,7 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 	host := survey.Host{
 		Calls: n.calls, View: n.mesh.View.Load, Count: n.count, Members: n.rangeOwners, Announced: n.announced,
 		Describe:  func(ctx context.Context) api.Host { return n.describe(ctx, api.WithContainers).Host() },
-		Catalogue: func() api.Catalogue { return n.describe(context.Background(), api.WithCatalogue).Catalogue() },
+		Catalogue: n.surveyCatalogue,
 		Meter:     func() func() { return func() {} },
 	}
 	if n.bridge != nil {
@@ -63,31 +59,26 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 	return nil
 }
 
-// announced returns the interfaces of the containers that another host has announced for the policy.
-func (n *node) announced(ctx context.Context, host peer.Name) (all []api.Interface) {
-	known := n.catalogue.List()
-	for _, e := range n.policy.EndpointsOf(ctx, host) {
-		if e.ID == expose.OwnerID {
-			continue
+// surveyCatalogue returns the part of a survey that belongs to no host.
+func (n *node) surveyCatalogue() api.Catalogue {
+	c := n.describe(context.Background(), api.WithCatalogue).Catalogue()
+	c.Domain = string(n.cfg.Names.Domain)
+	for i, one := range c.Networks {
+		if net := n.catalogue.Get(one.Name); net != nil && one.Name != api.DefaultNetwork {
+			c.Networks[i].Segment = net.Segment
 		}
-		name := e.ID
-		if len(e.Names) > 0 {
-			name = strings.TrimSuffix(strings.TrimSuffix(e.Names[0], "."), "."+strings.TrimSuffix(string(n.cfg.Names.Domain), "."))
-		}
-		bySegment := map[uint16][]netip.Prefix{}
-		for i, a := range e.Addrs {
-			segment, bits := uint16(0), a.BitLen()
-			if i < len(e.Links) {
-				segment, bits = e.Links[i].Segment, int(e.Links[i].Bits)
+	}
+	return c
+}
+
+// announced returns the interfaces of the containers that another host has announced.
+func (n *node) announced(_ context.Context, host peer.Name) (all []api.Interface) {
+	for _, e := range n.known.Directory().Entries {
+		for _, c := range e.Interfaces {
+			if e.Kind == api.EndContainer && e.Peer == host.String() {
+				c.Name, c.Service = strings.TrimSuffix(e.Name, "."+string(n.cfg.Names.Domain)), flows.ServiceOf(e.ID, e.Names, e.Labels)
+				all = append(all, c)
 			}
-			bySegment[segment] = append(bySegment[segment], netip.PrefixFrom(a, bits))
-		}
-		for _, segment := range slices.Sorted(maps.Keys(bySegment)) {
-			addrs := bySegment[segment]
-			all = append(all, api.Interface{
-				ID: e.ID, Name: name, Network: known.NameAt(segment, addrs[0].Addr()), Segment: segment, Addresses: addrs,
-				Service: flows.ServiceOf(e.ID, e.Names, e.Labels),
-			})
 		}
 	}
 	return all

@@ -199,9 +199,14 @@ func TestRenderSpace(t *testing.T) {
 	check, _ := SpaceCheck(spaceReport())
 	golden(t, "ipam-check.txt", check)
 	shared := spaceReport().IPAM.Shared[0].Text
-	for name, want := range map[string]string{"": shared, "web": shared, "c3": shared, "c": "", "db": ""} {
-		if got := strings.Join(spaceReport().IPAM.Duplicates(strings.Fields(name)), "\n"); got != want {
-			t.Errorf("ps %s warns %q, want %q", name, got, want)
+	for address, want := range map[string]string{"": shared, "10.32.128.1/16": shared, "10.32.128.2/16": ""} {
+		var only []api.Container
+		if address != "" {
+			only = []api.Container{{Addresses: []netip.Prefix{netip.MustParsePrefix(address)}}}
+		}
+		if got := strings.Join(spaceReport().IPAM.Duplicates(only), "
+"); got != want {
+			t.Errorf("ps %s warns %q, want %q", address, got, want)
 		}
 	}
 	if text := Space(busyReport()); text != "" {

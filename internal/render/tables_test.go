@@ -3,7 +3,6 @@ package render
 import (
 	"encoding/json"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -135,7 +134,7 @@ func TestHostTables(t *testing.T) {
 		},
 		{Name: "03", NickName: "birch"},
 	}}
-	all, _ := s.ListContainers(nil)
+	all := s.ListContainers()
 	for got, want := range map[string]string{
 		Hosts(s.Summaries()): `
 HOST   NAME  VERSION  CONTAINERS  LINKS  PROBLEMS
@@ -164,10 +163,6 @@ cedar  -          -             -        -    -
 	}
 	if text, _ := json.Marshal([]any{all, s.Summaries()}); strings.Contains(string(text), "null") {
 		t.Errorf("a list is null: %s", text)
-	}
-	asked, unknown := s.ListContainers([]string{"10.32.0.1", "nosuch"})
-	if len(asked) != 3 || len(asked[0].Containers) != 1 || asked[0].Containers[0].MAC != "m1" || !slices.Equal(unknown, []string{"nosuch"}) {
-		t.Errorf("by names: %+v, unknown: %q", asked, unknown)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -128,10 +129,13 @@ func looksLikeAddress(arg string) bool {
 	return err == nil
 }
 
+// serviceWord matches PROJECT/SERVICE and NAMESPACE/NAME, which are paths only if such a file exists.
+var serviceWord = regexp.MustCompile(`^\w[^/]*/[^/]+$`)
+
 // absoluteTarget rewrites a path so that the daemon resolves it as this process would. It makes the path absolute and replaces /proc/self
 // by this process's directory.
 func absoluteTarget(target string) (string, error) {
-	if !strings.Contains(target, "/") {
+	if _, err := os.Lstat(target); !strings.Contains(target, "/") || err != nil && serviceWord.MatchString(target) {
 		return target, nil
 	}
 	path, err := filepath.Abs(target)

@@ -13,7 +13,7 @@ func TestAbsoluteTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	for in, want := range map[string]string{
-		"c1": "c1", "1234": "1234", "/run/netns/c1": "/run/netns/c1", "./c1": here + "/c1",
+		"c1": "c1", "shop/db": "shop/db", "clitest/doc.go": here + "/clitest/doc.go", "1234": "1234", "/run/netns/c1": "/run/netns/c1", "./c1": here + "/c1",
 		"/proc/self/ns/net": own + "ns/net", "/proc/thread-self/ns/net": own + "ns/net",
 	} {
 		if got, err := absoluteTarget(in); got != want || err != nil {

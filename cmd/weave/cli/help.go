@@ -47,9 +47,9 @@ var terms = [][2]string{
 	{"<peer>", "host[:port]; the port is that of this host unless given"},
 	{"<peer-id>", "name or nickname of a peer, as 'weave status peers' shows them"},
 	{"<addr>", "10.2.1.1/24: this address; net:10.2.1.0/24: a free one of this subnet; net:default: of the default subnet"},
-	{"<target>", "name or id of a container (docker:web, podman:web if both have it), name under /run/netns, path of a\n" +
-		"network namespace, or id of a process. NAME@HOST must name this host"},
-	{"<end>", "name or id of a container, also as NAME@HOST, or an address in the network"},
+	{"<target>", "container of this host: name, name.network, project/service, id or address (docker:web, podman:web if both\n" +
+		"have it); name under /run/netns, path of a network namespace, or id of a process"},
+	{"<end>", "container or client: name, name.network, project/service, id or address, each also with @host"},
 	{"<mode>", "consensus[=count]: a majority of that many peers decides; seed=name,...: these peers do;\nobserver: wait for the others"},
 	{"<mapping>", "[IP:]port:host:port[/udp]: where to listen, and where that leads"},
 	{"<nodes>", "names of nodes, separated by commas: n1,n2 or n1..n9"},

@@ -281,10 +281,7 @@ func (inv *invocation) ping(c *cli.Context) error {
 	if err := cmp.Or(badInterval, badTimeout); err != nil {
 		return misused(c.Command, err.Error())
 	}
-	to, err := inv.destination(c, c.Args().First())
-	if err != nil {
-		return err
-	}
+	to := api.Destination{Host: c.Args().First(), Network: c.String("network")}
 	lost := 0
 	for i := range c.Int("c") {
 		if i > 0 && !wait.Sleep(c.Context, *interval) {
@@ -359,8 +356,8 @@ func (inv *invocation) dialRequest(c *cli.Context) (q api.DialRequest, err error
 		return q, misused(c.Command, "cannot connect to "+text+": the port should be a TCP port")
 	}
 	q.Port = uint16(port)
-	q.Destination, err = inv.destination(c, host)
-	return q, err
+	q.Destination = api.Destination{Host: host, Network: c.String("network")}
+	return q, nil
 }
 
 // stream connects to a TCP port in the network.

@@ -152,10 +152,6 @@ func (inv *invocation) dnsLookup(c *cli.Context) error {
 // lookUp returns the IPv4 addresses of a name. If the daemon's API cannot look it up, lookUp queries the daemon's name server, as a
 // container would.
 func (inv *invocation) lookUp(ctx context.Context, q api.NameRef) ([]netip.Addr, error) {
-	if _, _, found := api.CutHost(q.Name); found {
-		addrs, err := inv.addressesAt(ctx, q.Name, q.Network)
-		return slices.DeleteFunc(addrs, netip.Addr.Is6), err
-	}
 	if addrs, err := client.Call(ctx, inv.Client(), api.LookupName, q); !launch.IsAbsent(err) {
 		return addrs, err
 	}

@@ -10,13 +10,14 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/render"
 )
 
 func (inv *invocation) psVerb() *cli.Command {
 	return networkListing(&cli.Command{
 		Name: "ps", ArgsUsage: "[<target> ...]", Usage: "list attached containers with their MAC and IP addresses", Action: inv.ps,
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "all-hosts", Usage: "list those of every host; <target> may also be an address, or name any host"}},
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "all-hosts", Usage: "list those of every host"}},
 	})
 }
 
@@ -90,15 +91,15 @@ func (inv *invocation) psFromSurvey(c *cli.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	list, unknown := survey.ListContainers(names)
+	survey, unknown := directory.Select(survey, names)
+	list := survey.ListContainers()
 	if network := c.String("network"); network != "" {
 		for i, h := range list {
 			list[i].Containers = slices.DeleteFunc(h.Containers, func(one api.ListedInterface) bool { return one.Network != network })
 		}
 	}
 	err = printList(inv, c, list, render.HostContainers(list, inv.form()))
-	for _, name := range unknown {
-		_, why := survey.FindContainer(name)
+	for _, why := range unknown {
 		inv.Warn("%v", why)
 	}
 	return err

@@ -1,10 +1,7 @@
 package cli
 
 import (
-	"cmp"
-	"context"
 	"fmt"
-	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -12,7 +9,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/api/client"
 )
 
 // respell rewrites positional arguments in the form that the command's ArgsUsage shows. A final <port> may be joined to the argument before
@@ -58,7 +54,7 @@ func protocolsLast(c *cli.Context, name string) (values []string) {
 // have @ in its name, so a target stays as it is if it names one, or if no host is called HOST.
 func (inv *invocation) localTarget(c *cli.Context, target string) (string, error) {
 	_, host, found := api.CutHost(target)
-	if !found || strings.Contains(target, "/") {
+	if !found || strings.HasPrefix(target, "/") {
 		return target, nil
 	}
 	if _, err := os.Stat("/run/netns/" + target); err == nil {
@@ -83,53 +79,4 @@ func (inv *invocation) localTarget(c *cli.Context, target string) (string, error
 	}
 	inv.Warn("no reachable host is called %q, so all of %q is taken for a name; 'weave status peers' lists the hosts", host, target)
 	return target, nil
-}
-
-// addressesAt returns the addresses of NAME@HOST in one network, as api.Placed.Addresses chooses it. Those in a subnet of this host come
-// first, and IPv4 before IPv6.
-func (inv *invocation) addressesAt(ctx context.Context, text, network string) ([]netip.Addr, error) {
-	survey, err := client.Call(ctx, inv.Client(), api.GetSurvey, api.SurveyRequest{})
-	if err != nil {
-		return nil, err
-	}
-	found, err := survey.FindContainer(text)
-	if err := cmp.Or(survey.CheckNetwork(network), err); err != nil {
-		return nil, err
-	}
-	var own []netip.Prefix
-	for _, h := range survey.FindHosts(survey.Self) {
-		own = h.Addresses
-	}
-	var near, far []netip.Addr
-	for _, a := range found.Addresses(network) {
-		if slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(a) }) {
-			near = append(near, a)
-		} else {
-			far = append(far, a)
-		}
-	}
-	switch {
-	case near != nil || far != nil:
-	case network != "":
-		return nil, fmt.Errorf("%s is not in the network %s; 'weave ps --all-hosts' lists its networks", text, network)
-	default:
-		return nil, fmt.Errorf("%s has no address in the default network; 'weave attach' on %s gives it one", text, found.Host.Label())
-	}
-	return append(near, far...), nil
-}
-
-// destination returns what ping, dial and nc ask the daemon to reach. The daemon resolves names, and NAME@HOST becomes an address.
-func (inv *invocation) destination(c *cli.Context, text string) (api.Destination, error) {
-	name, _, found := api.CutHost(text)
-	if !found {
-		return api.Destination{Host: text, Network: c.String("network")}, nil
-	}
-	addrs, err := inv.addressesAt(c.Context, text, c.String("network"))
-	if err != nil {
-		return api.Destination{}, err
-	}
-	if a, err := netip.ParseAddr(name); err == nil && slices.Contains(addrs, a) {
-		return api.Destination{Host: name}, nil
-	}
-	return api.Destination{Host: addrs[0].String()}, nil
 }

@@ -77,7 +77,7 @@ func TestBacklogSortsRecentPackets(t *testing.T) {
 
 func TestComments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDirectory(testSurvey())
+		d := newLabeller(testSurvey())
 		d.segments = []uint16{0}
 		check := func(data []byte, want string, wait time.Duration) {
 			t.Helper()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/peer"
 )
 
@@ -61,7 +62,7 @@ func (c *Collector) Capture(ctx context.Context, r api.CaptureRequest, send func
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	names := newDirectory(survey)
+	names := newLabeller(survey)
 	running.Go(func() {
 		_ = c.Survey.WatchSurvey(ctx, func(u api.SurveyUpdate) error { // if it fails, later containers have no names
 			names.update(u.Hosts, u.Catalogue)
@@ -146,11 +147,17 @@ func awaitStart(b *backlog, starts <-chan error, hosts int) error {
 // plan returns the hosts of a capture and the request for them, or an error for users.
 func plan(s api.Survey, r api.CaptureRequest) (hosts []*api.Host, req request, err error) {
 	req = request{Filter: r.Filter, Snaplen: cmp.Or(r.Snaplen, api.MaxSnaplen), Duration: r.Duration, Names: map[string][]netip.Addr{}}
-	if hosts, req.Container, err = findTarget(s, r.Target); err != nil {
+	d := directory.FromSurvey(s)
+	if hosts, req.Container, err = findTarget(s, d, r.Target); err != nil {
 		return nil, req, err
 	}
 	_, err = req.compile(func(name string) ([]netip.Addr, error) {
-		if req.Names[name] = addressesOf(s, name); req.Names[name] == nil {
+		found, _ := d.Find(d.Parse(name))
+		req.Names[name] = nil
+		for _, e := range found {
+			req.Names[name] = append(req.Names[name], e.Addrs()...)
+		}
+		if req.Names[name] == nil {
 			return nil, fmt.Errorf("%q is no address, and names no container, client or exposed host", name)
 		}
 		return req.Names[name], nil
@@ -159,22 +166,23 @@ func plan(s api.Survey, r api.CaptureRequest) (hosts []*api.Host, req request, e
 }
 
 // findTarget returns the hosts that a user's text names, or a container and its host.
-func findTarget(s api.Survey, text string) (hosts []*api.Host, container string, err error) {
+func findTarget(s api.Survey, d *directory.Directory, text string) (hosts []*api.Host, container string, err error) {
 	if text == "all" {
 		for i := range s.Hosts {
 			hosts = append(hosts, &s.Hosts[i])
 		}
 		return hosts, "", nil
 	}
-	hosts = s.FindHosts(text)
-	if len(hosts) == 0 {
-		found, err := s.FindContainer(text)
+	ref := d.Parse(text)
+	found := d.Containers(ref)
+	if hosts = s.FindHosts(text); len(hosts) == 0 {
+		one, err := d.One(ref, found)
 		if err != nil {
 			return nil, "", err
 		}
-		return []*api.Host{found.Host}, found.Interfaces[0].ID, nil
+		return s.FindHosts(one.Peer), one.ID, nil
 	}
-	choices := api.Texts(s.FindContainers(text))
+	choices := api.Texts(found)
 	for _, h := range hosts {
 		choices = append(choices, h.Name+" (a host)")
 	}
@@ -182,37 +190,4 @@ func findTarget(s api.Survey, text string) (hosts []*api.Host, container string,
 		return nil, "", fmt.Errorf("%q is ambiguous; choose one of: %s", text, strings.Join(choices, ", "))
 	}
 	return hosts, "", nil
-}
-
-// addressesOf returns the addresses of the containers with a name. Without any, it tries hosts, clients and registered names.
-func addressesOf(s api.Survey, name string) (found []netip.Addr) {
-	add := func(prefixes []netip.Prefix) {
-		for _, p := range prefixes {
-			found = append(found, p.Addr())
-		}
-	}
-	for _, c := range s.FindContainers(name) {
-		for _, i := range c.Interfaces {
-			add(i.Addresses)
-		}
-	}
-	if found != nil {
-		return found
-	}
-	for _, h := range s.FindHosts(name) {
-		add(h.Addresses)
-	}
-	for _, c := range s.Clients {
-		if c.Name == name {
-			found = append(found, c.Addresses...)
-		}
-	}
-	for _, h := range s.Hosts {
-		for _, n := range h.Names {
-			if label, _, _ := strings.Cut(n.Name, "."); strings.EqualFold(n.Name, name) || strings.EqualFold(label, name) {
-				found = append(found, n.Address)
-			}
-		}
-	}
-	return found
 }

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/runtime/networks"
 )
 
-func network(name string, segment uint16, subnets, fault string) (n networks.Status) {
+func network(name string, segment uint16, subnets, fault string) (n networks.Network) {
 	list := prefixes(subnets)
 	n.ID, n.Name, n.Segment, n.Shared, n.Subnet, n.Fault = name+"-id", name, segment, segment == 0, list[0], fault
 	if len(list) > 1 {
@@ -18,7 +18,7 @@ func network(name string, segment uint16, subnets, fault string) (n networks.Sta
 }
 
 func someNetworks() *networks.View {
-	return &networks.View{Networks: []networks.Status{
+	return &networks.View{Networks: []networks.Network{
 		network("shop", 7, "10.1.0.0/24 fd01::/64", ""), network("alias", 0, "10.32.0.0/12", ""), network("broken", 8, "10.2.0.0/24", "a conflict"),
 	}}
 }

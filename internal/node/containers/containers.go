@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/enginenets"
@@ -58,6 +59,8 @@ type Host struct {
 	Catalogue enginenets.Catalogue // of the engines' networks
 	Log       *slog.Logger
 
+	Self      string // this host's peer name
+	Directory func() *directory.Directory
 	// Resolve finds the network namespace that a target names.
 	Resolve func(target string) (runtime.Target, error)
 

@@ -13,6 +13,7 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
@@ -27,53 +28,89 @@ type location struct {
 
 // meaning is one thing that a user's target may mean.
 type meaning struct {
-	api.Candidate
+	directory.Entry
 	container *runtime.Container // an engine's answer
 	owner     string             // or an owner ID with a port here
 	elsewhere bool               // or a registered name without a container here; with none of these, a namespace
 }
 
-// locate resolves a user's target: a path, or what api.Choose selects among containers, namespaces and pids.
-func (cs *Containers) locate(ctx context.Context, text string) (location, error) {
+// locate resolves a user's target: a path, or a container, a namespace or a pid of this host. It asks the engines, because the container
+// need not be attached.
+func (cs *Containers) locate(ctx context.Context, text string) (p location, err error) {
 	if strings.Contains(text, "/") {
-		return cs.locateNamespace(ctx, text)
+		p, err = cs.locateNamespace(ctx, text)
+	} else {
+		for _, e := range cs.engines {
+			e.connectNow(ctx, inspectTimeout) // it may have just started
+		}
+		found, by, asked := cs.meanings(ctx, text, 1, (*engine).inspect)
+		p, err = cs.locateAmong(ctx, text, found, by, asked)
 	}
-	for _, e := range cs.engines {
-		e.connectNow(ctx, inspectTimeout) // it may have just started
+	if errors.Is(err, netlink.ErrNoTarget) && !strings.HasPrefix(text, "/") {
+		return cs.locateListed(ctx, text, err)
 	}
-	found, by, asked := cs.meanings(ctx, text, 1, (*engine).inspect)
-	return cs.locateAmong(ctx, text, found, by, asked)
+	return p, err
 }
 
+// locateListed finds an attached container by the spellings that only the directory knows. Its error wraps missing if this host has none.
+func (cs *Containers) locateListed(ctx context.Context, text string, missing error) (location, error) {
+	d := cs.Directory()
+	ref := d.Parse(text)
+	all := d.Containers(ref)
+	here := slices.DeleteFunc(slices.Clone(all), func(e directory.Entry) bool { return e.Peer != cs.Self })
+	if len(here) == 0 && len(all) > 0 {
+		return location{}, elsewhere{missing, fmt.Sprintf("%s is on %s, not on this host; run the command there, or see 'weave ps --all-hosts'", text, all[0].Host())}
+	}
+	one, err := d.One(ref, here)
+	switch {
+	case len(here) > 1:
+		return location{}, fmt.Errorf("%w: %w", errAmbiguous, err)
+	case err != nil || !cs.Ports.Has(one.ID):
+		return location{}, missing
+	case runtime.IsEngineID(one.ID) && one.ID != text:
+		return cs.locate(ctx, one.ID)
+	}
+	return cs.locateAmong(ctx, text, []meaning{{owner: one.ID}}, directory.ByID, "")
+}
+
+// elsewhere is the error for a target that only another host has.
+type elsewhere struct {
+	missing error
+	text    string
+}
+
+func (e elsewhere) Error() string { return e.text }
+func (e elsewhere) Unwrap() error { return e.missing }
+
 // meanings returns the best meanings of a target, containers first. asked is as in askEngines.
-func (cs *Containers) meanings(ctx context.Context, text string, minPrefix int, inspect inspector) (found []meaning, by api.Match, asked string) {
+func (cs *Containers) meanings(ctx context.Context, text string, minPrefix int, inspect inspector) (found []meaning, by directory.Match, asked string) {
 	all, asked := cs.askEngines(ctx, text, inspect)
 	if _, ref, named := strings.Cut(text, ":"); named && len(all) > 0 {
 		text = ref
 	} else {
 		all = append(all, cs.otherMeanings(text)...)
 	}
-	found, by = api.Choose(text, minPrefix, all, func(m meaning) api.Candidate { return m.Candidate })
+	found, by = directory.Choose(text, minPrefix, all, func(m meaning) directory.Entry { return m.Entry })
 	return found, by, asked
 }
 
 // otherMeanings returns what a target may mean besides the engines' containers.
 func (cs *Containers) otherMeanings(text string) (all []meaning) {
 	if id := cs.recorded("", text); id != "" { // attached by a network plugin
-		all = append(all, meaning{Candidate: api.Candidate{ID: id, Names: []string{cs.NameOf(id)}}, owner: id})
+		all = append(all, meaning{Entry: directory.Entry{ID: id, Name: cs.NameOf(id)}, owner: id})
 	}
 	if cs.isNamespace(text) || len(cs.Names.Registered(text)) > 0 && !cs.Ports.Has(text) { // dns-add accepts any word as an owner
-		all = append(all, meaning{Candidate: api.Candidate{Names: []string{text}}})
+		all = append(all, meaning{Entry: directory.Entry{Name: text}})
 	}
 	for _, r := range cs.Names.Lookup(text) {
-		m := meaning{Candidate: api.Candidate{Registered: []string{text}}}
+		m := meaning{Entry: directory.Entry{Names: []string{text}}}
 		same := func(own dns.Record) bool { return own.Addr == r.Addr }
 		if cs.Alive()(r.OwnerID) && slices.ContainsFunc(cs.Names.Registered(r.OwnerID), same) && (runtime.IsEngineID(r.OwnerID) || cs.Ports.Has(r.OwnerID)) {
 			m.owner = r.OwnerID
 		} else {
 			m.elsewhere = true
 		}
-		if !slices.ContainsFunc(all, func(had meaning) bool { return had.Registered != nil && had.owner == m.owner }) {
+		if !slices.ContainsFunc(all, func(had meaning) bool { return had.Names != nil && had.owner == m.owner }) {
 			all = append(all, m)
 		}
 	}
@@ -92,13 +129,13 @@ func (cs *Containers) isNamespace(text string) bool {
 }
 
 // locateAmong returns the location for the result of meanings.
-func (cs *Containers) locateAmong(ctx context.Context, text string, found []meaning, by api.Match, asked string) (location, error) {
+func (cs *Containers) locateAmong(ctx context.Context, text string, found []meaning, by directory.Match, asked string) (location, error) {
 	found = slices.DeleteFunc(found, func(m meaning) bool { return m.elsewhere })
 	switch {
 	case len(found) == 0:
-	case by == api.ByRegisteredName && len(found) > 1:
+	case by == directory.ByRegisteredName && len(found) > 1:
 		return location{}, fmt.Errorf("%w: %s names %d containers on this host; give the ID of one", errAmbiguous, text, len(found))
-	case by == api.ByRegisteredName && runtime.IsEngineID(found[0].owner):
+	case by == directory.ByRegisteredName && runtime.IsEngineID(found[0].owner):
 		return cs.locate(ctx, found[0].owner)
 	case found[0].container != nil:
 		c, err := oneContainer(text, found)
@@ -119,7 +156,7 @@ func (cs *Containers) locateAmong(ctx context.Context, text string, found []mean
 	if asked != "" {
 		err = fmt.Errorf("unable to inspect container %s: no such container (%s), and %w", text, asked, err)
 	}
-	if by == api.ByRegisteredName {
+	if by == directory.ByRegisteredName {
 		err = fmt.Errorf("%w; the name %s belongs to no container of this host, see 'weave status dns'", err, text)
 	}
 	return p, err
@@ -148,18 +185,15 @@ func (cs *Containers) locateRunning(ctx context.Context, text string) (location,
 	return p, UserError(cmp.Or(err, p.notRunning()))
 }
 
-// AddressesOf returns the addresses of a service's target: those of a container here, or else those of a name on all hosts. The target is
+// AddressesOf returns the addresses of the container or namespace of this host that has a name or an ID as its own, or nil. The name is
 // looked up again and again, so a short word is never the start of an ID.
-func (cs *Containers) AddressesOf(ctx context.Context, text string) (out []netip.Addr) {
-	if found, by, asked := cs.meanings(ctx, text, api.MinIDPrefix, (*engine).recall); by != api.ByRegisteredName {
+func (cs *Containers) AddressesOf(ctx context.Context, text string) []netip.Addr {
+	if found, by, asked := cs.meanings(ctx, text, directory.MinIDPrefix, (*engine).recall); len(found) > 0 && by != directory.ByRegisteredName {
 		if p, err := cs.locateAmong(ctx, text, found, by, asked); err == nil && cs.Ports.Has(p.owner) {
 			return addrsOf(addressesOf(cs.Ports.Of(p.owner)))
 		}
 	}
-	for _, r := range cs.Names.Lookup(text) {
-		out = append(out, r.Addr)
-	}
-	return out
+	return nil
 }
 
 // locateNamespace resolves a namespace without asking the engines.
@@ -224,7 +258,7 @@ func (cs *Containers) askEngines(ctx context.Context, ref string, inspect inspec
 		case err != nil:
 			answers = append(answers, err.Error())
 		default:
-			found = append(found, meaning{Candidate: api.Candidate{ID: c.ID, Names: []string{c.Name}}, container: &c})
+			found = append(found, meaning{Entry: directory.Entry{ID: c.ID, Name: c.Name}, container: &c})
 		}
 	}
 	return found, strings.Join(answers, "; ")

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
@@ -56,11 +57,11 @@ const shownID = 12
 // recorded returns the ID of an engine's attached container that ref means, or "". The records do not know the engine's other containers,
 // which a short ref may mean, so the start of an ID counts only from shownID digits.
 func (cs *Containers) recorded(engine, ref string) string {
-	ids, _ := api.Choose(ref, shownID, cs.containersOf(engine), func(id string) api.Candidate {
+	ids, _ := directory.Choose(ref, shownID, cs.containersOf(engine), func(id string) directory.Entry {
 		if r, _ := cs.recordOf(id); cs.Ports.Has(cmp.Or(r.Owner, id)) {
-			return api.Candidate{ID: id, Names: []string{r.Name}}
+			return directory.Entry{ID: id, Name: r.Name}
 		}
-		return api.Candidate{}
+		return directory.Entry{}
 	})
 	if len(ids) == 0 {
 		return ""

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/runtime"
 )
 
@@ -22,12 +23,12 @@ func (cs *Containers) FindRunning(ctx context.Context, text string) (found api.R
 			found.Unasked = append(found.Unasked, e.Name)
 		}
 	}
-	all, _ = api.Choose(text, api.MinIDPrefix, all, func(c runtime.Container) api.Candidate {
+	all, _ = directory.Choose(text, directory.MinIDPrefix, all, func(c runtime.Container) directory.Entry {
 		aliases := slices.Clone(c.Aliases)
 		for _, e := range c.Endpoints {
 			aliases = append(aliases, e.Aliases...)
 		}
-		return api.Candidate{ID: c.ID, Names: []string{c.Name}, Registered: aliases}
+		return directory.Entry{ID: c.ID, Name: c.Name, Names: aliases}
 	})
 	for _, c := range all {
 		one := api.RunningContainer{Name: c.Name, Engine: c.Engine, OnHost: c.OnHost()}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
@@ -28,13 +29,14 @@ import (
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/filter"
 	overlay "weave.example/weave/stack/host"
 	"weave.example/weave/stack/policy"
 )
 
 // OwnerID is the owner ID of the host's own addresses.
-const OwnerID = "weave:expose"
+const OwnerID = api.HostOwner
 
 // keyExpose is the state file's key for exposed.
 const keyExpose = "expose"
@@ -100,14 +102,17 @@ type Host struct {
 	Names      *names.Loop     // nil if names are not served
 	Log        *slog.Logger
 
-	// WatchNetworks signals changes of the created networks until stop is called.
-	WatchNetworks func() (changed <-chan struct{}, stop func())
-	// AddressesAt returns the addresses of NAME@HOST in the default network and the created ones.
-	AddressesAt func(ctx context.Context, container string) ([]netip.Addr, error)
-	// Denial returns the part of the policy that drops TCP connections from an address to a target, or "".
-	Denial func(ctx context.Context, from netip.Addr, to netip.AddrPort) string
+	Catalogue Catalogue
+	Directory func() *directory.Directory
 	// TestPolicy implements api.TestPolicy.
 	TestPolicy func(context.Context, api.Flow) (api.PolicyVerdict, error)
+}
+
+// Catalogue is the list of networks that all hosts agree on.
+type Catalogue interface {
+	List() networks.List
+	// Watch signals changes of List until stop is called.
+	Watch() (changed <-chan struct{}, stop func())
 }
 
 // New returns an Exposure with nothing exposed. Call Restore to load the saved state.

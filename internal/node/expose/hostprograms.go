@@ -15,7 +15,9 @@ import (
 
 	"golang.org/x/net/icmp"
 
+	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/runtime"
 	overlay "weave.example/weave/stack/host"
 )
@@ -50,19 +52,13 @@ func (e *Exposure) stackFor(a netip.Addr) *overlay.Host {
 // forPrograms resolves a name or an address for a program on this host, and makes sure that the host can reach it until ctx ends.
 func (e *Exposure) forPrograms(ctx context.Context, to api.Destination) ([]netip.Addr, error) {
 	p, err := e.lookup(to)
-	if err == nil && p.Segment != 0 {
-		return p.addrs, e.Networks.visit(ctx, p.Name)
-	}
-	if e.Bridge != nil && (err == nil || errors.Is(err, errNoContainer) && to.Network == "") {
-		if err := e.ensureExposed(ctx); err != nil {
-			return nil, err
-		}
-	}
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, api.Invalid(err.Error())
-	}
-	if e.Bridge != nil && !slices.ContainsFunc(p.addrs, e.inSharedNetwork) {
-		return p.addrs, nil
+	case p.Segment != 0:
+		return p.addrs, e.Networks.visit(ctx, p.Name)
+	case e.Bridge != nil && !slices.ContainsFunc(p.addrs, e.inSharedNetwork):
+		return p.addrs, e.ensureExposed(ctx)
 	}
 	return e.reachableAddrs(ctx, p.addrs)
 }
@@ -188,31 +184,44 @@ func (e *Exposure) reachable(exposed []netip.Prefix, a netip.Addr) bool {
 	return within(exposed, a)
 }
 
-// lookup resolves an address, or a name in the catalogue to its fit IPv4 addresses, for the host's programs.
+// lookup resolves a word for the host's programs. The place has the addresses of fit holders, only those of IPv4 if there are any, and first
+// those in the host's subnets.
 func (e *Exposure) lookup(to api.Destination) (place, error) {
-	if _, err := netip.ParseAddr(to.Host); err != nil && e.Names == nil {
-		return place{}, errors.New("names are switched off (--no-dns): give an address")
+	return e.lookupIn(to, e.holders)
+}
+
+func (e *Exposure) lookupIn(to api.Destination, holders func(directory.Ref) []dns.Record) (place, error) {
+	p, err := e.locate(to.Host, to.Network, holders)
+	if slices.ContainsFunc(p.addrs, netip.Addr.Is4) {
+		p.addrs = slices.DeleteFunc(p.addrs, netip.Addr.Is6)
 	}
-	p, err := e.locate(to.Host, to.Network, func(name string) (out []netip.Addr) {
-		for _, r := range e.Names.Lookup(name) {
-			if r.Addr.Is4() {
-				out = append(out, r.Addr)
-			}
-		}
-		return out
-	})
-	p.addrs = e.Names.Fit(p.name, p.addrs)
+	far := func(a netip.Addr) bool { return !within(e.Exposed(), a) }
+	fit := e.fit(p)
+	p.addrs = append(slices.DeleteFunc(slices.Clone(fit), far), slices.DeleteFunc(fit, func(a netip.Addr) bool { return !far(a) })...)
 	return p, err
 }
 
-// lookupName implements api.LookupName.
+// lookupName implements api.LookupName. Scripts ask it whether a name is registered, so only the name server answers for a word that could
+// be such a name and is no ID.
 func (e *Exposure) lookupName(_ context.Context, q api.NameRef) ([]netip.Addr, error) {
-	p, err := e.lookup(api.Destination{Host: q.Name, Network: q.Network})
-	switch missing := errors.Is(err, errNoContainer); {
-	case err != nil && !missing:
+	listed := false // the directory has answered
+	p, err := e.lookupIn(api.Destination{Host: q.Name, Network: q.Network}, func(ref directory.Ref) []dns.Record {
+		if all := e.Names.Lookup(ref.Name); ref.Host == "" && len(all) > 0 {
+			return all
+		}
+		_, by := e.Directory().Find(ref)
+		if listed = ref.Addr.IsValid() || by == directory.ByID || by == directory.ByIDPrefix || strings.ContainsAny(q.Name, "/@"); !listed {
+			return nil
+		}
+		return e.holders(ref)
+	})
+	switch missing := isUnknown(err); {
+	case err != nil && (!missing || strings.Contains(q.Name, "@")):
 		return nil, api.Invalid(err.Error())
-	case e.Bridge != nil && q.Network == "" && p.Name == "" && (missing || len(e.Networks.interfaces()) == 0):
+	case e.Names == nil && !listed:
+		return nil, &api.Error{Kind: api.KindUnsupported, Text: api.NoNames}
+	case e.Bridge != nil && !listed && e.parse(q.Name).Network+q.Network+p.Name == "" && (missing || len(e.Networks.interfaces()) == 0):
 		return nil, &api.Error{Kind: api.KindUnsupported, Text: "this host's programs ask its name server"}
 	}
-	return p.addrs, nil // an empty list is a valid answer
+	return slices.DeleteFunc(p.addrs, netip.Addr.Is6), nil // an empty list is a valid answer
 }

@@ -9,39 +9,31 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/runtime/networks"
 )
 
-// network returns the created network with a name. The default network has no subnets here.
+// network returns the network with a name. That of the default network is the zero value.
 func (e *Exposure) network(name string) (networks.Network, error) {
-	var found *networks.Network
-	var names []string
-	for _, net := range e.Containers.Catalogue.List() {
-		if names = append(names, net.Name); net.Name == name && (found == nil || found.Fault != "") {
-			found = &net
-		}
-	}
-	switch {
-	case name == "" || name == api.DefaultNetwork:
+	all := e.Catalogue.List()
+	switch found := all.Find(name); {
+	case name == "" || name == networks.Default:
 		return networks.Network{}, nil
-	case found == nil:
-		return networks.Network{}, api.NoNetwork(name, names)
+	case found == nil || found.Name != name: // services and memberships follow a network by its name
+		return networks.Network{}, api.NoNetwork(name, all.Names())
 	case found.Fault != "":
 		return networks.Network{}, api.Invalid(found.Fault)
+	default:
+		return *found, nil
 	}
-	return *found, nil
 }
 
-// homeOf returns the separate network that has an address, or the zero value. A subnet in which the host is exposed takes precedence.
+// homeOf returns the usable separate network that has an address, or the zero value. A subnet in which the host is exposed takes precedence.
 func (e *Exposure) homeOf(a netip.Addr) networks.Network {
-	if within(e.Exposed(), a) {
-		return networks.Network{}
-	}
-	for _, net := range e.Containers.Catalogue.List() {
-		if net.Segment != 0 && net.Fault == "" && within(net.Prefixes(), a) {
-			return net
-		}
+	if net := e.Catalogue.List().Home(a); net != nil && net.Fault == "" && !within(e.Exposed(), a) {
+		return *net
 	}
 	return networks.Network{}
 }
@@ -49,69 +41,105 @@ func (e *Exposure) homeOf(a netip.Addr) networks.Network {
 // only returns the addresses that are in a network.
 func (e *Exposure) only(net networks.Network, addrs []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool {
-		return e.homeOf(a).Segment != net.Segment || len(net.Subnets()) > 0 && !within(net.Prefixes(), a)
+		return e.homeOf(a).Segment != net.Segment || net.Name != "" && !net.Has(a)
 	})
 }
 
-// cutNetwork splits NAME.NETWORK, as Docker resolves it. A name that is registered with its dots stays whole.
-func (e *Exposure) cutNetwork(text string) (name, network string) {
-	if len(e.Names.Lookup(text)) > 0 {
-		return text, ""
+// parse splits a user's word. A name that is registered with its dots stays whole.
+func (e *Exposure) parse(word string) directory.Ref {
+	if ref := directory.Literal(word); ref.Addr.IsValid() || len(e.Names.Lookup(word)) > 0 {
+		return ref
 	}
-	for _, net := range e.Containers.Catalogue.List() {
-		if name, found := api.CutNetwork(text, net.Name); found {
-			return name, net.Name
+	return e.Directory().Parse(word)
+}
+
+// holders returns the records that a Ref stands for, in all networks. The name server comes first, since that is what programs ask. The
+// directory's records have the first of their owners' names, and never an address of a network with only a number, which the host cannot join.
+func (e *Exposure) holders(ref directory.Ref) (all []dns.Record) {
+	switch {
+	case ref.Host != "":
+	case ref.Addr.IsValid():
+		return []dns.Record{{Addr: ref.Addr}}
+	default:
+		if all = e.Names.Lookup(ref.Name); len(all) > 0 {
+			return all
 		}
 	}
-	return text, ""
+	d, known := e.Directory(), e.Catalogue.List()
+	found, _ := d.Find(ref)
+	if ref.Network = ""; len(found) == 0 { // so that the user learns the right network
+		found, _ = d.Find(ref)
+	}
+	for _, one := range found {
+		for _, c := range one.Interfaces {
+			for _, p := range c.Addresses {
+				if a := p.Addr(); (c.Segment == 0 || known.At(c.Segment, a) != nil) && a == cmp.Or(ref.Addr, a) {
+					all = append(all, dns.Record{Name: one.Name, OwnerID: one.Peer + one.ID, Addr: a})
+				}
+			}
+		}
+	}
+	return all
 }
 
-// errNoContainer marks a name without an address.
-var errNoContainer = errors.New("no container")
+// isUnknown reports whether an error of locate says that nothing has the name.
+func isUnknown(err error) bool {
+	_, is := errors.AsType[directory.NotFound](err)
+	return is
+}
 
-// A place is where a name leads: a network, and the name's addresses in it.
+// A place is where a word leads: a network, and the word's addresses in it.
 type place struct {
 	networks.Network // zero for the default network
-	name             string
 	addrs            []netip.Addr
+	names            []string // under which the holders' health is registered
 }
 
-// locate decides for all of the host's commands where a name or an address leads. addressesOf returns a name's addresses in all networks.
+// fit returns those of a place's addresses whose holders are fit, or all if there are none.
+func (e *Exposure) fit(p place) []netip.Addr { return e.Names.Fit(p.names, p.addrs) }
+
+// locate decides for all of the host's commands where a word leads. holders is like the method of that name.
 //
 // Unless the user names a network, the default network comes first. A name that is only in separate networks must stand for the same
 // containers in all of them, or in all in which the host is exposed.
-func (e *Exposure) locate(text, network string, addressesOf func(name string) []netip.Addr) (p place, err error) {
-	p.name = text
-	a, err := netip.ParseAddr(text)
-	all := []netip.Addr{a.Unmap()}
-	if err != nil {
-		var suffix string
-		if p.name, suffix = e.cutNetwork(text); suffix != "" && network != "" && suffix != network {
-			return p, fmt.Errorf("%s is not in the network %s", text, network)
-		}
-		all, network = addressesOf(p.name), cmp.Or(suffix, network)
+func (e *Exposure) locate(word, network string, holders func(directory.Ref) []dns.Record) (p place, err error) {
+	ref := e.parse(word)
+	if ref.Network != "" && network != "" && ref.Network != network {
+		return p, fmt.Errorf("%s is not in the network %s", word, network)
 	}
-	if p.Network, err = e.network(network); err != nil {
+	ref.Network = cmp.Or(ref.Network, network)
+	if p.Network, err = e.network(ref.Network); err != nil {
 		return p, err
 	}
+	records, homes := holders(ref), map[string]networks.Network{}
+	var all []netip.Addr
+	for _, r := range records {
+		net := e.homeOf(r.Addr)
+		all, p.names, homes[cmp.Or(net.Name, networks.Default)] = append(all, r.Addr), append(p.names, r.Name), net
+	}
+	p.names = slices.Compact(p.names)
 	if p.addrs = e.only(p.Network, all); len(p.addrs) > 0 {
 		return p, nil
-	}
-	homes := map[string]networks.Network{}
-	for _, a := range all {
-		net := e.homeOf(a)
-		homes[cmp.Or(net.Name, api.DefaultNetwork)] = net
 	}
 	names := slices.Sorted(maps.Keys(homes))
 	switch {
 	case len(all) == 0:
-		return p, fmt.Errorf("%w is called %s", errNoContainer, text)
-	case network != "":
-		return p, fmt.Errorf("%s is not in the network %s, but in %s", p.name, network, strings.Join(names, " and "))
+		ref.Network = ""
+		return p, e.Directory().Missing(ref)
+	case ref.Network != "":
+		return p, directory.Elsewhere(ref, names)
 	}
-	if names = e.choose(names, func(name string) []string { return e.ownersAt(p.name, e.only(homes[name], all)) }); len(names) > 1 {
-		return p, fmt.Errorf("%s names different containers in the networks %s; choose one, as in %[1]s.%[3]s or with --network %[3]s",
-			text, strings.Join(names, " and "), names[0])
+	ownersIn := func(network string) (owners []string) {
+		for _, r := range records {
+			if e.homeOf(r.Addr).Name == network {
+				owners = append(owners, r.OwnerID)
+			}
+		}
+		return slices.Compact(slices.Sorted(slices.Values(owners)))
+	}
+	if names = e.choose(names, ownersIn); len(names) > 1 {
+		return p, fmt.Errorf("%s names different containers in the networks %s; choose one, as in %s.%s or with --network %[4]s",
+			word, strings.Join(names, " and "), ref.Name, names[0])
 	}
 	p.Network = homes[names[0]]
 	p.addrs = e.only(p.Network, all)
@@ -146,23 +174,11 @@ func (e *Exposure) choose(names []string, ownersIn func(network string) []string
 	return []string{slices.MinFunc(names, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })}
 }
 
-// ownersAt returns the sorted owner IDs that have registered a name for one of the addresses.
-func (e *Exposure) ownersAt(name string, addrs []netip.Addr) (owners []string) {
-	for _, r := range e.Names.Lookup(name) {
-		if slices.Contains(addrs, r.Addr) {
-			owners = append(owners, r.OwnerID)
-		}
-	}
-	slices.Sort(owners)
-	return slices.Compact(owners)
-}
-
-// sharedNetwork returns the name of the created network that has an address in a subnet of its own on the default Ethernet, or "".
+// sharedNetwork returns the name of the shared network that has an address in a subnet of its own, or "".
 func (e *Exposure) sharedNetwork(a netip.Addr) string {
-	for _, net := range e.Containers.Catalogue.List() {
-		if net.Segment == 0 && within(net.Prefixes(), a) && net.Subnet != e.Cfg.Addresses.DefaultSubnet {
-			return net.Name
-		}
+	own := slices.DeleteFunc(slices.Clone(e.Catalogue.List()), func(n networks.Network) bool { return n.Subnet == e.Cfg.Addresses.DefaultSubnet })
+	if net := own.At(0, a); net != nil {
+		return net.Name
 	}
 	return ""
 }

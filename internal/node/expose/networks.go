@@ -119,7 +119,7 @@ func (n *Networks) locked(ctx context.Context, f func() error) error {
 
 // run follows the networks, repairs the host's interfaces and leaves the networks that are no longer needed, until ctx ends.
 func (n *Networks) run(ctx context.Context) error {
-	changed, stop := n.host.WatchNetworks()
+	changed, stop := n.host.Catalogue.Watch()
 	defer stop()
 	tick := ticker.New(serviceInterval)
 	defer tick.Stop()

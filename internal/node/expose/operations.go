@@ -10,13 +10,14 @@ import (
 // Operations returns the operations on the host's addresses and services, and those for its programs.
 func (e *Exposure) Operations() []api.Handler {
 	s := e.Services
-	all := []api.Handler{
+	return []api.Handler{
 		api.Expose.By(e.Expose),
 		api.Hide.By(e.Hide),
 		api.Value(api.ListJoined, func() []api.Interface { return append([]api.Interface{}, e.Networks.interfaces()...) }),
 		api.ListContainers.By(e.listContainers),
 		api.SetHostProxy.By(e.HostProxy),
 		api.Dial.By(e.Dial),
+		api.LookupName.By(e.lookupName),
 		api.GetDenial.By(e.denial),
 		api.Ping.By(func(ctx context.Context, q api.Destination) (echo api.Echo, err error) {
 			echo.From, echo.RTT, err = e.Ping(ctx, q)
@@ -30,10 +31,6 @@ func (e *Exposure) Operations() []api.Handler {
 			return l, nil
 		}),
 	}
-	if e.Names != nil {
-		all = append(all, api.LookupName.By(e.lookupName))
-	}
-	return all
 }
 
 // Describe adds the host's addresses and services to its description.
@@ -71,7 +68,11 @@ func (e *Exposure) listContainers(ctx context.Context, q api.ContainersRequest) 
 		}
 	}
 	if e.Addresses != nil { // as warnings, because scripts parse the list
-		l.Warnings = append(l.Warnings, e.Addresses.Report().Duplicates(q.Names)...)
+		var only []api.Container
+		if len(q.Names) > 0 {
+			only = append([]api.Container{}, l.Containers...)
+		}
+		l.Warnings = append(l.Warnings, e.Addresses.Report().Duplicates(only)...)
 	}
 	return l, nil
 }

@@ -106,12 +106,12 @@ func (s *Services) place(ctx context.Context, one *api.PortService, was string) 
 	found := map[string]string{} // a target in each network
 	for _, text := range one.Targets {
 		host, _, _ := net.SplitHostPort(text) // checked with the request
-		addressesOf := func(name string) []netip.Addr { return s.containerAddresses(ctx, name) }
-		p, err := s.host.locate(host, cmp.Or(one.Network, was), addressesOf)
+		holders := s.targetHolders(ctx)
+		p, err := s.host.locate(host, cmp.Or(one.Network, was), holders)
 		if err != nil && one.Network == "" && was != "" {
-			p, err = s.host.locate(host, "", addressesOf)
+			p, err = s.host.locate(host, "", holders)
 		}
-		if err != nil && !errors.Is(err, errNoContainer) {
+		if err != nil && !isUnknown(err) {
 			return api.Invalid(err.Error())
 		}
 		if err == nil || p.Name != "" {
@@ -363,7 +363,7 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 		}
 		to, err := netip.ParseAddrPort(t.Address)
 		switch {
-		case err != nil && t.Kind == kindExport && t.Network == "" && len(s.host.Containers.Catalogue.List()) > 0:
+		case err != nil && t.Kind == kindExport && t.Network == "" && len(s.host.Catalogue.List()) > 0:
 			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name, and give --network if it will be in a created network", t.Target))
 		case err != nil:
 			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name", t.Target))

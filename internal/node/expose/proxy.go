@@ -86,7 +86,7 @@ func (e *Exposure) forProxy(ctx context.Context, host string) ([]netip.Addr, ove
 func (e *Exposure) isOutside(host string) bool {
 	a, err := netip.ParseAddr(host)
 	if err != nil {
-		name, _ := e.cutNetwork(host) // a network may be called like a top-level domain, so its name alone says nothing
+		name := e.parse(host).Name // a network may be called like a top-level domain, so its name alone says nothing
 		ours := e.Names != nil && strings.Contains(host, ".") && e.Cfg.Names.Domain.Holds(dns.Canonical(host))
 		return !ours && len(e.Names.Lookup(name)) == 0
 	}

@@ -40,10 +40,17 @@ func (e *Exposure) whyDown(ctx context.Context, t api.ServiceTarget) string {
 	if from < 0 || t.Kind == kindImport {
 		return ""
 	}
-	if rule := e.Denial(ctx, own[from].Addr(), to); rule != "" {
-		return fmt.Sprintf("the policy denies it (%s); allow tcp %d from the exporting host", rule, to.Port())
+	v, err := e.TestPolicy(ctx, api.Flow{From: own[from].Addr().String(), To: to.Addr().String(), Service: fmt.Sprint(to.Port())})
+	if err != nil || v.Allowed || v.Apart {
+		return ""
 	}
-	return ""
+	rule := "default deny"
+	if pod := slices.IndexFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed }); pod >= 0 {
+		rule = v.Pods[pod].String()
+	} else if v.Rule != "" {
+		rule = fmt.Sprintf("line %d: %s", v.Line, v.Rule)
+	}
+	return fmt.Sprintf("the policy denies it (%s); allow tcp %d from the exporting host", rule, to.Port())
 }
 
 // downWarning returns the warning about a target that has an address and is down.

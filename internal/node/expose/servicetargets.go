@@ -8,13 +8,16 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/runtime"
 	overlay "weave.example/weave/stack/host"
 )
@@ -218,7 +221,7 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 
 // exported returns the fit addresses of an export's target in the export's network.
 func (h *health) exported(ctx context.Context, host, network string) []netip.Addr {
-	p, err := h.host.locate(host, cmp.Or(network, api.DefaultNetwork), func(name string) []netip.Addr { return h.containerAddresses(ctx, name) })
+	p, err := h.host.locate(host, cmp.Or(network, api.DefaultNetwork), h.targetHolders(ctx))
 	if err != nil {
 		return nil
 	}
@@ -230,18 +233,22 @@ func (h *health) exported(ctx context.Context, host, network string) []netip.Add
 	if near := slices.DeleteFunc(slices.Clone(p.addrs), far); len(near) > 0 || p.Segment != 0 {
 		p.addrs = near
 	}
-	return h.host.Names.Fit(p.name, p.addrs)
+	return h.host.fit(p)
 }
 
-// containerAddresses returns the addresses in all networks of an export's target, which may be NAME@HOST.
-func (h *health) containerAddresses(ctx context.Context, text string) []netip.Addr {
-	if _, _, found := api.CutHost(text); !found {
-		return h.host.Containers.AddressesOf(ctx, text)
+// targetHolders returns Exposure.holders for the targets of exports. These prefer a container of this host that has the name as its own.
+func (h *health) targetHolders(ctx context.Context) func(directory.Ref) []dns.Record {
+	return func(ref directory.Ref) (all []dns.Record) {
+		if ref.Host == "" && !ref.Addr.IsValid() && !strings.Contains(ref.Name, "/") {
+			for _, a := range h.host.Containers.AddressesOf(ctx, ref.Name) {
+				all = append(all, dns.Record{Name: ref.Name, Addr: a})
+			}
+		}
+		if all == nil {
+			return h.host.holders(ref)
+		}
+		return all
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	addrs, _ := h.host.AddressesAt(ctx, text) // without an answer the target is down
-	return addrs
 }
 
 // lookupHosts concurrently renews the expired lookups of imported targets' host names.

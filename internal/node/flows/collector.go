@@ -8,13 +8,14 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/stack/filter"
 )
@@ -31,14 +32,14 @@ type Collector struct {
 	// Open is calls.Calls.Open.
 	Open func(ctx context.Context, to peer.Name, method string, request []byte, hold time.Duration) io.ReadCloser
 	// Members returns the nicknames of all hosts, reachable or not.
-	Members     func() map[peer.Name]string
-	Catalogue   func() api.Catalogue
-	AnyEndpoint func(context.Context, func(*filter.Endpoint) bool) (bool, error)
+	Members   func() map[peer.Name]string
+	Catalogue func() api.Catalogue
+	Directory func() *directory.Directory
 }
 
 // WatchFlows implements api.WatchFlows.
-func (c *Collector) WatchFlows(ctx context.Context, q api.FlowsRequest) (api.Events[api.FlowsUpdate], error) {
-	doubts, err := c.check(ctx, q)
+func (c *Collector) WatchFlows(_ context.Context, q api.FlowsRequest) (api.Events[api.FlowsUpdate], error) {
+	doubts, err := c.check(q)
 	if err != nil {
 		return nil, err
 	}
@@ -51,15 +52,16 @@ func (c *Collector) WatchFlows(ctx context.Context, q api.FlowsRequest) (api.Eve
 }
 
 // check refuses a wrong request. An unknown end is only a doubt, because a container may have ended or be about to start.
-func (c *Collector) check(ctx context.Context, q api.FlowsRequest) (doubts []string, err error) {
+func (c *Collector) check(q api.FlowsRequest) (doubts []string, err error) {
 	if q.For < 0 {
 		return nil, api.Invalid("the time to watch is negative; give one such as 30s or 10m")
 	}
 	if q.Label != "" && !filter.ValidLabel(q.Label) {
 		return nil, api.Invalid(fmt.Sprintf("%q is not the key of a label; give one such as tier, without a value", q.Label))
 	}
-	doubt := func(format, text string, match func(*filter.Endpoint) bool) {
-		if found, err := c.AnyEndpoint(ctx, match); err == nil && !found {
+	d := c.Directory()
+	doubt := func(format, text string, match func(directory.Entry) bool) {
+		if !slices.ContainsFunc(d.Entries, match) {
 			doubts = append(doubts, fmt.Sprintf(format, text))
 		}
 	}
@@ -68,13 +70,13 @@ func (c *Collector) check(ctx context.Context, q api.FlowsRequest) (doubts []str
 			if before, _, _ := strings.Cut(text, "/"); net.ParseIP(before) != nil {
 				return nil, api.Invalid(fmt.Sprintf("invalid subnet %q, should be like 10.32.1.0/24 or fd00:1::/64", text))
 			}
-			doubt("nothing in the network is called %q now; see 'weave ps --all-hosts'", text, func(e *filter.Endpoint) bool {
-				return means(text, describe(netip.Addr{}, e, ""), e)
+			doubt("nothing in the network is called %q now; see 'weave ps --all-hosts'", text, func(e directory.Entry) bool {
+				return selects(text, e, d.Networks)
 			})
 		}
 	}
 	if q.Label != "" {
-		doubt("no container has the label %q now", q.Label, func(e *filter.Endpoint) bool { return e.Labels[q.Label] != "" })
+		doubt("no container has the label %q now", q.Label, func(e directory.Entry) bool { return e.Labels[q.Label] != "" })
 	}
 	return doubts, c.Catalogue().CheckNetwork(q.Network)
 }
@@ -91,7 +93,7 @@ func (c *Collector) watch(ctx context.Context, q api.FlowsRequest, send func(api
 	for last := false; !last; {
 		select {
 		case <-b.changed:
-			pause(ctx, gather)
+			wait.Sleep(ctx, gather)
 		case <-done:
 			last = true
 		}
@@ -132,7 +134,7 @@ func (c *Collector) fill(ctx context.Context, q api.FlowsRequest, b *board) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	calls := map[peer.Name]chan struct{}{} // each is closed when its call has failed
-	for again := true; again; again = pause(asking, askAgain) {
+	for again := true; again; again = wait.Sleep(asking, askAgain) {
 		if end, _ := asking.Deadline(); q.For > 0 {
 			q.For = max(time.Until(end), time.Millisecond)
 		}

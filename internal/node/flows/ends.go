@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 )
@@ -53,21 +55,27 @@ func describe(a netip.Addr, owner *filter.Endpoint, label string) api.FlowEnd {
 	return e
 }
 
-// means reports whether a user's text stands for an end: by an address or subnet, or by a name, an ID, a service or a host, each
-// optionally with @HOST.
-func means(text string, e api.FlowEnd, owner *filter.Endpoint) bool {
-	if subnet, ok := parseSubnet(text); ok {
+// means reports whether a user's word stands for an end of a flow in a network.
+func means(word, network string, e api.FlowEnd, owner *filter.Endpoint) bool {
+	if subnet, ok := parseSubnet(word); ok {
 		return subnet.Contains(e.Address)
 	}
 	if owner == nil {
 		return false
 	}
+	entry := members.EntryOf(owner)
+	entry.Names = append(slices.Clip(entry.Names), e.Name) // a machine in a site has a name of its own
+	entry.Interfaces = []api.Interface{{Network: network, Addresses: []netip.Prefix{netip.PrefixFrom(e.Address, e.Address.BitLen())}}}
+	return selects(word, entry, []string{network})
+}
+
+// selects reports whether a word stands for an entry, or for its service, its project or its host.
+func selects(word string, e directory.Entry, networks []string) bool {
 	project, service, _ := strings.Cut(e.Service, "/")
-	c := api.Candidate{ID: e.ID, Names: []string{e.Name, e.Service, project, service, e.Host, e.Peer}, Registered: owner.Names}
-	return slices.ContainsFunc([]string{"", "@" + e.Host, "@" + e.Peer}, func(host string) bool {
-		_, by := api.Choose(strings.TrimSuffix(text, host), api.MinIDPrefix, []api.Candidate{c}, func(c api.Candidate) api.Candidate { return c })
-		return by != api.NoMatch
-	})
+	e.Names = append(slices.Clip(e.Names), e.Service, project, service, e.Nickname, e.Peer)
+	d := directory.Directory{Entries: []directory.Entry{e}, Networks: networks}
+	_, by := d.Find(d.Parse(word))
+	return by != directory.NoMatch
 }
 
 func parseSubnet(text string) (netip.Prefix, bool) {
@@ -84,7 +92,7 @@ func selected(q *api.FlowsRequest, r row) (row, bool) {
 		return r, false
 	}
 	for _, text := range q.Ends {
-		if !means(text, r.From, r.from) && !means(text, r.To, r.to) {
+		if !means(text, r.Network, r.From, r.from) && !means(text, r.Network, r.To, r.to) {
 			return r, false
 		}
 	}

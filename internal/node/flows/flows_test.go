@@ -14,7 +14,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/members"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/tally"
@@ -56,14 +57,19 @@ func (s *source) Tally() (list []tally.Count, _ error) {
 
 func address(n byte) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, n}) }
 
-func (r *rig) directory(context.Context, map[policies.Place]bool, time.Time) (d policies.Directory, _ error) {
+func (r *rig) inForce(context.Context) (doc *filter.Document, _ error) {
+	r.locked(func() { doc = r.policy })
+	return doc, nil
+}
+
+func (r *rig) owners(map[members.Place]bool, time.Time) map[members.Place]*filter.Endpoint {
+	all := map[members.Place]*filter.Endpoint{}
 	r.locked(func() {
-		d = policies.Directory{Policy: r.policy, Owners: map[policies.Place]*filter.Endpoint{}}
 		for n, name := range r.names {
-			d.Owners[policies.Place{Addr: address(n)}] = &filter.Endpoint{ID: "h/" + name, Peer: "h", Names: []string{name}, Addrs: []netip.Addr{address(n)}}
+			all[members.Place{Addr: address(n)}] = &filter.Endpoint{ID: "h/" + name, Peer: "h", Names: []string{name}, Addrs: []netip.Addr{address(n)}}
 		}
 	})
-	return d, nil
+	return all
 }
 
 func withRig(t *testing.T, test func(*rig)) {
@@ -72,8 +78,8 @@ func withRig(t *testing.T, test func(*rig)) {
 		for i := range r.recorders {
 			r.sources[i].rig = r
 			r.recorders[i] = NewRecorder(Host{
-				Source: &r.sources[i], Directory: r.directory, Hosts: func() int { return 2 },
-				Networks: func() func(policies.Place) string { return func(policies.Place) string { return "weave" } },
+				Source: &r.sources[i], Policy: r.inForce, Owners: r.owners, Hosts: func() int { return 2 },
+				Networks: func() func(members.Place) string { return func(members.Place) string { return "weave" } },
 			})
 		}
 		r.collector.Members = func() map[peer.Name]string { return map[peer.Name]string{{0}: "one", {1}: "two"} }
@@ -128,7 +134,7 @@ func (r *rig) watch(q api.FlowsRequest) {
 
 // after lets time pass, and returns the flows as sorted lines.
 func (r *rig) after(d time.Duration) (lines []string) {
-	pause(r.t.Context(), d)
+	wait.Sleep(r.t.Context(), d)
 	synctest.Wait()
 	r.locked(func() {
 		for _, f := range r.flows {
@@ -248,7 +254,7 @@ func TestDropsWithoutRule(t *testing.T) {
 func TestLastingDenials(t *testing.T) {
 	withRig(t, func(r *rig) {
 		go func() { // like Run, whose ticker is not simulated
-			for ctx := r.t.Context(); pause(ctx, idleInterval); {
+			for ctx := r.t.Context(); wait.Sleep(ctx, idleInterval); {
 				r.recorders[0].collect(ctx, 0)
 			}
 		}()

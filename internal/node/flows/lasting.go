@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/stack/filter"
 )
 
@@ -44,7 +44,7 @@ func (r *Recorder) lastingDenials(now time.Time) (texts []string) {
 			latest[k] = run
 		}
 	}
-	owners := map[policies.Place]*filter.Endpoint{}
+	owners := map[members.Place]*filter.Endpoint{}
 	for k, f := range latest {
 		if f.LastSeen.Sub(f.since) < minLasting {
 			delete(latest, k)

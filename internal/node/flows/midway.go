@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/stack/tally"
 )
 
@@ -16,8 +16,8 @@ const orientTime = 5 * time.Second
 func (r *Recorder) orient(ctx context.Context, counts []tally.Count) []tally.Count {
 	ctx, cancel := context.WithTimeout(ctx, orientTime)
 	defer cancel()
-	listening := map[policies.Place]map[uint16]bool{} // nil for a place that cannot be asked
-	ports := func(p policies.Place) map[uint16]bool {
+	listening := map[members.Place]map[uint16]bool{} // nil for a place that cannot be asked
+	ports := func(p members.Place) map[uint16]bool {
 		if _, asked := listening[p]; !asked && ctx.Err() == nil {
 			listening[p] = r.Listening(ctx, p)
 		}

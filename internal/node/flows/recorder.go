@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/tally"
@@ -37,15 +38,16 @@ type Source interface {
 
 // Host holds the dependencies of a Recorder.
 type Host struct {
-	Source    Source
-	Directory func(context.Context, map[policies.Place]bool, time.Time) (policies.Directory, error)
-	Outdated  <-chan struct{} // see policies.Loop.Outdated
+	Source   Source
+	Policy   func(context.Context) (*filter.Document, error)                            // see policies.Loop.InForce
+	Owners   func(map[members.Place]bool, time.Time) map[members.Place]*filter.Endpoint // see members.Table.Owners
+	Outdated <-chan struct{}                                                            // see policies.Loop.Outdated
 	// Networks returns a function that names the network of a place.
-	Networks func() func(policies.Place) string
+	Networks func() func(members.Place) string
 	// PodsDeny returns why Kubernetes network policies deny a flow, or "". It is nil outside a cluster.
 	PodsDeny func(from, to netip.Addr, proto uint8, port uint16) string
 	// Listening returns the TCP ports on which a container of this host accepts connections, or nil for any other place.
-	Listening func(context.Context, policies.Place) map[uint16]bool
+	Listening func(context.Context, members.Place) map[uint16]bool
 	Hosts     func() int // in the network
 }
 
@@ -92,22 +94,13 @@ func (r *Recorder) Run(ctx context.Context) error {
 		r.mu.Lock()
 		r.collect(ctx, awaitNames)
 		r.mu.Unlock()
-		pause(ctx, leastRest)
+		wait.Sleep(ctx, leastRest)
 	}
 }
 
-// pause waits for a while, and reports whether ctx still lasts.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
-// collect reads the source, and adds the flows to the denials and the watches. Counts younger than wait are held back while an end has no
+// collect reads the source, and adds the flows to the denials and the watches. Counts younger than hold are held back while an end has no
 // name. The caller holds mu.
-func (r *Recorder) collect(ctx context.Context, wait time.Duration) {
+func (r *Recorder) collect(ctx context.Context, hold time.Duration) {
 	now := reading{since: r.readAt, at: time.Now(), policies: []*filter.Document{r.policy}}
 	now.counts, r.fault = r.Source.Tally()
 	now.counts = slices.DeleteFunc(r.orient(ctx, now.counts), func(c tally.Count) bool {
@@ -116,21 +109,22 @@ func (r *Recorder) collect(ctx context.Context, wait time.Duration) {
 	all := append(r.unnamed, now)
 	r.unnamed, r.readAt = nil, now.at
 	for i, one := range all {
-		directory, err := r.Directory(ctx, one.places(), one.since)
+		policy, err := r.Policy(ctx)
 		if err != nil { // the caller has left; the next one names the counts
 			r.unnamed = append(r.unnamed, all[i:]...)
 			break
 		}
-		if !slices.Contains(one.policies, directory.Policy) {
-			one.policies = append(one.policies, directory.Policy)
+		owners := r.Owners(one.places(), one.since)
+		if !slices.Contains(one.policies, policy) {
+			one.policies = append(one.policies, policy)
 		}
-		if held := one; now.at.Sub(one.at) < wait {
-			if one.counts, held.counts = splitNamed(one.counts, directory); len(held.counts) > 0 {
+		if held := one; now.at.Sub(one.at) < hold {
+			if one.counts, held.counts = splitNamed(one.counts, owners); len(held.counts) > 0 {
 				r.unnamed = append(r.unnamed, held)
 			}
 		}
-		r.policy = directory.Policy
-		r.record(one, directory)
+		r.policy = policy
+		r.record(one, owners)
 	}
 	r.denials.trim()
 	r.denials.expire(now.at.Add(-keepDenials))
@@ -146,8 +140,8 @@ func (r *Recorder) collect(ctx context.Context, wait time.Duration) {
 	r.nextRead = time.Now().Add(rest)
 }
 
-func (r *reading) places() map[policies.Place]bool {
-	all := map[policies.Place]bool{}
+func (r *reading) places() map[members.Place]bool {
+	all := map[members.Place]bool{}
 	for _, c := range r.counts {
 		from, to := placesOf(c.Key)
 		all[from], all[to] = true, true
@@ -155,14 +149,14 @@ func (r *reading) places() map[policies.Place]bool {
 	return all
 }
 
-func placesOf(k tally.Key) (from, to policies.Place) {
-	return policies.Place{Segment: k.Segment, Addr: k.From}, policies.Place{Segment: k.Segment, Addr: k.To}
+func placesOf(k tally.Key) (from, to members.Place) {
+	return members.Place{Segment: k.Segment, Addr: k.From}, members.Place{Segment: k.Segment, Addr: k.To}
 }
 
 // splitNamed separates the counts whose ends both have names from the others.
-func splitNamed(counts []tally.Count, d policies.Directory) (named, others []tally.Count) {
-	hasName := func(p policies.Place) bool {
-		e := d.Owners[p]
+func splitNamed(counts []tally.Count, owners map[members.Place]*filter.Endpoint) (named, others []tally.Count) {
+	hasName := func(p members.Place) bool {
+		e := owners[p]
 		return !p.Addr.IsGlobalUnicast() || e != nil && (e.Host || len(e.Names) > 0) && e.Labels[filter.UnknownLabel] == ""
 	}
 	for _, c := range counts {
@@ -176,20 +170,20 @@ func splitNamed(counts []tally.Count, d policies.Directory) (named, others []tal
 }
 
 // record adds the flows of a reading to the denials and the watches.
-func (r *Recorder) record(one reading, d policies.Directory) {
+func (r *Recorder) record(one reading, owners map[members.Place]*filter.Endpoint) {
 	if len(one.counts) == 0 {
 		return
 	}
 	var judges []judge
 	for _, doc := range one.policies {
-		judges = append(judges, newJudge(doc, d.Owners))
+		judges = append(judges, newJudge(doc, owners))
 	}
 	network := r.Networks()
-	dropped, missed := map[tally.Key]tally.Count{}, map[policies.Place]bool{}
+	dropped, missed := map[tally.Key]tally.Count{}, map[members.Place]bool{}
 	slices.SortStableFunc(one.counts, func(a, b tally.Count) int { return int(b.Kind) - int(a.Kind) }) // Missed, Denied, Seen
 	for _, c := range sum(one.counts) {
 		from, to := placesOf(c.Key)
-		f := row{counted: c.Key, from: d.Owners[from], to: d.Owners[to]}
+		f := row{counted: c.Key, from: owners[from], to: owners[to]}
 		f.From, f.To = describe(c.From, f.from, ""), describe(c.To, f.to, "")
 		if c.Kind == tally.Missed {
 			missed[from] = true

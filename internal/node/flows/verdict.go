@@ -2,7 +2,7 @@ package flows
 
 import (
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/tally"
 )
@@ -18,7 +18,7 @@ type ruling struct {
 type judge func(tally.Key) ruling
 
 // newJudge returns the judge of a policy, which may be nil, for the flows between some owners.
-func newJudge(doc *filter.Document, owners map[policies.Place]*filter.Endpoint) judge {
+func newJudge(doc *filter.Document, owners map[members.Place]*filter.Endpoint) judge {
 	if doc == nil {
 		return func(tally.Key) ruling { return ruling{verdict: api.FlowAllowed} }
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/stack/tally"
 )
@@ -63,7 +64,7 @@ func (r *Recorder) Serve(ctx context.Context, _ peer.Name, request []byte, reply
 		if rest := time.Until(end); w.For > 0 && rest <= interval {
 			interval, last = rest, true
 		}
-		if !pause(ctx, interval) {
+		if !wait.Sleep(ctx, interval) {
 			return ctx.Err()
 		}
 		all := last || time.Now().After(turn)

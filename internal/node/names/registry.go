@@ -298,14 +298,18 @@ func (l *Loop) setOf(name string) *dns.Set {
 	return l.index.Name([]byte(dns.Canonical(l.Cfg.Domain.Qualify(strings.TrimSuffix(name, ".")))))
 }
 
-// Fit returns those of a name's addresses whose holders are fit, or all if there are none.
-func (l *Loop) Fit(name string, addrs []netip.Addr) []netip.Addr {
-	if set := l.setOf(name); set != nil {
-		if fit := slices.DeleteFunc(slices.Clone(addrs), set.Unfit); len(fit) > 0 {
-			return fit
+// Fit returns the addresses whose holders are fit under all of some names, or all addresses if there are none.
+func (l *Loop) Fit(names []string, addrs []netip.Addr) []netip.Addr {
+	fit := slices.Clone(addrs)
+	for _, name := range names {
+		if set := l.setOf(name); set != nil {
+			fit = slices.DeleteFunc(fit, set.Unfit)
 		}
 	}
-	return addrs
+	if len(fit) == 0 {
+		return addrs
+	}
+	return fit
 }
 
 // At returns a holder's names for an address.

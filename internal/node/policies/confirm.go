@@ -114,7 +114,7 @@ func (l *Loop) spread(ctx context.Context) error {
 	if r, err = l.ask(ctx, catchUp{}); err != nil { // with the containers that have come meanwhile
 		return err
 	}
-	hosts := l.Members()
+	hosts := l.Hosts()
 	delete(hosts, l.Name)
 	for host, err := range l.askAll(ctx, hosts, change{Incarnation: r.endpoints.Incarnation, Endpoints: r.endpoints.Version}, endpointWait) {
 		l.log.Debug("a host has not confirmed a new container", "host", host, "err", err)
@@ -127,12 +127,12 @@ func (l *Loop) spread(ctx context.Context) error {
 
 // unconfirmed returns a warning for each host that does not confirm a policy, including this one.
 func (l *Loop) unconfirmed(ctx context.Context, d policy.Document) (warnings []string) {
-	hosts := l.Members()
+	hosts := l.Hosts()
 	var fault string
 	if _, err := l.ask(ctx, inspection(func() {
-		for k := range l.known { // a host that is down may have containers, and own no addresses
+		for k := range l.Table.All() { // a host that is down may have containers, and own no addresses
 			if l.remote(k) {
-				hosts[k.origin] = l.nicknames[k.origin]
+				hosts[k.Origin] = l.Table.Nickname(k.Origin)
 			}
 		}
 		fault = l.trouble()

@@ -37,5 +37,5 @@
 // Anti-spoofing is separate. It restricts the source addresses of one port, by a second nftables table that runs before the bridge learns,
 // or by filter.Guard. It applies to engines' containers, not to plain namespaces.
 //
-// This package does not track the host's own endpoints. It gets them from the Endpoints interface.
+// This package gets the host's own endpoints from the Endpoints interface, and puts those of all hosts into a members.Table.
 package policies

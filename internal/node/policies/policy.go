@@ -14,6 +14,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
@@ -38,26 +39,23 @@ const (
 // Loop owns policy.Core and the state derived from it: the members of each rule, and the filter in the kernel or the data plane.
 type Loop struct {
 	Host
-	loop      *loop
-	core      *policy.Core
-	log       *slog.Logger
-	Shown     atomic.Pointer[api.PolicyStatus]
-	touched   touched
-	doc       *filter.Document // nil if there is no policy
-	fault     string           // why the kernel has refused doc
-	unread    string           // why the network's policy is not doc
-	known     map[endKey]policy.Endpoint
-	nicknames map[peer.Name]string
-	reported  map[peer.Name]uint64
-	carried   peer.Carried
-	dirty     map[peer.Name]bool // peers whose endpoints are not saved yet
-	due       policyTimes
-	user      policyUser
-	members   *filter.Members
-	clients   map[string]bool           // by name
-	sites     map[string][]netip.Prefix // by the client's name
-	departed  []departure               // the latest last
-	outdated  chan struct{}
+	loop     *loop
+	core     *policy.Core
+	log      *slog.Logger
+	Shown    atomic.Pointer[api.PolicyStatus]
+	touched  touched
+	doc      *filter.Document // nil if there is no policy
+	fault    string           // why the kernel has refused doc
+	unread   string           // why the network's policy is not doc
+	reported map[peer.Name]uint64
+	carried  peer.Carried
+	dirty    map[peer.Name]bool // peers whose endpoints are not saved yet
+	due      policyTimes
+	user     policyUser
+	members  *filter.Members
+	clients  map[string]bool           // by name
+	sites    map[string][]netip.Prefix // by the client's name
+	outdated chan struct{}
 	confirmations
 
 	untracked struct { // the counter's last value, and the earliest time for the next warning
@@ -68,15 +66,15 @@ type Loop struct {
 
 // Host holds the loop's dependencies.
 type Host struct {
-	Name        peer.Name
-	Store       *store.Store
-	Mesh        *mesh.Loop
-	Bridge      *netlink.Host       // enforces the policy in the kernel; nil without root
-	Data        *datapath.Dataplane // enforces the policy if Bridge is nil
-	Ends        Endpoints
-	HostOwnerID string                      // owner ID of the host's own endpoint
-	Clients     func() []Client             // may be nil; call Wake when the result changes
-	Members     func() map[peer.Name]string // returns the nicknames of all hosts, reachable or not
+	Name    peer.Name
+	Store   *store.Store
+	Mesh    *mesh.Loop
+	Bridge  *netlink.Host       // enforces the policy in the kernel; nil without root
+	Data    *datapath.Dataplane // enforces the policy if Bridge is nil
+	Ends    Endpoints
+	Table   *members.Table              // the loop keeps it up to date
+	Clients func() []Client             // may be nil; call Wake when the result changes
+	Hosts   func() map[peer.Name]string // returns the nicknames of all hosts, reachable or not
 }
 
 // Endpoints provides this host's endpoints.
@@ -87,14 +85,8 @@ type Endpoints interface {
 	Count() int
 }
 
-// endKey identifies an endpoint in the network.
-type endKey struct {
-	origin peer.Name
-	id     string
-}
-
 // remote reports whether another peer has announced the endpoint.
-func (l *Loop) remote(k endKey) bool { return k.origin != l.Name && !k.origin.IsZero() }
+func (l *Loop) remote(k members.Key) bool { return k.Origin != l.Name && !k.Origin.IsZero() }
 
 // policyTimes holds the deadlines of periodic work. A zero time means that nothing is due.
 type policyTimes struct{ save, retry, count time.Time }
@@ -113,21 +105,16 @@ type (
 
 // The loop's inputs are those of the core, and these questions.
 type (
-	inspection      func()   // reads the loop's state
-	catchUp         struct{} // applies what has changed on this host
-	undoCommand     struct{}
-	statusQuestion  struct{}
-	testQuestion    struct{ from, to, service string } // the arguments of `weave policy test`
-	addressQuestion struct {
-		container string
-		segments  []uint16
-	}
+	inspection     func()   // reads the loop's state
+	catchUp        struct{} // applies what has changed on this host
+	undoCommand    struct{}
+	statusQuestion struct{}
+	testQuestion   struct{ from, to, service string } // the arguments of `weave policy test`
 )
 
 type policyReply struct {
 	status    api.PolicyStatus
 	verdict   api.PolicyVerdict
-	addrs     []netip.Addr
 	document  policy.Document
 	endpoints gossip.Held
 	err       error
@@ -151,7 +138,8 @@ func (l *Loop) load() policy.Recall {
 		if err != nil || json.Unmarshal(s.Value, &o) != nil {
 			continue // the peer will send them again
 		}
-		was.Origins[name], l.nicknames[name] = o.Endpoints, o.Nickname
+		was.Origins[name] = o.Endpoints
+		l.Table.SetNickname(name, o.Nickname)
 	}
 	return was
 }
@@ -159,7 +147,7 @@ func (l *Loop) load() policy.Recall {
 // Run runs the loop until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
 	defer l.save()
-	l.Touch(l.HostOwnerID) // the first pass reads all endpoints
+	l.Touch(api.HostOwner) // the first pass reads all endpoints
 	return l.loop.Run(ctx)
 }
 
@@ -202,8 +190,6 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 		r.status = l.Show()
 	case testQuestion:
 		r.verdict, r.err = l.test(in)
-	case addressQuestion:
-		r.addrs = l.addressesIn(in.segments, in.container)
 	default:
 		fx.Reply = nil
 	}
@@ -260,7 +246,7 @@ func (l *Loop) save() {
 	for name := range l.dirty {
 		s := store.Save{Key: policyOrigin + name.String()}
 		if list := l.core.Endpoints(name); len(list) > 0 {
-			s.Value, _ = json.Marshal(savedOrigin{l.nicknames[name], list}) // cannot fail
+			s.Value, _ = json.Marshal(savedOrigin{l.Table.Nickname(name), list}) // cannot fail
 		}
 		saves = append(saves, s)
 	}
@@ -274,13 +260,12 @@ func (l *Loop) pollMesh() []any {
 	now := v.Incarnations()
 	var renamed []policy.Change
 	for _, p := range v.Peers {
-		if l.nicknames[p.Name] == p.Nickname {
+		if !l.Table.SetNickname(p.Name, p.Nickname) {
 			continue
 		}
-		l.nicknames[p.Name] = p.Nickname
-		for k, e := range l.known {
-			if k.origin == p.Name {
-				renamed = append(renamed, policy.Change{Origin: k.origin, Endpoint: e})
+		for k, e := range l.Table.All() {
+			if k.Origin == p.Name {
+				renamed = append(renamed, policy.Change{Origin: k.Origin, Endpoint: e})
 			}
 		}
 	}
@@ -297,12 +282,10 @@ func Open(host Host, log *slog.Logger) *Loop {
 	self := host.Mesh.View.Load().Self
 	l := &Loop{
 		Host: host, log: log,
-		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()}),
-		known:     map[endKey]policy.Endpoint{},
-		nicknames: map[peer.Name]string{},
-		outdated:  make(chan struct{}, 1),
-		dirty:     map[peer.Name]bool{},
-		user:      policyUser{counts: filter.NewCounts()},
+		core:     policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()}),
+		outdated: make(chan struct{}, 1),
+		dirty:    map[peer.Name]bool{},
+		user:     policyUser{counts: filter.NewCounts()},
 	}
 	l.touched.all, l.touched.owners = true, map[string]bool{}
 	was := l.load()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/nstest"
 	"weave.example/weave/internal/store"
@@ -37,8 +38,8 @@ func BenchmarkPolicyOfThousands(b *testing.B) {
 	defer st.Close()
 	self := peer.Name{1}
 	l := &Loop{
-		Host: Host{Bridge: h, Store: st, Name: self, Mesh: &mesh.Loop{In: make(chan peer.Input, 1)}}, log: slog.New(slog.DiscardHandler), core: policy.New(policy.Config{Name: self, Rand: rand.NewPCG(1, 2)}),
-		known: map[endKey]policy.Endpoint{}, nicknames: map[peer.Name]string{}, dirty: map[peer.Name]bool{}, user: policyUser{counts: filter.NewCounts()},
+		Host: Host{Bridge: h, Store: st, Name: self, Table: members.New(nil), Mesh: &mesh.Loop{In: make(chan peer.Input, 1)}}, log: slog.New(slog.DiscardHandler), core: policy.New(policy.Config{Name: self, Rand: rand.NewPCG(1, 2)}),
+		dirty: map[peer.Name]bool{}, user: policyUser{counts: filter.NewCounts()},
 	}
 	var list []policy.Endpoint
 	for i := range 1000 {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -139,12 +138,6 @@ func (l *Loop) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, e
 	return r.verdict, err
 }
 
-// AddressesOf returns the addresses in some segments of the containers that a name stands for, such as web@host2. It asks no other host.
-func (l *Loop) AddressesOf(ctx context.Context, container string, segments []uint16) ([]netip.Addr, error) {
-	r, err := l.ask(ctx, addressQuestion{container, segments})
-	return r.addrs, err
-}
-
 // ask submits a request to the loop and waits for the reply.
 func (l *Loop) ask(ctx context.Context, in any) (policyReply, error) {
 	r, err := l.loop.Call(ctx, in)
@@ -154,7 +147,7 @@ func (l *Loop) ask(ctx context.Context, in any) (policyReply, error) {
 // Show reads the counters and returns the policy's status. If there is a policy, it also publishes the status in Shown.
 func (l *Loop) Show() api.PolicyStatus {
 	d := l.core.Document()
-	s := api.PolicyStatus{Version: d.Number, Fault: l.trouble(), Endpoints: len(l.known), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
+	s := api.PolicyStatus{Version: d.Number, Fault: l.trouble(), Endpoints: l.Table.Len(), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
 	s.Text, s.Audit = filter.Source(d.Text)
 	if d.Version > 0 {
 		s.Author, s.SetAt = l.peerName(d.Author), d.Time
@@ -226,7 +219,7 @@ func (l *Loop) command(c policy.Command) api.PolicyCommand {
 
 // peerName formats a peer's name and nickname.
 func (l *Loop) peerName(n peer.Name) string {
-	if nick := l.nicknames[n]; nick != "" {
+	if nick := l.Table.Nickname(n); nick != "" {
 		return n.String() + "(" + nick + ")"
 	}
 	return n.String()
@@ -298,3 +291,19 @@ func (l *Loop) emptyGroupWarnings(doc *filter.Document) []string {
 	}
 	return []string{fmt.Sprintf("nobody is in groups %s now: compare their lines with 'weave ps' and the names and labels of containers", strings.Join(empty, ", "))}
 }
+
+// InForce returns the policy that this host enforces, or nil. By then the Table has all changes of this host's endpoints.
+func (l *Loop) InForce(ctx context.Context) (*filter.Document, error) {
+	var doc *filter.Document
+	if _, err := l.ask(ctx, inspection(func() {
+		if l.trouble() == "" {
+			doc = l.doc
+		}
+	})); err != nil {
+		return nil, err
+	}
+	return doc, nil
+}
+
+// Outdated returns a channel that signals a new policy or an address that was given up. Earlier packets should then be named soon.
+func (l *Loop) Outdated() <-chan struct{} { return l.outdated }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/stack/policy"
 )
 
@@ -47,7 +48,7 @@ func (l *Loop) pollClients() []any {
 	for _, c := range l.Clients() {
 		e := c.endpoint()
 		all.Endpoints = append(all.Endpoints, e)
-		if had := l.known[endKey{id: c.Name}]; !slices.Equal(e.Addrs, had.Addrs) || !slices.Equal(e.Links, had.Links) {
+		if had := l.Table.Get(members.Key{ID: c.Name}); !slices.Equal(e.Addrs, had.Addrs) || !slices.Equal(e.Links, had.Links) {
 			changes = append(changes, policy.Change{Endpoint: e})
 		}
 		if len(c.Routes) > 0 {
@@ -61,6 +62,7 @@ func (l *Loop) pollClients() []any {
 	}
 	l.changed(changes)
 	if !maps.EqualFunc(sites, l.sites, slices.Equal) {
+		l.Table.SetSites(sites)
 		if l.sites = sites; l.doc != nil {
 			l.applyDocument()
 		}

@@ -2,12 +2,12 @@ package policies
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
@@ -15,20 +15,20 @@ import (
 // end is one side of the connection in `weave policy test`.
 type end struct {
 	addr   netip.Addr
-	holder endKey       // zero if no known endpoint has the address
+	holder members.Key  // zero if no known endpoint has the address
 	link   *policy.Link // nil if unknown
 }
 
 // ends returns one end for each address of an endpoint.
-func (l *Loop) ends(k endKey) []end {
-	e := l.known[k]
+func (l *Loop) ends(k members.Key) []end {
+	e := l.Table.Get(k)
 	var out []end
 	for i, a := range e.Addrs {
 		one := end{addr: a, holder: k}
 		switch {
 		case i < len(e.Links):
 			one.link = &e.Links[i]
-		case k.id == l.HostOwnerID: // hosts are in segment 0; a zero prefix length matches every subnet
+		case k.ID == api.HostOwner: // hosts are in segment 0; a zero prefix length matches every subnet
 			one.link = &policy.Link{}
 		}
 		out = append(out, one)
@@ -36,71 +36,26 @@ func (l *Loop) ends(k endKey) []end {
 	return out
 }
 
-// find resolves an address, a name or an ID to the ends of one endpoint, or of one address.
-func (l *Loop) find(text string) ([]end, error) {
-	found := l.matches(text)
-	switch len(found) {
-	case 0:
-		return nil, api.Invalid(fmt.Sprintf("there is no container %q on this network: give its name or an address", text))
-	case 1:
-		return found[0], nil
+// find returns the ends that a word stands for: those of one endpoint, or of one address. An address need not be known.
+func (l *Loop) find(word string) (ends []end, err error) {
+	d := l.Table.Directory()
+	ref := d.Parse(word)
+	found, by := d.Find(ref)
+	found = slices.DeleteFunc(found, func(e directory.Entry) bool { return len(e.Interfaces) == 0 }) // a host that is not exposed
+	if by == directory.NoMatch && ref.Addr.IsValid() && ref.Host+ref.Network == "" {
+		return []end{{addr: ref.Addr.WithZone("")}}, nil
 	}
-	var addresses []string
-	for _, ends := range found {
-		if len(ends) > 0 {
-			addresses = append(addresses, ends[0].addr.String())
+	if _, err := d.One(ref, found); err != nil && by != directory.ByAddress { // each segment may have the address
+		return nil, err
+	}
+	for _, e := range found {
+		addrs := e.Addrs()
+		if by == directory.ByAddress {
+			addrs = []netip.Addr{ref.Addr.WithZone("")}
 		}
+		ends = append(ends, slices.DeleteFunc(l.ends(members.KeyOf(e)), func(one end) bool { return !slices.Contains(addrs, one.addr) })...)
 	}
-	slices.Sort(addresses)
-	return nil, api.Invalid(fmt.Sprintf("%d containers are called %q; give a container's own name, NAME@HOST or an address: %s", len(found), text, api.Some(addresses)))
-}
-
-// matches returns the ends of each endpoint that an address, a name or an ID stands for. Each may be followed by @HOST.
-func (l *Loop) matches(text string) (found [][]end) {
-	name, keys := text, slices.Collect(maps.Keys(l.known))
-	literal := func(k endKey) bool { return slices.Contains(l.known[k].Names, text) } // a namespace may have @ in its name
-	short, there := api.AtHost(text, keys, func(k endKey) (string, string) { return k.origin.String(), l.nicknames[k.origin] })
-	if there != nil && !slices.ContainsFunc(keys, literal) {
-		name, keys = short, there
-	}
-	if a, err := netip.ParseAddr(name); err == nil {
-		ends := l.findAddress(a.Unmap().WithZone(""))
-		if ends = slices.DeleteFunc(ends, func(e end) bool { return name != text && !slices.Contains(keys, e.holder) }); len(ends) > 0 {
-			return [][]end{ends}
-		}
-	}
-	chosen, _ := api.Choose(name, api.MinIDPrefix, keys, func(k endKey) api.Candidate {
-		return api.Candidate{ID: k.id, Names: l.known[k].Names}
-	})
-	for _, k := range chosen {
-		found = append(found, l.ends(k))
-	}
-	return found
-}
-
-// addressesIn returns the addresses in some segments of all endpoints that text stands for.
-func (l *Loop) addressesIn(segments []uint16, text string) (addrs []netip.Addr) {
-	for _, e := range slices.Concat(l.matches(text)...) {
-		if e.link == nil || slices.Contains(segments, e.link.Segment) {
-			addrs = append(addrs, e.addr)
-		}
-	}
-	slices.SortFunc(addrs, netip.Addr.Compare)
-	return addrs
-}
-
-// findAddress returns the ends with an address. There may be one in each segment.
-func (l *Loop) findAddress(a netip.Addr) []end {
-	var out []end
-	for k, e := range l.known {
-		if i := slices.Index(e.Addrs, a); i >= 0 {
-			out = append(out, l.ends(k)[i])
-		}
-	}
-	if len(out) == 0 {
-		return []end{{addr: a}}
-	}
-	return out
+	return ends, nil
 }
 
 // distance says how two ends are connected, regardless of the policy.
@@ -149,9 +104,9 @@ func pair(from, to []end) (a, b end, least distance, ok bool) {
 // describe converts an end for the API.
 func (l *Loop) describe(e end) api.PolicyEnd {
 	out := api.PolicyEnd{Address: e.addr.String()}
-	if known, ok := l.known[e.holder]; ok {
-		if out.Name = e.holder.id; !e.holder.origin.IsZero() {
-			out.Peer, out.Origin = l.peerName(e.holder.origin), e.holder.origin.String()
+	if known := l.Table.Get(e.holder); len(known.Addrs) > 0 {
+		if out.Name = e.holder.ID; !e.holder.Origin.IsZero() {
+			out.Peer, out.Origin = l.peerName(e.holder.Origin), e.holder.Origin.String()
 		}
 		if out.Unknown = known.Labels[filter.UnknownLabel] != ""; len(known.Names) > 0 {
 			out.Name = known.Names[0]

@@ -1,12 +1,13 @@
 package policies
 
 import (
-	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
 
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/policy"
 )
 
@@ -41,45 +42,41 @@ func TestPair(t *testing.T) {
 	}
 }
 
-// A name wins over the start of another container's ID.
-func TestFindPrefersNames(t *testing.T) {
-	l := &Loop{known: map[endKey]policy.Endpoint{
-		{id: "0123456789abcdef"}: {Addrs: []netip.Addr{netip.MustParseAddr("10.32.0.1")}},
-		{id: "fedcba9876543210"}: {Addrs: []netip.Addr{netip.MustParseAddr("10.32.0.2")}, Names: []string{"0123456789ab"}},
-	}}
-	for text, want := range map[string]string{"0123456789ab": "10.32.0.2", "0123456789abc": "10.32.0.1", "fedcba": "10.32.0.2", "fed": ""} {
-		got := ""
-		if ends, err := l.find(text); err == nil {
-			got = ends[0].addr.String()
-		}
-		if got != want {
-			t.Errorf("%s is %q, want %q", text, got, want)
-		}
-	}
-}
-
-func TestAddressesAtHost(t *testing.T) {
+// A word stands for the addresses of one container. An address need not be a container's.
+func TestFind(t *testing.T) {
 	one, two := peer.Name{2, 0, 0, 0, 0, 1}, peer.Name{2, 0, 0, 0, 0, 2}
-	named := func(name, addr string, segment uint16) policy.Endpoint {
-		return policy.Endpoint{Names: []string{name}, Addrs: []netip.Addr{netip.MustParseAddr(addr)}, Links: []policy.Link{{Segment: segment}}}
-	}
-	l := &Loop{nicknames: map[peer.Name]string{one: "one", two: "two"}, known: map[endKey]policy.Endpoint{
-		{one, "a"}: named("web", "10.32.0.1", 0),
-		{two, "b"}: named("web", "10.32.0.2", 0),
-		{two, "c"}: named("apart", "10.32.0.1", 1),
-		{two, "e"}: named("db", "10.32.0.5", 0),
-		{two, "f"}: named("db", "10.32.0.6", 0),
-		{two, "d"}: named("odd@one", "10.32.0.4", 0),
-	}}
-	for text, want := range map[string]string{
-		"web@one": "10.32.0.1", "web@two": "10.32.0.2", "web@" + two.String(): "10.32.0.2", "10.32.0.2@two": "10.32.0.2", "odd@one": "10.32.0.4",
-		"web": "10.32.0.1 10.32.0.2", "db@two": "10.32.0.5 10.32.0.6", "web@three": "", "10.32.0.2@one": "", "apart@two": "",
-	} {
-		if got := fmt.Sprint(l.addressesIn([]uint16{0}, text)); got != "["+want+"]" {
-			t.Errorf("%s has %s, want [%s]", text, got, want)
+	l := &Loop{Host: Host{Table: members.New(func() *networks.View { return &networks.View{Networks: networks.List{{Name: "back", Segment: 1}}} })}}
+	l.Table.SetNickname(one, "one")
+	l.Table.SetNickname(two, "two")
+	put := func(host peer.Name, id, name string, addrs ...string) { // the second address is in segment 1
+		e := policy.Endpoint{ID: id, Names: strings.Fields(name)}
+		for i, a := range addrs {
+			e.Addrs, e.Links = append(e.Addrs, netip.MustParseAddr(a)), append(e.Links, policy.Link{Segment: uint16(i)})
 		}
+		l.Table.Put(members.Key{Origin: host, ID: id}, e)
 	}
-	if _, err := l.find("db@two"); err == nil || !strings.HasSuffix(err.Error(), ": 10.32.0.5, 10.32.0.6") {
-		t.Errorf("two replicas: got %v, want an error with their addresses", err)
+	put(one, "0123456789abcdef", "", "10.32.0.8")
+	put(one, "fedcba9876543210", "0123456789ab", "10.32.0.9")
+	put(one, "a", "web", "10.32.0.1")
+	put(two, "b", "web", "10.32.0.2")
+	put(two, "c", "both", "10.32.0.3", "10.32.0.1")
+	put(two, "d", "odd@one", "10.32.0.4")
+	put(two, "e", "db", "10.32.0.5")
+	put(two, "f", "db", "10.32.0.6")
+	put(peer.Name{}, "phone", "phone", "10.32.0.7")
+	for word, want := range map[string]string{
+		"0123456789ab": "10.32.0.9", "0123456789abc": "10.32.0.8", "fedcba": "10.32.0.9", "fed": `no container is called "fed"`,
+		"web@one": "10.32.0.1", "web@two": "10.32.0.2", "web@" + two.String(): "10.32.0.2", "10.32.0.2@two": "10.32.0.2", "odd@one": "10.32.0.4",
+		"both": "10.32.0.3 10.32.0.1", "both.back": "10.32.0.1", "PHONE": "10.32.0.7", "192.0.2.1": "192.0.2.1", "10.32.0.1": "10.32.0.1 10.32.0.1",
+		"web": ": web@one, web@two", "db@two": ": 10.32.0.5, 10.32.0.6", "web@three": `no host "three"`, "10.32.0.2@one": "no container", "one": "no container",
+	} {
+		var got []string
+		ends, err := l.find(word)
+		for _, e := range ends {
+			got = append(got, e.addr.String())
+		}
+		if err == nil && strings.Join(got, " ") != want || err != nil && (want[0] == '1' || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%s is %q, %v; want %s", word, got, err, want)
+		}
 	}
 }

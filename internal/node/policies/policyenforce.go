@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"hash/maphash"
-	"slices"
 	"time"
 
+	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
@@ -34,10 +34,10 @@ func (l *Loop) applyDocument() {
 	}
 	doc = doc.WithSites(l.sites)
 	l.doc, l.members, l.unread = doc, filter.NewMembers(doc), ""
-	for k, e := range l.known {
-		l.members.Put(l.endpoint(k, e))
+	for k, e := range l.Table.All() {
+		l.members.Put(l.Table.ForFilter(k, e))
 		if l.remote(k) {
-			l.dirty[k.origin] = true
+			l.dirty[k.Origin] = true
 		}
 	}
 	l.due.save = time.Now().Add(policySaving)
@@ -96,30 +96,18 @@ func (l *Loop) noteResult(err error) {
 	l.due.retry = time.Now().Add(policyRetry)
 }
 
-// endpoint converts an endpoint for package filter.
-func (l *Loop) endpoint(k endKey, e policy.Endpoint) filter.Endpoint {
-	if k.origin.IsZero() {
-		return filter.Endpoint{ID: "client/" + k.id, Client: k.id, Names: e.Names, Addrs: e.Addrs}
-	}
-	return filter.Endpoint{
-		ID: k.origin.String() + "/" + k.id, Peer: k.origin.String(), Nickname: l.nicknames[k.origin],
-		Names: e.Names, Labels: e.Labels, Addrs: slices.Concat(e.Addrs, e.LinkLocal), Host: k.id == l.HostOwnerID,
-	}
-}
-
 // changed applies added, removed and modified endpoints.
 func (l *Loop) changed(list []policy.Change) {
 	var all []filter.Change
 	for _, c := range list {
-		k := endKey{c.Origin, c.ID}
-		l.noteDeparture(k, c.Endpoint)
-		if l.known[k] = c.Endpoint; len(c.Addrs) == 0 {
-			delete(l.known, k)
+		k := members.Key{Origin: c.Origin, ID: c.ID}
+		if l.Table.Put(k, c.Endpoint) {
+			queue.Wake(l.outdated)
 		}
 		if l.members == nil {
 			continue
 		}
-		e := l.endpoint(k, c.Endpoint)
+		e := l.Table.ForFilter(k, c.Endpoint)
 		if len(c.Addrs) == 0 {
 			all = append(all, l.members.Remove(e.ID)...)
 		} else {
@@ -161,11 +149,11 @@ func KernelChanges(all []filter.Change) []runtime.PolicyChange {
 // KernelPolicy converts a policy for runtime/netlink.
 func KernelPolicy(d *filter.Document, m *filter.Members) *runtime.Policy {
 	p := &runtime.Policy{Allow: d.Default == filter.Allow, Audit: d.Audit}
-	members := m.All()
+	sides := m.All()
 	for i := range d.Operands {
 		o := &d.Operands[i]
 		p.Sides = append(p.Sides, runtime.Side{Text: o.Text, Any: o.Any, Dynamic: o.Dynamic(), Hosts: i == d.Hosts, Nets: o.Nets()})
-		p.Members = append(p.Members, members[i])
+		p.Members = append(p.Members, sides[i])
 	}
 	for i := range d.Rules {
 		r := &d.Rules[i]

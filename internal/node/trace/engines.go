@@ -23,7 +23,7 @@ func (t *Tracer) findRunning(ctx context.Context, text string) (api.RunningConta
 
 // running asks the hosts' engines for containers that the survey lacks. Such a container is unattached, or has the ends of the one whose
 // namespace it shares. unasked lists the engines that have not answered.
-func (t *Tracer) running(ctx context.Context, s api.Survey, text string) (ends []diagnosis.End, unasked []string) {
+func (t *Tracer) running(ctx context.Context, s view, text string) (ends []diagnosis.End, unasked []string) {
 	name, hosts := api.AtHost(text, s.Hosts, func(h api.Host) (string, string) { return h.Name, h.NickName })
 	if hosts == nil {
 		hosts = s.Hosts
@@ -45,7 +45,7 @@ func (t *Tracer) running(ctx context.Context, s api.Survey, text string) (ends [
 				ends = append(ends, diagnosis.End{Kind: diagnosis.Container, Name: c.Name, Host: h.Label(), Peer: h.Name, Unattached: &c})
 				continue
 			}
-			for _, p := range s.FindContainers(c.Owner + "@" + h.Name) {
+			for _, p := range s.containers(c.Owner + "@" + h.Name) {
 				ends = append(ends, endsOf(p, "")...)
 			}
 		}

@@ -2,7 +2,6 @@ package trace
 
 import (
 	"cmp"
-	"context"
 	"encoding/binary"
 	"fmt"
 	"net/netip"
@@ -10,16 +9,17 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/trace/diagnosis"
 )
 
 // endsOf returns an end for each address of a container, or only for text if that is an address. It returns at least one.
-func endsOf(p api.Placed, text string) (ends []diagnosis.End) {
+func endsOf(p directory.Entry, text string) (ends []diagnosis.End) {
 	only, _ := netip.ParseAddr(text)
 	var e diagnosis.End
 	for _, c := range p.Interfaces {
 		e = diagnosis.End{
-			Kind: diagnosis.Container, Name: c.Name, ID: c.ID, Host: p.Host.Label(), Peer: p.Host.Name,
+			Kind: diagnosis.Container, Name: c.Name, ID: c.ID, Host: p.Host(), Peer: p.Peer,
 			Network: c.Network, Segment: c.Segment, OwnName: c.Name, Health: c.Health,
 		}
 		for _, a := range c.Addresses {
@@ -35,7 +35,7 @@ func endsOf(p api.Placed, text string) (ends []diagnosis.End) {
 }
 
 // clientAt returns a client as an end in the default network, without an address.
-func clientAt(s api.Survey, c *api.ClientStatus) diagnosis.End {
+func clientAt(s view, c *api.ClientStatus) diagnosis.End {
 	e := diagnosis.End{Kind: diagnosis.Client, Name: c.Name, Client: c, Network: api.DefaultNetwork, Hidden: c.Name + " runs no weave"}
 	if hosts := s.FindHosts(c.Host); len(hosts) == 1 && c.State == api.ClientConnected {
 		e.Host, e.Peer = hosts[0].Label(), hosts[0].Name
@@ -44,10 +44,10 @@ func clientAt(s api.Survey, c *api.ClientStatus) diagnosis.End {
 }
 
 // endsOfClient returns an end for each address of a client in each of its networks, and one for each network in which it has none.
-func (t *Tracer) endsOfClient(s api.Survey, c *api.ClientStatus) (ends []diagnosis.End) {
+func endsOfClient(s view, c *api.ClientStatus) (ends []diagnosis.End) {
 	for _, n := range c.Networks {
 		e := clientAt(s, c)
-		if e.Network, e.Segment = n.Name, t.host.SegmentOf(n.Name); len(n.Addresses) == 0 {
+		if e.Network, e.Segment = n.Name, s.SegmentOf(n.Name); len(n.Addresses) == 0 {
 			ends = append(ends, e)
 		}
 		for _, a := range n.Addresses {
@@ -61,10 +61,10 @@ func (t *Tracer) endsOfClient(s api.Survey, c *api.ClientStatus) (ends []diagnos
 }
 
 // clientNamed returns the ends of the client with a name, or nil.
-func (t *Tracer) clientNamed(s api.Survey, name string) []diagnosis.End {
+func clientNamed(s view, name string) []diagnosis.End {
 	for _, c := range s.Clients {
 		if strings.EqualFold(c.Name, name) {
-			return t.endsOfClient(s, &c)
+			return endsOfClient(s, &c)
 		}
 	}
 	return nil
@@ -80,14 +80,9 @@ func deviceAddress(e diagnosis.End) netip.Addr {
 	return e.Address.Addr()
 }
 
-// interfacesOf returns a host's own interfaces in all networks.
-func interfacesOf(h *api.Host) []api.Interface {
-	return append([]api.Interface{{Network: api.DefaultNetwork, Addresses: h.Addresses}}, h.Joined...)
-}
-
 // holders returns the ends that have an address. It returns at least one, which may be nobody.
-func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends []diagnosis.End) {
-	for _, p := range s.FindContainers(a.String()) {
+func (t *Tracer) holders(s view, a netip.Addr) (ends []diagnosis.End) {
+	for _, p := range s.containers(a.String()) {
 		if e := endsOf(p, a.String())[0]; e.Address.Addr() == a {
 			ends = append(ends, e)
 		}
@@ -97,7 +92,7 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 	}
 	e := diagnosis.End{Name: a.String(), Address: netip.PrefixFrom(a, a.BitLen())}
 	for _, h := range s.Hosts {
-		for _, c := range interfacesOf(&h) {
+		for _, c := range h.OwnInterfaces() {
 			if i := slices.IndexFunc(c.Addresses, func(p netip.Prefix) bool { return p.Addr() == a }); i >= 0 {
 				e.Kind, e.Name, e.Host, e.Peer, e.Address = diagnosis.Host, h.Label(), h.Label(), h.Name, c.Addresses[i]
 				e.Network, e.Segment, e.Hidden = c.Network, c.Segment, "weave does not look into a host's own sockets"
@@ -106,7 +101,7 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 		}
 	}
 	for _, c := range s.Clients {
-		seats := t.endsOfClient(s, &c)
+		seats := endsOfClient(s, &c)
 		if i := slices.IndexFunc(seats, func(e diagnosis.End) bool { return e.Address.Addr() == a }); i >= 0 {
 			return seats[i : i+1]
 		}
@@ -120,10 +115,11 @@ func (t *Tracer) holders(ctx context.Context, s api.Survey, a netip.Addr) (ends 
 		}
 		return []diagnosis.End{own}
 	}
-	if v, err := t.host.TestPolicy(ctx, api.Flow{From: a.String(), To: a.String()}); err == nil && v.To.Origin != "" {
-		if hosts := s.FindHosts(v.To.Origin); len(hosts) == 1 && hosts[0].Silent != "" {
+	announced, _ := t.host.Directory().Find(directory.Literal(a.String()))
+	for _, known := range announced {
+		if hosts := s.FindHosts(known.Peer); known.Peer != "" && len(hosts) == 1 && hosts[0].Silent != "" {
 			h := hosts[0]
-			e.Kind, e.Name, e.Host, e.Peer, e.Hidden, e.HostDown = diagnosis.Container, v.To.Name, h.Label(), h.Name, h.Silent, h.Down
+			e.Kind, e.Name, e.Host, e.Peer, e.Hidden, e.HostDown = diagnosis.Container, known.Name, h.Label(), h.Name, h.Silent, h.Down
 			return []diagnosis.End{e}
 		}
 	}

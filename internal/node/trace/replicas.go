@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/trace/diagnosis"
 )
 
@@ -88,9 +89,10 @@ func lostReplicas(s api.Survey, text string) (leftOut []string) {
 	for i, h := range s.Hosts {
 		s.Hosts[i].Containers = slices.Concat(h.Containers, h.LastContainers)
 	}
-	for _, p := range s.FindContainers(text) {
-		if p.Host.Down {
-			leftOut = append(leftOut, omitted(p.Interfaces[0].Name, p.Host.Label(), "away"))
+	d := directory.FromSurvey(s)
+	for _, e := range d.Containers(d.Parse(text)) {
+		if e.Down {
+			leftOut = append(leftOut, omitted(e.Name, e.Host(), "away"))
 		}
 	}
 	return leftOut

@@ -8,12 +8,22 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/trace/diagnosis"
 )
 
+// A view is a survey with its directory.
+type view struct {
+	api.Survey
+	dir *directory.Directory
+}
+
+// containers returns the containers that a word stands for.
+func (s view) containers(word string) []directory.Entry { return s.dir.Containers(s.dir.Parse(word)) }
+
 // resolve finds the ends of a trace, and returns the facts for each replica that is to be traced. A destination that does not exist is a
 // fact and no error.
-func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (all []diagnosis.Facts, err error) {
+func (t *Tracer) resolve(ctx context.Context, s view, flow api.Flow) (all []diagnosis.Facts, err error) {
 	if err := s.CheckNetwork(flow.Network); err != nil {
 		return nil, err
 	}
@@ -33,7 +43,7 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (all 
 	pairs := []pair{{sources[0], diagnosis.End{Name: f.Asked}}}
 	if len(destinations) > 0 {
 		if pairs, f.LeftOut = replicas(f, sources, destinations); f.Naming == diagnosis.Selected && !destinations[0].HostDown {
-			f.LeftOut = append(f.LeftOut, lostReplicas(s, f.Asked)...)
+			f.LeftOut = append(f.LeftOut, lostReplicas(s.Survey, f.Asked)...)
 		}
 	}
 	for _, p := range pairs[:min(len(pairs), maxReplicas)] {
@@ -50,7 +60,7 @@ func (t *Tracer) resolve(ctx context.Context, s api.Survey, flow api.Flow) (all 
 }
 
 // surroundings returns the facts that do not depend on the ends.
-func surroundings(s api.Survey) diagnosis.Facts {
+func surroundings(s view) diagnosis.Facts {
 	f := diagnosis.Facts{Unreachable: unreachable(s), Owners: map[string]string{}}
 	for _, h := range s.Hosts {
 		for _, c := range h.Containers {
@@ -64,13 +74,13 @@ func surroundings(s api.Survey) diagnosis.Facts {
 }
 
 // destinations returns the ends that a flow's destination stands for, and records in f how they were found.
-func (t *Tracer) destinations(ctx context.Context, s api.Survey, flow api.Flow, sources []diagnosis.End, f *diagnosis.Facts) (ends []diagnosis.End, err error) {
+func (t *Tracer) destinations(ctx context.Context, s view, flow api.Flow, sources []diagnosis.End, f *diagnosis.Facts) (ends []diagnosis.End, err error) {
 	to, network := t.cutNetwork(s, flow.To, flow.Network)
 	f.Asked = to
 	if a, err := netip.ParseAddr(strings.Trim(to, "[]")); err != nil {
 		ends = t.findName(ctx, s, flow.To, sources, f)
 	} else if a = a.Unmap(); a.IsGlobalUnicast() && a.Zone() == "" {
-		f.Naming, ends = diagnosis.Literal, t.holders(ctx, s, a)
+		f.Naming, ends = diagnosis.Literal, t.holders(s, a)
 	} else {
 		return nil, api.Invalid(fmt.Sprintf("%s is not the address of one container; 'weave ps --all-hosts' lists theirs", a))
 	}
@@ -90,15 +100,15 @@ func exists(e diagnosis.End) bool { return e.Kind != diagnosis.Nobody }
 
 // findName returns the ends with the name f.Asked. It asks weave, then the source's resolver, and then the engines. The source looks up
 // the name as it was typed in any case, and f records where the two disagree.
-func (t *Tracer) findName(ctx context.Context, s api.Survey, typed string, sources []diagnosis.End, f *diagnosis.Facts) (ends []diagnosis.End) {
-	f.Naming, ends = t.named(ctx, s, f.Asked, sources)
+func (t *Tracer) findName(ctx context.Context, s view, typed string, sources []diagnosis.End, f *diagnosis.Facts) (ends []diagnosis.End) {
+	f.Naming, ends = t.named(s, f.Asked)
 	if isHostName(typed) && f.Naming != diagnosis.Selected {
 		f.Lookup = t.lookUpIn(ctx, sources[0], typed)
 	}
 	var answered []diagnosis.End
 	if f.Lookup != nil {
 		for _, a := range f.Lookup.Addresses {
-			answered = append(answered, t.holders(ctx, s, a)...)
+			answered = append(answered, t.holders(s, a)...)
 		}
 	}
 	if ends == nil && !slices.ContainsFunc(answered, exists) {
@@ -114,7 +124,7 @@ func (t *Tracer) findName(ctx context.Context, s api.Survey, typed string, sourc
 		f.Naming = namingOf(ends[0], f.Asked)
 	}
 	known := slices.Clone(ends)
-	for _, p := range s.FindContainers(f.Asked) { // the survey may be ahead of this host's names
+	for _, p := range s.containers(f.Asked) { // the survey may be ahead of this host's names
 		known = append(known, endsOf(p, "")...)
 	}
 	for _, e := range answered {
@@ -145,14 +155,12 @@ func called(e diagnosis.End, typed string) string {
 	return strings.TrimSuffix(typed, "@"+e.Host)
 }
 
-// cutNetwork splits NAME.NETWORK. Any other text, and a name that exists with its dots, is in the network otherwise.
-func (t *Tracer) cutNetwork(s api.Survey, text, otherwise string) (name, network string) {
-	for _, n := range s.Networks {
-		if name, found := api.CutNetwork(text, n.Name); found && len(t.host.Lookup(text)) == 0 && len(s.FindContainers(text)) == 0 {
-			return name, n.Name
-		}
+// cutNetwork removes the network from a word. Any other word, and a name that is registered with its dots, is in the network otherwise.
+func (t *Tracer) cutNetwork(s view, word, otherwise string) (rest, network string) {
+	if ref := s.dir.Parse(word); ref.Network != "" && len(t.host.Lookup(word)) == 0 {
+		return ref.String(), ref.Network
 	}
-	return text, otherwise
+	return word, otherwise
 }
 
 // inNetwork returns the ends that are in a network, or all if it is "".
@@ -161,36 +169,23 @@ func inNetwork(ends []diagnosis.End, network string) []diagnosis.End {
 }
 
 // sources returns an end for each address that the container or client named by text has in a network, or in any if that is "".
-func (t *Tracer) sources(ctx context.Context, s api.Survey, text, network string) ([]diagnosis.End, error) {
-	if all := s.FindContainers(text); network != "" && len(all) > 0 {
-		var near [][]diagnosis.End
-		var names []string
-		for _, p := range all {
-			if ends := inNetwork(endsOf(p, text), network); len(ends) > 0 {
-				near, names = append(near, ends), append(names, p.String())
-			}
-		}
-		switch len(near) {
-		case 0:
-			return nil, api.Invalid(fmt.Sprintf("%s is not in the network %s; 'weave ps --all-hosts' lists its networks", text, network))
-		case 1:
-			return near[0], nil
-		}
-		return nil, api.Invalid(fmt.Sprintf("%q names %d containers in the network %s; choose one of them: %s", text, len(near), network, api.Some(names)))
-	}
-	placed, err := s.FindContainer(text)
+func (t *Tracer) sources(ctx context.Context, s view, text, network string) ([]diagnosis.End, error) {
+	ref := s.dir.Parse(text)
+	anywhere := s.dir.Containers(ref)
+	ref.Network = network
+	one, err := s.dir.One(ref, s.dir.Containers(ref))
 	if err == nil {
-		return endsOf(placed, text), nil
+		return endsOf(one, ref.Name), nil
 	}
-	if len(s.FindContainers(text)) > 0 {
+	if len(anywhere) > 0 {
 		return nil, err
 	}
-	_, found := t.named(ctx, s, text, nil)
+	_, found := t.named(s, text)
 	if a, err := netip.ParseAddr(text); err == nil {
-		found = t.holders(ctx, s, a)
+		found = t.holders(s, a)
 	}
 	if len(found) > 0 && found[0].Kind == diagnosis.Client { // the gateway chooses its address by the destination
-		found = t.endsOfClient(s, found[0].Client)
+		found = endsOfClient(s, found[0].Client)
 	}
 	if found == nil {
 		var unasked []string
@@ -212,41 +207,28 @@ func (t *Tracer) sources(ctx context.Context, s api.Survey, text, network string
 }
 
 // named returns the ends that a name stands for. The name server comes first, since that is what programs ask.
-func (t *Tracer) named(ctx context.Context, s api.Survey, name string, sources []diagnosis.End) (_ diagnosis.Naming, ends []diagnosis.End) {
+func (t *Tracer) named(s view, name string) (_ diagnosis.Naming, ends []diagnosis.End) {
 	for _, r := range t.host.Lookup(name) {
-		ends = append(ends, t.holders(ctx, s, r.Addr)...)
+		ends = append(ends, t.holders(s, r.Addr)...)
 	}
 	if ends != nil {
 		return diagnosis.Registered, ends
 	}
-	for _, p := range s.FindContainers(name) {
-		ends = append(ends, endsOf(p, name)...)
+	for _, e := range s.containers(name) {
+		ends = append(ends, endsOf(e, name)...)
 	}
 	if ends == nil {
-		ends = t.clientNamed(s, name)
+		ends = clientNamed(s, name)
 	}
-	if ends == nil {
-		for _, h := range s.FindHosts(name) {
-			for _, c := range interfacesOf(h) {
-				for _, p := range c.Addresses {
-					ends = append(ends, t.holders(ctx, s, p.Addr())...)
-				}
-			}
+	for _, d := range []*directory.Directory{s.dir, t.host.Directory()} { // the second also has the containers of silent hosts
+		if ends != nil {
+			break
 		}
-	}
-	if ends != nil {
-		return namingOf(ends[0], name), ends
-	}
-	// The policy also knows the containers of hosts that the survey lacks, and pods by NAMESPACE/NAME.
-	// It answers with the address that is closest to the other end.
-	others, seen := []string{name}, map[netip.Addr]bool{}
-	for _, e := range sources {
-		others = append(others, e.Address.Addr().String())
-	}
-	for _, other := range others {
-		v, _ := t.host.TestPolicy(ctx, api.Flow{From: other, To: name})
-		if a, err := netip.ParseAddr(v.To.Address); err == nil && !seen[a] {
-			seen[a], ends = true, append(ends, t.holders(ctx, s, a)...)
+		found, _ := d.Find(d.Parse(name))
+		for _, e := range found {
+			for _, a := range e.Addrs() {
+				ends = append(ends, t.holders(s, a)...)
+			}
 		}
 	}
 	if ends != nil {
@@ -256,7 +238,7 @@ func (t *Tracer) named(ctx context.Context, s api.Survey, name string, sources [
 }
 
 // linkOf returns how one host reaches another, or nil if it has not said.
-func linkOf(s api.Survey, from, to string) *api.Link {
+func linkOf(s view, from, to string) *api.Link {
 	for _, h := range s.Hosts {
 		if i := slices.IndexFunc(h.Links, func(l api.Link) bool { return l.Peer == to }); h.Name == from && to != "" && i >= 0 {
 			return &h.Links[i]
@@ -266,7 +248,7 @@ func linkOf(s api.Survey, from, to string) *api.Link {
 }
 
 // unreachable returns the hosts that may have containers which the survey lacks because they are down.
-func unreachable(s api.Survey) (hosts []string) {
+func unreachable(s view) (hosts []string) {
 	for _, h := range s.Hosts {
 		if h.Down {
 			hosts = append(hosts, h.Label())

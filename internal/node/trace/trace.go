@@ -15,6 +15,7 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/trace/diagnosis"
@@ -39,6 +40,7 @@ type Host struct {
 	Survey     func(ctx context.Context, rates bool) (api.Survey, error)
 	TestPolicy func(context.Context, api.Flow) (api.PolicyVerdict, error)
 	KnownEnds  func(context.Context, api.KnownEndsRequest) ([]api.KnownEnd, error)
+	Directory  func() *directory.Directory // of the replicated endpoints
 	Ports      *ports.Ports
 	Lookup     func(name string) []dns.Record
 	Ranges     func() *api.IPAM // nil if addresses are not allocated
@@ -46,7 +48,6 @@ type Host struct {
 	Log        *slog.Logger
 
 	FindRunning func(ctx context.Context, text string) api.RunningContainers
-	SegmentOf   func(network string) uint16
 	// StandIn returns a StandIn for the client that has an address or leads to it. The frames that take accepts do not reach the client.
 	StandIn func(a netip.Addr, take func(frame []byte) bool) (StandIn, error)
 }
@@ -86,7 +87,7 @@ func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
 	if err != nil {
 		return api.Trace{}, err
 	}
-	all, err := t.resolve(ctx, survey, flow)
+	all, err := t.resolve(ctx, view{survey, directory.FromSurvey(survey)}, flow)
 	if err != nil {
 		return api.Trace{}, err
 	}

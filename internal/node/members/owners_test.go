@@ -1,4 +1,4 @@
-package policies
+package members
 
 import (
 	"net/netip"
@@ -10,17 +10,17 @@ import (
 )
 
 // Packets belong to the container that had their address when they were counted.
-func TestDirectoryKnowsEarlierOwners(t *testing.T) {
-	l, at := &Loop{known: map[endKey]policy.Endpoint{}}, Place{Segment: 7, Addr: netip.MustParseAddr("10.0.0.1")}
+func TestTableKnowsEarlierOwners(t *testing.T) {
+	l, at := New(nil), Place{Segment: 7, Addr: netip.MustParseAddr("10.0.0.1")}
 	set := func(name string, addrs ...netip.Addr) {
 		e := policy.Endpoint{ID: name, Names: []string{name}, Addrs: addrs, Links: []policy.Link{{Segment: at.Segment}}}
-		l.changed([]policy.Change{{Origin: peer.Name{2}, Endpoint: e}})
+		l.Put(Key{peer.Name{2}, name}, e)
 	}
 	is := func(since time.Time, want string) {
 		t.Helper()
-		d := l.directory(map[Place]bool{at: true, {Addr: at.Addr}: true}, since)
-		if len(d.Owners) != 1 || d.Owners[at].Names[0] != want {
-			t.Errorf("the owners are %v, want only %s", d.Owners, want)
+		owners := l.Owners(map[Place]bool{at: true, {Addr: at.Addr}: true}, since)
+		if len(owners) != 1 || owners[at].Names[0] != want {
+			t.Errorf("the owners are %v, want only %s", owners, want)
 		}
 	}
 	before := time.Now().Add(-time.Second)

@@ -19,11 +19,11 @@ import (
 const (
 	// surveyDelay is how long packets of an unknown station wait for the survey to name it.
 	surveyDelay = 1500 * time.Millisecond
-	maxEntries  = 1 << 16 // of each map in a directory
+	maxEntries  = 1 << 16 // of each map in a labeller
 )
 
-// A directory names the ends of packets. It keeps the names of containers that have ended, because their packets may still be under way.
-type directory struct {
+// A labeller names the ends of packets. It keeps the names of containers that have ended, because their packets may still be under way.
+type labeller struct {
 	changed chan struct{}
 
 	mu        sync.Mutex
@@ -48,8 +48,8 @@ type owner struct {
 	mac  [6]byte
 }
 
-func newDirectory(s api.Survey) *directory {
-	d := &directory{
+func newLabeller(s api.Survey) *labeller {
+	d := &labeller{
 		changed: make(chan struct{}, 1), stations: map[station]string{}, addresses: map[address]owner{},
 		announced: map[netip.Addr]string{}, awaited: map[station]bool{}, patience: rate.NewLimiter(rate.Every(20*surveyDelay), 3),
 	}
@@ -58,7 +58,7 @@ func newDirectory(s api.Survey) *directory {
 }
 
 // update learns the names in a change of the survey. The catalogue may be nil.
-func (d *directory) update(hosts []api.Host, catalogue *api.Catalogue) {
+func (d *labeller) update(hosts []api.Host, catalogue *api.Catalogue) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, h := range hosts {
@@ -77,7 +77,7 @@ func (d *directory) update(hosts []api.Host, catalogue *api.Catalogue) {
 	queue.Wake(d.changed)
 }
 
-func (d *directory) learn(name string, segment uint16, mac string, prefixes []netip.Prefix) {
+func (d *labeller) learn(name string, segment uint16, mac string, prefixes []netip.Prefix) {
 	o := owner{name: limited(name)}
 	if parsed, _ := net.ParseMAC(mac); len(parsed) == len(o.mac) {
 		o.mac = [6]byte(parsed)
@@ -125,7 +125,7 @@ func endsOf(segment uint16, frame []byte) (src, dst end, ok bool) {
 }
 
 // lookup returns the names of an end's IP address and of its station, or "". settled is false if the survey may be behind.
-func (d *directory) lookup(e end) (ofIP, ofStation string, settled bool) {
+func (d *labeller) lookup(e end) (ofIP, ofStation string, settled bool) {
 	if e.ip == runtime.ServiceAddress() {
 		return "weave-dns", "", true
 	}
@@ -136,7 +136,7 @@ func (d *directory) lookup(e end) (ofIP, ofStation string, settled bool) {
 }
 
 // await is like lookup, but gives the survey time to report a container that has just started. Its address may have been another's.
-func (d *directory) await(ctx context.Context, e end) (ofIP, ofStation string) {
+func (d *labeller) await(ctx context.Context, e end) (ofIP, ofStation string) {
 	ofIP, ofStation, settled := d.lookup(e)
 	if settled || d.awaited[e.station] || d.patience.Tokens() < 1 {
 		return ofIP, ofStation
@@ -157,7 +157,7 @@ func (d *directory) await(ctx context.Context, e end) (ofIP, ofStation string) {
 }
 
 // describe returns an end for a comment, and the name of its IP address if it has one.
-func (d *directory) describe(ctx context.Context, e end) (text, name string) {
+func (d *labeller) describe(ctx context.Context, e end) (text, name string) {
 	ofIP, ofStation := d.await(ctx, e)
 	switch {
 	case ofIP != "":
@@ -173,7 +173,7 @@ func (d *directory) describe(ctx context.Context, e end) (text, name string) {
 }
 
 // annotate names interfaces and packets, and adds the names of addresses before their first use.
-func (d *directory) annotate(ctx context.Context, events []api.CaptureEvent) (out []api.CaptureEvent) {
+func (d *labeller) annotate(ctx context.Context, events []api.CaptureEvent) (out []api.CaptureEvent) {
 	for _, e := range events {
 		if i := e.Opened; i != nil {
 			d.segments = append(d.segments, i.Segment)
@@ -193,7 +193,7 @@ func (d *directory) annotate(ctx context.Context, events []api.CaptureEvent) (ou
 }
 
 // comment sets a packet's comment, and returns the names that the reader does not have yet.
-func (d *directory) comment(ctx context.Context, p *api.CapturedPacket) (names map[netip.Addr]string) {
+func (d *labeller) comment(ctx context.Context, p *api.CapturedPacket) (names map[netip.Addr]string) {
 	describe := func(e end) string {
 		text, name := d.describe(ctx, e)
 		if name != "" && d.announced[e.ip] != name {

@@ -1,0 +1,8 @@
+// Package members knows the containers, hosts and clients of the whole network, without asking another host.
+//
+// A Table holds the endpoints that hosts announce, and those of the clients. Hosts replicate endpoints in one log with the policy, so that
+// a container is in force before it gets its interface. The loop of package policies therefore is the Table's only writer. All other parts
+// read it: users' words through Directory, and the addresses of packets through Owners.
+//
+// All methods are safe for concurrent use, and none waits for a loop.
+package members
