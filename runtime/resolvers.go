@@ -75,3 +75,18 @@ func HostServiceAddress(slot int) netip.Addr {
 func OutletSubnet() netip.Prefix { return outletSubnet }
 
 var outletSubnet = netip.MustParsePrefix("10.63.224.0/20")
+
+// LocalNames are the names that an engine resolves in networks of its own, in lower case, by container ID and network.
+type LocalNames map[string]map[string][]string
+
+// Holders returns the containers that have a name in one of a container's networks.
+func (n LocalNames) Holders(id, name string) (list []string) {
+	for network := range n[id] {
+		for other, names := range n {
+			if slices.Contains(names[network], name) {
+				list = append(list, other)
+			}
+		}
+	}
+	return list
+}

@@ -59,3 +59,13 @@ type SubnetPool struct {
 // GatewaySubnet returns the subnet for docker_gwbridge, which carries containers' outbound traffic. By default Docker would take one of its
 // pools, which another host may use for a separate network. It is the last subnet of the catalogue's default pool.
 func GatewaySubnet() netip.Prefix { return netip.MustParsePrefix("10.63.240.0/20") }
+
+// InSubnet returns the first address of list that has the subnet of p, or the zero Prefix.
+func InSubnet(list []netip.Prefix, p netip.Prefix) netip.Prefix {
+	for _, had := range list {
+		if had.Masked() == p.Masked() {
+			return had
+		}
+	}
+	return netip.Prefix{}
+}

@@ -13,8 +13,8 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/docker"
 	"weave.example/weave/runtime/shim"
 )
 
@@ -104,7 +104,7 @@ func (h *Host) resetDocker(ctx context.Context) {
 	if !ok {
 		return
 	}
-	kept, err := node.ResetDocker(ctx, note)
+	kept, err := docker.Reset(ctx, note)
 	if err != nil {
 		h.Warn("cannot remove weave's networks from Docker: %v. When Docker works, repeat 'weave reset' or remove them with 'docker network rm'", err)
 	}
@@ -114,7 +114,7 @@ func (h *Host) resetDocker(ctx context.Context) {
 		}
 		return
 	}
-	slices.SortFunc(kept, func(a, b node.KeptNetwork) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(kept, func(a, b docker.KeptNetwork) int { return strings.Compare(a.Name, b.Name) })
 	var networks, containers []string
 	for _, n := range kept {
 		h.Warn("Docker keeps the network %s, which is used by %s", n.Name, strings.Join(n.Containers, ", "))
@@ -122,7 +122,7 @@ func (h *Host) resetDocker(ctx context.Context) {
 	}
 	slices.Sort(containers)
 	remedy := "docker rm -f " + strings.Join(slices.Compact(containers), " ") + " && docker network rm " + strings.Join(networks, " ")
-	if !slices.ContainsFunc(kept, func(n node.KeptNetwork) bool { return n.NeedsUs }) {
+	if !slices.ContainsFunc(kept, func(n docker.KeptNetwork) bool { return n.NeedsUs }) {
 		h.Warn("to remove the containers and the network: %s", remedy)
 		return
 	}

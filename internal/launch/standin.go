@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/resident"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
@@ -52,7 +52,7 @@ func (h *Host) standIn(opts Options) error {
 	cfg := opts.Node
 	cfg.Log = slog.New(slog.DiscardHandler)
 	resident.GiveBack()
-	return node.StandIn(ctx, cfg)
+	return docker.StandIn(ctx, cfg)
 }
 
 // driverTimeout is how long Docker's start waits for a daemon that is starting too.
@@ -68,7 +68,7 @@ func (h *Host) Front(ctx context.Context) (err error) {
 	for err == nil && ctx.Err() == nil && fileutil.Exists(path) {
 		text := fileutil.Text(path)
 		note, _ := h.dockerNote(path)
-		err = node.Front(ctx, note.Plugin, log, func(ctx context.Context, hasDriver func() bool) {
+		err = docker.Front(ctx, note.Plugin, log, func(ctx context.Context, hasDriver func() bool) {
 			awaitDriver(ctx, hasDriver)
 			if manager != nil { // Docker starts now
 				_, _ = io.WriteString(manager, notifyReady) // an error means that the manager is gone

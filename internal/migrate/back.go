@@ -15,8 +15,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
+	dockerpart "weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/wait"
@@ -131,7 +131,7 @@ func (m *migration) leaveWeave(ctx context.Context) error {
 		}
 	}
 	if down != nil {
-		node.EndStandIn(m.plugin())
+		dockerpart.EndStandIn(m.plugin())
 	}
 	return errors.Join(m.j.enter(returning), m.withBridge(func(h *netlink.Host) error {
 		h.RemoveFast()

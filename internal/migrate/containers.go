@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
-	"weave.example/weave/internal/node/enginenets"
+	dockerpart "weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/docker"
@@ -31,7 +31,7 @@ func importContainers(ctx context.Context, h *heir, p node.Parts, all stations) 
 	networks := map[string]runtime.Network{}
 	for _, n := range list {
 		if slices.Contains(p.Cfg.Plugin.Drivers, n.Driver) {
-			enginenets.Import(p.Store, n, p.Cfg.Plugin.Drivers)
+			dockerpart.Import(p.Store, n, p.Cfg.Plugin.Drivers)
 			networks[n.Name] = n
 		}
 	}

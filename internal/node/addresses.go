@@ -19,7 +19,15 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 	if n.cfg.Addresses, lacks = n.cfg.Addresses.WithoutV6(); lacks {
 		n.log.Info("this kernel has no IPv6: containers get IPv4 addresses only")
 	}
-	n.ipam = allocator.Open(n.cfg.Addresses, ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname}, n.store, n.mesh, n.log.With("part", "ipam"))
+	later := allocator.Callbacks{ // these parts are opened later
+		Reap:    func(ctx context.Context) (bool, error) { return n.containers.Reap(ctx, "") },
+		Inspect: func(ctx context.Context) { n.containers.Inspect(ctx) },
+		Kept:    func() map[netip.Addr]bool { return n.containers.KeptInRange() },
+	}
+	if !n.cfg.SharesBridge {
+		later.Readdress = func(ctx context.Context, h ipam.Holding) { n.exposure.Readdress(ctx, h) }
+	}
+	n.ipam = allocator.Open(n.cfg.Addresses, ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname}, n.store, n.mesh, later, n.log.With("part", "ipam"))
 	p.loop(decide, "allocate addresses", n.ipam.Run)
 	p.loop(decide, "reserve the addresses of networks and clients", n.excludeAddresses)
 	p.operations, p.describe, p.metrics = n.ipam.Operations(), n.ipam.Describe, []prometheus.Collector{allocator.Metrics{Loop: n.ipam}}

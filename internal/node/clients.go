@@ -61,7 +61,7 @@ func (n *node) holdBridge(number uint16) (clientloop.Bridge, func(), error) {
 
 // takeSeat implements Wiring.Take of package clients.
 func (n *node) takeSeat(ctx context.Context, in *networks.Network, v6 bool) (addrs []netip.Prefix, done func(), err error) {
-	subnets := n.containers.Subnets
+	subnets := n.subnets
 	a, err := subnets.Take(ctx, ports.Plugin, in.Subnet, in.Range, netip.Addr{})
 	if err != nil {
 		return nil, nil, err

@@ -10,51 +10,35 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/endpoints"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/flows"
+	"weave.example/weave/internal/node/podman"
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/subnets"
-	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
 // openContainers opens the records of containers, and the operations that attach them.
 func (n *node) openContainers(_ context.Context, p *part) (err error) {
-	var allocated *subnets.Subnets
-	if n.ipam != nil {
-		allocated = &subnets.Subnets{
-			Range: n.cfg.Addresses.Range, Addresses: n.ipam, Endpoints: n.addressUsers,
-			Reserved: func(a netip.Addr) bool { return n.clients.Seated(a) || n.catalogue.List().Reserves(a) },
-			Gateway:  func(a netip.Addr) bool { return n.catalogue.List().IsGateway(a) },
-			Log:      n.log.With("part", "networks"),
-		}
-		n.ipam.Reap = func(ctx context.Context) (bool, error) { return n.containers.Reap(ctx, "") }
-	}
+	checks := &podman.Checks{Log: n.log}
 	n.containers, err = containers.Open(containers.Host{
-		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam, Subnets: allocated, Names: n.names,
-		Catalogue: enginenets.CatalogueOf(n.catalogue, config.EngineDocker), SwarmCatalogue: enginenets.CatalogueOf(n.catalogue, networks.EngineSwarm), Log: n.log,
-		Self: n.memory.Name.String(), Directory: n.known.Directory,
+		Self: n.memory.Name.String(), Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam,
+		Subnets: n.subnets, Names: n.names, Catalogue: n.catalogue, Directory: n.known.Directory, Checks: checks, Log: n.log,
+		Admit: n.admit, HasPolicy: func() bool { return n.policy.Shown.Load() != nil },
 	})
 	if err != nil {
 		return err
 	}
+	n.engines = containers.NewEngines(n.containers)
 	p.loop(takeInterfaces, "clean up after containers", n.containers.CleanUp)
-	p.start(takeInterfaces, n.containers.LetDockerForwardFirst)
 	p.do(takeAddresses, func(ctx context.Context) {
 		if err := n.containers.Adopt(ctx, expose.OwnerID); err != nil {
 			n.log.Warn("cannot reclaim all addresses of the previous run; see 'weave ipam check'", "err", err)
 		}
 	})
-	p.start(followEngines, n.containers.StartNetworks)
-	if allocated != nil && n.cfg.Addresses.Init.Mode != ipam.InitObserver { // a short-lived host would take its shares with it
-		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return allocated.Stock(ctx, n.catalogue) })
-	}
-	p.operations, p.describe = n.containers.Operations(), n.describeContainers
+	p.operations, p.describe, p.close = n.containers.Operations(), n.describeContainers, checks.Wait
 	return nil
 }
 
@@ -105,9 +89,6 @@ func (n *node) openExposure(_ context.Context, p *part) error {
 	if n.cfg.SharesBridge {
 		return nil
 	}
-	if n.ipam != nil {
-		n.ipam.Readdress = n.exposure.Readdress
-	}
 	p.do(takeAddresses, func(ctx context.Context) {
 		if err := n.exposure.Services.Restore(); err != nil {
 			n.log.Warn("cannot restore all services of the previous run; see 'weave service list'", "err", err)
@@ -125,7 +106,7 @@ func (n *node) openExposure(_ context.Context, p *part) error {
 // openEndpoints creates the service that answers interface requests from the CNI and Podman plugins.
 func (n *node) openEndpoints(_ context.Context, p *part) error {
 	e := &endpoints.Endpoints{
-		Subnets: n.containers.Subnets, Networks: n.containers.Catalogue.List, Ports: n.ports, Wiring: n.containers,
+		Subnets: n.subnets, Networks: n.catalogue.List, Ports: n.ports, Wiring: n.containers,
 		Dual: n.cfg.Addresses.PodDual, MTU: func() int { return n.cfg.MTU }, Run: n.cfg.Paths.Run, Log: n.log.With("part", "endpoints"),
 	}
 	if n.ipam != nil {
@@ -160,28 +141,4 @@ func (n *node) gateway(ctx context.Context, subnet netip.Prefix) ([]netip.Addr, 
 		n.log.Warn(text, "part", "endpoints")
 	}
 	return slices.Clip(find()), err
-}
-
-// openEngines opens the part that follows the container engines and answers their hooks.
-func (n *node) openEngines(_ context.Context, p *part) error {
-	n.engines = containers.NewEngines(n.containers)
-	p.start(followEngines, n.containers.StartSwarm)
-	p.loop(followEngines, "follow the container engines", func(ctx context.Context) error {
-		err := n.engines.Run(ctx)
-		if n.resetting.Load() {
-			n.engines.Abandon()
-		}
-		return err
-	})
-	p.do(awaitEngines, n.containers.AwaitNetworks)
-	p.operations, p.describe = n.engines.Operations(), n.engines.Describe
-	return nil
-}
-
-// openProxy opens the Docker API proxy. Without Docker it only explains why it does not listen.
-func (n *node) openProxy(_ context.Context, p *part) error {
-	proxy, err := containers.OpenProxy(n.engines)
-	p.loop(followEngines, "serve the Docker proxy", proxy.Run)
-	p.operations, p.describe, p.close = proxy.Operations(), proxy.Describe, proxy.Close
-	return err
 }

@@ -16,7 +16,9 @@ import (
 func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	host := names.Host{
 		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
-		Joined: len(n.memory.Mesh.Addresses) > 0,
+		Joined:   len(n.memory.Mesh.Addresses) > 0,
+		Forwards: func(segment uint16, client netip.Addr) bool { return n.containers.Forwards(segment, client) },
+		HealthOf: func(ownerID string) string { return n.containers.HealthForNames(ownerID) },
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
 			case q := <-n.dp.Questions:

@@ -4,12 +4,10 @@ import (
 	"context"
 	"net/netip"
 
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/members"
 	networkloop "weave.example/weave/internal/node/networks"
-	"weave.example/weave/internal/node/podmannets"
-	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/ipam"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -22,33 +20,16 @@ func (n *node) openCatalogue(_ context.Context, p *part) error {
 	return nil
 }
 
-// openPodman restores the records of Podman's networks.
-func (n *node) openPodman(_ context.Context, p *part) error {
-	log := n.log.With("part", "networks")
-	cfg := podmannets.Config{
-		Self: n.memory.Name, Default: n.cfg.Addresses.DefaultSubnet, Catalogue: n.catalogue, Store: n.store, Log: log,
-		Dir: podmannets.UsualDir(),
-		Avoid: func() []netip.Prefix {
-			list, err := networkloop.Avoided()
-			if err != nil {
-				log.Info("cannot read the host's routes; a new subnet may overlap them", "err", err)
-			}
-			return list
-		},
+// openSubnets opens the allocation of addresses in networks.
+func (n *node) openSubnets(_ context.Context, p *part) error {
+	n.subnets = &subnets.Subnets{
+		Range: n.cfg.Addresses.Range, Addresses: n.ipam, Refresh: n.ipam.Refresh, Endpoints: n.addressUsers, Log: n.log.With("part", "networks"),
+		Reserved: func(a netip.Addr) bool { return n.clients.Seated(a) || n.catalogue.List().Reserves(a) },
+		Gateway:  func(a netip.Addr) bool { return n.catalogue.List().IsGateway(a) },
+		Kept:     func() map[netip.Addr]bool { return n.containers.Kept() },
 	}
-	if n.bridge != nil {
-		changed := make(chan struct{}, 1)
-		cfg.Changed, cfg.Bridges = changed, func(names []string) { n.bridge.CloseBridges(config.EnginePodman, names) }
-		p.loop(takeInterfaces, "notice Podman's bridges", func(ctx context.Context) error {
-			if err := netlink.WatchRoutes(ctx, func() { queue.Wake(changed) }); err != nil { // a bridge gets its route before its first container starts
-				log.Info("Podman's bridges with custom names are closed only after some seconds", "err", err)
-				<-ctx.Done()
-			}
-			return nil
-		})
+	if n.cfg.Addresses.Init.Mode != ipam.InitObserver { // a short-lived host would take its shares with it
+		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return n.subnets.Stock(ctx, n.catalogue) })
 	}
-	podman := podmannets.Open(cfg)
-	p.loop(takeInterfaces, "maintain Podman's networks", podman.Run)
-	p.operations = podman.Operations()
 	return nil
 }

@@ -25,6 +25,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
@@ -35,6 +36,7 @@ import (
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/node/survey"
 	"weave.example/weave/internal/resident"
 	"weave.example/weave/internal/store"
@@ -70,9 +72,11 @@ type node struct {
 	ipam       *allocator.Loop // nil if addresses are not allocated
 	names      *names.Loop     // nil if names are not served
 	catalogue  *networkloop.Loop
+	subnets    *subnets.Subnets // nil if addresses are not allocated
 	known      *members.Table
 	containers *containers.Containers
 	engines    *containers.Engines
+	docker     *docker.Part
 	exposure   *expose.Exposure
 	clients    *clientloop.Catalogue
 	tunnels    *clientloop.Gateway
@@ -121,9 +125,11 @@ func (n *node) networkParts() []entry {
 		{"open the address allocator", n.cfg.Addresses.Range.IsValid(), n.openAddresses},
 		{"follow the paths' MTU", n.cfg.AutoMTU, n.openMTU},
 		{"load the networks", always, n.openCatalogue},
-		{"load Podman's networks", always, n.openPodman},
+		{"open the networks' addresses", n.cfg.Addresses.Range.IsValid(), n.openSubnets},
 		{"open the name server", n.cfg.Names.Domain != "", n.openNames},
 		{"load the containers", always, n.openContainers},
+		{"open Docker's drivers", always, n.openDocker},
+		{"load Podman's networks", always, n.openPodman},
 		{"load the host's addresses", always, n.openExposure},
 		{"serve the plugins", always, n.openEndpoints},
 		{"follow the container engines", always, n.openEngines},

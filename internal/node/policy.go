@@ -9,6 +9,7 @@ import (
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/stack/policy"
 )
 
 // openPolicy restores the saved policy and enforces it.
@@ -18,7 +19,6 @@ func (n *node) openPolicy(_ context.Context, p *part) error {
 		Clients: n.policyClients, Hosts: n.hosts,
 	}, n.log.With("part", "policy"))
 	n.onChange(n.policy.Touch)
-	n.containers.Admit, n.containers.HasPolicy = n.policy.Admit, func() bool { return n.policy.Shown.Load() != nil }
 	if n.judge = n.policy; n.pods != nil {
 		n.judge = n.pods.With(n.policy)
 	}
@@ -29,6 +29,11 @@ func (n *node) openPolicy(_ context.Context, p *part) error {
 	p.do(answer, func(context.Context) { n.policy.UseCalls(n.calls) })
 	p.operations, p.describe, p.metrics = n.policy.Operations(n.judge), n.policy.Describe, []prometheus.Collector{policies.Metrics{Loop: n.policy}}
 	return nil
+}
+
+// admit is policies.Loop.Admit, for the parts that are opened before the policy.
+func (n *node) admit(ctx context.Context, e policy.Endpoint) (done func(), err error) {
+	return n.policy.Admit(ctx, e)
 }
 
 // onChange subscribes to the changes of owners' ports and names.

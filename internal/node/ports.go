@@ -30,7 +30,9 @@ func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 	}
 	p.do(takeInterfaces, func(ctx context.Context) {
 		done := n.names.Inherit(n.cfg.Paths.Run)
-		n.ports.StartIntercepting()
+		if n.names != nil {
+			n.ports.StartIntercepting(n.containers.Intercept)
+		}
 		done()
 		n.ports.TakeOver(ctx)
 	})

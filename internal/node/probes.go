@@ -11,7 +11,7 @@ import (
 	dnsserver "weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
-	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/docker"
 	"weave.example/weave/peer/link"
 )
 
@@ -22,7 +22,7 @@ func (n *node) probes() []entry {
 		{"open the data plane", always, probe(n.probeUDP)},
 		{"open the control plane", always, probe(n.probeTCP)},
 		{"open the name server", n.cfg.Names.Domain != "" && n.cfg.Names.Listen.IsValid(), probe(n.probeNames)},
-		{"open the Docker proxy", always, probe(func(context.Context) error { return containers.ProbeProxy(n.cfg) })},
+		{"open the Docker proxy", always, probe(func(context.Context) error { return docker.ProbeProxy(n.cfg) })},
 		{"open the API socket", always, probe(func(context.Context) error { return server.Probe(filepath.Join(n.cfg.Paths.Run, api.SocketName)) })},
 	}
 }

@@ -52,7 +52,7 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 		host.Meter = n.bridge.Meter
 	}
 	n.survey = survey.New(host)
-	n.mesh.Watchers = append(n.mesh.Watchers, n.survey.ViewChanged)
+	n.mesh.WatchView(n.survey.ViewChanged)
 	n.onChange(func(...string) { n.survey.Changed() })
 	p.loop(answer, "note lost hosts", n.survey.Run)
 	p.operations = n.survey.Operations()

@@ -204,8 +204,7 @@ func TestRenderSpace(t *testing.T) {
 		if address != "" {
 			only = []api.Container{{Addresses: []netip.Prefix{netip.MustParsePrefix(address)}}}
 		}
-		if got := strings.Join(spaceReport().IPAM.Duplicates(only), "
-"); got != want {
+		if got := strings.Join(spaceReport().IPAM.Duplicates(only), "\n"); got != want {
 			t.Errorf("ps %s warns %q, want %q", address, got, want)
 		}
 	}

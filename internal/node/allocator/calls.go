@@ -32,8 +32,8 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 	}
 	l.Refresh(ctx)
 	var last map[netip.Addr]bool
-	if l.Kept != nil {
-		last = l.Kept()
+	if l.others.Kept != nil {
+		last = l.others.Kept()
 	}
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
 		return ipam.Allocate{ID: req, OwnerID: id, Subnet: subnet, Container: container, Anonymous: id == api.Anonymous, Last: last}

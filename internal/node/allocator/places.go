@@ -106,7 +106,7 @@ func (l *Loop) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) 
 	if holder == "" {
 		return err
 	}
-	if reaped, reapErr := l.Reap(ctx); reapErr != nil || !reaped {
+	if reaped, reapErr := l.others.Reap(ctx); reapErr != nil || !reaped {
 		return err
 	}
 	return l.ClaimFor(ctx, ownerID, p, false, true)

@@ -55,7 +55,7 @@ func NewGateway(c *Catalogue, w Wiring) *Gateway {
 	}
 	g.links = links{Wiring: w, names: c.Names, neighbours: &g.neighbours, log: c.Log, open: map[gateway.Link]*link{}, failed: map[gateway.Link]time.Time{}}
 	var secrets []peer.SecretID
-	c.Mesh.Watchers = append(c.Mesh.Watchers, func(v *peer.View) {
+	c.Mesh.WatchView(func(v *peer.View) {
 		if !slices.Equal(secrets, v.Self.Secrets) {
 			secrets = v.Self.Secrets
 			queue.Wake(g.rekey)

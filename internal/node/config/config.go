@@ -145,6 +145,7 @@ func (c Config) WithDefaults() (Config, error) {
 	c.Cipher = cmp.Or(c.Cipher, CipherAuto)
 	c.Queues = cmp.Or(c.Queues, max(1, min(4, runtime.NumCPU()/2)))
 	c.Log = cmp.Or(c.Log, slog.Default())
+	c.Engines.Naming.Domain = c.Names.Domain.String()
 	if c.Nickname == "" {
 		c.Nickname, _ = os.Hostname()
 	}

@@ -59,7 +59,7 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 		}
 		return api.AttachReply{Addresses: r.Addresses}, err
 	}
-	if had, ok := cs.defaultPort(cs.ownerOf(p.target)); ok && !mac.IsZero() && mac != had.MAC {
+	if had, ok := cs.defaultPort(cs.Ports.OwnerIn(p.target)); ok && !mac.IsZero() && mac != had.MAC {
 		return api.AttachReply{}, api.Invalid(fmt.Sprintf("%s is attached with the MAC address %s: detach it first", req.Target, had.MAC))
 	}
 	r := cs.recordFor(p, req)
@@ -71,7 +71,7 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	if p.container == nil && (req.RewriteHosts || len(req.AddHosts) > 0) {
 		reply.Warnings = append(reply.Warnings, "--rewrite-hosts and --add-host have no effect: weave rewrites /etc/hosts only in an engine's container")
 	}
-	if p.container == nil && p.target.Kind == runtime.ByPID && cs.HasPolicy() && containerOf("/proc/"+p.target.Text) != containerOf("/proc/self") {
+	if p.container == nil && p.target.Kind == runtime.ByPID && cs.HasPolicy() && ContainerOf("/proc/"+p.target.Text) != ContainerOf("/proc/self") {
 		reply.Warnings = append(reply.Warnings, "the policy does not see the name and labels of a container that is attached by its process ID; attach it by name")
 	}
 	if req.WithoutDNS {
@@ -180,7 +180,7 @@ func (cs *Containers) Show(ctx context.Context, name string) ([]api.Container, e
 	if errors.Is(err, netlink.ErrHostNamespace) {
 		return nil, nil
 	}
-	return cs.show(cs.Ports.Of(cs.ownerOf(p.target)), name), UserError(err)
+	return cs.show(cs.Ports.Of(cs.Ports.OwnerIn(p.target)), name), UserError(err)
 }
 
 // show reads the ports' interfaces from the kernel. A non-empty name replaces the container IDs in the result.

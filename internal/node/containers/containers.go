@@ -8,8 +8,6 @@ import (
 	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -17,13 +15,13 @@ import (
 	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/policy"
 )
 
@@ -31,17 +29,14 @@ import (
 type Containers struct {
 	Host
 	holds
-	local      localNames
 	servers    *hostServers
 	health     healths
 	inspection inspection
-	engines    []*engine
-	networks   atomic.Pointer[enginenets.Nets] // nil if the driver for Docker's networks is off
-	stranded   *stranded
+	engines    []*Engine
+	quirks     []engineQuirks
 
 	recording sync.Mutex        // guards records
 	records   map[string]record // by container ID
-	previews  sync.Map          // a runtime.Container by the ID of Docker's endpoint; see preview
 
 	reporting sync.Mutex     // guards reported
 	reported  map[string]int // containers per network, as last reported to the catalogue
@@ -49,44 +44,37 @@ type Containers struct {
 
 // Host holds the dependencies of Containers.
 type Host struct {
+	Self      string // the peer's name
 	Cfg       config.Config
 	Store     *store.Store
 	Ports     *ports.Ports
-	Bridge    *netlink.Host        // nil without root
-	Addresses *allocator.Loop      // nil if addresses are not allocated
-	Subnets   *subnets.Subnets     // nil if addresses are not allocated
-	Names     *names.Loop          // nil if names are not served
-	Catalogue enginenets.Catalogue // of the engines' networks
+	Bridge    *netlink.Host    // nil without root
+	Addresses *allocator.Loop  // nil if addresses are not allocated
+	Subnets   *subnets.Subnets // nil if addresses are not allocated
+	Names     *names.Loop      // nil if names are not served
+	Catalogue Catalogue
+	Directory func() *directory.Directory
+	Checks    Checks
 	Log       *slog.Logger
 
-	Self      string // this host's peer name
-	Directory func() *directory.Directory
 	// Resolve finds the network namespace that a target names.
 	Resolve func(target string) (runtime.Target, error)
-
-	// Admit is policies.Loop.Admit, and HasPolicy reports whether the network has one. Both must be set before the first attach.
+	// Admit is policies.Loop.Admit, and HasPolicy reports whether the network has a policy.
 	Admit     func(context.Context, policy.Endpoint) (done func(), err error)
 	HasPolicy func() bool
+}
 
-	SwarmCatalogue enginenets.Catalogue // of a swarm's networks
+// Catalogue is the list of networks that all hosts agree on.
+type Catalogue interface {
+	List() networks.List
+	// SetUse sets the number of containers that this host has in a network.
+	SetUse(id string, containers int)
 }
 
 // Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
 	cs := &Containers{Host: host, records: map[string]record{}, holds: holds{held: map[string]*hold{}}}
-	cs.stranded = newStranded(cs.Store, cs.Cfg.Plugin.Drivers, cs.Log)
 	cs.servers = newHostServers(cs.Cfg.Names.ResolvConf)
-	cs.Cfg.Engines.Naming.Domain = cs.Cfg.Names.Domain.String()
-	if cs.Names != nil {
-		cs.Ports.Intercept, cs.Names.Forwards = cs.intercept, cs.forwards
-	}
-	if cs.Addresses != nil {
-		cs.Addresses.Inspect = func(ctx context.Context) { cs.inspect(ctx, false) }
-		cs.Addresses.Kept = cs.keptInRange
-	}
-	if cs.Subnets != nil {
-		cs.Subnets.Refresh, cs.Subnets.Kept = cs.Addresses.Refresh, cs.kept
-	}
 	for _, kind := range config.Engines {
 		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)
 		if endpoint == "" {
@@ -100,9 +88,6 @@ func Open(host Host) (*Containers, error) {
 		default:
 			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
 		}
-	}
-	if cs.engine(config.EngineDocker) != nil {
-		cs.local.awaited = time.Now().Add(listWait)
 	}
 	store.Load(cs.Store, recordPrefix, func(id string, r record) bool {
 		cs.records[id] = r
@@ -118,8 +103,8 @@ func Open(host Host) (*Containers, error) {
 	return cs, nil
 }
 
-// engine returns the engine with this name, or nil if it is not in use.
-func (cs *Containers) engine(name string) *engine {
+// Engine returns the engine with this name, or nil if it is not in use.
+func (cs *Containers) Engine(name string) *Engine {
 	for _, e := range cs.engines {
 		if e.Name == name {
 			return e
@@ -189,14 +174,4 @@ func UserError(err error) error {
 func BootID() string {
 	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(b))
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

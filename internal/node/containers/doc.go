@@ -4,7 +4,7 @@
 //     saves a record, so that a restarted container gets the same again.
 //   - Package ports owns the interfaces. Network drivers reach it through dockerports.go and pluginports.go. CleanUp releases what any
 //     of them leaves behind.
-//   - Engines follows the engines in config.Engines. Their events, their hooks and the proxy all end in joinContainer, which is idempotent.
+//   - Engines follows the engines in config.Engines. Their events, their hooks and the proxy all end in Join, which is idempotent.
 //   - Proxy serves the Docker API and attaches the containers created through it.
 //
 // Engines calls Containers, and Containers calls package ports, never the reverse. All methods are safe for concurrent use. Hold

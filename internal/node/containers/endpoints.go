@@ -6,10 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
-	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
 
@@ -39,10 +37,12 @@ func (cs *Containers) Endpoint(id string) policy.Endpoint {
 	name := textOf(list[0])
 	if r, recorded := cs.recordOf(id); recorded {
 		name, out.Labels = r.Name, r.Labels
-	} else if c, starting := cs.previews.Load(id); starting { // a preview lacks the host name and the aliases
-		name, out.Labels = c.(runtime.Container).Name, filter.Doubted(c.(runtime.Container).Labels, filter.UnknownNames)
-	} else if list[0].Endpoint.ID == id && cs.engine(config.EngineDocker) != nil { // Docker has not revealed the port's container
-		out.Labels = filter.Doubted(nil, filter.UnknownNames, filter.UnknownLabels)
+	} else {
+		for _, q := range cs.quirks {
+			if early, labels, ok := q.Preview(list[0]); ok {
+				name, out.Labels = early, labels
+			}
+		}
 	}
 	if name != "" {
 		out.Names = []string{name}

@@ -16,7 +16,9 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/plugin"
 )
 
 const (
@@ -30,10 +32,10 @@ const (
 	inspectTimeout = 2 * time.Second // short, because a user is waiting
 )
 
-// engine tracks one container engine. It reconnects forever, because the engine may stop and start at any time.
+// An Engine tracks one container engine. It reconnects forever, because the engine may stop and start at any time.
 //
 //	disconnected --Watching event--> connected (List, then events) --Watch returns--> disconnected
-type engine struct {
+type Engine struct {
 	config.Engine
 	endpoint string
 	auto     bool // not named in --runtime
@@ -43,21 +45,19 @@ type engine struct {
 	log      *slog.Logger
 	state    atomic.Pointer[engineState]
 	answers  atomic.Pointer[sync.Map] // of recall since the last event, by reference
-	major    atomic.Int32             // of its version; set before its containers are listed
 	opened   time.Time
 	tried    chan struct{} // closed when the first attempt to connect has ended
 	reached  chan struct{} // closed at the first successful connection
 	wake     chan struct{} // ends the wait before the next attempt to connect
-	connects chan struct{} // has a value after each successful connection
 
 	markTried, markReached func() // close these channels once
 }
 
-func newEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg config.Config, log *slog.Logger) *engine {
-	e := &engine{
+func newEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg config.Config, log *slog.Logger) *Engine {
+	e := &Engine{
 		Engine: kind, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, client: client,
 		log: log.With("part", "engine", "engine", kind.Name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
-		wake: make(chan struct{}, 1), connects: make(chan struct{}, 1),
+		wake: make(chan struct{}, 1),
 	}
 	e.markTried = sync.OnceFunc(func() { close(e.tried) })
 	e.markReached = sync.OnceFunc(func() { close(e.reached) })
@@ -75,10 +75,10 @@ type engineState struct {
 }
 
 // run passes the engine's events to es until ctx ends.
-func (e *engine) run(ctx context.Context, es *Engines) {
-	wait, maxWait := engineRetryMin, engineRetryMax
+func (e *Engine) run(ctx context.Context, es *Engines) {
+	pause, maxPause := engineRetryMin, engineRetryMax
 	if e.overSSH() {
-		maxWait = sshRetryMax
+		maxPause = sshRetryMax
 	}
 	for {
 		began := time.Now()
@@ -92,32 +92,52 @@ func (e *engine) run(ctx context.Context, es *Engines) {
 		}
 		e.markTried()
 		if time.Since(began) > engineSteady {
-			wait = engineRetryMin
+			pause = engineRetryMin
 		}
-		if wait == engineRetryMax && e.absent() { // only after the quick retries, because it may be restarting
+		if pause == engineRetryMax && e.absent() { // only after the quick retries, because it may be restarting
 			e.awaitSocket(ctx)
-			wait = engineRetryMin
+			pause = engineRetryMin
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-e.wake:
-		case <-time.After(wait):
+		case <-time.After(pause):
 		}
-		wait = min(wait*3/2, maxWait)
+		pause = min(pause*3/2, maxPause)
 	}
 }
 
-func (e *engine) overSSH() bool { return strings.HasPrefix(e.endpoint, "ssh://") }
+// Client returns the engine's client.
+func (e *Engine) Client() runtime.Engine { return e.client }
+
+// Connected reports whether the engine answers, and if not, why.
+func (e *Engine) Connected() (ok bool, reason string) {
+	s := e.state.Load()
+	return s.connected, s.reason
+}
+
+// Reached returns a channel that is closed once the engine has answered.
+func (e *Engine) Reached() <-chan struct{} { return e.reached }
+
+// Local reports whether the engine's endpoint is a unix socket.
+func (e *Engine) Local() bool { return strings.HasPrefix(e.endpoint, "unix://") }
+
+// Listens reports whether the engine's endpoint is a unix socket that accepts connections.
+func (e *Engine) Listens() bool {
+	return e.Local() && plugin.Answers(strings.TrimPrefix(e.endpoint, "unix://"))
+}
+
+func (e *Engine) overSSH() bool { return strings.HasPrefix(e.endpoint, "ssh://") }
 
 // absent reports whether the engine's unix socket does not exist.
-func (e *engine) absent() bool {
+func (e *Engine) absent() bool {
 	path, isUnix := strings.CutPrefix(e.endpoint, "unix://")
 	return isUnix && ticker.FileAt(path) == ticker.File{}
 }
 
 // stopped reports whether nothing listens on the engine's unix socket. A service may leave the socket's file behind.
-func (e *engine) stopped() bool {
+func (e *Engine) stopped() bool {
 	path, isUnix := strings.CutPrefix(e.endpoint, "unix://")
 	if !isUnix {
 		return false
@@ -130,7 +150,7 @@ func (e *engine) stopped() bool {
 }
 
 // awaitSocket waits for the socket of an engine that is not installed or not started.
-func (e *engine) awaitSocket(ctx context.Context) {
+func (e *Engine) awaitSocket(ctx context.Context) {
 	tick := time.NewTicker(engineRetryMax)
 	defer tick.Stop()
 	for e.absent() && ctx.Err() == nil {
@@ -142,10 +162,10 @@ func (e *engine) awaitSocket(ctx context.Context) {
 	}
 }
 
-// connectNow cuts short the wait for an engine whose unix socket listens. It reports whether the engine is connected within limit.
-func (e *engine) connectNow(ctx context.Context, limit time.Duration) bool {
+// ConnectNow cuts short the wait for an engine whose unix socket listens. It reports whether the engine is connected within limit.
+func (e *Engine) ConnectNow(ctx context.Context, limit time.Duration) bool {
 	was := e.state.Load()
-	if path, isUnix := strings.CutPrefix(e.endpoint, "unix://"); was.connected || !isUnix || !listens(path) {
+	if was.connected || !e.Listens() {
 		return was.connected
 	}
 	select {
@@ -154,13 +174,13 @@ func (e *engine) connectNow(ctx context.Context, limit time.Duration) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for e.state.Load() == was && sleep(ctx, connectPoll) { // every attempt ends with a new state
+	for e.state.Load() == was && wait.Sleep(ctx, connectPoll) { // every attempt ends with a new state
 	}
 	return e.state.Load().connected
 }
 
 // disconnected records that the engine is unreachable. It logs the first failure and each new reason.
-func (e *engine) disconnected(err error) {
+func (e *Engine) disconnected(err error) {
 	if err == nil {
 		err = errors.New("the engine closed the connection")
 	}
@@ -179,8 +199,8 @@ func (e *engine) disconnected(err error) {
 }
 
 // watch passes on events until the connection is lost.
-func (e *engine) watch(ctx context.Context, es *Engines) error {
-	if err := checkEngineOwner(e.endpoint, e.rootless); err != nil {
+func (e *Engine) watch(ctx context.Context, es *Engines) error {
+	if err := CheckOwner(e.endpoint, e.rootless); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -195,10 +215,9 @@ func (e *engine) watch(ctx context.Context, es *Engines) error {
 		for range events { // wait for Watch
 		}
 	}()
-	note := es.followBridges(ctx, e)
 	for ev := range events {
 		e.answers.Store(new(sync.Map))
-		note(ev)
+		es.cs.quirksOf(e.Name).Notice(ev)
 		if ev.Change != runtime.Watching {
 			es.event(e, ev)
 		} else if err := e.connected(ctx, es, ev.ID); err != nil {
@@ -209,8 +228,7 @@ func (e *engine) watch(ctx context.Context, es *Engines) error {
 }
 
 // connected records that the engine is reachable, and passes its running containers to es.
-func (e *engine) connected(ctx context.Context, es *Engines, version string) error {
-	e.major.Store(majorOf(version))
+func (e *Engine) connected(ctx context.Context, es *Engines, version string) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	running, err := e.client.List(ctx)
@@ -218,10 +236,6 @@ func (e *engine) connected(ctx context.Context, es *Engines, version string) err
 		return fmt.Errorf("list containers: %w", err)
 	}
 	e.markReached()
-	select {
-	case e.connects <- struct{}{}:
-	default:
-	}
 	e.state.Store(&engineState{connected: true, version: version})
 	e.markTried()
 	e.quiet = false
@@ -231,7 +245,7 @@ func (e *engine) connected(ctx context.Context, es *Engines, version string) err
 }
 
 // awaitState returns the engine's state. Right after a launch it waits for the first attempt to connect.
-func (e *engine) awaitState(ctx context.Context) *engineState {
+func (e *Engine) awaitState(ctx context.Context) *engineState {
 	select {
 	case <-e.tried:
 	case <-ctx.Done():
@@ -241,7 +255,7 @@ func (e *engine) awaitState(ctx context.Context) *engineState {
 }
 
 // inspect inspects a container with a short timeout. It fails at once if the engine is not connected.
-func (e *engine) inspect(ctx context.Context, ref string) (runtime.Container, error) {
+func (e *Engine) inspect(ctx context.Context, ref string) (runtime.Container, error) {
 	if s := e.state.Load(); !s.connected {
 		return runtime.Container{}, fmt.Errorf("%s is not reachable: %s", e.Name, s.reason)
 	}
@@ -250,12 +264,12 @@ func (e *engine) inspect(ctx context.Context, ref string) (runtime.Container, er
 	return e.client.Inspect(ctx, ref)
 }
 
-// An inspector is engine.inspect or engine.recall.
-type inspector func(e *engine, ctx context.Context, ref string) (runtime.Container, error)
+// An inspector is Engine.inspect or Engine.recall.
+type inspector func(e *Engine, ctx context.Context, ref string) (runtime.Container, error)
 
-// recall is like inspect, but repeats the engine's answer until its next event. It is for periodic lookups, because Podman's service logs
+// recall is like inspect, but repeats the engine's answer until its next event. It is for periodic lookups, because a service may log
 // each request.
-func (e *engine) recall(ctx context.Context, ref string) (runtime.Container, error) {
+func (e *Engine) recall(ctx context.Context, ref string) (runtime.Container, error) {
 	type answer struct {
 		container runtime.Container
 		err       error
@@ -286,13 +300,13 @@ func (cs *Containers) Report() *api.Runtime {
 }
 
 // hidden reports whether the engine was not requested by name and has never answered.
-func (e *engine) hidden(s *engineState) bool {
+func (e *Engine) hidden(s *engineState) bool {
 	return e.auto && s.version == "" && !s.connected
 }
 
-// checkEngineOwner returns an error if this daemon has no root and the engine's socket belongs to another user. The daemon could not enter
+// CheckOwner returns an error if this daemon has no root and the engine's socket belongs to another user. The daemon could not enter
 // that engine's containers.
-func checkEngineOwner(endpoint string, rootless bool) error {
+func CheckOwner(endpoint string, rootless bool) error {
 	path, isUnix := strings.CutPrefix(endpoint, "unix://")
 	if !rootless || !isUnix {
 		return nil

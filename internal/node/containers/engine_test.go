@@ -30,7 +30,7 @@ func TestEngineThatStartsAgain(t *testing.T) {
 		defer cancel()
 		client := &goneEngine{}
 		e := newEngine(config.Engines[0], "unix:///nowhere/docker.sock", client, config.Config{}, slog.New(slog.DiscardHandler))
-		e.run(ctx, nil)
+		e.run(ctx, &Engines{cs: &Containers{}})
 		if client.asked < 4 {
 			t.Errorf("in two seconds it was looked for %d times", client.asked)
 		}
@@ -47,8 +47,8 @@ func TestEngineOverSSH(t *testing.T) {
 		if client.asked > 80 {
 			t.Errorf("%d logins in an hour, want about one a minute", client.asked)
 		}
-		cs := &Containers{engines: []*engine{e}}
-		if _, answers := cs.askEngines(t.Context(), "web", (*engine).inspect); answers != "podman is not reachable: nobody is there" {
+		cs := &Containers{engines: []*Engine{e}}
+		if _, answers := cs.askEngines(t.Context(), "web", (*Engine).inspect); answers != "podman is not reachable: nobody is there" {
 			t.Errorf("the user reads %q, want the reason", answers)
 		}
 	})

@@ -4,18 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
-	"net/netip"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
-	"weave.example/weave/runtime/shim"
 )
 
 const (
@@ -30,8 +25,7 @@ const (
 type Engines struct {
 	cs      *Containers
 	log     *slog.Logger
-	pending atomic.Pointer[shim.Pending] // nil if no container has a shim
-	running sync.WaitGroup               // counts jobs
+	running sync.WaitGroup // counts jobs
 	base    context.Context
 
 	mu   sync.Mutex
@@ -67,24 +61,14 @@ func (es *Engines) Run(ctx context.Context) error {
 	loops.Wait()
 	<-ctx.Done()
 	es.mu.Lock()
-	wait := es.running.Wait // begin starts no more jobs from here on
+	await := es.running.Wait // begin starts no more jobs from here on
 	es.mu.Unlock()
-	wait()
-	if p := es.pending.Load(); p != nil {
-		_ = p.Close()
-	}
+	await()
 	return nil
 }
 
-// Abandon lets the proxy's containers start without weave, which is being removed from this host. It must be called after Run has returned.
-func (es *Engines) Abandon() {
-	if err := shim.Release(es.cs.Cfg.Paths.State); err != nil {
-		es.log.Warn("cannot release the wait shim; containers created through the proxy will start only after a timeout", "err", err)
-	}
-}
-
 // event starts the job for an event.
-func (es *Engines) event(e *engine, ev runtime.Event) {
+func (es *Engines) event(e *Engine, ev runtime.Event) {
 	switch ev.Change {
 	case runtime.Started, runtime.Connected: // Connected also precedes Started, so the two must not share a job
 		es.begin(ev.ID, ev.Change, func(ctx context.Context) error { return es.started(ctx, e, ev.ID) })
@@ -98,16 +82,10 @@ func (es *Engines) event(e *engine, ev runtime.Event) {
 			}
 			es.cs.followRename(es.base, e, ev.ID, ev.OldName)
 		})
-	case runtime.Disconnected:
-		es.cs.local.leave(ev.ID, ev.Network)
-	case runtime.NetworksChanged:
-		if nets := es.cs.networks.Load(); nets != nil {
-			nets.Poke()
-		}
 	case runtime.Died:
 		es.begin(ev.ID, runtime.Died, func(ctx context.Context) error { return es.died(ctx, e, ev.ID) })
 	case runtime.Removed:
-		es.begin(ev.ID, runtime.Removed, func(ctx context.Context) error { return es.removed(ctx, ev.ID) })
+		es.begin(ev.ID, runtime.Removed, func(ctx context.Context) error { return es.removed(ctx, e, ev.ID) })
 	}
 }
 
@@ -154,13 +132,8 @@ func (es *Engines) latest(id string) *job {
 	return es.jobs[id]
 }
 
-// Attach implements proxy.Network. It returns when a running container is attached or has failed to attach. It shares the job that the
-// container's events have started.
-func (es *Engines) Attach(ctx context.Context, ref string) error {
-	e := es.cs.engine(config.EngineDocker)
-	if e == nil {
-		return nil
-	}
+// Await returns when a running container is attached or has failed to attach. It shares the job that the container's events have started.
+func (es *Engines) Await(ctx context.Context, e *Engine, ref string) error {
 	c, err := e.client.Inspect(ctx, ref)
 	if errors.Is(err, runtime.ErrNoContainer) {
 		return es.killed.get(ref)
@@ -182,15 +155,9 @@ func (es *Engines) Attach(ctx context.Context, ref string) error {
 	return es.base.Err() // an event cancelled the job, or the daemon is stopping
 }
 
-// Interface implements proxy.Network. It returns the MAC and the addresses of an attached container.
-func (es *Engines) Interface(id string) (net.HardwareAddr, []netip.Prefix) {
-	r, _ := es.cs.recordOf(id)
-	return net.HardwareAddr(r.MAC[:]), r.Places.Addresses()
-}
-
 // started attaches a running container, if it asks for that. It retries while the disk is slow. After any other failure it kills a
-// container that is waiting in the shim, which Docker then does not restart.
-func (es *Engines) started(ctx context.Context, e *engine, id string) error {
+// container that is waiting in the shim, which its engine then does not restart.
+func (es *Engines) started(ctx context.Context, e *Engine, id string) error {
 	c, err := e.client.Inspect(ctx, id)
 	if errors.Is(err, runtime.ErrNoContainer) || (err == nil && !c.Running) {
 		return es.killed.get(id) // an earlier job may have killed it
@@ -203,7 +170,7 @@ func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 	}
 	es.killed.set(id, nil)
 	err = es.joinStarted(ctx, c)
-	for err != nil && strings.Contains(err.Error(), store.ErrSlow.Error()) && sleep(ctx, attachRetryMin) { // the cores pass on only the text
+	for errors.Is(err, store.ErrSlow) && wait.Sleep(ctx, attachRetryMin) {
 		err = es.joinStarted(ctx, c)
 	}
 	switch {
@@ -224,8 +191,8 @@ func (es *Engines) started(ctx context.Context, e *engine, id string) error {
 
 // hasExited reports whether a container that was reported as running has exited. Its process may also be hidden in another PID
 // namespace, so the engine must confirm the exit, unless weave has attached the container before.
-func (es *Engines) hasExited(ctx context.Context, e *engine, c runtime.Container) bool {
-	_, err := es.cs.resolvePID(c.PID)
+func (es *Engines) hasExited(ctx context.Context, e *Engine, c runtime.Container) bool {
+	_, err := es.cs.ResolvePID(c.PID)
 	_, seen := es.cs.recordOf(c.ID)
 	return errors.Is(err, netlink.ErrNoTarget) && (seen || stopped(ctx, e.client, c.ID))
 }
@@ -240,45 +207,45 @@ func stopped(ctx context.Context, engine runtime.Engine, id string) bool {
 		if errors.Is(err, runtime.ErrNoContainer) || (err == nil && !c.Running) {
 			return true
 		}
-		if !sleep(limited, vanishPoll) {
+		if !wait.Sleep(limited, vanishPoll) {
 			return ctx.Err() != nil
 		}
 	}
 }
 
 // resync processes the events that were missed while the engine was disconnected. It compares the running containers with the records.
-func (es *Engines) resync(ctx context.Context, e *engine, running []runtime.Container) {
-	es.cs.noteRunning(e, running)
+func (es *Engines) resync(ctx context.Context, e *Engine, running []runtime.Container) {
+	es.cs.quirksOf(e.Name).Listed(running)
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true
 		es.cs.noteHealth(ctx, c)
 		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.joinWithRetry(ctx, e, c) })
 	}
-	for _, id := range append(es.cs.containersOf(e.Name), es.cs.stoppedInPlugin(e)...) {
+	for _, id := range append(es.cs.RecordedBy(e.Name), es.cs.stoppedInPlugin(e)...) {
 		if alive[id] {
 			continue
 		}
 		es.begin(id, runtime.Died, func(ctx context.Context) error { return es.died(ctx, e, id) })
 		if _, err := e.client.Inspect(ctx, id); errors.Is(err, runtime.ErrNoContainer) {
-			es.begin(id, runtime.Removed, func(ctx context.Context) error { return es.removed(ctx, id) })
+			es.begin(id, runtime.Removed, func(ctx context.Context) error { return es.removed(ctx, e, id) })
 		}
 	}
 }
 
 // joinWithRetry attaches a container that was found running. It retries for a while, because peers may not be connected yet.
-func (es *Engines) joinWithRetry(ctx context.Context, e *engine, c runtime.Container) error {
-	wait, until := attachRetryMin, time.Now().Add(attachRetryTimeout)
+func (es *Engines) joinWithRetry(ctx context.Context, e *Engine, c runtime.Container) error {
+	pause, until := attachRetryMin, time.Now().Add(attachRetryTimeout)
 	for {
 		err := es.joinStarted(ctx, c)
 		if err == nil || ctx.Err() != nil || time.Now().After(until) {
 			return err
 		}
-		es.log.Warn("a container cannot be attached; trying again", "container", c.Name, "id", c.ID, "in", wait, "err", err)
-		if !sleep(ctx, wait) {
+		es.log.Warn("a container cannot be attached; trying again", "container", c.Name, "id", c.ID, "in", pause, "err", err)
+		if !wait.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
-		wait = wait * 3 / 2
+		pause = pause * 3 / 2
 		if now, err := e.client.Inspect(ctx, c.ID); err == nil {
 			c = now
 		}
@@ -290,8 +257,8 @@ func (es *Engines) joinWithRetry(ctx context.Context, e *engine, c runtime.Conta
 
 // died unregisters a container's names, and releases its addresses once its namespace is gone. If the container has already restarted, died
 // attaches it again.
-func (es *Engines) died(ctx context.Context, e *engine, id string) error {
-	es.cs.local.set(id, nil)
+func (es *Engines) died(ctx context.Context, e *Engine, id string) error {
+	es.cs.quirksOf(e.Name).Ended(id)
 	r, ok := es.cs.recordOf(id)
 	if !ok {
 		return nil
@@ -317,7 +284,7 @@ func (es *Engines) awaitVanished(ctx context.Context, owner string) error {
 		if !es.cs.Ports.Has(owner) || time.Now().After(until) {
 			return nil
 		}
-		if !sleep(ctx, vanishPoll) {
+		if !wait.Sleep(ctx, vanishPoll) {
 			return ctx.Err()
 		}
 	}
@@ -325,8 +292,8 @@ func (es *Engines) awaitVanished(ctx context.Context, owner string) error {
 }
 
 // removed deletes a container's record and frees its addresses at once.
-func (es *Engines) removed(ctx context.Context, id string) error {
-	es.cs.local.set(id, nil)
+func (es *Engines) removed(ctx context.Context, e *Engine, id string) error {
+	es.cs.quirksOf(e.Name).Ended(id)
 	r, ok := es.cs.recordOf(id)
 	if !ok {
 		return nil
@@ -343,19 +310,10 @@ func (es *Engines) removed(ctx context.Context, id string) error {
 	return nil
 }
 
-// Shortage implements proxy.Network. It explains why a new container would have to wait for an address, or returns "" if no reason is
-// known.
-func (es *Engines) Shortage(ctx context.Context) string {
-	if es.cs.Addresses == nil {
-		return ""
-	}
-	return es.cs.Addresses.Shortage(ctx)
-}
-
 // killReasonTTL is how long the reason for killing a container is kept.
 const killReasonTTL = time.Minute
 
-// killReasons records why containers were killed. The proxy may ask to attach a container after an event has already led to its kill.
+// killReasons records why containers were killed. Await may be called after an event has already led to its kill.
 type killReasons struct {
 	byID sync.Map // of *error
 }

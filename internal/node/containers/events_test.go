@@ -64,7 +64,7 @@ func TestStopped(t *testing.T) {
 // An event may get a container killed before the proxy asks to attach it. The proxy's client still gets the reason, until the container
 // runs again.
 func TestRefusedContainerIsExplained(t *testing.T) {
-	es, e := &Engines{}, &engine{client: &slowEngine{last: runtime.ErrNoContainer}}
+	es, e := &Engines{}, &Engine{client: &slowEngine{last: runtime.ErrNoContainer}}
 	why := errors.New("there is no such subnet")
 	es.killed.set("id", why)
 	if err := es.started(t.Context(), e, "id"); !errors.Is(err, why) {
@@ -85,7 +85,7 @@ func TestExitBeforeTheEngineNotices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gone := func(string) (runtime.Target, error) { return runtime.Target{}, netlink.ErrNoTarget }
 		es := &Engines{cs: &Containers{Host: Host{Resolve: gone}, records: map[string]record{"attached": {}}}}
-		e := &engine{client: &slowEngine{running: 1e9}}
+		e := &Engine{client: &slowEngine{running: 1e9}}
 		for id, want := range map[string]bool{"attached": true, "unseen": false} {
 			if got := es.hasExited(t.Context(), e, runtime.Container{ID: id, PID: 7}); got != want {
 				t.Errorf("%s has exited: %v, want %v", id, got, want)
@@ -117,7 +117,7 @@ func TestSlowDiskKillsNoContainer(t *testing.T) {
 		es := NewEngines(&Containers{Host: Host{Resolve: slow, Ports: &ports.Ports{}, Log: slog.New(slog.DiscardHandler)}, holds: holds{held: map[string]*hold{}}})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _ = es.started(ctx, &engine{client: client}, "id"); client.killed || tries < 10 {
+		if _ = es.started(ctx, &Engine{client: client}, "id"); client.killed || tries < 10 {
 			t.Errorf("killed %v after %d tries", client.killed, tries)
 		}
 	})

@@ -54,19 +54,9 @@ func (cs *Containers) released(ctx context.Context, p ports.Port, again bool) (e
 func (cs *Containers) ReportUse() {
 	cs.reporting.Lock()
 	defer cs.reporting.Unlock()
-	use, ofSwarm := map[string]int{}, map[string]string{}
-	for _, c := range cs.Catalogue.List() {
-		ofSwarm[c.Name] = c.ID
-	}
+	use := map[string]int{}
 	for _, p := range cs.Ports.Endpoints() {
-		switch e, nets := p.Endpoint, cs.networks.Load(); {
-		case e.Driver == ports.Plugin:
-			use[e.Network]++
-		case e.Driver == ports.Swarm:
-			use[ofSwarm[e.Network]]++
-		case nets != nil:
-			use[nets.CatalogueID(e.Network)]++
-		}
+		use[cs.catalogueID(p.Endpoint)]++
 	}
 	for _, ids := range []map[string]int{cs.reported, use} {
 		for id := range ids {
@@ -130,7 +120,7 @@ func (cs *Containers) adoptRecorded(ctx context.Context, host string) error {
 	for _, at := range cs.Ports.All() {
 		alive[at.OwnerID()] = true
 		for _, p := range at.Addresses {
-			fromSubnets := (at.Endpoint.OwnsAddresses || at.Endpoint.Driver == ports.Docker) && slices.Contains(at.Endpoint.Addresses, p)
+			fromSubnets := at.Endpoint.Allocated() && slices.Contains(at.Endpoint.Addresses, p)
 			if at.Segment != 0 || fromSubnets || !p.Addr().Is4() && cs.Cfg.Addresses.V6.IsValid() && cs.Cfg.Addresses.V6.Contains(p.Addr()) {
 				continue
 			}
@@ -162,12 +152,4 @@ func (cs *Containers) defaultPort(owner string) (ports.Port, bool) {
 		}
 	}
 	return ports.Port{}, false
-}
-
-// ownerOf returns the owner ID of a namespace's addresses, or "" if it is not attached.
-func (cs *Containers) ownerOf(t runtime.Target) string {
-	for _, p := range cs.Ports.In(t) {
-		return p.OwnerID()
-	}
-	return ""
 }

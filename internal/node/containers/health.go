@@ -6,11 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/podman"
 )
 
 // A container's health is read, never derived from events: an event only says when to read it again. So lost and reordered events do no
@@ -20,17 +19,28 @@ import (
 const healthPrefix = "health/"
 
 const (
-	// startTimeout is how long a container stays names.New if its engine cannot be asked. Podman runs hooks and plugins before the start,
-	// and reveals a health check only after it.
+	// startTimeout is how long a container stays names.New if its engine cannot be asked. An engine runs hooks and plugins before the
+	// start, and reveals a health check only after it.
 	startTimeout = time.Second
 	// killTimeout is how long an engine may take to kill a container whose stop timeout has passed.
 	killTimeout = 2 * time.Second
 )
 
+// Checks reads the results of health checks from an engine's files, for an engine that may have no service to report them.
+type Checks interface {
+	// Dir returns the directory with a container's results, or "".
+	Dir(runtime.Container) string
+	// Read returns the latest result in a directory, or "" if there is none.
+	Read(dir string) runtime.Health
+	// Watch calls changed with a container's ID whenever Read may have a new result for its directory, until ctx ends. All calls pass the
+	// same ctx and changed.
+	Watch(ctx context.Context, dir string, changed func(id string))
+}
+
 // condition is what is known about the health of a container. The zero value is that of a fit one.
 type condition struct {
 	Health runtime.Health `json:",omitempty"` // as last read; "" in place of Healthy
-	Dir    string         `json:",omitempty"` // its podman.RunDir
+	Dir    string         `json:",omitempty"` // see Checks
 
 	fresh     bool      // its engine is still starting it
 	signalled time.Time // when it got its stop signal; zero unless it is expected to end
@@ -55,11 +65,9 @@ func (k *condition) read(h runtime.Health) {
 }
 
 // see takes over what an engine, its hook or its plugin says about a container.
-func (k *condition) see(c runtime.Container) {
+func (k *condition) see(c runtime.Container, checks Checks) {
 	k.read(c.Health)
-	if c.Engine == config.EnginePodman {
-		k.Dir = cmp.Or(podman.RunDir(c), k.Dir)
-	}
+	k.Dir = cmp.Or(checks.Dir(c), k.Dir)
 	if c.Started.After(k.signalled) {
 		k.signalled = time.Time{}
 	}
@@ -73,7 +81,6 @@ type healths struct {
 	of      map[string]condition
 	ctx     context.Context         // nil unless followHealth runs
 	waiting []func(context.Context) // for followHealth
-	files   *podman.HealthWatcher   // nil until a container of Podman needs it
 }
 
 // loadHealth restores the conditions. The records must be loaded first.
@@ -85,16 +92,13 @@ func (cs *Containers) loadHealth() {
 		}
 		if k.Dir != "" {
 			if k.Health != runtime.Paused {
-				k.read(podman.ReadHealth(k.Dir))
+				k.read(cs.Checks.Read(k.Dir))
 			}
 			cs.later(func(ctx context.Context) { cs.watchCheck(ctx, id) })
 		}
 		cs.health.of[id] = k
 		return true
 	})
-	if cs.Names != nil {
-		cs.Names.HealthOf = func(id string) string { return cs.conditionOf(id).health() }
-	}
 }
 
 // followHealth runs the functions given to later, until ctx ends.
@@ -125,6 +129,9 @@ func (cs *Containers) later(do func(context.Context)) {
 		h.waiting = append(h.waiting, do)
 	}
 }
+
+// HealthForNames implements names.Host.HealthOf.
+func (cs *Containers) HealthForNames(id string) string { return cs.conditionOf(id).health() }
 
 // HealthOf returns the api.Interface.Health of a container.
 func (cs *Containers) HealthOf(id string) string { return names.Shown(cs.conditionOf(id).health()) }
@@ -178,27 +185,32 @@ func (cs *Containers) forgetHealth(id string) {
 
 // noteHealth takes over the health of a container that its engine has just described.
 func (cs *Containers) noteHealth(ctx context.Context, c runtime.Container) {
-	cs.changeHealth(ctx, c.ID, func(k *condition) { k.see(c); k.fresh = false })
+	cs.changeHealth(ctx, c.ID, func(k *condition) { k.see(c, cs.Checks); k.fresh = false })
 }
 
-// hooked notes the files of a container that Podman's hook describes. Podman does not show them to a plugin.
-func (cs *Containers) hooked(c runtime.Container) {
-	cs.later(func(ctx context.Context) { cs.changeHealth(ctx, c.ID, func(k *condition) { k.see(c) }) })
+// Hooked notes the files of a container that its engine's hook describes. A plugin does not learn them.
+func (cs *Containers) Hooked(c runtime.Container) {
+	cs.later(func(ctx context.Context) { cs.changeHealth(ctx, c.ID, func(k *condition) { k.see(c, cs.Checks) }) })
 }
 
 // firstHealth sets the health with which a container's first names are registered. The caller must call registered afterwards. That reads
 // the health again, because c may be older than an event that came before the container had a record.
 func (cs *Containers) firstHealth(c runtime.Container) (registered func()) {
-	e := cs.engine(cmp.Or(c.Engine, config.EnginePodman))
+	var e *Engine
+	for _, one := range cs.engines {
+		if one.Name == c.Engine || c.Engine == "" && one.RenamesPlugins {
+			e = one
+		}
+	}
 	cs.setCondition(c.ID, func(k *condition) {
 		*k = condition{Dir: k.Dir, fresh: c.Health == "" && e != nil && runtime.IsEngineID(c.ID)}
-		k.see(c)
+		k.see(c, cs.Checks)
 	})
 	return func() {
 		cs.later(func(ctx context.Context) {
 			cs.watchCheck(ctx, c.ID)
 			inspected := e != nil && e.state.Load().connected && cs.inspectHealth(ctx, e, c.ID).Running
-			if c.Health != "" || !inspected && !sleep(ctx, startTimeout) {
+			if c.Health != "" || !inspected && !wait.Sleep(ctx, startTimeout) {
 				return
 			}
 			cs.changeHealth(ctx, c.ID, func(k *condition) { k.fresh = false })
@@ -209,7 +221,7 @@ func (cs *Containers) firstHealth(c runtime.Container) (registered func()) {
 
 // checkHealth reads a container's health after an event. A container that has got its stop signal is Stopping until it ends, or until it
 // is clear that the engine does not kill it.
-func (cs *Containers) checkHealth(e *engine, ev runtime.Event) {
+func (cs *Containers) checkHealth(e *Engine, ev runtime.Event) {
 	if _, known := cs.recordOf(ev.ID); !known {
 		return
 	}
@@ -218,8 +230,8 @@ func (cs *Containers) checkHealth(e *engine, ev runtime.Event) {
 		if ev.Change != runtime.Signalled || !c.Running || ev.Signal != c.StopSignal {
 			return
 		}
-		cs.changeHealth(ctx, c.ID, func(k *condition) { k.signalled = ev.At; k.see(runtime.Container{Started: c.Started}) })
-		if sleep(ctx, c.StopTimeout+killTimeout) {
+		cs.changeHealth(ctx, c.ID, func(k *condition) { k.signalled = ev.At; k.see(runtime.Container{Started: c.Started}, cs.Checks) })
+		if wait.Sleep(ctx, c.StopTimeout+killTimeout) {
 			cs.changeHealth(ctx, c.ID, func(k *condition) {
 				if k.signalled.Equal(ev.At) {
 					k.signalled = time.Time{}
@@ -230,7 +242,7 @@ func (cs *Containers) checkHealth(e *engine, ev runtime.Event) {
 }
 
 // inspectHealth reads a container's health from its engine. It returns the container, which is not Running if the engine does not answer.
-func (cs *Containers) inspectHealth(ctx context.Context, e *engine, id string) runtime.Container {
+func (cs *Containers) inspectHealth(ctx context.Context, e *Engine, id string) runtime.Container {
 	release, err := cs.Hold(ctx, "health "+id) // or an older result could be applied last
 	if err != nil {
 		return runtime.Container{}
@@ -243,44 +255,15 @@ func (cs *Containers) inspectHealth(ctx context.Context, e *engine, id string) r
 	return c
 }
 
-// watchCheck follows the health check of a container of Podman, which may have no service to report it.
+// watchCheck follows a container's health check in its engine's files, if it has any.
 func (cs *Containers) watchCheck(ctx context.Context, id string) {
-	dir := cs.conditionOf(id).Dir
-	if dir == "" {
-		return
+	if dir := cs.conditionOf(id).Dir; dir != "" {
+		cs.Checks.Watch(ctx, dir, func(id string) { cs.later(func(ctx context.Context) { cs.readCheck(ctx, id) }) })
+		cs.readCheck(ctx, id)
 	}
-	files, err := cs.healthFiles(ctx)
-	if err == nil {
-		err = files.Add(dir)
-	}
-	if err != nil && ctx.Err() == nil {
-		cs.Log.Info("cannot watch a container's health check files; its health is known only while Podman's service runs", "id", id, "err", err)
-	}
-	cs.readCheck(ctx, id)
 }
 
-// healthFiles returns the watcher of Podman's files, and starts it at the first call.
-func (cs *Containers) healthFiles(ctx context.Context) (*podman.HealthWatcher, error) {
-	h := &cs.health
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.files != nil {
-		return h.files, nil
-	}
-	files, err := podman.NewHealthWatcher()
-	if err != nil {
-		return nil, err
-	}
-	h.files = files
-	h.running.Go(func() {
-		if err := files.Run(ctx, func(id string) { cs.later(func(ctx context.Context) { cs.readCheck(ctx, id) }) }); err != nil {
-			cs.Log.Warn("cannot watch Podman's health check files; health is known only while Podman's service runs", "err", err)
-		}
-	})
-	return files, nil
-}
-
-// readCheck reads the status of a container's health check from Podman's file. That does not tell whether the container is paused.
+// readCheck reads the status of a container's health check from its engine's file. That does not tell whether the container is paused.
 func (cs *Containers) readCheck(ctx context.Context, id string) {
 	release, err := cs.Hold(ctx, "health "+id)
 	if err != nil {
@@ -288,7 +271,7 @@ func (cs *Containers) readCheck(ctx context.Context, id string) {
 	}
 	defer release()
 	if dir := cs.conditionOf(id).Dir; dir != "" {
-		status := podman.ReadHealth(dir)
+		status := cs.Checks.Read(dir)
 		cs.changeHealth(ctx, id, func(k *condition) {
 			if k.Health != runtime.Paused {
 				k.read(status)
@@ -298,8 +281,8 @@ func (cs *Containers) readCheck(ctx context.Context, id string) {
 }
 
 // forgetPauses ends the pauses of an engine's containers. Without its service they could be resumed unnoticed.
-func (cs *Containers) forgetPauses(ctx context.Context, e *engine) {
-	for _, id := range cs.containersOf(e.Name) {
+func (cs *Containers) forgetPauses(ctx context.Context, e *Engine) {
+	for _, id := range cs.RecordedBy(e.Name) {
 		if k := cs.conditionOf(id); k.Health == runtime.Paused {
 			cs.changeHealth(ctx, id, func(k *condition) { k.read(runtime.Healthy) })
 			cs.readCheck(ctx, id)

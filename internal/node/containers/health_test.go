@@ -28,6 +28,11 @@ func (e *oneEngine) Inspect(context.Context, string) (runtime.Container, error) 
 	return e.Container, nil
 }
 
+// noChecks is for containers without files.
+type noChecks struct{ Checks }
+
+func (noChecks) Dir(runtime.Container) string { return "" }
+
 // The health with which names are published follows the engine, whatever the order of events.
 func TestHealthFollowsTheEngine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -38,9 +43,9 @@ func TestHealthFollowsTheEngine(t *testing.T) {
 		defer st.Close()
 		id := strings.Repeat("a", 64)
 		c := &oneEngine{Container: runtime.Container{ID: id, Running: true, Health: runtime.Healthy, StopSignal: 15, StopTimeout: time.Minute}}
-		e := &engine{Engine: config.Engine{Name: config.EnginePodman}, client: c}
+		e := &Engine{Engine: config.Engine{Name: config.EnginePodman}, client: c}
 		e.state.Store(&engineState{})
-		cs := &Containers{Host: Host{Store: st}, records: map[string]record{id: {}}, holds: holds{held: map[string]*hold{}}, engines: []*engine{e}}
+		cs := &Containers{Host: Host{Store: st, Checks: noChecks{}}, records: map[string]record{id: {}}, holds: holds{held: map[string]*hold{}}, engines: []*Engine{e}}
 		cs.loadHealth()
 		go cs.followHealth(t.Context())
 		is := func(after time.Duration, what string, want runtime.Health) {
@@ -84,7 +89,7 @@ func TestOptionalServiceIsNoProblem(t *testing.T) {
 	kind := config.Engine{Name: config.EnginePodman, NoService: func(string, string, bool) string { return "" }}
 	socket := filepath.Join(t.TempDir(), "socket")
 	e := newEngine(kind, "unix://"+socket, nil, config.Config{}, slog.New(slog.DiscardHandler))
-	es := &Engines{cs: &Containers{engines: []*engine{e}, stranded: &stranded{}}}
+	es := &Engines{cs: &Containers{engines: []*Engine{e}}}
 	check := func(state string, want int) {
 		for _, version := range []string{"", "5.8.0"} {
 			e.state.Store(&engineState{version: version})

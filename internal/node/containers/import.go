@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/node/allocator"
-	"weave.example/weave/internal/node/enginenets"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 )
@@ -17,7 +16,7 @@ type Imported struct {
 	Places           allocator.Places // of the interface runtime.Inner, which a stopped container gets when it starts
 	MAC              runtime.MAC      // of that interface
 	NoMulticastRoute bool
-	Leased           []ports.Request // its interfaces in Docker's networks
+	Leased           []ports.Request // its interfaces in its engine's networks
 	Names            []string        // that it has for all its addresses while it runs
 	OwnNames         bool            // it gets the names that weave would give it, instead of Names
 }
@@ -46,7 +45,7 @@ func (cs *Containers) Import(ctx context.Context, in Imported) error {
 		cs.Ports.Import(l)
 		errs = append(errs, cs.Subnets.Import(ctx, l.Endpoint.Addresses))
 	}
-	return errors.Join(append(errs, cs.assignEndpoints(ctx, c))...)
+	return errors.Join(append(errs, cs.quirksOf(c.Engine).Started(ctx, c))...)
 }
 
 func (cs *Containers) joinImported(ctx context.Context, c runtime.Container, r record) error {
@@ -58,10 +57,4 @@ func (cs *Containers) joinImported(ctx context.Context, c runtime.Container, r r
 		return err
 	}
 	return cs.join(ctx, p, &r)
-}
-
-// inLocalNetwork reports whether a port is in an imported network. Docker goes on resolving its short names, because weave cannot tell
-// the imported networks of two projects apart.
-func (cs *Containers) inLocalNetwork(p ports.Port) bool {
-	return p.Endpoint.Driver == ports.Docker && enginenets.IsLocal(cs.Store, p.Endpoint.Network)
 }

@@ -31,6 +31,9 @@ type inspection struct {
 	failed bool                   // the kernel could not be read in full
 }
 
+// Inspect keeps the addresses that are on interfaces without a record from being allocated.
+func (cs *Containers) Inspect(ctx context.Context) { cs.inspect(ctx, false) }
+
 // inspect keeps the addresses that are on the bridge or its ports without a record from being allocated. Without a bridge there are none,
 // because an interface without a record has no carrier. With onlyKnown set, it does nothing unless the last inspection found some.
 //
@@ -119,21 +122,21 @@ func (cs *Containers) keepFound(ctx context.Context, all []netlink.InUse, found 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keepTimeout)
 	defer cancel()
 	var direct []allocator.Found
-	var common, ticketed []netip.Prefix
+	var others, ticketed []netip.Prefix
 	for _, u := range all {
 		switch inRange := cs.Cfg.Addresses.Range.Contains(u.Address.Addr()); {
 		case !found[u]:
 		case !inRange && u.Segment != 0:
 			ticketed = append(ticketed, u.Address)
 		case !inRange:
-			common = append(common, u.Address)
+			others = append(others, u.Address)
 			fallthrough
 		default:
 			direct = append(direct, allocator.Found{Port: u.Port, Address: u.Address})
 		}
 	}
 	failed := cs.Addresses.KeepFound(ctx, direct)
-	refused := cs.Subnets.KeepFound(ctx, ticketed, common)
+	refused := cs.Subnets.KeepFound(ctx, ticketed, others)
 
 	var shown []api.Unrecorded
 	first := map[netlink.InUse]string{} // the first port with each address of a segment

@@ -5,18 +5,23 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
 )
 
 // maxUnwatched limits the records of stopped containers whose removal no engine may report.
 const maxUnwatched = 1024
 
-// keep records the addresses that a network driver gave a container. They replace its earlier ones in the same subnets.
-func (cs *Containers) keep(id string, list []netip.Prefix) {
+// keep records the addresses that a network driver gave a container, if it can return to them. They replace its earlier ones in the same
+// subnets.
+func (cs *Containers) keep(c runtime.Container, e ports.Endpoint) {
+	id, list := c.ID, e.Addresses
 	r, known := cs.recordOf(id)
-	if !known {
+	if !known || !slices.ContainsFunc(cs.quirks, func(q engineQuirks) bool { return q.Returns(c, e) }) {
 		return
 	}
-	r.Had = append(slices.DeleteFunc(r.Had, func(had netip.Prefix) bool { return inSubnet(list, had).IsValid() }), list...)
+	r.Had = append(slices.DeleteFunc(r.Had, func(had netip.Prefix) bool { return runtime.InSubnet(list, had).IsValid() }), list...)
 	slices.SortFunc(r.Had, netip.Prefix.Compare)
 	if r.Engine == "" {
 		r.Joined = time.Now().Unix()
@@ -28,24 +33,14 @@ func (cs *Containers) keep(id string, list []netip.Prefix) {
 	}
 }
 
-// inSubnet returns the first address of list that has the subnet of p, or the zero Prefix.
-func inSubnet(list []netip.Prefix, p netip.Prefix) netip.Prefix {
-	for _, had := range list {
-		if had.Masked() == p.Masked() {
-			return had
-		}
-	}
-	return netip.Prefix{}
-}
-
 // Had implements endpoints.Wiring.
 func (cs *Containers) Had(id string) []netip.Prefix {
 	r, _ := cs.recordOf(id)
 	return r.Had
 }
 
-// kept returns the addresses of all recorded containers, running or not.
-func (cs *Containers) kept() map[netip.Addr]bool {
+// Kept returns the addresses of all recorded containers, running or not.
+func (cs *Containers) Kept() map[netip.Addr]bool {
 	cs.recording.Lock()
 	defer cs.recording.Unlock()
 	all := make(map[netip.Addr]bool, len(cs.records))
@@ -60,22 +55,22 @@ func (cs *Containers) kept() map[netip.Addr]bool {
 	return all
 }
 
-// keptInRange returns the addresses that the allocator chooses last.
-func (cs *Containers) keptInRange() map[netip.Addr]bool {
-	all := cs.kept()
+// KeptInRange returns the addresses that the allocator chooses last.
+func (cs *Containers) KeptInRange() map[netip.Addr]bool {
+	all := cs.Kept()
 	if cs.Subnets != nil {
 		cs.Subnets.AddStocked(all)
 	}
 	return all
 }
 
-// unwatched returns the stopped containers that only Podman's network driver has reported.
+// unwatched returns the stopped containers that only a network plugin has reported.
 func (cs *Containers) unwatched() []string {
-	return slices.DeleteFunc(cs.containersOf(""), func(id string) bool { return cs.Ports.Has(id) || len(cs.Had(id)) == 0 })
+	return slices.DeleteFunc(cs.RecordedBy(""), func(id string) bool { return cs.Ports.Has(id) || len(cs.Had(id)) == 0 })
 }
 
 // stoppedInPlugin returns those of unwatched that belong to an engine.
-func (cs *Containers) stoppedInPlugin(e *engine) []string {
+func (cs *Containers) stoppedInPlugin(e *Engine) []string {
 	if !e.RenamesPlugins {
 		return nil
 	}

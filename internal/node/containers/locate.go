@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,9 +43,9 @@ func (cs *Containers) locate(ctx context.Context, text string) (p location, err 
 		p, err = cs.locateNamespace(ctx, text)
 	} else {
 		for _, e := range cs.engines {
-			e.connectNow(ctx, inspectTimeout) // it may have just started
+			e.ConnectNow(ctx, inspectTimeout) // it may have just started
 		}
-		found, by, asked := cs.meanings(ctx, text, 1, (*engine).inspect)
+		found, by, asked := cs.meanings(ctx, text, 1, (*Engine).inspect)
 		p, err = cs.locateAmong(ctx, text, found, by, asked)
 	}
 	if errors.Is(err, netlink.ErrNoTarget) && !strings.HasPrefix(text, "/") {
@@ -188,7 +190,7 @@ func (cs *Containers) locateRunning(ctx context.Context, text string) (location,
 // AddressesOf returns the addresses of the container or namespace of this host that has a name or an ID as its own, or nil. The name is
 // looked up again and again, so a short word is never the start of an ID.
 func (cs *Containers) AddressesOf(ctx context.Context, text string) []netip.Addr {
-	if found, by, asked := cs.meanings(ctx, text, directory.MinIDPrefix, (*engine).recall); len(found) > 0 && by != directory.ByRegisteredName {
+	if found, by, asked := cs.meanings(ctx, text, directory.MinIDPrefix, (*Engine).recall); len(found) > 0 && by != directory.ByRegisteredName {
 		if p, err := cs.locateAmong(ctx, text, found, by, asked); err == nil && cs.Ports.Has(p.owner) {
 			return addrsOf(addressesOf(cs.Ports.Of(p.owner)))
 		}
@@ -206,8 +208,8 @@ func (cs *Containers) locateNamespace(ctx context.Context, text string) (locatio
 	return location{target: t, owner: owner, nameOwner: owner}, err
 }
 
-// resolvePID returns the network namespace of a process.
-func (cs *Containers) resolvePID(pid int) (runtime.Target, error) {
+// ResolvePID returns the network namespace of a process.
+func (cs *Containers) ResolvePID(pid int) (runtime.Target, error) {
 	return cs.Resolve(strconv.Itoa(pid))
 }
 
@@ -221,7 +223,7 @@ func (cs *Containers) resolveOwner(ctx context.Context, t runtime.Target, want s
 	case gone != "": // with the same owner ID, the new namespace must not inherit the addresses
 		err = cs.releaseContainer(ctx, gone, gone != want)
 	}
-	held := cs.ownerOf(t)
+	held := cs.Ports.OwnerIn(t)
 	if held == "" || runtime.IsEngineID(want) && !runtime.IsEngineID(held) {
 		return want, err
 	}
@@ -265,7 +267,7 @@ func (cs *Containers) askEngines(ctx context.Context, ref string, inspect inspec
 }
 
 // installed reports whether the engine is installed and can run containers without its service.
-func (e *engine) installed() bool {
+func (e *Engine) installed() bool {
 	if e.NoService == nil {
 		return false
 	}
@@ -274,7 +276,7 @@ func (e *engine) installed() bool {
 }
 
 // advice explains to the user why the container ref cannot be looked up while the engine's service is not connected.
-func (e *engine) advice(s *engineState, ref string) string {
+func (e *Engine) advice(s *engineState, ref string) string {
 	if e.overSSH() { // the login may have failed while the service is up
 		return fmt.Sprintf("%s is not reachable: %s", e.Name, s.reason)
 	}
@@ -282,7 +284,7 @@ func (e *engine) advice(s *engineState, ref string) string {
 }
 
 // attachedAs finds a container that the engine's hook has attached. It uses only the records, so it works while the service is down.
-func (cs *Containers) attachedAs(e *engine, ref string) (runtime.Container, error) {
+func (cs *Containers) attachedAs(e *Engine, ref string) (runtime.Container, error) {
 	id := cs.recorded(e.Name, ref)
 	if r, ok := cs.recordOf(id); ok {
 		at, _ := cs.defaultPort(r.Owner)
@@ -305,7 +307,7 @@ func (cs *Containers) locationOf(ctx context.Context, c runtime.Container) (loca
 	if !c.Running {
 		return p, nil
 	}
-	t, err := cs.resolvePID(c.PID)
+	t, err := cs.ResolvePID(c.PID)
 	if errors.Is(err, netlink.ErrNoTarget) {
 		return p, api.Invalid(fmt.Sprintf("Container %s died", c.ID))
 	}
@@ -323,4 +325,15 @@ func (p location) notRunning() error {
 		return nil
 	}
 	return api.Invalid(fmt.Sprintf("container %s not running", p.container.ID))
+}
+
+var containerID = regexp.MustCompile(`[0-9a-f]{64}`)
+
+// ContainerOf returns the ID of the container of the process with a directory in the proc file system, or "".
+func ContainerOf(dir string) string {
+	text, _ := os.ReadFile(dir + "/cgroup") // the process may have ended
+	if ids := containerID.FindAll(text, -1); len(ids) > 0 {
+		return string(ids[len(ids)-1])
+	}
+	return ""
 }

@@ -301,17 +301,17 @@ func (cs *Containers) hasName(list []string, name string) bool {
 }
 
 // stopNames unregisters the names of a container that has exited. Names from a plugin are removed with their ports instead, because on a
-// restart Podman sets up the new ports before it reports the exit.
+// restart an engine may set up the new ports before it reports the exit.
 func (cs *Containers) stopNames(ctx context.Context, id string) {
-	if !cs.uses(id, ports.Plugin) {
+	if !cs.Ports.Uses(id, ports.Plugin) {
 		cs.Names.UnregisterNames(ctx, id, nil)
 		cs.forgetHealth(id)
 	}
 }
 
 // followRename updates a container's DNS name to its current name in the engine.
-func (cs *Containers) followRename(ctx context.Context, e *engine, id, was string) {
-	// Serialize renames, or an older name could be applied last. Do not lock the container itself yet, because Podman's response may wait
+func (cs *Containers) followRename(ctx context.Context, e *Engine, id, was string) {
+	// Serialize renames, or an older name could be applied last. Do not lock the container itself yet, because the engine's response may wait
 	// for its hook.
 	release, err := cs.Hold(ctx, "rename "+id)
 	if err != nil {
@@ -320,7 +320,7 @@ func (cs *Containers) followRename(ctx context.Context, e *engine, id, was strin
 	defer release()
 	c, err := e.client.Inspect(ctx, id)
 	if err == nil {
-		cs.noteLocalNames(c)
+		cs.quirksOf(e.Name).Renamed(c)
 		err = cs.rename(ctx, e, c, was)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {
@@ -330,7 +330,7 @@ func (cs *Containers) followRename(ctx context.Context, e *engine, id, was strin
 
 // rename replaces the DNS name derived from the container's earlier name was; "" means the recorded name. Aliases and names added by hand
 // stay.
-func (cs *Containers) rename(ctx context.Context, e *engine, c runtime.Container, was string) error {
+func (cs *Containers) rename(ctx context.Context, e *Engine, c runtime.Container, was string) error {
 	release, err := cs.Hold(ctx, c.ID)
 	if err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"slices"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
@@ -23,7 +22,7 @@ func (cs *Containers) Namespace(ctx context.Context, path, owner string) (runtim
 
 // NameServers implements endpoints.Wiring.
 func (cs *Containers) NameServers() (servers []netip.Addr, search []string) {
-	at := cs.containerDNS()
+	at := cs.NameServer()
 	if !at.IsValid() {
 		return nil, nil
 	}
@@ -61,9 +60,7 @@ func (cs *Containers) JoinPort(ctx context.Context, r ports.Request, req api.End
 		return err
 	}
 	defer done()
-	if req.Owner == api.OwnerPodman && r.Endpoint.OwnsAddresses { // CNI runtimes mostly make a new sandbox for each start
-		cs.keep(r.Owner, r.Endpoint.Addresses)
-	}
+	cs.keep(c, r.Endpoint)
 	if err := cs.Bridge.AddRoutes(r.Target, req.Interface, routes); err != nil || req.NoNames {
 		return err
 	}
@@ -89,20 +86,15 @@ func (cs *Containers) Pods() (out []api.PodAddresses) {
 	return out
 }
 
-// joinedByPlugin reports whether a network plugin attached a container, or the one whose namespace it shares. Hooks and labels add nothing
+// JoinedByPlugin reports whether a network plugin attached a container, or the one whose namespace it shares. Hooks and labels add nothing
 // to such a container.
-func (cs *Containers) joinedByPlugin(c runtime.Container) bool {
+func (cs *Containers) JoinedByPlugin(c runtime.Container) bool {
 	if r, _ := cs.recordOf(c.ID); len(r.Places) > 0 { // also attached by hand
 		return false
 	}
-	if cs.uses(c.ID, ports.Plugin) {
+	if cs.Ports.Uses(c.ID, ports.Plugin) {
 		return true
 	}
-	t, err := cs.resolvePID(c.PID)
-	return err == nil && cs.uses(cs.ownerOf(t), ports.Plugin)
-}
-
-// uses reports whether a container has a port of the driver d.
-func (cs *Containers) uses(id string, d ports.Driver) bool {
-	return slices.ContainsFunc(cs.Ports.Of(id), func(p ports.Port) bool { return p.Endpoint.Driver == d })
+	t, err := cs.ResolvePID(c.PID)
+	return err == nil && cs.Ports.Uses(cs.Ports.OwnerIn(t), ports.Plugin)
 }

@@ -6,15 +6,42 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
-// usesNames reports whether a container with the record r is to get its answers from weave. Only Docker knows a swarm's names.
+// usesNames reports whether a container with the record r is to get its answers from weave.
 func (cs *Containers) usesNames(c runtime.Container, r record) bool {
-	return !r.WithoutDNS && !cs.Cfg.Engines.WithoutDNS && !runtime.KeepsResolvers(c.Labels) && !cs.uses(c.ID, ports.Swarm)
+	return !r.WithoutDNS && !cs.Cfg.Engines.WithoutDNS && !runtime.KeepsResolvers(c.Labels) &&
+		!slices.ContainsFunc(cs.Ports.Of(c.ID), func(p ports.Port) bool { return !p.Endpoint.Driver.HasNames() })
+}
+
+// UsesNames reports whether a container is to get its answers from weave, and weave serves names.
+func (cs *Containers) UsesNames(c runtime.Container) bool {
+	r, _ := cs.recordOf(c.ID)
+	return cs.NameServer().IsValid() && cs.usesNames(c, r)
+}
+
+// NameServer returns the address of the name server for containers; it is invalid if names are not served.
+func (cs *Containers) NameServer() netip.Addr {
+	if cs.Names == nil || cs.Cfg.Engines.WithoutDNS {
+		return netip.Addr{}
+	}
+	_, at := cs.Names.NameServer()
+	return at.Addr()
+}
+
+// Routes returns the routes that an interface needs besides those of its subnets.
+func (cs *Containers) Routes(multicast bool) []netip.Prefix {
+	var routes []netip.Prefix
+	if multicast {
+		routes = append(routes, runtime.Multicast())
+	}
+	if at := cs.NameServer(); at.Is4() && runtime.ServiceRange().Contains(at) {
+		routes = append(routes, runtime.ServiceRange())
+	}
+	return routes
 }
 
 // queriesFor asks for the interception of a namespace's queries, if it is to get its answers from weave. A namespace that is
@@ -42,8 +69,8 @@ func ownRoutes(table string) (some, all bool) {
 	return some, all
 }
 
-// intercept implements ports.Ports.Intercept.
-func (cs *Containers) intercept(t runtime.Target, open func() ([]*os.File, error), space ports.Namespace) (stop func(), err error) {
+// Intercept is a ports.Interceptor.
+func (cs *Containers) Intercept(t runtime.Target, open func() ([]*os.File, error), space ports.Namespace) (stop func(), err error) {
 	return cs.Names.Intercept(t.ID, open, space, asker{cs, t})
 }
 
@@ -77,7 +104,7 @@ func (c asker) through(list []ports.Port) func(netip.Addr) bool {
 func (c asker) Means(name, suffix string) func(netip.Addr) bool {
 	return c.through(slices.DeleteFunc(c.ports(), func(p ports.Port) bool {
 		switch {
-		case suffix != "" && suffix != runtime.PodmanDomain:
+		case suffix != "" && !slices.Contains(c.domains(), suffix):
 			return !slices.Contains(c.networkNames(p), suffix)
 		case strings.Contains(name, ".") && p.Segment == 0: // on the default network, a container's name must not hide a site for all
 			return true
@@ -87,26 +114,53 @@ func (c asker) Means(name, suffix string) func(netip.Addr) bool {
 }
 
 func (c asker) Suffixes() []string {
-	all := []string{runtime.PodmanDomain}
+	all := c.domains()
 	for _, p := range c.ports() {
 		all = append(all, c.networkNames(p)...)
 	}
 	return all
 }
 
-// Settled holds unless the asker is a container of Docker whose local networks are not known yet, and may have the name too.
+// domains returns the domains that engines append in all networks.
+func (cs *Containers) domains() (list []string) {
+	for _, q := range cs.quirks {
+		if domain := q.Domain(); domain != "" {
+			list = append(list, domain)
+		}
+	}
+	return list
+}
+
+// Settled holds unless the asker's local networks are not known yet, and may have the name too.
 func (c asker) Settled(name string) bool {
 	return !slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
-		if !c.local.unsure(p.OwnerID(), name) || len(c.Names.Lookup(name)) == 0 {
-			return false
+		engine := c.engineOf(p.OwnerID())
+		return slices.ContainsFunc(c.quirks, func(q engineQuirks) bool { return q.Unsure(p, engine, name) }) && len(c.Names.Lookup(name)) > 0
+	})
+}
+
+// isLocal reports whether a short name stays the engine's for a container, even if weave has it too. That holds if a container in one of
+// its local networks has the name, so that the `db` of one Compose project does not become that of all projects. It does not hold if that
+// container has asked weave for the name, and is thus one of its replicas.
+func (cs *Containers) isLocal(id, name string) bool {
+	for _, q := range cs.quirks {
+		if list, known := q.Neighbours(id, name); known {
+			return slices.ContainsFunc(list, func(n Neighbour) bool { return n.Private || !cs.askedFor(n.ID, cs.Cfg.Names.Domain.Qualify(name)) })
 		}
-		r, _ := c.recordOf(p.OwnerID())
-		return p.Endpoint.Driver == ports.Docker || r.Engine == config.EngineDocker
+	}
+	return false
+}
+
+// askedFor reports whether a container has a qualified name by a label, or in a network of weave's drivers.
+func (cs *Containers) askedFor(id, name string) bool {
+	r, _ := cs.recordOf(id)
+	return cs.hasName(strings.Fields(r.Labels[runtime.LabelHostname]), name) || slices.ContainsFunc(cs.Ports.Of(id), func(p ports.Port) bool {
+		return p.Endpoint.ID != "" && cs.hasName(cs.Names.At(id, p.Addresses[0].Addr()), name)
 	})
 }
 
 // Served holds for weave's own address. Two kinds of containers also have weave as their resolver, unless they chose another that they can
-// reach: those without a network of their engine, and those in a plugin's network, which lacks the resolver of Podman's own networks.
+// reach: those without a network of their engine, and those in a plugin's network, which lacks the resolver of the engine's own networks.
 func (c asker) Served(from, server netip.Addr) bool {
 	if server == runtime.ServiceAddress() {
 		return true
@@ -122,8 +176,8 @@ func (c asker) Served(from, server netip.Addr) bool {
 
 func (c asker) Forwards() bool { return !c.sealed(c.ports()) }
 
-// forwards implements names.Host.Forwards.
-func (cs *Containers) forwards(segment uint16, client netip.Addr) bool {
+// Forwards implements names.Host.Forwards.
+func (cs *Containers) Forwards(segment uint16, client netip.Addr) bool {
 	for _, p := range cs.Ports.At(client) {
 		if p.Segment == segment {
 			return !cs.sealed(cs.Ports.Around(p.Namespace()))
@@ -137,24 +191,26 @@ func (cs *Containers) sealed(list []ports.Port) bool {
 	return !slices.ContainsFunc(list, func(p ports.Port) bool { return !cs.networkOf(p.Segment, p.Endpoint).Internal })
 }
 
-// networkOf returns the created network of a port, or the zero value.
+// networkOf returns the network of a port, or the zero value. On the default network only a driver's ports belong to one, which has a
+// subnet of its own or shares all.
 func (cs *Containers) networkOf(segment uint16, e ports.Endpoint) networks.Network {
-	for _, n := range cs.Catalogue.List() {
-		if n.Segment != segment {
-			continue
-		}
-		// On the default network only a driver's ports belong to a network, which has a subnet of its own or shares all.
-		if segment != 0 || e.Network != "" && n.ID == cs.commonID(e) {
-			return n
-		}
+	all := cs.Catalogue.List()
+	n := all.At(segment, netip.Addr{})
+	if segment == 0 && e.Network != "" {
+		n = all.Get(cs.catalogueID(e))
 	}
-	return networks.Network{}
+	if n == nil || n.Segment != segment {
+		return networks.Network{}
+	}
+	return *n
 }
 
-// commonID returns the catalogue's ID for the network of an endpoint.
-func (cs *Containers) commonID(e ports.Endpoint) string {
-	if nets := cs.networks.Load(); e.Driver == ports.Docker && nets != nil {
-		return nets.CatalogueID(e.Network)
+// catalogueID returns the catalogue's ID for the network of an endpoint, or "".
+func (cs *Containers) catalogueID(e ports.Endpoint) string {
+	for _, q := range cs.quirks {
+		if id, ok := q.Network(e); ok {
+			return id
+		}
 	}
 	return e.Network
 }

@@ -36,7 +36,7 @@ func (cs *Containers) describe(ctx context.Context, p location, r record) {
 
 // giveUpShared drops a restarting container's addresses that an older container elsewhere also has. Addresses.Fill replaces them.
 func (cs *Containers) giveUpShared(ctx context.Context, p location, r *record) {
-	if cs.Addresses == nil || cs.ownerOf(p.target) != "" { // it has not restarted
+	if cs.Addresses == nil || cs.Ports.OwnerIn(p.target) != "" { // it has not restarted
 		return
 	}
 	for i, at := range r.Places {

@@ -57,7 +57,7 @@ const shownID = 12
 // recorded returns the ID of an engine's attached container that ref means, or "". The records do not know the engine's other containers,
 // which a short ref may mean, so the start of an ID counts only from shownID digits.
 func (cs *Containers) recorded(engine, ref string) string {
-	ids, _ := directory.Choose(ref, shownID, cs.containersOf(engine), func(id string) directory.Entry {
+	ids, _ := directory.Choose(ref, shownID, cs.RecordedBy(engine), func(id string) directory.Entry {
 		if r, _ := cs.recordOf(id); cs.Ports.Has(cmp.Or(r.Owner, id)) {
 			return directory.Entry{ID: id, Name: r.Name}
 		}
@@ -69,7 +69,7 @@ func (cs *Containers) recorded(engine, ref string) string {
 	return ids[0]
 }
 
-// aliases returns a container's aliases. Docker 26 lists its host name among them, which is left out if it stems from an earlier name.
+// aliases returns a container's aliases. An engine may list its host name among them, which is left out if it stems from an earlier name.
 func (r *record) aliases(c runtime.Container) []string {
 	return slices.DeleteFunc(slices.Clone(c.Aliases), func(alias string) bool { return r.Renamed && alias == c.Hostname })
 }
@@ -89,6 +89,13 @@ func (cs *Containers) NameOf(id string) string {
 	cs.recording.Lock()
 	defer cs.recording.Unlock()
 	return cs.records[id].Name
+}
+
+// engineOf returns the name of a container's engine, or "".
+func (cs *Containers) engineOf(id string) string {
+	cs.recording.Lock()
+	defer cs.recording.Unlock()
+	return cs.records[id].Engine
 }
 
 // saveRecord stores a record without waiting for the disk. The allocator has already made its addresses durable.
@@ -116,8 +123,8 @@ func (cs *Containers) deleteRecord(id string) {
 	cs.Ports.Changed(id)
 }
 
-// containersOf returns the IDs of an engine's recorded containers.
-func (cs *Containers) containersOf(engine string) []string {
+// RecordedBy returns the IDs of an engine's recorded containers.
+func (cs *Containers) RecordedBy(engine string) []string {
 	cs.recording.Lock()
 	defer cs.recording.Unlock()
 	var out []string
@@ -149,7 +156,7 @@ func (cs *Containers) forgetUnowned(id string) {
 func (cs *Containers) desiredRecord(c runtime.Container, all bool) (record, bool, error) {
 	request, err := runtime.RequestOf(c, all)
 	r, _ := cs.recordOf(c.ID)
-	if t, _ := cs.resolvePID(c.PID); request.Wanted && (len(r.Places) == 0 || cs.ownerOf(t) == "") { // each start uses the current options
+	if t, _ := cs.ResolvePID(c.PID); request.Wanted && (len(r.Places) == 0 || cs.Ports.OwnerIn(t) == "") { // each start uses the current options
 		r.NoMulticastRoute = cs.Cfg.Engines.NoMulticastRoute
 		if c.Shimmed() {
 			r.RewriteHosts = !cs.Cfg.Engines.NoRewriteHosts || len(r.ExtraHosts) > 0
@@ -168,4 +175,18 @@ func (cs *Containers) desiredRecord(c runtime.Container, all bool) (record, bool
 	}
 	r.add(specs, append(cs.namesOf(c), request.Names...))
 	return r, true, nil
+}
+
+// An Attachment is what is recorded about a container.
+type Attachment struct {
+	Name      string
+	Labels    map[string]string
+	MAC       runtime.MAC
+	Addresses []netip.Prefix // from attach, a hook or the proxy, without the IPv6 addresses that accompany them
+}
+
+// Recorded returns a container's attachment, or the zero value.
+func (cs *Containers) Recorded(id string) Attachment {
+	r, _ := cs.recordOf(id)
+	return Attachment{Name: r.Name, Labels: r.Labels, MAC: r.MAC, Addresses: r.Places.Addresses()}
 }

@@ -13,7 +13,7 @@ import (
 func (cs *Containers) FindRunning(ctx context.Context, text string) (found api.RunningContainers) {
 	var all []runtime.Container
 	for _, e := range cs.engines {
-		if e.connectNow(ctx, inspectTimeout) {
+		if e.ConnectNow(ctx, inspectTimeout) {
 			if list, err := e.client.List(ctx); err == nil {
 				all = append(all, list...)
 				continue
@@ -32,8 +32,8 @@ func (cs *Containers) FindRunning(ctx context.Context, text string) (found api.R
 	})
 	for _, c := range all {
 		one := api.RunningContainer{Name: c.Name, Engine: c.Engine, OnHost: c.OnHost()}
-		if t, err := cs.resolvePID(c.PID); err == nil {
-			one.Owner = cs.ownerOf(t)
+		if t, err := cs.ResolvePID(c.PID); err == nil {
+			one.Owner = cs.Ports.OwnerIn(t)
 		}
 		found.Containers = append(found.Containers, one)
 	}

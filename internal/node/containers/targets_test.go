@@ -52,7 +52,7 @@ func TestTargetIsAskedForOnce(t *testing.T) {
 		e.state.Store(&engineState{connected: true})
 		e.markTried()
 		none := func(string) (runtime.Target, error) { return runtime.Target{}, netlink.ErrNoTarget }
-		cs := &Containers{Host: Host{Resolve: none, Ports: all, Log: log}, engines: []*engine{e}}
+		cs := &Containers{Host: Host{Resolve: none, Ports: all, Log: log}, engines: []*Engine{e}}
 		go func() { _ = e.watch(t.Context(), NewEngines(cs)) }()
 		for want := 1; want <= 2; want++ {
 			for range 3 {

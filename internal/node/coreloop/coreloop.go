@@ -95,7 +95,7 @@ func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Loop, channe
 			l.dropped.Add(1)
 		}
 	})
-	m.Watchers = append(m.Watchers, func(*peer.View) { l.Wake() })
+	m.WatchView(func(*peer.View) { l.Wake() })
 	m.WatchCarried(l.Wake)
 	l.Wake()
 	return l

@@ -9,6 +9,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/cni"
 )
@@ -69,10 +70,8 @@ func (e *Endpoints) awaitChain(ctx context.Context, file string, made ports.Requ
 	defer cancel()
 	id := made.Endpoint.Reply.EndpointID
 	for pause := chainPoll; ; pause += pause / 4 {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 		mac := cni.SavedMAC(file, id.Interface)
 		if p, _ := e.Ports.Endpoint(made.Endpoint.ID); p.MAC != made.MAC || mac == made.MAC.String() {

@@ -26,6 +26,7 @@ import (
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -537,8 +538,7 @@ func (e *Exposure) restoreDefault(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if e.Bridge != nil { // first, so that the rules are never written without the sites and the engines' bridges
-		e.Containers.RestoreBridges()
+	if e.Bridge != nil { // first, so that the rules are never written without the sites
 		err = e.Bridge.PassSites(e.Containers.Ports.Sites())
 	}
 	return errors.Join(err, e.claimExposed(ctx), e.applyAndLog(ctx))
@@ -584,10 +584,8 @@ func (e *Exposure) watchRules(ctx context.Context) error {
 			return nil
 		}
 		e.Log.Warn("cannot watch the host's firewall rules; they will not be restored at once after a flush", "err", err)
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, watchRetry) {
 			return nil
-		case <-time.After(watchRetry):
 		}
 	}
 }

@@ -13,10 +13,7 @@ func (l *Loop) Carried() peer.Carried { return l.carried().Peers() }
 func (l *Loop) Silent() []peer.Name { return l.carried().Silent() }
 
 // WatchCarried makes wake be called after each change of Carried or Silent. It must be called before the loops run.
-func (l *Loop) WatchCarried(wake func()) {
-	c := l.carried()
-	c.Watchers = append(c.Watchers, wake)
-}
+func (l *Loop) WatchCarried(wake func()) { l.carried().Watch(wake) }
 
 // Removed ends the kernel path to a peer whose addresses may be given to others, once it is unreachable. It is safe for concurrent use.
 func (l *Loop) Removed(n peer.Name) { l.carried().Remove(n) }

@@ -25,7 +25,7 @@ type Loop struct {
 	Log       *slog.Logger
 
 	received map[peer.Channel]func(from peer.Name, data []byte) // the subsystems' handlers; they must not block
-	Watchers []func(*peer.View)                                 // called with each new view; they must not block
+	watchers []func(*peer.View)
 
 	owners owners
 
@@ -140,7 +140,7 @@ func (l *Loop) Step(in peer.Input) peer.Effects {
 	if eff.Publish != nil {
 		l.View.Store(eff.Publish)
 		l.Sessions.Want(paths.DesiredSessions(eff.Publish, l.Sessions.Desired.Load()))
-		for _, show := range l.Watchers {
+		for _, show := range l.watchers {
 			show(eff.Publish)
 		}
 	}
@@ -202,3 +202,6 @@ func (l *Loop) decideOn(ctx context.Context, in peer.Input) (string, error) {
 	}
 	return ruled.Peer.String(), nil
 }
+
+// WatchView makes f be called with each new view. f must not block. WatchView must be called before Run.
+func (l *Loop) WatchView(f func(*peer.View)) { l.watchers = append(l.watchers, f) }

@@ -15,6 +15,7 @@ import (
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 )
@@ -186,10 +187,7 @@ func (l *Loop) beginHold(ctx context.Context, address string, ev control.Event) 
 		patience = helloPatience
 	}
 	o.later(ctx, func() func() {
-		select {
-		case <-ctx.Done():
-		case <-time.After(patience):
-		}
+		wait.Sleep(ctx, patience)
 		return func() {
 			if !h.searching {
 				l.release(h)

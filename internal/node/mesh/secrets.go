@@ -69,7 +69,7 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 		s.log.Info(open)
 	}
 	l.Subscribe(peer.ChannelSecret, s.received)
-	l.Watchers = append(l.Watchers, func(*peer.View) { queue.Wake(s.look) })
+	l.watchers = append(l.watchers, func(*peer.View) { queue.Wake(s.look) })
 	s.recallInvitations()
 	return s
 }

@@ -31,9 +31,6 @@ func Shown(health string) string {
 
 // registry is the Loop's state for local names.
 type registry struct {
-	// HealthOf returns the dns.Record.Health for an owner's records. It must be set before names are registered; nil means that all are fit.
-	HealthOf func(ownerID string) string
-
 	publishing sync.Mutex // keeps Refresh from bringing back a removed record, and Add from bringing back an earlier health
 }
 

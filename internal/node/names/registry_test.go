@@ -181,7 +181,7 @@ func TestFitFollowsHealth(t *testing.T) {
 	} {
 		health = map[string]string{"a": c.a, "b": c.b}
 		must(t, errors.Join(l.Refresh(t.Context(), "a"), l.Refresh(t.Context(), "b")))
-		expect(t, fmt.Sprint(health), l.Fit("DB.", []netip.Addr{host(1), host(2)}), c.want)
+		expect(t, fmt.Sprint(health), l.Fit([]string{"DB."}, []netip.Addr{host(1), host(2)}), c.want)
 	}
 }
 
@@ -214,7 +214,7 @@ func TestWithoutNames(t *testing.T) {
 	}
 	must(t, errors.Join(l.Check(nil), l.Register(t.Context(), "a", []string{"db"}, nil), l.Refresh(t.Context(), "a"), l.Restore(t.Context(), nil)))
 	expect(t, "look-ups", []any{l.Of("a"), l.Lookup("db"), l.Records("a"), l.Holders(host(1)), l.At("a", host(1))}, "[[] [] [] [] []]")
-	expect(t, "Fit", l.Fit("db", []netip.Addr{host(1)}), "[10.32.0.1]")
+	expect(t, "Fit", l.Fit([]string{"db"}, []netip.Addr{host(1)}), "[10.32.0.1]")
 }
 
 func TestShows(t *testing.T) {

@@ -16,7 +16,7 @@ const maxKnocks = 4
 
 // Carried tells other loops which peers are on the kernel path. Their containers are reachable even if their daemons are not.
 type Carried struct {
-	Watchers  []func() // called after a change; they must not block, and be added before the session loop runs
+	watchers  []func()
 	peers     atomic.Pointer[peer.Carried]
 	next      peer.Carried
 	silent    atomic.Pointer[[]peer.Name]
@@ -97,7 +97,7 @@ func (l *SessionLoop) fastHold(now time.Time) {
 }
 
 func (c *Carried) notify() {
-	for _, wake := range c.Watchers {
+	for _, wake := range c.watchers {
 		wake()
 	}
 }
@@ -122,3 +122,6 @@ func (p *peerState) hosts() (all []netip.Addr) {
 	}
 	return all
 }
+
+// Watch makes wake be called after each change. wake must not block. Watch must be called before the session loop runs.
+func (c *Carried) Watch(wake func()) { c.watchers = append(c.watchers, wake) }

@@ -31,6 +31,9 @@ const (
 	Plugin Driver = "plugin" // CNI and netavark
 )
 
+// HasNames reports whether the driver's containers get their names from weave. Only Docker knows a swarm's names.
+func (d Driver) HasNames() bool { return d != Swarm }
+
 // Endpoint is a port as an engine knows it.
 type Endpoint struct {
 	Driver        Driver
@@ -43,6 +46,9 @@ type Endpoint struct {
 	Request [32]byte     // Plugin: a hash of the request
 	Reply   api.Endpoint // Plugin: the reply, for repeated requests
 }
+
+// Allocated reports whether package subnets has allocated the endpoint's addresses.
+func (e Endpoint) Allocated() bool { return e.OwnsAddresses || e.Driver == Docker }
 
 // OwnerID returns the owner ID of a port's addresses and names. That is the container's ID, or the endpoint's ID until the container is
 // known, or else the name of the namespace.
@@ -247,4 +253,17 @@ func (t *table) AlsoIn(a netip.Addr, segment, other uint16) bool {
 		_, there := t.in(p.Target.ID, other)
 		return p.Segment == segment && there
 	})
+}
+
+// OwnerIn returns the owner ID of a namespace's addresses, or "" if it is not attached.
+func (t *table) OwnerIn(space runtime.Target) string {
+	for _, p := range t.In(space) {
+		return p.OwnerID()
+	}
+	return ""
+}
+
+// Uses reports whether an owner has a port of a driver.
+func (t *table) Uses(ownerID string, d Driver) bool {
+	return slices.ContainsFunc(t.Of(ownerID), func(p Port) bool { return p.Endpoint.Driver == d })
 }

@@ -65,10 +65,8 @@ type Config struct {
 // Ports are the interfaces of this host's containers.
 type Ports struct {
 	Config
-	onChange []func(ownerID string)
-	// Intercept starts to serve a namespace's DNS queries. It may call open for the files of Wiring.Intercept. It must be set before
-	// StartIntercepting; nil intercepts nothing. Intercept and stop may look up ports, but must not change them.
-	Intercept func(t runtime.Target, open func() ([]*os.File, error), space Namespace) (stop func(), err error)
+	onChange  []func(ownerID string)
+	intercept Interceptor // set by StartIntercepting
 
 	refused atomic.Bool                    // see Refused
 	sites   atomic.Pointer[[]runtime.Site] // changed under mu

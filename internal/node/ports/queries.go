@@ -11,7 +11,11 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// interception is the state of Ports.Intercept in one namespace. While it runs, it keeps the namespace alive.
+// An Interceptor starts to serve a namespace's DNS queries. It may call open for the files of Wiring.Intercept. It and stop may look up
+// ports, but must not change them.
+type Interceptor func(t runtime.Target, open func() ([]*os.File, error), space Namespace) (stop func(), err error)
+
+// interception is the state of the Interceptor in one namespace. While it runs, it keeps the namespace alive.
 type interception struct {
 	target runtime.Target
 	stop   func() // nil if err is set
@@ -72,7 +76,7 @@ func (ps *Ports) syncQueries(t runtime.Target) {
 	}
 	a, now := list[0].Attachment, interception{target: list[0].Namespace()}
 	a.Target = now.target
-	now.stop, now.err = ps.Intercept(a.Target, func() ([]*os.File, error) {
+	now.stop, now.err = ps.intercept(a.Target, func() ([]*os.File, error) {
 		w, err := ps.openSegment(a.Segment)
 		if err != nil {
 			return nil, err
@@ -111,13 +115,10 @@ func (ps *Ports) interceptFirst(p Port) (undo func()) {
 }
 
 // StartIntercepting intercepts the queries of the saved ports, and allows that for later ones.
-func (ps *Ports) StartIntercepting() {
+func (ps *Ports) StartIntercepting(by Interceptor) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if ps.Intercept == nil {
-		return
-	}
-	ps.intercepted = map[runtime.Identity]interception{}
+	ps.intercept, ps.intercepted = by, map[runtime.Identity]interception{}
 	for _, p := range ps.list {
 		ps.syncQueries(p.Target)
 	}
@@ -218,7 +219,7 @@ func (ps *Ports) restoreQueryRoute(ctx context.Context, t runtime.Target) {
 	}
 }
 
-// Namespace opens files in an intercepted namespace. Its methods must not be called from Ports.Intercept or its stop function.
+// Namespace opens files in an intercepted namespace. Its methods must not be called from an Interceptor or its stop function.
 type Namespace struct {
 	ps     *Ports
 	target runtime.Target

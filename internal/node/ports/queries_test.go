@@ -19,14 +19,14 @@ func TestInterception(t *testing.T) {
 	next := func() *Ports {
 		ps := daemon(t, k, st)
 		ps.Names = true
-		ps.Intercept = func(space runtime.Target, open func() ([]*os.File, error), _ Namespace) (func(), error) {
+		intercept := func(space runtime.Target, open func() ([]*os.File, error), _ Namespace) (func(), error) {
 			if running++; len(ps.Around(space)) == 0 {
 				t.Error("an interception starts before its port is known")
 			}
 			_, err := open()
 			return func() { running-- }, err
 		}
-		ps.StartIntercepting()
+		ps.StartIntercepting(intercept)
 		return ps
 	}
 	check := func(after string, err error, wantRunning, wantStarted int) {

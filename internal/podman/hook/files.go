@@ -57,20 +57,6 @@ func writeInRoot(dir, path string, r runtime.Resolver) error {
 	return errors.Join(textfile.Rewrite(f, string(was), r.Merge(old)), f.Close())
 }
 
-// WriteHosts merges h into a container's /etc/hosts. It keeps the file's inode, which the container has mounted.
-func WriteHosts(path string, h runtime.Hosts) error {
-	was, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	old, _ := textfile.Decode(was) // a comment in an unknown encoding must not prevent the update
-	text, err := h.Merge(old)
-	if err != nil || text == string(was) {
-		return err
-	}
-	return textfile.Overwrite(path, string(was), text)
-}
-
 // hostsOf returns the path of a container's /etc/hosts and the entries for it. The path is "" if there are none, or if the user mounted the
 // file.
 func hostsOf(h runtime.Hook, reply api.HookReply) (path string, _ runtime.Hosts) {

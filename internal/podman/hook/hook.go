@@ -14,6 +14,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/textfile"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/hostsfile"
 )
 
 // ProblemMessage is the log message for a problem that a hook reports.
@@ -59,7 +60,7 @@ func WriteFiles(req api.HookRequest, reply api.HookReply) (later bool, err error
 	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
 		return true, nil
 	}
-	return later, WriteHosts(path, hosts)
+	return later, hostsfile.Write(path, hosts)
 }
 
 // FinishFiles waits until the engine has written the container's files and then adds weave's entries. It calls watching as soon as it can
@@ -73,7 +74,7 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, 
 	if path, hosts := hostsOf(h, reply); path != "" {
 		resume := stall(engines) // Podman writes /etc/hosts, then resolv.conf, and then starts the container
 		if _, err = awaitWritten(ctx, path, watching); err == nil {
-			err = WriteHosts(path, hosts)
+			err = hostsfile.Write(path, hosts)
 		}
 		resume()
 	}

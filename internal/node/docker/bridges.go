@@ -1,0 +1,52 @@
+package docker
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"weave.example/weave/internal/node/config"
+)
+
+// keyBridges is the state file's key for the names of Docker's bridges. After a boot Docker starts containers before it answers requests.
+const keyBridges = "docker/bridges"
+
+// restoreBridges closes the bridges that Docker had in the previous run, until Docker names its present ones.
+func (d *Part) restoreBridges() {
+	var names []string
+	if text, ok := d.Store.Get(keyBridges); ok && json.Unmarshal(text, &names) == nil && d.Bridge != nil {
+		d.Bridge.CloseBridges(config.EngineDocker, names)
+	}
+}
+
+// bridgesRetry is the pause after Docker has failed to list its bridges.
+const bridgesRetry = 5 * time.Second
+
+// FollowBridges keeps Docker's bridges closed until ctx ends.
+func (d *Part) FollowBridges(ctx context.Context) error {
+	var retry <-chan time.Time // nil unless the last attempt has failed
+	for d.Bridge != nil {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-d.bridges:
+		case <-retry:
+			if !d.connected() { // Notice is called when it is back
+				retry = nil
+				continue
+			}
+		}
+		names, err := d.client.Bridges(ctx)
+		if err != nil {
+			if retry == nil && ctx.Err() == nil {
+				d.Log.Warn("cannot list Docker's bridges; containers on a new one with a custom name may reach weave's through the host", "err", err)
+			}
+			retry = time.After(bridgesRetry)
+			continue
+		}
+		retry = nil
+		d.Bridge.CloseBridges(config.EngineDocker, names)
+		d.Store.KeepJSON(keyBridges, names)
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/plugin"
+)
+
+// CreateNetwork implements plugin.Driver. It makes the checks that do not depend on the network's name, which only Sync learns.
+func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
+	if len(net.Subnets) > 0 && n.isCreating(net.Subnets[0]) {
+		return nil
+	}
+	asked := described(net)
+	asked.NoIPv4 = !slices.ContainsFunc(net.Subnets, func(s netip.Prefix) bool { return s.Addr().Is4() })
+	for _, s := range asked.Subnets {
+		switch {
+		case s.Prefix.Bits() == 0:
+			return errors.New("containers on weave need addresses: leave out --ipam-driver null")
+		case s.Any(): // the allocator took it literally
+			return errAnySize(s.Prefix)
+		}
+	}
+	if err := runtime.CheckNewNetwork(asked); err != nil {
+		return err
+	}
+	shared := runtime.IsShared(net.Options)
+	if net.IPv6 && !slices.ContainsFunc(net.Subnets, func(s netip.Prefix) bool { return s.Addr().Is6() }) { // before Docker 27
+		return fmt.Errorf("this release of Docker chooses no IPv6 subnet: add one, such as --subnet %s", randomSubnet6(64))
+	}
+	for _, s := range net.Subnets {
+		switch ours := n.cfg.Range.Overlaps(s); {
+		case s.Addr().Is6():
+		case shared && !ours:
+			return fmt.Errorf("a network with --opt %s shares the default network and its range %s: add --subnet %s, or a part of it", runtime.OptionShared, n.cfg.Range, n.cfg.Default)
+		case ours && s.Bits() < n.cfg.Range.Bits():
+			return fmt.Errorf("the subnet %s overlaps %s, the address range of the default network: choose a part of that range, or one beside it", s, n.cfg.Range)
+		}
+		for _, o := range n.cfg.Catalogue.List() {
+			for _, theirs := range o.Subnets() {
+				// An equal subnet may belong to the same network, unless the engine already has that network.
+				if !shared && !runtime.IsShared(o.Options) && theirs.Prefix.Overlaps(s) && (theirs.Prefix != s || o.Swarm() || n.has(o.ID)) {
+					return fmt.Errorf("the subnet %s overlaps %s of the network %s: choose another one with --subnet", s, theirs.Prefix, o.Name)
+				}
+			}
+		}
+	}
+	n.Poke()
+	return nil
+}
+
+// described returns what the driver is told about a network.
+func described(net plugin.Network) runtime.Network {
+	out := runtime.Network{Options: net.Options, IPv6: net.IPv6}
+	for _, s := range net.Subnets {
+		out.Subnets = append(out.Subnets, runtime.NetworkSubnet{Prefix: s})
+	}
+	return out
+}
+
+// has reports whether the engine has the network with this catalogue ID.
+func (n *Nets) has(id string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(slices.Collect(maps.Values(n.known)), func(k known) bool { return k.Listed == id })
+}
+
+// DeleteNetwork implements plugin.Driver.
+func (n *Nets) DeleteNetwork(ctx context.Context, id string) error {
+	n.mu.Lock()
+	k, ours := n.known[id], n.removing[id]
+	n.deleted[id] = true
+	n.mu.Unlock()
+	if k.Listed == "" || ours {
+		return nil
+	}
+	n.forget(id)
+	if err := n.cfg.Catalogue.Remove(ctx, k.Listed); err != nil { // dockerd removes it regardless, and Sync restores it
+		n.cfg.Log.Warn("cannot remove a network from the other hosts; it will be recreated here", "network", k.Name, "why", err)
+	}
+	n.Poke()
+	return nil
+}
+
+// CreateEndpoint implements plugin.Driver.
+func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.MAC, error) {
+	if len(e.Addresses) == 0 {
+		return e.MAC, errors.New("an endpoint needs an address")
+	}
+	k, err := n.await(ctx, e.Network)
+	if err != nil {
+		return e.MAC, err
+	}
+	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Listed, e.Network), e.Addresses[0].Addr().String()))
+	if err := n.cfg.Subnets.Accept(ctx, e.Addresses, k.Ours); err != nil {
+		if !k.Ours && api.KindOf(err) == api.KindUnavailable {
+			err = fmt.Errorf("%w; for that, create the network with --ipam-driver %s", err, n.cfg.Drivers[0])
+		}
+		return e.MAC, err
+	}
+	if err = ctx.Err(); err == nil { // dockerd does not delete an endpoint that it gave up on
+		err = n.Reserve(ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours}, e.MAC)
+	}
+	if n.cfg.Subnets.Unpin(e.Addresses...); err != nil {
+		err = errors.Join(err, n.cfg.Subnets.Free(ctx, e.Addresses...))
+	}
+	return e.MAC, err
+}
+
+// await waits until a network is in the catalogue. It may have been created a moment ago.
+func (n *Nets) await(ctx context.Context, id string) (k known, err error) {
+	err = n.syncUntil(ctx, func() (ok bool) {
+		k, ok = n.lookup(id)
+		return ok
+	})
+	switch {
+	case err != nil:
+		return k, fmt.Errorf("the hosts have not agreed on this network yet: %w", err)
+	case k.Fault != "":
+		return k, errors.New(k.Fault)
+	}
+	return k, nil
+}
+
+// Join implements plugin.Driver.
+func (n *Nets) Join(ctx context.Context, network, id, sandbox string) (plugin.Joined, error) {
+	k, _ := n.lookup(network)
+	return n.Lease(ctx, id, sandbox, k.Segment, k.Options)
+}

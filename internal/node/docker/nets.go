@@ -1,0 +1,106 @@
+package docker
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/plugin"
+)
+
+// Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
+type Wiring interface {
+	Reserve(e ports.Endpoint, mac runtime.MAC) error
+	// Lease gives a reserved endpoint its interface in a segment, as the network's options describe it.
+	Lease(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (plugin.Joined, error)
+	Leave(ctx context.Context, network, id string) error
+	DeleteEndpoint(ctx context.Context, network, id string) error
+	// ReportUse tells the catalogue how many containers each network has on this host.
+	ReportUse()
+	// HadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
+	HadByStarting(subnet netip.Prefix) []netip.Prefix
+}
+
+// Config holds the dependencies of Nets.
+type Config struct {
+	Range, Default netip.Prefix // the allocator's range, and the default subnet on the default network
+	Subnets        *subnets.Subnets
+	Wiring         Wiring
+	Catalogue      Catalogue
+	Engine         Engine
+	Drivers        []string // the names of this driver in the engine, the usual one first
+	// Overlap returns a route of the host that overlaps a subnet, or "".
+	Overlap func(netip.Prefix) string
+	// SetAside keeps the engine from choosing these subnets for networks.
+	SetAside func([]netip.Prefix) error
+	Store    *store.Store
+	Log      *slog.Logger
+}
+
+// Nets implements plugin.Driver.
+type Nets struct {
+	Wiring
+	Synced chan struct{} // closed after the first successful sync
+
+	cfg  Config
+	poke chan struct{} // triggers a sync
+
+	stopping atomic.Bool // Withdraw was called
+
+	syncing   sync.Mutex                              // serialises changes of the engine's networks
+	creating  atomic.Pointer[[]runtime.NetworkSubnet] // the subnets of the network that createInEngine is creating
+	shadows   map[string]bool                         // names for which shadowed has warned; guarded by syncing
+	unlisted  map[string]time.Time                    // since when a known network is unlisted; nil before the first sync; guarded by syncing
+	steered   bool                                    // Docker's next choices are free on all hosts; guarded by syncing
+	poolsRead time.Time                               // guarded by syncing
+	pools     []runtime.SubnetPool                    // Docker's; written under syncing and mu
+
+	mu       sync.Mutex
+	chosen   map[netip.Prefix]bool // subnets from choose, until their network is in the catalogue
+	known    map[string]known      // by the engine's ID
+	removing map[string]bool       // networks that remove is removing from the engine
+	deleted  map[string]bool       // networks that the engine has deleted but may still list
+}
+
+// networkPrefix begins the keys of known networks in the state file.
+const networkPrefix = "engine/network/"
+
+// Open loads the saved networks and returns the driver.
+func Open(cfg Config) *Nets {
+	n := &Nets{
+		Wiring: cfg.Wiring, Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
+		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
+	}
+	load(cfg.Store, networkPrefix, n.known)
+	n.noteLow()
+	return n
+}
+
+// load reads the records under a prefix into a map.
+func load[T any](from *store.Store, prefix string, into map[string]T) {
+	store.Load(from, prefix, func(id string, v T) bool {
+		into[id] = v
+		return true
+	})
+}
+
+// lookup returns a network by the engine's ID.
+func (n *Nets) lookup(id string) (known, bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	k, ok := n.known[id]
+	return k, ok
+}
+
+// CatalogueID returns the catalogue ID of one of the engine's networks, or "".
+func (n *Nets) CatalogueID(id string) string {
+	k, _ := n.lookup(id)
+	return k.Listed
+}

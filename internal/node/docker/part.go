@@ -1,0 +1,175 @@
+package docker
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/names"
+	networkloop "weave.example/weave/internal/node/networks"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/runtime"
+	dockerd "weave.example/weave/runtime/docker"
+	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/shim"
+	"weave.example/weave/stack/policy"
+)
+
+// Containers is what the Part needs of package containers.
+type Containers interface {
+	Engine(name string) *containers.Engine
+	AddQuirks(engine string, q containers.Quirks)
+	ResolvePID(pid int) (runtime.Target, error)
+	Recorded(id string) containers.Attachment
+	RecordedBy(engine string) []string
+	Had(id string) []netip.Prefix
+	NameServer() netip.Addr
+	Routes(multicast bool) []netip.Prefix
+	EnterPort(ports.Port, runtime.Target)
+	AssignPort(context.Context, runtime.Container, runtime.Endpoint, ports.Port) error
+	ReleasePort(ctx context.Context, endpoint string) error
+	ReportUse()
+}
+
+// Host holds the dependencies of a Part.
+type Host struct {
+	Cfg       config.Config
+	Store     *store.Store
+	Ports     *ports.Ports
+	Bridge    *netlink.Host    // nil without root
+	Addresses *allocator.Loop  // nil if addresses are not allocated
+	Subnets   *subnets.Subnets // nil if addresses are not allocated
+	Names     *names.Loop      // nil if names are not served
+	Catalogue *networkloop.Loop
+	Log       *slog.Logger
+
+	Containers Containers
+	Await      func(ctx context.Context, e *containers.Engine, ref string) error // see containers.Engines
+	Resolve    func(target string) (runtime.Target, error)
+	Admit      func(context.Context, policy.Endpoint) (done func(), err error) // see policies.Loop
+}
+
+// A Part is all that the daemon does for Docker alone. It implements containers.Quirks.
+type Part struct {
+	Host
+	engine *containers.Engine // nil if Docker is not used
+	client *dockerd.Engine    // likewise
+
+	nets     atomic.Pointer[Nets]         // nil if the network driver is off
+	pending  atomic.Pointer[shim.Pending] // nil if no container has a shim
+	major    atomic.Int32                 // of Docker's version; set before its containers are listed
+	previews sync.Map                     // a runtime.Container by the ID of Docker's endpoint; see preview
+	local    localNames
+	stranded *stranded
+
+	connects chan struct{} // has a value after Docker has connected
+	bridges  chan struct{} // has a value after Docker's bridges may have changed
+}
+
+// New returns the Part, and subscribes it to the containers.
+func New(host Host) *Part {
+	d := &Part{Host: host, engine: host.Containers.Engine(config.EngineDocker), connects: make(chan struct{}, 1), bridges: make(chan struct{}, 1)}
+	d.stranded = newStranded(d.Store, d.Cfg.Plugin.Drivers, d.Log)
+	if d.engine != nil {
+		d.client = d.engine.Client().(*dockerd.Engine)
+		d.local.awaited = time.Now().Add(listWait)
+		d.restoreBridges()
+	}
+	d.Containers.AddQuirks(config.EngineDocker, d)
+	return d
+}
+
+// connected reports whether Docker is used and answers.
+func (d *Part) connected() (ok bool) {
+	if d.engine != nil {
+		ok, _ = d.engine.Connected()
+	}
+	return ok
+}
+
+// Describe adds the containers that Docker could not restart to the host's problems.
+func (d *Part) Describe(_ context.Context, to *api.Description) {
+	to.AddProblems(api.ProblemStart, d.stranded.problems()...)
+}
+
+// Notice implements containers.Quirks.
+func (d *Part) Notice(ev runtime.Event) {
+	switch ev.Change {
+	case runtime.Watching:
+		d.major.Store(majorOf(ev.ID))
+		queue.Wake(d.bridges)
+	case runtime.Disconnected:
+		d.local.leave(ev.ID, ev.Network)
+	case runtime.NetworksChanged:
+		queue.Wake(d.bridges)
+		if nets := d.nets.Load(); nets != nil {
+			nets.Poke()
+		}
+	}
+}
+
+// Listed implements containers.Quirks.
+func (d *Part) Listed(running []runtime.Container) {
+	alive := map[string]bool{}
+	for _, c := range running {
+		alive[c.ID] = true
+		d.noteLocalNames(c)
+	}
+	d.local.keep(alive)
+	queue.Wake(d.connects)
+}
+
+// Started implements containers.Quirks. It assigns the driver's ports to the container, which Docker does not reveal earlier.
+func (d *Part) Started(ctx context.Context, c runtime.Container) error {
+	for _, why := range runtime.IgnoredSettings(c, false) {
+		d.Log.Warn(why, "part", "containers", "container", c.Name)
+	}
+	d.noteLocalNames(c)
+	for _, e := range c.Endpoints {
+		p, ours := d.Ports.Endpoint(e.ID)
+		if !ours || p.Unwired {
+			continue
+		}
+		if d.imported(p) {
+			e.Aliases = slices.DeleteFunc(slices.Clone(e.Aliases), func(alias string) bool { return !strings.Contains(alias, ".") })
+		}
+		if err := d.Containers.AssignPort(ctx, c, e, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Renamed implements containers.Quirks.
+func (d *Part) Renamed(c runtime.Container) { d.noteLocalNames(c) }
+
+// Ended implements containers.Quirks.
+func (d *Part) Ended(id string) { d.local.set(id, nil) }
+
+// Domain implements containers.Quirks.
+func (d *Part) Domain() string { return "" }
+
+// Network implements containers.Quirks. A swarm's network has its ID in the swarm as its name in the catalogue.
+func (d *Part) Network(e ports.Endpoint) (id string, ok bool) {
+	if nets := d.nets.Load(); e.Driver == ports.Docker && nets != nil {
+		return nets.CatalogueID(e.Network), true
+	}
+	if e.Driver == ports.Swarm {
+		if n := d.Catalogue.List().Find(e.Network); n != nil {
+			id = n.ID
+		}
+	}
+	return id, e.Driver == ports.Docker || e.Driver == ports.Swarm
+}

@@ -1,0 +1,46 @@
+package docker
+
+import (
+	"context"
+	"net"
+	"net/netip"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/shim"
+)
+
+// proxied implements proxy.Network.
+type proxied struct{ *Part }
+
+func (d proxied) Attach(ctx context.Context, ref string) error { return d.Await(ctx, d.engine, ref) }
+
+func (d proxied) Interface(id string) (net.HardwareAddr, []netip.Prefix) {
+	a := d.Containers.Recorded(id)
+	return a.MAC[:], a.Addresses
+}
+
+func (d proxied) Shortage(ctx context.Context) string {
+	if d.Addresses == nil {
+		return ""
+	}
+	return d.Addresses.Shortage(ctx)
+}
+
+// Attaching implements containers.Quirks. A container's shim delays its program until done is called.
+func (d *Part) Attaching(c runtime.Container, t runtime.Target) (done func()) {
+	pending := d.pending.Load()
+	if pending == nil || !c.Shimmed() {
+		return func() {}
+	}
+	if err := pending.Begin(t.ID.Inode); err != nil {
+		d.Log.Warn("cannot notify a container that it is being attached; it may start without the network", "target", t.Text, "err", err)
+	}
+	return func() { _ = pending.End(t.ID.Inode) }
+}
+
+// Abandon lets the proxy's containers start without weave, which is being removed from this host. No container may be attached any more.
+func (d *Part) Abandon() {
+	if err := shim.Release(d.Cfg.Paths.State); err != nil {
+		d.Log.Warn("cannot release the wait shim; containers created through the proxy will start only after a timeout", "err", err)
+	}
+}

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"net/netip"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/docker"
+	networkloop "weave.example/weave/internal/node/networks"
+	"weave.example/weave/internal/node/podman"
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/runtime/netlink"
+)
+
+// openEngines opens the part that follows the container engines.
+func (n *node) openEngines(_ context.Context, p *part) error {
+	p.loop(followEngines, "follow the container engines", n.engines.Run)
+	p.describe = n.engines.Describe
+	return nil
+}
+
+// openDocker opens Docker's network drivers.
+func (n *node) openDocker(_ context.Context, p *part) error {
+	n.docker = docker.New(docker.Host{
+		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets, Names: n.names, Catalogue: n.catalogue,
+		Containers: n.containers, Await: n.engines.Await, Resolve: n.host.Resolve, Admit: n.admit, Log: n.log,
+	})
+	p.start(takeInterfaces, n.docker.ForwardFirst)
+	p.start(followEngines, n.docker.StartNetworks)
+	p.start(followEngines, n.docker.StartSwarm)
+	p.loop(followEngines, "close Docker's bridges", n.docker.FollowBridges)
+	p.do(awaitEngines, n.docker.AwaitNetworks)
+	p.describe = n.docker.Describe
+	p.leave = func(bool) {
+		if n.resetting.Load() {
+			n.docker.Abandon()
+		}
+	}
+	return nil
+}
+
+// openProxy opens the Docker API proxy. Without Docker it only explains why it does not listen.
+func (n *node) openProxy(_ context.Context, p *part) error {
+	proxy, err := n.docker.OpenProxy()
+	p.loop(followEngines, "serve the Docker proxy", proxy.Run)
+	p.operations, p.describe, p.close = proxy.Operations(), proxy.Describe, proxy.Close
+	return err
+}
+
+// openPodman opens Podman's hook, and restores the records of its networks.
+func (n *node) openPodman(_ context.Context, p *part) error {
+	log := n.log.With("part", "networks")
+	cfg := podman.Config{
+		Self: n.memory.Name, Default: n.cfg.Addresses.DefaultSubnet, Catalogue: n.catalogue, Store: n.store, Log: log,
+		Dir: podman.UsualDir(),
+		Avoid: func() []netip.Prefix {
+			list, err := networkloop.Avoided()
+			if err != nil {
+				log.Info("cannot read the host's routes; a new subnet may overlap them", "err", err)
+			}
+			return list
+		},
+	}
+	if n.bridge != nil {
+		changed := make(chan struct{}, 1)
+		cfg.Changed, cfg.Bridges = changed, func(names []string) { n.bridge.CloseBridges(config.EnginePodman, names) }
+		p.loop(takeInterfaces, "notice Podman's bridges", func(ctx context.Context) error {
+			if err := netlink.WatchRoutes(ctx, func() { queue.Wake(changed) }); err != nil { // a bridge gets its route before its first container starts
+				log.Info("Podman's bridges with custom names are closed only after some seconds", "err", err)
+				<-ctx.Done()
+			}
+			return nil
+		})
+	}
+	nets := podman.Open(cfg)
+	hooks := &podman.Hooks{Cfg: n.cfg, Ports: n.ports, Containers: n.containers, Engines: n.engines, Log: n.log}
+	n.containers.AddQuirks(config.EnginePodman, hooks)
+	p.loop(takeInterfaces, "maintain Podman's networks", nets.Run)
+	p.operations = append(nets.Operations(), hooks.Operations()...)
+	return nil
+}

@@ -1,0 +1,65 @@
+package podman
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/podman"
+)
+
+// Checks implements containers.Checks with the files that Podman writes for each container.
+type Checks struct {
+	Log *slog.Logger
+
+	mu      sync.Mutex
+	files   *podman.HealthWatcher // nil until a container needs it
+	running sync.WaitGroup
+}
+
+// Dir implements containers.Checks.
+func (*Checks) Dir(c runtime.Container) string {
+	if c.Engine != config.EnginePodman {
+		return ""
+	}
+	return podman.RunDir(c)
+}
+
+// Read implements containers.Checks.
+func (*Checks) Read(dir string) runtime.Health { return podman.ReadHealth(dir) }
+
+// Watch implements containers.Checks.
+func (k *Checks) Watch(ctx context.Context, dir string, changed func(id string)) {
+	files, err := k.watcher(ctx, changed)
+	if err == nil {
+		err = files.Add(dir)
+	}
+	if err != nil && ctx.Err() == nil {
+		k.Log.Info("cannot watch a container's health check files; its health is known only while Podman's service runs", "dir", dir, "err", err)
+	}
+}
+
+// watcher returns the watcher of Podman's files, and starts it at the first call.
+func (k *Checks) watcher(ctx context.Context, changed func(id string)) (*podman.HealthWatcher, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.files != nil {
+		return k.files, nil
+	}
+	files, err := podman.NewHealthWatcher()
+	if err != nil {
+		return nil, err
+	}
+	k.files = files
+	k.running.Go(func() {
+		if err := files.Run(ctx, changed); err != nil {
+			k.Log.Warn("cannot watch Podman's health check files; health is known only while Podman's service runs", "err", err)
+		}
+	})
+	return files, nil
+}
+
+// Wait returns when the watcher has ended, after the context of Watch has.
+func (k *Checks) Wait() { k.running.Wait() }

@@ -1,0 +1,22 @@
+package hostsfile
+
+import (
+	"os"
+
+	"weave.example/weave/internal/textfile"
+	"weave.example/weave/runtime"
+)
+
+// Write merges h into a container's /etc/hosts. It keeps the file's inode, which the container has mounted.
+func Write(path string, h runtime.Hosts) error {
+	was, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	old, _ := textfile.Decode(was) // a comment in an unknown encoding must not prevent the update
+	text, err := h.Merge(old)
+	if err != nil || text == string(was) {
+		return err
+	}
+	return textfile.Overwrite(path, string(was), text)
+}
