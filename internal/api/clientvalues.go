@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strings"
 	"time"
+
+	"weave.example/weave/internal/spelling"
 )
 
 // PublicKey is a WireGuard public key. Its text is base64, as in a configuration file.
@@ -87,12 +89,12 @@ func (l *Lifetime) Set(text string) (err error) {
 }
 
 // ParseLifetime parses the time until a client expires: "never", for which it returns zero, or at least a second in the syntax of
-// ParseDuration.
+// spelling.ParseDuration.
 func ParseLifetime(text string) (Lifetime, error) {
 	if text == "never" {
 		return 0, nil
 	}
-	d, err := ParseDuration(text)
+	d, err := spelling.ParseDuration(text)
 	if err != nil || d < time.Second {
 		return 0, Invalid(fmt.Sprintf("invalid time %q, should be a second or more, such as 90s, 12h, 30d or 2w, or never", text))
 	}

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"weave.example/weave/internal/spelling"
 )
 
 // The operations on the hosts of the network.
@@ -70,9 +72,9 @@ const MaxInvitation = 30 * 24 * time.Hour
 
 func (t InvitationTime) String() string { return time.Duration(t).String() }
 
-// Set parses a time in the syntax of ParseDuration.
+// Set parses a time in the syntax of spelling.ParseDuration.
 func (t *InvitationTime) Set(text string) error {
-	d, err := ParseDuration(text)
+	d, err := spelling.ParseDuration(text)
 	if err != nil || d < time.Second || d > MaxInvitation {
 		return Invalid(fmt.Sprintf("invalid time %q, should be 1s to %gh, such as 30m", text, MaxInvitation.Hours()))
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/stack/faults"
 )
 
@@ -174,7 +174,7 @@ func ParseMatch(protocol, port string) (m faults.Match, err error) {
 
 // ParseTime parses a delay, a jitter or a period.
 func ParseTime(text string) (time.Duration, error) {
-	d, err := api.ParseDuration(text)
+	d, err := spelling.ParseDuration(text)
 	if err != nil || d < 0 || d > 24*time.Hour {
 		return 0, errors.New("should be a time of up to 24h, such as 40ms or 10s")
 	}

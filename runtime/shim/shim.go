@@ -13,12 +13,13 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime"
 )
 
 const (
 	// EnvTimeout names the variable that makes the network a requirement for a container. Its value is how long to wait before failing, in
-	// the format of time.ParseDuration; 0 means no limit.
+	// the format of spelling.ParseDuration; 0 means no limit.
 	EnvTimeout = runtime.EnvWait
 	// EnvExec names the variable with which the proxy marks a command that is executed in a running container. The shim removes it.
 	EnvExec = "WEAVE_EXEC"
@@ -82,7 +83,7 @@ func limitOf(environ []string, stderr io.Writer) (time.Duration, bool) {
 	if text == "" {
 		return 0, false
 	}
-	d, err := time.ParseDuration(text)
+	d, err := spelling.ParseDuration(text)
 	if err != nil || d < 0 {
 		fmt.Fprintf(stderr, "weave: %s=%q is no duration such as 30s and is ignored\n", EnvTimeout, text)
 		return 0, false

@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/internal/wait"
 )
 
@@ -320,7 +321,7 @@ func parseSeconds(text string) (time.Duration, error) {
 	if strings.Trim(text, "0123456789.") == "" {
 		text += "s"
 	}
-	d, err := api.ParseDuration(text)
+	d, err := spelling.ParseDuration(text)
 	if err != nil || d <= 0 {
 		return 0, errors.New("should be a positive number of seconds such as 2 or 0.2")
 	}

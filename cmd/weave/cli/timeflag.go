@@ -6,10 +6,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/spelling"
 )
 
-// A timeFlag is a cli.DurationFlag with the syntax of api.ParseDuration.
+// A timeFlag is a cli.DurationFlag with the syntax of spelling.ParseDuration.
 type timeFlag struct{ cli.DurationFlag }
 
 // timeOption returns f as a flag that also takes days and weeks.
@@ -31,7 +31,7 @@ func (v *timeValue) Get() any       { return time.Duration(*v) }
 func (v *timeValue) String() string { return time.Duration(*v).String() }
 
 func (v *timeValue) Set(text string) error {
-	d, err := api.ParseDuration(text)
+	d, err := spelling.ParseDuration(text)
 	if err == nil {
 		*v = timeValue(d)
 	}

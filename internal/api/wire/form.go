@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/spelling"
 )
 
 // A field is a parameter of a request.
@@ -122,7 +123,7 @@ func (f field) parse(v reflect.Value, text string) (err error) {
 		*p, err = strconv.ParseBool(text)
 		want = "true or false"
 	case *time.Duration:
-		*p, err = api.ParseDuration(text)
+		*p, err = spelling.ParseDuration(text)
 		want = "a time such as 30m"
 	default:
 		if v.Kind() == reflect.String {

@@ -1,4 +1,4 @@
-package api
+package spelling
 
 import (
 	"testing"
@@ -16,7 +16,7 @@ func TestParseDuration(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "7", "d", "-1d", "1d-1h", "12h1d", "1d12", "7 d", "106752d"} {
-		if got, err := ParseDuration(text); KindOf(err) != KindInvalid {
+		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("%q: %v, %v, want an error", text, got, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package api
+package spelling
 
 import (
 	"fmt"
@@ -16,7 +16,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil
 	}
-	invalid := Invalid(fmt.Sprintf("invalid time %q, should be like 30s, 2h or 7d", text))
+	invalid := fmt.Errorf("invalid time %q, should be like 30s, 2h or 7d", text)
 	m := durationSyntax.FindStringSubmatch(text)
 	if m == nil || text == "" {
 		return 0, invalid
