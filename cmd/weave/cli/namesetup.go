@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/textfile"
 )
 
@@ -143,7 +143,8 @@ func asksResolved(root string) bool {
 		return false
 	}
 	conf, err := os.ReadFile(filepath.Join(root, "etc/resolv.conf"))
-	if err != nil || bytes.Contains(conf, []byte("127.0.0.53")) || bytes.Contains(conf, []byte("127.0.0.54")) {
+	isStub := func(a netip.Addr) bool { return a.String() == "127.0.0.53" || a.String() == "127.0.0.54" }
+	if err != nil || slices.ContainsFunc(resolvconf.Parse(string(conf)).Servers, isStub) {
 		return true
 	}
 	ways, _ := os.ReadFile(filepath.Join(root, "etc/nsswitch.conf")) // a missing file means no nss-resolve

@@ -19,6 +19,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/run"
 	"weave.example/weave/internal/wait"
 )
@@ -123,13 +124,8 @@ func defaultName(program string) string {
 
 // resolvConf returns a resolv.conf for weave's name server. It searches weave's domain, and then those in the host's file.
 func resolvConf(server netip.Addr, domain, hosts string) string {
-	var searched []string
-	for line := range strings.Lines(hosts) {
-		if f := strings.Fields(line); len(f) > 1 && (f[0] == "search" || f[0] == "domain") {
-			searched = f[1:] // the last line counts
-		}
-	}
-	return fmt.Sprintf("nameserver %s\nsearch %s\n", server, strings.Join(append([]string{strings.TrimSuffix(domain, ".")}, searched...), " "))
+	search := append([]string{strings.TrimSuffix(domain, ".")}, resolvconf.Parse(hosts).Search...)
+	return fmt.Sprintf("nameserver %s\nsearch %s\n", server, strings.Join(search, " "))
 }
 
 // runNetwork implements run.Network with the daemon's API.
