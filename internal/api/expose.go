@@ -18,8 +18,8 @@ var (
 	Hide = Op[HideRequest, AttachReply]{Route: "DELETE /expose"}
 	// ListJoined returns the host's interfaces in separate networks. A daemon without it ignores the networks in the other requests.
 	ListJoined = Op[None, []Interface]{Route: "GET /expose/networks"}
-	// SetHostProxy starts or stops the SOCKS5 and HTTP proxy for the host's programs, and returns its address.
-	SetHostProxy = Op[HostProxyRequest, string]{Route: "POST /hostproxy"}
+	// SetHostProxy starts or stops the SOCKS5 and HTTP proxy for the host's programs.
+	SetHostProxy = Op[HostProxyRequest, HostProxy]{Route: "POST /hostproxy"}
 	// Ping sends one echo request.
 	Ping = Op[Destination, Echo]{Route: "GET /ping/{host}"}
 	// Dial connects to a TCP port. The caller closes the connection.
@@ -136,6 +136,12 @@ func (q *HostProxyRequest) Complete() error {
 		return Invalid("invalid address " + strconv.Quote(q.At) + ", should be IP:PORT")
 	}
 	return nil
+}
+
+// HostProxy is the reply of SetHostProxy.
+type HostProxy struct {
+	At string // "" if no proxy runs
+	Warnings
 }
 
 // Destination is a name or an address in the network.

@@ -12,10 +12,10 @@ const Extern = "weave:extern"
 
 // The operations on DNS names.
 var (
-	// AddName registers a name. It silently skips a name outside the domain, as Weave Net did.
-	AddName = Op[NameRequest, None]{Route: "PUT /name"}
-	// RemoveName removes all matching names. An empty field of the request matches everything.
-	RemoveName = Op[NameRequest, None]{Route: "DELETE /name"}
+	// AddName registers a name. It skips a name outside the domain, as Weave Net did.
+	AddName = Op[NameRequest, Warnings]{Route: "PUT /name"}
+	// RemoveName removes all matching names. An empty field of the request matches everything. It warns if none matches.
+	RemoveName = Op[NameRequest, Warnings]{Route: "DELETE /name"}
 	// ListNames returns the names of all hosts.
 	ListNames = Op[None, []DNSEntry]{Route: "GET /name"}
 	// LookupName returns the IPv4 addresses of a name. It is for hosts that cannot query the name server, because that listens only in the

@@ -96,7 +96,8 @@ func importContainer(ctx context.Context, p node.Parts, snap snapshot, c runtime
 		err = p.Import(ctx, in)
 	}
 	for i := 0; c.Running && p.Names != nil && i < len(partial); i++ {
-		err = errors.Join(err, p.AddName(ctx, partial[i]))
+		_, failed := p.AddName(ctx, partial[i])
+		err = errors.Join(err, failed)
 	}
 	return err
 }

@@ -130,7 +130,7 @@ func attachOne(tb testing.TB, n *node, i int) {
 	if _, err := n.containers.Attach(tb.Context(), req); err != nil {
 		tb.Fatal(err)
 	}
-	if err := n.containers.AddName(tb.Context(), api.NameRequest{Target: name, Name: "also-" + name}); err != nil {
+	if _, err := n.containers.AddName(tb.Context(), api.NameRequest{Target: name, Name: "also-" + name}); err != nil {
 		tb.Fatal(err)
 	}
 }

@@ -31,7 +31,7 @@ func (s *Server) addReleased(all routes) {
 	for _, op := range []api.Op[api.None, string]{api.GetVersion, api.GetInstance, api.GetPage} {
 		text(all, op, line)
 	}
-	text(all, api.SetHostProxy, line)
+	text(all, api.SetHostProxy, func(p api.HostProxy) string { return line(p.At) })
 	text(all, api.GetProxyAddresses, render.Lines)
 	text(all, api.FollowPasswords, func(waiting []string) string { return strings.Join(waiting, "\n") })
 	text(all, api.ListPasswords, func(list []api.Password) string { return render.Passwords(list, api.FormText) })

@@ -3,12 +3,164 @@ package containers
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"weave.example/weave/dns"
+	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 )
+
+// AddName implements api.AddName.
+func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) (api.Warnings, error) {
+	p, err := cs.nameLocation(ctx, req)
+	if err := cmp.Or(err, p.notRunning()); err != nil {
+		return nil, err
+	}
+	addrs := req.Addrs
+	if len(addrs) == 0 {
+		list := cs.Ports.Of(p.owner)
+		if len(list) == 0 {
+			return nil, api.Invalid(fmt.Sprintf("%s is not attached: give the addresses that the name is for", req.Target))
+		}
+		addrs = addrsOf(runtime.Remove(addressesOf(list), cs.absentIPv6(p.owner)))
+	}
+	like := dns.Record{OwnerID: p.nameOwner, Role: dns.Added}
+	for _, s := range req.Services {
+		like.Services = append(like.Services, dns.Service(s))
+	}
+	names, had := []string{cs.Cfg.Names.Domain.Qualify(req.Name)}, cs.Names.Records(p.nameOwner)
+	if req.Name == "" {
+		names, like.Role = cs.defaultNames(p, req.Target), dns.Own
+	}
+	var records []dns.Record
+	switch {
+	case p.container != nil: // its host names stay
+		records = recordsFor(names, addrs, like, had)
+	case len(names) > 0 || p.nameOwner == api.Extern:
+		records = recordsFor(names, addrs, like, nil)
+	default:
+		records = extended(had, req.Addrs, like.Services)
+	}
+	if len(records) == 0 {
+		return api.Warnings{req.Target + " has no name of its own to add; give one with -h"}, nil
+	}
+	if err := cs.Names.Add(ctx, records); err != nil {
+		return nil, err
+	}
+	return nil, cs.keepAdded(ctx, p, names, like, req.Addrs)
+}
+
+// defaultNames returns the names that AddName takes if it is given none: a container's own name, or else the target's host name.
+func (cs *Containers) defaultNames(p location, target string) []string {
+	if c := p.container; c != nil {
+		r, _ := cs.recordOf(c.ID)
+		return cs.Names.Qualify([]string{cs.ownName(*c, r)})
+	}
+	return hostName(target)
+}
+
+// recordsFor returns a record like one for each name and address, merged with the earlier ones.
+func recordsFor(names []string, addrs []netip.Addr, like dns.Record, had []dns.Record) (records []dns.Record) {
+	for _, like.Name = range names {
+		for _, a := range addrs {
+			like.Addr = a.Unmap()
+			r := merged(like, had)
+			r.Services = like.Services
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+// extended returns a namespace's records with services, or for other addresses. Without addresses each name keeps its own. It returns nil
+// if there is nothing to add.
+func extended(had []dns.Record, addrs []netip.Addr, services []dns.Service) (records []dns.Record) {
+	for _, r := range had {
+		if r.Services = services; len(addrs) == 0 && len(services) > 0 {
+			records = append(records, r)
+		}
+		for _, a := range addrs {
+			if r.Addr = a.Unmap(); !slices.ContainsFunc(records, func(o dns.Record) bool { return o.Name == r.Name && o.Addr == r.Addr }) {
+				records = append(records, r)
+			}
+		}
+	}
+	return records
+}
+
+// RemoveName implements api.RemoveName.
+func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) (warnings api.Warnings, _ error) {
+	owner, name := "", req.Name
+	if name != "" {
+		name = cs.Cfg.Names.Domain.Qualify(name)
+	}
+	if req.Target != "" {
+		p, err := cs.nameLocation(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		owner = p.nameOwner
+	}
+	had := cs.Names.Registered(owner)
+	forgotten, err := cs.forgetAdded(ctx, owner, name, req.Addrs)
+	if err != nil {
+		return nil, err
+	}
+	addrs := req.Addrs
+	if len(addrs) == 0 {
+		addrs = []netip.Addr{{}} // it matches all
+	}
+	for _, a := range addrs {
+		if a = a.Unmap(); !forgotten && !slices.ContainsFunc(had, func(r dns.Record) bool {
+			return (name == "" || cs.sameName(r.Name, name)) && r.Addr == cmp.Or(a, r.Addr)
+		}) {
+			warnings = append(warnings, noName(req, a))
+		}
+		if err := cs.Names.Unregister(ctx, owner, name, a); err != nil {
+			return nil, err
+		}
+	}
+	return warnings, nil
+}
+
+// noName returns the warning of RemoveName for an address, which may be invalid.
+func noName(req api.NameRequest, a netip.Addr) string {
+	text := strings.TrimSpace("this host has registered no name " + req.Name)
+	if req.Target != "" && req.Target != api.Extern {
+		text += " of " + req.Target
+	}
+	if a.IsValid() {
+		text += " for " + a.String()
+	}
+	return text + "; 'weave status dns' lists the names with their hosts"
+}
+
+// nameLocation finds the owner of a request's names. If the target is not a container or namespace, its text becomes the owner ID. With
+// req.AnyOwner unset, such an owner must already have names.
+func (cs *Containers) nameLocation(ctx context.Context, req api.NameRequest) (location, error) {
+	target := req.Target
+	if target == "" || target == api.Extern {
+		return location{owner: api.Extern, nameOwner: api.Extern}, nil
+	}
+	p, err := cs.locate(ctx, target)
+	if errors.Is(err, netlink.ErrNoTarget) || api.KindOf(err) == api.KindInvalid {
+		owner := cs.Ports.Named(target)
+		if owner == "" {
+			owner = target
+			if !req.AnyOwner && len(cs.Names.Registered(target)) == 0 {
+				return location{}, UserError(err)
+			}
+		}
+		return location{owner: owner, nameOwner: owner}, nil
+	}
+	return p, UserError(err)
+}
 
 // An extra is a name from dns-add that has services or a given address. It is registered again whenever its container starts.
 type extra struct {
@@ -33,7 +185,7 @@ func (cs *Containers) keepAdded(ctx context.Context, p location, names []string,
 	} else if !known {
 		return nil
 	}
-	if len(addrs) == 0 {
+	if len(addrs) == 0 && len(names) > 0 {
 		if r.add(nil, names); like.Role == dns.Added && !cs.hasName(r.Added, names[0]) {
 			r.Added = append(r.Added, names[0])
 		}
@@ -53,8 +205,9 @@ func (cs *Containers) keepAdded(ctx context.Context, p location, names []string,
 	return nil
 }
 
-// forgetAdded deletes what dns-remove matches from the records. An empty owner, name or list of addresses matches everything.
-func (cs *Containers) forgetAdded(ctx context.Context, owner, name string, addrs []netip.Addr) error {
+// forgetAdded deletes what dns-remove matches from the records. An empty owner, name or list of addresses matches everything. It
+// reports whether a record has changed.
+func (cs *Containers) forgetAdded(ctx context.Context, owner, name string, addrs []netip.Addr) (changed bool, _ error) {
 	ids := []string{owner}
 	if owner == "" {
 		ids = cs.recordedIDs()
@@ -77,14 +230,15 @@ func (cs *Containers) forgetAdded(ctx context.Context, owner, name string, addrs
 		}
 		release, err := cs.Hold(ctx, id)
 		if err != nil {
-			return err
+			return changed, err
 		}
 		if r, _ := cs.recordOf(id); forget(&r) {
 			cs.saveRecord(id, r)
+			changed = true
 		}
 		release()
 	}
-	return nil
+	return changed, nil
 }
 
 // recordedIDs returns the IDs of all recorded containers.

@@ -137,8 +137,13 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 		defer release()
 	}
 	if req.Network != 0 {
-		return api.AttachReply{}, UserError(cs.Ports.Detach(ctx, p.target, req.Network, nil))
+		var reply api.AttachReply
+		if !slices.ContainsFunc(cs.Ports.Of(p.owner), func(p ports.Port) bool { return p.Segment == req.Network }) {
+			reply.Warnings = []string{fmt.Sprintf("%s has no interface in the network %d; nothing is removed", req.Target, req.Network)}
+		}
+		return reply, UserError(cs.Ports.Detach(ctx, p.target, req.Network, nil))
 	}
+	had := slices.Concat(addressesOf(cs.Ports.Of(p.owner)), cs.Recorded(p.nameOwner).Addresses)
 	list, err := cs.Addresses.Held(ctx, p.owner, req.Addresses)
 	if err != nil {
 		return api.AttachReply{}, err
@@ -156,7 +161,22 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 	}
 	cs.Names.UnregisterNames(ctx, p.nameOwner, cs.Cfg.Addresses.Dual(list))
 	cs.Addresses.GiveBack(ctx, p.owner, list)
-	return api.AttachReply{Addresses: list}, nil
+	removed := slices.DeleteFunc(slices.Clone(list), func(p netip.Prefix) bool { return !slices.Contains(had, p) })
+	return api.AttachReply{Addresses: list, Warnings: Lacking(req.Target, req.Addresses, removed, cs.Cfg.Addresses.DefaultSubnet)}, nil
+}
+
+// Lacking returns a warning for each address that a holder was to give up, and that is not among the removed ones.
+func Lacking(holder string, asked []api.AddressSpec, removed []netip.Prefix, defaultSubnet netip.Prefix) (warnings []string) {
+	for _, s := range asked {
+		subnet := cmp.Or(s.Prefix, defaultSubnet)
+		switch {
+		case !s.Allocate && !slices.Contains(removed, s.Prefix):
+			warnings = append(warnings, fmt.Sprintf("%s has no address %s to remove; 'weave ps' lists its addresses", holder, s.Prefix))
+		case s.Allocate && !slices.ContainsFunc(removed, func(p netip.Prefix) bool { return subnet.Contains(p.Addr()) }):
+			warnings = append(warnings, fmt.Sprintf("%s has no address in %s to remove; 'weave ps' lists its addresses", holder, subnet))
+		}
+	}
+	return warnings
 }
 
 // detach removes addresses from p's interface on the default network.

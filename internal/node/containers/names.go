@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/netip"
 	"os"
 	"slices"
 	"strings"
 
 	"weave.example/weave/dns"
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -184,110 +182,6 @@ func qualified(c runtime.Container) string {
 		return c.Hostname
 	}
 	return ""
-}
-
-// AddName implements api.AddName.
-func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) error {
-	p, err := cs.nameLocation(ctx, req)
-	if err := cmp.Or(err, p.notRunning()); err != nil {
-		return err
-	}
-	names, role := []string{cs.Cfg.Names.Domain.Qualify(req.Name)}, dns.Added
-	if req.Name == "" {
-		names, role = cs.defaultNames(p, req.Target), dns.Own
-	}
-	addrs := req.Addrs
-	if len(addrs) == 0 {
-		list := cs.Ports.Of(p.owner)
-		if len(list) == 0 {
-			return api.Invalid(fmt.Sprintf("%s is not attached: give the addresses that the name is for", req.Target))
-		}
-		addrs = addrsOf(runtime.Remove(addressesOf(list), cs.absentIPv6(p.owner)))
-	}
-	var services []dns.Service
-	for _, s := range req.Services {
-		services = append(services, dns.Service(s))
-	}
-	var had, records []dns.Record
-	if p.container != nil { // its host names stay
-		had = cs.Names.Records(p.nameOwner)
-	}
-	for _, name := range names {
-		for _, a := range addrs {
-			r := merged(dns.Record{Name: name, OwnerID: p.nameOwner, Addr: a.Unmap(), Role: role}, had)
-			r.Services = services
-			records = append(records, r)
-		}
-	}
-	if err := cs.Names.Add(ctx, records); err != nil {
-		return err
-	}
-	return cs.keepAdded(ctx, p, names, dns.Record{Role: role, Services: services}, req.Addrs)
-}
-
-// defaultNames returns the names that AddName takes if it is given none: a container's own name, or else the target's host name, or else
-// the names that it has.
-func (cs *Containers) defaultNames(p location, target string) []string {
-	if c := p.container; c != nil {
-		r, _ := cs.recordOf(c.ID)
-		return cs.Names.Qualify([]string{cs.ownName(*c, r)})
-	}
-	if names := hostName(target); names != nil || p.nameOwner == api.Extern {
-		return names
-	}
-	var names []string
-	for _, r := range cs.Names.Registered(p.nameOwner) {
-		names = append(names, r.Name)
-	}
-	return slices.Compact(names)
-}
-
-// RemoveName implements api.RemoveName.
-func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) error {
-	owner, name := "", req.Name
-	if name != "" {
-		name = cs.Cfg.Names.Domain.Qualify(name)
-	}
-	if req.Target != "" {
-		p, err := cs.nameLocation(ctx, req)
-		if err != nil {
-			return err
-		}
-		owner = p.nameOwner
-	}
-	if err := cs.forgetAdded(ctx, owner, name, req.Addrs); err != nil {
-		return err
-	}
-	if len(req.Addrs) == 0 {
-		return cs.Names.Unregister(ctx, owner, name, netip.Addr{})
-	}
-	for _, a := range req.Addrs {
-		if err := cs.Names.Unregister(ctx, owner, name, a.Unmap()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// nameLocation finds the owner of a request's names. If the target is not a container or namespace, its text becomes the owner ID. With
-// req.AnyOwner unset, such an owner must already have names.
-func (cs *Containers) nameLocation(ctx context.Context, req api.NameRequest) (location, error) {
-	target := req.Target
-	if target == "" || target == api.Extern {
-		return location{owner: api.Extern, nameOwner: api.Extern}, nil
-	}
-	p, err := cs.locate(ctx, target)
-	if errors.Is(err, netlink.ErrNoTarget) || api.KindOf(err) == api.KindInvalid {
-		owner := cs.Ports.Named(target)
-		if owner == "" {
-			owner = target
-			if !req.AnyOwner && len(cs.Names.Registered(target)) == 0 {
-				return location{}, UserError(err)
-			}
-		}
-		return location{owner: owner, nameOwner: owner}, nil
-	}
-	return p, UserError(err)
 }
 
 // sameName reports whether the short or qualified name a equals the qualified name b.

@@ -11,7 +11,7 @@ import (
 func (cs *Containers) Operations() []api.Handler {
 	all := []api.Handler{api.Attach.By(cs.Attach), api.Detach.By(cs.Detach)}
 	if cs.Names != nil {
-		all = append(all, api.Action(api.AddName, cs.AddName), api.Action(api.RemoveName, cs.RemoveName))
+		all = append(all, api.AddName.By(cs.AddName), api.RemoveName.By(cs.RemoveName))
 	}
 	return all
 }

@@ -166,7 +166,7 @@ func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (reply api
 	if err == nil {
 		var warnings []string
 		warnings, err = e.Services.publish(ctx, ports)
-		if reply.Warnings = append(reply.Warnings, warnings...); err == nil {
+		if reply.Warnings = slices.Concat(reply.Warnings, warnings, e.Names.Foreign(req.Names)); err == nil {
 			return reply, nil
 		}
 	}
@@ -269,16 +269,23 @@ func (e *Exposure) Hide(ctx context.Context, req api.HideRequest) (api.AttachRep
 		if err != nil {
 			return api.AttachReply{}, err
 		}
+		reply.Warnings = append(reply.Warnings, containers.Lacking("this host", req.Addresses, reply.Addresses, e.Cfg.Addresses.DefaultSubnet)...)
 	}
 	for _, name := range separate {
+		exposed := slices.ContainsFunc(e.Networks.list(), func(j joined) bool { return j.Network == name && j.exposed })
 		addresses, err := e.Networks.hide(ctx, name)
 		if err != nil {
 			return api.AttachReply{}, err
 		}
+		if !exposed {
+			reply.Warnings = append(reply.Warnings, "this host was not exposed in the network "+name)
+		}
 		reply.Addresses = append(reply.Addresses, addresses...)
 	}
 	if len(req.Addresses)+len(separate) > 0 && len(e.Exposed()) == 0 && !slices.ContainsFunc(e.Networks.list(), func(j joined) bool { return j.exposed }) {
-		err = e.Services.withdraw(ctx)
+		var removed []string
+		removed, err = e.Services.withdraw(ctx)
+		reply.Warnings = append(reply.Warnings, removed...)
 	}
 	for _, j := range e.Networks.interfaces() {
 		if slices.Contains(separate, j.Network) {

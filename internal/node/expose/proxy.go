@@ -3,6 +3,7 @@ package expose
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -14,12 +15,12 @@ import (
 )
 
 // HostProxy implements api.SetHostProxy.
-func (e *Exposure) HostProxy(ctx context.Context, q api.HostProxyRequest) (string, error) {
+func (e *Exposure) HostProxy(ctx context.Context, q api.HostProxyRequest) (reply api.HostProxy, _ error) {
 	if e.Presence == nil {
-		return "", api.Invalid("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
+		return reply, api.Invalid("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
 	}
 	if at, _ := netip.ParseAddrPort(q.At); q.Outside && !at.Addr().IsLoopback() {
-		return "", api.Invalid("with --outside, anybody who reaches " + q.At + " could use this host as a relay; let the proxy listen on 127.0.0.1, and forward the port by ssh")
+		return reply, api.Invalid("with --outside, anybody who reaches " + q.At + " could use this host as a relay; let the proxy listen on 127.0.0.1, and forward the port by ssh")
 	}
 	net, err := e.network(q.Network)
 	if err == nil && q.At != "" && net.Segment == 0 {
@@ -29,16 +30,35 @@ func (e *Exposure) HostProxy(ctx context.Context, q api.HostProxyRequest) (strin
 		err = e.sem.Acquire(ctx, 1)
 	}
 	if err != nil {
-		return "", err
+		return reply, err
 	}
 	defer e.sem.Release(1)
 	before := e.state
 	e.state.Proxy, e.state.ProxyNetwork, e.state.ProxyOutside = q.At, q.Network, q.Outside
 	if err := e.openHostProxy(ctx); err != nil {
 		e.state = before
-		return "", api.Invalid(errors.Join(err, e.openHostProxy(ctx)).Error())
+		return reply, api.Invalid(errors.Join(err, e.openHostProxy(ctx)).Error())
 	}
-	return q.At, e.save()
+	was := api.HostProxyRequest{At: before.Proxy, Network: before.ProxyNetwork, Outside: before.ProxyOutside}
+	return api.HostProxy{At: q.At, Warnings: proxyWarnings(was, q)}, e.save()
+}
+
+// proxyWarnings says what a request does to the earlier proxy, unless that is what its words say.
+func proxyWarnings(was, now api.HostProxyRequest) []string {
+	switch {
+	case was.At == "" && now.At == "":
+		return []string{"no proxy was running"}
+	case was.At == "" || now.At == "" || was == now:
+		return nil
+	}
+	command := "weave proxy"
+	if was.Network != "" {
+		command += " --network " + was.Network
+	}
+	if was.Outside {
+		command += " --outside"
+	}
+	return []string{fmt.Sprintf("a host has one proxy, so this replaces that of '%s %s'", command, was.At)}
 }
 
 // openHostProxy starts, moves or stops the proxy for the host's programs, as e.state requires.

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"weave.example/weave/internal/api"
@@ -22,37 +23,80 @@ func (s *Services) publish(ctx context.Context, ports []api.PortService) ([]stri
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	var warnings []string
 	list := slices.Clone(s.saved.List)
 	for k := range ports {
 		if err := s.place(ctx, &ports[k], ""); err != nil {
 			return nil, err
 		}
-		p := ports[k]
-		if i := slices.IndexFunc(list, func(had api.PortService) bool { return had.ServiceID == p.ServiceID }); i >= 0 {
-			list[i].Targets, list[i].Network = p.Targets, p.Network
-			continue
+		var replaced []string
+		var added bool
+		if list, replaced, added = replacing(list, ports[k]); added {
+			if err := s.checkNew(ctx, list, ports[k].ServiceID); err != nil {
+				return nil, err
+			}
+			list = append(list, ports[k])
 		}
-		list = slices.DeleteFunc(list, func(had api.PortService) bool {
-			return had.Published && had.Import == p.Import && had.Proto == p.Proto && had.Port == p.Port && (!had.Addr.IsValid() || !p.Addr.IsValid())
-		})
-		if err := s.checkNew(ctx, list, p.ServiceID); err != nil {
-			return nil, err
-		}
-		list = append(list, p)
+		warnings = append(warnings, replaced...)
 	}
-	return s.change(ctx, list, ports...)
+	more, err := s.change(ctx, list, ports...)
+	if err != nil {
+		return nil, err
+	}
+	return append(warnings, more...), nil
 }
 
-// withdraw removes all published ports. It is called when the host has no address left.
-func (s *Services) withdraw(ctx context.Context) error {
+// replacing makes room for a published port in a list, which it modifies, and returns a warning for each service that it changes. A
+// service with the same ID gets the port's targets. Otherwise the caller must add the port.
+func replacing(list []api.PortService, p api.PortService) (_ []api.PortService, warnings []string, add bool) {
+	warn := func(had api.PortService) {
+		warnings = append(warnings, fmt.Sprintf("port %s to %s replaces %s", p.ServiceID, strings.Join(p.Targets, ", "), portText(had)))
+	}
+	if i := slices.IndexFunc(list, func(had api.PortService) bool { return had.ServiceID == p.ServiceID }); i >= 0 {
+		if !slices.Equal(list[i].Targets, p.Targets) || list[i].Network != p.Network {
+			warn(list[i])
+		}
+		list[i].Targets, list[i].Network = p.Targets, p.Network
+		return list, warnings, false
+	}
+	list = slices.DeleteFunc(list, func(had api.PortService) bool {
+		overlaps := had.Published && had.Import == p.Import && had.Proto == p.Proto && had.Port == p.Port && (!had.Addr.IsValid() || !p.Addr.IsValid())
+		if overlaps {
+			warn(had)
+		}
+		return overlaps
+	})
+	return list, warnings, true
+}
+
+// portText describes a service for a warning.
+func portText(p api.PortService) string {
+	text := fmt.Sprintf("port %s to %s", p.ServiceID, strings.Join(p.Targets, ", "))
+	if p.Network != "" {
+		text += " in the network " + p.Network
+	}
+	return text
+}
+
+// withdraw removes all published ports, and returns a warning for each. It is called when the host has no address left.
+func (s *Services) withdraw(ctx context.Context) (warnings []string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	left := slices.DeleteFunc(slices.Clone(s.saved.List), func(p api.PortService) bool { return p.Published })
-	if len(left) == len(s.saved.List) {
-		return nil
+	var left []api.PortService
+	for _, p := range s.saved.List {
+		if !p.Published {
+			left = append(left, p)
+			continue
+		}
+		warnings = append(warnings, portText(p)+" is removed with this host's last address")
 	}
-	_, err := s.change(ctx, left)
-	return err
+	if len(warnings) == 0 {
+		return nil, nil
+	}
+	if _, err := s.change(ctx, left); err != nil {
+		return nil, err
+	}
+	return warnings, nil
 }
 
 // migratePublished imports ports that an earlier release saved under keyExpose.

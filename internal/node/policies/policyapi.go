@@ -89,7 +89,11 @@ func (l *Loop) setPolicy(ctx context.Context, text string, audit bool) (warnings
 
 // ClearPolicy implements api.ClearPolicy.
 func (l *Loop) ClearPolicy(ctx context.Context) (api.Warnings, error) {
+	had := l.Shown.Load() != nil
 	_, warnings, err := l.change(ctx, policy.Set{})
+	if !had && err == nil {
+		warnings = append(warnings, "there was no policy")
+	}
 	return warnings, err
 }
 
