@@ -63,6 +63,9 @@ func (d *labeller) update(hosts []api.Host, catalogue *api.Catalogue) {
 	defer d.mu.Unlock()
 	for _, h := range hosts {
 		d.learn(h.Label(), 0, h.Name, h.Addresses) // a host's name is its MAC address
+		for _, c := range h.Joined {
+			d.learn(h.Label(), c.Segment, c.MAC, c.Addresses)
+		}
 		for _, c := range h.Containers {
 			d.learn(c.Name+"@"+h.Label(), c.Segment, c.MAC, c.Addresses)
 		}
