@@ -51,30 +51,31 @@ var rules = map[string]rule{
 	"ipam":                         {pure: true, may: []string{"peer"}, reason: coreReason + "; of peers it knows the name"},
 	"peer/gossip":                  {pure: true, may: []string{"peer"}, reason: coreReason + "; of peers it knows the name"},
 	"dns":                          {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
-	"dns/server":                   {may: []string{"dns", "internal/fair", "internal/textfile"}, reason: edgeReason},
+	"dns/server":                   {may: []string{"internal/resolvconf", "dns", "internal/fair", "internal/textfile"}, reason: edgeReason},
 	"stack/policy":                 {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
 	"runtime/networks":             {pure: true, may: []string{"peer/gossip", "peer", "runtime"}, reason: coreReason + "; of peers it knows the name, and of engines the options"},
 	"runtime/kubernetes":           {pure: true, reason: coreReason},
 	"runtime/kubernetes/netpolicy": {pure: true, may: []string{"runtime/kubernetes", "stack/filter"}, tests: []string{"runtime/kubernetes/netpolicy/policytest"}, reason: coreReason + "; it says what one means in terms of the other"},
 	"runtime/kubernetes/client":    {may: []string{"runtime/kubernetes"}, tests: []string{"runtime/kubernetes/fakeapi"}, reason: edgeReason},
 	"runtime/kubernetes/fakeapi":   {reason: "a fake API server is independent of its clients"},
-	"runtime":                      {pure: true, knows: []string{"context"}, reason: coreReason + "; context stands in the signatures of Engine"},
+	"runtime":                      {pure: true, knows: []string{"context"}, may: []string{"internal/resolvconf"}, reason: coreReason + "; context stands in the signatures of Engine"},
 	"runtime/docker":               {may: []string{"runtime", "runtime/enginelist", "internal/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/enginelist":           {may: []string{"runtime"}, reason: "what edges to engines have in common"},
-	"runtime/proxy":                {may: []string{"runtime", "internal/textfile"}, tests: []string{"internal/nstest"}, reason: edgeReason},
-	"runtime/plugin":               {may: []string{"runtime"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"runtime/proxy":                {may: []string{"internal/resolvconf", "runtime", "internal/textfile"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"runtime/plugin":               {may: []string{"internal/peercred", "runtime"}, tests: []string{"internal/nstest"}, reason: edgeReason},
 	"runtime/cni":                  {reason: edgeReason},
+	"runtime/hostsfile":            {may: []string{"internal/textfile", "runtime"}, reason: edgeReason},
 	"runtime/shim":                 {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/rootless":             {may: []string{"runtime"}, reason: edgeReason},
-	"runtime/sandbox":              {reason: edgeReason},
+	"runtime/sandbox":              {may: []string{"internal/thread"}, reason: edgeReason},
 	"runtime/enginetest":           {may: []string{"runtime"}, reason: "the tests that every engine passes"},
-	"tun":                          {tests: []string{"stack"}, reason: edgeReason},
+	"tun":                          {tests: []string{"stack"}, may: []string{"internal/thread"}, reason: edgeReason},
 	"tun/tuntest":                  {may: []string{"tun"}, reason: edgeReason},
 	"peer/link":                    {may: []string{"peer/wire"}, reason: edgeReason},
 	"peer/control":                 {may: []string{"peer", "peer/wire", "internal/ticker"}, reason: edgeReason},
-	"runtime/netlink":              {may: []string{"runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
-	"runtime/netlink/netns":        {may: []string{"runtime", "internal/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink":              {may: []string{"internal/thread", "runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
+	"runtime/netlink/netns":        {may: []string{"internal/thread", "runtime", "internal/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/ticker", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
@@ -87,10 +88,10 @@ var rules = map[string]rule{
 	"internal/api":                 {pure: true, knows: []string{"context"}, reason: "it declares operations and their types; every part may import it"},
 	"internal/render":              {pure: true, knows: []string{"context"}, may: []string{"internal/api"}, reason: "text is made from replies alone"},
 	"internal/api/wire":            {may: []string{"internal/api"}, reason: "it is what the server and the client share"},
-	"internal/api/client":          {may: []string{"internal/api", "internal/api/wire"}, reason: "a client knows the daemon by its operations"},
+	"internal/api/client":          {may: []string{"internal/peercred", "internal/api", "internal/api/wire"}, reason: "a client knows the daemon by its operations"},
 	"internal/api/left":            {may: []string{"internal/api"}, reason: "plugins and the daemon share only its files"},
 	"internal/api/server": {
-		may:    []string{"internal/api", "internal/api/wire", "internal/render", "internal/ui", "internal/diskfault", "internal/fair", "internal/ticker"},
+		may:    []string{"internal/peercred", "internal/api", "internal/api/wire", "internal/render", "internal/ui", "internal/diskfault", "internal/fair", "internal/ticker"},
 		tests:  []string{"internal/api/client", "internal/nstest"},
 		reason: "the server knows the parts by their handlers",
 	},
@@ -104,8 +105,11 @@ var rules = map[string]rule{
 	"internal/pcapfilter":  {pure: true, reason: "a filter is independent of where it runs"},
 	"internal/pcapng":      {pure: true, reason: "a file format is independent of its writers"},
 	"internal/textfile":    {reason: "text encodings are independent of file formats"},
+	"internal/resolvconf":  {pure: true, reason: "a file format is independent of its readers"},
+	"internal/thread":      {reason: "entering a namespace is independent of the work there"},
+	"internal/peercred":    {reason: "a socket's credentials are independent of its protocol"},
 	"internal/spelling":    {pure: true, reason: "every package may import it"},
-	"internal/managed":     {may: []string{"runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
+	"internal/managed":     {may: []string{"internal/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
 	"internal/sim":         {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
 	"internal/sim/report":  {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
 	"runtime/netavark":     {may: []string{"runtime"}, reason: edgeReason},
@@ -142,7 +146,10 @@ var rules = map[string]rule{
 	"internal/node/survey":          {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, tests: []string{"internal/node/calls/callstest"}, reason: "hosts describe themselves"},
 	"internal/node/queue":           {reason: "queues are independent of their contents"},
 	"internal/node/trace": {
-		may:    []string{"internal/api", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis", "internal/wait", "dns", "peer", "runtime", "runtime/netlink", "stack/filter"},
+		may: []string{
+			"dns", "internal/api", "internal/directory", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis",
+			"internal/resolvconf", "peer", "runtime", "runtime/netlink", "stack/filter",
+		},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
 	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/suggest", "stack/filter"}, tests: []string{"internal/render"}, reason: coreReason},
@@ -152,27 +159,42 @@ var rules = map[string]rule{
 	},
 	"internal/node/policies": {
 		may: []string{
-			"internal/node/calls", "internal/node/coreloop", "internal/node/mesh", "internal/node/datapath", "internal/api", "internal/store", "internal/textfile",
-			"peer", "peer/gossip", "stack/policy", "runtime", "runtime/netlink", "stack", "stack/filter", "internal/node/queue",
+			"internal/api", "internal/directory", "internal/node/calls", "internal/node/coreloop", "internal/node/datapath", "internal/node/members",
+			"internal/node/mesh", "internal/node/queue", "internal/store", "internal/textfile", "peer", "peer/gossip", "runtime", "runtime/netlink",
+			"stack/filter", "stack/policy",
 		},
-		tests:  []string{"internal/nstest", "stack/tally"},
+		tests:  []string{"internal/nstest", "runtime/networks", "stack/tally"},
 		reason: "policies are about endpoints, wherever these come from",
 	},
+	"internal/node/members": {
+		may:    []string{"internal/api", "internal/directory", "peer", "runtime/networks", "stack/filter", "stack/policy"},
+		reason: "who is in the network is independent of what the policy allows",
+	},
 	"internal/node/flows": {
-		may:    []string{"internal/api", "internal/node/policies", "internal/node/queue", "internal/ticker", "peer", "runtime", "stack/filter", "stack/tally"},
+		may: []string{
+			"internal/api", "internal/directory", "internal/node/members", "internal/node/queue", "internal/ticker", "peer", "runtime", "stack/filter",
+			"stack/tally",
+		},
 		reason: "flows are counts with names, wherever the packets are counted",
 	},
-	"internal/suggest": {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
+	"internal/suggest":   {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
+	"internal/directory": {pure: true, may: []string{"internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
 	"internal/node/allocator": {
 		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
 		reason: "the allocator knows holders only by their owner IDs",
 	},
-	"internal/node/enginenets": {
-		may:    []string{"internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "ipam", "runtime", "runtime/plugin"},
-		reason: "an engine's networks are what the engine says they are; addresses and interfaces are given to them",
+	"internal/node/docker": {
+		may: []string{
+			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/config", "internal/node/containers", "internal/node/names",
+			"internal/node/networks", "internal/node/ports", "internal/node/queue", "internal/node/subnets", "internal/store", "internal/ticker",
+			"runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin", "runtime/proxy", "runtime/shim", "stack/filter",
+			"stack/policy",
+		},
+		tests:  []string{"internal/node/subnets/subnetstest", "ipam"},
+		reason: "only this part knows the peculiarities of Docker; it knows nothing of policies, clients and the data plane",
 	},
 	"internal/node/endpoints": {
-		may:    []string{"internal/api/left", "internal/api", "internal/node/enginenets", "internal/node/ports", "runtime", "runtime/cni"},
+		may:    []string{"internal/api", "internal/api/left", "internal/node/ports", "runtime", "runtime/cni", "runtime/networks"},
 		reason: "plugins request interfaces; other packages create and filter them",
 	},
 	"internal/addon/cniplugin": {
@@ -184,7 +206,10 @@ var rules = map[string]rule{
 		reason: "test cases are independent of their implementations",
 	},
 	"internal/node/capture": {
-		may:    []string{"internal/api", "internal/node/ports", "internal/node/queue", "internal/pcapfilter", "peer", "runtime", "runtime/netlink", "runtime/netlink/netns"},
+		may: []string{
+			"internal/api", "internal/directory", "internal/node/ports", "internal/node/queue", "internal/pcapfilter", "peer", "runtime",
+			"runtime/netlink", "runtime/netlink/netns",
+		},
 		reason: "a capture watches containers' interfaces, and never the data path; calls and the survey are given to it",
 	},
 	"internal/node/podpolicies": {
@@ -195,50 +220,53 @@ var rules = map[string]rule{
 		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
 	"internal/lab": {
-		may:    []string{"stack/faults", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
+		may:    []string{"internal/peercred", "internal/thread", "stack/faults", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
 		reason: "a lab needs no daemon; its hosts run the program as a user would",
 	},
 	"internal/run": {
-		may:    []string{"stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns"},
+		may:    []string{"internal/thread", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns"},
 		reason: "it runs beside the daemon; its caller attaches the namespace",
 	},
 	"internal/top": {may: []string{"internal/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
 	"internal/check": {
-		may:    []string{"internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/sandbox"},
+		may:    []string{"internal/resolvconf", "internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
 	},
 	"internal/node/names": {
 		may: []string{
-			"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store",
+			"internal/peercred", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store",
 			"dns", "dns/server", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
 		},
 		reason: "names know their holders only by their owner IDs",
 	},
 	"internal/podman/hook": {
-		may:    []string{"internal/api", "internal/textfile", "runtime"},
+		may:    []string{"runtime/hostsfile", "internal/api", "internal/textfile", "runtime"},
 		reason: "it runs in an engine's hook, beside the daemon",
 	},
 	"internal/podman/plugin": {
-		may:    []string{"internal/api/client", "internal/api/left", "internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
+		may:    []string{"internal/thread", "internal/api/client", "internal/api/left", "internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
 		reason: "it runs when Podman sets up a network, beside the daemon",
 	},
-	"internal/node/podmannets": {
-		may:    []string{"internal/api", "internal/store", "internal/ticker", "internal/node/enginenets", "runtime/networks", "peer", "runtime"},
-		reason: "Podman's networks are independent of their containers",
+	"internal/node/podman": {
+		may: []string{
+			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/ports", "internal/podman/hook", "internal/store",
+			"internal/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
+		},
+		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
 	},
 	"internal/node/containers": {
 		may: []string{
-			"internal/api/server", "internal/node/config", "internal/node/allocator", "internal/node/names", "internal/podman/hook", "internal/node/enginenets", "internal/node/ports",
-			"internal/api", "internal/ticker", "internal/store", "internal/textfile", "dns", "dns/server", "ipam", "stack/filter", "stack/policy", "peer/wire",
-			"runtime", "runtime/netlink", "runtime/docker", "runtime/podman", "runtime/netavark", "runtime/plugin", "runtime/proxy", "runtime/shim",
+			"dns", "dns/server", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/names",
+			"internal/node/ports", "internal/node/subnets", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/hostsfile",
+			"runtime/netlink", "runtime/networks", "runtime/plugin", "stack/filter", "stack/policy",
 		},
-		tests:  []string{"stack"},
-		reason: "attaching is independent of the data plane",
+		reason: "attaching is independent of the data plane and of any one engine",
 	},
 	"internal/node/expose": {
 		may: []string{
-			"internal/ticker", "internal/node/config", "internal/node/allocator", "internal/node/names", "internal/node/containers", "internal/node/rootless",
-			"internal/node/enginenets", "internal/node/ports", "internal/node/queue", "internal/api", "internal/store", "dns", "ipam", "stack/filter", "stack/policy", "runtime", "runtime/netlink", "stack/host",
+			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/containers",
+			"internal/node/names", "internal/node/ports", "internal/node/queue", "internal/node/rootless", "internal/store", "internal/ticker", "ipam",
+			"runtime", "runtime/netlink", "runtime/networks", "stack/filter", "stack/host", "stack/policy",
 		},
 		reason: "the host is one more endpoint of the network, and leads to others",
 	},
@@ -251,15 +279,25 @@ var rules = map[string]rule{
 		reason: "its callers assign network numbers and addresses",
 	},
 	"internal/node/networks": {
-		may:    []string{"internal/node/coreloop", "internal/node/queue", "internal/node/mesh", "internal/api", "internal/store", "runtime/networks", "peer"},
+		may: []string{
+			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue", "internal/store",
+			"internal/ticker", "peer", "runtime", "runtime/netlink", "runtime/networks",
+		},
 		reason: "which networks there are has nothing to do with how engines use them",
 	},
+	"internal/node/subnets": {
+		may:    []string{"internal/api", "internal/node/ports", "internal/node/queue", "ipam", "runtime/networks"},
+		tests:  []string{"internal/node/subnets/subnetstest", "runtime"},
+		reason: "addresses in networks are the same for all engines",
+	},
+	"internal/node/subnets/subnetstest": {may: []string{"internal/api", "ipam"}, reason: "it stands in for the allocator"},
 	"internal/node/clients": {
 		may: []string{
 			"internal/node/allocator", "internal/node/coreloop", "internal/node/datapath", "internal/node/mesh", "internal/node/names", "internal/node/queue",
 			"internal/api", "internal/store", "dns", "ipam", "peer", "peer/clients", "peer/session", "peer/wire", "runtime", "runtime/netlink", "runtime/networks",
-			"stack", "stack/gateway", "stack/host", "tun", "internal/wait",
+			"stack", "stack/gateway", "stack/host", "tun",
 		},
+		tests:  []string{"internal/node/config", "internal/node/paths"},
 		reason: "clients are stations of the Ethernet, and know nothing of containers and policies",
 	},
 	"internal/node/links": {
@@ -276,22 +314,22 @@ var rules = map[string]rule{
 			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/lab", "internal/run", "internal/migrate",
 			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
 		},
-		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/check", "internal/fileutil", "internal/wait", "runtime/sandbox"},
+		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/check", "internal/fileutil", "runtime/sandbox"},
 		reason: "it only chooses the program",
 	},
 	"cmd/weave/cli": {
 		may: []string{
-			"internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/suggest", "internal/top",
-			"internal/console", "internal/fileutil", "internal/wait", "internal/textfile", "internal/pcapng", "internal/migrate",
+			"internal/directory", "internal/resolvconf", "internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/suggest", "internal/top",
+			"internal/console", "internal/fileutil", "internal/textfile", "internal/pcapng", "internal/migrate",
 			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
 		},
 		tests:  []string{"cmd/weave/cli/clitest", "internal/console/consoletest"},
 		reason: "a verb reads its options and makes one call: to the daemon, or to the package that does its work",
 	},
-	"cmd/weave/cli/clitest": {may: []string{"internal/api/server", "internal/api", "internal/wait"}, reason: "a fake daemon has only an API"},
+	"cmd/weave/cli/clitest": {may: []string{"internal/api/server", "internal/api"}, reason: "a fake daemon has only an API"},
 	"internal/launch": {
 		may: []string{
-			"internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
+			"internal/node/docker", "internal/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/console", "internal/fileutil",
 			"internal/diskfault", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim", "packaging",
 		},
 		tests:  []string{"internal/console/consoletest"},
@@ -300,14 +338,14 @@ var rules = map[string]rule{
 	"internal/podman": {
 		may: []string{
 			"internal/api/client", "internal/podman/hook", "internal/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
-			"internal/console", "internal/fileutil", "internal/wait", "internal/ticker", "runtime/sandbox", "stack/filter",
+			"internal/console", "internal/fileutil", "internal/ticker", "runtime/sandbox", "stack/filter",
 		},
 		reason: "it finds the daemon by its directories, and knows it only by its API",
 	},
 	"internal/console":             {may: []string{"internal/render", "runtime/sandbox"}, tests: []string{"internal/console/consoletest"}, reason: "output is independent of the command that makes it"},
 	"internal/console/consoletest": {reason: "test helpers are independent of the code under test"},
 	"internal/fileutil":            {reason: "file operations are independent of the files' contents"},
-	"internal/wait":                {reason: "waiting is independent of what is awaited"},
+	"internal/wait":                {reason: "every package but a core may import it"},
 	"internal":                     {},
 	"netns-tests":                  {may: append([]string{"netns-tests/browser", "netns-tests/weavenet", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
 	"netns-tests/lab":              {reason: "the harness must build hosts without the code it tests"},
@@ -318,7 +356,7 @@ var rules = map[string]rule{
 	"netns-tests/vm":               {reason: "the harness of guests boots what it is given"},
 	"internal/addon": {
 		may: []string{
-			"internal/api/client", "internal/addon/cniplugin", "internal/api", "internal/launch", "internal/check", "internal/node/config", "internal/console", "internal/fileutil", "internal/wait",
+			"internal/api/client", "internal/addon/cniplugin", "internal/api", "internal/launch", "internal/check", "internal/node/config", "internal/console", "internal/fileutil",
 			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim",
 		},
 		tests:  []string{"runtime/kubernetes/fakeapi"},
@@ -426,7 +464,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
-	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && !allowed(r.may, ours) {
+	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && (ours != "internal/wait" || r.pure) && !allowed(r.may, ours) {
 		if !test || ours != pkg && ours != "internal/skip" && ours != "internal/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
@@ -482,6 +520,10 @@ func misplaced(pkg string, n ast.Node) string {
 		if n.Name.Name == "init" && n.Recv == nil && pkg != "cmd/weave" { // only an init function can lock the main thread
 			return "init functions hide what runs when; call it from where it is needed"
 		}
+	case *ast.SelectorExpr:
+		if types.ExprString(n) == "unix.Setns" && pkg != "internal/thread" && !strings.HasPrefix(pkg, "netns-tests") {
+			return "enter a namespace through package thread"
+		}
 	case *ast.CompositeLit:
 		if n.Type == nil {
 			break
@@ -516,6 +558,7 @@ func TestMisplaced(t *testing.T) {
 		`ports.Port{Unwired: true}`:                                     "ports.Request",
 		`api.Op[api.None, string]{Route: "GET /x"}`:                     "package api",
 		`func() { was := n.p.Changed; n.p.Changed = func() { was() } }`: "subscribe",
+		`unix.Setns(fd, 0)`:                                             "package thread",
 		`api.Op[api.None, ports.Port]{Method: "x"}`:                     "",
 	} {
 		e, err := parser.ParseExpr(code)
