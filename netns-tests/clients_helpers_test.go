@@ -329,7 +329,9 @@ func (n *clientNet) rule(t *testing.T, text string) {
 		}
 	}
 	t.Cleanup(func() {
-		quiet(n.gates[0].weave("policy", "clear"))
+		r := n.gates[0].weave("policy", "clear")
+		r.Stderr = strings.TrimPrefix(r.Stderr, "WARNING: there was no policy\n") // a test may set several
+		quiet(r)
 		everywhere("")
 	})
 	quiet(n.gates[0].Policy(text))

@@ -161,6 +161,7 @@ func TestHostPrograms(t *testing.T) {
 	for _, verb := range [][]string{{"ping", "far"}, {"dial", "far", "80"}, {"nc", "far", "80"}} {
 		refused(t, one, 1, "'weave expose' first", verb...)
 	}
+	refused(t, one, 1, `no container is called "fra"`, "dial", "fra", "80")
 	run(t, one, "expose")
 	echo, err := c.EchoTCP(addr + ":80")
 	must(t, err)
@@ -311,7 +312,7 @@ func TestRootlessEgress(t *testing.T) {
 	if r := one.Weave("nc", addr, "81"); r.RC != 1 || !strings.Contains(r.Stderr, "refused") {
 		t.Error(r)
 	}
-	if r := one.Weave("ping", "nobody"); r.RC != 1 || !strings.Contains(r.Stderr, "no container is called nobody") {
+	if r := one.Weave("ping", "nobody"); r.RC != 1 || !strings.Contains(r.Stderr, `no container is called "nobody"`) {
 		t.Error(r)
 	}
 	prints(t, "^"+addr+":80 ", one.Weave, "dial", addr+"@host1:80")

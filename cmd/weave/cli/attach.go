@@ -89,7 +89,7 @@ func (inv *invocation) addressesAndTarget(c *cli.Context) (addrs []api.AddressSp
 	if addrs, err = parseAddresses(c, args[:last], args[last]); err != nil {
 		return nil, "", err
 	}
-	if looksLikeAddress(args[last]) || args[last] == "" {
+	if _, err := netip.ParseAddr(args[last]); err != nil && looksLikeAddress(args[last]) || args[last] == "" { // a bare address is a container's
 		return nil, "", misused(c.Command, "<target> is missing")
 	}
 	if target, err = absoluteTarget(args[last]); err == nil {

@@ -43,7 +43,7 @@ func TestHealthFollowsTheEngine(t *testing.T) {
 		defer st.Close()
 		id := strings.Repeat("a", 64)
 		c := &oneEngine{Container: runtime.Container{ID: id, Running: true, Health: runtime.Healthy, StopSignal: 15, StopTimeout: time.Minute}}
-		e := &Engine{Engine: config.Engine{Name: config.EnginePodman}, client: c}
+		e := &Engine{Engine: config.Engine{Name: config.EnginePodman, RenamesPlugins: true}, client: c}
 		e.state.Store(&engineState{})
 		cs := &Containers{Host: Host{Store: st, Checks: noChecks{}}, records: map[string]record{id: {}}, holds: holds{held: map[string]*hold{}}, engines: []*Engine{e}}
 		cs.loadHealth()
