@@ -1,14 +1,15 @@
-// Package containers attaches this host's containers and other namespaces to the network.
+// Package containers attaches this host's containers and other namespaces to the network. It names no engine.
 //
 //   - Containers serves users' requests. It resolves the target (locate.go), gets addresses, an interface and names for it (join.go), and
 //     saves a record, so that a restarted container gets the same again.
-//   - Package ports owns the interfaces. Network drivers reach it through dockerports.go and pluginports.go. CleanUp releases what any
-//     of them leaves behind.
-//   - Engines follows the engines in config.Engines. Their events, their hooks and the proxy all end in Join, which is idempotent.
-//   - Proxy serves the Docker API and attaches the containers created through it.
+//   - Package ports owns the interfaces. Network drivers reach it through leased.go and pluginports.go. CleanUp releases what any of them
+//     leaves behind.
+//   - Engines follows the engines in config.Engines. Their events, their hooks and the API proxy all end in Join, which is idempotent.
+//   - The part for each engine subscribes with its Quirks.
 //
-// Engines calls Containers, and Containers calls package ports, never the reverse. All methods are safe for concurrent use. Hold
-// serializes the changes to each container.
+// Three parts call back through functions that package node gives them. The ports call Intercept. The allocator calls Reap, Inspect and
+// KeptInRange, and Readdress through package expose. The names call Forwards and HealthForNames. All methods but AddQuirks are safe for
+// concurrent use. Hold serializes the changes to each container.
 //
 // # Steps of an attach
 //
@@ -24,9 +25,9 @@
 // A container that starts is attached as its record says, or else as its labels and variables request (runtime.RequestOf).
 //
 // A record outlives its container's stop. Its addresses are then free, but allocated last (kept.go), so nothing leaks if no engine reports
-// the removal. starting.go finds out which container Docker requests an address for, and added.go keeps the names from dns-add.
+// the removal. added.go keeps the names from dns-add.
 //
-// Weave gets an attached container's DNS queries first. That begins before its interface exists, or for a port of Docker's driver as soon
+// Weave gets an attached container's DNS queries first. That begins before its interface exists, or for a leased port as soon
 // as the namespace does. queries.go decides which names and addresses a container means.
 //
 // A container's names carry its health (health.go), so that every host can leave it out of its answers.

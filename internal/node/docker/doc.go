@@ -1,15 +1,14 @@
-// Package enginenets implements Docker's networks on weave: `docker run --net=weave` and `networks:` in a compose file.
+// Package docker is all that the daemon does for Docker alone: its network drivers, its API proxy, and its habits.
 //
 // # Nouns
 //
-//   - Nets is the driver that dockerd calls (plugin.Driver). It also keeps dockerd's networks and the Catalogue in sync.
+//   - Part connects the rest to package containers, as its Quirks.
+//   - Nets is the driver that dockerd calls (plugin.Driver), for `docker run --net=weave` and `networks:` in a compose file. It also keeps
+//     dockerd's networks and the Catalogue in sync. Swarm is the driver for a swarm's networks.
 //   - The Catalogue is what all hosts agree on: names, subnets, segments.
 //   - A pool is the subnet of a network. Its ID describes it completely, so the daemon keeps no state for it.
-//   - A ticket is an address of the allocator's range that stands for an address of a subnet outside that range. Holding the ticket
-//     reserves the address on all hosts.
-//   - A holder is the owner ID under which the allocator records an engine's address. It is random, because dockerd requests addresses
-//     before it names the container.
 //   - An endpoint is a container's membership in one network, from CreateEndpoint to DeleteEndpoint. The registry of ports stores it.
+//   - Proxy serves the Docker API and attaches the containers created through it.
 //
 // # How a network reaches all hosts
 //
@@ -20,19 +19,13 @@
 // Sync also reports the subnets of dockerd's other networks to the Catalogue, and keeps dockerd from choosing those of other hosts: see
 // steer.
 //
-// # Ownership of addresses
+// # Docker's habits
 //
-// The engine knows which containers exist, also across restarts. It owns an address from RequestAddress to ReleaseAddress. Releases are
-// lost while no daemon runs, so the next daemon calls FreeUnused to free the unused addresses.
+// dockerd owns an address from RequestAddress to ReleaseAddress; package subnets allocates it. It names a container only once that runs:
+// starting.go finds out which one an address is for, and preview.go finds its name and labels. It does not retry a restart that has failed:
+// stranded.go does. It resolves the names in its other networks itself: localnames.go knows them.
 //
-// A host acquires tickets before it needs them, so that it can start containers alone: see Stock.
+// The functions of offline.go work while no daemon runs. All methods may be called concurrently.
 //
-// A container that starts again claims its earlier address like any free one: see TakeAgain.
-//
-// A release names only the address, and may come late or twice. An address is therefore freed only if no port has it and it is not pinned.
-// A pin lasts from before the allocator is asked until a port has the address.
-//
-// All methods may be called concurrently. Only timers start goroutines.
-//
-// What does not belong here: the protocols (runtime/plugin), creating interfaces (Wiring), names of containers.
+// What does not belong here: the protocols (runtime/plugin, runtime/proxy), records and names of containers.
 package docker

@@ -3,7 +3,7 @@
 //   - Exposure makes the host an endpoint. It manages the host's addresses, on the bridge or without root in a user-space stack (package
 //     rootless), its names, and its programs' access to containers (proxy, dial, ping).
 //   - Networks gives the host an address in each separate network that it needs: with root on a veth to the segment's bridge, without
-//     in the segment's stack. locate decides which network a name means.
+//     in the segment's stack. locate decides which network a word means. It asks the name server, and then the directory.
 //   - Services forwards ports of the host to containers, and ports of its exposed addresses to outside targets. It resolves and probes
 //     the targets every few seconds. The kernel forwards where it can; this process relays the rest.
 //

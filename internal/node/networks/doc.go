@@ -2,6 +2,7 @@
 //
 // Loop owns a networks.Core, and exchanges its messages with other hosts. A new network is saved before it is announced. If it cannot be
 // saved, it is removed again. The host's local subnets come from several sources, see SetLocals.
+// AnnounceRoutes is one of them.
 //
 // All methods of Loop except Run may be called concurrently. List and Get never block.
 //
