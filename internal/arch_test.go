@@ -308,7 +308,7 @@ var rules = map[string]rule{
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
 	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
-	"internal/migrate": {may: []string{"*"}, reason: "it imports internal/node, so only the command line can import it"},
+	"internal/migrate": {may: []string{"*"}, reason: "it imports internal/node, so only cmd/weave and its cli can import it"},
 	"cmd/weave": {
 		may: []string{
 			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/lab", "internal/run", "internal/migrate",

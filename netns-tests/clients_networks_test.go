@@ -62,7 +62,7 @@ func (g *gate) request(t *testing.T, name, network string) (*lab.NS, map[string]
 	return c.NS, request
 }
 
-// start adds a party that is a container in a created network.
+// start adds a party that is a container in a separate network.
 func (n *clientNet) start(t *testing.T, g *gate, name, network string) {
 	t.Helper()
 	ns, request := g.request(t, name, network)
@@ -102,7 +102,7 @@ func (c *stock) grant(t *testing.T, g *gate, networks ...string) {
 	}
 }
 
-// A client reaches the networks that it was given and no others, at every kind of host. host1 has no container in a created network.
+// A client reaches the networks that it was given and no others, at every kind of host. host1 has no container in a separate network.
 //
 //	client ┄┄ host1 ═══ host2 ═══ host3 (a user's) ┄┄ client
 //	 front              shop      cart
@@ -195,7 +195,7 @@ func TestClientNetworks(t *testing.T) {
 	n.gates[0].does(t, "reset", "--force") // while it holds a network for the client
 }
 
-// keepsApart tests what a host does for clients in created networks.
+// keepsApart tests what a host does for clients in separate networks.
 func (n *clientNet) keepsApart(t *testing.T, g *gate) {
 	c := n.install(t, n.add(t, g, fmt.Sprint("pad", g.Index), "--network", "front"), n.NewDevice)
 	if has := c.config.AllowedIPs; len(has) != 3 || has[0].String() != "10.9.1.0/24" || !has[1].Addr().Is6() || has[2].String() != "10.32.0.0/32" {

@@ -9,8 +9,8 @@ import (
 	"strconv"
 )
 
-// Network is a named network of an engine.
-type Network struct {
+// An EngineNetwork is what an engine says about one of its networks, of any driver. Package networks has the type for those of weave.
+type EngineNetwork struct {
 	ID       string
 	Name     string
 	Driver   string // creates its interfaces
@@ -25,14 +25,14 @@ type Network struct {
 }
 
 // Reserve adds to the reserved addresses.
-func (n *Network) Reserve(more map[string]netip.Addr) {
+func (n *EngineNetwork) Reserve(more map[string]netip.Addr) {
 	if n.Reserved == nil && len(more) > 0 {
 		n.Reserved = map[string]netip.Addr{}
 	}
 	maps.Copy(n.Reserved, more)
 }
 
-// NetworkSubnet is a subnet of a Network.
+// NetworkSubnet is a subnet of a network.
 type NetworkSubnet struct {
 	Prefix  netip.Prefix
 	Range   netip.Prefix // the part for containers; if invalid, all of it

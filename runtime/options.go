@@ -32,7 +32,7 @@ func IsForeignOption(key string) bool {
 
 // CheckNewNetwork returns an error if a part of a network would not take effect, unless that is a foreign option. It is for networks that
 // a user creates. Those that exist must keep working, and get [IgnoredOptions] instead.
-func CheckNewNetwork(n Network) error {
+func CheckNewNetwork(n EngineNetwork) error {
 	for _, key := range slices.Sorted(maps.Keys(n.Options)) {
 		if !slices.Contains(networkOptions, key) && !IsForeignOption(key) {
 			return errors.New(unknownOption(key))

@@ -38,11 +38,11 @@ func TestCheckNewNetwork(t *testing.T) {
 		"mtu=big":                                                                "the option mtu: an MTU is a number",
 		"mtu=1200 com.docker.network.driver.mtu=1300":                            "contradict each other",
 	} {
-		if got := fmt.Sprint(CheckNewNetwork(Network{Options: pairs(options)})); !strings.Contains(got, want) {
+		if got := fmt.Sprint(CheckNewNetwork(EngineNetwork{Options: pairs(options)})); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", options, got, want)
 		}
 	}
-	var n Network
+	var n EngineNetwork
 	for i, subnet := range []string{"10.1.0.0/24", "fd00::/64", "10.2.0.0/24"} {
 		n.Subnets = append(n.Subnets, NetworkSubnet{Prefix: netip.MustParsePrefix(subnet)})
 		if err := CheckNewNetwork(n); (err != nil) != (i == 2) {

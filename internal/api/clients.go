@@ -145,6 +145,6 @@ type ClientStatus struct {
 type ClientNetwork struct {
 	Name      string
 	Subnets   []netip.Prefix `json:",omitempty"` // none while there is no such network
-	Addresses []netip.Addr   `json:",omitempty"` // the client's there; in a created network, none until it connects
+	Addresses []netip.Addr   `json:",omitempty"` // the client's there; in a separate network, none until it connects
 	Fault     string         `json:",omitempty"` // why the client's file does not lead there, and the remedy
 }

@@ -33,7 +33,7 @@ type ExposeRequest struct {
 	Addresses         []AddressSpec `form:"addr"` // none means one from the default subnet
 	Names             []string      `form:"fqdn"` // for DNS
 	WithoutMasquerade bool          `form:"without-masquerade,loose"`
-	Networks          []string      `form:"network"` // created networks to get an address in, instead of the default subnet
+	Networks          []string      `form:"network"` // networks to get an address in, instead of the default subnet
 	HostPorts
 }
 

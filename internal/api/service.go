@@ -71,7 +71,7 @@ func (id *ServiceID) Set(text string) (err error) {
 type PortService struct {
 	ServiceID `form:"service,required"`
 	Targets   []string `form:"target"` // at least one
-	// Network is the created network of an export's targets. In a request, "" lets the daemon find it; after that it is the default network.
+	// Network is the network of an export's targets. In a request, "" lets the daemon find it; after that it is the default network.
 	Network   string `form:"network" json:",omitempty"`
 	Published bool   `json:",omitempty"` // created by `weave expose`, and removed with the host's last address
 }

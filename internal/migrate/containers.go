@@ -28,7 +28,7 @@ func importContainers(ctx context.Context, h *heir, p node.Parts, all stations) 
 	if err != nil {
 		return err
 	}
-	networks := map[string]runtime.Network{}
+	networks := map[string]runtime.EngineNetwork{}
 	for _, n := range list {
 		if slices.Contains(p.Cfg.Plugin.Drivers, n.Driver) {
 			dockerpart.Import(p.Store, n, p.Cfg.Plugin.Drivers)
@@ -55,7 +55,7 @@ func findContainers(ctx context.Context, engine *docker.Engine, s snapshot) ([]r
 	return all, err
 }
 
-func importContainer(ctx context.Context, p node.Parts, snap snapshot, c runtime.Container, own stations, networks map[string]runtime.Network) error {
+func importContainer(ctx context.Context, p node.Parts, snap snapshot, c runtime.Container, own stations, networks map[string]runtime.EngineNetwork) error {
 	in := containers.Imported{Container: c}
 	var attached, all []netip.Prefix
 	if len(own) == 0 && !slices.ContainsFunc(c.Endpoints, func(e runtime.Endpoint) bool { return networks[e.Network].ID != "" }) {

@@ -1,4 +1,4 @@
-// Package migrate takes a host over from Weave Net while its containers keep running. Only the command line imports it.
+// Package migrate takes a host over from Weave Net while its containers keep running. Only cmd/weave and its cli import it.
 //
 // The bridge and the containers' veths stay. The migration replaces the bridge's uplink and the daemon behind it. Command does that on a
 // Docker host, and cluster.go on the nodes of Kubernetes.

@@ -10,11 +10,12 @@
 package clients
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -567,7 +568,7 @@ func (x *WireVisit) GetReturns() uint32 {
 	return 0
 }
 
-// WireSeat holds a client's addresses in a created network.
+// WireSeat holds a client's addresses in a separate network.
 type WireSeat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Network       string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"` // ID
@@ -690,16 +691,19 @@ func file_peer_clients_clients_proto_rawDescGZIP() []byte {
 	return file_peer_clients_clients_proto_rawDescData
 }
 
-var file_peer_clients_clients_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
-var file_peer_clients_clients_proto_goTypes = []any{
-	(*WireEntry)(nil),  // 0: weave.clients.v1.WireEntry
-	(*WireItem)(nil),   // 1: weave.clients.v1.WireItem
-	(*WireClient)(nil), // 2: weave.clients.v1.WireClient
-	(*WireGrant)(nil),  // 3: weave.clients.v1.WireGrant
-	(*WireApart)(nil),  // 4: weave.clients.v1.WireApart
-	(*WireVisit)(nil),  // 5: weave.clients.v1.WireVisit
-	(*WireSeat)(nil),   // 6: weave.clients.v1.WireSeat
-}
+var (
+	file_peer_clients_clients_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+	file_peer_clients_clients_proto_goTypes  = []any{
+		(*WireEntry)(nil),  // 0: weave.clients.v1.WireEntry
+		(*WireItem)(nil),   // 1: weave.clients.v1.WireItem
+		(*WireClient)(nil), // 2: weave.clients.v1.WireClient
+		(*WireGrant)(nil),  // 3: weave.clients.v1.WireGrant
+		(*WireApart)(nil),  // 4: weave.clients.v1.WireApart
+		(*WireVisit)(nil),  // 5: weave.clients.v1.WireVisit
+		(*WireSeat)(nil),   // 6: weave.clients.v1.WireSeat
+	}
+)
+
 var file_peer_clients_clients_proto_depIdxs = []int32{
 	2, // 0: weave.clients.v1.WireItem.client:type_name -> weave.clients.v1.WireClient
 	5, // 1: weave.clients.v1.WireItem.visit:type_name -> weave.clients.v1.WireVisit

@@ -26,7 +26,7 @@ type Grant struct {
 	Subnets []netip.Prefix // what the user was told to put into the client's file; none for the default network
 }
 
-// Seat holds a client's addresses in a created network. It is void once that network is gone.
+// Seat holds a client's addresses in a separate network. It is void once that network is gone.
 type Seat struct {
 	Network string         // ID
 	Addrs   []netip.Prefix // IPv4, and perhaps IPv6

@@ -16,12 +16,12 @@ import (
 )
 
 // Networks returns the networks of a driver; "" means all drivers.
-func (e *Engine) Networks(ctx context.Context, driver string) ([]runtime.Network, error) {
+func (e *Engine) Networks(ctx context.Context, driver string) ([]runtime.EngineNetwork, error) {
 	return e.networks(ctx, func(n network.Network) bool { return driver == "" || n.Driver == driver })
 }
 
 // LocalNetworks lists the networks that do not belong to a swarm.
-func (e *Engine) LocalNetworks(ctx context.Context) ([]runtime.Network, error) {
+func (e *Engine) LocalNetworks(ctx context.Context) ([]runtime.EngineNetwork, error) {
 	return e.networks(ctx, func(n network.Network) bool { return n.Scope != "swarm" })
 }
 
@@ -37,7 +37,7 @@ func (e *Engine) Bridges(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-func (e *Engine) networks(ctx context.Context, keep func(network.Network) bool) (all []runtime.Network, err error) {
+func (e *Engine) networks(ctx context.Context, keep func(network.Network) bool) (all []runtime.EngineNetwork, err error) {
 	err = e.Call(ctx, "list networks", func(ctx context.Context, api *client.Client) error {
 		found, err := api.NetworkList(ctx, client.NetworkListOptions{})
 		for _, n := range found.Items {
@@ -81,7 +81,7 @@ func (e *Engine) Allocator(ctx context.Context) (a runtime.Allocator, err error)
 
 // CreateNetwork creates the network n and returns its ID; n.ID is ignored. The network is not attachable, because Docker would then
 // disconnect its containers when the node leaves a swarm.
-func (e *Engine) CreateNetwork(ctx context.Context, n runtime.Network) (id string, err error) {
+func (e *Engine) CreateNetwork(ctx context.Context, n runtime.EngineNetwork) (id string, err error) {
 	how := client.NetworkCreateOptions{
 		Driver: n.Driver, IPAM: &network.IPAM{Driver: n.IPAM}, Options: n.Options, Labels: n.Labels, Internal: n.Internal,
 	}
@@ -122,8 +122,8 @@ func (e *Engine) NetworkUsed(ctx context.Context, id string) (used bool, err err
 	return used, err
 }
 
-func convertNetwork(in network.Network) runtime.Network {
-	n := runtime.Network{
+func convertNetwork(in network.Network) runtime.EngineNetwork {
+	n := runtime.EngineNetwork{
 		ID: in.ID, Name: in.Name, Driver: in.Driver, IPAM: in.IPAM.Driver, Options: in.Options, Labels: in.Labels, Internal: in.Internal, IPv6: in.EnableIPv6,
 	}
 	for _, c := range in.IPAM.Config {

@@ -47,14 +47,14 @@ func TestCreate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := runtime.Network{
+	want := runtime.EngineNetwork{
 		ID: "d4850f4bae1e52ab96fb55380f1b1595d1571b482c7b995878a3247c878a6728", Name: "n2", Driver: "weave",
 		Subnets: []runtime.NetworkSubnet{{
 			Prefix: netip.MustParsePrefix("10.79.0.0/24"), Range: netip.MustParsePrefix("10.79.0.128/25"), Gateway: netip.MustParseAddr("10.79.0.200"),
 		}},
 		Options: map[string]string{"a": "b"}, Labels: map[string]string{"x": "y"},
 	}
-	if diff := cmp.Diff(want, n.Network, addresses, prefixes); diff != "" || !n.IPv6 || n.NoDNS {
+	if diff := cmp.Diff(want, n.EngineNetwork, addresses, prefixes); diff != "" || !n.IPv6 || n.NoDNS {
 		t.Errorf("read %+v: %s", n, diff)
 	}
 	made := append(n.Subnets, runtime.NetworkSubnet{Prefix: netip.MustParsePrefix("fd01::/64")})

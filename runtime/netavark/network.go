@@ -16,7 +16,7 @@ const ipamDriver = "weave"
 
 // Network is Podman's configuration of a network. Unknown fields are returned unchanged by Created.
 type Network struct {
-	runtime.Network
+	runtime.EngineNetwork
 	IPv6   bool // an IPv6 subnet is requested
 	NoDNS  bool // --disable-dns
 	fields map[string]json.RawMessage
@@ -58,7 +58,7 @@ func (n *Network) UnmarshalJSON(text []byte) error {
 	if err := json.Unmarshal(text, &w); err != nil {
 		return err
 	}
-	*n = Network{IPv6: w.IPv6Enabled, NoDNS: !w.DNSEnabled, given: w.Subnets, Network: runtime.Network{
+	*n = Network{IPv6: w.IPv6Enabled, NoDNS: !w.DNSEnabled, given: w.Subnets, EngineNetwork: runtime.EngineNetwork{
 		ID: w.ID, Name: w.Name, Driver: w.Driver, IPAM: w.IPAMOptions["driver"], Options: w.Options, Labels: w.Labels, Internal: w.Internal,
 	}}
 	switch {

@@ -52,7 +52,7 @@ type Network struct {
 }
 
 // Asked returns the network that an engine asks for. Create completes it.
-func Asked(engine string, e runtime.Network) Network {
+func Asked(engine string, e runtime.EngineNetwork) Network {
 	n := Network{Name: e.Name, Engine: engine, Shared: runtime.IsShared(e.Options), Internal: e.Internal, Options: e.Options, Labels: e.Labels, Reserved: e.Reserved}
 	for _, s := range e.Subnets {
 		if s.Prefix.Addr().Is6() {
@@ -65,8 +65,8 @@ func Asked(engine string, e runtime.Network) Network {
 }
 
 // ForEngine is the inverse of Asked.
-func (n Network) ForEngine() runtime.Network {
-	return runtime.Network{Name: n.Name, Subnets: n.Subnets(), Options: n.Options, Labels: n.Labels, Internal: n.Internal, Reserved: n.Reserved}
+func (n Network) ForEngine() runtime.EngineNetwork {
+	return runtime.EngineNetwork{Name: n.Name, Subnets: n.Subnets(), Options: n.Options, Labels: n.Labels, Internal: n.Internal, Reserved: n.Reserved}
 }
 
 // Subnets returns the network's subnets, IPv4 first.

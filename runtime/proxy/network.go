@@ -11,7 +11,7 @@ import (
 
 // NewNetwork is a network that a client creates.
 type NewNetwork struct {
-	runtime.Network
+	runtime.EngineNetwork
 	// Compose is set if the network comes from a compose file that any driver can satisfy.
 	Compose bool
 }
@@ -57,7 +57,7 @@ func (x *exchange) createNetwork(body []byte) *reply {
 }
 
 func (r networkRequest) network() NewNetwork {
-	n := NewNetwork{Compose: r.portable(), Network: runtime.Network{
+	n := NewNetwork{Compose: r.portable(), EngineNetwork: runtime.EngineNetwork{
 		Name: r.Name, Driver: r.Driver, IPAM: r.IPAM.Driver, Options: r.Options, Labels: r.Labels, Internal: r.Internal, IPv6: r.EnableIPv6,
 		NoIPv4: r.EnableIPv4 != nil && !*r.EnableIPv4,
 	}}

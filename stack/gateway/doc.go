@@ -7,7 +7,7 @@
 //     its address, so the neighbours' caches stay valid when it moves to another host.
 //   - Table: all stations of the network. Those that are connected to this host are present.
 //   - Link: an Ethernet that the gateway is on. Network is a port of the switch or the bridge in the default network, and
-//     each created network has such a link too. Service leads only to a TCP/IP stack in this process, which serves names and relays
+//     each separate network has such a link too. Service leads only to a TCP/IP stack in this process, which serves names and relays
 //     connections to the outside.
 //   - Seat: a station's addresses and MAC in one network. A station reaches only the networks in which it has a seat. In the default
 //     network these are its own addresses. Elsewhere they are translated one to one, because containers there have a route only to their

@@ -102,7 +102,7 @@ func (r *Relay) Flush() {
 			as = ofFamily(seat.Addrs, src)
 		}
 	}
-	if as != src && !(as.IsValid() && s.has(src)) { // a site has no addresses in created networks
+	if as != src && !(as.IsValid() && s.has(src)) { // a site has no addresses in separate networks
 		r.Sink.Drop(DropDestination)
 		return
 	}

@@ -18,7 +18,7 @@ import (
 
 var webMAC = stack.MAC{2, 0, 0, 0, 0, 9}
 
-// The links to two created networks.
+// The links to two separate networks.
 var front, back = LinkTo(1), LinkTo(2)
 
 // rig is a Relay with five stations, and its Sink. laptop is connected to another host, and guest is in another subnet. phone is also in

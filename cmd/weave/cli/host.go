@@ -27,7 +27,7 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 		{
 			Name: "expose", ArgsUsage: "[<addr> ...]", Usage: "give this host addresses in the network and print them", Action: inv.expose,
 			Flags: []cli.Flag{
-				&cli.StringSliceFlag{Name: "network", Usage: "take an address in the created network with this `name`, and none in the default subnet"},
+				&cli.StringSliceFlag{Name: "network", Usage: "take an address in the network with this `name`, and none in the default subnet"},
 				&cli.StringSliceFlag{Name: "publish", Usage: "forward a port of this host into the network, by a `mapping`"},
 				&cli.StringSliceFlag{Name: "import", Usage: "forward a port in the network to one of this host, by a `mapping`"},
 				&cli.StringSliceFlag{Name: "h", Usage: "full `name` to register for these addresses, such as gate.weave.local"},
@@ -38,7 +38,7 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 		{
 			Name: "hide", ArgsUsage: "[<addr> ...]", Usage: "remove the addresses that 'weave expose' gave this host", Action: inv.hide,
 			Flags: []cli.Flag{
-				&cli.StringSliceFlag{Name: "network", Usage: "leave the created network with this `name`"},
+				&cli.StringSliceFlag{Name: "network", Usage: "leave the network with this `name`"},
 				&cli.StringSliceFlag{Name: "publish", Usage: "remove this published `port`, and no address unless one is given"},
 				&cli.StringSliceFlag{Name: "import", Usage: "remove this imported `port`, and no address unless one is given"},
 			},

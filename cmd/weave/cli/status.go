@@ -154,7 +154,7 @@ func (s statusQuery) parts(ctx context.Context) ([]api.HostPart, error) {
 	return parts, err
 }
 
-// namesIn returns the report with only the names of a network, or with all for "". An address outside the subnets of all created networks
+// namesIn returns the report with only the names of a network, or with all for "". An address outside the subnets of all other networks
 // is in the default network. The names of external addresses resolve in every network.
 func namesIn(report api.Report, network string) api.Report {
 	if network == "" || report.DNS == nil {

@@ -40,7 +40,7 @@ type Host struct {
 	Log     *slog.Logger
 }
 
-// Networks is the catalogue of created networks.
+// Networks is the catalogue of networks.
 type Networks interface {
 	View() *networks.View
 	Watch() (changed <-chan struct{}, stop func())

@@ -26,7 +26,7 @@
 // allocation. The name server's address is the first of the range, which is never allocated. The containers' link-local one is not used,
 // because systems may route link-local addresses past a tunnel.
 //
-// # Created networks
+// # Separate networks
 //
 // A client's record names its networks. The roster joins the records with the catalogue of networks, so a client follows a network that is
 // created anew, and is no reason to keep one. The Gateway has a link to each network of its guests; with root that is a TAP in the segment.

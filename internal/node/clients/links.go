@@ -31,7 +31,7 @@ type Wiring struct {
 	MTU    func() int    // returns the network's MTU
 	Exit   overlay.EgressConfig
 
-	// Segment opens the bridge of a created network, and keeps it until release is called. It is used only with root.
+	// Segment opens the bridge of a separate network, and keeps it until release is called. It is used only with root.
 	Segment func(number uint16) (_ Bridge, release func(), err error)
 	// Take allocates a seat's addresses in a network, in IPv6 too if v6 is set. The caller must call done once Catalogue.Taken lists them,
 	// or never will. Take is nil if this host allocates no addresses.

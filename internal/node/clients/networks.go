@@ -115,10 +115,10 @@ func (r *roster) addrs(id string) (out []netip.Prefix) {
 // Memberships returns a client's places in its networks. The caller must not modify them.
 func (c *Catalogue) Memberships(id string) []Membership { return c.roster().of[id] }
 
-// Seated reports whether a client has an address in a created network, so that no container may get it.
+// Seated reports whether a client has a seat at an address, so that no container may get it.
 func (c *Catalogue) Seated(a netip.Addr) bool { return c.roster().seated[a].IsValid() }
 
-// Taken returns the addresses that clients have in created networks, with those that this host is about to report.
+// Taken returns the addresses of the clients' seats, with those that this host is about to report.
 func (c *Catalogue) Taken() (all []netip.Prefix) {
 	for _, v := range *c.live.Load() {
 		for _, s := range v.Seats {

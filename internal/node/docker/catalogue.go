@@ -15,7 +15,7 @@ import (
 // Catalogue is the list of networks that all hosts agree on.
 type Catalogue interface {
 	// Create creates a network on all hosts, or joins the one with the same name. It chooses the fields that n leaves empty.
-	Create(ctx context.Context, n runtime.Network) (networks.Network, error)
+	Create(ctx context.Context, n runtime.EngineNetwork) (networks.Network, error)
 	Remove(ctx context.Context, id string) error
 	List() networks.List
 	// SetUse sets the number of containers that this host has in a network.
@@ -23,7 +23,7 @@ type Catalogue interface {
 	// FreeSubnet returns a random subnet of networks.DefaultPool that no network and no host uses, and that overlaps nothing in avoid.
 	FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, error)
 	// SetLocal sets the engine's networks that are not weave's, so that other hosts avoid their subnets.
-	SetLocal([]runtime.Network)
+	SetLocal([]runtime.EngineNetwork)
 	// Locals returns the subnets that this host uses outside of weave, and those that any host does.
 	Locals() (own, all []netip.Prefix)
 	// Watch returns a channel that is signalled when List or Locals changes.
@@ -36,7 +36,7 @@ type catalogue struct {
 	engine string // recorded in the networks that it creates
 }
 
-func (c catalogue) Create(ctx context.Context, net runtime.Network) (networks.Network, error) {
+func (c catalogue) Create(ctx context.Context, net runtime.EngineNetwork) (networks.Network, error) {
 	avoid, err := networkloop.Avoided()
 	if err != nil {
 		return networks.Network{}, err
@@ -64,7 +64,7 @@ func (c catalogue) FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, err
 	return p, nil
 }
 
-func (c catalogue) SetLocal(all []runtime.Network) {
+func (c catalogue) SetLocal(all []runtime.EngineNetwork) {
 	var list []networks.Local
 	for _, net := range all {
 		for _, s := range net.Subnets {

@@ -59,8 +59,8 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 }
 
 // described returns what the driver is told about a network.
-func described(net plugin.Network) runtime.Network {
-	out := runtime.Network{Options: net.Options, IPv6: net.IPv6}
+func described(net plugin.Network) runtime.EngineNetwork {
+	out := runtime.EngineNetwork{Options: net.Options, IPv6: net.IPv6}
 	for _, s := range net.Subnets {
 		out.Subnets = append(out.Subnets, runtime.NetworkSubnet{Prefix: s})
 	}

@@ -20,8 +20,8 @@ import (
 // Engine manages the networks of a container engine.
 type Engine interface {
 	// Networks lists the networks of a driver, or all networks if driver is "".
-	Networks(ctx context.Context, driver string) ([]runtime.Network, error)
-	CreateNetwork(ctx context.Context, n runtime.Network) (id string, err error)
+	Networks(ctx context.Context, driver string) ([]runtime.EngineNetwork, error)
+	CreateNetwork(ctx context.Context, n runtime.EngineNetwork) (id string, err error)
 	RemoveNetwork(ctx context.Context, id string) error
 	// NetworkUsed reports whether any container, running or stopped, is in a network.
 	NetworkUsed(ctx context.Context, id string) (bool, error)
@@ -116,7 +116,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 	if err := n.makeGateway(ctx, all); err != nil { // Docker's own choice usually works
 		n.cfg.Log.Info("cannot create Docker's gateway network; Docker will choose its subnet", "err", err)
 	}
-	var there []runtime.Network
+	var there []runtime.EngineNetwork
 	others := map[string]string{} // the drivers of all other networks, by network name
 	for _, net := range all {
 		if slices.Contains(n.cfg.Drivers, net.Driver) {
@@ -147,7 +147,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 	for _, name := range n.forgetUnlisted(there) {
 		has[name] = true
 	}
-	if !n.shadowed(networks.Default, others) && !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == networks.Default }) {
+	if !n.shadowed(networks.Default, others) && !slices.ContainsFunc(there, func(net runtime.EngineNetwork) bool { return net.Name == networks.Default }) {
 		_, err := n.createInEngine(ctx, networks.Network{Name: networks.Default, Subnet: n.cfg.Default, Options: map[string]string{runtime.OptionShared: "true"}})
 		errs = append(errs, err)
 	}
@@ -174,13 +174,13 @@ func (n *Nets) shadowed(name string, others map[string]string) bool {
 }
 
 // makeGateway creates docker_gwbridge as Docker would (moby/moby, libnetwork), but with the subnet runtime.GatewaySubnet.
-func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
+func (n *Nets) makeGateway(ctx context.Context, there []runtime.EngineNetwork) error {
 	const name = "docker_gwbridge"
 	const bridge = "com.docker.network.bridge."
-	if slices.ContainsFunc(there, func(net runtime.Network) bool { return net.Name == name }) || n.cfg.Overlap(runtime.GatewaySubnet()) != "" {
+	if slices.ContainsFunc(there, func(net runtime.EngineNetwork) bool { return net.Name == name }) || n.cfg.Overlap(runtime.GatewaySubnet()) != "" {
 		return nil
 	}
-	_, err := n.cfg.Engine.CreateNetwork(ctx, runtime.Network{
+	_, err := n.cfg.Engine.CreateNetwork(ctx, runtime.EngineNetwork{
 		Name: name, Driver: "bridge", Subnets: []runtime.NetworkSubnet{{Prefix: runtime.GatewaySubnet()}},
 		Options: map[string]string{bridge + "name": name, bridge + "enable_icc": "false", bridge + "enable_ip_masquerade": "true"},
 	})
@@ -189,7 +189,7 @@ func (n *Nets) makeGateway(ctx context.Context, there []runtime.Network) error {
 
 // reconcile finds or creates the catalogue's counterpart of one of the engine's networks. It removes the engine's network if another host
 // removed it, or if it must be recreated.
-func (n *Nets) reconcile(ctx context.Context, net runtime.Network, listed map[string]networks.Network) (removed bool, err error) {
+func (n *Nets) reconcile(ctx context.Context, net runtime.EngineNetwork, listed map[string]networks.Network) (removed bool, err error) {
 	k, _ := n.lookup(net.ID)
 	if n.isDeleted(net.ID) {
 		return false, nil
@@ -221,17 +221,17 @@ func (n *Nets) reconcile(ctx context.Context, net runtime.Network, listed map[st
 }
 
 // publish adds one of the engine's networks to the catalogue. If used is set, the network has containers and cannot be replaced.
-func (n *Nets) publish(ctx context.Context, net runtime.Network, used bool) (removed bool, err error) {
+func (n *Nets) publish(ctx context.Context, net runtime.EngineNetwork, used bool) (removed bool, err error) {
 	joins := n.exists(net.Name)
 	elsewhere := net
 	if elsewhere.Subnets = nil; !joins && n.autoSubnet(net) && net.IPAM != "default" { // it keeps the size that the user asked for
 		elsewhere.Subnets = []runtime.NetworkSubnet{{Prefix: netip.PrefixFrom(netip.IPv4Unspecified(), net.Subnets[0].Prefix.Bits())}}
 	}
-	tries := []runtime.Network{net}
+	tries := []runtime.EngineNetwork{net}
 	switch {
 	case used || !n.autoSubnet(net):
 	case !joins && n.mustMove(net):
-		tries = []runtime.Network{elsewhere, net}
+		tries = []runtime.EngineNetwork{elsewhere, net}
 	default:
 		tries = append(tries, elsewhere)
 	}
@@ -269,7 +269,7 @@ func (n *Nets) isDeleted(id string) bool {
 
 // autoSubnet reports whether weave or Docker chose a network's subnet, so that another subnet would do as well. Docker does not report
 // that; its choice is recognised as a subnet of its pools that has a gateway.
-func (n *Nets) autoSubnet(net runtime.Network) bool {
+func (n *Nets) autoSubnet(net runtime.EngineNetwork) bool {
 	if len(net.Subnets) != 1 || len(net.Reserved) > 0 {
 		return false
 	}
@@ -285,7 +285,7 @@ func (n *Nets) exists(name string) bool {
 	return slices.ContainsFunc(n.cfg.Catalogue.List(), func(c networks.Network) bool { return c.Name == name })
 }
 
-func sameSubnets(a, b runtime.Network) bool {
+func sameSubnets(a, b runtime.EngineNetwork) bool {
 	return slices.EqualFunc(a.Subnets, b.Subnets, func(x, y runtime.NetworkSubnet) bool { return x.Prefix == y.Prefix })
 }
 
@@ -360,7 +360,7 @@ func (n *Nets) HasNetworks() bool {
 }
 
 // record saves the link between one of the engine's networks and its counterpart c.
-func (n *Nets) record(net runtime.Network, c networks.Network) {
+func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 	k := known{Name: net.Name, Listed: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.autoSubnet(net)}
 	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
 	n.mu.Lock()
@@ -389,9 +389,9 @@ func (n *Nets) forget(id string) {
 
 // forgetUnlisted forgets the networks that the engine no longer lists. It keeps those for which DeleteNetwork may still be called, and
 // returns their names. The caller holds n.syncing.
-func (n *Nets) forgetUnlisted(there []runtime.Network) (leaving []string) {
+func (n *Nets) forgetUnlisted(there []runtime.EngineNetwork) (leaving []string) {
 	gone := func(id string, _ bool) bool {
-		return !slices.ContainsFunc(there, func(net runtime.Network) bool { return net.ID == id })
+		return !slices.ContainsFunc(there, func(net runtime.EngineNetwork) bool { return net.ID == id })
 	}
 	n.mu.Lock()
 	maps.DeleteFunc(n.deleted, gone)

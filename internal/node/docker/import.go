@@ -13,7 +13,7 @@ import (
 
 // Import records a network that Weave Net's driver has served. It stays what it was there: local to this engine, and a part of the default
 // network. Import must be called before Open.
-func Import(st *store.Store, net runtime.Network, drivers []string) {
+func Import(st *store.Store, net runtime.EngineNetwork, drivers []string) {
 	if len(net.Subnets) > 0 {
 		st.KeepJSON(networkPrefix+net.ID, known{Name: net.Name, Ours: slices.Contains(drivers, net.IPAM), Imported: net.Subnets[0].Prefix})
 	}

@@ -37,7 +37,7 @@ type fakeCatalogue struct {
 	use  map[string]int
 }
 
-func (c *fakeCatalogue) Create(_ context.Context, n runtime.Network) (networks.Network, error) {
+func (c *fakeCatalogue) Create(_ context.Context, n runtime.EngineNetwork) (networks.Network, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, had := range c.list {
@@ -88,7 +88,7 @@ func (c *fakeCatalogue) FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix
 	return netip.Prefix{}, errors.New("no free subnet")
 }
 
-func (c *fakeCatalogue) SetLocal([]runtime.Network)        {}
+func (c *fakeCatalogue) SetLocal([]runtime.EngineNetwork)  {}
 func (c *fakeCatalogue) Locals() (own, all []netip.Prefix) { return nil, nil }
 
 func (c *fakeCatalogue) Watch() (<-chan struct{}, func()) { return nil, func() {} }
@@ -96,7 +96,7 @@ func (c *fakeCatalogue) Watch() (<-chan struct{}, func()) { return nil, func() {
 // docker is a fake engine that calls the driver as dockerd does.
 type docker struct {
 	driver  *Nets
-	list    []runtime.Network
+	list    []runtime.EngineNetwork
 	made    int
 	idle    string // ID of a network with stopped containers
 	listed  func() // runs once, between a list of networks and its delivery
@@ -108,15 +108,15 @@ func (d *docker) Allocator(context.Context) (runtime.Allocator, error) {
 	return runtime.Allocator{Pools: []runtime.SubnetPool{{Base: netip.MustParsePrefix("172.16.0.0/12"), Bits: 16}}, AnySize: !d.old}, nil
 }
 
-func (d *docker) Networks(_ context.Context, driver string) ([]runtime.Network, error) {
+func (d *docker) Networks(_ context.Context, driver string) ([]runtime.EngineNetwork, error) {
 	if d.listed != nil {
 		defer d.listed()
 		d.listed = nil
 	}
-	return slices.DeleteFunc(slices.Clone(d.list), func(n runtime.Network) bool { return driver != "" && n.Driver != driver }), nil
+	return slices.DeleteFunc(slices.Clone(d.list), func(n runtime.EngineNetwork) bool { return driver != "" && n.Driver != driver }), nil
 }
 
-func (d *docker) CreateNetwork(ctx context.Context, n runtime.Network) (string, error) {
+func (d *docker) CreateNetwork(ctx context.Context, n runtime.EngineNetwork) (string, error) {
 	if n.Driver == "bridge" {
 		d.list = append(d.list, n)
 		return n.Name, nil
@@ -151,7 +151,7 @@ func (d *docker) RemoveNetwork(ctx context.Context, id string) error {
 	if d.refuses != nil {
 		return d.refuses
 	}
-	d.list = slices.DeleteFunc(d.list, func(n runtime.Network) bool { return n.ID == id })
+	d.list = slices.DeleteFunc(d.list, func(n runtime.EngineNetwork) bool { return n.ID == id })
 	return d.driver.DeleteNetwork(ctx, id)
 }
 
@@ -164,13 +164,13 @@ func (d *docker) NetworkUsed(_ context.Context, id string) (bool, error) {
 	return d.idle == id, nil
 }
 
-func (d *docker) network(name string) runtime.Network {
+func (d *docker) network(name string) runtime.EngineNetwork {
 	for _, n := range d.list {
 		if n.Name == name {
 			return n
 		}
 	}
-	return runtime.Network{}
+	return runtime.EngineNetwork{}
 }
 
 // wires stands for the registry of ports.
@@ -242,9 +242,9 @@ func (h host) sync(t *testing.T) {
 }
 
 // create is `docker network create`.
-func (h host) create(t *testing.T, name, ipam, subnet string) runtime.Network {
+func (h host) create(t *testing.T, name, ipam, subnet string) runtime.EngineNetwork {
 	t.Helper()
-	n := runtime.Network{Name: name, Driver: "weavemesh", IPAM: ipam}
+	n := runtime.EngineNetwork{Name: name, Driver: "weavemesh", IPAM: ipam}
 	if subnet != "" {
 		n.Subnets = []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}
 	}
@@ -369,7 +369,7 @@ func TestRefusedNetworks(t *testing.T) {
 	for subnet, want := range map[string]string{
 		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "default network", "10.1.0.0/31": "wrong size",
 	} {
-		n := runtime.Network{Name: "n", Driver: "weavemesh", IPAM: "weavemesh", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}}
+		n := runtime.EngineNetwork{Name: "n", Driver: "weavemesh", IPAM: "weavemesh", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}}
 		if _, err := one.docker.CreateNetwork(t.Context(), n); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", subnet, err, want)
 		}
@@ -378,7 +378,7 @@ func TestRefusedNetworks(t *testing.T) {
 	if err := one.CreateNetwork(t.Context(), six); err == nil || !strings.Contains(err.Error(), "add one, such as --subnet fd") {
 		t.Error(err)
 	}
-	shared := runtime.Network{Name: "s", Driver: "weavemesh", IPAM: "weavemesh", Options: map[string]string{runtime.OptionShared: ""}}
+	shared := runtime.EngineNetwork{Name: "s", Driver: "weavemesh", IPAM: "weavemesh", Options: map[string]string{runtime.OptionShared: ""}}
 	if _, err := one.docker.CreateNetwork(t.Context(), shared); err == nil || !strings.Contains(err.Error(), "add --subnet 10.32.0.0/17") {
 		t.Error(err)
 	}
@@ -452,7 +452,7 @@ func TestHalfEndpoints(t *testing.T) {
 // A network created through the proxy appears on all hosts, whichever host is first, unless the engine already has the name.
 func TestProvide(t *testing.T) {
 	one, two := hosts(t)
-	wanted := runtime.Network{Name: "shop_default", Labels: map[string]string{"of": "shop"}, Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/24")}}}
+	wanted := runtime.EngineNetwork{Name: "shop_default", Labels: map[string]string{"of": "shop"}, Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/24")}}}
 	for _, h := range []host{one, two} {
 		id, err := h.Provide(t.Context(), wanted)
 		n := h.docker.network("shop_default")
@@ -468,11 +468,11 @@ func TestProvide(t *testing.T) {
 	if err := two.docker.RemoveNetwork(t.Context(), two.docker.network("shop_default").ID); err != nil {
 		t.Fatal(err)
 	}
-	one.docker.list = append(one.docker.list, runtime.Network{Name: "old_default", ID: "old", Driver: "bridge"})
-	if _, err := one.Provide(t.Context(), runtime.Network{Name: "old_default"}); err != nil {
+	one.docker.list = append(one.docker.list, runtime.EngineNetwork{Name: "old_default", ID: "old", Driver: "bridge"})
+	if _, err := one.Provide(t.Context(), runtime.EngineNetwork{Name: "old_default"}); err != nil {
 		t.Error(err)
 	}
-	if _, err := two.Provide(t.Context(), runtime.Network{Name: "old_default", Subnets: other.Subnets}); err != nil {
+	if _, err := two.Provide(t.Context(), runtime.EngineNetwork{Name: "old_default", Subnets: other.Subnets}); err != nil {
 		t.Error(err)
 	}
 	one.sync(t) // which has its own
@@ -588,7 +588,7 @@ func TestHostWithoutAddresses(t *testing.T) {
 func TestUnlistedBeforeDeleted(t *testing.T) {
 	one, _ := hosts(t)
 	removed, lost := one.create(t, "removed", "weavemesh", ""), one.create(t, "lost", "weavemesh", "")
-	one.docker.list = slices.DeleteFunc(one.docker.list, func(n runtime.Network) bool { return n.ID == removed.ID || n.ID == lost.ID })
+	one.docker.list = slices.DeleteFunc(one.docker.list, func(n runtime.EngineNetwork) bool { return n.ID == removed.ID || n.ID == lost.ID })
 	one.sync(t)
 	one.sync(t)
 	if err := one.DeleteNetwork(t.Context(), removed.ID); err != nil {

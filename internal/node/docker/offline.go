@@ -80,7 +80,7 @@ func removeNetworks(ctx context.Context, engine *dockerd.Engine, drivers []strin
 }
 
 // isOurGateway reports whether n is a docker_gwbridge that weave created. One with another subnet may be an administrator's.
-func isOurGateway(n runtime.Network) bool {
+func isOurGateway(n runtime.EngineNetwork) bool {
 	return n.Name == "docker_gwbridge" && len(n.Subnets) == 1 && n.Subnets[0].Prefix == runtime.GatewaySubnet()
 }
 
@@ -165,7 +165,7 @@ func awaitNoNetworks(ctx context.Context, cfg config.Config) {
 		case <-tick.C:
 		}
 		all, err := engine.Networks(ctx, "")
-		if err == nil && !slices.ContainsFunc(all, func(n runtime.Network) bool { return slices.Contains(cfg.Plugin.Drivers, n.Driver) }) {
+		if err == nil && !slices.ContainsFunc(all, func(n runtime.EngineNetwork) bool { return slices.Contains(cfg.Plugin.Drivers, n.Driver) }) {
 			return
 		}
 	}

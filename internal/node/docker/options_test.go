@@ -16,13 +16,13 @@ func TestUnknownOptions(t *testing.T) {
 	one, _ := hosts(t)
 	var log strings.Builder
 	one.Nets.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
-	_, composed := one.Provide(ctx, runtime.Network{Name: "shop_default", Options: options})
+	_, composed := one.Provide(ctx, runtime.EngineNetwork{Name: "shop_default", Options: options})
 	for _, err := range []error{composed, one.CreateNetwork(ctx, network("n1", "10.9.0.0/24", options))} {
 		if !strings.Contains(fmt.Sprint(err), "did you mean mtu?") {
 			t.Errorf("a new network: %v", err)
 		}
 	}
-	old := runtime.Network{Name: "old", Options: options, Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/24")}}}
+	old := runtime.EngineNetwork{Name: "old", Options: options, Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/24")}}}
 	if _, err := one.cfg.Catalogue.Create(ctx, old); err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestForeignOptions(t *testing.T) {
 		t.Errorf("Docker: %v", err)
 	}
 	subnets := []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.1.0/24")}}
-	if _, err := one.Provide(ctx, runtime.Network{Name: "shop_default", Options: options, Subnets: subnets}); err != nil || !strings.Contains(log.String(), "com.example.owner") {
+	if _, err := one.Provide(ctx, runtime.EngineNetwork{Name: "shop_default", Options: options, Subnets: subnets}); err != nil || !strings.Contains(log.String(), "com.example.owner") {
 		t.Errorf("Compose: %v\n%s", err, &log)
 	}
 	manager := newNode(t, ofSwarm{&fakeCatalogue{use: map[string]int{}}})

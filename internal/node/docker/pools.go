@@ -73,7 +73,7 @@ func (n *Nets) RequestPool(ctx context.Context, r plugin.PoolRequest) (plugin.Po
 
 // checkAsked returns an error if a user's subnet cannot be a pool.
 func (n *Nets) checkAsked(ctx context.Context, s runtime.NetworkSubnet) error {
-	if err := runtime.CheckNewNetwork(runtime.Network{Subnets: []runtime.NetworkSubnet{s}}); err != nil || !s.Any() {
+	if err := runtime.CheckNewNetwork(runtime.EngineNetwork{Subnets: []runtime.NetworkSubnet{s}}); err != nil || !s.Any() {
 		return err
 	}
 	a, err := n.cfg.Engine.Allocator(ctx)

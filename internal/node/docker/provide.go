@@ -39,14 +39,14 @@ func (n *Nets) AdoptExisting(ctx context.Context, name, driver string, subnets [
 
 // Provide creates a network on all hosts, or joins the one with the same name, and returns the engine's ID. It returns "" if a client has
 // already created a network of that name in this engine, so that the engine can report the conflict.
-func (n *Nets) Provide(ctx context.Context, net runtime.Network) (id string, err error) {
+func (n *Nets) Provide(ctx context.Context, net runtime.EngineNetwork) (id string, err error) {
 	n.syncing.Lock()
 	defer n.syncing.Unlock()
 	there, err := n.cfg.Engine.Networks(ctx, "")
 	if err != nil {
 		return "", err
 	}
-	if slices.ContainsFunc(there, func(o runtime.Network) bool { return o.Name == net.Name }) {
+	if slices.ContainsFunc(there, func(o runtime.EngineNetwork) bool { return o.Name == net.Name }) {
 		id, _ = n.adopt(net.Name)
 		return id, nil
 	}

@@ -144,7 +144,7 @@ func (d *Part) createNetwork(ctx context.Context, n proxy.NewNetwork) (id string
 	case nets == nil:
 		return "", nil
 	case n.Compose && d.Cfg.Plugin.Compose:
-		return nets.Provide(ctx, n.Network)
+		return nets.Provide(ctx, n.EngineNetwork)
 	}
 	var subnets []string
 	for _, s := range n.Subnets {

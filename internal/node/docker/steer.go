@@ -42,7 +42,7 @@ func (n *Nets) readPools(ctx context.Context) error {
 
 // setAside keeps Docker from choosing the subnets of the catalogue's networks, and those that hosts use outside of weave. engine lists
 // Docker's networks. The caller holds n.syncing.
-func (n *Nets) setAside(ctx context.Context, engine []runtime.Network) error {
+func (n *Nets) setAside(ctx context.Context, engine []runtime.EngineNetwork) error {
 	var routes, shared, here []netip.Prefix
 	pool := netip.MustParsePrefix(networks.DefaultPool)
 	for _, c := range n.cfg.Catalogue.List() {
@@ -107,7 +107,7 @@ func subnetsOf(pools []runtime.SubnetPool) iter.Seq[netip.Prefix] {
 
 // mustMove reports whether Docker chose a subnet that some host uses, because it could not be steered. While it is steered, such a subnet
 // is the user's choice. The caller holds n.syncing.
-func (n *Nets) mustMove(net runtime.Network) bool {
+func (n *Nets) mustMove(net runtime.EngineNetwork) bool {
 	if n.steered || !n.autoSubnet(net) {
 		return false
 	}
@@ -116,9 +116,9 @@ func (n *Nets) mustMove(net runtime.Network) bool {
 }
 
 // reportLocals tells the catalogue the engine's networks that are not weave's.
-func (n *Nets) reportLocals(engine []runtime.Network) {
+func (n *Nets) reportLocals(engine []runtime.EngineNetwork) {
 	listed := n.cfg.Catalogue.List()
-	n.cfg.Catalogue.SetLocal(slices.DeleteFunc(slices.Clone(engine), func(net runtime.Network) bool {
+	n.cfg.Catalogue.SetLocal(slices.DeleteFunc(slices.Clone(engine), func(net runtime.EngineNetwork) bool {
 		_, ofSwarm := net.Options[optionSegment]
 		return ofSwarm || slices.Contains(n.cfg.Drivers, net.Driver) || net.Driver == "null" || // null: --config-only
 			slices.ContainsFunc(listed, func(c networks.Network) bool { return c.Swarm() && c.Name == net.ID })

@@ -48,7 +48,7 @@ func TestAnySubnetOfASize(t *testing.T) {
 			t.Errorf("%s before Docker 29: %v, %v", text, p, err)
 		}
 	}
-	if _, err := one.Provide(t.Context(), runtime.Network{Name: "six", IPv6: true, NoIPv4: true}); !strings.Contains(fmt.Sprint(err), "enable_ipv4") {
+	if _, err := one.Provide(t.Context(), runtime.EngineNetwork{Name: "six", IPv6: true, NoIPv4: true}); !strings.Contains(fmt.Sprint(err), "enable_ipv4") {
 		t.Errorf("a compose file without IPv4: %v", err)
 	}
 }

@@ -142,7 +142,7 @@ func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (networks.Networ
 	if why := runtime.IgnoredOptions(asked.Options, n.IPv6); len(why) > 0 {
 		s.cfg.Log.Warn("options of a network have no effect", "network", n.ID, "why", strings.Join(why, "; "))
 	}
-	wanted := runtime.Network{Name: n.ID, Subnets: asked.Subnets}
+	wanted := runtime.EngineNetwork{Name: n.ID, Subnets: asked.Subnets}
 	c, err := s.cfg.Catalogue.Create(ctx, wanted)
 	if err != nil && s.clear(ctx, wanted) {
 		c, err = s.cfg.Catalogue.Create(ctx, wanted)
@@ -155,7 +155,7 @@ func (s *Swarm) allocate(ctx context.Context, n plugin.Network) (networks.Networ
 
 // clear removes swarm networks that overlap wanted, and reports whether it removed any. A swarm never allocates a subnet twice, so their
 // FreeNetwork call was missed. Networks with containers stay.
-func (s *Swarm) clear(ctx context.Context, wanted runtime.Network) (cleared bool) {
+func (s *Swarm) clear(ctx context.Context, wanted runtime.EngineNetwork) (cleared bool) {
 	for _, c := range s.cfg.Catalogue.List() {
 		if c.Swarm() && c.Name != wanted.Name && overlapping(c.ForEngine(), wanted) && s.cfg.Catalogue.Remove(ctx, c.ID) == nil {
 			cleared = true
@@ -164,7 +164,7 @@ func (s *Swarm) clear(ctx context.Context, wanted runtime.Network) (cleared bool
 	return cleared
 }
 
-func overlapping(a, b runtime.Network) bool {
+func overlapping(a, b runtime.EngineNetwork) bool {
 	for _, x := range a.Subnets {
 		for _, y := range b.Subnets {
 			if x.Prefix.Overlaps(y.Prefix) {

@@ -19,7 +19,7 @@ import (
 // ofSwarm is the catalogue for a swarm's networks, which refuses subnets that overlap.
 type ofSwarm struct{ *fakeCatalogue }
 
-func (c ofSwarm) Create(ctx context.Context, n runtime.Network) (networks.Network, error) {
+func (c ofSwarm) Create(ctx context.Context, n runtime.EngineNetwork) (networks.Network, error) {
 	for _, had := range c.List() {
 		if had.Name != n.Name && overlapping(had.ForEngine(), n) {
 			return networks.Network{}, fmt.Errorf("the subnet %s overlaps that of %s", n.Subnets[0].Prefix, had.Name)
@@ -102,7 +102,7 @@ func TestSwarmRefuses(t *testing.T) {
 	ctx := t.Context()
 	shared := &fakeCatalogue{use: map[string]int{}}
 	n := newNode(t, ofSwarm{shared})
-	if _, err := shared.Create(ctx, runtime.Network{Name: "front", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/16")}}}); err != nil {
+	if _, err := shared.Create(ctx, runtime.EngineNetwork{Name: "front", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix("10.9.0.0/16")}}}); err != nil {
 		t.Fatal(err)
 	}
 	refused := func(net plugin.Network, why string) {

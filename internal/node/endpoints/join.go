@@ -190,7 +190,7 @@ func (e *Endpoints) network(req api.EndpointRequest) (networks.Network, error) {
 		return networks.Network{}, api.Invalid(fmt.Sprintf("there is no network %s: %s", req.Network, advice))
 	}
 	subnets := []runtime.NetworkSubnet{{Prefix: cmp.Or(req.Subnet, e.Default)}}
-	return networks.Asked("", runtime.Network{Name: networks.Default, Options: req.Options, Subnets: subnets}), nil
+	return networks.Asked("", runtime.EngineNetwork{Name: networks.Default, Options: req.Options, Subnets: subnets}), nil
 }
 
 // take allocates the requested addresses, and at least one in each subnet of the network.

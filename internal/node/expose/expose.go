@@ -184,7 +184,7 @@ func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (reply api
 	return api.AttachReply{}, err
 }
 
-// splitNetworks returns the separate networks among names. For each of the others, which share the default Ethernet, it adds its subnet to
+// splitNetworks returns the separate networks among names. For each of the others, which are shared, it adds its subnet to
 // specs. With missing set, a network that does not exist counts as separate.
 func (e *Exposure) splitNetworks(names []string, specs *[]api.AddressSpec, missing bool) (separate []string, err error) {
 	for _, name := range names {

@@ -153,7 +153,7 @@ func (e *Exposure) ensureExposed(ctx context.Context) error {
 	return err
 }
 
-// reachableAddrs returns the addresses of the default Ethernet whose replies can reach the host. It exposes the host if some need that.
+// reachableAddrs returns the addresses of the default network whose replies can reach the host. It exposes the host if some need that.
 func (e *Exposure) reachableAddrs(ctx context.Context, addrs []netip.Addr) ([]netip.Addr, error) {
 	far := func(a netip.Addr) bool { return !e.reachable(nil, a) }
 	near := slices.DeleteFunc(slices.Clone(addrs), far)

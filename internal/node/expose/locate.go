@@ -185,7 +185,7 @@ func (e *Exposure) sharedNetwork(a netip.Addr) string {
 
 func (e *Exposure) inSharedNetwork(a netip.Addr) bool { return e.sharedNetwork(a) != "" }
 
-// exposeAdvice returns the command that puts the host into the subnet of an address of the default Ethernet.
+// exposeAdvice returns the command that puts the host into the subnet of an address of the default network.
 func (e *Exposure) exposeAdvice(a netip.Addr) string {
 	if name := e.sharedNetwork(a); name != "" {
 		return "'weave expose --network " + name + "'"

@@ -364,7 +364,7 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 		to, err := netip.ParseAddrPort(t.Address)
 		switch {
 		case err != nil && t.Kind == kindExport && t.Network == "" && len(s.host.Catalogue.List()) > 0:
-			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name, and give --network if it will be in a created network", t.Target))
+			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name, and give --network if it will be in a separate network", t.Target))
 		case err != nil:
 			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name", t.Target))
 		case t.Kind == kindExport && !s.separate(added) && !s.host.reachable(exposed, to.Addr()):

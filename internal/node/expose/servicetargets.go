@@ -229,7 +229,7 @@ func (h *health) exported(ctx context.Context, host, network string) []netip.Add
 	if p.Segment != 0 {
 		far = func(a netip.Addr) bool { return h.host.Networks.at(a).Network != p.Name }
 	}
-	// Addresses of the default Ethernet stay if all are far, so that the user learns which subnet the host lacks.
+	// Addresses of the default network stay if all are far, so that the user learns which subnet the host lacks.
 	if near := slices.DeleteFunc(slices.Clone(p.addrs), far); len(near) > 0 || p.Segment != 0 {
 		p.addrs = near
 	}

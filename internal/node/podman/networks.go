@@ -223,8 +223,8 @@ func (n *Networks) defaultNetwork(req api.NetworkRequest) (api.Network, error) {
 }
 
 // asked returns the network that a request describes.
-func asked(req api.NetworkRequest) runtime.Network {
-	net := runtime.Network{Name: req.Name, Internal: req.Internal, Options: req.Options, Labels: req.Labels, IPv6: req.IPv6}
+func asked(req api.NetworkRequest) runtime.EngineNetwork {
+	net := runtime.EngineNetwork{Name: req.Name, Internal: req.Internal, Options: req.Options, Labels: req.Labels, IPv6: req.IPv6}
 	for _, s := range req.Subnets {
 		net.Subnets = append(net.Subnets, runtime.NetworkSubnet(s))
 	}

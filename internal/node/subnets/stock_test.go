@@ -43,7 +43,7 @@ func TestLowOf(t *testing.T) {
 		"8 10.9.7.0/16 10.9.7.7/16":   {Prefix: p("10.9.0.0/16"), Range: p("10.9.7.0/28")},
 		"32 fd00::2/64 fd00::21/64":   {Prefix: p("fd00::/64"), Gateway: a("fd00::1")},
 	} {
-		list := lowOf(networks.Asked("", runtime.Network{Subnets: []runtime.NetworkSubnet{s}, Reserved: map[string]netip.Addr{"printer": a("10.9.0.3")}}))
+		list := lowOf(networks.Asked("", runtime.EngineNetwork{Subnets: []runtime.NetworkSubnet{s}, Reserved: map[string]netip.Addr{"printer": a("10.9.0.3")}}))
 		if got := fmt.Sprint(len(list), list[0], list[len(list)-1]); got != want {
 			t.Errorf("%v: %s, want %s", s, got, want)
 		}

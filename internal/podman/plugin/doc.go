@@ -14,5 +14,5 @@
 // Without root, the container's namespace file is visible only in Podman's mounts. The plugin therefore starts a holder, a process that
 // stays in the namespace until the container's own process runs, and gives the daemon the holder's /proc path.
 //
-// The protocol is in runtime/netavark. The daemon's side is in packages endpoints and podmannets.
+// The protocol is in runtime/netavark. The daemon's side is in internal/node/endpoints and internal/node/podman.
 package plugin
