@@ -19,7 +19,8 @@ var (
 	// ListNames returns the names of all hosts.
 	ListNames = Op[None, []DNSEntry]{Route: "GET /name"}
 	// LookupName returns the IPv4 addresses of a name. It is for hosts that cannot query the name server, because that listens only in the
-	// network. On other hosts it fails with KindUnsupported, unless the name is in a separate network.
+	// network. On other hosts it fails with KindUnsupported, unless the name is in a separate network or is a spelling that DNS lacks, such
+	// as an ID or NAME@HOST.
 	LookupName = Op[NameRef, []netip.Addr]{Route: "GET /lookup/{name}"}
 	// GetDomain returns the domain of the network's names.
 	GetDomain = Op[None, string]{Route: "GET /domain"}

@@ -63,11 +63,10 @@ func (s *shortcut) permitted(ctx context.Context, of segments, flags byte, paylo
 		if waited >= sendTimeout {
 			return os.ErrDeadlineExceeded
 		}
-		wait.Sleep(ctx, again)
-		waited += again
-		if ctx.Err() != nil {
+		if !wait.Sleep(ctx, again) {
 			return ctx.Err()
 		}
+		waited += again
 	}
 	return nil
 }
@@ -132,7 +131,7 @@ func (s *shortcut) half(ctx context.Context, to, from *net.TCPConn, of segments,
 func (s *shortcut) keepAlive(ctx context.Context, end func(), to, of segments, moved *atomic.Uint64) {
 	var last uint64
 	for lost := 0; lost < keepAlivesLost; {
-		if wait.Sleep(ctx, keepAliveTime); ctx.Err() != nil {
+		if !wait.Sleep(ctx, keepAliveTime) {
 			return
 		}
 		if now := moved.Load(); now != last || s.h.shortcuts.Permits(to.next(tcpACK, 0)) && s.h.shortcuts.Permits(of.next(tcpACK, 0)) {

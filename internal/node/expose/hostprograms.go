@@ -215,12 +215,14 @@ func (e *Exposure) lookupName(_ context.Context, q api.NameRef) ([]netip.Addr, e
 		}
 		return e.holders(ref)
 	})
-	switch missing := isUnknown(err); {
+	missing := isUnknown(err)
+	inNetwork := e.parse(q.Name).Network != "" || q.Network != "" || p.Name != "" // the word, the request or the answer names one
+	switch {
 	case err != nil && (!missing || strings.Contains(q.Name, "@")):
 		return nil, api.Invalid(err.Error())
 	case e.Names == nil && !listed:
 		return nil, &api.Error{Kind: api.KindUnsupported, Text: api.NoNames}
-	case e.Bridge != nil && !listed && e.parse(q.Name).Network+q.Network+p.Name == "" && (missing || len(e.Networks.interfaces()) == 0):
+	case e.Bridge != nil && !listed && !inNetwork && (missing || len(e.Networks.interfaces()) == 0):
 		return nil, &api.Error{Kind: api.KindUnsupported, Text: "this host's programs ask its name server"}
 	}
 	return slices.DeleteFunc(p.addrs, netip.Addr.Is6), nil // an empty list is a valid answer
