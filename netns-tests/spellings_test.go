@@ -121,8 +121,12 @@ func TestCommandsSayWhatTheyDo(t *testing.T) {
 		{"expose 10.2.1.9/24 --publish 8080:one:80", ""},
 		{"expose 10.2.1.9/24 --publish 8080:one:81", "port 8080 to one:81 replaces port 8080 to one:80"},
 		{"hide 10.2.1.8/24", "this host has no address 10.2.1.8/24 to remove"},
+		{"expose 10.2.1.9/24 -h gate", ""},
+		{"hide", "this host has no address in 10.32.0.0/12 to remove"},
+		{"dns-remove 10.2.1.9 weave:expose -h gate", ""}, // the name has stayed
 		{"hide 10.2.1.9/24", "port 8080 to one:81 is removed with this host's last address"},
 		{"detach 10.2.3.1/24 " + c.Name, c.Name + " has no address 10.2.3.1/24 to remove"},
+		{"detach " + c.Name, c.Name + " has no address in 10.32.0.0/12 to remove"},
 		{"dns-remove -h two " + c.Name, "no name two of " + c.Name},
 		{"dns-remove 10.2.2.1 -h one " + c.Name, "for 10.2.2.1"},
 		{"dns-add " + c.Name, "has no name of its own to add"},

@@ -56,9 +56,7 @@ func (c *Catalogue) registerNames(ctx context.Context) {
 	}
 	c.named = named
 	for owner, list := range gone {
-		if len(list) > 0 {
-			c.Names.UnregisterNames(ctx, owner, list)
-		}
+		c.Names.UnregisterNames(ctx, owner, list)
 	}
 	if len(records) == 0 {
 		return

@@ -159,7 +159,11 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 			cs.saveRecord(p.nameOwner, r)
 		}
 	}
-	cs.Names.UnregisterNames(ctx, p.nameOwner, cs.Cfg.Addresses.Dual(list))
+	if p.target.ID.IsZero() { // its namespace is gone
+		cs.Names.UnregisterAll(ctx, p.nameOwner)
+	} else {
+		cs.Names.UnregisterNames(ctx, p.nameOwner, cs.Cfg.Addresses.Dual(list))
+	}
 	cs.Addresses.GiveBack(ctx, p.owner, list)
 	removed := slices.DeleteFunc(slices.Clone(list), func(p netip.Prefix) bool { return !slices.Contains(had, p) })
 	return api.AttachReply{Addresses: list, Warnings: Lacking(req.Target, req.Addresses, removed, cs.Cfg.Addresses.DefaultSubnet)}, nil

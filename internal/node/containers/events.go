@@ -298,7 +298,7 @@ func (es *Engines) removed(ctx context.Context, e *Engine, id string) error {
 	if !ok {
 		return nil
 	}
-	es.cs.Names.UnregisterNames(ctx, id, nil)
+	es.cs.Names.UnregisterAll(ctx, id)
 	es.cs.deleteRecord(id)
 	if r.Owner != id || es.cs.Addresses == nil {
 		return nil

@@ -71,7 +71,7 @@ func (cs *Containers) ReportUse() {
 // releaseContainer unregisters the names of an owner whose namespace is gone and releases its addresses. If again is set, the container may
 // restart, and the allocator keeps the addresses for a while.
 func (cs *Containers) releaseContainer(ctx context.Context, owner string, again bool) error {
-	cs.Names.UnregisterNames(ctx, owner, nil)
+	cs.Names.UnregisterAll(ctx, owner)
 	cs.forgetUnowned(owner)
 	return cs.Addresses.Release(ctx, owner, again)
 }

@@ -40,13 +40,6 @@ func (cs *Containers) hasAddress(p ports.Port) func(netip.Addr) bool {
 	return func(a netip.Addr) bool { return err != nil || !there || slices.Contains(addrsOf(list), a) }
 }
 
-// unregisterAbsent removes an owner's names for the addresses that absentIPv6 has returned.
-func (cs *Containers) unregisterAbsent(ctx context.Context, owner string, absent []netip.Prefix) {
-	if len(absent) > 0 { // nil would mean all addresses
-		cs.Names.UnregisterNames(ctx, owner, absent)
-	}
-}
-
 // checkIPv6 removes the names of the addresses that a container has lost while it started. A runtime applies --sysctl after hooks and
 // plugins.
 func (cs *Containers) checkIPv6(ctx context.Context, id string) {
@@ -55,7 +48,7 @@ func (cs *Containers) checkIPv6(ctx context.Context, id string) {
 	}
 	if release, err := cs.Hold(ctx, id); err == nil {
 		defer release()
-		cs.unregisterAbsent(ctx, id, cs.absentIPv6(id))
+		cs.Names.UnregisterNames(ctx, id, cs.absentIPv6(id))
 	}
 }
 

@@ -48,7 +48,7 @@ func (cs *Containers) register(ctx context.Context, owner string, c *runtime.Con
 			records = append(records, merged(r, had))
 		}
 	}
-	cs.unregisterAbsent(ctx, owner, absent)
+	cs.Names.UnregisterNames(ctx, owner, absent)
 	if err := cs.Names.Add(ctx, records); err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (cs *Containers) hasName(list []string, name string) bool {
 // restart an engine may set up the new ports before it reports the exit.
 func (cs *Containers) stopNames(ctx context.Context, id string) {
 	if !cs.Ports.Uses(id, ports.Plugin) {
-		cs.Names.UnregisterNames(ctx, id, nil)
+		cs.Names.UnregisterAll(ctx, id)
 		cs.forgetHealth(id)
 	}
 }

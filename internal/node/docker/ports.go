@@ -92,9 +92,7 @@ func (w wiring) Lease(ctx context.Context, id, sandbox string, segment uint16, o
 // Leave and DeleteEndpoint finish even if dockerd stops waiting, because dockerd does not retry them.
 func (w wiring) Leave(_ context.Context, _, id string) error {
 	p, err := w.Ports.Reclaim(w.ctx, id)
-	if len(p.Addresses) > 0 {
-		w.Names.UnregisterNames(w.ctx, p.OwnerID(), p.Addresses)
-	}
+	w.Names.UnregisterNames(w.ctx, p.OwnerID(), p.Addresses)
 	return err
 }
 

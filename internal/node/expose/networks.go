@@ -243,7 +243,7 @@ func (n *Networks) take(ctx context.Context, m *membership, net networks.Network
 		}
 		got = append(got, p)
 	}
-	n.unregister(ctx, runtime.Remove(m.Addresses, got))
+	n.host.Names.UnregisterNames(ctx, OwnerID, runtime.Remove(m.Addresses, got))
 	m.Addresses, m.taken = got, true
 	return nil
 }
@@ -256,7 +256,7 @@ func (n *Networks) leave(ctx context.Context, m *membership) (err error) {
 	case m.stack != nil:
 		err = (&rootless.Presence{Host: m.stack}).SetAddresses(nil)
 	}
-	if n.unregister(ctx, m.Addresses); m.taken {
+	if n.host.Names.UnregisterNames(ctx, OwnerID, m.Addresses); m.taken {
 		n.host.Containers.Subnets.Unpin(m.Addresses...)
 		err = errors.Join(err, n.host.Containers.Subnets.Free(ctx, m.Addresses...))
 	}
@@ -269,12 +269,6 @@ func (n *Networks) leave(ctx context.Context, m *membership) (err error) {
 
 func (n *Networks) register(ctx context.Context, m *membership) error {
 	return n.host.Names.Register(ctx, OwnerID, n.host.Names.Qualify(m.Names), m.Addresses)
-}
-
-func (n *Networks) unregister(ctx context.Context, list []netip.Prefix) {
-	if len(list) > 0 { // nil would mean all addresses
-		n.host.Names.UnregisterNames(ctx, OwnerID, list)
-	}
 }
 
 func (n *Networks) save() error {
@@ -401,7 +395,7 @@ func (n *Networks) hide(ctx context.Context, name string) (addresses []netip.Pre
 		if m.taken {
 			addresses = m.Addresses
 		}
-		n.unregister(ctx, m.Addresses)
+		n.host.Names.UnregisterNames(ctx, OwnerID, m.Addresses)
 		m.Exposed, m.Names = false, nil
 		m.visits.Lock()
 		m.visits.last = time.Time{}

@@ -203,13 +203,15 @@ func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.
 	return err
 }
 
-// UnregisterNames removes a holder's names for the listed addresses, or all its names if list is nil.
+// UnregisterAll removes all of a holder's names.
+func (l *Loop) UnregisterAll(ctx context.Context, ownerID string) {
+	l.UnregisterNames(ctx, ownerID, []netip.Prefix{{}}) // an invalid address matches all
+}
+
+// UnregisterNames removes a holder's names for the listed addresses.
 func (l *Loop) UnregisterNames(ctx context.Context, ownerID string, list []netip.Prefix) {
 	if l == nil || ownerID == "" {
 		return
-	}
-	if list == nil {
-		list = []netip.Prefix{{}} // its invalid address matches all
 	}
 	for _, p := range list {
 		if err := l.Unregister(ctx, ownerID, "", p.Addr()); err != nil && ctx.Err() == nil {

@@ -121,17 +121,20 @@ func TestUnregisterNames(t *testing.T) {
 		list          []netip.Prefix
 		left, changed string
 	}{
-		{"no owner", "", nil, "a:db:1 a:db:2", "[]"},
+		{"no owner", "", list, "a:db:1 a:db:2", "[]"},
 		{"an empty list", "a", list[:0], "a:db:1 a:db:2", "[]"},
 		{"one address", "a", list[:1], "a:db:2", "[a]"},
-		{"no list", "a", nil, "", "[a]"},
-		{"again", "a", nil, "", "[]"},
+		{"again", "a", list[:1], "a:db:2", "[]"},
+		{"no list", "a", nil, "a:db:2", "[]"},
 	} {
 		changed = nil
 		l.UnregisterNames(t.Context(), c.ownerID, c.list)
 		expect(t, c.name, contents(t, l), c.left)
 		expect(t, c.name+": changed", changed, c.changed)
 	}
+	l.UnregisterAll(t.Context(), "a")
+	expect(t, "all", contents(t, l), "")
+	expect(t, "all: changed", changed, "[a]")
 }
 
 func TestRefusedAddChangesNothing(t *testing.T) {

@@ -116,7 +116,7 @@ func (l *Loop) Prune(ctx context.Context, alive func(ownerID string) bool) {
 	}
 	for _, r := range l.saved("", "") {
 		if !alive(r.OwnerID) {
-			l.UnregisterNames(ctx, r.OwnerID, nil)
+			l.UnregisterAll(ctx, r.OwnerID)
 		}
 	}
 }
