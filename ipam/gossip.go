@@ -143,7 +143,7 @@ func (c *Core) receive(in Message) {
 // foreignRange records that a peer allocates from another range and so shares no ring. If the peer expects a reply, it gets an empty
 // message, which shows it this peer's range.
 func (c *Core) foreignRange(from peer.Name, r netip.Prefix, m *WireMessage) {
-	c.fault(from, fmt.Sprintf(incompatible+" (received: %s, ours: %s)", r, c.cfg.Range))
+	c.fault(from, disagreement{text: fmt.Sprintf("Incompatible IP allocation ranges (received: %s, ours: %s)", r, c.cfg.Range), otherRange: true})
 	c.peers.silent[from] = true
 	if c.peers.awaited[from] != nil {
 		delete(c.peers.awaited, from)
@@ -208,16 +208,16 @@ func (c *Core) compare(from peer.Name, m *WireMessage) {
 	}
 }
 
-// fault records a disagreement with a peer. An empty text clears it.
-func (c *Core) fault(from peer.Name, text string) {
-	if c.peers.faults[from] == text {
+// fault records a disagreement with a peer. The zero value clears it.
+func (c *Core) fault(from peer.Name, d disagreement) {
+	if c.peers.faults[from] == d {
 		return
 	}
 	c.out.stale = true
-	if text == "" {
+	if d == (disagreement{}) {
 		delete(c.peers.faults, from)
 	} else if c.peers.reachable[from] {
-		c.peers.faults[from] = text
-		c.event(LevelWarn, text, "peer", c.label(from))
+		c.peers.faults[from] = d
+		c.event(LevelWarn, d.text, "peer", c.label(from))
 	}
 }

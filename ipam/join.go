@@ -35,7 +35,7 @@ const (
 func (c *Core) compareGenesis(from peer.Name, m *WireMessage) {
 	id := m.GetGenesis()
 	if c.ring == nil || id == 0 || id == c.ring.genesis.ID() {
-		c.fault(from, "")
+		c.fault(from, disagreement{})
 		return
 	}
 	g, known := c.peers.geneses[id]
@@ -83,7 +83,7 @@ func (c *Core) disagree(n peer.Name) {
 	if g, known := c.peers.geneses[o.genesis]; known {
 		theirs = c.seedList(g)
 	}
-	c.fault(n, "IP allocation was seeded by different peers (received: "+theirs+", ours: "+c.seedList(c.ring.genesis)+")")
+	c.fault(n, disagreement{text: "IP allocation was seeded by different peers (received: " + theirs + ", ours: " + c.seedList(c.ring.genesis) + ")"})
 }
 
 func (c *Core) startJoin(g Genesis) {

@@ -3,7 +3,6 @@ package ipam
 import (
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"weave.example/weave/peer"
@@ -13,11 +12,11 @@ import (
 type peerTable struct {
 	reachable map[peer.Name]bool
 	nicks     map[peer.Name]string
-	heard     map[peer.Name]*peerState // reachable peers that have an allocator with the same range
-	away      map[peer.Name]time.Time  // since when each unreachable owner has been unreachable
-	met       map[peer.Name]bool       // peers that have been reachable since the start
-	faults    map[peer.Name]string     // disagreements with reachable peers
-	electors  int                      // 0 until the first Reachable
+	heard     map[peer.Name]*peerState   // reachable peers that have an allocator with the same range
+	away      map[peer.Name]time.Time    // since when each unreachable owner has been unreachable
+	met       map[peer.Name]bool         // peers that have been reachable since the start
+	faults    map[peer.Name]disagreement // with reachable peers
+	electors  int                        // 0 until the first Reachable
 
 	awaited    map[peer.Name]*reportWait // peers whose usage report is outstanding
 	pauseUntil time.Time                 // end of the pause for these reports
@@ -45,7 +44,7 @@ type peerState struct {
 func newPeerTable() peerTable {
 	return peerTable{
 		reachable: map[peer.Name]bool{}, nicks: map[peer.Name]string{}, heard: map[peer.Name]*peerState{},
-		away: map[peer.Name]time.Time{}, met: map[peer.Name]bool{}, faults: map[peer.Name]string{},
+		away: map[peer.Name]time.Time{}, met: map[peer.Name]bool{}, faults: map[peer.Name]disagreement{},
 		awaited: map[peer.Name]*reportWait{}, silent: map[peer.Name]bool{}, geneses: map[uint64]Genesis{}, inquired: map[uint64]time.Time{},
 	}
 }
@@ -70,7 +69,7 @@ func (c *Core) setReachable(in Reachable) {
 		if _, still := in.Peers[n]; !still {
 			delete(w.reachable, n)
 			delete(w.heard, n)
-			if strings.HasPrefix(w.faults[n], incompatible) { // it may be relaunched with this range
+			if w.faults[n].otherRange { // it may be relaunched with this range
 				delete(w.silent, n)
 			}
 			delete(w.faults, n)
@@ -152,14 +151,17 @@ func (c *Core) fenced() bool {
 	return lost > len(owners)/2
 }
 
-// incompatible is the prefix of the fault for a peer with another range.
-const incompatible = "Incompatible IP allocation ranges"
+// A disagreement keeps a peer from sharing the ring.
+type disagreement struct {
+	text       string // for users
+	otherRange bool   // the peer allocates from another range
+}
 
 // foreign returns the number of reachable peers with another range. They never vote on this range.
 func (w *peerTable) foreign() int {
 	n := 0
 	for _, f := range w.faults {
-		if strings.HasPrefix(f, incompatible) {
+		if f.otherRange {
 			n++
 		}
 	}

@@ -317,7 +317,7 @@ func (c *Core) repair(id ReqID) {
 		delete(c.work.spaceRequests, s.target())
 	}
 	for n, f := range c.peers.faults {
-		if strings.HasPrefix(f, incompatible) {
+		if f.otherRange {
 			r.did = append(r.did, c.label(n)+" has another range: launch it again with --ipalloc-range "+c.cfg.Range.String())
 		}
 	}

@@ -99,7 +99,7 @@ func (c *Core) view() *View {
 		})
 	}
 	for n, f := range c.peers.faults {
-		v.Faults = append(v.Faults, c.label(n)+": "+f)
+		v.Faults = append(v.Faults, c.label(n)+": "+f.text)
 	}
 	slices.Sort(v.Faults)
 	if c.ring != nil {
