@@ -103,6 +103,26 @@ func TestSpellings(t *testing.T) {
 	bad(t, far.try("weave detach shop/db"), "shop/db is on host2")
 }
 
+// While a container is away, a similar name or a host of its name gets neither its traffic nor its commands.
+func TestNothingStandsInForAContainer(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	o := rootOf(t, h)
+	o.launch()
+	o.does("weave expose 10.2.1.9/24")
+	c, _ := attached(t, h, "10.2.1.1/24", "--name", "db.eu.weave.local")
+	greets(t, c.NS, ":80", "a")
+	o.until("weave dial db@host1 80 && weave policy test host1 db")
+	for _, word := range []string{"db", "host1"} {
+		bad(t, o.try("weave dial "+word+" 80"), "no container is called")
+		bad(t, o.try("weave detach 10.2.1.1/24 "+word), word)
+		if r := o.try("weave service export 8080 " + word + ":80 && weave service remove 8080"); r.RC != 0 || !strings.Contains(r.Stderr, "has no address now") {
+			t.Errorf("want an export without an address: %v", r)
+		}
+	}
+}
+
 // A command says what it replaces, removes or cannot find, and still succeeds.
 func TestCommandsSayWhatTheyDo(t *testing.T) {
 	area.In(t, area.Hosts)

@@ -116,6 +116,16 @@ func (d *Directory) Find(ref Ref) (found []Entry, by Match) {
 	return Choose(ref.Name, MinIDPrefix, all, func(e Entry) Entry { return e })
 }
 
+// Exact is like Find for commands that connect to what they find, or change it. While db is stopped, they must not take db.eu or the host
+// db in its place. A first label counts only with the host.
+func (d *Directory) Exact(ref Ref) []Entry {
+	found, by := d.Find(ref)
+	if by == ByHost || by == ByLabel && ref.Host == "" {
+		return nil
+	}
+	return found
+}
+
 // narrow returns the entries that have a wanted interface, without their other interfaces.
 func narrow(all []Entry, wanted func(api.Interface) bool) (list []Entry) {
 	for _, e := range all {

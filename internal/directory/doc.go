@@ -10,6 +10,8 @@
 //  5. a host's name or nickname
 //  6. the start of an ID
 //
+// Commands that connect or change something leave out 4 and 5; see Directory.Exact.
+//
 // Names may contain dots and @, so a word is split only if nothing has all of it as a name.
 //
 // A Directory has one of two sources. Package members builds it from the endpoints that hosts replicate, without asking any host.

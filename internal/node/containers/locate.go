@@ -58,7 +58,7 @@ func (cs *Containers) locate(ctx context.Context, text string) (p location, err 
 func (cs *Containers) locateListed(ctx context.Context, text string, missing error) (location, error) {
 	d := cs.Directory()
 	ref := d.Parse(text)
-	all := d.Containers(ref)
+	all := slices.DeleteFunc(d.Exact(ref), func(e directory.Entry) bool { return e.Kind != api.EndContainer })
 	here := slices.DeleteFunc(slices.Clone(all), func(e directory.Entry) bool { return e.Peer != cs.Self })
 	if len(here) == 0 && len(all) > 0 {
 		return location{}, elsewhere{missing, fmt.Sprintf("%s is on %s, not on this host; run the command there, or see 'weave ps --all-hosts'", text, all[0].Host())}

@@ -66,9 +66,10 @@ func (e *Exposure) holders(ref directory.Ref) (all []dns.Record) {
 		}
 	}
 	d, known := e.Directory(), e.Catalogue.List()
-	found, _ := d.Find(ref)
-	if ref.Network = ""; len(found) == 0 { // so that the user learns the right network
-		found, _ = d.Find(ref)
+	found := d.Exact(ref)
+	if len(found) == 0 { // so that the user learns the right network
+		ref.Network = ""
+		found = d.Exact(ref)
 	}
 	for _, one := range found {
 		for _, c := range one.Interfaces {
