@@ -142,7 +142,7 @@ func TestWaitingSaysWhy(t *testing.T) {
 	if out := run(t, h, "status"); !strings.Contains(out, "Status: awaiting consensus (quorum: 2, known: 1)\n") {
 		t.Errorf("status:\n%s", out)
 	}
-	if out := run(t, h, "detach", c.Name); out != "\n" { // detach never waits
+	if out := warned(t, h, "has no address in", "detach", c.Name); out != "\n" { // detach never waits
 		t.Errorf("detach printed %q", out)
 	}
 }

@@ -147,7 +147,7 @@ func TestAddressLife(t *testing.T) {
 	if _, there := look(t, c1.NS, "ethwe"); there {
 		t.Error("ethwe outlived its last address")
 	}
-	if out := run(t, h, "detach", c1.Name); out != "\n" {
+	if out := warned(t, h, "has no address in", "detach", c1.Name); out != "\n" {
 		t.Errorf("detach of nothing printed %q", out)
 	}
 }

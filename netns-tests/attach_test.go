@@ -75,7 +75,7 @@ func TestAttachAndDetachAddresses(t *testing.T) {
 			t.Errorf("weave %v made another interface: %+v, before %+v", args, after, before)
 		}
 	}
-	run(t, h, "detach", "10.2.3.1/24", c.Name) // detaching twice is not an error
+	warned(t, h, "has no address 10.2.3.1/24", "detach", "10.2.3.1/24", c.Name) // detaching twice is not an error
 	run(t, h, "attach", "10.2.1.1/24", "--no-multicast-route", c.Name)
 	if multicastRoute(t, c) {
 		t.Error("--no-multicast-route made a route for multicast")

@@ -50,7 +50,7 @@ func TestUnknownContainer(t *testing.T) {
 	}
 	c, err := h.NewContainer()
 	must(t, err)
-	if out := run(t, h, "detach", c.Name); out != "\n" { // detaching an existing container without addresses is not an error
+	if out := warned(t, h, "has no address in", "detach", c.Name); out != "\n" { // detaching an existing container without addresses is not an error
 		t.Errorf("detach printed %q", out)
 	}
 }

@@ -329,7 +329,7 @@ func TestExposeFamiliesAndMasquerade(t *testing.T) {
 	if got := run(t, one, "hide"); got != gateway+"\n" {
 		t.Errorf("hide printed %q", got)
 	}
-	if got := run(t, one, "hide"); got != "\n" {
+	if got := warned(t, one, "has no address in", "hide"); got != "\n" {
 		t.Errorf("a second hide printed %q", got)
 	}
 	cutOff(t, c1.NS, gateway)

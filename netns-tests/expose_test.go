@@ -96,7 +96,7 @@ func TestExpose(t *testing.T) {
 	if got := run(t, one, "dns-lookup", "also"); got != "" {
 		t.Errorf("the name of a hidden address is %q", got)
 	}
-	if got := run(t, one, "hide", "10.2.1.10/24"); got != "\n" {
+	if got := warned(t, one, "has no address 10.2.1.10/24", "hide", "10.2.1.10/24"); got != "\n" {
 		t.Errorf("a second hide printed %q", got)
 	}
 	if _, err := c1.Ping("10.2.1.10", 56, 300*time.Millisecond); err == nil {

@@ -68,7 +68,7 @@ func TestNamesWinOverIDs(t *testing.T) {
 	}
 	named(t, two, "10.2.1.2/24", "--name", "db")
 	prints(t, `(?s)10.2.1.2:5432.*10.2.1.2:5432`, one.Weave, "service", "list")
-	bad(t, one.Weave("detach", "10.2.1.1/24", "db"), "no container of this host")
+	bad(t, one.Weave("detach", "10.2.1.1/24", "db"), "db is on host2, not on this host")
 
 	named(t, one, "10.2.1.3/24", "--name", "dbadded")
 	for text, want := range map[string]string{"dbadded": "10.2.1.3", "dba": "10.2.1.1", "dbadded0": "10.2.1.1", "docker:db": "10.2.1.1", id: "10.2.1.1"} {

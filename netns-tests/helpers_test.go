@@ -95,6 +95,16 @@ func run(t *testing.T, h *lab.Host, args ...string) string {
 	return r.Stdout
 }
 
+// warned runs a weave command that must succeed with just one warning, which contains what. It returns the output.
+func warned(t *testing.T, h *lab.Host, what string, args ...string) string {
+	t.Helper()
+	r := h.Weave(args...)
+	if r.RC != 0 || r.Err != nil || r.Held || !regexp.MustCompile(`^WARNING: .*`+regexp.QuoteMeta(what)+`.*\n$`).MatchString(r.Stderr) {
+		t.Errorf("want only the warning %q; on host%d: %v", what, h.Index, r)
+	}
+	return r.Stdout
+}
+
 // refused runs a weave command that must exit with rc, print what on standard error, and print nothing on standard output.
 func refused(t *testing.T, h *lab.Host, rc int, what string, args ...string) {
 	t.Helper()

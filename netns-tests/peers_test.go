@@ -53,8 +53,8 @@ func TestConnectForgetReplace(t *testing.T) {
 	targets(h[1].IP)
 	warns := func(want string, args ...string) {
 		t.Helper()
-		if r := h[0].Weave(args...); r.RC != 0 || r.Stdout != "" || strings.Count(r.Stderr, "\n") != 1 || !strings.HasPrefix(r.Stderr, "WARNING: "+want) {
-			t.Errorf("want only the warning %q: %v", want, r)
+		if out := warned(t, h[0], want, args...); out != "" {
+			t.Errorf("weave %v printed %q", args, out)
 		}
 	}
 	warns("10.99.0.99 is neither a target nor a known peer", "forget", h[1].IP, "10.99.0.99")

@@ -244,7 +244,7 @@ func plays(t *testing.T, s *scene) {
 		if r := s.weave(1, "policy", "test", "db1", s.parties["web1"].ip6, "80"); r.RC != 2 || !strings.Contains(r.Stdout, "tcp/80 is denied by default") {
 			t.Error(r)
 		}
-		if r := s.weave(1, "policy", "test", "nobody", "db1"); r.RC != 1 || !strings.Contains(r.Stderr, `no container "nobody"`) {
+		if r := s.weave(1, "policy", "test", "nobody", "db1"); r.RC != 1 || !strings.Contains(r.Stderr, `no container is called "nobody"`) {
 			t.Error(r)
 		}
 		s.denies(t, "guest1", "db1", "80")

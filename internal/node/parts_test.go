@@ -69,7 +69,7 @@ func TestPromisedRoutes(t *testing.T) {
 		cfg.Names.Domain, cfg.Names.Listen = "weave.local", netip.MustParseAddrPort("127.0.0.1:0")
 	})
 	bare := runDaemon(t, func(*config.Config) {})
-	optional := regexp.MustCompile(` /(ip|ring|peer/|status/ipam|name|lookup|domain|dns-|status/dns)`)
+	optional := regexp.MustCompile(` /(ip|ring|peer/|status/ipam|name|domain|dns-|status/dns)`) // /lookup also finds NAME@HOST
 	for file, pattern := range map[string]string{
 		"../../cmd/weave/testdata/promises.txt": `(?m)^route (.*)$`, "../../docs/reference.md": "`([A-Z]+ /[^`]*)`",
 	} {
