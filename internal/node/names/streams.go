@@ -28,7 +28,8 @@ type streams struct {
 	listens  bool       // guarded by entering
 
 	mu      sync.Mutex
-	clients map[netip.AddrPort]*stream
+	clients map[netip.AddrPort]*stream // until they are accepted: a client may use its port again before its stream has ended
+	serving int                        // streams
 }
 
 // stream is a connection of the client.
@@ -46,16 +47,20 @@ func (x *interception) connect(ctx context.Context, m queries.Query) {
 		x.queue.Divert(m)
 	case s != nil: // the first packet still waits
 		x.queue.Answer(m, nil)
-	case len(x.clients) >= maxStreams:
+	case x.serving >= maxStreams:
 		x.queue.Pass(m)
 	default:
 		s = &stream{accepted: make(chan net.Conn)}
 		x.clients[m.From] = s
+		x.serving++
 		go func() {
 			x.serveStream(ctx, m, s)
 			x.mu.Lock()
 			defer x.mu.Unlock()
-			delete(x.clients, m.From)
+			x.serving--
+			if x.clients[m.From] == s {
+				delete(x.clients, m.From)
+			}
 		}()
 	}
 }
@@ -133,8 +138,10 @@ func (x *interception) listen(ctx context.Context) {
 
 // accept hands a connection to the serveStream that has diverted it.
 func (x *interception) accept(c net.Conn) {
+	from := c.RemoteAddr().(*net.TCPAddr).AddrPort()
 	x.mu.Lock()
-	s := x.clients[c.RemoteAddr().(*net.TCPAddr).AddrPort()]
+	s := x.clients[from]
+	delete(x.clients, from)
 	x.mu.Unlock()
 	if s != nil {
 		select {
