@@ -324,7 +324,7 @@ func TestExposeFamiliesAndMasquerade(t *testing.T) {
 		t.Errorf("after a launch the rules are\n%s, before\n%s", got, again)
 	}
 	comesFrom(t, c1.NS, outside.IP+":7777", seen, ip1)
-	run(t, one, "expose")
+	warned(t, one, "masquerades for 10.32.0.0/12 again", "expose")
 	comesFrom(t, c1.NS, outside.IP+":7777", seen, one.IP)
 	if got := run(t, one, "hide"); got != gateway+"\n" {
 		t.Errorf("hide printed %q", got)

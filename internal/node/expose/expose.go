@@ -228,6 +228,9 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 			}
 		}
 		warnings, err = e.apply(ctx)
+		for _, at := range runtime.Remove(before.Plain, e.state.Plain) {
+			warnings = append(warnings, fmt.Sprintf("this host masquerades for %s again; repeat --without-masquerade to keep that off", at.Masked()))
+		}
 	}
 	if err != nil {
 		before.Shown = e.state.Shown
