@@ -76,7 +76,7 @@ func (t InvitationTime) String() string { return time.Duration(t).String() }
 func (t *InvitationTime) Set(text string) error {
 	d, err := spelling.ParseDuration(text)
 	if err != nil || d < time.Second || d > MaxInvitation {
-		return Invalid(fmt.Sprintf("invalid time %q, should be 1s to %gh, such as 30m", text, MaxInvitation.Hours()))
+		return Invalid(fmt.Sprintf("invalid time %q, should be 1s to %gd, such as 30m", text, MaxInvitation.Hours()/24))
 	}
 	*t = InvitationTime(d)
 	return nil

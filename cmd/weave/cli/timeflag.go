@@ -17,7 +17,7 @@ func timeOption(f cli.DurationFlag) cli.Flag { return &timeFlag{f} }
 
 // Apply implements cli.Flag.
 func (f *timeFlag) Apply(set *flag.FlagSet) error {
-	value := timeValue(f.Value)
+	value := timeValue{f.Value, f.DefaultText == never}
 	for _, name := range f.Names() {
 		set.Var(&value, name, f.Usage)
 	}
@@ -25,15 +25,22 @@ func (f *timeFlag) Apply(set *flag.FlagSet) error {
 }
 
 // A timeValue implements flag.Getter. Its text has no days, because package cli parses it again, and earlier releases read saved options.
-type timeValue time.Duration
+type timeValue struct {
+	time.Duration
+	endless bool // zero may be written as never
+}
 
-func (v *timeValue) Get() any       { return time.Duration(*v) }
-func (v *timeValue) String() string { return time.Duration(*v).String() }
+const never = "never"
+
+func (v *timeValue) Get() any { return v.Duration }
 
 func (v *timeValue) Set(text string) error {
+	if v.endless && text == never {
+		text = "0"
+	}
 	d, err := spelling.ParseDuration(text)
 	if err == nil {
-		*v = timeValue(d)
+		v.Duration = d
 	}
 	return err
 }

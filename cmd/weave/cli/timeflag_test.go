@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"errors"
+	"flag"
 	"io"
 	"os"
 	"path/filepath"
@@ -22,6 +24,17 @@ func TestNoFlagRefusesDays(t *testing.T) {
 					t.Errorf("%s of %s takes no days: use timeOption", dashed(f.Names()[0]), c.Name)
 				}
 			}
+		}
+	}
+}
+
+// A flag takes the default that its help shows.
+func TestNever(t *testing.T) {
+	for _, shown := range []string{never, "1h"} {
+		set := flag.NewFlagSet("", flag.ContinueOnError)
+		err := errors.Join(timeOption(cli.DurationFlag{Name: "wait", Value: time.Hour, DefaultText: shown}).Apply(set), set.Set("wait", never))
+		if got := set.Lookup("wait").Value.String(); (err == nil) != (shown == never) || (got == "0s") != (shown == never) {
+			t.Errorf("with the default %s: got %s, %v", shown, got, err)
 		}
 	}
 }
