@@ -26,7 +26,8 @@ func fakeEngine(t *testing.T, dir, id, name string, pid int) string {
 		w.Header().Set("Content-Type", "application/json")
 		switch ref, last := inspect.FindStringSubmatch(r.URL.Path), filepath.Base(r.URL.Path); {
 		case ref != nil && (ref[1] == name || strings.HasPrefix(id, ref[1])):
-			fmt.Fprintf(w, `{"Id":%q,"Name":"/%s","State":{"Running":true,"Pid":%d},"Config":{},"HostConfig":{"NetworkMode":"none"}}`, id, name, pid)
+			fmt.Fprintf(w, `{"Id":%q,"Name":"/%s","State":{"Running":true,"Pid":%d},"HostConfig":{"NetworkMode":"none"},`+
+				`"Config":{"Labels":{"com.docker.compose.project":"shop","com.docker.compose.service":%[2]q}}}`, id, name, pid)
 		case ref != nil:
 			http.Error(w, `{"message":"No such container"}`, http.StatusNotFound)
 		case last == "events":
@@ -59,6 +60,8 @@ func TestNamesWinOverIDs(t *testing.T) {
 	launch(t, two)
 	launch(t, one, "--docker-api", fakeEngine(t, l.Dir, id, "stranger", stranger.PID), "--plugin=false", "--proxy=false", two.IP)
 	waitMesh(t, one, two)
+	succeeds(t, one.Weave, "attach", "10.2.1.1/24", "shop/stranger") // only its engine knows it so far
+	warned(t, one, "--no-multicast-route has no effect", "attach", "--no-multicast-route", "10.2.1.1/24", "stranger")
 	succeeds(t, one.Weave, "attach", "10.2.1.1/24", "db") // nothing has that name yet
 	run(t, one, "expose", "10.2.1.10/24")
 	good(t, one.Weave("expose", "10.2.1.10/24", "--publish", "5432:db:5432"))

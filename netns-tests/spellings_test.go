@@ -41,7 +41,8 @@ func TestSpellings(t *testing.T) {
 	far.launch(l.Hosts[1].IP)
 	near.createsNetwork("shop_back", "10.9.2.0/24")
 	id := strings.Repeat("0123abcd", 8)
-	db := near.joins(id, "shop-db-1", "shop_back", []string{"db"}, map[string]string{"com.docker.compose.project": "shop", "com.docker.compose.service": "db"})
+	labels := map[string]string{"com.docker.compose.project": "shop", "com.docker.compose.service": "db"}
+	db := near.joins(id, "shop-db-1", "shop_back", []string{"db"}, labels)
 	pod := near.joins(strings.Repeat("9", 64), "dns-1.kube-system", "shop_back", nil, map[string]string{"io.kubernetes.pod.namespace": "kube-system", "io.kubernetes.pod.name": "dns-1"})
 	near.joins(strings.Repeat("7", 64), "web", "shop_back", nil, nil)
 	far.until("weave dial web 80")
@@ -66,7 +67,7 @@ func TestSpellings(t *testing.T) {
 		"weave attach 10.77.0.1/24 WORD >/dev/null && weave ps ADDRESS | grep -q 10.77.0.1/ && weave detach 10.77.0.1/24 WORD && echo ADDRESS",
 	}
 	words := map[string]string{"kube-system/dns-1": pod}
-	for _, word := range []string{"shop-db-1", "db", "DB", "db.weave.local", "db.shop_back", "shop/db", id, id[:12], db, "shop/db.shop_back@host2"} {
+	for _, word := range []string{"shop-db-1", "SHOP-DB-1", "db", "DB", "db.weave.local", "db.shop_back", "shop/db", id, id[:12], db, "shop/db.shop_back@host2"} {
 		words[word] = db
 	}
 	far.start("exec weave ping -c 9999 -i 0.1 " + db + " >/dev/null")
@@ -91,7 +92,11 @@ func TestSpellings(t *testing.T) {
 		fill := strings.NewReplacer("WORD", word, "ADDRESS", address, "PORT", strconv.Itoa(port), "NAME", name, "GREETING", greeting).Replace
 		for o, lines := range map[*operator][]string{&far: anywhere, &near: here} {
 			for _, line := range lines {
-				if r := o.try(fill(line)); r.RC != 0 || r.Stderr != "" || !regexp.MustCompile(regexp.QuoteMeta(address)+`\b`).MatchString(r.Stdout) {
+				says := ""
+				if strings.Contains(line, "attach") && strings.Contains(word, ".shop_back") {
+					says = strings.Repeat("WARNING: .shop_back only selects the container; this command changes its addresses in the default network\n", 2)
+				}
+				if r := o.try(fill(line)); r.RC != 0 || r.Stderr != says || !regexp.MustCompile(regexp.QuoteMeta(address)+`\b`).MatchString(r.Stdout) {
 					t.Errorf("%s: want %s: %v", fill(line), address, r)
 				}
 			}
@@ -101,6 +106,33 @@ func TestSpellings(t *testing.T) {
 		bad(t, far.try("weave "+line), `no container is called "nosuch"`)
 	}
 	bad(t, far.try("weave detach shop/db"), "shop/db is on host2")
+	bad(t, far.try("weave attach shop/none"), `no running container is called "shop/none"`)
+
+	near.joins(strings.Repeat("5", 64), "shop-db-2", "weave", []string{"db"}, labels)
+	for _, word := range []string{"db", "shop/db"} {
+		near.until("test $(weave ps " + word + " | wc -l) = 2")
+		bad(t, near.try("weave detach "+word), "choose one of them: shop-db-1, shop-db-2")
+	}
+	warned(t, near.host, "'network disconnect'", "detach", "shop-db-2")
+	near.does("weave attach 10.77.0.1/24 web")
+	warned(t, near.host, "in all its networks", "dns-add", "web.shop_back", "-h", "both")
+	warned(t, near.host, "in all its networks", "dns-remove", "web.shop_back", "-h", "both")
+}
+
+// A client has its names before it has connected, but no address in a separate network.
+func TestSpellingsOfAClient(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	needs(t, "curl")
+	o := rootOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
+	o.launch("--password", "a long password for one host")
+	o.createsNetwork("front", "10.9.1.0/24")
+	o.joins(strings.Repeat("7", 64), "web", "front", nil, nil)
+	good(t, o.try("weave client add --network front phone"))
+	o.until("weave policy test phone web; test $? = 2")
+	for _, word := range []string{"phone", "PHONE", "phone.weave.local"} {
+		bad(t, o.try("weave policy test "+word+" web"), "the client phone is in a separate network only once it has connected")
+	}
 }
 
 // While a container is away, a similar name or a host of its name gets neither its traffic nor its commands.

@@ -23,7 +23,7 @@ func (inv *invocation) attachVerbs() []*cli.Command {
 			Flags: []cli.Flag{
 				&cli.StringSliceFlag{Name: "name", Usage: "`name` to register; one without a dot gets weave's domain"},
 				&cli.StringFlag{Name: "h", Usage: "full `name` to register, such as web.weave.local"},
-				&cli.BoolFlag{Name: "without-dns", Usage: "register no name"},
+				&cli.BoolFlag{Name: "without-dns", Usage: "register only names from --name, and leave its DNS queries alone"},
 				&cli.BoolFlag{Name: "resolv-conf", Usage: "write a resolv.conf for 'ip netns exec'"},
 				&cli.BoolFlag{Name: "rewrite-hosts", Usage: "write the container's /etc/hosts"},
 				&cli.StringSliceFlag{Name: "add-host", Usage: "`name:IP` to add there"},

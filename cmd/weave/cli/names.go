@@ -27,21 +27,25 @@ const lookupTimeout = 10 * time.Second
 func (inv *invocation) nameVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
-			Name: "dns-add", ArgsUsage: "[<ip> ...] [<target>]", Usage: "register a name", Flags: nameFlags("the container's own"), Action: inv.dnsAdd,
+			Name: "dns-add", ArgsUsage: "[<ip> ...] [<target>]", Usage: "register a name", Action: inv.dnsAdd,
+			Flags:       nameFlags("the container's own", "`port` that SRV queries find, such as http/tcp/80"),
 			Description: "Without <target> the name belongs to addresses outside the network; this needs -h.",
 		},
-		{Name: "dns-remove", ArgsUsage: "[<ip> ...] [<target>]", Usage: "remove names", Flags: nameFlags("all of the target's"), Action: inv.dnsRemove},
+		{
+			Name: "dns-remove", ArgsUsage: "[<ip> ...] [<target>]", Usage: "remove names", Action: inv.dnsRemove,
+			Flags: nameFlags("all of the target's", "has no effect: a name goes with every `port`"),
+		},
 		networkListing(&cli.Command{Name: "dns-lookup", ArgsUsage: "<name>", Usage: "print the addresses of a name", Action: inv.dnsLookup}),
 		{Name: "dns-args", Usage: "print the DNS options for 'docker run'", Action: inv.dnsArgs},
 		inv.dnsSetupVerb(),
 	}
 }
 
-// nameFlags returns the flags of dns-add and dns-remove. without says what they take without a name.
-func nameFlags(without string) []cli.Flag {
+// nameFlags returns the flags of dns-add and dns-remove. without says what they take without a name, and service explains --service.
+func nameFlags(without, service string) []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "h", Usage: "full `name`, such as web.weave.local", DefaultText: without},
-		&cli.StringSliceFlag{Name: "service", Usage: "`port` that SRV queries find, such as http/tcp/80"},
+		&cli.StringSliceFlag{Name: "service", Usage: service},
 	}
 }
 
@@ -106,6 +110,7 @@ func (inv *invocation) dnsRemove(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	inv.warnIdle(c, when("in dns-remove, which removes whole names; 'weave dns-add' registers a name again, with just the services that it is given"), "service")
 	return client.Do(c.Context, inv.Client(), api.RemoveName, q)
 }
 

@@ -77,6 +77,9 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 			inv.Warn("weave does not know all names and labels of %s, so every deny rule that may match it applies; "+
 				"let weave on its host reach the engine's API, such as podman.socket", end.Name)
 		}
+		if v.Apart && end.Name != "" && end.Peer == "" {
+			inv.Warn("the client %s is in a separate network only once it has connected; 'weave client list' shows its networks", end.Name)
+		}
 	}
 	if err := printList(inv, c, v, render.Verdict(v)); err != nil || v.Allowed {
 		return err

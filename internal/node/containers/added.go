@@ -53,7 +53,7 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) (api.War
 	if err := cs.Names.Add(ctx, records); err != nil {
 		return nil, err
 	}
-	return nil, cs.keepAdded(ctx, p, names, like, req.Addrs)
+	return cs.inAll(p, req), cs.keepAdded(ctx, p, names, like, req.Addrs)
 }
 
 // defaultNames returns the names that AddName takes if it is given none: a container's own name, or else the target's host name.
@@ -105,7 +105,7 @@ func (cs *Containers) RemoveName(ctx context.Context, req api.NameRequest) (warn
 		if err != nil {
 			return nil, err
 		}
-		owner = p.nameOwner
+		owner, warnings = p.nameOwner, cs.inAll(p, req)
 	}
 	had := cs.Names.Registered(owner)
 	forgotten, err := cs.forgetAdded(ctx, owner, name, req.Addrs)

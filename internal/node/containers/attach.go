@@ -67,11 +67,14 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	if err := cs.join(ctx, p, &r); err != nil {
 		return api.AttachReply{}, err
 	}
-	reply := api.AttachReply{Addresses: r.Places.Given(req.Addresses), Warnings: cs.Names.Foreign(req.Names)}
+	reply := api.AttachReply{Addresses: r.Places.Given(req.Addresses), Warnings: append(cs.Names.Foreign(req.Names), p.inDefault()...)}
+	if req.NoMulticastRoute && !r.NoMulticastRoute {
+		reply.Warnings = append(reply.Warnings, "--no-multicast-route has no effect: "+req.Target+" has been attached without it")
+	}
 	if p.container == nil && (req.RewriteHosts || len(req.AddHosts) > 0) {
 		reply.Warnings = append(reply.Warnings, "--rewrite-hosts and --add-host have no effect: weave rewrites /etc/hosts only in an engine's container")
 	}
-	if p.container == nil && p.target.Kind == runtime.ByPID && cs.HasPolicy() && ContainerOf("/proc/"+p.target.Text) != ContainerOf("/proc/self") {
+	if p.container == nil && cs.NameOf(p.owner) == "" && p.target.Kind == runtime.ByPID && cs.HasPolicy() && ContainerOf("/proc/"+p.target.Text) != ContainerOf("/proc/self") {
 		reply.Warnings = append(reply.Warnings, "the policy does not see the name and labels of a container that is attached by its process ID; attach it by name")
 	}
 	if req.WithoutDNS {
@@ -166,7 +169,20 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 	}
 	cs.Addresses.GiveBack(ctx, p.owner, list)
 	removed := slices.DeleteFunc(slices.Clone(list), func(p netip.Prefix) bool { return !slices.Contains(had, p) })
-	return api.AttachReply{Addresses: list, Warnings: Lacking(req.Target, req.Addresses, removed, cs.Cfg.Addresses.DefaultSubnet)}, nil
+	return api.AttachReply{Addresses: list, Warnings: append(cs.notDetached(p, req, removed), p.inDefault()...)}, nil
+}
+
+// notDetached explains why a request has not removed all that it names.
+func (cs *Containers) notDetached(p location, req api.AttachRequest, removed []netip.Prefix) []string {
+	var leased []netip.Prefix
+	for _, port := range cs.Ports.Of(p.owner) {
+		leased = append(leased, port.Endpoint.Addresses...)
+	}
+	warnings := Lacking(req.Target, req.Addresses, slices.Concat(removed, leased), cs.Cfg.Addresses.DefaultSubnet)
+	if len(removed) == 0 && len(leased) > 0 {
+		warnings = append(warnings, req.Target+" stays in its engine's networks; the engine's command 'network disconnect' takes it out")
+	}
+	return warnings
 }
 
 // Lacking returns a warning for each address that a holder was to give up, and that is not among the removed ones.
@@ -198,11 +214,19 @@ func (cs *Containers) detach(ctx context.Context, p location, list []netip.Prefi
 // ShowAll returns the interfaces of all containers and namespaces, as the kernel reports them.
 func (cs *Containers) ShowAll() []api.Container { return cs.show(cs.Ports.All(), "") }
 
-// Show is like ShowAll for one container or namespace. An unknown name is an error; one that is not attached yields no interfaces.
+// Show is like ShowAll for the containers or the namespace that a word stands for. An unknown name is an error;
+// one that is not attached yields no interfaces.
 func (cs *Containers) Show(ctx context.Context, name string) ([]api.Container, error) {
 	p, err := cs.locate(ctx, name)
 	if errors.Is(err, netlink.ErrHostNamespace) {
 		return nil, nil
+	}
+	if several, is := errors.AsType[replicas](err); is {
+		var list []ports.Port
+		for _, id := range several.owners {
+			list = append(list, cs.Ports.Of(id)...)
+		}
+		return cs.show(list, name), nil
 	}
 	return cs.show(cs.Ports.Of(cs.Ports.OwnerIn(p.target)), name), UserError(err)
 }

@@ -26,6 +26,31 @@ type location struct {
 	owner     string             // owner ID of its addresses
 	nameOwner string             // owner ID of its names
 	container *runtime.Container // nil for a plain namespace
+	network   string             // that the user's word names, or ""
+}
+
+// unconfined warns that a command acts elsewhere than in the network that the user's word names, if it names one.
+func (p location) unconfined(does string) []string {
+	if p.network == "" {
+		return nil
+	}
+	return []string{fmt.Sprintf(".%s only selects the container; this command %s", p.network, does)}
+}
+
+// inDefault returns the warning of unconfined for attach and detach.
+func (p location) inDefault() []string {
+	if p.network == api.DefaultNetwork {
+		return nil
+	}
+	return p.unconfined("changes its addresses in the default network")
+}
+
+// inAll returns the warning of unconfined for dns-add and dns-remove.
+func (cs *Containers) inAll(p location, req api.NameRequest) []string {
+	if len(req.Addrs) > 0 || len(cs.Ports.Of(p.owner)) < 2 {
+		return nil
+	}
+	return p.unconfined("changes its names in all its networks, unless you give addresses")
 }
 
 // meaning is one thing that a user's target may mean.
@@ -54,35 +79,75 @@ func (cs *Containers) locate(ctx context.Context, text string) (p location, err 
 	return p, err
 }
 
-// locateListed finds an attached container by the spellings that only the directory knows. Its error wraps missing if this host has none.
+// locateListed finds a container by the spellings that neither an engine nor the name server resolves. Its error wraps missing if this host
+// has none.
 func (cs *Containers) locateListed(ctx context.Context, text string, missing error) (location, error) {
 	d := cs.Directory()
 	ref := d.Parse(text)
-	all := slices.DeleteFunc(d.Exact(ref), func(e directory.Entry) bool { return e.Kind != api.EndContainer })
-	here := slices.DeleteFunc(slices.Clone(all), func(e directory.Entry) bool { return e.Peer != cs.Self })
-	if len(here) == 0 && len(all) > 0 {
-		return location{}, elsewhere{missing, fmt.Sprintf("%s is on %s, not on this host; run the command there, or see 'weave ps --all-hosts'", text, all[0].Host())}
+	service := strings.Contains(text, "/")
+	if service {
+		missing = reworded{missing, fmt.Sprintf("no running container is called %q, and no file; 'weave ps --all-hosts' lists the attached ones", text)}
 	}
-	one, err := d.One(ref, here)
-	switch {
-	case len(here) > 1:
-		return location{}, fmt.Errorf("%w: %w", errAmbiguous, err)
-	case err != nil || !cs.Ports.Has(one.ID):
+	var here []string
+	for _, e := range d.Exact(ref) {
+		switch {
+		case e.Kind != api.EndContainer:
+		case e.Peer != cs.Self:
+			missing = reworded{netlink.ErrNoTarget, fmt.Sprintf("%s is on %s, not on this host; run the command there, or see 'weave ps --all-hosts'", text, e.Host())}
+		case cs.Ports.Has(e.ID):
+			here = append(here, e.ID)
+		}
+	}
+	if here == nil && service { // it may not be attached yet
+		running, _ := cs.running(ctx, text)
+		for _, c := range running {
+			here = append(here, c.ID)
+		}
+	}
+	if here == nil {
 		return location{}, missing
-	case runtime.IsEngineID(one.ID) && one.ID != text:
-		return cs.locate(ctx, one.ID)
 	}
-	return cs.locateAmong(ctx, text, []meaning{{owner: one.ID}}, directory.ByID, "")
+	p, err := cs.locateOwner(ctx, text, here)
+	p.network = ref.Network
+	return p, err
 }
 
-// elsewhere is the error for a target that only another host has.
-type elsewhere struct {
-	missing error
-	text    string
+// locateOwner returns the location of the only one among the owner IDs that a word stands for.
+func (cs *Containers) locateOwner(ctx context.Context, text string, owners []string) (location, error) {
+	owners = slices.Compact(slices.Sorted(slices.Values(owners)))
+	if len(owners) > 1 {
+		var choices []string
+		for _, id := range owners {
+			name := cs.NameOf(id)
+			for _, p := range cs.Ports.Of(id) {
+				name = cmp.Or(name, p.Target.Text)
+			}
+			choices = append(choices, cmp.Or(name, id))
+		}
+		slices.Sort(choices)
+		why := fmt.Sprintf("%q names %d containers on this host; choose one of them: %s", text, len(owners), api.Some(choices))
+		return location{}, replicas{reworded{errAmbiguous, why}, owners}
+	}
+	if id := owners[0]; runtime.IsEngineID(id) && id != text {
+		return cs.locate(ctx, id)
+	}
+	return cs.locateAmong(ctx, text, []meaning{{owner: owners[0]}}, directory.ByID, "")
 }
 
-func (e elsewhere) Error() string { return e.text }
-func (e elsewhere) Unwrap() error { return e.missing }
+// reworded is an error with a text that helps users more than that of its cause.
+type reworded struct {
+	cause error
+	text  string
+}
+
+func (e reworded) Error() string { return e.text }
+func (e reworded) Unwrap() error { return e.cause }
+
+// replicas is the error for a word that stands for several containers of this host.
+type replicas struct {
+	reworded
+	owners []string
+}
 
 // meanings returns the best meanings of a target, containers first. asked is as in askEngines.
 func (cs *Containers) meanings(ctx context.Context, text string, minPrefix int, inspect inspector) (found []meaning, by directory.Match, asked string) {
@@ -135,10 +200,12 @@ func (cs *Containers) locateAmong(ctx context.Context, text string, found []mean
 	found = slices.DeleteFunc(found, func(m meaning) bool { return m.elsewhere })
 	switch {
 	case len(found) == 0:
-	case by == directory.ByRegisteredName && len(found) > 1:
-		return location{}, fmt.Errorf("%w: %s names %d containers on this host; give the ID of one", errAmbiguous, text, len(found))
-	case by == directory.ByRegisteredName && runtime.IsEngineID(found[0].owner):
-		return cs.locate(ctx, found[0].owner)
+	case by == directory.ByRegisteredName:
+		var owners []string
+		for _, m := range found {
+			owners = append(owners, cmp.Or(m.owner, m.ID))
+		}
+		return cs.locateOwner(ctx, text, owners)
 	case found[0].container != nil:
 		c, err := oneContainer(text, found)
 		if err != nil {
