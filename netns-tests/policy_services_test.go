@@ -153,7 +153,6 @@ func TestPolicyOfServices(t *testing.T) {
 					t.Fatal(r)
 				}
 			}
-			run(t, one, "expose")
 			set("allow gate -> web,db tcp,udp 80\nallow clients -> gate tcp,udp 8080,5432\ndefault deny\n")
 			s.are(t, "8080", "host1 host2 outside near far", "stranger web")
 			s.are(t, "8081", "host1 host2 outside", "stranger near")
@@ -169,6 +168,7 @@ func TestPolicyOfServices(t *testing.T) {
 			set("allow outside -> web tcp,udp 80\nallow clients -> gate tcp,udp 5432\ndefault deny\n")
 			s.are(t, "8080", "outside host2", "near far")
 			s.are(t, "5432", "near far", "stranger")
+			warned(t, one, "masquerades", "expose")
 		})
 	}
 }

@@ -48,7 +48,8 @@ func empty(t *testing.T) *Containers {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = st.Close() })
-	all, err := ports.Open(t.Context(), ports.Config{Default: &oneSpace{}, Segments: noSegments{}, Store: st, Log: log})
+	beside := func([]netip.Prefix) []netip.Prefix { return nil }
+	all, err := ports.Open(t.Context(), ports.Config{Default: &oneSpace{}, Segments: noSegments{}, Store: st, Beside: beside, Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,12 +129,20 @@ func TestLocateListed(t *testing.T) {
 	cs.Directory = func() *directory.Directory {
 		return &directory.Directory{Entries: []directory.Entry{
 			{Kind: api.EndContainer, ID: "1", Name: "shop-db-1", Service: "shop/db", Peer: "there"},
-			{Kind: api.EndContainer, ID: "2", Name: "shop-web-1", Service: "shop/web", Peer: "here"},
-			{Kind: api.EndContainer, ID: "3", Name: "shop-web-2", Service: "shop/web", Peer: "here"},
+			{Kind: api.EndContainer, ID: strings.Repeat("2", 64), Name: "shop-web-1", Service: "shop/web", Peer: "here"},
+			{Kind: api.EndContainer, ID: strings.Repeat("3", 64), Name: "shop-web-2", Service: "shop/web", Peer: "here"},
 		}}
 	}
+	for i, e := range cs.Directory().Entries[1:] {
+		cs.identify(runtime.Container{ID: e.ID, Name: e.Name})
+		r := ports.Request{Owner: e.ID, Target: runtime.Target{ID: runtime.Identity{Dev: 4, Inode: uint64(i + 1)}}}
+		r.Addresses = []netip.Prefix{netip.MustParsePrefix("10.32.0." + e.ID[:1] + "/12")}
+		if _, err := cs.Ports.Attach(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for word, want := range map[string]string{
-		"shop/db": "shop/db is on there", "shop/web": "shop-web-1@here, shop-web-2@here", "shop/none": netlink.ErrNoTarget.Error(), "/shop/db": netlink.ErrNoTarget.Error(),
+		"shop/db": "shop/db is on there", "shop/web": "shop-web-1, shop-web-2", "shop/none": "no running container", "/shop/db": netlink.ErrNoTarget.Error(),
 	} {
 		_, err := cs.locate(t.Context(), word)
 		if !strings.Contains(fmt.Sprint(err), want) || errors.Is(err, netlink.ErrNoTarget) == (word == "shop/web") || api.KindOf(UserError(err)) != api.KindInvalid {
