@@ -115,7 +115,7 @@ func TestDockerNetworksHabits(t *testing.T) {
 		names(t, two, "web-next", "")
 		bin, err := lab.Binary()
 		must(t, err)
-		prints(t, id[:12]+`\(web\) `, one.Run, "script", "-qec", bin+" ps", "/dev/null")
+		prints(t, id[:12]+` +web `, one.Run, "script", "-qec", bin+" ps", "/dev/null")
 		prints(t, id[:12]+" ", one.Weave, "ps")
 	})
 	t.Run("aux-address", func(t *testing.T) {
