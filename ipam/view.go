@@ -21,8 +21,9 @@ type View struct {
 	Pending   []PendingView
 	Conflicts []ConflictView
 	Shared    []SharedView
-	Faults    []string // disagreements with other peers
-	Removed   []string // peers whose space has a successor
+	Faults    []string        // disagreements with other peers
+	Removed   []string        // peers whose space has a successor
+	Gone      map[Member]bool // the same
 	Counters  Counters
 }
 
@@ -103,7 +104,9 @@ func (c *Core) view() *View {
 	}
 	slices.Sort(v.Faults)
 	if c.ring != nil {
+		v.Gone = make(map[Member]bool, len(c.ring.tombs))
 		for gone := range c.ring.tombs {
+			v.Gone[gone] = true
 			v.Removed = append(v.Removed, fmt.Sprintf("%s (heir: %s)", c.label(gone.Name), c.label(c.ring.Successor(gone).Name)))
 		}
 		slices.Sort(v.Removed)

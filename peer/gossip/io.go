@@ -43,6 +43,7 @@ type Input[K comparable, V any] struct {
 	Own       []Entry[K, V]        // changes to this peer's entries; Step assigns the versions
 	Reachable map[peer.Name]uint64 // all reachable peers with their incarnations; nil if unchanged
 	Kept      map[peer.Name]bool   // the origins whose entries outlast Config.Linger; nil if unchanged
+	Gone      []peer.Name          // the origins whose entries end now, unless they are reachable
 	Release   bool                 // ends Config.Hold
 	From      peer.Name            // the sender of Message
 	Message   *Message[K, V]

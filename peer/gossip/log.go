@@ -63,7 +63,7 @@ func (l *Log[K, V]) Step(now time.Time, in Input[K, V]) Effects[K, V] {
 	if in.Message != nil {
 		l.receive(in.From, in.Message)
 	}
-	l.forget()
+	l.forget(in.Gone...)
 	if in.Release {
 		l.release()
 	}
@@ -204,10 +204,10 @@ func (l *Log[K, V]) lingers(n peer.Name, o *origin[K, V]) bool {
 	return !o.lostSince.IsZero() && !l.kept[n]
 }
 
-// forget drops the origins that have been unreachable for Config.Linger.
-func (l *Log[K, V]) forget() {
+// forget drops the origins that have been unreachable for Config.Linger, and the unreachable ones among gone.
+func (l *Log[K, V]) forget(gone ...peer.Name) {
 	for n, o := range l.origins {
-		if l.lingers(n, o) && l.now.Sub(o.lostSince) >= l.cfg.Linger {
+		if l.lingers(n, o) && l.now.Sub(o.lostSince) >= l.cfg.Linger || !o.lostSince.IsZero() && slices.Contains(gone, n) {
 			delete(l.origins, n)
 			o.listed = map[K]bool{}
 			l.dropUnlisted(n, o)

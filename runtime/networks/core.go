@@ -121,6 +121,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Carried:
 		update.Kept = map[peer.Name]bool{}
 		maps.Copy(update.Kept, in.Peers)
+	case Gone:
+		update.Gone = in.Peers
 	case Message:
 		var err error
 		if update.Message, err = gossip.Unmarshal(in.Data, readEntry); err != nil {

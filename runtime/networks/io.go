@@ -62,6 +62,9 @@ type Reachable struct{ Peers map[peer.Name]Peer }
 // Carried lists the peers on the kernel path. The containers of those that are known to run still count while they are unreachable.
 type Carried struct{ Peers peer.Carried }
 
+// Gone lists unreachable peers that will not return. Their containers stop counting at once.
+type Gone struct{ Peers []peer.Name }
+
 // Peer is a reachable host.
 type Peer struct {
 	Incarnation uint64
@@ -81,6 +84,7 @@ func (Use) input()       {}
 func (Locals) input()    {}
 func (Reachable) input() {}
 func (Carried) input()   {}
+func (Gone) input()      {}
 func (Message) input()   {}
 
 // Effects are what the caller does after a Step. It follows the order of the fields, so that state is durable before it is visible.

@@ -69,6 +69,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		news.Reachable = in.Peers
 	case Carried:
 		news.Kept = in.Peers.All()
+	case Gone:
+		news.Gone = in.Peers
 	case Clients:
 		c.clients = in.Endpoints
 	case Message:

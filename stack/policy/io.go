@@ -104,6 +104,9 @@ type Reachable struct{ Peers map[peer.Name]uint64 }
 // Carried lists the peers on the kernel path. Their endpoints stay even if they are unreachable.
 type Carried struct{ Peers peer.Carried }
 
+// Gone lists unreachable peers that will not return. Their endpoints end at once.
+type Gone struct{ Peers []peer.Name }
+
 // Clients replaces the endpoints that belong to no peer. They are not replicated, but take addresses from unreachable peers like any other.
 type Clients struct{ Endpoints []Endpoint }
 
@@ -119,6 +122,7 @@ func (Recall) input()    {}
 func (Own) input()       {}
 func (Changed) input()   {}
 func (Reachable) input() {}
+func (Gone) input()      {}
 func (Carried) input()   {}
 func (Clients) input()   {}
 func (Message) input()   {}
