@@ -6,7 +6,8 @@
 //   - Identity: a peer's Ed25519 key, and the X25519 key derived from it for Noise and WireGuard.
 //   - Name: six bytes, derived from the key unless the operator chose them. A name is pinned to the first key seen with it.
 //   - Incarnation: one run of a peer's daemon, identified by a random number.
-//   - Ruling: an operator's decision to expel or readmit a key. It applies to the whole network.
+//   - Ruling: an operator's decision to expel, remove or readmit a key. It applies to the whole network.
+//   - Contact: a peer's key, names and addresses, which outlast its record. They let an operator name a host that is dead.
 //   - Record: a peer's versioned description of itself and its links, signed by that peer (Signed). Other peers forward the signed bytes
 //     unchanged.
 //   - Topology: the newest record of every peer, as a CRDT.

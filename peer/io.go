@@ -24,12 +24,23 @@ type Connect struct {
 	Replace bool
 }
 
-// Forget removes targets, spelled as they were given, and stops dialling the peers that they led to. Open connections stay.
+// Forget removes targets, and stops dialling the peers that they led to. Each is spelled as it was given, or is the name or nickname of its
+// peer. Open connections stay.
 // Mesh.forgetTargets describes when such a peer is dialled again.
 type Forget struct{ Targets []string }
 
 // Expel bans the key of a peer from the network. Peer is a name or a nickname.
 type Expel struct{ Peer string }
+
+// Remove is like Expel, and all peers also drop the targets that led to the host. It may be this one, just before it deletes its key.
+type Remove struct {
+	Key      PublicKey
+	Name     Name
+	Nickname string
+}
+
+// Departed reports that a peer was reset, or has lost its addresses to another. It is Gone while it is unreachable, but may come back.
+type Departed struct{ Peer Name }
 
 // Admit readmits an expelled peer, or a peer that was reinstalled with a new key under its old name.
 type Admit struct{ Peer string }
@@ -120,6 +131,8 @@ func (Tick) input()           {}
 func (Connect) input()        {}
 func (Forget) input()         {}
 func (Expel) input()          {}
+func (Remove) input()         {}
+func (Departed) input()       {}
 func (Admit) input()          {}
 func (Resolved) input()       {}
 func (Rejoin) input()         {}
@@ -143,10 +156,10 @@ type Effects struct {
 	Close    []Close
 	Received []ReceivedMessage
 	Events   []Event
-	Ruled    RulingResult // the result of Expel or Admit
+	Ruled    RulingResult // the result of Expel, Remove or Admit
 }
 
-// RulingResult is the result of an Expel or Admit input.
+// RulingResult is the result of an Expel, Remove or Admit input.
 type RulingResult struct {
 	Peer  Name
 	Fault string // why nothing was done; "" on success

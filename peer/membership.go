@@ -82,6 +82,7 @@ func (m *Mesh) recompute() {
 		t.gcAt = earlier(t.gcAt, gone)
 	}
 	slices.SortFunc(t.peers, func(a, b *PeerView) int { return cmp.Compare(a.number, b.number) })
+	m.reviewContacts()
 	t.routes = newRouteCache(t.routes, m.cfg.Name, t.peers)
 	m.gossip.sums.dirty = true
 	m.messages.hops = nil
@@ -125,6 +126,9 @@ func (m *Mesh) admit(s *Signed) bool {
 	if (held == nil && m.topo.crdt.Len() >= maxPeers) || m.topo.crdt.bytes+s.weight() > maxHeld {
 		m.counters.TooMany++
 		return false
+	}
+	if (held == nil || held.Record.Incarnation != s.Record.Incarnation) && s.Record.Key != m.cfg.Identity.PublicKey() {
+		m.meet(&s.Record)
 	}
 	m.topo.touchFor(m.now, held, s)
 	m.topo.crdt.put(s)

@@ -38,6 +38,7 @@ type Config struct {
 	Pins           map[Name]PublicKey   // as saved, see Saved.Restore
 	PinsUsed       map[Name]time.Time   // as saved
 	Rulings        map[PublicKey]Ruling // as saved
+	Contacts       []Contact            // as saved
 	Version        uint64               // as saved
 	KnownAddresses []string             // as saved; dialled like discovered ones
 	Reached        []string             // the saved addresses, including those that are not to be dialled
@@ -130,6 +131,10 @@ func (m *Mesh) handle(in Input) {
 		m.forgetTargets(in.Targets)
 	case Expel:
 		m.fx.Ruled = m.expel(in.Peer)
+	case Remove:
+		m.fx.Ruled = m.remove(in)
+	case Departed:
+		m.departed(in.Peer)
 	case Admit:
 		m.fx.Ruled = m.admitAgain(in.Peer)
 	case Resolved:

@@ -68,9 +68,19 @@ func (m *Mesh) expel(text string) RulingResult {
 		}
 		return RulingResult{Fault: fmt.Sprintf("no host is known here as %s: 'weave status peers' and 'weave status ipam' show the names", text)}
 	case found.Name == m.cfg.Name:
-		return RulingResult{Fault: "this is the host itself: expel it on another one, or run 'weave reset' here to leave the network"}
+		return RulingResult{Fault: "this is the host itself: expel it on another one, or run 'weave leave' here"}
 	}
 	return m.issue(found.Name, m.newRuling(found, true))
+}
+
+// remove bans a key, which may be our own, and makes all peers forget its host.
+func (m *Mesh) remove(in Remove) RulingResult {
+	d := m.newRuling(decision{in.Key, Ruling{Name: in.Name, Nickname: printable(in.Nickname, maxRuledNickname)}}, true)
+	d.Exit = ExitRemoved
+	if in.Key == m.cfg.Identity.PublicKey() {
+		d.Exit = ExitLeft
+	}
+	return m.issue(in.Name, d)
 }
 
 // refused returns the banned keys of the peers that match text, newest ruling first. "" matches all peers.
@@ -139,6 +149,7 @@ func (m *Mesh) noneRefusedText(text string) string {
 // newRuling returns a ruling that supersedes the stored one for the same key.
 func (m *Mesh) newRuling(d decision, refused bool) decision {
 	d.Refused, d.At = refused, max(uint64(max(m.now.UnixMilli(), 0)), m.topo.rulings[d.key].At+1)
+	d.Exit = ExitExpelled
 	return d
 }
 

@@ -37,6 +37,8 @@ const (
 	CapLight
 	// CapCalls means that the peer answers calls on ChannelCalls.
 	CapCalls
+	// CapHosts means that the peer forgets removed hosts, tells others its contacts, and takes part in rotations of the password.
+	CapHosts
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// maxRulings limits the stored rulings. Readmissions are evicted first.
+	// maxRulings limits the stored rulings. Those that keep nobody out are evicted.
 	maxRulings = 512
 	// maxRejected limits the rejected peers that are remembered for Admit.
 	maxRejected = 256
@@ -28,21 +28,35 @@ type Ruling struct {
 	Nickname string
 	Refused  bool
 	At       uint64 // Unix time in milliseconds; greater than that of the ruling it replaced
+	Exit     Exit   // if Refused
 }
 
+// Exit says how a refused peer went. All hosts drop the targets that led to it, unless it was only expelled.
+type Exit uint32
+
+// The ways to go. The values are on the wire.
+const (
+	ExitExpelled Exit = iota
+	ExitLeft          // by itself, and it has deleted its key
+	ExitRemoved
+)
+
+// dispensable reports whether the ruling keeps nobody out.
+func (r Ruling) dispensable() bool { return !r.Refused || r.Exit == ExitLeft }
+
 func (r Ruling) replaces(o Ruling) bool {
-	return r.At > o.At || r.At == o.At && r.Refused && !o.Refused
+	return r.At > o.At || r.At == o.At && r.Refused && (!o.Refused || r.Exit > o.Exit)
 }
 
 func (r Ruling) wire(k PublicKey) *wire.Ruling {
-	return &wire.Ruling{Key: k[:], Name: r.Name[:], Nickname: r.Nickname, Refused: r.Refused, At: r.At}
+	return &wire.Ruling{Key: k[:], Name: r.Name[:], Nickname: r.Nickname, Refused: r.Refused, At: r.At, Exit: uint32(r.Exit)}
 }
 
 func readRuling(w *wire.Ruling) (k PublicKey, r Ruling, ok bool) {
 	if len(w.GetKey()) != KeyLen || w.GetAt() > maxRuledAt {
 		return k, r, false
 	}
-	r = Ruling{Nickname: printable(w.GetNickname(), maxRuledNickname), Refused: w.GetRefused(), At: w.GetAt()}
+	r = Ruling{Nickname: printable(w.GetNickname(), maxRuledNickname), Refused: w.GetRefused(), At: w.GetAt(), Exit: Exit(w.GetExit())}
 	r.Name, ok = nameFromBytes(w.GetName())
 	return PublicKey(w.GetKey()), r, ok
 }
@@ -96,8 +110,13 @@ func (m *Mesh) applyRulings(from ConnID, all ...decision) {
 		switch {
 		case !r.Refused:
 			m.event(LevelInfo, "peer "+Label(r.Name, r.Nickname)+" may join the network again")
+		case k == m.cfg.Identity.PublicKey() && r.Exit == ExitLeft:
 		case k == m.cfg.Identity.PublicKey():
 			m.event(LevelWarn, "this host"+textExpelled)
+		case r.Exit != ExitExpelled:
+			m.event(LevelInfo, "peer "+Label(r.Name, r.Nickname)+" is no longer in the network")
+			m.removeKey(k)
+			m.forgetHost(k)
 		default:
 			m.event(LevelWarn, "peer "+Label(r.Name, r.Nickname)+textExpelled)
 			m.removeKey(k)
@@ -108,7 +127,7 @@ func (m *Mesh) applyRulings(from ConnID, all ...decision) {
 // storeRuling stores a ruling and reports whether it was new.
 func (m *Mesh) storeRuling(d decision) bool {
 	held, known := m.topo.rulings[d.key]
-	if known && !d.replaces(held) || !known && !m.roomForRuling() {
+	if known && !d.replaces(held) || !known && !m.roomForRuling(d.Ruling) {
 		return false
 	}
 	m.topo.rulings[d.key] = d.Ruling
@@ -127,19 +146,19 @@ func (t *trust) listExpelled() {
 	slices.SortFunc(t.expelled, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
 }
 
-// roomForRuling reports whether another ruling fits. At the limit it evicts the oldest readmission.
-func (m *Mesh) roomForRuling() bool {
+// roomForRuling reports whether another ruling fits. At the limit it evicts the oldest dispensable one, which may be the new one.
+func (m *Mesh) roomForRuling(next Ruling) bool {
 	if len(m.topo.rulings) < maxRulings {
 		return true
 	}
 	var oldest PublicKey
 	found := false
 	for k, r := range m.topo.rulings {
-		if !r.Refused && (!found || r.At < m.topo.rulings[oldest].At) {
+		if r.dispensable() && (!found || r.At < m.topo.rulings[oldest].At) {
 			oldest, found = k, true
 		}
 	}
-	if !found {
+	if !found || next.dispensable() && next.At <= m.topo.rulings[oldest].At {
 		m.counters.TooMany++
 		return false
 	}

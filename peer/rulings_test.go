@@ -26,6 +26,7 @@ func restarted(t *testing.T, b *bench, cfg Config) *bench {
 		}
 	}
 	cfg.Pins, cfg.PinsUsed, cfg.Rulings, cfg.Version = saved.Pins, saved.PinsUsed, saved.Rulings, saved.Version
+	cfg.Contacts = saved.Contacts
 	return newBench(t, cfg)
 }
 

@@ -21,6 +21,7 @@ const (
 	keyPinPrefix = "pin/"
 	keyUsed      = "used/" // last use of a pin, Unix time in seconds
 	keyRuling    = "ruling/"
+	keyContact   = "contact/"
 )
 
 // Saved is the state that Save effects stored for the next start.
@@ -28,6 +29,7 @@ type Saved struct {
 	Pins      map[Name]PublicKey
 	PinsUsed  map[Name]time.Time
 	Rulings   map[PublicKey]Ruling
+	Contacts  []Contact
 	Version   uint64
 	Targets   []string // for Connect, when the daemon resumes
 	Addresses []string // for Config.KnownAddresses after a crash
@@ -71,6 +73,12 @@ func (s *Saved) Restore(key string, value []byte) error {
 			s.PinsUsed = make(map[Name]time.Time)
 		}
 		s.PinsUsed[n] = time.Unix(at, 0)
+	case strings.HasPrefix(key, keyContact):
+		c, ok := readContact(strings.TrimPrefix(key, keyContact), value)
+		if !ok {
+			return fmt.Errorf("restore %s: malformed", key)
+		}
+		s.Contacts = append(s.Contacts, c)
 	case strings.HasPrefix(key, keyRuling):
 		var w wire.Ruling
 		err := proto.Unmarshal(value, &w)

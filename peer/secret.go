@@ -117,8 +117,16 @@ func MarshalSecrets(secrets []Secret) []byte {
 }
 
 // UnmarshalSecrets decodes the output of MarshalSecrets.
-func UnmarshalSecrets(b []byte) ([]Secret, error) {
-	if len(b)%32 != 0 || len(b) > 32*maxSecrets {
+func UnmarshalSecrets(b []byte) ([]Secret, error) { return unmarshalSecrets(b, maxSecrets) }
+
+// MaxRetired limits the retired passwords that a peer remembers.
+const MaxRetired = 4096
+
+// UnmarshalRetired is like UnmarshalSecrets, for up to MaxRetired secrets.
+func UnmarshalRetired(b []byte) ([]Secret, error) { return unmarshalSecrets(b, MaxRetired) }
+
+func unmarshalSecrets(b []byte, most int) ([]Secret, error) {
+	if len(b)%32 != 0 || len(b) > 32*most {
 		return nil, fmt.Errorf("restore passwords: %d bytes", len(b))
 	}
 	var out []Secret

@@ -114,8 +114,14 @@ const forgottenWait = 3 * time.Second
 
 // forgetTargets stops dialling the targets and the peers that they led to. Such a peer is dialled again once it becomes a target again,
 // connects to us, or is reachable through our neighbours.
-func (m *Mesh) forgetTargets(texts []string) {
-	k := &m.dialler
+func (m *Mesh) forgetTargets(words []string) {
+	k, texts := &m.dialler, slices.Clone(words)
+	for _, c := range m.topo.contacts {
+		if slices.ContainsFunc(words, func(w string) bool { return !slices.Contains(k.targets, w) && matchesPeer(w, c.Name, c.Nickname) }) {
+			texts = append(texts, m.targetsOf(c)...)
+			k.forgotten[c.Name] = true
+		}
+	}
 	for _, t := range texts {
 		for _, n := range m.peersAt(t) {
 			k.forgotten[n] = true

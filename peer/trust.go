@@ -15,6 +15,10 @@ type trust struct {
 	sweptAt time.Time          // time of the last sweep of pins
 	warned  Name               // the peer whose key conflict was logged last; repeats are only counted
 
+	contacts map[PublicKey]*Contact // of the other peers that are pinned or expelled
+	absent   []Contact              // for views
+	gone     []Name                 // for views
+
 	rulings  map[PublicKey]Ruling
 	expelled [][32]byte // X25519 keys of the refusing rulings, for views
 	rejected map[Name]rejected
@@ -27,11 +31,19 @@ func newTrust(cfg Config) trust {
 	t := trust{
 		pins: make(map[Name]PublicKey, len(cfg.Pins)), used: make(map[Name]time.Time, len(cfg.PinsUsed)),
 		rulings: make(map[PublicKey]Ruling, len(cfg.Rulings)), rejected: make(map[Name]rejected),
-		mismatchedSince: make(map[Name]time.Time),
+		mismatchedSince: make(map[Name]time.Time), contacts: make(map[PublicKey]*Contact, len(cfg.Pins)),
 	}
 	maps.Copy(t.pins, cfg.Pins)
 	maps.Copy(t.used, cfg.PinsUsed)
 	maps.Copy(t.rulings, cfg.Rulings)
+	for n, k := range cfg.Pins { // earlier releases saved no contacts
+		t.contacts[k] = &Contact{Key: k, Name: n}
+	}
+	for _, c := range cfg.Contacts {
+		c.leads = slices.Clone(c.leads)
+		t.contacts[c.Key] = &c
+	}
+	delete(t.contacts, cfg.Identity.PublicKey())
 	t.listExpelled()
 	t.pins[cfg.Name] = cfg.Identity.PublicKey()
 	return t
@@ -96,7 +108,7 @@ func (m *Mesh) dropPin(n Name) {
 	m.save(usedKey(n), nil)
 }
 
-// sweepPins drops pins that have been unused for pinLife. It runs once a day.
+// sweepPins drops pins that have been unused for pinLife, with their contacts. It runs once a day.
 func (m *Mesh) sweepPins() {
 	t := &m.topo
 	if t.sweptAt.IsZero() {
@@ -114,6 +126,12 @@ func (m *Mesh) sweepPins() {
 			m.usePin(n)
 		case m.now.Sub(t.used[n]) >= pinLife:
 			m.dropPin(n)
+		}
+	}
+	for k, c := range t.contacts {
+		if t.pins[c.Name] != k && !m.expelled(k) {
+			m.dropContact(k)
+			t.touch(m.now, 0)
 		}
 	}
 }

@@ -22,6 +22,10 @@ type View struct {
 	CloneOf     string // if set, we are a clone and stay out of the network; names both hosts and the remedy
 
 	Expelled [][32]byte // X25519 keys, sorted; no data may be exchanged with them
+	Refused  bool       // our own key is among them
+
+	Absent []Contact // the known peers that are neither reachable nor refused, sorted by name
+	Gone   []Name    // the unreachable peers that nobody waits for, sorted: refused ones, and those that have Departed
 
 	Counters Counters
 
@@ -97,7 +101,7 @@ type ConnView struct {
 	Attrs    ConnAttrs
 	Trouble  string    // how the other end misbehaves, if it does
 	Retry    time.Time // next attempt after a failure; zero = never
-	Needless bool      // the address is this host's own, or its peer is reached another way: its failure is no fault
+	Needless bool      // the address is this host's own, or its peer is gone or reached another way: its failure is no fault
 }
 
 // Info returns why the last attempt failed and when the next is due, in Weave Net's words.
@@ -155,6 +159,9 @@ func (m *Mesh) view() *View {
 		Scope:       m.scope(),
 		CloneOf:     m.cloneOf(),
 		Expelled:    m.topo.expelled,
+		Refused:     m.topo.rulings[m.cfg.Identity.PublicKey()].Refused,
+		Absent:      m.topo.absent,
+		Gone:        m.topo.gone,
 		Counters:    m.counters,
 		routes:      m.topo.routes,
 	}
@@ -207,6 +214,12 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 	default:
 		v.State, v.Reason, v.Retry = StateFailed, a.reason, a.next
 	}
+	if v.Expected.IsZero() {
+		if c := m.topo.contactAt(addr); c != nil && !m.present(c.Name) {
+			v.Expected = c.Name
+		}
+	}
+	v.Needless = v.Needless || !a.explicit && slices.Contains(m.topo.gone, v.Expected)
 	return v, true
 }
 

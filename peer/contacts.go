@@ -1,0 +1,194 @@
+package peer
+
+import (
+	"encoding/hex"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	maxContactAddresses = 4
+	// departureTime is how long a peer may stay reachable after it has Departed. One that stays longer has come back.
+	departureTime = time.Minute
+)
+
+// A Contact is what a peer remembers of another beyond its record, and across restarts.
+type Contact struct {
+	Key      PublicKey
+	Name     Name
+	Gone     bool   // it has Departed, and has not been back
+	Nickname string // "" if only an earlier release has met it
+	Address  string // "ip:port" at which it last listened for this peer, preferably IPv4; or ""
+
+	leads   []string  // the addresses, "host:port", that led to it and to no other peer since
+	leaving time.Time // until when it stays Gone although it is reachable
+}
+
+func (m *Mesh) saveContact(c *Contact) {
+	lines := []string{c.Name.String(), strconv.FormatBool(c.Gone), c.Nickname, c.Address, strings.Join(c.leads, " ")}
+	m.save(keyContact+c.Key.String(), joinLines(lines))
+}
+
+// readContact decodes what saveContact has stored for a key. It ignores further lines.
+func readContact(key string, value []byte) (c Contact, ok bool) {
+	raw, _ := hex.DecodeString(key)
+	lines := splitLines(value)
+	if len(raw) != KeyLen || len(lines) < 5 {
+		return c, false
+	}
+	name, err := ParseName(lines[0])
+	return Contact{Key: PublicKey(raw), Name: name, Gone: lines[1] == "true", Nickname: lines[2], Address: lines[3], leads: strings.Fields(lines[4])}, err == nil
+}
+
+func (m *Mesh) dropContact(k PublicKey) {
+	delete(m.topo.contacts, k)
+	m.save(keyContact+k.String(), nil)
+}
+
+// meet updates and returns the contact of a pinned peer.
+func (m *Mesh) meet(r *Record) *Contact {
+	c := m.topo.contacts[r.Key]
+	if c == nil {
+		c = &Contact{Key: r.Key}
+		m.topo.contacts[r.Key] = c
+	}
+	if nickname := printable(r.Nickname, maxNickname); c.Name != r.Name || c.Nickname != nickname {
+		c.Name, c.Nickname = r.Name, strings.Clone(nickname)
+		m.saveContact(c)
+	}
+	return c
+}
+
+// listensAt returns the address at which the peer of a connection takes others. ok is false if it has dialled through NAT.
+func (c *conn) listensAt(r *Record) (at netip.AddrPort, ok bool) {
+	if c.dialled != "" {
+		return c.remote, true
+	}
+	at = netip.AddrPortFrom(c.remote.Addr(), r.Port)
+	return at, slices.Contains(r.Addresses, at.String())
+}
+
+// noteAddresses records that the addresses of a connection lead to the peer with the record r.
+func (m *Mesh) noteAddresses(c *conn, r *Record) {
+	at, ok := c.listensAt(r)
+	if !ok {
+		return
+	}
+	own := m.meet(r)
+	changed := own.Address != at.String() && (at.Addr().Is4() || !slices.Contains(r.Addresses, own.Address))
+	if changed {
+		own.Address = at.String()
+	}
+	for _, addr := range []string{at.String(), c.dialled} {
+		if addr == "" || slices.Contains(own.leads, addr) {
+			continue
+		}
+		if other := m.topo.contactAt(addr); other != nil {
+			other.leads = slices.DeleteFunc(other.leads, func(a string) bool { return a == addr })
+			m.saveContact(other)
+		}
+		own.leads, changed = append(own.leads[max(len(own.leads)+1-maxContactAddresses, 0):], addr), true
+	}
+	if changed {
+		m.saveContact(own)
+	}
+}
+
+// contactAt returns the peer that an address last led to, or nil.
+func (t *trust) contactAt(address string) *Contact {
+	for _, c := range t.contacts {
+		if slices.Contains(c.leads, address) {
+			return c
+		}
+	}
+	return nil
+}
+
+// targetsOf returns the targets that last led to a peer.
+func (m *Mesh) targetsOf(c *Contact) (targets []string) {
+	for _, t := range m.dialler.targets {
+		if slices.ContainsFunc(m.dialler.addressesOf(t), func(addr string) bool { return slices.Contains(c.leads, addr) }) {
+			targets = append(targets, t)
+		}
+	}
+	return targets
+}
+
+func (m *Mesh) departed(n Name) {
+	c := m.topo.contacts[m.topo.pins[n]]
+	if c == nil || c.Name != n {
+		return
+	}
+	c.Gone = true
+	if m.present(n) {
+		c.leaving = m.now.Add(departureTime)
+	}
+	m.saveContact(c)
+	m.topo.touch(m.now, 0)
+}
+
+// reviewContacts lists the absent and the gone peers. It allocates new slices because published views share the old ones.
+func (m *Mesh) reviewContacts() {
+	t := &m.topo
+	t.absent, t.gone = nil, nil
+	for k, c := range t.contacts {
+		switch reached := t.crdt.reaches(c.Name); {
+		case reached && !c.Gone, t.pins[c.Name] != k:
+		case !reached:
+			c.leaving = time.Time{}
+			t.absent = append(t.absent, Contact{Key: k, Name: c.Name, Gone: c.Gone, Nickname: c.Nickname, Address: c.Address})
+			if c.Gone {
+				t.gone = append(t.gone, c.Name)
+			}
+		case m.now.Before(c.leaving):
+			t.gcAt = earlier(t.gcAt, c.leaving)
+		default:
+			c.Gone = false
+			m.saveContact(c)
+		}
+	}
+	for _, r := range t.rulings {
+		if _, taken := t.pins[r.Name]; r.Refused && !taken {
+			t.gone = append(t.gone, r.Name)
+		}
+	}
+	slices.SortFunc(t.absent, func(a, b Contact) int { return a.Name.Compare(b.Name) })
+	slices.SortFunc(t.gone, Name.Compare)
+}
+
+// forgetHost drops the contact, the addresses and the targets of a peer that has left or was removed.
+func (m *Mesh) forgetHost(key PublicKey) {
+	c, k := m.topo.contacts[key], &m.dialler
+	if c == nil {
+		return
+	}
+	m.dropContact(key)
+	for _, addr := range c.leads {
+		k.dropFromBook(addr)
+	}
+	m.save(keyAddresses, joinLines(k.book))
+	dropped := m.targetsOf(c)
+	targets := slices.DeleteFunc(slices.Clone(k.targets), func(t string) bool { return slices.Contains(dropped, t) })
+	if len(dropped) > 0 && len(targets) == 0 && !m.cfg.NoDiscovery {
+		targets = m.spareTarget()
+	}
+	m.setTargets(targets)
+}
+
+// spareTarget returns one target in place of the last, if a neighbour can be dialled. Only targets are dialled for ever, so hosts without
+// any could miss each other after an outage. All choose the lowest name, which keeps them in one group.
+func (m *Mesh) spareTarget() []string {
+	for _, c := range m.conns.joined() {
+		switch at, ok := c.listensAt(&c.record.Record); {
+		case !ok:
+		case at.Port() == m.dialler.port:
+			return []string{at.Addr().String()} // an inbound connection serves a target without a port
+		default:
+			return []string{at.String()}
+		}
+	}
+	return nil
+}
