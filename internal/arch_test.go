@@ -137,13 +137,14 @@ var rules = map[string]rule{
 	},
 	"internal/node/mesh": {
 		may: []string{
-			"internal/ticker", "internal/node/config", "internal/node/paths", "internal/node/queue", "internal/api", "internal/store", "peer", "peer/control", "runtime", "runtime/netlink", "runtime/netlink/netns",
+			"internal/ticker", "internal/wait", "internal/node/config", "internal/node/paths", "internal/node/queue", "internal/api", "internal/store", "peer", "peer/control", "runtime", "runtime/netlink", "runtime/netlink/netns",
 		},
 		reason: "membership is independent of containers and names",
 	},
 	"internal/node/calls/callstest": {may: []string{"internal/node/calls", "peer"}, reason: "it stands in for the mesh"},
 	"internal/node/calls":           {may: []string{"internal/api", "internal/node/queue", "peer"}, tests: []string{"internal/node/calls", "internal/node/calls/callstest"}, reason: "calls are independent of their methods"},
 	"internal/node/survey":          {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, tests: []string{"internal/node/calls/callstest"}, reason: "hosts describe themselves"},
+	"internal/node/hosts":           {may: []string{"internal/api", "internal/node/calls", "internal/node/mesh", "internal/wait", "peer"}, reason: "it asks the mesh and the other hosts"},
 	"internal/node/queue":           {reason: "queues are independent of their contents"},
 	"internal/node/trace": {
 		may: []string{
@@ -330,7 +331,7 @@ var rules = map[string]rule{
 	"internal/launch": {
 		may: []string{
 			"internal/node/docker", "internal/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/console", "internal/fileutil",
-			"internal/diskfault", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim", "packaging",
+			"internal/diskfault", "internal/render", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim", "packaging",
 		},
 		tests:  []string{"internal/console/consoletest"},
 		reason: "it runs the node as a whole; options and Podman are given to it",

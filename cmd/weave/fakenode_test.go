@@ -67,7 +67,7 @@ func (n *fakeNode) operations() []api.Handler {
 			n.stop()
 			return nil
 		}),
-		api.Action(api.Reset, func(context.Context, api.None) error {
+		api.Action(api.Reset, func(context.Context, api.ResetRequest) error {
 			defer n.stop()
 			return os.Remove(filepath.Join(n.cfg.Paths.State, fakeStateFile))
 		}),

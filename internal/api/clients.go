@@ -127,6 +127,7 @@ type ClientStatus struct {
 	Addresses []netip.Addr
 	Routes    []netip.Prefix `json:",omitempty"`
 	Exit      bool
+	Subnet    netip.Prefix    `json:",omitzero"` // unless it is the default one
 	Networks  []ClientNetwork `json:",omitempty"`
 	State     ClientState
 	Fault     string    `json:",omitempty"` // why it is unusable, and the remedy

@@ -16,9 +16,22 @@ var (
 	// Stop starts the shutdown and does not wait for it.
 	Stop = Op[None, None]{Route: "POST /stop"}
 	// Reset removes all of weave's interfaces, rules and files, and then is like Stop.
-	Reset = Op[None, None]{Route: "POST /reset"}
+	Reset = Op[ResetRequest, None]{Route: "POST /reset"}
 	// Backup returns a copy of the state file.
 	Backup = Op[None, []byte]{Route: "GET /backup"}
 	// Restart ends the daemon, so that its supervisor starts it with the staged backup.
 	Restart = Op[None, None]{Route: "POST /restart"}
 )
+
+// ResetRequest is the request of Reset.
+type ResetRequest struct {
+	Leave bool `form:"leave,loose"` // all other hosts forget this one, and their targets that led to it
+}
+
+// Restored describes a backup that is staged.
+type Restored struct {
+	Name      string // the peer's
+	Targets   []string
+	Passwords int
+	Outdated  bool // it has a password that was retired since, so the host keeps its present ones
+}

@@ -31,17 +31,22 @@ func (h Host) Summary() HostSummary {
 	if s.Error != "" {
 		return s
 	}
-	ids := map[string]bool{}
-	for _, c := range h.Containers {
-		ids[c.ID] = true
-	}
-	s.Containers, s.Links = len(ids), len(h.Links)
+	s.Containers, s.Links = CountContainers(h.Containers), len(h.Links)
 	for _, l := range h.Links {
 		if l.State == StateEstablished {
 			s.Established++
 		}
 	}
 	return s
+}
+
+// CountContainers returns the number of containers that have the interfaces.
+func CountContainers(interfaces []Interface) int {
+	ids := map[string]bool{}
+	for _, c := range interfaces {
+		ids[c.ID] = true
+	}
+	return len(ids)
 }
 
 // absence says why a host has not described itself, or returns "".

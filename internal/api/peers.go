@@ -17,7 +17,7 @@ var (
 	// Connect adds addresses for the daemon to dial. It adds those that are valid and resolve; the error has a line for each other one. It
 	// warns about targets that refuse the passwords or do not answer.
 	Connect = Op[Targets, Warnings]{Route: "POST /connect"}
-	// Forget removes targets, compared as strings. It warns about those that match nothing.
+	// Forget removes targets, by their text or by the name of their host. It warns about those that match nothing.
 	Forget = Op[Targets, Warnings]{Route: "POST /forget"}
 	// Expel makes all hosts refuse a host, and returns its name.
 	Expel = Op[PeerRef, string]{Route: "POST /expel"}

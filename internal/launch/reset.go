@@ -20,8 +20,8 @@ import (
 
 // Reset removes everything that weave created on the host. It prefers to let the daemon do that, which can inform its peers. With
 // force it also resets a host whose daemon cannot do that.
-func (h *Host) Reset(ctx context.Context, force bool) error {
-	err := h.resetRunning(ctx)
+func (h *Host) Reset(ctx context.Context, q api.ResetRequest, force bool) error {
+	err := h.resetRunning(ctx, q)
 	switch {
 	case err == nil:
 	case errors.Is(err, client.ErrNotRunning) && !force && h.Dirs.Launched():
@@ -66,12 +66,12 @@ func (h *Host) resetUnits(ctx context.Context) (err error) {
 }
 
 // resetRunning asks the running daemon to hand over its addresses and reset, and waits for it to exit.
-func (h *Host) resetRunning(ctx context.Context) error {
+func (h *Host) resetRunning(ctx context.Context, q api.ResetRequest) error {
 	daemon := h.Client()
 	if err := client.Do(ctx, daemon, api.HandOver, api.None{}); err != nil && !IsAbsent(err) {
 		return err
 	}
-	if err := client.Do(ctx, daemon, api.Reset, api.None{}); err != nil {
+	if err := client.Do(ctx, daemon, api.Reset, q); err != nil {
 		return err
 	}
 	h.waitGone(ctx, stopTimeout)

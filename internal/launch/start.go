@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -20,6 +21,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/render"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -48,6 +50,9 @@ var (
 	errInterrupted = console.Exit(console.CodeFailed, "interrupted")
 	errRunning     = console.Exit(console.CodeRunning, alreadyRunning)
 )
+
+// ErrDied is wrapped by the error of a launch whose daemon has failed. The cause is printed by then.
+var ErrDied = errors.New("weave died as it started")
 
 // MakeWay fails if this process may not launch a daemon, as when one runs. A service first stops a marked launch, which it takes over.
 func (h *Host) MakeWay(ctx context.Context, service bool) error {
@@ -94,7 +99,7 @@ func (h *Host) Background(ctx context.Context, opts Options, given Saved, check 
 	return h.conclude(ctx, opts.Node, instance)
 }
 
-// conclude ends a launch whose daemon runs in the background. It prints the ID, saves a port that launch had to choose, and prepares the
+// conclude ends a launch whose daemon runs in the background. It prints the ID or a sentence, saves a port that launch had to choose, and prepares the
 // engines.
 func (h *Host) conclude(ctx context.Context, cfg config.Config, instance string) error {
 	report, running := h.Report(ctx)
@@ -102,7 +107,11 @@ func (h *Host) conclude(ctx context.Context, cfg config.Config, instance string)
 		h.Warn("%s", report.Router.CloneOf)
 	}
 	h.notePassword(cfg)
-	if err := h.Print(instance+"\n", nil); err != nil || !running { // the launch succeeded, even if the daemon has stopped since
+	text := instance + "\n"
+	if running && h.OnTerminal() {
+		text = render.Launched(report)
+	}
+	if err := h.Print(text, nil); err != nil || !running { // the launch succeeded, even if the daemon has stopped since
 		return err
 	}
 	if cfg.PortFound {
@@ -208,7 +217,7 @@ func (h *Host) died(cause string, logStart int64) error {
 	} else if words := strings.TrimSpace(tail(h.Dirs.logPath(), logStart)); words != "" {
 		h.Say(words)
 	}
-	return console.Exit(console.CodeFailed, "weave died as it started. 'weave log' shows its log, "+h.Dirs.logPath()+"\n'weave check' finds what this host lacks")
+	return fmt.Errorf("%w. 'weave log' shows its log, %s\n'weave check' finds what this host lacks", ErrDied, h.Dirs.logPath())
 }
 
 // startSupervisor starts the supervisor in its own session, so that it outlives the terminal. The returned link carries msgReady and its

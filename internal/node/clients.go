@@ -22,7 +22,8 @@ import (
 func (n *node) openClients(_ context.Context, p *part) error {
 	n.clients = clientloop.Open(clientloop.Host{
 		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names, Networks: n.catalogue,
-		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, HostsIn: n.hostsIn, Secrets: n.secrets.ForClients, Log: n.log.With("part", "clients"),
+		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, HostsIn: n.hostsIn,
+		Secrets: n.secrets.ForClients, Comments: n.secrets.Comments, Log: n.log.With("part", "clients"),
 	})
 	wiring := clientloop.Wiring{
 		Data: n.dp, MTU: func() int { return n.cfg.MTU }, Segment: n.holdBridge, Enforce: func(ctx context.Context) { n.policy.Sync(ctx) },

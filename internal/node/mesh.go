@@ -36,18 +36,25 @@ func (n *node) openControl(_ context.Context, p *part) error {
 	p.loop(decide, "manage passwords", n.secrets.Run)
 	p.loop(decide, "watch the host's addresses", func(ctx context.Context) error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
 	p.operations, p.describe, p.warnings = n.secrets.Operations(), n.describeMesh, n.secrets.LaunchWarnings
+	p.reset = func(ctx context.Context) error {
+		if !n.leaving.Load() {
+			return nil
+		}
+		return n.mesh.Leave(ctx) // the later parts have sent their last messages
+	}
 	return nil
 }
 
 func (n *node) meshConfig() peer.Config {
 	cfg := peer.Config{
-		Capabilities: peer.CapNewPassword | peer.CapSegments | peer.CapLight | peer.CapCalls,
+		Capabilities: peer.CapNewPassword | peer.CapSegments | peer.CapLight | peer.CapCalls | peer.CapHosts,
 		Identity:     n.memory.Identity, Name: n.memory.Name, Nickname: n.cfg.Nickname,
 		Incarnation: mathrand.Uint64(), Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, Addresses: n.addresses().Candidates(),
 		NoDiscovery: n.cfg.NoDiscovery, ConnLimit: n.cfg.ConnLimit, Password: n.memory.Password(),
 		Secrets: peer.IDsOf(n.memory.Secrets), Shunned: peer.IDsOf(n.memory.Aside), TrustedSubnets: n.cfg.TrustedSubnets,
 		Settled: n.memory.Settled, MaybeCopied: n.memory.MaybeCopied, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
-		Pins: n.memory.Mesh.Pins, PinsUsed: n.memory.Mesh.PinsUsed, Rulings: n.memory.Mesh.Rulings, Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU),
+		Pins: n.memory.Mesh.Pins, PinsUsed: n.memory.Mesh.PinsUsed, Rulings: n.memory.Mesh.Rulings, Contacts: n.memory.Mesh.Contacts,
+		Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU),
 	}
 	if n.cfg.UsesAES() {
 		cfg.Capabilities |= peer.CapAES

@@ -86,8 +86,8 @@ type node struct {
 	judge      policies.Judge
 	survey     *survey.Survey
 
-	ready, resetting, restoring atomic.Bool
-	stop                        context.CancelFunc
+	ready, resetting, leaving, restoring atomic.Bool
+	stop                                 context.CancelFunc
 }
 
 // An entry is a part that a daemon may have.
@@ -140,6 +140,7 @@ func (n *node) networkParts() []entry {
 		{"open calls between hosts", always, n.openCalls},
 		{"open the status", always, n.openStatus},
 		{"open the survey", always, n.openSurvey},
+		{"open the list of hosts", always, n.openHosts},
 		{"open the list of flows", always, n.openFlows},
 		{"open captures", always, n.openCapture},
 		{"open traces", always, n.openTrace},
@@ -240,7 +241,8 @@ func (n *node) openAPI(_ context.Context, p *part) error {
 			n.stop() // the server still answers the requests in flight
 			return nil
 		}),
-		api.Action(api.Reset, func(ctx context.Context, _ api.None) error {
+		api.Action(api.Reset, func(ctx context.Context, q api.ResetRequest) error {
+			n.leaving.Store(q.Leave)
 			n.resetting.Store(true) // the state file is removed as the daemon exits
 			err := n.parts.reset(ctx)
 			if err == nil {

@@ -67,8 +67,15 @@ func Backup(stateDir string, w io.Writer) error {
 }
 
 // Restore stages a backup, which replaces the state file when the daemon next starts.
-func Restore(stateDir string, backup io.Reader) error {
-	return store.Restore(config.Paths{State: stateDir}.Store(), backup)
+// It revives no password that the present state knows as retired.
+func Restore(stateDir string, backup io.Reader) (r api.Restored, _ error) {
+	path := config.Paths{State: stateDir}.Store()
+	present, _ := store.Peek(path) // it may be missing or damaged
+	err := store.Restore(path, backup, func(values map[string][]byte) (saves []store.Save) {
+		r, saves = mesh.Restore(values, present)
+		return saves
+	})
+	return r, err
 }
 
 // LastMachine describes the machine on which the state last ran, even while a daemon has it open. See mesh.LastMachine.

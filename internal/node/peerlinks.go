@@ -23,7 +23,7 @@ func (n *node) describeLinks(v *peer.View, nicks map[peer.Name]string) []api.Lin
 			r.Describe(&l, nicks)
 			delete(reports, to)
 		}
-		if l.Problem == "" && l.Trouble() != "" {
+		if l.Problem == "" && l.Trouble() != "" && !isChosen(v, l) {
 			l.Problem, l.Remedy = l.Trouble(), pathRemedy(v, to, l)
 		}
 		all = append(all, l)
@@ -42,11 +42,17 @@ func (n *node) describeLinks(v *peer.View, nicks map[peer.Name]string) []api.Lin
 	}
 	owners := sync.OnceValue(n.rangeOwners)
 	for _, c := range v.Connections {
-		if c.Peer.IsZero() && !c.Needless && !joined[c.Expected] {
+		if c.Peer.IsZero() && !c.Needless && !joined[c.Expected] && !v.Refused {
 			all = append(all, dialledLink(v, c, cmp.Or(nicks[c.Expected], owners()[c.Expected])))
 		}
 	}
 	return api.JoinLinks(all)
+}
+
+// isChosen reports whether a link takes a detour without any fault: it is faster, or --no-discovery asks for it.
+func isChosen(v *peer.View, l api.Link) bool {
+	connected := func(n peer.Neighbour) bool { return n.Name.String() == l.Peer }
+	return l.Path == "relayed" && (l.Reason == paths.TextSlower || v.NoDiscovery && !slices.ContainsFunc(v.Neighbours, connected))
 }
 
 // pathRemedy returns the remedy for the Trouble of a link to a peer, or "".
@@ -87,6 +93,8 @@ func dialledLink(v *peer.View, c peer.ConnView, nickname string) api.Link {
 	case c.Cause == "": // the reason is weave's own, or the other host's
 	case alive:
 		l.Problem, l.Remedy = "no connection by TCP, so the hosts depend on a third", "open TCP port "+port+" between the hosts"
+	case slices.Contains(v.Gone, c.Expected):
+		l.Problem, l.Remedy = "the host at "+c.Address+" is gone", "launch weave there, or run 'weave forget "+c.Expected.String()+"'"
 	case c.Cause == peer.CauseClosed:
 		l.Problem, l.Remedy = "nothing listens at "+c.Address, "launch weave there, or remove the address with 'weave forget'"
 	default:

@@ -35,3 +35,21 @@ func TestLinksInPlainWords(t *testing.T) {
 	v.Connections = []peer.ConnView{{Expected: alive, Reason: "timeout"}}
 	remedy("no answer", "open TCP and UDP port 7000 between the hosts")
 }
+
+func TestChosenDetoursAreNoProblem(t *testing.T) {
+	neighbour := peer.Neighbour{PeerView: &peer.PeerView{Name: peer.Name{2}}}
+	for i, c := range []struct {
+		view   peer.View
+		reason string
+		want   bool
+	}{
+		{peer.View{}, paths.TextSlower, true},
+		{peer.View{}, "no address known", false},
+		{peer.View{NoDiscovery: true}, "no address known", true},
+		{peer.View{NoDiscovery: true, Neighbours: []peer.Neighbour{neighbour}}, "no answer by UDP at 1 address", false},
+	} {
+		if got := isChosen(&c.view, api.Link{Peer: neighbour.Name.String(), Path: "relayed", Reason: c.reason}); got != c.want {
+			t.Errorf("case %d: got %v", i, got)
+		}
+	}
+}

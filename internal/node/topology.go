@@ -17,6 +17,9 @@ func (n *node) describeMesh(_ context.Context, d *api.Description) {
 	v := n.mesh.View.Load()
 	nicks := nicknames(v)
 	d.AddProblems(api.ProblemClone, v.CloneOf)
+	if v.Refused {
+		d.AddProblems(api.ProblemLink, "this host was removed from the network; run 'weave leave' here, or 'weave admit "+v.Self.Name.String()+"' on another host")
+	}
 	d.AddProblems(api.ProblemPassword, n.secrets.Warnings()...)
 	d.Reachable, d.Links, d.Router.TrustedSubnets = len(v.Peers), n.describeLinks(v, nicks), api.Texts(n.cfg.TrustedSubnets)
 	d.Router.Mesh = api.Mesh{

@@ -10,6 +10,7 @@ import (
 	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/capture"
 	"weave.example/weave/internal/node/flows"
+	"weave.example/weave/internal/node/hosts"
 	"weave.example/weave/internal/node/status"
 	"weave.example/weave/internal/node/survey"
 	"weave.example/weave/peer"
@@ -56,6 +57,12 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 	n.onChange(func(...string) { n.survey.Changed() })
 	p.loop(answer, "note lost hosts", n.survey.Run)
 	p.operations = n.survey.Operations()
+	return nil
+}
+
+// openHosts lets this host list and remove hosts, and change the password of all.
+func (n *node) openHosts(_ context.Context, p *part) error {
+	p.operations = (&hosts.Hosts{Mesh: n.mesh, Secrets: n.secrets, Calls: n.calls, Survey: n.survey.Survey}).Operations()
 	return nil
 }
 

@@ -23,13 +23,13 @@ func Containers(containers []api.Container, q api.ContainersRequest) string {
 	return b.String()
 }
 
-// ContainerTable is like Containers, with a header and in columns.
-func ContainerTable(containers []api.Container, q api.ContainersRequest) string {
+// ContainerTable is like Containers, with a header, in columns, and with the network of each interface.
+func ContainerTable(containers []api.Container, q api.ContainersRequest, networkOf func(api.Container) string) string {
 	t := table{dash: true}
 	for _, c := range containers {
-		t.add(shownID(c, q), c.Name, c.MAC, strings.Join(api.Texts(c.Addresses), " ")+healthMark(c.Health, api.FormTable))
+		t.add(shownID(c, q), c.Name, networkOf(c), c.MAC, strings.Join(api.Texts(c.Addresses), " ")+healthMark(c.Health, api.FormTable))
 	}
-	return t.headed("ID", "NAME", "MAC", "ADDRESSES")
+	return t.headed("ID", "NAME", "NETWORK", "MAC", "ADDRESSES")
 }
 
 func shownID(c api.Container, q api.ContainersRequest) string {

@@ -79,9 +79,12 @@ func Passwords(all []api.Password, form api.Form) string {
 	if form == api.FormTable {
 		var t table
 		for _, p := range all {
-			t.add(p.ID, fmt.Sprintf("%d of %d peers", p.Accepted, p.Peers))
+			t.add(p.ID, fmt.Sprintf("%d of %d peers", p.Accepted, p.Peers), api.Listed(p.Hosts))
+			if p.Retired {
+				t.note("retired, but it admits hosts until they run 'weave password retire " + p.ID + "'")
+			}
 		}
-		return t.headed("ID", "ACCEPTED BY")
+		return t.headed("ID", "ACCEPTED BY", "HOSTS")
 	}
 	var b strings.Builder
 	for _, p := range all {

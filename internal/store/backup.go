@@ -51,8 +51,8 @@ func (d *database) copy(w io.Writer) error {
 }
 
 // Restore stages a backup to replace the state file at path at the next Open. If the backup is unusable, it returns an error and changes
-// nothing.
-func Restore(path string, backup io.Reader) error {
+// nothing. amend, unless nil, gets the backup's values and returns changes to the staged copy.
+func Restore(path string, backup io.Reader, amend func(values map[string][]byte) []Save) error {
 	if err := prepareDir(filepath.Dir(path)); err != nil {
 		return err
 	}
@@ -69,10 +69,24 @@ func Restore(path string, backup io.Reader) error {
 	if err := check(f.Name(), size); err != nil {
 		return err
 	}
+	if err := amendFile(f.Name(), amend); err != nil {
+		return explain(path, err)
+	}
 	if err := os.Rename(f.Name(), path+restored); err != nil {
 		return explain(path, err)
 	}
 	return syncDir(filepath.Dir(path))
+}
+
+func amendFile(path string, amend func(map[string][]byte) []Save) error {
+	if amend == nil {
+		return nil
+	}
+	d, values, err := openDatabase(path, lockTimeout, false)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.write(amend(values)), d.close())
 }
 
 // check returns an error if the file at path is not a usable backup.
@@ -111,9 +125,8 @@ func Remove(path string) error {
 	return errors.Join(errs...)
 }
 
-// Peek returns the value of key in the file at path, or nil. It reads a copy, so a daemon may have the file open. It can fail while that
-// daemon writes.
-func Peek(path, key string) ([]byte, error) {
+// Peek returns the values in the file at path. It reads a copy, so a daemon may have the file open. It can fail while that daemon writes.
+func Peek(path string) (map[string][]byte, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -132,5 +145,5 @@ func Peek(path, key string) ([]byte, error) {
 		return nil, err
 	}
 	defer d.close()
-	return values[key], nil
+	return values, nil
 }

@@ -50,7 +50,7 @@ func TestBackupAndRestore(t *testing.T) {
 	for name, backup := range map[string]*bytes.Buffer{"live": &live, "closed": &closed} {
 		path := filepath.Join(dir, name)
 		other := fill(t, path, map[string]string{"x": "other", "w": "other"})
-		if err := Restore(path, backup); err != nil {
+		if err := Restore(path, backup, nil); err != nil {
 			t.Fatal(err)
 		}
 		if v, _ := other.Get("x"); string(v) != "other" || !RestorePending(path) {
@@ -111,7 +111,7 @@ func TestBadBackups(t *testing.T) {
 		}),
 	} {
 		path := filepath.Join(dir, "none", "b")
-		err := Restore(path, bytes.NewReader(backup))
+		err := Restore(path, bytes.NewReader(backup), nil)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}

@@ -176,7 +176,7 @@ func TestDamage(t *testing.T) {
 		if err := BackupFile(path, io.Discard); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: backup: %v", name, err)
 		}
-		if err := Restore(path, bytes.NewReader(content)); err == nil || strings.Contains(err.Error(), "too small") {
+		if err := Restore(path, bytes.NewReader(content), nil); err == nil || strings.Contains(err.Error(), "too small") {
 			t.Errorf("%s: as a backup: %v", name, err)
 		}
 		if after, err := os.ReadFile(path); err != nil || !bytes.Equal(after, content) {

@@ -50,7 +50,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Containers on {{ $labels.instance }} wait for addresses."
-          remedy: "'weave ipam check' there says what they wait for. Start the missing hosts, or remove dead ones with 'weave rmpeer'."
+          remedy: "'weave ipam check' there says what they wait for. Start the missing hosts, or remove dead ones with 'weave remove'."
 
       - alert: WeaveServiceDown
         expr: max without (target, address) (weave_service_target_up) == 0
@@ -66,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps dialling an address without success."
-          remedy: "'weave status connections' there gives the reason. If the host is gone for good, run 'weave forget'."
+          remedy: "'weave status connections' there gives the reason. If the host is gone for good, run 'weave remove'."
 
       - alert: WeaveConnectionsFlap
         expr: increase(weave_connection_terminations_total[15m]) > 3 * weave_peers
@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Hosts that {{ $labels.instance }} cannot reach own most of the address range."
-          remedy: "'weave status ipam' lists them. Start them, or run 'weave rmpeer' on one host if they are gone for good."
+          remedy: "'weave status ipam' lists them. Start them, or run 'weave remove' on one host if they are gone for good."
 
       - alert: WeaveAddressRangeDisagreement
         expr: weave_ipam_disagreements > 0

@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/wait"
 )
 
@@ -91,9 +92,11 @@ func (inv *invocation) restore(c *cli.Context) error {
 	if err := inv.Dirs.Prepare(); err != nil {
 		return inv.Dirs.Explain(err)
 	}
-	if err := node.Restore(inv.Dirs.State, in); err != nil {
+	restored, err := node.Restore(inv.Dirs.State, in)
+	if err != nil {
 		return fmt.Errorf("%s cannot be restored, and nothing was changed: %w", path, err)
 	}
+	inv.Say(render.Restored(restored))
 	if !running {
 		inv.Say("'weave launch --resume' starts weave with this state.")
 		return nil

@@ -91,7 +91,7 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	if inv.Dirs, err = launch.FindDirs(); err != nil && verb != "lab" { // a lab has no directories
 		return err
 	}
-	if v.Name == "launch" || v.Name == "restore" { // these create state
+	if v.Name == "launch" || v.Name == "join" || v.Name == "restore" { // these create state
 		if err := inv.ClaimState(); err != nil {
 			return err
 		}
@@ -144,6 +144,7 @@ func (inv *invocation) verbs() []*cli.Command {
 		under("Daemon", inv.stopVerbs()...),
 		under("Daemon", inv.backupVerbs()...),
 		under("Daemon", inv.migrateVerb()),
+		under("Peers", inv.memberVerbs()...),
 		under("Peers", inv.peerVerbs()...),
 		inv.notOnGateway(
 			under("Containers", inv.attachVerbs()...),

@@ -62,7 +62,7 @@ const (
 	overviewTemplate = `Usage: weave <command> [options] [arguments]
 
 weave joins containers on any number of hosts into one network.
-Run 'weave launch' on the first host, and 'weave launch <first host>' on the others.
+Run 'weave launch' on the first host, and 'weave invite' there prints the command for the others.
 {{template "lists" commandLists .VisibleCommands}}
 'weave <command> --help' explains a command and its options.
 
@@ -100,7 +100,7 @@ func renderHelp(template string, data any) string {
 }
 
 // commonVerbs lists the commands that the overview begins with, in the order in which a new user needs them.
-var commonVerbs = []string{"launch", "invite", "status", "env", "attach", "ps", "expose", "ui", "check", "trace", "stop", "reset"}
+var commonVerbs = []string{"launch", "invite", "join", "hosts", "leave", "remove", "password", "status", "ps", "expose", "ui", "check", "trace", "stop"}
 
 // commandLists returns one row for each command: first those of commonVerbs, then the others by category.
 func commandLists(verbs []*cli.Command) []list {

@@ -18,15 +18,11 @@ func (inv *invocation) inviteVerb() *cli.Command {
 			&cli.StringFlag{Name: "for", Usage: "let in any number of hosts for this `time`, such as 2h", DefaultText: "one host, within a day"},
 			&cli.BoolFlag{Name: "cancel", Usage: "withdraw this host's invitations"},
 		},
-		Description: "<address> is where the new host reaches this one. If the network has no password, this generates one,\n" +
-			"and every host stops using the unencrypted kernel path.",
+		Description: "<address> is where the new host reaches this one. If the network has no password, this generates one.\n" +
+			"In a pipe the command is 'weave launch --join', which earlier releases know too.",
 		Action: inv.invite,
 	}
 }
-
-// stepBackNote is printed when invite generates the network's password. A release without invitations needs a password that the user knows.
-const stepBackNote = "weave never shows this password. If you downgrade a host to a release without 'weave invite', first add one of your own\n" +
-	"('weave password add --file FILE'), and launch that release with it."
 
 // invite prints the command with which another host joins. Nothing else goes to standard output, so that users can pass it on unchanged.
 func (inv *invocation) invite(c *cli.Context) error {
@@ -50,9 +46,13 @@ func (inv *invocation) invite(c *cli.Context) error {
 		return err
 	}
 	if first {
-		inv.Say(firstPasswordNote + "\n" + stepBackNote)
+		inv.Say(firstPasswordNote)
 	}
-	return inv.Print("weave launch --join "+quoted(invitation)+"\n", nil)
+	command := "weave launch --join " // scripts take it apart, and earlier releases run it
+	if inv.OnTerminal() {
+		command = "weave join "
+	}
+	return inv.Print(command+quoted(invitation)+"\n", nil)
 }
 
 // quoted quotes an invitation for the shell if needed. zsh would expand the brackets of an IPv6 address as a file pattern.

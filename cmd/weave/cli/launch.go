@@ -17,7 +17,7 @@ import (
 func (inv *invocation) launchVerb() *cli.Command {
 	return &cli.Command{
 		Name: "launch", ArgsUsage: "[<peer> ...]", Usage: "start weave on this host and connect to peers", Flags: launchFlags(),
-		Description: "Prints the daemon's id. One peer that is already in the network is enough.\n" +
+		Description: "In a pipe it prints the daemon's id. One peer that is already in the network is enough.\n" +
 			"Under systemd the daemon runs in weave.service, and also takes options from weave.conf.\n" +
 			"With --runtime=podman it also sets Podman up; 'weave reset' undoes that.\n" +
 			"A password encrypts all traffic, which is slower: every host stops using the unencrypted kernel path.",

@@ -64,6 +64,7 @@ func serveLists(t *testing.T, inhabited bool) {
 	var clients []api.ClientStatus
 	var flows []api.SeenFlow
 	var policy api.PolicyStatus
+	var hosts api.HostList
 	if inhabited {
 		report.Networks = []api.NetworkStatus{{Name: "shop", Subnets: []string{"10.8.0.0/24"}}, {Name: "idle"}}
 		survey.Networks = []api.SurveyNetwork{{Name: "weave"}, {Name: "shop"}, {Name: "idle"}}
@@ -77,12 +78,12 @@ func serveLists(t *testing.T, inhabited bool) {
 		report.Router.Targets, report.Router.Peers = []string{"host2"}, []api.Peer{{Name: "01"}}
 		report.Router.Connections, report.IPAM.Entries = []api.Connection{{Address: "host2"}}, []api.IPAMEntry{{Peer: "01"}}
 		passwords, clients, flows = []api.Password{{ID: "ab"}}, []api.ClientStatus{{Name: "phone"}}, []api.SeenFlow{{}}
-		policy.Default = "deny"
+		policy.Default, hosts.Hosts = "deny", []api.ListedHost{{Name: "01", Self: true}}
 	}
 	clitest.Serve(t,
 		answer(api.GetReport, report), answer(api.GetSurvey, survey), answer(api.ListContainers, containers), answer(api.ListServices, services),
 		answer(api.ListPasswords, passwords), answer(api.ListClients, clients), answer(api.GetPolicyStatus, policy),
-		answer(api.TestPolicy, api.PolicyVerdict{Allowed: true}), answer(api.RepairSpace, ""),
+		answer(api.TestPolicy, api.PolicyVerdict{Allowed: true}), answer(api.RepairSpace, ""), answer(api.ListHosts, hosts),
 		answer(api.WatchFlows, func(_ context.Context, send func(api.FlowsUpdate) error) error {
 			return send(api.FlowsUpdate{Flows: flows, Done: true})
 		}),
@@ -115,8 +116,9 @@ var listings = []struct {
 	released bool   // earlier releases print the header into a pipe too
 	network  bool   // the command selects the rows of --network
 }{
-	{line: "ps", header: "ID +NAME +MAC +ADDRESSES", network: true},
+	{line: "ps", header: "ID +NAME +NETWORK +MAC +ADDRESSES", network: true},
 	{line: "ps --all-hosts", header: "HOST +CONTAINER .*", released: true, network: true},
+	{line: "hosts", header: "HOST +ADDRESS +STATE +PATH +RTT +CONTAINERS +VERSION"},
 	{line: "status"},
 	{line: "status --all-hosts", header: "HOST +NAME .*", released: true},
 	{line: "status targets", header: "TARGET"},
@@ -127,7 +129,7 @@ var listings = []struct {
 	{line: "status ipam", header: "PEER +SHARE"},
 	{line: "status networks", header: "NETWORK +SUBNET .*", released: true},
 	{line: "service list", header: "KIND +PROTOCOL +SERVICE +TARGET +ADDRESS +STATE +NETWORK", network: true},
-	{line: "password list", header: "ID +ACCEPTED BY"},
+	{line: "password list", header: "ID +ACCEPTED BY +HOSTS"},
 	{line: "client list", header: "NAME +ADDRESS .*", released: true},
 	{line: "policy status", header: "LINE +RULE .*", released: true},
 	{line: "policy test web db"},

@@ -16,9 +16,8 @@ import (
 	"weave.example/weave/internal/textfile"
 )
 
-// firstPasswordNote says what the first password of a running network does to the kernel path.
-const firstPasswordNote = "The network has a password now, so all its hosts leave the clear kernel path for user space, which is slower.\n" +
-	"Launch them again to get the kernel path back, encrypted by IPsec or WireGuard."
+// firstPasswordNote says what the first password of a running network does.
+const firstPasswordNote = "The network has a password now, and its hosts encrypt their traffic."
 
 // lacksPassword reports whether a daemon runs without a password.
 func (inv *invocation) lacksPassword(ctx context.Context) bool {
@@ -26,7 +25,7 @@ func (inv *invocation) lacksPassword(ctx context.Context) bool {
 	return err == nil && len(list) == 0
 }
 
-// addPassword adds a password. If it is the network's first, addPassword explains the effect on the kernel path.
+// addPassword adds a password. If it is the network's first, addPassword says so.
 func (inv *invocation) addPassword(ctx context.Context, password string) error {
 	first := inv.lacksPassword(ctx)
 	err := client.Do(ctx, inv.Client(), api.AddPassword, api.PasswordRequest{Password: password})
@@ -58,18 +57,30 @@ func (inv *invocation) passwordSubcommands() []*cli.Command {
 		return client.Do(ctx, inv.Client(), api.RetirePassword, api.PasswordRequest{Password: which})
 	}
 	return []*cli.Command{
-		{Name: "add", ArgsUsage: "[<password>]", Usage: "accept another password", Action: change(inv.addPassword)},
-		{Name: "retire", ArgsUsage: "[<password>|<id>]", Usage: "stop accepting a password", Action: change(retire)},
+		inv.rotateVerb(),
+		{Name: "add", ArgsUsage: "[<password>]", Usage: "accept another password on this host", Action: change(inv.addPassword)},
+		{Name: "retire", ArgsUsage: "[<password>|<id>]", Usage: "stop accepting a password on this host", Action: change(retire)},
 		listing(&cli.Command{
-			Name: "list", Aliases: []string{"ls"}, Usage: "list accepted passwords, and how many peers accept each",
+			Name: "list", Aliases: []string{"ls"}, Usage: "list the passwords that any host accepts",
 			Action: func(c *cli.Context) error {
 				list, err := client.Get(c.Context, inv.Client(), api.ListPasswords)
 				if err != nil {
 					return err
 				}
+				if inv.OnTerminal() && len(list) > 0 {
+					defer inv.warnOfAbsent(c.Context)
+				}
 				return printList(inv, c, list, render.Passwords(list, inv.form()))
 			},
 		}),
+	}
+}
+
+// warnOfAbsent names the hosts whose passwords are not known.
+func (inv *invocation) warnOfAbsent(ctx context.Context) {
+	list, _ := inv.listHosts(ctx) // only for the warning
+	if absent := otherHosts(list, func(h api.ListedHost) bool { return !isUp(h) }); len(absent) > 0 {
+		inv.Warn("these hosts are absent, and may accept other passwords: %s", api.Listed(absent))
 	}
 }
 
@@ -92,7 +103,7 @@ func onePassword(c *cli.Context) (string, error) {
 		return "", fmt.Errorf("%s holds %d passwords, should be one", c.String("file"), len(words))
 	}
 	for _, d := range doubts {
-		if !d.Comment && c.Command.Name == "add" {
+		if !d.Comment && c.Command.Name != "retire" {
 			fmt.Fprintln(c.App.ErrWriter, "WARNING:", render.Visible(d.Warning))
 		}
 	}

@@ -21,8 +21,7 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 			Name: "connect", ArgsUsage: "[<peer> ...]", Usage: "connect to more peers", Action: inv.connect,
 			Flags: []cli.Flag{&cli.BoolFlag{Name: "replace", Usage: "replace the list of peers"}},
 		},
-		inv.inviteVerb(),
-		{Name: "forget", ArgsUsage: "<peer> ...", Usage: "stop dialling peers", Action: inv.forget},
+		{Name: "forget", ArgsUsage: "<peer> ...", Usage: "stop dialling peers, by address or by name", Action: inv.forget},
 		{
 			Name: "rmpeer", ArgsUsage: "<peer-id> ...", Usage: "take over the addresses of dead peers", Flags: []cli.Flag{waitFlag()},
 			Description: "Do not remove a peer that is alive but cut off: both sides would allocate the same addresses.", Action: inv.rmpeer,
@@ -31,7 +30,7 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 			Name: "expel", ArgsUsage: "<peer-id> ...", Usage: "cut hosts off from the network, and take over their addresses", Flags: []cli.Flag{waitFlag()},
 			Description: "All hosts refuse them until 'weave admit'. Change the password too, or they can join again with a new key.", Action: inv.expel,
 		},
-		{Name: "admit", ArgsUsage: "<peer-id> ...", Usage: "let in hosts that were expelled, or reinstalled under their old name", Action: inv.admit},
+		{Name: "admit", ArgsUsage: "<peer-id> ...", Usage: "let in hosts that were removed or expelled, or reinstalled under their old name", Action: inv.admit},
 		{Name: "prime", Usage: "wait until the peers have divided the address range", Flags: []cli.Flag{waitFlag()}, Action: inv.prime},
 		{
 			Name: "ipam", Usage: "check how the peers divide the address range",
@@ -64,18 +63,23 @@ func (inv *invocation) expel(c *cli.Context) error {
 			return err
 		}
 		inv.warnOfClients(c.Context, peer, name)
-		text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) {
-			return client.Text(ctx, inv.quietClient(), api.RemovePeer, api.PeerRef{Peer: name}) // the host need not own addresses
-		})
-		if err != nil && !launch.IsAbsent(err) { // absent: this daemon does not allocate addresses
-			_, message := inv.outcome(err)
-			return console.Exit(console.CodeFailed, fmt.Sprintf("%s is expelled, but its addresses are not taken over: %s\nTry 'weave rmpeer %s'", peer, message, name))
-		}
-		if err := inv.Print(text, nil); err != nil {
+		if err := inv.Print(inv.takeOver(c, peer, name)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// takeOver takes over the addresses of an expelled host, and returns the text of rmpeer. peer is what the user calls it.
+func (inv *invocation) takeOver(c *cli.Context, peer, name string) (string, error) {
+	text, err := inv.callWithProgress(c, func(ctx context.Context) (string, error) {
+		return client.Text(ctx, inv.quietClient(), api.RemovePeer, api.PeerRef{Peer: name}) // the host need not own addresses
+	})
+	if err != nil && !launch.IsAbsent(err) { // absent: this daemon does not allocate addresses
+		_, message := inv.outcome(err)
+		return "", console.Exit(console.CodeFailed, fmt.Sprintf("%s is expelled, but its addresses are not taken over: %s\nTry 'weave rmpeer %s'", peer, message, name))
+	}
+	return text, nil
 }
 
 // warnOfClients lists the clients that an expelled host added. They stay in the network, and that host may have their keys. peer is the

@@ -49,7 +49,13 @@ func (inv *invocation) ps(c *cli.Context) error {
 			list.Containers = slices.DeleteFunc(list.Containers, func(one api.Container) bool { return networkOf(survey.Hosts, one) != network })
 		}
 		if inv.OnTerminal() {
-			return inv.Print(render.ContainerTable(list.Containers, q), nil)
+			own, err := client.Get(c.Context, inv.Client(), api.GetHost)
+			return inv.Print(render.ContainerTable(list.Containers, q, func(one api.Container) string {
+				if err != nil { // the other columns are still of use
+					return ""
+				}
+				return networkOf([]api.Host{own}, one)
+			}), nil)
 		}
 		return inv.Print(render.Containers(list.Containers, q), nil)
 	})

@@ -24,11 +24,12 @@ func (inv *invocation) statusVerb() *cli.Command {
 			&cli.BoolFlag{Name: "all-hosts", Usage: "ask every host; the summary is one row per host"},
 			&cli.BoolFlag{Name: "watch", Usage: "show each change until Ctrl-C; with --json, one value per line"},
 		},
-		Description: "--network is for the part dns.",
+		Description: "On a terminal the summary has hosts, networks and problems. In a pipe it has this host's details, as in Weave Net.\n" +
+			"--network is for the part dns.",
 	})
 }
 
-// status prints the daemon's status. The summary has an empty line before and after it. Every failure has exit code 1.
+// status prints the daemon's status. In a pipe the summary has an empty line before and after it. Every failure has exit code 1.
 func (inv *invocation) status(c *cli.Context) error {
 	sub := strings.Join(c.Args().Slice(), " ")
 	if c.Bool("all-hosts") || c.Bool("json") || c.Bool("watch") || c.IsSet("network") {
@@ -45,7 +46,11 @@ func (inv *invocation) status(c *cli.Context) error {
 	}
 	var text string
 	var err error
+	if sub == "" && inv.OnTerminal() {
+		text, _ = forPeople(c.Context, inv.Client())
+	}
 	switch {
+	case text != "":
 	case sub == "":
 		text, err = client.Text(c.Context, inv.Client(), api.GetSummary, api.None{})
 		text = "\n" + text + "\n"
@@ -62,6 +67,19 @@ func (inv *invocation) status(c *cli.Context) error {
 		return invalidPart(c, sub)
 	}
 	return console.Exit(console.CodeFailed, message)
+}
+
+// forPeople returns the summary for a terminal, and the number of hosts. It returns "" if the daemon is not ready, or of an earlier release.
+func forPeople(ctx context.Context, daemon *client.Client) (text string, hosts int) {
+	report, err := client.Get(ctx, daemon, api.GetReport)
+	if err != nil || !report.Ready {
+		return "", 0
+	}
+	list, err := client.Get(ctx, daemon, api.ListHosts)
+	if err != nil {
+		return "", 0
+	}
+	return render.Overview(report, list), len(list.Hosts)
 }
 
 func invalidPart(c *cli.Context, part string) error {
@@ -92,6 +110,11 @@ type statusQuery struct {
 
 // fetch returns the output, and the number of hosts that were asked.
 func (s statusQuery) fetch(ctx context.Context) (text string, hosts int, err error) {
+	if s.Part == "" && s.Form == api.FormTable && !s.allHosts {
+		if text, hosts = forPeople(ctx, s.client); text != "" {
+			return text, hosts, nil
+		}
+	}
 	switch {
 	case !s.allHosts:
 		report, err := s.report(ctx) // the daemon of an earlier release serves only the text

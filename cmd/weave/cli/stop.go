@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/migrate"
@@ -65,8 +66,13 @@ func (inv *invocation) restart(c *cli.Context) error {
 
 // resume calls action with the command line of 'weave launch --resume'.
 func (inv *invocation) resume(ctx context.Context, action cli.ActionFunc) error {
+	return inv.asLaunch(ctx, action, "--resume")
+}
+
+// asLaunch calls action with the command line of 'weave launch' and flags.
+func (inv *invocation) asLaunch(ctx context.Context, action cli.ActionFunc, flags ...string) error {
 	verb := &cli.Command{Name: "launch", Flags: launchFlags(), Action: action}
-	return newApp([]*cli.Command{verb}, inv.Stderr).RunContext(ctx, []string{"weave", "launch", "--resume"})
+	return newApp([]*cli.Command{verb}, inv.Stderr).RunContext(ctx, append([]string{"weave", "launch"}, flags...))
 }
 
 // checkOptions reads the options of a launch while a daemon still runs.
@@ -90,8 +96,12 @@ func (inv *invocation) checkOptions(c *cli.Context) error {
 }
 
 func (inv *invocation) reset(c *cli.Context) error {
-	if err := cmp.Or(migrate.CheckFinished(inv.Dirs), migrate.Obstacle(c.Context, inv.Dirs, dockerEndpoint())); err != nil {
+	return inv.resetHost(c.Context, api.ResetRequest{}, c.Bool("force"))
+}
+
+func (inv *invocation) resetHost(ctx context.Context, q api.ResetRequest, force bool) error {
+	if err := cmp.Or(migrate.CheckFinished(inv.Dirs), migrate.Obstacle(ctx, inv.Dirs, dockerEndpoint())); err != nil {
 		return err
 	}
-	return inv.Reset(c.Context, c.Bool("force"))
+	return inv.Reset(ctx, q, force)
 }

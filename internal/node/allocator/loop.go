@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,6 +33,7 @@ type Loop struct {
 	mesh     *mesh.Loop
 	log      *slog.Logger
 	reported ipam.Reachable
+	last     *ipam.View // see noteGone
 
 	Warnings []string // for launch; set by Open
 
@@ -100,6 +102,9 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 	for _, e := range fx.Events {
 		out.After = append(out.After, func(ctx context.Context) { l.log.Log(ctx, slog.Level(e.Level), e.Text, e.Attrs...) })
 	}
+	if fx.Publish != nil {
+		l.noteGone(fx.Publish)
+	}
 	if l.others.Readdress == nil {
 		return out
 	}
@@ -107,6 +112,19 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 		out.After = append(out.After, func(ctx context.Context) { l.background.Go(func() { l.others.Readdress(ctx, h) }) })
 	}
 	return out
+}
+
+// noteGone tells the mesh of the owners that have been removed since the last view. So it also learns of those that went while this host
+// was down.
+func (l *Loop) noteGone(v *ipam.View) {
+	last := l.last
+	l.last = v
+	for m := range v.Gone {
+		owns := func(s ipam.SegmentView) bool { return s.Owner == m.Name }
+		if last != nil && !last.Gone[m] && slices.ContainsFunc(last.Segments, owns) && !slices.ContainsFunc(v.Segments, owns) {
+			l.mesh.Removed(m.Name)
+		}
+	}
 }
 
 // reply is the core's reply, or the store's error in its place.

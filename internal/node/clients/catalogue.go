@@ -35,9 +35,9 @@ type Host struct {
 	Subnets func() []netip.Prefix
 	// HostsIn names a LAN or an address of the hosts that a site overlaps, or returns "".
 	HostsIn func(site netip.Prefix) string
-	// Secrets returns the passwords under which clients may have been added.
-	Secrets func() []peer.Secret
-	Log     *slog.Logger
+	// Secrets returns the passwords under which clients may have been added, and Comments those of them that are comment lines.
+	Secrets, Comments func() []peer.Secret
+	Log               *slog.Logger
 }
 
 // Networks is the catalogue of networks.

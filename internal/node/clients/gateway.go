@@ -54,10 +54,10 @@ func NewGateway(c *Catalogue, w Wiring) *Gateway {
 		identities: map[clients.Identity]*identity{}, stations: map[string]*gateway.Station{}, guests: map[string]*guest{}, keys: map[uint32]datapath.ClientKey{},
 	}
 	g.links = links{Wiring: w, names: c.Names, neighbours: &g.neighbours, log: c.Log, open: map[gateway.Link]*link{}, failed: map[gateway.Link]time.Time{}}
-	var secrets []peer.SecretID
-	c.Mesh.WatchView(func(v *peer.View) {
-		if !slices.Equal(secrets, v.Self.Secrets) {
-			secrets = v.Self.Secrets
+	var secrets []peer.Secret
+	c.Mesh.WatchView(func(*peer.View) { // a view follows each change of the passwords
+		if now := c.Secrets(); !slices.Equal(secrets, now) {
+			secrets = now
 			queue.Wake(g.rekey)
 		}
 	})

@@ -36,6 +36,9 @@ func (c *Catalogue) ListClients() []api.ClientStatus {
 			Expires: s.Expires, AddedBy: s.Creator.String(), LastHandshake: s.Visit.Handshake, Received: s.Visit.Received, Sent: s.Visit.Sent,
 			Networks: describeNetworks(&s, r.of[s.ID]),
 		}
+		if subnet := s.Addrs[0].Masked(); c.Addresses == nil || subnet != c.Addresses.Cfg.DefaultSubnet {
+			line.Subnet = subnet
+		}
 		nickname, reachable := hosts[s.Visit.Host]
 		if !s.Visit.Host.IsZero() {
 			line.Host, line.Endpoint = cmp.Or(nickname, s.Visit.Host.String()), s.Visit.Endpoint.String()
@@ -88,9 +91,9 @@ func (c *Catalogue) retired(client *clients.Client) bool {
 
 // UnderComments returns the names of the clients that were added under a comment line, which an earlier release took for a password.
 func (c *Catalogue) UnderComments() (names []string) {
-	accepted := peer.IDsOf(c.Mesh.Sessions.Secrets())
+	comments := peer.IDsOf(c.Comments())
 	for _, s := range c.All() {
-		if s.Secret != 0 && !slices.Contains(accepted, s.Secret) && !c.retired(&s.Client) {
+		if slices.Contains(comments, s.Secret) {
 			names = append(names, s.Name)
 		}
 	}

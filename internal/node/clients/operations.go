@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/mesh"
 )
 
 // Operations returns the operations on clients.
@@ -55,5 +54,5 @@ func warnAbout(names []string, format string) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf(format, mesh.Listed(names))}
+	return []string{fmt.Sprintf(format, api.Listed(names))}
 }

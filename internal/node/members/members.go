@@ -88,6 +88,16 @@ func (t *Table) SetNickname(host peer.Name, nickname string) (changed bool) {
 	return changed
 }
 
+// ForgetHosts drops the nicknames of hosts, and so their own entries.
+func (t *Table) ForgetHosts(hosts []peer.Name) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, host := range hosts {
+		delete(t.nicknames, host)
+	}
+	t.snapshot = nil
+}
+
 // Nickname returns a host's last nickname, or "".
 func (t *Table) Nickname(host peer.Name) string {
 	t.mu.Lock()

@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/peer"
 )
 
@@ -15,8 +16,12 @@ func (l *Loop) Silent() []peer.Name { return l.carried().Silent() }
 // WatchCarried makes wake be called after each change of Carried or Silent. It must be called before the loops run.
 func (l *Loop) WatchCarried(wake func()) { l.carried().Watch(wake) }
 
-// Removed ends the kernel path to a peer whose addresses may be given to others, once it is unreachable. It is safe for concurrent use.
-func (l *Loop) Removed(n peer.Name) { l.carried().Remove(n) }
+// Removed reports that a peer's addresses may be given to others. Once it is unreachable, it is gone and its kernel path ends. Removed does
+// not block, and is safe for concurrent use.
+func (l *Loop) Removed(n peer.Name) {
+	l.carried().Remove(n)
+	queue.Offer[peer.Input](l.In, peer.Departed{Peer: n}) // if this drops it, the peer counts as down
+}
 
 func (l *Loop) carried() *paths.Carried {
 	if l.Sessions == nil {

@@ -1,6 +1,6 @@
 // Package mesh keeps this host in the network. It runs peer.Mesh over the control connections and stores the host's identity and passwords.
 //   - Loop owns peer.Mesh: it feeds in events and publishes the View. Other packages subscribe to messages and views.
-//   - Secrets holds the accepted passwords and invitations, and gives an open network its first password.
+//   - Secrets holds the accepted and the retired passwords and the invitations, and gives an open network its first password.
 //   - Memory is the state read at start: key, name, and the peers of the last run. A launch without the stored password sets the closed
 //     network's state aside, and one with a password brings it back (aside.go).
 //   - HostAddresses finds the addresses at which other hosts may reach this one.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
@@ -63,14 +64,18 @@ func (ds doubts) comments() (list []peer.Secret) {
 
 // without returns the list without the secrets of comments.
 func (ds doubts) without(list []peer.Secret) []peer.Secret {
-	comments := ds.comments()
-	return slices.DeleteFunc(slices.Clone(list), func(s peer.Secret) bool { return slices.Contains(comments, s) })
+	return except(list, ds.comments())
 }
 
-// ForClients returns the secrets under which clients may have been added: the accepted ones, and the comments. An earlier release added
-// clients under the first line of its file. A client is admitted by its own key, so a comment lets nobody in.
+// ForClients returns the secrets under which clients may have been added: the accepted ones, those that rotations have retired, and the
+// comments. A client is admitted by its own key, so none of them lets anybody in.
 func (s *Secrets) ForClients() []peer.Secret {
-	return append(s.doubts.Load().comments(), s.mesh.Sessions.Secrets()...)
+	return slices.Concat(s.mesh.Sessions.Secrets(), *s.retired.Load(), s.doubts.Load().comments())
+}
+
+// Comments returns the secrets of ForClients that only a comment keeps. An earlier release added clients under the first line of its file.
+func (s *Secrets) Comments() []peer.Secret {
+	return except(s.doubts.Load().comments(), slices.Concat(s.mesh.Sessions.Secrets(), *s.retired.Load()))
 }
 
 // doubtWarnings returns the warnings about comments, and about the doubtful passwords that are still accepted.
@@ -81,18 +86,8 @@ func (s *Secrets) doubtWarnings() (all []string) {
 			all = append(all, d.Warning)
 		}
 	}
-	v, comments := s.mesh.View.Load(), peer.IDsOf(ds.comments())
-	if v == nil {
-		return all
-	}
-	var lax []string
-	for _, p := range v.Peers {
-		if slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(comments, id) }) {
-			lax = append(lax, p.Nickname)
-		}
-	}
-	if len(lax) > 0 {
-		all = append(all, "that comment line is still a password on "+Listed(lax)+": 'weave password retire' it there")
+	if lax := accepting(s.mesh.View.Load(), ds.comments(), 0); len(lax) > 0 {
+		all = append(all, "that comment line is still a password on "+api.Listed(lax)+": 'weave password retire' it there")
 	}
 	return all
 }

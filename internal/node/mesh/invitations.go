@@ -166,7 +166,9 @@ func (m *Memory) Redeem(ctx context.Context, st *store.Store, cfg *config.Config
 		learnt = learntByAll
 	}
 	invitedBy(cfg, at)
+	m.Mesh.Targets = append(m.Mesh.Targets, at) // for a launch that resumes
 	return st.Update(append(secretSaves(list),
+		store.Save{Key: keyRetired}, // they may be another network's; this one sends its own
 		store.Save{Key: keyLearnt, Value: []byte(learnt)},
 		doubts(nil).save(),
 		store.Save{Key: keyJoined, Value: []byte(mark + at)},

@@ -83,7 +83,8 @@ func thisMachine() machine {
 // LastMachine returns what the state file at path records about the machine of its last run: its MAC addresses, and whether its system ID
 // differs from this machine's. A file of release 0.1.0 records neither.
 func LastMachine(path string) (macs []string, otherSystem bool) {
-	raw, _ := store.Peek(path, keyMachine) // an unreadable file tells nothing
+	values, _ := store.Peek(path) // an unreadable file tells nothing
+	raw := values[keyMachine]
 	var last machine
 	if json.Unmarshal(raw, &last) != nil {
 		return nil, false

@@ -9,6 +9,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 )
@@ -87,7 +88,7 @@ func (l *Loop) Apply(ctx context.Context, in peer.Input) error {
 	return err
 }
 
-// decide is like Apply and also returns the result of an Expel or Admit.
+// decide is like Apply and also returns the result of a ruling.
 func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, error) {
 	call := awaited{Input: in, done: make(chan peer.RulingResult, 1)}
 	if err := l.Submit(ctx, call); err != nil {
@@ -190,6 +191,27 @@ func (l *Loop) Expel(ctx context.Context, q api.PeerRef) (string, error) {
 // Admit implements api.Admit.
 func (l *Loop) Admit(ctx context.Context, q api.PeerRef) (string, error) {
 	return l.decideOn(ctx, peer.Admit{Peer: q.Peer})
+}
+
+// Remove makes all hosts refuse and forget a host, which may be this one.
+func (l *Loop) Remove(ctx context.Context, host peer.Remove) error {
+	_, err := l.decideOn(ctx, host)
+	return err
+}
+
+// leaveTime limits how long Leave waits.
+const leaveTime = 3 * time.Second
+
+// Leave removes this host, and waits until its neighbours have confirmed that by hanging up.
+func (l *Loop) Leave(ctx context.Context) error {
+	self := l.View.Load().Self
+	if err := l.Remove(ctx, peer.Remove{Key: self.Key, Name: self.Name, Nickname: self.Nickname}); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaveTime)
+	defer cancel()
+	wait.Until(ctx, refusalsLook, func() bool { return len(l.View.Load().Neighbours) == 0 })
+	return nil
 }
 
 func (l *Loop) decideOn(ctx context.Context, in peer.Input) (string, error) {

@@ -57,14 +57,14 @@ func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
 	}
 	if len(old) > 0 {
 		return api.Invalid(fmt.Sprintf("%s would be cut off: its release of weave cannot be given a password while it runs. Upgrade it first,"+
-			" or stop all hosts and launch them with --password", Listed(old)))
+			" or stop all hosts and launch them with --password", api.Listed(old)))
 	}
 	return s.learn(ctx, gift{from: s.mesh.View.Load().Self.Name, list: []peer.Secret{first}})
 }
 
 // learn adds passwords to the accepted ones and spreads them. An open network stays open for now. The caller holds s.mu.
 func (s *Secrets) learn(ctx context.Context, news gift) error {
-	next := addSpellings(realSecrets(s.list), s.doubts.Load().without(news.list))
+	next := addSpellings(realSecrets(s.list), except(s.doubts.Load().without(news.list), *s.retired.Load()))
 	if len(next) == len(realSecrets(s.list)) {
 		return nil
 	}
@@ -95,9 +95,11 @@ func (s *Secrets) received(from peer.Name, data []byte) {
 	queue.Offer(s.got, gift{from, list}) // if this drops them, the peer resends
 }
 
-// Run learns and spreads passwords until ctx ends.
+// Run learns and spreads new and retired passwords until ctx ends.
 func (s *Secrets) Run(ctx context.Context) error {
 	sent := map[peer.Name]resend{}
+	var retired []peer.Secret // not stored yet
+	informed := map[peer.ConnID]int{}
 	again := time.NewTimer(0)
 	defer again.Stop()
 	for {
@@ -106,12 +108,17 @@ func (s *Secrets) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case news = <-s.got:
+		case list := <-s.told:
+			retired = append(retired, except(list, retired)...)
 		case <-s.look:
 		case <-again.C:
 		}
 		s.mu.Lock()
-		var err error
-		if len(news.list) > 0 && s.shared() {
+		err := s.retireAll(ctx, retired)
+		if err == nil {
+			retired, err = nil, s.inform(ctx, informed)
+		}
+		if err == nil && len(news.list) > 0 && s.shared() {
 			err = s.learn(ctx, news)
 		}
 		if err == nil {

@@ -79,7 +79,7 @@ func (s *Secrets) connect(ctx context.Context, q api.Targets) (warnings api.Warn
 // forget implements api.Forget.
 func (s *Secrets) forget(ctx context.Context, q api.Targets) (api.Warnings, error) {
 	warnings := forgetWarnings(s.mesh.View.Load(), q.Peers)
-	return warnings, s.mesh.Submit(ctx, peer.Forget{Targets: q.Peers})
+	return warnings, s.mesh.Apply(ctx, peer.Forget{Targets: q.Peers})
 }
 
 // forgetWarnings explains each text that removes no target, if a target spells its host differently, or if it names nothing in the view.
@@ -100,6 +100,8 @@ func forgetWarnings(v *peer.View, texts []string) (warnings api.Warnings) {
 			warnings = append(warnings, fmt.Sprintf("%s stays a target, because it is not spelled %s: run 'weave forget %[1]s'", v.Targets[stays], text))
 		case slices.ContainsFunc(v.Connections, func(c peer.ConnView) bool { return sameAddress(c.Address) || named(c.Nickname) }):
 		case slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.Name != v.Self.Name && named(p.Nickname) }):
+		case slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.Name != v.Self.Name && p.Name.String() == text }):
+		case slices.ContainsFunc(v.Absent, func(c peer.Contact) bool { return named(c.Nickname) || c.Name.String() == text }):
 		case slices.ContainsFunc(slices.Collect(maps.Values(v.Lost)), sameAddress):
 		default:
 			warnings = append(warnings, text+" is neither a target nor a known peer; 'weave status targets' and 'weave status connections' list them")

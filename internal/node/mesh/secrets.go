@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -33,25 +32,30 @@ type Secrets struct {
 
 	look chan struct{} // capacity 1; signals a new view, in which a peer may need a password
 	got  chan gift
+	told chan []peer.Secret // retired passwords, from other hosts
 
 	mu          sync.Mutex
 	list        []peer.Secret     // peer.NoPassword comes last
 	guests      map[[32]byte]bool // keys of hosts that may connect without a password, see newpassword.go
 	invitations []invitation
+	rotation    rotation // the latest that has begun here
 
 	// These are written under mu.
-	aside  atomic.Pointer[[]peer.Secret] // see Memory
-	doubts atomic.Pointer[doubts]
+	aside   atomic.Pointer[[]peer.Secret] // see Memory
+	doubts  atomic.Pointer[doubts]
+	retired atomic.Pointer[[]peer.Secret] // under keyRetired
 }
 
 // OpenSecrets returns the Secrets for the passwords in m and the stored invitations.
 func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	s := &Secrets{
 		mesh: l, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
-		host: host, look: make(chan struct{}, 1), got: make(chan gift, 16), list: m.Secrets, offer: resumeOffer(m, host.Cfg), note: m.note,
+		host: host, look: make(chan struct{}, 1), got: make(chan gift, 16), told: make(chan []peer.Secret, 64),
+		list: m.Secrets, offer: resumeOffer(m, host.Cfg), note: m.note,
 	}
 	l.owners.open(m, host.Cfg)
 	s.aside.Store(&m.Aside)
+	s.retired.Store(new(storedSecrets(l.Store, keyRetired)))
 	s.doubts.Store(new(recallDoubts(l.Store)))
 	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll {
 		s.guests = keysOf(m.Mesh.Pins)
@@ -69,6 +73,7 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 		s.log.Info(open)
 	}
 	l.Subscribe(peer.ChannelSecret, s.received)
+	l.Subscribe(peer.ChannelRetired, s.receivedRetired)
 	l.watchers = append(l.watchers, func(*peer.View) { queue.Wake(s.look) })
 	s.recallInvitations()
 	return s
@@ -115,7 +120,10 @@ func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, cras
 			list, saves = usable, nil
 		}
 	case len(given) == 0 && len(kept) > 0:
-		saves = append(setAside(st), saves...)
+		saves = slices.Concat(setAside(st), saves, []store.Save{{Key: keyRetired}}) // strangers must not get the clients' keys
+	}
+	if retired := storedSecrets(st, keyRetired); len(kept) > 0 && overlap(list, retired) {
+		list, saves = addSpellings(except(list, retired), storedSecrets(st, keySecrets)), nil
 	}
 	saves = append(saves, store.Save{Key: keySecrets, Value: peer.MarshalSecrets(list)}, store.Save{Key: keyLaunchSecrets, Value: launched})
 	if err := st.Update(saves); err != nil {
@@ -128,13 +136,23 @@ func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, cras
 // storedSecrets returns the passwords under a key, or none if they are unreadable.
 func storedSecrets(st *store.Store, key string) []peer.Secret {
 	value, _ := st.Get(key)
-	list, _ := peer.UnmarshalSecrets(value)
+	return secretsIn(value)
+}
+
+// secretsIn is like storedSecrets, for a stored value.
+func secretsIn(value []byte) []peer.Secret {
+	list, _ := peer.UnmarshalRetired(value)
 	return realSecrets(list)
 }
 
 // overlap reports whether two lists have a secret in common.
 func overlap(a, b []peer.Secret) bool {
 	return slices.ContainsFunc(a, func(s peer.Secret) bool { return slices.Contains(b, s) })
+}
+
+// except returns the secrets of a that b lacks.
+func except(a, b []peer.Secret) []peer.Secret {
+	return slices.DeleteFunc(slices.Clone(a), func(s peer.Secret) bool { return slices.Contains(b, s) })
 }
 
 // secretsOf derives the secrets of several passwords. Alternative spellings come last, as far as there is room.
@@ -189,6 +207,9 @@ func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.
 	if overlap(next, aside) {
 		return errAside
 	}
+	if overlap(except(next, s.list), *s.retired.Load()) {
+		return errRetired
+	}
 	if err := s.mesh.Store.Update(append(more, secretSaves(next)...)); err != nil {
 		return err
 	}
@@ -212,15 +233,16 @@ func (s *Secrets) AddPassword(ctx context.Context, password string) error {
 	if len(s.list) == 0 {
 		return s.introduce(ctx, added[0])
 	}
+	withdrawn := storedSecrets(s.mesh.Store, keyWithdrawn)
 	next, err := peer.AddSecret(realSecrets(s.list), added[0])
-	if err != nil {
+	if revived := slices.Contains(next, added[0]) && overlap(added, withdrawn); err != nil && !revived {
 		return api.Invalid(err.Error())
 	}
 	next = addSpellings(next, added[1:])
 	if !paths.Sealed(s.list) {
 		next = append(next, peer.NoPassword)
 	}
-	return s.change(ctx, next)
+	return s.change(ctx, next, saveWithdrawn(except(withdrawn, added)))
 }
 
 var errBlank = api.Invalid("the password is blank")
@@ -250,10 +272,15 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 	}
 	if lost := s.strangers(next); len(lost) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s accepts none of the passwords left here, so traffic with it ends within two minutes:"+
-			" add one of them there, or the retired one here again, by 'weave password add'", Listed(lost)))
+			" add one of them there, or the retired one here again, by 'weave password add'", api.Listed(lost)))
 	}
 	s.guests = nil // or they would be sent the new password
-	return warnings, s.change(ctx, next, s.learntAlone()...)
+	dropped := except(s.list, next)
+	if others := accepting(s.mesh.View.Load(), dropped, 0); len(others) > 0 {
+		warnings = append(warnings, "the password still admits hosts at "+api.Listed(others)+": retire it there too")
+	}
+	withdrawn := append(except(storedSecrets(s.mesh.Store, keyWithdrawn), dropped), dropped...)
+	return warnings, s.change(ctx, next, append(s.learntAlone(), saveWithdrawn(withdrawn))...)
 }
 
 // strangers returns the nicknames of the reachable peers that accept none of the secrets.
@@ -265,15 +292,6 @@ func (s *Secrets) strangers(list []peer.Secret) (names []string) {
 		}
 	}
 	return names
-}
-
-// Listed joins the first few names and counts the rest.
-func Listed(names []string) string {
-	const most = 5
-	if more := len(names) - most; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), more)
-	}
-	return strings.Join(names, ", ")
 }
 
 // find returns the IDs that which stands for. which is a password, or an ID as Passwords shows it.
@@ -296,15 +314,29 @@ func (s *Secrets) Passwords() []api.Password {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := s.mesh.View.Load()
-	var out []api.Password
-	for _, have := range realSecrets(s.list) {
-		p := api.Password{ID: have.ID.String(), Peers: len(v.Peers)}
-		for _, other := range v.Peers {
-			if other.Name == v.Self.Name || slices.Contains(other.Secrets, have.ID) {
-				p.Accepted++
+	var ids []peer.SecretID // this host's first
+	hosts := map[peer.SecretID][]string{}
+	add := func(id peer.SecretID, nickname string) {
+		if hosts[id] == nil && id != peer.NoPassword.ID {
+			ids = append(ids, id)
+		}
+		hosts[id] = append(hosts[id], nickname)
+	}
+	for _, have := range s.list {
+		add(have.ID, v.Self.Nickname)
+	}
+	for _, p := range v.Peers {
+		for _, id := range p.Secrets {
+			if p.Name != v.Self.Name {
+				add(id, p.Nickname)
 			}
 		}
-		out = append(out, p)
+	}
+	var out []api.Password
+	retired := peer.IDsOf(s.unwanted())
+	for _, id := range ids {
+		slices.Sort(hosts[id])
+		out = append(out, api.Password{ID: id.String(), Accepted: len(hosts[id]), Peers: len(v.Peers), Hosts: hosts[id], Retired: slices.Contains(retired, id)})
 	}
 	return out
 }

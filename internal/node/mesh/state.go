@@ -16,18 +16,20 @@ import (
 
 // Keys of the state file. The Save effects of the mesh are stored under meshPrefix.
 const (
-	keySeed          = "identity/seed"  // 32 bytes
-	keyName          = "identity/name"  // six bytes
-	keySecrets       = "secrets"        // see peer.MarshalSecrets
-	keySecretsCopy   = "secrets/copy"   // the same; the first release erases keySecrets when launched without a password
-	keyLaunchSecrets = "launch/secrets" // the IDs of the passwords that launch was given
-	keyLearnt        = "secrets/learnt" // present if the passwords came from the network, see learntByAll
-	keyDoubts        = "secrets/doubts" // see doubt; as JSON
-	keyInvitations   = "invitations"    // the open invitations, as JSON
-	keyJoined        = "joined"         // the invitation that this host joined with, see Memory.Redeem
-	keyRunning       = "running"        // present while the daemon runs; at start it indicates a crash
-	keyLaunchPeers   = "launch/peers"   // the peers that launch was given, one per line
-	keyService       = "launch/service" // present once a service manager has started the daemon with a password
+	keySeed          = "identity/seed"     // 32 bytes
+	keyName          = "identity/name"     // six bytes
+	keySecrets       = "secrets"           // see peer.MarshalSecrets
+	keySecretsCopy   = "secrets/copy"      // the same; the first release erases keySecrets when launched without a password
+	keyLaunchSecrets = "launch/secrets"    // the IDs of the passwords that launch was given
+	keyLearnt        = "secrets/learnt"    // present if the passwords came from the network, see learntByAll
+	keyDoubts        = "secrets/doubts"    // see doubt; as JSON
+	keyRetired       = "secrets/retired"   // by rotations, on all hosts; see retired.go
+	keyWithdrawn     = "secrets/withdrawn" // retired on this host alone
+	keyInvitations   = "invitations"       // the open invitations, as JSON
+	keyJoined        = "joined"            // the invitation that this host joined with, see Memory.Redeem
+	keyRunning       = "running"           // present while the daemon runs; at start it indicates a crash
+	keyLaunchPeers   = "launch/peers"      // the peers that launch was given, one per line
+	keyService       = "launch/service"    // present once a service manager has started the daemon with a password
 	meshPrefix       = "mesh/"
 )
 
@@ -96,6 +98,8 @@ func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
 	switch {
 	case back:
 		m.note = textBack
+	case overlap(given, storedSecrets(st, keyRetired)) && !cfg.Restarted:
+		m.note = textGivenRetired
 	case len(had) > 0 && len(m.Secrets) == 0:
 		m.note = textOpened
 	case len(had) > 0 && len(given) == 0 && !learnt && cfg.Service && !cfg.Resume && cfg.Invitation == "":

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/peer"
 )
@@ -37,7 +38,7 @@ func (s *Secrets) startWarnings() (all []string) {
 	if aside := *s.aside.Load(); len(aside) > 0 {
 		all = append(all, s.asideWarning(aside[0].ID.String()))
 	}
-	return append(all, s.doubtWarnings()...)
+	return slices.Concat(all, s.doubtWarnings(), s.retiredWarnings())
 }
 
 // Warnings returns the warnings about this host's passwords for `weave status`. They reveal nothing of a password.
@@ -45,7 +46,7 @@ func (s *Secrets) Warnings() (all []string) {
 	if len(*s.aside.Load()) > 0 {
 		all = append(all, s.asideWarning("--file FILE"))
 	}
-	return append(all, s.doubtWarnings()...)
+	return slices.Concat(all, s.doubtWarnings(), s.retiredWarnings())
 }
 
 // resumeOffer returns the warning for a launch without peers on a host that had some in an earlier run, or "".
@@ -76,7 +77,7 @@ func unreachedIn(v *peer.View, port uint16, resumed bool) (warnings []string) {
 		}
 	}
 	if len(others) > 0 {
-		warnings = append(warnings, Listed(others)+" cannot be reached either: see 'weave status connections'")
+		warnings = append(warnings, api.Listed(others)+" cannot be reached either: see 'weave status connections'")
 	}
 	return warnings
 }
@@ -174,7 +175,8 @@ func RefusalText(cause peer.Cause) string {
 	case peer.CauseOurPassword:
 		return "was launched without a password and this host with one: launch both with the same, or both without"
 	}
-	return "does not accept this host's password: 'weave password add' the right one here, or this one there"
+	return "does not accept this host's password: 'weave password add' the right one here, or this one there. " +
+		"A host that has missed a rotation needs an invitation: 'weave join'"
 }
 
 // RefusedLog keeps a host that retries with a wrong password from filling the log.

@@ -30,6 +30,7 @@ type Loop struct {
 	log      *slog.Logger
 	reported map[peer.Name]networks.Peer
 	carried  peer.Carried
+	gone     []peer.Name
 	faults   map[string]string // already logged, by network ID
 	warned   []string          // the collisions that are already logged
 	undo     []string          // IDs of new networks that could not be saved
@@ -101,10 +102,10 @@ func (l *Loop) refuse(r reply, err error) reply {
 	return reply{Reply: networks.Reply{Fault: fmt.Sprint("the network was not created: ", err)}}
 }
 
-// poll returns inputs for what has changed: reachable peers, the kernel path, networks to remove, numbers of containers and local subnets.
+// poll returns inputs for what has changed: peers, the kernel path, networks to remove, numbers of containers and local subnets.
 func (l *Loop) poll() (out []networks.Input) {
-	now := map[peer.Name]networks.Peer{}
-	for _, p := range l.mesh.View.Load().Peers {
+	v, now := l.mesh.View.Load(), map[peer.Name]networks.Peer{}
+	for _, p := range v.Peers {
 		now[p.Name] = networks.Peer{Incarnation: p.Incarnation, Nickname: p.Nickname}
 	}
 	if !maps.Equal(now, l.reported) {
@@ -113,6 +114,9 @@ func (l *Loop) poll() (out []networks.Input) {
 	}
 	if now := l.mesh.Carried(); !maps.Equal(now, l.carried) {
 		l.carried, out = now, append(out, networks.Carried{Peers: now})
+	}
+	if !slices.Equal(v.Gone, l.gone) {
+		l.gone, out = v.Gone, append(out, networks.Gone{Peers: v.Gone})
 	}
 	for _, id := range l.undo {
 		out = append(out, networks.Remove{ID: id})

@@ -49,6 +49,7 @@ type Loop struct {
 	unread   string           // why the network's policy is not doc
 	reported map[peer.Name]uint64
 	carried  peer.Carried
+	gone     []peer.Name
 	dirty    map[peer.Name]bool // peers whose endpoints are not saved yet
 	due      policyTimes
 	user     policyUser
@@ -308,6 +309,15 @@ func (l *Loop) poll() []any {
 	all := append(l.pollClients(), l.pollMesh()...)
 	if now := l.Mesh.Carried(); !maps.Equal(now, l.carried) {
 		l.carried, all = now, append(all, policy.Carried{Peers: now})
+	}
+	gone := slices.DeleteFunc(slices.Clone(l.Mesh.View.Load().Gone), func(n peer.Name) bool {
+		_, reachable := l.reported[n]
+		_, carried := l.carried[n] // its frames may still arrive, and rules must match them
+		return reachable || carried
+	})
+	if !slices.Equal(gone, l.gone) {
+		l.Table.ForgetHosts(gone)
+		l.gone, all = gone, append(all, policy.Gone{Peers: gone})
 	}
 	if owners := l.touched.take(); len(owners) > 0 {
 		all = append(all, l.ownChanges(owners))

@@ -30,6 +30,7 @@ func Operations(describe Describe) []api.Handler {
 	}
 	return []api.Handler{
 		api.Query(api.GetReport, report),
+		api.Query(api.GetHost, func(ctx context.Context) (api.Host, error) { return describe(ctx, api.WithContainers).Host(), nil }),
 		api.GetPart.By(part),
 		api.Query(api.GetSummary, func(ctx context.Context) (string, error) { return part(ctx, api.PartRequest{}) }),
 		api.Query(api.CheckSpace, func(ctx context.Context) (string, error) { return show(ctx, render.SpaceCheck) }),

@@ -140,7 +140,7 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		got, err = s.pick(ctx, t)
 	}
 	if err != nil && ctx.Err() != nil {
-		what, remedy := TextNoAddress, "connect the missing hosts, or run 'weave rmpeer' for those that are gone for good"
+		what, remedy := TextNoAddress, "connect the missing hosts, or run 'weave remove' for those that are gone for good"
 		if want.IsValid() {
 			what, remedy = fmt.Sprintf("the address %s %s", want, TextNoClaim), "connect that host, or let weave choose the address"
 		}

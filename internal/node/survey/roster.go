@@ -68,13 +68,10 @@ func (s *Survey) review(ctx context.Context) (*peer.View, map[peer.Name]api.Host
 		if v.Peer(name) != nil {
 			continue
 		}
-		var removal string
 		switch _, member := members[name]; {
 		case member:
-			e.member, removal = true, "rmpeer "+name.String()
-		case !e.member && v.Lost[name] != "":
-			removal = "forget " + v.Lost[name]
-		default:
+			e.member = true
+		case e.member || v.Lost[name] == "" || slices.Contains(v.Gone, name):
 			delete(r.hosts, name)
 			continue
 		}
@@ -82,7 +79,10 @@ func (s *Survey) review(ctx context.Context) (*peer.View, map[peer.Name]api.Host
 			e.absent, e.since, e.containers = true, time.Now(), s.announced(ctx, name)
 		}
 		h := api.Host{Name: name.String(), NickName: e.nickname, Down: true, Since: e.since, LastContainers: e.containers}
-		h.Silent = fmt.Sprintf("%s is not reachable; start it, or if it is gone for good, run 'weave %s'", h.Label(), removal)
+		h.Silent = fmt.Sprintf("%s is not reachable; start it, or if it is gone for good, run 'weave remove %s'", h.Label(), api.HostWord(h.Name, h.NickName))
+		if slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.Nickname == e.nickname }) {
+			h.Silent = fmt.Sprintf("%s is not reachable, and another host has its name; if that has replaced it, run 'weave remove %s'", h.Label(), name)
+		}
 		absent[name] = h
 	}
 	return v, absent

@@ -36,7 +36,7 @@ func TestLostHostsAreRemembered(t *testing.T) {
 		if len(got.Hosts) != 3 {
 			t.Fatalf("got %+v, want host0, host2 and host3", got.Hosts)
 		}
-		for i, remedy := range []string{"'weave forget b:1'", "'weave rmpeer "} {
+		for i, remedy := range []string{"'weave remove host2'", "'weave remove host3'"} {
 			h := got.Hosts[i+1]
 			if h.Since.Sub(lost).Abs() > time.Second || h.Containers != nil || h.LastContainers[0].Name != "web" || !strings.Contains(h.Silent, remedy) {
 				t.Errorf("got %+v, want it lost at %v with web, and %s", h, lost, remedy)

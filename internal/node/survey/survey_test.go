@@ -148,7 +148,7 @@ func TestHostsComeAndGo(t *testing.T) {
 		checkRates(t, after(10*time.Second), 3)
 
 		show(n.Hosts[:2]...)
-		silent(after(time.Second), 2, "host2 is not reachable; start it, or if it is gone for good, run 'weave rmpeer 02:00:00:00:00:02'")
+		silent(after(time.Second), 2, "host2 is not reachable; start it, or if it is gone for good, run 'weave remove host2'")
 		once, _ = n.surveys[0].Survey(t.Context(), false)
 		silent(once, 2, "host2 is not reachable")
 		n.removed.Store(true)

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/wait"
+)
+
+// joinTimeout limits the wait for the first connection.
+const joinTimeout = 10 * time.Second
+
+func (inv *invocation) joinVerb() *cli.Command {
+	return &cli.Command{
+		Name: "join", ArgsUsage: "<invitation>", Usage: "join a network, with an invitation from one of its hosts", Action: inv.join,
+		Flags: append(hidden(launchFlags()), &cli.BoolFlag{Name: "force", Usage: "even if this host is connected to another network"}),
+		Description: "Starts weave, or restarts it with its options. It also takes those of 'weave launch', such as --runtime=podman.\n" +
+			"A dead host that had this host's name and address is removed.",
+	}
+}
+
+// join launches the daemon with an invitation, and waits until it is in the network.
+func (inv *invocation) join(c *cli.Context) error {
+	invitation := c.Args().First()
+	if err := config.CheckInvitation(invitation); err != nil {
+		return misused(c.Command, err.Error())
+	}
+	var args []string
+	for _, f := range launchFlags() {
+		if name := f.Names()[0]; c.IsSet(name) {
+			for _, value := range flagValues(c, f) {
+				args = append(args, "--"+name+"="+value)
+			}
+		}
+	}
+	args = append(args, "--join="+invitation)
+	if inv.Dirs.Launched() {
+		args = append(args, "--resume")
+	}
+	running := inv.Running(c.Context)
+	if running {
+		if err := inv.stopToJoin(c, args); err != nil {
+			return err
+		}
+	}
+	joiner := *inv
+	joiner.Stdout = io.Discard
+	previous := joiner
+	err := joiner.asLaunch(c.Context, joiner.launch, args...)
+	if err == nil {
+		return inv.concludeJoin(c)
+	}
+	if errors.Is(err, launch.ErrDied) {
+		err = errors.New("this host has not joined")
+	}
+	if !running {
+		return err
+	}
+	_, why := inv.outcome(err)
+	previous.Stderr, previous.file.continued = io.Discard, true
+	if err := previous.resume(context.WithoutCancel(c.Context), previous.launch); err != nil {
+		inv.Say(why + "\nweave does not start as before either:")
+		return err
+	}
+	return errors.New(why + "\nweave runs as before")
+}
+
+// stopToJoin stops the daemon, unless a launch with args would be refused or would cut this host off from another network.
+func (inv *invocation) stopToJoin(c *cli.Context, args []string) error {
+	list, _ := inv.listHosts(c.Context) // the daemon of an earlier release cannot tell
+	if list.Refused {
+		return errors.New("this host was removed from its network: run 'weave leave' first")
+	}
+	_, addresses, _ := strings.Cut(strings.TrimSpace(c.Args().First()), "@")
+	invites := func(h api.ListedHost) bool { return slices.ContainsFunc(strings.Split(addresses, ","), h.Is) }
+	if up := otherHosts(list, isUp); len(up) > 0 && len(otherHosts(list, invites)) == 0 && !c.Bool("force") {
+		return fmt.Errorf("this host is in a network with %s, and the invitation has the address of none of them: run 'weave leave' first, or use --force", api.Listed(up))
+	}
+	inv.AdoptLaunch()
+	if _, err := inv.InUnit(c.Context); err != nil {
+		return err
+	}
+	checker := *inv
+	checker.Stderr = io.Discard // the launch has the same warnings
+	if err := checker.asLaunch(c.Context, checker.checkOptions, args...); err != nil {
+		return err
+	}
+	_, err := inv.StopForGood(c.Context)
+	return err
+}
+
+// concludeJoin waits for the other hosts, and removes a dead one that this host replaces.
+func (inv *invocation) concludeJoin(c *cli.Context) error {
+	ctx, cancel := context.WithTimeout(c.Context, joinTimeout)
+	defer cancel()
+	var report api.Report
+	wait.Until(ctx, launch.PollInterval, func() bool {
+		report, _ = inv.Report(c.Context)
+		return len(report.Router.Peers) > 1 && slices.ContainsFunc(report.Router.Connections, func(c api.Connection) bool { return c.State == api.StateEstablished })
+	})
+	if len(report.Router.Peers) < 2 {
+		return errors.New(render.Lines(api.Texts(report.AllProblems())) + "This host has the password, but no connection yet. It keeps trying")
+	}
+	list, err := inv.listHosts(c.Context)
+	if err != nil {
+		return err
+	}
+	self := list.Hosts[0]
+	for _, h := range list.Hosts[1:] {
+		switch {
+		case h.Replaced:
+			err = errors.Join(err, inv.removeHost(c, h))
+		case h.NickName == self.NickName && !isUp(h):
+			inv.Warn("another host called %s is down. If this one replaces it, run 'weave remove %s'", h.NickName, h.Name)
+		}
+	}
+	report, _ = inv.Report(c.Context)
+	for _, p := range report.AllProblems() {
+		if p.Kind == api.ProblemDisagreement || p.Kind == api.ProblemDuplicate {
+			inv.Warn("%s", p)
+		}
+	}
+	return inv.Print(render.OneLine(self.Label()+" has joined "+api.Listed(otherHosts(list, isUp)))+".\n", err)
+}

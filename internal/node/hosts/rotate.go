@@ -1,0 +1,160 @@
+package hosts
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/calls"
+	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/peer"
+)
+
+const (
+	askers       = 64              // hosts that are asked at once
+	recordsTime  = 8 * time.Second // for all hosts to publish a change of their passwords
+	pollInterval = 20 * time.Millisecond
+
+	textStays = "The old password stays. "
+)
+
+// rotate implements api.RotatePassword.
+func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation, _ error) {
+	spellings := peer.Spellings(cmp.Or(q.Password, rand.Text()))
+	if len(spellings) == 0 {
+		return r, api.Invalid("the password is blank")
+	}
+	next := peer.SecretOf(spellings[0])
+	h.rotating.Lock()
+	defer h.rotating.Unlock()
+	if err := h.Secrets.CheckRotation(next); err != nil {
+		return r, err
+	}
+	absent, err := h.down(ctx)
+	if err != nil {
+		return r, err
+	}
+	if len(absent) > 0 && !q.Force {
+		return r, api.Invalid("these hosts are absent, and would be locked out: " + api.Listed(absent) + "\n" + textStays +
+			"Start them, run 'weave remove' for those that are gone, or use --force.")
+	}
+	ctx, cancel := context.WithTimeout(ctx, mesh.RotationTime)
+	defer cancel()
+	lacks := func(p *peer.PeerView) bool { return !slices.Contains(p.Secrets, next.ID) }
+	for _, p := range h.Mesh.View.Load().Peers { // first, because these are the likeliest to fail
+		if isEarlier(p) {
+			_ = h.Secrets.Offer(ctx, p.Name, next) // fails only when ctx ends
+		}
+	}
+	if late := h.await(ctx, func(p *peer.PeerView) bool { return isEarlier(p) && lacks(p) }); len(late) > 0 && !q.Force {
+		return r, api.Invalid("these hosts run an earlier release, and take no password from others: " + api.Listed(late) + "\n" + textStays +
+			"Upgrade them, or run 'weave password add --file FILE' there and 'weave password rotate --file FILE' here.")
+	}
+	old, err := h.beginAll(ctx, next, q.Force)
+	if err != nil {
+		return r, api.Invalid(err.Error() + "\n" + textStays + "The next rotation also retires the unused new one.")
+	}
+	late := h.await(ctx, lacks)
+	if len(late) > 0 && !q.Force {
+		return r, api.Invalid("these hosts have not taken the new password: " + api.Listed(late) + "\n" + textStays + "Try again, or use --force.")
+	}
+	if ctx.Err() != nil {
+		return r, api.Invalid("the hosts have taken too long.\n" + textStays + "Try again.")
+	}
+	ctx = context.WithoutCancel(ctx) // there is no way back
+	if err := h.Secrets.EndRotation(ctx, old); err != nil {
+		return r, err
+	}
+	if out := slices.Compact(slices.Sorted(slices.Values(append(absent, late...)))); len(out) > 0 {
+		r.Warnings = api.Warnings{"these hosts are locked out until they join with a new invitation: " + api.Listed(out)}
+	}
+	return h.confirm(ctx, next.ID, r)
+}
+
+// isEarlier reports whether a host's release knows no rotations.
+func isEarlier(p *peer.PeerView) bool { return p.Capabilities&peer.CapHosts == 0 }
+
+// down returns the names of the hosts that are not up.
+func (h *Hosts) down(ctx context.Context) (names []string, _ error) {
+	list, err := h.list(ctx)
+	for _, host := range list.Hosts {
+		if host.State != api.HostUp {
+			names = append(names, host.Label())
+		}
+	}
+	return names, err
+}
+
+// await waits a while until no reachable host is late, and returns the nicknames of those that still are.
+func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, recordsTime)
+	defer cancel()
+	wait.Until(ctx, pollInterval, func() bool { return !slices.ContainsFunc(h.Mesh.View.Load().Peers, late) })
+	for _, p := range h.Mesh.View.Load().Peers {
+		if late(p) {
+			names = append(names, p.Nickname)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// beginAll makes all reachable hosts of this release accept next, and returns their other passwords. force skips those that do not answer.
+func (h *Hosts) beginAll(ctx context.Context, next peer.Secret, force bool) ([]peer.Secret, error) {
+	peers := slices.DeleteFunc(slices.Clone(h.Mesh.View.Load().Peers), isEarlier)
+	old := make([][]peer.Secret, len(peers))
+	var all errgroup.Group
+	all.SetLimit(askers)
+	for i, p := range peers {
+		all.Go(func() error {
+			keys, err := calls.Ask(ctx, h.Calls, p.Name, api.BeginRotation, next.PSK[:])
+			if err == nil {
+				old[i], err = peer.UnmarshalSecrets(keys)
+			}
+			if err != nil && (!force || !calls.IsDown(err)) {
+				return fmt.Errorf("add the new password on %s: %w", p.Nickname, err)
+			}
+			return nil
+		})
+	}
+	err := all.Wait()
+	return slices.Concat(old...), err
+}
+
+// begin implements api.BeginRotation.
+func (h *Hosts) begin(ctx context.Context, key []byte) ([]byte, error) {
+	next, _ := peer.UnmarshalSecrets(key)
+	if len(next) != 1 {
+		return nil, errors.New("the request holds no password")
+	}
+	old, err := h.Secrets.BeginRotation(ctx, calls.Caller(ctx), next[0])
+	return peer.MarshalSecrets(old), err
+}
+
+// confirm waits until the hosts that have the new password accept no other, and completes the reply.
+func (h *Hosts) confirm(ctx context.Context, next peer.SecretID, r api.Rotation) (api.Rotation, error) {
+	lax := func(p *peer.PeerView) bool { return len(p.Secrets) > 1 && slices.Contains(p.Secrets, next) }
+	if late := h.await(ctx, func(p *peer.PeerView) bool { return lax(p) && !isEarlier(p) }); len(late) > 0 {
+		return r, api.Invalid("these hosts still accept an old password: " + api.Listed(late) + "\n'weave status' there may say why.")
+	}
+	for _, p := range h.Mesh.View.Load().Peers {
+		if slices.Equal(p.Secrets, []peer.SecretID{next}) {
+			r.Hosts++
+		}
+		for _, id := range p.Secrets {
+			if lax(p) && id != next {
+				r.Warnings = append(r.Warnings, fmt.Sprintf("%s runs an earlier release, and admits hosts with the old password until it is upgraded or runs "+
+					"'weave password retire %s'. After a theft, upgrade it and rotate again", p.Nickname, id))
+			}
+		}
+	}
+	return r, nil
+}

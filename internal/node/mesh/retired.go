@@ -1,0 +1,217 @@
+package mesh
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/peer"
+)
+
+// A rotation retires passwords for the whole network, and for good. Their list only grows. Each host stores it and sends it to its
+// neighbours, so that it reaches those that join, return or are upgraded later. It holds the keys, because those in clients' files are
+// derived from them.
+//
+// `weave password retire` withdraws a password on one host. That host remembers it only to point out who still accepts it.
+
+// RotationTime limits a rotation. A host takes part in no other during that time, or each could retire the other's password.
+const RotationTime = 30 * time.Second
+
+// rotation is a host's promise to the one that leads a rotation.
+type rotation struct {
+	leader peer.Name
+	began  time.Time
+}
+
+const textGivenRetired = "the given password was retired by 'weave password rotate', so this host uses the network's new one. Leave the old one out"
+
+var errRetired = api.Invalid("that password was retired by 'weave password rotate', and stays so: choose another")
+
+// CheckRotation returns an error unless a rotation to next can begin here.
+func (s *Secrets) CheckRotation(next peer.Secret) error {
+	switch {
+	case s.host.Cfg.KeepPasswords:
+		return api.Invalid("the password comes from a Secret of Kubernetes: change it there")
+	case !s.mesh.Sessions.Sealed():
+		return api.Invalid("the network has no password yet: 'weave invite' gives it one")
+	case slices.Contains(*s.retired.Load(), next), next == peer.NoPassword:
+		return errRetired
+	}
+	return nil
+}
+
+// BeginRotation accepts next, and returns the other accepted passwords. It closes the ways by which former members could get next: open
+// invitations, and the sharing of a network's first password.
+func (s *Secrets) BeginRotation(ctx context.Context, leader peer.Name, next peer.Secret) ([]peer.Secret, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.CheckRotation(next); err != nil {
+		return nil, err
+	}
+	if s.rotation.leader != leader && time.Since(s.rotation.began) < 2*RotationTime {
+		return nil, api.Invalid("another host is rotating the password: try again in a minute")
+	}
+	only := []peer.Secret{next}
+	old := except(s.list, only)
+	list, err := peer.AddSecret(old, next)
+	if err != nil {
+		return nil, api.Invalid(err.Error())
+	}
+	if err := s.keepInvitations(nil); err != nil {
+		return nil, err
+	}
+	s.guests, s.rotation = nil, rotation{leader, time.Now()}
+	return old, s.change(ctx, list, saveLearnt, saveWithdrawn(except(storedSecrets(s.mesh.Store, keyWithdrawn), only)))
+}
+
+// saveLearnt keeps the stored passwords for a launch without any, because the operator may not know them.
+var saveLearnt = store.Save{Key: keyLearnt, Value: []byte(learntByGuest)}
+
+// Offer sends a password to a host of an earlier release. That takes it only while it shares its network's first password.
+func (s *Secrets) Offer(ctx context.Context, to peer.Name, next peer.Secret) error {
+	return s.mesh.Submit(ctx, peer.SendMessage{Channel: peer.ChannelSecret, To: to, Data: peer.MarshalSecrets([]peer.Secret{next})})
+}
+
+// EndRotation retires passwords on all hosts.
+func (s *Secrets) EndRotation(ctx context.Context, old []peer.Secret) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.retireAll(ctx, old); err != nil {
+		return err
+	}
+	// A broadcast also passes hosts of earlier releases, which inform no neighbour.
+	return s.mesh.Submit(ctx, peer.SendMessage{Channel: peer.ChannelRetired, Data: peer.MarshalSecrets(*s.retired.Load())})
+}
+
+// receivedRetired queues the retired passwords that a peer sent.
+func (s *Secrets) receivedRetired(_ peer.Name, data []byte) {
+	if news := except(secretsIn(data), *s.retired.Load()); len(news) > 0 {
+		queue.Offer(s.told, news) // if this drops them, the queue has them from other neighbours
+	}
+}
+
+// retireAll adds to the retired passwords, and stops accepting them. A host that has no other keeps them, or it would be open. The caller
+// holds s.mu.
+func (s *Secrets) retireAll(ctx context.Context, list []peer.Secret) error {
+	had := *s.retired.Load()
+	all := slices.Clip(had)
+	for _, one := range list {
+		if !slices.Contains(all, one) && len(all) < peer.MaxRetired {
+			all = append(all, one)
+		}
+	}
+	next := except(s.list, all)
+	if len(next) == 0 {
+		next = s.list
+	}
+	if len(all) == len(had) && len(next) == len(s.list) || !paths.Sealed(s.list) {
+		return nil
+	}
+	saves := []store.Save{{Key: keyRetired, Value: peer.MarshalSecrets(all)}, saveLearnt}
+	s.guests = nil
+	if len(next) < len(s.list) {
+		s.log.Info("a rotation has retired passwords", "accepted", len(next), "before", len(s.list))
+		s.rotation = rotation{}
+		if err := s.keepInvitations(nil); err != nil { // this host may have missed the beginning
+			return err
+		}
+	}
+	s.retired.Store(&all) // first, so that clients never lack their key
+	err := s.change(ctx, next, saves...)
+	if err != nil {
+		s.retired.Store(&had)
+	}
+	return err
+}
+
+// inform sends the retired passwords to the neighbours that lack some. sent holds how many each connection has had. The caller holds s.mu.
+func (s *Secrets) inform(ctx context.Context, sent map[peer.ConnID]int) error {
+	retired, before := *s.retired.Load(), maps.Clone(sent)
+	if len(retired) == 0 || !paths.Sealed(s.list) {
+		return nil
+	}
+	clear(sent)
+	for _, n := range s.mesh.View.Load().Neighbours {
+		sent[n.Conn] = len(retired)
+		if before[n.Conn] == len(retired) {
+			continue
+		}
+		if err := s.mesh.Submit(ctx, peer.SendMessage{Channel: peer.ChannelRetired, To: n.Name, Data: peer.MarshalSecrets(retired)}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// saveWithdrawn returns the change that stores the latest of the withdrawn passwords.
+func saveWithdrawn(list []peer.Secret) store.Save {
+	return store.Save{Key: keyWithdrawn, Value: peer.MarshalSecrets(list[max(len(list)-peer.MaxRetired, 0):])}
+}
+
+// unwanted returns the retired and the withdrawn passwords.
+func (s *Secrets) unwanted() []peer.Secret {
+	return append(storedSecrets(s.mesh.Store, keyWithdrawn), *s.retired.Load()...)
+}
+
+// accepting returns the sorted nicknames of the other hosts that have the capabilities and accept one of the passwords. v may be nil.
+func accepting(v *peer.View, list []peer.Secret, with peer.Capability) (names []string) {
+	if v == nil {
+		return nil
+	}
+	ids := peer.IDsOf(list)
+	for _, p := range v.Peers {
+		if p.Name != v.Self.Name && p.Capabilities&with == with && slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(ids, id) }) {
+			names = append(names, p.Nickname)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Lax returns the nicknames of the other hosts that accept an unwanted password.
+func (s *Secrets) Lax() []string { return accepting(s.mesh.View.Load(), s.unwanted(), 0) }
+
+// retiredWarnings names the hosts that accept an unwanted password. It leaves out those that a rotation reaches only with their upgrade.
+func (s *Secrets) retiredWarnings() (all []string) {
+	v, retired, withdrawn := s.mesh.View.Load(), *s.retired.Load(), storedSecrets(s.mesh.Store, keyWithdrawn)
+	switch own := s.mesh.Sessions.Secrets(); {
+	case overlap(own, retired):
+		all = append(all, "this host has missed a rotation of the password: 'weave invite' on another host prints the command that brings it back")
+	case overlap(own, withdrawn):
+		all = append(all, "this host accepts a password again that was retired here: take it out of the options of launch, and 'weave password retire' it")
+	}
+	names := slices.Concat(accepting(v, withdrawn, 0), accepting(v, retired, peer.CapHosts))
+	if len(names) > 0 {
+		all = append(all, "a retired password still admits hosts at "+api.Listed(names)+": 'weave password list' shows it, and 'weave password retire' there ends that")
+	}
+	return all
+}
+
+// Restore describes a backup, and returns the changes to it that keep retired passwords out. present is the state that it replaces.
+func Restore(backup, present map[string][]byte) (r api.Restored, saves []store.Save) {
+	if name := backup[keyName]; len(name) == len(peer.Name{}) {
+		r.Name = peer.Name(name).String()
+	}
+	r.Targets, r.Passwords = strings.Fields(string(backup[meshPrefix+"targets"])), len(secretsIn(backup[keySecrets]))
+	closed := func(values map[string][]byte) string { // the prefix of the closed network's keys
+		if len(values[asidePrefix+keySecrets]) > 0 {
+			return asidePrefix
+		}
+		return ""
+	}
+	from, to := closed(present), closed(backup)
+	unwanted := append(secretsIn(present[from+keyRetired]), secretsIn(present[from+keyWithdrawn])...)
+	r.Outdated = len(present[from+keySecrets]) > 0 && overlap(secretsIn(backup[to+keySecrets]), unwanted)
+	if r.Outdated {
+		for _, key := range []string{keySecrets, keySecretsCopy, keyLaunchSecrets, keyLearnt, keyDoubts, keyRetired, keyWithdrawn, keyInvitations, keyJoined} {
+			saves = append(saves, store.Save{Key: to + key, Value: present[from+key]})
+		}
+	}
+	return r, saves
+}
