@@ -206,7 +206,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	me := name(t, h[0])
 	run(t, h[0], "dns-remove", "192.0.2.7", "-h", "printer.weave.local")
-	run(t, h[0], "restore", backup)
+	restores(t, h[0], backup, "Restored the key of")
 	waitMesh(t, h[:2]...)
 	if now := run(t, h[0], "dns-lookup", "printer"); now != "192.0.2.7\n" || name(t, h[0]) != me {
 		t.Errorf("restored: printer is %q, the host %s instead of %s", now, name(t, h[0]), me)

@@ -15,9 +15,9 @@ func invited(t *testing.T, h *lab.Host, args ...string) []string {
 	first := run(t, h, "password", "list") == ""
 	r := h.Weave(append([]string{"invite"}, args...)...)
 	good(t, r)
-	noted := strings.Contains(r.Stderr, "leave the clear kernel path") && strings.Contains(r.Stderr, "weave password add")
+	noted := strings.Contains(r.Stderr, "has a password now") && strings.Count(r.Stderr, "\n") == 1
 	if first && !noted || !first && r.Stderr != "" {
-		t.Errorf("want notes with the network's first password only (first: %v): %v", first, r)
+		t.Errorf("want one line with the network's first password only (first: %v): %v", first, r)
 	}
 	text := r.Stdout
 	line, ok := strings.CutSuffix(text, "\n")

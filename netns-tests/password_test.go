@@ -54,7 +54,7 @@ func TestRollingPassword(t *testing.T) {
 	file := filepath.Join(h[0].StateDir, "new-password")
 	must(t, os.WriteFile(file, []byte("brand new\n"), 0o600))
 	run(t, h[0], "password", "add", "--file", file)
-	acceptedBy(t, h[1], 2, 2)
+	acceptedBy(t, h[1], 2, 2, 1)
 	acceptedBy(t, h[0], 2, 2, 1)
 	run(t, h[1], "password", "add", "brand new")
 	acceptedBy(t, h[0], 2, 2, 2)
@@ -62,7 +62,10 @@ func TestRollingPassword(t *testing.T) {
 	launch(t, h[2], h[1].IP, "--password", "brand new", "--password", "another")
 	waitMesh(t, h[:3]...)
 
-	run(t, h[0], "password", "retire", "old, with a comma")
+	warned(t, h[0], "still admits hosts at host2", "password", "retire", "old, with a comma")
+	acceptedBy(t, h[1], 3, 1, 3, 1)
+	outputHas(t, h[0], "password list", ids[0]+" accepted by 1 of 3", true)
+	outputHas(t, h[0], "status", "a retired password still admits hosts at host2", true)
 	run(t, h[1], "password", "retire", ids[0]) // by its ID
 	tcp.asks(t, soon)
 	acceptedBy(t, h[2], 3, 3, 1)
@@ -76,7 +79,7 @@ func TestRollingPassword(t *testing.T) {
 	waitMesh(t, h[:3]...)
 	pings(t, p.c1, "10.2.1.2", settle)
 	tcp.asks(t, settle)
-	acceptedBy(t, h[1], 3, 3)
+	acceptedBy(t, h[1], 3, 3, 1)
 }
 
 // Hosts that follow a list of passwords can switch to a new password in any order, and always have one in common.
@@ -185,7 +188,7 @@ func TestPasswordRefusals(t *testing.T) {
 	if out := run(t, without, "password", "list"); out != "" {
 		t.Errorf("without a password the list is %q", out)
 	}
-	if r := without.Weave("password", "add", "x"); r.RC != 0 || !strings.Contains(r.Stderr, "leave the clear kernel path") {
+	if r := without.Weave("password", "add", "x"); r.RC != 0 || !strings.Contains(r.Stderr, "has a password now") {
 		t.Errorf("the first password: %v", r)
 	}
 	acceptedBy(t, without, 1, 1)

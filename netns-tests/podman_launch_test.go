@@ -26,7 +26,7 @@ func forThisPodman(t *testing.T, command string) string {
 // pageInvitation replaces the invitation that a page shows by the one that `weave invite` printed.
 type pageInvitation struct{ printed string }
 
-var joinOption = regexp.MustCompile(`--join \S+`)
+var joinOption = regexp.MustCompile(`join \w+@\S+`)
 
 func (p *pageInvitation) adapt(c typed) typed {
 	if c.command == "weave invite" {

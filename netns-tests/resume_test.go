@@ -26,7 +26,7 @@ func TestResumeKeepsOptions(t *testing.T) {
 	}
 	backup := filepath.Join(l.Dir, "backup")
 	run(t, h, "backup", backup)
-	run(t, h, "restore", backup)
+	restores(t, h, backup, "Restored the key of")
 	has("first 10.50.0.0/16 true")
 	if log := run(t, h, "log"); strings.Contains(log, "level=ERROR") {
 		t.Errorf("a restore logs errors:\n%s", log)

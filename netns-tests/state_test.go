@@ -68,7 +68,7 @@ func TestAddressesNewerThanBackup(t *testing.T) {
 	attached(t, h, "10.2.1.1/24", "fd00:2::1/64")
 	run(t, h, "detach", moved.Name)
 	attached(t, h, twice+"/12")
-	run(t, h, "restore", backup)
+	restores(t, h, backup, "Restored the key of")
 
 	_, next := attached(t, h)
 	text := run(t, h, "ipam", "check")

@@ -98,8 +98,8 @@ type_section() { # heading
     elif [[ $command == "weave invite"* ]]; then
       join=$(enter "${hosts[i]}" "$command")
       [[ $join == "weave launch --join "*@* ]] || { echo "$join"$'\n'"want: ${outputs[i]}" && return 1; }
-    elif [[ $command == "weave launch --join "* ]]; then
-      enter "${hosts[i]}" "$join"
+    elif [[ $command == "weave join "* ]]; then
+      enter "${hosts[i]}" "${join/launch --join/join}" # as a terminal shows it
     elif [ -n "${outputs[i]}" ]; then
       await prints "${outputs[i]}" "${hosts[i]}" "$command"
     elif [[ $command == "weave trace "* ]]; then

@@ -67,6 +67,7 @@ engine=  # docker or podman
 servers= # the hosts whose replicas must answer
 sick=    # a host of which status may complain
 older=   # the hosts that run 0.3.0
+members= # how many hosts the network has
 given=   # the laptop's networks
 port9000= # open, or denied by the policy
 
@@ -160,8 +161,8 @@ unique_addresses() {
 only_real_problems() { # The checks keep trying denied connections.
   $as host1 'weave status --all-hosts --json' >"$tmp/status"
   jq -c '.[] | [.NickName, .Problems]' "$tmp/status"
-  jq -e --arg sick "${sick:-none}" --arg address "10.99.0.${sick#host}:" '
-    map(select(.NickName | contains($sick) | not)) | length == (if $sick == "none" then 3 else 2 end)
+  jq -e --argjson members "$members" --arg sick "${sick:-none}" --arg address "10.99.0.${sick#host}:" '
+    map(select(.NickName | contains($sick) | not)) | length == $members - (if $sick == "none" then 0 else 1 end)
     and (map(.Problems[]) | all(contains($sick) or contains($address) or test("^the policy (has been|keeps) denying")))' "$tmp/status"
 }
 
@@ -209,10 +210,14 @@ prepare() { # host
   $as "$1" "engine=$engine; $import_images"
 }
 
+join() { # host, options of launch
+  $as "$1" "weave join $($as host1 'weave invite' | cut -d ' ' -f 4) $2"
+}
+
 invite() { # options of launch
   local host
   $as host1 "weave launch $1"
-  for host in host2 host3; do $as $host "$($as host1 'weave invite') $1"; done
+  for host in host2 host3; do join $host "$1"; done
 }
 
 compose_up() {
@@ -307,9 +312,44 @@ earlier_releases() { # options of launch
   step "the others are upgraded from 0.3.0" each "host1 host2" upgrade
 }
 
+drop_host3() { # command that follows the removal of its containers
+  $as host3 "$engine rm -f shop-web-1 shop-db-1; $1"
+  rm "$tmp/host3.interfaces"
+}
+
+add_host3() { # options of launch
+  join host3 "$1"
+  $as host3 "$engine compose -f /packages/shop/compose.yaml up -d web db"
+}
+
+replace_host3() { # options of launch
+  drop_host3 'weave stop; weave reset --force' # the others are not told
+  add_host3 "$1"
+}
+
+remove_host3() {
+  cut_power host3
+  rm "$tmp/host3.interfaces"
+  await "$as" host1 'weave remove host3' # refused while its kernel seems to answer
+}
+
+# change_hosts takes one command for each change. With Docker, host2 runs the previous release meanwhile.
+change_hosts() { # options of launch
+  $as host1 "$engine network disconnect shop_back shop-office-1"
+  [ "$as" = anna ] || step "host2 goes back to $previous" downgrade host2 $previous
+  step "host3 is replaced" replace_host3 "$1"
+  step "the password is rotated" "$as" host3 'weave password rotate'
+  members=2 servers=host2
+  step "host3 leaves" drop_host3 'weave leave'
+  members=3 servers="host2 host3"
+  step "host3 joins" add_host3 "$1"
+  members=2 servers=host2
+  step "host3 dies, and is removed" remove_host3
+}
+
 story() { # shell or anna
   local options
-  as=$1 servers="host2 host3" sick='' older='' port9000=open
+  as=$1 servers="host2 host3" members=3 sick='' older='' port9000=open
   if [ "$as" = shell ]; then
     # The kernel path then works also on a kernel without IPsec and WireGuard.
     engine=docker options="--ipalloc-range $range --trusted-subnets 10.99.0.0/24"
@@ -348,6 +388,7 @@ story() { # shell or anna
   step "host3 returns" eval 'boot host3; booted host3'
   step "the policy is replaced by a suggested one" suggest_policy
   check "$engine: a probe from the front to the database is denied and listed" intrude
+  change_hosts "$options"
   end_hosts
 }
 

@@ -158,7 +158,7 @@ type_readme() { # heading, shell or anna
   for host in host1 host2; do "$2" $host ': >~/exported'; done
   while IFS= read -r line; do
     if [[ $line != host[12]'$ '* ]]; then
-      shown=$line real=$out
+      shown=$line real=${out/launch --join/join} # as a terminal shows it
       continue
     fi
     host=${line%%\$ *} command=${line#*\$ }
