@@ -164,7 +164,7 @@ func TestWrongPassword(t *testing.T) {
 	run(t, h[1], "stop")
 	eventually(t, soon, func() error { return gone(h[1]) })
 	launch(t, h[1], "--resume")
-	if text := run(t, h[1], "password", "list"); strings.Count(text, "\n") != 2 {
+	if text := run(t, h[1], "password", "list", "--json"); strings.Count(text, `"host2"`) != 2 {
 		t.Errorf("after --resume host2 accepts %q", text)
 	}
 	must(t, h[1].KillAll())
