@@ -28,6 +28,8 @@ type Container struct {
 	Entrypoint  []string
 	Aliases     []string // its aliases in the engine's networks
 	Endpoints   []Endpoint
+	NamedVolume bool   // it mounts one
+	Dir         string // a directory that is removed with it; only a hook tells
 
 	// Only Inspect and List report the following.
 	Runtime     string // the name that Docker gives its OCI runtime, such as "runc"

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"path"
 	"strings"
 )
 
@@ -55,6 +56,9 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 	maps.Copy(c.Labels, st.Annotations)
 	maps.Copy(c.Labels, labels)
 	for _, m := range cfg.Mounts {
+		if dir, ok := strings.CutSuffix(m.Source, "/_data"); ok && path.Base(path.Dir(dir)) == "volumes" && IsNamedVolume(path.Base(dir)) {
+			c.NamedVolume = true
+		}
 		switch m.Destination {
 		case "/etc/hosts":
 			c.HostsPath = m.Source

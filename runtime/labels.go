@@ -12,7 +12,7 @@ import (
 // EnvWait is the variable with which a container says how long it waits for the network.
 const EnvWait = "WEAVE_WAIT"
 
-var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, LabelMTU, LabelDNS}
+var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, LabelMTU, LabelDNS, LabelSingle}
 
 // KeepsResolvers reports whether the labels of a container forbid changing its name servers.
 func KeepsResolvers(labels map[string]string) bool {
@@ -42,6 +42,11 @@ func IgnoredSettings(c Container, all bool) (why []string) {
 	if text, given := c.Labels[LabelDNS]; given {
 		if _, ok := spelling.Switch(text); !ok {
 			ignored("label %s=%q: it is true or false", LabelDNS, text)
+		}
+	}
+	if text := c.Labels[LabelSingle]; text != "" {
+		if _, ok := spelling.Switch(text); !ok {
+			why = append(why, fmt.Sprintf("weave takes the label %s=%q for true: write true or false", LabelSingle, text))
 		}
 	}
 	variable, hasVariable := c.Getenv(EnvAddresses)

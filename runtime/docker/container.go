@@ -90,7 +90,23 @@ func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) 
 	return all, err
 }
 
-// Preview returns the container of a network's endpoint, with only its ID, name and labels. Unlike Inspect, it does not wait for the end of
+// All implements runtime.Inventory.
+func (e *Engine) All(ctx context.Context) (all []runtime.Container, err error) {
+	err = e.Call(ctx, "list all containers", func(ctx context.Context, api *client.Client) error {
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true})
+		for _, item := range found.Items {
+			for _, name := range item.Names {
+				if name = strings.TrimPrefix(name, "/"); !strings.Contains(name, "/") { // the others are links
+					all = append(all, runtime.Container{ID: item.ID, Name: name, Engine: e.name, Labels: item.Labels})
+				}
+			}
+		}
+		return err
+	})
+	return all, err
+}
+
+// Preview returns the container of a network's endpoint, with only its ID, name, engine and labels. Unlike Inspect, it does not wait for the end of
 // the container's start. Docker names an endpoint after its container.
 func (e *Engine) Preview(ctx context.Context, network, endpoint string) (c runtime.Container, err error) {
 	err = e.Call(ctx, "find the container of endpoint "+endpoint, func(ctx context.Context, api *client.Client) error {
@@ -106,7 +122,7 @@ func (e *Engine) Preview(ctx context.Context, network, endpoint string) (c runti
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("name", "^/"+regexp.QuoteMeta(c.Name)+"$")})
 		for _, item := range found.Items {
 			if slices.Contains(item.Names, "/"+c.Name) {
-				c.ID, c.Labels = item.ID, item.Labels
+				c.ID, c.Engine, c.Labels = item.ID, e.name, item.Labels
 				return nil
 			}
 		}
@@ -180,6 +196,7 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 			c.StopTimeout = time.Duration(*t) * time.Second
 		}
 	}
+	c.NamedVolume = slices.ContainsFunc(in.Mounts, func(m container.MountPoint) bool { return m.Type == "volume" && runtime.IsNamedVolume(m.Name) })
 	if host := in.HostConfig; host != nil {
 		c.NetworkMode, c.Runtime = string(host.NetworkMode), host.Runtime
 	}

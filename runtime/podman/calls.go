@@ -126,6 +126,24 @@ func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) 
 	return all, err
 }
 
+// All implements runtime.Inventory.
+func (e *Engine) All(ctx context.Context) (all []runtime.Container, err error) {
+	var found []struct {
+		ID     string
+		Names  []string
+		Labels map[string]string
+	}
+	err = enginelist.Call(ctx, e.name, e.endpoint, "list all containers", func(ctx context.Context) error {
+		return e.get(ctx, &found, "/containers/json", url.Values{"all": {"true"}})
+	})
+	for _, item := range found {
+		for _, name := range item.Names {
+			all = append(all, runtime.Container{ID: item.ID, Name: name, Engine: e.name, Labels: item.Labels})
+		}
+	}
+	return all, err
+}
+
 // Kill sends SIGKILL to a container's first process. It is no error if the container is not running.
 func (e *Engine) Kill(ctx context.Context, id string) error {
 	if err := enginelist.CheckRef(e.name, id); err != nil {
@@ -163,6 +181,7 @@ type inspected struct {
 		Env                  []string
 		Labels               map[string]string
 	}
+	Mounts          []struct{ Type, Name string }
 	HostConfig      struct{ NetworkMode string }
 	NetworkSettings struct {
 		SandboxKey string
@@ -188,6 +207,9 @@ func (in *inspected) convert(engine string) runtime.Container {
 		if visible(in.NetworkSettings.SandboxKey) {
 			c.Sandbox = in.NetworkSettings.SandboxKey
 		}
+	}
+	for _, m := range in.Mounts {
+		c.NamedVolume = c.NamedVolume || m.Type == "volume" && runtime.IsNamedVolume(m.Name)
 	}
 	if c.Shares() { // Podman reports the other container's networks
 		return c
