@@ -13,10 +13,13 @@ type Asker interface {
 	// Means returns the addresses that it means by NAME.SUFFIX, where NAME.DOMAIN is in the catalogue, or nil if it means none. The suffix
 	// may be "".
 	Means(name, suffix string) func(netip.Addr) bool
+	// Barred reports whether its other server must not be asked for a name, because it would give a wrong address.
+	Barred(name string) bool
 }
 
 // Claim returns the name to resolve for a query, and the addresses that may be in the answer. visible is nil if the query is for the asker's
 // other server. Every name in the domain is claimed, and so is a name with its services or an address that the asker may see.
+// Any other name that is barred is claimed without addresses.
 func (x *Index) Claim(d Domain, name string, qtype uint16, by Asker) (full string, visible func(netip.Addr) bool) {
 	if name == string(d) || d.Holds(name) {
 		return name, by.Sees
@@ -39,6 +42,9 @@ func (x *Index) Claim(d Domain, name string, qtype uint16, by Asker) (full strin
 		if visible = by.Means(name[:end], strings.TrimPrefix(name[end:], ".")); visible != nil && x.Shows(d, full, visible) {
 			return service + full, visible
 		}
+	}
+	if !aboutZones(qtype) && by.Barred(name) {
+		return service + name + "." + string(d), func(netip.Addr) bool { return false }
 	}
 	return "", nil
 }

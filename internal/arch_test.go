@@ -51,6 +51,7 @@ var rules = map[string]rule{
 	"ipam":                         {pure: true, may: []string{"peer"}, reason: coreReason + "; of peers it knows the name"},
 	"peer/gossip":                  {pure: true, may: []string{"peer"}, reason: coreReason + "; of peers it knows the name"},
 	"dns":                          {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
+	"dns/single":                   {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
 	"dns/server":                   {may: []string{"internal/resolvconf", "dns", "internal/fair", "internal/textfile"}, reason: edgeReason},
 	"stack/policy":                 {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
 	"runtime/networks":             {pure: true, may: []string{"peer/gossip", "peer", "runtime"}, reason: coreReason + "; of peers it knows the name, and of engines the options"},
@@ -236,7 +237,7 @@ var rules = map[string]rule{
 	"internal/node/names": {
 		may: []string{
 			"internal/peercred", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store",
-			"dns", "dns/server", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
+			"dns", "dns/server", "dns/single", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
 		},
 		reason: "names know their holders only by their owner IDs",
 	},
@@ -259,7 +260,7 @@ var rules = map[string]rule{
 		may: []string{
 			"dns", "dns/server", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/names",
 			"internal/node/ports", "internal/node/subnets", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/hostsfile",
-			"runtime/netlink", "runtime/networks", "runtime/plugin", "stack/filter", "stack/policy",
+			"runtime/netlink", "runtime/networks", "runtime/plugin", "stack/filter", "stack/policy", "dns/single", "internal/node/queue",
 		},
 		reason: "attaching is independent of the data plane and of any one engine",
 	},

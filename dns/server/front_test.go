@@ -26,6 +26,8 @@ func (c *container) Settled(string) bool         { return !c.unsettled.Load() }
 func (c *container) Served(_, _ netip.Addr) bool { return c.served }
 func (c *container) Forwards() bool              { return !c.sealed }
 
+func (c *container) Barred(string) bool { return false }
+
 func (c *container) Means(_, suffix string) func(netip.Addr) bool {
 	if suffix == "app" || suffix == "" && !c.yields {
 		return c.Sees

@@ -26,7 +26,7 @@ func (n *node) openContainers(_ context.Context, p *part) (err error) {
 	n.containers, err = containers.Open(containers.Host{
 		Self: n.memory.Name.String(), Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam,
 		Subnets: n.subnets, Names: n.names, Catalogue: n.catalogue, Directory: n.known.Directory, Checks: checks, Log: n.log,
-		Admit: n.admit, HasPolicy: func() bool { return n.policy.Shown.Load() != nil },
+		Singles: n.singles, Admit: n.admit, HasPolicy: func() bool { return n.policy.Shown.Load() != nil },
 	})
 	if err != nil {
 		return err

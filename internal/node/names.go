@@ -63,6 +63,14 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	return nil
 }
 
+// openSingles opens the claims to services that run on one host only.
+func (n *node) openSingles(_ context.Context, p *part) error {
+	n.singles = names.OpenSingles(n.store, n.mesh, func() { n.containers.ClaimsChanged() }, n.log.With("part", "names"))
+	p.loop(decide, "keep services single", n.singles.Run)
+	p.describe = n.singles.Describe
+	return nil
+}
+
 // mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
 // The host's programs also see the networks in which it is exposed.
 func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {

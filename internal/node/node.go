@@ -71,6 +71,7 @@ type node struct {
 	ports      *ports.Ports
 	ipam       *allocator.Loop // nil if addresses are not allocated
 	names      *names.Loop     // nil if names are not served
+	singles    *names.Singles  // likewise
 	catalogue  *networkloop.Loop
 	subnets    *subnets.Subnets // nil if addresses are not allocated
 	known      *members.Table
@@ -127,6 +128,7 @@ func (n *node) networkParts() []entry {
 		{"load the networks", always, n.openCatalogue},
 		{"open the networks' addresses", n.cfg.Addresses.Range.IsValid(), n.openSubnets},
 		{"open the name server", n.cfg.Names.Domain != "", n.openNames},
+		{"load the single services", n.cfg.Names.Domain != "", n.openSingles},
 		{"load the containers", always, n.openContainers},
 		{"open Docker's drivers", always, n.openDocker},
 		{"load Podman's networks", always, n.openPodman},

@@ -34,6 +34,9 @@ func (cs *Containers) AddName(ctx context.Context, req api.NameRequest) (api.War
 	for _, s := range req.Services {
 		like.Services = append(like.Services, dns.Service(s))
 	}
+	if err := cs.refuseCopy(p.nameOwner); err != nil {
+		return nil, err
+	}
 	names, had := []string{cs.Cfg.Names.Domain.Qualify(req.Name)}, cs.Names.Records(p.nameOwner)
 	if req.Name == "" {
 		names, like.Role = cs.defaultNames(p, req.Target), dns.Own

@@ -35,6 +35,8 @@ type Containers struct {
 	engines    []*Engine
 	quirks     []engineQuirks
 
+	claimsChanged, claimsDue chan struct{} // wake followClaims and reapClaims
+
 	recording sync.Mutex        // guards records
 	records   map[string]record // by container ID
 
@@ -52,6 +54,7 @@ type Host struct {
 	Addresses *allocator.Loop  // nil if addresses are not allocated
 	Subnets   *subnets.Subnets // nil if addresses are not allocated
 	Names     *names.Loop      // nil if names are not served
+	Singles   *names.Singles   // likewise
 	Catalogue Catalogue
 	Directory func() *directory.Directory
 	Checks    Checks
@@ -74,6 +77,7 @@ type Catalogue interface {
 // Open loads the container records and creates the clients of the configured engines.
 func Open(host Host) (*Containers, error) {
 	cs := &Containers{Host: host, records: map[string]record{}, holds: holds{held: map[string]*hold{}}}
+	cs.claimsChanged, cs.claimsDue = make(chan struct{}, 1), make(chan struct{}, 1)
 	cs.servers = newHostServers(cs.Cfg.Names.ResolvConf)
 	for _, kind := range config.Engines {
 		endpoint := cs.Cfg.Engines.Endpoint(kind.Name)

@@ -8,8 +8,8 @@
 //   - The part for each engine subscribes with its Quirks.
 //
 // Three parts call back through functions that package node gives them. The ports call Intercept. The allocator calls Reap, Inspect and
-// KeptInRange, and Readdress through package expose. The names call Forwards and HealthForNames. All methods but AddQuirks are safe for
-// concurrent use. Hold serializes the changes to each container.
+// KeptInRange, and Readdress through package expose. The names call Forwards, HealthForNames and ClaimsChanged. All methods but AddQuirks
+// are safe for concurrent use. Hold serializes the changes to each container.
 //
 // # Steps of an attach
 //
@@ -31,6 +31,8 @@
 // as the namespace does. queries.go decides which names and addresses a container means.
 //
 // A container's names carry its health (health.go), so that every host can leave it out of its answers.
+//
+// A copy of a service that belongs to another host is refused, or runs without names (single.go).
 //
 // Package allocator chooses addresses, package names serves names, and package expose attaches the host itself.
 package containers

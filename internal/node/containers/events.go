@@ -55,6 +55,8 @@ func (es *Engines) Run(ctx context.Context) error {
 	es.cs.nameUnnamed(ctx)
 	var loops sync.WaitGroup
 	loops.Go(func() { es.cs.followHealth(ctx) })
+	loops.Go(func() { es.cs.followClaims(ctx) })
+	loops.Go(func() { es.cs.reapClaims(ctx) })
 	for _, e := range es.cs.engines {
 		loops.Go(func() { e.run(ctx, es) })
 	}
@@ -115,6 +117,7 @@ func (es *Engines) begin(id string, change runtime.Change, do func(context.Conte
 			<-before.done
 		}
 		w.err = do(ctx)
+		es.cs.checkClaims()
 		es.mu.Lock()
 		if es.jobs[id] == w {
 			delete(es.jobs, id)

@@ -81,6 +81,7 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 	settled := time.Now()
 	for range ticker.Every(ctx, reapInterval) {
 		_, err := cs.Reap(ctx, "")
+		cs.checkClaims()
 		due := time.Since(settled) >= settleInterval
 		if cs.inspect(ctx, !due); due {
 			settled, err = time.Now(), errors.Join(err, cs.settle(ctx))

@@ -188,8 +188,12 @@ func (cs *Containers) noteHealth(ctx context.Context, c runtime.Container) {
 	cs.changeHealth(ctx, c.ID, func(k *condition) { k.see(c, cs.Checks); k.fresh = false })
 }
 
-// Hooked notes the files of a container that its engine's hook describes. A plugin does not learn them.
-func (cs *Containers) Hooked(c runtime.Container) {
+// Hooked notes the files and volumes of a container that its engine's hook describes. A plugin does not learn them.
+func (cs *Containers) Hooked(ctx context.Context, c runtime.Container) {
+	_ = cs.claimHooked(ctx, c) // a claim that must not fail was made before the attach
+	if !c.Running {
+		return
+	}
 	cs.later(func(ctx context.Context) { cs.changeHealth(ctx, c.ID, func(k *condition) { k.see(c, cs.Checks) }) })
 }
 

@@ -110,6 +110,9 @@ func (es *Engines) stillRunning(was runtime.Target) bool {
 // join attaches p as r describes and completes r with the addresses and the MAC that it chose. If attaching fails, it releases the new
 // addresses.
 func (cs *Containers) join(ctx context.Context, p location, r *record) error {
+	if err := cs.claimAt(ctx, p); err != nil {
+		return err
+	}
 	cs.giveUpShared(ctx, p, r)
 	cs.Addresses.Inherit(ctx, p.target.HostPort(), p.owner, r.Places)
 	fresh, err := cs.Addresses.Fill(ctx, p.owner, r.Places)

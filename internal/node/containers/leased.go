@@ -47,6 +47,9 @@ func (cs *Containers) AssignPort(ctx context.Context, c runtime.Container, e run
 	} else if err := cs.Ports.LeaveQueries(ctx, t); err != nil {
 		return err
 	}
+	if err := cs.claimAttached(ctx, c); err != nil {
+		return err
+	}
 	return cs.register(ctx, c.ID, &named, names, p.Addresses)
 }
 

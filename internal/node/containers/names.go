@@ -30,7 +30,7 @@ func (cs *Containers) Alive() func(owner string) bool {
 	}
 }
 
-// register registers an owner's names for its addresses. c is nil for a plain namespace.
+// register registers an owner's names for its addresses. c is nil for a plain namespace. A copy gets none.
 func (cs *Containers) register(ctx context.Context, owner string, c *runtime.Container, names []string, list []netip.Prefix) error {
 	had := cs.Names.Records(owner)
 	if c != nil && len(had) == 0 {
@@ -38,6 +38,11 @@ func (cs *Containers) register(ctx context.Context, owner string, c *runtime.Con
 	}
 	if cs.Names == nil {
 		cs.noteUnnamed(c, names, list)
+		return nil
+	}
+	defer cs.checkClaims()
+	defer cs.unnameCopy(ctx, owner) // it may become one meanwhile
+	if cs.isCopy(owner) {
 		return nil
 	}
 	var records []dns.Record
@@ -238,6 +243,9 @@ func (cs *Containers) rename(ctx context.Context, e *Engine, c runtime.Container
 	owned := r.Engine == e.Name || r.Engine == "" && e.RenamesPlugins
 	if !known || was == c.Name || c.Infra || !owned {
 		return nil
+	}
+	if err := cs.claimRenamed(ctx, c); err != nil {
+		return err
 	}
 	now := cs.ownNames(runtime.Container{Name: c.Name, Labels: c.Labels})
 	for _, old := range cs.ownNames(runtime.Container{Name: was, Labels: c.Labels}) {

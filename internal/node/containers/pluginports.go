@@ -46,6 +46,9 @@ func (cs *Containers) JoinPort(ctx context.Context, r ports.Request, req api.End
 	if had, known := cs.recordOf(c.ID); known && c.Labels[filter.UnknownLabel] != "" { // labels never change
 		c.Labels = had.Labels
 	}
+	if err := cs.ClaimService(ctx, c, r.Segment); err != nil {
+		return err
+	}
 	cs.identify(c)
 	_, pod := api.PodOf(req.Labels, nil) // a cluster has its own names
 	r.Queries.Intercepted = !req.NoNames && !pod && cs.usesNames(c, record{})

@@ -141,11 +141,13 @@ func (c asker) Settled(name string) bool {
 
 // isLocal reports whether a short name stays the engine's for a container, even if weave has it too. That holds if a container in one of
 // its local networks has the name, so that the `db` of one Compose project does not become that of all projects. It does not hold if that
-// container has asked weave for the name, and is thus one of its replicas.
+// container has asked weave for the name, and is thus one of its replicas, or if it is a copy.
 func (cs *Containers) isLocal(id, name string) bool {
 	for _, q := range cs.quirks {
 		if list, known := q.Neighbours(id, name); known {
-			return slices.ContainsFunc(list, func(n Neighbour) bool { return n.Private || !cs.askedFor(n.ID, cs.Cfg.Names.Domain.Qualify(name)) })
+			return slices.ContainsFunc(list, func(n Neighbour) bool {
+				return !cs.isCopy(n.ID) && (n.Private || !cs.askedFor(n.ID, cs.Cfg.Names.Domain.Qualify(name)))
+			})
 		}
 	}
 	return false

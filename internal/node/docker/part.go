@@ -37,6 +37,8 @@ type Containers interface {
 	Had(id string) []netip.Prefix
 	NameServer() netip.Addr
 	Routes(multicast bool) []netip.Prefix
+	Contested() bool
+	ClaimService(ctx context.Context, c runtime.Container, segment uint16) error
 	EnterPort(ports.Port, runtime.Target)
 	AssignPort(context.Context, runtime.Container, runtime.Endpoint, ports.Port) error
 	ReleasePort(ctx context.Context, endpoint string) error

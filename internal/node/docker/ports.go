@@ -67,6 +67,11 @@ func (w wiring) Lease(ctx context.Context, id, sandbox string, segment uint16, o
 		return j, containers.UserError(err)
 	}
 	previewed()
+	if c, ok := w.previews.Load(id); ok && p.Endpoint.Driver.HasNames() {
+		if err := w.Containers.ClaimService(ctx, c.(runtime.Container), segment); err != nil {
+			return j, errors.Join(err, w.Leave(w.ctx, "", id))
+		}
+	}
 	done, err := w.Admit(ctx, policy.Endpoint{ID: id}) // the port has all that is known
 	if err == nil {
 		done()

@@ -35,6 +35,9 @@ func (w wiring) preview(e ports.Endpoint) (await func()) {
 		}
 		return nil
 	})
+	if w.Containers.Contested() { // without the preview, a copy would start
+		return func() { <-ctx.Done() }
+	}
 	return func() { wait.Sleep(ctx, previewWait) }
 }
 

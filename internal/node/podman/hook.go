@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"path/filepath"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
@@ -20,7 +21,7 @@ type Containers interface {
 	ResolvePID(pid int) (runtime.Target, error)
 	Recorded(id string) containers.Attachment
 	JoinedByPlugin(runtime.Container) bool
-	Hooked(runtime.Container)
+	Hooked(context.Context, runtime.Container)
 	UsesNames(runtime.Container) bool
 	NameServer() netip.Addr
 }
@@ -66,10 +67,13 @@ func (s *Hooks) hook(ctx context.Context, req api.HookRequest) (reply api.HookRe
 	if !runtime.IsEngineID(c.ID) {
 		return reply, api.Invalid(fmt.Sprintf("the hook's container has the id %q, which is not an engine's container ID", c.ID))
 	}
+	if dir := filepath.Dir(h.Bundle); filepath.Base(dir) == c.ID {
+		c.Dir = dir
+	}
+	defer cs.Hooked(ctx, c)
 	if !c.Running {
 		return reply, s.Engines.Ended(ctx, c.ID, h.AutoRemove)
 	}
-	defer cs.Hooked(c)
 	if t, err := cs.ResolvePID(c.PID); err == nil && s.Cfg.Rootless && s.Ports.Uses(c.ID, ports.Plugin) {
 		s.Ports.Follow(t) // without root, a namespace is tracked through one of its processes, so far the plugin's
 	}

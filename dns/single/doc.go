@@ -1,0 +1,18 @@
+// Package single decides which host has the names of a service that must run only once. It is a pure core: it uses no socket, clock, file
+// or goroutine.
+//
+// # Terms
+//
+//   - Claim: a host has a container of a service, running or not.
+//   - Rivals: claims of two hosts to one service in a common network, of which at least one is Single. The older one wins.
+//   - Copy: a claim that has lost. It is nobody's rival, and stays a copy until its container starts again. Otherwise an empty database
+//     would take over as soon as the real one is removed for an upgrade.
+//   - Statement: all claims of one host, with a version. Only that host changes it.
+//
+// Every host saves all statements, and passes on those of absent hosts (gossip.Log.Adopt). So a claim holds while its host is down, even
+// for a host that joins meanwhile. A statement without claims stays, to supersede earlier ones.
+//
+// A host that knows a rival yields at once. Clocks only decide between claims that were made without knowledge of each other.
+//
+// Core is not safe for concurrent use. A View is immutable.
+package single

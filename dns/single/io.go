@@ -1,0 +1,56 @@
+package single
+
+import "weave.example/weave/peer"
+
+// Input is an event or request for Core.Step.
+type Input interface{ input() }
+
+// Tick advances the time. Send it when Deadline is reached; extra ticks are harmless.
+type Tick struct{}
+
+// Want makes the claim of a local container, or adds to it. A claim that is neither Single nor has a Volume is kept only as a copy.
+type Want struct {
+	Claim
+	Starting bool // the container's program has yet to run, so a copy is judged anew
+}
+
+// Runs says whether a local container runs.
+type Runs struct {
+	ID      string
+	Running bool
+}
+
+// Release ends the claim of a local container.
+type Release struct{ ID string }
+
+// Gone lists all hosts that have left for good. Their claims are dropped, and ignored while they are listed. If this host is listed, it
+// yields to every rival.
+type Gone struct{ Hosts []peer.Name }
+
+// Reachable lists the reachable peers with their incarnations. Send it whenever that changes.
+type Reachable struct{ Peers map[peer.Name]uint64 }
+
+// Message is a message from another peer's Core.
+type Message struct {
+	From peer.Name
+	Data []byte // not retained
+}
+
+func (Tick) input()      {}
+func (Want) input()      {}
+func (Runs) input()      {}
+func (Release) input()   {}
+func (Gone) input()      {}
+func (Reachable) input() {}
+func (Message) input()   {}
+
+// Effects are the results of a Step, which the driver performs in field order.
+type Effects struct {
+	Save    map[peer.Name][]byte // for Core.Restore; a nil value deletes
+	Publish *View                // nil = unchanged
+	Send    []peer.SendMessage   // the driver sets the Channel
+	Reply   *Reply               // to Want, Runs and Release
+}
+
+// Reply answers a request. Err says why a claim was not recorded; the View tells whether it is a copy.
+type Reply struct{ Err error }

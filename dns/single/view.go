@@ -1,0 +1,86 @@
+package single
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"weave.example/weave/peer"
+)
+
+// View is what a host knows of all claims. The zero value has none.
+type View struct {
+	Own      map[string]Claim // by ID
+	Complete bool             // all reachable peers have listed what they know; those of release 0.4.0 never do
+
+	others map[string][]Hosted // by service, the oldest first
+}
+
+// Hosted is a claim of another host.
+type Hosted struct {
+	Claim
+	Host      peer.Name
+	Nickname  string
+	Reachable bool
+}
+
+func byAge(a, b Hosted) int { return cmp.Or(cmp.Compare(a.Since, b.Since), a.Host.Compare(b.Host)) }
+
+// Contested reports whether other hosts have any claims.
+func (v *View) Contested() bool { return len(v.others) > 0 }
+
+// Rival returns the oldest rival of a local claim, or nil.
+func (v *View) Rival(c Claim) *Hosted {
+	for _, o := range v.others[c.Service] {
+		if !o.Copy && (o.Single || c.Single) && o.meets(c) {
+			return &o
+		}
+	}
+	return nil
+}
+
+// Refusal tells the user why a local container is a copy, and what to do.
+func (v *View) Refusal(c Claim) string {
+	r := v.Rival(c)
+	if r == nil {
+		return printable(fmt.Sprintf("%s has no names, because another host had %s first (weave.single). No other host has it now: "+
+			"restart this container if it has the right data, or else remove it", c.Name, c.Service))
+	}
+	text := fmt.Sprintf("%s belongs to %s (weave.single), so %s here is a copy and gets no names. Remove the copy", c.Service, r.Nickname, c.Name)
+	if strings.Contains(c.Service, "/") {
+		text += ", and give Compose's 'up' and 'run' the option --no-deps"
+	}
+	if r.Reachable {
+		return printable(fmt.Sprintf("%s. To move the service, first remove %s on %s", text, r.Name, r.Nickname))
+	}
+	return printable(fmt.Sprintf("%s. %s is not reachable; if it is gone for good, run 'weave remove %[2]s'", text, r.Nickname))
+}
+
+// Problems describes this host's copies, the running copies of its services, and its services with a volume that run elsewhere too.
+func (v *View) Problems() (texts []string) {
+	for _, c := range v.Own {
+		if c.Copy {
+			if c.Running || v.Rival(c) != nil {
+				texts = append(texts, v.Refusal(c))
+			}
+			continue
+		}
+		var also []string
+		for _, o := range v.others[c.Service] {
+			switch {
+			case !o.meets(c) || !o.Running || !o.Reachable:
+			case o.Copy:
+				texts = append(texts, printable(fmt.Sprintf("%s belongs to this host (weave.single), but the copy %s runs on %s and may have taken writes. "+
+					"Check its data, and remove it there", c.Service, o.Name, o.Nickname)))
+			case c.Running && c.Volume && o.Volume:
+				also = append(also, o.Nickname)
+			}
+		}
+		if len(also) > 0 {
+			texts = append(texts, printable(fmt.Sprintf("%s has a named volume and also runs on %s, so its name leads to different data. If it is one database, "+
+				"remove the copies, label it weave.single=true and give Compose the option --no-deps. Otherwise label it weave.single=false",
+				c.Service, strings.Join(union(also, nil), ", "))))
+		}
+	}
+	return union(texts, nil)
+}

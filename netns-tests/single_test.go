@@ -1,0 +1,98 @@
+package netnstests
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weave.example/weave/internal/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+const singleCompose = `
+x-service: &service {image: ` + lab.ImageName + `, stop_signal: SIGKILL}
+services:
+  db: {<<: *service, labels: {weave.single: "true"}}
+  api: {<<: *service, depends_on: [db], volumes: ["files:/files"]}
+volumes: {files: {}}
+networks: {default: {driver: weavemesh, ipam: {driver: weavemesh}}}
+`
+
+// A service with the label weave.single stays with its first host, and one with a volume is pointed out.
+func TestDockerSingle(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "docker-compose")
+	file := filepath.Join(t.TempDir(), "compose.yaml")
+	must(t, os.WriteFile(file, []byte(singleCompose), 0o644))
+	compose := func(m *lab.Machine, line string) lab.Result {
+		return m.Run(words("docker-compose -p shop -f %s %s", file, line)...)
+	}
+	hosts := dockers(t, 2, "--ip-masq")
+	one, two := hosts[0], hosts[1]
+	const db, refusal = "shop-db-1", "shop/db belongs to"
+	finds := func(m *lab.Machine, want string) {
+		t.Helper()
+		for _, name := range []string{"db", "db.shop_default"} {
+			prints(t, "^"+want+"$", m.Docker, "exec", "shop-api-1", "sh", "-c", "nslookup -type=a "+name+". | sed -n 's/^Address: //p'")
+		}
+	}
+
+	good(t, compose(one, "up -d --no-deps api"))
+	succeeds(t, two.Docker, "network", "inspect", "shop_default")
+	good(t, compose(two, "up -d --no-deps api"))
+	prints(t, "shop/api has a named volume", two.Weave, "status")
+
+	// Both start it in a partition. Docker's DNS must not lead to the loser, even when the winner is gone.
+	must(t, two.Host.Cut(true))
+	good(t, compose(two, "up -d db"))
+	good(t, compose(one, "up -d db"))
+	must(t, two.Host.Cut(false))
+	prints(t, refusal, one.Weave, "status")
+	finds(one, addressIn(t, two, "shop_default", db))
+	good(t, two.Docker("rm", "-f", db))
+	prints(t, "restart this container", one.Weave, "status")
+	finds(one, "")
+	good(t, one.Docker("restart", db))
+	finds(two, addressIn(t, one, "shop_default", db))
+
+	bad(t, compose(two, "up -d api"), "--no-deps")
+	prints(t, refusal, two.Weave, "status")
+
+	// The claim outlasts its container's replacement, its daemon, and the other host's daemon.
+	good(t, compose(one, "up --no-start --force-recreate db"))
+	bad(t, two.Docker("start", db), refusal)
+	good(t, one.Weave("stop"))
+	good(t, two.Weave("stop"))
+	good(t, two.Weave("launch", "--resume"))
+	bad(t, two.Docker("start", db), "weave remove")
+	good(t, one.Docker("rm", db))
+	good(t, one.Weave("launch", "--resume"))
+	succeeds(t, two.Docker, "start", db)
+	finds(one, addressIn(t, two, "shop_default", db))
+}
+
+// Without root and without Podman's service, the driver and the hook refuse a copy until the first container is removed.
+func TestPodmanSingle(t *testing.T) {
+	area.In(t, area.Podman)
+	t.Parallel()
+	needsDrivers(t)
+	hosts := podmanShells(t, 2, true)
+	one, two := hosts[0], hosts[1]
+	good(t, one.sh("weave launch --runtime=podman"))
+	good(t, two.sh("weave launch --runtime=podman "+one.Host.IP))
+	const run = "podman run -d --replace --name db --label weave.single=true "
+	good(t, one.sh(run+"--network weave nginx && podman stop -t 0 db"))
+	bad(t, two.sh(run+"--network weave nginx"), "db belongs to")
+	bad(t, two.sh(run+"--network none --label weave=true nginx"), "db belongs to")
+	good(t, one.sh("podman rm db"))
+	eventually(t, settle, func() error {
+		if status := good(t, two.sh("weave status")); strings.Contains(status, "db belongs to") {
+			return errors.New(status)
+		}
+		return nil
+	})
+	good(t, two.sh("podman start db && weave dns-lookup db | grep ."))
+}
