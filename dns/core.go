@@ -105,6 +105,10 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		fx.Reply = &Reply{}
 		fx.Send = append(fx.Send, peer.SendMessage{Data: gossip.Marshal(gossip.Message[key, *Record]{Gone: in.Peer}, writeEntry)})
 		fx.Dismissed = in.Peer
+	case Gone:
+		for _, n := range in.Peers {
+			c.dismiss(n)
+		}
 	case Silent:
 		c.silence(in.Peers)
 	case Carried:

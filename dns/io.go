@@ -33,6 +33,9 @@ type Dismiss struct{ Peer peer.Name }
 // Reachable lists the other reachable peers with their incarnations. Send it whenever that changes.
 type Reachable struct{ Peers map[peer.Name]uint64 }
 
+// Gone lists unreachable peers that will not return. Their records get no Grace, even if their Dismiss was lost.
+type Gone struct{ Peers []peer.Name }
+
 // Carried lists the peers on the kernel path. The records of those whose hosts are known to run outlast the Grace.
 type Carried struct{ Peers peer.Carried }
 
@@ -51,6 +54,7 @@ func (Remove) input()    {}
 func (Restored) input()  {}
 func (Dismiss) input()   {}
 func (Reachable) input() {}
+func (Gone) input()      {}
 func (Carried) input()   {}
 func (Silent) input()    {}
 func (Message) input()   {}

@@ -23,6 +23,7 @@ const (
 	ChannelNetworks Channel = 5
 	ChannelClients  Channel = 6
 	ChannelCalls    Channel = 7
+	ChannelSingles  Channel = 8
 	ChannelRetired  Channel = 9 // the passwords that rotations have retired, see UnmarshalRetired
 )
 

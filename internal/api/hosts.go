@@ -75,16 +75,17 @@ func Listed(names []string) string {
 
 // HostWord returns a word for a host that is safe to paste into a shell.
 func HostWord(name, nickname string) string {
-	if validHost(nickname) {
+	if validHost(strings.Replace(nickname, "@", ".", 1)) {
 		return nickname
 	}
 	return name
 }
 
-// Is reports whether a word is the host's name, nickname or address.
+// Is reports whether a word is the host's name, nickname or address. host2 also stands for the nickname anna@host2.
 func (h ListedHost) Is(word string) bool {
 	ip, _, _ := net.SplitHostPort(h.Address)
-	return word != "" && slices.ContainsFunc([]string{h.Name, h.NickName, h.Address, ip}, func(own string) bool { return strings.EqualFold(own, word) })
+	_, machine, _ := strings.Cut(h.NickName, "@")
+	return word != "" && slices.ContainsFunc([]string{h.Name, h.NickName, machine, h.Address, ip}, func(own string) bool { return strings.EqualFold(own, word) })
 }
 
 // Find returns the host that a user wants to remove. Among several it prefers one that is down, as after a replacement.
@@ -102,7 +103,7 @@ func (l HostList) Find(word string) (ListedHost, error) {
 		case len(names) == 1:
 			return found, nil
 		case len(names) > 1:
-			return found, Invalid(fmt.Sprintf("%d hosts are called %s: name one of %s", len(names), word, strings.Join(names, ", ")))
+			return ListedHost{}, Invalid(fmt.Sprintf("%d hosts are called %s: name one of %s", len(names), word, strings.Join(names, ", ")))
 		}
 	}
 	var known []string

@@ -31,6 +31,7 @@ type Loop struct {
 	index    *dns.Index
 	reported map[peer.Name]uint64
 	carried  peer.Carried
+	gone     []peer.Name
 	silent   []peer.Name
 	seen     seenPeers
 	server   *server.Server
@@ -131,6 +132,9 @@ func (l *Loop) look() (all []dns.Input) {
 		l.silent, all = now, append(all, dns.Silent{Peers: now})
 	}
 	v := l.Mesh.View.Load()
+	if !slices.Equal(v.Gone, l.gone) {
+		l.gone, all = v.Gone, append(all, dns.Gone{Peers: v.Gone})
+	}
 	now := v.Incarnations()
 	if !l.Known() {
 		l.start.met = l.start.meets(v)

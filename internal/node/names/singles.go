@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"slices"
 	"time"
 
 	"weave.example/weave/dns/single"
@@ -14,12 +15,8 @@ import (
 	"weave.example/weave/peer"
 )
 
-const (
-	// singlePrefix begins the keys of claims in the state file. The name of their host follows it.
-	singlePrefix = "dns/single/"
-
-	channelSingles peer.Channel = 8
-)
+// singlePrefix begins the keys of claims in the state file. The name of their host follows it.
+const singlePrefix = "dns/single/"
 
 // Singles owns the single.Core, which knows the hosts of the services that run only once.
 type Singles struct {
@@ -27,6 +24,7 @@ type Singles struct {
 	core     *single.Core
 	mesh     *mesh.Loop
 	reported map[peer.Name]uint64
+	gone     []peer.Name
 	changed  func()
 }
 
@@ -43,7 +41,7 @@ func OpenSingles(st *store.Store, m *mesh.Loop, changed func(), log *slog.Logger
 		Step: s.step, Deadline: s.core.Deadline, Look: s.look, Tick: single.Tick{},
 		Message: func(from peer.Name, data []byte) single.Input { return single.Message{From: from, Data: data} },
 		Refuse:  func(_ single.Reply, err error) single.Reply { return single.Reply{Err: err} },
-	}, m, channelSingles, st)
+	}, m, peer.ChannelSingles, st)
 	s.Feed(single.Tick{}) // publishes the first view
 	s.changed = changed
 	return s
@@ -66,6 +64,9 @@ func (s *Singles) look() (all []single.Input) {
 	v := s.mesh.View.Load()
 	if now := v.Incarnations(); !maps.Equal(now, s.reported) {
 		s.reported, all = now, append(all, single.Reachable{Peers: now})
+	}
+	if !slices.Equal(v.Gone, s.gone) {
+		s.gone, all = v.Gone, append(all, single.Gone{Hosts: v.Gone})
 	}
 	return all
 }
