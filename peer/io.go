@@ -127,6 +127,9 @@ type Secrets struct{ IDs, Shunned []SecretID }
 // MTU replaces the MTU in our record: the largest packet that our containers accept, in bytes.
 type MTU struct{ MTU uint16 }
 
+// Tunnel replaces the TunnelKey in our record.
+type Tunnel struct{ Key TunnelKey }
+
 func (Tick) input()           {}
 func (Connect) input()        {}
 func (Forget) input()         {}
@@ -145,6 +148,7 @@ func (PathChanged) input()    {}
 func (LocalAddresses) input() {}
 func (Secrets) input()        {}
 func (MTU) input()            {}
+func (Tunnel) input()         {}
 
 // Effects are the actions that the driver performs after a Step, in field order, so that state is saved before it becomes visible. The Mesh
 // does not touch them again. Messages are shared between connections and must not be modified.

@@ -163,6 +163,9 @@ func (m *Mesh) handle(in Input) {
 	case MTU:
 		m.cfg.MTU = in.MTU
 		m.ownGained()
+	case Tunnel:
+		m.cfg.TunnelKey = in.Key
+		m.ownGained()
 	case Secrets:
 		m.cfg.Secrets, m.cfg.Shunned, m.cfg.Password = in.IDs, in.Shunned, !Passwordless(in.IDs)
 		m.ownLost() // publish at once: data sessions are keyed by these passwords

@@ -62,15 +62,13 @@ func (n *node) openFast(_ context.Context, p *part) error {
 	if n.cfg.FastEncryption != config.EncryptWireGuard {
 		support = n.bridge.IPsecSupport()
 	}
-	now := time.Now()
 	f.Encryption = manager.New(n.bridge, support, uint16(n.cfg.Port+1), n.cfg.Host, f.Log)
-	if f.Wireguard = device; device != nil {
-		f.Encryption.Tunnels = manager.OpenTunnels(device, f.Secret, now, f.Log)
-	} else {
-		f.Encryption.Tunnels = manager.NoTunnels(noDevice)
+	f.UseWireGuard(device, noDevice)
+	if !n.sessions.Sealed() {
+		f.AddWireGuard = n.addWireGuard
 	}
 	targets := n.memory.Targets(n.cfg)
-	return f.Adopt(now, peer.FastAdopt{
+	return f.Adopt(time.Now(), peer.FastAdopt{
 		Sealed: n.sessions.Sealed(), Secrets: peer.IDsOf(n.memory.Secrets), SameTargets: slices.Equal(targets, n.memory.Mesh.Targets),
 		Scope: peer.FirstScope(peer.Config{Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, NoDiscovery: n.cfg.NoDiscovery}, targets),
 	})
@@ -80,7 +78,7 @@ func (n *node) openFast(_ context.Context, p *part) error {
 func (n *node) openWireGuard() (device *wireguard.Device, why string) {
 	switch {
 	case !n.sessions.Sealed():
-		return nil, "there was no password when weave was launched"
+		return nil, "WireGuard is not set up yet"
 	case n.cfg.FastEncryption == config.EncryptIPsec:
 		return nil, paths.NotToBeUsed("WireGuard")
 	case n.cfg.Port > 65533:
@@ -95,6 +93,18 @@ func (n *node) openWireGuard() (device *wireguard.Device, why string) {
 	}
 	if err != nil {
 		n.log.Warn("cannot create the WireGuard device; the kernel path does without it", "err", err)
+		return nil, "WireGuard is not possible"
+	}
+	return device, ""
+}
+
+// addWireGuard implements paths.Fastdp.AddWireGuard.
+func (n *node) addWireGuard() (device *wireguard.Device, why string) {
+	if device, why = n.openWireGuard(); device == nil {
+		return nil, why
+	}
+	if err := n.sessions.Fast.Kernel.AddWireGuard(device); err != nil {
+		n.log.Warn("cannot create the VXLAN device over WireGuard; the kernel path does not use WireGuard", "err", err)
 		return nil, "WireGuard is not possible"
 	}
 	return device, ""

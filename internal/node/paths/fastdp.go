@@ -44,7 +44,10 @@ type Fastdp struct {
 	Kernel *fastdp.Path
 	// Wireguard encrypts VXLAN where IPsec cannot. It is nil if there is no device.
 	Wireguard *wireguard.Device
-	Off       string
+	// AddWireGuard creates that device and adds it to Kernel, or returns the reason why there is none. It is nil once the host has a
+	// password.
+	AddWireGuard func() (*wireguard.Device, string)
+	Off          string
 
 	DP     *datapath.Dataplane
 	Store  *store.Store
@@ -83,6 +86,15 @@ type FastRules struct {
 
 // active reports whether the host has a kernel path.
 func (f *Fastdp) active() bool { return f.Core != nil }
+
+// UseWireGuard hands a device to the encryption manager. If device is nil, why is the reason.
+func (f *Fastdp) UseWireGuard(device *wireguard.Device, why string) {
+	if f.Wireguard = device; device != nil {
+		f.Encryption.Tunnels = manager.OpenTunnels(device, f.Secret, time.Now(), f.Log)
+	} else {
+		f.Encryption.Tunnels = manager.NoTunnels(why)
+	}
+}
 
 // Run is the worker. It executes jobs until ctx ends.
 func (f *Fastdp) Run(ctx context.Context) error {

@@ -32,6 +32,22 @@ func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 	l.fastHold(now)
 	l.fastEncryption(now)
 	l.fastNews(ctx)
+	l.fastSeal(ctx)
+}
+
+// fastSeal adds the WireGuard device when the host has got its first password, and announces its key to the peers.
+func (l *SessionLoop) fastSeal(ctx context.Context) {
+	f := l.Fast
+	if f.AddWireGuard == nil || !l.Sealed() {
+		return
+	}
+	f.queue.settle() // the worker uses the devices
+	f.UseWireGuard(f.AddWireGuard())
+	f.AddWireGuard = nil
+	select {
+	case l.Report <- peer.Tunnel{Key: f.Encryption.Tunnels.Key()}:
+	case <-ctx.Done():
+	}
 }
 
 // fastNews reports the peers that have changed paths to the mesh.

@@ -57,6 +57,12 @@ func newDaemonsOn(t *testing.T, v6 bool, before func(*lab.Host) error, args ...s
 	t.Helper()
 	p := newPair(t, v6)
 	must(t, before(p.lab.Hosts[0]), before(p.lab.Hosts[1]))
+	return launchOn(t, p, append([]string{"--password", "word"}, args...)...)
+}
+
+// launchOn launches weave at both ends of a pair, and attaches the containers.
+func launchOn(t *testing.T, p *pair, args ...string) *daemons {
+	t.Helper()
 	d := &daemons{pair: p, h: p.lab.Hosts[:2]}
 	t.Cleanup(func() {
 		for _, h := range d.h {
@@ -67,7 +73,7 @@ func newDaemonsOn(t *testing.T, v6 bool, before func(*lab.Host) error, args ...s
 		}
 	})
 	for i, e := range []*end{p.a, p.b} {
-		all := append([]string{"launch", "--host", e.local.String(), "--password", "word"}, args...)
+		all := append([]string{"launch", "--host", e.local.String()}, args...)
 		if i == 1 {
 			all = append(all, p.a.local.String())
 		}

@@ -300,10 +300,41 @@ func (d *Devices) OpenWireGuard(port int) (*wireguard.Device, error) {
 		err = fmt.Errorf("%w: %d (%w)", ErrPortTaken, port, err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open WireGuard: %w", err)
+		return nil, fmt.Errorf("open WireGuard: %w", errors.Join(err, d.removeWireGuard()))
 	}
 	d.wireguard = w
 	return w, nil
+}
+
+// AddWireGuard extends a path that was opened without WireGuard, and those of its segments, by the device from OpenWireGuard. If that
+// fails, it removes the device. Of p's methods, only Put for other tunnels may run concurrently.
+func (p *Path) AddWireGuard(w *wireguard.Device) error {
+	d := p.d
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.rules.guarded {
+		return errors.Join(errors.New("the kernel path has been removed"), d.removeWireGuard())
+	}
+	p.cfg.WireGuard = w
+	add := func(to *Path) (err error) {
+		spec, _ := d.vxlanOf(TunnelWireGuard, DeviceNames(to.d.bridge)[TunnelWireGuard], p.cfg)
+		if to != p {
+			spec.vni = segmentVNI(to.d.segment)
+		}
+		if to.tunnels[TunnelWireGuard], err = to.d.openTunnel(spec); err != nil {
+			return err
+		}
+		return errors.Join(to.broadcast(!p.quiet), to.updateLinkState())
+	}
+	remove := func(from *Path) error {
+		from.tunnels[TunnelWireGuard].close()
+		from.tunnels[TunnelWireGuard], from.cfg.WireGuard = nil, nil
+		return from.d.removeWireGuard()
+	}
+	if err := errors.Join(add(p), p.each(add)); err != nil {
+		return errors.Join(err, p.each(remove), remove(p))
+	}
+	return nil
 }
 
 // ResizeWireGuard adapts the open WireGuard device, if any, to a new MTU of the containers.
