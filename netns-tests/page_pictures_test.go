@@ -147,7 +147,7 @@ func TestPageOfAShop(t *testing.T) {
 	picture(t, b, "page-map")
 	b.Prefer("light")
 
-	b.Click(".switch a", "Applications")
+	b.Click("nav a", "Applications")
 	b.Shows("#connections tr:has(.ok) td.port", "tcp/6379", "tcp/5432", "tcp/80", "tcp/5432", "tcp/80", "tcp/8080")
 	showsDenial(t, b, front, "10.32.1.5")
 	b.Resize(1280, 1146)
@@ -159,7 +159,7 @@ func TestPageOfAShop(t *testing.T) {
 	b.Click("td.name a", "8080/tcp")
 	b.Click("#targets a", "web-1")
 	b.Click("#names a", "web-1.weave.local")
-	b.Shows("#names tr:first-child td", "10.32.1.1", "web-1", "berlin")
+	b.Shows("#names tr:first-child td", "10.32.1.1", "weave", "web-1", "berlin")
 	b.Click("#names a", "berlin")
 	b.Shows("#containers td.name", "api", "web-1")
 

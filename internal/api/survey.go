@@ -101,6 +101,8 @@ type Interface struct {
 	Rate      Rate           // Sent is what the container sends
 	// Health is "starting", "unhealthy", "paused" or "stopping". It is "" for a container that is healthy or has no health check.
 	Health string `json:",omitempty"`
+	// Healthy is set if the container has a health check and passes it. Earlier releases never set it.
+	Healthy bool `json:",omitempty"`
 }
 
 // HostedName is a name with one address.

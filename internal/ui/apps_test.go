@@ -41,15 +41,15 @@ func TestApplications(t *testing.T) {
 			b.Open(address + "#/containers")
 			b.Shows("h2", "Containers 8")
 			f.flows.awaitWatchers(t, 0)
-			b.Open(address + "#/map/apps")
-			b.Shows("h1, .caption text", "Applications in shop", "tcp/5432", "allowed")
+			b.Click("nav a", "Applications")
+			b.Shows("h1, .caption text", "Project shop", "tcp/5432", "allowed")
 			test(t, b)
 		})
 	}
 
 	subtest("replicas are one node, and arrows lead to rules", func(_ *testing.T, b *browser.Tab) {
 		b.Shows(".node text", "db", "2 containers · shop", "front", "2 containers · shop", "web", "2 containers · shop")
-		b.Shows("#connections td:not(.seen)", "shop/web", "shop/db", "tcp/5432", "allowed", dbRule, "4", "2 kB")
+		b.Shows("#connections td:not(.seen)", "shop/web", "shop/db", "tcp/5432", "allowed", "shop", dbRule, "4", "2 kB")
 		send(denial)
 		b.Shows("#map .arrow.bad", "shop/front → shop/db: tcp/5432, denied")
 		b.Wait("getComputedStyle($('#map .bad path')).stroke === getComputedStyle($('.badge.bad')).color", "true")
@@ -73,11 +73,11 @@ func TestApplications(t *testing.T) {
 		b.Shows(".decision", "Decided by line 3: "+dbRule)
 	})
 
-	subtest("nodes and the network stay", func(t *testing.T, b *browser.Tab) {
+	subtest("nodes and the project stay", func(t *testing.T, b *browser.Tab) {
 		before := b.Eval(seats)
 		h := inventHost(1, 2)
 		for i := range h.Containers {
-			h.Containers[i].Network = api.DefaultNetwork
+			h.Containers[i].Service = "wiki/web"
 		}
 		f.send(h)
 		f.flows.updates <- api.FlowsUpdate{Gone: []uint64{1, 2}, Flows: []api.SeenFlow{flow(4, "a", "shop/web", 80, api.FlowDenied, "")}, Notes: []string{"node-1 samples"}}
@@ -93,20 +93,26 @@ func TestApplications(t *testing.T) {
 		f.awaitWatchers(t, 0)
 		b.Eval(fmt.Sprintf(hide, false))
 		f.flows.awaitWatchers(t, 1)
-		b.Click(".switch a", "Hosts")
+		b.Click("nav a", "Map")
 		b.Shows("h1", "Network shop")
 		f.flows.awaitWatchers(t, 0)
 	})
 
-	subtest("a denial in another network", func(_ *testing.T, b *browser.Tab) {
+	subtest("a project has all its networks", func(_ *testing.T, b *browser.Tab) {
 		other := denial
 		other.Network = api.DefaultNetwork
-		send(other)
-		b.Click(".notices a", "Show all networks.")
+		send(other, flow(4, "wiki/web", "wiki/db", 80, api.FlowAllowed, ""))
 		b.Shows("td:is(.state, .network)", "denied", "weave", "allowed", "shop")
+		b.Click("td.to a", "shop/db")
+		b.Shows("h1, #connections td.network", "Connections of shop/db", "weave", "shop")
+		b.Open(address + "#/map/apps/shop")
+		b.Shows("nav [aria-current], h1", "Applications", "Applications in shop")
+		b.Click(".notices a", "Show all networks.")
+		b.Shows("td:is(.state, .network)", "denied", "weave", "allowed", "shop", "allowed", "shop")
 	})
 
 	subtest("a host that names no services", func(_ *testing.T, b *browser.Tab) {
+		b.Open(address + "#/apps/shop")
 		h := inventHost(1, 2)
 		h.Containers = h.Containers[1:2]
 		f.send(h)
@@ -127,6 +133,7 @@ func TestApplications(t *testing.T) {
 	})
 
 	subtest("hostile names", func(_ *testing.T, b *browser.Tab) {
+		b.Open(address + "#/apps/shop")
 		odd := `"><img src=x onerror=alert(1)>/?#%` + "\u202e" + strings.Repeat("W", 100)
 		shown := strings.Replace(odd, "\u202e", `\u202e`, 1)
 		f.flows.updates <- api.FlowsUpdate{Notes: []string{odd}, Flows: []api.SeenFlow{
@@ -143,6 +150,7 @@ func TestApplications(t *testing.T) {
 	})
 
 	subtest("many services, and a scan", func(_ *testing.T, b *browser.Tab) {
+		b.Open(address + "#/apps/shop")
 		var all []api.SeenFlow
 		for i := range 2000 {
 			scan := flow(5000+i, "app-199", fmt.Sprint("10.9.0.", i%200), uint16(1+i/200), api.FlowDenied, "default deny")

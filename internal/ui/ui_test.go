@@ -92,7 +92,7 @@ func TestPage(t *testing.T) {
 		b.Eval("history.back()")
 		b.Wait("[$('#search').value, texts('h2')]", "NODE-1,Hosts 1 of 3")
 		b.Press("Escape", "/")
-		for range 10 + 7 { // the tabs, then the headings up to Received
+		for range 11 + 7 { // the tabs, then the headings up to Received
 			b.Press("Tab")
 		}
 		b.Wait("document.activeElement.textContent", "Received")
@@ -118,9 +118,21 @@ func TestPage(t *testing.T) {
 	subtest("health", "#/containers", func(_ *testing.T, b *browser.Tab) {
 		b.Wait("[$$('td.name').length, $$('td.health').length]", "30,0")
 		h := inventHost(0, 3)
-		h.Containers[0].Health = "unhealthy"
+		h.Containers[0].Health, h.Containers[1].Healthy = "unhealthy", true
 		f.send(h)
-		b.Shows("td.health .badge", "unhealthy")
+		b.Shows("td.health .badge", "healthy", "unhealthy")
+	})
+
+	subtest("a name's network", "#/names?q=app-0-1", func(_ *testing.T, b *browser.Tab) {
+		b.Shows("td.network a", "shop")
+	})
+
+	subtest("unusual counters are hidden or explained", "#/policy", func(_ *testing.T, b *browser.Tab) {
+		b.Shows("#rules td.name", dbRule, "default deny")
+		h := inventHost(0, 3)
+		h.Policy.Other = append(h.Policy.Other, api.PolicyCount{Text: "tagged", Packets: 1}, api.PolicyCount{Text: "untracked"})
+		f.send(h)
+		b.Shows("#rules tr:last-child td:is(.name, .note)", "tagged", "frames with a VLAN tag, which no policy allows")
 	})
 
 	subtest("a blocked link is one problem", "#/", func(_ *testing.T, b *browser.Tab) {
@@ -213,7 +225,7 @@ func TestPage(t *testing.T) {
 				}
 				return [...new Set([...seen].map(hash => hash.split('/')[1])), ...faults].sort().join(' ').trim();
 			})()`)
-			if want := "client clients container containers host hosts link links map name names network networks policy problems rule service services"; got != want {
+			if want := "apps client clients container containers host hosts link links map name names network networks policy problems rule service services"; got != want {
 				t.Errorf("at %d pixels:\n%s\nwant\n%s", width, got, want)
 			}
 		}

@@ -2,7 +2,7 @@
 
 import { h, visible } from './dom.js';
 import { along, between, clip, narrow, pathOf, seat } from './drawing.js';
-import { verdicts } from './flows.js';
+import { splitService, verdicts } from './flows.js';
 import { OK, alphabetically, count, levelClass, number } from './format.js';
 import { group, keyOf, sum } from './model.js';
 import { href } from './route.js';
@@ -78,7 +78,7 @@ const column = {
 // linesOf returns the two lines of a card. A project of Compose goes to the second.
 function linesOf({ kind, label, containers }) {
   if (kind !== 'container') return [label, kind === 'address' ? 'no container' : kind];
-  const [, project, name = label] = label.match(/^([^/]+)\/(.+)$/s) ?? [];
+  const { project, name } = splitService(label);
   const live = sum(containers, c => c.host.known);
   const size = !containers.length ? 'no container here' : live < containers.length ? `${number(live)} of ${number(containers.length)} up` : count(live, 'container');
   return [name, project ? `${size} · ${project}` : size];

@@ -25,7 +25,7 @@ const numeric = (id, title, value, format = number) => ({
 });
 
 const state = { ...text('state', 'State', row => row.state, badge), rank: row => row.level };
-// health returns a column for the state of a row's container. It appears only if some container is not healthy.
+// health returns a column for the state of a row's container. It appears only if some container has one.
 const health = of => ({
   ...text('health', 'Health', row => of(row)?.state, row => of(row)?.state && badge(of(row))), rank: row => of(row)?.level ?? OK, optional: true,
 });
@@ -33,6 +33,7 @@ const noteCell = row => (row.note && row.level === OK ? h('div', { class: 'brief
 const note = title => ({ ...text('note', title, row => row.note, noteCell), optional: true });
 const name = (title, cell) => text('name', title, row => row.label, cell);
 const host = text('host', 'Host', row => row.host?.label, row => hostLink(row.host));
+const network = text('network', 'Network', row => row.Network, row => row.Network && networkLink(row.Network));
 const list = (id, title, items) => text(id, title, row => items(row)?.join(' '), row => lines(items(row)));
 const addresses = list('address', 'Addresses', row => row.Addresses);
 const rates = (known = () => true) => [
@@ -64,7 +65,7 @@ export const containers = {
 
 export const interfaces = {
   id: 'interfaces', title: 'Interfaces',
-  columns: [text('network', 'Network', c => c.Network, c => networkLink(c.Network)), addresses, text('mac', 'MAC', c => c.MAC), ...rates(c => c.host.known)],
+  columns: [network, addresses, text('mac', 'MAC', c => c.MAC), ...rates(c => c.host.known)],
 };
 
 export const links = {
@@ -106,7 +107,7 @@ const address = text('address', 'Address', row => row.Address);
 
 export const targets = {
   id: 'targets', title: 'Targets', order: ['state', 'name', 'address'],
-  columns: [text('name', 'Target', t => t.Target), state, address, owner, note('Problem')],
+  columns: [text('name', 'Target', t => t.Target), state, address, owner, note('Reason')],
 };
 
 export const attempts = {
@@ -115,15 +116,15 @@ export const attempts = {
 
 export const names = {
   id: 'names', title: 'Names', order: ['name', 'address'],
-  columns: [text('name', 'Name', n => n.Name, n => link(n.Name, 'name', n.Name)), address, owner, health(n => n.container), host],
+  columns: [text('name', 'Name', n => n.Name, n => link(n.Name, 'name', n.Name)), address, network, owner, health(n => n.container), host],
 };
 
 export const rules = {
   id: 'rules', title: 'Rules and other counters', order: ['line'],
-  columns: [{ ...text('line', 'Line', r => r.Line), rank: r => r.order }, name('Rule', r => link(r.label, 'rule', r.Text)), ...counters],
+  columns: [{ ...text('line', 'Line', r => r.Line), rank: r => r.order }, name('Rule', r => link(r.label, 'rule', r.Text)), ...counters, note('Meaning')],
 };
 
-const end = (id, title, of) => text(id, title, c => of(c).label, c => link(of(c).label, 'map', 'apps', c.Network || '*', ...of(c).path));
+const end = (id, title, of) => text(id, title, c => of(c).label, c => link(of(c).label, 'apps', c.scope, ...of(c).path));
 
 export const connections = {
   id: 'connections', title: 'Connections', order: ['state', 'name', 'to', 'port'],

@@ -34,21 +34,18 @@ export function seat(id, length, nodes) {
 let opened;
 addEventListener('hashchange', () => { opened = undefined; });
 
-// firstNetwork returns the name of the network with the most containers. Once all hosts have answered, the choice lasts as long as the view.
-export function firstNetwork(model) {
-  if (model.networks.some(n => n.Name === opened)) return opened;
-  const [largest] = model.networks.toSorted((a, b) => b.containers.length - a.containers.length);
-  if (largest?.containers.length && model.hosts.every(host => host.known || host.Silent)) opened = largest.Name;
-  return largest?.Name;
+// largest returns the name of the row with the most containers. Once all hosts have answered, the choice lasts as long as the view.
+export function largest(model, rows) {
+  if (rows.some(row => row.Name === opened)) return opened;
+  const [first] = rows.toSorted((a, b) => b.containers.length - a.containers.length);
+  if (first?.containers.length && model.hosts.every(host => host.known || host.Silent)) opened = first.Name;
+  return first?.Name;
 }
 
-// options returns entries of the menu, which lead to the maps of a kind.
-export const options = (kind, rows) => rows.toSorted(byLabel).map(row => h('option', { key: row.Name, value: href('map', kind, row.Name) }, row.label));
+// options returns a group of the menu's entries. Each leads to path, followed by a row's name.
+export const options = (label, rows, ...path) => rows.length > 0 &&
+  h('optgroup', { label }, rows.toSorted(byLabel).map(row => h('option', { key: row.Name, value: href(...path, row.Name) }, row.label)));
 
-// heading returns a map's title, the switch between hosts and applications, and the menu. The switch keeps the network, if one is given.
-export function heading({ title, kind, name, network }, ...menu) {
-  const side = (text, to, current) => h('a', { href: href('map', to, ...network ? [network] : []), 'aria-current': current && 'true' }, text);
-  return h('div', { class: 'title' }, h('h1', null, title),
-    h('div', { class: 'switch', role: 'group', 'aria-label': 'Kind of map' }, side('Hosts', 'network', kind !== 'apps'), side('Applications', 'apps', kind === 'apps')),
-    h('select', { 'aria-label': 'What the map shows', 'data-current': href('map', kind, name) }, menu));
-}
+// heading returns a map's title and its menu, in which the entry that leads to path is chosen.
+export const heading = (title, path, ...menu) =>
+  h('div', { class: 'title' }, h('h1', null, title), h('select', { 'aria-label': 'What the map shows', 'data-current': href(...path) }, menu));

@@ -16,6 +16,12 @@ export function serviceOf({ Kind, Service }) {
   return { name: keyOf(...path), path, kind: Kind, label: Service };
 }
 
+// splitService returns a service's project, if it has one, and its name in that project.
+export function splitService(service = '') {
+  const [, project, name = service] = service.match(/^([^/]+)\/(.+)$/s) ?? [];
+  return { project, name };
+}
+
 function connection([key, parts]) {
   const [{ Network, From, To, Proto, Port, Verdict, Rule }] = parts;
   return {

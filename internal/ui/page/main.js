@@ -1,5 +1,6 @@
 // main.js draws the page after each update of the survey and each action of the user.
 
+import { apps } from './apps.js';
 import { details } from './details.js';
 import { h, patch, visible } from './dom.js';
 import { narrow } from './drawing.js';
@@ -12,10 +13,10 @@ import { follow } from './stream.js';
 import { views } from './views.js';
 
 const [main, tabs, status, notice, search] = ['view', 'tabs', 'status', 'notice', 'search'].map(id => document.getElementById(id));
-const allViews = new Map(Object.entries({ ...views, ...details, map }));
+const allViews = new Map(Object.entries({ ...views, ...details, apps, map }));
 const tabTitles = {
-  '': 'Overview', map: 'Map', hosts: 'Hosts', containers: 'Containers', links: 'Links', networks: 'Networks', clients: 'Clients',
-  services: 'Services', names: 'Names', policy: 'Policy',
+  '': 'Overview', apps: 'Applications', map: 'Map', hosts: 'Hosts', containers: 'Containers', links: 'Links', networks: 'Networks',
+  clients: 'Clients', services: 'Services', names: 'Names', policy: 'Policy',
 };
 const states = {
   connecting: { level: 'idle' },

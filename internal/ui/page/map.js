@@ -3,7 +3,7 @@
 import { apps } from './apps.js';
 import * as kinds from './columns.js';
 import { h } from './dom.js';
-import { along, between, clip, firstNetwork, heading, narrow, options, pathOf, seat } from './drawing.js';
+import { along, between, clip, heading, largest, narrow, options, pathOf, seat } from './drawing.js';
 import { WARN, byLabel, count, levelClass, millis, moment, number, rate } from './format.js';
 import { group, traffic } from './model.js';
 import { href } from './route.js';
@@ -153,16 +153,15 @@ function ofNetwork(model, route, name) {
   return [`Network ${name}`, draw(`network ${name} ${route.words}`, undefined, nodes, model.links)];
 }
 
-export function map(model, route, kind = 'network', name = firstNetwork(model), ...service) {
-  if (kind === 'apps') return apps(model, route, name, service);
+export function map(model, route, kind = 'network', name = largest(model, model.networks), ...service) {
+  if (kind === 'apps') return apps(model, route, name, ...service); // for bookmarks of earlier releases
   const drawn = (kind === 'host' ? ofHost : ofNetwork)(model, route, name);
   if (!drawn) return undefined;
   const [title, [figure, links]] = drawn;
   return {
     title,
     content: [
-      heading({ title, kind, name, network: kind !== 'host' && name },
-        h('optgroup', { label: 'Network' }, options('network', model.networks)), h('optgroup', { label: 'Neighbours of' }, options('host', model.hosts))),
+      heading(title, ['map', kind, name], options('Network', model.networks, 'map', 'network'), options('Neighbours of', model.hosts, 'map', 'host')),
       figure, table(kinds.links, links, { ...route, words: [] }),
     ],
   };

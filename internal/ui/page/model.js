@@ -3,6 +3,7 @@
 import { BAD, WARN, IDLE, OK, byLabel, time } from './format.js';
 import { linkRow, pairs } from './links.js';
 
+const defaultNetwork = 'weave';
 const noRate = { Sent: 0, Received: 0 };
 export const keyOf = (...parts) => JSON.stringify(parts);
 export const sum = (rows, value) => rows.reduce((total, row) => total + value(row), 0);
@@ -28,8 +29,8 @@ function hostState(h) {
   return { level: OK, state: 'ok', note: '' };
 }
 
-// healthState returns no state for a container that is healthy or has no health check.
-const healthState = c => ({ state: c.Health, level: c.Health ? { unhealthy: BAD }[c.Health] ?? IDLE : OK });
+// healthState returns no state for a container that runs without a health check.
+const healthState = c => ({ state: c.Health ?? (c.Healthy && 'healthy'), level: c.Health ? { unhealthy: BAD }[c.Health] ?? IDLE : OK });
 
 // containersOf returns one row for each container that has some of the interfaces.
 const containersOf = interfaces => [...group(interfaces, c => keyOf(c.host.Name, c.ID))].map(([key, own]) => ({
@@ -63,10 +64,23 @@ function hostRow(h) {
     const far = l.Peer ?? l.Address;
     return [far, { ...l, host, key: [h.Name, far].sort().join(' '), label: l.NickName || far }];
   }));
-  host.names = (h.Names ?? []).map(n => ({ ...n, host, key: keyOf(h.Name, n.Name, n.Address, n.Owner), container: byID.get(n.Owner)?.[0] }));
+  const networkAt = new Map([{ Network: defaultNetwork, Addresses: h.Addresses }, ...h.Joined ?? [], ...host.interfaces]
+    .flatMap(({ Network, Addresses = [] }) => Addresses.map(prefix => [prefix.split('/')[0], Network])));
+  host.names = (h.Names ?? []).map(n => ({
+    ...n, host, key: keyOf(h.Name, n.Name, n.Address, n.Owner), container: byID.get(n.Owner)?.[0], Network: networkAt.get(n.Address),
+  }));
   host.services = [...group(h.Services ?? [], s => keyOf(h.Name, s.Kind, s.Proto, s.At))].map(([key, targets]) => serviceRow(host, key, targets));
   return host;
 }
+
+// meanings explains the counters of unusual packets, which are listed only once they have counted one.
+const meanings = new Map(Object.entries({
+  other: 'frames that are neither IP nor ARP; the default decides them',
+  tagged: 'frames with a VLAN tag, which no policy allows',
+  fragments: 'later parts of a fragmented packet whose first part was denied or missing',
+  malformed: 'packets with broken IP headers, which no policy allows',
+  untracked: 'connections that did not fit into the table of a host, as in a flood',
+}));
 
 // A Model is the network as the updates so far describe it. It computes each list when a view first needs it.
 export class Model {
@@ -150,9 +164,9 @@ export class Model {
         const counts = byText.get(Text);
         return {
           Text, Line, order, counts, key: keyOf(Line, Text), label: Text === 'default' ? `default ${policy.Default}` : Text,
-          Packets: sum(counts, c => c.Packets), Bytes: sum(counts, c => c.Bytes),
+          Packets: sum(counts, c => c.Packets), Bytes: sum(counts, c => c.Bytes), note: meanings.get(Text),
         };
-      });
+      }).filter(r => !r.note || r.Packets > 0);
     });
   }
 
