@@ -18,6 +18,9 @@ func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
 	reasons := map[string]string{}
 	var targets []string
 	for _, t := range services {
+		if t.Spare {
+			continue
+		}
 		target := fmt.Sprintf("service %s/%s: the target %s", t.At, t.Proto, t.Target)
 		if all[target]++; t.State == "down" {
 			reasons[target] = cmp.Or(reasons[target], t.Reason)
@@ -28,14 +31,13 @@ func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
 	}
 	for _, target := range targets {
 		text := target + " is down"
-		partly := down[target] < all[target]
-		if partly {
+		if down[target] < all[target] {
 			text += fmt.Sprintf(" at %d of its %d addresses", down[target], all[target])
 		}
 		if reasons[target] != "" {
 			text += ": " + reasons[target]
-		} else if partly {
-			text += "; see 'weave service list'"
+		} else {
+			text += "; check that it runs and listens on that port, see 'weave service list'"
 		}
 		list = append(list, Problem{ProblemService, text})
 	}

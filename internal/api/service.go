@@ -111,6 +111,8 @@ type ServiceTarget struct {
 	State   string // "up", "down" or "unknown"
 	Network string `json:",omitempty"` // as in PortService
 	Reason  string `json:",omitempty"` // why the target is down, if more is known than that it does not answer
+	// Spare is set if the target is judged by its addresses of the other IP version. It is then no problem that this one is down.
+	Spare bool `json:",omitempty"`
 }
 
 // ParseServiceID parses an export, [ADDRESS:]PORT[/udp], or an import, NAME[:PORT][/udp]. PORT/udp may be written udp/PORT.

@@ -123,6 +123,13 @@ func TestPage(t *testing.T) {
 		b.Shows("td.health .badge", "healthy", "unhealthy")
 	})
 
+	subtest("a server on IPv4 only is up", "#/services?q=8099", func(_ *testing.T, b *browser.Tab) {
+		h := inventHost(0, 3)
+		h.Services = []api.ServiceTarget{{At: "8099", State: "up"}, {At: "8099", State: "down", Spare: true}}
+		f.send(h)
+		b.Shows("td.state", "up")
+	})
+
 	subtest("a name's network", "#/names?q=app-0-1", func(_ *testing.T, b *browser.Tab) {
 		b.Shows("td.network a", "shop")
 	})

@@ -391,12 +391,18 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]runtime.Forwarding, 0, room), make([]namedAddress, 0, room)
 	exposed := s.host.Exposed()
 	for i, service := range s.saved.List {
-		shown = append(shown, showTargets(service, states[i])...)
+		shown = append(shown, showTargets(service, states[i], s.host.Bridge == nil)...)
 		ports, names := forwardingsOf(service, usable(states[i]), exposed, s.host.Bridge == nil)
 		forwarded, named = append(forwarded, ports...), append(named, names...)
 	}
 	s.host.explain(ctx, shown)
 	s.shown.Store(&shown)
+	s.barred = map[string]bool{}
+	for _, t := range shown {
+		if t.Spare && t.Reason != "" {
+			s.barred[t.Address] = true
+		}
+	}
 	var err error
 	if !slices.EqualFunc(forwarded, s.saved.Forwarded, sameForwarding) {
 		if err = s.forward.Forward(forwarded); err != nil {

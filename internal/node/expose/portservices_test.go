@@ -3,8 +3,10 @@ package expose
 import (
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"weave.example/weave/internal/api"
@@ -152,6 +154,47 @@ func TestSurveyScope(t *testing.T) {
 			if got := h.failed[destination{states[0].at, true}] - failuresToDown; got != step.want[i] {
 				t.Errorf("after %+v, %s was tried again %d times, want %d", step.sc, list[i].Name, got, step.want[i])
 			}
+		}
+	}
+}
+
+// A server that listens on one IP version is no problem, unless the service needs the other.
+func TestOneVersionIsEnough(t *testing.T) {
+	const a4, a6, b4, b6 = "10.0.0.1:1", "[fd00::1]:1", "10.0.0.2:1", "[fd00::2]:1"
+	for _, c := range []struct {
+		service, want string
+		states        []targetState
+	}{
+		{"80", "[]", states(a4, "up", a6, "down")},
+		{"80", "[]", states(a4, "down", a6, "up")},
+		{"80", "is down;", states(a4, "down", a6, "down")},
+		{"80", "is down;", states(a6, "down")},
+		{"[::]:80", "is down;", states(a4, "up", a6, "down")},
+		{"80", "at 1 of its 2", states(a4, "up", b4, "down", a6, "down", b6, "down")},
+	} {
+		id, err := api.ParseServiceID(c.service)
+		d := api.Description{Services: showTargets(api.PortService{ServiceID: id}, c.states, false)}
+		if got := fmt.Sprint(d.AllProblems()); err != nil || !strings.Contains(got, c.want) {
+			t.Errorf("%v: %s, %v, want %q", d.Services, got, err, c.want)
+		}
+	}
+}
+
+// A published port's server may start after the first probe. An address that is barred gets no further one.
+func TestPublishedTargetRecovers(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	at := l.Addr().String()
+	list := []api.PortService{{ServiceID: api.ServiceID{Proto: "tcp", Import: true}, Targets: []string{at}, Published: true}}
+	h := newHealth(&Exposure{})
+	h.failed[destination{netip.MustParseAddrPort(at), true}] = failuresToDown
+	for _, want := range []string{stateDown, stateUp} {
+		h.barred = map[string]bool{at: want == stateDown}
+		if got := h.survey(t.Context(), list, scope{every: true})[0][0].state; got != want {
+			t.Errorf("barred %v: it is %s", h.barred, got)
 		}
 	}
 }

@@ -46,6 +46,8 @@ type health struct {
 	failed map[destination]int // consecutive failures; absent if never probed
 	hosts  map[string]hostLookup
 	found  map[targetText][]netip.AddrPort // addresses from the last survey
+	// barred holds the spare addresses that the policy denies. Probes of them would be a lasting denial.
+	barred map[string]bool
 }
 
 // targetText is a target as the user wrote it. An import's target is resolved outside the overlay.
@@ -77,8 +79,8 @@ func newHealth(host *Exposure) health {
 
 // survey resolves the targets of the services in scope and probes TCP targets concurrently. It returns the targets of all services.
 //
-// A published port with a single target is probed only when it is new or sc.quiet is set. No choice depends on the result, and some
-// programs object to an empty connection every few seconds.
+// A published port with a single target is probed only until it answers, or if sc.quiet is set. No choice depends on the result, and
+// some programs object to an empty connection every few seconds.
 func (h *health) survey(ctx context.Context, list []api.PortService, sc scope) [][]targetState {
 	h.find(ctx, list, sc)
 	out := make([][]targetState, len(list))
@@ -99,8 +101,8 @@ func (h *health) survey(ctx context.Context, list []api.PortService, sc scope) [
 		often := sc.has(s) && (sc.quiet || !s.Published || hasChoice(out[i]))
 		for _, t := range out[i] {
 			if to := (destination{t.at, s.Imported()}); t.at.IsValid() {
-				_, known := h.failed[to]
-				tries[to] = tries[to] || often || !known
+				failures, known := h.failed[to]
+				tries[to] = tries[to] || !known || (often || sc.has(s) && failures > 0) && !h.barred[t.at.String()]
 			}
 		}
 	}
@@ -352,7 +354,27 @@ func atOf(s api.PortService) string {
 	return id.String()
 }
 
-func showTargets(s api.PortService, states []targetState) []api.ServiceTarget {
+// isSpare returns the api.ServiceTarget.Spare of t, which is one of all. Many servers listen on one IP version only, so a target is judged
+// by the version in which more of its addresses are up, or by the only one that the service can use. cross is as in forwardingsOf.
+func isSpare(s api.PortService, t targetState, all []targetState, cross bool) bool {
+	v4 := t.at.Addr().Is4()
+	up, dual := map[bool]int{}, false // by Is4
+	for _, o := range all {
+		if o.text != t.text {
+			continue
+		}
+		if dual = dual || o.at.Addr().Is4() != v4; o.state == stateUp {
+			up[o.at.Addr().Is4()]++
+		}
+	}
+	judge4 := up[true] >= up[false]
+	if s.Addr.IsValid() && !cross {
+		judge4 = s.Addr.Is4()
+	}
+	return dual && v4 != judge4
+}
+
+func showTargets(s api.PortService, states []targetState, cross bool) []api.ServiceTarget {
 	kind := kindExport
 	if s.Imported() {
 		kind = kindImport
@@ -361,7 +383,7 @@ func showTargets(s api.PortService, states []targetState) []api.ServiceTarget {
 	for _, t := range states {
 		shown := api.ServiceTarget{Kind: kind, Proto: s.Proto, At: atOf(s), Target: t.text, State: t.state, Network: s.Network}
 		if t.at.IsValid() {
-			shown.Address = t.at.String()
+			shown.Address, shown.Spare = t.at.String(), isSpare(s, t, states, cross)
 		}
 		out = append(out, shown)
 	}

@@ -107,7 +107,7 @@ const address = text('address', 'Address', row => row.Address);
 
 export const targets = {
   id: 'targets', title: 'Targets', order: ['state', 'name', 'address'],
-  columns: [text('name', 'Target', t => t.Target), state, address, owner, note('Reason')],
+  columns: [text('name', 'Target', t => t.Target), state, address, owner, note('Problem')],
 };
 
 export const attempts = {

@@ -83,7 +83,7 @@ function service(model, route, hostName, kind, proto, at) {
   return it && detail('services', 'Service', it,
     facts({ Host: kinds.hostLink(it.host), Kind: kind === 'export' ? 'export: leads into the network' : 'import: leads out of the network' }),
     table(kinds.targets, it.targets.map(t => ({
-      ...t, key: `${t.Target} ${t.Address}`, state: t.State, note: t.Reason, level: { up: OK, down: BAD }[t.State] ?? IDLE,
+      ...t, key: `${t.Target} ${t.Address}`, state: t.State, note: t.Reason, level: { up: OK, down: t.Spare ? IDLE : BAD }[t.State] ?? IDLE,
       container: model.containers.find(c => has(c, t.Address)),
     })), route));
 }

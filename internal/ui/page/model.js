@@ -38,13 +38,13 @@ const containersOf = interfaces => [...group(interfaces, c => keyOf(c.host.Name,
 }));
 
 function serviceRow(host, key, targets) {
-  const down = targets.filter(t => t.State === 'down');
+  const judged = targets.filter(t => !t.Spare), down = judged.filter(t => t.State === 'down');
   const row = { ...targets[0], key, host, targets, label: `${targets[0].At}/${targets[0].Proto}` };
   row.note = [...group(down, t => t.Reason)].map(([reason, alike]) => {
     const names = [...new Set(alike.map(t => t.Target))].join(', ');
-    return reason ? `${names}: ${reason}` : `no answer from ${names}`;
+    return reason ? `${names}: ${reason}` : `no answer from ${names}; check that it runs and listens on that port`;
   }).join('; ');
-  if (down.length === targets.length) return { ...row, level: BAD, state: 'down' };
+  if (down.length === judged.length) return { ...row, level: BAD, state: 'down' };
   if (down.length) return { ...row, level: WARN, state: 'degraded' };
   return targets.some(t => t.State === 'up') ? { ...row, level: OK, state: 'up' } : { ...row, level: IDLE, state: 'unknown' };
 }
