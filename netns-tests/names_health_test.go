@@ -96,6 +96,9 @@ func (w way) tryHealth(t *testing.T, service bool) {
 	check("0")
 	resolves("api", plain, checked)
 	shows("")
+	if survey := good(t, h.weave("top", "--once", "--json")); strings.Count(survey, `"Healthy"`) != 1 {
+		t.Errorf("want one healthy container:\n%s", survey)
+	}
 
 	id := good(t, h.client("inspect", "-f", "{{.Id}}", "checked"))[:12]
 	resolves(id, checked)

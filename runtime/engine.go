@@ -44,8 +44,9 @@ type Health string
 
 // The states of a container.
 const (
-	Healthy   Health = "healthy"  // also without a health check
-	Starting  Health = "starting" // its health check has not passed yet
+	Healthy   Health = "healthy"
+	Unchecked Health = "unchecked" // it has no health check
+	Starting  Health = "starting"  // its health check has not passed yet
 	Unhealthy Health = "unhealthy"
 	Paused    Health = "paused"
 	Stopping  Health = "stopping" // it has got its stop signal; no Inspect reports this
@@ -56,10 +57,10 @@ func HealthOf(status string, paused bool) Health {
 	switch h := Health(status); {
 	case paused:
 		return Paused
-	case h == Starting, h == Unhealthy:
+	case h == Healthy, h == Starting, h == Unhealthy:
 		return h
 	}
-	return Healthy
+	return Unchecked
 }
 
 // Endpoint is a container's membership in one of its engine's networks.

@@ -175,7 +175,7 @@ func (r Report) AllProblems() []Problem {
 func (d *Description) AddSpace(i *IPAM) {
 	d.IPAM = i
 	for _, text := range i.Waiting {
-		d.AddProblems(ProblemAllocation, "waiting for an address: "+text)
+		d.AddProblems(ProblemAllocation, "waiting for an address: "+text+"; if this lasts, connect missing hosts or free addresses, see 'weave status ipam'")
 	}
 	d.AddProblems(ProblemDuplicate, i.Duplicates(nil)...)
 	d.AddProblems(ProblemDisagreement, i.Disagreements...)

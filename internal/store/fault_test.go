@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -172,4 +173,21 @@ func soon(t *testing.T, check func() bool) {
 		}
 		<-time.After(time.Millisecond)
 	}
+}
+
+// A fault ends with its cause, even if the failed write had no changes.
+func TestFaultOfABackupEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, d := onDisk(timeouts{update: time.Minute})
+		defer s.Close()
+		<-time.After(lastRetry)
+		if d.set(syscall.ENOSPC, false, nil); s.Backup(io.Discard) == nil {
+			t.Fatal("the disk is not full")
+		}
+		d.set(nil, false, nil)
+		<-time.After(lastRetry)
+		if err := s.Fault(); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -138,7 +138,7 @@ func (s *Store) run(db disk) {
 			s.finish(j, db)
 		}
 		switch clean, healthy := s.state(); {
-		case clean:
+		case clean && healthy:
 			wait = firstRetry
 		case healthy || again: // an abandoned change, or a failed retry
 			retry.Reset(wait)
@@ -157,7 +157,8 @@ func (s *Store) state() (clean, healthy bool) {
 	return len(s.dirty) == 0, s.fault == nil
 }
 
-// next returns the next queued job. If there is none and again is set, it returns a job that writes only the dirty keys, if any.
+// next returns the next queued job. If there is none and again is set, it returns a job that writes only the dirty keys, if there are any
+// or the last write failed.
 func (s *Store) next(again bool) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,7 +169,7 @@ func (s *Store) next(again bool) *job {
 			return j
 		}
 	}
-	if again && len(s.dirty) > 0 {
+	if again && (len(s.dirty) > 0 || s.fault != nil) {
 		return &job{done: make(chan error, 1)}
 	}
 	return nil

@@ -39,9 +39,10 @@ type Checks interface {
 
 // condition is what is known about the health of a container. The zero value is that of a fit one.
 type condition struct {
-	Health runtime.Health `json:",omitempty"` // as last read; "" in place of Healthy
+	Health runtime.Health `json:",omitempty"` // as last read; "" in place of Healthy and Unchecked
 	Dir    string         `json:",omitempty"` // see Checks
 
+	passed    bool      // its health was last read as Healthy
 	fresh     bool      // its engine is still starting it
 	signalled time.Time // when it got its stop signal; zero unless it is expected to end
 }
@@ -59,7 +60,10 @@ func (k condition) health() string {
 
 // read takes over a health, unless that is unknown.
 func (k *condition) read(h runtime.Health) {
-	if k.Health = cmp.Or(h, k.Health); k.Health == runtime.Healthy {
+	if h == "" {
+		return
+	}
+	if k.Health, k.passed = h, h == runtime.Healthy; k.passed || h == runtime.Unchecked {
 		k.Health = ""
 	}
 }
@@ -135,6 +139,12 @@ func (cs *Containers) HealthForNames(id string) string { return cs.conditionOf(i
 
 // HealthOf returns the api.Interface.Health of a container.
 func (cs *Containers) HealthOf(id string) string { return names.Shown(cs.conditionOf(id).health()) }
+
+// Healthy returns the api.Interface.Healthy of a container.
+func (cs *Containers) Healthy(id string) bool {
+	k := cs.conditionOf(id)
+	return k.passed && k.health() == ""
+}
 
 func (cs *Containers) conditionOf(id string) condition {
 	cs.health.mu.Lock()
@@ -288,7 +298,7 @@ func (cs *Containers) readCheck(ctx context.Context, id string) {
 func (cs *Containers) forgetPauses(ctx context.Context, e *Engine) {
 	for _, id := range cs.RecordedBy(e.Name) {
 		if k := cs.conditionOf(id); k.Health == runtime.Paused {
-			cs.changeHealth(ctx, id, func(k *condition) { k.read(runtime.Healthy) })
+			cs.changeHealth(ctx, id, func(k *condition) { k.read(runtime.Unchecked) })
 			cs.readCheck(ctx, id)
 		}
 	}

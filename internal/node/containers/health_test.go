@@ -106,6 +106,9 @@ func TestOptionalServiceIsNoProblem(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("listening", 1)
+	e.auto = true
+	check("of an engine that is not used", 0)
+	e.auto = false
 	l.SetUnlinkOnClose(false)
 	l.Close()
 	check("left behind", 0)

@@ -16,14 +16,16 @@ func (cs *Containers) Operations() []api.Handler {
 	return all
 }
 
-// Describe adds the engines and their problems to the host's description.
+// Describe adds the engines and their problems to the host's description. An engine that was not requested by name counts only while it has
+// containers in the network.
 func (es *Engines) Describe(_ context.Context, d *api.Description) {
 	if d.Runtime = es.cs.Report(); d.Runtime == nil {
 		return
 	}
-	for _, e := range d.Runtime.Engines {
-		if !e.Connected && !e.Optional {
-			d.AddProblems(api.ProblemEngine, fmt.Sprintf("%s is not reachable at %s: %s", e.Name, e.Endpoint, e.Reason))
+	for _, e := range es.cs.engines {
+		if s := e.state.Load(); !s.connected && !s.optional && !e.hidden(s) && (!e.auto || len(es.cs.RecordedBy(e.Name)) > 0) {
+			d.AddProblems(api.ProblemEngine, fmt.Sprintf("%s is not reachable at %s: %s; start or restart it, or leave it out of --runtime",
+				e.Name, e.endpoint, s.reason))
 		}
 	}
 }

@@ -69,7 +69,7 @@ func (cs *Containers) nameContainer(ctx context.Context, id string) error {
 	for _, u := range r.Unnamed {
 		c := runtime.Container{
 			ID: id, Name: r.Name, Engine: r.Engine, Labels: r.Labels, Hostname: u.Hostname, Domain: u.Domain, Aliases: u.Aliases,
-			Health: cmp.Or(cs.conditionOf(id).Health, runtime.Healthy),
+			Health: cmp.Or(cs.conditionOf(id).Health, runtime.Unchecked),
 		}
 		names, list := cs.namesOf(c), u.Addresses
 		if list == nil {

@@ -205,7 +205,8 @@ func (s *stranded) list() map[string]dockerd.Failure {
 // problems describes the containers that have yet to start.
 func (s *stranded) problems() (texts []string) {
 	for _, f := range s.list() {
-		texts = append(texts, fmt.Sprintf("the container %s is down, and weave keeps trying to start it: %s", f.Name, f.Error))
+		texts = append(texts, fmt.Sprintf("the container %s is down, and weave keeps trying to start it: %s; correct that, "+
+			"or end the attempts with 'docker update --restart no %[1]s'", f.Name, f.Error))
 	}
 	slices.Sort(texts)
 	return texts
