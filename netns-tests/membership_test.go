@@ -105,7 +105,8 @@ func TestHostsJoinAndGo(t *testing.T) {
 	consistsOf(t, h[1], h[3])
 	outputHas(t, h[1], "status ipam", "host3", false)
 	good(t, h[2].Weave("launch", "--resume"))
-	outputHas(t, h[2], "status connections", "was expelled", true)
+	outputHas(t, h[2], "status", "this host was removed", true)
+	refused(t, h[2], 1, "run 'weave leave' first", "join", used)
 
 	good(t, h[3].Weave("restart"))
 	run(t, h[3], "forget", "host2") // the invitation has stored its address

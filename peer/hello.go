@@ -100,6 +100,9 @@ func (m *Mesh) checkHello(c *conn, h *wire.Hello) (*Signed, verdict) {
 	}
 	if text := m.pin(r); text != "" {
 		m.noteRejected(r)
+		if m.expelled(r.Key) && !c.helloDelayed { // it may have been down at the time
+			m.sendRulings(c, []PublicKey{r.Key})
+		}
 		return s, verdict{refuse: text}
 	}
 	return s, verdict{}

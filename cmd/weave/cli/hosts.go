@@ -73,7 +73,7 @@ func (inv *invocation) leave(c *cli.Context) error {
 		return fmt.Errorf(untold, "weave is not running", "Start it with 'weave launch --resume'")
 	case err != nil:
 		return err
-	case len(told) == 0 && len(list.Hosts) > 1 && !list.Refused:
+	case len(told) == 0 && len(list.Hosts) > 1:
 		return fmt.Errorf(untold, "this host is cut off", "Wait until 'weave hosts' shows one that is up")
 	}
 	if len(told) > 0 {

@@ -93,8 +93,11 @@ func networksOf(survey api.Survey) (list []api.ListedNetwork) {
 	return list
 }
 
-// listOf joins a survey with the contacts of absent hosts, which it changes.
+// listOf joins a survey with the contacts of absent hosts. It changes both.
 func listOf(survey api.Survey, absent map[peer.Name]peer.Contact, v *peer.View, carried peer.Carried) api.HostList {
+	if v.Refused { // the others are not down, and no longer its concern
+		survey.Hosts, absent = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Down }), nil
+	}
 	links := map[string]api.Link{}
 	if i := slices.IndexFunc(survey.Hosts, func(h api.Host) bool { return h.Name == survey.Self }); i >= 0 {
 		for _, l := range survey.Hosts[i].Links {

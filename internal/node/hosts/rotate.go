@@ -76,6 +76,9 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	if out := slices.Compact(slices.Sorted(slices.Values(append(absent, late...)))); len(out) > 0 {
 		r.Warnings = api.Warnings{"these hosts are locked out until they join with a new invitation: " + api.Listed(out)}
 	}
+	if len(old) == 0 {
+		r.Warnings = append(r.Warnings, "the network had that password already, so none is retired")
+	}
 	return h.confirm(ctx, next.ID, r)
 }
 
