@@ -66,8 +66,9 @@ func TestHostsJoinAndGo(t *testing.T) {
 	reports(t, h[1], `^host2 has joined host1\.\n$`, "join", used, "--nickname=host2")
 	launch(t, h[2], "--dns-ttl=7")
 	refused(t, h[2], 1, "this is not an invitation", "join", "host1")
-	refused(t, h[2], 1, "makes a new one\nthis host has not joined\nweave runs as before", "join", used)
+	refused(t, h[2], 1, "this host has not joined\nweave runs as before", "join", used)
 	run(t, h[2], "status")
+	refused(t, h[2], 3, "'weave join INVITATION' works", "launch", "--join", used)
 	joinsAt(t, h[2], h[0])
 	outputHas(t, h[2], "status", "TTL: 7", true)
 	consistsOf(t, h[:3]...)
@@ -107,6 +108,8 @@ func TestHostsJoinAndGo(t *testing.T) {
 	good(t, h[2].Weave("launch", "--resume"))
 	outputHas(t, h[2], "status", "this host was removed", true)
 	refused(t, h[2], 1, "run 'weave leave' first", "join", used)
+	run(t, h[2], "stop")
+	refused(t, h[2], 1, "was removed", "join", invitationOf(t, h[1])) // it gets no password
 
 	good(t, h[3].Weave("restart"))
 	run(t, h[3], "forget", "host2") // the invitation has stored its address
@@ -129,7 +132,7 @@ func TestContainersGoWithTheirHost(t *testing.T) {
 	}
 	outputHas(t, first, "status networks", "host2(1), host3(1), host4(1)", true)
 	run(t, n.Hosts[1], "reset")
-	run(t, n.Hosts[2], "leave")
+	warned(t, n.Hosts[2], "cut off 2 containers", "leave")
 	must(t, n.Hosts[3].KillAll())
 	run(t, first, "remove", "host4")
 	outputHas(t, first, "status networks", "(1)", false)
@@ -176,6 +179,8 @@ func TestPasswordRotation(t *testing.T) {
 	reports(t, h[0], `locked out until .*: host3\n.* on 2 hosts`, "password", "rotate", "--force", "--file", file)
 	refused(t, h[1], 1, "accepted already", "password", "add", "chosen")
 	reports(t, h[2], "does not accept this host's password.*weave join", "launch", "--resume")
+	refused(t, h[2], 1, "host2 may be alive, with another password", "remove", "host2")
+	outputHas(t, h[2], "status --all-hosts", "weave remove", false)
 	joinsAt(t, h[2], h[0])
 	consistsOf(t, h...)
 	laptop.tapTo(t, n.gates[2]) // the others have told it the laptop's key

@@ -41,6 +41,14 @@ func (v *View) Peer(name Name) *PeerView {
 	return v.Peers[at]
 }
 
+// Rejects reports whether a peer that is not reachable answers, but accepts none of our passwords. A host that reaches nobody must assume
+// that of all, once one does.
+func (v *View) Rejects(name Name) bool {
+	return slices.ContainsFunc(v.Connections, func(c ConnView) bool {
+		return c.Cause == CauseWrongPassword && (c.Expected == name || len(v.Peers) == 1 && !c.Expected.IsZero())
+	})
+}
+
 // Incarnations returns the incarnation of each reachable peer, including this one.
 func (v *View) Incarnations() map[Name]uint64 {
 	all := make(map[Name]uint64, len(v.Peers))

@@ -51,7 +51,7 @@ func (v *View) Refusal(c Claim) string {
 		text += ", and give Compose's 'up' and 'run' the option --no-deps"
 	}
 	if r.Reachable {
-		return printable(fmt.Sprintf("%s. To move the service, first remove %s on %s", text, r.Name, r.Nickname))
+		return printable(fmt.Sprintf("%s. If the data is here, keep its volume, and remove %s on %s instead", text, r.Name, r.Nickname))
 	}
 	return printable(fmt.Sprintf("%s. %s is not reachable; if it is gone for good, run 'weave remove %[2]s'", text, r.Nickname))
 }

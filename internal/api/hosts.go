@@ -43,6 +43,7 @@ type HostState string
 const (
 	HostUp      HostState = "up"
 	HostStopped HostState = "stopped" // its daemon does not answer, but the kernel path still reaches its containers
+	HostApart   HostState = "apart"   // it has no password in common with this host
 	HostDown    HostState = "down"
 )
 
@@ -91,11 +92,12 @@ func (h ListedHost) Is(word string) bool {
 // Find returns the host that a user wants to remove. Among several it prefers one that is down, as after a replacement.
 func (l HostList) Find(word string) (ListedHost, error) {
 	down := slices.DeleteFunc(slices.Clone(l.Hosts), func(h ListedHost) bool { return h.State != HostDown })
+	exact := word != "" && slices.ContainsFunc(l.Hosts, func(h ListedHost) bool { return h.NickName == word })
 	for _, among := range [][]ListedHost{down, l.Hosts, l.Gone} {
 		var names []string
 		var found ListedHost
 		for _, h := range among {
-			if h.Is(word) {
+			if h.NickName == word && exact || !exact && h.Is(word) {
 				found, names = h, append(names, h.Name)
 			}
 		}
@@ -103,7 +105,7 @@ func (l HostList) Find(word string) (ListedHost, error) {
 		case len(names) == 1:
 			return found, nil
 		case len(names) > 1:
-			return ListedHost{}, Invalid(fmt.Sprintf("%d hosts are called %s: name one of %s", len(names), word, strings.Join(names, ", ")))
+			return ListedHost{}, Invalid(fmt.Sprintf("%d hosts are called %s: name one of %s, see 'weave hosts --json'", len(names), word, strings.Join(names, ", ")))
 		}
 	}
 	var known []string

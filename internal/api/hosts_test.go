@@ -13,13 +13,14 @@ func TestFindHost(t *testing.T) {
 			{Name: "new", NickName: "host3", Address: "192.0.2.3:6783", State: HostUp},
 			{Name: "old", NickName: "host3", State: HostDown},
 			{Name: "annas", NickName: "anna@host2", State: HostUp},
+			{Name: "annas3", NickName: "anna@host3", State: HostDown},
 			{Name: "one", NickName: "ubuntu", State: HostDown},
 			{Name: "two", NickName: "ubuntu", State: HostDown},
 		},
 		Gone: []ListedHost{{Name: "reset", NickName: "host4"}},
 	}
 	for word, want := range map[string]string{
-		"HOST3": "old", "192.0.2.3": "new", "host2": "annas", "host4": "reset", "ubuntu": "name one of one, two", "": "no host is called", "hots3": "is host3",
+		"host3": "old", "192.0.2.3": "new", "HOST2": "annas", "host4": "reset", "ubuntu": "name one of one, two", "": "no host is called", "hots3": "is host3",
 	} {
 		h, err := list.Find(word)
 		if got := cmp.Or(h.Name, fmt.Sprint(err)); !strings.Contains(got, want) {

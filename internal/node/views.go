@@ -62,7 +62,7 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 
 // openHosts lets this host list and remove hosts, and change the password of all.
 func (n *node) openHosts(_ context.Context, p *part) error {
-	p.operations = (&hosts.Hosts{Mesh: n.mesh, Secrets: n.secrets, Calls: n.calls, Survey: n.survey.Survey}).Operations()
+	p.operations = (&hosts.Hosts{Mesh: n.mesh, Secrets: n.secrets, Calls: n.calls, Address: n.addresses().Likeliest, Survey: n.survey.Survey}).Operations()
 	return nil
 }
 

@@ -82,6 +82,9 @@ func (inv *invocation) leave(c *cli.Context) error {
 	if err := inv.resetHost(c.Context, api.ResetRequest{Leave: true}, force); err != nil {
 		return err
 	}
+	if len(list.Hosts) > 0 && list.Hosts[0].Containers > 0 {
+		inv.Warn("this has cut off %s, which will need a restart if this host joins again", render.Count(list.Hosts[0].Containers, "container"))
+	}
 	if len(told) == 0 {
 		return inv.Print("This host is reset. It has reached no other; if one still lists it, run 'weave remove' there.\n", nil)
 	}
@@ -104,8 +107,8 @@ func (inv *invocation) remove(c *cli.Context) error {
 			return err
 		case h.Self:
 			return fmt.Errorf("%s is this host: run 'weave leave'", word)
-		case h.State != api.HostDown && !c.Bool("force"):
-			return fmt.Errorf("%s is alive, with %s: run 'weave leave' there.\nWith --force, %s", h.Label(), render.Count(h.Containers, "container"), removalText)
+		case objection(list, h) != "" && !c.Bool("force"):
+			return errors.New(objection(list, h) + "\nWith --force, " + removalText)
 		case !slices.Contains(hosts, h):
 			hosts = append(hosts, h)
 		}
@@ -120,6 +123,19 @@ func (inv *invocation) remove(c *cli.Context) error {
 		return inv.Print("The network has no password, so any host can join it. 'weave invite' closes it.\n", nil)
 	}
 	return inv.Print("A removed host still knows the password. After a theft, run 'weave password rotate --renew-clients'.\n", nil)
+}
+
+// objection returns why a host may be alive, or "". A removal that a host makes while it is cut off takes effect when it returns.
+func objection(list api.HostList, h api.ListedHost) string {
+	switch {
+	case h.State == api.HostApart:
+		return h.Label() + " may be alive, with another password. A host that has missed a rotation needs 'weave join'."
+	case h.State != api.HostDown:
+		return fmt.Sprintf("%s is alive, with %s: run 'weave leave' there.", h.Label(), render.Count(h.Containers, "container"))
+	case len(list.Hosts) > 2 && len(otherHosts(list, isUp)) == 0:
+		return h.Label() + " may be alive: this host reaches none of the others, so it may be the one that is cut off."
+	}
+	return ""
 }
 
 const (

@@ -127,9 +127,12 @@ func (inv *invocation) concludeJoin(c *cli.Context) error {
 	}
 	report, _ = inv.Report(c.Context)
 	for _, p := range report.AllProblems() {
-		if p.Kind == api.ProblemDisagreement || p.Kind == api.ProblemDuplicate {
+		if p.Kind == api.ProblemDisagreement {
 			inv.Warn("%s", p)
 		}
+	}
+	if slices.ContainsFunc(report.AllProblems(), func(p api.Problem) bool { return p.Kind == api.ProblemDuplicate }) {
+		inv.Warn("containers here have addresses that other hosts use too. Remove this host's containers and networks, as with 'docker compose down', and create them again")
 	}
 	return inv.Print(render.OneLine(self.Label()+" has joined "+api.Listed(otherHosts(list, isUp)))+".\n", err)
 }

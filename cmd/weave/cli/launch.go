@@ -40,6 +40,9 @@ func (inv *invocation) launch(c *cli.Context) error {
 
 func (inv *invocation) start(c *cli.Context) error {
 	if err := inv.MakeWay(c.Context, isService(c)); err != nil { // before readOptions, which would wait for the running daemon's port
+		if code, text := inv.outcome(err); code == console.CodeRunning && c.IsSet("join") {
+			return console.Exit(code, text+"\n'weave join INVITATION' works while it runs.")
+		}
 		return err
 	}
 	opts, err := inv.options(c)

@@ -25,6 +25,7 @@ type Hosts struct {
 	Mesh    *mesh.Loop
 	Secrets *mesh.Secrets
 	Calls   *calls.Calls
+	Address func() string // returns this host's likeliest
 	Survey  func(ctx context.Context, rates bool) (api.Survey, error)
 
 	rotating sync.Mutex
@@ -75,9 +76,12 @@ func (h *Hosts) list(ctx context.Context) (api.HostList, error) {
 	absent := make(chan map[peer.Name]peer.Contact, 1)
 	go func() { absent <- h.absent(ctx) }()
 	survey, err := h.Survey(ctx, false)
+	if err != nil {
+		return api.HostList{}, err
+	}
 	list := listOf(survey, <-absent, h.Mesh.View.Load(), h.Mesh.Carried())
-	list.Lax = h.Secrets.Lax()
-	return list, err
+	list.Lax, list.Hosts[0].Address = h.Secrets.Lax(), h.Address()
+	return list, nil
 }
 
 func networksOf(survey api.Survey) (list []api.ListedNetwork) {
@@ -96,7 +100,7 @@ func networksOf(survey api.Survey) (list []api.ListedNetwork) {
 // listOf joins a survey with the contacts of absent hosts. It changes both.
 func listOf(survey api.Survey, absent map[peer.Name]peer.Contact, v *peer.View, carried peer.Carried) api.HostList {
 	if v.Refused { // the others are not down, and no longer its concern
-		survey.Hosts, absent = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Down }), nil
+		survey.Hosts, absent = slices.DeleteFunc(survey.Hosts, func(h api.Host) bool { return h.Down && h.Name != survey.Self }), nil
 	}
 	links := map[string]api.Link{}
 	if i := slices.IndexFunc(survey.Hosts, func(h api.Host) bool { return h.Name == survey.Self }); i >= 0 {
@@ -132,6 +136,9 @@ func listOf(survey api.Survey, absent map[peer.Name]peer.Contact, v *peer.View, 
 		}
 	}
 	for i, row := range list.Hosts {
+		if name, _ := peer.ParseName(row.Name); row.State == api.HostDown && v.Rejects(name) {
+			list.Hosts[i].State = api.HostApart
+		}
 		list.Hosts[i].Replaced = row.State != api.HostUp && !row.Self && row.NickName == v.Self.Nickname && slices.Contains(v.Self.Addresses, row.Address)
 	}
 	order := func(h api.ListedHost) string {

@@ -113,6 +113,9 @@ func (s *Secrets) Grant(psk, static [32]byte) []byte {
 	if at < 0 || time.Now().After(next[at].Until) || next[at].Guest != nil && *next[at].Guest != static {
 		return nil
 	}
+	if slices.Contains(s.mesh.View.Load().Expelled, static) {
+		return nil
+	}
 	if !next[at].Many {
 		next[at].Guest = &static
 		if err := s.keepInvitations(next); err != nil {

@@ -175,8 +175,8 @@ func RefusalText(cause peer.Cause) string {
 	case peer.CauseOurPassword:
 		return "was launched without a password and this host with one: launch both with the same, or both without"
 	}
-	return "does not accept this host's password: 'weave password add' the right one here, or this one there. " +
-		"A host that has missed a rotation needs an invitation: 'weave join'"
+	return "does not accept this host's password: 'weave join' with a new invitation on the host that is behind, " +
+		"or 'weave password add' the right one here, or this one there"
 }
 
 // RefusedLog keeps a host that retries with a wrong password from filling the log.

@@ -80,7 +80,10 @@ func (s *Survey) review(ctx context.Context) (*peer.View, map[peer.Name]api.Host
 		}
 		h := api.Host{Name: name.String(), NickName: e.nickname, Down: true, Since: e.since, LastContainers: e.containers}
 		h.Silent = fmt.Sprintf("%s is not reachable; start it, or if it is gone for good, run 'weave remove %s'", h.Label(), api.HostWord(h.Name, h.NickName))
-		if slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.Nickname == e.nickname }) {
+		switch {
+		case v.Rejects(name):
+			h.Silent = h.Label() + " is not reachable with this host's password; the one that has missed a rotation needs 'weave join'"
+		case slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.Nickname == e.nickname }):
 			h.Silent = fmt.Sprintf("%s is not reachable, and another host has its name; if that has replaced it, run 'weave remove %s'", h.Label(), name)
 		}
 		absent[name] = h
