@@ -259,3 +259,17 @@ func TestMembershipBesidePreviousRelease(t *testing.T) {
 	refused(t, h[0], 1, "take no password from others: host2", "password", "rotate")
 	acceptedBy(t, h[0], 2, 2)
 }
+
+// Nobody announces a network in the seconds after its host has restarted.
+func TestJoinWaitsForNetworks(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 2}).Hosts
+	launch(t, h[0])
+	(&clientNet{gates: []*gate{{Host: h[0]}}}).create(t, "shop", "10.70.0.0/24")
+	good(t, h[0].Weave("restart"))
+	joinsAt(t, h[1], h[0])
+	if list := run(t, h[1], "status", "networks"); !strings.Contains(list, "shop") {
+		t.Errorf("right after the join: %q", list)
+	}
+}

@@ -18,6 +18,8 @@ var (
 	ListHosts = Op[None, HostList]{Route: "GET /hosts"}
 	// RemoveHost makes all hosts refuse and forget the host with a peer name. RemovePeer then takes over its addresses.
 	RemoveHost = Op[PeerRef, Warnings]{Route: "DELETE /hosts/{peer}"}
+	// SyncNetworks returns when Docker, if it runs, has the networks that this host knows. A join ends with it.
+	SyncNetworks = Op[None, None]{Route: "POST /networks/sync"}
 )
 
 // HostList is the reply of ListHosts.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/docker"
 	networkloop "weave.example/weave/internal/node/networks"
@@ -31,6 +32,7 @@ func (n *node) openDocker(_ context.Context, p *part) error {
 	p.loop(followEngines, "close Docker's bridges", n.docker.FollowBridges)
 	p.do(awaitEngines, n.docker.AwaitNetworks)
 	p.describe = n.docker.Describe
+	p.operations = []api.Handler{api.Action(api.SyncNetworks, func(ctx context.Context, _ api.None) error { return n.docker.SyncNetworks(ctx) })}
 	p.leave = func(bool) {
 		if n.resetting.Load() {
 			n.docker.Abandon()

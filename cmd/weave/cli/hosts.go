@@ -130,6 +130,8 @@ func objection(list api.HostList, h api.ListedHost) string {
 	switch {
 	case h.State == api.HostApart:
 		return h.Label() + " may be alive, with another password. A host that has missed a rotation needs 'weave join'."
+	case h.State == api.HostStopped:
+		return h.Label() + " is alive, or was seconds ago: its daemon is silent, but its kernel has answered."
 	case h.State != api.HostDown:
 		return fmt.Sprintf("%s is alive, with %s: run 'weave leave' there.", h.Label(), render.Count(h.Containers, "container"))
 	case len(list.Hosts) > 2 && len(otherHosts(list, isUp)) == 0:
@@ -139,8 +141,8 @@ func objection(list api.HostList, h api.ListedHost) string {
 }
 
 const (
-	removalTimeout  = 20 * time.Second // for all hosts to drop a share of the range
-	removalInterval = 250 * time.Millisecond
+	removalTimeout = 20 * time.Second       // for all hosts to drop a share of the range
+	hostsInterval  = 250 * time.Millisecond // between two questions to all hosts
 
 	removalText = "all hosts refuse its key, forget its containers and names, and give its addresses to others."
 )
@@ -158,21 +160,24 @@ func (inv *invocation) removeHost(c *cli.Context, h api.ListedHost) error {
 			return err
 		}
 		parts, err := client.Call(c.Context, inv.Client(), api.GetParts, api.PartRequest{Part: "ipam", Form: api.FormJSON})
-		i := slices.IndexFunc(parts, func(p api.HostPart) bool { return hasOwner(p, h.Name) })
+		i := slices.IndexFunc(parts, func(p api.HostPart) bool { return slices.Contains(namesOfRows(p), h.Name) })
 		if err != nil || i < 0 {
 			return err
 		}
-		if time.Now().After(until) || !wait.Sleep(c.Context, removalInterval) {
+		if time.Now().After(until) || !wait.Sleep(c.Context, hostsInterval) {
 			return fmt.Errorf("%s is removed, but %s still keeps its addresses: run 'weave remove %s' there", h.Label(), parts[i].Label(), h.Name)
 		}
 	}
 }
 
-// hasOwner reports whether a host's part ipam of the status lists a peer.
-func hasOwner(p api.HostPart, name string) bool {
-	type owner struct{ Name string }
-	var owners []owner
-	return json.Unmarshal(p.Status, &owners) == nil && slices.Contains(owners, owner{name})
+// namesOfRows returns the names in a host's part of the status, which is JSON.
+func namesOfRows(p api.HostPart) (names []string) {
+	var rows []struct{ Name string }
+	_ = json.Unmarshal(p.Status, &rows) // a host that does not answer has none
+	for _, row := range rows {
+		names = append(names, row.Name)
+	}
+	return names
 }
 
 // warnOfTraces names what may keep dialling a host that goes: clients, and hosts of earlier releases.

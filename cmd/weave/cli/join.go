@@ -12,13 +12,14 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/wait"
 )
 
-// joinTimeout limits the wait for the first connection.
+// joinTimeout limits the wait for the first connection, and that for the networks.
 const joinTimeout = 10 * time.Second
 
 func (inv *invocation) joinVerb() *cli.Command {
@@ -125,6 +126,9 @@ func (inv *invocation) concludeJoin(c *cli.Context) error {
 			inv.Warn("another host called %s is down. If this one replaces it, run 'weave remove %s'", h.NickName, h.Name)
 		}
 	}
+	if err := inv.awaitNetworks(c.Context); err != nil {
+		inv.Warn("this host may lack networks of the others (%v): compare 'weave status networks' before you start containers", err)
+	}
 	report, _ = inv.Report(c.Context)
 	for _, p := range report.AllProblems() {
 		if p.Kind == api.ProblemDisagreement {
@@ -135,4 +139,27 @@ func (inv *invocation) concludeJoin(c *cli.Context) error {
 		inv.Warn("containers here have addresses that other hosts use too. Remove this host's containers and networks, as with 'docker compose down', and create them again")
 	}
 	return inv.Print(render.OneLine(self.Label()+" has joined "+api.Listed(otherHosts(list, isUp)))+".\n", err)
+}
+
+// awaitNetworks waits until this host and its Docker have the networks of all others. Those of an absent host take seconds to arrive, and
+// Compose would meanwhile create them anew, with other subnets.
+func (inv *invocation) awaitNetworks(ctx context.Context) error {
+	parts, err := client.Call(ctx, inv.Client(), api.GetParts, api.PartRequest{Part: "networks", Form: api.FormJSON})
+	if err != nil {
+		return err
+	}
+	var missing []string
+	for _, p := range parts {
+		missing = append(missing, namesOfRows(p)...)
+	}
+	limited, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	if !wait.Until(limited, launch.PollInterval, func() bool {
+		report, _ := inv.Report(ctx)
+		missing = slices.DeleteFunc(missing, func(name string) bool { return checkNetwork(report, name) == nil })
+		return len(missing) == 0
+	}) {
+		return errors.New(missing[0] + " has not arrived")
+	}
+	return client.Do(ctx, inv.Client(), api.SyncNetworks, api.None{})
 }

@@ -137,6 +137,14 @@ func (d *Part) AwaitNetworks(ctx context.Context) {
 	}
 }
 
+// SyncNetworks implements api.SyncNetworks.
+func (d *Part) SyncNetworks(ctx context.Context) error {
+	if nets := d.nets.Load(); nets != nil && d.connected() {
+		return nets.Sync(ctx)
+	}
+	return nil
+}
+
 // createNetwork handles a network creation that the proxy intercepted. It returns a network's ID, or "" to pass the request to Docker.
 func (d *Part) createNetwork(ctx context.Context, n proxy.NewNetwork) (id string, err error) {
 	nets := d.nets.Load()
