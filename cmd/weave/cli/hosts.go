@@ -63,7 +63,7 @@ func (inv *invocation) hosts(c *cli.Context) error {
 
 // leave resets this host, and makes the others forget it.
 func (inv *invocation) leave(c *cli.Context) error {
-	const untold = "%s, so no other host would learn that this one has left.\n%s, or run 'weave leave --force' here and 'weave remove' on another host."
+	const untold = "%s, so no other host would learn that this one has left.\n%s, or run 'weave leave --force' here and 'weave remove' on another host"
 	force := c.Bool("force")
 	list, err := inv.listHosts(c.Context)
 	told := otherHosts(list, isUp)
