@@ -108,7 +108,7 @@ func (d *Description) AddProblems(kind ProblemKind, texts ...string) {
 
 // AllProblems lists the host's own problems, and then those of its links and services.
 func (d *Description) AllProblems() []Problem {
-	return append(slices.Clip(d.Problems), problemsOf(d.Links, d.Services)...)
+	return append(slices.Clip(d.Problems), problemsOf(d.Links, d.Services, "")...)
 }
 
 // Host returns the host's entry in a survey, without rates. It needs WithContainers.
@@ -116,6 +116,9 @@ func (d *Description) Host() Host {
 	h := Host{
 		Version: d.Version, Rootless: d.Rootless, Problems: Texts(d.Problems), Addresses: d.Addresses, Joined: d.Joined, Containers: d.Containers,
 		Links: d.Links, Names: d.Names, Services: d.Services, Policy: d.Policy, Clients: map[string]Rate{},
+	}
+	for _, p := range d.Problems {
+		h.ProblemKinds = append(h.ProblemKinds, p.Kind)
 	}
 	for _, name := range d.Visitors {
 		h.Clients[name] = Rate{}
@@ -175,7 +178,7 @@ func (r Report) AllProblems() []Problem {
 func (d *Description) AddSpace(i *IPAM) {
 	d.IPAM = i
 	for _, text := range i.Waiting {
-		d.AddProblems(ProblemAllocation, "waiting for an address: "+text+"; if this lasts, connect missing hosts or free addresses, see 'weave status ipam'")
+		d.AddProblems(ProblemAllocation, "waiting for an address: "+text)
 	}
 	d.AddProblems(ProblemDuplicate, i.Duplicates(nil)...)
 	d.AddProblems(ProblemDisagreement, i.Disagreements...)

@@ -33,3 +33,18 @@ func TestFindHost(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyFindingsGainRemedies(t *testing.T) {
+	d := Description{Services: []ServiceTarget{{At: "80", Proto: "tcp", Target: "web:80", State: "down"}}}
+	d.AddProblems(ProblemEngine, "docker is not reachable")
+	released := []string{"docker is not reachable", "service 80/tcp: the target web:80 is down"}
+	findings := Survey{Hosts: []Host{d.Host()}}.Findings()
+	for i, want := range released {
+		if own, listed := d.AllProblems()[i].Text, d.Host().AllProblems()[i]; own != want || listed != want {
+			t.Errorf("scripts read %q and %q, want %q", own, listed, want)
+		}
+		if !strings.HasPrefix(findings[i].Text, want+"; ") {
+			t.Errorf("no remedy in %q", findings[i].Text)
+		}
+	}
+}

@@ -25,8 +25,8 @@ func TestOneProblemForEachTarget(t *testing.T) {
 		d.Services = append(d.Services, ServiceTarget{At: "80", Proto: "tcp", Target: row[0], State: row[1]})
 	}
 	want := []string{
-		"service 80/tcp: the target db:80 is down; check that it runs and listens on that port, see 'weave service list'",
-		"service 80/tcp: the target web:80 is down at 1 of its 2 addresses; check that it runs and listens on that port, see 'weave service list'",
+		"service 80/tcp: the target db:80 is down",
+		"service 80/tcp: the target web:80 is down at 1 of its 2 addresses; see 'weave service list'",
 	}
 	if got := Texts(d.AllProblems()); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// problemsOf lists the problems of a host's links, and then one for each target of a service that is down.
-func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
+// problemsOf lists the problems of a host's links, and then one for each target of a service that is down. advice ends those
+// that have no other.
+func problemsOf(links []Link, services []ServiceTarget, advice string) (list []Problem) {
 	for _, l := range links {
 		if l.Problem != "" {
 			list = append(list, Problem{ProblemLink, "link to " + l.Label() + ": " + l.Advice()})
@@ -31,13 +32,16 @@ func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
 	}
 	for _, target := range targets {
 		text := target + " is down"
-		if down[target] < all[target] {
+		partly := down[target] < all[target]
+		if partly {
 			text += fmt.Sprintf(" at %d of its %d addresses", down[target], all[target])
 		}
 		if reasons[target] != "" {
 			text += ": " + reasons[target]
+		} else if partly {
+			text += "; see 'weave service list'"
 		} else {
-			text += "; check that it runs and listens on that port, see 'weave service list'"
+			text += advice
 		}
 		list = append(list, Problem{ProblemService, text})
 	}
@@ -46,7 +50,7 @@ func problemsOf(links []Link, services []ServiceTarget) (list []Problem) {
 
 // AllProblems lists why a host is silent, its own problems, and those of its links and services.
 func (h Host) AllProblems() []string {
-	return append(h.ownProblems(), Texts(problemsOf(h.Links, h.Services))...)
+	return append(h.ownProblems(), Texts(problemsOf(h.Links, h.Services, ""))...)
 }
 
 func (h Host) ownProblems() []string {
@@ -83,6 +87,17 @@ func (s Survey) WithoutSymptoms() Survey {
 	return s
 }
 
+// remedies ends the findings of the kinds whose texts name none. The texts themselves are in lines that scripts read, and stay as released.
+var remedies = map[ProblemKind]string{
+	ProblemAllocation:   "; if this lasts, connect missing hosts or free addresses, see 'weave status ipam'",
+	ProblemEngine:       "; start or restart it, or leave it out of --runtime",
+	ProblemInterference: "; configure that program, often NetworkManager or systemd-networkd, to ignore weave* and vethwe*",
+	ProblemPolicy:       "; run 'sudo weave check' there, and upgrade the host if it is older than the others",
+}
+
+// targetRemedy is like remedies, for a service's target that does not answer.
+const targetRemedy = "; check that it runs and listens on that port, see 'weave service list'"
+
 // A Finding is a problem of the network.
 type Finding struct {
 	ID    string // stays the same while the numbers in Text change
@@ -101,15 +116,18 @@ func (s Survey) Findings() (list []Finding) {
 	}
 	for _, h := range s.WithoutSymptoms().byLabel() {
 		for i, text := range h.ownProblems() {
+			if at := slices.Index(h.Problems, text); at >= 0 && at < len(h.ProblemKinds) {
+				text += remedies[h.ProblemKinds[at]]
+			}
 			add(fmt.Sprintf("host %s %06d", h.Name, i), h.Label(), text)
 		}
 		for i, l := range h.Links {
-			for _, p := range problemsOf(h.Links[i:i+1], nil) {
+			for _, p := range problemsOf(h.Links[i:i+1], nil, "") {
 				far := cmp.Or(l.Peer, l.Address)
 				add("link "+min(h.Name, far)+" "+max(h.Name, far), h.Label(), p.Text)
 			}
 		}
-		for _, p := range problemsOf(nil, h.Services) {
+		for _, p := range problemsOf(nil, h.Services, targetRemedy) {
 			if i, listed := index[p.Text]; listed {
 				list[i].Where += "," + h.Label()
 			}

@@ -67,6 +67,8 @@ type Host struct {
 	Version  string   `json:",omitempty"`
 	Rootless bool     `json:",omitempty"`
 	Problems []string `json:",omitempty"` // of the host itself; links, networks and services have their own
+	// ProblemKinds has the kind of each of Problems. Earlier releases send none.
+	ProblemKinds []ProblemKind `json:",omitempty"`
 
 	// Since is when the surveying host lost a host that is Down. It is zero if that is not known, as after a restart.
 	Since time.Time `json:",omitzero"`

@@ -141,7 +141,7 @@ HOST   NAME  VERSION  CONTAINERS  LINKS  PROBLEMS
 ash    02    1.2      2           1/2    3
     the disk\nis full
     link to 192.0.2.9:6783: refused
-    service 80/tcp: the target web:80 is down; check that it runs and listens on that port, see 'weave service list'
+    service 80/tcp: the target web:80 is down
 birch  03    -        -           -      0
 cedar  01    -        -           -      1
     cedar is old

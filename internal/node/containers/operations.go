@@ -24,8 +24,7 @@ func (es *Engines) Describe(_ context.Context, d *api.Description) {
 	}
 	for _, e := range es.cs.engines {
 		if s := e.state.Load(); !s.connected && !s.optional && !e.hidden(s) && (!e.auto || len(es.cs.RecordedBy(e.Name)) > 0) {
-			d.AddProblems(api.ProblemEngine, fmt.Sprintf("%s is not reachable at %s: %s; start or restart it, or leave it out of --runtime",
-				e.Name, e.endpoint, s.reason))
+			d.AddProblems(api.ProblemEngine, fmt.Sprintf("%s is not reachable at %s: %s", e.Name, e.endpoint, s.reason))
 		}
 	}
 }

@@ -34,7 +34,7 @@ func (e *Exposure) whyDown(ctx context.Context, t api.ServiceTarget) string {
 	}
 	to, err := netip.ParseAddrPort(t.Address)
 	if err != nil {
-		return "it has no address; check its name and that it runs, or use 'weave service remove'"
+		return "it has no address; check its name, and that it runs"
 	}
 	from := slices.IndexFunc(own, func(p netip.Prefix) bool { return p.Contains(to.Addr()) })
 	if from < 0 || t.Kind == kindImport {

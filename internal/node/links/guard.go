@@ -174,8 +174,7 @@ func (g *Guard) restore(ctx context.Context, c *contest, changes *disturbances) 
 	}
 	g.Log.Warn("another program has changed weave's interfaces on this host; restored", "what", strings.Join(did, ", "))
 	if pause := c.restored(time.Now()); pause > 0 {
-		text := fmt.Sprintf("another program on this host keeps changing weave's interfaces; restored every %v. "+
-			"Configure it (often NetworkManager or systemd-networkd) to ignore weave* and vethwe*; 'weave log' lists the changes", pause)
+		text := fmt.Sprintf("another program on this host keeps changing weave's interfaces; restored every %v, see the log", pause)
 		g.interference.Store(&text)
 		g.Log.Warn("another program keeps changing weave's interfaces on this host: configure it (often NetworkManager or systemd-networkd) to ignore them "+
 			"(names that begin with weave and vethwe)", "restored again in", pause)

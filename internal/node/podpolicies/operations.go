@@ -20,7 +20,7 @@ func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.fault != "" {
-		d.AddProblems(api.ProblemPolicy, "the network policies of Kubernetes are not enforced: "+l.fault+"; run 'weave check' on this node")
+		d.AddProblems(api.ProblemPolicy, "the network policies of Kubernetes are not enforced: "+l.fault)
 	}
 }
 

@@ -56,7 +56,7 @@ func (l *Loop) Describe(ctx context.Context, d *api.Description) {
 		}
 	}
 	if d.Policy.Fault != "" {
-		d.AddProblems(api.ProblemPolicy, "the policy is not enforced: "+d.Policy.Fault+"; run 'sudo weave check', and upgrade this host if it is older than the others")
+		d.AddProblems(api.ProblemPolicy, "the policy is not enforced: "+d.Policy.Fault)
 	}
 }
 
