@@ -167,9 +167,9 @@ func TestOneVersionIsEnough(t *testing.T) {
 	}{
 		{"80", "[]", states(a4, "up", a6, "down")},
 		{"80", "[]", states(a4, "down", a6, "up")},
-		{"80", "is down;", states(a4, "down", a6, "down")},
-		{"80", "is down;", states(a6, "down")},
-		{"[::]:80", "is down;", states(a4, "up", a6, "down")},
+		{"80", "is down]", states(a4, "down", a6, "down")},
+		{"80", "is down]", states(a6, "down")},
+		{"[::]:80", "is down]", states(a4, "up", a6, "down")},
 		{"80", "at 1 of its 2", states(a4, "up", b4, "down", a6, "down", b6, "down")},
 	} {
 		id, err := api.ParseServiceID(c.service)
