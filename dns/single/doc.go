@@ -1,4 +1,4 @@
-// Package single decides which host has the names of a service that must run only once. It is a pure core: it uses no socket, clock, file
+// Package single assigns each service with the label weave.single to one host. It is a pure core: it uses no socket, clock, file
 // or goroutine.
 //
 // # Terms

@@ -52,5 +52,5 @@ type Effects struct {
 	Reply   *Reply               // to Want, Runs and Release
 }
 
-// Reply answers a request. Err says why a claim was not recorded; the View tells whether it is a copy.
+// Reply answers a request. Err is set if the claim was not recorded. A copy is no error; the View marks it.
 type Reply struct{ Err error }

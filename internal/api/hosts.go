@@ -55,7 +55,7 @@ type ListedHost struct {
 	Self           bool
 	Address        string // "ip:port", or "" if none is known
 	State          HostState
-	Path           string  // from this host, as in Link; "" if there is none
+	Path           string  // Link.Path from this host, or ""
 	RTT            float64 // milliseconds; 0: not measured
 	Containers     int     // of a host that is not up: those that it had, if they are known
 	Version        string

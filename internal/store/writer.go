@@ -157,8 +157,7 @@ func (s *Store) state() (clean, healthy bool) {
 	return len(s.dirty) == 0, s.fault == nil
 }
 
-// next returns the next queued job. If there is none and again is set, it returns a job that writes only the dirty keys, if there are any
-// or the last write failed.
+// next returns the next queued job. With an empty queue and again set, it returns a retry if keys are dirty or the last write failed.
 func (s *Store) next(again bool) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()

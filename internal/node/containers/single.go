@@ -28,7 +28,7 @@ import (
 const (
 	// claimsTimeout limits the wait for other hosts' claims before a new one is made.
 	claimsTimeout = 3 * time.Second
-	// unwatchedClaim is how long a claim outlasts its container's interfaces if nothing can tell whether the container still exists.
+	// unwatchedClaim limits the claim of a stopped container whose removal weave cannot detect.
 	unwatchedClaim = time.Minute
 )
 

@@ -44,7 +44,7 @@ type Fastdp struct {
 	Kernel *fastdp.Path
 	// Wireguard encrypts VXLAN where IPsec cannot. It is nil if there is no device.
 	Wireguard *wireguard.Device
-	// AddWireGuard creates that device and adds it to Kernel, or returns the reason why there is none. It is nil once the host has a
+	// AddWireGuard creates the WireGuard device and adds it to Kernel, or returns why it cannot. It is nil once the host has a
 	// password.
 	AddWireGuard func() (*wireguard.Device, string)
 	Off          string
