@@ -66,7 +66,8 @@ var rules = map[string]rule{
 	"runtime/proxy":                {may: []string{"internal/resolvconf", "runtime", "internal/textfile"}, tests: []string{"internal/nstest"}, reason: edgeReason},
 	"runtime/plugin":               {may: []string{"internal/peercred", "runtime"}, tests: []string{"internal/nstest"}, reason: edgeReason},
 	"runtime/cni":                  {reason: edgeReason},
-	"runtime/hostsfile":            {may: []string{"internal/textfile", "runtime"}, reason: edgeReason},
+	"runtime/process":              {may: []string{"runtime"}, reason: edgeReason},
+	"runtime/hostsfile":            {may: []string{"internal/resolvconf", "internal/textfile", "runtime"}, reason: edgeReason},
 	"runtime/shim":                 {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/rootless":             {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/sandbox":              {may: []string{"internal/thread"}, reason: edgeReason},
@@ -150,7 +151,7 @@ var rules = map[string]rule{
 	"internal/node/trace": {
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis",
-			"internal/resolvconf", "peer", "runtime", "runtime/netlink", "stack/filter",
+			"internal/resolvconf", "peer", "runtime", "runtime/netlink", "runtime/process", "stack/filter",
 		},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
@@ -261,6 +262,7 @@ var rules = map[string]rule{
 			"dns", "dns/server", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/names",
 			"internal/node/ports", "internal/node/subnets", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/hostsfile",
 			"runtime/netlink", "runtime/networks", "runtime/plugin", "stack/filter", "stack/policy", "dns/single", "internal/node/queue",
+			"internal/resolvconf", "runtime/process",
 		},
 		reason: "attaching is independent of the data plane and of any one engine",
 	},

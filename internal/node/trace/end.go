@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/node/trace/diagnosis"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/process"
 )
 
 // openRequest asks a host to examine one end of a connection.
@@ -103,7 +104,7 @@ func (t *Tracer) open(ctx context.Context, r openRequest) (reply openReply, err 
 		return reply, fmt.Errorf("inspect the container: %w", err)
 	}
 	in := &reply.Inside
-	in.Frozen = mainProcess(all[i].Target).frozen(cgroupRoot)
+	in.Frozen = process.Main(all[i].Target).Frozen(process.Cgroups)
 	if t.judge(ctx, e, in); !in.Up || r.Source && !in.CanSend() || !r.Source && r.Mark == 0 {
 		return reply, nil
 	}

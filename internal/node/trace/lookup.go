@@ -17,7 +17,11 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/trace/diagnosis"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/process"
 )
+
+// maxFile is the number of bytes that are read of a container's file.
+const maxFile = 16 << 20
 
 // hostName matches the names that a program may look up.
 var hostName = regexp.MustCompile(`^[\w-]{1,63}(\.[\w-]{1,63})*\.?$`)
@@ -100,16 +104,16 @@ func configurationOf(t runtime.Target) (read func(name string) (text string, sha
 	root, dirs := "/", []string{filepath.Join("/etc/netns", t.Text), "/etc"} // as `ip netns exec` mounts them
 	plain := true
 	if t.Kind != runtime.ByName {
-		p := mainProcess(t)
+		p := process.Main(t)
 		if p == "" {
 			return nil, errors.New("weave sees none of its processes")
 		}
-		root, dirs, plain = p.root(), []string{"/etc"}, !p.first()
+		root, dirs, plain = p.Root(), []string{"/etc"}, !p.First()
 	}
 	return func(name string) (string, bool, error) {
 		own, _ := os.Stat(filepath.Join("/etc", name))
 		for _, dir := range dirs {
-			if text, info, err := readInRoot(root, filepath.Join(dir, name)); !errors.Is(err, os.ErrNotExist) {
+			if text, info, err := process.ReadInRoot(root, filepath.Join(dir, name), maxFile); !errors.Is(err, os.ErrNotExist) {
 				return text, plain && os.SameFile(info, own), err
 			}
 		}

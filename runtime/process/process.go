@@ -1,4 +1,4 @@
-package trace
+package process
 
 import (
 	"fmt"
@@ -14,47 +14,55 @@ import (
 	"weave.example/weave/runtime"
 )
 
-const (
-	cgroupRoot = "/sys/fs/cgroup"
-	maxFile    = 16 << 20 // bytes that are read of a container's file
-)
+// Cgroups is the usual mount point of the cgroup file systems.
+const Cgroups = "/sys/fs/cgroup"
 
-// process is the directory of a process in /proc, or "" for none.
-type process string
+// Process is the directory of a process in /proc, or "" for none.
+type Process string
 
-// mainProcess returns the process that stands for the programs in a network namespace. Engines' helpers and users' shells enter the
+// Main returns the process that stands for the programs in a network namespace. Engines' helpers and users' shells enter the
 // namespace too, so it prefers the first process of a container. A pod's sandbox may lack the files of the other containers.
-func mainProcess(t runtime.Target) (main process) {
+func Main(t runtime.Target) (main Process) {
 	entries, _ := os.ReadDir("/proc") // without it there is no process
-	var best []bool
-	var oldest int
+	var best []int
 	for _, entry := range entries {
-		p := process("/proc/" + entry.Name())
+		p := Process("/proc/" + entry.Name())
 		pid, err := strconv.Atoi(entry.Name())
-		var ns unix.Stat_t
-		if err != nil || pid == os.Getpid() || unix.Stat(string(p)+"/ns/net", &ns) != nil || (runtime.Identity{Dev: ns.Dev, Inode: ns.Ino}) != t.ID {
+		if err != nil || pid == os.Getpid() || !p.In(t) {
 			continue
 		}
-		_, noHosts := os.Lstat(p.root() + "/etc/hosts")
-		faults := []bool{!p.first(), noHosts != nil, t.Path != string(p)+"/ns/net"}
-		if best == nil || fewer(faults, best) || slices.Equal(faults, best) && pid < oldest {
-			main, best, oldest = p, faults, pid
+		_, noHosts := os.Lstat(p.Root() + "/etc/hosts")
+		rank := []int{3: pid}
+		for i, fault := range []bool{!p.First(), noHosts != nil, t.Path != string(p)+"/ns/net"} {
+			if fault {
+				rank[i] = 1
+			}
+		}
+		if best == nil || slices.Compare(rank, best) < 0 {
+			main, best = p, rank
 		}
 	}
 	return main
 }
 
-func (p process) root() string { return string(p) + "/root" }
+// In reports whether the process runs in a network namespace.
+func (p Process) In(t runtime.Target) bool {
+	var ns unix.Stat_t
+	return p != "" && unix.Stat(string(p)+"/ns/net", &ns) == nil && runtime.Identity{Dev: ns.Dev, Inode: ns.Ino} == t.ID
+}
 
-// first reports whether the process is the first of its PID namespace.
-func (p process) first() bool {
+// Root returns the path of the process's root directory.
+func (p Process) Root() string { return string(p) + "/root" }
+
+// First reports whether the process is the first of its PID namespace.
+func (p Process) First() bool {
 	_, rest, _ := strings.Cut(textOf(string(p), "status"), "\nNSpid:")
 	ids, _, _ := strings.Cut(rest, "\n")
 	return strings.HasSuffix(ids, "\t1")
 }
 
-// frozen reports whether the process is in a frozen cgroup, of either version. Engines pause containers in that way.
-func (p process) frozen(cgroups string) bool {
+// Frozen reports whether the process is in a frozen cgroup, of either version. Engines pause containers in that way.
+func (p Process) Frozen(cgroups string) bool {
 	if p == "" {
 		return false
 	}
@@ -75,9 +83,9 @@ func textOf(path ...string) string {
 	return string(text)
 }
 
-// readInRoot reads a file that a container controls. Symbolic links cannot lead out of root. Anything but a regular file reads as empty,
-// and is not opened.
-func readInRoot(root, name string) (string, os.FileInfo, error) {
+// ReadInRoot reads at most limit bytes of a file that a container controls. Symbolic links cannot lead out of root. Anything but a
+// regular file reads as empty, and is not opened.
+func ReadInRoot(root, name string, limit int64) (string, os.FileInfo, error) {
 	dir, err := unix.Open(root, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return "", nil, fmt.Errorf("open the container's files: %v", err) // not wrapped, since the file itself may exist
@@ -98,6 +106,6 @@ func readInRoot(root, name string) (string, os.FileInfo, error) {
 		return "", nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, min(info.Size(), maxFile)))
+	text, err := io.ReadAll(io.LimitReader(f, min(info.Size(), limit)))
 	return string(text), info, err
 }

@@ -1,4 +1,4 @@
-package trace
+package process
 
 import (
 	"errors"
@@ -27,7 +27,7 @@ func TestFrozen(t *testing.T) {
 		"freezer/a/freezer.state": "FROZEN\n", "freezer/b/freezer.state": "THAWED\n",
 	})
 	for text, want := range map[string]bool{"0::/a\n": true, "0::/b\n": false, "6:freezer:/a\n0::/\n": true, "6:freezer:/b\n1:cpu:/a\n": false} {
-		if got := process(dirWith(t, map[string]string{"cgroup": text})).frozen(cgroups); got != want {
+		if got := Process(dirWith(t, map[string]string{"cgroup": text})).Frozen(cgroups); got != want {
 			t.Errorf("%q: frozen = %t, want %t", text, got, want)
 		}
 	}
@@ -39,7 +39,7 @@ func TestReadInRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"/absolute": "inside", "/up": "inside", "/pipe": ""} {
-		if got, _, err := readInRoot(root, name); got != want || err != nil {
+		if got, _, err := ReadInRoot(root, name, 100); got != want || err != nil {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
 		}
 	}
