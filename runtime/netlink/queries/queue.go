@@ -19,7 +19,8 @@ import (
 const (
 	msgPacket, msgVerdict, msgConfig                              = 0, 1, 2
 	attrPacketHeader, attrVerdict, attrMark, attrOut, attrPayload = 1, 2, 3, 6, 10
-	attrCommand, attrParams                                       = 1, 2
+	attrCommand, attrParams, attrLength, attrMask, attrFlags      = 1, 2, 3, 4, 5
+	flagFailOpen                                                  = 1
 	commandBind, copyPacket                                       = 1, 2
 	verdictDrop, verdictAccept, verdictRepeat                     = 0, 1, 4
 
@@ -54,10 +55,6 @@ func bind(fd int) error {
 	if err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Pid: nft.OwnerID()}); err != nil {
 		return os.NewSyscallError("bind", err)
 	}
-	const buffer = 1 << 20 // for bursts; a query that does not fit is dropped
-	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, buffer) != nil {
-		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, buffer)
-	}
 	_ = unix.SetsockoptInt(fd, unix.SOL_NETLINK, unix.NETLINK_NO_ENOBUFS, 1)
 	_, err := unix.Write(fd, with(with(message(msgConfig, unix.NLM_F_ACK), attrCommand, commandBind<<24), attrParams, maxQuery, copyPacket<<24))
 	reply := make([]byte, 256)
@@ -76,6 +73,17 @@ func bind(fd int) error {
 	return nil
 }
 
+// makeRoom lets a bound socket take a burst of queries. Those that do not fit go on to their servers. Without root, net.core.rmem_max
+// limits the buffer.
+func makeRoom(fd int) error {
+	const length, buffer = 8192, 4 << 20
+	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, buffer) != nil {
+		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, buffer)
+	}
+	_, err := unix.Write(fd, with(with(with(message(msgConfig, 0), attrLength, length), attrMask, flagFailOpen), attrFlags, flagFailOpen))
+	return os.NewSyscallError("write", err)
+}
+
 // Queue holds a namespace's queries. Each waits until it is passed, answered, diverted or put back.
 type Queue struct {
 	owner   *os.File // of the table
@@ -91,6 +99,9 @@ type Queue struct {
 func New(files []*os.File) (*Queue, error) {
 	if len(files) < 3 {
 		return nil, fmt.Errorf("a queue of queries has three files or more, not %d", len(files))
+	}
+	if err := control(files[1], makeRoom); err != nil { // here, because an earlier release may have opened the files
+		return nil, err
 	}
 	return &Queue{owner: files[0], file: files[1], answers: files[2:], buf: make([]byte, 2*maxQuery)}, files[1].SetReadDeadline(time.Time{})
 }
