@@ -116,7 +116,7 @@ type Record struct {
 	// Hosts are the holder's host names. They resolve like Name, but are no entries of their own, and no reverse look-up gives them.
 	Hosts []string `json:",omitempty"`
 	// Health is "" if the holder is fit, and otherwise a word for the reason, such as "unhealthy". Clients get an unfit holder's address
-	// only if they see no fit one under the name. It is not saved with the record.
+	// only if they see no fit one under the name, or are such a holder themselves. It is not saved with the record.
 	Health string `json:"-"`
 }
 

@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Query types that the index answers (RFC 1035, 3596, 2782).
+// Query types (RFC 1035, 3596, 2782).
 const (
 	TypeA    uint16 = 1
 	TypePTR  uint16 = 12
+	TypeMX   uint16 = 15
 	TypeAAAA uint16 = 28
 	TypeSRV  uint16 = 33
 )
@@ -131,15 +132,31 @@ func (x *Index) resolve(d Domain, name []byte, qtype uint16) Answer {
 	return x.reverse(name, qtype)
 }
 
+// allPrefix before a name stands for all of its holders, fit or not, as in Swarm.
+const allPrefix = "tasks."
+
+// holders returns the entries of a qualified name, or nil. all reports that it found them by allPrefix.
+func (x *Index) holders(name []byte) (s *Set, all bool) {
+	if s = x.Name(name); s != nil {
+		return s, false
+	}
+	if rest, ok := bytes.CutPrefix(name, []byte(allPrefix)); ok {
+		return x.Name(rest), true
+	}
+	return nil, false
+}
+
 func (x *Index) ours(name []byte, qtype uint16) Answer {
-	s := x.Name(name)
+	s, all := x.holders(name)
 	switch {
 	case s == nil:
 		return x.service(name, qtype)
-	case len(s.Of(qtype)) > 0:
-		return Answer{Verdict: Answered, Addrs: s.Of(qtype), Fit: s.Fit}
+	case len(s.Of(qtype)) == 0:
+		return Answer{Verdict: Nothing}
+	case all:
+		return Answer{Verdict: Answered, Addrs: s.Of(qtype)}
 	}
-	return Answer{Verdict: Nothing}
+	return Answer{Verdict: Answered, Addrs: s.Of(qtype), Fit: s.Fit}
 }
 
 // service resolves _service._proto.NAME (RFC 2782).
@@ -148,7 +165,7 @@ func (x *Index) service(name []byte, qtype uint16) Answer {
 	if len(parts) < 3 || !strings.HasPrefix(parts[0], "_") || !strings.HasPrefix(parts[1], "_") {
 		return Answer{Verdict: Unknown}
 	}
-	s := x.Name([]byte(parts[2]))
+	s, all := x.holders([]byte(parts[2]))
 	if s == nil {
 		return Answer{Verdict: Unknown}
 	}
@@ -157,7 +174,7 @@ func (x *Index) service(name []byte, qtype uint16) Answer {
 	for _, o := range s.Entries {
 		for _, v := range o.Services {
 			if v.Proto == proto && (strings.EqualFold(v.Name, want) || strconv.Itoa(int(v.Port)) == want) {
-				targets = append(targets, Target{Name: o.Name, Addr: o.Addr, Port: v.Port, Unfit: o.Health != ""})
+				targets = append(targets, Target{Name: o.Name, Addr: o.Addr, Port: v.Port, Unfit: o.Health != "" && !all})
 			}
 		}
 	}

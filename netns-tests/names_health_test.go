@@ -78,7 +78,7 @@ func (w way) tryHealth(t *testing.T, service bool) {
 		"--health-cmd /check --health-retries 1 --health-start-period 0s --health-interval " + interval})
 	resolves := func(name string, want ...string) {
 		t.Helper()
-		h.resolves(t, "checked", name+".weave.local", want...)
+		h.resolves(t, "plain", name+".weave.local", want...)
 	}
 	shows := func(health string) {
 		t.Helper()
@@ -93,6 +93,8 @@ func (w way) tryHealth(t *testing.T, service bool) {
 	shows("starting|unhealthy")
 	resolves("api", plain)
 	resolves("checked", checked)
+	resolves("tasks.api", plain, checked)
+	h.resolves(t, "checked", "api.weave.local", plain, checked)
 	check("0")
 	resolves("api", plain, checked)
 	shows("")
@@ -125,9 +127,9 @@ func (w way) tryHealth(t *testing.T, service bool) {
 	}
 	good(t, h.client("pause", "plain"))
 	h.showsHealth(t, "plain", plain, "paused")
-	resolves("api", plain, checked) // none is healthy
+	prints(t, "^"+plain+`\s+`+checked+"$|^"+checked+`\s+`+plain+"$", h.weave, "dns-lookup", "api") // none is healthy
 	check("0")
-	resolves("api", checked)
+	h.resolves(t, "checked", "api.weave.local", checked)
 	good(t, h.client("unpause", "plain"))
 	resolves("api", plain, checked)
 	if h.engine == "docker" {

@@ -78,22 +78,23 @@ func (s *runningSite) weaveAnswers(c *rowContainer) map[question]string {
 	for _, n := range weaveNetworks {
 		want[forA(n.member+".weave.local")] = noSuchName
 	}
-	var db, api []string
 	for _, name := range networks {
 		maps.Copy(want, s.far.answers[name])
-		db = append(db, s.far.members[name])
-		if addr, ok := s.replicas[name]; ok {
-			api = append(api, addr)
-		}
 	}
-	want[forA("db.weave.local")] = sortedList(db...)
+	first := slices.Min(networks) // all have both names
+	want[forA("db.weave.local")] = s.far.members[first]
 	if !c.in("app") || s.local == nil {
-		want[forA("db")] = sortedList(db...)
+		want[forA("db")] = s.far.members[first]
 	}
-	name, all := replicaName(s.host.Machine), sortedList(slices.Concat(db, api)...)
-	want[forA(name+".weave.local")] = all
-	if !c.in("app") || len(api) > 0 {
-		want[forA(name)] = all
+	name := replicaName(s.host.Machine)
+	replicasIn := func(network string) string {
+		return sortedList(strings.Fields(s.far.members[network] + " " + s.replicas[network])...)
+	}
+	want[forA(name+".weave.local")] = replicasIn(first)
+	if !c.in("app") {
+		want[forA(name)] = replicasIn(first)
+	} else if i := slices.IndexFunc(networks, func(n string) bool { return s.replicas[n] != "" }); i >= 0 {
+		want[forA(name)] = replicasIn(networks[i])
 	}
 	if c.internal() && !c.twin.reachesServerByTCP() { // an old Podman's server has no TCP, and weave leaves a refused connection refused
 		maps.DeleteFunc(want, func(q question, _ string) bool { return q.transport == "tcp" })

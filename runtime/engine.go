@@ -68,6 +68,12 @@ type Endpoint struct {
 	ID      string // "" unless the container runs
 	Network string // name
 	Aliases []string
+
+	// Only Docker reports the following.
+	Links     map[string]string // the container that each link's name stands for, in lower case
+	Priority  int               // of its gateway
+	Gateway   bool              // the network gives it one
+	DualStack bool              // it has addresses of both versions
 }
 
 // Predefined reports whether a network is one of those that Docker always has. Docker resolves no names in them.

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"iter"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,6 +14,9 @@ const LabelDNS = "weave.dns"
 
 // PodmanDomain is the search domain in which Podman's name server has the names of its bridge networks.
 const PodmanDomain = "dns.podman"
+
+// DockerResolver returns the address of Docker's name server inside a container.
+func DockerResolver() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 11}) }
 
 // Resolver holds weave's settings for a container's resolv.conf.
 type Resolver struct {
@@ -79,14 +83,15 @@ var outletSubnet = netip.MustParsePrefix("10.63.224.0/20")
 // LocalNames are the names that an engine resolves in networks of its own, in lower case, by container ID and network.
 type LocalNames map[string]map[string][]string
 
-// Holders returns the containers that have a name in one of a container's networks.
-func (n LocalNames) Holders(id, name string) (list []string) {
-	for network := range n[id] {
-		for other, names := range n {
-			if slices.Contains(names[network], name) {
-				list = append(list, other)
+// Holders yields each of a container's networks with each container that has a name in it.
+func (n LocalNames) Holders(id, name string) iter.Seq2[string, string] {
+	return func(yield func(network, holder string) bool) {
+		for network := range n[id] {
+			for other, names := range n {
+				if slices.Contains(names[network], name) && !yield(network, other) {
+					return
+				}
 			}
 		}
 	}
-	return list
 }

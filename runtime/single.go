@@ -30,6 +30,11 @@ func (c Container) Composed() bool {
 	return c.Labels[labelProject] != "" && c.Labels[labelService] != ""
 }
 
+// OwnsNetwork reports whether a network has a name that Compose gives to those of the container's project.
+func (c Container) OwnsNetwork(name string) bool {
+	return c.Composed() && strings.HasPrefix(name, c.Labels[labelProject]+"_")
+}
+
 // Service returns PROJECT/SERVICE for a container of Compose, and the name of any other. It returns "" for a container of `compose run`
 // that lacks its service's names, such as a database's client.
 func (c Container) Service() string {

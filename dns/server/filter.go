@@ -16,7 +16,7 @@ func (w *worker) filter(a dns.Answer, qtype uint16) dns.Answer {
 	if len(a.Targets) > 0 {
 		a.Targets = w.targets(a.Targets)
 	}
-	if fit := a.Fit; fit != nil && (w.seesAny(fit.V4, 4) || w.seesAny(fit.V6, 16)) {
+	if fit := a.Fit; fit != nil && !w.isUnfit(a, qtype) && (anyOf(fit.V4, 4, w.sees) || anyOf(fit.V6, 16, w.sees)) {
 		// A fit holder in the other family counts too, or the client would get an unfit one by asking for both.
 		if a.Addrs = w.seen(fit.Of(qtype), addrLen(qtype)); len(a.Addrs) == 0 {
 			return dns.Answer{Verdict: dns.Nothing}
@@ -29,6 +29,13 @@ func (w *worker) filter(a dns.Answer, qtype uint16) dns.Answer {
 	return a
 }
 
+// isUnfit reports whether the client is one of an answer's unfit holders. Such a replica must find itself and the others. Behind a Front,
+// dns.Index.Claim decides that from all of the client's addresses.
+func (w *worker) isUnfit(a dns.Answer, qtype uint16) bool {
+	isClient := func(one netip.Addr) bool { return one == w.client }
+	return anyOf(a.Addrs, addrLen(qtype), isClient) && !anyOf(a.Fit.Of(qtype), addrLen(qtype), isClient)
+}
+
 // sees reports whether the client may see an address.
 func (w *worker) sees(a netip.Addr) bool {
 	visible := w.visible
@@ -38,10 +45,10 @@ func (w *worker) sees(a netip.Addr) bool {
 	return visible == nil || visible(w.client, a)
 }
 
-// seesAny reports whether the client may see one of the concatenated addresses of size bytes.
-func (w *worker) seesAny(addrs []byte, size int) bool {
+// anyOf reports whether f holds for one of the concatenated addresses of size bytes.
+func anyOf(addrs []byte, size int, f func(netip.Addr) bool) bool {
 	for i := 0; i+size <= len(addrs); i += size {
-		if one, _ := netip.AddrFromSlice(addrs[i : i+size]); w.sees(one) {
+		if one, _ := netip.AddrFromSlice(addrs[i : i+size]); f(one) {
 			return true
 		}
 	}

@@ -65,6 +65,12 @@ func TestUnfitAreLeftOut(t *testing.T) {
 	if n := testing.AllocsPerRun(10, func() { w.filter(a, dns.TypeA) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
+	for client, want := range map[[4]byte][]byte{[4]byte(one): one, [4]byte(two): both} {
+		replica := &worker{s: w.s, client: netip.AddrFrom4(client)}
+		if got := replica.filter(a, dns.TypeA).Addrs; !bytes.Equal(got, want) {
+			t.Errorf("the replica %v gets %v, want %v", client, got, want)
+		}
+	}
 	target := func(addr []byte, unfit bool) dns.Target {
 		return dns.Target{Addr: netip.AddrFrom4([4]byte(addr)), Unfit: unfit}
 	}

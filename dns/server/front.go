@@ -2,7 +2,6 @@ package server
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/binary"
 	"io"
@@ -28,8 +27,12 @@ type Client interface {
 	Addr() netip.Addr
 	// Suffixes returns the suffixes for which Means may hold.
 	Suffixes() []string
-	// Settled reports whether the results of Means for a single-label name are reliable yet.
-	Settled(name string) bool
+	// Settled reports whether the results of Means are reliable yet.
+	Settled() bool
+	// Uses reports whether a server is one that the client's resolver asks.
+	Uses(server netip.Addr) bool
+	// Denies reports whether a server answers a type of query for a container's name without records, rather than forwarding it.
+	Denies(server netip.Addr, qtype uint16) bool
 	// Served reports whether weave's server takes the place of a server that the client asks from an address.
 	Served(from, server netip.Addr) bool
 	// Forwards reports whether weave's server may ask upstream servers for it.
@@ -100,16 +103,27 @@ func await(ctx context.Context, done func() bool) {
 
 // early reports whether the verdict on the parsed query may change once this host knows more.
 func (f *Front) early() bool {
-	cfg, name := &f.s.cfg, f.w.q.name
-	if bytes.IndexByte(name, '.') < 0 && !f.c.Settled(string(name)) {
-		return true
-	}
-	if f.s.known() {
+	cfg, name, settled := &f.s.cfg, string(f.w.q.name), f.c.Settled()
+	if settled && f.s.known() {
 		return false
 	}
-	full, visible := cfg.Index.Claim(cfg.Domain, string(name), f.w.q.qtype, f.c)
-	found := visible != nil && cfg.Index.Shows(cfg.Domain, full, visible)
-	return !found && dns.MayClaim(string(name), append(f.c.Suffixes(), string(cfg.Domain)))
+	if full, visible := cfg.Index.Claim(cfg.Domain, name, f.w.q.qtype, f.c); visible != nil && cfg.Index.Shows(cfg.Domain, full, visible) {
+		return !settled
+	}
+	return dns.MayClaim(name, append(f.c.Suffixes(), string(cfg.Domain)))
+}
+
+// claim returns dns.Index.Claim for the parsed query. Only the domain is claimed from a server that the client does not usually ask.
+func (f *Front) claim(server netip.Addr, served bool) (full string, visible func(netip.Addr) bool) {
+	d, name, qtype := f.s.cfg.Domain, string(f.w.q.name), f.w.q.qtype
+	if f.c.Denies(server, qtype) {
+		qtype = dns.TypeA
+	}
+	full, visible = f.s.cfg.Index.Claim(d, name, qtype, f.c)
+	if visible != nil && (served || name == string(d) || d.Holds(name) || f.c.Uses(server)) {
+		return full, visible
+	}
+	return "", nil
 }
 
 // decide answers a query in at most limit bytes, where 0 means the client's UDP size. Unless it is patient, Pending means that upstream
@@ -123,7 +137,7 @@ func (f *Front) decide(q Query, limit int, patient bool) (answer []byte, v Verdi
 		if patient && f.early() {
 			return nil, Pending
 		}
-		if full, visible := s.cfg.Index.Claim(s.cfg.Domain, string(w.q.name), w.q.qtype, f.c); visible != nil {
+		if full, visible := f.claim(q.Server, served); visible != nil {
 			if !s.limit.local(f.addr) {
 				s.counters.limited.Add(1)
 				return nil, Answer

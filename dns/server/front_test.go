@@ -16,23 +16,28 @@ import (
 // container is a Client in the network app, in which it sees the first address of web.
 type container struct {
 	yields, served, sealed bool
+	strays                 bool // it asks a server other than its own
 	unsettled              atomic.Bool
 }
 
 func (*container) Addr() netip.Addr              { return netip.MustParseAddr("10.0.0.9") }
 func (*container) Suffixes() []string            { return []string{"app"} }
 func (*container) Sees(a netip.Addr) bool        { return a == netip.MustParseAddr("10.0.0.1") }
-func (c *container) Settled(string) bool         { return !c.unsettled.Load() }
+func (c *container) Settled() bool               { return !c.unsettled.Load() }
 func (c *container) Served(_, _ netip.Addr) bool { return c.served }
 func (c *container) Forwards() bool              { return !c.sealed }
 
 func (c *container) Barred(string) bool { return false }
 
-func (c *container) Means(_, suffix string) func(netip.Addr) bool {
-	if suffix == "app" || suffix == "" && !c.yields {
-		return c.Sees
+func (c *container) Has(netip.Addr) bool                    { return false }
+func (c *container) Uses(netip.Addr) bool                   { return !c.strays }
+func (c *container) Denies(_ netip.Addr, qtype uint16) bool { return qtype == mdns.TypeMX }
+
+func (c *container) Means(name, suffix string) (string, func(netip.Addr) bool) {
+	if (name == "web" || name == "link" || name == "example.org") && (suffix == "app" || suffix == "" && !c.yields) {
+		return "web", c.Sees
 	}
-	return nil
+	return "", nil
 }
 
 // The codes of a client's own server, which weave never uses, and of the host's.
@@ -95,6 +100,19 @@ func TestFront(t *testing.T) {
 		{plain, "web.com.", mdns.TypeA, false, theirs, 0},
 		{plain, "2.0.0.10.in-addr.arpa.", mdns.TypePTR, false, theirs, 0},
 		{plain, ".", mdns.TypeNS, false, theirs, 0},
+		{plain, "link.", mdns.TypeA, false, mdns.RcodeSuccess, 1},
+		{plain, "tasks.web.", mdns.TypeA, false, mdns.RcodeSuccess, 1},
+		{plain, "tasks.web.", mdns.TypeAAAA, false, mdns.RcodeSuccess, 0},
+		{plain, "tasks.web.app.", mdns.TypeA, false, mdns.RcodeSuccess, 1},
+		{plain, "tasks.web.weave.local.", mdns.TypeA, false, mdns.RcodeSuccess, 1},
+		{plain, "tasks.nobody.", mdns.TypeA, false, theirs, 0},
+		{plain, "example.org.", mdns.TypeA, false, mdns.RcodeSuccess, 1},
+		{plain, "example.org.", mdns.TypeTXT, false, theirs, 0},
+		{plain, "tasks.example.org.", mdns.TypeA, false, theirs, 0},
+		{plain, "_imap._tcp.example.org.", mdns.TypeSRV, false, theirs, 0},
+		{plain, "_http._tcp.example.org.", mdns.TypeTLSA, false, theirs, 0},
+		{&container{strays: true}, "example.org.", mdns.TypeA, false, theirs, 0},
+		{&container{strays: true}, "web.weave.local.", mdns.TypeA, false, mdns.RcodeSuccess, 1},
 		{yielding, "Web.", mdns.TypeA, false, theirs, 0},
 		{yielding, "web.weave.local.", mdns.TypeA, false, mdns.RcodeSuccess, 1},
 		{served, "web.app.", mdns.TypeA, false, mdns.RcodeSuccess, 1},

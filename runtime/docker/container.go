@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -206,7 +207,11 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 		}
 		for _, name := range slices.Sorted(maps.Keys(n.Networks)) {
 			if settings := n.Networks[name]; settings != nil {
-				e := runtime.Endpoint{ID: settings.EndpointID, Network: name, Aliases: aliases(c, settings)}
+				e := runtime.Endpoint{
+					ID: settings.EndpointID, Network: name, Aliases: aliases(c, settings), Links: links(settings), Priority: settings.GwPriority,
+					Gateway:   settings.Gateway.IsValid() || settings.IPv6Gateway.IsValid(),
+					DualStack: settings.IPAddress.IsValid() && settings.GlobalIPv6Address.IsValid(),
+				}
 				c.Endpoints, c.Aliases = append(c.Endpoints, e), append(c.Aliases, e.Aliases...)
 			}
 		}
@@ -231,6 +236,19 @@ func signalNumber(text string) int {
 		return base + n
 	}
 	return int(unix.SignalNum("SIG" + name))
+}
+
+// links returns the targets of an endpoint's links by their names. A link is TARGET, TARGET:NAME or /TARGET:/CONTAINER/NAME.
+func links(n *network.EndpointSettings) map[string]string {
+	if len(n.Links) == 0 {
+		return nil
+	}
+	all := map[string]string{}
+	for _, link := range n.Links {
+		target, name, _ := strings.Cut(strings.ToLower(link), ":")
+		all[path.Base(cmp.Or(name, target))] = path.Base(target)
+	}
+	return all
 }
 
 // aliases returns the names that the user gave a container on a network. Which of the two lists has them depends on the engine's version.

@@ -125,6 +125,7 @@ func (cs *Containers) join(ctx context.Context, p location, r *record) error {
 	r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
 	if p.container != nil { // first, because the program starts as soon as the interface exists
 		cs.rewriteHosts(*p.container, *r)
+		cs.searchDomain(*p.container, *r)
 	}
 	done, err := cs.attach(ctx, ports.Request{
 		Owner: p.owner, Target: p.target, MAC: r.MAC, Addresses: cs.Cfg.Addresses.Dual(r.Places.Addresses()),
@@ -173,6 +174,16 @@ func (cs *Containers) rewriteHosts(c runtime.Container, r record) {
 	h := runtime.Hosts{Hostname: c.Hostname, Domain: c.Domain, Addresses: addrsOf(cs.Cfg.Addresses.Dual(r.Places.Addresses())), Extra: r.ExtraHosts}
 	if err := hostsfile.Write(c.HostsPath, h); err != nil {
 		cs.Log.Warn("a container's /etc/hosts was not written", "container", c.Name, "file", c.HostsPath, "err", err)
+	}
+}
+
+// searchDomain makes a container try a short name in weave's domain before the host's search domains. A failure is only logged.
+func (cs *Containers) searchDomain(c runtime.Container, r record) {
+	if c.ResolvPath == "" || !cs.NameServer().IsValid() || !cs.usesNames(c, r) {
+		return
+	}
+	if err := hostsfile.Search(c.ResolvPath, string(cs.Cfg.Names.Domain)); err != nil {
+		cs.Log.Warn("cannot write a container's resolv.conf; names in the host's search domains come before weave's", "container", c.Name, "err", err)
 	}
 }
 

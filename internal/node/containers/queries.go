@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/dns"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -71,13 +72,14 @@ func ownRoutes(table string) (some, all bool) {
 
 // Intercept is a ports.Interceptor.
 func (cs *Containers) Intercept(t runtime.Target, open func() ([]*os.File, error), space ports.Namespace) (stop func(), err error) {
-	return cs.Names.Intercept(t.ID, open, space, asker{cs, t})
+	return cs.Names.Intercept(t.ID, open, space, asker{cs, t, new(ownServers)})
 }
 
 // asker is an intercepted namespace. It implements server.Client.
 type asker struct {
 	*Containers
 	target runtime.Target
+	own    *ownServers
 }
 
 func (c asker) ports() []ports.Port { return c.Ports.Around(c.target) }
@@ -101,16 +103,16 @@ func (c asker) through(list []ports.Port) func(netip.Addr) bool {
 	}
 }
 
-func (c asker) Means(name, suffix string) func(netip.Addr) bool {
-	return c.through(slices.DeleteFunc(c.ports(), func(p ports.Port) bool {
-		switch {
-		case suffix != "" && !slices.Contains(c.domains(), suffix):
-			return !slices.Contains(c.networkNames(p), suffix)
-		case strings.Contains(name, ".") && p.Segment == 0: // on the default network, a container's name must not hide a site for all
-			return true
-		}
-		return c.isLocal(p.OwnerID(), name)
-	}))
+func (c asker) Has(a netip.Addr) bool { return slices.Contains(addrsOf(addressesOf(c.ports())), a) }
+
+// Uses holds for every server of a plain process, whose resolv.conf is mostly the host's.
+func (c asker) Uses(server netip.Addr) bool {
+	return !slices.ContainsFunc(c.ports(), func(p ports.Port) bool { return runtime.IsEngineID(p.ID) }) || c.own.has(c.target, server)
+}
+
+// Denies holds for MX at Docker's server, which so tells mail programs to use the addresses.
+func (c asker) Denies(server netip.Addr, qtype uint16) bool {
+	return qtype == dns.TypeMX && server == runtime.DockerResolver()
 }
 
 func (c asker) Suffixes() []string {
@@ -131,33 +133,11 @@ func (cs *Containers) domains() (list []string) {
 	return list
 }
 
-// Settled holds unless the asker's local networks are not known yet, and may have the name too.
-func (c asker) Settled(name string) bool {
+// Settled holds unless the asker's engine has yet to describe it.
+func (c asker) Settled() bool {
 	return !slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
 		engine := c.engineOf(p.OwnerID())
-		return slices.ContainsFunc(c.quirks, func(q engineQuirks) bool { return q.Unsure(p, engine, name) }) && len(c.Names.Lookup(name)) > 0
-	})
-}
-
-// isLocal reports whether a short name stays the engine's for a container, even if weave has it too. That holds if a container in one of
-// its local networks has the name, so that the `db` of one Compose project does not become that of all projects. It does not hold if that
-// container has asked weave for the name, and is thus one of its replicas, or if it is a copy.
-func (cs *Containers) isLocal(id, name string) bool {
-	for _, q := range cs.quirks {
-		if list, known := q.Neighbours(id, name); known {
-			return slices.ContainsFunc(list, func(n Neighbour) bool {
-				return !cs.isCopy(n.ID) && (n.Private || !cs.askedFor(n.ID, cs.Cfg.Names.Domain.Qualify(name)))
-			})
-		}
-	}
-	return false
-}
-
-// askedFor reports whether a container has a qualified name by a label, or in a network of weave's drivers.
-func (cs *Containers) askedFor(id, name string) bool {
-	r, _ := cs.recordOf(id)
-	return cs.hasName(strings.Fields(r.Labels[runtime.LabelHostname]), name) || slices.ContainsFunc(cs.Ports.Of(id), func(p ports.Port) bool {
-		return p.Endpoint.ID != "" && cs.hasName(cs.Names.At(id, p.Addresses[0].Addr()), name)
+		return slices.ContainsFunc(c.quirks, func(q engineQuirks) bool { return q.Unsure(p, engine) })
 	})
 }
 

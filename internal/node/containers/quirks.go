@@ -34,8 +34,10 @@ type Quirks interface {
 	// Neighbours returns the containers that have a name in one of a container's networks of the engine's own. ok is false if the engine
 	// does not know the container.
 	Neighbours(id, name string) (list []Neighbour, ok bool)
-	// Unsure reports whether Neighbours may soon return more for the owner of a port. engine is that of its record, or "".
-	Unsure(p ports.Port, engine, name string) bool
+	// SearchOrder returns a container's networks in the order in which the engine searches them for a name, or nil if it has no such order.
+	SearchOrder(id string) []runtime.Endpoint
+	// Unsure reports whether the networks and names of a port's owner are about to become known. engine is that of its record, or "".
+	Unsure(p ports.Port, engine string) bool
 	// Domain returns the domain that the engine appends to short names in all networks, or "".
 	Domain() string
 }
@@ -43,6 +45,7 @@ type Quirks interface {
 // A Neighbour is a container that an engine resolves a name to.
 type Neighbour struct {
 	ID      string
+	Network string
 	Private bool // its short names stay the engine's, even if it has asked weave for them
 }
 
@@ -59,7 +62,8 @@ func (NoQuirks) Returns(runtime.Container, ports.Endpoint) bool       { return f
 func (NoQuirks) Preview(ports.Port) (string, map[string]string, bool) { return "", nil, false }
 func (NoQuirks) Network(ports.Endpoint) (string, bool)                { return "", false }
 func (NoQuirks) Neighbours(string, string) ([]Neighbour, bool)        { return nil, false }
-func (NoQuirks) Unsure(ports.Port, string, string) bool               { return false }
+func (NoQuirks) SearchOrder(string) []runtime.Endpoint                { return nil }
+func (NoQuirks) Unsure(ports.Port, string) bool                       { return false }
 func (NoQuirks) Domain() string                                       { return "" }
 
 type engineQuirks struct {

@@ -64,16 +64,23 @@ func empty(t *testing.T) *Containers {
 }
 
 // A short name stays the engine's if a neighbour has it, unless that has asked weave for it.
-func TestIsLocal(t *testing.T) {
+func TestReplicasOf(t *testing.T) {
 	cs := empty(t)
-	cs.saveRecord("replica", record{Labels: map[string]string{runtime.LabelHostname: "other db"}})
+	address := netip.MustParsePrefix("10.32.0.1/12")
+	replica := strings.Repeat("1", 64)
+	r := ports.Request{Owner: replica, Target: runtime.Target{ID: runtime.Identity{Dev: 4, Inode: 1}}, Addresses: []netip.Prefix{address}}
+	if _, err := cs.Ports.Attach(t.Context(), r); err != nil {
+		t.Fatal(err)
+	}
+	cs.saveRecord(replica, record{Labels: map[string]string{runtime.LabelHostname: "other db"}})
 	cs.AddQuirks("plain", NoQuirks{})
 	cs.AddQuirks("odd", odd{neighbours: map[string][]Neighbour{
-		"cache": {{ID: "plain"}}, "db": {{ID: "replica"}}, "other": {{ID: "replica", Private: true}},
+		"cache": {{ID: "plain"}}, "db": {{ID: replica}}, "other": {{ID: replica, Private: true}},
 	}})
 	for name, want := range map[string]bool{"cache": true, "db": false, "other": true, "mail": false} {
-		if got := cs.isLocal("asker", name); got != want || cs.isLocal("stranger", name) {
-			t.Errorf("%s: got %v, want %v, and false for a container of another engine", name, got, want)
+		local := cs.replicasOf(cs.neighbours("asker", name)[""], name, []scope{{sees: address.Contains}}) == nil
+		if local != want || len(cs.neighbours("stranger", name)) > 0 {
+			t.Errorf("%s: got %v, want %v, and no neighbours for a container of another engine", name, local, want)
 		}
 	}
 }

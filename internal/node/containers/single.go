@@ -178,7 +178,7 @@ func (c asker) Barred(name string) bool {
 			}
 		}
 		if slices.Contains(one.Aliases, short) && slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
-			return slices.Contains(one.Networks, c.networkName(p.Segment)) && !c.isLocal(p.OwnerID(), short)
+			return slices.Contains(one.Networks, c.networkName(p.Segment)) && len(c.neighbours(p.OwnerID(), short)) == 0
 		}) {
 			return true
 		}

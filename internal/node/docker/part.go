@@ -138,7 +138,11 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 	for _, why := range runtime.IgnoredSettings(c, false) {
 		d.Log.Warn(why, "part", "containers", "container", c.Name)
 	}
-	d.noteLocalNames(c)
+	defer func() { // last, because the container's queries wait for it, and must find the container itself
+		if ctx.Err() == nil { // otherwise the job for a later event follows
+			d.noteLocalNames(c)
+		}
+	}()
 	for _, e := range c.Endpoints {
 		p, ours := d.Ports.Endpoint(e.ID)
 		if !ours || p.Unwired {
@@ -158,7 +162,7 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 func (d *Part) Renamed(c runtime.Container) { d.noteLocalNames(c) }
 
 // Ended implements containers.Quirks.
-func (d *Part) Ended(id string) { d.local.set(id, nil) }
+func (d *Part) Ended(id string) { d.local.set(id, nil, nil) }
 
 // Domain implements containers.Quirks.
 func (d *Part) Domain() string { return "" }

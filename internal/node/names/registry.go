@@ -290,6 +290,12 @@ func (l *Loop) Lookup(name string) []dns.Record {
 	return out
 }
 
+// Has reports whether a canonical name has a visible address.
+func (l *Loop) Has(name string, visible func(netip.Addr) bool) bool {
+	set := l.setOf(name)
+	return set != nil && slices.ContainsFunc(set.Entries, func(o dns.Owned) bool { return visible(o.Addr) })
+}
+
 func (l *Loop) setOf(name string) *dns.Set {
 	if l == nil {
 		return nil

@@ -108,8 +108,8 @@ func (s *Hooks) names() runtime.LocalNames { return netavark.Names(netavark.Name
 // Neighbours implements containers.Quirks.
 func (s *Hooks) Neighbours(id, name string) (list []containers.Neighbour, ok bool) {
 	all := s.names()
-	for _, holder := range all.Holders(id, name) {
-		list = append(list, containers.Neighbour{ID: holder})
+	for network, holder := range all.Holders(id, name) {
+		list = append(list, containers.Neighbour{ID: holder, Network: network})
 	}
 	return list, all[id] != nil
 }

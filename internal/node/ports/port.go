@@ -62,6 +62,9 @@ func OwnerID(a runtime.Attachment) string {
 	return a.Target.OwnerID()
 }
 
+// Age returns the time since the port's last change.
+func (p Port) Age() time.Duration { return time.Since(p.since) }
+
 // Unplaced reports whether the port's namespace is not known yet.
 func (p Port) Unplaced() bool { return p.Target.ID.IsZero() }
 

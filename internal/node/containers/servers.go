@@ -3,9 +3,13 @@ package containers
 import (
 	"net/netip"
 	"slices"
+	"sync"
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/resolvconf"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/process"
 )
 
 // hostServers are the name servers that engines copy from the host into containers. It is safe for concurrent use.
@@ -37,4 +41,37 @@ func (h *hostServers) substitute(a netip.Addr) bool {
 
 func lists(u *server.Upstreams, a netip.Addr) bool {
 	return slices.Contains(u.Servers(), netip.AddrPortFrom(a, config.PortDNS))
+}
+
+// maxOwnServers bounds the servers that are remembered of a container.
+const maxOwnServers = 16
+
+// ownServers are the name servers in a container's resolv.conf. Earlier ones count too, because its programs may have read the file
+// only once. It is safe for concurrent use.
+type ownServers struct {
+	mu   sync.Mutex
+	main process.Process
+	seen []netip.Addr
+}
+
+// has reports whether a is a server of the container in a namespace. That holds for all servers if the file cannot be read, or names none.
+func (o *ownServers) has(t runtime.Target, a netip.Addr) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if a == runtime.DockerResolver() || slices.Contains(o.seen, a) {
+		return true
+	}
+	if !o.main.In(t) {
+		o.main = process.Main(t)
+	}
+	var text string
+	if o.main != "" {
+		text, _, _ = process.ReadInRoot(o.main.Root(), "/etc/resolv.conf", resolvconf.MaxSize)
+	}
+	listed := resolvconf.Parse(text).Servers
+	own := len(listed) == 0 || slices.ContainsFunc(listed, func(b netip.Addr) bool { return b.Unmap().WithZone("") == a })
+	if own && len(o.seen) < maxOwnServers {
+		o.seen = append(o.seen, a)
+	}
+	return own
 }
