@@ -38,6 +38,7 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	if err := h.Secrets.CheckRotation(next); err != nil {
 		return r, err
 	}
+	present := h.Mesh.View.Load().Peers
 	absent, err := h.down(ctx)
 	if err != nil {
 		return r, err
@@ -63,6 +64,7 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 		return r, api.Invalid(err.Error() + "\n" + textStays + "The next rotation also retires the unused new one.")
 	}
 	late := h.await(ctx, lacks)
+	late = append(late, droppedOut(present, h.Mesh.View.Load().Peers)...)
 	if len(late) > 0 && !q.Force {
 		return r, api.Invalid("these hosts have not taken the new password: " + api.Listed(late) + "\n" + textStays + "Try again, or use --force.")
 	}
@@ -80,6 +82,16 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 		r.Warnings = append(r.Warnings, "the network had that password already, so none is retired")
 	}
 	return h.confirm(ctx, next.ID, r)
+}
+
+// droppedOut returns the nicknames of the hosts that were reachable, and no longer are.
+func droppedOut(was, now []*peer.PeerView) (names []string) {
+	for _, p := range was {
+		if !slices.ContainsFunc(now, func(o *peer.PeerView) bool { return o.Name == p.Name }) {
+			names = append(names, p.Nickname)
+		}
+	}
+	return names
 }
 
 // isEarlier reports whether a host's release knows no rotations.
