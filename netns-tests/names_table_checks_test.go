@@ -206,12 +206,15 @@ func (s *runningSite) compareLookUps(d *differences, c *rowContainer, up bool) {
 		}
 	}
 	// Podman does not put a network that is connected later into the search list, so db.weave.local comes first until a restart.
-	if c.in("app") && s.local != nil && (s.host.engine == "docker" || c.network == "app") {
+	searchesApp := s.host.engine == "docker" || c.network == "app"
+	if c.in("app") && s.local != nil && searchesApp {
 		others = append(others, "db")
 	}
 	api := replicaName(s.host.Machine)
 	if _, ok := want[forA(api)]; ok && up {
-		names = append(names, api)
+		if names = append(names, api); !searchesApp {
+			want[forA(api)] = want[forA(api+".weave.local")]
+		}
 	}
 	output, twins := c.lookUp(slices.Concat(names, others)...), ""
 	if own == "" && len(others) > 0 {
