@@ -205,7 +205,7 @@ func TestGuardUsualFrames(t *testing.T) {
 	b := nft.Table{Family: nft.FamilyBridge, Name: "weave"}.Batch()
 	b.FlushChain("guard")
 	b.Rule("guard", nft.EtherType(0x88b5), nft.Accept()) // the rig's own
-	b.Rule("guard", nft.Goto("drop"))
+	b.Rule("guard", nft.Goto("forged"))
 	must(t, nft.Commit(r.host.ns.NS, b))
 	nothing := make([]byte, 16)
 	for what, c := range map[string]struct {

@@ -39,6 +39,7 @@ type Firewall struct {
 	redirected  redirection
 	dockerNames netip.AddrPort    // see AnswerDocker
 	guards      map[string]*guard // by port name
+	guarding    bool              // GuardAll has replaced the guards of an earlier daemon
 	policy      *policyTable
 	pods        map[podTable]*policyTable
 	segments    map[uint16]*Firewall

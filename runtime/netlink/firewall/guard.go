@@ -16,11 +16,11 @@ import (
 // guardTable returns the table that stops containers from spoofing addresses. It runs before the bridge learns a frame's source:
 //
 //	prerouting        dispatches the ports in "ports"
-//	  └► port-…       accepts an ordinary frame: IP from the port's MAC address and one of its addresses
+//	  └► port-…       accepts an ordinary frame: IP from the port's MAC address and one of its addresses; checks neighbour discovery
 //	      └► guard    any other frame needs a source in "macs", and at most one VLAN tag
-//	          ├► arp  the sender must be in "macs" and "arp4"
-//	          ├► ip4  the source must be in "arp4"
-//	          └► ip6  source and advertised target in "ip6", link-layer options in "macs"; no router advertisements or redirects
+//	          ├► sender  the sender of ARP must be in "macs" and "arp4"
+//	          ├► from4   the source must be in "arp4"
+//	          └► from6   the source must be in "addrs6"; no router advertisements or redirects
 //
 // A key is a port's name with a MAC or IP address. The unspecified addresses are included, for DHCP and address probes. Lookups by name are
 // the expensive part, so an ordinary frame needs only one, followed by comparisons.
@@ -47,7 +47,7 @@ var guardSets = []nft.Set{
 	{Name: "ports", KeyType: nft.TypeIfName, KeyLen: unix.IFNAMSIZ, Flags: unix.NFT_SET_MAP},
 	{Name: "macs", KeyType: nft.Concat(nft.TypeIfName, nft.TypeEther), KeyLen: unix.IFNAMSIZ + 8},
 	{Name: "arp4", KeyType: nft.Concat(nft.TypeIfName, nft.TypeIPv4), KeyLen: unix.IFNAMSIZ + 4},
-	{Name: "ip6", KeyType: nft.Concat(nft.TypeIfName, nft.TypeIPv6), KeyLen: unix.IFNAMSIZ + 16},
+	{Name: "addrs6", KeyType: nft.Concat(nft.TypeIfName, nft.TypeIPv6), KeyLen: unix.IFNAMSIZ + 16},
 }
 
 // elements returns the guard's elements for one of the guardSets.
@@ -85,6 +85,7 @@ func guardFastPath(b *nft.Batch, port string, g *guard) {
 			nft.Network(f.Source, f.Size, nft.R0), nft.Is(nft.R0, a.AsSlice()...), nft.MetaIsNot(unix.NFT_META_L4PROTO, unix.IPPROTO_ICMPV6), nft.Accept(),
 		)
 	}
+	guardNeighbours(b, chain, g)
 	b.Rule(chain, nft.Goto("guard"))
 }
 
@@ -167,6 +168,7 @@ func (fw *Firewall) GuardAll(wanted []runtime.Attachment) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	clear(fw.guards)
+	fw.guarding = true
 	for _, a := range wanted {
 		if a.Guarded && !a.MAC.IsZero() {
 			fw.guards[a.Target.HostPort()] = guardOf(a.MAC, a.Addresses)
@@ -200,7 +202,7 @@ func (fw *Firewall) writeGuards() error {
 func (fw *Firewall) guardBatch(b *nft.Batch) {
 	b.AddTable()
 	b.AddCounter("spoofed")
-	for _, c := range []string{"guard", "arp", "ip4", "ip6", "drop"} {
+	for _, c := range []string{"guard", "sender", "from4", "from6", "forged"} {
 		b.AddChain(c)
 	}
 	for port, g := range fw.guards {
@@ -222,23 +224,25 @@ func (fw *Firewall) guardBatch(b *nft.Batch) {
 	name := nft.Meta(unix.NFT_META_IIFNAME, nft.R0)
 	b.Rule("prerouting", name, nft.JumpBy("ports"))
 	own := func(set string, load nft.Expr) nft.Expr {
-		return nft.Seq(name, load, nft.NotInSet(set, nft.R0), nft.Goto("drop"))
+		return nft.Seq(name, load, nft.NotInSet(set, nft.R0), nft.Goto("forged"))
 	}
 	b.Rule("guard", own("macs", nft.Link(6, 6, nft.Reg(4))))
 	guardTags(b)
 	// This is the type after one VLAN tag, which the kernel has removed.
 	kind := func(etherType uint16) nft.Expr { return nft.MetaIs(unix.NFT_META_PROTOCOL, nft.U16(etherType)...) }
-	b.Rule("guard", kind(unix.ETH_P_ARP), nft.Goto("arp"))
-	b.Rule("guard", kind(unix.ETH_P_IP), nft.Goto("ip4"))
-	b.Rule("guard", kind(unix.ETH_P_IPV6), nft.Goto("ip6"))
+	b.Rule("guard", kind(unix.ETH_P_ARP), nft.Goto("sender"))
+	b.Rule("guard", kind(unix.ETH_P_IP), nft.Goto("from4"))
+	b.Rule("guard", kind(unix.ETH_P_IPV6), nft.Goto("from6"))
 	// RFC 826: types and lengths, then the sender's MAC at 8 and address at 14.
-	b.Rule("arp", nft.Network(0, 6, nft.R0), nft.IsNot(nft.R0, 0, 1, 8, 0, 6, 4), nft.Goto("drop"))
-	b.Rule("arp", own("macs", nft.Network(8, 6, nft.Reg(4))))
-	b.Rule("arp", own("arp4", nft.Network(14, 4, nft.Reg(4))))
-	b.Rule("ip4", own("arp4", nft.Network(nft.IPv4.Source, 4, nft.Reg(4))))
-	b.Rule("ip6", own("ip6", nft.Network(nft.IPv6.Source, 16, nft.Reg(4))))
-	guardNeighbours(b, name)
-	b.Rule("drop", nft.CountIn("spoofed"), nft.Drop())
+	b.Rule("sender", nft.Network(0, 6, nft.R0), nft.IsNot(nft.R0, 0, 1, 8, 0, 6, 4), nft.Goto("forged"))
+	b.Rule("sender", kind(unix.ETH_P_ARP), own("macs", nft.Network(8, 6, nft.Reg(4))))
+	b.Rule("sender", kind(unix.ETH_P_ARP), own("arp4", nft.Network(14, 4, nft.Reg(4))))
+	b.Rule("from4", kind(unix.ETH_P_IP), own("arp4", nft.Network(nft.IPv4.Source, 4, nft.Reg(4))))
+	b.Rule("from6", kind(unix.ETH_P_IPV6), own("addrs6", nft.Network(nft.IPv6.Source, 16, nft.Reg(4))))
+	for _, kind := range []byte{routerAdvert, routerRedirect} {
+		b.Rule("from6", families[1].icmpIs(kind), nft.Goto("forged"))
+	}
+	b.Rule("forged", nft.CountIn("spoofed"), nft.Drop())
 }
 
 // vlanTags are the EtherTypes of tagged frames.
@@ -248,25 +252,30 @@ var vlanTags = []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD}
 func guardTags(b *nft.Batch) {
 	for _, outer := range vlanTags {
 		for _, inner := range vlanTags {
-			b.Rule("guard", nft.EtherType(outer), nft.Link(16, 2, nft.R0), nft.Is(nft.R0, nft.U16(inner)...), nft.Goto("drop"))
+			b.Rule("guard", nft.EtherType(outer), nft.Link(16, 2, nft.R0), nft.Is(nft.R0, nft.U16(inner)...), nft.Goto("forged"))
 		}
 	}
 }
 
-// guardNeighbours adds the rules for neighbour discovery. The target is at byte 8 and the first option at 24 (RFC 4861, section 4).
-func guardNeighbours(b *nft.Batch, name nft.Expr) {
-	message := func(kind byte) nft.Expr {
-		return nft.Seq(nft.Proto(unix.IPPROTO_ICMPV6), nft.Transport(0, 1, nft.R0), nft.Is(nft.R0, kind))
+// Types of neighbour discovery messages (RFC 4861, section 4).
+const routerAdvert, neighbourAsk, neighbourAdvert, routerRedirect = 134, 135, 136, 137
+
+// guardNeighbours adds a port's rules for neighbour discovery. The target is at byte 8 and the first option at 24. They use no sets, because
+// the command nft knows no types for these fields.
+func guardNeighbours(b *nft.Batch, chain string, g *guard) {
+	v6 := families[1]
+	message := func(kind byte) nft.Expr { return nft.Seq(v6.typed(), v6.icmpIs(kind)) }
+	for kind, option := range map[byte]byte{neighbourAsk: 1, neighbourAdvert: 2} {
+		b.Rule(chain, message(kind), nft.Transport(24, 1, nft.R0), nft.Is(nft.R0, option),
+			nft.Transport(26, 6, nft.R0), nft.IsNot(nft.R0, g.mac[:]...), nft.Goto("forged"))
 	}
-	const routerAdvert, ask, advert, redirect = 134, 135, 136, 137
-	for _, kind := range []byte{routerAdvert, redirect} {
-		b.Rule("ip6", message(kind), nft.Goto("drop"))
+	target := nft.Seq(message(neighbourAdvert), nft.Transport(8, 16, nft.R0))
+	for _, a := range g.addrs {
+		if a.Is6() && !a.IsUnspecified() {
+			b.Rule(chain, target, nft.Is(nft.R0, a.AsSlice()...), nft.Goto("guard"))
+		}
 	}
-	b.Rule("ip6", message(advert), name, nft.Transport(8, 16, nft.Reg(4)), nft.NotInSet("ip6", nft.R0), nft.Goto("drop"))
-	for kind, option := range map[byte]byte{ask: 1, advert: 2} {
-		b.Rule("ip6", message(kind), nft.Transport(24, 1, nft.R0), nft.Is(nft.R0, option),
-			name, nft.Transport(26, 6, nft.Reg(4)), nft.NotInSet("macs", nft.R0), nft.Goto("drop"))
-	}
+	b.Rule(chain, target, nft.IsNot(nft.R0, netip.IPv6Unspecified().AsSlice()...), nft.Goto("forged"))
 }
 
 // Spoofed returns the number of frames that the guards have dropped, in all segments.
@@ -287,8 +296,11 @@ func (fw *Firewall) Spoofed() uint64 {
 	return n + counters["spoofed"].Packets
 }
 
-// repairGuards rewrites the table if it is incomplete or another program has changed its elements.
+// repairGuards rewrites the table if it is incomplete or another program has changed its elements. It removes a table that is not wanted.
 func (fw *Firewall) repairGuards(tampered bool) error {
+	if len(fw.guards) == 0 && fw.guarding {
+		return fw.writeGuards()
+	}
 	if len(fw.guards) == 0 {
 		return nil
 	}

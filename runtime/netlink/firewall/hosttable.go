@@ -44,6 +44,7 @@ type packetFilter struct {
 	ours   [][]*nftables.Rule // weave's rules in each of them
 	behind []uint64           // handle of the rule that must stay ahead of them, or 0
 	ports  map[string]int     // use counts of the port chains, by name
+	copied bool               // the host table is from a saved ruleset
 
 	warnings []string
 }
@@ -155,7 +156,7 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 	}
 	warnings = seen.warnings
 	repair := runtime.CheckFilter(rules, seen.PacketFilter)
-	b := fw.tableChange(seen, rules, ports, repair.Own, rebuild)
+	b := fw.tableChange(seen, rules, ports, repair.Own || seen.copied, rebuild)
 	if repair.Own = b.Len() > 0; repair.Own {
 		if err := fw.commit(b); err != nil {
 			return nil, err
@@ -220,6 +221,7 @@ func (fw *Firewall) readRules() (seen packetFilter, err error) {
 		}
 		if own {
 			seen.Own[placeOf(c.Name)] = fw.labels(rules)
+			seen.copied = seen.copied || slices.ContainsFunc(rules, func(r *nftables.Rule) bool { return !nft.Original(r.UserData) })
 			continue
 		}
 		watched[chainID{tableOf(c), c.Name}] = true
@@ -289,12 +291,13 @@ func (fw *Firewall) split(rules []*nftables.Rule) (ours, theirs []*nftables.Rule
 	return ours, theirs
 }
 
-// labels returns the labels of rules. A foreign rule yields its whole comment, which matches no label.
+// labels returns the labels of rules. A foreign rule yields its whole comment, which matches no label. Nor does a rule whose comment
+// has become a match, so that it is written again: nft would save it without the comment, or in a form that does not load.
 func (fw *Firewall) labels(rules []*nftables.Rule) []string {
 	var out []string
 	for _, r := range rules {
-		label, _ := fw.label(r)
-		out = append(out, label)
+		comment, _ := userdata.GetString(r.UserData, userdata.TypeComment)
+		out = append(out, strings.TrimPrefix(comment, fw.comment("")))
 	}
 	return out
 }

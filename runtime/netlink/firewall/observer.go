@@ -27,7 +27,7 @@ var (
 )
 
 func (fw *Firewall) observerTable() nft.Table {
-	return nft.Table{Family: nft.FamilyBridge, Name: fw.bridge + "-flows"}
+	return nft.Table{Family: nft.FamilyBridge, Name: fw.bridge + "-flows"}.Owned()
 }
 
 // An Observer counts the traffic on a bridge. The kernel deletes its table if the process dies. It is not safe for concurrent use.

@@ -99,14 +99,14 @@ func (p *program) podHooks() {
 		p.skipOtherBridges("forward")
 		p.dropTagged("forward")
 	}
-	for _, f := range families {
+	for _, f := range p.families() {
 		match := nft.EtherType(f.etherType)
 		if p.routed {
 			match = f.Match()
 		}
 		c := f.set("about")
 		p.rule("forward", match, nft.Goto(c))
-		p.rule(c, nft.Network(f.Source, f.Size, nft.R0), nft.Network(f.Dest, f.Size, nft.Reg(f.Size/4)),
+		p.rule(c, f.typed(), nft.Network(f.Source, f.Size, nft.R0), nft.Network(f.Dest, f.Size, nft.Reg(f.Size/4)),
 			nft.InSet(f.set("selves"), nft.R0), nft.Accept())
 		for _, dest := range []bool{false, true} {
 			for _, side := range p.side(variant{f, false}, p.policy.About, dest) {

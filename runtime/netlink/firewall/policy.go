@@ -33,10 +33,13 @@ type policyTable struct {
 	unread     []tally.Count // denials from a table that was removed
 }
 
-// repair rewrites the table if it is incomplete or another program has changed its elements.
+// repair rewrites the table if it is not intact or another program has changed its elements. It removes a table that is not wanted.
 func (t *policyTable) repair(tampered bool) error {
-	if t.policy == nil {
+	if t.generation == 0 { // the policy of an earlier daemon stays until the first is set
 		return nil
+	}
+	if t.policy == nil {
+		return t.remove()
 	}
 	if intact, err := t.intact(); err != nil || intact && !tampered {
 		return err
@@ -45,13 +48,27 @@ func (t *policyTable) repair(tampered bool) error {
 	return t.rewrite()
 }
 
-// intact reports whether the table is as it was written. It compares counts, and does not read the thousands of rules.
+// intact reports whether the table is as it was written, and no copy. It compares counts, and does not read the thousands of rules.
 func (t *policyTable) intact() (bool, error) {
 	if t.written == nil {
 		return false, nil
 	}
 	seen, err := nft.Inspect(t.fw.ns, t.table())
-	return seen.Exists && shapeOf(seen) == t.written.shape(), err
+	if err != nil || !seen.Exists || shapeOf(seen) != t.written.shape() {
+		return false, err
+	}
+	return t.original()
+}
+
+// original reports whether the table is neither a copy nor from release 0.4.0 or earlier.
+func (t *policyTable) original() (bool, error) {
+	conn, err := nft.Open(t.fw.ns)
+	if err != nil {
+		return false, err
+	}
+	defer conn.Close()
+	rules, err := conn.Rules(t.table(), families[0].set("needed")) // no change of the policy touches this chain
+	return len(rules) > 0 && nft.Original(rules[0].UserData), err
 }
 
 func (t *policyTable) table() nft.Table {
@@ -228,6 +245,9 @@ func (t *policyTable) rewriteNow() error {
 	}
 	if !seen.Exists {
 		t.denials = nil
+	} else if original, _ := t.original(); !original {
+		seen.Sets = slices.DeleteFunc(seen.Sets, isDynamic) // a copy has missed connections, see beginTracking
+		defer t.adoptFlows()
 	}
 	if err = t.writeSupported(seen, false); err == nil || !seen.Exists {
 		return err
@@ -236,7 +256,31 @@ func (t *policyTable) rewriteNow() error {
 	return t.writeSupported(nft.Contents{}, true)
 }
 
-// writeSupported writes the whole table. If the kernel refuses it, it retries without maps of ranges (Linux 5.6), the module
+// adoptFlows adds the tracked flows again as expire does, so that those of earlier releases load from a saved ruleset. After a failure,
+// flows stay as they are.
+func (t *policyTable) adoptFlows() {
+	conn, err := nft.Open(t.fw.ns)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	for _, f := range families {
+		list, _ := conn.ElementCounters(t.table(), f.set("flows"))
+		list = slices.DeleteFunc(list, func(e nft.CountedElement) bool { return e.Expires <= flowSynSent }) // they may be gone soon
+		for some := range slices.Chunk(list, 500) {
+			b := t.table().Batch()
+			for _, e := range some {
+				b.DelElements(f.set("flows"), nft.Element{Key: e.Key})
+				b.AddElements(f.set("flows"), nft.Element{Key: e.Key, Timeout: flowTCP, Expires: e.Expires})
+			}
+			if err := t.fw.commit(b); err != nil {
+				t.log.Debug("cannot adopt the policy's flows", "err", err)
+			}
+		}
+	}
+}
+
+// writeSupported writes the whole table. If the kernel refuses it, it retries without maps of ranges, the module
 // nft_meta_bridge or the module nft_limit.
 func (t *policyTable) writeSupported(seen nft.Contents, replace bool) error {
 	err := t.writeAll(seen, replace, t.plan())

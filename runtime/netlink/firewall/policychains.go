@@ -19,7 +19,7 @@ func (p *program) chains() {
 		p.hooks()
 	}
 	p.remembered()
-	for _, f := range families {
+	for _, f := range p.families() {
 		p.first(f)
 		p.needed(f)
 		p.whole(f)
@@ -33,7 +33,7 @@ func (p *program) chains() {
 // remembered generates the sets of the present generation, and all chains that use them.
 func (p *program) remembered() {
 	p.generationSets()
-	for _, f := range families {
+	for _, f := range p.families() {
 		p.known(f)
 		p.fragments(f)
 		p.errors(f)
@@ -62,7 +62,7 @@ func (p *program) hooks() {
 
 // entry dispatches frames by EtherType. It drops tagged frames.
 func (p *program) entry(chain string) {
-	for _, f := range families {
+	for _, f := range p.families() {
 		p.rule(chain, nft.EtherType(f.etherType), nft.Goto(f.set("known")))
 	}
 	p.rule(chain, nft.EtherType(unix.ETH_P_ARP), nft.Accept())
@@ -85,22 +85,23 @@ func (p *program) dropTagged(chain string) {
 func (p *program) known(f *family) {
 	c, fast, flows := f.set("known"), p.current(f, "fast"), f.set("flows")
 	forth, back := f.key(false), f.key(true)
-	longer := func(by time.Duration) nft.Expr {
+	notTCP := nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP))
+	longer := func(by time.Duration) nft.Expr { // by is the longest timeout of the protocol, see expire
 		return nft.Seq(nft.Change(nft.SetUpdate, fast, by), nft.Change(nft.SetUpdate, flows, by), nft.Accept())
 	}
 	p.rule(c, f.fragment(0x3fff, 0xfff9), nft.Jump(f.set("pieces")))
 	p.rule(c, f.tcpFlags(tcpFIN|tcpSYN|tcpRST, false), forth, nft.InSet(fast, nft.R0), longer(flowTCP))
 	for _, key := range []nft.Expr{forth, back} {
 		p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), key, nft.InSet(fast, nft.R0), nft.Change(nft.SetDelete, fast, 0),
-			nft.Change(nft.SetUpdate, flows, flowClosed), nft.Accept())
+			expire(flows, flowClosed), nft.Accept())
 	}
 	p.rule(c, f.opens(), back, nft.InSet(fast, nft.R0), nft.Goto(f.set("first")))
 	if p.ofPods() { // replies keep a pod's flow alive, as in the kernel's connection tracking
-		p.rule(c, nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), back, nft.InSet(fast, nft.R0), longer(flowNew))
+		p.rule(c, notTCP, back, nft.InSet(fast, nft.R0), longer(flowNew))
 	}
 	p.rule(c, back, nft.InSet(fast, nft.R0), nft.Accept())
-	p.rule(c, f.tcpFlags(tcpSYN, true), forth, nft.InSet(fast, nft.R0), longer(flowSynSent))
-	p.rule(c, forth, nft.InSet(fast, nft.R0), longer(flowNew))
+	p.rule(c, f.tcpFlags(tcpSYN, true), forth, nft.InSet(fast, nft.R0), expire(fast, flowSynSent), expire(flows, flowSynSent), nft.Accept())
+	p.rule(c, notTCP, forth, nft.InSet(fast, nft.R0), longer(flowNew))
 	p.rule(c, forth, nft.InSet(fast, nft.R0), nft.Accept())
 	p.rule(c, nft.Goto(f.set("first")))
 }
@@ -148,7 +149,7 @@ func (f *family) noPorts() nft.Expr {
 func (p *program) whole(f *family) {
 	c := f.set("whole")
 	p.rule(c, f.noPorts(), nft.Return())
-	p.rule(c, nft.Transport(0, 4, f.spare()), nft.Return())
+	p.rule(c, nft.Transport(2, 2, f.spare()), nft.Compare(unix.NFT_CMP_GTE, f.spare(), 0, 0), nft.Return())
 	p.rule(c, nft.CountIn(countMalformed), p.drop())
 }
 
@@ -213,7 +214,7 @@ func (p *program) errors(f *family) {
 	quotedProto := func(to uint32) nft.Expr { return nft.Transport(errorHead+f.innerProto, 1, to) }
 	quotedPayload := func(offset, length, to uint32) nft.Expr { return nft.Transport(errorHead+f.inner+offset, length, to) }
 	ends := func(from, to uint32) nft.Expr {
-		return nft.Seq(nft.Network(f.Dest, f.Size, from), nft.Transport(errorHead+f.Dest, f.Size, to), quotedProto(f.keyProto()))
+		return nft.Seq(nft.Unsaved(), nft.Network(f.Dest, f.Size, from), nft.Transport(errorHead+f.Dest, f.Size, to), quotedProto(f.keyProto()))
 	}
 	forth, back := ends(f.keySource(), f.keyDest()), ends(f.keyDest(), f.keySource())
 	p.rule(c, plain, forth, quotedPayload(0, 2, f.keySport()), quotedPayload(2, 2, f.keyDport()), accept)
@@ -235,12 +236,13 @@ func (p *program) errors(f *family) {
 // note records a first fragment and the flow, and accepts the packet. If the flow sets are full, it falls back to crowd.
 func (p *program) note(f *family, c string, back bool) {
 	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))
-	remember := func(match, key nft.Expr, op uint32, flows, fast time.Duration) {
+	remember := func(match, key, only nft.Expr, timeout time.Duration) {
 		if !back {
-			p.rule(c, match, key, nft.Change(op, f.set("flows"), flows))
+			p.rule(c, match, key, only, expire(f.set("flows"), timeout))
 		}
-		p.rule(c, match, key, nft.Change(nft.SetUpdate, p.current(f, "fast"), fast), nft.Accept())
+		p.rule(c, match, key, expire(p.current(f, "fast"), timeout), nft.Accept())
 	}
+	isNew := nft.NotInSet(f.set("flows"), nft.R0) // a known TCP connection keeps its timeout
 	once, echo := flowOnce, f.echo
 	if back { // the flow has had a reply
 		once, echo = flowNew, f.echoReply
@@ -250,15 +252,15 @@ func (p *program) note(f *family, c string, back bool) {
 		// A new connection replaces one in the other direction between the same ports.
 		p.rule(c, f.opens(), f.key(true), nft.Change(nft.SetDelete, f.set("flows"), 0), nft.Change(nft.SetDelete, p.current(f, "fast"), 0))
 		asks := nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST), nft.Is(f.spare(), tcpSYN))
-		remember(asks, f.key(false), nft.SetAdd, flowSynSent, flowSynSent)
+		remember(asks, f.key(false), isNew, flowSynSent)
 	}
-	remember(f.tcpFlags(tcpFIN|tcpRST, false), f.key(back), nft.SetAdd, flowNew, flowNew) // it may be the last segment
+	remember(f.tcpFlags(tcpFIN|tcpRST, false), f.key(back), isNew, flowNew) // it may be the last segment
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
-		remember(f.protoIs(proto), f.key(back), nft.SetUpdate, once, once)
+		remember(f.protoIs(proto), f.key(back), nil, once)
 	}
-	remember(f.icmpIs(echo), f.keyWith(back, true), nft.SetUpdate, once, once)
+	remember(f.icmpIs(echo), f.keyWith(back, true), nil, once)
 	others := nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), f.icmp))
-	remember(others, f.keyWith(back, false), nft.SetUpdate, once, once)
+	remember(others, f.keyWith(back, false), nil, once)
 	if !back {
 		p.crowd(f, c)
 	}
@@ -289,11 +291,11 @@ func (p *program) uncrowd(f *family) {
 
 // crowdKey loads the addresses, the protocol and the server's port.
 func (f *family) crowdKey(back bool) nft.Expr {
-	key := f.key(back)
+	key := f.ends(back)
 	if back {
-		return nft.Seq(key[:3], nft.Transport(0, 2, f.keySport()))
+		return nft.Seq(key, nft.Transport(0, 2, f.keySport()))
 	}
-	return nft.Seq(key[:3], nft.Transport(2, 2, f.keySport()))
+	return nft.Seq(key, nft.Transport(2, 2, f.keySport()))
 }
 
 // dhcp accepts DHCP regardless of the policy (RFC 2131, RFC 8415): requests to the broadcast address or a host, and replies from a host.

@@ -46,7 +46,7 @@ func (f *family) serviceKey(back bool) nft.Expr {
 	if back {
 		at, port = f.Source, 0
 	}
-	return nft.Seq(nft.Network(at, f.Size, nft.R0), nft.L4Proto(nft.Reg(f.Size/4)), nft.Transport(port, 2, nft.Reg(f.Size/4+1)))
+	return nft.Seq(f.typed(), nft.Network(at, f.Size, nft.R0), nft.L4Proto(nft.Reg(f.Size/4)), nft.Transport(port, 2, nft.Reg(f.Size/4+1)))
 }
 
 // reachMap returns the map from the targets of forwarded ports to their verdicts.
@@ -98,7 +98,7 @@ func (p *program) hairpinReplies(f *family, c string) {
 			nft.Transport(errorHead+f.Dest, f.Size, nft.R0), nft.Transport(errorHead+f.innerProto, 1, nft.Reg(f.Size/4)),
 			nft.Transport(errorHead+f.inner+2, 2, nft.Reg(f.Size/4+1)),
 		)
-		p.rule(c, isJudged(), f.icmpIs(kind), f.plainInside(), about, later)
+		p.rule(c, isJudged(), f.icmpIs(kind), f.plainInside(), nft.Unsaved(), about, later)
 	}
 }
 

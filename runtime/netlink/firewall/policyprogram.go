@@ -32,6 +32,9 @@ import (
 // chains and sets for IPv6 have 6 in place of 4.
 //
 // Each generation has its own sets, because a flush would miss the elements that packets renew while the transaction is under way.
+//
+// The command nft cannot express the keys of fragments, ICMP errors and flows without ports. A copy of the table therefore drops later
+// fragments, and judges those errors and replies like first packets.
 const (
 	policyPriority = -200 // before br_netfilter passes the frame to iptables
 	policySuffix   = "-policy"
@@ -66,11 +69,19 @@ type family struct {
 	errorTypes      []byte // ICMP types that quote a packet (RFC 792, RFC 4443)
 	inner           uint32 // length of the IP header that an ICMP error quotes
 	innerProto      uint32 // offset of the protocol in that header
+	routed          bool   // the rules are for a table of the family inet
 }
 
 var families = []*family{
-	{nft.IPv4, unix.ETH_P_IP, unix.IPPROTO_ICMP, 8, 0, []byte{3, 11, 12}, 20, ipProtocol},
-	{nft.IPv6, unix.ETH_P_IPV6, unix.IPPROTO_ICMPV6, 128, 129, []byte{1, 2, 3, 4}, 40, 6},
+	{nft.IPv4, unix.ETH_P_IP, unix.IPPROTO_ICMP, 8, 0, []byte{3, 11, 12}, 20, ipProtocol, false},
+	{nft.IPv6, unix.ETH_P_IPV6, unix.IPPROTO_ICMPV6, 128, 129, []byte{1, 2, 3, 4}, 40, 6, false},
+}
+
+// families returns the families for the table's rules.
+func (t podTable) families() []*family {
+	v4, v6 := *families[0], *families[1]
+	v4.routed, v6.routed = t.routed, t.routed
+	return []*family{&v4, &v6}
 }
 
 func familyOf(a netip.Addr) *family {
@@ -91,19 +102,39 @@ func (f *family) keyLen() uint32    { return 2*f.Size + 12 }
 // spare returns the first register after the key.
 func (f *family) spare() uint32 { return nft.Reg(2*f.Size/4 + 3) }
 
-// key loads the key of the packet's flow, or with back of the flow that it replies to.
-func (f *family) key(back bool) nft.Expr {
-	from, to, sport, dport := f.Source, f.Dest, uint32(0), uint32(2)
-	if back {
-		from, to, sport, dport = to, from, dport, sport
+// typed matches the packets of the family. It precedes a key with addresses, which the command nft would otherwise take for numbers.
+func (f *family) typed() nft.Expr {
+	if f.routed {
+		return f.Match()
 	}
-	return nft.Seq(
-		nft.Network(from, f.Size, f.keySource()), nft.Network(to, f.Size, f.keyDest()), nft.L4Proto(f.keyProto()),
-		nft.Transport(sport, 2, f.keySport()), nft.Transport(dport, 2, f.keyDport()),
-	)
+	return nft.MetaIs(unix.NFT_META_PROTOCOL, nft.U16(f.etherType)...)
 }
 
-// zero clears a part of a key.
+// ends loads the start of a key: the addresses and the protocol.
+func (f *family) ends(back bool) nft.Expr {
+	from, to := f.Source, f.Dest
+	if back {
+		from, to = to, from
+	}
+	return nft.Seq(f.typed(), nft.Network(from, f.Size, f.keySource()), nft.Network(to, f.Size, f.keyDest()), nft.L4Proto(f.keyProto()))
+}
+
+// key loads the key of the packet's flow, or with back of the flow that it replies to.
+func (f *family) key(back bool) nft.Expr {
+	sport, dport := uint32(0), uint32(2)
+	if back {
+		sport, dport = dport, sport
+	}
+	return nft.Seq(f.ends(back), nft.Transport(sport, 2, f.keySport()), nft.Transport(dport, 2, f.keyDport()))
+}
+
+// expire gives the flow whose key is loaded a timeout, and adds it to the set if necessary. It adds it with the longest timeout, because
+// the kernel refuses to load an element that expires later than its first timeout allows.
+func expire(set string, timeout time.Duration) nft.Expr {
+	return nft.Seq(nft.Change(nft.SetAdd, set, flowTCP), nft.Change(nft.SetUpdate, set, timeout))
+}
+
+// zero clears a part of a key. Its rule must be nft.Unsaved.
 func zero(register uint32) nft.Expr { return nft.Constant(register, 0, 0, 0, 0) }
 
 // keyWith is like key for protocols without ports. With echo, the ICMP identifier takes the place of the source port.
@@ -112,12 +143,12 @@ func (f *family) keyWith(back, echo bool) nft.Expr {
 	if echo {
 		sport = nft.Transport(4, 2, f.keySport())
 	}
-	return nft.Seq(f.key(back)[:3], sport, zero(f.keyDport()))
+	return nft.Seq(nft.Unsaved(), f.ends(back), sport, zero(f.keyDport()))
 }
 
 // fragmentKey loads the fields that all fragments of a packet share.
 func (f *family) fragmentKey() nft.Expr {
-	out := nft.Seq(nft.Network(f.Source, f.Size, f.keySource()), nft.Network(f.Dest, f.Size, f.keyDest()))
+	out := nft.Seq(nft.Unsaved(), nft.Network(f.Source, f.Size, f.keySource()), nft.Network(f.Dest, f.Size, f.keyDest()))
 	if f.Size == 4 {
 		return nft.Seq(out, nft.Network(ipProtocol, 1, f.keyProto()), nft.Network(4, 2, f.keySport()), zero(f.keyDport()))
 	}

@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"maps"
+	"math"
 	"net/netip"
 	"slices"
 
@@ -60,9 +62,10 @@ func (p *program) parts(w variant, chain string, in *runtime.PolicyLeaf, list []
 	}
 }
 
-// leaves dispatches packets to their leaf by protocol and port.
+// leaves dispatches packets to their leaf by protocol and port. Each protocol has its own map, because nft 1.0.6 cannot load a lookup of
+// both in a map of ranges.
 func (p *program) leaves(w variant, chain string, list []runtime.PolicyLeaf) {
-	var byPort []nft.Element
+	byPort := map[byte][]nft.Element{}
 	for i := range list {
 		l := &list[i]
 		run, proto := p.run(w, l, l.Parts), w.proto(l.Proto)
@@ -70,27 +73,24 @@ func (p *program) leaves(w variant, chain string, list []runtime.PolicyLeaf) {
 			p.rule(chain, w.protoIs(proto), nft.Jump(run))
 			continue
 		}
-		byPort = append(byPort, nft.Element{Key: serviceBytes(proto, l.Ports.First), Last: serviceBytes(proto, l.Ports.Last), Chain: run})
+		byPort[proto] = append(byPort[proto], nft.Element{Key: nft.U16(l.Ports.First), Chain: run})
+		if l.Ports.Last < math.MaxUint16 {
+			byPort[proto] = append(byPort[proto], nft.Element{Key: nft.U16(l.Ports.Last + 1), End: true})
+		}
 	}
-	if len(byPort) == 0 {
-		return
+	for _, proto := range slices.Sorted(maps.Keys(byPort)) {
+		p.rule(chain, w.protoIs(proto), nft.Transport(w.portAt(), 2, nft.R0), nft.JumpBy(p.portMap(w, byPort[proto])))
 	}
-	p.rule(chain, nft.L4Proto(nft.R0), nft.Transport(w.portAt(), 2, nft.Reg(1)), nft.JumpBy(p.portMap(w, byPort)))
 }
 
-// portMap registers a map from protocols and port ranges to chains, and returns its name.
+// portMap registers a map from port ranges to chains, and returns its name.
 func (p *program) portMap(w variant, list []nft.Element) string {
 	var all []byte
 	for _, e := range list {
-		all = append(append(append(all, e.Key...), e.Last...), e.Chain...)
+		all = append(append(all, e.Key...), e.Chain...)
 	}
 	name := w.set("ports") + "-" + contentName(all)
-	p.constants[name] = constantSet{
-		spec: nft.Set{
-			Name: name, KeyType: nft.Concat(nft.TypeProto, nft.TypePort), KeyLen: 8, Fields: []uint32{1, 2},
-			Flags: unix.NFT_SET_MAP | unix.NFT_SET_INTERVAL,
-		}, elements: list,
-	}
+	p.constants[name] = constantSet{nft.Set{Name: name, KeyType: nft.TypePort, KeyLen: 2, Flags: unix.NFT_SET_MAP | unix.NFT_SET_INTERVAL}, list}
 	return name
 }
 
@@ -189,12 +189,12 @@ func (p *program) side(w variant, side int, dest bool) []nft.Expr {
 	}
 	var out []nft.Expr
 	if s.Dynamic {
-		number := nft.Constant(nft.R0, binary.BigEndian.AppendUint32(nil, p.after.numbers[side])...)
-		out = append(out, nft.Seq(number, nft.Network(at, f.Size, nft.Reg(1)), nft.InSet(memberSet(f), nft.R0)))
+		number := nft.Mark(nft.R0, p.after.numbers[side])
+		out = append(out, nft.Seq(f.typed(), number, nft.Network(at, f.Size, nft.Reg(1)), nft.InSet(memberSet(f), nft.R0)))
 	}
-	list := p.nets[f][side]
+	list := p.nets[f.IP][side]
 	if len(list) > fewNets {
-		return append(out, nft.Seq(nft.Network(at, f.Size, nft.R0), nft.InSet(p.netSet(f, side), nft.R0)))
+		return append(out, nft.Seq(f.typed(), nft.Network(at, f.Size, nft.R0), nft.InSet(p.netSet(f, side), nft.R0)))
 	}
 	for len(list) > 0 {
 		match := nft.Seq(nft.Network(at, f.Size, nft.R0), nft.Compare(unix.NFT_CMP_GTE, nft.R0, list[0].Key...))
@@ -211,10 +211,10 @@ func (p *program) side(w variant, side int, dest bool) []nft.Expr {
 // and so another set.
 func (p *program) netSets() {
 	for _, f := range families {
-		p.nets[f] = make([][]nft.Element, len(p.sides))
+		p.nets[f.IP] = make([][]nft.Element, len(p.sides))
 		for side := range p.sides {
 			list := f.intervals(p.sides[side].Nets)
-			if p.nets[f][side] = list; len(list) > fewNets {
+			if p.nets[f.IP][side] = list; len(list) > fewNets {
 				name := p.netSet(f, side)
 				p.constants[name] = constantSet{nft.Set{Name: name, KeyType: f.Type, KeyLen: f.Size, Flags: unix.NFT_SET_INTERVAL}, list}
 			}
@@ -282,7 +282,7 @@ type memberID struct {
 func (m memberID) family() *family { return familyOf(m.addr) }
 
 func (m memberID) element() nft.Element {
-	return nft.Element{Key: append(binary.BigEndian.AppendUint32(nil, m.side), m.addr.AsSlice()...)}
+	return nft.Element{Key: append(nft.Native32(m.side), m.addr.AsSlice()...)}
 }
 
 // membersOf collects the members of all sides and unions.

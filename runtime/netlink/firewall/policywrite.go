@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/nft"
 )
@@ -54,7 +52,7 @@ type program struct {
 	after      *written
 	fresh      map[string]*nft.Batch // generated chains, by name
 	constants  map[string]constantSet
-	nets       map[*family][][]nft.Element // intervals of each side, by family
+	nets       map[nft.IP][][]nft.Element // intervals of each side, by family
 }
 
 // policyHooks are the base chains of a policy's table.
@@ -64,7 +62,7 @@ var policyHooks = map[string]uint32{"prerouting": nft.Prerouting, "input": nft.I
 func (t *policyTable) emptyProgram() *program {
 	return &program{
 		Batch: t.table().Batch(), podTable: t.podTable, fw: t.fw, policy: t.policy, byName: t.byName, unrecorded: t.unrecorded, generation: t.generation,
-		fresh: map[string]*nft.Batch{}, constants: map[string]constantSet{}, nets: map[*family][][]nft.Element{},
+		fresh: map[string]*nft.Batch{}, constants: map[string]constantSet{}, nets: map[nft.IP][][]nft.Element{},
 	}
 }
 
@@ -103,8 +101,10 @@ func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *prog
 	}
 	for name, s := range p.constants {
 		p.after.constants[name] = 0
-		if s.spec.Flags&unix.NFT_SET_MAP != 0 {
-			p.after.constants[name] = len(s.elements)
+		for _, e := range s.elements {
+			if e.Chain != "" {
+				p.after.constants[name]++
+			}
 		}
 	}
 	for _, name := range []string{countDefault, countOther, countTagged, countMalformed, countFragments, countUntracked} {

@@ -155,7 +155,8 @@ func (fw *Firewall) writePorts(b *nft.Batch, d portDiff) {
 		b.AllowSplit()
 		b.AddNewChain(name) // a dump can miss a chain while others change theirs
 		for _, r := range c.Rules() {
-			b.CommentedRule(name, fw.comment(r.Label), ruleExpr(r, true))
+			comment := fw.comment(r.Label)
+			b.CommentedRule(name, comment[:min(len(comment), nft.MaxComment)], ruleExpr(r, true))
 			b.AllowSplit()
 		}
 		remove(k)

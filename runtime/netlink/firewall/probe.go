@@ -39,7 +39,7 @@ func ProbeFallbacks(fw *Firewall) error {
 	defer fw.mu.Unlock()
 	var errs []error
 	if fw.policy.plain {
-		errs = append(errs, errors.New("before Linux 5.6, long policies are slow"))
+		errs = append(errs, errors.New("without maps of ranges, long policies are slow"))
 	}
 	if fw.policy.byName {
 		errs = append(errs, errors.New("without the module nft_meta_bridge, a policy also applies to the containers of other daemons on this host"))

@@ -29,7 +29,7 @@ func ruleExpr(r runtime.Rule, inet bool) nft.Expr {
 	add(r.Out != "", nft.MetaIs(unix.NFT_META_OIFNAME, []byte(r.Out+"\x00")...))
 	add(r.NotOut != "", nft.MetaIsNot(unix.NFT_META_OIFNAME, []byte(r.NotOut+"\x00")...))
 	add(r.Mark != 0, nft.MetaIs(unix.NFT_META_MARK, nft.Native32(r.Mark)...))
-	add(!r.Past.IsZero(), nft.Link(0, 6, nft.R0), nft.IsNot(nft.R0, r.Past[:]...), nft.Mask(nft.R0, 1), nft.Is(nft.R0, 0))
+	add(!r.Past.IsZero(), nft.Link(0, 6, nft.R0), nft.IsNot(nft.R0, r.Past[:]...), nft.Link(0, 1, nft.R0), nft.Mask(nft.R0, 1), nft.Is(nft.R0, 0))
 	add(r.Established, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED))
 	add(r.Routed, nft.MetaIsNot(unix.NFT_META_IIF, 0, 0, 0, 0))
 	add(r.FromHost, isLocal(true))
@@ -87,8 +87,12 @@ func matchReply(r runtime.Reply) nft.Expr {
 func action(r runtime.Rule) nft.Expr {
 	do := nft.Accept()
 	switch r.Verdict {
-	case runtime.ByPort:
-		return nft.Seq(nft.L4Proto(nft.R0), nft.Transport(2, 2, nft.Reg(1)), nft.JumpBy(portsMap.Name))
+	case runtime.ByPort: // a stale copy would take the ports from the host, and send their packets to the wrong place
+		unsaved := nft.Unsaved()
+		if r.Place == runtime.Prerouting {
+			unsaved = nft.UnsavedIncoming()
+		}
+		return nft.Seq(unsaved, nft.L4Proto(nft.R0), nft.Transport(2, 2, nft.Reg(1)), nft.JumpBy(portsMap.Name))
 	case runtime.DNAT:
 		do = nft.DNAT(r.To)
 	case runtime.Masquerade:

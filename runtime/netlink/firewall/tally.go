@@ -58,7 +58,7 @@ func (f *family) tallyKey(back, ports bool) nft.Expr {
 	if ports {
 		return f.crowdKey(back)
 	}
-	return nft.Seq(f.key(back)[:3], zero(f.keySport()))
+	return nft.Seq(nft.Unsaved(), f.ends(back), zero(f.keySport()))
 }
 
 // create returns the rules that count a packet in an element, as tally.Table.Create does. key matches the packet and loads its key. The

@@ -195,7 +195,7 @@ func (fw *Firewall) concerns(m mnl.Message) bool {
 			fw.tampered.Store(true) // the counts of rules and sets would not show this
 			return true
 		}
-		return deletions[int(kind)] && !fw.wrote.has(m.Header.PID)
+		return (ofRule || deletions[int(kind)]) && !fw.wrote.has(m.Header.PID)
 	}
 	if id.table == fw.table() && kind != unix.NFT_MSG_DELTABLE && !hooked && placeOf(id.chain) == 0 && fw.wrote.has(m.Header.PID) {
 		return false // weave has switched a port, and a check would read the chains of all ports

@@ -119,8 +119,8 @@ func (b *Batch) addNamed(kind int, flags mnl.HeaderFlags, attr uint16, name stri
 // AddTable creates the table unless it exists.
 func (b *Batch) AddTable() { b.add(unix.NFT_MSG_NEWTABLE, mnl.Create, nil) }
 
-// addOwnedTable creates a table that only the committing Conn can change, and that the kernel deletes when that Conn is closed.
-func (b *Batch) addOwnedTable() {
+// AddOwnedTable creates a table that only the committing Conn can change, and that the kernel deletes when that Conn is closed.
+func (b *Batch) AddOwnedTable() {
 	const owner = 2 // NFT_TABLE_F_OWNER
 	b.add(unix.NFT_MSG_NEWTABLE, mnl.Create, func(a *attrs) { a.u32(unix.NFTA_TABLE_FLAGS, owner) })
 }
@@ -217,8 +217,15 @@ func (b *Batch) rule(flags mnl.HeaderFlags, chain string, position uint64, comme
 				a.u32(unix.NFTA_RULE_COMPAT_FLAGS, 0)
 			})
 		}
+		var data []byte
 		if comment != "" {
-			a.bytes(unix.NFTA_RULE_USERDATA, userdata.AppendString(nil, userdata.TypeComment, comment))
+			data = userdata.AppendString(data, userdata.TypeComment, comment)
+		}
+		if flags == unix.NLM_F_APPEND && position == 0 {
+			data = userdata.Append(data, stamp, []byte{1})
+		}
+		if data != nil {
+			a.bytes(unix.NFTA_RULE_USERDATA, data)
 		}
 	})
 }

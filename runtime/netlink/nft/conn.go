@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/google/nftables"
@@ -92,9 +93,16 @@ func Commit(ns *netns.NS, b *Batch) error {
 }
 
 // CommitOwned creates a table with the content of a batch. No other program can change the table, and the kernel deletes it when owner is
-// closed. Before Linux 5.12 it is an ordinary table, which replaces an earlier one.
+// closed. Before Linux 5.12 it is an ordinary table, which replaces an earlier one. The batch's table must be from Table.Owned.
 func CommitOwned(ns *netns.NS, content *Batch) (owner *os.File, err error) {
-	for _, create := range []func(*Batch){(*Batch).addOwnedTable, func(b *Batch) { b.DropTable(); b.AddTable() }} {
+	replace := func(b *Batch) {
+		copied := Table{b.Table.Family, strings.TrimSpace(b.Table.Name)}.Batch()
+		copied.DropTable()
+		b.Append(copied)
+		b.DropTable()
+		b.AddTable()
+	}
+	for _, create := range []func(*Batch){(*Batch).AddOwnedTable, replace} {
 		b := content.Table.Batch()
 		create(b)
 		b.Append(content)

@@ -4,5 +4,9 @@
 // Commit applies them in one transaction. Batch encodes the messages itself, because the library asks the kernel to acknowledge and echo
 // every rule. With thousands of rules those replies overflow the socket.
 //
+// Administrators save the output of "nft list ruleset" and load it again, all or nothing. What they load is a copy. Every table must
+// therefore print as text that nft reads: no name is a keyword, and each part of a key has the type that its set declares. A rule that
+// nft cannot express is Unsaved, and the copy must be safe without it. A copy may be stale, so weave replaces what is not Original.
+//
 // A Batch or a Conn belongs to one goroutine. Which rules weave needs is decided elsewhere.
 package nft

@@ -213,13 +213,14 @@ func Queue(number uint16) Expr {
 	return Expr{&expr.Queue{Num: number, Total: 1, Flag: expr.QueueFlagBypass}}
 }
 
-// QueueTarget is Queue by the target of iptables, for kernels that lack the module nft_queue.
+// QueueTarget is Queue by the target of iptables, for kernels that lack the module nft_queue. It is Unsaved, because a copy would need
+// that module.
 func QueueTarget(number uint16) Expr {
 	var info xt.Unknown // struct xt_NFQ_info_v3, aligned
 	for _, field := range []uint16{number, 1, uint16(expr.QueueFlagBypass), 0} {
 		info = binary.NativeEndian.AppendUint16(info, field)
 	}
-	return Expr{&expr.Target{Name: "NFQUEUE", Rev: 3, Info: &info}}
+	return append(Unsaved(), &expr.Target{Name: "NFQUEUE", Rev: 3, Info: &info})
 }
 
 // Accept ends the base chain. Other base chains may still drop the packet.

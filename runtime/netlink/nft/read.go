@@ -231,7 +231,7 @@ func Inspect(ns *netns.NS, t Table) (seen Contents, err error) {
 	return seen, err
 }
 
-// Intact reports whether the batch's table exists and has as many rules and sets as the batch adds.
+// Intact reports whether the batch's table exists, is no copy, and has as many rules and sets as the batch adds.
 func Intact(ns *netns.NS, b *Batch) (bool, error) {
 	c, err := Open(ns)
 	if err != nil {
@@ -246,7 +246,8 @@ func Intact(ns *netns.NS, b *Batch) (bool, error) {
 		return false, err
 	}
 	rules, err := c.dump(b.Table, unix.NFT_MSG_GETRULE)
-	return err == nil && len(rules) == b.count(unix.NFT_MSG_NEWRULE) && len(sets) == b.count(unix.NFT_MSG_NEWSET), err
+	copied := slices.ContainsFunc(rules, func(r object) bool { return !Original(netns.Attribute(r, unix.NFTA_RULE_USERDATA)) })
+	return err == nil && !copied && len(rules) == b.count(unix.NFT_MSG_NEWRULE) && len(sets) == b.count(unix.NFT_MSG_NEWSET), err
 }
 
 // Remove deletes a table if it exists. Otherwise it starts no transaction, which every listener would be notified of.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
 	mnl "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -17,7 +18,6 @@ type Set struct {
 	Flags   uint32
 	Timeout time.Duration // default lifetime of elements; 0: unlimited
 	Size    uint32        // maximum number of elements; 0: unlimited
-	Fields  []uint32      // sizes in bytes of the parts of a key, if each part is a range
 }
 
 // Data types of keys, from include/datatype.h of nftables.
@@ -35,20 +35,15 @@ func Concat(types ...uint32) (out uint32) {
 type Element struct {
 	Key   []byte
 	End   bool   // Key ends an interval and is not part of it
-	Last  []byte // with Set.Fields: the inclusive upper bounds
 	Chain string // in a map: where the packet jumps
+
+	Timeout, Expires time.Duration // its lifetime and the rest of that; 0: the set's default
 }
 
-const (
-	setFieldLen   = 1        // NFTA_SET_FIELD_LEN
-	elementsBytes = 60 << 10 // limit for the elements in one message: an attribute holds less than 64 KiB
-)
+const elementsBytes = 60 << 10 // limit for the elements in one message: an attribute holds less than 64 KiB
 
 // AddSet creates a set unless it exists.
 func (b *Batch) AddSet(s Set) {
-	if len(s.Fields) > 0 {
-		s.Flags |= nftables.NFT_SET_CONCAT
-	}
 	b.add(unix.NFT_MSG_NEWSET, mnl.Create, func(a *attrs) {
 		a.text(unix.NFTA_SET_NAME, s.Name)
 		a.u32(unix.NFTA_SET_FLAGS, s.Flags)
@@ -58,17 +53,12 @@ func (b *Batch) AddSet(s Set) {
 		if s.Flags&unix.NFT_SET_MAP != 0 {
 			a.u32(unix.NFTA_SET_DATA_TYPE, unix.NFT_DATA_VERDICT)
 		}
+		if s.KeyType == TypeIfName { // nft would print the names backwards, as empty strings
+			const hostOrder = 1 // BYTEORDER_HOST_ENDIAN
+			a.bytes(unix.NFTA_SET_USERDATA, userdata.Append(nil, userdata.NFTNL_UDATA_SET_KEYBYTEORDER, Native32(hostOrder)))
+		}
 		if s.Size > 0 {
 			a.nest(unix.NFTA_SET_DESC, func() { a.u32(unix.NFTA_SET_DESC_SIZE, s.Size) })
-		}
-		if len(s.Fields) > 0 {
-			a.nest(unix.NFTA_SET_DESC, func() {
-				a.nest(nftables.NFTA_SET_DESC_CONCAT, func() {
-					for _, n := range s.Fields {
-						a.nest(unix.NFTA_LIST_ELEM, func() { a.u32(setFieldLen, n) })
-					}
-				})
-			})
 		}
 		if s.Timeout > 0 {
 			a.u64(unix.NFTA_SET_TIMEOUT, uint64(s.Timeout.Milliseconds()))
@@ -113,8 +103,9 @@ func (a *attrs) element(e Element) {
 	if e.End {
 		a.u32(unix.NFTA_SET_ELEM_FLAGS, unix.NFT_SET_ELEM_INTERVAL_END)
 	}
-	if e.Last != nil {
-		a.value(nftables.NFTA_SET_ELEM_KEY_END, e.Last)
+	if e.Timeout > 0 {
+		a.u64(unix.NFTA_SET_ELEM_TIMEOUT, uint64(e.Timeout.Milliseconds()))
+		a.u64(unix.NFTA_SET_ELEM_EXPIRATION, uint64(e.Expires.Milliseconds()))
 	}
 	if e.Chain != "" {
 		a.verdict(unix.NFTA_SET_ELEM_DATA, &expr.Verdict{Kind: expr.VerdictJump, Chain: e.Chain})

@@ -22,8 +22,8 @@
 //		flags owner
 //		chain output {
 //			type nat hook output priority dstnat - 2; policy accept;
-//			meta mark 0x77650036 meta nfproto ipv4 dnat ip to 127.0.0.11:40053
-//			meta mark 0x77650036 meta nfproto ipv6 dnat ip6 to [::1]:40054
+//			meta mark 0x77650036 meta nfproto ipv4 meta l4proto tcp dnat ip to 127.0.0.11:40053
+//			meta mark 0x77650036 meta nfproto ipv6 meta l4proto tcp dnat ip6 to [::1]:40054
 //		}
 //	}
 //
@@ -39,7 +39,8 @@
 //	chain read { delete @unread { 1 }; drop }
 //
 // Open and Listen return files, which may be passed to another process. The files keep the namespace alive. When they are closed, however
-// that happens, the kernel removes their table. Before Linux 5.12 the tables stay, without effect.
+// that happens, the kernel removes their table. Before Linux 5.12 the tables stay, without effect. Their names end in a space, see
+// nft.Table.Owned.
 //
 // One goroutine may call Read. All other methods are safe for concurrent use.
 package queries

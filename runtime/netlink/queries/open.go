@@ -17,7 +17,7 @@ import (
 // TablePrefix begins the names of this package's tables.
 const TablePrefix = "weave-names"
 
-var table = nft.Table{Family: nft.FamilyInet, Name: TablePrefix}
+var table = nft.Table{Family: nft.FamilyInet, Name: TablePrefix}.Owned()
 
 const (
 	port         = 53
@@ -59,21 +59,31 @@ func Open(ns *netns.NS) (files []*os.File, err error) {
 	if err != nil {
 		return files, err
 	}
-	owner, err := queueRules(ns, nft.Queue(queueNumber))
-	if errors.Is(err, unix.ENOENT) {
-		owner, err = queueRules(ns, nft.QueueTarget(queueNumber))
-	}
-	if errors.Is(err, unix.ENOENT) {
-		err = fmt.Errorf("the kernel has neither of the modules nft_queue and xt_NFQUEUE: %w", err)
-	}
+	var owner *os.File
+	err = writeRules(func(content *nft.Batch) (err error) {
+		owner, err = nft.CommitOwned(ns, content)
+		return err
+	})
 	if err != nil {
 		return files, err
 	}
 	return append([]*os.File{owner}, files...), nil
 }
 
-// queueRules adds the table that queues queries, and returns its owner.
-func queueRules(ns *netns.NS, queue nft.Expr) (*os.File, error) {
+// writeRules commits the queueRules that the kernel supports.
+func writeRules(commit func(content *nft.Batch) error) error {
+	err := commit(queueRules(nft.Queue(queueNumber)))
+	if errors.Is(err, unix.ENOENT) {
+		err = commit(queueRules(nft.QueueTarget(queueNumber)))
+	}
+	if errors.Is(err, unix.ENOENT) {
+		err = fmt.Errorf("the kernel has neither of the modules nft_queue and xt_NFQUEUE: %w", err)
+	}
+	return err
+}
+
+// queueRules returns the content of the table that queues queries.
+func queueRules(queue nft.Expr) *nft.Batch {
 	b := table.Batch()
 	b.AddBaseChain("output", nft.Hook{Num: nft.Output, Priority: nft.PriorityRaw - 10})
 	b.Rule("output", marked(markOwn), nft.Proto(unix.IPPROTO_UDP), nft.NoTrack()) // or an answer would clash with a translated query
@@ -82,7 +92,7 @@ func queueRules(ns *netns.NS, queue nft.Expr) (*os.File, error) {
 	for _, query := range matchQueries() {
 		b.Rule("output", query, queue)
 	}
-	return nft.CommitOwned(ns, b)
+	return b
 }
 
 // matchQueries returns a match for each kind of packet that is queued.
@@ -106,7 +116,7 @@ func marked(mark uint32) nft.Expr { return nft.MetaIs(unix.NFT_META_MARK, nft.Na
 // listeners.
 func Listen(ns *netns.NS) (files []*os.File, err error) {
 	defer closeOnError(&files, &err)
-	b := nft.Table{Family: nft.FamilyInet, Name: TablePrefix + "-tcp"}.Batch()
+	b := nft.Table{Family: nft.FamilyInet, Name: TablePrefix + "-tcp"}.Owned().Batch()
 	b.AddBaseChain("output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT - 2}) // before Docker's rules
 	err = ns.Do(func() error {
 		for _, a := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 11}), netip.IPv6Loopback()} {
@@ -117,7 +127,8 @@ func Listen(ns *netns.NS) (files []*os.File, err error) {
 			if err != nil {
 				return err
 			}
-			b.Rule("output", marked(markDiverted), nft.IPOf(a).Match(), nft.DNAT(netip.AddrPortFrom(a, uint16(l.Addr().(*net.TCPAddr).Port))))
+			b.Rule("output", marked(markDiverted), nft.IPOf(a).Match(), nft.Proto(unix.IPPROTO_TCP),
+				nft.DNAT(netip.AddrPortFrom(a, uint16(l.Addr().(*net.TCPAddr).Port))))
 			f, err := l.File()
 			if _ = l.Close(); err != nil {
 				return err

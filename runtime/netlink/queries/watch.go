@@ -34,23 +34,48 @@ func (q *Queue) Watch() error {
 	rules.Rule(watchChain, marked(markOwn), nft.Return())
 	rules.Rule(watchChain, marked(markDiverted), nft.Return())
 	for _, query := range matchQueries() {
-		rules.Rule(watchChain, query, key(waiting), nft.InSet(set, nft.R0), key(recent), nft.NotInSet(set, nft.R0), nft.Accept())
-		rules.Rule(watchChain, query, key(waiting), nft.NotInSet(set, nft.R0),
+		rules.Rule(watchChain, query, nft.Unsaved(), key(waiting), nft.InSet(set, nft.R0), key(recent), nft.NotInSet(set, nft.R0), nft.Accept())
+		rules.Rule(watchChain, query, nft.Unsaved(), key(waiting), nft.NotInSet(set, nft.R0),
 			key(recent), nft.Change(nft.SetUpdate, set, patience), key(waiting), nft.Change(nft.SetAdd, set, 0))
 	}
 	b := table.Batch()
 	b.AddNewChain(watchChain)
 	b.AddSet(nft.Set{Name: set, KeyType: nft.TypeMark, KeyLen: 4, Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Timeout: passTime})
 	b.AddChain("read")
-	b.Rule("read", key(waiting), nft.Change(nft.SetDelete, set, 0))
+	b.Rule("read", nft.Unsaved(), key(waiting), nft.Change(nft.SetDelete, set, 0))
 	b.Rule("read", nft.Drop())
 	b.InsertRule("output", 0, "", nft.DestPort(port), nft.Jump(watchChain))
 	b.Append(rules)
 	err := nft.CommitAs(q.owner, b)
+	if errors.Is(err, unix.ENOENT) {
+		err = q.takeOver(b)
+	}
 	if errors.Is(err, unix.EEXIST) { // an earlier reader has watched
 		err = nft.CommitAs(q.owner, rules)
 	}
 	q.watched = err == nil
+	return err
+}
+
+// takeOver replaces the table of release 0.4.0, whose name keeps a saved ruleset from loading. watch completes the new table.
+func (q *Queue) takeOver(watch *nft.Batch) error {
+	old := nft.Table{Family: table.Family, Name: TablePrefix}
+	err := writeRules(func(content *nft.Batch) error {
+		b, flush := table.Batch(), old.Batch()
+		flush.FlushTable()
+		b.AddOwnedTable()
+		for _, part := range []*nft.Batch{content, watch, flush} {
+			b.Append(part)
+		}
+		return nft.CommitAs(q.owner, b)
+	})
+	if err == nil {
+		time.AfterFunc(patience, func() { // not at once, because the kernel drops the waiting queries with the table's hook
+			b := old.Batch()
+			b.DelTable()
+			_ = nft.CommitAs(q.owner, b) // fails only once the files are closed
+		})
+	}
 	return err
 }
 
