@@ -319,12 +319,15 @@ func (k *Kernel) guardIPsec(port uint16, peers []netip.Addr) {
 	k.port, k.peers = port, append([]netip.Addr{}, peers...) // never nil
 }
 
-// RepairIPsecRules rewrites the table if another program has removed a part of it.
+// RepairIPsecRules rewrites the table if another program has changed it, and removes it if there are no peers.
 func (k *Kernel) RepairIPsecRules() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if len(k.peers) == 0 {
+	if k.peers == nil { // the table of an earlier daemon stays
 		return nil
+	}
+	if len(k.peers) == 0 {
+		return nft.Remove(k.ns, Table(k.bridge))
 	}
 	b := k.table(k.port, k.peers)
 	if intact, err := nft.Intact(k.ns, b); intact || err != nil {

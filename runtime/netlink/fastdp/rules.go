@@ -20,10 +20,15 @@ func Tables(bridge string) []nft.Table {
 	return []nft.Table{guardTable(bridge), scopeTable(bridge), xfrm.Table(bridge)}
 }
 
-// RepairFastRules rewrites those of the Tables that another program has changed.
+// RepairFastRules rewrites those of the Tables that another program has changed, and removes those that are not wanted.
 func (d *Devices) RepairFastRules() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.rules.removed { // a saved ruleset may have brought them back
+		d.stopGuard()
+	} else if d.meters == 0 {
+		d.removeMeter()
+	}
 	return errors.Join(d.repairGuard(), d.repairScope(), d.RepairIPsecRules())
 }
 
@@ -36,6 +41,7 @@ type ruleState struct {
 	noSenders bool // the kernel cannot tell weave's devices from other senders
 	allowed   []netip.Addr
 	scoped    bool // the scope table is wanted
+	removed   bool // no table is wanted, not even that of an earlier daemon
 }
 
 // guardTable returns the table that restricts who may send VXLAN. Like the devices, it outlives the daemon:
@@ -140,7 +146,7 @@ func (d *Devices) admitSenders(why any) {
 // startGuard creates the guard table or adopts that of an earlier daemon. The peers in an adopted table stay allowed.
 func (d *Devices) startGuard() error {
 	d.removeMeter() // a daemon that crashed may have left it
-	d.rules.guarded = true
+	d.rules.guarded, d.rules.removed = true, false
 	d.rules.tracked = d.ns.TracksConnections()
 	if !namesSender() {
 		d.admitSenders("Linux 5.5 is needed")
@@ -160,7 +166,7 @@ func (d *Devices) startGuard() error {
 
 // stopGuard removes the guard table and the scope table. A kernel without nf_tables has neither.
 func (d *Devices) stopGuard() {
-	d.rules = ruleState{}
+	d.rules = ruleState{removed: true}
 	d.removeMeter()
 	if err := errors.Join(nft.Remove(d.ns, scopeTable(d.bridge)), nft.Remove(d.ns, guardTable(d.bridge))); err != nil {
 		d.log.Debug("cannot remove the kernel path's rules", "err", err)
