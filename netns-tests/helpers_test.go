@@ -53,6 +53,7 @@ func newLab(t *testing.T, cfg lab.Config) *lab.Lab {
 }
 
 func closeLab(t *testing.T, l *lab.Lab) {
+	checkSaved(t, l)
 	for _, h := range l.Hosts {
 		if t.Failed() {
 			text := h.Log()
