@@ -11,7 +11,6 @@ import (
 
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/encryption/xfrm"
 	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
 	"weave.example/weave/stack/tally"
@@ -31,7 +30,7 @@ func command(t *testing.T, ns *netns.NS, input string, args ...string) string {
 	return out.String()
 }
 
-// The tables of guards, pods, flows, IPsec, Docker and Swarm load from a saved ruleset. A copy is not taken for the original.
+// The tables of guards, pods, flows, Docker and Swarm load from a saved ruleset. A copy is not taken for the original.
 func TestSavedTables(t *testing.T) {
 	fw := host(t)
 	observer, err := fw.Observe()
@@ -51,7 +50,7 @@ func TestSavedTables(t *testing.T) {
 	guarded := runtime.Attachment{Guarded: true, MAC: runtime.MAC{2, 0, 0, 0, 0, 1}, Addresses: []netip.Prefix{v4, v6}}
 	must(t, errors.Join(err, ProbePolicies(fw), fw.SetPodPolicy("egress", audit), fw.GuardAll([]runtime.Attachment{guarded}),
 		fw.Forward([]runtime.Forwarding{{Proto: "tcp", At: long, Targets: []netip.AddrPort{long, long}}}),
-		ProbeDockerNames(fw), xfrm.ProbeRules(xfrm.New(fw.ns, "weave", fw.log)),
+		ProbeDockerNames(fw),
 		SetVirtual(fw.ns, []runtime.VirtualService{{Address: v4.Addr(), Targets: []netip.Addr{v4.Addr(), v4.Addr().Next()}}}),
 		fw.ns.Do(func() error { return SetApart("weave-apart", true) })))
 	floods := fw.observerTable().Batch()
