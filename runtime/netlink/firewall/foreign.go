@@ -27,14 +27,10 @@ func (fw *Firewall) findForeign(enters func(*nftables.Chain) bool, finds func(nf
 	if err != nil {
 		return err.Error()
 	}
-	entries, regular := map[nft.Table][]string{}, map[nft.Table][]string{}
+	entries := map[nft.Table][]string{}
 	byPort := map[nft.Table]bool{} // its rules see the bridge's ports as their interfaces
 	for _, c := range chains {
-		switch t := tableOf(c); {
-		case fw.owns(t) || t == fw.redirectTable():
-		case c.Hooknum == nil:
-			regular[t] = append(regular[t], c.Name)
-		case enters(c):
+		if t := tableOf(c); !fw.owns(t) && t != fw.redirectTable() && c.Hooknum != nil && enters(c) {
 			_, isIP := foreignFamilies[t.Family]
 			entries[t], byPort[t] = append(entries[t], c.Name), byPort[t] || !isIP || *c.Hooknum == inetIngress
 		}
@@ -52,7 +48,11 @@ func (fw *Firewall) findForeign(enters func(*nftables.Chain) bool, finds func(nf
 				if part := finds(t, r); part != "" {
 					return fmt.Sprintf("chain %s of the nftables table %s has a rule with %s", reached[i], t.Name, part)
 				}
-				for _, next := range leadsTo(r, regular[t]) {
+				targets, err := fw.leadsTo(conn, t, r, byPort[t])
+				if err != nil {
+					return err.Error()
+				}
+				for _, next := range targets {
 					if !slices.Contains(reached, next) {
 						reached = append(reached, next)
 					}
@@ -87,24 +87,38 @@ func (fw *Firewall) bridgedPass(rules [][]nft.RawExpr) (out [][]nft.RawExpr) {
 
 // interfaceTest returns what an interface's name must begin with, if the first two expressions test that.
 func interfaceTest(list []nft.RawExpr) (name []byte, ok bool) {
-	if len(list) < 2 || list[0].Name != "meta" || list[1].Name != "cmp" || list[1].Number(unix.NFTA_CMP_OP) != unix.NFT_CMP_EQ {
+	if len(list) < 2 || !loadsInterface(list[0]) || list[1].Name != "cmp" || list[1].Number(unix.NFTA_CMP_OP) != unix.NFT_CMP_EQ {
 		return nil, false
 	}
-	key := list[0].Number(unix.NFTA_META_KEY)
-	return list[1].Value(unix.NFTA_CMP_DATA), key == unix.NFT_META_IIFNAME || key == unix.NFT_META_OIFNAME
+	return list[1].Value(unix.NFTA_CMP_DATA), true
 }
 
-// leadsTo returns the chains that a rule may continue in. A verdict map may name any of all.
-func leadsTo(rule []nft.RawExpr, all []string) []string {
-	for _, e := range rule {
-		if e.Name == "lookup" && e.Has(unix.NFTA_LOOKUP_DREG) && e.Number(unix.NFTA_LOOKUP_DREG) == unix.NFT_REG_VERDICT {
-			return all
-		}
+// loadsInterface reports whether an expression loads the name of the incoming or the outgoing interface.
+func loadsInterface(e nft.RawExpr) bool {
+	key := e.Number(unix.NFTA_META_KEY)
+	return e.Name == "meta" && (key == unix.NFT_META_IIFNAME || key == unix.NFT_META_OIFNAME)
+}
+
+// leadsTo returns the chains in which bridged frames may continue after a rule. It leaves out a verdict map's elements for other interfaces
+// than the bridge, unless the rule sees the bridge's ports.
+func (fw *Firewall) leadsTo(conn *nft.Conn, t nft.Table, rule []nft.RawExpr, byPort bool) (chains []string, err error) {
+	for i, e := range rule {
 		if chain := e.Chain(); chain != "" {
-			return []string{chain}
+			return []string{chain}, nil
 		}
+		if e.Name != "lookup" || !e.Has(unix.NFTA_LOOKUP_DREG) || e.Number(unix.NFTA_LOOKUP_DREG) != unix.NFT_REG_VERDICT {
+			continue
+		}
+		byName := !byPort && i > 0 && loadsInterface(rule[i-1]) && rule[i-1].Number(unix.NFTA_META_DREG) == e.Number(unix.NFTA_LOOKUP_SREG)
+		branches, err := conn.Branches(t, e.Text(unix.NFTA_LOOKUP_SET))
+		for _, b := range branches {
+			if !byName || b.Key == nil || unix.ByteSliceToString(b.Key) == fw.bridge {
+				chains = append(chains, b.Chain)
+			}
+		}
+		return chains, err
 	}
-	return nil
+	return nil, nil
 }
 
 // partName returns the name of an expression, or of the match or target of iptables in it.

@@ -183,7 +183,7 @@ func (fw *Firewall) concerns(m mnl.Message) bool {
 			hooked = kind == unix.NFT_MSG_NEWCHAIN
 		}
 	}
-	if (ofRule || kind == unix.NFT_MSG_DELTABLE) && fw.watchAll.Load() && !fw.owns(id.table) {
+	if fw.watchAll.Load() && !fw.owns(id.table) && (ofRule || kind == unix.NFT_MSG_DELTABLE || ofElement && len(nft.BranchesIn(m)) > 0) {
 		return true
 	}
 	ofPods, ofKernelPath := fw.isPodTable(id.table.Name), slices.Contains(fastdp.Tables(fw.bridge), id.table)

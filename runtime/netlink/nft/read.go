@@ -94,7 +94,7 @@ func (c *Conn) RawRules(t Table, chain string) (rules [][]RawExpr, err error) {
 		return nil, fmt.Errorf("list rules of %s %s: %w", t.Name, chain, err)
 	}
 	for _, m := range got {
-		list, _ := mnl.UnmarshalAttributes(netns.Attribute(m.Data[min(4, len(m.Data)):], unix.NFTA_RULE_EXPRESSIONS))
+		list, _ := mnl.UnmarshalAttributes(netns.Attribute(objectOf(m), unix.NFTA_RULE_EXPRESSIONS))
 		var rule []RawExpr
 		for _, e := range list {
 			rule = append(rule, RawExpr{object(e.Data).text(unix.NFTA_EXPR_NAME), netns.Attribute(e.Data, unix.NFTA_EXPR_DATA)})
@@ -102,6 +102,47 @@ func (c *Conn) RawRules(t Table, chain string) (rules [][]RawExpr, err error) {
 		rules = append(rules, rule)
 	}
 	return rules, nil
+}
+
+// Branch is an element of a verdict map that leads to a chain.
+type Branch struct {
+	Key   []byte // nil if the element may stand for several keys
+	Chain string
+}
+
+// Branches lists the elements of a verdict map that lead to chains. A missing map has none.
+func (c *Conn) Branches(t Table, set string) (list []Branch, err error) {
+	named := func(a *attrs) { a.text(unix.NFTA_SET_NAME, set) } // the same number as NFTA_SET_ELEM_LIST_SET
+	var got []mnl.Message
+	head, err := c.sock.Execute(t.message(unix.NFT_MSG_GETSET, 0, named))
+	if err == nil {
+		got, err = c.sock.Execute(t.message(unix.NFT_MSG_GETSETELEM, mnl.Dump, named))
+	}
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return nil, fmt.Errorf("list map %s: %w", set, err)
+	}
+	ranges := slices.ContainsFunc(head, func(m mnl.Message) bool { return objectOf(m).number(unix.NFTA_SET_FLAGS)&unix.NFT_SET_INTERVAL != 0 })
+	for _, m := range got {
+		for _, b := range BranchesIn(m) {
+			if ranges {
+				b.Key = nil
+			}
+			list = append(list, b)
+		}
+	}
+	return list, nil
+}
+
+// BranchesIn returns the elements that lead to chains in a message about set elements. It takes the start of a range for a single key.
+func BranchesIn(m mnl.Message) (list []Branch) {
+	elements, _ := mnl.UnmarshalAttributes(netns.Attribute(objectOf(m), unix.NFTA_SET_ELEM_LIST_ELEMENTS))
+	for _, e := range elements {
+		verdict := object(netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_DATA), unix.NFTA_DATA_VERDICT))
+		if chain := verdict.text(unix.NFTA_VERDICT_CHAIN); chain != "" {
+			list = append(list, Branch{netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_KEY), unix.NFTA_DATA_VALUE), chain})
+		}
+	}
+	return list
 }
 
 // Addrs returns the addresses in the sets that AddAddrSets created. After an error it returns those that it could read.
@@ -183,7 +224,7 @@ func (c *Conn) ElementCounters(t Table, set string) (list []CountedElement, err 
 		return nil, fmt.Errorf("list set %s: %w", set, err)
 	}
 	for _, m := range got {
-		elements, _ := mnl.UnmarshalAttributes(netns.Attribute(m.Data[min(4, len(m.Data)):], unix.NFTA_SET_ELEM_LIST_ELEMENTS))
+		elements, _ := mnl.UnmarshalAttributes(netns.Attribute(objectOf(m), unix.NFTA_SET_ELEM_LIST_ELEMENTS))
 		for _, e := range elements {
 			list = append(list, CountedElement{
 				Key:     netns.Attribute(netns.Attribute(e.Data, unix.NFTA_SET_ELEM_KEY), unix.NFTA_DATA_VALUE),
@@ -267,6 +308,9 @@ func Remove(ns *netns.NS, t Table) error {
 
 // object holds the attributes of a chain, set, rule or counter.
 type object []byte
+
+// objectOf returns the attributes of a message.
+func objectOf(m mnl.Message) object { return m.Data[min(4, len(m.Data)):] }
 
 func (o object) text(kind uint16) string { return unix.ByteSliceToString(netns.Attribute(o, kind)) }
 
