@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vishvananda/netlink"
+
 	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -65,6 +67,7 @@ func TestDockerFlowCache(t *testing.T) {
 	good(t, two.Run("nft", "add table ip own; add chain ip own c { type nat hook prerouting priority -100; }; add rule ip own c tcp dport 5002 dnat to "+sink+":5000"))
 	turns("5002")
 	skips("beside the administrator's NAT", true, false)
+	must(t, two.Host.Do(func() error { return netlink.ConntrackTableFlush(netlink.ConntrackTable) })) // closed connections stay for two minutes
 	good(t, two.Run("nft", "delete table ip own"))
 
 	good(t, one.Policy("group sink name sink\nallow * -> sink tcp 5000\ndefault deny\n"))

@@ -129,6 +129,12 @@ func ExposeRules(bridge string, exposed []Exposure) []Rule {
 	return rules
 }
 
+// KeepTracking returns the rule of a host that must go on tracking bridged packets. It takes the place of BridgedRules, and changes no
+// verdict. It keeps the kernel's tracking on while other rules come and go.
+func KeepTracking(bridge string) Rule {
+	return Rule{Place: Forward, Label: "keeps tracking", In: bridge, Out: bridge, Established: true, Verdict: Accept}
+}
+
 // subnets returns the distinct subnets of the addresses, in order. With masqueraded it returns only the masqueraded ones.
 func subnets(exposed []Exposure, masqueraded bool) []netip.Prefix {
 	var out []netip.Prefix

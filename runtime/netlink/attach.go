@@ -66,6 +66,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 		restore()
 		return warnings, err
 	}
+	h.NoteAddresses(a.Addresses)
 	if a.Cached {
 		h.cacheFlows(inside.port, cmp.Or(a.MAC, seen.MAC))
 	}
@@ -207,6 +208,7 @@ func (h *Host) reconcileUplink(ctx context.Context) error {
 func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.NoteAddresses(a.Addresses) // also of a namespace that cannot be entered
 	if a.Target.ID.IsZero() {
 		return h.ns.HasLink(a.Target.Port), nil
 	}

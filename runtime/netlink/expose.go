@@ -32,9 +32,6 @@ func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string,
 		return nil, fmt.Errorf("expose: %w", err)
 	}
 	h.exposed = slices.Clone(exposed)
-	if len(exposed) > 0 && h.flows.cache != nil { // before the first connection is tracked; updateFlows reports a failure
-		_ = h.flows.cache.Switch(false)
-	}
 	more, err := h.SetExposed(exposed)
 	h.updateFlows()
 	if err != nil {

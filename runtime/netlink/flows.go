@@ -124,7 +124,8 @@ func (h *Host) onlooker() string {
 	if link, err := h.ns.LinkByName(h.cfg.Bridge); err == nil && link.Attrs().Promisc > 0 {
 		captures = "a program captures packets on " + h.cfg.Bridge
 	}
-	return cmp.Or(h.Untrack(), h.Onlooker(), h.flows.cache.Onlooker(), captures)
+	off := func() { _ = h.flows.cache.Switch(false) } // updateFlows reports a failure
+	return cmp.Or(h.Untrack(off), h.Onlooker(), h.flows.cache.Onlooker(), captures)
 }
 
 // grain returns which frames the bridge's rules tell apart.

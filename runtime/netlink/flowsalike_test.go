@@ -81,6 +81,10 @@ func TestFlowsActAlike(t *testing.T) {
 	chain := func(family, hook, rule string) string {
 		return fmt.Sprintf("nft 'add table %s t; add chain %[1]s t c { type filter hook %s priority 0; }; add rule %[1]s t c %[3]s'", family, hook, rule)
 	}
+	mapped := func(family, rule string) string {
+		far := "nft 'add table %s t; add chain %[1]s t far; add rule %[1]s t far tcp dport 80 numgen inc mod 2 == 1 drop'; "
+		return fmt.Sprintf(far, family) + chain(family, "forward", rule)
+	}
 	const (
 		half   = "tcp dport 80 numgen inc mod 2 == 1 drop"
 		oddIDs = " protocol ip u32 match u8 1 1 at 5 action mirred egress redirect dev lo"
@@ -103,7 +107,13 @@ func TestFlowsActAlike(t *testing.T) {
 		{name: "netdev rule", host: chain("netdev", "ingress device PORT", half)},
 		{name: "bridge rule", host: chain("bridge", "forward", half)},
 		{name: "forward rule", host: chain("ip", "forward", half)},
-		{name: "behind a map", host: "nft 'add table ip t; add chain ip t far; add rule ip t far " + half + "'; " + chain("ip", "forward", "tcp dport vmap { 80 : jump far }")},
+		{name: "behind a map", host: mapped("ip", "tcp dport vmap { 80 : jump far }")},
+		{name: "beside a map", host: mapped("ip", "tcp dport vmap { 80 : accept, 81 : drop }"), on: true},
+		{name: "map of other interfaces", host: mapped("ip", "iifname vmap { eth0 : jump far }"), on: true},
+		{name: "map of the bridge", host: mapped("ip", "oifname vmap { eth0 : drop, weave : goto far }")},
+		{name: "map of prefixes", host: mapped("ip", `iifname vmap { "wea*" : jump far }`)},
+		{name: "map of pairs", host: mapped("ip", "tcp dport . iifname vmap { 80 . weave : jump far }")},
+		{name: "map of ports", host: mapped("bridge", "iifname vmap { PORT : jump far }")},
 		{name: "quota", host: chain("inet", "postrouting", "tcp dport 80 quota over 2100 bytes drop")},
 		{name: "flags", host: chain("inet", "prerouting", "tcp flags & psh == psh drop")},
 		{name: "ID", host: chain("inet", "forward", "ip id > 9 drop")},
@@ -191,6 +201,7 @@ func TestFlowsOnExposedHost(t *testing.T) {
 		{"iptables-nft -P FORWARD DROP; iptables-nft -N DOCKER-USER; iptables-nft -A FORWARD -j DOCKER-USER; iptables-nft -A DOCKER-USER -p tcp" + states, true},
 		{"ip link set weave address 02:00:00:00:09:09", false},
 	} {
+		r.expire() // or the flow of the case before would keep tracking on
 		r.sh(r.host.ns, "nft flush ruleset; "+c.rules)
 		r.crossed = countCrossings(t, r.host)
 		must(t, r.host.repairAllRules())

@@ -47,6 +47,7 @@ func (h *Host) Lease(ctx context.Context, l runtime.Lease) (free string, err err
 		restore()
 		return "", fmt.Errorf("lease an interface: %w", err)
 	}
+	h.NoteAddresses(l.Addresses)
 	if l.Cached {
 		h.cacheFlows(port, l.MAC)
 	}

@@ -23,10 +23,10 @@ type Firewall struct {
 	flowLimit uint32 // size of a policy's flow sets
 	log       *slog.Logger
 
-	mu          sync.Mutex  // serializes changes and guards the fields below
-	exposing    bool        // the host table is wanted: from EnableRules until ResetRules
-	untracks    bool        // the host table has the rules that exempt bridged packets from tracking
-	router      runtime.MAC // see Untrack and runtime.BridgedRules
+	mu          sync.Mutex // serializes changes and guards the fields below
+	exposing    bool       // the host table is wanted: from EnableRules until ResetRules
+	untracks    bool       // the host table has the rules that exempt bridged packets from tracking
+	tracking    tracking
 	exposed     []runtime.Exposure
 	sites       []runtime.Site
 	hostLinks   []runtime.HostLink

@@ -133,9 +133,7 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 		rules = append(rules, runtime.BridgeRules(fw.bridge, fw.exposed, fw.forwardings, fw.bridges())...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, fw.dockerRules()...)
-		if fw.ns.TracksConnections() { // Watch notices when tracking begins
-			rules = append(rules, runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings, fw.router)...)
-		}
+		rules = append(rules, fw.trackingRules()...)
 	}
 	for try := range ruleAttempts {
 		if warnings, err = fw.changeRules(rules, ports, try == ruleAttempts-1); err == nil {
@@ -158,7 +156,7 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 	repair := runtime.CheckFilter(rules, seen.PacketFilter)
 	b := fw.tableChange(seen, rules, ports, repair.Own || seen.copied, rebuild)
 	if repair.Own = b.Len() > 0; repair.Own {
-		if err := fw.commit(b); err != nil {
+		if err := fw.commitTable(b, seen, rules); err != nil {
 			return nil, err
 		}
 		fw.removeStaleFlows()

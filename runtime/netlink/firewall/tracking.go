@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
@@ -13,56 +14,151 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// Untrack exempts bridged packets from connection tracking on a host that also routes for the network, unless something depends on
-// tracking them. It says what does, or returns "". Until the first call such a host tracks them; see runtime.BridgedRules. The caller must
-// repeat the call after each change of the rules or of the bridge.
-func (fw *Firewall) Untrack() (why string) {
+// The kernel judges a TCP segment by those that it has seen, so a gap in tracking can end a connection. Two rules prevent that:
+//
+//   - Once something has needed tracking, the host keeps it until no tracked bridged connection is left. A firewall's reload therefore
+//     changes nothing. runtime.KeepTracking records this state for the next daemon.
+//   - Whenever the exemption begins or ends, the entries of bridged connections are deleted. The kernel takes up a connection that it does
+//     not know, but takes all segments of one with a stale entry for invalid.
+
+// recheckDelay is the least time between two searches for the connections that keep tracking on. Each reads the kernel's whole table.
+const recheckDelay = 30 * time.Second
+
+// tracking is the state that decides whether bridged packets are tracked.
+type tracking struct {
+	adopted bool           // an earlier daemon's rules have been read
+	active  bool           // the kernel tracks connections, or did so earlier
+	routed  bool           // the last rules were those of a host that routes for the network
+	kept    bool           // something has needed tracking, and connections may still depend on it
+	recheck time.Time      // see recheckDelay
+	router  runtime.MAC    // see runtime.BridgedRules; zero unless Untrack has allowed the exemption
+	subnets []netip.Prefix // see NoteAddresses
+}
+
+// Untrack exempts bridged packets from connection tracking, unless something depends on tracking them. It says what does, or returns "".
+// It calls before, which must switch the flow cache off, before it ends the exemption.
+//
+// Until the first call, a host that routes for the network tracks them and any other does not. The caller must repeat the call after each
+// change of the rules, of the exposed addresses or of the bridge.
+func (fw *Firewall) Untrack(before func()) (why string) {
 	fw.watchAll.Store(true)
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	if !fw.exposing { // an earlier daemon may have left the host exposed
+	t := &fw.tracking
+	if !fw.exposing || !t.adopted { // an earlier daemon may have left the host exposed
 		return "the host's rules are not written yet"
 	}
-	var router runtime.MAC
-	if len(fw.exposed)+len(fw.forwardings) > 0 {
-		if why = fw.needsTracking(); why == "" {
-			router = fw.bridgeMAC()
-		} else {
-			why = "the exposed host tracks bridged packets, because " + why
-		}
+	was := *t
+	if why = fw.needsTracking(); why != "" {
+		t.kept, t.recheck = true, time.Time{}
+	} else {
+		fw.releaseTracking()
 	}
-	if err := fw.setRouter(router); err != nil {
-		return err.Error()
+	if !t.kept {
+		t.router = fw.bridgeMAC()
+	} else if why = "the host tracks bridged packets, because " + cmp.Or(why, "connections that began earlier may depend on it"); !t.router.IsZero() {
+		before()
+		fw.forgetBridged() // the cache hides segments even where no rule exempts them
+		t.router = runtime.MAC{}
+	}
+	if t.kept != was.kept || t.router != was.router {
+		if _, err := fw.assertRules(); err != nil {
+			t.kept, t.router = was.kept, was.router // so that the next call tries again
+			return err.Error()
+		}
 	}
 	return why
 }
 
-// Retrack undoes Untrack, for a time in which nobody reads the rules of other programs. It only logs a failure.
+// Retrack undoes Untrack, for a time in which nobody reads the rules of other programs. The flow cache must be off. It only logs a failure.
 func (fw *Firewall) Retrack() {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	if err := fw.setRouter(runtime.MAC{}); err != nil {
+	if fw.tracking.router.IsZero() || !fw.exposing || !fw.routes() {
+		return
+	}
+	fw.tracking.router = runtime.MAC{}
+	if _, err := fw.assertRules(); err != nil {
 		fw.log.Warn("cannot track bridged packets again; new rules that read connections do not apply to them", "err", err)
 	}
 }
 
-func (fw *Firewall) setRouter(router runtime.MAC) (err error) {
-	if was := fw.router; router != was && fw.exposing {
-		fw.router = router
-		if _, err = fw.assertRules(); err != nil {
-			fw.router = was
+// routes reports whether the host routes for the network.
+func (fw *Firewall) routes() bool { return len(fw.exposed)+len(fw.forwardings) > 0 }
+
+// trackingRules brings the state of tracking up to date, and returns its rules.
+func (fw *Firewall) trackingRules() []runtime.Rule {
+	t, keep := &fw.tracking, runtime.KeepTracking(fw.bridge)
+	if !t.adopted {
+		seen, err := fw.readRules()
+		t.adopted, t.kept = err == nil, err != nil || slices.Contains(seen.Own[keep.Place], keep.Label)
+		t.active = seen.exempts()
+	}
+	t.active = t.active || fw.ns.TracksConnections() // Watch notices when tracking begins
+	if !fw.routes() {
+		t.kept = t.kept || t.routed && t.router.IsZero()
+		if !fw.watchAll.Load() { // nobody calls Untrack
+			fw.releaseTracking()
 		}
 	}
-	return err
+	t.routed = fw.routes()
+	switch {
+	case !t.active:
+		return nil
+	case t.kept:
+		return []runtime.Rule{keep}
+	}
+	return runtime.BridgedRules(fw.bridge, fw.exposed, fw.forwardings, t.router)
 }
 
-// needsTracking says what depends on tracking the bridged packets of a host that routes for the network, or returns "".
+// releaseTracking allows the exemption again if the kernel tracks no bridged connection.
+func (fw *Firewall) releaseTracking() {
+	if t := &fw.tracking; t.kept && !time.Now().Before(t.recheck) {
+		if t.kept = fw.tracksBridged(); t.kept {
+			t.recheck = time.Now().Add(recheckDelay)
+		}
+	}
+}
+
+// exempts reports whether the host table exempts bridged packets from tracking.
+func (p packetFilter) exempts() bool { return len(p.Own[runtime.Raw]) > 0 }
+
+// commitTable commits a batch that gives the host table these rules. If the exemption begins or ends, it deletes the entries of bridged
+// connections while the exemption holds. It goes by the seen rules, because another program may have flushed the table or loaded an old copy.
+func (fw *Firewall) commitTable(b *nft.Batch, seen packetFilter, rules []runtime.Rule) error {
+	exempts := slices.ContainsFunc(rules, func(r runtime.Rule) bool { return r.Verdict == runtime.NoTrack })
+	switch {
+	case exempts == seen.exempts() || fw.bridgeTracks() != "":
+	case exempts:
+		err := fw.commit(b)
+		if err == nil {
+			fw.forgetBridged()
+		}
+		return err
+	default:
+		fw.forgetBridged()
+	}
+	return fw.commit(b)
+}
+
+// bridgeTracks names a rule that makes the bridge itself track connections, or returns "". The exemption has no effect then.
+func (fw *Firewall) bridgeTracks() string {
+	return fw.findForeign(func(c *nftables.Chain) bool { return c.Table.Family == nft.FamilyBridge }, readsTracking)
+}
+
+// needsTracking says what depends on tracking bridged packets, or returns "".
 func (fw *Firewall) needsTracking() string {
+	if why := fw.bridgeTracks(); why != "" || !fw.routes() {
+		return why
+	}
 	if !runtime.GetsReplies(fw.exposed, fw.forwardings, fw.sites) {
 		return "replies to the packets that it routes may bypass it"
 	}
 	if name := fw.legacyInUse(); name != "" {
 		return "weave cannot read the rules of " + name
+	}
+	if loose, _ := fw.ns.Sysctl("net/netfilter/nf_conntrack_tcp_loose"); loose == "0" {
+		return "with nf_conntrack_tcp_loose at 0 the kernel cannot take up their connections later"
 	}
 	return cmp.Or(fw.findForeign(translatesDestination, fw.turnsBack), fw.findForeign(seesBridged, readsTracking))
 }

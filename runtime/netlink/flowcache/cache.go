@@ -93,6 +93,7 @@ func (c *Cache) SetGrain(g Grain) {
 
 // Close switches the cache off for good.
 func (c *Cache) Close() {
+	_ = c.Switch(false) // the kernel would empty the gate only some time later
 	c.meter.close()
 	_ = errors.Join(c.gate.Close(), c.flows.Close(), c.entry.Close(), c.lookup.Close()) // they accept nil
 }

@@ -112,6 +112,8 @@ func Everything(v6 bool) *net.IPNet {
 // Flow is a connection that the kernel tracks.
 type Flow struct {
 	UDP    bool
+	From   netip.AddrPort // the source of its first packet
+	Back   netip.AddrPort // the source after NAT
 	To     netip.AddrPort // the destination of its first packet
 	Target netip.AddrPort // the destination after NAT
 }
@@ -120,11 +122,14 @@ type Flow struct {
 type flowFilter func(Flow) bool
 
 func (match flowFilter) MatchConntrackFlow(f *vnl.ConntrackFlow) bool {
-	to, _ := netip.AddrFromSlice(f.Forward.DstIP)
-	target, _ := netip.AddrFromSlice(f.Reverse.SrcIP)
+	end := func(ip net.IP, port uint16) netip.AddrPort {
+		a, _ := netip.AddrFromSlice(ip)
+		return netip.AddrPortFrom(a.Unmap(), port)
+	}
 	return match(Flow{
-		UDP: f.Forward.Protocol == unix.IPPROTO_UDP,
-		To:  netip.AddrPortFrom(to.Unmap(), f.Forward.DstPort), Target: netip.AddrPortFrom(target.Unmap(), f.Reverse.SrcPort),
+		UDP:  f.Forward.Protocol == unix.IPPROTO_UDP,
+		From: end(f.Forward.SrcIP, f.Forward.SrcPort), Back: end(f.Reverse.DstIP, f.Reverse.DstPort),
+		To: end(f.Forward.DstIP, f.Forward.DstPort), Target: end(f.Reverse.SrcIP, f.Reverse.SrcPort),
 	})
 }
 
