@@ -95,8 +95,8 @@ func TestNamesAtDefaultBridge(t *testing.T) {
 	hasTable := func() bool {
 		return strings.Contains(h.Run(t.Context(), nil, "", "nft", "list", "tables").Stdout, "ip weave-service")
 	}
-	if hasTable() {
-		t.Error("a host without Docker has a redirection")
+	if strings.Contains(nft(t, h, "list", "table", "ip", "weave-service"), dockerBridge) {
+		t.Error("a host without Docker has a redirection for it")
 	}
 	d := dockerRules(t, h)
 	system(t, h.NS, "iptables", "-P", "INPUT", "DROP")

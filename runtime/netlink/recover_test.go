@@ -166,7 +166,7 @@ func TestResetRemovesRules(t *testing.T) {
 	expose(t, h, nil, "10.2.1.10/24")
 	must(t, h.SetPolicy(samplePolicy()))
 	must(t, h.SetPodPolicy("egress", samplePolicy()))
-	must(t, h.RedirectService(53, netip.AddrPortFrom(runtime.HostServiceAddress(1), 40053)))
+	must(t, h.RedirectNames(netip.AddrPortFrom(runtime.HostServiceAddress(1), 40053)))
 	f, err := h.OpenFast(fastdp.Config{Port: fastPort})
 	must(t, err)
 	defer f.Close()

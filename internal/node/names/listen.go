@@ -21,21 +21,27 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
+// On a bridge, the server takes the first free port of this unassigned range in place of port 53. The ports are privileged, so that no
+// user's program can get the queries.
+const firstPort, lastPort = 334, 343
+
 // listening holds the server's sockets. A bridge has at least two service addresses. The one for containers is the same on every host and
 // answers only through the bridge. The other is unique to the host.
 type listening struct {
-	address    netip.AddrPort // given to containers
-	host       netip.AddrPort // for programs on the host
-	packets    []net.PacketConn
-	streams    []net.Listener
-	redirected bool // nftables redirects queries for service addresses to another port
+	address netip.AddrPort // given to containers
+	host    netip.AddrPort // for programs on the host
+	packets []net.PacketConn
+	streams []net.Listener
+	port    uint16 // of the sockets on the host; the kernel redirects queries to it, unless it is that of address
 }
 
 // OpenService adds the service addresses to the bridge, unless a specific listen address is configured. own is the address for programs on
 // the host. Call it before attaching containers, which get a route to these addresses.
 func OpenService(bridge *netlink.Host, cfg config.NameConfig, own netip.Addr) error {
+	if cfg.Domain == "" || cfg.Listen.IsValid() {
+		_ = bridge.RedirectNames(netip.AddrPort{}) // of an earlier daemon; a kernel without nf_tables has none
+	}
 	if cfg.Domain == "" {
-		_ = bridge.RedirectService(config.PortDNS, netip.AddrPort{}) // of an earlier daemon; a kernel without nf_tables has none
 		return nil
 	}
 	bridge.AnswerNames(cfg.Listen)
@@ -49,6 +55,7 @@ func OpenService(bridge *netlink.Host, cfg config.NameConfig, own netip.Addr) er
 func (l *Loop) open(ctx context.Context) (err error) {
 	at := l.Cfg.Listen
 	l.address, l.host = advertised(at, l.Own)
+	l.port = l.address.Port()
 	var serves func(netip.Addr) bool
 	switch {
 	case at.IsValid() && at.Addr().IsUnspecified():
@@ -90,15 +97,11 @@ func advertised(listen netip.AddrPort, own netip.Addr) (containers, host netip.A
 // answerDocker serves the containers on Docker's bridge at that bridge's address, as Weave Net did. Only the host's first daemon does so,
 // and only if the kernel can redirect their queries to its sockets.
 func (l *Loop) answerDocker() {
-	to := l.host
-	if l.redirected {
-		to = l.streams[0].Addr().(*net.TCPAddr).AddrPort()
-	}
-	a := to.Addr().Unmap()
+	a := l.host.Addr().Unmap()
 	if l.Bridge == nil || l.Bridge.Name() != config.BridgeName || !a.Is4() || a.IsLoopback() {
 		return
 	}
-	if err := l.Bridge.AnswerDocker(netip.AddrPortFrom(a, to.Port())); err != nil {
+	if err := l.Bridge.AnswerDocker(netip.AddrPortFrom(a, l.port)); err != nil {
 		l.Log.Warn("cannot serve DNS at the address of Docker's bridge", "err", err)
 	}
 }
@@ -137,26 +140,40 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 			}
 		}
 	}()
-	err = l.listen(ctx, l.address, socketsForNames(), l.Bridge.Name())
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return l.redirectPort(ctx, err)
+	for port := uint16(firstPort); port <= lastPort; port++ {
+		if err = l.listenAtServices(ctx, all, port); !errors.Is(err, syscall.EADDRINUSE) {
+			break
+		}
 	}
-	if err != nil {
+	if err == nil {
+		err = l.Bridge.RedirectNames(netip.AddrPortFrom(l.host.Addr(), l.port), all...)
+	}
+	if err == nil {
+		return nil
+	}
+	if taken := l.listenAtServices(ctx, all, config.PortDNS); taken != nil {
+		return fmt.Errorf("%w; %w (if another name server has port 53 of all addresses, bind it to specific ones, or use --dns-listen-address)", err, taken)
+	}
+	l.Log.Warn("cannot redirect DNS; weave listens on port 53, so other programs cannot have that port of all addresses", "err", err)
+	return nil
+}
+
+// listenAtServices replaces the sockets with those for a port of the service addresses.
+func (l *Loop) listenAtServices(ctx context.Context, all []netip.Addr, port uint16) error {
+	l.listening.Close()
+	l.packets, l.streams, l.port = nil, nil, port
+	if err := l.listen(ctx, netip.AddrPortFrom(l.address.Addr(), port), socketsForNames(), l.Bridge.Name()); err != nil {
 		return err
 	}
-	if undo := l.Bridge.RedirectService(config.PortDNS, netip.AddrPort{}); undo != nil {
-		l.Log.Debug("cannot remove an earlier DNS redirection", "err", undo)
-	}
 	for _, a := range all {
-		at := netip.AddrPortFrom(a, config.PortDNS)
-		if at == l.address {
+		if a == l.address.Addr() {
 			continue
 		}
 		devices := []string{l.Bridge.Name()}
-		if at == l.host { // other hosts may have the same old address, so only this one is served off the bridge
-			devices = append(devices, "")
+		if a == l.host.Addr() { // other hosts may have the same old address, so only this one is served off the bridge
+			devices = []string{"", l.Bridge.Name()} // the kernel picks the newest group that matches
 		}
-		if err := l.listen(ctx, at, 1, devices...); err != nil {
+		if err := l.listen(ctx, netip.AddrPortFrom(a, port), 1, devices...); err != nil {
 			l.Log.Warn("cannot serve DNS at one of the host's addresses", "address", a, "err", err)
 		}
 	}
@@ -177,22 +194,6 @@ func (l *listening) listenIn(s Stack, a netip.Addr) error {
 		return err
 	}
 	l.packets, l.streams = append(l.packets, packets), append(l.streams, streams)
-	return nil
-}
-
-// redirectPort listens on another port and makes the kernel redirect queries there. It is used when another server has bound port 53 on all
-// addresses. taken is the error from binding port 53.
-func (l *Loop) redirectPort(ctx context.Context, taken error) error {
-	if err := l.listen(ctx, netip.AddrPortFrom(l.host.Addr(), 0), socketsForNames(), "", l.Bridge.Name()); err != nil {
-		return err
-	}
-	to := netip.AddrPortFrom(l.host.Addr(), l.streams[0].Addr().(*net.TCPAddr).AddrPort().Port())
-	if err := l.Bridge.RedirectService(config.PortDNS, to); err != nil {
-		l.Close()
-		return fmt.Errorf("%w; %w (another name server has port %d of all addresses; bind it to specific addresses, or use --dns-listen-address)", taken, err, config.PortDNS)
-	}
-	l.redirected = true
-	l.Log.Info("another name server has port 53 of all addresses; weave serves DNS at another port, and nftables redirects queries to it", "port", to.Port())
 	return nil
 }
 
@@ -306,7 +307,7 @@ func (l *Loop) serveAlso(ctx context.Context, a netip.Addr, servers *sync.WaitGr
 		if err := more.listenIn(l.Stack, a); err != nil {
 			return err
 		}
-	} else if !l.redirected && !l.Cfg.Listen.IsValid() {
+	} else if l.port == config.PortDNS && !l.Cfg.Listen.IsValid() { // nothing redirects the queries
 		if err := more.listen(ctx, netip.AddrPortFrom(a, config.PortDNS), 1, l.Bridge.Name()); err != nil {
 			return err
 		}

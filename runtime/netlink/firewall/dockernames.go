@@ -13,7 +13,8 @@ import (
 )
 
 // AnswerDocker redirects DNS from Docker's bridge for that bridge's own addresses to the name server at to, an IPv4 address, unless
-// another server would get it. No rule is written before the bridge exists; Watch notices it.
+// another server would get it. No rule is written before the bridge exists; Watch notices it. After RedirectNames, to must be
+// the address given there.
 func (fw *Firewall) AnswerDocker(to netip.AddrPort) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -28,12 +29,27 @@ func (fw *Firewall) AnswerDocker(to netip.AddrPort) error {
 
 func (fw *Firewall) servesDocker() bool { return fw.dockerNames.IsValid() && fw.hasDockerBridge() }
 
+// dockerAddresses returns the IPv4 addresses of Docker's bridge, or none if they cannot be read.
+func (fw *Firewall) dockerAddresses() (all []netip.Addr) {
+	link, err := fw.ns.LinkByName(runtime.DockerBridge)
+	if err != nil {
+		return nil
+	}
+	list, _ := fw.ns.AddrList(link, unix.AF_INET)
+	for _, a := range list {
+		if p, ok := netns.Prefix(a.IPNet); ok {
+			all = append(all, p.Addr())
+		}
+	}
+	return all
+}
+
 // dockerChain adds this chain to the redirection table:
 //
 //	chain docker {
 //		type nat hook prerouting priority dstnat + 10; policy accept;
 //		iifname "docker0" udp dport 53 socket transparent <= 1 accept
-//		iifname "docker0" udp dport 53 fib daddr . iif type local dnat to 169.254.64.54:53
+//		iifname "docker0" udp dport 53 fib daddr . iif type local dnat to 169.254.64.54:334
 //		...               tcp
 //	}
 //
@@ -46,9 +62,9 @@ func dockerChain(b *nft.Batch, to netip.AddrPort) {
 		nft.Is(nft.R0, nft.Native32(unix.RTN_LOCAL)...))
 	b.AddBaseChain("docker", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT + 10})
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
-		query := nft.Seq(nft.MetaIs(unix.NFT_META_IIFNAME, []byte(runtime.DockerBridge+"\x00")...), nft.Proto(proto), nft.DestPort(53))
-		b.Rule("docker", query, anySocket, nft.Accept())
-		b.Rule("docker", query, toBridge, nft.DNAT(to))
+		query := nft.Seq(nft.MetaIs(unix.NFT_META_IIFNAME, []byte(runtime.DockerBridge+"\x00")...), nft.Proto(proto), nft.DestPort(portDNS))
+		b.CommentedRule("docker", redirectComment(to), query, anySocket, nft.Accept())
+		b.CommentedRule("docker", redirectComment(to), query, toBridge, nft.DNAT(to))
 	}
 }
 

@@ -37,6 +37,7 @@ type NS struct {
 	ioctlFD   int // socket of HasLink; 0 or -1 if there is none
 	countMu   sync.Mutex
 	countFile *os.File // see TracksConnections; guarded by countMu
+	tracks    bool     // see ExpectTracking; guarded by countMu
 }
 
 // Open opens the namespace file at path.
@@ -226,6 +227,13 @@ func (s *NS) Sysctl(key string) (string, error) {
 // trackedPath holds the namespace's number of tracked connections (Documentation/networking/nf_conntrack-sysctl.rst).
 const trackedPath = "/proc/sys/net/netfilter/nf_conntrack_count"
 
+// ExpectTracking makes TracksConnections hold before the first connection. It is for callers that have added a NAT rule.
+func (s *NS) ExpectTracking() {
+	s.countMu.Lock()
+	defer s.countMu.Unlock()
+	s.tracks = true
+}
+
 // TracksConnections reports whether the kernel tracks connections in the namespace. Tracking is on or off for the whole namespace. If it
 // is on, the table holds at least the connections between the daemons.
 //
@@ -234,6 +242,9 @@ const trackedPath = "/proc/sys/net/netfilter/nf_conntrack_count"
 func (s *NS) TracksConnections() bool {
 	s.countMu.Lock()
 	defer s.countMu.Unlock()
+	if s.tracks {
+		return true
+	}
 	if s.countFile == nil {
 		if ticker.FileAt(trackedPath) == (ticker.File{}) || s.Do(func() (err error) {
 			s.countFile, err = os.Open(trackedPath)
