@@ -69,7 +69,8 @@ type ClientAccess struct {
 // ClientGrant is the reply of GrantNetworks.
 type ClientGrant struct {
 	ClientAccess
-	Exit bool // its file leads everything into the tunnel, and need not change
+	Exit     bool   // its file leads everything into the tunnel, and need not change
+	Endpoint string `json:",omitempty"` // as in ClientConfig; the file may have another
 }
 
 // ClientRequest describes a new client.

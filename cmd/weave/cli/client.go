@@ -114,7 +114,20 @@ func (inv *invocation) enableClient(c *cli.Context) error {
 	}
 	inv.Say(fmt.Sprintf("%s may now reach only %s. %s", req.Name, strings.Join(granted.Networks, ", "), advice))
 	inv.adviseSites(granted.Sites, "leave that out")
+	inv.warnOfLoop(clientFile{}.allowed(granted.ClientAccess), granted.Endpoint)
 	return nil
+}
+
+// warnOfLoop warns if a value of AllowedIPs contains the endpoint. Only a default route is safe, because wg-quick exempts the tunnel's own
+// packets from that.
+func (inv *invocation) warnOfLoop(allowed []string, endpoint string) {
+	at, _ := netip.ParseAddrPort(endpoint) // a name is in no subnet
+	for _, text := range allowed {
+		if p, _ := netip.ParsePrefix(text); p.Bits() > 0 && p.Contains(at.Addr()) {
+			inv.Warn("%s in AllowedIPs contains the endpoint %s, so wg-quick would route the tunnel into itself: "+
+				"take that entry out, or use an Endpoint outside it", p, at.Addr())
+		}
+	}
 }
 
 // adviseSites says that a file leads to sites, if it does. In a site, the tunnel's route collides with that of the LAN.

@@ -78,7 +78,7 @@ func (inv *invocation) addClient(c *cli.Context) (err error) {
 		return inv.undoClient(c.Context, cfg.Name, err)
 	}
 	withCode := file.privateKey != nil && (c.Bool("qr") || !c.IsSet("qr") && inv.OnTerminal())
-	inv.adviseClient(c, cfg, withCode)
+	inv.adviseClient(c, file, cfg, withCode)
 	if withCode {
 		_, _ = io.WriteString(inv.Stderr, screenOf(inv.Stderr).showQR(text))
 	}
@@ -214,13 +214,15 @@ func (inv *invocation) writeClientFile(text string, image *os.File) error {
 var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
 
 // adviseClient prints the warnings about a new client, and what to do next.
-func (inv *invocation) adviseClient(c *cli.Context, cfg api.ClientConfig, withCode bool) {
+func (inv *invocation) adviseClient(c *cli.Context, file clientFile, cfg api.ClientConfig, withCode bool) {
 	if inv.OnTerminal() {
 		inv.Say("") // ends the configuration
 	}
 	for _, text := range cfg.Warnings {
 		inv.Warn("%s", text)
 	}
+	endpoint, _ := file.endpointFor(cfg) // the file has been rendered
+	inv.warnOfLoop(file.allowed(cfg.ClientAccess), endpoint)
 	if c.Bool("exit") && c.Bool("no-ipv6") {
 		inv.Warn("with --no-ipv6, the client's IPv6 traffic bypasses the tunnel")
 	}

@@ -205,7 +205,7 @@ func (c *Catalogue) GrantNetworks(ctx context.Context, req api.GrantRequest) (_ 
 	if err != nil {
 		return api.ClientGrant{}, err
 	}
-	return api.ClientGrant{ClientAccess: c.accessOf(&now), Exit: now.Exit}, nil
+	return api.ClientGrant{ClientAccess: c.accessOf(&now), Exit: now.Exit, Endpoint: c.Endpoint()}, nil
 }
 
 // enabling returns the input that admits a client again.
