@@ -31,6 +31,9 @@ type Config struct {
 	Visible func(client, a netip.Addr) bool
 	// Forwards reports whether upstream servers may be asked for a client. For other clients their names do not exist. Nil allows all.
 	Forwards func(client netip.Addr) bool
+	// Networks returns the subnets of a client's networks, by their names in lower case. The client finds a name in one of them as
+	// NAME.NETWORK. Nil means that no client has any.
+	Networks func(client netip.Addr) map[string][]netip.Prefix
 	// Known reports whether the Index is complete. Until then queries wait that would be denied. Nil means that it is.
 	Known func() bool
 	Log   *slog.Logger // nil disables logging
@@ -138,6 +141,9 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		w.out = w.q.fail(w.out, rcodeRefused)
 		return w.out, false
 	}
+	if out, early := w.resolveInNetwork(limit); out != nil || early {
+		return out, early
+	}
 	return w.resolve(w.q.name, limit)
 }
 
@@ -175,14 +181,22 @@ func (s *Server) known() bool { return s.cfg.Known == nil || s.cfg.Known() }
 
 // finish returns the answer to a client's query for which respond had none.
 func (s *Server) finish(ctx context.Context, client netip.Addr, msg []byte, limit int) []byte {
-	var q query
+	w := &worker{s: s, client: client}
+	q := &w.q
 	q.parse(msg)
+	var found []byte
+	await(ctx, func() bool {
+		var early bool
+		found, early = w.resolveInNetwork(limit)
+		return !early
+	})
+	if found != nil {
+		return found
+	}
 	if s.cfg.Index.Resolve(s.cfg.Domain, q.name, q.qtype).Verdict == dns.Forward {
 		return s.forward(ctx, msg, limit)
 	}
 	await(ctx, s.known)
-	w := &worker{s: s, client: client}
-	w.q.parse(msg)
 	if out, forward := w.resolve(w.q.name, limit); !forward {
 		return out
 	}

@@ -18,6 +18,7 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
 		Joined:   len(n.memory.Mesh.Addresses) > 0,
 		Forwards: func(segment uint16, client netip.Addr) bool { return n.containers.Forwards(segment, client) },
+		Networks: func(client netip.Addr) map[string][]netip.Prefix { return n.clients.NetworksAt(client) },
 		HealthOf: func(ownerID string) string { return n.containers.HealthForNames(ownerID) },
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {

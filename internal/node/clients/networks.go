@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/peer/clients"
@@ -34,9 +35,10 @@ type roster struct {
 	clients  *clients.View
 	networks *networks.View
 
-	of     map[string][]Membership        // by client ID
-	chosen map[netip.Addr]*clients.Status // the clients that were given networks, by their own addresses
-	seated map[netip.Addr]netip.Prefix    // the addresses of all seats that are not void
+	of      map[string][]Membership                  // by client ID
+	chosen  map[netip.Addr]*clients.Status           // the clients that were given networks, by their own addresses
+	seated  map[netip.Addr]netip.Prefix              // the addresses of all seats that are not void
+	subnets map[netip.Addr]map[string][]netip.Prefix // see NetworksAt
 }
 
 // roster returns the current roster.
@@ -45,11 +47,21 @@ func (c *Catalogue) roster() *roster {
 	if r := c.joined.Load(); r != nil && r.clients == all && r.networks == nets {
 		return r
 	}
-	r := &roster{all, nets, map[string][]Membership{}, map[netip.Addr]*clients.Status{}, map[netip.Addr]netip.Prefix{}}
+	r := &roster{
+		clients: all, networks: nets, of: map[string][]Membership{}, chosen: map[netip.Addr]*clients.Status{},
+		seated: map[netip.Addr]netip.Prefix{}, subnets: map[netip.Addr]map[string][]netip.Prefix{},
+	}
 	for i := range all.Clients {
 		s := &all.Clients[i]
 		r.of[s.ID] = memberships(&s.Client, s.Visit.Seats, nets)
+		subnets := map[string][]netip.Prefix{}
+		for _, m := range r.of[s.ID] {
+			subnets[strings.ToLower(m.Name)] = m.Subnets
+		}
 		for _, p := range s.Addrs {
+			if s.Fault == "" {
+				r.subnets[p.Addr()] = subnets
+			}
 			if len(s.Networks) > 0 && s.Fault == "" {
 				r.chosen[p.Addr()] = s
 			}
@@ -114,6 +126,10 @@ func (r *roster) addrs(id string) (out []netip.Prefix) {
 
 // Memberships returns a client's places in its networks. The caller must not modify them.
 func (c *Catalogue) Memberships(id string) []Membership { return c.roster().of[id] }
+
+// NetworksAt returns the subnets of the networks of the client with an address, by their names in lower case. It returns nil if no client
+// has the address. The caller must not modify the result.
+func (c *Catalogue) NetworksAt(a netip.Addr) map[string][]netip.Prefix { return c.roster().subnets[a] }
 
 // Seated reports whether a client has a seat at an address, so that no container may get it.
 func (c *Catalogue) Seated(a netip.Addr) bool { return c.roster().seated[a].IsValid() }

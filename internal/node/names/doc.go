@@ -5,8 +5,8 @@
 // as containers do.
 //
 // The server listens on the bridge's service addresses, which are the same on every host. Without root it listens on the same addresses
-// in the user-space network stack. --dns-listen-address overrides both. If another name server has bound port 53 on all addresses, weave
-// listens on another port and nftables redirects its queries there.
+// in the user-space network stack. --dns-listen-address overrides both. On the bridge, nftables redirects queries to another port, so that
+// port 53 stays free for other programs. The server takes port 53 only if the kernel cannot redirect.
 //
 // Containers need not ask that server. Intercept reads all their queries from a queue in their namespace (runtime/netlink/queries), answers
 // the names of their networks, and lets the rest go on. The queue ends with the daemon, so a dead daemon hides no other names. Only across an

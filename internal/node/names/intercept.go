@@ -152,6 +152,7 @@ func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.S
 	return server.New(server.Config{
 		Index: l.index, Domain: l.Cfg.Domain, TTL: l.Cfg.TTL, Upstreams: l.upstreams, Serves: serves, Known: l.Known, Log: l.Log,
 		Visible:  func(client, a netip.Addr) bool { return l.Shows(segment, client.Unmap(), a) },
+		Networks: l.Networks,
 		Forwards: func(client netip.Addr) bool { return l.Forwards == nil || l.Forwards(segment, client.Unmap()) },
 	})
 }

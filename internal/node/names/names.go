@@ -68,6 +68,8 @@ type Host struct {
 	Visible func(segment uint16, client, a netip.Addr) bool
 	// Forwards reports whether upstream servers may be asked for such a client. Nil allows all.
 	Forwards func(segment uint16, client netip.Addr) bool
+	// Networks returns the networks of a WireGuard client, as in server.Config.
+	Networks func(client netip.Addr) map[string][]netip.Prefix
 	// HealthOf returns the dns.Record.Health for an owner's records. Nil means that all are fit.
 	HealthOf func(ownerID string) string
 	Log      *slog.Logger
