@@ -91,7 +91,7 @@ func (fw *Firewall) RepairRules() error {
 	for _, w := range warnings {
 		fw.log.Debug(w)
 	}
-	return errors.Join(err, fw.repairRedirect(), fw.repairBridgeTables())
+	return errors.Join(err, fw.writeRedirect(), fw.repairBridgeTables())
 }
 
 // repairBridgeTables rewrites the tables of policies and guards that are damaged.

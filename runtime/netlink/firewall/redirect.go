@@ -122,9 +122,6 @@ func (fw *Firewall) writeRedirect() error {
 	return err
 }
 
-// repairRedirect corrects the table if another program has changed it, or if Docker's bridge has come or gone.
-func (fw *Firewall) repairRedirect() error { return fw.writeRedirect() }
-
 // hasRedirect reports whether the table is as a result of redirectBatch would leave it.
 func (fw *Firewall) hasRedirect(b *nft.Batch) (bool, error) {
 	conn, err := nft.Open(fw.ns)
