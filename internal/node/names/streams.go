@@ -16,6 +16,9 @@ import (
 
 const (
 	maxStreams = 256 // of one namespace; more go to their servers directly
+	// maxDiverted is how often a connection's first packet is diverted. If it comes again, the namespace's firewall drops it on the way to
+	// weave, and it goes to its server.
+	maxDiverted = 2
 	// connectTime bounds the wait for a server's handshake, for the client's, and for the connection that follows a truncated answer.
 	connectTime = 5 * time.Second
 )
@@ -34,7 +37,7 @@ type streams struct {
 
 // stream is a connection of the client.
 type stream struct {
-	diverted atomic.Bool
+	diverted atomic.Int32 // how often its first packet was
 	accepted chan net.Conn
 }
 
@@ -43,11 +46,11 @@ func (x *interception) connect(ctx context.Context, m queries.Query) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	switch s := x.clients[m.From]; {
-	case s != nil && s.diverted.Load():
-		x.queue.Divert(m)
-	case s != nil: // the first packet still waits
+	case s != nil && s.diverted.Load() == 0: // the first packet still waits
 		x.queue.Answer(m, nil)
-	case x.serving >= maxStreams:
+	case s != nil && s.diverted.Add(1) <= maxDiverted:
+		x.queue.Divert(m)
+	case s != nil, x.serving >= maxStreams:
 		x.queue.Pass(m)
 	default:
 		s = &stream{accepted: make(chan net.Conn)}
@@ -83,7 +86,7 @@ func (x *interception) serveStream(ctx context.Context, m queries.Query, s *stre
 			return
 		}
 	}
-	s.diverted.Store(true)
+	s.diverted.Store(1)
 	x.queue.Divert(m)
 	select {
 	case c := <-s.accepted:

@@ -27,6 +27,8 @@
 //		}
 //	}
 //
+// Further rules take answers and diverted connections past the namespace's own firewall; see deliver.go.
+//
 // A reader that is stalled would block all queries. Watch therefore adds rules that note the first unread query. The reader clears the note
 // with a packet of its own. If the note gets two seconds old, queries pass. An idle reader sends nothing:
 //

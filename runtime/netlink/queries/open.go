@@ -60,8 +60,8 @@ func Open(ns *netns.NS) (files []*os.File, err error) {
 		return files, err
 	}
 	var owner *os.File
-	err = writeRules(func(content *nft.Batch) (err error) {
-		owner, err = nft.CommitOwned(ns, content)
+	err = withQueue(func(queue nft.Expr) (err error) {
+		owner, err = nft.CommitOwned(ns, queueRules(queue))
 		return err
 	})
 	if err != nil {
@@ -70,11 +70,11 @@ func Open(ns *netns.NS) (files []*os.File, err error) {
 	return append([]*os.File{owner}, files...), nil
 }
 
-// writeRules commits the queueRules that the kernel supports.
-func writeRules(commit func(content *nft.Batch) error) error {
-	err := commit(queueRules(nft.Queue(queueNumber)))
+// withQueue calls commit with the statement for the queue that the kernel supports.
+func withQueue(commit func(queue nft.Expr) error) error {
+	err := commit(nft.Queue(queueNumber))
 	if errors.Is(err, unix.ENOENT) {
-		err = commit(queueRules(nft.QueueTarget(queueNumber)))
+		err = commit(nft.QueueTarget(queueNumber))
 	}
 	if errors.Is(err, unix.ENOENT) {
 		err = fmt.Errorf("the kernel has neither of the modules nft_queue and xt_NFQUEUE: %w", err)
@@ -89,6 +89,7 @@ func queueRules(queue nft.Expr) *nft.Batch {
 	b.Rule("output", marked(markOwn), nft.Proto(unix.IPPROTO_UDP), nft.NoTrack()) // or an answer would clash with a translated query
 	b.Rule("output", marked(markOwn), nft.Accept())
 	b.Rule("output", marked(markDiverted), nft.Accept()) // a packet that waits while Listen adds hooks passes this one again
+	deliverAnswers(b, queue)
 	for _, query := range matchQueries() {
 		b.Rule("output", query, queue)
 	}
@@ -116,8 +117,7 @@ func marked(mark uint32) nft.Expr { return nft.MetaIs(unix.NFT_META_MARK, nft.Na
 // listeners.
 func Listen(ns *netns.NS) (files []*os.File, err error) {
 	defer closeOnError(&files, &err)
-	b := nft.Table{Family: nft.FamilyInet, Name: TablePrefix + "-tcp"}.Owned().Batch()
-	b.AddBaseChain("output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT - 2}) // before Docker's rules
+	var listeners []netip.AddrPort
 	err = ns.Do(func() error {
 		for _, a := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 11}), netip.IPv6Loopback()} {
 			l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(a, 0)))
@@ -127,8 +127,7 @@ func Listen(ns *netns.NS) (files []*os.File, err error) {
 			if err != nil {
 				return err
 			}
-			b.Rule("output", marked(markDiverted), nft.IPOf(a).Match(), nft.Proto(unix.IPPROTO_TCP),
-				nft.DNAT(netip.AddrPortFrom(a, uint16(l.Addr().(*net.TCPAddr).Port))))
+			listeners = append(listeners, netip.AddrPortFrom(a, uint16(l.Addr().(*net.TCPAddr).Port)))
 			f, err := l.File()
 			if _ = l.Close(); err != nil {
 				return err
@@ -140,11 +139,26 @@ func Listen(ns *netns.NS) (files []*os.File, err error) {
 	if err != nil {
 		return files, err
 	}
-	owner, err := nft.CommitOwned(ns, b)
+	var owner *os.File
+	err = withQueue(func(queue nft.Expr) (err error) {
+		owner, err = nft.CommitOwned(ns, divertRules(queue, listeners))
+		return err
+	})
 	if err != nil {
 		return files, err
 	}
 	return append([]*os.File{owner}, files...), nil
+}
+
+// divertRules returns the content of the table that leads connections to the listeners.
+func divertRules(queue nft.Expr, listeners []netip.AddrPort) *nft.Batch {
+	b := nft.Table{Family: nft.FamilyInet, Name: TablePrefix + "-tcp"}.Owned().Batch()
+	b.AddBaseChain("output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT - 2}) // before Docker's rules
+	for _, at := range listeners {
+		b.Rule("output", marked(markDiverted), nft.IPOf(at.Addr()).Match(), nft.Proto(unix.IPPROTO_TCP), nft.DNAT(at))
+	}
+	deliverStreams(b, queue, listeners)
+	return b
 }
 
 func closeOnError(files *[]*os.File, err *error) {

@@ -75,8 +75,8 @@ func TestDatagrams(t *testing.T) {
 			return m
 		}
 		q.Answer(ask(), []byte("odd"))
+		q.PutBack(ask()) // its Read delivers the answer
 		read(t, client, "odd")
-		q.PutBack(ask())
 		again, err := q.Read()
 		must(t, err)
 		q.Pass(again)
@@ -99,6 +99,24 @@ func TestDatagrams(t *testing.T) {
 				t.Fatalf("tables are left: %v, %v", left, err)
 			}
 		}
+	})
+}
+
+// Queries that do not fit into the queue go on to their server.
+func TestOverflow(t *testing.T) {
+	eachFamily(t, func(t *testing.T, ns *netns.NS, _ *Queue, files []*os.File, server netip.AddrPort) {
+		must(t, control(files[1], func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, 0) }))
+		var own *net.UDPConn
+		must(t, ns.Do(func() (err error) {
+			own, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(server))
+			return err
+		}))
+		defer own.Close()
+		for range 50 {
+			_, err := own.WriteToUDPAddrPort([]byte(question), server)
+			must(t, err)
+		}
+		read(t, own, question)
 	})
 }
 

@@ -22,7 +22,7 @@ const (
 	attrCommand, attrParams, attrLength, attrMask, attrFlags      = 1, 2, 3, 4, 5
 	flagFailOpen                                                  = 1
 	commandBind, copyPacket                                       = 1, 2
-	verdictDrop, verdictAccept, verdictRepeat                     = 0, 1, 4
+	verdictDrop, verdictAccept, verdictRepeat, verdictStop        = 0, 1, 4, 5
 
 	headerSize = unix.NLMSG_HDRLEN + 4 // with struct nfgenmsg
 )
@@ -112,7 +112,7 @@ type Query struct {
 	Stream   bool   // it opens a connection
 	Message  []byte // valid until the next Read
 
-	id, link uint32
+	id, link, mark uint32
 }
 
 // Read waits for the next query. After Stop it returns os.ErrDeadlineExceeded.
@@ -127,17 +127,21 @@ func (q *Queue) Read() (Query, error) {
 		if !ok { // the error for a verdict on a packet that the kernel has flushed
 			continue
 		}
-		if m.parse(packet) {
+		switch {
+		case isOwn(m.mark):
+			q.verdict(m, verdictStop, 0)
+		case m.parse(packet):
 			return m, nil
+		default:
+			q.Pass(m)
 		}
-		q.Pass(m)
 	}
 }
 
 // Stop ends Read. Unread queries stay in the queue.
 func (q *Queue) Stop() { _ = q.file.SetReadDeadline(time.Unix(1, 0)) }
 
-// parseMessage returns the ID, the interface and the bytes of a queued packet.
+// parseMessage returns the ID, the interface, the mark and the bytes of a queued packet.
 func parseMessage(b []byte) (m Query, packet []byte, ok bool) {
 	if len(b) < headerSize || binary.NativeEndian.Uint16(b[4:]) != unix.NFNL_SUBSYS_QUEUE<<8|msgPacket {
 		return m, nil, false
@@ -152,6 +156,8 @@ func parseMessage(b []byte) (m Query, packet []byte, ok bool) {
 			packet = data
 		case kind == attrPacketHeader && len(data) >= 4:
 			m.id, ok = binary.BigEndian.Uint32(data), true
+		case kind == attrMark && len(data) >= 4:
+			m.mark = binary.BigEndian.Uint32(data)
 		case kind == attrOut && len(data) >= 4:
 			m.link = binary.BigEndian.Uint32(data)
 		}
@@ -188,8 +194,20 @@ func (q *Queue) Answer(m Query, answer []byte) {
 		return
 	}
 	_ = control(q.answers[socket], func(fd int) error {
-		return unix.Sendto(fd, datagram(m.To, m.From, answer), 0, sockaddr(netip.AddrPortFrom(client, 0), m.link))
+		packet, to := datagram(m.To, m.From, answer), sockaddr(netip.AddrPortFrom(client, 0), m.link)
+		if err := unix.Sendto(fd, packet, 0, to); err != unix.EPERM {
+			return err
+		}
+		return unix.Sendmsg(fd, packet, withMark(markRefused), to, 0)
 	})
+}
+
+// withMark returns the control message that gives a packet a mark.
+func withMark(mark uint32) []byte {
+	h := unix.Cmsghdr{Level: unix.SOL_SOCKET, Type: unix.SO_MARK}
+	h.SetLen(unix.CmsgLen(4))
+	b, _ := binary.Append(nil, binary.NativeEndian, h) // it has a fixed size
+	return binary.NativeEndian.AppendUint32(b, mark)
 }
 
 // sockaddr converts an address. link is the interface of a link-local one.

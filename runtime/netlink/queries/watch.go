@@ -60,11 +60,11 @@ func (q *Queue) Watch() error {
 // takeOver replaces the table of release 0.4.0, whose name keeps a saved ruleset from loading. watch completes the new table.
 func (q *Queue) takeOver(watch *nft.Batch) error {
 	old := nft.Table{Family: table.Family, Name: TablePrefix}
-	err := writeRules(func(content *nft.Batch) error {
+	err := withQueue(func(queue nft.Expr) error {
 		b, flush := table.Batch(), old.Batch()
 		flush.FlushTable()
 		b.AddOwnedTable()
-		for _, part := range []*nft.Batch{content, watch, flush} {
+		for _, part := range []*nft.Batch{queueRules(queue), watch, flush} {
 			b.Append(part)
 		}
 		return nft.CommitAs(q.owner, b)
