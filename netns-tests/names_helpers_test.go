@@ -30,7 +30,7 @@ type outsideServer struct {
 }
 
 // serveOutside runs a name server at an address of a host, on UDP. It resolves nas in lanDomain and every name under example.com to
-// addr, and no other names.
+// addr, with some records of other types, and no other names.
 func serveOutside(t *testing.T, h *lab.Host, at, addr string) *outsideServer {
 	t.Helper()
 	var udp net.PacketConn
@@ -51,6 +51,12 @@ func serveOutside(t *testing.T, h *lab.Host, at, addr string) *outsideServer {
 			r.Rcode = mdns.RcodeNameError
 		case q.Question[0].Qtype == mdns.TypeA:
 			r.Answer = []mdns.RR{&mdns.A{Hdr: mdns.RR_Header{Name: name, Rrtype: mdns.TypeA, Class: mdns.ClassINET, Ttl: 1}, A: net.ParseIP(addr)}}
+		default:
+			kind := mdns.TypeToString[q.Question[0].Qtype]
+			if data, ok := map[string]string{"TXT": "", "MX": "1", "SRV": "0 1 143", "CAA": "0 issue"}[kind]; ok {
+				rr, _ := mdns.NewRR(fmt.Sprintf("%s 1 %s %s %s.example.net", name, kind, data, addr))
+				r.Answer = []mdns.RR{rr}
+			}
 		}
 		_ = w.WriteMsg(r)
 	})
@@ -155,9 +161,12 @@ func (a *asker) dial(transport, addr, port string) (conn net.Conn, err error) {
 
 // ask asks the container's servers in order until one knows the answer. It returns the data of the records, sorted and joined by spaces,
 // or the reason why there are none.
-func (a *asker) ask(q question) string {
+func (a *asker) ask(q question) string { return a.askAt(a.servers(), q) }
+
+// askAt is like ask with the given servers.
+func (a *asker) askAt(servers []string, q question) string {
 	result := noAnswer
-	for _, server := range a.servers() {
+	for _, server := range servers {
 		conn, err := a.dial(q.transport, server, "53")
 		if err != nil {
 			continue

@@ -1,0 +1,319 @@
+package netnstests
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	mdns "github.com/miekg/dns"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// Two projects that each have an api and a cache. They share the networks zone, which has their driver, and yard, which is a bridge.
+const (
+	shopFile = `
+services:
+  web: {IMAGE, networks: [default, zone, yard] LINKS}
+  api: {IMAGE, networks: {default: {aliases: [mail.example.com]}, zone: {}}}
+  mydb: {IMAGE}
+  db: {IMAGE}
+  cache: {IMAGE, networks: [local, zone]}
+networks: {default: {driver: DRIVER}, local: {driver: bridge}, zone: {external: true}, yard: {external: true}}
+`
+	blogFile = `
+services:
+  api: {IMAGE, networks: {zone: {aliases: [cache]}, yard: {}}}
+networks: {zone: {external: true}, yard: {external: true}}
+`
+)
+
+// projectSite runs the projects, on two hosts with weave or on one without.
+type projectSite struct {
+	near, far engineHost
+	driver    string
+	other     string // a name server that no container has as its own
+	outside   *lab.Host
+}
+
+// Projects on two hosts get the answers that they get on one host's bridges.
+func TestEngineProjectNames(t *testing.T) {
+	area.In(t, area.Engines)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "docker-compose", "podman", "runc", "busybox", "nft")
+	for _, engine := range []string{"docker", "podman"} {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			woven, twin := startProjects(t, engine)
+			t.Run("networks", func(t *testing.T) { compareNetworks(t, woven, twin) })
+			t.Run("records", func(t *testing.T) { compareRecords(t, woven, twin, "shop-mydb-1") })
+			t.Run("firewall", func(t *testing.T) { compareBehindFirewall(t, woven, twin) })
+			for _, s := range []*projectSite{twin, woven} {
+				t.Run("cluster with "+s.driver, s.formsCluster)
+				t.Run("burst with "+s.driver, s.passesBurst)
+				if engine == "docker" {
+					t.Run("links with "+s.driver, s.followsLinks)
+					t.Run("order with "+s.driver, s.followsOrder)
+					t.Run("search with "+s.driver, s.prefersContainers)
+				}
+			}
+		})
+	}
+}
+
+func startProjects(t *testing.T, engine string) (woven, twin *projectSite) {
+	const own, other = "10.99.0.100", "10.99.0.101"
+	ms := machines(t, 4)
+	outside := ms[3].Host
+	for at, answer := range map[string]string{own: ordinaryAnswer, other: chosenAnswer} {
+		must(t, outside.AddAddr("eth0", at+"/24"))
+		serveOutsideWithTCP(t, outside, at, answer)
+	}
+	var hosts []engineHost
+	for i, m := range ms[:3] {
+		h := engineHost{Machine: m, engine: engine}
+		good(t, m.Run("ip", "route", "add", "default", "via", outside.IP))
+		writeOn(t, m, "/etc/resolv.conf", "nameserver "+own+"\nsearch "+lanDomain+"\n")
+		if i < 2 && engine == "podman" { // before its service, which reads the configuration once
+			good(t, h.launch(ms[0].Host.IP))
+			good(t, h.weave("setup-podman"))
+		}
+		if h.startEngine(t); i < 2 && engine == "docker" {
+			good(t, h.launch(ms[0].Host.IP))
+		}
+		h.importImage(t)
+		good(t, h.client("network", "create", "--subnet", "172.29.0.0/24", "yard"))
+		hosts = append(hosts, h)
+	}
+	woven, twin = &projectSite{hosts[0], hosts[1], "weavemesh", other, outside}, &projectSite{hosts[2], hosts[2], "bridge", other, outside}
+	for _, s := range []*projectSite{woven, twin} {
+		good(t, s.near.client("network", "create", "-d", s.driver, "zone"))
+		s.up(t, s.near, "shop", shopFile, "web mydb cache")
+		s.up(t, s.near, "blog", blogFile, "api")
+		if engine == "podman" {
+			good(t, s.far.client("network", "create", "--ignore", "-d", s.driver, "zone"))
+		} else {
+			succeeds(t, s.far.client, "network", "inspect", "zone", "shop_default")
+		}
+		s.up(t, s.far, "shop", shopFile, "api db cache")
+	}
+	prints(t, "^10|^172", woven.near.weave, "dns-lookup", "mail.example.com.weave.local")
+	return woven, twin
+}
+
+func (s *projectSite) up(t *testing.T, h engineHost, project, file, services string) {
+	t.Helper()
+	links, socket := `, links: ["mydb:db"]`, "/run/docker.sock"
+	if h.engine == "podman" {
+		links, socket = "", "/run/podman/podman.sock"
+	}
+	writeOn(t, h.Machine, "/run/compose.yaml", strings.NewReplacer("IMAGE", "image: "+lab.ImageName, "DRIVER", s.driver, "LINKS", links).Replace(file))
+	good(t, h.RunEnv([]string{"DOCKER_HOST=unix://" + socket}, "", words("docker-compose -f /run/compose.yaml -p %s up -d --no-deps %s", project, services)...))
+}
+
+// naming returns a function that replaces the addresses in a result by the names of their containers.
+func (s *projectSite) naming(t *testing.T) func(result string) string {
+	names := map[string]string{}
+	for _, h := range slices.Compact([]engineHost{s.far, s.near}) { // bridges on both may have the same addresses
+		inspect := []string{"inspect", "-f", "{{.Name}}{{range .NetworkSettings.Networks}} {{.IPAddress}}{{end}}"}
+		for line := range strings.Lines(good(t, h.client(append(inspect, strings.Fields(good(t, h.client("ps", "-q")))...)...))) {
+			fields := strings.Fields(line)
+			for _, addr := range fields[1:] {
+				names[addr] = strings.TrimPrefix(fields[0], "/")
+			}
+		}
+	}
+	return func(result string) string {
+		var all []string
+		for addr := range strings.FieldsSeq(result) {
+			if all = append(all, names[addr]); names[addr] == "" {
+				return result
+			}
+		}
+		return sortedList(all...)
+	}
+}
+
+// finds waits until names lead a container of the near host to these containers.
+func (s *projectSite) finds(t *testing.T, from string, want map[string]string) {
+	t.Helper()
+	c, named := enter(t, s.near, from)[0], s.naming(t)
+	eventually(t, soon, func() error {
+		for name, containers := range want {
+			for _, q := range []question{forA(name), forA(name).byTCP()} {
+				got := named(c.ask(q))
+				if s.driver == "bridge" && s.near.engine == "podman" && strings.Contains(got, containers) { // it lists all networks, in no set order
+					continue
+				}
+				if got != containers {
+					return fmt.Errorf("%v in %s with %s: %s, want %s", q, from, s.driver, got, containers)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+func compareNetworks(t *testing.T, woven, twin *projectSite) {
+	for _, s := range []*projectSite{twin, woven} {
+		s.finds(t, "shop-web-1", map[string]string{"api": "shop-api-1", "blog-api-1": "blog-api-1"})
+		s.finds(t, "shop-mydb-1", map[string]string{"api": "shop-api-1", "db": "shop-db-1", "blog-api-1": noSuchName})
+	}
+	twin.finds(t, "shop-cache-1", map[string]string{"cache": "shop-cache-1"})
+	woven.finds(t, "shop-cache-1", map[string]string{"cache": "shop-cache-1 shop-cache-1"}) // with the far host's replica
+	woven.finds(t, "shop-web-1", map[string]string{"api.weave.local": "shop-api-1", "api.zone": "blog-api-1 shop-api-1"})
+	if got := woven.naming(t)(lookedUp(enter(t, woven.near, "shop-web-1")[0].lookUp("api"), "api")); got != "shop-api-1" {
+		t.Errorf("the C library finds %s under api", got)
+	}
+}
+
+// compareRecords compares the answers to every kind of question, by both transports, from the container's own server and from another.
+func compareRecords(t *testing.T, woven, twin *projectSite, from string) {
+	var questions []question
+	for _, name := range []string{"api", "web", "mail.example.com", "_imap._tcp.mail.example.com", "tasks.mail.example.com", outsideName} {
+		for kind := range strings.FieldsSeq("A AAAA MX TXT SRV CAA CNAME NS SOA HTTPS ANY") {
+			q := forA(name).as(mdns.StringToType[kind])
+			questions = append(questions, q, q.byTCP())
+		}
+	}
+	ours, twins := enter(t, woven.near, from)[0], enter(t, twin.near, from)[0]
+	ourNames, twinNames := woven.naming(t), twin.naming(t)
+	for _, q := range questions {
+		for _, servers := range [][2][]string{{ours.servers(), twins.servers()}, {{woven.other}, {twin.other}}} {
+			if got, want := ourNames(ours.askAt(servers[0], q)), twinNames(twins.askAt(servers[1], q)); got != want || want == noAnswer {
+				t.Fatalf("%v at %v: %s; the twin gets %s", q, servers[0], got, want)
+			}
+		}
+	}
+}
+
+// compareBehindFirewall gives a container a firewall that lets it ask name servers, and nothing else.
+func compareBehindFirewall(t *testing.T, woven, twin *projectSite) {
+	const docker = "ct original ip daddr 127.0.0.11 accept" // its server has another port
+	for _, s := range []*projectSite{twin, woven} {
+		c := enter(t, s.near, "shop-mydb-1")[0]
+		system(t, c.NS, "nft", fmt.Sprintf(`table inet own {
+			chain in { type filter hook input priority 0; policy drop; ct state established accept; %s; }
+			chain out { type filter hook output priority 0; policy drop; ct state established accept; %[1]s; th dport 53 accept; }
+		}`, docker))
+	}
+	compareRecords(t, woven, twin, "shop-mydb-1")
+}
+
+// formsCluster starts three replicas, each of which turns healthy once it sees all.
+func (s *projectSite) formsCluster(t *testing.T) {
+	const all = "node1 node2 node3"
+	hosts := []engineHost{s.near, s.near, s.far}
+	interval := map[string]string{"docker": "500ms", "podman": "disable"}[s.near.engine]
+	for i, h := range hosts {
+		good(t, h.client(append(words("run -d --name node%d --network shop_default --network-alias node --health-interval %s", i+1, interval),
+			"--health-cmd", "test -e /formed", lab.ImageName)...))
+		defer h.client("kill", fmt.Sprint("node", i+1))
+	}
+	for i, h := range hosts {
+		name, there := fmt.Sprint("node", i+1), *s
+		if h == s.far {
+			there.near, there.far = s.far, s.near
+		}
+		there.finds(t, name, map[string]string{"node": all})
+		if good(t, h.in(name)("touch", "/formed")); h.engine == "podman" { // it has no timer here
+			good(t, h.client("healthcheck", "run", name))
+		}
+		prints(t, "^healthy$", h.client, "inspect", "-f", "{{.State.Health.Status}}", name)
+		if s.driver != "bridge" {
+			s.finds(t, "shop-web-1", map[string]string{"node": sortedList(strings.Fields(all)[:i+1]...), "tasks.node": all})
+		}
+	}
+}
+
+// passesBurst sends queries faster than the daemon reads them.
+func (s *projectSite) passesBurst(t *testing.T) {
+	const sockets, each = 40, 50
+	var server *net.UDPConn
+	must(t, s.outside.Do(func() (err error) {
+		server, err = net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(s.outside.IP), Port: 53})
+		return err
+	}))
+	defer server.Close()
+	raw, err := server.SyscallConn()
+	must(t, err)
+	must(t, raw.Control(func(fd uintptr) { must(t, unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20)) }))
+	c := enter(t, s.near, "shop-web-1")[0]
+	send := func(n int) {
+		conn, err := c.dial("udp", s.outside.IP, "53")
+		must(t, err)
+		t.Cleanup(func() { conn.Close() })
+		for range n {
+			must(t, (&mdns.Conn{Conn: conn}).WriteMsg(new(mdns.Msg).SetQuestion(outsideName+".", mdns.TypeA)))
+		}
+	}
+	receive := func(n int) {
+		must(t, server.SetReadDeadline(time.Now().Add(soon)))
+		for i := range n {
+			if _, err := server.Read(make([]byte, 512)); err != nil {
+				t.Fatalf("%d of %d queries have arrived: %v", i, n, err)
+			}
+		}
+	}
+	send(1) // resolves the neighbours on the way
+	receive(1)
+	signal := func(unix.Signal) {}
+	if s.driver != "bridge" {
+		pid := listenerOf(t, s.near.Path("/run/weave/weave-api.sock"))
+		signal = func(sig unix.Signal) { must(t, unix.Kill(pid, sig)) }
+	}
+	signal(unix.SIGSTOP)
+	for range sockets {
+		send(each)
+	}
+	signal(unix.SIGCONT)
+	receive(sockets * each)
+}
+
+// followsLinks checks that links beat names, from a container's first query on, and that they lead to other hosts.
+func (s *projectSite) followsLinks(t *testing.T) {
+	s.finds(t, "shop-web-1", map[string]string{"db": "shop-mydb-1", "db.shop_default": "shop-mydb-1"})
+	first := good(t, s.near.client(append(words("run --rm --network shop_default --link shop-api-1:db %s sh -c", lab.ImageName), lookUpScript("db"))...))
+	if got := s.naming(t)(lookedUp(first, "db")); got != "shop-api-1" {
+		t.Errorf("the first query for a link finds %s", got)
+	}
+}
+
+// followsOrder checks which of Docker's networks is the first.
+func (s *projectSite) followsOrder(t *testing.T) {
+	for _, c := range []struct{ network, create, connect, want string }{
+		{"aa", "--internal", "", "shop-api-1"},
+		{"ab", "", "", "blog-api-1"},
+		{"zz", "", "--gw-priority 1", "blog-api-1"},
+	} {
+		good(t, s.near.client(words("network create -d %s %s %s", s.driver, c.create, c.network)...))
+		good(t, s.near.client(words("network connect --alias api --alias in-%s %[1]s blog-api-1", c.network)...))
+		good(t, s.near.client(words("network connect %s %s shop-web-1", c.connect, c.network)...))
+		s.finds(t, "shop-web-1", map[string]string{"in-" + c.network: "blog-api-1", "api": c.want})
+		good(t, s.near.client("network", "disconnect", c.network, "shop-web-1"))
+	}
+}
+
+// prefersContainers checks that a container's short name beats a record in the host's search domain, which keeps its full name.
+func (s *projectSite) prefersContainers(t *testing.T) {
+	joins, subnet := "--label weave=true", "10.32.0.0/12"
+	if s.driver == "bridge" {
+		joins, subnet = "--network yard", "172.29.0.0/24"
+	}
+	good(t, s.far.client(words("run -d --name nas %s %s", joins, lab.ImageName)...))
+	good(t, s.near.client(words("run -d --name seeker %s %s", joins, lab.ImageName)...))
+	nas, c := enter(t, s.far, "nas")[0].addressIn(t, subnet), enter(t, s.near, "seeker")[0]
+	eventually(t, soon, func() error {
+		if out := c.lookUp("nas", "nas."+lanDomain); lookedUp(out, "nas") != nas || lookedUp(out, "nas."+lanDomain) != ordinaryAnswer {
+			return fmt.Errorf("want %s and %s:\n%s", nas, ordinaryAnswer, out)
+		}
+		return nil
+	})
+	good(t, s.near.client("network", "connect", "shop_local", "seeker")) // Docker must still update resolv.conf
+	s.finds(t, "seeker", map[string]string{"shop-cache-1": "shop-cache-1"})
+}
