@@ -81,7 +81,7 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	if len(old) == 0 {
 		r.Warnings = append(r.Warnings, "the network had that password already, so none is retired")
 	}
-	return h.confirm(ctx, next.ID, r)
+	return h.confirm(ctx, next.ID, peer.IDsOf(old), r)
 }
 
 // droppedOut returns the nicknames of the hosts that were reachable, and no longer are.
@@ -154,10 +154,12 @@ func (h *Hosts) begin(ctx context.Context, key []byte) ([]byte, error) {
 	return peer.MarshalSecrets(old), err
 }
 
-// confirm waits until the hosts that have the new password accept no other, and completes the reply.
-func (h *Hosts) confirm(ctx context.Context, next peer.SecretID, r api.Rotation) (api.Rotation, error) {
+// confirm waits until the hosts that have the new password accept none of the old ones, and completes the reply. Another host's rotation
+// may have added a further one by then.
+func (h *Hosts) confirm(ctx context.Context, next peer.SecretID, old []peer.SecretID, r api.Rotation) (api.Rotation, error) {
 	lax := func(p *peer.PeerView) bool { return len(p.Secrets) > 1 && slices.Contains(p.Secrets, next) }
-	if late := h.await(ctx, func(p *peer.PeerView) bool { return lax(p) && !isEarlier(p) }); len(late) > 0 {
+	isOld := func(id peer.SecretID) bool { return slices.Contains(old, id) }
+	if late := h.await(ctx, func(p *peer.PeerView) bool { return lax(p) && !isEarlier(p) && slices.ContainsFunc(p.Secrets, isOld) }); len(late) > 0 {
 		return r, api.Invalid("these hosts still accept an old password: " + api.Listed(late) + "\n'weave status' there may say why.")
 	}
 	for _, p := range h.Mesh.View.Load().Peers {
@@ -165,7 +167,7 @@ func (h *Hosts) confirm(ctx context.Context, next peer.SecretID, r api.Rotation)
 			r.Hosts++
 		}
 		for _, id := range p.Secrets {
-			if lax(p) && id != next {
+			if lax(p) && isEarlier(p) && id != next {
 				r.Warnings = append(r.Warnings, fmt.Sprintf("%s runs an earlier release, and admits hosts with the old password until it is upgraded or runs "+
 					"'weave password retire %s'. After a theft, upgrade it and rotate again", p.Nickname, id))
 			}
