@@ -107,12 +107,16 @@ func (c asker) Has(a netip.Addr) bool { return slices.Contains(addrsOf(addresses
 
 // Uses holds for every server of a plain process, whose resolv.conf is mostly the host's.
 func (c asker) Uses(server netip.Addr) bool {
-	return !slices.ContainsFunc(c.ports(), func(p ports.Port) bool { return runtime.IsEngineID(p.ID) }) || c.own.has(c.target, server)
+	ofEngine := func(p ports.Port) bool { return runtime.IsEngineID(p.ID) }
+	return c.embedded(server) || !slices.ContainsFunc(c.ports(), ofEngine) || c.own.has(c.target, server)
 }
 
-// Denies holds for MX at Docker's server, which so tells mail programs to use the addresses.
 func (c asker) Denies(server netip.Addr, qtype uint16) bool {
-	return qtype == dns.TypeMX && server == runtime.DockerResolver()
+	return qtype == dns.TypeMX && c.embedded(server)
+}
+
+func (cs *Containers) embedded(server netip.Addr) bool {
+	return slices.ContainsFunc(cs.quirks, func(q engineQuirks) bool { return q.Embeds(server) })
 }
 
 func (c asker) Suffixes() []string {

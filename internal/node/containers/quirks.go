@@ -2,6 +2,7 @@ package containers
 
 import (
 	"context"
+	"net/netip"
 
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
@@ -40,6 +41,9 @@ type Quirks interface {
 	Unsure(p ports.Port, engine string) bool
 	// Domain returns the domain that the engine appends to short names in all networks, or "".
 	Domain() string
+	// Embeds reports whether an address is that of the engine's name server inside containers. Such a server answers a query of type MX for
+	// a container without records, so that mail goes to the container's addresses.
+	Embeds(server netip.Addr) bool
 }
 
 // A Neighbour is a container that an engine resolves a name to.
@@ -65,6 +69,7 @@ func (NoQuirks) Neighbours(string, string) ([]Neighbour, bool)        { return n
 func (NoQuirks) SearchOrder(string) []runtime.Endpoint                { return nil }
 func (NoQuirks) Unsure(ports.Port, string) bool                       { return false }
 func (NoQuirks) Domain() string                                       { return "" }
+func (NoQuirks) Embeds(netip.Addr) bool                               { return false }
 
 type engineQuirks struct {
 	Quirks

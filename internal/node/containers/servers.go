@@ -58,7 +58,7 @@ type ownServers struct {
 func (o *ownServers) has(t runtime.Target, a netip.Addr) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if a == runtime.DockerResolver() || slices.Contains(o.seen, a) {
+	if slices.Contains(o.seen, a) {
 		return true
 	}
 	if !o.main.In(t) {

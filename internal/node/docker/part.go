@@ -167,6 +167,9 @@ func (d *Part) Ended(id string) { d.local.set(id, nil, nil) }
 // Domain implements containers.Quirks.
 func (d *Part) Domain() string { return "" }
 
+// Embeds implements containers.Quirks.
+func (d *Part) Embeds(server netip.Addr) bool { return server == runtime.DockerResolver() }
+
 // Network implements containers.Quirks. A swarm's network has its ID in the swarm as its name in the catalogue.
 func (d *Part) Network(e ports.Endpoint) (id string, ok bool) {
 	if nets := d.nets.Load(); e.Driver == ports.Docker && nets != nil {
