@@ -34,9 +34,13 @@ func deliverAnswers(b *nft.Batch, queue nft.Expr) {
 	}
 }
 
+// deliverChain is the chain of streamTable that queues a packet.
+const deliverChain = "deliver"
+
 // deliverStreams adds the rules for the first packet of a diverted connection. On its way out only root's is queued: Dial has shown that the
 // firewall lets root reach the server, but it may keep other users away.
-func deliverStreams(b *nft.Batch, queue nft.Expr, listeners []netip.AddrPort) {
+func deliverStreams(b *nft.Batch, listeners []netip.AddrPort) {
+	queue := nft.Goto(deliverChain)
 	b.AddBaseChain("translated", nft.Hook{Num: nft.Output, Priority: nft.PriorityDNAT + 1})
 	b.AddBaseChain("input", nft.Hook{Num: nft.Input, Priority: nft.PriorityRaw})
 	for _, at := range listeners {

@@ -17,7 +17,10 @@ import (
 // TablePrefix begins the names of this package's tables.
 const TablePrefix = "weave-names"
 
-var table = nft.Table{Family: nft.FamilyInet, Name: TablePrefix}.Owned()
+var (
+	table       = nft.Table{Family: nft.FamilyInet, Name: TablePrefix}.Owned()
+	streamTable = nft.Table{Family: nft.FamilyInet, Name: TablePrefix + "-tcp"}.Owned()
+)
 
 const (
 	port         = 53
@@ -141,23 +144,26 @@ func Listen(ns *netns.NS) (files []*os.File, err error) {
 	}
 	var owner *os.File
 	err = withQueue(func(queue nft.Expr) (err error) {
-		owner, err = nft.CommitOwned(ns, divertRules(queue, listeners))
+		b := streamTable.Batch() // without hooks: when the kernel undoes one after a failure, it drops all queued packets
+		b.AddChain(deliverChain)
+		b.Rule(deliverChain, queue)
+		owner, err = nft.CommitOwned(ns, b)
 		return err
 	})
 	if err != nil {
 		return files, err
 	}
-	return append([]*os.File{owner}, files...), nil
+	return append([]*os.File{owner}, files...), nft.CommitAs(owner, divertRules(listeners))
 }
 
-// divertRules returns the content of the table that leads connections to the listeners.
-func divertRules(queue nft.Expr, listeners []netip.AddrPort) *nft.Batch {
-	b := nft.Table{Family: nft.FamilyInet, Name: TablePrefix + "-tcp"}.Owned().Batch()
+// divertRules returns the chains that lead connections to the listeners.
+func divertRules(listeners []netip.AddrPort) *nft.Batch {
+	b := streamTable.Batch()
 	b.AddBaseChain("output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT - 2}) // before Docker's rules
 	for _, at := range listeners {
 		b.Rule("output", marked(markDiverted), nft.IPOf(at.Addr()).Match(), nft.Proto(unix.IPPROTO_TCP), nft.DNAT(at))
 	}
-	deliverStreams(b, queue, listeners)
+	deliverStreams(b, listeners)
 	return b
 }
 

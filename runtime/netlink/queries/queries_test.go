@@ -106,18 +106,48 @@ func TestDatagrams(t *testing.T) {
 func TestOverflow(t *testing.T) {
 	eachFamily(t, func(t *testing.T, ns *netns.NS, _ *Queue, files []*os.File, server netip.AddrPort) {
 		must(t, control(files[1], func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, 0) }))
-		var own *net.UDPConn
-		must(t, ns.Do(func() (err error) {
-			own, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(server))
-			return err
-		}))
-		defer own.Close()
+		own := listenUDP(t, ns, server)
 		for range 50 {
 			_, err := own.WriteToUDPAddrPort([]byte(question), server)
 			must(t, err)
 		}
 		read(t, own, question)
 	})
+}
+
+// Listen loses no waiting packet. The first connection's would be sent again only after a second.
+func TestListenKeepsQueue(t *testing.T) {
+	other, err := netns.Open(nstest.New(t, nil))
+	must(t, err)
+	defer other.Close()
+	for _, open := range []func(*netns.NS) ([]*os.File, error){Open, Listen} { // the kernel flushes a queue when it loads modules
+		files, err := open(other)
+		must(t, err)
+		Close(files)
+	}
+	eachFamily(t, func(t *testing.T, ns *netns.NS, q *Queue, _ []*os.File, server netip.AddrPort) {
+		own := listenUDP(t, ns, server)
+		_, failed := own.WriteToUDPAddrPort([]byte(question), server)
+		files, err := Listen(ns)
+		must(t, failed, err)
+		defer Close(files)
+		go func() {
+			for m, err := q.Read(); err == nil; m, err = q.Read() {
+				q.Pass(m)
+			}
+		}()
+		read(t, own, question)
+	})
+}
+
+func listenUDP(t *testing.T, ns *netns.NS, at netip.AddrPort) (c *net.UDPConn) {
+	t.Helper()
+	must(t, ns.Do(func() (err error) {
+		c, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(at))
+		return err
+	}))
+	t.Cleanup(func() { c.Close() })
+	return c
 }
 
 // A connection is diverted to a listener, and Dial reaches the server itself.
