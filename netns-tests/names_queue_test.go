@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -146,6 +147,32 @@ func TestQueriesReusePorts(t *testing.T) {
 			}
 		}
 		run(t, h, "detach", "10.2.1.1/24", pid)
+	}
+}
+
+// Connections from one port to two servers meet at weave's listener, where the kernel gives the second another port.
+func TestQueriesShareAPort(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	launch(t, h)
+	c, err := newUser(t, h).NewBox()
+	must(t, err)
+	run(t, h, "attach", "10.2.1.1/24", strconv.Itoa(c.PID))
+	reuse := func(_, _ string, raw syscall.RawConn) error {
+		return raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
+	}
+	for server, rcode := range map[string]int{"127.0.0.53": mdns.RcodeNotAuth, "127.0.0.54": mdns.RcodeNotZone, "[::1]": mdns.RcodeYXDomain} {
+		serveCode(t, c.NS, server, rcode)
+		var conn net.Conn
+		must(t, c.Do(func() (err error) {
+			conn, err = (&net.Dialer{LocalAddr: &net.TCPAddr{Port: 5300}, Control: reuse, Timeout: soon}).Dial("tcp", server+":53")
+			return err
+		}))
+		defer conn.Close()
+		if m, _, err := exchangeOn(conn, forA(outsideName)); err != nil || m.Rcode != rcode {
+			t.Errorf("%s: %v, %v; want the code %d", server, m, err, rcode)
+		}
 	}
 }
 

@@ -69,7 +69,7 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 	if err := x.queue.Watch(); err != nil {
 		l.Log.Debug("cannot watch a container's DNS queue; its queries will block if the daemon stalls", "container", c.Addr(), "err", err)
 	}
-	x.clients = map[netip.AddrPort]*stream{}
+	x.clients = map[streamKey]*stream{}
 	var ctx context.Context
 	ctx, x.end = context.WithCancel(context.Background())
 	all.mu.Lock()

@@ -31,8 +31,14 @@ type streams struct {
 	listens  bool       // guarded by entering
 
 	mu      sync.Mutex
-	clients map[netip.AddrPort]*stream // until they are accepted: a client may use its port again before its stream has ended
-	serving int                        // streams
+	clients map[streamKey]*stream // until they are accepted: a client may use its port again before its stream has ended
+	serving int                   // streams
+}
+
+// streamKey holds the ends of a stream.
+type streamKey struct {
+	from   netip.AddrPort
+	server netip.Addr
 }
 
 // stream is a connection of the client.
@@ -45,7 +51,8 @@ type stream struct {
 func (x *interception) connect(ctx context.Context, m queries.Query) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	switch s := x.clients[m.From]; {
+	key := streamKey{m.From, m.To.Addr()}
+	switch s := x.clients[key]; {
 	case s != nil && s.diverted.Load() == 0: // the first packet still waits
 		x.queue.Answer(m, nil)
 	case s != nil && s.diverted.Add(1) <= maxDiverted:
@@ -54,15 +61,15 @@ func (x *interception) connect(ctx context.Context, m queries.Query) {
 		x.queue.Pass(m)
 	default:
 		s = &stream{accepted: make(chan net.Conn)}
-		x.clients[m.From] = s
+		x.clients[key] = s
 		x.serving++
 		go func() {
 			x.serveStream(ctx, m, s)
 			x.mu.Lock()
 			defer x.mu.Unlock()
 			x.serving--
-			if x.clients[m.From] == s {
-				delete(x.clients, m.From)
+			if x.clients[key] == s {
+				delete(x.clients, key)
 			}
 		}()
 	}
@@ -139,14 +146,24 @@ func (x *interception) listen(ctx context.Context) {
 	}
 }
 
+// take removes and returns the stream of an accepted connection, or nil. The kernel changes the client's port if a recent connection to another
+// server had the same one. Any stream that was diverted from the same server then does as well.
+func (x *interception) take(key streamKey) *stream {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for other, s := range x.clients {
+		if x.clients[key] == nil && other.server == key.server && s.diverted.Load() > 0 {
+			key = other
+		}
+	}
+	defer delete(x.clients, key)
+	return x.clients[key]
+}
+
 // accept hands a connection to the serveStream that has diverted it.
 func (x *interception) accept(c net.Conn) {
-	from := c.RemoteAddr().(*net.TCPAddr).AddrPort()
-	x.mu.Lock()
-	s := x.clients[from]
-	delete(x.clients, from)
-	x.mu.Unlock()
-	if s != nil {
+	server, _ := queries.ServerOf(c.(*net.TCPConn)) // after a failure no stream matches
+	if s := x.take(streamKey{c.RemoteAddr().(*net.TCPAddr).AddrPort(), server}); s != nil {
 		select {
 		case s.accepted <- c:
 			return

@@ -33,3 +33,18 @@ func Dial(ctx context.Context, socket *os.File, server netip.Addr) (net.Conn, er
 	}
 	return net.FileConn(socket)
 }
+
+// ServerOf returns the server that a connection was for before it was diverted to a listener of Listen.
+func ServerOf(c *net.TCPConn) (server netip.Addr, err error) {
+	err = control(c, func(fd int) error { // the results' types have room for a socket address
+		if c.LocalAddr().(*net.TCPAddr).IP.To4() != nil {
+			got, err := unix.GetsockoptIPv6Mreq(fd, unix.SOL_IP, unix.SO_ORIGINAL_DST)
+			server = netip.AddrFrom4([4]byte(got.Multiaddr[4:]))
+			return err
+		}
+		got, err := unix.GetsockoptIPv6MTUInfo(fd, unix.SOL_IPV6, unix.SO_ORIGINAL_DST)
+		server = netip.AddrFrom16(got.Addr.Addr)
+		return err
+	})
+	return server, os.NewSyscallError("getsockopt", err)
+}
