@@ -74,7 +74,10 @@ func TestEgressLetsSourceSleep(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	exchange(t, conn, randomBytes(10))
+	_, _ = conn.Write([]byte{1})
+	if _, err := conn.Read(make([]byte, 1)); err != nil { // exchange would end the connection
+		t.Fatal(err)
+	}
 	var idle tcpip.KeepaliveIdleOption
 	if err := g.egress.Load().stack.RegisteredEndpoints()[0].(tcpip.Endpoint).GetSockOpt(&idle); err != nil || time.Duration(idle) != time.Hour {
 		t.Errorf("keep-alives begin after %v: %v", time.Duration(idle), err)
