@@ -43,7 +43,7 @@ func (fw *Firewall) redirectTable() nft.Table {
 	return nft.Table{Family: nft.FamilyIPv4, Name: fw.bridge + "-service"}
 }
 
-// redirection holds the arguments of RedirectNames. The zero value is none.
+// redirection holds the arguments of RedirectNames. The zero value disables it.
 type redirection struct {
 	to       netip.AddrPort
 	services []netip.Addr
