@@ -31,6 +31,9 @@ type Init struct {
 	Seeds []peer.Name // InitSeeds
 	// Import, sorted by address, is the ring of an allocator that this peer succeeds. It takes precedence over Mode.
 	Import []Imported `json:"-"`
+	// Provisional says that other peers may still run that allocator, and that this one may return to it. The peer then grants one address at
+	// a time, and does not wait for unreachable owners. Commit ends that.
+	Provisional bool `json:"-"`
 }
 
 // ParseInit parses the value of --ipalloc-init: consensus[=N], seed=NAME,NAME… or observer. The empty string means consensus. The error

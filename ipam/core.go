@@ -49,6 +49,8 @@ func (c *Core) handle(in Input) {
 		c.handOver(in.ID)
 	case Repair:
 		c.repair(in.ID)
+	case Commit:
+		c.cfg.Init.Provisional = false
 	case Exclude:
 		c.space.excluded, c.work.woken = in.Prefixes, true
 	case Avoid:

@@ -1,7 +1,10 @@
 package ipam
 
 import (
+	"fmt"
 	"net/netip"
+	"strings"
+	"time"
 
 	"weave.example/weave/peer"
 )
@@ -43,8 +46,8 @@ func (c *Core) importRing(parts []Imported) {
 		switch at, found := c.ring.find(e.Start); {
 		case p.Owner == c.cfg.Name:
 			e.Version = ownImport
-		case found && c.ring.entries[at].Owner == c.self && c.ring.entries[at].Version == ownImport: // given away since an earlier import
-			e.Version = ownImport + 1
+		case found && c.ring.entries[at].Owner == c.self: // given away since an earlier import
+			e.Version = max(e.Version, c.ring.entries[at].Version+1)
 		}
 		d.Entries = append(d.Entries, e)
 		if c.peers.nicks[p.Owner] == "" {
@@ -52,4 +55,19 @@ func (c *Core) importRing(parts []Imported) {
 		}
 	}
 	c.mergeRing(c.cfg.Name, d)
+}
+
+// provisionalWait is how long a provisional peer waits for unreachable owners, which may just be connecting.
+const provisionalWait = 2 * time.Second
+
+// giveUpSoon tries a space request once more, and then fails the requests that wait for it.
+func (c *Core) giveUpSoon(h *spaceRequest, absent []string) {
+	if h.tries++; h.tries == 1 {
+		h.next = c.now.Add(provisionalWait)
+		return
+	}
+	text := fmt.Sprintf("the free addresses of %s belong to hosts that are still on Weave Net, or down: %s. "+
+		"Run 'weave migrate' on one of them, or start the container there", h.target, strings.Join(absent, ", "))
+	delete(c.work.spaceRequests, h.target)
+	c.dropRequests(func(r *request) bool { return r.target() == h.target }, Fault(text))
 }

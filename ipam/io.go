@@ -100,6 +100,9 @@ type HandOver struct{ ID ReqID }
 // Reply.Text lists the actions.
 type Repair struct{ ID ReqID }
 
+// Commit ends Init.Provisional.
+type Commit struct{}
+
 // Exclude replaces the list of excluded prefixes. Their addresses are allocated only for a subnet within the prefix, but can still be
 // claimed.
 type Exclude struct{ Prefixes []netip.Prefix }
@@ -134,6 +137,7 @@ func (Died) input()      {}
 func (Gone) input()      {}
 func (Remove) input()    {}
 func (HandOver) input()  {}
+func (Commit) input()    {}
 func (Exclude) input()   {}
 func (Avoid) input()     {}
 func (Repair) input()    {}

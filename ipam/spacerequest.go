@@ -147,6 +147,9 @@ func (c *Core) requestSubnet(h *spaceRequest) {
 		reason += "; not reachable: " + strings.Join(absent, ", ")
 	}
 	c.explain(h.target, reason)
+	if c.cfg.Init.Provisional && len(absent) > 0 {
+		c.giveUpSoon(h, absent)
+	}
 }
 
 // candidates returns the peers that may have free addresses in the subnet, with an estimate of how many. It also returns the labels of the
@@ -269,6 +272,7 @@ func (c *Core) answered(from peer.Name, a *WireAnswer) {
 		c.work.woken = true
 		if !a.GetRefused() {
 			clear(h.tried)
+			h.tries = 0
 			return
 		}
 		if target.Bits() == 32 {
@@ -308,6 +312,9 @@ func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
 		var some bool
 		if block, some = c.space.spare(target); !some {
 			refusal = "no free address"
+		} else if c.cfg.Init.Provisional {
+			block, _ = block.intersect(hosts(target))
+			block.first = block.last
 		}
 	}
 	if refusal != "" {

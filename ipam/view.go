@@ -142,7 +142,7 @@ func (c *Core) status() (string, *PaxosView) {
 	}
 	if slices.ContainsFunc(c.work.pending, func(r *request) bool { return r.kind == kindAllocate && !r.unheld }) {
 		otherReachable := slices.ContainsFunc(c.segs, func(s Segment) bool { return c.peers.reachable[s.Owner.Name] })
-		if !otherReachable && len(c.owners()) > 1 {
+		if !otherReachable && len(c.owners()) > 1 && !c.cfg.Init.Provisional {
 			return "all IP ranges owned by unreachable peers - use 'rmpeer' if they are dead", nil
 		}
 		return "waiting for IP(s) to become available", nil
