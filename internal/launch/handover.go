@@ -52,7 +52,7 @@ func (h *Host) startUnit(ctx context.Context, opts Options, instance string, sav
 		return err
 	}
 	// The unit may be failing again and again, or waiting for an address.
-	if err := errors.Join(runJob(ctx, "stop", daemonUnit), fileutil.Remove(h.Dirs.handoverPath()), h.Dirs.writeEnvironment()); err != nil {
+	if err := errors.Join(RunJob(ctx, "stop", Alone, daemonUnit), fileutil.Remove(h.Dirs.handoverPath()), h.Dirs.writeEnvironment()); err != nil {
 		return err
 	}
 	listener, err := net.Listen("unix", h.Dirs.handoverPath())
@@ -66,8 +66,8 @@ func (h *Host) startUnit(ctx context.Context, opts Options, instance string, sav
 		h.leaveSessionKeeper()
 	case !errors.Is(err, errRunning):
 		ctx = context.WithoutCancel(ctx)
-		_ = runJob(ctx, "stop", daemonUnit) // the launch's own error says more than these
-		_ = runJob(ctx, "reset-failed", daemonUnit)
+		_ = RunJob(ctx, "stop", Alone, daemonUnit) // the launch's own error says more than these
+		_ = RunJob(ctx, "reset-failed", daemonUnit)
 		_ = fileutil.Remove(h.Dirs.environmentPath(), h.Dirs.failedPath())
 		if opts.Unit.isNew {
 			_ = removeUnits(ctx)
@@ -82,7 +82,7 @@ func (h *Host) handOver(ctx context.Context, listener net.Listener, launch hando
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	started, links := make(chan error, 1), make(chan net.Conn, 1)
-	go func() { started <- runJob(ctx, "start", withoutWaiting, daemonUnit) }()
+	go func() { started <- RunJob(ctx, "start", Alone, daemonUnit) }()
 	go func() { links <- acceptOwn(listener) }()
 	select {
 	case <-ctx.Done():

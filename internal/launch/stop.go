@@ -41,7 +41,7 @@ func (h *Host) StopForGood(ctx context.Context) (bool, error) {
 	unmarked := h.Dirs.unmark()
 	running, err := h.EnsureStopped(ctx)
 	if unit {
-		_, _ = Systemctl(ctx, "stop", daemonUnit) // wait until systemd agrees
+		_, _ = Systemctl(ctx, "stop", Alone, daemonUnit) // wait until systemd agrees
 	}
 	_ = fileutil.Remove(h.Dirs.environmentPath()) // the next launch replaces it
 	if err == nil && unmarked != nil {

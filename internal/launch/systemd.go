@@ -237,7 +237,7 @@ func (h *Host) stopUnit(ctx context.Context) bool {
 	if isForeign(unit) || unit["Type"] != "notify" || slices.Contains([]string{"dead", "failed", "start-pre", "stop"}, unit["SubState"]) {
 		return false
 	}
-	_, err := Systemctl(ctx, "stop", "--no-block", daemonUnit)
+	_, err := Systemctl(ctx, "stop", "--no-block", Alone, daemonUnit)
 	return err == nil
 }
 

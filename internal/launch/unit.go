@@ -184,7 +184,7 @@ func (h *Host) install(ctx context.Context, u *Unit) bool {
 		}
 	}
 	if u.stale || u.isNew {
-		failures = append(failures, runJob(ctx, "daemon-reload"))
+		failures = append(failures, RunJob(ctx, "daemon-reload"))
 	}
 	err := cmp.Or(failures...)
 	if err != nil {
@@ -216,16 +216,17 @@ func removeUnits(ctx context.Context) error {
 	return err
 }
 
-// runJob runs systemctl for as long as it takes, and returns its message as the error.
-func runJob(ctx context.Context, args ...string) error {
+// RunJob runs systemctl for as long as it takes, and returns its message as the error.
+func RunJob(ctx context.Context, args ...string) error {
 	if out, err := systemctl(ctx, args...).CombinedOutput(); err != nil {
 		return errors.New(cmp.Or(strings.TrimSpace(string(out)), err.Error()))
 	}
 	return nil
 }
 
-// withoutWaiting keeps a start from waiting for network-online.target, which can take minutes, or for the unit that runs this command.
-const withoutWaiting = "--job-mode=ignore-dependencies"
+// Alone limits a job of systemctl to its unit. A start does not wait for network-online.target, which can take minutes, or for the unit
+// that runs this command. A stop spares the units that require this one, and so their containers.
+const Alone = "--job-mode=ignore-dependencies"
 
 // InUnit reports whether the daemon runs in its unit. It fails for a daemon in the foreground of something else, which cannot be restarted
 // from here.
@@ -247,7 +248,7 @@ func (h *Host) RestartUnit(ctx context.Context, u *Unit) error {
 	if u != nil {
 		h.install(ctx, u) // after an upgrade; the unit's earlier files work too
 	}
-	if runJob(ctx, "restart", withoutWaiting, daemonUnit) != nil {
+	if RunJob(ctx, "restart", Alone, daemonUnit) != nil {
 		return fmt.Errorf("weave did not start again. '%s' says why", journalCommand())
 	}
 	_ = client.Do(ctx, h.Client(), api.GetLaunchWarnings, api.None{}) // a failure here does not fail the restart
