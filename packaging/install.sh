@@ -105,7 +105,7 @@ refuse() {
 program=$destdir$bindir/weave
 if [ -e "$program" ]; then
   grep -qF 'weave script' "$program" || refuse "$program is another program, probably TeX's: choose another PREFIX"
-  [ "$(head -c 2 "$program")" != '#!' ] || refuse "$program is Weave Net's script: mv $program $program-net"
+  [ "$(head -c 2 "$program")" != '#!' ] || refuse "$program is Weave Net's script: mv $program $program-net, and change its path in the unit that runs it"
 fi
 for unit in "$destdir$units"/system/weave.service "$destdir$units"/user/weave.service; do
   if [ -s "$unit" ] && ! grep -qF -e --foreground "$unit"; then

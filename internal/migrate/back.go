@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/container"
 
@@ -29,7 +30,7 @@ func (m *migration) back(ctx context.Context) error {
 	if m.j.Phase == untouched || m.j.Phase == returned {
 		m.printf("This host is on Weave Net.")
 		if report, err := m.j.Router.report(ctx); err == nil && !m.DryRun { // a move may have ended right after its notice
-			return errors.Join(m.old.removeOthers(ctx, spareName, visitorName), removeAuxiliary(ctx, m.j.Router, report.Router.Name))
+			return errors.Join(m.old.removeOthers(ctx, spareName, visitorName), removeAuxiliary(ctx, m.j.Router, report.Router.Name), m.restoreUnits(ctx))
 		}
 		return nil
 	}
@@ -46,15 +47,22 @@ func (m *migration) back(ctx context.Context) error {
 		return errors.Join(err, m.perform(ctx, step{"Launch weave again", m.resume}))
 	}
 	if err == nil && !m.DryRun {
-		if m.printf("This host is on Weave Net again."); m.old.fastdpDropped() {
+		if m.printf("This host is on Weave Net again."); m.old.fastdpDropped() && len(findUnits(unitDir)) == 0 { // a unit replaces the container at boot
 			m.printf("Its container has the option --no-fastdp. To drop that, run Weave Net's 'stop' and 'docker rm weave', reboot, and launch it.")
 		}
 	}
 	return err
 }
 
-// checkReturn refuses a return that would harm containers, and warns of one that cuts the host off. It allows any if weave does not answer.
+// checkReturn refuses a return that would harm containers, and warns of one that cuts the host off. It checks less if weave does not answer.
 func (m *migration) checkReturn(ctx context.Context) (err error) {
+	if m.broken != nil && m.j.Phase != bridging {
+		return fmt.Errorf("this host cannot return, because Weave Net cannot run: %w.\n"+
+			"Stay with weave, or first lower DOCKER_MIN_API_VERSION for dockerd or install an older Docker", m.broken)
+	}
+	if err := m.checkBorrowed(ctx); err != nil {
+		return err
+	}
 	asking, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	report, running := m.Report(asking)
@@ -79,13 +87,42 @@ func (m *migration) checkReturn(ctx context.Context) (err error) {
 	switch m.j.Gateway, err = s.findGateway(ctx, others); {
 	case err != nil || len(others) == 0:
 		return err
-	case m.Gateway && m.j.Gateway.Name != "":
+	case m.Gateway && m.j.Gateway.known():
 		return fmt.Errorf("%s is the gateway already: leave out --gateway", m.j.Gateway.Nickname)
-	case m.Gateway || m.j.Gateway.Name != "":
+	case m.Gateway || m.j.Gateway.known():
 		return nil
 	}
 	return m.confirm("without a gateway, this host is cut off from these until they return too: %s\n"+
 		"With 'weave migrate --back --gateway' it stays connected", listHosts(others))
+}
+
+// checkBorrowed returns an error if addresses are in use that belong to other hosts in Weave Net, which would add a second to each.
+func (m *migration) checkBorrowed(ctx context.Context) error {
+	if m.j.Phase != moved {
+		return nil
+	}
+	all, err := findStations()
+	if err != nil {
+		return err
+	}
+	defer all.close()
+	var remedies []string
+	for _, p := range all.exposed() {
+		if m.j.Snapshot.borrowed(p) {
+			remedies = append(remedies, "weave hide "+p.String())
+		}
+	}
+	containers, err := m.engine.List(ctx)
+	for _, c := range containers {
+		if slices.ContainsFunc(all.of(c), func(s station) bool { return slices.ContainsFunc(s.addresses, m.j.Snapshot.borrowed) }) {
+			remedies = append(remedies, "docker stop "+c.Name)
+		}
+	}
+	if len(remedies) > 0 {
+		return fmt.Errorf("this host uses addresses that belong to other hosts in Weave Net. Give them up, and get new ones after the return:\n%s",
+			strings.Join(remedies, "\n"))
+	}
+	return err
 }
 
 // checkNetworks returns an error if containers use networks that weave has created, which Weave Net's driver cannot serve.
@@ -118,7 +155,7 @@ func (m *migration) backSteps() []step {
 
 // leaveWeave stops the daemon, saves its names and addresses, and frees the sockets that Weave Net needs.
 func (m *migration) leaveWeave(ctx context.Context) error {
-	if m.j.Gateway.Name != "" {
+	if m.j.Gateway.known() {
 		giveNotice(ctx, daemonCatalogue{m.Client()}, m.j.Snapshot)
 	}
 	_, down := m.j.Router.report(ctx)
@@ -161,7 +198,7 @@ func (m *migration) restoreRouter(ctx context.Context) error {
 		return err
 	}
 	defer wait.Alongside(ctx, func(context.Context) {
-		if m.j.Gateway.Name != "" {
+		if m.j.Gateway.known() {
 			m.awaitRouterPeers(ctx)
 			all.announce(ctx)
 		}
@@ -228,7 +265,10 @@ func (m *migration) withdraw(ctx context.Context) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	return m.j.enter(returned)
+	if err := m.j.enter(returned); err != nil {
+		return err
+	}
+	return m.restoreUnits(ctx)
 }
 
 // addNameServer puts Weave Net's name server first in the resolv.conf of a container that weave's proxy has created. weave has intercepted

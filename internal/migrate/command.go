@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime/docker"
@@ -46,6 +47,7 @@ type migration struct {
 	engine  *docker.Engine
 	old     *installation // nil without Weave Net's container
 	options options
+	broken  error // why the router cannot run; nil if it may
 }
 
 // Run runs the command on a host. It must be called on the main thread.
@@ -79,7 +81,10 @@ func (c Command) Run(ctx context.Context, host *launch.Host) (err error) {
 		return err
 	}
 	m.j.Router = cmp.Or(router(m.options.get("http-addr")), defaultRouter)
-	if c.Back || m.j.Phase == returning {
+	if _, down := m.j.Router.report(ctx); down != nil {
+		m.broken = m.old.checkAPI(ctx, m.options)
+	}
+	if c.Back || m.j.Phase == returning && m.broken == nil {
 		if err := m.back(ctx); err != nil || c.DryRun || c.Back && !c.Gateway {
 			return err
 		}
@@ -180,11 +185,17 @@ func (m *migration) stopWeave(ctx context.Context) error {
 	return err
 }
 
-// weavePeers returns the other hosts that weave's daemon reaches, if it runs.
-func (m *migration) weavePeers(ctx context.Context) []hostAt {
+// weaveReport returns the report of weave's daemon, which is empty if that does not answer.
+func (m *migration) weaveReport(ctx context.Context) api.Report {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	report, _ := m.Report(ctx)
+	return report
+}
+
+// weavePeers returns the other hosts that weave's daemon reaches, if it runs.
+func (m *migration) weavePeers(ctx context.Context) []hostAt {
+	report := m.weaveReport(ctx)
 	return otherHosts(report.Router.Name, report.Router.Peers)
 }
 

@@ -84,13 +84,11 @@ func importContainer(ctx context.Context, p node.Parts, snap snapshot, c runtime
 			return err
 		}
 	}
-	request, _ := runtime.RequestOf(c, false) // if it is malformed, it has asked for nothing
-	asked, _ := api.ParseAddresses(request.Addresses)
-	in.Places = placesOf(attached, asked, p.Cfg.Addresses)
+	in.Places = placesOf(attached, askedBy(c), p.Cfg.Addresses)
 
 	var partial []api.NameRequest
 	in.Names, partial = splitNames(snap.Names, c.ID, all)
-	in.OwnNames = !c.Running || c.Shimmed() && len(in.Names)+len(partial) == 0 // the proxy names a container some time after its start
+	in.OwnNames = snap.Saved || !c.Running || c.Shimmed() && len(in.Names)+len(partial) == 0 // the proxy names a container some time after its start
 	var err error
 	if len(in.Places)+len(in.Leased) > 0 {
 		err = p.Import(ctx, in)

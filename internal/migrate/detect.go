@@ -11,6 +11,7 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/netlink"
 )
@@ -67,6 +68,18 @@ func Obstacle(ctx context.Context, dirs launch.Dirs, endpoint string) error {
 		return errStopped
 	}
 	return nil
+}
+
+// bootTimeout is less than the 90 s that systemd allows a start.
+const bootTimeout = 85 * time.Second
+
+// AwaitRouter gives Docker time to start Weave Net on a gateway. If weave's unit failed instead, so would the units that require it.
+func AwaitRouter(ctx context.Context, dirs launch.Dirs) {
+	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
+	defer cancel()
+	if j, err := readJournal(dirs.State); err == nil && j.Phase == bridging {
+		wait.Until(ctx, pollInterval, uplinked)
+	}
 }
 
 // CheckLaunch is like Obstacle, but allows the launches of a migration.

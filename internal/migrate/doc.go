@@ -6,7 +6,7 @@
 // # Terms
 //
 //	router     Weave Net's daemon, and its HTTP interface
-//	snapshot   what the router knew just before it ended: its report and its allocations
+//	snapshot   what the router knew just before it ended: its report and its allocations, or its file if it cannot run
 //	journal    a file in the state directory with the phase and the snapshot; it is written before each change
 //	heir       the part of weave's daemon that imports a snapshot
 //	gateway    a host that stays on Weave Net and runs weave on the same bridge, so that frames and names cross
@@ -26,6 +26,9 @@
 //
 // A host keeps its peer name and imports Weave Net's ring. It owns the same ranges in both networks but is reachable in only one, and
 // neither allocator touches the ranges of an unreachable peer. The gateway's weave has no allocator.
+//
+// Weave Net never learns of a change in weave's ring. So a host fetches the blocks that it lacks before it moves, and moved hosts lend each
+// other only single addresses. A lender that returns reserves them in Weave Net, and a borrower must first give them up.
 //
 // # Concurrency
 //

@@ -16,6 +16,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	moby "github.com/moby/moby/client"
+	"github.com/moby/moby/client/pkg/versions"
 
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
@@ -73,17 +74,50 @@ func (in *installation) options() (options, error) {
 	if err != nil {
 		return nil, err
 	}
-	password, _ := runtime.Container{Env: in.Config.Env}.Getenv("WEAVE_PASSWORD")
-	o["password"] = []string{cmp.Or(o.get("password"), password)}
+	o["password"] = []string{cmp.Or(o.get("password"), in.getenv("WEAVE_PASSWORD"))}
 	for _, name := range o.among(fileOptions) {
-		path, longest := o.get(name), 0
-		for _, m := range in.Mounts {
-			if rest, err := filepath.Rel(m.Destination, path); err == nil && filepath.IsLocal(rest) && len(m.Destination) > longest {
-				o[name], longest = []string{filepath.Join(m.Source, rest)}, len(m.Destination)
-			}
-		}
+		o[name] = []string{in.hostPath(o.get(name))}
 	}
 	return o, nil
+}
+
+// hostPath returns the host's name for a file that the container mounts, or else path.
+func (in *installation) hostPath(path string) string {
+	found, longest := path, 0
+	for _, m := range in.Mounts {
+		if rest, err := filepath.Rel(m.Destination, path); err == nil && filepath.IsLocal(rest) && len(m.Destination) > longest {
+			found, longest = filepath.Join(m.Source, rest), len(m.Destination)
+		}
+	}
+	return found
+}
+
+func (in *installation) getenv(name string) string {
+	value, _ := runtime.Container{Env: in.Config.Env}.Getenv(name)
+	return value
+}
+
+// release returns the tag of the images that Weave Net's script has chosen.
+func (in *installation) release() string {
+	image := in.getenv("EXEC_IMAGE")
+	return image[strings.LastIndex(image, ":")+1:]
+}
+
+// checkAPI returns an error if Docker no longer serves the API version of the router's proxy, without which the router exits.
+func (in *installation) checkAPI(ctx context.Context, o options) error {
+	needs := cmp.Or(in.getenv("DOCKER_API_VERSION"), "1.24")
+	if r := in.release(); strings.HasPrefix(r, "2.") && versions.LessThanOrEqualTo(r, "2.8.1") {
+		needs = "1.18"
+	}
+	var server moby.ServerVersionResult
+	err := in.engine.Call(ctx, "ask for the version", func(ctx context.Context, api *moby.Client) (err error) {
+		server, err = api.ServerVersion(ctx, moby.ServerVersionOptions{})
+		return err
+	})
+	if err == nil && o.get("proxy") == "true" && versions.LessThan(needs, server.MinAPIVersion) {
+		return fmt.Errorf("it needs Docker's API %s, and Docker %s serves only %s and later", needs, server.Version, server.MinAPIVersion)
+	}
+	return nil
 }
 
 // runs reports whether the router ran when it was found. Docker also calls a container running between its failures to start.
@@ -241,8 +275,14 @@ func (in *installation) start(ctx context.Context, r router) error {
 // takes longer to clean up; settle waits for that. The router's connection to last, if that is valid, ends after the others.
 func (in *installation) kill(ctx context.Context, last netip.Addr) (settle func(), err error) {
 	c, err := in.engine.Inspect(ctx, in.ID)
-	if err != nil || !c.Running {
+	if err != nil {
 		return func() {}, err
+	}
+	if !c.Running { // Docker may be waiting to start it once more
+		return func() {}, in.engine.Call(ctx, "stop weave", func(ctx context.Context, api *moby.Client) error {
+			_, err := api.ContainerStop(ctx, in.ID, moby.ContainerStopOptions{Timeout: new(0)})
+			return err
+		})
 	}
 	process := fmt.Sprintf("/proc/%d", c.PID)
 	visible := fileutil.Exists(process)

@@ -25,30 +25,47 @@ func (m *migration) finish(ctx context.Context) error {
 	}
 	j := m.j
 	if j.Phase == moved {
-		if g, _ := j.Snapshot.findGateway(ctx, m.weavePeers(ctx)); g.Name != "" {
-			if err := m.confirm("the gateway %s is still on Weave Net, and this host could no longer return there", g.Nickname); err != nil {
-				return err
-			}
+		if err := m.checkAllMoved(ctx); err != nil {
+			return err
 		}
 	}
-	err := m.perform(ctx,
+	err := m.perform(ctx, append(m.planUnits(),
 		step{"Remove the containers weave, weavedb and weavevolumes", func(ctx context.Context) error {
 			return removeInstallation(ctx, m.engine, m.old)
 		}},
-		step{"Remove Weave Net's interfaces, firewall rules and CNI plugin", func(ctx context.Context) error {
+		step{"Remove Weave Net's interfaces, firewall rules, unit and CNI plugin", func(ctx context.Context) error {
 			port := cmp.Or(j.Snapshot.Router.Port, config.DefaultPort)
-			if err := errors.Join(removeDevices(), removeRules(port), removePlugin(addon.CNIBinDir, addon.CNIConfDir)); err != nil {
+			if err := errors.Join(removeDevices(), removeRules(port), removePlugin(addon.CNIBinDir, addon.CNIConfDir), removeUnits(unitDir)); err != nil {
 				return err
 			}
-			if j.Gateway.Name != "" { // the connection stays, and a daemon that is down keeps a needless target
+			if j.Gateway.known() { // the connection stays, and a daemon that is down keeps a needless target
 				_ = client.Do(ctx, m.Client(), api.Forget, api.Targets{Peers: []string{j.Snapshot.gatewayAt(j.Gateway)}})
 			}
 			return fileutil.Remove(j.path)
-		}})
+		}})...)
 	if err == nil && !m.DryRun {
 		m.printf("Weave Net is removed. You can delete its script and its images.")
 	}
 	return err
+}
+
+// checkAllMoved warns of the gateway, and of each owner of addresses that weave does not reach.
+func (m *migration) checkAllMoved(ctx context.Context) error {
+	s, report := m.j.Snapshot, m.weaveReport(ctx)
+	ring, peers := s.entries(), otherHosts(report.Router.Name, report.Router.Peers)
+	if report.IPAM != nil {
+		ring = report.IPAM.Entries
+	}
+	left := without(owners(ring), append(peers, hostAt{Name: s.Router.Name})...)
+	if g, _ := s.findGateway(ctx, peers); g.known() {
+		g.Nickname = "the gateway " + g.Nickname
+		left = append(left, g)
+	}
+	if len(left) == 0 {
+		return nil
+	}
+	return m.confirm("these hosts are still on Weave Net, or out of reach: %s\n"+
+		"This host could no longer return to them. If one is gone for good, run 'weave rmpeer' for it after the last --finish", listShares(left, ring))
 }
 
 // removePlugin removes Weave Net's CNI plugin, and its configuration unless weave's plugin has taken its place.

@@ -51,7 +51,7 @@ func (s snapshot) findGateway(ctx context.Context, hosts []hostAt) (hostAt, erro
 		})
 	}
 	probes.Wait()
-	switch found = slices.DeleteFunc(found, func(h hostAt) bool { return h.Name == "" }); len(found) {
+	switch found = slices.DeleteFunc(found, func(h hostAt) bool { return !h.known() }); len(found) {
 	case 0:
 		return hostAt{}, ctx.Err()
 	case 1:

@@ -6,15 +6,18 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/wait"
+	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 )
@@ -29,6 +32,7 @@ func RunNode(ctx context.Context, cfg config.Config) error {
 		cfg.SharesBridge = true
 		return node.RunWith(ctx, cfg, &gateway{journal: j})
 	case j.Phase == moving, j.Phase == moved:
+		cfg.Addresses.Init.Provisional = true
 		return runHeir(ctx, cfg, j, importContainers)
 	}
 	return node.Run(ctx, cfg)
@@ -151,31 +155,55 @@ func placesOf(addresses []netip.Prefix, asked []api.AddressSpec, cfg config.Addr
 const eagerTime = 10 * time.Minute
 
 func (h *heir) Run(ctx context.Context, p node.Parts) error {
-	if h.Gateway.Name == "" {
-		ctx, cancel := context.WithTimeout(ctx, eagerTime)
-		defer cancel()
-		for h.imports && wait.Sleep(ctx, time.Second) {
-			v := p.Mesh.View.Load()
-			if slices.ContainsFunc(h.Snapshot.Others, func(o hostAt) bool { return peerOf(v, o) == nil }) {
-				_ = p.Mesh.Submit(ctx, peer.Connect{Targets: v.Targets}) // fails only when ctx ends
-			}
-		}
-		return nil
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	if h.Gateway.known() {
+		loops.Go(func() { h.followGateway(ctx, p) })
+	} else if h.imports {
+		loops.Go(func() { h.dialEagerly(ctx, p) })
 	}
+	if p.Addresses != nil && p.Cfg.Addresses.Init.Provisional && wait.Until(ctx, time.Second, func() bool { return !fileutil.Exists(h.path) }) {
+		_ = p.Addresses.Send(ctx, ipam.Commit{}) // fails only when ctx ends
+	}
+	return nil
+}
+
+// dialEagerly dials the targets for eagerTime, while a host of Weave Net is missing.
+func (h *heir) dialEagerly(ctx context.Context, p node.Parts) {
+	ctx, cancel := context.WithTimeout(ctx, eagerTime)
+	defer cancel()
+	for expected := h.Snapshot.hosts(); wait.Sleep(ctx, time.Second); {
+		v := p.Mesh.View.Load()
+		if slices.ContainsFunc(expected, func(o hostAt) bool { return peerOf(v, o) == nil }) {
+			_ = p.Mesh.Submit(ctx, peer.Connect{Targets: v.Targets}) // fails only when ctx ends
+		}
+	}
+}
+
+// followGateway announces the stations once they can reach Weave Net, and forgets the gateway's port when that host has moved too.
+func (h *heir) followGateway(ctx context.Context, p node.Parts) {
 	soon, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if wait.Until(soon, 5*time.Millisecond, func() bool { return peerOf(p.Mesh.View.Load(), h.Gateway) != nil }) {
+	gateway := h.Gateway
+	if wait.Until(soon, 5*time.Millisecond, func() bool {
+		v := p.Mesh.View.Load()
+		for _, other := range v.Peers {
+			if gateway.Name == "" && int(other.Port) == h.Snapshot.gatewayPort() { // it was found among the targets
+				gateway.Name = other.Name.String()
+			}
+		}
+		return peerOf(v, gateway) != nil
+	}) {
 		all, _ := findStations() // without announcements, the containers' next frames teach the switches
 		all.announce(ctx)
 		all.close()
 	}
 	if wait.Until(ctx, time.Second, func() bool { // the gateway has moved too
-		g := peerOf(p.Mesh.View.Load(), h.Gateway)
+		g := peerOf(p.Mesh.View.Load(), gateway)
 		return g != nil && int(g.Port) != h.Snapshot.gatewayPort()
 	}) {
 		_ = p.Mesh.Submit(ctx, peer.Forget{Targets: []string{h.Snapshot.gatewayAt(h.Gateway)}}) // fails only when ctx ends
 	}
-	return nil
 }
 
 // peerOf returns a host if it is reachable, or nil.

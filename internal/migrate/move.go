@@ -8,21 +8,18 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/wait"
-	"weave.example/weave/runtime"
 )
 
 // move takes the host over.
 func (m *migration) move(ctx context.Context) error {
-	if m.j.Phase == moved {
+	if m.j.Phase == moved || m.j.Phase == returning && m.j.Imported { // Run has completed a return unless the router is broken
 		if m.printf("This host has moved to weave."); m.Running(ctx) {
 			return nil
 		}
@@ -39,7 +36,10 @@ func (m *migration) move(ctx context.Context) error {
 		if err := m.planPeers(ctx); err != nil {
 			return err
 		}
-		steps = append(steps, step{"Save Weave Net's addresses and names", m.save})
+		if steps, err = m.planSpace(ctx); err != nil {
+			return err
+		}
+		steps = append(append(steps, m.planUnits()...), step{"Save Weave Net's addresses and names", m.save})
 	}
 	settle := func() {}
 	args := m.moveArgs()
@@ -58,7 +58,7 @@ func (m *migration) move(ctx context.Context) error {
 			}
 			return nil
 		}})
-	if m.j.Gateway.Name != "" && len(m.j.Snapshot.Others) > 1 {
+	if m.j.Gateway.known() && len(m.j.Snapshot.Others) > 1 {
 		steps = append(steps, step{"Make Weave Net's other hosts renew their routes", m.renewRoutes})
 	}
 	err := m.perform(ctx, steps...)
@@ -66,13 +66,19 @@ func (m *migration) move(ctx context.Context) error {
 		err = m.j.enter(moved)
 	}
 	switch settle(); {
+	case err != nil && m.j.Phase == moving && (m.j.Snapshot.Saved || m.broken != nil):
+		return fmt.Errorf("%w\nWeave Net cannot run, so the host does not return. Correct this, and run 'weave migrate' again", err)
 	case err != nil && m.j.Phase == moving:
 		return m.undoMove(context.WithoutCancel(ctx), err, wasGateway)
 	case err == nil && !m.DryRun:
 		for _, text := range m.j.Failures {
 			m.Warn("%s", text)
 		}
-		m.printf("This host has moved to weave. 'weave migrate --back' returns it, until you run 'weave migrate --finish'.")
+		next := "'weave migrate --back' returns it, until you run 'weave migrate --finish'."
+		if m.j.Snapshot.Saved {
+			next = "When all hosts have moved, run 'weave migrate --finish'."
+		}
+		m.printf("This host has moved to weave. %s", next)
 	}
 	return err
 }
@@ -90,134 +96,29 @@ func (m *migration) undoMove(ctx context.Context, cause error, wasGateway bool) 
 	return fmt.Errorf("%w\nThis host is on Weave Net again", cause)
 }
 
-// survey reads Weave Net into the journal, without saving that, and prints what it found. It starts a stopped router, except in a dry run.
-func (m *migration) survey(ctx context.Context) (found bool, err error) {
-	if err := checkUnits("/etc/systemd/system"); err != nil {
-		return false, err
-	}
-	if m.j.Phase == untouched && m.Running(ctx) {
-		return false, errors.New("weave runs on this host already: 'weave migrate --finish' removes what is left of Weave Net")
-	}
-	if _, err := m.j.Router.report(ctx); err != nil && !m.old.runs() {
-		if m.j.Phase == untouched && m.Dirs.Launched() {
-			return false, errors.New("weave has run on this host, so the state of the stopped Weave Net may be outdated. " +
-				"'weave migrate --finish' removes it. To take it over all the same, first run 'docker start weave'")
-		}
-		m.printf("Weave Net is stopped.")
-		start := func(ctx context.Context) error { return m.old.start(ctx, m.j.Router) }
-		if err := m.perform(ctx, step{"Start Weave Net to read its state, as 'docker start weave' does", start}); err != nil || m.DryRun {
-			return false, err
-		}
-		m.awaitRouterPeers(ctx)
-	}
-	s, err := takeSnapshot(ctx, m.j.Router)
-	if err != nil {
-		return false, fmt.Errorf("%w; see 'docker logs weave'", err)
-	}
-	if s.Router.Encryption && m.options.get("password") == "" {
-		return false, errors.New("cannot find Weave Net's password in its container: launch Weave Net with WEAVE_PASSWORD")
-	}
-	m.j.Snapshot = s
-	if m.j.Gateway, err = s.findGateway(ctx, s.Others); err == nil {
-		err = m.printSurvey(ctx)
-	}
-	return err == nil, err
-}
-
-// awaitRouterPeers gives a router that has just started some time to connect.
-func (m *migration) awaitRouterPeers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	wait.Until(ctx, pollInterval, func() bool {
-		report, _ := m.j.Router.report(ctx)
-		return len(report.Router.Peers) > 1
-	})
-}
-
-// attachesRouter matches the unit that Weave Net's manual gives.
-var attachesRouter = regexp.MustCompile(`(?m)^ExecStart=.*docker\s+attach\s+weave\s*$`)
-
-// checkUnits returns an error if a unit in dir supervises Weave Net. systemd would stop or launch a daemon in the middle of the move.
-func checkUnits(dir string) error {
-	paths, _ := filepath.Glob(filepath.Join(dir, "*.service")) // Glob fails only for a bad pattern
-	for _, path := range paths {
-		if attachesRouter.MatchString(fileutil.Text(path)) {
-			return fmt.Errorf("%s runs Weave Net, and would start it again. Retire the unit, which pauses traffic for some seconds:\n"+
-				"systemctl disable --now %s; mv %[1]s %[1]s.old; systemctl daemon-reload; docker start weave", path, filepath.Base(path))
-		}
-	}
-	return nil
-}
-
-// printSurvey prints the hosts, containers and names that Weave Net has.
-func (m *migration) printSurvey(ctx context.Context) error {
-	s := m.j.Snapshot
-	all, err := findStations()
-	if err != nil {
-		return err
-	}
-	defer all.close()
-	containers, err := findContainers(ctx, m.engine, s)
-	if err != nil {
-		return err
-	}
-	m.printf("Weave Net %s runs as %s(%s), %s a password.", s.Version, s.Router.Name, s.Router.NickName, map[bool]string{true: "with", false: "without"}[s.Router.Encryption])
-	line := func(label, text string) {
-		if text != "" {
-			m.printf("  %-12s %s", label, text)
-		}
-	}
-	words := func(list any) string { return strings.Trim(fmt.Sprint(list), "[]") }
-	line("other hosts", listHosts(s.Others))
-	line("gateway", m.j.Gateway.Nickname)
-	line("exposed", words(all.exposed()))
-	unknown := len(all) - 1
-	slices.SortFunc(containers, func(a, b runtime.Container) int { return strings.Compare(a.Name, b.Name) })
-	for _, c := range containers {
-		if !c.Running {
-			line("stopped", c.Name+" "+words(s.addressesOf(c.ID)))
-		}
-		for _, st := range all.of(c) {
-			text := c.Name + " " + words(st.addresses)
-			if e, leased := st.endpoint(c); leased {
-				text += " in the network " + e.Network
-			}
-			line("container", text)
-			unknown--
-		}
-	}
-	var names []string
-	for _, e := range s.Names {
-		names = append(names, e.Name)
-	}
-	line("names", words(slices.Compact(names)))
-	if unknown > 0 {
-		m.Warn("%d of the bridge's ports lead to no container of Docker. They stay connected and keep their addresses, but weave does not manage them", unknown)
-	}
-	for _, name := range m.options.among(lostOptions) {
-		m.Warn("Weave Net's option --%s does not carry over", name)
-	}
-	return nil
-}
-
 // planPeers chooses the hosts to dial besides Weave Net's targets, and warns if the move cuts this host off.
 func (m *migration) planPeers(ctx context.Context) error {
 	s := m.j.Snapshot
-	if m.j.Gateway.Name != "" {
+	if m.j.Gateway.known() {
 		m.j.Peers = meetingPoints([]hostAt{m.j.Gateway})
 		return nil
 	}
-	if hosts := append(m.weavePeers(ctx), s.Others...); len(hosts) > 0 {
+	moved := m.weavePeers(ctx)
+	if hosts := slices.Concat(moved, s.Others); len(hosts) > 0 {
 		m.j.Peers = meetingPoints(hosts)
 	}
+	left := listShares(without(s.hosts(), moved...), s.entries())
 	switch {
-	case len(s.Others) == 0:
+	case left == "":
 		return nil
 	case m.j.Phase == bridging:
-		return m.confirm("the gateway should move last. These hosts are cut off until they move too: %s", listHosts(s.Others))
+		return m.confirm("the gateway should move last. These hosts are on Weave Net or down, and are cut off until they move too: %s", left)
+	case len(s.Others) == 0: // it is cut off already
+		m.printf("This host will reach the others once they have moved. If there is a gateway, 'weave connect GATEWAY:%d' joins it.", s.gatewayPort())
+		return nil
 	}
 	return m.confirm("no gateway answers at TCP port %d, so this host is cut off from these until they move too: %s\n"+
-		"To move hosts one by one, first run 'weave migrate --gateway' on one of them", s.gatewayPort(), listHosts(s.Others))
+		"To move hosts one by one, first run 'weave migrate --gateway' on one of them", s.gatewayPort(), left)
 }
 
 // moveArgs returns the arguments of the launch that takes the host over.
@@ -230,7 +131,7 @@ func (m *migration) moveArgs() []string {
 	if m.options.get("no-discovery") != "true" {
 		peers = append(peers, m.j.Peers...)
 	}
-	if m.j.Gateway.Name != "" {
+	if m.j.Gateway.known() {
 		peers = append(peers, s.gatewayAt(m.j.Gateway))
 	}
 	slices.Sort(peers)
@@ -243,18 +144,18 @@ func (m *migration) save(ctx context.Context) (err error) {
 		return err
 	}
 	j := *m.j
-	if s := j.Snapshot; s.IPAM != nil && len(s.IPAM.Entries) == 0 { // otherwise each network would divide the range for itself
+	if s := j.Snapshot; s.IPAM != nil && len(s.IPAM.Entries) == 0 && !s.Saved { // otherwise each network would divide the range for itself
 		if err := j.Router.call(ctx, http.MethodGet, "/ring", nil); err != nil {
 			return fmt.Errorf("the hosts of Weave Net have not divided their addresses: connect most of them, and repeat this command (%w)", err)
 		}
 	}
-	if j.Gateway.Name != "" {
+	if j.Gateway.known() {
 		giveNotice(ctx, j.Router, j.Snapshot)
 	}
 	if j.Phase != moving {
 		j.Restart = string(m.old.HostConfig.RestartPolicy.Name)
 	}
-	if j.Snapshot, err = takeSnapshot(ctx, j.Router); err != nil {
+	if j.Snapshot, err = m.snapshot(ctx); err != nil {
 		return err
 	}
 	j.Snapshot.Others = m.j.Snapshot.Others // some may have moved meanwhile
@@ -292,7 +193,7 @@ func (m *migration) takeOver(ctx context.Context, args []string) error {
 	if err == nil {
 		err = errors.Join(m.launch(args...), m.reload())
 	}
-	if err != nil || m.j.Gateway.Name == "" {
+	if err != nil || !m.j.Gateway.known() {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatewayTimeout)
@@ -346,18 +247,21 @@ func (m *migration) becomeGateway(ctx context.Context) error {
 		return err
 	}
 	s := m.j.Snapshot
-	if g := m.j.Gateway; g.Name != "" {
+	if g := m.j.Gateway; g.known() {
 		return fmt.Errorf("%s is the gateway already, and frames would circle between two: run 'weave migrate' here", g.Nickname)
 	}
 	args := m.options.launchArgs(s, true)
 	for _, addr := range m.j.Peers { // from before a return
 		args = append(args, net.JoinHostPort(addr, strconv.Itoa(s.Router.Port)))
 	}
-	var steps []step
-	if !captures() {
+	steps, err := m.planSpace(ctx) // the last hosts on Weave Net borrow from the gateway
+	if err != nil {
+		return err
+	}
+	if steps = append(steps, m.planUnits()...); !captures() {
 		steps = append(steps, step{"Restart Weave Net without fastdp, which pauses this host's traffic for some seconds", m.dropFastdp})
 	}
-	err := m.perform(ctx, append(steps, step{"Join both networks: weave launch " + shellWords(args), func(ctx context.Context) error {
+	err = m.perform(ctx, append(steps, step{"Join both networks: weave launch " + shellWords(args), func(ctx context.Context) error {
 		if err := errors.Join(m.Dirs.Prepare(), m.stopWeave(ctx), forgetContainers(m.Dirs.State)); err != nil {
 			return err
 		}

@@ -30,12 +30,12 @@ func TestLaunchArgs(t *testing.T) {
 
 func TestUnitOfWeaveNet(t *testing.T) {
 	dir := t.TempDir()
-	for command, refused := range map[string]bool{"/usr/bin/docker attach weave": true, "/usr/bin/weave launch --foreground": false} {
+	for command, found := range map[string]bool{"/usr/bin/docker attach weave": true, "/usr/bin/weave launch --foreground": false} {
 		if err := os.WriteFile(filepath.Join(dir, "net.service"), []byte("[Service]\nExecStart="+command+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := checkUnits(dir); (err != nil) != refused {
-			t.Errorf("%s: %v", command, err)
+		if units := findUnits(dir); (len(units) == 1) != found {
+			t.Errorf("%s: %q", command, units)
 		}
 	}
 }

@@ -153,7 +153,7 @@ func (a *Addon) awaitRouter(ctx context.Context) error {
 	s := &a.j.Snapshot
 	if s.IPAM == nil {
 		s.Router.Name, s.Router.Encryption = a.self.Peer, a.estate.Encrypted
-		s.IPAM = &ringReport{a.estate.Range, a.estate.Ring}
+		s.IPAM = &ringReport{Range: a.estate.Range, Entries: a.estate.Ring}
 	}
 	s.Masqueraded = []netip.Prefix{s.IPAM.Range}
 	return a.j.enter(moving)

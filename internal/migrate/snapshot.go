@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/ipam"
-	"weave.example/weave/peer"
+	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node/expose"
 )
 
 // A report is the part of the router's report that a migration needs.
@@ -28,8 +28,9 @@ type report struct {
 }
 
 type ringReport struct {
-	Range   netip.Prefix
-	Entries []api.IPAMEntry
+	Range         netip.Prefix
+	DefaultSubnet netip.Prefix `json:",omitzero"`
+	Entries       []api.IPAMEntry
 }
 
 // A snapshot is what a host's router knows.
@@ -39,6 +40,7 @@ type snapshot struct {
 	Allocations []allocation
 	Names       []entry        // that this host has registered
 	Masqueraded []netip.Prefix // the exposed subnets, except those of --without-masquerade
+	Saved       bool           `json:",omitempty"` // it stems from the file of a router that cannot run, and so lacks Others and Names
 }
 
 // An allocation is an address with its owner ID.
@@ -50,17 +52,16 @@ type allocation struct {
 // anonymous reports whether the address is its own owner, as those of Docker's networks are.
 func (a allocation) anonymous() bool { return a.Owner == a.Address.Addr().String() }
 
-// A hostAt is another host with an address of it.
+// A hostAt is another host with an address of it. A target lacks the name, and an owner in the ring the address.
 type hostAt struct {
 	Name, Nickname string
 	Addr           netip.Addr
 }
 
+func (h hostAt) known() bool { return h != hostAt{} }
+
 // takeSnapshot asks a running router.
 func takeSnapshot(ctx context.Context, r router) (s snapshot, err error) {
-	if s.Masqueraded, err = masqueradedSubnets(); err != nil {
-		return s, fmt.Errorf("read Weave Net's firewall rules: %w", err)
-	}
 	if s.report, err = r.report(ctx); err != nil {
 		return s, err
 	}
@@ -68,12 +69,25 @@ func takeSnapshot(ctx context.Context, r router) (s snapshot, err error) {
 	if s.DNS != nil {
 		s.Names, s.DNS.Entries = namesOf(s.Router.Name, liveEntries(s.DNS.Entries)), nil
 	}
-	if s.IPAM == nil {
-		return s, nil
+	if s.IPAM != nil {
+		if s.Allocations, err = r.allocations(ctx); err != nil {
+			return s, err
+		}
 	}
-	if s.Allocations, err = r.allocations(ctx); err == nil {
-		_, err = s.ring()
+	return s.complete()
+}
+
+// complete adds what the kernel knows, and checks the ring.
+func (s snapshot) complete() (_ snapshot, err error) {
+	if s.Masqueraded, err = masqueradedSubnets(); err != nil {
+		return s, fmt.Errorf("read Weave Net's firewall rules: %w", err)
 	}
+	for _, p := range s.addressesOf(expose.OwnerID) {
+		if !launch.HasAddress(p.Addr()) { // a reboot has removed it with its rules
+			s.Masqueraded = append(s.Masqueraded, p.Masked())
+		}
+	}
+	_, err = s.ring()
 	return s, err
 }
 
@@ -94,28 +108,6 @@ func otherHosts(self string, peers []api.Peer) (all []hostAt) {
 	}
 	slices.SortFunc(all, func(a, b hostAt) int { return cmp.Compare(a.Name, b.Name) })
 	return all
-}
-
-// ring returns the router's ring, or nil if it has none.
-func (s snapshot) ring() (parts []ipam.Imported, err error) {
-	if s.IPAM == nil || len(s.IPAM.Entries) == 0 {
-		return nil, nil
-	}
-	for _, e := range s.IPAM.Entries {
-		start, _ := netip.ParseAddr(e.Token)
-		owner, err := peer.ParseName(e.Peer)
-		if err != nil || !start.Is4() || !s.IPAM.Range.Contains(start) {
-			return nil, fmt.Errorf("cannot take over the addresses from %s on, which belong to %s: see Weave Net's 'status ipam'", e.Token, e.Peer)
-		}
-		parts = append(parts, ipam.Imported{Start: start, Owner: owner, Nickname: e.Nickname, Version: e.Version})
-	}
-	slices.SortFunc(parts, func(a, b ipam.Imported) int { return a.Start.Compare(b.Start) })
-	if first := s.IPAM.Range.Addr(); parts[0].Start != first { // the last part wraps around
-		wrapped := parts[len(parts)-1]
-		wrapped.Start = first
-		parts = slices.Insert(parts, 0, wrapped)
-	}
-	return parts, nil
 }
 
 // addressesOf returns the allocations of an owner ID.

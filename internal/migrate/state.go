@@ -77,13 +77,14 @@ func (s *snapshot) update(st *store.Store) error {
 		}
 	}
 	fx := ipam.New(cfg).Step(time.Now(), ipam.List{})
+	before := *s
 	s.Allocations = nil
 	for _, h := range fx.Replies[0].Holdings {
 		a := allocation{h.OwnerID, h.CIDR}
 		if strings.HasPrefix(a.Owner, "docker:") || strings.HasPrefix(a.Owner, "weave:") && a.Owner != expose.OwnerID {
 			a.Owner = h.CIDR.Addr().String()
 		}
-		if h.CIDR.Addr().Is4() {
+		if h.CIDR.Addr().Is4() && !before.borrowed(h.CIDR) { // checkBorrowed has left only those of stopped containers
 			s.Allocations = append(s.Allocations, a)
 		}
 	}
@@ -95,29 +96,4 @@ func (s *snapshot) update(st *store.Store) error {
 		s.Allocations = append(s.Allocations, allocation{lentOwner, netip.PrefixFrom(a, s.IPAM.Range.Bits())})
 	}
 	return nil
-}
-
-const (
-	// lentOwner holds those of a host's addresses in Weave Net that weave has passed to other hosts.
-	lentOwner = "weave:moved"
-	// maxLent limits their number, because Weave Net can reserve only single addresses.
-	maxLent = 1024
-)
-
-// lent returns the addresses that are this host's in the snapshot, and another's in weave's ring. It stops after more than maxLent.
-func (s snapshot) lent(ring []api.IPAMEntry) (list []netip.Addr) {
-	old, _ := s.ring() // takeSnapshot has checked it
-	self, _ := peer.ParseName(s.Router.Name)
-	for _, e := range ring {
-		a, _ := netip.ParseAddr(e.Token)
-		for n := e.Size; n > 0 && e.Peer != s.Router.Name && len(old) > 0 && len(list) <= maxLent; a, n = a.Next(), n-1 {
-			for len(old) > 1 && !a.Less(old[1].Start) {
-				old = old[1:]
-			}
-			if old[0].Owner == self {
-				list = append(list, a)
-			}
-		}
-	}
-	return list
 }

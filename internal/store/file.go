@@ -99,7 +99,7 @@ func (d *database) open(timeout time.Duration, readOnly bool) error {
 	} else if info.Size() == 0 { // bbolt would initialize it
 		return fmt.Errorf("%w: it is empty", ErrCorrupt)
 	}
-	err := guard(func() (err error) {
+	err := Guard(func() (err error) {
 		d.db, err = bbolt.Open(d.path, 0o600, &bbolt.Options{
 			Timeout:      timeout,
 			ReadOnly:     readOnly,
@@ -122,9 +122,9 @@ func (d *database) open(timeout time.Duration, readOnly bool) error {
 
 var errCutShort = fmt.Errorf("%w: cut short", ErrCorrupt)
 
-// guard runs do and turns a panic into ErrCorrupt. bbolt panics on damaged pages, and a page beyond the end of a truncated file causes a
+// Guard runs do and turns a panic into ErrCorrupt. bbolt panics on damaged pages, and a page beyond the end of a truncated file causes a
 // memory fault.
-func guard(do func() error) (err error) {
+func Guard(do func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
@@ -192,7 +192,7 @@ func (d *database) change(do func(*bbolt.Tx) error) error {
 	if d.broken != nil {
 		return d.broken
 	}
-	err := guard(func() error { return d.db.Update(do) })
+	err := Guard(func() error { return d.db.Update(do) })
 	if errors.Is(err, ErrCorrupt) { // only guard returns this
 		d.broken = err
 	}
@@ -228,7 +228,7 @@ func (d *database) prepare() error {
 
 // view runs a read transaction.
 func (d *database) view(do func(*bbolt.Tx) error) error {
-	return guard(func() error { return d.db.View(do) })
+	return Guard(func() error { return d.db.View(do) })
 }
 
 // readAll checks the file and adds all its values to values.

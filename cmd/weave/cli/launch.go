@@ -49,6 +49,9 @@ func (inv *invocation) start(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if isService(c) {
+		migrate.AwaitRouter(c.Context, inv.Dirs)
+	}
 	if err := migrate.CheckLaunch(c.Context, inv.Dirs, opts.Node); err != nil {
 		return err
 	}
