@@ -53,7 +53,8 @@ chmod 755 "$w/w"
 docker run -d --name weave --restart always --privileged --net host --pid host --volumes-from weavedb --volumes-from ` + oldVolumes + ` \
   -v /var/run/docker.sock:/var/run/docker.sock -v /var/run/weave:/var/run/weave -v /etc:/var/run/weave/etc \
   -v /run/docker/plugins:/run/docker/plugins -v "$program:` + weavenet.Path + `:ro" \
-  -e WEAVE_DEBUG -e WEAVE_HTTP_ADDR -e 'WEAVE_PASSWORD=` + oldPassword + `' --entrypoint ` + weavenet.Path + ` ` + lab.ImageName + ` \
+  -e EXEC_IMAGE=weaveexec:` + weavenet.Version + ` -e WEAVE_DEBUG -e WEAVE_HTTP_ADDR \
+  -e 'WEAVE_PASSWORD=` + oldPassword + `' --entrypoint ` + weavenet.Path + ` ` + lab.ImageName + ` \
   --port 6783 --nickname "old-$(hostname)" --host-root=/host --docker-bridge docker0 --weave-bridge weave --datapath datapath \
   --ipalloc-range 10.32.0.0/12 --dns-listen-address ` + oldDNS + `:53 --http-addr 127.0.0.1:6784 --status-addr 127.0.0.1:6782 \
   --resolv-conf /var/run/weave/etc/resolv.conf -H unix:///var/run/weave/weave.sock --plugin --proxy "$@" >&2
@@ -75,9 +76,8 @@ func standIn(t *testing.T) string {
 
 // install starts Docker and the stand-in. Only host 2 has a fixed peer name; the others depend on their bridge's MAC address. Only
 // host 2 has --no-fastdp; the others cannot simply start again.
-func (h *oldHost) install(program string) error {
-	err := errors.Join(h.StartDocker("--bip", oldDNS+"/16", "--ip6tables=false"),
-		h.Import("docker", lab.ImageName, `CMD ["sleep","9999"]`))
+func (h *oldHost) install(program string, targets []*oldHost) error {
+	err := errors.Join(h.startDocker(), h.Import("docker", lab.ImageName, `CMD ["sleep","9999"]`))
 	if err != nil {
 		return err
 	}
@@ -85,9 +85,9 @@ func (h *oldHost) install(program string) error {
 	if h.Host.Index == 2 {
 		args = append(args, "--name", "::2", "--no-fastdp")
 	}
-	for _, other := range h.Host.Lab().Hosts {
-		if other != h.Host {
-			args = append(args, other.IP)
+	for _, other := range targets {
+		if other != h {
+			args = append(args, other.Host.IP)
 		}
 	}
 	r := h.RunEnv(nil, weavenet.Wait, args...)
@@ -95,6 +95,10 @@ func (h *oldHost) install(program string) error {
 		return errors.New(r.String())
 	}
 	return h.awaitOld()
+}
+
+func (h *oldHost) startDocker() error {
+	return h.StartDocker("--bip", oldDNS+"/16", "--ip6tables=false")
 }
 
 // onAll calls f for all hosts at once.

@@ -44,10 +44,16 @@ func (c *tenant) addr() string { return c.prefix.Addr().String() }
 // newMigration returns exposed hosts on Weave Net. Each has an upstream name server and has registered an outside name.
 func newMigration(t *testing.T, hosts int) *migration {
 	t.Helper()
+	return newMigrationWithSpares(t, hosts, 0)
+}
+
+// newMigrationWithSpares is like newMigration, and appends hosts that have joined later and own no addresses.
+func newMigrationWithSpares(t *testing.T, hosts, spares int) *migration {
+	t.Helper()
 	needs(t, "dockerd", "docker", "busybox", "iptables", "nft", "ip", "ss")
 	program := standIn(t)
 	m := &migration{T: t, tenants: map[string]*tenant{}, names: map[string]string{"www.example.com": "192.0.2.80"}}
-	for _, machine := range machines(t, hosts) {
+	for _, machine := range machines(t, hosts+spares) {
 		m.hosts = append(m.hosts, &oldHost{Machine: machine})
 		serveOutside(t, machine.Host, machine.Host.IP, "192.0.2.80")
 		writeOn(t, machine, "/run/resolv.conf", "nameserver "+machine.Host.IP+"\n") // Docker replaces a loopback server with public ones
@@ -57,8 +63,9 @@ func newMigration(t *testing.T, hosts int) *migration {
 			}
 		})
 	}
-	must(t, onAll(m.hosts, func(h *oldHost) error { return h.install(program) }))
-	for _, h := range m.hosts {
+	install := func(h *oldHost) error { return h.install(program, m.hosts[:hosts]) }
+	must(t, onAll(m.hosts[:hosts], install))
+	for _, h := range m.hosts[:hosts] {
 		cidr := h.call(t, "POST", "/ip/weave:expose")
 		h.call(t, "POST", "/expose/"+cidr)
 		addr, _, _ := strings.Cut(cidr, "/")
@@ -66,6 +73,7 @@ func newMigration(t *testing.T, hosts int) *migration {
 		m.oldName(h, "weave:expose", addr, fmt.Sprint("exposed", h.Host.Index))
 		m.oldName(h, "weave:extern", fmt.Sprint("192.0.2.", h.Host.Index), fmt.Sprint("printer", h.Host.Index))
 	}
+	must(t, onAll(m.hosts[hosts:], install))
 	return m
 }
 
@@ -143,8 +151,8 @@ func (c *tenant) look() (wiring string, prefix netip.Prefix, err error) {
 		for _, l := range links {
 			addrs, _ := l.Addrs() // a failure shows as a missing address
 			for _, a := range addrs {
-				if strings.HasPrefix(a.String(), "10.") {
-					prefix = netip.MustParsePrefix(a.String())
+				if p := netip.MustParsePrefix(a.String()); netip.MustParsePrefix("10.32.0.0/12").Contains(p.Addr()) {
+					prefix = p
 					found = append(found, fmt.Sprintf("%d: %s %s %s", l.Index, l.Name, l.HardwareAddr, a))
 				}
 			}

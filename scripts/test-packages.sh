@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# test-packages.sh [all|ci|readme|start|stories]: tests the packages on hosts with systemd and current engines, in namespaces of this machine.
+# test-packages.sh [all|ci|readme|start|stories|migrate]: tests the packages on hosts with systemd and current engines, in namespaces.
 #
 #   readme   installs the .deb and types the README's examples, each command once
 #   start    types docs/get-started.md on three hosts and a laptop; see get-started.sh
 #   stories  is start, and also takes three hosts through reboots, an upgrade and faults; see stories.sh and starts.sh
-#   ci       is readme, and also tests the units, TeX's weave, Weave Net's unit, upgrades and removals, the .rpm, the archive, the image and
-#            the plugin
+#   migrate  takes two hosts with Weave Net's unit through docs/migration.md; see migration.sh
+#   ci       is readme and migrate, and also tests the units, TeX's weave, Weave Net's unit, upgrades and removals, the .rpm, the archive,
+#            the image and the plugin
 #   all      does all that once, builds for both architectures, twice, and types the examples for a build with cgo (the default)
 #
 # A race or a crash in any log of a host fails the run.
@@ -17,8 +18,8 @@ export GO=${GO:-go}
 cd "$(dirname "$0")/.."
 mode=${1:-all}
 case $mode in
-all | ci | readme | start | stories) ;;
-*) echo "usage: test-packages.sh [all|ci|readme|start|stories]" >&2 && exit 1 ;;
+all | ci | readme | start | stories | migrate) ;;
+*) echo "usage: test-packages.sh [all|ci|readme|start|stories|migrate]" >&2 && exit 1 ;;
 esac
 if [ "${JSON:-no}" = yes ]; then
   suite=installed
@@ -512,6 +513,9 @@ chmod -R a+rX "$tmp/packages"
 . scripts/starts.sh
 # shellcheck source=scripts/get-started.sh
 . scripts/get-started.sh
+# shellcheck source=scripts/migration.sh
+. scripts/migration.sh
+[ "$mode" != migrate ] || { test_migration; exit 0; }
 [ "$mode" = readme ] || [ "$mode" = ci ] || [ -n "${STORIES:-}" ] || test_get_started
 [ "$mode" != start ] || exit 0
 [ "$mode" = readme ] || [ "$mode" = ci ] || test_stories
@@ -530,3 +534,5 @@ end_hosts
 start_hosts "life cycle" 2
 test_life_cycle
 test_weave_net
+end_hosts
+test_migration

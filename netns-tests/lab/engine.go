@@ -25,6 +25,8 @@ const (
 // Machine is a host with its own processes, mounts and host name, so container engines can run on it at their usual paths. Its disk
 // survives a crash.
 type Machine struct {
+	DockerEnv string // NAME=VALUE for StartDocker, or ""
+
 	Host   *Host
 	disk   string
 	init   *exec.Cmd
@@ -234,6 +236,9 @@ func (m *Machine) StartDocker(flags ...string) error {
 		"dockerd", "--data-root", m.disk + "/docker", "--exec-root", "/run/docker", "--pidfile", "/run/docker.pid",
 		"-H", "unix://" + dockerSocket, "--cgroup-parent", "/" + m.cgroup(),
 	}, flags...)
+	if m.DockerEnv != "" {
+		args = append([]string{"env", m.DockerEnv}, args...)
+	}
 	var err error
 	m.docker, err = m.background("dockerd.log", args...)
 	if err != nil {

@@ -1,7 +1,7 @@
 package weavenet
 
 import (
-	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"net/netip"
@@ -21,44 +21,6 @@ func address(n uint32) netip.Addr {
 }
 
 func size(p netip.Prefix) uint32 { return 1 << (32 - p.Bits()) }
-
-// token returns the start of the ring's range i, or the ring's end. The first peer keeps half of all addresses, and each later one three
-// quarters of the rest. The caller holds d.mu.
-func (d *daemon) token(i int) uint32 {
-	first, n := number(d.universe.Addr()), size(d.universe)
-	switch i {
-	case 0:
-		return first
-	case len(d.Ring):
-		return first + n
-	}
-	return first + n - n>>(2*i-1)
-}
-
-// awaitRing returns when this peer has a range.
-func (d *daemon) awaitRing() {
-	for tick := time.Tick(gossipEvery); !d.joinRing(len(d.missing()) == 0); {
-		<-tick
-	}
-}
-
-// joinRing reports whether this peer has a range. If it has none and the mesh is complete, all peers without one get one.
-func (d *daemon) joinRing(complete bool) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if has := slices.Contains(d.Ring, d.Self); has || !complete {
-		return has
-	}
-	peers := d.peers()
-	slices.SortFunc(peers, func(a, b peer) int { return cmp.Compare(a.NickName, b.NickName) })
-	for _, p := range peers {
-		if !slices.Contains(d.Ring, p.member) {
-			d.Ring = append(d.Ring, p.member)
-		}
-	}
-	d.save()
-	return true
-}
 
 // ownerOf returns the owner of an address, or "". The caller holds d.mu.
 func (d *daemon) ownerOf(a netip.Addr) string {
@@ -86,22 +48,31 @@ func (d *daemon) lookup(owner string, subnet netip.Prefix) []netip.Prefix {
 	return slices.DeleteFunc(slices.Clone(d.Owned[owner]), func(p netip.Prefix) bool { return !subnet.Contains(p.Addr()) })
 }
 
-// allocate returns an owner's address in a subnet. A new one is the lowest that is free in this peer's range.
-func (d *daemon) allocate(owner string, subnet netip.Prefix) (netip.Prefix, error) {
+// allocate returns an owner's address in a subnet. A new one is the lowest that is free in this peer's ranges. Without one, it waits for
+// a block from another peer.
+func (d *daemon) allocate(ctx context.Context, owner string, subnet netip.Prefix) (netip.Prefix, error) {
 	if has := d.lookup(owner, subnet); len(has) > 0 {
 		return has[0], nil
 	}
 	d.awaitRing()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	i, first := slices.Index(d.Ring, d.Self), number(subnet.Addr())
-	for n := max(d.token(i), first+1); n < min(d.token(i+1), first+size(subnet)-1); n++ {
-		if p := netip.PrefixFrom(address(n), subnet.Bits()); d.ownerOf(p.Addr()) == "" {
-			d.record(owner, p)
-			return p, nil
+	defer func() { d.wants = netip.Prefix{} }()
+	for tick := time.Tick(gossipEvery); ctx.Err() == nil; {
+		for first, end := range d.ranges(d.Self.Name, subnet) {
+			for n := first; n < end; n++ {
+				if p := netip.PrefixFrom(address(n), subnet.Bits()); d.ownerOf(p.Addr()) == "" {
+					d.record(owner, p)
+					return p, nil
+				}
+			}
 		}
+		d.wants = subnet
+		d.mu.Unlock()
+		<-tick
+		d.mu.Lock()
 	}
-	return netip.Prefix{}, fmt.Errorf("this peer's range has no free address in %s", subnet)
+	return netip.Prefix{}, ctx.Err()
 }
 
 // claim records an address. It refuses one that another owner has or that lies in another peer's range.
@@ -109,7 +80,7 @@ func (d *daemon) claim(owner string, p netip.Prefix) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i, m := range d.Ring {
-		if n := number(p.Addr()); m != d.Self && d.token(i) <= n && n < d.token(i+1) {
+		if n := number(p.Addr()); m.Name != d.Self.Name && m.Token <= n && n < d.end(i) {
 			return fmt.Errorf("%s is in the range of %s", p, m.Name)
 		}
 	}

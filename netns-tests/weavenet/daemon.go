@@ -2,14 +2,12 @@ package weavenet
 
 import (
 	"cmp"
-	"encoding/json"
 	"flag"
 	"log"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +18,8 @@ const (
 	Path = "/home/weave/weaver"
 	// Version is the release that the stand-in reports.
 	Version = "2.9.0"
+
+	proxyAPI = "1.24" // the version of Docker's API that its proxy insists on
 )
 
 type options struct {
@@ -69,17 +69,11 @@ func parseOptions(args []string) (o options) {
 	return o
 }
 
-// saved is the state that survives a restart.
-type saved struct {
-	Self  member
-	Ring  []member
-	Owned map[string][]netip.Prefix // by owner
-}
-
 type daemon struct {
 	options
 	mu sync.Mutex
 	saved
+	wants netip.Prefix // in which an allocation waits
 	ready bool
 	names []entry // of this host
 	links []*link
@@ -91,9 +85,13 @@ func Main() {
 	log.SetFlags(log.Ltime | log.Lmicroseconds)
 	d := &daemon{options: parseOptions(os.Args[1:]), macs: map[[6]byte]netip.Addr{}}
 	if d.proxy {
+		if err := d.get("/v"+proxyAPI+"/info", new(object)); err != nil {
+			log.Fatal(err)
+		}
 		serve(listenUnix(strings.TrimPrefix(d.proxySocket, "unix://")), http.NotFoundHandler())
 	}
-	d.load(d.makeBridge())
+	d.load()
+	d.become(d.makeBridge())
 	if os.Getpid() != 1 { // without the host's PIDs it has no iptables
 		check(d.addRules())
 	}
@@ -128,25 +126,6 @@ func parseName(s string) net.HardwareAddr {
 		return net.HardwareAddr{5: byte(must(strconv.ParseUint(last, 16, 8)))}
 	}
 	return must(net.ParseMAC(s))
-}
-
-// load reads the saved state, and discards it if it belongs to another peer name.
-func (d *daemon) load(name string) {
-	if text, err := os.ReadFile(d.dbPrefix + "data.db"); err == nil {
-		check(json.Unmarshal(text, &d.saved))
-	}
-	if d.Self.Name != name {
-		d.saved = saved{Self: member{name, d.nickname}, Owned: map[string][]netip.Prefix{}}
-		d.save()
-	}
-}
-
-// save writes the state. The caller holds d.mu.
-func (d *daemon) save() {
-	file := d.dbPrefix + "data.db"
-	check(os.MkdirAll(filepath.Dir(file), 0o755))
-	check(os.WriteFile(file+".new", must(json.Marshal(d.saved)), 0o600))
-	check(os.Rename(file+".new", file))
 }
 
 func listenUnix(path string) net.Listener {

@@ -1,6 +1,7 @@
 package weavenet
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -25,7 +26,9 @@ var host = new(netlink.Handle)
 
 // makeBridge creates or repairs the bridge and its uplink, and returns the peer name. The bridge takes the least MTU of its ports.
 func (d *daemon) makeBridge() string {
-	if _, err := host.LinkByName(bridgeName); err == nil && !d.noFastdp {
+	if _, err := host.LinkByName(bridgeName); err != nil {
+		d.name = cmp.Or(d.name, d.Self.Name) // the original derives it from the machine's ID
+	} else if !d.noFastdp {
 		check(errors.New("the bridge has no datapath, and fastdp was requested"))
 	}
 	check(unlessExists(host.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridgeName, TxQLen: -1}})))

@@ -135,7 +135,7 @@ func (d *daemon) attachProxied(c container) {
 	}
 }
 
-// attach connects a container with the one address in its WEAVE_CIDR, or one of the default subnet, and registers its host name.
+// attach connects a container with the one address or subnet in its WEAVE_CIDR, or one of the default subnet, and registers its host name.
 func (d *daemon) attach(c container) error {
 	p, err := d.addressFor(c)
 	if err != nil {
@@ -155,14 +155,18 @@ func (d *daemon) attach(c container) error {
 func (d *daemon) addressFor(c container) (netip.Prefix, error) {
 	for _, v := range c.Config.Env {
 		if cidr, ok := strings.CutPrefix(v, "WEAVE_CIDR="); ok {
+			cidr, subnet := strings.CutPrefix(cidr, "net:")
 			p, err := netip.ParsePrefix(cidr)
 			if err != nil {
 				return p, err
 			}
+			if subnet {
+				return d.allocate(context.Background(), c.ID, p)
+			}
 			return p, d.claim(c.ID, p)
 		}
 	}
-	return d.allocate(c.ID, d.subnet)
+	return d.allocate(context.Background(), c.ID, d.subnet)
 }
 
 // nameEndpoints registers a container's host name, name and aliases for its addresses in the plugin's networks.

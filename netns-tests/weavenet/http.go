@@ -1,7 +1,6 @@
 package weavenet
 
 import (
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -71,9 +70,9 @@ func (d *daemon) routes() http.Handler {
 	handle(d.withPrefix(func(owner string, p netip.Prefix) (any, error) {
 		return strings.Trim(fmt.Sprint(d.lookup(owner, p)), "[]"), nil
 	}), "GET /ip/{owner}", "GET /ip/{owner}/{addr}/{bits}")
-	handle(d.withPrefix(func(owner string, p netip.Prefix) (any, error) {
-		return d.allocate(owner, p)
-	}), "POST /ip/{owner}", "POST /ip/{owner}/{addr}/{bits}")
+	handle(func(r *http.Request) (any, error) {
+		return d.withPrefix(func(owner string, p netip.Prefix) (any, error) { return d.allocate(r.Context(), owner, p) })(r)
+	}, "POST /ip/{owner}", "POST /ip/{owner}/{addr}/{bits}")
 	handle(d.withPrefix(func(owner string, p netip.Prefix) (any, error) { return nil, d.claim(owner, p) }), "PUT /ip/{owner}/{addr}/{bits}")
 	handle(func(r *http.Request) (any, error) {
 		d.release(r.PathValue("owner"), r.PathValue("addr"))
@@ -121,7 +120,7 @@ func (d *daemon) nameTable() any {
 	var all []object
 	for _, e := range d.allNames() {
 		all = append(all, object{
-			"ContainerID": e.ContainerID, "Origin": binary.BigEndian.Uint64(append([]byte{0, 0}, parseName(e.Origin)...)),
+			"ContainerID": e.ContainerID, "Origin": nameNumber(e.Origin),
 			"Addr": e.Address, "Hostname": e.Hostname, "Version": e.Version, "Tombstone": e.Tombstone,
 		})
 	}
@@ -172,8 +171,8 @@ func (d *daemon) ringReport() object {
 	var entries []object
 	for i, m := range d.Ring {
 		entries = append(entries, object{
-			"Token": address(d.token(i)), "Size": d.token(i+1) - d.token(i), "Peer": m.Name, "Nickname": m.NickName, "Version": 1,
-			"IsKnownPeer": slices.ContainsFunc(d.peers(), func(p peer) bool { return p.member == m }),
+			"Token": address(m.Token), "Size": d.end(i) - m.Token, "Peer": m.Name, "Nickname": m.NickName, "Version": 1,
+			"IsKnownPeer": slices.ContainsFunc(d.peers(), func(p peer) bool { return p.Name == m.Name }),
 		})
 	}
 	return object{"Range": d.universe, "RangeNumIPs": size(d.universe), "ActiveIPs": len(d.Owned), "DefaultSubnet": d.subnet, "Entries": entries}

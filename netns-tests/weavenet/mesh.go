@@ -37,7 +37,8 @@ type connection struct {
 type gossip struct {
 	peer
 	Password string
-	Ring     []member
+	Ring     []part
+	Wants    netip.Prefix
 	Names    []entry
 }
 
@@ -111,9 +112,8 @@ func (d *daemon) talk(c net.Conn, outbound bool) {
 		if l.gossip = g; !slices.Contains(d.links, l) {
 			d.links = append(d.links, l)
 		}
-		if len(g.Ring) > len(d.Ring) {
-			d.Ring = g.Ring
-			d.save()
+		if d.merge(g.Ring...); g.Wants.IsValid() {
+			d.donate(g.member, g.Wants)
 		}
 		d.mu.Unlock()
 	}
@@ -125,7 +125,7 @@ func (d *daemon) talk(c net.Conn, outbound bool) {
 func (d *daemon) tell(c net.Conn) {
 	for tick := time.Tick(gossipEvery); ; <-tick {
 		d.mu.Lock()
-		text := must(json.Marshal(gossip{d.describe(), d.password, d.Ring, d.names}))
+		text := must(json.Marshal(gossip{d.describe(), d.password, d.Ring, d.wants, d.names}))
 		d.mu.Unlock()
 		if _, err := c.Write(text); err != nil {
 			return

@@ -2,6 +2,7 @@ package weavenet
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -93,6 +94,6 @@ func (d *daemon) requestAddress(c call) (netip.Prefix, error) {
 	if p := netip.PrefixFrom(c.Address, bits); p.IsValid() {
 		return p, d.claim(noOwner, p)
 	}
-	p, err := d.allocate(noOwner, netip.MustParsePrefix(pool[2]))
+	p, err := d.allocate(context.Background(), noOwner, netip.MustParsePrefix(pool[2]))
 	return netip.PrefixFrom(p.Addr(), bits), err
 }
