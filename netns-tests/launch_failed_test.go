@@ -77,6 +77,7 @@ func TestFailedLaunchChangesNothing(t *testing.T) {
 			for _, c := range []struct{ args, where, cause string }{
 				{"--port 7000", "open the control plane", "address already in use"},
 				{"--dns-listen-address 127.0.0.1:7000", "open the name server", "address already in use"},
+				{"--dns-listen-address 192.0.2.77:53", "--dns-listen-address", "not an address of this host"},
 				{docker + " -H 127.0.0.1:7000", "open the Docker proxy", "address already in use"},
 				{docker + " -H 127.0.0.1:7001", "w-noop", "not a directory"},
 			} {

@@ -20,7 +20,7 @@ const portAttempts = 8
 //
 // If devices are given, Listen opens a set of sockets for each and binds them to it. They receive what arrives on that device and
 // answer through it regardless of the routing table, on-link if there is no route to the client. The sockets for the device "" receive
-// everything else. A device need not have the address yet, so a caller can listen first and no early client is refused.
+// everything else. The host need not have the address yet, so a caller can listen first and no early client is refused.
 func Listen(ctx context.Context, at netip.AddrPort, n int, devices ...string) (packets []net.PacketConn, streams []net.Listener, err error) {
 	if len(devices) == 0 {
 		devices = []string{""}
@@ -44,19 +44,15 @@ func listen(ctx context.Context, at netip.AddrPort, n int, devices []string) (pa
 		}
 	}()
 	for _, d := range devices {
-		cfg := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error { return reuse(c, d) }}
 		for range n {
-			c, err := cfg.ListenPacket(ctx, "udp", at.String())
+			c, err := listenConfig(d, true).ListenPacket(ctx, "udp", at.String())
 			if err != nil {
 				return packets, streams, err
 			}
 			packets = append(packets, c)
 			at = netip.AddrPortFrom(at.Addr(), c.LocalAddr().(*net.UDPAddr).AddrPort().Port())
 		}
-		if len(devices) == 1 && d == "" {
-			cfg.Control = nil // a single TCP listener needs no port reuse
-		}
-		l, err := cfg.Listen(ctx, "tcp", at.String())
+		l, err := listenConfig(d, len(devices) > 1 || d != "").Listen(ctx, "tcp", at.String()) // a single TCP listener needs no port reuse
 		if err != nil {
 			return packets, streams, err
 		}
@@ -75,21 +71,24 @@ func CloseAll(packets []net.PacketConn, streams []net.Listener) {
 	}
 }
 
-// reuse enables port sharing on a socket and binds it to device, unless that is "".
-func reuse(c syscall.RawConn, device string) error {
-	var set error
-	err := c.Control(func(fd uintptr) {
-		set = errors.Join(
-			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
-			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1),
-		)
-		if device != "" {
-			set = errors.Join(set, unix.BindToDevice(int(fd), device))
+// listenConfig returns the options of sockets that are bound to device, unless that is "", and may share their port.
+func listenConfig(device string, shared bool) *net.ListenConfig {
+	return &net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
+		var set []error
+		err := c.Control(func(fd uintptr) {
+			enable := func(level, option int) { set = append(set, unix.SetsockoptInt(int(fd), level, option, 1)) }
 			_ = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_FREEBIND, 1) // may fail on an IPv6 socket
-		}
-		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 1<<20) // for bursts; the kernel caps the size
-	})
-	return errors.Join(err, set)
+			enable(unix.SOL_SOCKET, unix.SO_REUSEADDR)
+			if shared {
+				enable(unix.SOL_SOCKET, unix.SO_REUSEPORT)
+				_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 1<<20) // for bursts; the kernel caps the size
+			}
+			if device != "" {
+				set = append(set, unix.BindToDevice(int(fd), device))
+			}
+		})
+		return errors.Join(append(set, err)...)
+	}}
 }
 
 // wantDestination makes the kernel report each packet's destination address, so that the answer can use it as its source.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -113,10 +114,23 @@ func (inv *invocation) checkHost(c *cli.Context, opts launch.Options) error {
 	for _, problem := range launch.Unresolved(c.Context, opts.Node.Peers) {
 		inv.Warn("%v; weave starts, and tries it again and again", problem)
 	}
+	if err := inv.checkNameServer(c, opts.Node.Names); err != nil {
+		return err
+	}
 	if err := inv.checkRange(c, opts.Node.Addresses); err != nil {
 		return err
 	}
 	return inv.CheckHost(c.Context, opts.Node)
+}
+
+// checkNameServer refuses an address that this host lacks. That of an earlier launch may come later at boot, as docker0's does.
+func (inv *invocation) checkNameServer(c *cli.Context, cfg config.NameConfig) error {
+	const option = "dns-listen-address"
+	saved := slices.ContainsFunc(inv.file.used, func(one setting) bool { return one.name == option && one.saved })
+	if cfg.Domain == "" || saved || isService(c) || launch.HasAddress(cfg.Listen.Addr()) {
+		return nil
+	}
+	return inv.file.locate(config.CausedBy(fmt.Errorf("--%s %v is not an address of this host", option, cfg.Listen.Addr()), option))
 }
 
 // checkRange checks that the range overlaps no route of the host, which could not reach both. An overlap is an error for the default range,
