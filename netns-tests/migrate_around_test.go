@@ -100,6 +100,7 @@ func TestDockerMigrateByRing(t *testing.T) {
 	good(t, inSubnet("subnet4", "10.33.1.0/24"))
 	m.started(spare, "subnet4")
 	bad(t, inSubnet("early4", "10.41.0.0/16"), "(old-host2). Run 'weave migrate' on one of them")
+	bad(t, inSubnet("other4", "10.34.0.0/16"), "(old-host1). Run 'weave migrate' on one of them")
 	m.holds("with containers on a spare host")
 
 	lender.migrate(t)

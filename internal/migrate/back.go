@@ -60,6 +60,9 @@ func (m *migration) checkReturn(ctx context.Context) (err error) {
 		return fmt.Errorf("this host cannot return, because Weave Net cannot run: %w.\n"+
 			"Stay with weave, or first lower DOCKER_MIN_API_VERSION for dockerd or install an older Docker", m.broken)
 	}
+	if m.j.Crashes && m.j.Phase == moved {
+		return errors.New("this host cannot return, because Weave Net could not run before the move: see 'docker logs weave'")
+	}
 	if err := m.checkBorrowed(ctx); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func RunNode(ctx context.Context, cfg config.Config) error {
 		cfg.SharesBridge = true
 		return node.RunWith(ctx, cfg, &gateway{journal: j})
 	case j.Phase == moving, j.Phase == moved:
-		cfg.Addresses.Init.Provisional = true
+		cfg.Addresses.Init.Provisional, cfg.Addresses.GatewayPort = true, j.Snapshot.gatewayPort()
 		return runHeir(ctx, cfg, j, importContainers)
 	}
 	return node.Run(ctx, cfg)
@@ -89,11 +89,7 @@ func (h *heir) AddInterfaces(ctx context.Context, p node.Parts) error {
 	}
 	defer all.close()
 	h.failed("an interface", all.fit(p.Cfg.MTU))
-	exposed := h.Snapshot.allocated(all.exposed())
-	if len(exposed) == 0 { // the host may have rebooted
-		exposed = h.Snapshot.addressesOf(expose.OwnerID)
-	}
-	for _, at := range placesOf(exposed, nil, p.Cfg.Addresses) {
+	for _, at := range placesOf(h.Snapshot.exposed(all), nil, p.Cfg.Addresses) {
 		h.failed("the host's address "+at.Got.String(), h.expose(ctx, p, at))
 	}
 	if err := h.containers(ctx, h, p, all); err != nil {

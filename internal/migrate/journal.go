@@ -34,6 +34,7 @@ type journal struct {
 	Peers    []string // addresses of a few other hosts
 	Gateway  hostAt   // through which this host reaches Weave Net; zero without a gateway
 	Imported bool     // weave's state has superseded the snapshot
+	Crashes  bool     `json:",omitempty"` // the router could not run, for an unknown reason
 	Failures []string // what could not be imported
 }
 

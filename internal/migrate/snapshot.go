@@ -120,6 +120,14 @@ func (s snapshot) addressesOf(owner string) (list []netip.Prefix) {
 	return list
 }
 
+// exposed returns the host's own addresses.
+func (s snapshot) exposed(all stations) []netip.Prefix {
+	if list := s.allocated(all.exposed()); len(list) > 0 {
+		return list
+	}
+	return s.addressesOf(expose.OwnerID) // the host may have rebooted
+}
+
 // allocated returns those of an interface's addresses that Weave Net has put there. Another one may be a virtual address that moves
 // between containers, so weave must not restore it. An interface without a known address was attached after the snapshot.
 func (s snapshot) allocated(list []netip.Prefix) []netip.Prefix {

@@ -19,6 +19,7 @@ func (m *migration) survey(ctx context.Context) (found bool, err error) {
 	if m.j.Phase == untouched && m.Running(ctx) {
 		return false, errors.New("weave runs on this host already: 'weave migrate --finish' removes what is left of Weave Net")
 	}
+	m.j.Crashes = false
 	if _, err := m.j.Router.report(ctx); err != nil {
 		if m.j.Phase == untouched && m.Dirs.Launched() && !m.old.State.Running {
 			return false, errors.New("weave has run on this host, so the state of the stopped Weave Net may be outdated. " +
@@ -26,6 +27,7 @@ func (m *migration) survey(ctx context.Context) (found bool, err error) {
 		}
 		if m.broken == nil {
 			m.broken = m.wakeRouter(ctx)
+			m.j.Crashes = m.broken != nil
 		}
 		if m.broken == nil && m.DryRun {
 			return false, nil
@@ -134,7 +136,7 @@ func (m *migration) printSurvey(ctx context.Context) error {
 	line("other hosts", listHosts(s.Others))
 	line("out of reach", listShares(without(s.hosts(), s.Others...), s.entries()))
 	line("gateway", m.j.Gateway.Nickname)
-	line("exposed", words(all.exposed()))
+	line("exposed", words(s.exposed(all)))
 	unknown := len(all) - 1
 	slices.SortFunc(containers, func(a, b runtime.Container) int { return strings.Compare(a.Name, b.Name) })
 	for _, c := range containers {

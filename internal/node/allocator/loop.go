@@ -152,7 +152,7 @@ func (l *Loop) look() []ipam.Input {
 	v := l.mesh.View.Load()
 	now := ipam.Reachable{Peers: make(map[peer.Name]string, len(v.Peers)), Electors: electors(v)}
 	for _, p := range v.Peers {
-		if p.Name != v.Self.Name {
+		if p.Name != v.Self.Name && (l.Cfg.GatewayPort == 0 || int(p.Port) != l.Cfg.GatewayPort) {
 			now.Peers[p.Name] = p.Nickname
 		}
 	}

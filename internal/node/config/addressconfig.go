@@ -41,6 +41,7 @@ type AddressConfig struct {
 	NodeV6        netip.Prefix // start of this node's IPv6 podCIDR, with the length of the cluster's range; invalid = none
 	Init          ipam.Init
 	ReclaimAfter  time.Duration
+	GatewayPort   int `json:"-"` // a peer at this port is a migration's gateway, whose addresses Weave Net allocates; 0 = none
 }
 
 // ParseAddressFlags checks the options and fills in defaults. It keeps the error texts that Weave Net's users know.
