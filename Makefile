@@ -25,7 +25,7 @@ uninstall: ## stop weave and remove it; configuration and state stay, unless PUR
 	@GO=$(GO) scripts/stage.sh /dev/null bin/install
 	@DESTDIR=$(DESTDIR) PREFIX=$(PREFIX) bin/install/install.sh $(if $(PURGE),purge,uninstall)
 
-packages: ## .deb, .rpm, archive and OCI image for this machine, in dist/ (ALL=yes: for amd64 and arm64)
+packages: ## .deb, .rpm, archive, OCI image and Kubernetes manifest, in dist/ (ALL=yes: for amd64 and arm64; REGISTRY: of the image)
 	@GO=$(GO) NFPM=$(NFPM) scripts/packages.sh
 
 image: ## OCI image for amd64 and arm64, dist/weave.oci.tar, which packaging/kubernetes/weave.yaml runs

@@ -3,6 +3,7 @@
 #
 # It builds for this machine's architecture, or with ALL=yes for amd64 and arm64. ARCHES lists the architectures instead. OUT replaces dist.
 # FAST=yes compresses as little as each format allows, for tests. VERSION and REVISION replace the results of version.sh.
+# REGISTRY replaces localhost in the name of the image, which the manifest weave.yaml runs.
 set -euo pipefail
 export GO=${GO:-go} LC_ALL=C TZ=UTC
 cd "$(dirname "$0")/.."
@@ -24,6 +25,7 @@ if ! nfpm=$(command -v nfpm); then
   nfpm=$PWD/$(CGO_ENABLED=0 scripts/gotool.sh "$NFPM")
 fi
 version=${VERSION:-$(scripts/version.sh)}
+image=${REGISTRY:-localhost}/weave:${version//[~+]/-}
 revision=${REVISION:-$(scripts/version.sh revision)}
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 0)}
 tmp=$(mktemp -d)
@@ -101,7 +103,7 @@ for arch in "${arches[@]}"; do
     "$nfpm" package --config "$tmp/$kind.yaml" --packager $kind --target "$out/" >/dev/null
   done
   progress "$arch: OCI image"
-  "$tmp/ociimage" -arch "$arch" -version "$version" -notices "$stage/copyright" -level $level -o "$out/$name.oci.tar" "$tmp/weave-$arch"
+  "$tmp/ociimage" -arch "$arch" -version "$version" -name "$image" -notices "$stage/copyright" -level $level -o "$out/$name.oci.tar" "$tmp/weave-$arch"
   {
     echo "weave $version for $arch: files"
     (cd "$tree" && find . ! -type d -printf '%M %9s /%P\n' | sort -k 3)
@@ -111,5 +113,6 @@ for arch in "${arches[@]}"; do
     echo
   } >>"$out/weave-$version-contents.txt"
 done
+sed "s|image: localhost/weave:latest|image: $image|" packaging/kubernetes/weave.yaml >"$out/weave.yaml"
 progress "done: $out"
 (cd "$out" && sha256sum -- * >SHA256SUMS && ls -l)

@@ -55,7 +55,7 @@ func run(arch, version, name, noticesFile, out string, level int, args []string)
 		return fmt.Errorf("SOURCE_DATE_EPOCH should be seconds since 1970: %w", err)
 	}
 	i := image{version: version, level: level, at: time.Unix(seconds, 0).UTC(), names: []string{"localhost/weave:" + strings.NewReplacer("~", "-", "+", "-").Replace(version)}}
-	if name != "" {
+	if name != "" && name != i.names[0] {
 		i.names = append(i.names, name)
 	}
 	if noticesFile != "" {
