@@ -215,9 +215,11 @@ var rules = map[string]rule{
 		},
 		reason: "a capture watches containers' interfaces, and never the data path; calls and the survey are given to it",
 	},
+	"internal/node/podpolicies/inventory": {pure: true, may: []string{"internal/api", "runtime/kubernetes"}, reason: coreReason},
 	"internal/node/podpolicies": {
 		may: []string{
 			"runtime/netlink/firewall", "internal/node/policies", "internal/api", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/kubernetes/netpolicy", "runtime", "runtime/netlink", "stack/filter",
+			"internal/node/podpolicies/inventory",
 		},
 		tests:  []string{"internal/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
 		reason: "a cluster's policies apply to its pods, however they were attached",

@@ -261,7 +261,6 @@ type controlled struct {
 	Meta struct {
 		kubernetes.Meta
 		DeletionTimestamp string
-		OwnerReferences   []struct{ Kind, Name string }
 	} `json:"metadata"`
 }
 

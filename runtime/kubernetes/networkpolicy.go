@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 )
 
@@ -84,6 +85,26 @@ func (p PortName) MarshalJSON() ([]byte, error) {
 type Selector struct {
 	MatchLabels      map[string]string `json:"matchLabels,omitempty"`
 	MatchExpressions []Expression      `json:"matchExpressions,omitempty"`
+}
+
+// Empty reports whether the selector has no conditions.
+func (s Selector) Empty() bool { return len(s.MatchLabels)+len(s.MatchExpressions) == 0 }
+
+// Matches reports whether an object's labels meet all conditions.
+func (s Selector) Matches(labels map[string]string) bool {
+	for key, want := range s.MatchLabels {
+		if value, has := labels[key]; !has || value != want {
+			return false
+		}
+	}
+	for _, e := range s.MatchExpressions {
+		value, has := labels[e.Key]
+		in := has && slices.Contains(e.Values, value)
+		if !map[string]bool{"In": in, "NotIn": !in, "Exists": has, "DoesNotExist": !has}[e.Operator] {
+			return false
+		}
+	}
+	return true
 }
 
 // Expression is a condition on one label. Operator is In, NotIn, Exists or DoesNotExist.

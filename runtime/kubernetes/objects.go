@@ -1,5 +1,7 @@
 package kubernetes
 
+import "cmp"
+
 // Key identifies an object within its kind.
 type Key struct{ Namespace, Name string }
 
@@ -8,6 +10,11 @@ func (k Key) String() string {
 		return k.Name
 	}
 	return k.Namespace + "/" + k.Name
+}
+
+// Compare orders keys by namespace and name.
+func (k Key) Compare(o Key) int {
+	return cmp.Or(cmp.Compare(k.Namespace, o.Namespace), cmp.Compare(k.Name, o.Name))
 }
 
 // Object is a pointer to a type that has metadata.
@@ -24,6 +31,14 @@ type Meta struct {
 	ResourceVersion string            `json:"resourceVersion,omitempty"`
 	Labels          map[string]string `json:"labels,omitempty"`
 	Annotations     map[string]string `json:"annotations,omitempty"`
+	OwnerReferences []Reference       `json:"ownerReferences,omitempty"`
+}
+
+// Reference names another object.
+type Reference struct {
+	Kind       string `json:"kind"`
+	Name       string `json:"name"`
+	Controller bool   `json:"controller,omitempty"`
 }
 
 // Metadata returns m itself.
@@ -59,6 +74,14 @@ type NodeStatus struct {
 type NodeAddress struct {
 	Type    string `json:"type"`
 	Address string `json:"address"`
+}
+
+// Controller mirrors apps/v1 Deployment, StatefulSet and DaemonSet.
+type Controller struct {
+	Meta `json:"metadata"`
+	Spec struct {
+		Selector Selector `json:"selector"`
+	} `json:"spec"`
 }
 
 // Pod mirrors core/v1 Pod.

@@ -4,12 +4,15 @@
 // the kernel through a Bridge. It changes nothing until all three kinds have been listed. The rules of an earlier daemon stay in force
 // until then, and the current rules stay while the API server is unavailable.
 //
+// The Loop also keeps an inventory of workloads and Services, for traces, flows and suggested policies. Enforcement does not wait for it,
+// so it works under a role that may not read them.
+//
 // # A pod's first packet
 //
 // The cluster knows a pod's labels before the pod runs, but its addresses only later. The code that assigns the addresses therefore calls
 // AwaitPod, which returns once the kernel's rules cover them.
 //
-// AwaitPod, InForce, Explain, Addresses and Status are safe for concurrent use, even before Run.
+// All methods but Restore and Run are safe for concurrent use, even before Run.
 //
 // The network's own policy (internal/node/policies) applies in addition.
 //

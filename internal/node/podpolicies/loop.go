@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/podpolicies/inventory"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
@@ -48,6 +49,10 @@ type Loop struct {
 	feedErrors map[string]string  // current errors, by kind
 	fault      string             // why the kernel's rules are out of date, or ""
 	progress   chan struct{}      // closed and replaced when the fields above change
+
+	inventory *inventory.Inventory
+	unlisted  map[string]error     // by kind: why the inventory lacks it
+	services  []api.ClusterService // of the inventory; nil after a change
 }
 
 // input is an update of one kind of object.
@@ -76,6 +81,7 @@ func Open(bridge Bridge, where client.Config, node string, log *slog.Logger) (*L
 	return &Loop{
 		bridge: bridge, retry: retryAfter, api: c, log: log, inputs: make(chan input), again: again, core: netpolicy.New(node),
 		listed: map[string]bool{}, feedErrors: map[string]string{}, progress: make(chan struct{}),
+		inventory: inventory.New(), unlisted: map[string]error{pods: errNotListed, services: errNotListed, endpoints: errNotListed},
 	}, nil
 }
 
@@ -99,6 +105,8 @@ func (l *Loop) Run(ctx context.Context) error {
 			return netpolicy.Input{Policies: u.Put, GonePolicies: u.Gone}
 		})
 	})
+	feeds.Go(func() { takeStock(ctx, l, services, l.inventory.UpdateServices) })
+	feeds.Go(func() { takeStock(ctx, l, endpoints, l.inventory.UpdateEndpoints) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -156,7 +164,8 @@ func (l *Loop) apply(in input) {
 	defer l.notify()
 	var fx netpolicy.Effects
 	for more := true; more; {
-		l.listed[in.kind] = true
+		l.listed[in.kind], l.unlisted[in.kind], l.services = true, nil, nil
+		l.inventory.UpdatePods(in.Pods, in.GonePods)
 		merge(&fx, l.core.Step(in.Input))
 		select {
 		case in = <-l.inputs:

@@ -64,11 +64,13 @@ func (b both) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, er
 	return v, nil
 }
 
-// Denies returns why the network policies deny a connection, or "".
+// Denies returns why the network policies deny a connection, or "". The text is the same for all pods of a workload.
 func (l *Loop) Denies(from, to netip.Addr, proto uint8, port uint16) string {
 	for _, v := range l.verdicts(from, to, proto, port) {
 		if !v.Allowed {
-			return fmt.Sprintf("%s of %s: no rule of %s", v.Direction, v.Pod, strings.Join(v.Policies, ", "))
+			space, name, _ := strings.Cut(v.Pod, "/")
+			workload := l.WorkloadOf(map[string]string{api.LabelPodNamespace: space, api.LabelPodName: name})
+			return fmt.Sprintf("%s of %s: no rule of %s", v.Direction, workload, strings.Join(v.Policies, ", "))
 		}
 	}
 	return ""

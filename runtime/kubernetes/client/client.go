@@ -132,6 +132,9 @@ func Is(err error, code int) bool {
 	return ok && s.Code == code
 }
 
+// IsForbidden reports whether the client's role does not allow a request.
+func IsForbidden(err error) bool { return Is(err, http.StatusForbidden) }
+
 // Get reads the object at a path such as /api/v1/nodes/NAME.
 func (c *Client) Get(ctx context.Context, path string, into any) error {
 	return c.exchange(ctx, http.MethodGet, path, nil, into)
