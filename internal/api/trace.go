@@ -38,7 +38,7 @@ type TraceEnd struct{ Name, Host, Address string }
 
 // TraceStep is one condition for a packet's arrival.
 type TraceStep struct {
-	Step   string // name, address, state, network, route, policy, path, mtu, listener, probe or replicas
+	Step   string // name, service, address, state, network, route, policy, path, mtu, listener, probe or replicas
 	Basis  Basis
 	Failed bool
 	Text   string
@@ -74,6 +74,9 @@ const (
 	CauseUnknownName         Cause = "unknown-name"
 	CauseLookupFailed        Cause = "lookup-failed"
 	CauseWrongAddress        Cause = "wrong-address"
+	CauseNoServicePort       Cause = "no-service-port"
+	CauseNoEndpoints         Cause = "no-endpoints"
+	CauseServiceProxy        Cause = "service-proxy"
 	CauseNotAttached         Cause = "not-attached"
 	CauseUnusedAddress       Cause = "unused-address"
 	CauseContainerStopped    Cause = "container-stopped"

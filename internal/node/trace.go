@@ -17,6 +17,9 @@ func (n *node) openTrace(_ context.Context, p *part) error {
 	if n.ipam != nil {
 		host.Ranges = n.ipam.Report
 	}
+	if n.pods != nil {
+		host.Services = n.pods.Services
+	}
 	p.operations = trace.New(host).Operations()
 	return nil
 }

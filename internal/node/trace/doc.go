@@ -12,6 +12,9 @@
 // these four calls (replicas.go). A name that the survey lacks is looked for in all hosts' engines (engines.go). If the source is a
 // WireGuard client, its host builds the probe's packets and passes them to the gateway (client.go).
 //
+// The replicas of a Service of Kubernetes are its ready endpoints, each at its own port. If all are reached, one more probe goes to the
+// ClusterIP, which counts as an address in the network while it leads only to pods (services.go).
+//
 // The caller may be another host. It chooses only the container, the destination and the port. A probe has fixed contents, goes to one
 // unicast address in the network, and is bound to weave's interface. Each host limits the rate of the ends that it opens, and logs them.
 // The same holds for lookups, which go only to the container's own name servers.

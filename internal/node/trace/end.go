@@ -162,7 +162,7 @@ func (t *Tracer) judge(ctx context.Context, e *end, in *diagnosis.Inside) {
 	}
 	site := slices.ContainsFunc(t.host.Ports.Sites(), func(s runtime.Site) bool { return s.Subnet.Contains(to) })
 	onLink := slices.ContainsFunc(in.Addresses, func(p netip.Prefix) bool { return p.Contains(to) })
-	in.Outside = e.Source && v.To.Name == "" && !site && !onLink
+	in.Outside = e.Source && v.To.Name == "" && !site && !onLink && !t.leadsToPods(to, e.Service)
 }
 
 // finish implements finisher.
@@ -185,7 +185,7 @@ func (e *end) finish(ctx context.Context, t *Tracer) (reply finishReply, err err
 // mayMeasure reports whether a probe has gone well enough to measure the MTU, and the policy allows the echo requests for that.
 func (t *Tracer) mayMeasure(ctx context.Context, r openRequest, done finishReply) bool {
 	p := done.Probe
-	if p == nil || done.Seen != nil && !done.Seen.Request {
+	if p == nil || done.Seen != nil && !done.Seen.Request || t.leadsToPods(r.Other, r.Service) { // a ClusterIP does not forward ping
 		return false
 	}
 	v, err := t.host.TestPolicy(ctx, api.Flow{From: r.Own.String(), To: r.Other.String(), Service: "icmp"})

@@ -23,7 +23,7 @@ func (s view) containers(word string) []directory.Entry { return s.dir.Container
 
 // resolve finds the ends of a trace, and returns the facts for each replica that is to be traced. A destination that does not exist is a
 // fact and no error.
-func (t *Tracer) resolve(ctx context.Context, s view, flow api.Flow) (all []diagnosis.Facts, err error) {
+func (t *Tracer) resolve(ctx context.Context, s view, flow api.Flow, port diagnosis.Service) (all []diagnosis.Facts, err error) {
 	if err := s.CheckNetwork(flow.Network); err != nil {
 		return nil, err
 	}
@@ -33,6 +33,7 @@ func (t *Tracer) resolve(ctx context.Context, s view, flow api.Flow) (all []diag
 		return nil, err
 	}
 	f := surroundings(s)
+	f.Service = port
 	if f.Known, err = t.host.KnownEnds(ctx, api.KnownEndsRequest{}); err != nil {
 		return nil, err
 	}
@@ -42,7 +43,9 @@ func (t *Tracer) resolve(ctx context.Context, s view, flow api.Flow) (all []diag
 	}
 	pairs := []pair{{sources[0], diagnosis.End{Name: f.Asked}}}
 	if len(destinations) > 0 {
-		if pairs, f.LeftOut = replicas(f, sources, destinations); f.Naming == diagnosis.Selected && !destinations[0].HostDown {
+		var unused []string
+		pairs, unused = replicas(f, sources, destinations)
+		if f.LeftOut = append(f.LeftOut, unused...); f.Naming == diagnosis.Selected && !destinations[0].HostDown {
 			f.LeftOut = append(f.LeftOut, lostReplicas(s.Survey, f.Asked)...)
 		}
 	}
@@ -51,7 +54,9 @@ func (t *Tracer) resolve(ctx context.Context, s view, flow api.Flow) (all []diag
 			return nil, api.Invalid(fmt.Sprintf("%q and %q are the same container or client, so no packet enters the network; give two", from, f.Asked))
 		}
 		f.From, f.To, f.Choices, f.Link = p.from, p.to, len(pairs), linkOf(s, p.from.Peer, p.to.Peer)
-		if f.From.Name = called(f.From, from); len(pairs)+len(f.LeftOut) == 1 && f.Naming != diagnosis.Private {
+		if f.From.Name = called(f.From, from); f.Via != nil {
+			f.Service = f.Via.Target(f.To.Address.Addr())
+		} else if len(pairs)+len(f.LeftOut) == 1 && f.Naming != diagnosis.Private {
 			f.To.Name = called(f.To, f.Asked)
 		}
 		all = append(all, f)
@@ -75,6 +80,9 @@ func surroundings(s view) diagnosis.Facts {
 
 // destinations returns the ends that a flow's destination stands for, and records in f how they were found.
 func (t *Tracer) destinations(ctx context.Context, s view, flow api.Flow, sources []diagnosis.End, f *diagnosis.Facts) (ends []diagnosis.End, err error) {
+	if ends, is, err := t.behindService(ctx, s, flow.To, sources, f); is {
+		return ends, err
+	}
 	to, network := t.cutNetwork(s, flow.To, flow.Network)
 	f.Asked = to
 	if a, err := netip.ParseAddr(strings.Trim(to, "[]")); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -47,6 +48,7 @@ type Host struct {
 	Bridged    bool             // the default network's frames cross a bridge in the daemon's namespace
 	Log        *slog.Logger
 
+	Services    func() ([]api.ClusterService, error) // nil outside a Kubernetes cluster
 	FindRunning func(ctx context.Context, text string) api.RunningContainers
 	// StandIn returns a StandIn for the client that has an address or leads to it. The frames that take accepts do not reach the client.
 	StandIn func(a netip.Addr, take func(frame []byte) bool) (StandIn, error)
@@ -87,7 +89,7 @@ func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
 	if err != nil {
 		return api.Trace{}, err
 	}
-	all, err := t.resolve(ctx, view{survey, directory.FromSurvey(survey)}, flow)
+	all, err := t.resolve(ctx, view{survey, directory.FromSurvey(survey)}, flow, s)
 	if err != nil {
 		return api.Trace{}, err
 	}
@@ -95,14 +97,17 @@ func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
 	replicas.SetLimit(parallelReplicas)
 	for i := range all {
 		replicas.Go(func() error {
-			f := &all[i]
-			if f.Service = s; f.From.Address.IsValid() && f.To.Address.IsValid() {
+			if f := &all[i]; f.From.Address.IsValid() && f.To.Address.IsValid() {
 				t.gather(ctx, f)
 			}
 			return ctx.Err()
 		})
 	}
 	err = replicas.Wait()
+	fails := func(f diagnosis.Facts) bool { return !diagnosis.Explain(f).Verdict.Arrives }
+	if via := all[0].Via; via != nil && via.Address.IsValid() && !slices.ContainsFunc(all, fails) { // any replica may get this probe
+		via.Probe = t.probeService(ctx, all[0].From, via)
+	}
 	return diagnosis.ExplainAll(all), err
 }
 

@@ -20,6 +20,10 @@ type Facts struct {
 	From, To End
 	Service  Service
 
+	Cluster    bool   // Asked may be a Service of Kubernetes
+	NoServices string // why weave cannot tell
+	Via        *Via   // set if it is one; all replicas share it
+
 	Policy      *api.PolicyVerdict // of the host that traces, if neither end has given one
 	Groups      []api.PolicyGroup  // of the policy
 	Known       []api.KnownEnd     // all that a new group could match
@@ -41,6 +45,7 @@ const (
 	Unregistered        // it is a container's name, but not in weave's name server
 	Selected            // it is not meant for programs: an ID, NAME@HOST or a host's nickname
 	Private             // only the source can resolve it
+	Served              // it is a Service of Kubernetes
 )
 
 // Lookup is the result of resolving a name as a container's programs do. Hosts exchange it as JSON.

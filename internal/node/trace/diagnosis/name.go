@@ -15,6 +15,8 @@ func (t *tracing) name() {
 		is = fmt.Sprintf("%s has %d replicas", t.Asked, t.Choices)
 	}
 	switch {
+	case t.Naming == Served:
+		t.service()
 	case t.Naming == Literal:
 		t.add("name", api.Computed, "%s is an address, and needs no lookup", t.To.Address.Addr())
 	case t.Naming == Unresolved:
@@ -58,6 +60,10 @@ func (t *tracing) unknownName() finding {
 	f := finding{
 		cause: api.CauseUnknownName, text: fmt.Sprintf("no running container is called %q, and the name server does not know it", t.Asked),
 		remedy: "start the container, or compare the name with 'weave status dns' and 'weave ps --all-hosts'",
+	}
+	if t.Cluster {
+		f.text = fmt.Sprintf("weave knows no running pod or Service as %q", t.Asked)
+		f.remedy = "compare the name with 'kubectl get pods,services -A', and give it as NAME.NAMESPACE" + t.servicesHint()
 	}
 	if len(t.Unreachable) > 0 {
 		f.remedy += "; it may be on a host that is not reachable: " + strings.Join(t.Unreachable, ", ")

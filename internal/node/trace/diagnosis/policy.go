@@ -43,9 +43,13 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 		t.fail("policy", api.Computed, finding{api.CausePolicy, onTheWay, text, remedy})
 	}
 	pod := slices.IndexFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed })
+	if pod < 0 && len(v.Pods) > 0 {
+		t.add("policy", api.Computed, "Kubernetes on %s: %s", host, strings.Join(api.Texts(v.Pods), "; "))
+	}
 	switch {
 	case pod >= 0:
 		denied(fmt.Sprintf("Kubernetes on %s: %s", host, v.Pods[pod]), "add a NetworkPolicy that allows it; see 'kubectl describe networkpolicy'")
+	case v.NoPolicy && len(v.Pods) > 0:
 	case v.NoPolicy:
 		t.add("policy", api.Computed, "%s has no policy", host)
 	case v.Apart:

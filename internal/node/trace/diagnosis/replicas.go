@@ -60,6 +60,9 @@ func ExplainAll(all []Facts) api.Trace {
 		for _, f := range all {
 			caveats = append(caveats, examine(f).caveats...)
 		}
+		if f.Via != nil { // the replicas may have different ports
+			f.Service = f.Via.Port
+		}
 		v.Text = clip(f.arrival(fmt.Sprintf("all %d replicas of %s", reached, f.Asked), slices.Compact(slices.Sorted(slices.Values(caveats)))))
 	}
 	return out

@@ -88,7 +88,7 @@ func Explain(f Facts) api.Trace {
 // examine goes through the steps.
 func examine(f Facts) *tracing {
 	t := &tracing{Facts: f}
-	if t.name(); t.Naming != Unresolved {
+	if t.name(); t.Naming != Unresolved && (t.Via == nil || t.To.Address.IsValid()) {
 		t.address(t.From, t.To, inSource|unresolved|onTheWay|onTheWayBack|backInSource)
 		t.address(t.To, t.From, beforeDestination|inDestination)
 		t.state(t.From)
@@ -149,7 +149,7 @@ func (t *tracing) address(e, other End, stops stage) {
 		t.add("address", api.Computed, "the host %s is exposed at %s", e.Name, e.Address)
 	case e.Kind == Nobody && (!a.IsGlobalUnicast() || other.Inside != nil && other.Inside.Outside || other.Kind == Client && !other.Address.Contains(a)):
 		fail(api.Computed, api.CauseOutside, fmt.Sprintf("%s is not in weave's network, and trace sends no probe outside", a),
-			"give an address that 'weave ps --all-hosts' lists, or use ping inside "+t.From.Name)
+			"give an address that 'weave ps --all-hosts' lists, or use ping inside "+t.From.Name+t.servicesHint())
 	case e.Kind == Nobody && !e.HostDown && !t.claimed():
 		fail(api.Computed, api.CauseUnusedAddress, fmt.Sprintf("no running container, host or client has %s", a),
 			"start the container that had it, or look up the current address in 'weave ps --all-hosts'")
