@@ -85,14 +85,15 @@ const (
 
 // FlowEnd is one end of a flow, as it was when the flow was seen.
 type FlowEnd struct {
-	Kind    EndKind
-	Address netip.Addr
-	Name    string `json:",omitempty"` // of the container, client or host
-	ID      string `json:",omitempty"` // of a container, as in Interface
-	Peer    string `json:",omitempty"` // the Name of its Host
-	Host    string `json:",omitempty"` // the Label of its Host
-	// Service names what the end is a replica of: PROJECT/SERVICE of Compose, a label's value, or else its name or address. Ends with the
-	// same Kind and Service belong together.
+	Kind     EndKind
+	Address  netip.Addr
+	Name     string `json:",omitempty"` // of the container, client, host or Service of Kubernetes
+	ID       string `json:",omitempty"` // of a container, as in Interface
+	Peer     string `json:",omitempty"` // the Name of its Host
+	Host     string `json:",omitempty"` // the Label of its Host
+	Workload string `json:",omitempty"` // of a pod, as NAMESPACE/NAME
+	// Service names what the end is a replica of: PROJECT/SERVICE of Compose, a label's value, its Workload, or else its name or address.
+	// Ends with the same Kind and Service belong together.
 	Service string
 	Match   string `json:",omitempty"` // a group's criteria for the service, which others may meet too; "" if only addresses identify it
 }

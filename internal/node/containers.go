@@ -52,8 +52,8 @@ func (n *node) describeContainers(_ context.Context, d *api.Description) {
 		e := n.containers.Endpoint(p.OwnerID())
 		d.Containers = append(d.Containers, api.Interface{
 			ID: p.OwnerID(), Name: cmp.Or(n.containers.NameOf(p.ID), nameOfNamespace(p, d.Names)), Network: networkOf(p, known), Segment: p.Segment,
-			MAC: p.MAC.String(), Addresses: p.Addresses, Health: n.containers.HealthOf(p.OwnerID()), Service: flows.ServiceOf(e.ID, e.Names, e.Labels),
-			Healthy: n.containers.Healthy(p.OwnerID()),
+			MAC: p.MAC.String(), Addresses: p.Addresses, Health: n.containers.HealthOf(p.OwnerID()),
+			Service: flows.ServiceOf(e.ID, n.workloadOf(e.Labels), e.Names, e.Labels), Healthy: n.containers.Healthy(p.OwnerID()),
 		})
 	}
 }

@@ -26,24 +26,30 @@ func (n *node) openFlows(_ context.Context, p *part) error {
 	if n.bridge != nil {
 		host.Source = n.bridge
 	}
+	collector := &flows.Collector{
+		Open: n.calls.Open, Members: n.hosts, Directory: n.known.Directory,
+		Catalogue: n.surveyCatalogue,
+	}
 	if n.pods != nil {
-		host.PodsDeny = n.pods.Denies
+		n.bridge.ObserveAfterNAT()
+		host.PodsDeny, host.Services, host.Owners = n.pods.Denies, n.pods.Services, n.ownersWithWorkloads
+		collector.Services, collector.Directory = n.pods.Services, n.directoryWithWorkloads
 	}
 	recorder := flows.NewRecorder(host)
 	n.calls.Handle(flows.Method, recorder.Serve)
 	p.describe = recorder.Describe
 	p.loop(answer, "record denials", recorder.Run)
-	collector := &flows.Collector{
-		Open: n.calls.Open, Members: n.hosts, Directory: n.known.Directory,
-		Catalogue: n.surveyCatalogue,
-	}
 	p.operations = []api.Handler{api.WatchFlows.By(collector.WatchFlows), api.ListKnownEnds.By(n.knownEnds)}
 	return nil
 }
 
 // knownEnds implements api.ListKnownEnds.
 func (n *node) knownEnds(_ context.Context, q api.KnownEndsRequest) ([]api.KnownEnd, error) {
-	return flows.KnownEnds(n.known.Known(), q.Label), nil
+	all := n.known.Known()
+	for i, e := range all {
+		all[i].Workload = n.workloadOf(e.Labels)
+	}
+	return flows.KnownEnds(all, q.Label), nil
 }
 
 // hosts returns the nicknames of the reachable hosts, and of those that are down but own addresses. A call to the latter fails at once.

@@ -83,7 +83,7 @@ func (n *node) announced(_ context.Context, host peer.Name) (all []api.Interface
 	for _, e := range n.known.Directory().Entries {
 		for _, c := range e.Interfaces {
 			if e.Kind == api.EndContainer && e.Peer == host.String() {
-				c.Name, c.Service = strings.TrimSuffix(e.Name, "."+string(n.cfg.Names.Domain)), flows.ServiceOf(e.ID, e.Names, e.Labels)
+				c.Name, c.Service = strings.TrimSuffix(e.Name, "."+string(n.cfg.Names.Domain)), flows.ServiceOf(e.ID, n.workloadOf(e.Labels), e.Names, e.Labels)
 				all = append(all, c)
 			}
 		}

@@ -18,6 +18,7 @@ type Endpoint struct {
 	Addrs    []netip.Addr
 	Host     bool   // the endpoint is the host itself
 	Client   string // the name of a WireGuard client, in lower case; "" for containers and hosts
+	Workload string // of a pod, as NAMESPACE/NAME; no criterion matches it
 }
 
 // UnknownLabel marks an endpoint of which weave does not know all names, or all labels, yet. Its value contains UnknownNames, UnknownLabels

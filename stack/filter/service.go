@@ -21,7 +21,7 @@ var serviceLabels = [][]string{
 
 // Service returns the name of what the endpoint is a replica of, and the criteria of a group with all replicas. It prefers the label with
 // the key given, if any. Both results are "" if only its addresses identify it, as they do a host of an earlier release. The criteria may
-// match other services too.
+// match other services too. Those of a pod match only that pod.
 func (e *Endpoint) Service(label string) (name, criteria string) {
 	if e.Client != "" {
 		return e.Client, "client " + Pattern(e.Client)
@@ -43,7 +43,7 @@ func (e *Endpoint) Service(label string) (name, criteria string) {
 	if e.Host || len(e.Names) == 0 || e.Names[0] == "" {
 		return "", ""
 	}
-	return e.Names[0], "name " + Pattern(e.Names[0])
+	return cmp.Or(e.Workload, e.Names[0]), "name " + Pattern(e.Names[0])
 }
 
 // ServiceLabels returns those of the endpoint's labels that the criteria of any Service(label) may ask for.

@@ -35,6 +35,7 @@ type Collector struct {
 	Members   func() map[peer.Name]string
 	Catalogue func() api.Catalogue
 	Directory func() *directory.Directory
+	Services  func() ([]api.ClusterService, error) // as in Host
 }
 
 // WatchFlows implements api.WatchFlows.
@@ -58,6 +59,11 @@ func (c *Collector) check(q api.FlowsRequest) (doubts []string, err error) {
 	}
 	if q.Label != "" && !filter.ValidLabel(q.Label) {
 		return nil, api.Invalid(fmt.Sprintf("%q is not the key of a label; give one such as tier, without a value", q.Label))
+	}
+	if c.Services != nil && !q.Denied {
+		if _, err := c.Services(); err != nil {
+			doubts = append(doubts, "some flows may be listed under a ClusterIP too: "+err.Error())
+		}
 	}
 	d := c.Directory()
 	doubt := func(format, text string, match func(directory.Entry) bool) {

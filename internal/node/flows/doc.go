@@ -11,6 +11,8 @@
 // The hosts of both ends see a connection, and so may others that its frames are flooded to. The Collector takes the highest count of any
 // host. A flow is thus complete if one of its hosts reports.
 //
+// In a cluster, a connection through a Service is a flow to the backend that got it, as network policies see it.
+//
 // Every table is bounded. A full one drops the flows of the client that has the most, and names that client as sampled.
 //
 // All exported methods are safe for concurrent use.

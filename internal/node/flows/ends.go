@@ -14,8 +14,8 @@ import (
 )
 
 // ServiceOf returns api.FlowEnd.Service for a container.
-func ServiceOf(id string, names []string, labels map[string]string) string {
-	return describe(netip.Addr{}, &filter.Endpoint{ID: "/" + id, Names: names, Labels: labels}, "").Service
+func ServiceOf(id, workload string, names []string, labels map[string]string) string {
+	return describe(netip.Addr{}, &filter.Endpoint{ID: "/" + id, Names: names, Labels: labels, Workload: workload}, "").Service
 }
 
 // KnownEnds returns an end for each address of some endpoints. label is that of api.FlowsRequest.
@@ -34,7 +34,7 @@ func describe(a netip.Addr, owner *filter.Endpoint, label string) api.FlowEnd {
 	if owner == nil {
 		return api.FlowEnd{Kind: api.EndAddress, Address: a, Service: a.String()}
 	}
-	e := api.FlowEnd{Address: a, Peer: owner.Peer, Host: cmp.Or(owner.Nickname, owner.Peer)}
+	e := api.FlowEnd{Address: a, Peer: owner.Peer, Host: cmp.Or(owner.Nickname, owner.Peer), Workload: owner.Workload}
 	switch {
 	case owner.Host:
 		e.Kind, e.Name = api.EndHost, e.Host

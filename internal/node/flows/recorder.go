@@ -46,6 +46,8 @@ type Host struct {
 	Networks func() func(members.Place) string
 	// PodsDeny returns why Kubernetes network policies deny a flow, or "". It is nil outside a cluster.
 	PodsDeny func(from, to netip.Addr, proto uint8, port uint16) string
+	// Services returns the Services of Kubernetes. It is nil outside a cluster.
+	Services func() ([]api.ClusterService, error)
 	// Listening returns the TCP ports on which a container of this host accepts connections, or nil for any other place.
 	Listening func(context.Context, members.Place) map[uint16]bool
 	Hosts     func() int // in the network
@@ -178,13 +180,17 @@ func (r *Recorder) record(one reading, owners map[members.Place]*filter.Endpoint
 	for _, doc := range one.policies {
 		judges = append(judges, newJudge(doc, owners))
 	}
-	network := r.Networks()
+	network, services := r.Networks(), r.clusterIPs()
 	dropped, missed := map[tally.Key]tally.Count{}, map[members.Place]bool{}
 	slices.SortStableFunc(one.counts, func(a, b tally.Count) int { return int(b.Kind) - int(a.Kind) }) // Missed, Denied, Seen
-	for _, c := range sum(one.counts) {
+	for _, c := range sum(services.translate(one.counts)) {
 		from, to := placesOf(c.Key)
 		f := row{counted: c.Key, from: owners[from], to: owners[to]}
 		f.From, f.To = describe(c.From, f.from, ""), describe(c.To, f.to, "")
+		if s := services[c.To]; s != nil {
+			f.To.Name = s.Name + "." + s.Namespace + ".svc"
+			f.To.Service = f.To.Name
+		}
 		if c.Kind == tally.Missed {
 			missed[from] = true
 			r.sample(f.From, one.at)

@@ -49,6 +49,7 @@ type Firewall struct {
 	changed  chan struct{}                    // requests a check of the rules
 	watched  atomic.Pointer[map[chainID]bool] // the foreign chains of the last check
 	watchAll atomic.Bool                      // every foreign rule matters, see Onlooker
+	afterNAT atomic.Bool                      // see ObserveAfterNAT
 	tampered atomic.Bool                      // another program has changed elements of weave's sets
 	wrote    senders
 }

@@ -17,6 +17,9 @@ import (
 //	prerouting, output
 //	  └► tcp4       counts the segments of known services; a lookup adds to the element's counter (Linux 5.7)
 //	       └► rest4 counts all other packets, and creates elements in the chains named new…
+//
+// After ObserveAfterNAT, prerouting leaves the packets from clients' ports to the chain translated, which follows br_netfilter. A request to
+// a Service of Kubernetes then has the address of its pod, as the reply has before the NAT.
 var (
 	seenSet   = tallySet{name: "seen", kind: tally.Seen, parts: 4, bytes: true, keep: tally.Size / 2}
 	begunSet  = tallySet{name: "begun", kind: tally.Seen, parts: 4, packets: true, keep: tally.Size / 2}
@@ -26,23 +29,32 @@ var (
 	observerHooks = []string{"prerouting", "output"}
 )
 
+const (
+	translatedChain    = "translated"
+	translatedPriority = 1 // br_netfilter has 0
+)
+
+// ObserveAfterNAT makes later Observers count requests by the destination that the host's NAT gives them.
+func (fw *Firewall) ObserveAfterNAT() { fw.afterNAT.Store(true) }
+
 func (fw *Firewall) observerTable() nft.Table {
 	return nft.Table{Family: nft.FamilyBridge, Name: fw.bridge + "-flows"}.Owned()
 }
 
 // An Observer counts the traffic on a bridge. The kernel deletes its table if the process dies. It is not safe for concurrent use.
 type Observer struct {
-	fw     *Firewall
-	owner  *os.File
-	byName bool // see otherBridge
-	reader tallyReader
-	readAt time.Time
-	floods []tally.Key // the flows that are sampled
+	fw       *Firewall
+	owner    *os.File
+	byName   bool // see otherBridge
+	afterNAT bool
+	reader   tallyReader
+	readAt   time.Time
+	floods   []tally.Key // the flows that are sampled
 }
 
 // Observe starts counting. A bridge can have one Observer at a time.
 func (fw *Firewall) Observe() (o *Observer, err error) {
-	o = &Observer{fw: fw, reader: tallyReader{}, readAt: time.Now()}
+	o = &Observer{fw: fw, afterNAT: fw.afterNAT.Load(), reader: tallyReader{}, readAt: time.Now()}
 	for _, o.byName = range []bool{false, true} {
 		if o.owner, err = nft.CommitOwned(fw.ns, o.content()); err == nil {
 			return o, nil
@@ -82,23 +94,36 @@ func (o *Observer) content() *nft.Batch {
 	for _, hook := range observerHooks {
 		b.AddBaseChain(hook, nft.Hook{Num: policyHooks[hook], Priority: policyPriority - 1})
 	}
+	if o.afterNAT {
+		b.AddBaseChain(translatedChain, nft.Hook{Num: nft.Prerouting, Priority: translatedPriority})
+	}
 	o.writeHooks(b, nil)
 	return b
 }
 
 // writeHooks replaces the rules of the base chains.
 func (o *Observer) writeHooks(b *nft.Batch, floods []tally.Key) {
-	for _, hook := range observerHooks {
-		b.FlushChain(hook)
-		for _, k := range floods {
-			b.Rule(hook, unsampled(k, false), nft.Accept())
-			b.Rule(hook, unsampled(k, true), nft.Accept())
+	write := func(chain string, only, except nft.Expr) {
+		b.FlushChain(chain)
+		if except != nil {
+			b.Rule(chain, except, nft.Accept())
 		}
-		b.Rule(hook, o.fw.otherBridge(hook, o.byName), nft.Accept())
+		for _, k := range floods {
+			b.Rule(chain, unsampled(k, false), nft.Accept())
+			b.Rule(chain, unsampled(k, true), nft.Accept())
+		}
+		b.Rule(chain, o.fw.otherBridge(chain, o.byName), nft.Accept())
 		for _, f := range families {
-			b.Rule(hook, nft.EtherType(f.etherType), nft.Goto(f.set("tcp")))
+			b.Rule(chain, nft.EtherType(f.etherType), only, nft.Goto(f.set("tcp")))
 		}
 	}
+	var requests nft.Expr
+	if o.afterNAT {
+		requests = nft.Seq(nft.Transport(0, 2, nft.R0), nft.Compare(unix.NFT_CMP_GTE, nft.R0, nft.U16(tally.FirstEphemeral)...))
+		write(translatedChain, requests, nil)
+	}
+	write("prerouting", nil, requests)
+	write("output", nil, nil)
 }
 
 // observe adds the chains of one IP version.

@@ -33,6 +33,7 @@ func command(t *testing.T, ns *netns.NS, input string, args ...string) string {
 // The tables of guards, pods, flows, Docker and Swarm load from a saved ruleset. A copy is not taken for the original.
 func TestSavedTables(t *testing.T) {
 	fw := host(t)
+	fw.ObserveAfterNAT()
 	observer, err := fw.Observe()
 	must(t, err)
 	defer observer.Close()
