@@ -19,11 +19,14 @@ const from, to, protos, ports = 0, 1, 2, 3 // indexes into a rule
 
 func (r rule) reverse() rule { return rule{from: r[to], to: r[from], protos: r[protos]} }
 
+// portProtocols are the protocols that have ports.
+var portProtocols = []string{"tcp", "udp", "sctp"}
+
 // reach holds the ports of each rule with one source, destination and protocol, and the counts of their flows.
 type reach map[rule]map[uint16]uint64
 
 func (all reach) add(r rule, f api.SeenFlow) {
-	if f.Port == 0 && slices.Contains([]string{"tcp", "udp", "sctp"}, r[protos]) { // no rule can name that port, and one without any allows all
+	if f.Port == 0 && slices.Contains(portProtocols, r[protos]) { // no rule can name that port, and one without any allows all
 		return
 	}
 	if all[r] == nil {

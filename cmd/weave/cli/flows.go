@@ -31,7 +31,7 @@ func (inv *invocation) flowsVerb() *cli.Command {
 			timeOption(cli.DurationFlag{Name: "for", Usage: "watch for this `time`", Value: 3 * time.Second, DefaultText: "3s"}),
 		},
 		Description: "It lists the denials of the last hour, and the connections that are active while it watches, on all hosts.\n" +
-			"An end may also be a Compose service or project, a client, a host or a subnet.",
+			"An end may also be a Compose service or project, a workload or namespace, a client, a host or a subnet.",
 	})
 }
 
@@ -42,6 +42,7 @@ func (inv *invocation) suggestCommand() *cli.Command {
 			timeOption(cli.DurationFlag{Name: "for", Usage: "watch for this `time`; Ctrl-C ends it sooner", Value: time.Minute, DefaultText: "1m"}),
 			&cli.StringFlag{Name: "label", Usage: "group containers by the label with this `key`, if they have it"},
 		},
+		Description: "In a Kubernetes cluster it prints NetworkPolicy objects, unless --label is given.",
 	}
 }
 
@@ -200,6 +201,12 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 	if q.For, err = watchTime(c); err != nil {
 		return err
 	}
+	var cluster *api.Cluster
+	if q.Label == "" {
+		if cluster, err = inv.cluster(c.Context); err != nil { // rather now than after the watch
+			return err
+		}
+	}
 	began := time.Now()
 	if console.IsTerminal(os.Stderr) {
 		fmt.Fprintf(inv.Stderr, "Watching all hosts until %s. Use every part of your applications now; Ctrl-C ends sooner.\n", began.Add(q.For).Format(time.TimeOnly))
@@ -218,15 +225,41 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 	if list = slices.DeleteFunc(list, func(f api.SeenFlow) bool { return f.LastSeen.Before(began) }); len(list) == 0 {
 		return fmt.Errorf("there was no traffic in %v, so the policy would deny everything; use your applications while weave watches, or give a longer --for", took)
 	}
-	comments := []string{fmt.Sprintf("This allows the traffic of %v from %s. Try it with 'weave policy set --audit FILE'.", took, began.Format(time.DateTime))}
+	comments := []string{fmt.Sprintf("This allows the traffic of %v from %s.", took, began.Format(time.DateTime))}
 	for _, text := range notes {
 		comments = append(comments, "Warning: "+text)
 	}
-	text, warnings := suggest.Policy(list, known, comments)
+	var text string
+	var warnings []string
+	if cluster == nil {
+		comments[0] += " Try it with 'weave policy set --audit FILE'."
+		text, warnings = suggest.Policy(list, known, comments)
+	} else {
+		if now, _ := inv.cluster(context.WithoutCancel(c.Context)); now != nil { // otherwise new pods are left out, with a warning
+			cluster = now
+		}
+		comments[0] += " Read it, and then run 'kubectl apply -f FILE'."
+		text, warnings = suggest.NetworkPolicies(list, known, *cluster, comments)
+	}
 	for _, w := range warnings {
 		inv.Warn("%s", render.OneLine(w))
 	}
+	if text == "" {
+		return fmt.Errorf("no workload had traffic for a NetworkPolicy in %v; use your applications while weave watches, or give a longer --for", took)
+	}
 	return inv.Print(text, nil)
+}
+
+// cluster returns the daemon's Kubernetes cluster, or nil if it is in none.
+func (inv *invocation) cluster(ctx context.Context) (*api.Cluster, error) {
+	switch c, err := client.Call(ctx, inv.Client(), api.GetCluster, api.None{}); {
+	case api.KindOf(err) == api.KindUnsupported:
+		return nil, nil
+	case err != nil:
+		return nil, err
+	default:
+		return &c, nil
+	}
 }
 
 // gatherEnds collects the ends that the daemon knows until finish is called. That reports whether the daemon has ever answered.

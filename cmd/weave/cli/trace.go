@@ -17,6 +17,7 @@ func (inv *invocation) traceVerb() *cli.Command {
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the steps and the verdict as JSON"}, networkFlag()},
 		Description: "<from> is a container on any host, such as web or web@host2, or a WireGuard client.\n" +
 			"<to> is a container, an address, or a name, which is looked up in <from>. Each of its replicas is traced.\n" +
+			"In Kubernetes, <to> may be the name or the ClusterIP of a Service.\n" +
 			"<port> is 80, 53/udp or icmp, for example; the default is icmp. db:80 is the same as db 80.\n" +
 			"The exit code is 2 unless the packet arrives at all of them.",
 	}
