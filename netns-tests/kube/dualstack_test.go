@@ -20,6 +20,7 @@ func TestDualStack(t *testing.T) {
 	t.Run("no address twice", func(t *testing.T) { c.distinct(t, slices.Concat([]pod{old}, friends, web)) })
 	t.Run("podCIDRs", func(t *testing.T) { c.inPodCIDRs(t, append(friends, web...)) })
 	t.Run("policy", func(t *testing.T) { c.friendsOnly(t, friends, web) })
+	t.Run("three tiers", c.shop)
 	t.Run("refused by the API server", c.refused)
 	t.Run("directories keep their owner", c.Nodes[1].disowned)
 }
