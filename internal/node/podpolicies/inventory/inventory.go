@@ -17,7 +17,7 @@ const maxDeleted = 4096
 
 // Inventory holds the pods, Services and EndpointSlices of a cluster.
 type Inventory struct {
-	pods Pods
+	pods      Pods
 	deleted   []*pod // the latest last
 	services  map[kubernetes.Key]*kubernetes.Service
 	endpoints map[kubernetes.Key]*kubernetes.EndpointSlice
@@ -51,7 +51,7 @@ func (v *Inventory) UpdatePods(put []*kubernetes.Pod, gone []kubernetes.Key) {
 	for _, k := range gone {
 		if p := v.pods[k]; p != nil {
 			v.pods[k] = &pod{key: k, owner: p.owner, labels: p.labels, deleted: true}
-v.deleted = append(v.deleted, v.pods[k])
+			v.deleted = append(v.deleted, v.pods[k])
 		}
 	}
 	for ; len(v.deleted) > maxDeleted; v.deleted = v.deleted[1:] {

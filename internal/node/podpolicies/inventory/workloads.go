@@ -61,7 +61,7 @@ type workload struct {
 func (known Pods) Workloads(declared map[Owner]kubernetes.Selector) (list []api.Workload) {
 	pods := map[Owner][]*pod{}
 	for _, k := range slices.SortedFunc(maps.Keys(known), kubernetes.Key.Compare) {
-p := known[k]
+		p := known[k]
 		pods[p.owner] = append(pods[p.owner], p)
 	}
 	var all []*workload
