@@ -158,7 +158,7 @@ func (h *oldHost) awaitOld() error {
 func (h *oldHost) migrate(t *testing.T, args ...string) string {
 	t.Helper()
 	r := h.Weave(append([]string{"migrate"}, args...)...)
-	if r.RC != 0 || r.Held || strings.Contains(r.Stdout+r.Stderr, oldPassword) {
+	if r.RC != 0 || r.Held || strings.Contains(r.Stdout+r.Stderr, oldPassword) || strings.Contains(r.Stderr, "weave forget") {
 		t.Fatalf("on host%d: %v", h.Host.Index, r)
 	}
 	return r.Stdout + r.Stderr

@@ -235,6 +235,10 @@ func (in *installation) fitBridge(ctx context.Context) error {
 	if c, err := in.engine.Inspect(ctx, in.ID); err != nil || c.Running {
 		return err
 	}
+	// A router that starts removes the encryption of its last run before the tunnel, which sends in clear meanwhile.
+	if err := freeTunnel(); err != nil {
+		return err
+	}
 	o, err := parseOptions(in.Args)
 	if err == nil && o.get("no-fastdp") != "true" && netlink.HasLink(config.BridgeName) && !netlink.HasLink(ovsDevice) {
 		err = in.dropFastdp(ctx)

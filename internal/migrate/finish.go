@@ -39,7 +39,9 @@ func (m *migration) finish(ctx context.Context) error {
 				return err
 			}
 			if j.Gateway.known() { // the connection stays, and a daemon that is down keeps a needless target
-				_ = client.Do(ctx, m.Client(), api.Forget, api.Targets{Peers: []string{j.Snapshot.gatewayAt(j.Gateway)}})
+				c := m.Client()
+				c.Warn = nil // if the target is gone already, the daemon suggests forgetting the host's proper one
+				_ = client.Do(ctx, c, api.Forget, api.Targets{Peers: []string{j.Snapshot.gatewayAt(j.Gateway)}})
 			}
 			return fileutil.Remove(j.path)
 		}})...)
