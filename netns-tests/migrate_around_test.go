@@ -123,7 +123,7 @@ func TestDockerMigrateByRing(t *testing.T) {
 	m.holds("after the borrower went back")
 
 	spare.migrate(t)
-	lender.says(t, "", "out of reach")
+	lender.says(t, "", "other owners")
 	const owner = "old-host3 (12.5% of the addresses)"
 	lender.says(t, "--finish --dry-run", owner, "the gateway old-host1")
 	gateway.says(t, "", "until they move too: "+owner+"\n")

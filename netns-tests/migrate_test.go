@@ -152,6 +152,7 @@ func TestDockerMigrateAllAtOnce(t *testing.T) {
 	good(t, one.Docker("rm", "weave")) // as a stray launch of Weave Net does
 	m.pauses("all went back", "proxy1", "plugin2", back)
 	one.isBack(t)
+	prints(t, "^"+lab.ImageName, one.Docker, "container", "inspect", "-f", "{{.Config.Image}}", "weave") // or its script refuses it
 	unchangedBy(t, one, back)
 	m.pauses("all moved again", "proxy1", "plugin2", move)
 	bad(t, one.Weave("reset"), "--finish")

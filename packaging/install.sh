@@ -81,7 +81,7 @@ install_all() {
     chmod 600 "$destdir$etc/weave.conf"
   fi
   step postinstall configure
-  [ -n "$destdir" ] || echo "Installed. Next: weave launch. It also takes options from $etc/weave.conf"
+  [ -n "$destdir" ] || echo "Installed. Next: weave launch, or weave migrate if this host has Weave Net. The daemon also takes options from $etc/weave.conf"
 }
 
 remove_all() {

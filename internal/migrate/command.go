@@ -105,7 +105,7 @@ func (m *migration) explainAbsence(ctx context.Context) error {
 		return errors.New("the container weave is gone, and Weave Net's options with it: launch Weave Net with its script, and repeat this command.\n" +
 			"To start anew instead, run 'weave migrate --finish' and 'weave launch'")
 	case m.Back || m.Gateway:
-		return errors.New("this host has no Weave Net: Docker has no container weave, as after 'weave migrate --finish'")
+		return errors.New("this host has no Weave Net: Docker has no container weave, as after 'weave migrate --finish' or 'docker container prune'")
 	case !m.Dirs.Launched():
 		return errors.New("this host has no Weave Net: 'weave launch' starts weave")
 	}

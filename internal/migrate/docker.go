@@ -135,6 +135,9 @@ func (in *installation) makeSpare(ctx context.Context, args []string, labels map
 		return err
 	}
 	return in.engine.Call(ctx, "create "+spareName, func(ctx context.Context, api *moby.Client) error {
+		if image, _ := api.ImageInspect(ctx, in.Config.Image); image.ID == in.Image { // the script knows its container by the image's name
+			cfg.Image = in.Config.Image
+		}
 		_, err := api.ContainerCreate(ctx, moby.ContainerCreateOptions{Name: spareName, Config: &cfg, HostConfig: in.HostConfig})
 		return err
 	})

@@ -114,7 +114,7 @@ func (m *migration) planPeers(ctx context.Context) error {
 	case m.j.Phase == bridging:
 		return m.confirm("the gateway should move last. These hosts are on Weave Net or down, and are cut off until they move too: %s", left)
 	case len(s.Others) == 0: // it is cut off already
-		m.printf("This host will reach the others once they have moved. If there is a gateway, 'weave connect GATEWAY:%d' joins it.", s.gatewayPort())
+		m.printf("Weave Net reaches no other host. weave will connect to those that have moved; for a gateway, run 'weave connect GATEWAY:%d'.", s.gatewayPort())
 		return nil
 	}
 	return m.confirm("no gateway answers at TCP port %d, so this host is cut off from these until they move too: %s\n"+

@@ -134,7 +134,7 @@ func (m *migration) printSurvey(ctx context.Context) error {
 	}
 	words := func(list any) string { return strings.Trim(fmt.Sprint(list), "[]") }
 	line("other hosts", listHosts(s.Others))
-	line("out of reach", listShares(without(s.hosts(), s.Others...), s.entries()))
+	line("other owners", listShares(without(s.hosts(), s.Others...), s.entries()))
 	line("gateway", m.j.Gateway.Nickname)
 	line("exposed", words(s.exposed(all)))
 	unknown := len(all) - 1
