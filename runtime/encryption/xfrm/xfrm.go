@@ -130,6 +130,25 @@ func (k *Kernel) apply(port uint16, want []encryption.IPsec) (failed []netip.Add
 	return failed, err
 }
 
+// RemoveIPsecKeys removes the daemon's states. Its policies stay, so that no packet passes in either direction.
+func (k *Kernel) RemoveIPsecKeys() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	x, err := open(k.ns, k.bridge)
+	if missing(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer x.Close()
+	seen, err := x.seen()
+	for _, s := range seen.States {
+		err = errors.Join(err, x.step(encryption.IPsecStep{Op: encryption.RemoveState, State: s}, 0))
+	}
+	return err
+}
+
 // RemoveIPsec removes all of the daemon's policies and states, and the table.
 func (k *Kernel) RemoveIPsec() {
 	if _, err := k.IPsec(0, nil); err != nil {
