@@ -24,10 +24,6 @@ const (
 // freeTunnel removes the VXLAN devices of a stopped Weave Net, which hold its UDP port, and their encryption. It keeps the datapath,
 // without which Weave Net refuses to start again.
 func freeTunnel() error {
-	// The devices go first: the datapath's flows outlive the daemon, and would send in the clear.
-	if err := removeOldVXLANs(); err != nil {
-		return err
-	}
 	// The rules go last: only they identify the inbound states, also to a second attempt.
 	var rules []iptRule
 	if err := pruneTables(func(t iptTable) (nothing iptRemoval) {
@@ -36,8 +32,19 @@ func freeTunnel() error {
 	}, "mangle"); err != nil {
 		return err
 	}
-	if err := removeOldIPsec(rules); err != nil {
-		return fmt.Errorf("remove the IPsec policies and states of Weave Net: %w", err)
+	// The states go before the devices: the kernel answers a packet for a closed port with an ICMP error, which would quote it decrypted.
+	policies, err := removeOldStates(rules)
+	if err != nil {
+		return fmt.Errorf("remove the IPsec states of Weave Net: %w", err)
+	}
+	// The devices go before the policies: the datapath's flows outlive the daemon, and would send in the clear.
+	if err := removeOldVXLANs(); err != nil {
+		return err
+	}
+	for _, p := range policies {
+		if err := vnl.XfrmPolicyDel(&p); err != nil && !errors.Is(err, unix.ENOENT) {
+			return fmt.Errorf("remove the IPsec policies of Weave Net: %w", err)
+		}
 	}
 	return pruneTables(func(t iptTable) iptRemoval {
 		return iptRemoval{chains: t.oldChains("WEAVE-IPSEC-"), rules: []iptRule{iptCleartextDrop}}
@@ -74,13 +81,13 @@ func removeOldVXLANs() error {
 	return nil
 }
 
-// removeOldIPsec removes the policies with Weave Net's mark, and the states whose SPIs they or its rules in the table mangle name.
-func removeOldIPsec(rules []iptRule) error {
+// removeOldStates returns the policies with Weave Net's mark, and removes the states whose SPIs they or its rules in the table mangle name.
+func removeOldStates(rules []iptRule) ([]vnl.XfrmPolicy, error) {
 	policies, err := netns.Retry(func() ([]vnl.XfrmPolicy, error) { return vnl.XfrmPolicyList(unix.AF_INET) })
 	if kernelLacks(err) {
-		return nil
+		return nil, nil
 	} else if err != nil {
-		return err
+		return nil, err
 	}
 	policies = slices.DeleteFunc(policies, func(p vnl.XfrmPolicy) bool {
 		return p.Mark == nil || *p.Mark != vnl.XfrmMark{Value: oldIPsecMark, Mask: oldIPsecMark} ||
@@ -88,7 +95,7 @@ func removeOldIPsec(rules []iptRule) error {
 	})
 	states, err := netns.Retry(func() ([]vnl.XfrmState, error) { return vnl.XfrmStateList(unix.AF_INET) })
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, s := range states {
 		outbound := func(p vnl.XfrmPolicy) bool { return p.Tmpls[0].Spi == s.Spi && p.Tmpls[0].Dst.Equal(s.Dst) }
@@ -97,16 +104,11 @@ func removeOldIPsec(rules []iptRule) error {
 		}
 		if slices.ContainsFunc(policies, outbound) || slices.ContainsFunc(rules, inbound) {
 			if err := vnl.XfrmStateDel(&s); err != nil && !errors.Is(err, unix.ESRCH) {
-				return err
+				return nil, err
 			}
 		}
 	}
-	for _, p := range policies {
-		if err := vnl.XfrmPolicyDel(&p); err != nil && !errors.Is(err, unix.ENOENT) {
-			return err
-		}
-	}
-	return nil
+	return policies, nil
 }
 
 // removeDatapath deletes Weave Net's Open vSwitch datapath with its VXLAN devices. Its veths stay.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	vnl "github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 
 	"weave.example/weave/internal/area"
@@ -56,12 +57,30 @@ func TestTunnelAndDatapath(t *testing.T) {
 	if bind() == nil {
 		t.Fatal("the VXLAN device does not hold its port")
 	}
+	handle, err := vnl.NewHandle()
+	k.must(err)
+	defer handle.Close()
+	changes, states := make(chan vnl.LinkUpdate, 100), make(chan int, 1)
+	k.must(vnl.LinkSubscribe(changes, t.Context().Done()))
+	go func() {
+		defer close(states)
+		for c := range changes {
+			if c.Attrs().Name == "vxlan-6784" && c.Attrs().Flags&net.FlagUp == 0 {
+				all, _ := handle.XfrmStateList(vnl.FAMILY_V4)
+				states <- len(all)
+				return
+			}
+		}
+	}()
 	for range 2 {
 		start := time.Now()
 		k.must(freeTunnel())
 		k.must(bind())
 		t.Log("freeTunnel took", time.Since(start))
 		k.same(want, describe())
+	}
+	if n := <-states; n != 2 {
+		t.Errorf("%d states when the port closed, want only the two of others", n)
 	}
 	addVXLAN() // as Weave Net does when it starts again
 	for range 2 {
