@@ -82,7 +82,7 @@ func (s *savedState) read(path string) error {
 func readSnapshot(path string, o options) (s snapshot, err error) {
 	var saved savedState
 	if err := store.Guard(func() error { return saved.read(path) }); errors.Is(err, bolterrors.ErrTimeout) {
-		return s, errors.New("the container weave runs, but Weave Net does not answer: run 'docker stop weave', and repeat this command")
+		return s, errors.New("the container weave runs, but Weave Net does not answer: run 'docker kill weave', and repeat this command")
 	} else if err != nil {
 		return s, fmt.Errorf("cannot read the state of Weave Net, which cannot run (%v): restore %s.\n"+
 			"To start anew instead, run 'docker rm -f weave', 'weave migrate --finish' and 'weave launch'", err, path)
