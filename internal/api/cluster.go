@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// GetCluster returns the workloads and Services of a Kubernetes cluster. Outside a cluster it fails with KindUnsupported.
-var GetCluster = Op[None, Cluster]{Route: "GET /cluster"}
+// GetCluster returns the workloads and Services of a Kubernetes cluster, or nil outside a cluster.
+var GetCluster = Op[None, *Cluster]{Route: "GET /cluster"}
 
 // Cluster holds what network policies for a cluster's flows refer to.
 type Cluster struct {

@@ -13,7 +13,11 @@ import (
 )
 
 // cluster implements api.GetCluster.
-func (n *node) cluster(ctx context.Context) (c api.Cluster, err error) {
+func (n *node) cluster(ctx context.Context) (c *api.Cluster, err error) {
+	if n.pods == nil {
+		return nil, nil
+	}
+	c = new(api.Cluster)
 	for _, network := range n.surveyCatalogue().Networks {
 		for _, text := range network.Subnets {
 			if p, err := netip.ParsePrefix(text); err == nil {

@@ -39,7 +39,7 @@ func (n *node) openFlows(_ context.Context, p *part) error {
 	n.calls.Handle(flows.Method, recorder.Serve)
 	p.describe = recorder.Describe
 	p.loop(answer, "record denials", recorder.Run)
-	p.operations = []api.Handler{api.WatchFlows.By(collector.WatchFlows), api.ListKnownEnds.By(n.knownEnds)}
+	p.operations = []api.Handler{api.WatchFlows.By(collector.WatchFlows), api.ListKnownEnds.By(n.knownEnds), api.Query(api.GetCluster, n.cluster)}
 	return nil
 }
 

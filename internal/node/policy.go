@@ -5,7 +5,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/peer/clients"
@@ -58,7 +57,6 @@ func (n *node) openPods(_ context.Context, p *part) (err error) {
 	}
 	p.loop(decide, "follow Kubernetes network policies", n.pods.Run)
 	p.operations, p.describe, p.metrics = n.pods.Operations(), n.pods.Describe, []prometheus.Collector{podpolicies.Metrics{Loop: n.pods}}
-	p.operations = append(p.operations, api.Query(api.GetCluster, n.cluster))
 	return nil
 }
 

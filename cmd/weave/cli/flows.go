@@ -252,14 +252,11 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 
 // cluster returns the daemon's Kubernetes cluster, or nil if it is in none.
 func (inv *invocation) cluster(ctx context.Context) (*api.Cluster, error) {
-	switch c, err := client.Call(ctx, inv.Client(), api.GetCluster, api.None{}); {
-	case api.KindOf(err) == api.KindUnsupported:
+	c, err := client.Get(ctx, inv.Client(), api.GetCluster)
+	if api.KindOf(err) == api.KindUnsupported { // by a daemon of an earlier release
 		return nil, nil
-	case err != nil:
-		return nil, err
-	default:
-		return &c, nil
 	}
+	return c, err
 }
 
 // gatherEnds collects the ends that the daemon knows until finish is called. That reports whether the daemon has ever answered.
