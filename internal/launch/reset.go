@@ -57,6 +57,7 @@ func (h *Host) resetUnits(ctx context.Context) (err error) {
 	}
 	if len(h.Dirs.Others()) == 0 && !fileutil.Exists(config.Paths{State: h.Dirs.State}.DockerNote()) {
 		err = removeUnits(ctx)
+		_ = os.Remove(h.Dirs.unitDir()) // a unit that is slow to stop no longer knows it, and KeepSession would go on
 	}
 	if isEnabled(ctx) && !isForeign(unitProperties(ctx)) {
 		disable := strings.Join(systemctl(ctx, "disable", "weave").Args, " ")

@@ -108,7 +108,9 @@ func (d Dirs) failedPath() string { return filepath.Join(d.Run, "weave.failed") 
 func hasSystemd() bool { return fileutil.IsDir("/run/systemd/system") }
 
 // unitRuns reports whether the daemon's unit is starting, running or restarting. systemd keeps a directory for it meanwhile.
-func (d Dirs) unitRuns() bool { return fileutil.IsDir(d.Run + ".unit") }
+func (d Dirs) unitRuns() bool { return fileutil.IsDir(d.unitDir()) }
+
+func (d Dirs) unitDir() string { return d.Run + ".unit" }
 
 // Systemctl runs a command of this user's service manager, and returns its output.
 func Systemctl(ctx context.Context, args ...string) (string, error) {
