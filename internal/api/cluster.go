@@ -19,7 +19,7 @@ type Cluster struct {
 type Workload struct {
 	Namespace, Name, Kind string
 	Pods                  []string // their names, also of recently deleted ones
-	Selector              string   // a label selector in JSON that outlasts a rollout; "" if there is none
+	Selector              string   // a label selector in JSON that outlasts a rollout; "" if its pods lack lasting labels
 	Alike                 []string `json:",omitempty"` // other workloads whose pods Selector matches too
 }
 
