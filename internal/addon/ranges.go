@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"sigs.k8s.io/yaml"
+	"go.yaml.in/yaml/v4"
 
 	"weave.example/weave/runtime/kubernetes"
 )
@@ -78,7 +78,10 @@ func widen(parts []netip.Prefix, longest, shortest int) netip.Prefix {
 // kubeadmSubnets returns the subnets in kubeadm's ClusterConfiguration. It returns none if the text is not valid.
 func kubeadmSubnets(text string) (pods, services []netip.Prefix) {
 	var config struct {
-		Networking struct{ PodSubnet, ServiceSubnet string }
+		Networking struct {
+			PodSubnet     string `yaml:"podSubnet"`
+			ServiceSubnet string `yaml:"serviceSubnet"`
+		}
 	}
 	_ = yaml.Unmarshal([]byte(text), &config)
 	return parsePrefixes(strings.Split(config.Networking.PodSubnet, ",")), parsePrefixes(strings.Split(config.Networking.ServiceSubnet, ","))

@@ -34,7 +34,7 @@ func (c Client) Do(a Action) error {
 func (c Client) Logs(w io.Writer, nodes []string, timeline bool) error {
 	names := []string{}
 	for _, list := range nodes {
-		names = append(names, Expand(list)...)
+		names = slices.AppendSeq(names, expand(list))
 	}
 	_, files, err := c.call(request{Logs: &names})
 	if err != nil {

@@ -42,25 +42,6 @@ type Setup struct {
 
 func (s Setup) hasProgram() bool { return s.Image != "" || !s.Command.IsZero() }
 
-const shell = "/bin/sh"
-
-// A Command is a script for the shell, or a program with its arguments.
-type Command struct {
-	Script string
-	Args   []string
-}
-
-// IsZero reports whether there is no command.
-func (c Command) IsZero() bool { return c.Script == "" && c.Args == nil }
-
-// Line returns the program that runs the command, with its arguments.
-func (c Command) Line() []string {
-	if c.Script != "" {
-		return []string{shell, "-ec", c.Script}
-	}
-	return c.Args
-}
-
 // Config describes a lab.
 type Config struct {
 	Name    string

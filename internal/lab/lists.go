@@ -2,6 +2,7 @@ package lab
 
 import (
 	"fmt"
+	"iter"
 	"regexp"
 	"slices"
 	"strconv"
@@ -32,24 +33,29 @@ func successor(name string) string {
 	return fmt.Sprintf("%s%0*d%s", m[1], len(m[2]), n+1, m[3])
 }
 
-// Expand returns the names in a comma-separated list, in which n1..n3 stands for n1,n2,n3. It keeps an invalid range as a name.
-func Expand(list string) (names []string) {
-	for item := range strings.SplitSeq(list, ",") {
-		item = strings.Trim(item, " ")
-		first, last, isRange := strings.Cut(item, "..")
-		run := []string{first}
-		for isRange && run[len(run)-1] != last && len(run) <= MaxNodes {
-			run = append(run, successor(run[len(run)-1]))
+// expand yields the names in a comma-separated list, in which n1..n3 stands for n1,n2,n3. It keeps an invalid range as a name.
+func expand(list string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for item := range strings.SplitSeq(list, ",") {
+			item = strings.Trim(item, " ")
+			first, last, isRange := strings.Cut(item, "..")
+			run := []string{first}
+			for isRange && run[len(run)-1] != last && len(run) <= MaxNodes {
+				run = append(run, successor(run[len(run)-1]))
+			}
+			if len(run) > MaxNodes || last == "" {
+				run = []string{item}
+			}
+			for _, name := range run {
+				if !yield(name) {
+					return
+				}
+			}
 		}
-		if len(run) > MaxNodes || last == "" {
-			run = []string{item}
-		}
-		names = append(names, run...)
 	}
-	return names
 }
 
-// abridge is the inverse of Expand, but omits the end of a long list.
+// abridge is the inverse of expand, but omits the end of a long list.
 func abridge(names []string) string {
 	const most = 4
 	var items []string
@@ -76,7 +82,7 @@ func indexOf(nodes []Node, name string) int {
 
 // findNodes returns the indexes of the nodes in a comma-separated list.
 func findNodes(nodes []Node, list string) (group []int, err error) {
-	for _, name := range Expand(list) {
+	for name := range expand(list) {
 		i := indexOf(nodes, name)
 		if name == "" {
 			return nil, fmt.Errorf("a name is missing in %q: write a list without spaces, as in n1,n2", list)

@@ -3,6 +3,7 @@ package lab
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -63,11 +64,12 @@ func (p place) environment() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return p.Host && strings.HasPrefix(v, "WEAVE_") || strings.HasPrefix(v, EnvData+"=") || p.Image != nil && !strings.HasPrefix(v, "TERM=")
 	})
-	for _, v := range p.Variables {
+	values := map[string]string{}
+	for _, v := range append(env, p.Variables...) {
 		name, _, _ := strings.Cut(v, "=")
-		env = append(slices.DeleteFunc(env, func(old string) bool { return strings.HasPrefix(old, name+"=") }), v)
+		values[name] = v
 	}
-	return env
+	return slices.Sorted(maps.Values(values))
 }
 
 // do calls f on a thread in the node, in the caller's working directory or the image's. It marks this process as the node's.

@@ -1,6 +1,9 @@
 package lab
 
 import (
+	"cmp"
+	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -40,16 +43,12 @@ var setupKeys = []string{"command", "ready", "timeout", "image", "env", "private
 
 // setups reads a mapping from lists of nodes to their setups.
 func (s section) setups() (list []setupEntry, err error) {
-	keys, err := s.value.keys()
-	if err != nil {
-		return nil, err
-	}
-	for _, key := range keys {
-		setup, err := section{s.file, key, s.value.pairs[key]}.setup()
+	for _, p := range s.value.pairs[:min(len(s.value.pairs), MaxNodes+1)] { // enough for Config to refuse them
+		setup, err := section{s.document, p}.setup()
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, setupEntry{s.entry(key), setup})
+		list = append(list, setupEntry{s.entry(p.key), setup})
 	}
 	return list, nil
 }
@@ -62,14 +61,11 @@ func (s section) setup() (setup Setup, err error) {
 	if s.value.pairs == nil {
 		return setup, s.invalid(s.value, "followed by indented keys such as command or image")
 	}
-	keys, err := s.value.keys()
-	if err != nil {
-		return setup, err
-	}
 	timed := false
-	for _, key := range keys {
-		field := section{s.file, key, s.value.pairs[key]}
-		switch v := field.value; {
+	for _, p := range s.value.pairs {
+		field := section{s.document, p}
+		switch key, v := p.key, p.value; {
+		case isExtension(key):
 		case !slices.Contains(setupKeys, key.text):
 			err = unknownKey(key, setupKeys)
 		case v == nil:
@@ -77,7 +73,7 @@ func (s section) setup() (setup Setup, err error) {
 		case key.text == "command":
 			setup.Command, err = field.command()
 		case key.text == "ready":
-			setup.Ready, err = field.command()
+			setup.Ready, err = field.assertion()
 		case key.text == "env":
 			setup.Env, err = field.env()
 		case key.text == "timeout":
@@ -90,9 +86,7 @@ func (s section) setup() (setup Setup, err error) {
 				err = field.invalid(v, "the name of an image")
 			}
 		case key.text == "private":
-			if setup.Private = v.text == "true"; !setup.Private && v.text != "false" {
-				err = field.invalid(v, "true or false")
-			}
+			setup.Private, err = field.boolean()
 		}
 		if err != nil {
 			return setup, err
@@ -109,33 +103,55 @@ func (s section) setup() (setup Setup, err error) {
 	return setup, err
 }
 
-func (s section) command() (c Command, err error) {
-	const should = "a line for the shell, or a list of a program and its arguments; put a line in quotes if it has a colon and a space"
-	if c.Script = s.value.text; strings.TrimSpace(c.Script) != "" {
-		return c, nil
+func (s section) boolean() (bool, error) {
+	switch strings.ToLower(s.value.text) {
+	case "true", "yes", "on", "y":
+		return true, nil
+	case "false", "no", "off", "n":
+		return false, nil
 	}
-	list, err := s.entries(should)
-	if err == nil && len(list) == 0 {
-		err = s.invalid(s.value, should)
-	}
-	for _, e := range list {
-		c.Args = append(c.Args, e.Text)
-	}
-	return c, err
+	return false, s.invalid(s.value, "true or false")
 }
 
+var variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+
+// env reads variables from a mapping or a list. As in a Compose file, a name alone takes its value from this process.
 func (s section) env() (list []string, err error) {
-	const should = `a value for each variable, such as {MODE: fast, EMPTY: ""}`
-	if s.value.pairs == nil {
+	const should = `a value for each variable, such as {MODE: fast, EMPTY: ""} or [MODE=fast, "PEERS=a,b"]`
+	if s.value.isScalar() {
 		return nil, s.invalid(s.value, should)
 	}
-	keys, err := s.value.keys()
-	for _, key := range keys {
-		v := s.value.pairs[key]
-		if !v.isScalar() || key.text == "" || strings.Contains(key.text, "=") {
-			return nil, s.invalid(key, should)
+	inherit := func(name *value) error {
+		text, isSet := os.LookupEnv(name.text)
+		switch {
+		case isSet:
+			list = append(list, name.text+"="+text)
+		case !variableName.MatchString(name.text), s.value.inBrackets() && name.text != strings.ToUpper(name.text): // the b of [PEERS=a,b]
+			return s.invalid(name, should)
+		default:
+			s.warn(lineError{name.line, fmt.Sprintf("%s has no value here or in your environment, and stays unset", name.text)})
 		}
-		list = append(list, key.text+"="+v.text)
+		return nil
+	}
+	for _, item := range s.value.list {
+		switch {
+		case !item.isScalar():
+			return nil, s.invalid(cmp.Or(item, s.value), should)
+		case strings.Index(item.text, "=") > 0:
+			list = append(list, item.text)
+		default:
+			err = cmp.Or(err, inherit(item))
+		}
+	}
+	for _, p := range s.value.pairs {
+		switch {
+		case p.value == nil:
+			err = cmp.Or(err, inherit(p.key))
+		case !p.value.isScalar() || p.key.text == "" || strings.Contains(p.key.text, "="):
+			return nil, s.invalid(p.key, should)
+		default:
+			list = append(list, p.key.text+"="+p.value.text)
+		}
 	}
 	return list, err
 }

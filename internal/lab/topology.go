@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"weave.example/weave/internal/spelling"
 )
@@ -16,6 +17,7 @@ type Topology struct {
 	Seed         *uint64
 	Faults       []Entry // command lines, without "weave lab"
 	Test         Command
+	Warnings     []string // about lines that may not mean what their author meant
 
 	nat    []natEntry
 	setups []setupEntry
@@ -64,9 +66,11 @@ const exampleTopology = `  nodes:
 // ParseTopology parses the text of a topology file, which is YAML or JSON. Its errors, and those of Config, name the file and the line.
 func ParseTopology(file, text string) (Topology, error) {
 	var t Topology
-	err := t.parse(file, text)
+	d := newDocument(file, text)
+	err := t.parse(d)
+	t.Warnings = slices.Compact(d.warnings) // nodes can share a script
 	if at, ok := errors.AsType[lineError](err); ok {
-		if why := spelling.Lookalike(uncommented(text, at.line)); why != "" {
+		if why := spelling.Lookalike(d.uncommented(at.line)); why != "" {
 			err = fmt.Errorf("%w\n%s", err, why)
 		}
 		err = fmt.Errorf("%s: %w\nA topology file looks like this:\n%s", file, err, exampleTopology)
@@ -74,8 +78,8 @@ func ParseTopology(file, text string) (Topology, error) {
 	return t, err
 }
 
-func (t *Topology) parse(file, text string) error {
-	root, err := parseYAML(text)
+func (t *Topology) parse(d *document) error {
+	root, err := d.parse()
 	switch {
 	case err != nil:
 		return err
@@ -84,15 +88,13 @@ func (t *Topology) parse(file, text string) error {
 	case root.pairs == nil:
 		return lineError{root.line, "a line should have a key, a colon, a space and a value"}
 	}
-	keys, err := root.keys()
-	if err != nil {
-		return err
-	}
-	for _, key := range keys {
-		s := section{file, key, root.pairs[key]}
-		switch {
+	for _, p := range root.pairs {
+		switch s, key := (section{d, p}), p.key; {
+		case isExtension(key):
 		case !slices.Contains(topologyKeys, key.text):
 			err = unknownKey(key, topologyKeys)
+		case s.value == nil && key.text == "test":
+			d.warn(lineError{key.line, "test has no value: add one, or remove the line"})
 		case s.value == nil:
 		case key.text == "nodes":
 			t.Nodes, err = t.names(s)
@@ -105,7 +107,7 @@ func (t *Topology) parse(file, text string) error {
 		case key.text == "faults":
 			t.Faults, err = s.entries(`a list of lines such as "- cut a b"`)
 		case key.text == "test":
-			t.Test, err = s.command()
+			t.Test, err = s.assertion()
 		}
 		if err != nil {
 			return err
@@ -127,6 +129,9 @@ var composeKeys = map[string]string{
 	"volumes":     "an image's node has the working directory at " + workDir + ", and --dir keeps its volumes and $" + EnvData,
 }
 
+// isExtension reports whether a key is the author's own. As in a Compose file, it is ignored, and can hold anchors.
+func isExtension(key *value) bool { return strings.HasPrefix(key.text, "x-") }
+
 func unknownKey(key *value, known []string) error {
 	advice := cmp.Or(composeKeys[key.text], spelling.Advice(spelling.Plain(key.text), known))
 	return lineError{key.line, fmt.Sprintf("unknown key %s: %s", key.text, advice)}
@@ -134,8 +139,8 @@ func unknownKey(key *value, known []string) error {
 
 // A section is a key of a topology file with its value.
 type section struct {
-	file       string
-	key, value *value
+	*document
+	pair
 }
 
 func (s section) entry(v *value) Entry {
@@ -201,15 +206,13 @@ func (s section) nat() (list []natEntry, err error) {
 	if s.value.pairs == nil {
 		return nil, s.invalid(s.value, should)
 	}
-	keys, err := s.value.keys()
-	for _, key := range keys {
-		kind := s.value.pairs[key]
-		if !kind.isScalar() {
-			return nil, s.invalid(key, should)
+	for _, p := range s.value.pairs {
+		if !p.value.isScalar() {
+			return nil, s.invalid(p.key, should)
 		}
-		list = append(list, natEntry{s.entry(key), NAT(kind.text)})
+		list = append(list, natEntry{s.entry(p.key), NAT(p.value.text)})
 	}
-	return list, err
+	return list, nil
 }
 
 // Config returns a lab with the topology's nodes and hosts.
@@ -228,13 +231,16 @@ func (t Topology) Config() (Config, error) {
 			c.Nodes = append(c.Nodes, Node{Name: name, Host: kind.host})
 		}
 		for _, e := range kind.List {
-			for _, name := range Expand(e.Text) {
+			for name := range expand(e.Text) {
+				if len(c.Nodes) >= MaxNodes {
+					return c, e.Errorf("a lab has 1 to %d nodes and hosts, and %s is one more", MaxNodes, name)
+				}
 				c.Nodes = append(c.Nodes, Node{Name: name, Host: kind.host})
 			}
 		}
 	}
 	for _, e := range slices.Concat(t.Nodes.List, t.Hosts.List) {
-		for _, name := range Expand(e.Text) {
+		for name := range expand(e.Text) {
 			if err := c.checkName(name); err != nil {
 				return c, e.Errorf("%v", err)
 			}

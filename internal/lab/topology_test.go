@@ -4,6 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"golang.org/x/sys/unix"
 )
 
 var topologies = map[string]string{
@@ -14,6 +18,19 @@ var topologies = map[string]string{
 	"nodes: &all [a]\nnat: {<<: {a: cone}}":       "[{a false cone}]",
 	"nodes: [n8..n10, db01.test..db02.test]":      "[{n8 false } {n9 false } {n10 false } {db01.test false } {db02.test false }]",
 	"nodes:\n  a, b: {command: x}\n  c:":          "[{a false } {b false } {c false }]",
+
+	"nodes: {b: , a: }":      "[{a false } {b false }]", // released labs have these addresses
+	"x-a: 1\nnodes: {x-b: }": "[{x-b false }]",
+
+	"nodes: 1\nx-a: &a [*a]":       "f: line 2: *a stands within &a",
+	"nodes: 1\nseed: *a":           "f: line 2: unknown anchor",
+	"nodes: 1\nnat: {<<: a}":       "f: line 2: << should be followed by keys",
+	"nodes: 1\ntest: \x1b[0m":      "f: line 2: control characters",
+	"nodes: 1\ntest: 'a\n\n\n":     "f: line 2: found unexpected end",
+	"nodes:\n - n1..n250\n - z":    "f: line 3: nodes: a lab has 1 to 250 nodes and hosts, and z is one more",
+	"nodes:\n a: {env: [P=a,b]}":   "f: line 2: env should be a value for each variable",
+	"nodes:\n a: {env: {P: a,b}}":  "f: line 2: env should be a value for each variable",
+	"nodes:\n a: {env: {P: !x y}}": "f: line 2: YAML takes !x for a tag",
 
 	"nodes: [n3..n1]":                                 `f: line 1: nodes: invalid name "n3..n1"`,
 	"nodes: [a..b]":                                   `f: line 1: nodes: invalid name "a..b"`,
@@ -26,7 +43,7 @@ var topologies = map[string]string{
 	"nodes:\n  a:\n    ready: x":                      "f: line 2: ready waits for the node's program",
 	"nodes:\n  a: {command: x, timeout: 1s}":          "f: line 2: timeout limits the wait for ready",
 	"nodes:\n  a: {command: x, ready: x, timeout: 5}": `f: line 2: timeout should be a time such as 90s, not "5"`,
-	"nodes:\n  a: {env: [A=1]}":                       "f: line 2: env should be a value for each variable",
+	"nodes:\n  a: {env: A=1}":                         "f: line 2: env should be a value for each variable",
 	"nodes:\n  a: {private: maybe}":                   "f: line 2: private should be true or false",
 	"nodes:\n  a: {image: x, private: false}":         "f: line 2: a node with an image has its own files",
 	"nodes:\n  a: {image: --all}":                     "f: line 2: image should be the name of an image",
@@ -88,10 +105,81 @@ func TestTopology(t *testing.T) {
 	}
 }
 
+func TestHabitsOfCompose(t *testing.T) {
+	t.Setenv("MINE", "x=y")
+	cfg, err := configOf(`x-env: &env {A: 1, B: no}
+x-node: &node {command: one, private: False, x-note: [any]}
+nodes:
+  a:
+    <<: *node
+    env:
+      - A=1=2
+      - EMPTY=
+      - MINE
+      - NOT_SET_ANYWHERE
+  b:
+    command: two
+    <<: [{private: Yes}, *node]
+    env:
+      <<: *env
+      A: 010
+      MINE:`)
+	want := map[string]Setup{
+		"a": {Command: Command{Script: "one"}, Env: []string{"A=1=2", "EMPTY=", "MINE=x=y"}, Timeout: defaultTimeout},
+		"b": {Command: Command{Script: "two"}, Env: []string{"B=no", "A=010", "MINE=x=y"}, Timeout: defaultTimeout, Private: true},
+	}
+	if diff := cmp.Diff(want, cfg.Setups); err != nil || diff != "" {
+		t.Error(err, diff)
+	}
+}
+
+// A file of sixteen times the length takes far less than the 256 times of quadratic growth.
+func TestTimeIsLinear(t *testing.T) {
+	spent := func() time.Duration {
+		var now unix.Timespec
+		_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &now) // the clock exists
+		return time.Duration(now.Nano())
+	}
+	for head, line := range map[string]string{
+		"nodes:":                    " - n%d",
+		"hosts:":                    " n%d: {command: x}",
+		"nodes:\n n1:\n  env:":      "   V%d: x",
+		"nodes: 1\nfaults:":         " - cut n1 --after %ds",
+		"nodes: 1\ntest: >\n true;": " echo %d;",
+	} {
+		took := func(lines int) time.Duration {
+			text := []byte(head)
+			for i := range lines {
+				text = fmt.Appendf(text, "\n"+line, i)
+			}
+			start := spent()
+			cfg, _ := configOf(string(text)) // a refusal must be quick too
+			place{Variables: cfg.Setups["n1"].Env}.environment()
+			return spent() - start
+		}
+		if short, long := took(2000), took(32000); long > 100*short {
+			t.Errorf("%q: the short file took %v and the long one %v", head, short, long)
+		}
+	}
+}
+
+func TestAliasesAreBounded(t *testing.T) {
+	text := "x-0: &a0 " + strings.Repeat("x", 1000)
+	for i := range 64 {
+		text += fmt.Sprintf("\nx-%d: &a%[1]d [*a%[2]d, *a%[2]d]", i+1, i)
+	}
+	if _, err := configOf(text); err == nil || !strings.Contains(err.Error(), "aliases expand the file") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // A topology that is accepted gives each node its own address, and a name that is safe in /etc/hosts and as a file name.
 func FuzzTopology(f *testing.F) {
 	for text := range topologies {
 		f.Add(text)
+	}
+	for text := range commands {
+		f.Add("nodes: 1\ntest:" + text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		cfg, err := configOf(text)

@@ -105,6 +105,9 @@ func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, command []stri
 		if t, err = readTopology(c.String("file")); err != nil {
 			return cfg, nil, err
 		}
+		for _, why := range t.Warnings {
+			inv.Warn("%s", why)
+		}
 	} else if !c.IsSet("hosts") {
 		t.Nodes.Count = defaultLabNodes
 	}

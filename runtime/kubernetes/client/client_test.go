@@ -163,8 +163,8 @@ users:
 		"current-context: x":                   "leads to no cluster",
 		"clusters: []":                         "kubectl config use-context",
 		`{"current-context": "x", "users": 3}`: "cannot unmarshal",
-		"a:\n   b: c\n  d: e":                  "line 2",
-		"- a\n-":                               "cannot unmarshal",
+		"a:\n   b: c\n  d: e":                  "line 3",
+		"- a\n-":                               "line 1: cannot construct",
 		"a: *b":                                "unknown anchor",
 	} {
 		if _, err := client.Kubeconfig(write(t, dir, "bad", text)); err == nil || !strings.Contains(err.Error(), want) {

@@ -1,19 +1,20 @@
 package client
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
-	"sigs.k8s.io/yaml"
+	"go.yaml.in/yaml/v4"
 )
 
 // kubeconfig holds the fields of the file that weave uses.
 // See https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/.
 type kubeconfig struct {
-	Current  string `json:"current-context"`
+	Current  string `json:"current-context" yaml:"current-context"`
 	Contexts []struct {
 		Name    string
 		Context struct{ Cluster, User, Namespace string }
@@ -22,11 +23,11 @@ type kubeconfig struct {
 		Name    string
 		Cluster struct {
 			Server     string
-			ServerName string `json:"tls-server-name"`
-			Proxy      string `json:"proxy-url"`
-			Insecure   bool   `json:"insecure-skip-tls-verify"`
-			CA         string `json:"certificate-authority"`
-			CAData     []byte `json:"certificate-authority-data"`
+			ServerName string  `json:"tls-server-name" yaml:"tls-server-name"`
+			Proxy      string  `json:"proxy-url" yaml:"proxy-url"`
+			Insecure   bool    `json:"insecure-skip-tls-verify" yaml:"insecure-skip-tls-verify"`
+			CA         string  `json:"certificate-authority" yaml:"certificate-authority"`
+			CAData     encoded `json:"certificate-authority-data" yaml:"certificate-authority-data"`
 		}
 	}
 	Users []struct {
@@ -38,13 +39,22 @@ type kubeconfig struct {
 // credentials holds the credentials of one user.
 type credentials struct {
 	Token     string
-	TokenFile string
-	Cert      string `json:"client-certificate"`
-	CertData  []byte `json:"client-certificate-data"`
-	Key       string `json:"client-key"`
-	KeyData   []byte `json:"client-key-data"`
+	TokenFile string  `yaml:"tokenFile"`
+	Cert      string  `json:"client-certificate" yaml:"client-certificate"`
+	CertData  encoded `json:"client-certificate-data" yaml:"client-certificate-data"`
+	Key       string  `json:"client-key" yaml:"client-key"`
+	KeyData   encoded `json:"client-key-data" yaml:"client-key-data"`
 	Exec      any
-	Provider  any `json:"auth-provider"`
+	Provider  any `json:"auth-provider" yaml:"auth-provider"`
+}
+
+// encoded is bytes that the file has in Base64.
+type encoded []byte
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (e *encoded) UnmarshalText(text []byte) (err error) {
+	*e, err = base64.StdEncoding.AppendDecode(nil, text)
+	return err
 }
 
 // Kubeconfig reads the current context of a kubeconfig file in YAML or JSON.
@@ -74,10 +84,11 @@ func loadKubeconfig(file string) (*kubeconfig, error) {
 		return nil, fmt.Errorf("kubeconfig: %w", err)
 	}
 	var k *kubeconfig
-	if json.Valid(text) { // the YAML parser rejects some JSON, such as the escape \/
+	var root yaml.Node
+	if json.Valid(text) { // the YAML parser rejects some JSON, such as surrogate pairs
 		err = json.Unmarshal(text, &k)
-	} else {
-		err = yaml.Unmarshal(text, &k)
+	} else if err = yaml.Unmarshal(text, &root); err == nil && !root.IsZero() {
+		err = root.Load(&k, yaml.WithUniqueKeys(false)) // as kubectl reads it
 	}
 	if err == nil && k == nil {
 		err = errors.New("it is empty")
