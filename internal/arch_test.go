@@ -225,7 +225,7 @@ var rules = map[string]rule{
 		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
 	"internal/lab": {
-		may:    []string{"internal/peercred", "internal/thread", "stack/faults", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
+		may:    []string{"internal/peercred", "internal/thread", "stack/faults", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
 		reason: "a lab needs no daemon; its hosts run the program as a user would",
 	},
 	"internal/run": {
@@ -379,6 +379,7 @@ var rules = map[string]rule{
 	"bench":              {may: []string{"netns-tests/lab"}, reason: "the bench measures the built binary"},
 	"bench/wireguard":    {reason: "a contender of the bench"},
 	"bench/relay":        {may: []string{"netns-tests/lab"}, reason: "the wire of the bench; its test has a lab"},
+	"examples/redis":     {reason: "it stands for a user's test"},
 	"examples/replica":   {reason: "it stands for a user's program"},
 	"packaging":          {reason: "packages are made of the built binary"},
 	"packaging/ociimage": {reason: "packages are made of the built binary"},

@@ -75,7 +75,7 @@ func TestLabProgramFails(t *testing.T) {
 
 	// A later failure is a warning.
 	o.write("lab.yaml", "nodes: {a: {command: echo boom; exit 3}}\ntest: until weave lab status | grep -q exited; do sleep 0.1; done")
-	if r := o.try("weave lab --file lab.yaml"); r.RC != 0 || r.Stderr != "WARNING: weave lab: a exited with code 3\nIts log ends with:\n  boom\n" {
+	if r := o.try("weave lab --file lab.yaml"); r.RC != 0 || !strings.HasPrefix(r.Stderr, "WARNING: weave lab: a exited with code 3\nIts log ends with:\n  boom\n") {
 		t.Error(r)
 	}
 }

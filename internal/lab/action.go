@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,6 +52,8 @@ func (c Config) targets(sig Signal) ([]int, error) {
 		switch n := all[i]; {
 		case n.Name == Tester:
 			return nil, errors.New("the tester runs the lab's command, and cannot be killed or paused: name a node")
+		case i > len(c.Nodes):
+			return nil, fmt.Errorf("%s stands for clients outside the lab, which cannot be killed or paused: use 'weave lab cut %[1]s'", entrance)
 		case sig.Restart && !n.Host && !c.Setups[n.Name].hasProgram():
 			return nil, fmt.Errorf("%s has no program to restart: give it a command in the topology file, or use kill and exec", n.Name)
 		}
@@ -132,16 +133,17 @@ func (s *server) performLate(a Action) bool {
 	err := s.perform(a)
 	if err != nil {
 		s.journal.event("%s failed: %v", a.Text, err)
-		fmt.Fprintf(os.Stderr, "weave lab: %q failed: %v\n", a.Text, err)
+		note("%q failed: %v", a.Text, err)
 	}
 	return err == nil
 }
 
 // A schedule performs actions at their times.
 type schedule struct {
-	mu      sync.Mutex
-	pending []*Action
-	failed  bool
+	mu       sync.Mutex
+	pending  []*Action
+	failures []string
+	ended    bool
 }
 
 // add calls perform for each action in turn, once its time has passed.
@@ -158,11 +160,13 @@ func (s *schedule) add(actions []Action, perform func(Action) (ok bool)) {
 			time.Sleep(time.Until(start.Add(a.After)))
 			s.mu.Lock()
 			s.pending = slices.DeleteFunc(s.pending, func(p *Action) bool { return p == &actions[i] })
+			ended := s.ended
 			s.mu.Unlock()
-			ok := perform(a)
-			s.mu.Lock()
-			s.failed = s.failed || !ok
-			s.mu.Unlock()
+			if !ended && !perform(a) {
+				s.mu.Lock()
+				s.failures = append(s.failures, fmt.Sprintf("%q failed", a.scheduled()))
+				s.mu.Unlock()
+			}
 		}
 	}()
 }
@@ -177,11 +181,13 @@ func (s *schedule) texts() (all []string) {
 	return all
 }
 
-// end stops the schedule for good, and warns of the actions that are left. It reports whether all others succeeded.
-func (s *schedule) end() bool {
+// end stops the schedule for good, and warns of the actions that are left. It describes those that have failed.
+func (s *schedule) end() []string {
 	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ended = true
 	for _, a := range s.pending {
 		warn("it has ended before %q", a.scheduled())
 	}
-	return !s.failed
+	return slices.Clone(s.failures)
 }

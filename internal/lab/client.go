@@ -1,6 +1,8 @@
 package lab
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,11 +32,21 @@ func (c Client) Do(a Action) error {
 	return err
 }
 
-// Logs copies the output of nodes' programs to w, and the timeline if timeline is set. Without either it copies all.
-func (c Client) Logs(w io.Writer, nodes []string, timeline bool) error {
+// Logs copies the output of nodes' programs to w, and the timeline if timeline is set. Without either it copies all. With follow it goes
+// on until the lab or ctx ends.
+func (c Client) Logs(ctx context.Context, w io.Writer, nodes []string, timeline, follow bool) error {
 	names := []string{}
 	for _, list := range nodes {
 		names = slices.AppendSeq(names, expand(list))
+	}
+	var process *os.File
+	if follow {
+		_, files, err := c.call(request{Watch: true})
+		if err != nil {
+			return err
+		}
+		process = files[0]
+		defer process.Close()
 	}
 	_, files, err := c.call(request{Logs: &names})
 	if err != nil {
@@ -44,7 +56,34 @@ func (c Client) Logs(w io.Writer, nodes []string, timeline bool) error {
 	if timeline {
 		names = append(names, timelineName)
 	}
-	return copyJournal(w, files[0], names)
+	for offset := int64(0); ; follow = ctx.Err() == nil && !endsSoon(process) {
+		if offset, err = copyJournal(w, files[0], offset, names); err != nil || !follow {
+			return err
+		}
+	}
+}
+
+// Stop ends the lab, and waits until its processes have ended and its name and ports are free. It returns an error if a crash or a
+// scheduled fault has failed the lab.
+func (c Client) Stop(ctx context.Context) error {
+	_, files, err := c.call(request{Watch: true})
+	if err != nil {
+		return err
+	}
+	defer files[0].Close()
+	out, _, err := c.call(request{Stop: true})
+	if out.Lab == "" { // the lab has not answered
+		return err
+	}
+	for ctx.Err() == nil && !endsSoon(files[0]) {
+	}
+	return cmp.Or(err, ctx.Err())
+}
+
+// endsSoon reports whether the process of a pidfd ends within 50 ms.
+func endsSoon(process *os.File) bool {
+	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(process.Fd()), Events: unix.POLLIN}}, 50) // only EINTR is possible
+	return n > 0
 }
 
 // Status returns the state of all nodes and links.

@@ -46,12 +46,18 @@ func (s Setup) hasProgram() bool { return s.Image != "" || !s.Command.IsZero() }
 type Config struct {
 	Name    string
 	Nodes   []Node
-	Setups  map[string]Setup // by the name of the node
+	Setups  map[string]Setup  // by the name of the node
+	Ports   map[string][]Port // by the name of the node; nil without any
 	Actions []Action
 	Seed    uint64
 	Capture string // directory for pcap files, or ""
-	Dir     string // directory for logs, the timeline and the nodes' data, or ""
+	Dir     string // directory for the nodes' data, or ""
+	Logs    string // directory for the logs and the timeline; Dir by default
 	JSON    bool   // print the status once the lab is ready
+
+	FailOnCrash bool // the lab fails if a node's program fails without a fault
+
+	fixed map[Port]string // the node of each host port and protocol
 }
 
 // SetNAT puts the nodes in a comma-separated list behind routers of a kind.
@@ -89,7 +95,7 @@ func (c Config) Check() error {
 			return err
 		}
 	}
-	return nil
+	return c.checkPorts()
 }
 
 // checkName checks the name of one of the nodes.
@@ -119,8 +125,14 @@ func (c Config) publicHosts() (names []string) {
 	return names
 }
 
-// all returns the nodes and the tester, in the order of the switch's ports.
-func (c Config) all() []Node { return append(slices.Clone(c.Nodes), Node{Name: Tester}) }
+// all returns the nodes, the tester and the entrance, in the order of the switch's ports. A seed's choices depend on that order.
+func (c Config) all() []Node {
+	all := append(slices.Clone(c.Nodes), Node{Name: Tester})
+	if c.Ports != nil {
+		all = append(all, Node{Name: entrance})
+	}
+	return all
+}
 
 // addresses are those of a port of the switch. The subnets overlap none of weave's defaults.
 type addresses struct {

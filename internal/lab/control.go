@@ -14,12 +14,14 @@ import (
 
 // A connection carries one request and its reply, both as JSON. One byte precedes the reply, and carries its descriptors.
 
-// A request has at most one of its first four fields set.
+// A request has at most one of its first six fields set.
 type request struct {
 	Action *Action
 	Enter  *string   // a node's name
 	Logs   *[]string // names of nodes; the reply's descriptor is the journal
 	Status bool
+	Watch  bool // the reply's descriptor is a pidfd, which is readable once the lab has ended
+	Stop   bool // the reply's error is the lab's verdict
 
 	Root bool // with Enter: ignore the user of the node's image
 }
@@ -68,6 +70,20 @@ func (s *server) answer(conn *net.UnixConn) {
 		out.Place, fds, err = s.enter(*req.Enter, req.Root)
 	case req.Status:
 		out.Status = s.status()
+	case req.Watch:
+		var fd int
+		if fd, err = unix.PidfdOpen(unix.Getpid(), 0); err != nil {
+			err = fmt.Errorf("pidfd_open: %w: this command needs Linux 5.3", err)
+			break
+		}
+		defer unix.Close(fd)
+		fds = []int{fd}
+	case req.Stop:
+		s.journal.event("stop")
+		err = s.verdict()
+		if !s.stopped.Swap(true) {
+			defer s.stop() // after the reply
+		}
 	default:
 		err = errors.New("the lab was started by another version of weave: use that one")
 	}

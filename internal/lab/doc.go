@@ -12,6 +12,9 @@
 // lab-init also runs the programs that a topology gives to nodes, and keeps their output and the timeline in one journal. It finds a node's
 // processes by a mark that they inherit; see setMark.
 //
+// lab-init stays in the caller's network namespace, and listens there for published ports. It connects each client from one more node, the
+// entrance, so the connection crosses the switch like any other.
+//
 // A node with an image differs only in its root. Podman mounts the image, and a holder process keeps it mounted. lab-init then runs in
 // Podman's user namespace, where the image's users exist. A real container would be outside the lab's PID namespace, and would outlive it.
 //

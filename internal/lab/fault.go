@@ -56,7 +56,7 @@ func (f Fault) targets(links []faults.Link) []faults.Link {
 	return links
 }
 
-// groups returns the ports in each of the fault's groups, of which there are at least two. The last of nodes is the tester.
+// groups returns the ports in each of the fault's groups, of which there are at least two.
 func (f Fault) groups(nodes []Node) (groups [][]int, err error) {
 	var named, others []int
 	for _, list := range f.Groups {

@@ -17,6 +17,43 @@ const dataDir = "/run/data"
 // privateDirs lists the directories of which a private node has its own, with their modes.
 var privateDirs = map[string]uint32{"/run": 0o755, "/tmp": 0o1777, "/dev/shm": 0o1777}
 
+// lock keeps other labs out of a directory for as long as f is open.
+func lock(f *os.File, dir string) error {
+	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == unix.EWOULDBLOCK {
+		return fmt.Errorf("another lab is running in %s: end it, or choose another directory", dir)
+	}
+	return nil
+}
+
+// openDir creates and locks the directory for the nodes' data, and says which nodes find data there.
+func (s *server) openDir() (err error) {
+	if s.Dir == "" {
+		return nil
+	}
+	if err := os.MkdirAll(s.Dir, 0o777); err != nil {
+		return err
+	}
+	if s.dirLock, err = os.Open(s.Dir); err != nil {
+		return err
+	}
+	if err := lock(s.dirLock, s.Dir); err != nil {
+		return err
+	}
+	for _, kind := range []string{"data", "volumes"} {
+		dir := filepath.Join(s.Dir, kind)
+		var names []string
+		for _, n := range s.nodes {
+			if have, _ := os.ReadDir(filepath.Join(dir, n.Name)); len(have) > 0 && (n.image != nil || n.Private && kind == "data") {
+				names = append(names, n.Name)
+			}
+		}
+		if names != nil {
+			note("reusing the %s of %s from an earlier lab. To start afresh, remove %s, or use --logs instead of --dir", kind, abridge(names), dir)
+		}
+	}
+	return nil
+}
+
 // mountFiles gives the calling thread the node's own files.
 func (s *server) mountFiles(n *node) error {
 	var data string // the directory that keeps the node's data after the lab's end, or ""

@@ -26,7 +26,7 @@ func (s *server) launchHosts() error {
 	if len(hosts) == 0 {
 		return nil
 	}
-	first := s.nodes[indexOf(s.Nodes, s.publicHosts()[0])]
+	first := s.node(s.publicHosts()[0])
 	if err := s.launch(first); err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,6 +41,7 @@ type output struct {
 	file    *os.File // nil without a directory
 	partial []byte   // a line without its end
 	tail    []byte
+	shown   bool // an error or a warning has quoted the tail
 }
 
 // unnamedFile returns a file that vanishes when it is closed. It is on a disk if possible.
@@ -61,21 +61,25 @@ func (s *server) openJournal() (err error) {
 	if j.all, err = unnamedFile(); err != nil {
 		return err
 	}
+	dir, option := s.Logs, "--logs"
+	if dir == "" {
+		dir, option = s.Dir, "--dir"
+	}
 	create := func(name string) (f *os.File, err error) {
-		if s.Dir == "" {
+		if dir == "" {
 			return nil, nil
 		}
-		if err = os.MkdirAll(s.Dir, 0o777); err == nil {
-			f, err = os.OpenFile(filepath.Join(s.Dir, name), os.O_WRONLY|os.O_CREATE, 0o666)
+		if err = os.MkdirAll(dir, 0o777); err == nil {
+			f, err = os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE, 0o666)
 		}
-		if err == nil && unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == unix.EWOULDBLOCK {
-			err = fmt.Errorf("another lab is running in %s: end it, or choose another directory", s.Dir)
+		if err == nil {
+			err = lock(f, dir)
 		}
 		if err == nil {
 			err = f.Truncate(0)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("--dir: %w", err)
+			return nil, fmt.Errorf("%s: %w", option, err)
 		}
 		return f, nil
 	}
@@ -200,24 +204,40 @@ func (j *journal) tail(name string) string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.flush()
-	return string(j.outputs[slices.IndexFunc(j.outputs, func(o *output) bool { return o.name == name })].tail)
+	o := j.outputs[slices.IndexFunc(j.outputs, func(o *output) bool { return o.name == name })]
+	o.shown = true
+	return string(o.tail)
 }
 
-// copyJournal copies the lines with one of these names, or all lines if there is no name.
-func copyJournal(w io.Writer, journal *os.File, names []string) error {
-	size := int64(math.MaxInt64)
-	if info, err := journal.Stat(); err == nil {
-		size = info.Size() // programs may write faster than w takes it
+// tails returns the last lines of each output under a heading. It omits those that tail has returned, unless again is set.
+func (j *journal) tails(again bool) (text string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.flush()
+	for _, o := range j.outputs {
+		if again || !o.shown {
+			text += quoted("The log of "+o.name+" ends with", string(o.tail))
+		}
 	}
-	lines, out := bufio.NewReader(io.NewSectionReader(journal, 0, size)), bufio.NewWriter(w)
+	return strings.TrimPrefix(text, "\n")
+}
+
+// copyJournal copies the lines with one of these names, or all lines for an empty list. It starts at an offset, and returns the next.
+func copyJournal(w io.Writer, journal *os.File, offset int64, names []string) (int64, error) {
+	info, err := journal.Stat() // programs may write faster than w takes it
+	if err != nil {
+		return offset, err
+	}
+	lines, out := bufio.NewReader(io.NewSectionReader(journal, offset, info.Size()-offset)), bufio.NewWriter(w)
 	for {
 		line, err := lines.ReadString('\n')
 		if err == io.EOF {
-			return out.Flush()
+			return offset, out.Flush()
 		}
 		if err != nil {
-			return err
+			return offset, err
 		}
+		offset += int64(len(line))
 		if fields := strings.SplitN(line, " ", 3); len(names) == 0 || len(fields) == 3 && slices.Contains(names, fields[1]) {
 			_, _ = out.WriteString(line) // Flush reports errors
 		}

@@ -9,18 +9,19 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/sandbox"
 )
 
-// InitVerb is the hidden command that calls Serve. Its arguments are the lab's two directories and its command, which JSON could not
+// InitVerb is the hidden command that calls Serve. Its arguments are the lab's three directories and its command, which JSON could not
 // carry unless they are UTF-8.
 const InitVerb = "lab-init"
 
 // Run builds a lab, runs a command in the tester and removes the lab. It returns the command's exit code. Without a command, the lab lasts
-// until a signal arrives.
+// until a signal arrives or a client stops it.
 func Run(cfg Config, command []string) (int, error) {
 	if len(command) > 0 {
 		if err := sandbox.Find(command[0]); err != nil {
@@ -36,7 +37,7 @@ func Run(cfg Config, command []string) (int, error) {
 	}
 	defer images.close()
 	const namespaces = unix.CLONE_NEWPID | unix.CLONE_NEWNS
-	args := append([]string{InitVerb, cfg.Capture, cfg.Dir}, command...)
+	args := append([]string{InitVerb, cfg.Capture, cfg.Dir, cfg.Logs}, command...)
 	var child *sandbox.Child
 	if images.user != nil {
 		child, err = sandbox.Join(args, namespaces, images.user)
@@ -71,8 +72,11 @@ type server struct {
 	network   *network
 	journal   *journal
 	schedule  schedule
-	random    bool       // a fault depends on the seed; guarded by network.mu
-	processes sync.Mutex // held while processes are searched, signalled or started; guards node.tapLinks
+	dirLock   *os.File     // nil without Dir
+	verdict   func() error // the result of judge
+	stopped   atomic.Bool  // a client has ended the lab
+	random    bool         // a fault depends on the seed; guarded by network.mu
+	processes sync.Mutex   // held while processes are searched, signalled or started; guards node.tapLinks
 }
 
 // Serve is the first process in the lab's namespaces. It returns the exit code of the command. Everything that it opens ends with the
@@ -82,14 +86,17 @@ func Serve(args []string) (code int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	s, command := &server{parent: parent}, args[2:]
+	s, command := &server{parent: parent}, args[3:]
+	s.verdict = sync.OnceValue(s.judge)
 	if err := json.NewDecoder(parent.Conn).Decode(&s.handover); err != nil {
 		return 0, err
 	}
-	s.Capture, s.Dir = args[0], args[1]
+	s.Capture, s.Dir, s.Logs = args[0], args[1], args[2]
 	if err := parent.Interruptible(s.start); err != nil {
 		if s.journal != nil {
-			s.journal.settle()
+			if logs := s.journal.tails(false); logs != "" {
+				s.printLogs(logs)
+			}
 		}
 		if errors.Is(err, unix.EMFILE) {
 			err = fmt.Errorf("%w: each node takes about ten; raise the limit with ulimit -n", err)
@@ -102,31 +109,23 @@ func Serve(args []string) (code int, err error) {
 			return 0, err
 		}
 	case len(command) == 0:
-		fmt.Fprintf(os.Stderr, "Lab %s is ready, with %s. 'weave lab exec %s COMMAND' runs a command in a node, and Ctrl-C ends the lab.\n",
+		fmt.Fprintf(os.Stderr, "Lab %s is ready, with %s. 'weave lab exec %s COMMAND' runs a command in a node, and Ctrl-C or 'weave lab stop' ends the lab.\n",
 			s.Name, summary(s.Nodes), s.Nodes[0].Name)
+		for _, n := range s.Nodes {
+			for _, p := range s.Ports[n.Name] {
+				fmt.Fprintf(os.Stderr, "%s has port %v\n", n.Name, p)
+			}
+		}
 	}
 	if len(command) == 0 {
 		parent.Idle()
-	} else {
-		if code, err = parent.Supervise(s.place(s.nodes[len(s.nodes)-1]).spawner(command, os.ProcAttr{})); err != nil {
-			return 0, err
-		}
-		s.journal.event("%s exited with code %d", Tester, code)
+	} else if code, err = s.runCommand(command); err != nil {
+		return 0, err
 	}
-	if !s.schedule.end() && code == 0 {
-		code = 1
-	}
-	s.network.mu.Lock() // for good, so that the captures end with a whole frame
-	s.journal.close()   // only now, because a fault holds that lock while it writes to the journal
-	s.dismantle()
-	if code != 0 && s.random {
-		fmt.Fprintf(os.Stderr, "weave lab: --seed %d repeats the random choices of the faults\n", s.Seed)
-	}
-	if code != 0 && s.Dir == "" && len(s.journal.outputs) > 0 {
-		fmt.Fprintln(os.Stderr, "weave lab: --dir keeps the nodes' logs and the timeline")
-	}
-	return code, nil
+	return s.end(code), nil
 }
+
+func note(format string, args ...any) { fmt.Fprintf(os.Stderr, "weave lab: "+format+"\n", args...) }
 
 func warn(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "WARNING: weave lab: "+format+"\n", args...)
@@ -144,6 +143,9 @@ func (s *server) start() error {
 	for port, n := range s.all() {
 		setup := s.Setups[n.Name].expanded(s.variables(n.Name))
 		s.nodes = append(s.nodes, &node{Node: n, Setup: setup, addresses: addressesOf(port, n), image: s.Images[setup.Image]})
+	}
+	if err := s.openDir(); err != nil {
+		return fmt.Errorf("--dir: %w", err)
 	}
 	if err := s.openJournal(); err != nil {
 		return err
@@ -190,6 +192,9 @@ func (s *server) start() error {
 				return err
 			}
 		}
+	}
+	if err := s.publish(); err != nil {
+		return err
 	}
 	go s.serve(outside)
 	for _, n := range s.nodes {

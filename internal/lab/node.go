@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -36,12 +37,16 @@ type node struct {
 	tap        *tun.Device // in the router, if the node has one
 	tapLinks   *vnl.Handle // in the namespace of tap
 	control    net.Listener
-	output     *os.File // for the program; nil without one
+	output     *os.File               // for the program; nil without one
+	crash      atomic.Pointer[string] // how the program has failed without a fault, or nil
 
 	// These are guarded by server.processes.
 	paused bool
 	run    *run // the latest of the program, or nil
 }
+
+// node returns the node with a name, which must exist.
+func (s *server) node(name string) *node { return s.nodes[indexOf(s.all(), name)] }
 
 func (n *node) pausedError() error {
 	return fmt.Errorf("%s is paused: 'weave lab resume %[1]s' lets it go on", n.Name)

@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -43,6 +44,25 @@ type run struct {
 	code      int
 	ready     chan struct{}
 	signalled atomic.Pointer[time.Time] // when a fault last sent a signal that can end it
+	mu        sync.Mutex                // orders fail and becomeReady, so that one of their callers reports a failure
+}
+
+// fail keeps the run from becoming ready. It reports whether it already was.
+func (r *run) fail(cause error) (wasReady bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cancel(cause)
+	return closed(r.ready)
+}
+
+// becomeReady marks the run as ready and returns true, unless it has failed.
+func (r *run) becomeReady() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ctx.Err() == nil {
+		close(r.ready)
+	}
+	return closed(r.ready)
 }
 
 // faulted reports whether a fault may be why the run ends now. A program that has outlived a signal for long ends for another reason.
@@ -150,7 +170,11 @@ func (s *server) startPrograms(nodes []*node, wait bool) error {
 		go func() {
 			err := s.awaitReady(n, r)
 			if failures <- err; err != nil && !wait && !r.faulted(time.Now()) {
-				warn("%v", err)
+				if r.ctx.Err() != nil {
+					s.warnOfCrash(err.Error())
+				} else { // a cut may keep it from getting ready
+					warn("%v", err)
+				}
 			}
 		}()
 	}
@@ -190,11 +214,16 @@ func (s *server) startProgram(n *node) (*run, error) {
 	go func() {
 		r.code = <-ended
 		s.journal.event("%s exited with code %d", n.Name, r.code)
-		if r.code != 0 && closed(r.ready) && !r.faulted(time.Now()) {
-			warn("%s exited with code %d%s", n.Name, r.code, s.lastWords(n))
+		defer close(r.ended)
+		if r.code == 0 { // it may have left a daemon behind
+			return
 		}
-		if close(r.ended); r.code != 0 { // a program that exits with 0 may have left a daemon behind
-			r.cancel(fmt.Errorf("exited with code %d before it was ready", r.code))
+		how, faulted := fmt.Sprintf("exited with code %d", r.code), r.faulted(time.Now())
+		if !faulted {
+			n.crashed(how)
+		}
+		if wasReady := r.fail(errors.New(how + " before it was ready")); wasReady && !faulted {
+			s.warnOfCrash(n.Name + " " + how + s.lastWords(n))
 		}
 	}()
 	return r, nil
@@ -268,9 +297,8 @@ func (s *server) awaitReady(n *node, r *run) error {
 		switch {
 		case err != nil:
 			return fmt.Errorf("ask whether %s is ready: %v", n.Name, err)
-		case code == 0:
+		case code == 0 && r.becomeReady():
 			s.journal.event("%s is ready", n.Name)
-			close(r.ready)
 			return nil
 		}
 		said = cmp.Or(out, said)

@@ -16,6 +16,7 @@ const defaultTimeout = time.Minute
 type setupEntry struct {
 	Entry
 	Setup
+	ports []Entry
 }
 
 var labVariable = regexp.MustCompile(`\$WEAVE_LAB\w*|\$\{WEAVE_LAB\w*\}`)
@@ -39,7 +40,7 @@ func (s Setup) expanded(variables []string) Setup {
 	return s
 }
 
-var setupKeys = []string{"command", "ready", "timeout", "image", "env", "private"}
+var setupKeys = []string{"command", "ready", "timeout", "image", "env", "ports", "private"}
 
 // setups reads a mapping from lists of nodes to their setups.
 func (s section) setups() (list []setupEntry, err error) {
@@ -48,13 +49,14 @@ func (s section) setups() (list []setupEntry, err error) {
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, setupEntry{s.entry(p.key), setup})
+		setup.Entry = s.entry(p.key)
+		list = append(list, setup)
 	}
 	return list, nil
 }
 
-func (s section) setup() (setup Setup, err error) {
-	setup = Setup{Private: true, Timeout: defaultTimeout}
+func (s section) setup() (setup setupEntry, err error) {
+	setup.Setup = Setup{Private: true, Timeout: defaultTimeout}
 	if s.value == nil {
 		return setup, nil
 	}
@@ -69,13 +71,15 @@ func (s section) setup() (setup Setup, err error) {
 		case !slices.Contains(setupKeys, key.text):
 			err = unknownKey(key, setupKeys)
 		case v == nil:
-			err = lineError{key.line, key.text + " has no value: add one, or remove the line"}
+			err = field.missing()
 		case key.text == "command":
 			setup.Command, err = field.command()
 		case key.text == "ready":
 			setup.Ready, err = field.assertion()
 		case key.text == "env":
 			setup.Env, err = field.env()
+		case key.text == "ports":
+			setup.ports, err = field.entries(`a list such as [6379, "8080:80"]`)
 		case key.text == "timeout":
 			timed = true
 			if setup.Timeout, _ = ParseTime(v.text); setup.Timeout == 0 {

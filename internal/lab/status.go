@@ -30,6 +30,7 @@ type NodeStatus struct {
 	Image     string     `json:"image,omitempty"`
 	Program   string     `json:"program,omitempty"` // starting, running or exited
 	ExitCode  *int       `json:"exit_code,omitempty"`
+	Ports     []Port     `json:"ports,omitempty"`
 }
 
 // LinkStatus is the state of the link from one node to another.
@@ -67,6 +68,7 @@ func (s *server) status() *Status {
 		program, code := n.run.state()
 		status.Nodes = append(status.Nodes, NodeStatus{
 			n.Node, n.ip.Addr(), n.ipv6.Addr(), net.HardwareAddr(n.mac[:]).String(), len(processes[n]), n.paused, n.overrun(), n.Image, program, code,
+			s.Ports[n.Name],
 		})
 	}
 	s.processes.Unlock()

@@ -81,6 +81,9 @@ func (n NodeStatus) notes() (notes phrases) {
 		notes.add(n.Program != "", "%s", n.Program)
 	}
 	notes.add(n.Paused, "paused")
+	for _, p := range n.Ports {
+		notes = append(notes, p.String())
+	}
 	notes.add(n.Overrun > 0, "lost %d frames because the switch was too slow", n.Overrun)
 	return notes
 }

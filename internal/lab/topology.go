@@ -17,6 +17,7 @@ type Topology struct {
 	Seed         *uint64
 	Faults       []Entry // command lines, without "weave lab"
 	Test         Command
+	FailOnCrash  bool
 	Warnings     []string // about lines that may not mean what their author meant
 
 	nat    []natEntry
@@ -50,7 +51,7 @@ type natEntry struct {
 	kind NAT
 }
 
-var topologyKeys = []string{"nodes", "hosts", "nat", "seed", "faults", "test"}
+var topologyKeys = []string{"nodes", "hosts", "nat", "seed", "faults", "on-crash", "test"}
 
 const exampleTopology = `  nodes:
     a,b,c:
@@ -60,6 +61,7 @@ const exampleTopology = `  nodes:
   hosts: 2
   nat: {h2: cone}
   seed: 7
+  on-crash: fail
   faults:
     - link a b --delay 40ms`
 
@@ -93,8 +95,10 @@ func (t *Topology) parse(d *document) error {
 		case isExtension(key):
 		case !slices.Contains(topologyKeys, key.text):
 			err = unknownKey(key, topologyKeys)
+		case s.value == nil && key.text == "on-crash":
+			err = s.missing()
 		case s.value == nil && key.text == "test":
-			d.warn(lineError{key.line, "test has no value: add one, or remove the line"})
+			d.warn(s.missing())
 		case s.value == nil:
 		case key.text == "nodes":
 			t.Nodes, err = t.names(s)
@@ -106,6 +110,10 @@ func (t *Topology) parse(d *document) error {
 			t.Seed, err = s.seed()
 		case key.text == "faults":
 			t.Faults, err = s.entries(`a list of lines such as "- cut a b"`)
+		case key.text == "on-crash":
+			if t.FailOnCrash = s.value.text == "fail"; !t.FailOnCrash && s.value.text != "warn" {
+				err = s.invalid(s.value, "fail or warn")
+			}
 		case key.text == "test":
 			t.Test, err = s.assertion()
 		}
@@ -124,7 +132,7 @@ var composeKeys = map[string]string{
 	"healthcheck": "write its command after ready",
 	"entrypoint":  "a command that is a script replaces the image's entry point",
 	"build":       "run 'podman build' first, and name the image",
-	"ports":       "nodes and the test reach all ports of each other",
+	"expose":      "nodes and the test reach all ports of each other",
 	"depends_on":  "all programs start together: let the command wait in a loop",
 	"volumes":     "an image's node has the working directory at " + workDir + ", and --dir keeps its volumes and $" + EnvData,
 }
@@ -134,6 +142,11 @@ func isExtension(key *value) bool { return strings.HasPrefix(key.text, "x-") }
 
 func unknownKey(key *value, known []string) error {
 	advice := cmp.Or(composeKeys[key.text], spelling.Advice(spelling.Plain(key.text), known))
+	if slices.Contains(topologyKeys, key.text) {
+		advice = "it applies to the whole lab, so do not indent it"
+	} else if slices.Contains(setupKeys, key.text) {
+		advice = "it applies to a node, so indent it below the node's name"
+	}
 	return lineError{key.line, fmt.Sprintf("unknown key %s: %s", key.text, advice)}
 }
 
@@ -155,6 +168,11 @@ func (s section) invalid(v *value, should string) error {
 	return lineError{v.line, s.key.text + " should be " + should}
 }
 
+// missing returns the error for a key without a value.
+func (s section) missing() error {
+	return lineError{s.key.line, s.key.text + " has no value: add one, or remove the line"}
+}
+
 // entries reads a list of scalars.
 func (s section) entries(should string) (list []Entry, err error) {
 	if s.value.list == nil {
@@ -165,7 +183,7 @@ func (s section) entries(should string) (list []Entry, err error) {
 		case item == nil:
 			return nil, lineError{s.key.line, fmt.Sprintf("item %d of %s is empty: remove it", i+1, s.key.text)}
 		case !item.isScalar():
-			return nil, s.invalid(item, should+", without colons or brackets in an item")
+			return nil, s.invalid(item, should+", with quotes around an item that has brackets, or a colon and a space")
 		}
 		list = append(list, s.entry(item))
 	}
@@ -217,7 +235,7 @@ func (s section) nat() (list []natEntry, err error) {
 
 // Config returns a lab with the topology's nodes and hosts.
 func (t Topology) Config() (Config, error) {
-	c := Config{Setups: map[string]Setup{}}
+	c := Config{Setups: map[string]Setup{}, FailOnCrash: t.FailOnCrash}
 	for _, kind := range []struct {
 		Names
 		prefix string
@@ -261,6 +279,13 @@ func (t Topology) Config() (Config, error) {
 	for _, e := range t.nat {
 		if err := c.SetNAT(e.Text, e.kind); err != nil {
 			return c, e.Errorf("%v", err)
+		}
+	}
+	for _, e := range t.setups {
+		for _, port := range e.ports {
+			if err := c.Publish(e.Text, port.Text); err != nil {
+				return c, port.Errorf("%v", err)
+			}
 		}
 	}
 	return c, nil

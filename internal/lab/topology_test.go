@@ -22,6 +22,9 @@ var topologies = map[string]string{
 	"nodes: {b: , a: }":      "[{a false } {b false }]", // released labs have these addresses
 	"x-a: 1\nnodes: {x-b: }": "[{x-b false }]",
 
+	"nodes: 1\non-crash: true":     "f: line 2: on-crash should be fail or warn",
+	"nodes: 1\non-crash:":          "f: line 2: on-crash has no value",
+	"nodes:\n a: {on-crash: fail}": "f: line 2: unknown key on-crash: it applies to the whole lab",
 	"nodes: 1\nx-a: &a [*a]":       "f: line 2: *a stands within &a",
 	"nodes: 1\nseed: *a":           "f: line 2: unknown anchor",
 	"nodes: 1\nnat: {<<: a}":       "f: line 2: << should be followed by keys",
@@ -180,6 +183,9 @@ func FuzzTopology(f *testing.F) {
 	}
 	for text := range commands {
 		f.Add("nodes: 1\ntest:" + text)
+	}
+	for text := range published {
+		f.Add("nodes: " + text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		cfg, err := configOf(text)

@@ -116,6 +116,9 @@ func (p *Parent) Interruptible(f func() error) error {
 	return &ProgramError{codeSignal + int(sig.(syscall.Signal)), "interrupted"}
 }
 
+// Relay acts as if the outer process had received a signal.
+func (p *Parent) Relay(sig syscall.Signal) { p.relayed <- sig }
+
 // Idle waits for a signal or for the death of the outer process. It is Supervise for an inner process without a program.
 func (p *Parent) Idle() {
 	select {

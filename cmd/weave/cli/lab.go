@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,14 +36,17 @@ func (inv *invocation) labVerb(perform func(*cli.Context, lab.Action) error) *cl
 		&cli.StringSliceFlag{Name: "nat", Usage: "put each of these `nodes` behind a NAT router that keeps ports"},
 		&cli.StringSliceFlag{Name: "symmetric-nat", Usage: "put each of these `nodes` behind a NAT router that picks random ports"},
 		&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "read nodes, their programs and faults from a topology `file`"},
+		&cli.StringSliceFlag{Name: "publish", Usage: "publish a `port` on 127.0.0.1: n1:80 at a free port, 8080:n1:80 at a fixed one"},
 		&cli.BoolFlag{Name: "private", Usage: "give each node its own /tmp, /run and data directory"},
 		&cli.Uint64Flag{Name: "seed", Usage: "`number` that repeats the random choices of faults", DefaultText: "a random one"},
 		&cli.StringFlag{Name: "pcap", Usage: "write what each node sends and receives into this `directory`"},
-		&cli.StringFlag{Name: "dir", Usage: "keep the logs, the timeline and the nodes' data in this `directory`"},
+		&cli.StringFlag{Name: "logs", Usage: "keep the logs and the timeline in this `directory`"},
+		&cli.StringFlag{Name: "dir", Usage: "keep them and the nodes' data in this `directory`; the next lab reuses the data"},
 	)
 	faults, faultFlags := faultVerbs(perform)
 	root := &cli.BoolFlag{Name: "root", Usage: "exec: run as root, and not as the user of the node's image"}
 	timeline := &cli.BoolFlag{Name: "timeline", Usage: "logs: print the timeline of faults, starts and exits"}
+	follow := &cli.BoolFlag{Name: "follow", Usage: "logs: also print new lines, until the lab ends"}
 	verbs := slices.Concat([]*cli.Command{{
 		Name: "exec", ArgsUsage: "<node> <program> ...", Usage: "run a program in a node", Flags: []cli.Flag{root},
 		Action: func(c *cli.Context) error {
@@ -50,27 +54,31 @@ func (inv *invocation) labVerb(perform func(*cli.Context, lab.Action) error) *cl
 		},
 	}}, faults, []*cli.Command{
 		{
-			Name: "logs", ArgsUsage: "[<nodes> ...]", Usage: "print the output of the nodes' programs, by default all with the timeline", Flags: []cli.Flag{timeline},
-			Action: func(c *cli.Context) error { return labClient(c).Logs(inv.Stdout, c.Args().Slice(), c.Bool("timeline")) },
+			Name: "logs", ArgsUsage: "[<nodes> ...]", Usage: "print the output of the nodes' programs, by default all with the timeline",
+			Flags: []cli.Flag{timeline, &cli.BoolFlag{Name: follow.Name, Aliases: []string{"f"}, Usage: follow.Usage}}, // elsewhere -f is --file
+			Action: func(c *cli.Context) error {
+				return labClient(c).Logs(c.Context, inv.Stdout, c.Args().Slice(), c.Bool("timeline"), c.Bool("follow"))
+			},
 		},
 		{Name: "status", Usage: "show nodes, faults and dropped frames", Flags: []cli.Flag{asJSON}, Action: inv.labStatus},
+		{Name: "stop", Usage: "end a lab, and fail if it has failed", Action: func(c *cli.Context) error { return labClient(c).Stop(c.Context) }},
 	})
 	for _, v := range verbs {
 		v.Flags = append(v.Flags, name)
 	}
-	common := []cli.Flag{name, asJSON, root, timeline}
+	common := []cli.Flag{name, asJSON, root, timeline, follow}
 	return &cli.Command{
 		Name: "lab", ArgsUsage: "[<program> ...]", Usage: "test a distributed system in a network with faults, without root",
 		UsageText: "weave lab [options] [-- <program> ...]\n       weave lab <command> [options] [arguments]",
 		Description: "The first form starts nodes, runs <program> in one more node named tester, removes everything, and exits with\n" +
-			"the program's code. Without <program> the lab lasts until it is interrupted. A lab needs no daemon.\n" +
+			"the program's code. Without <program> the lab lasts until it is interrupted or stopped. A lab needs no daemon.\n" +
 			"A fault applies between the groups that it names, or between one group and all other nodes.",
 		Flags: slices.Concat(common, start, faultFlags), Subcommands: verbs,
 		Action: func(c *cli.Context) error {
 			if i := slices.IndexFunc(faultFlags, func(f cli.Flag) bool { return c.IsSet(f.Names()[0]) }); i >= 0 {
 				return misused(c.Command, dashed(faultFlags[i].Names()[0])+" belongs to a fault: give it to a command such as 'weave lab link', or in a --file")
 			}
-			for option, verb := range map[string]string{"root": "exec", "timeline": "logs"} {
+			for option, verb := range map[string]string{"root": "exec", "timeline": "logs", "follow": "logs"} {
 				if c.IsSet(option) {
 					return misused(c.Command, fmt.Sprintf("--%s belongs to 'weave lab %s'", option, verb))
 				}
@@ -130,6 +138,9 @@ func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, command []stri
 	return cfg, command, nil
 }
 
+// labPort matches [HOST_PORT:]NODES:PORT.
+var labPort = regexp.MustCompile(`^([0-9.:]+:)?([a-z][^:]*):([^:]+)$`)
+
 // withOptions returns the lab of a topology, as the options change it.
 func withOptions(c *cli.Context, t lab.Topology) (cfg lab.Config, err error) {
 	for option, names := range map[string]*lab.Names{"nodes": &t.Nodes, "hosts": &t.Hosts} {
@@ -163,7 +174,16 @@ func withOptions(c *cli.Context, t lab.Topology) (cfg lab.Config, err error) {
 			cfg.Setups[n.Name] = setup
 		}
 	}
-	cfg.Dir = c.String("dir")
+	for _, text := range protocolsLast(c, "publish") {
+		m := labPort.FindStringSubmatch(text)
+		if m == nil {
+			return cfg, fmt.Errorf("invalid value %q for --publish: should be like n1:80, 8080:n1:80 or n1..n3:53/udp", text)
+		}
+		if err := cfg.Publish(m[2], m[1]+m[3]); err != nil {
+			return cfg, fmt.Errorf("--publish: %w", err)
+		}
+	}
+	cfg.Dir, cfg.Logs = c.String("dir"), c.String("logs")
 	cfg.Name, cfg.Capture, cfg.JSON = cmp.Or(c.String("name"), fmt.Sprintf("%08x", rand.Uint32())), c.String("pcap"), c.Bool("json")
 	switch {
 	case c.IsSet("seed"):
