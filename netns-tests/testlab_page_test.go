@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -19,7 +20,7 @@ const testingPage = "../docs/testing.md"
 func TestLabPage(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
-	needs(t, "jq", "ping", "curl", "python3")
+	needs(t, "jq", "ping", "curl", "python3", "redis-server")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	commands := commandsOf(t, testingPage)
 	if len(commands) < 8 {
@@ -41,6 +42,9 @@ func TestLabPage(t *testing.T) {
 	o.write("web.yaml", codeBlock(t, testingPage+"#Topology files", "yaml"))
 	o.prints("weave lab --file web.yaml", "web2.test")
 
+	o.write("ports.yaml", codeBlock(t, testingPage+"#Published ports", "yaml"))
+	o.prints("set -e\n"+codeBlock(t, testingPage+"#Published ports", "sh"), "PONG\ncut off")
+
 	o.write("lab.yaml", codeBlock(t, testingPage+"#Scheduled faults", "yaml"))
 	l := o.startLab("--file lab.yaml")
 	if a, b := l.link("lima", "paris"), l.link("tokyo", "lima"); a.Delay != 80 || a.Loss != 0.5 || a.Rate != 20e6 || a.Flap != 0 || b.Loss != 0 || b.Flap != 30e3 {
@@ -48,33 +52,58 @@ func TestLabPage(t *testing.T) {
 	}
 }
 
-// The three tests in examples/replica pass for an ordinary user.
-func TestLabExamples(t *testing.T) {
-	area.In(t, area.Long)
-	t.Parallel()
-	needs(t, "go", "jq", "curl", "pytest-3")
-	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
-	const examples = "../examples/replica"
-	for _, name := range []string{"partition.sh", "test_partition.py"} {
-		text, err := os.ReadFile(filepath.Join(examples, name))
-		must(t, err)
+// example copies files of a directory in examples to the operator's own.
+func (o operator) example(dir string, names ...string) {
+	o.t.Helper()
+	for _, name := range names {
+		text, err := os.ReadFile(filepath.Join("../examples", dir, name))
+		must(o.t, err)
 		o.write(name, string(text))
 	}
-	for _, args := range [][]string{
-		{"build", "-o", filepath.Join(o.dir, "replica"), examples},
-		{"test", "-c", "-vet=off", "-o", filepath.Join(o.dir, "partition.test"), filepath.Join(examples, "partition_test.go")},
-	} {
-		build := exec.Command("go", args...)
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", build, err, out)
+}
+
+// build runs a command of go that builds an example, and gives the operator the program.
+func (o operator) build(example, command string) {
+	o.t.Helper()
+	build := exec.Command("go", append(strings.Fields(command), "-buildvcs=false", "-o", o.dir+"/")...)
+	build.Dir, build.Env = filepath.Join("../examples", example), append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		o.t.Fatalf("%v: %v\n%s", build, err, out)
+	}
+}
+
+// examples/replica passes for an ordinary user.
+func TestLabReplica(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	needs(t, "go", "jq", "curl")
+	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
+	o.example("replica", "lab.yaml", "partition.sh")
+	o.build("replica", "build")
+	o.does("weave lab --file lab.yaml")
+}
+
+// Both suites in examples/redis pass for an ordinary user, and fail if a node crashes.
+func TestLabRedis(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	needs(t, "go", "pytest-3", "redis-server")
+	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
+	if o.try("python3 -c 'import redis'").RC != 0 {
+		skip.Because(t, "python3-redis is missing: make test installs it when it is root")
+	}
+	o.example("redis", "lab.yaml", "conftest.py", "test_redis.py")
+	o.build("redis", "test -c -vet=off")
+	// The tests' directories are below /tmp, of which each node has its own.
+	const inTmp = `tmp=$(mktemp -d -p /tmp); trap 'rm -rf $tmp' EXIT; export PYTEST_DEBUG_TEMPROOT=$tmp; unset TMPDIR; `
+	if out := o.does(inTmp + "pytest-3 -q && ./example.test -test.v"); !strings.Contains(out, "2 passed") || strings.Count(out, "--- PASS") != 2 {
+		t.Error(out)
+	}
+	o.does(`sed -i 's/^nodes:/&\n  third: {command: exit 3}/' lab.yaml`)
+	for _, suite := range []string{"pytest-3 -k replica", "./example.test -test.run Replica"} {
+		if r := o.try(inTmp + suite); r.RC != 1 || !strings.Contains(r.Stdout, "the lab has failed: third exited with code 3") {
+			t.Error(r)
 		}
-	}
-	for _, command := range []string{"weave lab -- ./partition.sh", "./partition.test", "pytest-3 -q test_partition.py"} {
-		o.does(command)
-	}
-	if r := o.try("./partition.test -test.count=x"); r.RC != 2 || strings.Contains(r.Stderr, "panic: ") {
-		t.Errorf("a test that fails: %v", r)
 	}
 }
 
@@ -84,9 +113,7 @@ func TestLabEtcd(t *testing.T) {
 	t.Parallel()
 	needs(t, "etcd", "etcdctl")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
-	text, err := os.ReadFile("../examples/etcd/lab.yaml")
-	must(t, err)
-	o.write("lab.yaml", string(text))
+	o.example("etcd", "lab.yaml")
 	o.prints("weave lab --file lab.yaml --dir out || { cat out/timeline.txt; exit 1; }", "all nodes have before-n1 before-n2 before-n3 during")
 	o.prints(`cut -d' ' -f3- out/timeline.txt | sed -n '/^cut/,$s/n[123]/N/p'`, "cut N\nrestart N\nN exited with code 137\nN starts\nN is ready")
 }

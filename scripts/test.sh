@@ -49,7 +49,7 @@ chmod 755 "$tmp"
 export TEST_DIR=$tmp WEAVE_BIN=$tmp/weave NETNS_TESTS=$tmp/netns.test # see test-area.sh
 
 install nft ip ping curl python3 jq tcpdump pytest-3 zsh fish groff wg-quick wireguard-go iperf3 tshark prometheus chromium-headless-shell \
-  portmap busybox nsenter script iptables ipset etcd etcdctl pkill
+  portmap busybox nsenter script iptables ipset etcd etcdctl pkill redis-server python3-redis
 if { runs older || runs science; } && [ "$(id -u)" -eq 0 ]; then
   install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit
 fi

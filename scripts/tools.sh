@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# tools.sh TOOL…: makes sure that these programs are installed.
+# tools.sh TOOL…: makes sure that these programs, or modules such as python3-redis, are installed.
 # As root it installs the missing ones. As a user it lists them and fails.
 set -euo pipefail
 
@@ -15,12 +15,19 @@ declare -A package=(
   [wg]=wireguard-tools [wg-quick]=wireguard-tools [wireguard-go]=wireguard-go
   [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck [npm]=npm
   [ssh-keygen]=openssh-client [etcd]=etcd-server [etcdctl]=etcd-client
+  [redis-server]=redis-server [python3-redis]=python3-redis [pyflakes3]=pyflakes3
 )
+installed() {
+  case $1 in
+  python3-*) /usr/bin/python3 -c "import ${1#*-}" 2>/dev/null ;;
+  *) command -v "$1" >/dev/null ;;
+  esac
+}
 missing=()
 PATH=$PATH:/usr/sbin:/sbin:/usr/lib/cni
 for tool in "$@"; do
   # shellcheck disable=SC2206 # several packages
-  command -v "$tool" >/dev/null || missing+=(${package[$tool]})
+  installed "$tool" || missing+=(${package[$tool]})
 done
 if [ ${#missing[@]} -eq 0 ]; then
   exit 0
@@ -39,7 +46,7 @@ if ! { apt-get update && apt-get install -y -o DPkg::Lock::Timeout=300 --no-inst
 fi
 rm -f "$log"
 # Debian starts these servers, Prometheus on all addresses. The tests run their own.
-for server in prometheus etcd; do
+for server in prometheus etcd redis-server; do
   if [[ " ${missing[*]} " == *" ${package[$server]} "* ]]; then
     systemctl disable --now $server >/dev/null 2>&1 || true
   fi

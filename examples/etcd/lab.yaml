@@ -7,6 +7,7 @@ nodes:
       --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://$WEAVE_LAB_NODE:2380
       --initial-cluster n1=http://n1:2380,n2=http://n2:2380,n3=http://n3:2380
     ready: etcdctl endpoint health
+on-crash: fail
 test: |
   ask() { node=$1; shift; etcdctl --endpoints "$node:2379" --command-timeout 2s "$@"; }
   put() { ask "$1" put "$2" value >/dev/null 2>&1 && confirmed="$confirmed $2"; }

@@ -1,4 +1,4 @@
-// Replica is a small replicated log, for the partition tests beside it. It elects a leader and commits entries as Raft does, but keeps
+// Replica is a small replicated log, for the partition test beside it. It elects a leader and commits entries as Raft does, but keeps
 // everything in memory and sends the whole log each time.
 //
 //	replica n1 n2 n3    # on each of these nodes

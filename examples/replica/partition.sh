@@ -1,11 +1,10 @@
 #!/bin/sh
-# Cuts off the leader of three replicas. Run it with: weave lab -- ./partition.sh
+# Cuts off the leader of three replicas. It is the test of lab.yaml.
 set -eu
 eventually() { for _ in $(seq 300); do "$@" && return; sleep 0.1; done; echo "timed out: $*" >&2; exit 1; }
 write() { value=$1; shift; for leader; do curl -fs -d "$value" "http://$leader/" && return; done; return 1; }
 has() { curl -fs "http://$1/" | grep -qx "$2"; }
 
-for node in n1 n2 n3; do weave lab exec "$node" replica n1 n2 n3 & done
 eventually write first n1 n2 n3
 old=$leader
 
