@@ -58,7 +58,7 @@ func newWaiter() (*waiter, error) {
 		return nil, fmt.Errorf("eventfd: %w", err)
 	}
 	w := &waiter{event: os.NewFile(uintptr(fd), "eventfd"), fds: []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}}
-	w.any = func(uintptr) bool { return len(w.look()) > 0 || w.woken }
+	w.any = func(uintptr) bool { return len(w.poll(0)) > 0 || w.woken }
 	w.openSet()
 	return w, nil
 }
@@ -135,11 +135,15 @@ func (w *waiter) wait() []int {
 		}
 	}
 	_, _ = unix.Ppoll(w.fds, nil, nil)
-	return w.look()
+	return w.poll(0)
 }
 
-// look is like poll, but does not block.
-func (w *waiter) look() []int { return w.poll(0) }
+// look is like poll, but does not block, and leaves a wake-up for the next wait. Its caller may go to sleep without checking again why it
+// was woken.
+func (w *waiter) look() []int {
+	w.collect(0)
+	return w.ready
+}
 
 // poll returns the indexes of up to pollMost descriptors that are readable or have an error, in the order in which they were added. It
 // blocks until there is one, until wake is called, or for limit. The result is valid until the next call.
@@ -148,6 +152,15 @@ func (w *waiter) look() []int { return w.poll(0) }
 // processor each time, and its monitor thread would compete with the applications. So the call bypasses the scheduler. A signal, such as
 // the garbage collector's, still ends it.
 func (w *waiter) poll(limit time.Duration) []int {
+	if w.collect(limit) {
+		var count [8]byte
+		_, _, _ = unix.RawSyscall(unix.SYS_READ, uintptr(w.fds[0].Fd), uintptr(unsafe.Pointer(&count[0])), uintptr(len(count)))
+	}
+	return w.ready
+}
+
+// collect waits like poll and sets ready and woken. It reports whether the eventfd holds a wake-up.
+func (w *waiter) collect(limit time.Duration) bool {
 	w.ready = w.ready[:0]
 	var errno unix.Errno
 	if w.gate != nil && limit%time.Millisecond == 0 { // a finer limit would need Linux 5.11
@@ -156,11 +169,10 @@ func (w *waiter) poll(limit time.Duration) []int {
 		errno = w.ppoll(limit)
 	}
 	if w.woken = errno != 0; len(w.ready) > 0 && w.ready[0] == wakeIndex {
-		var count [8]byte
-		_, _, _ = unix.RawSyscall(unix.SYS_READ, uintptr(w.fds[0].Fd), uintptr(unsafe.Pointer(&count[0])), uintptr(len(count)))
 		w.ready, w.woken = slices.Delete(w.ready, 0, 1), true
+		return true
 	}
-	return w.ready
+	return false
 }
 
 func (w *waiter) epoll(limit time.Duration) unix.Errno {
