@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/peer/wire"
 	"weave.example/weave/stack"
@@ -90,7 +92,8 @@ func segmentsStayApart(t *testing.T, sparse, old bool) {
 			}
 		}
 	}
-	for round, until := 0, time.Now().Add(20*time.Second); ; round++ {
+	buf, patience := make([]byte, wire.MaxPacket), 500*time.Millisecond
+	for round, until := 0, time.Now().Add(time.Minute); ; round++ {
 		for _, from := range all {
 			from.heard = map[string]bool{}
 		}
@@ -105,10 +108,10 @@ func segmentsStayApart(t *testing.T, sparse, old bool) {
 			_ = from.end.WriteFrame(from.frameFrom(0xff, heads[3], fmt.Sprintf("end of %d", round)))
 		}
 		complete := true
-		for pause := time.Now().Add(500 * time.Millisecond); ; {
+		for pause := time.Now().Add(patience); ; awaitFrame(t, all, pause) {
 			complete = true
 			for _, to := range all {
-				to.take(t, all, hears, fmt.Appendf(nil, "end of %d", round))
+				to.take(t, buf, all, hears, fmt.Appendf(nil, "end of %d", round))
 				complete = complete && len(to.heard) == want[to]
 			}
 			if complete || time.Now().After(pause) {
@@ -118,6 +121,10 @@ func segmentsStayApart(t *testing.T, sparse, old bool) {
 		if complete && round > 1 { // the first rounds learn addresses and create sessions
 			break
 		}
+		if complete {
+			continue
+		}
+		patience *= 2 // on a slow machine, each round would otherwise queue behind the last
 		if time.Now().After(until) {
 			for _, to := range all {
 				t.Errorf("host %d, segment %d heard %d of %d stations", to.side, to.segment, len(to.heard), want[to])
@@ -130,10 +137,21 @@ func segmentsStayApart(t *testing.T, sparse, old bool) {
 	}
 }
 
-// take checks the frames that a station has received.
-func (s *station) take(t *testing.T, all []*station, hears func(to, from *station) bool, last []byte) {
+// awaitFrame blocks until a station has a frame, at most until the deadline. It may return early.
+func awaitFrame(t *testing.T, all []*station, deadline time.Time) {
 	t.Helper()
-	buf := make([]byte, wire.MaxPacket)
+	var fds []unix.PollFd
+	for _, s := range all {
+		if err := s.end.Control(func(fd uintptr) { fds = append(fds, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}) }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, _ = unix.Poll(fds, max(int(time.Until(deadline).Milliseconds()), 1))
+}
+
+// take checks the frames that a station has received.
+func (s *station) take(t *testing.T, buf []byte, all []*station, hears func(to, from *station) bool, last []byte) {
+	t.Helper()
 	for {
 		n, err := s.end.TryRead(buf)
 		if err != nil {
