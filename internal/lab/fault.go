@@ -45,15 +45,15 @@ func (f Fault) random() bool {
 
 // targets returns the links that the fault changes, among those from one node to another. Without a Match, a fault that ends others ends
 // them for all protocols and ports.
-func (f Fault) targets(links []faults.Link) []faults.Link {
-	if f.removes() && f.Reorder == nil && f.Match == (faults.Match{}) {
-		return links
+func (f Fault) targets(s *faults.Switch, from, to int) []faults.Link {
+	ends := f.removes() && f.Reorder == nil
+	if ends && f.Match == (faults.Match{}) {
+		return s.Links(from, to)
 	}
-	links = slices.DeleteFunc(links, func(l faults.Link) bool { return l.Match != f.Match })
-	if len(links) == 0 && (!f.removes() || f.Reorder != nil) {
-		return []faults.Link{{Match: f.Match}}
+	if l, exists := s.Link(from, to, f.Match); exists || !ends {
+		return []faults.Link{l}
 	}
-	return links
+	return nil
 }
 
 // groups returns the ports in each of the fault's groups, of which there are at least two.
@@ -104,7 +104,7 @@ func (f Fault) changes(nodes []Node, s *faults.Switch) ([]faults.Change, error) 
 			}
 			for _, from := range senders {
 				for _, to := range receivers {
-					for _, l := range f.targets(s.Links(from, to)) {
+					for _, l := range f.targets(s, from, to) {
 						next, err := f.appliedTo(l.Faults)
 						if err != nil {
 							return nil, fmt.Errorf("from %s to %s: %w", nodes[from].Name, nodes[to].Name, err)

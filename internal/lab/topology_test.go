@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/stack/faults"
 )
 
 var topologies = map[string]string{
@@ -147,7 +149,7 @@ func TestTimeIsLinear(t *testing.T) {
 		"nodes:":                    " - n%d",
 		"hosts:":                    " n%d: {command: x}",
 		"nodes:\n n1:\n  env:":      "   V%d: x",
-		"nodes: 1\nfaults:":         " - cut n1 --after %ds",
+		"nodes: 2\nfaults:":         " - cut n1 --port %d",
 		"nodes: 1\ntest: >\n true;": " echo %d;",
 	} {
 		took := func(lines int) time.Duration {
@@ -158,6 +160,14 @@ func TestTimeIsLinear(t *testing.T) {
 			start := spent()
 			cfg, _ := configOf(string(text)) // a refusal must be quick too
 			place{Variables: cfg.Setups["n1"].Env}.environment()
+			if len(cfg.Nodes) == 2 { // the command line parses faults
+				for port := range lines {
+					cfg.Actions = append(cfg.Actions, Action{Fault: &Fault{Cut: new(true), Match: faults.Match{Port: uint16(port)}}})
+				}
+				if _, err := cfg.CheckActions(); err != nil {
+					t.Error(err)
+				}
+			}
 			return spent() - start
 		}
 		if short, long := took(2000), took(32000); long > 100*short {

@@ -59,7 +59,8 @@ type link struct {
 	idle      time.Time // when the queue will be empty
 	last      time.Time // when the newest held frame is due
 	held      int
-	narrow    []*link // of a pair's own link: those with a Match, in the order in which frames pass them
+	narrow    []*link         // of a pair's own link: those with a Match, in the order in which frames pass them
+	byMatch   map[Match]*link // the same links
 }
 
 // A link's streams of random numbers.

@@ -156,17 +156,32 @@ func (s *Switch) Links(from, to int) []Link {
 	return all
 }
 
-// link returns the link of a change, which it adds if necessary.
-func (s *Switch) link(c Change) *link {
-	own := &s.links[c.From][c.To]
-	if c.Match == (Match{}) {
+// Link returns the link with a Match from one port to another, and reports whether it exists. A missing one has no faults.
+func (s *Switch) Link(from, to int, m Match) (Link, bool) {
+	if l := s.find(from, to, m); l != nil {
+		return l.Link, true
+	}
+	return Link{Match: m}, false
+}
+
+func (s *Switch) find(from, to int, m Match) *link {
+	own := &s.links[from][to]
+	if m == (Match{}) {
 		return own
 	}
-	if i := slices.IndexFunc(own.narrow, func(l *link) bool { return l.Match == c.Match }); i >= 0 {
-		return own.narrow[i]
+	return own.byMatch[m]
+}
+
+// link returns the link of a change, which it adds if necessary.
+func (s *Switch) link(c Change) *link {
+	if l := s.find(c.From, c.To, c.Match); l != nil {
+		return l
 	}
-	l := &link{Link: Link{Match: c.Match}, from: c.From, to: c.To}
-	own.narrow = append(own.narrow, l)
+	own, l := &s.links[c.From][c.To], &link{Link: Link{Match: c.Match}, from: c.From, to: c.To}
+	if own.byMatch == nil {
+		own.byMatch = map[Match]*link{}
+	}
+	own.narrow, own.byMatch[c.Match] = append(own.narrow, l), l
 	return l
 }
 
