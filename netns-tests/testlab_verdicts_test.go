@@ -12,7 +12,7 @@ import (
 func TestLabVerdicts(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
-	needs(t, "ping", "pkill")
+	needs(t, "ping", "pkill", "bash")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
 	o.write("passes", "#!/bin/sh\n")
 	o.write("fails", "#!/bin/sh\nexit 1\n")
@@ -40,6 +40,11 @@ func TestLabVerdicts(t *testing.T) {
 			"a crash in recovery", strict + "nodes: {a: {command: 'mkdir /run/once; touch /run/up; sleep 100', ready: rm /run/up}}\n" +
 				"test: weave lab restart a --no-wait; " + untilExit, 1, "the lab has failed: a exited with code 1",
 		},
+		{
+			"a crash in a reload", strict + `nodes: {a: {command: 'trap "exit 3" HUP; echo >/run/up; while :; do sleep 1 || :; done', ready: test -e /run/up}}` +
+				"\ntest: weave lab kill a --signal HUP; " + untilExit, 1, "the lab has failed: a exited with code 3",
+		},
+		{"bash", "nodes: 1\ntest: |\n  #!/usr/bin/env bash\n  if [[ 1 != 2 ]]; then (exit 5); fi\n  true", 5, ""},
 		{"faults", strict + server + "test: weave lab restart a --signal TERM; weave lab kill a", 0, ""},
 		{"a stopped test", "nodes: 1\ntest: trap 'exit 0' TERM; weave lab stop & wait", 143, "stopped before its command had ended"},
 	} {

@@ -47,6 +47,9 @@ func (s *server) openDir() (err error) {
 				names = append(names, n.Name)
 			}
 		}
+		if len(s.Images) > 0 && !s.Privileged {
+			dir += " with 'podman unshare rm -r'"
+		}
 		if names != nil {
 			note("reusing the %s of %s from an earlier lab. To start afresh, remove %s, or use --logs instead of --dir", kind, abridge(names), dir)
 		}

@@ -38,7 +38,7 @@ type node struct {
 	tapLinks   *vnl.Handle // in the namespace of tap
 	control    net.Listener
 	output     *os.File               // for the program; nil without one
-	crash      atomic.Pointer[string] // how the program has failed without a fault, or nil
+	crash      atomic.Pointer[string] // how the program has first failed without a fault, or nil
 
 	// These are guarded by server.processes.
 	paused bool

@@ -43,7 +43,8 @@ type run struct {
 	ended     chan struct{} // closed once code is set and the timeline has the exit
 	code      int
 	ready     chan struct{}
-	signalled atomic.Pointer[time.Time] // when a fault last sent a signal that can end it
+	signalled atomic.Pointer[signalled] // the last signal of a fault that can end it
+	crashed   atomic.Bool               // it has failed without a fault
 	mu        sync.Mutex                // orders fail and becomeReady, so that one of their callers reports a failure
 }
 
@@ -65,10 +66,19 @@ func (r *run) becomeReady() bool {
 	return closed(r.ready)
 }
 
-// faulted reports whether a fault may be why the run ends now. A program that has outlived a signal for long ends for another reason.
-func (r *run) faulted(now time.Time) bool {
-	at := r.signalled.Load()
-	return at != nil && now.Sub(*at) <= signalTimeout+reapTime
+type signalled struct {
+	sig unix.Signal
+	at  time.Time
+}
+
+// reloadSignals lists the signals that ask a server to go on.
+var reloadSignals = []unix.Signal{unix.SIGHUP, unix.SIGUSR1, unix.SIGUSR2, unix.SIGWINCH}
+
+// faulted reports whether a fault may be why the run ends now with a code. A program that has outlived a signal for long ends for another
+// reason. So does one that has caught a request to reload.
+func (r *run) faulted(code int, now time.Time) bool {
+	last := r.signalled.Load()
+	return last != nil && now.Sub(last.at) <= signalTimeout+reapTime && (code == codeSignal+int(last.sig) || !slices.Contains(reloadSignals, last.sig))
 }
 
 func closed(c chan struct{}) bool {
@@ -138,7 +148,7 @@ func (s *server) send(text string, nodes []*node, sig unix.Signal) error {
 	}
 	for _, n := range nodes {
 		if n.paused = sig == unix.SIGSTOP; n.run != nil && !n.paused && sig != unix.SIGCONT {
-			n.run.signalled.Store(new(time.Now()))
+			n.run.signalled.Store(&signalled{sig, time.Now()})
 		}
 	}
 	err := s.signalAll(nodes, sig)
@@ -169,12 +179,12 @@ func (s *server) startPrograms(nodes []*node, wait bool) error {
 		count++
 		go func() {
 			err := s.awaitReady(n, r)
-			if failures <- err; err != nil && !wait && !r.faulted(time.Now()) {
-				if r.ctx.Err() != nil {
-					s.warnOfCrash(err.Error())
-				} else { // a cut may keep it from getting ready
-					warn("%v", err)
-				}
+			switch failures <- err; {
+			case err == nil || wait:
+			case r.crashed.Load():
+				s.warnOfCrash(err.Error())
+			case r.ctx.Err() == nil: // no crash: a cut may keep it from getting ready
+				warn("%v", err)
 			}
 		}()
 	}
@@ -191,7 +201,7 @@ func (s *server) startProgram(n *node) (*run, error) {
 	defer s.processes.Unlock()
 	line := n.Command.Args
 	if n.Command.Script != "" {
-		line = Command{Script: outliveSignals + n.Command.Script}.Line()
+		line = append(n.Command.shell(), outliveSignals+n.Command.Script)
 	} else if n.image != nil {
 		if line == nil {
 			line = n.image.Cmd
@@ -218,11 +228,12 @@ func (s *server) startProgram(n *node) (*run, error) {
 		if r.code == 0 { // it may have left a daemon behind
 			return
 		}
-		how, faulted := fmt.Sprintf("exited with code %d", r.code), r.faulted(time.Now())
-		if !faulted {
-			n.crashed(how)
+		how := fmt.Sprintf("exited with code %d", r.code)
+		if !r.faulted(r.code, time.Now()) {
+			r.crashed.Store(true)
+			n.crash.CompareAndSwap(nil, &how)
 		}
-		if wasReady := r.fail(errors.New(how + " before it was ready")); wasReady && !faulted {
+		if wasReady := r.fail(errors.New(how + " before it was ready")); wasReady && r.crashed.Load() {
 			s.warnOfCrash(n.Name + " " + how + s.lastWords(n))
 		}
 	}()

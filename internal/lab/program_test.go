@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Lists and env get each node's own values of the lab's variables. Scripts and other variables are left to a shell.
@@ -26,15 +28,19 @@ func TestVolumePaths(t *testing.T) {
 	}
 }
 
-// A crash long after a signal such as HUP is not taken for the signal's effect.
+// A crash long after a signal, or after a request to reload, is not taken for the signal's effect.
 func TestFaulted(t *testing.T) {
 	var r run
 	now := time.Now()
-	if r.faulted(now) {
+	if r.faulted(1, now) {
 		t.Error("a run without a signal counts as faulted")
 	}
-	r.signalled.Store(&now)
-	if !r.faulted(now.Add(signalTimeout)) || r.faulted(now.Add(time.Minute)) {
+	r.signalled.Store(&signalled{unix.SIGHUP, now})
+	if !r.faulted(129, now) || r.faulted(139, now) {
+		t.Error("HUP should explain only a death by HUP")
+	}
+	r.signalled.Store(&signalled{unix.SIGTERM, now})
+	if !r.faulted(1, now.Add(signalTimeout)) || r.faulted(1, now.Add(time.Minute)) {
 		t.Errorf("a signal should explain an end after %v, and none after a minute", signalTimeout)
 	}
 }

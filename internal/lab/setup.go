@@ -157,5 +157,11 @@ func (s section) env() (list []string, err error) {
 			list = append(list, p.key.text+"="+p.value.text)
 		}
 	}
+	for _, v := range list {
+		if strings.Contains(labVariable.ReplaceAllString(v, ""), "${") {
+			name, _, _ := strings.Cut(v, "=")
+			s.warn(lineError{s.key.line, fmt.Sprintf("${…} stays unexpanded in %s: write the name alone to pass on your own value, or set it in a script", name)})
+		}
+	}
 	return list, err
 }

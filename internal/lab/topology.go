@@ -63,7 +63,10 @@ const exampleTopology = `  nodes:
   seed: 7
   on-crash: fail
   faults:
-    - link a b --delay 40ms`
+    - link a b --delay 40ms
+  test: |
+    weave lab cut a
+    ./check.sh`
 
 // ParseTopology parses the text of a topology file, which is YAML or JSON. Its errors, and those of Config, name the file and the line.
 func ParseTopology(file, text string) (Topology, error) {

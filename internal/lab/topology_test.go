@@ -138,6 +138,18 @@ nodes:
 	}
 }
 
+func TestWarnings(t *testing.T) {
+	for text, want := range map[string]string{
+		"nodes: {a: {env: {A: '${HOME}', B: '${WEAVE_LAB}'}}}": "f: line 1: ${…} stays unexpanded in A",
+		"nodes: {a: {env: [NOT_SET_ANYWHERE]}}":                "f: line 1: NOT_SET_ANYWHERE has no value",
+		"nodes: 1\ntest:":                                      "f: line 2: test has no value",
+	} {
+		if got, err := ParseTopology("f", text); err != nil || len(got.Warnings) != 1 || !strings.HasPrefix(got.Warnings[0], want) {
+			t.Errorf("%q: got %v and the warnings %q", text, err, got.Warnings)
+		}
+	}
+}
+
 // A file of sixteen times the length takes far less than the 256 times of quadratic growth.
 func TestTimeIsLinear(t *testing.T) {
 	spent := func() time.Duration {

@@ -14,11 +14,9 @@ import (
 const (
 	crashGrace  = 200 * time.Millisecond // for the exit of a program that the test's last request has crashed
 	stopGrace   = 2 * time.Second        // between the signals that end the lab's command
-	codeStopped = 128 + int(unix.SIGTERM)
+	codeSignal  = 128                    // plus the number of the signal that has ended a program
+	codeStopped = codeSignal + int(unix.SIGTERM)
 )
-
-// crashed records that a node's program has failed without a fault. The first failure counts.
-func (n *node) crashed(how string) { n.crash.CompareAndSwap(nil, &how) }
 
 // warnOfCrash reports a failure of a node's program for which no command waits.
 func (s *server) warnOfCrash(report string) {
