@@ -92,6 +92,8 @@ units)
   units
   ;;
 hosts | long | crowd)
+  # A test builds this example, and its namespace has no network to fetch modules from.
+  [ "$area" != long ] || "$GO" -C examples/redis mod download
   if [ "${GUEST:-}" = yes ]; then
     needsRoot "guests"
     guest netns-tests "$NETNS_TESTS" "${flags[@]}"
