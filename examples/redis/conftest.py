@@ -17,10 +17,10 @@ class Lab:
         """Runs a command of weave lab, and returns its output."""
         return subprocess.check_output(["weave", "lab", "--name", self.name, *args], text=True, errors="replace")
 
-    def port(self, node: str, port: int) -> int:
+    def port(self, node: str, port: int, protocol: str = "tcp") -> int:
         """Returns the port of 127.0.0.1 that leads to a node's port."""
         nodes = json.loads(self("status", "--json"))["nodes"]
-        return {(n["name"], p["port"]): p["host_port"] for n in nodes for p in n.get("ports", [])}[node, port]
+        return {(n["name"], p["port"], p["protocol"]): p["host_port"] for n in nodes for p in n.get("ports", [])}[node, port, protocol]
 
 
 @contextlib.contextmanager

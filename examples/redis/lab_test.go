@@ -19,6 +19,7 @@ type lab struct {
 		Name  string
 		Ports []struct {
 			Port     int
+			Protocol string
 			HostPort int `json:"host_port"`
 		}
 	}
@@ -66,16 +67,16 @@ func (l *lab) do(args ...string) string {
 	return string(out)
 }
 
-// address returns the address of this machine that leads to a node's port.
+// address returns the address of this machine that leads to a node's TCP port.
 func (l *lab) address(node string, port int) string {
 	l.t.Helper()
 	for _, n := range l.Nodes {
 		for _, p := range n.Ports {
-			if n.Name == node && p.Port == port {
+			if n.Name == node && p.Port == port && p.Protocol == "tcp" {
 				return fmt.Sprintf("127.0.0.1:%d", p.HostPort)
 			}
 		}
 	}
-	l.t.Fatalf("%s does not publish port %d", node, port)
+	l.t.Fatalf("%s does not publish TCP port %d", node, port)
 	return ""
 }
