@@ -201,7 +201,7 @@ func (inv *invocation) parseFault(ctx context.Context, entry lab.Entry) (fault l
 	words := strings.Fields(entry.Text)
 	known, _ := faultVerbs(nil)
 	if len(words) == 0 || !slices.ContainsFunc(known, func(v *cli.Command) bool { return v.Name == words[0] }) {
-		return fault, errors.New("a fault starts with cut, heal, link, flap, kill, restart, pause or resume")
+		return fault, errors.New("a fault starts with cut, heal, link, flap, kill, restart, pause or resume; within [ ], put one with a comma in quotes")
 	}
 	v := inv.labVerb(func(c *cli.Context, f lab.Action) error {
 		if fault = f; c.IsSet("name") {
