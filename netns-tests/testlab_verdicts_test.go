@@ -45,6 +45,7 @@ func TestLabVerdicts(t *testing.T) {
 				"\ntest: weave lab kill a --signal HUP; " + untilExit, 1, "the lab has failed: a exited with code 3",
 		},
 		{"bash", "nodes: 1\ntest: |\n  #!/usr/bin/env bash\n  if [[ 1 != 2 ]]; then (exit 5); fi\n  true", 5, ""},
+		{"options of a shell", "nodes: 1\ntest: |\n  #!/usr/bin/env -S bash -o pipefail\n  (exit 5) | cat\n  true", 5, ""},
 		{"faults", strict + server + "test: weave lab restart a --signal TERM; weave lab kill a", 0, ""},
 		{"a stopped test", "nodes: 1\ntest: trap 'exit 0' TERM; weave lab stop & wait", 143, "stopped before its command had ended"},
 	} {

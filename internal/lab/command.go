@@ -24,11 +24,12 @@ func (c Command) Line() []string {
 	return c.Args
 }
 
-var otherShell = regexp.MustCompile(`^#! *(\S*(?:/|/env +)(?:ba|k|z)sh\b.*)`)
+// shebang matches a first line that names a shell, with the options before a final - or --.
+var shebang = regexp.MustCompile(`^#! *(\S*(?:/|/env +(?:-S +)?)(?:[bd]?a|k|z)?sh\b.*?)(?: +--?)? *(?:\n|$)`)
 
 // shell returns the words before the script in Line. The script's first line may name another shell.
 func (c Command) shell() []string {
-	if m := otherShell.FindStringSubmatch(c.Script); m != nil {
+	if m := shebang.FindStringSubmatch(c.Script); m != nil {
 		return append(strings.Fields(m[1]), "-ec")
 	}
 	return []string{shell, "-ec"}
@@ -55,7 +56,8 @@ func (s section) assertion() (Command, error) {
 	case c.Script == "":
 		return c, s.checkList(c.Args)
 	}
-	s.warnOfNegations()
+	parsed := s.script()
+	parsed.warnOfNegations(parsed.tree.Stmts, true)
 	return c, s.checkScript()
 }
 

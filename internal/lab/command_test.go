@@ -61,6 +61,28 @@ var commands = map[string]string{
 	" for n in a b; do ! true; done":         "for n in a b; do ! true; done; warns of line 2",
 	" |-\n ! true \\\n || exit 1\n echo":     "! true \\\n|| exit 1\necho",
 	" |-\n f() {\n ! true\n }\n ! f\n # end": "f() {\n! true\n}\n! f\n# end",
+
+	" a && ! b; echo":                "a && ! b; echo; warns of line 2",
+	" ! a && echo cut; b":            "! a && echo cut; b; warns of line 2",
+	" ! a || ! b; echo":              "! a || ! b; echo; warns of line 2",
+	" ! (a || b); echo":              "! (a || b); echo; warns of line 2",
+	" ! sh -c 'a || b'; echo":        "! sh -c 'a || b'; echo; warns of line 2",
+	" |-\n ! a # || b\n echo":        "! a # || b\necho; warns of line 3",
+	" f() { ! a; b; }; f":            "f() { ! a; b; }; f; warns of line 2",
+	" if a; then :; else ! b; fi; c": "if a; then :; else ! b; fi; c; warns of line 2",
+	" case a in a) ! b;; esac; c":    "case a in a) ! b;; esac; c; warns of line 2",
+	" while ! a; do ! b; done":       "while ! a; do ! b; done; warns of line 2",
+	" if ! a; then ! b; fi":          "if ! a; then ! b; fi",
+	" |-\n ! >f\n b":                 "! >f\nb; warns of line 3",
+	" ! a; b && echo $?":             "! a; b && echo $?; warns of line 2",
+	" (! a); echo":                   "(! a); echo",
+	" ! a; test $? = 0":              "! a; test $? = 0",
+	" echo '; ! a; b'":               "echo '; ! a; b'",
+
+	" |-\n true\n on-crash: fail":      "f: line 4: on-crash is indented so far",
+	" >-\n true\n timeout: 1s":         "f: line 4: timeout is indented so far",
+	" |-\n cat <<E\n ports: 1\n E":     "cat <<E\nports: 1\nE",
+	" |-\n #!/usr/bin/env python3\n 1": "f: line 2: the line with #! names no shell",
 }
 
 // A command runs as it is written, or is refused with its line.
@@ -106,5 +128,20 @@ func TestDoubtfulProgramsStillRun(t *testing.T) {
 	topology, err := ParseTopology("f", "nodes:\n a: {command: [./wait.sh, ./server.sh]}\n b:\n  command: nice\n   sleep 1")
 	if err != nil || len(topology.Warnings) != 1 || !strings.HasPrefix(topology.Warnings[0], "f: line 5: YAML joins") {
 		t.Errorf("got %v and the warnings %q", err, topology.Warnings)
+	}
+}
+
+func TestShebang(t *testing.T) {
+	for first, want := range map[string]string{
+		"true":                            "/bin/sh -ec",
+		"#!/bin/sh -":                     "/bin/sh -ec",
+		"#! /bin/dash -u":                 "/bin/dash -u -ec",
+		"#!/usr/bin/env bash":             "/usr/bin/env bash -ec",
+		"#!/usr/bin/env -S bash -o posix": "/usr/bin/env -S bash -o posix -ec",
+		"#!/usr/bin/fish":                 "/bin/sh -ec",
+	} {
+		if got := strings.Join(Command{Script: first + "\n/bin/zsh"}.shell(), " "); got != want {
+			t.Errorf("%s: got %q, want %q", first, got, want)
+		}
 	}
 }

@@ -3,7 +3,6 @@ package lab
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -102,6 +101,8 @@ func (s section) checkScript() error {
 		switch {
 		case j.inComment:
 			return doubt
+		case strings.HasSuffix(j.after, ":") && isKey(j.after[:len(j.after)-1]):
+			return lineError{j.line, s.swallowed(j.after[:len(j.after)-1])}
 		case j.before == `\`:
 			return lineError{j.line - 1, fmt.Sprintf("YAML joins these lines, so \\ escapes a space: write \"%s: |\" before the script", s.key.text)}
 		case beforeCommand.MatchString(j.before):
@@ -111,7 +112,17 @@ func (s section) checkScript() error {
 			s.warn(doubt)
 		}
 	}
-	return nil
+	return s.script().checkWords()
+}
+
+// isKey reports whether a word is a key of the file or of a node.
+func isKey(word string) bool {
+	return slices.Contains(topologyKeys, word) || slices.Contains(setupKeys, word)
+}
+
+// swallowed explains that a key has become a part of the section's value.
+func (s section) swallowed(key string) string {
+	return fmt.Sprintf("%s is indented so far that it is a part of %s: indent it less", key, s.key.text)
 }
 
 // A joint is a line break of the file that YAML has replaced by a space.
@@ -147,63 +158,4 @@ func (s section) joints() (found []joint) {
 		}
 	}
 	return found
-}
-
-// negation matches a negated command, perhaps with another or a message after &&.
-var negation = regexp.MustCompile(`^(?:(?:do|then|else) +)?(! (?:[^&]|>&|&& *(?:!|echo) )+)$`)
-
-// warnOfNegations warns of each negated command whose result the script discards: sh -e does not stop for those.
-func (s section) warnOfNegations() {
-	var pending error // about the previous command
-	for i, command := range commandsOf(s.value.text) {
-		word := firstWord(command)
-		if word == "fi" { // it passes the result on
-			continue
-		}
-		if pending != nil && !slices.Contains([]string{"}", ")", "then", "do", "else"}, word) && !strings.Contains(command, "$?") {
-			s.warn(pending)
-		}
-		pending = nil
-		if m := negation.FindStringSubmatch(command); m != nil && !strings.Contains(command, "||") {
-			line := s.value.line
-			if s.value.style == yaml.LiteralStyle {
-				line += i + 1
-			}
-			pending = lineError{line, fmt.Sprintf("the script goes on even if %q fails, because sh -e ignores a negated command: add \"|| exit 1\"", m[1])}
-		}
-	}
-}
-
-var hereDocument = regexp.MustCompile(`[^<]<<-? *['"]?([A-Za-z_]\w*)`)
-
-// commandsOf yields the commands of a script, each with the index of its line. It knows no quotes, which is enough for a warning.
-func commandsOf(script string) iter.Seq2[int, string] {
-	return func(yield func(int, string) bool) {
-		var parts []string // of a line that goes on
-		var until string   // the end of a here-document
-		for i, line := range strings.Split(script, "\n") {
-			if line = strings.TrimSpace(line); until != "" {
-				if line == until {
-					until = ""
-				}
-				continue
-			}
-			part, goesOn := strings.CutSuffix(line, `\`)
-			if parts = append(parts, part); goesOn {
-				continue
-			}
-			for command := range strings.SplitSeq(strings.Join(parts, ""), ";") {
-				if command = strings.TrimSpace(command); command == "" || command[0] == '#' {
-					break
-				}
-				if m := hereDocument.FindStringSubmatch(command); m != nil {
-					until = m[1]
-				}
-				if !yield(i+1-len(parts), command) {
-					return
-				}
-			}
-			parts = nil
-		}
-	}
 }

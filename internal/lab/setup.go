@@ -117,7 +117,10 @@ func (s section) boolean() (bool, error) {
 	return false, s.invalid(s.value, "true or false")
 }
 
-var variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+var (
+	variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+	reference    = regexp.MustCompile(`\$\{|\B\$[A-Z]`) // to a variable, and not the $ within a password
+)
 
 // env reads variables from a mapping or a list. As in a Compose file, a name alone takes its value from this process.
 func (s section) env() (list []string, err error) {
@@ -156,11 +159,14 @@ func (s section) env() (list []string, err error) {
 		default:
 			list = append(list, p.key.text+"="+p.value.text)
 		}
+		if isKey(p.key.text) {
+			s.warn(lineError{p.key.line, s.swallowed(p.key.text) + fmt.Sprintf(", or write env as a list with %s=…", p.key.text)})
+		}
 	}
 	for _, v := range list {
-		if strings.Contains(labVariable.ReplaceAllString(v, ""), "${") {
+		if reference.MatchString(labVariable.ReplaceAllString(v, "")) {
 			name, _, _ := strings.Cut(v, "=")
-			s.warn(lineError{s.key.line, fmt.Sprintf("${…} stays unexpanded in %s: write the name alone to pass on your own value, or set it in a script", name)})
+			s.warn(lineError{s.key.line, fmt.Sprintf("a variable stays unexpanded in %s: write the name alone to pass on your own value, or set it in a script", name)})
 		}
 	}
 	return list, err

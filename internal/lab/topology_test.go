@@ -140,7 +140,11 @@ nodes:
 
 func TestWarnings(t *testing.T) {
 	for text, want := range map[string]string{
-		"nodes: {a: {env: {A: '${HOME}', B: '${WEAVE_LAB}'}}}": "f: line 1: ${…} stays unexpanded in A",
+		"nodes: {a: {env: {A: '${HOME}', B: '${WEAVE_LAB}'}}}": "f: line 1: a variable stays unexpanded in A",
+		"nodes: {a: {env: [A=pa$S, 'PATH=/opt:$PATH']}}":       "f: line 1: a variable stays unexpanded in PATH",
+		"nodes:\n a:\n  env:\n   A: b\n   ready: exit 1":       "f: line 5: ready is indented so far that it is a part of env",
+		"nodes:\n a:\n  command: |\n   x\n   on-crash: fail":   "f: line 5: on-crash is indented so far that it is a part of command",
+		"nodes: {a: {command: echo $$HOME}}":                   "f: line 1: $$ is the shell's process ID",
 		"nodes: {a: {env: [NOT_SET_ANYWHERE]}}":                "f: line 1: NOT_SET_ANYWHERE has no value",
 		"nodes: 1\ntest:":                                      "f: line 2: test has no value",
 	} {
