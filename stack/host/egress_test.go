@@ -100,7 +100,7 @@ func TestEgressTCP6(t *testing.T) {
 }
 
 func TestEgressUDP(t *testing.T) {
-	g, c := withEgress(t, Limits{UDPIdle: 50 * time.Millisecond}, EgressConfig{})
+	g, c := withEgress(t, Limits{UDPIdle: shortIdle}, EgressConfig{})
 	pc, err := net.ListenPacket("udp4", loopback.String())
 	if err != nil {
 		t.Fatal(err)

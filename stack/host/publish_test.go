@@ -289,8 +289,11 @@ func TestImportUDP(t *testing.T) {
 	askDatagram(t, c, randomBytes(3000))
 }
 
+// shortIdle ends a UDP session within a test, but not before a busy machine has delivered its reply.
+const shortIdle = time.Second
+
 func TestUDPSessionsEnd(t *testing.T) {
-	a, b, _ := pair(t, Config{Limits: Limits{UDPIdle: 50 * time.Millisecond, Sessions: 2}})
+	a, b, _ := pair(t, Config{Limits: Limits{UDPIdle: shortIdle, Sessions: 2}})
 	pc, err := b.ListenUDP(netip.AddrPortFrom(addrB.Addr(), 5000))
 	if err != nil {
 		t.Fatal(err)
