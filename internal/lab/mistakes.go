@@ -101,8 +101,8 @@ func (s section) checkScript() error {
 		switch {
 		case j.inComment:
 			return doubt
-		case strings.HasSuffix(j.after, ":") && isKey(j.after[:len(j.after)-1]):
-			return lineError{j.line, s.swallowed(j.after[:len(j.after)-1])}
+		case isKey(j.after):
+			return lineError{j.line, s.swallowed(j.after)}
 		case j.before == `\`:
 			return lineError{j.line - 1, fmt.Sprintf("YAML joins these lines, so \\ escapes a space: write \"%s: |\" before the script", s.key.text)}
 		case beforeCommand.MatchString(j.before):
@@ -115,21 +115,22 @@ func (s section) checkScript() error {
 	return s.script().checkWords()
 }
 
-// isKey reports whether a word is a key of the file or of a node.
+// isKey reports whether a word is a key of the file or of a node, with its colon.
 func isKey(word string) bool {
-	return slices.Contains(topologyKeys, word) || slices.Contains(setupKeys, word)
+	key, hasColon := strings.CutSuffix(word, ":")
+	return hasColon && (slices.Contains(topologyKeys, key) || slices.Contains(setupKeys, key))
 }
 
 // swallowed explains that a key has become a part of the section's value.
 func (s section) swallowed(key string) string {
-	return fmt.Sprintf("%s is indented so far that it is a part of %s: indent it less", key, s.key.text)
+	return fmt.Sprintf("%s is indented so far that it is a part of %s: indent it less", strings.TrimSuffix(key, ":"), s.key.text)
 }
 
 // A joint is a line break of the file that YAML has replaced by a space.
 type joint struct {
 	line          int    // after the break
 	before, after string // the adjacent words
-	inComment     bool   // a comment of the shell goes on into a line that is none
+	inComment     bool   // the break ended a shell comment, which now swallows the next line
 }
 
 // joints returns the joints of a scalar. Package yaml does not report them, so it compares the scalar's words with the file's.

@@ -75,8 +75,8 @@ func (s script) checkWords() error {
 		return lineError{s.value.line, "the line with #! names no shell, so sh would run this script: move it to a file of its own"}
 	}
 	for n := range syntax.Preorder(s.tree) {
-		if key, ok := strings.CutSuffix(program(n), ":"); ok && isKey(key) {
-			return s.errorAt(n, s.swallowed(key))
+		if word := program(n); isKey(word) {
+			return s.errorAt(n, s.swallowed(word))
 		}
 	}
 	return nil

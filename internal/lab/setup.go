@@ -159,7 +159,7 @@ func (s section) env() (list []string, err error) {
 		default:
 			list = append(list, p.key.text+"="+p.value.text)
 		}
-		if isKey(p.key.text) {
+		if isKey(p.key.text + ":") {
 			s.warn(lineError{p.key.line, s.swallowed(p.key.text) + fmt.Sprintf(", or write env as a list with %s=…", p.key.text)})
 		}
 	}
