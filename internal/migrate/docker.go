@@ -225,11 +225,23 @@ func (in *installation) dropFastdp(ctx context.Context) error {
 	return err
 }
 
-func (in *installation) setRestart(ctx context.Context, policy string) error {
-	return in.engine.Call(ctx, "update weave", func(ctx context.Context, api *moby.Client) error {
-		_, err := api.ContainerUpdate(ctx, in.ID, moby.ContainerUpdateOptions{RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)}})
-		return err
+// exitTimeout is how long Docker may take to notice that a container's process has ended.
+const exitTimeout = 10 * time.Second
+
+// setRestart sets the container's restart policy. It repeats the request after an internal error, which Docker gives while the process is
+// ending. A router that cannot run ends again and again.
+func (in *installation) setRestart(ctx context.Context, policy string) (err error) {
+	update := moby.ContainerUpdateOptions{RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)}}
+	repeating, cancel := context.WithTimeout(ctx, exitTimeout)
+	defer cancel()
+	wait.Until(repeating, pollInterval, func() bool {
+		err = in.engine.Call(ctx, "update weave", func(ctx context.Context, api *moby.Client) error {
+			_, err := api.ContainerUpdate(ctx, in.ID, update)
+			return err
+		})
+		return !errdefs.IsInternal(err)
 	})
+	return err
 }
 
 // fitBridge makes a stopped router and the host's devices agree about fastdp. The router refuses to start if they differ. A bridge lacks
