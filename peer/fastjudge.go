@@ -16,7 +16,7 @@ func (f *FastPaths) update(in FastPeer) {
 		p = &fastPeer{}
 		f.peers[in.Name] = p
 	}
-	if p.Incarnation != in.Incarnation || !p.gone.IsZero() {
+	if p.Incarnation != in.Incarnation || p.Trusted != in.Trusted || !p.gone.IsZero() {
 		p.missed, p.denials, p.fails, p.retry, p.failed = -fastGrace, 0, 0, time.Time{}, ""
 		p.removed = false
 	}

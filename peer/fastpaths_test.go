@@ -201,6 +201,21 @@ func TestFastPathsUpAndLeft(t *testing.T) {
 	}
 }
 
+// A path that has failed with encryption may work without, so a change of trust ends the back-off.
+func TestFastPathsTrustEndsBackoff(t *testing.T) {
+	for trusted, want := range map[bool]wire.FastState{false: wire.FastOff, true: wire.FastProbing} {
+		w := newFastWorld(t)
+		w.vxlan = [2]bool{}
+		w.run(fastTrial + fastRetry/2)
+		o := w.ends[1]
+		w.step(0, FastPeer{Name: o.name, Incarnation: o.incarnation, At: o.addr, Connected: true, Trusted: trusted})
+		w.step(0, FastTick{})
+		if got, _ := w.ends[0].f.State(o.name); got != want {
+			t.Errorf("trusted: %t, state %v, want %v", trusted, got, want)
+		}
+	}
+}
+
 // The kernel path survives a daemon's exit, and the next daemon adopts it.
 func TestFastPathsOutliveDaemon(t *testing.T) {
 	for what, away := range map[string]time.Duration{"at once": 0, "soon": 5 * time.Second, "late": 5 * time.Minute} {

@@ -7,6 +7,9 @@ type Input interface{ input() }
 
 // AddPeer adds a peer, or changes the pre-shared key and suite of a known one. A change applies from the next handshake message; existing
 // keypairs stay.
+//
+// A change of Clear ends our attempt, retires the keypairs of SuiteClear, and allows the next handshake at once. The other keypairs stay,
+// because the peer may be about to send with one.
 type AddPeer struct {
 	Key   PublicKey
 	PSK   [32]byte // zero means none, as in WireGuard

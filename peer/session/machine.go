@@ -35,7 +35,7 @@ type Limits struct {
 	RekeyTimeoutMax     time.Duration // RekeyTimeout: from the second repetition on, the wait doubles up to this; not in the paper
 	KeepaliveTimeout    time.Duration // 10 s: received data without a reply triggers a keepalive
 	CookieLifetime      time.Duration // 120 s
-	InitiationGap       time.Duration // 20 ms: minimum between two initiations from one peer
+	InitiationGap       time.Duration // 20 ms: minimum between two initiations from one peer, unless it may choose SuiteClear
 	Poll                time.Duration // 1 s: how often the timers of live keypairs are checked; not in the paper
 }
 
@@ -223,6 +223,11 @@ func (t step) addPeer(in AddPeer) {
 		p = &peer{key: in.Key, keys: &Keys{clock: t.m.clock, stdAES: t.m.stdAES}, macs: macSender{keys: newMACKeys(in.Key)}}
 		t.m.peers[in.Key] = p
 		t.m.order = append(t.m.order, p)
+	}
+	if p.clear != in.Clear {
+		t.abandon(p)
+		t.forget(p, func(k *Keypair) bool { return k.id.suite == SuiteClear })
+		p.lastSent, p.accepted = 0, 0
 	}
 	p.psk, p.suite, p.clear = in.PSK, in.Suite, in.Clear
 	if a := &p.attempt; a.sent > 2 { // the peer may answer now, so end the back-off

@@ -65,6 +65,7 @@ func (t step) initiation(msg handshakeMessage, from netip.AddrPort) (DropReason,
 		return DropSuite, false
 	case !at.After(p.newest):
 		return DropReplay, false
+	case p.clear: // the peer initiates again as soon as it learns that it is trusted
 	case p.accepted != 0 && t.now-p.accepted < int64(t.m.limits.InitiationGap):
 		return DropFlood, false
 	}

@@ -251,8 +251,8 @@ func (l *SessionLoop) ceiling(p *peerState, w peer.Candidate, mtu *peer.PathMTU)
 	case peer.CandidateStream:
 		return datapath.StreamMTU, p.desired.conn != 0
 	case peer.CandidateRelay:
-		hop := p.Hop.Load()
-		if hop == nil || hop == p.Remote || hop.Link.Load() == nil {
+		hop := p.relay()
+		if hop == nil || hop.Link.Load() == nil {
 			return 0, false
 		}
 		return hop.Link.Load().Limit - datapath.OverheadRelay + datapath.OverheadIPv4, true

@@ -35,9 +35,9 @@ type peerState struct {
 	reported linkReport
 	busy     bool      // result of engaged at the last tick
 	yield    time.Time // this host starts no handshake before this time
-	forgot   bool      // the peer has restarted and lost its keys
+	rekey    bool      // a handshake is due even if there is a key; see renew
 	rerouted bool      // the mesh has a new route to it through a relay
-	added    time.Time
+	added    time.Time // when the search for its paths began
 	gone     time.Time // when the mesh lost the peer; zero while it has it
 
 	paths     peer.Paths
@@ -67,6 +67,14 @@ func (p *peerState) at(w peer.Candidate) netip.AddrPort {
 	return w.Addr
 }
 
+// relay returns the neighbour that may relay to the peer, or nil. Clear text is never relayed.
+func (p *peerState) relay() *datapath.Remote {
+	if hop := p.Hop.Load(); hop != p.Remote && !p.desired.clear {
+		return hop
+	}
+	return nil
+}
+
 // scope returns the Scope of the mesh's latest view.
 func (l *SessionLoop) scope() peer.Scope {
 	if w := l.Desired.Load(); w != nil && w.view != nil {
@@ -90,17 +98,13 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		n := *wanted
 		seen[n.key] = true
 		p := l.Book.peers[n.key]
-		if p != nil && p.desired.clear != n.clear {
-			l.remove(p, now) // keys in use must not outlive the change
-			p = nil
-		}
 		switch {
 		case p == nil:
 			if p = l.add(n, now); p == nil {
 				continue
 			}
-		case p.desired.uid != n.uid:
-			l.restarted(p, n, now)
+		case p.desired.uid != n.uid || p.desired.clear != n.clear:
+			l.renew(p, n, now)
 		case changed || p.desired.aes != n.aes || !slices.Equal(p.desired.secrets, n.secrets):
 			l.admit(n, now)
 		}
@@ -138,12 +142,12 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 			if p.rerouted || p.news {
 				l.repeatHandshakes(p, now)
 			}
-			if p.forgot {
+			if p.rekey {
 				l.step(now, session.Want{Key: p.Key}, netip.AddrPort{})
 			}
 			l.initiate(p, now)
 		}
-		p.forgot, p.rerouted = false, false
+		p.rekey, p.rerouted = false, false
 		l.apply(p)
 		if p.news && p.Link.Load() != nil {
 			l.announce(ctx, p)
@@ -185,7 +189,7 @@ func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 			candidates = append(candidates, peer.Candidate{Kind: peer.CandidateDirect, Addr: a})
 		}
 	}
-	if hop := p.Hop.Load(); hop != nil && hop != p.Remote && !p.desired.clear { // clear text is never relayed
+	if p.relay() != nil {
 		candidates = append(candidates, peer.Candidate{Kind: peer.CandidateRelay})
 	}
 	if p.desired.conn != 0 {
@@ -194,13 +198,16 @@ func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 	p.paths.Offer(candidates)
 }
 
-// restarted handles a peer that has lost its keys. A handshake follows as soon as a path is known. The peer's own first handshake may have
-// arrived before the news of its restart. Its keys then stay, and one more handshake does no harm.
-func (l *SessionLoop) restarted(p *peerState, n neighbour, now time.Time) {
-	p.yield = time.Time{}
+// renew handles a peer that has restarted, or has gained or lost trust. A handshake follows as soon as a path is known. The peer's own
+// handshake may have arrived before the news. Its keys then stay, and one more handshake does no harm.
+func (l *SessionLoop) renew(p *peerState, n neighbour, now time.Time) {
+	if p.desired.clear != n.clear {
+		p.handshakes.initiation = sentHandshake{} // the machine gives it up
+	}
+	p.added, p.yield = now, time.Time{}
 	p.paths = peer.Paths{}
 	p.Origin.Store(nil) // its next message then shows a path, even if it comes from the same address
-	p.forgot = true
+	p.rekey = true
 	l.admit(n, now) // it may prefer another cipher now
 }
 
