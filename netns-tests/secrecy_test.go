@@ -110,6 +110,41 @@ func TestSecretsAreOnNoCommandLine(t *testing.T) {
 	}
 }
 
+// Hosts that trust only each other's IPv4 addresses send no clear text by IPv6, even if UDP passes only there.
+func TestClearTextStaysInTrustedSubnets(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 2})
+	for _, h := range l.Hosts {
+		nft(t, h, "add table inet f; add chain inet f in { type filter hook input priority 0; }; "+
+			"add rule inet f in meta nfproto ipv4 udp dport 6783 drop; add rule inet f in meta nfproto ipv6 tcp dport 6783 drop")
+		launch(t, h, l.Hosts[0].IP, "--password", "word", "--trusted-subnets", "10.99.0.0/24")
+	}
+	waitMesh(t, l.Hosts...)
+	p := joinPair(t, l)
+	for _, h := range l.Hosts {
+		shows(t, h, settle, "established unencrypted ")
+	}
+	if seen := p.sniffMarked(t); seen.Marked > 0 || seen.Frames < 40 {
+		t.Errorf("%d of %d frames on the wire with the marker", seen.Marked, seen.Frames)
+	}
+}
+
+// sniffMarked exchanges 40 datagrams with a marker between the containers, and returns what the underlay has carried meanwhile.
+func (p pair) sniffMarked(t *testing.T) lab.Sniffed {
+	t.Helper()
+	const marker = "MARKER-for-the-trusting"
+	wire, err := p.Under.Sniff("", marker)
+	must(t, err)
+	u, err := p.c2.EchoUDP("10.2.1.2:7")
+	must(t, err)
+	defer u.Close()
+	for range 20 {
+		must(t, p.c1.AskUDP("10.2.1.2:7", []byte(marker), soon))
+	}
+	return wire.Stop()
+}
+
 // Data goes in clear only between hosts that trust each other's subnet, both of them:
 //
 //	c1 ── host1 ═══ host2 ── c2     host2 trusts host1; host1 trusts host2 or not
@@ -131,16 +166,7 @@ func TestTrustedSubnets(t *testing.T) {
 			waitMesh(t, h...)
 			p := joinPair(t, l)
 			shows(t, h[0], settle, "established "+c.word+" ", fmt.Sprintf("encrypted=%v", !c.clear))
-			const marker = "MARKER-for-the-trusting"
-			wire, err := p.Under.Sniff("", marker)
-			must(t, err)
-			u, err := p.c2.EchoUDP("10.2.1.2:7")
-			must(t, err)
-			defer u.Close()
-			for range 20 {
-				must(t, p.c1.AskUDP("10.2.1.2:7", []byte(marker), soon))
-			}
-			if seen := wire.Stop(); (seen.Marked > 0) != c.clear {
+			if seen := p.sniffMarked(t); (seen.Marked > 0) != c.clear {
 				t.Errorf("%d of %d frames on the wire with the marker", seen.Marked, seen.Frames)
 			}
 			matches(t, h[1], nil, `TrustedSubnets: 10\.99\.0\.0/24\n`)

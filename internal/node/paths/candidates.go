@@ -172,7 +172,9 @@ func (l *SessionLoop) roam(p *peerState, from netip.AddrPort, now time.Time) {
 	}
 	p.Origin.Store(&from)
 	p.LastReceived.Store(l.DP.Millis.Load())
-	p.paths.Seen(now, datapath.CandidateOf(from))
+	if w := datapath.CandidateOf(from); !l.leaks(p, w) {
+		p.paths.Seen(now, w)
+	}
 	l.apply(p)
 	l.tickNow = true
 }
@@ -251,8 +253,8 @@ func (l *SessionLoop) ceiling(p *peerState, w peer.Candidate, mtu *peer.PathMTU)
 	case peer.CandidateStream:
 		return datapath.StreamMTU, p.desired.conn != 0
 	case peer.CandidateRelay:
-		hop := p.relay()
-		if hop == nil || hop.Link.Load() == nil {
+		hop := p.Hop.Load()
+		if hop == nil || hop == p.Remote || hop.Link.Load() == nil {
 			return 0, false
 		}
 		return hop.Link.Load().Limit - datapath.OverheadRelay + datapath.OverheadIPv4, true

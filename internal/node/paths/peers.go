@@ -67,12 +67,12 @@ func (p *peerState) at(w peer.Candidate) netip.AddrPort {
 	return w.Addr
 }
 
-// relay returns the neighbour that may relay to the peer, or nil. Clear text is never relayed.
-func (p *peerState) relay() *datapath.Remote {
-	if hop := p.Hop.Load(); hop != p.Remote && !p.desired.clear {
-		return hop
+// leaks reports whether a candidate would take clear text out of the trusted subnets, as any relay may. The peer's Paths must not learn of it.
+func (l *SessionLoop) leaks(p *peerState, w peer.Candidate) bool {
+	if !p.desired.clear || w.Kind == peer.CandidateStream { // the control connection is encrypted
+		return false
 	}
-	return nil
+	return w.Kind == peer.CandidateRelay || !l.Fast.clearAt(w.Addr.Addr().Unmap(), true)
 }
 
 // scope returns the Scope of the mesh's latest view.
@@ -189,13 +189,13 @@ func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 			candidates = append(candidates, peer.Candidate{Kind: peer.CandidateDirect, Addr: a})
 		}
 	}
-	if p.relay() != nil {
+	if hop := p.Hop.Load(); hop != nil && hop != p.Remote {
 		candidates = append(candidates, peer.Candidate{Kind: peer.CandidateRelay})
 	}
 	if p.desired.conn != 0 {
 		candidates = append(candidates, peer.Candidate{Kind: peer.CandidateStream})
 	}
-	p.paths.Offer(candidates)
+	p.paths.Offer(slices.DeleteFunc(candidates, func(w peer.Candidate) bool { return l.leaks(p, w) }))
 }
 
 // renew handles a peer that has restarted, or has gained or lost trust. A handshake follows as soon as a path is known. The peer's own

@@ -299,7 +299,9 @@ func (l *SessionLoop) install(i session.Install, from netip.AddrPort, now time.T
 	}
 	l.Book.keys[i.Keypair.LocalIndex()] = datapath.KeyEntry{Pair: i.Keypair, From: p.Remote}
 	if i.Keypair.Initiator() {
-		p.paths.Proven(now, datapath.CandidateOf(from))
+		if w := datapath.CandidateOf(from); !l.leaks(p, w) {
+			p.paths.Proven(now, w)
+		}
 		p.handshakes.initiation = sentHandshake{} // a restarted peer would accept it, and refuse the next as too early
 	} else {
 		p.paths.Heard(datapath.CandidateOf(from), now)

@@ -1,13 +1,13 @@
 package paths
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
 )
 
@@ -84,20 +84,37 @@ func TestHandshakesFollowTrust(t *testing.T) {
 	}
 }
 
-// A peer that does not know of the trust yet may send through a relay. The replies must not take that path.
-func TestClearTextIsNotRelayed(t *testing.T) {
-	for _, trusted := range []bool{false, true} {
-		c := newPatientCrew(t)
-		l, far := c.sides[0].sessions, c.behind(2, 1)
-		t.Cleanup(l.DP.CloseSockets)
-		far.clear = trusted
-		l.Want(desiredFor(c.linked(1), far))
-		l.sync(t.Context(), l.now())
-		l.roam(l.named(crewName(1)), c.sides[1].addr, time.Now())
-		l.roam(l.named(far.name), datapath.RelayOrigin(far.name), time.Now())
-		path := l.named(far.name).Path.Load()
-		if relayed := path != nil && path.Candidate.Kind == peer.CandidateRelay; relayed == trusted {
-			t.Errorf("trusted: %t, relayed: %t", trusted, relayed)
+// Clear text takes no path outside the trusted subnets, however this host learns of the path.
+func TestClearTextTakesTrustedPaths(t *testing.T) {
+	inside, outside := netip.MustParseAddrPort("127.0.1.1:9"), netip.MustParseAddrPort("127.0.2.1:9")
+	relay := datapath.RelayOrigin(crewName(2))
+	for name, learn := range map[string]func(a, b *streamEnd, from netip.AddrPort){
+		"from the mesh": func(a, _ *streamEnd, from netip.AddrPort) {
+			a.other.candidates, a.other.via = []netip.AddrPort{from}, crewName(2)
+			a.sessions.Want(desiredFor(a.other, neighbour{name: crewName(2), key: session.PublicKey{9}, conn: 2}))
+			a.sessions.sync(t.Context(), a.dp.Started)
+		},
+		"from data": func(a, _ *streamEnd, from netip.AddrPort) {
+			a.sessions.roam(a.sessions.named(a.other.name), from, time.Now())
+		},
+		"from a response": func(a, b *streamEnd, from netip.AddrPort) {
+			b.backlog(a)
+			a.sessions.handshake(datapath.Datagram{From: from, Bytes: b.sent[1][0], At: time.Now()}, false)
+		},
+	} {
+		for _, from := range []netip.AddrPort{inside, outside, relay} {
+			for _, trusted := range []bool{false, true} {
+				a, b := newStreamEnds(t)
+				a.sessions.Fast.Trusted = []netip.Prefix{netip.MustParsePrefix("127.0.1.0/24")}
+				a.trust(t, trusted)
+				b.trust(t, trusted)
+				learn(a, b, from)
+				w := datapath.CandidateOf(from)
+				_, got := a.sessions.named(a.other.name).paths.Report(w)
+				if want := !trusted || from == inside; got != want {
+					t.Errorf("%s, trusted: %t: %v is a candidate: %t, want %t", name, trusted, w, got, want)
+				}
+			}
 		}
 	}
 }
