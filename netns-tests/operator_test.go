@@ -245,4 +245,5 @@ while True:
 	o.prints("exec nohup "+prefix+` sh -c 'kill -HUP 0; echo survives'`, "survives")
 	o.prints(`echo in | `+prefix+` sh -c 'cat; printf %s "$0" | od -An -tx1 >&3; exit 42' "$(printf '\377')" 3>&1; echo $?`, "in\n ff\n42")
 	o.prints(prefix+` nosuch 2>&1; echo $?`, "weave: nosuch: command not found; check PATH, or give a path such as ./nosuch\n127")
+	o.prints(prefix+` 'echo a' 2>&1; echo $?`, "weave: echo a: command not found; give the program and each of its arguments separately\n127")
 }

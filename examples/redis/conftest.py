@@ -20,7 +20,9 @@ class Lab:
     def port(self, node: str, port: int, protocol: str = "tcp") -> int:
         """Returns the port of 127.0.0.1 that leads to a node's port."""
         nodes = json.loads(self("status", "--json"))["nodes"]
-        return {(n["name"], p["port"], p["protocol"]): p["host_port"] for n in nodes for p in n.get("ports", [])}[node, port, protocol]
+        ports = {(n["name"], p["port"], p["protocol"]): p["host_port"] for n in nodes for p in n.get("ports", [])}
+        assert (node, port, protocol) in ports, f"{node} does not publish {port}/{protocol}: add it to the node's ports"
+        return ports[node, port, protocol]
 
 
 @contextlib.contextmanager

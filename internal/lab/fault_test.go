@@ -27,6 +27,7 @@ func TestFaultSelectsLinks(t *testing.T) {
 		{false, false, "", "ab ac at ba bc bt ca cb ct ta tb tc"},
 		{true, false, "a,b b", "b is named twice: a node can be on one side only"},
 		{true, false, "a,b,c", "no node is left on the other side of a,b,c: separate the sides by a space"},
+		{true, false, "a host", `the lab has no node "host": it has a, b, c, tester; a fault can name host only if the lab publishes a port`},
 		{true, false, "a d", `the lab has no node "d": it has a, b, c, tester`},
 	} {
 		changes, err := Fault{Groups: strings.Fields(c.groups), OneWay: c.oneWay, Cut: &c.cut}.changes(nodes, faults.NewSwitch(len(nodes), 0, nil))

@@ -88,7 +88,11 @@ func findNodes(nodes []Node, list string) (group []int, err error) {
 			return nil, fmt.Errorf("a name is missing in %q: write a list without spaces, as in n1,n2", list)
 		}
 		if i < 0 {
-			return nil, fmt.Errorf("the lab has no node %q: it has %s", name, summary(nodes))
+			var hint string
+			if name == entrance {
+				hint = "; a fault can name " + entrance + " only if the lab publishes a port"
+			}
+			return nil, fmt.Errorf("the lab has no node %q: it has %s%s", name, summary(nodes), hint)
 		}
 		group = append(group, i)
 	}

@@ -61,6 +61,9 @@ func (s section) setup() (setup setupEntry, err error) {
 		return setup, nil
 	}
 	if s.value.pairs == nil {
+		if slices.Contains(setupKeys, s.key.text) {
+			return setup, unknownKey(s.key, nil)
+		}
 		return setup, s.invalid(s.value, "followed by indented keys such as command or image")
 	}
 	timed := false

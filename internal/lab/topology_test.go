@@ -40,6 +40,7 @@ var topologies = map[string]string{
 	"nodes: [n3..n1]":                                 `f: line 1: nodes: invalid name "n3..n1"`,
 	"nodes: [a..b]":                                   `f: line 1: nodes: invalid name "a..b"`,
 	"nodes: [a.]":                                     `f: line 1: nodes: invalid name "a."`,
+	"nodes:\n  a:\n  command: sleep 1":                "f: line 3: unknown key command: it applies to a node, so indent it",
 	"nodes:\n  a: sleep 1":                            `f: line 2: a should be followed by indented keys such as command or image, not "sleep 1"`,
 	"nodes:\n  a:\n    comand: x":                     "f: line 3: unknown key comand: did you mean command?",
 	"nodes:\n  a:\n    command:":                      "f: line 3: command has no value",

@@ -72,6 +72,8 @@ func withProgram(name string, env []string, start func(path string) error) error
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, exec.ErrNotFound) && strings.Contains(name, " "):
+		return &ProgramError{codeNotFound, name + ": command not found; give the program and each of its arguments separately"}
 	case errors.Is(err, exec.ErrNotFound):
 		return &ProgramError{codeNotFound, name + ": command not found; check PATH, or give a path such as ./" + name}
 	case errors.Is(err, fs.ErrNotExist) && found:
