@@ -45,6 +45,7 @@ state = "/run/containerd"
 `
 
 // kubeletConfig claims that kubelet runs in a user namespace. Kubelet then tolerates errors in setting sysctls and limits.
+// Resizing is off, because kubelet may try it on a pod that was deleted by force, and then panics without cgroupsPerQOS.
 const kubeletConfig = `apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
@@ -63,7 +64,7 @@ imageGCLowThresholdPercent: 99
 nodeStatusUpdateFrequency: 2s
 syncFrequency: 5s
 configMapAndSecretChangeDetectionStrategy: Watch
-featureGates: {KubeletInUserNamespace: true}
+featureGates: {KubeletInUserNamespace: true, InPlacePodVerticalScaling: false}
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 `
 
