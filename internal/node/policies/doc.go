@@ -18,7 +18,7 @@
 //
 // # Enforcement
 //
-// With a bridge, runtime/netlink writes an nftables table of the bridge family. A new text is applied as one transaction that holds only
+// With a bridge, runtime/netlink writes an nftables table of the bridge family. A new text takes effect in one transaction that holds only
 // the difference; a change of members adds or deletes set elements. runtime.PlanPolicy splits the rules into chains by port and operand, at
 // boundaries chosen by hash, so a small edit changes few chains. A chain is named after the hash of its content. If an incremental update
 // is impossible, the table is rebuilt.

@@ -205,7 +205,7 @@ func (t *policyTable) set(policy *runtime.Policy) error {
 	return t.quietly(func() error {
 		p := t.newProgram(t.written, t.plan())
 		p.difference()
-		err := t.fw.commit(p.Batch)
+		err := p.commit()
 		if t.written = p.after; err != nil {
 			t.log.Debug("cannot update the policy's table; rewriting it", "err", err)
 			return t.rewriteNow()
@@ -310,16 +310,31 @@ func (t *policyTable) plan() runtime.PolicyPlan {
 
 // writeAll writes the whole table over the contents seen. With replace it deletes the table first.
 func (t *policyTable) writeAll(seen nft.Contents, replace bool, plan runtime.PolicyPlan) error {
-	p := t.newProgram(&written{}, plan)
-	if replace {
-		p.DelTable()
-	}
+	p := t.newProgram(&written{edition: unusedEdition(seen)}, plan)
 	p.writeAll(seen)
-	if err := t.fw.commit(p.Batch); err != nil {
+	if replace {
+		return t.replace(p)
+	}
+	if err := p.commit(); err != nil {
 		return err
 	}
 	t.written = p.after
 	return nil
+}
+
+// replace deletes the table and writes p in one transaction, so that a failure leaves the old one. The sets of ranges cannot come first
+// here, so it then makes every flow be judged again.
+func (t *policyTable) replace(p *program) error {
+	all, recheck := t.table().Batch(), t.table().Batch()
+	all.DelTable()
+	all.Append(p.early)
+	all.Append(p.Batch)
+	if err := t.fw.commit(all); err != nil {
+		return err
+	}
+	t.written = p.after
+	t.nextGeneration(recheck)
+	return t.fw.commit(recheck)
 }
 
 // PolicyCounts returns the counters of the policy's rules by their text, and the other counters by name, summed over all segments.

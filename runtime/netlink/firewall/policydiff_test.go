@@ -181,9 +181,11 @@ func TestPolicyDifferences(t *testing.T) {
 			kinds["leaves"] += len(p.Leaves)
 		}
 		changed := strings.Split(contents(t, h), "\n")
-		seen, err := nft.Inspect(h.ns, h.policy.table())
-		must(t, err)
-		must(t, h.policy.writeAll(seen, false, plan))
+		for range 2 { // each takes the other edition
+			seen, err := nft.Inspect(h.ns, h.policy.table())
+			must(t, err)
+			must(t, h.policy.writeAll(seen, false, plan))
+		}
 		again := strings.Split(contents(t, h), "\n")
 		for i := range max(len(changed), len(again)) {
 			if i >= len(changed) || i >= len(again) || changed[i] != again[i] {

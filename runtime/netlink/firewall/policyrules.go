@@ -89,7 +89,7 @@ func (p *program) portMap(w variant, list []nft.Element) string {
 	for _, e := range list {
 		all = append(append(all, e.Key...), e.Chain...)
 	}
-	name := w.set("ports") + "-" + contentName(all)
+	name := w.set(portRanges) + "-" + contentName(all) + p.after.edition
 	p.constants[name] = constantSet{nft.Set{Name: name, KeyType: nft.TypePort, KeyLen: 2, Flags: unix.NFT_SET_MAP | unix.NFT_SET_INTERVAL}, list}
 	return name
 }
@@ -223,7 +223,7 @@ func (p *program) netSets() {
 }
 
 func (p *program) netSet(f *family, side int) string {
-	return fmt.Sprintf("nets%d-%s", p.after.numbers[side], f.Suffix)
+	return fmt.Sprintf("%s%d-%s%s", netRanges, p.after.numbers[side], f.Suffix, p.after.edition)
 }
 
 // proto maps a rule's protocol to the family: 1 stands for both ICMP and ICMPv6.

@@ -10,10 +10,11 @@ import (
 )
 
 // written describes the policy's table as it was last written. Except for the fixed chains, the names of chains and constant sets determine
-// their content. A new policy is therefore one transaction with the difference between two written values.
+// their content. A new policy is therefore written as the difference between two written values.
 type written struct {
 	chains    map[string]chainMark
 	constants map[string]int // by set name: the number of elements that name a chain
+	edition   string         // ends the names of the sets with ranges
 	counters  map[string]bool
 	members   map[memberID]struct{}
 	reach     map[served]bool
@@ -40,6 +41,7 @@ type constantSet struct {
 // program generates the table of a policy.
 type program struct {
 	*nft.Batch
+	rangeChanges
 	podTable
 	fw         *Firewall
 	policy     *runtime.Policy
@@ -93,6 +95,8 @@ func (t *policyTable) newProgram(before *written, plan runtime.PolicyPlan) *prog
 	p := t.emptyProgram()
 	p.plan, p.before = plan, before
 	p.after = &written{chains: map[string]chainMark{}, constants: map[string]int{}, counters: map[string]bool{}, members: map[memberID]struct{}{}}
+	p.after.edition = before.edition
+	p.rangeChanges = rangeChanges{p.Table.Batch(), p.Table.Batch(), p.Table.Batch()}
 	p.number(&t.sides)
 	p.netSets()
 	p.chains()
@@ -183,16 +187,11 @@ func (p *program) writeAll(seen nft.Contents) {
 	if seen.Exists {
 		p.FlushTable()
 	}
-	for _, name := range seen.Sets {
-		if !isDynamic(name) {
-			p.DelSet(name)
-		}
+	if !seen.Exists && slices.ContainsFunc(slices.Collect(maps.Keys(p.constants)), hasRanges) {
+		p.early.AddTable()
+		defer p.undo.DelTable() // after its sets
 	}
-	for name := range seen.Chains {
-		if _, stays := p.after.chains[name]; !stays {
-			p.DelChain(name)
-		}
-	}
+	p.remove(slices.DeleteFunc(slices.Clone(seen.Sets), isDynamic), lacking(seen.Chains, p.after.chains))
 	p.before = &written{counters: map[string]bool{}}
 	for name := range seen.Counters {
 		p.before.counters[name] = true
@@ -229,8 +228,7 @@ func (p *program) difference() {
 	}
 	for name, s := range p.constants {
 		if _, there := b.constants[name]; !there {
-			p.AddSet(s.spec)
-			p.AddElements(name, s.elements...)
+			p.addConstant(s)
 		}
 	}
 	p.memberDifference()
@@ -273,26 +271,26 @@ func (p *program) memberDifference() {
 // removals deletes what is no longer needed. An object is deleted before those that it refers to.
 func (p *program) removals() {
 	b := p.before
-	var gone []string
-	for name := range b.chains {
-		if _, stays := p.after.chains[name]; !stays {
-			gone = append(gone, name)
-			p.FlushChain(name)
-		}
-	}
-	for name := range b.constants {
-		if _, stays := p.constants[name]; !stays {
-			p.DelSet(name)
-		}
-	}
+	gone := lacking(b.chains, p.after.chains)
 	for _, name := range gone {
-		p.DelChain(name)
+		p.FlushChain(name)
 	}
+	p.remove(lacking(b.constants, p.constants), gone)
 	for name := range b.counters {
 		if !p.after.counters[name] {
 			p.DelCounter(name)
 		}
 	}
+}
+
+// lacking returns the keys of before that after does not have.
+func lacking[B, A any](before map[string]B, after map[string]A) (names []string) {
+	for name := range before {
+		if _, stays := after[name]; !stays {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // shape returns the counts that an undamaged table has. The uses of chains include their own rules and the references to them.
