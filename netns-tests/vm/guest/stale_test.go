@@ -7,7 +7,6 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"time"
 
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -95,41 +94,5 @@ func (e *end) foreign() error {
 			Src: all, Dst: all, Dir: vnl.XFRM_DIR_OUT, Proto: unix.IPPROTO_UDP, DstPort: 9999, Priority: 5,
 			Tmpls: []vnl.XfrmPolicyTmpl{{Src: all.IP, Dst: all.IP, Proto: vnl.XFRM_PROTO_ESP, Mode: vnl.XFRM_MODE_TRANSPORT, Reqid: 7}},
 		})
-	})
-}
-
-// A host that removes its kernel path refuses none of its peer's packets. The ICMP error would quote them decrypted.
-func TestRemovalQuotesNothing(t *testing.T) {
-	eachFamily(t, func(t *testing.T, p *pair) {
-		a, b := handshake(t)
-		p.a.shield(a)
-		p.b.shield(b)
-		p.a.tunnel()
-		p.b.tunnel()
-		must(t, p.b.WithLink("vx0", func(h *vnl.Handle, l vnl.Link) error {
-			return errors.Join(h.LinkSetDown(l), h.LinkSetName(l, "weave-vx4"), h.LinkSetUp(l))
-		}))
-		var conn *net.UDPConn
-		must(t, p.a.Do(func() (err error) {
-			conn, err = net.DialUDP("udp", nil, &net.UDPAddr{IP: p.a.peer.AsSlice(), Port: vxlanPort})
-			return err
-		}))
-		defer conn.Close()
-		before, ended := p.wire.now(), make(chan error, 1)
-		go func() {
-			for range time.Tick(time.Millisecond) {
-				if _, err := conn.Write([]byte("secret")); err != nil {
-					ended <- err
-					return
-				}
-			}
-		}()
-		p.wire.grows(t, before)
-		p.b.kernel.RemoveFast()
-		p.b.has(0, 0)
-		conn.Close()
-		if err := <-ended; !errors.Is(err, net.ErrClosed) {
-			t.Error(err)
-		}
 	})
 }

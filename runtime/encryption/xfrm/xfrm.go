@@ -319,6 +319,11 @@ func missing(err error) bool {
 //		chain input  { type filter hook input priority raw;  udp dport 6784 ip saddr @peers4 meta ipsec missing counter drop; ... }
 //		chain output { type filter hook output priority raw; udp dport 6784 ip daddr @peers4 rt ipsec missing counter drop; ... }
 //	}
+//
+// The chain output also drops the ICMP errors about a peer's VXLAN packets. A closed port or a firewall refuses a packet after it has been
+// decrypted, and the error would quote it in clear:
+//
+//	icmp type destination-unreachable @th,136,8 17 @th,240,16 6784 ip daddr @peers4 counter drop
 func Table(bridge string) nft.Table { return nft.Table{Family: nft.FamilyInet, Name: bridge + "-esp"} }
 
 // NFT_META_SECPATH and NFT_RT_XFRM (include/uapi/linux/netfilter/nf_tables.h).
@@ -374,5 +379,25 @@ func (k *Kernel) table(port uint16, peers []netip.Addr) *nft.Batch {
 	}
 	chain("input", nft.Input, nft.Meta(metaSecpath, nft.R0))
 	chain("output", nft.Output, nft.Expr{&expr.Rt{Key: rtXfrm, Register: nft.R0}})
+	for _, ip := range nft.IPs {
+		b.Rule("output", refusal(ip, port), nft.Network(ip.Dest, ip.Size, nft.R0), nft.InSet("peers"+ip.Suffix, nft.R0), nft.Count(), nft.Drop())
+	}
 	return b
+}
+
+// refusal matches the ICMP error "destination unreachable" about a UDP packet to a port (RFC 792, RFC 4443). That packet must have neither
+// options nor extension headers, as those of a VXLAN device.
+func refusal(ip nft.IP, port uint16) nft.Expr {
+	const quote = 8 // offset of the packet in the error
+	v := map[nft.IP]struct {
+		icmp, unreachable byte
+		protocol, udp     uint32 // offsets in the packet
+	}{
+		nft.IPv4: {unix.IPPROTO_ICMP, 3, 9, 20},
+		nft.IPv6: {unix.IPPROTO_ICMPV6, 1, 6, 40},
+	}[ip]
+	has := func(offset uint32, data ...byte) nft.Expr {
+		return nft.Seq(nft.Transport(offset, uint32(len(data)), nft.R0), nft.Is(nft.R0, data...))
+	}
+	return nft.Seq(ip.Match(), nft.Proto(v.icmp), has(0, v.unreachable), has(quote+v.protocol, unix.IPPROTO_UDP), has(quote+v.udp+2, nft.U16(port)...))
 }

@@ -272,8 +272,8 @@ func (d *Devices) RemoveFast() {
 	d.removeFast()
 }
 
-// removeFast removes the keys before the devices: the kernel answers a packet for a closed port with an ICMP error, which would quote it
-// decrypted. Rules and policies go last, because they must outlive what they protect.
+// removeFast removes the keys first, so that the packets that the kernel has decrypted and queued meet the rules of xfrm.Table. Rules and
+// policies go last, because they must outlive what they protect.
 func (d *Devices) removeFast() {
 	_ = d.RemoveIPsecKeys() // RemoveIPsec tries again, and reports a failure
 	for _, name := range DeviceNames(d.bridge) {
