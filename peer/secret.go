@@ -47,6 +47,25 @@ func inCommon(ours, theirs []SecretID) bool {
 // SecretOf derives the secret of a password, which takes about 30 ms.
 func SecretOf(password string) Secret { return secretFrom(PSK(password)) }
 
+// SecretsOf derives the secrets of several passwords. Alternative spellings come last, as far as there is room.
+func SecretsOf(passwords []string) (list []Secret, err error) {
+	var more []Secret
+	for _, p := range passwords {
+		for i, text := range Spellings(p) {
+			switch s := SecretOf(text); {
+			case i > 0:
+				more = append(more, s)
+			case slices.Contains(list, s):
+			default:
+				if list, err = AddSecret(list, s); err != nil {
+					return nil, err
+				}
+			}
+		}
+	}
+	return AddSpellings(list, more), nil
+}
+
 // Spellings returns the forms in which a password is accepted: nearly always one, and none if it is blank.
 //
 // The first form does not depend on how the password was typed or saved. It is in NFC, has plain spaces (as OpaqueString in RFC 8265), and
@@ -145,6 +164,16 @@ func AddSecret(list []Secret, s Secret) ([]Secret, error) {
 		return list, fmt.Errorf("%d passwords are accepted, which is the limit: retire one first", len(list))
 	}
 	return append(slices.Clip(list), s), nil
+}
+
+// AddSpellings appends the secrets in more that are new, as far as there is room.
+func AddSpellings(list, more []Secret) []Secret {
+	for _, s := range more {
+		if next, err := AddSecret(list, s); err == nil {
+			list = next
+		}
+	}
+	return list
 }
 
 // WithNone returns the list with NoPassword appended. In a full list it replaces the last secret.

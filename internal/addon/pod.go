@@ -241,7 +241,9 @@ func (p *Pod) options(ctx context.Context) (opts launch.Options, err error) {
 		return opts, err
 	}
 	passwords, doubts := config.SiftPasswords(config.SecretSource, passwords)
-	opts, err = p.Options(plan, passwords)
+	if opts, err = p.Options(plan, passwords); err == nil {
+		_, err = opts.Node.Secrets() // while the previous pod still carries the traffic
+	}
 	if opts.Node.MTU == 0 && !opts.Node.AutoMTU {
 		opts.Node.MTU = plan.MTU
 	}

@@ -65,6 +65,8 @@ type Config struct {
 	Name      string   // peer name, six bytes as a MAC address; empty: derived from the key
 	Nickname  string   // shown beside the name; empty: the host's name
 	Passwords []string // all are accepted, the first is used to dial; none: still encrypted, but any host may join
+	// secrets is the result of Secrets.
+	secrets []peer.Secret
 	// Doubts are the parts of files that look like comments but are, or were, passwords.
 	Doubts []Doubt
 	// KeepPasswords also accepts the passwords of the last run, until api.Secrets.FollowPasswords changes them.
@@ -150,6 +152,14 @@ func (c Config) WithDefaults() (Config, error) {
 		c.Nickname, _ = os.Hostname()
 	}
 	return c, nil
+}
+
+// Secrets returns the secrets of the Passwords, which must not change afterwards. It derives them once for c and its later copies.
+func (c *Config) Secrets() (list []peer.Secret, err error) {
+	if c.secrets == nil {
+		c.secrets, err = peer.SecretsOf(c.Passwords)
+	}
+	return slices.Clone(c.secrets), err
 }
 
 // TapQueues returns the number of queues of a TAP device. Each worker has one for light flows and one for all others.

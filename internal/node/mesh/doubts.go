@@ -23,7 +23,7 @@ type doubts []doubt
 // doubtsOf derives the secrets of doubts. A comment that is also among the given passwords is a password.
 func doubtsOf(all []config.Doubt, given []peer.Secret) (out doubts) {
 	for _, d := range all {
-		list, _ := secretsOf([]string{d.Text}) // one password always fits
+		list, _ := peer.SecretsOf([]string{d.Text}) // one password always fits
 		if !d.Comment || !overlap(list, given) {
 			out = append(out, doubt{list, d.Comment, d.Warning})
 		}

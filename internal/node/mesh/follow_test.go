@@ -15,7 +15,7 @@ import (
 func TestKeepPasswords(t *testing.T) {
 	secrets := func(passwords ...string) []peer.Secret {
 		t.Helper()
-		list, err := secretsOf(passwords)
+		list, err := peer.SecretsOf(passwords)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -64,7 +64,7 @@ func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
 
 // learn adds passwords to the accepted ones and spreads them. An open network stays open for now. The caller holds s.mu.
 func (s *Secrets) learn(ctx context.Context, news gift) error {
-	next := addSpellings(realSecrets(s.list), except(s.doubts.Load().without(news.list), *s.retired.Load()))
+	next := peer.AddSpellings(realSecrets(s.list), except(s.doubts.Load().without(news.list), *s.retired.Load()))
 	if len(next) == len(realSecrets(s.list)) {
 		return nil
 	}

@@ -123,7 +123,7 @@ func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, cras
 		saves = slices.Concat(setAside(st), saves, []store.Save{{Key: keyRetired}}) // strangers must not get the clients' keys
 	}
 	if retired := storedSecrets(st, keyRetired); len(kept) > 0 && overlap(list, retired) {
-		list, saves = addSpellings(except(list, retired), storedSecrets(st, keySecrets)), nil
+		list, saves = peer.AddSpellings(except(list, retired), storedSecrets(st, keySecrets)), nil
 	}
 	saves = append(saves, store.Save{Key: keySecrets, Value: peer.MarshalSecrets(list)}, store.Save{Key: keyLaunchSecrets, Value: launched})
 	if err := st.Update(saves); err != nil {
@@ -153,35 +153,6 @@ func overlap(a, b []peer.Secret) bool {
 // except returns the secrets of a that b lacks.
 func except(a, b []peer.Secret) []peer.Secret {
 	return slices.DeleteFunc(slices.Clone(a), func(s peer.Secret) bool { return slices.Contains(b, s) })
-}
-
-// secretsOf derives the secrets of several passwords. Alternative spellings come last, as far as there is room.
-func secretsOf(passwords []string) (list []peer.Secret, err error) {
-	var more []peer.Secret
-	for _, p := range passwords {
-		for i, text := range peer.Spellings(p) {
-			switch s := peer.SecretOf(text); {
-			case i > 0:
-				more = append(more, s)
-			case slices.Contains(list, s):
-			default:
-				if list, err = peer.AddSecret(list, s); err != nil {
-					return nil, err
-				}
-			}
-		}
-	}
-	return addSpellings(list, more), nil
-}
-
-// addSpellings appends the secrets in more that are new, as far as there is room.
-func addSpellings(list, more []peer.Secret) []peer.Secret {
-	for _, s := range more {
-		if next, err := peer.AddSecret(list, s); err == nil {
-			list = next
-		}
-	}
-	return list
 }
 
 func marshalIDs(list []peer.Secret) []byte { return fmt.Append(nil, peer.IDsOf(list)) }
@@ -221,7 +192,7 @@ func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.
 
 // AddPassword implements api.AddPassword.
 func (s *Secrets) AddPassword(ctx context.Context, password string) error {
-	added, err := secretsOf([]string{password})
+	added, err := peer.SecretsOf([]string{password})
 	if err != nil {
 		return err
 	}
@@ -238,7 +209,7 @@ func (s *Secrets) AddPassword(ctx context.Context, password string) error {
 	if revived := slices.Contains(next, added[0]) && overlap(added, withdrawn); err != nil && !revived {
 		return api.Invalid(err.Error())
 	}
-	next = addSpellings(next, added[1:])
+	next = peer.AddSpellings(next, added[1:])
 	if !paths.Sealed(s.list) {
 		next = append(next, peer.NoPassword)
 	}
@@ -347,7 +318,7 @@ func (s *Secrets) Passwords() []api.Password {
 // FollowPasswords implements api.FollowPasswords.
 func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool) (waiting []string, err error) {
 	passwords, found := config.SiftPasswords(config.SecretSource, lines)
-	wanted, err := secretsOf(passwords)
+	wanted, err := peer.SecretsOf(passwords)
 	if err != nil {
 		return nil, api.Invalid(err.Error())
 	}
@@ -362,7 +333,7 @@ func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool
 	if len(s.list) == 0 {
 		return []string{"the network"}, s.introduce(ctx, wanted[0])
 	}
-	next, more := addSpellings(slices.Clone(wanted), realSecrets(s.list)), []store.Save(nil)
+	next, more := peer.AddSpellings(slices.Clone(wanted), realSecrets(s.list)), []store.Save(nil)
 	waiting = s.strangers(wanted)
 	switch {
 	case !paths.Sealed(s.list): // the network is getting its first password
@@ -381,7 +352,7 @@ func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool
 // resumeSecrets returns the given passwords and those of the last run, and the change of keyLearnt. Unless the network was sealed, it gets
 // its first password, which is then sent to the hosts that lack it.
 func resumeSecrets(given, before []peer.Secret, sealed bool) ([]peer.Secret, store.Save) {
-	list, mark := addSpellings(slices.Clone(given), realSecrets(before)), store.Save{Key: keyLearnt}
+	list, mark := peer.AddSpellings(slices.Clone(given), realSecrets(before)), store.Save{Key: keyLearnt}
 	if len(list) > 0 && !sealed {
 		list, mark.Value = peer.WithNone(list), []byte(learntByAll)
 	}

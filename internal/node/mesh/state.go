@@ -79,7 +79,7 @@ func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
 	if m.Secrets = sameLaunchSecrets(st, cfg); len(m.Secrets) > 0 {
 		return nil
 	}
-	given, err := secretsOf(cfg.Passwords)
+	given, err := cfg.Secrets()
 	if err != nil {
 		return err
 	}
