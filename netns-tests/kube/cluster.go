@@ -52,9 +52,10 @@ type Cluster struct {
 	Lab   *lab.Lab
 	Nodes []*Node
 
-	cfg   Config
-	dir   string // on a disk, not a tmpfs
-	parts []*exec.Cmd
+	cfg    Config
+	dir    string   // on a disk, not a tmpfs
+	mounts []string // below dir
+	parts  []*exec.Cmd
 
 	closing chan struct{} // a send stops keepLogs
 }
@@ -126,6 +127,9 @@ func (c *Cluster) Close() error {
 	for _, p := range c.parts {
 		_ = p.Process.Kill()
 		_ = p.Wait()
+	}
+	for _, dir := range c.mounts {
+		errs = append(errs, syscall.Unmount(dir, syscall.MNT_DETACH))
 	}
 	c.closing <- struct{}{}
 	return errors.Join(append(errs, c.crashes(), os.RemoveAll(c.dir))...)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"weave.example/weave/netns-tests/lab"
 )
@@ -77,11 +78,20 @@ clusterCIDR: "%s"
 conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}
 `
 
+// stateDir holds weave's state. It is in memory, as on the lab's plain hosts: a restart waits for its writes, which other tests would delay
+// on the disk that they share.
+const stateDir = "var/lib/cni"
+
 func (c *Cluster) newNode(h *lab.Host) (*Node, error) {
 	disk := filepath.Join(c.dir, fmt.Sprintf("node%d", h.Index))
-	if err := os.Mkdir(disk, 0o755); err != nil {
+	state := filepath.Join(disk, stateDir)
+	if err := os.MkdirAll(state, 0o755); err != nil {
 		return nil, err
 	}
+	if err := syscall.Mount("tmpfs", state, "tmpfs", 0, "mode=755"); err != nil {
+		return nil, fmt.Errorf("mount %s: %w", state, err)
+	}
+	c.mounts = append(c.mounts, state)
 	m, err := h.NewMachine(disk)
 	if err != nil {
 		return nil, err
