@@ -38,18 +38,16 @@ type Direction uint8
 const (
 	Inward Direction = iota + 1
 	Outward
+	// Backward is the way of ICMP errors about Inward packets. A closed port or a firewall refuses a packet after it has been decrypted, and
+	// the error would quote it in clear.
+	Backward
 )
 
-// String returns the direction as ip xfrm prints it.
-func (d Direction) String() string {
-	if d == Inward {
-		return "in"
-	}
-	return "out"
-}
+// String names the direction in errors.
+func (d Direction) String() string { return [...]string{"", "in", "out", "icmp"}[d] }
 
 // IPsecPolicy requires ESP for the UDP packets from or to a peer's address, with any address of this host. Port is the destination port in
-// both directions.
+// both directions. A Backward policy blocks instead.
 type IPsecPolicy struct {
 	Peer      netip.Addr
 	Port      uint16
@@ -114,7 +112,7 @@ func PlanIPsec(port uint16, want []IPsec, seen IPsecSeen) []IPsecStep {
 	adopts := map[[2]netip.Addr]bool{} // by source and destination
 	for _, s := range want {
 		if !peers[s.Peer] { // one peer may be paired with several local addresses
-			policies = append(policies, IPsecPolicy{s.Peer, port, Outward}, IPsecPolicy{s.Peer, port, Inward})
+			policies = append(policies, IPsecPolicy{s.Peer, port, Outward}, IPsecPolicy{s.Peer, port, Inward}, IPsecPolicy{s.Peer, port, Backward})
 		}
 		peers[s.Peer] = true
 		adopts[[2]netip.Addr{s.Peer, s.Local}], adopts[[2]netip.Addr{s.Local, s.Peer}] = s.Adopt, s.Adopt

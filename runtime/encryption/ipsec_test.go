@@ -53,9 +53,9 @@ func (k *kernelIPsec) step(s IPsecStep) {
 	}
 }
 
-// guarded reports whether both policies for a peer exist.
+// guarded reports whether all policies for a peer exist.
 func (k *kernelIPsec) guarded(peer netip.Addr, port uint16) bool {
-	return k.policies[IPsecPolicy{peer, port, Inward}] && k.policies[IPsecPolicy{peer, port, Outward}]
+	return k.policies[IPsecPolicy{peer, port, Inward}] && k.policies[IPsecPolicy{peer, port, Outward}] && k.policies[IPsecPolicy{peer, port, Backward}]
 }
 
 func (k *kernelIPsec) count(to func(IPsecState) bool) int {
@@ -116,7 +116,7 @@ func TestPlanIPsec(t *testing.T) {
 				wanted++
 			}
 		}
-		if len(k.policies) != 2*len(after) || len(k.states) != wanted {
+		if len(k.policies) != 3*len(after) || len(k.states) != wanted {
 			t.Fatalf("%d policies and %d states for %d shields with %d keys", len(k.policies), len(k.states), len(after), wanted)
 		}
 		for _, s := range PlanIPsec(port, nil, k.seen()) {
@@ -178,7 +178,7 @@ func TestIPsecValid(t *testing.T) {
 
 // A restarted daemon keeps the states that it finds until it has its own keys. The previous outbound state stays briefly.
 func TestAdopt(t *testing.T) {
-	policies := []IPsecPolicy{{there(1), 6784, Outward}, {there(1), 6784, Inward}}
+	policies := []IPsecPolicy{{there(1), 6784, Outward}, {there(1), 6784, Inward}, {there(1), 6784, Backward}}
 	in, out, other := IPsecState{there(1), here, 300}, IPsecState{here, there(1), 400}, IPsecState{there(1), there(9), 500}
 	seen := IPsecSeen{Policies: policies, States: []IPsecState{in, out, other}}
 	drop := func(s IPsecState, peer netip.Addr) IPsecStep {

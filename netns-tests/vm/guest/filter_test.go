@@ -65,7 +65,7 @@ func TestFilterBehindPolicies(t *testing.T) {
 			return nil
 		})
 		p.a.shield(a) // restores everything
-		p.a.has(2, 2)
+		p.a.has(2, 3)
 		p.a.reaches(p.b)
 		p.a.stop()
 		p.a.unshield()

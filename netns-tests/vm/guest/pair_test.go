@@ -150,6 +150,16 @@ func handshake(t *testing.T) (a, b encryption.Generation) {
 	return a, b
 }
 
+// connect sets up IPsec and VXLAN at both ends.
+func (p *pair) connect(t *testing.T) {
+	t.Helper()
+	a, b := handshake(t)
+	p.a.shield(a)
+	p.b.shield(b)
+	p.a.tunnel()
+	p.b.tunnel()
+}
+
 // reaches waits until a ping over VXLAN is answered.
 func (e *end) reaches(other *end) {
 	e.t.Helper()

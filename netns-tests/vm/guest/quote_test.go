@@ -10,12 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A host that refuses its peer's packets after it has decrypted them sends no ICMP error, which would quote them. Its errors about other
-// packets still arrive.
+// A host that refuses its peer's packets after it has decrypted them sends no ICMP error, which would quote them. That holds without
+// weave's tables too. Its errors about other packets still arrive.
 func TestRefusalQuotesNothing(t *testing.T) {
 	reject := func(with string) func(*end) {
 		return func(e *end) {
-			e.nft("table inet own { chain input { type filter hook input priority filter; udp dport 6784 reject with icmpx " + with + "; }; }")
+			e.nft("flush ruleset; table inet own { chain input { type filter hook input priority filter; udp dport 6784 reject with icmpx " + with + "; }; }")
 		}
 	}
 	for name, refuse := range map[string]func(*end){
@@ -25,11 +25,7 @@ func TestRefusalQuotesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachFamily(t, func(t *testing.T, p *pair) {
-				a, b := handshake(t)
-				p.a.shield(a)
-				p.b.shield(b)
-				p.a.tunnel()
-				p.b.tunnel()
+				p.connect(t)
 				p.a.reaches(p.b)
 				underlay, err := p.lab.Under.Sniff("", marker)
 				must(t, err)
@@ -37,7 +33,7 @@ func TestRefusalQuotesNothing(t *testing.T) {
 				refuse(p.b)
 				eventually(t, func() error {
 					must(t, p.a.Do(func() error { return sendFrom(p.a, p.b) }))
-					if p.b.filtered("output")+underlay.Seen().Marked == 0 {
+					if p.b.xfrmStat("XfrmOutPolBlock")+underlay.Seen().Marked == 0 {
 						return errors.New("no packet was refused")
 					}
 					return nil
@@ -71,11 +67,7 @@ func (e *end) dial(port int) (conn *net.UDPConn) {
 // A host that removes its kernel path refuses none of its peer's packets. The ICMP error would quote them decrypted.
 func TestRemovalQuotesNothing(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
-		a, b := handshake(t)
-		p.a.shield(a)
-		p.b.shield(b)
-		p.a.tunnel()
-		p.b.tunnel()
+		p.connect(t)
 		must(t, p.b.WithLink("vx0", func(h *vnl.Handle, l vnl.Link) error {
 			return errors.Join(h.LinkSetDown(l), h.LinkSetName(l, "weave-vx4"), h.LinkSetUp(l))
 		}))

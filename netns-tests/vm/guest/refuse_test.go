@@ -112,11 +112,7 @@ func (e *end) dropped() int {
 // If the route to the peer changes its source address, nothing leaves in clear text, because there is no state for that address.
 func TestAnotherAddressOfOurs(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
-		a, b := handshake(t)
-		p.a.shield(a)
-		p.b.shield(b)
-		p.a.tunnel()
-		p.b.tunnel()
+		p.connect(t)
 		p.a.reaches(p.b)
 		other, old, bits := "10.99.0.77", p.a.IP+"/24", "/24"
 		if p.a.local.Is6() {

@@ -129,7 +129,7 @@ func (k *keys) settle(t *testing.T, w *wire) {
 	settled := k.now
 	settled.Since = time.Now().Add(-2500 * time.Millisecond)
 	k.e.shield(k.prior, settled)
-	k.e.has(4, 2)
+	k.e.has(4, 3)
 	crossesWith(t, w, k.now.Out.SPI)
 	eventually(t, func() error { // wait until the packets in flight have crossed
 		before := w.now().spis
@@ -162,13 +162,13 @@ func TestRekey(t *testing.T) {
 			}
 			first.take(na)
 			second.take(nb)
-			first.e.has(3, 2) // two inbound states, and the old outbound one
+			first.e.has(3, 3) // two inbound states, and the old outbound one
 			crossesWith(t, p.wire, first.prior.Out.SPI)
 			first.settle(t, p.wire)
 			second.settle(t, p.wire)
 			first.e.shield(first.prior, first.now)
 			second.e.shield(second.prior, second.now)
-			first.e.has(3, 2)
+			first.e.has(3, 3)
 		}
 		for _, s := range streams {
 			s.lostNone(t, fmt.Sprintf("%d changes of keys", changes))

@@ -21,7 +21,7 @@ func TestShield(t *testing.T) {
 	eachFamily(t, func(t *testing.T, p *pair) {
 		p.a.shield()
 		p.b.shield()
-		p.a.has(0, 2)
+		p.a.has(0, 3)
 		p.a.tunnel()
 		p.b.tunnel()
 		p.a.silent(p.b)
@@ -32,7 +32,7 @@ func TestShield(t *testing.T) {
 		a, b := handshake(t)
 		p.a.shield(a)
 		p.b.shield(b)
-		p.a.has(2, 2)
+		p.a.has(2, 3)
 		before := p.wire.now()
 		p.a.reaches(p.b)
 		p.b.reaches(p.a)
@@ -44,7 +44,7 @@ func TestShield(t *testing.T) {
 			return nil
 		})
 		p.a.shield() // the session is gone, but the VXLAN entries remain
-		p.a.has(0, 2)
+		p.a.has(0, 3)
 		p.a.silent(p.b)
 		p.b.silent(p.a)
 		for _, e := range []*end{p.a, p.b} {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/nftables/expr"
 	vnl "github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/encryption"
@@ -55,12 +56,13 @@ func New(ns *netns.NS, bridge string, log *slog.Logger) *Kernel {
 // conn is a netlink socket for the policies and states with one reqid.
 type conn struct {
 	*vnl.Handle
+	ns    *netns.NS
 	reqid int
 }
 
 // open opens the socket in a namespace. The caller must close it.
 func open(s *netns.NS, bridge string) (conn, error) {
-	x := conn{reqid: reqidOf(bridge)}
+	x := conn{ns: s, reqid: reqidOf(bridge)}
 	err := s.Do(func() (err error) {
 		x.Handle, err = vnl.NewHandle(unix.NETLINK_XFRM)
 		return err
@@ -202,7 +204,7 @@ func (x conn) step(s encryption.IPsecStep, port uint16) error {
 	var err error
 	switch s.Op {
 	case encryption.AddPolicy:
-		return x.XfrmPolicyAdd(x.policy(s.Policy))
+		return x.addPolicy(x.policy(s.Policy))
 	case encryption.AddState:
 		return x.addState(s, port)
 	case encryption.RemoveState:
@@ -225,10 +227,42 @@ func (x conn) policy(p encryption.IPsecPolicy) *vnl.XfrmPolicy {
 		Proto: unix.IPPROTO_UDP, DstPort: int(p.Port), Priority: ipsecPriority, Action: vnl.XFRM_POLICY_ALLOW,
 		Tmpls: []vnl.XfrmPolicyTmpl{{Src: all.IP, Dst: all.IP, Proto: vnl.XFRM_PROTO_ESP, Mode: vnl.XFRM_MODE_TRANSPORT, Reqid: x.reqid}},
 	}
-	if p.Direction == encryption.Inward {
+	switch p.Direction {
+	case encryption.Inward:
 		out.Dir, out.Src, out.Dst = vnl.XFRM_DIR_IN, out.Dst, out.Src
+	case encryption.Backward: // the template only marks its owner
+		out.Action, out.SrcPort, out.DstPort = vnl.XFRM_POLICY_BLOCK, out.DstPort, 0
+		out.Priority++ // a VXLAN device may choose this source port too
 	}
 	return out
+}
+
+// policyICMP is XFRM_POLICY_ICMP (include/uapi/linux/xfrm.h). A policy with this flag also judges an ICMP error, as if it were a reply to
+// the packet that it quotes (RFC 4301, section 6.2).
+const policyICMP = 2
+
+// addPolicy adds a result of policy. One that blocks gets the flag policyICMP, which the library cannot set.
+func (x conn) addPolicy(p *vnl.XfrmPolicy) error {
+	if p.Action != vnl.XFRM_POLICY_BLOCK {
+		return x.XfrmPolicyAdd(p)
+	}
+	const never = nl.XFRM_INF
+	family := uint16(nl.GetIPFamily(p.Dst.IP))
+	bits, _ := p.Dst.Mask.Size()
+	info := nl.XfrmUserpolicyInfo{
+		Dir: uint8(p.Dir), Priority: uint32(p.Priority), Action: uint8(p.Action), Flags: policyICMP,
+		Sel: nl.XfrmSelector{Family: family, PrefixlenD: uint8(bits), Proto: uint8(p.Proto), Sport: nl.Swap16(uint16(p.SrcPort)), SportMask: 0xffff},
+		Lft: nl.XfrmLifetimeCfg{SoftByteLimit: never, HardByteLimit: never, SoftPacketLimit: never, HardPacketLimit: never},
+	}
+	info.Sel.Daddr.FromIP(p.Dst.IP)
+	template := nl.XfrmUserTmpl{Family: family, XfrmId: nl.XfrmId{Proto: unix.IPPROTO_ESP}, Reqid: uint32(x.reqid)}
+	req := nl.NewNetlinkRequest(nl.XFRM_MSG_NEWPOLICY, unix.NLM_F_ACK)
+	req.AddData(&info)
+	req.AddData(nl.NewRtAttr(nl.XFRMA_TMPL, template.Serialize()))
+	return x.ns.Do(func() error {
+		_, err := req.Execute(unix.NETLINK_XFRM, 0)
+		return err
+	})
 }
 
 func (x conn) state(s encryption.IPsecState) *vnl.XfrmState {
@@ -283,12 +317,15 @@ func (x conn) ours(p vnl.XfrmPolicy) (encryption.IPsecPolicy, bool) {
 	if len(p.Tmpls) != 1 || uint32(p.Tmpls[0].Reqid) != uint32(x.reqid) {
 		return encryption.IPsecPolicy{}, false
 	}
-	peer, direction := p.Dst, encryption.Outward
-	if p.Dir == vnl.XFRM_DIR_IN {
+	peer, port, direction := p.Dst, p.DstPort, encryption.Outward
+	switch {
+	case p.Dir == vnl.XFRM_DIR_IN:
 		peer, direction = p.Src, encryption.Inward
+	case p.Action == vnl.XFRM_POLICY_BLOCK:
+		port, direction = p.SrcPort, encryption.Backward
 	}
 	address, ok := netns.Prefix(peer)
-	return encryption.IPsecPolicy{Peer: address.Addr(), Port: uint16(p.DstPort), Direction: direction}, ok
+	return encryption.IPsecPolicy{Peer: address.Addr(), Port: uint16(port), Direction: direction}, ok
 }
 
 // SourceTo returns the source address of the route to a peer.
@@ -319,11 +356,6 @@ func missing(err error) bool {
 //		chain input  { type filter hook input priority raw;  udp dport 6784 ip saddr @peers4 meta ipsec missing counter drop; ... }
 //		chain output { type filter hook output priority raw; udp dport 6784 ip daddr @peers4 rt ipsec missing counter drop; ... }
 //	}
-//
-// The chain output also drops the ICMP errors about a peer's VXLAN packets. A closed port or a firewall refuses a packet after it has been
-// decrypted, and the error would quote it in clear:
-//
-//	icmp type destination-unreachable @th,136,8 17 @th,240,16 6784 ip daddr @peers4 counter drop
 func Table(bridge string) nft.Table { return nft.Table{Family: nft.FamilyInet, Name: bridge + "-esp"} }
 
 // NFT_META_SECPATH and NFT_RT_XFRM (include/uapi/linux/netfilter/nf_tables.h).
@@ -379,25 +411,5 @@ func (k *Kernel) table(port uint16, peers []netip.Addr) *nft.Batch {
 	}
 	chain("input", nft.Input, nft.Meta(metaSecpath, nft.R0))
 	chain("output", nft.Output, nft.Expr{&expr.Rt{Key: rtXfrm, Register: nft.R0}})
-	for _, ip := range nft.IPs {
-		b.Rule("output", refusal(ip, port), nft.Network(ip.Dest, ip.Size, nft.R0), nft.InSet("peers"+ip.Suffix, nft.R0), nft.Count(), nft.Drop())
-	}
 	return b
-}
-
-// refusal matches the ICMP error "destination unreachable" about a UDP packet to a port (RFC 792, RFC 4443). That packet must have neither
-// options nor extension headers, as those of a VXLAN device.
-func refusal(ip nft.IP, port uint16) nft.Expr {
-	const quote = 8 // offset of the packet in the error
-	v := map[nft.IP]struct {
-		icmp, unreachable byte
-		protocol, udp     uint32 // offsets in the packet
-	}{
-		nft.IPv4: {unix.IPPROTO_ICMP, 3, 9, 20},
-		nft.IPv6: {unix.IPPROTO_ICMPV6, 1, 6, 40},
-	}[ip]
-	has := func(offset uint32, data ...byte) nft.Expr {
-		return nft.Seq(nft.Transport(offset, uint32(len(data)), nft.R0), nft.Is(nft.R0, data...))
-	}
-	return nft.Seq(ip.Match(), nft.Proto(v.icmp), has(0, v.unreachable), has(quote+v.protocol, unix.IPPROTO_UDP), has(quote+v.udp+2, nft.U16(port)...))
 }

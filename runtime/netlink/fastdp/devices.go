@@ -272,7 +272,7 @@ func (d *Devices) RemoveFast() {
 	d.removeFast()
 }
 
-// removeFast removes the keys first, so that the packets that the kernel has decrypted and queued meet the rules of xfrm.Table. Rules and
+// removeFast removes the keys first, so that no decrypted packet is still queued at the end; see encryption.Backward. Rules and
 // policies go last, because they must outlive what they protect.
 func (d *Devices) removeFast() {
 	_ = d.RemoveIPsecKeys() // RemoveIPsec tries again, and reports a failure
