@@ -133,7 +133,7 @@ func TestEncryptedFastdp(t *testing.T) {
 			d.travelIn(t, "ESP", func(c crossed) int { return c.esp })
 			must(t, lab.Eventually(timeout, func() error { // a slow guest makes two handshakes, and accepts the keys of both
 				if states, policies := d.a.left(); states < 2 || states > 3 || policies != 3 {
-					return fmt.Errorf("host1 has %d states and %d policies, want 2 or 3, and 2", states, policies)
+					return fmt.Errorf("host1 has %d states and %d policies, want 2 or 3, and 3", states, policies)
 				}
 				return nil
 			}))
