@@ -29,7 +29,7 @@ func boot(ctx context.Context, o options, share, command string) error {
 			return err
 		}
 	}
-	cmd, err := kernelGuest(ctx, o, share)
+	cmd, err := kernelGuest(o, share)
 	if err != nil {
 		return err
 	}
@@ -67,16 +67,16 @@ func runGuest(ctx context.Context, cmd *exec.Cmd, w *watcher, timeout time.Durat
 
 // kernelGuest returns the command that boots the guest. User Mode Linux uses the machine's root file system, and runs init.sh from the
 // shared directory as init. A kernel panic ends it.
-func kernelGuest(ctx context.Context, o options, share string) (*exec.Cmd, error) {
-	if o.kernel != "debian" {
+func kernelGuest(o options, share string) (*exec.Cmd, error) {
+	if info, err := os.Stat(o.kernel); err != nil || !info.IsDir() {
 		return exec.Command(o.kernel, "mem="+o.memory, "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "seccomp=auto",
 			"init="+filepath.Join(share, "init"), "share="+share, "uml_dir="+share, "quiet", "con=null", "con0=null,fd:1", "panic=-1"), nil
 	}
-	d, err := fetchDebian(ctx, o.cache)
+	d, err := findDebian(o.kernel)
 	if err != nil {
 		return nil, err
 	}
-	return d.guest(ctx, o, share)
+	return d.guest(o, share)
 }
 
 // explain returns an error that describes how a guest ended, or nil if its command succeeded.

@@ -19,7 +19,7 @@ mkdir -p /dev/pts /dev/shm /lib/modules
 mount -t devpts devpts /dev/pts
 if [ -n "${modules:-}" ]; then
   mount --bind "$modules" /lib/modules
-  modprobe tun
+  modprobe -qa tun aesni_intel ghash_clmulni_intel # no udev loads the ciphers for this processor
 fi
 for dir in /dev/shm /run; do mount -t tmpfs tmpfs "$dir"; done
 mount --move /media "$share"

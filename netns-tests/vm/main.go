@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"time"
 
@@ -16,7 +15,7 @@ import (
 // options holds the command-line flags.
 type options struct {
 	kernel  string
-	cache   string
+	count   bool
 	memory  string
 	timeout time.Duration
 	silence time.Duration
@@ -28,8 +27,8 @@ func main() {
 		return // and the kernel panics, which ends the guest
 	}
 	o := options{}
-	flag.StringVar(&o.kernel, "kernel", "", "the path of a User Mode Linux, or debian for Debian's kernel in QEMU, which is ten times slower")
-	flag.StringVar(&o.cache, "cache", "bin/vm", "where a kernel of Debian's is kept")
+	flag.StringVar(&o.kernel, "kernel", "", "the path of a User Mode Linux, or the directory of a Debian kernel for QEMU, which is ten times slower")
+	flag.BoolVar(&o.count, "count", false, "give a Debian kernel one processor, and a clock that counts an instruction as a nanosecond")
 	flag.StringVar(&o.memory, "mem", "2G", "memory of the guest")
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "how long the guest may take")
 	flag.DurationVar(&o.silence, "silence", 6*time.Minute, "how long the guest may write nothing; tests wait four minutes for new keys")
@@ -64,14 +63,4 @@ func run(ctx context.Context, o options, args []string) error {
 	}
 	defer os.RemoveAll(share)
 	return boot(ctx, o, share, command)
-}
-
-func build(ctx context.Context, args ...string) error {
-	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // static, so independent of the guest's libraries
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("go %v: %w", args, err)
-	}
-	return nil
 }
