@@ -137,9 +137,14 @@ user)
 kernel)
   needsRoot "guests"
   "$GO" test -c -vet=off -tags vm -o "$TEST_DIR/" ./netns-tests/vm/guest ./internal/migrate || exit
-  (guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" && exit $code) &
+  (guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" -test.skip='^TestOffload$' && exit $code) &
   guest netns-tests "$NETNS_TESTS" "${flags[@]}"
   guest internal/migrate "$TEST_DIR/migrate.test" "${flags[@]}"
+  if [[ TestOffload =~ $pattern ]]; then # on a kernel with modules, which the daemons may not load, as under their unit
+    kernel=$(scripts/debian-kernel.sh stable) || exit
+    events netns-tests/vm/guest "$TEST_DIR/vm" -kernel "$kernel" env WEAVE_BIN="$WEAVE_BIN" setpriv --bounding-set=-sys_module \
+      "$TEST_DIR/guest.test" "${flags[@]}" -test.run='^TestOffload$'
+  fi
   wait $! || code=1
   ;;
 kube)

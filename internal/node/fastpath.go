@@ -62,6 +62,9 @@ func (n *node) openFast(_ context.Context, p *part) error {
 	if n.cfg.FastEncryption != config.EncryptWireGuard {
 		support = n.bridge.IPsecSupport()
 	}
+	if !n.cfg.NoESPOffload {
+		n.bridge.OffloadESP()
+	}
 	f.Encryption = manager.New(n.bridge, support, uint16(n.cfg.Port+1), n.cfg.Host, f.Log)
 	f.UseWireGuard(device, noDevice)
 	if !n.sessions.Sealed() {

@@ -203,6 +203,10 @@ func trafficOptions(cfg *config.Config) optionGroup {
 			read: into(&cfg.FastEncryption, config.CheckEncryption),
 		},
 		{
+			flag: &cli.BoolFlag{Name: "no-esp-offload", Usage: "do not load the kernel modules that speed up IPsec"},
+			read: into(&cfg.NoESPOffload),
+		},
+		{
 			flag: &cli.StringFlag{Name: "tap", Usage: "`type` of TAP device: kernel, water (no offloads) or auto", Value: "auto"},
 			read: checked(&cfg.Tap, oneOf("auto", "kernel", "water"), "auto, kernel or water"),
 		},

@@ -58,7 +58,7 @@ func TestResumeKeepsEveryOption(t *testing.T) {
 	all := []string{
 		"--name=8a:3e:3e:3e:3e:3e", "--nickname=n", "--host=192.0.2.1", "--advertise-address=192.0.2.9", "--advertise-address=192.0.2.8:1",
 		"--trusted-subnets=192.0.2.0/24,10.0.0.0/8", "--no-discovery", "--conn-limit=0", "--cipher=chacha20", "--mtu=auto",
-		"--no-flow-cache", "--fastdp-encryption=ipsec", "--tap=water", "--queues=2", "--ipalloc-range=10.2.0.0/16",
+		"--no-flow-cache", "--fastdp-encryption=ipsec", "--no-esp-offload", "--tap=water", "--queues=2", "--ipalloc-range=10.2.0.0/16",
 		"--ipalloc-default-subnet=10.2.1.0/24", "--ipalloc-init=seed=8a:3e:3e:3e:3e:3e,::2", "--ipalloc-range-v6=fd00:1::/64", "--reclaim-after=1h",
 		"--dns-domain=a.b", "--dns-ttl=7", "--dns-listen-address=192.0.2.1:54", "--dns-upstream=192.0.2.53", "--dns-fallback-timeout=1s",
 		"--resolv-conf=/dev/null", "--runtime=docker,podman", "--docker-api=unix:///d", "--podman-api=unix:///p", "--allow-spoof", "--allow-capture",

@@ -89,6 +89,7 @@ type Config struct {
 	AutoMTU        bool           // use the largest MTU that all paths carry; see internal/node/links
 	NoFast         bool           // no kernel path: frames go through user space only
 	NoFlowCache    bool           // every frame crosses the bridge
+	NoESPOffload   bool           // do not load the kernel's segmentation offload for IPsec
 	FastEncryption string         // encryption of the kernel path; see EncryptAuto
 	Cipher         string         // cipher of data messages; see CipherAuto
 	Tap            string         // type of TAP device, see tun.ParseBackend; empty: the best available

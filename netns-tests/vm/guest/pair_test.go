@@ -51,17 +51,24 @@ type pair struct {
 	wire *wire
 }
 
-// eachFamily runs a test over an IPv4 underlay and an IPv6 one.
+// eachFamily runs a test over an IPv4 underlay and an IPv6 one. It repeats both with GRO, where ESP's offload decrypts a packet before the
+// packet filter sees it.
 func eachFamily(t *testing.T, test func(*testing.T, *pair)) {
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) { test(t, newPair(t, v6)) })
+		t.Run(name+" with GRO", func(t *testing.T) { test(t, newPairOn(t, v6, lab.Config{Hosts: 3, Plain: true})) })
 	}
 }
 
 func newPair(t *testing.T, v6 bool) *pair {
 	t.Helper()
+	return newPairOn(t, v6, lab.Config{Hosts: 3})
+}
+
+func newPairOn(t *testing.T, v6 bool, cfg lab.Config) *pair {
+	t.Helper()
 	must(t, lab.Available())
-	l, err := lab.New(lab.Config{Hosts: 3})
+	l, err := lab.New(cfg)
 	must(t, err)
 	t.Cleanup(func() { must(t, l.Close()) })
 	p := &pair{lab: l, a: newEnd(t, l.Hosts[0], l.Hosts[1], v6), b: newEnd(t, l.Hosts[1], l.Hosts[0], v6)}

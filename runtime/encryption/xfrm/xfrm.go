@@ -42,10 +42,11 @@ type Kernel struct {
 	bridge string // identifies the daemon
 	log    *slog.Logger
 
-	mu     sync.Mutex // serializes changes and guards the fields below
-	port   uint16
-	peers  []netip.Addr // sorted addresses in the nftables table; nil until it is first written
-	warned bool         // a failure to write the table has been logged
+	mu       sync.Mutex // serializes changes and guards the fields below
+	port     uint16
+	peers    []netip.Addr // sorted addresses in the nftables table; nil until it is first written
+	warned   bool         // a failure to write the table has been logged
+	unloaded [2]bool      // the offload for IPv4 and IPv6 is wanted, and has not been asked for
 }
 
 // New returns the Kernel of the daemon that owns a bridge. It changes nothing.
@@ -127,6 +128,7 @@ func (k *Kernel) apply(port uint16, want []encryption.IPsec) (failed []netip.Add
 		all = append(all, p.Peer)
 	}
 	k.guardIPsec(port, all)
+	k.offload(peers)
 	failed, err = x.perform(encryption.PlanIPsec(port, want, seen), port)
 	k.guardIPsec(port, append(peers, failed...))
 	return failed, err
@@ -246,20 +248,26 @@ func (x conn) addPolicy(p *vnl.XfrmPolicy) error {
 	if p.Action != vnl.XFRM_POLICY_BLOCK {
 		return x.XfrmPolicyAdd(p)
 	}
-	const never = nl.XFRM_INF
 	family := uint16(nl.GetIPFamily(p.Dst.IP))
 	bits, _ := p.Dst.Mask.Size()
 	info := nl.XfrmUserpolicyInfo{
 		Dir: uint8(p.Dir), Priority: uint32(p.Priority), Action: uint8(p.Action), Flags: policyICMP,
 		Sel: nl.XfrmSelector{Family: family, PrefixlenD: uint8(bits), Proto: uint8(p.Proto), Sport: nl.Swap16(uint16(p.SrcPort)), SportMask: 0xffff},
-		Lft: nl.XfrmLifetimeCfg{SoftByteLimit: never, HardByteLimit: never, SoftPacketLimit: never, HardPacketLimit: never},
+		Lft: unlimited,
 	}
 	info.Sel.Daddr.FromIP(p.Dst.IP)
 	template := nl.XfrmUserTmpl{Family: family, XfrmId: nl.XfrmId{Proto: unix.IPPROTO_ESP}, Reqid: uint32(x.reqid)}
-	req := nl.NewNetlinkRequest(nl.XFRM_MSG_NEWPOLICY, unix.NLM_F_ACK)
-	req.AddData(&info)
-	req.AddData(nl.NewRtAttr(nl.XFRMA_TMPL, template.Serialize()))
-	return x.ns.Do(func() error {
+	return request(x.ns, nl.XFRM_MSG_NEWPOLICY, &info, nl.NewRtAttr(nl.XFRMA_TMPL, template.Serialize()))
+}
+
+// unlimited is the lifetime of a policy or state that does not expire.
+var unlimited = nl.XfrmLifetimeCfg{SoftByteLimit: nl.XFRM_INF, HardByteLimit: nl.XFRM_INF, SoftPacketLimit: nl.XFRM_INF, HardPacketLimit: nl.XFRM_INF}
+
+// request sends a message that the library cannot build.
+func request(ns *netns.NS, kind int, parts ...nl.NetlinkRequestData) error {
+	req := nl.NewNetlinkRequest(kind, unix.NLM_F_ACK)
+	req.Data = parts
+	return ns.Do(func() error {
 		_, err := req.Execute(unix.NETLINK_XFRM, 0)
 		return err
 	})

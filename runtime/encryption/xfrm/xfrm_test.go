@@ -78,3 +78,15 @@ func kernel(t *testing.T) *Kernel {
 	t.Cleanup(ns.Close)
 	return New(ns, "weave", slog.New(slog.NewTextHandler(t.Output(), nil)))
 }
+
+// The offload is loaded only on kernels that checksum VXLAN before they encrypt it.
+func TestOffloadsVXLAN(t *testing.T) {
+	for version, want := range map[[3]uint32]bool{
+		{4, 18, 0}: false, {5, 15, 255}: false, {6, 1, 148}: false, {6, 1, 149}: true, {6, 6, 102}: false, {6, 6, 103}: true, {6, 8, 12}: false,
+		{6, 12, 0}: false, {6, 12, 43}: true, {6, 16, 0}: false, {6, 17, 0}: true, {7, 0, 0}: true,
+	} {
+		if got := offloadsVXLAN(version[0], version[1], version[2]); got != want {
+			t.Errorf("Linux %v: %v, want %v", version, got, want)
+		}
+	}
+}
