@@ -89,6 +89,8 @@ func withQueue(commit func(queue nft.Expr) error) error {
 func queueRules(queue nft.Expr) *nft.Batch {
 	b := table.Batch()
 	b.AddBaseChain("output", nft.Hook{Num: nft.Output, Priority: nft.PriorityRaw - 10})
+	// Every packet of the container passes this chain, and most are TCP for other ports.
+	b.Rule("output", nft.Proto(unix.IPPROTO_TCP), nft.Transport(2, 2, nft.R0), nft.IsNot(nft.R0, nft.U16(port)...), nft.Accept())
 	b.Rule("output", marked(markOwn), nft.Proto(unix.IPPROTO_UDP), nft.NoTrack()) // or an answer would clash with a translated query
 	b.Rule("output", marked(markOwn), nft.Accept())
 	b.Rule("output", marked(markDiverted), nft.Accept()) // a packet that waits while Listen adds hooks passes this one again
