@@ -10,7 +10,7 @@ VERSION :=
 MODULE := $(shell $(GO) list -m)
 LDFLAGS := -s -w $(if $(VERSION),-X $(MODULE)/internal/api.Version=$(VERSION))
 
-.PHONY: all build install uninstall packages image plugin demo pictures test lint bench sim soak fuzz clean help
+.PHONY: all build install uninstall packages image plugin demo pictures test lint bench bench-counted sim soak fuzz clean help
 
 all: build
 
@@ -55,6 +55,9 @@ bench: build ## weave beside other tunnels; writes docs/benchmarks.md, or takes 
 	-CGO_ENABLED=0 $(GO) build -C bench/nebula -o $(CURDIR)/bin/bench/ github.com/slackhq/nebula/cmd/nebula github.com/slackhq/nebula/cmd/nebula-cert
 	WEAVE_BIN=$(BIN) bin/bench/bench $(or $(BENCH),-write docs/benchmarks.md)
 
+bench-counted: build ## the encrypted kernel paths, by instructions in QEMU (KERNEL=stable, 6.12 or testing)
+	@GO=$(GO) WEAVE_BIN=$(BIN) scripts/bench-counted.sh $(or $(KERNEL),6.12)
+
 sim: ## 10 to 1,000 simulated peers, some ten minutes; writes docs/benchmarks.md (SIM="-peers 3000": more than an hour)
 	$(GO) run ./internal/sim/report -write docs/benchmarks.md $(SIM)
 
@@ -69,4 +72,4 @@ clean: ## what make made
 	rm -rf bin dist
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

@@ -112,12 +112,13 @@ func TestTargets(t *testing.T) {
 	r := result{underlay: underlay{name: "N1500", about: "x"}, contenders: []*contender{
 		stand("vxlan", map[string][]float64{"tcp1": {4}, "udp64.noloss": {200}}),
 		stand("wireguard-go", map[string][]float64{"tcp1": {1, 1, 9}, "p50": {100}, "p99": {400}, "udp64.noloss": {40}}),
+		stand("weave-ipsec", map[string][]float64{"tcp1": {2, 2.4, 9}}),
 		stand("nebula", map[string][]float64{"udp64.noloss": {50}, "p99": {200}}),
 		stand("weave", map[string][]float64{"tcp1": {3}, "p50": {70}, "p99": {150}, "udp64.noloss": {60}, "idle": {19}}),
 	}}
 	text := renderTargets([]result{r})
 	for _, want := range []string{
-		"| TCP one stream | N1500 | ≥ 3.5 × the best peer, wireguard-go | 3.00 | no |",
+		"| IPsec, one stream | N1500 | ≥ 1 × weave | 0.80 | no |",
 		"| TCP one stream | N1500 | ≥ 0.7 × vxlan | 0.75 | yes |",
 		"| request/response p50 | N1500 | ≤ 0.6 × wireguard-go | 0.70 | no |",
 		"| UDP 64 B without loss | N1500 | ≥ 1 × the best peer, nebula | 1.20 | yes |",

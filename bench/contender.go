@@ -50,7 +50,11 @@ func entries(also map[string]string) []entry {
 			asked: true, joinUser: slirp,
 		},
 		{name: "pasta", title: "pasta, published port", needs: []string{"pasta"}, hint: debian + "passt", asked: true, joinUser: pasta},
-		weaveFast(), weaveQueues(2), weaveQueues(4),
+		weaveKernel("weave-fastdp", "weave fastdp (clear)", vxlanOverhead),
+		weaveKernel("weave-ipsec", "weave fastdp (IPsec)", espOverhead, "--password=word", "--fastdp-encryption=ipsec"),
+		weaveKernel("weave-ipsec-plain", "weave fastdp (IPsec, no offload)", espOverhead, "--password=word", "--fastdp-encryption=ipsec", "--no-esp-offload"),
+		weaveKernel("weave-wireguard", "weave fastdp (WireGuard)", wireGuardOverhead, "--password=word", "--fastdp-encryption=wireguard"),
+		weaveWith("weave-chacha20", "--cipher=chacha20"), weaveWith("weave-queues2", "--queues=2"), weaveWith("weave-queues4", "--queues=4"),
 	}
 	all = append(all, dockers()...)
 	for _, label := range slices.Sorted(maps.Keys(also)) {

@@ -20,7 +20,9 @@ const bestPeer = "best peer"
 
 func targets() []target {
 	all := []target{
-		{"TCP one stream", "N1500", "tcp1", false, 3.5, bestPeer, ""},
+		{"IPsec, one stream", "N1500", "tcp1", false, 1, "weave", "weave-ipsec"},
+		{"without root, request/response beside a stream, p50", "N1500", "beside", true, 1.2, "weave", "weave-user"},
+		{"request/response p99", "N1500", "p99", true, 1, "fastd", ""},
 		{"TCP one stream", "N1500", "tcp1", false, 0.7, "vxlan", ""},
 	}
 	for _, w := range []struct {

@@ -12,6 +12,9 @@ import (
 // smaller value, weave would cut super-frames into smaller segments than their sender asked for.
 const weaveOverhead = 90
 
+// The overheads of VXLAN in ESP, with its padding, and of VXLAN in WireGuard.
+const espOverhead, wireGuardOverhead = 84, 110
+
 // weaveEntry returns weave on the user-space path. It has no password, but its traffic is still encrypted. An empty binary means the one
 // under test. options are passed to launch.
 func weaveEntry(label, binary string, options ...string) entry {
@@ -49,20 +52,20 @@ func weaveEntry(label, binary string, options ...string) entry {
 	}
 }
 
-// weaveQueues returns weave with n workers per direction, regardless of the number of processors.
-func weaveQueues(n int) entry {
-	e := weaveEntry(fmt.Sprintf("weave-queues%d", n), "", "--queues", fmt.Sprint(n))
+// weaveWith returns weave on the user-space path with options, to be measured if it is named.
+func weaveWith(name string, options ...string) entry {
+	e := weaveEntry(name, "", options...)
 	e.asked = true
 	return e
 }
 
-// weaveFast returns weave on the unencrypted kernel path.
-func weaveFast() entry {
+// weaveKernel returns weave on the kernel path, whose headers take overhead bytes. options are passed to launch.
+func weaveKernel(name, title string, overhead int, options ...string) entry {
 	return entry{
-		name: "weave-fastdp", title: "weave fastdp (clear)", asked: true,
+		name: name, title: title, asked: true,
 		join: func(c *contender) error {
 			for i, h := range c.lab.Hosts {
-				args := []string{"--mtu", fmt.Sprint(c.mtu - vxlanOverhead)}
+				args := append([]string{"--mtu", fmt.Sprint(c.mtu - overhead)}, options...)
 				if i > 0 {
 					args = append(args, c.lab.Hosts[0].IP)
 				}
