@@ -95,5 +95,5 @@ func kernelPath(s *netlink.Scratch) []Finding {
 		}
 		return append(fine(pathTopic, f.topic+" encrypts it"), rules...)
 	}
-	return append(warning(pathTopic, "encrypted traffic goes through user space: "+strings.Join(reasons, "; ")+". Load one of them for more speed"), rules...)
+	return append(warning(pathTopic, "encrypted traffic goes through user space: "+strings.Join(reasons, "; ")+". It then stops while the daemon is down: load one of them"), rules...)
 }
