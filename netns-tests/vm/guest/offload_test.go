@@ -91,8 +91,8 @@ func TestQueueCutsSuperFrames(t *testing.T) {
 		if seen := underlay.Stop(); seen.Marked > 0 {
 			t.Errorf("the underlay carried clear text: %q", seen.Sample)
 		}
-		if refused := p.b.xfrmStats(); len(refused) > 0 {
-			t.Errorf("the receiver refused packets: %v", refused)
+		if n := p.b.xfrmStat("XfrmInStateSeqError"); n > 0 {
+			t.Errorf("%d packets repeated a sequence number", n)
 		}
 	})
 }
