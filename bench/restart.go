@@ -98,14 +98,19 @@ const longestSuffix = "/longest"
 
 func restartKey(build, way, title string) string { return build + "/" + way + "/" + title }
 
-func renderRestarts(f figures) string {
+// buildsOf returns the builds that the keys of f begin with, sorted.
+func buildsOf(f figures) []string {
 	builds := map[string]bool{}
 	for key := range f {
 		build, _, _ := strings.Cut(key, "/")
 		builds[build] = true
 	}
+	return slices.Sorted(maps.Keys(builds))
+}
+
+func renderRestarts(f figures) string {
 	head, rule, rows := "| traffic |", "|---|", make([]string, len(restartCases()))
-	for _, build := range slices.Sorted(maps.Keys(builds)) {
+	for _, build := range buildsOf(f) {
 		for _, way := range restartWays {
 			head, rule = head+" "+build+", "+way+" |", rule+"--:|"
 			for i, c := range restartCases() {

@@ -57,6 +57,7 @@ func underlays() []underlay {
 		{name: "idlepeers", about: "anonymous memory of a daemon with 2, 12 and 32 connected peers, through user space", special: idlePeers, takes: idlePeersTime, show: renderIdlePeers},
 		{name: "idlecpu", about: "processor time of daemons that have nothing to carry", special: idleCPU, takes: idleCPUTime, show: renderIdleCPU, asked: true},
 		{name: "restart", about: "the longest gap in a stream of pings through user space while a daemon restarts", special: restarts, takes: restartTime, show: renderRestarts, asked: true},
+		{name: "containers", about: "a restart of a daemon with 5, 200 and 1,000 containers", special: crowdedRestarts, takes: crowdedTime, show: renderCrowded, asked: true},
 	}
 }
 

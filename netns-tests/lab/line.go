@@ -1,10 +1,16 @@
 package lab
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path/filepath"
 	"slices"
-	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -30,6 +36,7 @@ type LineConfig struct {
 // lineDaemon is the daemon of one host of a Line.
 type lineDaemon struct {
 	port   int
+	runDir string
 	weave  func(args ...string) Result
 	launch func(args ...string) Result
 	pids   func() []int
@@ -53,14 +60,14 @@ func (l *Line) start(cfg LineConfig) error {
 	}
 	for _, h := range l.Hosts {
 		h.Bin = cfg.Bin
-		d := lineDaemon{port: 6783, weave: h.Weave, pids: h.PIDs}
+		d := lineDaemon{port: 6783, runDir: h.RunDir, weave: h.Weave, pids: h.PIDs}
 		d.launch = func(args ...string) Result { return h.Weave(append([]string{"launch", "--no-fastdp"}, args...)...) }
 		if cfg.User {
 			u, err := h.NewUser()
 			if err != nil {
 				return err
 			}
-			d = lineDaemon{port: u.port, weave: u.Weave, launch: u.Launch, pids: u.Daemons}
+			d = lineDaemon{port: u.port, runDir: u.RunDir(), weave: u.Weave, launch: u.Launch, pids: u.Daemons}
 		}
 		l.daemons = append(l.daemons, d)
 	}
@@ -83,36 +90,74 @@ func (l *Line) start(cfg LineConfig) error {
 	return err
 }
 
-// attach attaches a new container on the host with index i.
-func (l *Line) attach(i int, addr string) (*NS, error) {
+// container creates a container on the host with index i, and returns it with its process.
+func (l *Line) container(i int) (ns *NS, pid int, err error) {
 	h := l.Hosts[i]
 	if len(h.users) > 0 {
 		b, err := h.users[0].NewBox()
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		return b.NS, failure(b.User.Weave("attach", addr+"/24", strconv.Itoa(b.PID)))
+		return b.NS, b.PID, nil
 	}
 	c, err := h.NewContainer()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	return c.NS, failure(h.Weave("attach", addr+"/24", c.Name))
+	return c.NS, c.PID, nil
 }
 
-// Restart restarts the daemon of a host, counted from 1, and returns the Gap between the containers. A crash kills the daemon and leaves
-// the rest to its supervisor. Otherwise the daemon is stopped and launched, as for an upgrade.
+// attach attaches a new container on the host with index i. It uses the namespace's name, which for a user's container is its PID.
+func (l *Line) attach(i int, addr string) (*NS, error) {
+	ns, _, err := l.container(i)
+	if err != nil {
+		return nil, err
+	}
+	return ns, failure(l.daemons[i].weave("attach", addr+"/24", ns.Name))
+}
+
+// Start starts a container on a host, counted from 1, and returns it with its address. It reports the container as Podman's hook does, so
+// the container gets a name, a guard and the interception of its queries.
+func (l *Line) Start(host int, name string) (ns *NS, addr string, err error) {
+	ns, pid, err := l.container(host - 1)
+	if err != nil {
+		return nil, "", err
+	}
+	request := fmt.Sprintf(`{"Engine": "podman", "Name": %q, "State": {"id": "%064x", "pid": %d},
+		"Config": {"process": {"env": ["WEAVE_CIDR=net:default"]}, "linux": {"namespaces": [{"type": "network"}]}}}`, name, pid, pid)
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		return net.Dial("unix", filepath.Join(l.daemons[host-1].runDir, "weave-api.sock"))
+	}
+	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: commandLimit}
+	response, err := client.Post("http://weave/hook", "application/json", strings.NewReader(request))
+	if err != nil {
+		return nil, "", err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	var reply struct{ Addresses []string }
+	if err != nil || json.Unmarshal(text, &reply) != nil || len(reply.Addresses) == 0 {
+		return nil, "", errors.Join(fmt.Errorf("start %s: %s: %s", name, response.Status, text), err)
+	}
+	return ns, reply.Addresses[0], nil
+}
+
+// Restart calls Relaunch, and returns the Gap between the containers.
 func (l *Line) Restart(host int, crash bool, calm time.Duration) (time.Duration, error) {
+	return l.from.Gap(lineEnd, calm, time.Minute, func() error { return l.Relaunch(host, crash) })
+}
+
+// Relaunch restarts the daemon of a host, counted from 1. A crash kills the daemon and leaves the rest to its supervisor. Otherwise the
+// daemon is stopped and launched, as for an upgrade.
+func (l *Line) Relaunch(host int, crash bool) error {
 	d := l.daemons[host-1]
-	return l.from.Gap(lineEnd, calm, time.Minute, func() error {
-		if crash {
-			return d.kill()
-		}
-		if err := failure(d.weave("stop")); err != nil {
-			return err
-		}
-		return failure(d.launch(append([]string{"--resume"}, l.again...)...))
-	})
+	if crash {
+		return d.kill()
+	}
+	if err := failure(d.weave("stop")); err != nil {
+		return err
+	}
+	return failure(d.launch(append([]string{"--resume"}, l.again...)...))
 }
 
 func (d lineDaemon) kill() error {
