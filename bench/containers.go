@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -38,16 +39,17 @@ type crowded struct {
 // crowdedRestarts measures restarts of a daemon with many containers, in seconds. It covers weave and the builds of -also.
 func crowdedRestarts(p *plan) (figures, error) {
 	got := figures{}
+	var errs []error
 	for _, daemon := range crowdedDaemons {
 		if err := restartDaemons(p, daemon, got); err != nil {
-			return got, fmt.Errorf("%s daemon: %w", daemon, err)
+			errs = append(errs, fmt.Errorf("%s daemon: %w", daemon, err))
 		}
 	}
-	return got, nil
+	return got, errors.Join(errs...)
 }
 
-// restartDaemons adds the medians for one kind of daemon to got. The builds take turns.
-func restartDaemons(p *plan, daemon string, got figures) error {
+// restartDaemons adds the medians for one kind of daemon to got. The builds take turns, and one that fails drops out.
+func restartDaemons(p *plan, daemon string, got figures) (failed error) {
 	builds := map[string]string{"weave": ""}
 	maps.Copy(builds, p.also)
 	var subjects []*crowded
@@ -70,7 +72,7 @@ func restartDaemons(p *plan, daemon string, got figures) error {
 		all := map[string][]float64{}
 		for _, s := range subjects {
 			if err := s.fill(size); err != nil {
-				return err
+				return errors.Join(failed, err)
 			}
 		}
 		for round := range p.rounds {
@@ -78,7 +80,9 @@ func restartDaemons(p *plan, daemon string, got figures) error {
 				for _, s := range rotated(subjects, round) {
 					one, err := s.restart(crash)
 					if err != nil {
-						return fmt.Errorf("%s, %d containers: %w", s.build, size, err)
+						failed = errors.Join(failed, fmt.Errorf("%s, %d containers: %w", s.build, size, err))
+						subjects = slices.DeleteFunc(subjects, func(other *crowded) bool { return other == s })
+						continue
 					}
 					for figure, v := range one {
 						key := crowdedKey(s.build, daemon, size, figure)
@@ -92,7 +96,7 @@ func restartDaemons(p *plan, daemon string, got figures) error {
 			got[key] = median(values)
 		}
 	}
-	return nil
+	return failed
 }
 
 // fill starts containers until there are size.

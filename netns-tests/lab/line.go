@@ -1,7 +1,9 @@
 package lab
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,6 +42,7 @@ type lineDaemon struct {
 	weave  func(args ...string) Result
 	launch func(args ...string) Result
 	pids   func() []int
+	box    *Box // a user's first container
 }
 
 const lineEnd = "10.31.0.2" // the address of the last container
@@ -94,10 +97,15 @@ func (l *Line) start(cfg LineConfig) error {
 func (l *Line) container(i int) (ns *NS, pid int, err error) {
 	h := l.Hosts[i]
 	if len(h.users) > 0 {
-		b, err := h.users[0].NewBox()
+		create := h.users[0].NewBox
+		if first := l.daemons[i].box; first != nil {
+			create = first.Sibling
+		}
+		b, err := create()
 		if err != nil {
 			return nil, 0, err
 		}
+		l.daemons[i].box = cmp.Or(l.daemons[i].box, b)
 		return b.NS, b.PID, nil
 	}
 	c, err := h.NewContainer()
@@ -123,8 +131,8 @@ func (l *Line) Start(host int, name string) (ns *NS, addr string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
-	request := fmt.Sprintf(`{"Engine": "podman", "Name": %q, "State": {"id": "%064x", "pid": %d},
-		"Config": {"process": {"env": ["WEAVE_CIDR=net:default"]}, "linux": {"namespaces": [{"type": "network"}]}}}`, name, pid, pid)
+	request := fmt.Sprintf(`{"Engine": "podman", "Name": %q, "State": {"id": "%x", "pid": %d},
+		"Config": {"process": {"env": ["WEAVE_CIDR=net:default"]}, "linux": {"namespaces": [{"type": "network"}]}}}`, name, sha256.Sum256([]byte(name)), pid)
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("unix", filepath.Join(l.daemons[host-1].runDir, "weave-api.sock"))
 	}

@@ -211,13 +211,16 @@ func (b *Box) within() []string {
 }
 
 // NewBox creates a Box that belongs to the user.
-func (u *User) NewBox() (*Box, error) { return u.newBox(nil) }
+func (u *User) NewBox() (*Box, error) { return u.newBox(nil, "-Urn") }
 
 // Nest creates a box inside b, like a nested container.
-func (b *Box) Nest() (*Box, error) { return b.User.newBox(b.within()) }
+func (b *Box) Nest() (*Box, error) { return b.User.newBox(b.within(), "-Urn") }
 
-func (u *User) newBox(within []string) (*Box, error) {
-	b := &Box{User: u, proc: u.Command(context.Background(), append(within, "unshare", "-Urn", "sleep", "infinity")...)}
+// Sibling creates a box in b's user namespace, as a user's engine does with its containers.
+func (b *Box) Sibling() (*Box, error) { return b.User.newBox(b.within(), "-n") }
+
+func (u *User) newBox(within []string, namespaces string) (*Box, error) {
+	b := &Box{User: u, proc: u.Command(context.Background(), append(within, "unshare", namespaces, "sleep", "infinity")...)}
 	if err := u.Host.Start(b.proc); err != nil {
 		return nil, fmt.Errorf("unshare: %w", err)
 	}
