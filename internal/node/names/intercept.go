@@ -56,7 +56,9 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 	if before != nil {
 		<-before
 	}
+	watch := (*queries.Queue).Rewatch
 	if files == nil {
+		watch = (*queries.Queue).Watch
 		if files, err = open(); err != nil {
 			return nil, err
 		}
@@ -66,7 +68,7 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 		queries.Close(files)
 		return nil, err
 	}
-	if err := x.queue.Watch(); err != nil {
+	if err := watch(x.queue); err != nil {
 		l.Log.Debug("cannot watch a container's DNS queue; its queries will block if the daemon stalls", "container", c.Addr(), "err", err)
 	}
 	x.clients = map[streamKey]*stream{}

@@ -19,42 +19,59 @@ const (
 	passTime = 5 * time.Minute
 )
 
-const watchChain = "watch"
+const watchChain, watchSet = "watch", "unread"
+
+// The keys of watchSet.
+const waiting, recent = 1, 2
+
+func key(k uint32) nft.Expr { return nft.Constant(nft.R0, nft.Native32(k)...) }
+
+// watchRules returns the content of watchChain.
+func watchRules() *nft.Batch {
+	b := table.Batch()
+	b.FlushChain(watchChain)
+	b.FlushSet(watchSet)
+	b.Rule(watchChain, marked(markOwn), nft.Proto(unix.IPPROTO_UDP), nft.Transport(0, 2, nft.R0), nft.Is(nft.R0, 0, 0), nft.Goto("read"))
+	b.Rule(watchChain, marked(markOwn), nft.Return())
+	b.Rule(watchChain, marked(markDiverted), nft.Return())
+	for _, query := range matchQueries() {
+		b.Rule(watchChain, query, nft.Unsaved(), key(waiting), nft.InSet(watchSet, nft.R0), key(recent), nft.NotInSet(watchSet, nft.R0), nft.Accept())
+		b.Rule(watchChain, query, nft.Unsaved(), key(waiting), nft.NotInSet(watchSet, nft.R0),
+			key(recent), nft.Change(nft.SetUpdate, watchSet, patience), key(waiting), nft.Change(nft.SetAdd, watchSet, 0))
+	}
+	return b
+}
 
 // Watch makes the kernel let queries pass while this process is stalled, as they do without a reader. It needs Linux 5.4, and must be called
 // before Read.
 func (q *Queue) Watch() error {
-	const set = "unread"
-	const waiting, recent = 1, 2 // its keys
-	key := func(k uint32) nft.Expr { return nft.Constant(nft.R0, nft.Native32(k)...) }
-	rules := table.Batch()
-	rules.FlushChain(watchChain)
-	rules.FlushSet(set)
-	rules.Rule(watchChain, marked(markOwn), nft.Proto(unix.IPPROTO_UDP), nft.Transport(0, 2, nft.R0), nft.Is(nft.R0, 0, 0), nft.Goto("read"))
-	rules.Rule(watchChain, marked(markOwn), nft.Return())
-	rules.Rule(watchChain, marked(markDiverted), nft.Return())
-	for _, query := range matchQueries() {
-		rules.Rule(watchChain, query, nft.Unsaved(), key(waiting), nft.InSet(set, nft.R0), key(recent), nft.NotInSet(set, nft.R0), nft.Accept())
-		rules.Rule(watchChain, query, nft.Unsaved(), key(waiting), nft.NotInSet(set, nft.R0),
-			key(recent), nft.Change(nft.SetUpdate, set, patience), key(waiting), nft.Change(nft.SetAdd, set, 0))
-	}
 	b := table.Batch()
 	b.AddNewChain(watchChain)
-	b.AddSet(nft.Set{Name: set, KeyType: nft.TypeMark, KeyLen: 4, Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Timeout: passTime})
+	b.AddSet(nft.Set{Name: watchSet, KeyType: nft.TypeMark, KeyLen: 4, Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Timeout: passTime})
 	b.AddChain("read")
-	b.Rule("read", nft.Unsaved(), key(waiting), nft.Change(nft.SetDelete, set, 0))
+	b.Rule("read", nft.Unsaved(), key(waiting), nft.Change(nft.SetDelete, watchSet, 0))
 	b.Rule("read", nft.Drop())
 	b.InsertRule("output", 0, "", nft.DestPort(port), nft.Jump(watchChain))
-	b.Append(rules)
+	b.Append(watchRules())
 	err := nft.CommitAs(q.owner, b)
 	if errors.Is(err, unix.ENOENT) {
 		err = q.takeOver(b)
 	}
 	if errors.Is(err, unix.EEXIST) { // an earlier reader has watched
-		err = nft.CommitAs(q.owner, rules)
+		err = nft.CommitAs(q.owner, watchRules())
 	}
 	q.watched = err == nil
 	return err
+}
+
+// Rewatch is like Watch, but is faster if an earlier reader has watched the files. It then avoids a failed transaction, after which the
+// kernel waits some 10 ms.
+func (q *Queue) Rewatch() error {
+	if nft.CommitAs(q.owner, watchRules()) != nil {
+		return q.Watch()
+	}
+	q.watched = true
+	return nil
 }
 
 // takeOver replaces the table of release 0.4.0, whose name keeps a saved ruleset from loading. watch completes the new table.

@@ -68,3 +68,15 @@ func TestWatch(t *testing.T) {
 		}
 	})
 }
+
+// Rewatch watches files whether or not an earlier reader has.
+func TestRewatch(t *testing.T) {
+	t.Parallel()
+	eachFamily(t, func(t *testing.T, _ *netns.NS, first *Queue, files []*os.File, _ netip.AddrPort) {
+		next, err := New(files)
+		must(t, err, first.Rewatch(), first.Unwatch(), next.Rewatch())
+		if !first.watched || !next.watched {
+			t.Errorf("the first reader watches: %v; the next one: %v", first.watched, next.watched)
+		}
+	})
+}
