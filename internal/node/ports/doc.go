@@ -22,8 +22,9 @@
 // A namespace's DNS queries are intercepted as long as one of its ports asks for that. The interception keeps the namespace alive, so Lost
 // ends it when the namespace has lost its name or its last process.
 //
-// A daemon starts in two steps, so that forwarding need not wait for hundreds of namespaces. Open does what forwarding needs, and TakeOver
-// does the rest.
+// A daemon starts in three steps, so that traffic and names need not wait for the repair of hundreds of namespaces. Open does what
+// forwarding needs, StartIntercepting takes the queries, and TakeOver does the rest. Each works on several namespaces at once. Changes wait
+// for them.
 //
 // All methods may be called concurrently. Changes are serialised, and lookups do not wait for them.
 //

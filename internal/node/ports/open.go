@@ -25,8 +25,8 @@ func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	return ps, nil
 }
 
-// TakeOver repairs the interfaces that Open found, if they are Persistent. It enters every namespace, which takes seconds with hundreds of
-// them. It must be called before the first change.
+// TakeOver repairs the interfaces that Open found, if they are Persistent. It enters every namespace, which takes milliseconds for
+// each. It must be called before the first change.
 func (ps *Ports) TakeOver(ctx context.Context) {
 	if !ps.Persistent {
 		return

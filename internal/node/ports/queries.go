@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
 
 // An Interceptor starts to serve a namespace's DNS queries. It may call open for the files of Wiring.Intercept. It and stop may look up
-// ports, but must not change them.
+// ports, but must not change them. Calls for different namespaces may be concurrent.
 type Interceptor func(t runtime.Target, open func() ([]*os.File, error), space Namespace) (stop func(), err error)
 
 // interception is the state of the Interceptor in one namespace. While it runs, it keeps the namespace alive.
@@ -55,10 +58,53 @@ func (ps *Ports) Enter(endpoint string, t runtime.Target) {
 	}
 }
 
-// syncQueries starts or stops the interception of a namespace's queries, as its ports require.
-func (ps *Ports) syncQueries(t runtime.Target) {
-	if ps.intercepted == nil || t.ID.IsZero() {
+// interceptAtOnce limits the interceptions that start in parallel. Most of them wait, for the kernel or for a process that they share.
+const interceptAtOnce = 64
+
+// syncQueries starts or stops the interception of the queries in distinct namespaces, as their ports require.
+func (ps *Ports) syncQueries(spaces ...runtime.Target) {
+	if ps.intercepted == nil {
 		return
+	}
+	var starting errgroup.Group
+	starting.SetLimit(interceptAtOnce)
+	var started []*interception
+	for _, t := range spaces {
+		a, wanted := ps.reviewQueries(t)
+		if !wanted {
+			continue
+		}
+		w, err := ps.openSegment(a.Segment)
+		open := func() ([]*os.File, error) {
+			if err != nil {
+				return nil, err
+			}
+			return w.Intercept(context.Background(), a, false)
+		}
+		x := &interception{target: a.Target}
+		started = append(started, x)
+		starting.Go(func() error {
+			x.stop, x.err = ps.startQueries(a, open)
+			return nil
+		})
+	}
+	_ = starting.Wait()
+	for _, x := range started {
+		had := ps.intercepted[x.target.ID]
+		if ps.intercepted[x.target.ID] = *x; errors.Is(x.err, netlink.ErrNoTarget) {
+			continue
+		}
+		if ps.refused.Store(x.err != nil); x.err != nil && had.err == nil {
+			ps.Log.Warn("cannot intercept a container's DNS queries", "target", x.target.Text, "err", x.err)
+		}
+	}
+}
+
+// reviewQueries stops a namespace's interception if no port asks for it. If one should start, it returns a port that asks, with the
+// namespace as its target.
+func (ps *Ports) reviewQueries(t runtime.Target) (a runtime.Attachment, start bool) {
+	if t.ID.IsZero() {
+		return a, false
 	}
 	had := ps.intercepted[t.ID]
 	if had.stop != nil { // t may be an earlier namespace with the same inode
@@ -69,35 +115,27 @@ func (ps *Ports) syncQueries(t runtime.Target) {
 		if delete(ps.intercepted, t.ID); had.stop != nil {
 			had.stop()
 		}
-		return
+		return a, false
 	}
-	if had.stop != nil {
-		return
+	a = list[0].Attachment
+	a.Target = list[0].Namespace()
+	return a, had.stop == nil
+}
+
+// startQueries calls the Interceptor for a port's namespace. It uses no field that ps.mu guards.
+func (ps *Ports) startQueries(a runtime.Attachment, open func() ([]*os.File, error)) (stop func(), err error) {
+	stop, err = ps.intercept(a.Target, open, Namespace{ps, a.Target})
+	if stop == nil || !ps.Persistent || runtime.IsEngineID(a.ID) {
+		return stop, err
 	}
-	a, now := list[0].Attachment, interception{target: list[0].Namespace()}
-	a.Target = now.target
-	now.stop, now.err = ps.intercept(a.Target, func() ([]*os.File, error) {
-		w, err := ps.openSegment(a.Segment)
-		if err != nil {
-			return nil, err
+	unwatch := netlink.AfterExit(a.Target, func() { // no engine reports its end
+		ps.mu.Lock()
+		defer ps.mu.Unlock()
+		for _, p := range ps.In(a.Target) {
+			ps.releaseAbandoned(p)
 		}
-		return w.Intercept(context.Background(), a, false)
-	}, Namespace{ps, a.Target})
-	if stop := now.stop; stop != nil && ps.Persistent && !runtime.IsEngineID(a.ID) { // no engine reports its end
-		unwatch := netlink.AfterExit(a.Target, func() {
-			ps.mu.Lock()
-			defer ps.mu.Unlock()
-			for _, p := range ps.In(a.Target) {
-				ps.releaseAbandoned(p)
-			}
-		})
-		now.stop = func() { unwatch(); stop() }
-	}
-	if ps.intercepted[t.ID] = now; !errors.Is(now.err, netlink.ErrNoTarget) {
-		if ps.refused.Store(now.err != nil); now.err != nil && had.err == nil {
-			ps.Log.Warn("cannot intercept a container's DNS queries", "target", t.Text, "err", now.err)
-		}
-	}
+	})
+	return func() { unwatch(); stop() }, err
 }
 
 // interceptFirst intercepts the queries for a port that is about to be created, because its container's program starts as soon as the
@@ -114,14 +152,16 @@ func (ps *Ports) interceptFirst(p Port) (undo func()) {
 	}
 }
 
-// StartIntercepting intercepts the queries of the saved ports, and allows that for later ones.
+// StartIntercepting intercepts the queries of the saved ports in parallel, and allows that for later ones.
 func (ps *Ports) StartIntercepting(by Interceptor) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	ps.intercept, ps.intercepted = by, map[runtime.Identity]interception{}
+	spaces := map[runtime.Identity]runtime.Target{}
 	for _, p := range ps.list {
-		ps.syncQueries(p.Target)
+		spaces[p.Target.ID] = p.Target
 	}
+	ps.syncQueries(slices.Collect(maps.Values(spaces))...)
 }
 
 // StopIntercepting leaves all namespaces to their own name servers. The records stay, for the next daemon.
@@ -247,7 +287,7 @@ func (n Namespace) Listen(ctx context.Context) ([]*os.File, error) {
 	return w.Intercept(ctx, a, true)
 }
 
-// Socket creates a non-blocking socket. Without root it starts a process.
+// Socket returns a new non-blocking socket.
 func (n Namespace) Socket(ctx context.Context, kind runtime.SocketKind) (*os.File, error) {
 	a, w, err := n.wiring()
 	if err != nil {

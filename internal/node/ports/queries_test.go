@@ -6,7 +6,9 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"weave.example/weave/runtime"
 )
@@ -69,5 +71,39 @@ func TestInterception(t *testing.T) {
 	next()
 	if check("an upgrade", nil, 1, 5); !slices.Equal(k.opened[4].Redirected, old.Redirected) {
 		t.Errorf("the wiring got %v", k.opened[4])
+	}
+}
+
+// A new daemon starts the interceptions of all namespaces in parallel, and only one for a namespace with several ports.
+func TestInterceptionsStartTogether(t *testing.T) {
+	t.Parallel()
+	const spaces = 3
+	k, st := newKernel(t)
+	first := daemon(t, k, st)
+	for i := range uint64(2 * spaces) {
+		r := at(1+i/2, uint16(i%2), "10.32.0.1/12")
+		r.Owner, r.Queries.Intercepted = strings.Repeat(string(rune('a'+i/2)), 64), true
+		if _, err := first.Attach(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var arriving sync.WaitGroup // a surplus call panics
+	arriving.Add(spaces)
+	all := make(chan struct{})
+	go func() { arriving.Wait(); close(all) }()
+	ps := daemon(t, k, st)
+	ps.StartIntercepting(func(runtime.Target, func() ([]*os.File, error), Namespace) (func(), error) {
+		arriving.Done()
+		select {
+		case <-all:
+			return func() {}, nil
+		case <-time.After(20 * time.Second):
+			return nil, errors.New("the others wait for this one")
+		}
+	})
+	for _, p := range ps.All() {
+		if runs, err := ps.Intercepts(p.Target); !runs {
+			t.Errorf("the queries of %v are not intercepted: %v", p.Target.ID, err)
+		}
 	}
 }
