@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	goruntime "runtime"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
@@ -158,25 +160,43 @@ func (h *Host) detach(ctx context.Context, t runtime.Target, addresses []netip.P
 // Reconcile repairs the host after the daemon was down: the bridge, the uplink if it exists, and every attachment. It does not touch what
 // is correct. For a leased interface that has no namespace yet, it restores only the guard.
 //
-// It returns the attachments whose namespace or interface is gone. It continues after a failed attachment and joins the errors. It releases
-// the lock between attachments.
+// It returns the attachments whose namespace or interface is gone. It continues after a failed attachment and joins the errors. It repairs
+// several namespaces at once, and releases the lock between attachments.
 func (h *Host) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
 	if err := h.reconcileBridge(ctx, wanted); err != nil {
 		return nil, fmt.Errorf("reconcile: %w", err)
 	}
-	errs := []error{h.reconcileUplink(ctx)}
-	for _, a := range wanted {
-		if err := ctx.Err(); err != nil {
-			return lost, errors.Join(append(errs, err)...)
-		}
-		lives, err := h.reconcileOne(ctx, a)
-		if !lives {
+	uplinkErr := h.reconcileUplink(ctx)
+	spaces := map[runtime.Identity][]int{} // the interfaces of a namespace share its rules, so they take turns
+	for i, a := range wanted {
+		spaces[a.Target.ID] = append(spaces[a.Target.ID], i)
+	}
+	gone, errs := make([]bool, len(wanted)), make([]error, len(wanted))
+	var repairs errgroup.Group
+	repairs.SetLimit(min(2*goruntime.NumCPU(), maxRepairs))
+	for _, space := range spaces {
+		repairs.Go(func() error {
+			for _, i := range space {
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				lives, err := h.reconcileOne(ctx, wanted[i])
+				gone[i], errs[i] = !lives, err
+			}
+			return nil
+		})
+	}
+	ended := repairs.Wait()
+	for i, a := range wanted {
+		if gone[i] {
 			lost = append(lost, a)
 		}
-		errs = append(errs, err)
 	}
-	return lost, errors.Join(errs...)
+	return lost, errors.Join(uplinkErr, errors.Join(errs...), ended)
 }
+
+// maxRepairs limits the namespaces that Reconcile repairs at once. More would wait for the kernel's locks.
+const maxRepairs = 16
 
 // reconcileBridge ensures the bridge and rewrites the guards of its ports.
 func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment) error {
@@ -206,8 +226,8 @@ func (h *Host) reconcileUplink(ctx context.Context) error {
 
 // reconcileOne repairs an attachment and reports whether it still exists.
 func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bool, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	h.mu.RLock()
+	defer h.mu.RUnlock()
 	h.NoteAddresses(a.Addresses) // also of a namespace that cannot be entered
 	if a.Target.ID.IsZero() {
 		return h.ns.HasLink(a.Target.Port), nil

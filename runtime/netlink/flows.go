@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	mnl "github.com/mdlayher/netlink"
@@ -18,6 +19,8 @@ import (
 
 // flows is the state of a Host's flow cache. The first attachment that wants the cache loads it.
 type flows struct {
+	adding sync.Mutex // serializes cacheFlows, whose callers may share Host.mu
+
 	cache   *flowcache.Cache
 	refused error     // why the kernel has not loaded it
 	changes *mnl.Conn // notifications for watchFlows
@@ -73,6 +76,8 @@ func (h *Host) watchFlows(changes *mnl.Conn, bridge int) {
 // cacheFlows adds a container's port to the flow cache. A failure only costs speed.
 func (h *Host) cacheFlows(port string, station runtime.MAC) {
 	f := &h.flows
+	f.adding.Lock()
+	defer f.adding.Unlock()
 	if f.cache == nil && f.refused == nil {
 		if f.refused = h.loadFlows(); f.refused != nil {
 			h.log.Info("cannot load the flow cache; all frames cross the bridge", "err", f.refused)

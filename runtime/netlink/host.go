@@ -63,7 +63,8 @@ type Host struct {
 	segment uint16 // 0 for the host itself
 	parent  *Host  // of a segment
 
-	mu          sync.Mutex // serializes changes of interfaces and guards the fields below
+	// mu serializes changes of interfaces and guards the fields below. Only Reconcile shares it, among repairs of different namespaces.
+	mu          sync.RWMutex
 	uplink      string
 	service     netip.Addr   // invalid until EnsureService
 	services    []netip.Addr // service addresses that the bridge should have
