@@ -27,7 +27,7 @@ const (
 )
 
 func openTidy(_ context.Context, p *part) error {
-	p.loop(decide, "release memory", tidy)
+	p.loop(answer, "release memory", tidy) // not earlier: with gcPercent, collections would take a quarter of the start
 	return nil
 }
 
