@@ -23,6 +23,7 @@ type badDisk struct {
 	fault   error
 	late    bool          // fail after applying the changes
 	hold    chan struct{} // not nil: writes wait until it is closed
+	writes  int
 }
 
 func (d *badDisk) set(fault error, late bool, hold chan struct{}) {
@@ -34,6 +35,7 @@ func (d *badDisk) set(fault error, late bool, hold chan struct{}) {
 func (d *badDisk) write(saves []Save) error {
 	d.mu.Lock()
 	hold := d.hold
+	d.writes++
 	d.mu.Unlock()
 	if hold != nil {
 		<-hold
@@ -190,4 +192,17 @@ func TestFaultOfABackupEnds(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// Load deletes all obsolete records in one write. After a reboot, each container has left several.
+func TestLoadWritesOnce(t *testing.T) {
+	s, d := onDisk(timeouts{update: time.Minute, keep: time.Minute})
+	defer s.Close()
+	if err := s.Update([]Save{{"n/a", []byte("1")}, {"n/b", []byte("2")}, {"n/c", []byte("3")}, {"n/d", []byte("?")}}); err != nil {
+		t.Fatal(err)
+	}
+	Load(s, "n/", func(_ string, n int) bool { return n == 2 })
+	if left := d.now(); len(left) != 1 || left["n/b"] != "2" || d.writes != 2 {
+		t.Errorf("the disk has %v after %d writes; want only n/b after 2", left, d.writes)
+	}
 }

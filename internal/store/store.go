@@ -199,14 +199,16 @@ func (s *Store) apply(saves []Save) {
 func (s *Store) Path() string { return s.path }
 
 // Load decodes the JSON records under prefix and passes each to use, with the rest of its key. It deletes records that are unreadable or
-// for which use returns false.
+// for which use returns false, in one write.
 func Load[T any](s *Store, prefix string, use func(id string, v T) bool) {
+	var obsolete []Save
 	for _, one := range s.List(prefix) {
 		var v T
 		if json.Unmarshal(one.Value, &v) != nil || !use(strings.TrimPrefix(one.Key, prefix), v) {
-			s.Keep(Save{Key: one.Key})
+			obsolete = append(obsolete, Save{Key: one.Key})
 		}
 	}
+	s.Keep(obsolete...)
 }
 
 // KeepJSON calls Keep with the JSON encoding of v, which must be plain data.
