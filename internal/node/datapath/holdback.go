@@ -160,8 +160,8 @@ func (u *Transmitter) sendRest(bytes int) (sent int) {
 	return max(sent, 1)
 }
 
-// waits reports whether packets are held back.
-func (u *Transmitter) waits() bool { return u.held != nil && u.held.waits() }
+// waits reports whether packets are held back or have been read ahead.
+func (u *Transmitter) waits() bool { return u.held != nil && u.held.waits() || u.spares.lent() }
 
 func (h *holdback) waits() bool { return h.cut != nil || !h.queue.empty() }
 

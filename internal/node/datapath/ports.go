@@ -34,7 +34,11 @@ type LocalPort struct {
 	Guard   atomic.Pointer[filter.Guard] // checks source addresses; nil allows any
 	Gateway gateway.Link                 // if set, its frames are for clients, and it is no port of the switch
 
-	sw *stack.Switch // the segment's; set by AddLocal
+	// ReadAhead is for a single queue that bulk and light flows share. The worker then keeps it short, so that light packets can overtake.
+	ReadAhead bool
+
+	sw      *stack.Switch // the segment's; set by AddLocal
+	backlog backlog
 }
 
 // localPorts holds the local ports by number, with nil for unused numbers. It is immutable.

@@ -29,6 +29,7 @@ type Transmitter struct {
 
 	from    *LocalPort // source of the packet being forwarded
 	clients clientRelay
+	spares  spares
 
 	number   uint8 // Out's number
 	uplink   uplink
@@ -44,8 +45,29 @@ func NewTransmitter(dp *Dataplane, socks SocketPair, number uint8) *Transmitter 
 	}
 }
 
-// turn forwards the packets waiting in a queue, up to burstBytes, and returns the number of bytes.
-func (u *Transmitter) turn(in *inlet) (int, error) {
+// turn forwards the packets waiting at an inlet, and returns the number of bytes. It ends after burstBytes, not counting the light packets
+// that it finds by reading ahead.
+func (u *Transmitter) turn(in *inlet) (total int, err error) {
+	if in.port.backlog.empty() {
+		total, err = u.burst(in)
+	} else {
+		total = u.catchUp(in.port)
+	}
+	if total == 0 {
+		return 0, err
+	}
+	u.Out.Flush()
+	if in.port.ReadAhead && total >= burstBytes {
+		total += u.readAhead(in)
+	}
+	if u.held == nil {
+		u.watchLink(total)
+	}
+	return total, nil
+}
+
+// burst forwards the packets waiting in a queue, up to burstBytes, and returns the number of bytes.
+func (u *Transmitter) burst(in *inlet) (int, error) {
 	total := 0
 	for total < burstBytes {
 		n, err := in.queue.TryRead(u.Buf[wire.Headroom:])
@@ -62,13 +84,15 @@ func (u *Transmitter) turn(in *inlet) (int, error) {
 		}
 		total += n
 	}
-	if total > 0 {
-		u.Out.Flush()
-		if u.held == nil {
-			u.watchLink(total)
-		}
-	}
 	return total, nil
+}
+
+// trim releases the memory for waiting packets. No packet may be waiting.
+func (u *Transmitter) trim() {
+	u.spares.trim()
+	if u.held != nil {
+		u.held.queue.trim()
+	}
 }
 
 // Forward switches the n-byte packet in Buf, which came from a local port. It drops a packet that the port's guard or the policy rejects.

@@ -96,6 +96,11 @@ func RaiseMaxProcs(workers int) {
 
 // serve assigns the worker its share of the local ports' queues.
 func (l *Worker) serve(ports *localPorts) error {
+	for _, in := range l.inlets {
+		if ports.Of(in.port.Port) != in.port {
+			l.up.discard(in.port)
+		}
+	}
 	l.seen, l.inlets = ports, l.inlets[:0]
 	if l.up != nil {
 		for _, p := range *ports {
@@ -170,8 +175,8 @@ func (l *Worker) sleep() []int {
 			return ready
 		}
 	}
-	if l.up != nil && l.up.held != nil {
-		l.up.held.queue.trim()
+	if l.up != nil {
+		l.up.trim()
 	}
 	ready := l.Waiter.wait()
 	if l.several {
