@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	mdns "github.com/miekg/dns"
 
 	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
@@ -212,4 +215,58 @@ func TestUsersAreKeptApart(t *testing.T) {
 	if r := one.Launch(); r.RC != 3 {
 		t.Errorf("a second launch: %v", r)
 	}
+}
+
+// After a crash, a user's daemon restores the traffic and names of containers that share a user namespace, although one has gone. Their DNS
+// queries by TCP then start no process.
+func TestRootlessSiblings(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	u := user(t, h)
+	first, err := u.NewBox()
+	must(t, err)
+	boxes := make([]*lab.Box, 8) // more than there are children at once
+	for i := range boxes {
+		boxes[i], err = first.Sibling()
+		must(t, err)
+		userRun(t, u.Weave("attach", "--name", fmt.Sprint("c", i), fmt.Sprintf("10.2.1.%d/24", i+1), strconv.Itoa(boxes[i].PID)))
+	}
+	must(t, h.KillAll(), boxes[7].Close())
+	userRun(t, boxes[6].RunInside("ip", "address", "flush", "dev", "ethwe"))
+	userRun(t, u.Launch())
+	const own = "127.0.0.53"
+	for i, b := range boxes[:7] {
+		boxPings(t, b, fmt.Sprint("10.2.1.", 1+(i+1)%7))
+		if m, err := query(b.NS, "udp", own, "c0.weave.local.", mdns.TypeA); err != nil || !slices.Equal(addresses(m), []string{"10.2.1.1"}) {
+			t.Errorf("container %d resolves %v, %v", i, m, err)
+		}
+	}
+
+	serveCode(t, boxes[0].NS, own, mdns.RcodeNotAuth)
+	daemons := u.Daemons()
+	eventually(t, settle, func() error { // the first queries, and a few later ones, do start a process
+		before := childFaults(daemons)
+		for range 4 {
+			if m, err := query(boxes[0].NS, "tcp", own, "example.com.", mdns.TypeA); err != nil || m.Rcode != mdns.RcodeNotAuth {
+				return fmt.Errorf("a query by TCP: %v, %w", m, err)
+			}
+		}
+		if childFaults(daemons) != before {
+			return errors.New("queries by TCP start processes")
+		}
+		return nil
+	})
+}
+
+// childFaults returns the page faults of the ended children of some processes, as text. Each further child changes it.
+func childFaults(pids []int) (all string) {
+	const cminflt = 8 // its index behind the name, see proc_pid_stat(5)
+	for _, pid := range pids {
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // a helper may have ended
+		if _, rest, ok := strings.Cut(string(stat), ") "); ok {
+			all += strings.Fields(rest)[cminflt] + " "
+		}
+	}
+	return all
 }

@@ -16,11 +16,11 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Inside applies an attachment in the process's own namespace, to an existing TAP that is not on a bridge. It removes addresses that a does
+// Inside applies an attachment in the namespace at path, to an existing TAP that is not on a bridge. It removes addresses that a does
 // not list. Without addresses it leaves the interface alone and removes only the state that would outlive it. It adds a default route
 // through each gateway, if the namespace has an address of that IP version and no such route.
-func Inside(ctx context.Context, a runtime.Attachment, gateways []netip.Addr, log *slog.Logger) ([]string, error) {
-	h, err := Open(Config{MTU: a.MTU}, log)
+func Inside(ctx context.Context, path string, a runtime.Attachment, gateways []netip.Addr, log *slog.Logger) ([]string, error) {
+	h, err := Open(Config{MTU: a.MTU, Namespace: path}, log)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (s *namespace) defaultRoute(name string, gateway netip.Addr) error {
 	return nil
 }
 
-// observeDirect returns the state of the process's own namespace. It pretends that the port is as wanted, since a TAP has none.
+// observeDirect returns the state of the Host's own namespace. It pretends that the port is as wanted, since a TAP has none.
 func (h *Host) observeDirect(name string) (runtime.Seen, error) {
 	var seen runtime.Seen
 	h.observeRules(h.ns, &seen)

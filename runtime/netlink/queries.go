@@ -27,16 +27,13 @@ func (h *Host) Intercept(_ context.Context, a runtime.Attachment, streams bool) 
 	return s.intercept(a, streams)
 }
 
-// InterceptInside is like Intercept for the caller's own namespace, which must be that of a.
-func InterceptInside(a runtime.Attachment, streams bool) ([]*os.File, error) {
-	s, err := openNamespace("/proc/self/ns/net")
+// InterceptInside is like Intercept for the namespace at path.
+func InterceptInside(path string, a runtime.Attachment, streams bool) ([]*os.File, error) {
+	s, err := openNamespace(path)
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	if s.ID != a.Target.ID {
-		return nil, fmt.Errorf("%w: its process is in another network namespace now", ErrNoTarget)
-	}
 	return s.intercept(a, streams)
 }
 

@@ -63,9 +63,12 @@ func (w *Watch) ended() bool {
 func (w *Watch) Close() error { return w.pidfd.Close() }
 
 // identity returns the network namespace of a process, or zero if it cannot be read.
-func identity(pid int) runtime.Identity {
+func identity(pid int) runtime.Identity { return Identify(fmt.Sprintf("/proc/%d/ns/net", pid)) }
+
+// Identify returns the identity of the namespace at path, or zero if it cannot be read.
+func Identify(path string) runtime.Identity {
 	var st unix.Stat_t
-	if unix.Stat(fmt.Sprintf("/proc/%d/ns/net", pid), &st) != nil {
+	if unix.Stat(path, &st) != nil {
 		return runtime.Identity{}
 	}
 	return runtime.Identity{Dev: uint64(st.Dev), Inode: st.Ino}

@@ -27,7 +27,7 @@ const (
 type streams struct {
 	truncated atomic.Pointer[time.Time] // when the client was last told to ask again by TCP
 
-	entering sync.Mutex // serialises the calls of space, each of which may start a process
+	entering sync.Mutex // serialises the calls of space, which may start a process
 	listens  bool       // guarded by entering
 
 	mu      sync.Mutex

@@ -9,6 +9,9 @@ import (
 	"os"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/rootless"
@@ -33,30 +36,46 @@ type insideRequest struct {
 	Kinds []runtime.SocketKind // if set, only create these sockets
 
 	Intercept, Streams bool // only intercept the namespace's queries, see netlink.InterceptInside
+
+	Each      []insideRequest // if set, only serve these, which create no sockets
+	Namespace string          // of one of Each: the path of its network namespace
 }
 
 type insideReply struct {
 	Warnings []string
+
+	Each  []insideReply
+	Err   string // of one of Each: why it has failed
+	Files int    // of one of Each: how many of the descriptors are its own
 }
 
-// inside runs a child in the namespaces of process pid, and returns its warnings and descriptors.
-func (h *Wiring) inside(ctx context.Context, pid int, req insideRequest) ([]string, []*os.File, error) {
-	req.Beside, req.Sites = req.Attachment.Beside, req.Attachment.Sites
+// newRequest returns a request about an attachment.
+func newRequest(a runtime.Attachment) insideRequest {
+	return insideRequest{Attachment: a, Beside: a.Beside, Sites: a.Sites}
+}
+
+// wireRequest returns a request to configure an attachment's interface.
+func (h *Wiring) wireRequest(a runtime.Attachment) insideRequest {
+	req := newRequest(a)
+	req.Service, req.Gateways = h.service, h.egress
+	return req
+}
+
+// inside runs a child in the namespaces of process pid, and returns its reply and descriptors.
+func inside(ctx context.Context, pid int, req insideRequest) (reply insideReply, files []*os.File, err error) {
 	body, _ := json.Marshal(req) // plain data
 	text, files, err := rootless.Run(ctx, pid, []string{InsideVerb}, body)
 	if err != nil {
-		return nil, nil, err
+		return reply, nil, err
 	}
-	var reply insideReply
 	if err := json.Unmarshal(text, &reply); err != nil {
 		rootless.CloseAll(files)
-		return nil, nil, fmt.Errorf("the helper process in the container sent an invalid reply: %w", err)
+		return reply, nil, fmt.Errorf("the helper process in the container sent an invalid reply: %w", err)
 	}
-	return reply.Warnings, files, nil
+	return reply, files, nil
 }
 
-// Inside is the main function of the child process. As the daemon requests, it configures the interface of its namespace or creates sockets
-// there.
+// Inside is the main function of the child process. As the daemon requests, it configures interfaces, intercepts queries or creates sockets.
 func Inside() error {
 	body, err := rootless.ReadRequest()
 	if err != nil {
@@ -74,37 +93,85 @@ func Inside() error {
 		if err != nil {
 			return err
 		}
-		return reply(nil, fds...)
+		return reply(insideReply{}, fds...)
 	}
+	var r insideReply
+	var files []*os.File
+	if len(req.Each) > 0 {
+		r, files = serveEach(req.Each)
+	} else if r.Warnings, files, err = serve("/proc/self/ns/net", req); err != nil {
+		return err
+	}
+	defer rootless.CloseAll(files)
+	return reply(r, rootless.Descriptors(files)...)
+}
+
+// servedAtOnce limits the requests that a child serves in parallel. Changes of nftables spend most of their time waiting.
+const servedAtOnce = 8
+
+// serveEach serves requests for several network namespaces. It continues after a failure.
+func serveEach(list []insideRequest) (insideReply, []*os.File) {
+	each, files := make([]insideReply, len(list)), make([][]*os.File, len(list))
+	var serving errgroup.Group
+	serving.SetLimit(servedAtOnce)
+	for i, req := range list {
+		serving.Go(func() error {
+			warnings, own, err := serve(req.Namespace, req)
+			if err != nil {
+				each[i].Err = err.Error()
+			} else {
+				each[i], files[i] = insideReply{Warnings: warnings, Files: len(own)}, own
+			}
+			return nil
+		})
+	}
+	_ = serving.Wait()
+	return insideReply{Each: each}, slices.Concat(files...)
+}
+
+// serve configures an interface or intercepts queries in the network namespace at path.
+func serve(path string, req insideRequest) (warnings []string, files []*os.File, err error) {
+	space, err := os.Open(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer space.Close()
+	path = fmt.Sprint("/proc/self/fd/", space.Fd()) // unlike a PID, it cannot come to mean another namespace
 	a := req.Attachment
+	if rootless.Identify(path) != a.Target.ID {
+		return nil, nil, fmt.Errorf("%w: its process is in another network namespace now", netlink.ErrNoTarget)
+	}
 	if req.Intercept {
-		return intercept(a, req.Streams)
+		files, err = netlink.InterceptInside(path, a, req.Streams)
+		return nil, files, err
 	}
 	var device *tun.Device
 	if req.MakeTap {
-		if device, err = tun.Open(tun.Config{Name: a.Name(), MTU: a.MTU, MAC: a.MAC[:], Backend: tun.Kernel, LeaveDown: true}); err != nil {
-			return err
+		device, err = tun.Open(tun.Config{Name: a.Name(), Namespace: path, MTU: a.MTU, MAC: a.MAC[:], Backend: tun.Kernel, LeaveDown: true})
+		if err != nil {
+			return nil, nil, err
 		}
+		defer device.Close()
 	}
 	a.Service, a.Beside, a.Sites = req.Service.IsValid(), req.Beside, req.Sites
-	warnings, err := netlink.Inside(context.Background(), a, req.Gateways, nil)
-	if err != nil {
-		return err
+	if warnings, err = netlink.Inside(context.Background(), path, a, req.Gateways, nil); err != nil || device == nil {
+		return warnings, nil, err
 	}
-	if device == nil {
-		return reply(warnings)
-	}
-	var sent error
-	err = device.Queues()[0].Control(func(fd uintptr) { sent = reply(warnings, int(fd)) })
-	return errors.Join(err, sent)
+	closed := device.Queues()[0].Control(func(fd uintptr) {
+		var dup int
+		if dup, err = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0); err == nil {
+			files = []*os.File{os.NewFile(uintptr(dup), a.Name())}
+		}
+	})
+	return warnings, files, errors.Join(closed, err)
 }
 
-func reply(warnings []string, fds ...int) error {
-	body, _ := json.Marshal(insideReply{warnings}) // plain data
+func reply(r insideReply, fds ...int) error {
+	body, _ := json.Marshal(r) // plain data
 	return rootless.Reply(body, fds...)
 }
 
-// Sockets implements ports.Observer. Each call starts a child process.
+// Sockets implements ports.Observer. A single TCP socket, as for a DNS query, comes from a pool. Other calls start a child process.
 func (h *Wiring) Sockets(ctx context.Context, t runtime.Target, kinds []runtime.SocketKind) ([]*os.File, error) {
 	h.mu.Lock()
 	tap := h.living(t.ID)
@@ -112,13 +179,35 @@ func (h *Wiring) Sockets(ctx context.Context, t runtime.Target, kinds []runtime.
 	if tap == nil {
 		return nil, fmt.Errorf("%w: %s", netlink.ErrNoTarget, t)
 	}
+	if len(kinds) == 1 && tap.streams[kinds[0]] != nil {
+		if socket, _ := tap.streams[kinds[0]].Take(); socket != nil {
+			return []*os.File{socket}, nil
+		}
+	}
+	return tap.sockets(ctx, t.ID, kinds)
+}
+
+// openStreams creates the pools of TCP sockets. They are empty until they are used.
+func (t *containerTap) openStreams() {
+	id := t.at.Target.ID
+	t.streams = map[runtime.SocketKind]*rootless.Pool{}
+	for _, domain := range []int{unix.AF_INET, unix.AF_INET6} {
+		kind := runtime.SocketKind{Domain: domain, Type: unix.SOCK_STREAM}
+		t.streams[kind] = rootless.NewPool(func(ctx context.Context, n int) ([]*os.File, error) {
+			return t.sockets(ctx, id, slices.Repeat([]runtime.SocketKind{kind}, n))
+		})
+	}
+}
+
+// sockets runs a child that creates sockets in the namespace id. It needs no lock.
+func (t *containerTap) sockets(ctx context.Context, id runtime.Identity, kinds []runtime.SocketKind) ([]*os.File, error) {
 	req := insideRequest{Kinds: kinds}
-	req.Attachment.Target.ID = t.ID // the child verifies it, since the PID may have been reused
-	_, files, err := h.inside(ctx, int(tap.pid.Load()), req)
+	req.Attachment.Target.ID = id // the child verifies it, since the PID may have been reused
+	_, files, err := inside(ctx, int(t.pid.Load()), req)
 	return files, err
 }
 
-// Intercept implements ports.Wiring. Each call starts a child process.
+// Intercept implements ports.Wiring. It needs a child process, which concurrent calls may share.
 func (h *Wiring) Intercept(ctx context.Context, a runtime.Attachment, streams bool) ([]*os.File, error) {
 	pid, err := pidOf(a.Target)
 	h.mu.Lock()
@@ -131,18 +220,10 @@ func (h *Wiring) Intercept(ctx context.Context, a runtime.Attachment, streams bo
 	if err != nil {
 		return nil, err
 	}
-	_, files, err := h.inside(ctx, pid, insideRequest{Attachment: a, Intercept: true, Streams: streams})
+	req := newRequest(a)
+	req.Intercept, req.Streams = true, streams
+	_, files, err := h.children.call(ctx, pid, req)
 	return files, err
-}
-
-// intercept is the child's side of Intercept.
-func intercept(a runtime.Attachment, streams bool) error {
-	files, err := netlink.InterceptInside(a, streams)
-	if err != nil {
-		return err
-	}
-	defer rootless.CloseAll(files)
-	return reply(nil, rootless.Descriptors(files)...)
 }
 
 // makeShortcuts creates sockets for connections that bypass the switch.
@@ -154,7 +235,7 @@ func makeShortcuts(req insideRequest) error {
 	if err != nil {
 		return err
 	}
-	return reply(nil, sockets...)
+	return reply(insideReply{}, sockets...)
 }
 
 // setShortcuts opens pools of sockets for these addresses of an interface and closes its other pools.
@@ -197,7 +278,7 @@ func (h *Wiring) Permits(frame []byte, size int) bool { return h.dp.Permits(0, f
 func (h *Wiring) makeSockets(ctx context.Context, tap *containerTap, id runtime.Identity, n int, v6 bool) ([]*os.File, error) {
 	req := insideRequest{Sockets: n, IPv6: v6}
 	req.Attachment.Target.ID = id // the child verifies it, since the PID may have been reused
-	_, files, err := h.inside(ctx, int(tap.pid.Load()), req)
+	_, files, err := inside(ctx, int(tap.pid.Load()), req)
 	if err != nil && ctx.Err() == nil {
 		h.log.Debug("cannot open sockets in a container; connections to its published ports go through the switch", "in", id, "why", err)
 	}

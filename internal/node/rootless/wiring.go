@@ -14,7 +14,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/node/datapath"
@@ -37,6 +36,8 @@ type Wiring struct {
 	segment uint16 // of all its interfaces
 	log     *slog.Logger
 
+	children *children
+
 	mu   sync.Mutex // serialises changes; guards taps
 	taps map[runtime.Identity]*containerTap
 	past tun.Stats // counters of removed interfaces
@@ -53,11 +54,13 @@ type containerTap struct {
 	watch  *rootless.Watch
 	pid    atomic.Int64                  // a process in the namespace, as watch last found it
 	pools  map[netip.Addr]*rootless.Pool // shortcuts to its addresses
+
+	streams map[runtime.SocketKind]*rootless.Pool // plain TCP sockets; the map does not change
 }
 
 func newWiring(dp *datapath.Dataplane, cfg Config) (*Wiring, error) {
 	return &Wiring{
-		dp: dp, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log,
+		dp: dp, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log, children: newChildren(inside),
 		taps: map[runtime.Identity]*containerTap{}, shortcuts: map[netip.Addr]*rootless.Pool{},
 	}, checkUser()
 }
@@ -118,7 +121,7 @@ func (h *Wiring) attach(ctx context.Context, a runtime.Attachment) ([]string, er
 	}
 	a.MTU = a.FitMTU(h.mtu)
 	if tap := h.living(a.Target.ID); tap != nil {
-		warnings, _, err := h.inside(ctx, tap.watch.PID(), insideRequest{Attachment: a, Service: h.service, Gateways: h.egress})
+		warnings, _, err := h.children.call(ctx, tap.watch.PID(), h.wireRequest(a))
 		if err == nil {
 			tap.at = a
 			h.syncAddresses(tap)
@@ -142,13 +145,16 @@ func (h *Wiring) makeTap(ctx context.Context, a runtime.Attachment) (*containerT
 	if err != nil {
 		return nil, nil, err
 	}
-	warnings, files, err := h.inside(ctx, pid, insideRequest{Attachment: a, MakeTap: true, Service: h.service, Gateways: h.egress})
+	req := h.wireRequest(a)
+	req.MakeTap = true
+	warnings, files, err := h.children.call(ctx, pid, req)
 	if err != nil {
 		watch.Close()
 		return nil, nil, err
 	}
-	tap := &containerTap{at: a, port: &datapath.LocalPort{}, watch: watch, pools: map[netip.Addr]*rootless.Pool{}}
+	tap := &containerTap{at: a, port: &datapath.LocalPort{ReadAhead: true}, watch: watch, pools: map[netip.Addr]*rootless.Pool{}}
 	tap.pid.Store(int64(pid))
+	tap.openStreams()
 	if tap.device, err = adopt(files); err != nil {
 		watch.Close()
 		return nil, nil, err
@@ -223,7 +229,9 @@ func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip
 	if len(left.Addresses) == 0 {
 		h.setShortcuts(tap, nil) // first, or a refill would install the shortcut rules again
 	}
-	_, _, err := h.inside(ctx, tap.watch.PID(), insideRequest{Attachment: left, Service: h.service})
+	req := h.wireRequest(left)
+	req.Gateways = nil
+	_, _, err := h.children.call(ctx, tap.watch.PID(), req)
 	if len(left.Addresses) == 0 {
 		h.drop(t.ID)
 	}
@@ -237,6 +245,9 @@ func (h *Wiring) Detach(ctx context.Context, t runtime.Target, addresses []netip
 
 // close closes the descriptors of an interface, and removes the interface unless it stays.
 func (t *containerTap) close(stays bool) error {
+	for _, pool := range t.streams {
+		pool.Close()
+	}
 	if !stays {
 		_ = t.device.Persist(false) // fails if the interface is gone
 	}
@@ -272,15 +283,11 @@ func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lo
 		alive = append(alive, a)
 	}
 	taps, errs := make([]*containerTap, len(alive)), make([]error, len(alive))
-	var children errgroup.Group
-	children.SetLimit(childrenAtOnce)
+	var calls sync.WaitGroup // all at once, so that they share children
 	for i, a := range alive {
-		children.Go(func() error {
-			taps[i], _, errs[i] = h.makeTap(ctx, a)
-			return nil
-		})
+		calls.Go(func() { taps[i], _, errs[i] = h.makeTap(ctx, a) })
 	}
-	_ = children.Wait()
+	calls.Wait()
 	for i, tap := range taps {
 		if errs[i] == nil {
 			errs[i] = h.add(tap)
@@ -298,9 +305,6 @@ func isGone(target runtime.Target) bool {
 	reused, known := target.Reused(t)
 	return errors.Is(err, netlink.ErrNoTarget) || err == nil && (t.ID != target.ID || reused && known)
 }
-
-// childrenAtOnce limits the children that open interfaces in parallel when the daemon starts.
-const childrenAtOnce = 4
 
 // Interface implements ports.Wiring. It answers from memory, since only this process configures its TAP devices.
 func (h *Wiring) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error) {
@@ -417,11 +421,12 @@ func (h *Wiring) releaseAll(stay bool) {
 
 // Remove removes the interfaces that a daemon has left when it ended.
 func Remove(ctx context.Context, left []runtime.Attachment) (err error) {
+	h := &Wiring{children: newChildren(inside)}
 	for _, a := range left {
 		if a.Addresses = nil; isGone(a.Target) {
 			continue
 		}
-		tap, _, failed := new(Wiring).makeTap(ctx, a)
+		tap, _, failed := h.makeTap(ctx, a)
 		if failed == nil {
 			failed = tap.close(false)
 		}
