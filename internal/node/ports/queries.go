@@ -123,8 +123,8 @@ func (ps *Ports) reviewQueries(t runtime.Target) (a runtime.Attachment, start bo
 }
 
 // startQueries calls the Interceptor for a port's namespace. It uses no field that ps.mu guards.
-func (ps *Ports) startQueries(a runtime.Attachment, open func() ([]*os.File, error)) (stop func(), err error) {
-	stop, err = ps.intercept(a.Target, open, Namespace{ps, a.Target})
+func (ps *Ports) startQueries(a runtime.Attachment, open func() ([]*os.File, error)) (func(), error) {
+	stop, err := ps.intercept(a.Target, open, Namespace{ps, a.Target})
 	if stop == nil || !ps.Persistent || runtime.IsEngineID(a.ID) {
 		return stop, err
 	}
