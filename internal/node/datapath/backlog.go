@@ -1,6 +1,8 @@
 package datapath
 
 import (
+	"time"
+
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/peer/wire"
@@ -12,6 +14,9 @@ const (
 	aheadPackets = 256
 	// aheadBytes limits how much one turn reads ahead. It exceeds burstBytes, so that the reader gains on the streams.
 	aheadBytes = 4 * burstBytes
+	// aheadTime is how long a worker reads ahead after a light packet has met a stream. A stream alone is spared the cost: its packets
+	// would leave the processor's cache before they are forwarded.
+	aheadTime = time.Second
 )
 
 // waiting is a buffer for a packet that has been read ahead.
@@ -22,7 +27,12 @@ type waiting struct {
 }
 
 // backlog is a queue of the bulk packets that have been read ahead from one port. It belongs to the worker that reads the port.
-type backlog struct{ first, last *waiting }
+type backlog struct {
+	first, last *waiting
+
+	behind bool          // the last turn did not empty the port's queue
+	until  time.Duration // when reading ahead ends, by Dataplane.now
+}
 
 func (b *backlog) empty() bool { return b.first == nil }
 
@@ -43,9 +53,9 @@ func (b *backlog) take() *waiting {
 
 // spares holds a worker's buffers for backlogs. Their memory is outside Go's heap, so that trim can return it at once.
 type spares struct {
-	memory  []byte // nil until the first get
-	free    []*waiting
-	touched bool // since the last trim
+	memory []byte // nil until the first get
+	free   []*waiting
+	used   time.Duration // when a worker last read ahead, by Dataplane.now; 0 after trim
 }
 
 // get returns the buffer that was used last, or nil if there is none.
@@ -57,7 +67,7 @@ func (s *spares) get() *waiting {
 		return nil
 	}
 	w := s.free[len(s.free)-1]
-	s.free, s.touched = s.free[:len(s.free)-1], true
+	s.free = s.free[:len(s.free)-1]
 	return w
 }
 
@@ -78,17 +88,35 @@ func (s *spares) open() {
 // lent reports whether a buffer is in a backlog.
 func (s *spares) lent() bool { return len(s.free) < len(s.memory)/packetBuffer }
 
-// trim returns the buffers' memory to the system. No buffer may be lent.
-func (s *spares) trim() {
-	if s.touched {
-		s.touched = false
+// trim returns the buffers' memory to the system, unless they were used recently. No buffer may be lent.
+func (s *spares) trim(now time.Duration) {
+	if now-s.used > aheadTime {
+		s.used = 0
 		_ = unix.Madvise(s.memory, unix.MADV_DONTNEED) // a failure only keeps the memory
 	}
 }
 
+// overtakes reports whether a packet that has waited in a port's queue is light. If so, it extends the time of reading ahead. Super-frames
+// do not extend it, because each stream begins with light ones.
+func (u *Transmitter) overtakes(packet []byte, from *LocalPort) bool {
+	if len(packet) < wire.VnetLen || u.dp.classify(packet[wire.VnetLen:], 0) { // its bytes are counted when it is forwarded
+		return false
+	}
+	if !wire.IsSuper(packet) {
+		from.backlog.until = u.dp.now() + aheadTime
+	}
+	return true
+}
+
 // readAhead empties a queue in which light packets may wait behind bulk ones. It forwards the light ones, and adds the others to the
-// port's backlog. It returns the number of bytes forwarded, and leaves an error to the next read.
+// port's backlog. It does nothing unless a light packet has waited recently. It returns the number of bytes forwarded, and leaves an
+// error to the next read.
 func (u *Transmitter) readAhead(in *inlet) (forwarded int) {
+	now := u.dp.now()
+	if now >= in.port.backlog.until {
+		return 0
+	}
+	u.spares.used = now
 	for read := 0; read < aheadBytes && forwarded < burstBytes; {
 		w := u.spares.get()
 		if w == nil {
@@ -100,10 +128,10 @@ func (u *Transmitter) readAhead(in *inlet) (forwarded int) {
 			break
 		}
 		w.size, read = n, read+n
-		if n >= wire.VnetLen && u.dp.classify(w.buf[wire.Headroom+wire.VnetLen:wire.Headroom+n], 0) { // it is counted when it is forwarded
-			in.port.backlog.add(w)
-		} else {
+		if u.overtakes(w.buf[wire.Headroom:][:n], in.port) {
 			forwarded += u.forwardWaiting(w, in.port)
+		} else {
+			in.port.backlog.add(w)
 		}
 	}
 	if forwarded > 0 {

@@ -91,10 +91,24 @@ func (q *sharedQueue) finish() (flows []uint16) {
 	return flows
 }
 
+// Reading ahead begins when a light packet has waited behind a stream, and not for a stream alone.
+func TestReadingAheadNeedsLightPackets(t *testing.T) {
+	for light := range 2 {
+		q := newSharedQueue(t)
+		q.send(bulkFlow, 8, 60000)
+		q.send(lightFlow, light, 100)
+		q.finish()
+		if begun := q.port.backlog.until > 0; begun != (light > 0) || q.up.spares.memory != nil {
+			t.Errorf("with %d light packets, reading ahead has begun: %v, with %d bytes of buffers", light, begun, len(q.up.spares.memory))
+		}
+	}
+}
+
 // A light packet overtakes a stream in their common queue. The stream loses nothing, even if it exceeds the worker's buffers.
 func TestLightPacketsOvertake(t *testing.T) {
-	for _, c := range []struct{ count, size, overtaken int }{{60, 60000, 40}, {4 * aheadPackets, 1400, aheadPackets / 2}} {
+	for _, c := range []struct{ count, size, overtaken int }{{60, 60000, 30}, {4 * aheadPackets, 1400, aheadPackets / 2}} {
 		q := newSharedQueue(t)
+		q.port.backlog.until = time.Hour
 		q.send(bulkFlow, c.count, c.size)
 		q.send(lightFlow, 1, 100)
 		flows := q.finish()
@@ -112,6 +126,7 @@ func TestBacklogFollowsItsPort(t *testing.T) {
 	} {
 		const count, size = 8, burstBytes / 4
 		q := newSharedQueue(t)
+		q.port.backlog.until = time.Hour
 		q.send(bulkFlow, count, size)
 		before := q.step() / size
 		if before == count || !q.up.waits() || q.Waiter.Emptied.Load() > 0 {

@@ -44,8 +44,8 @@
 // therefore have their own queues along the whole way, which workers serve first. They use separate TAP queues (Dataplane.write), are sent
 // as light messages (wire.LightBit), and arrive at a separate socket (link.ListenGroup).
 //
-// The TAP of a user's container has one queue. When a burst does not empty it, the worker reads ahead: it forwards light packets at once, and
-// keeps the bulk ones in the port's backlog. The guard and the policy judge a packet when it is forwarded.
+// The TAP of a user's container has one queue. Once a light packet has waited there behind a stream, the worker reads ahead for a while: it
+// forwards light packets at once, and keeps the bulk ones in the port's backlog. The guard and the policy judge a packet when it is forwarded.
 //
 // If the host's own link is the bottleneck (uplink), frames wait in a fairQueue before step 4 and the kernel's queue is kept short
 // (holdback).

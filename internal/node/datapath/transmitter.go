@@ -53,11 +53,14 @@ func (u *Transmitter) turn(in *inlet) (total int, err error) {
 	} else {
 		total = u.catchUp(in.port)
 	}
+	if in.port.ReadAhead {
+		in.port.backlog.behind = total >= burstBytes
+	}
 	if total == 0 {
 		return 0, err
 	}
 	u.Out.Flush()
-	if in.port.ReadAhead && total >= burstBytes {
+	if in.port.backlog.behind {
 		total += u.readAhead(in)
 	}
 	if u.held == nil {
@@ -77,6 +80,9 @@ func (u *Transmitter) burst(in *inlet) (int, error) {
 		if n == 0 || err != nil {
 			break
 		}
+		if in.port.backlog.behind {
+			u.overtakes(u.Buf[wire.Headroom:][:n], in.port) // too late for this packet, but not for the next ones
+		}
 		if in.port.Gateway == 0 {
 			u.Forward(n, in.port)
 		} else if u.clients.refresh() {
@@ -89,7 +95,9 @@ func (u *Transmitter) burst(in *inlet) (int, error) {
 
 // trim releases the memory for waiting packets. No packet may be waiting.
 func (u *Transmitter) trim() {
-	u.spares.trim()
+	if u.spares.used != 0 {
+		u.spares.trim(u.dp.now())
+	}
 	if u.held != nil {
 		u.held.queue.trim()
 	}
