@@ -29,6 +29,7 @@ type Transmitter struct {
 
 	from    *LocalPort // source of the packet being forwarded
 	clients clientRelay
+	spares  spares
 
 	number   uint8 // Out's number
 	uplink   uplink
@@ -44,8 +45,32 @@ func NewTransmitter(dp *Dataplane, socks SocketPair, number uint8) *Transmitter 
 	}
 }
 
-// turn forwards the packets waiting in a queue, up to burstBytes, and returns the number of bytes.
-func (u *Transmitter) turn(in *inlet) (int, error) {
+// turn forwards the packets waiting at an inlet, and returns the number of bytes. It ends after burstBytes, not counting the light packets
+// that it finds by reading ahead.
+func (u *Transmitter) turn(in *inlet) (total int, err error) {
+	if in.port.backlog.empty() {
+		total, err = u.burst(in)
+	} else {
+		total = u.catchUp(in.port)
+	}
+	if in.port.ReadAhead {
+		in.port.backlog.behind = total >= burstBytes
+	}
+	if total == 0 {
+		return 0, err
+	}
+	u.Out.Flush()
+	if in.port.backlog.behind {
+		total += u.readAhead(in)
+	}
+	if u.held == nil {
+		u.watchLink(total)
+	}
+	return total, nil
+}
+
+// burst forwards the packets waiting in a queue, up to burstBytes, and returns the number of bytes.
+func (u *Transmitter) burst(in *inlet) (int, error) {
 	total := 0
 	for total < burstBytes {
 		n, err := in.queue.TryRead(u.Buf[wire.Headroom:])
@@ -55,6 +80,9 @@ func (u *Transmitter) turn(in *inlet) (int, error) {
 		if n == 0 || err != nil {
 			break
 		}
+		if in.port.backlog.behind {
+			u.overtakes(u.Buf[wire.Headroom:][:n], in.port) // too late for this packet, but not for the next ones
+		}
 		if in.port.Gateway == 0 {
 			u.Forward(n, in.port)
 		} else if u.clients.refresh() {
@@ -62,13 +90,17 @@ func (u *Transmitter) turn(in *inlet) (int, error) {
 		}
 		total += n
 	}
-	if total > 0 {
-		u.Out.Flush()
-		if u.held == nil {
-			u.watchLink(total)
-		}
-	}
 	return total, nil
+}
+
+// trim releases the memory for waiting packets. No packet may be waiting.
+func (u *Transmitter) trim() {
+	if u.spares.used != 0 {
+		u.spares.trim(u.dp.now())
+	}
+	if u.held != nil {
+		u.held.queue.trim()
+	}
 }
 
 // Forward switches the n-byte packet in Buf, which came from a local port. It drops a packet that the port's guard or the policy rejects.
