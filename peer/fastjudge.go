@@ -10,7 +10,7 @@ import (
 )
 
 // update stores what the driver knows about a peer. The next tick acts on it.
-func (f *FastPaths) update(in FastPeer) {
+func (f *FastPaths) update(now time.Time, in FastPeer) {
 	p := f.peers[in.Name]
 	if p == nil {
 		p = &fastPeer{}
@@ -23,10 +23,10 @@ func (f *FastPaths) update(in FastPeer) {
 	if len(in.Hosts) == 0 {
 		in.Hosts = p.Hosts
 	}
+	p.count(now, in)
 	p.FastPeer, p.gone = in, time.Time{}
-	if in.Connected && (p.tie == nil || !p.tie.equal(in.Tie)) {
-		tie := in.Tie
-		p.tie, f.eff.Changed = &tie, p.state == wire.FastOn
+	if tie, known := p.origin(); known && (p.tie == nil || !p.tie.equal(tie)) {
+		p.tie, f.eff.Changed = new(tie), p.state == wire.FastOn
 	}
 	if p.state == wire.FastOff {
 		return
@@ -37,6 +37,16 @@ func (f *FastPaths) update(in FastPeer) {
 			f.eff.Changed = true
 		}
 	}
+}
+
+// origin returns the peer's current ConnOrigin, and whether it is known. A distant peer may never have had a connection, but its passwords
+// must count like a neighbour's.
+func (p *fastPeer) origin() (ConnOrigin, bool) {
+	tie := p.Tie
+	if p.Distant && p.tie != nil {
+		tie.Dialled, tie.Reserved = p.tie.Dialled, p.tie.Reserved
+	}
+	return tie, p.Connected || p.Distant && !p.Tie.Reserved
 }
 
 // taken reports whether a peer other than p uses the address.
@@ -63,8 +73,12 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 		}
 		f.updateBarred(now, p)
 		f.listen(now, p, passed)
+		p.expire(now, f.idle)
 		f.advance(now, p, passed)
 		open = open || p.state != wire.FastOff
+		if p.Distant && p.state == wire.FastOn && !now.Before(f.inspectAt) {
+			f.eff.Inspect, f.inspectAt = true, now.Add(f.idle/idleInspections)
+		}
 	}
 	if now.Add(tickSlack).Before(f.heartbeatAt) {
 		return
@@ -85,7 +99,7 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 // reads reports whether the peer is sure to receive a report inside a heartbeat: heartbeats arrive in both directions, and the peer's own
 // heartbeats carry reports.
 func (p *fastPeer) reads(now time.Time) bool {
-	return p.state == wire.FastOn && p.Connected && now.Sub(p.acked) < fastProven && now.Sub(p.carried) < fastProven
+	return p.state == wire.FastOn && (p.Connected || p.Distant) && now.Sub(p.acked) < fastProven && now.Sub(p.carried) < fastProven
 }
 
 // updateBarred decides whether a peer may use the kernel path without a control connection.
@@ -106,13 +120,19 @@ func (f *FastPaths) updateBarred(now time.Time, p *fastPeer) {
 	p.barred = barred
 }
 
-// away reports whether nothing shows that a peer could be reached through user space.
+// away reports whether nothing shows that a peer could be reached through user space. A stalled daemon loses its connections too, so a
+// distant peer is refused only once it has shown that it runs.
 func (p *fastPeer) away() bool {
-	return !p.gone.IsZero() || p.Pending || p.Distant && !p.acked.After(p.unlinked) && p.unheard < fastLives
+	return !p.gone.IsZero() || p.Pending || p.Distant && p.Why != "" && !p.acked.After(p.unlinked) && p.unheard < fastLives
 }
 
 // excluded reports whether a peer is barred and has no connection.
 func (p *fastPeer) excluded() bool { return p.barred != "" && (!p.Connected || !p.gone.IsZero()) }
+
+// usable reports whether a peer may be probed.
+func (p *fastPeer) usable() bool {
+	return p.Why == "" && p.gone.IsZero() && !p.Pending && !p.excluded() && p.needed()
+}
 
 // welcome reports whether a peer accepted one of this host's passwords when it was last connected.
 func (f *FastPaths) welcome(p *fastPeer) bool {
@@ -163,6 +183,10 @@ func (f *FastPaths) advance(now time.Time, p *fastPeer, passed time.Duration) {
 			p.retry = now.Add(fastRetry)
 		}
 		f.leave(now, p, p.Why)
+		return
+	case !p.needed():
+		p.fails, p.failed = 0, ""
+		f.leave(now, p, textIdle)
 		return
 	}
 	switch p.state {
@@ -275,11 +299,17 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 	case roundTrip.Sub(p.acked) > 2*fastHeartbeat && !p.denied.Equal(f.heartbeatAt):
 		p.denials, p.denied = p.denials+1, f.heartbeatAt
 	}
+	p.asked = time.Time{}
+	if r.State != wire.FastOff && !r.Idle {
+		p.asked = now
+	}
 	switch {
-	case p.state == wire.FastOff && p.Why == "" && p.gone.IsZero() && !p.Pending && !p.excluded() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
+	case p.state == wire.FastOff && p.usable() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
 		f.open(now, p) // probing succeeds only if both ends probe
 	case p.state == wire.FastOff && r.State != wire.FastOff:
 		f.report(now, p)
+	case r.State == wire.FastOff && !p.needed():
+		f.leave(now, p, textIdle)
 	case p.state == wire.FastOn && r.State == wire.FastOff:
 		f.fail(now, p, "the other end has left the path")
 	case p.state == wire.FastOn && p.broken():
@@ -292,7 +322,7 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 }
 
 func (f *FastPaths) report(now time.Time, p *fastPeer) {
-	r := wire.FastReport{State: p.state, Proven: !p.acked.IsZero() && now.Sub(p.acked) < fastProven}
+	r := wire.FastReport{State: p.state, Idle: p.idle(), Proven: !p.acked.IsZero() && now.Sub(p.acked) < fastProven}
 	if p.state != wire.FastOff { // however old: this daemon may have stalled since it read the heartbeat
 		r.Nonce = p.nonce
 	}

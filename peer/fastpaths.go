@@ -53,12 +53,17 @@ const (
 // and the next daemon adopts them. Both rules apply only to peers that the Scope expects back; other peers are on only while they are
 // connected.
 //
+// A distant peer is probed only while one of the two ends needs the path, and leaves it when neither does. Each report says whether its
+// sender needs the path, so one-way traffic opens both ends, and they never disagree for long.
+//
 // FastPaths is pure and not safe for concurrent use.
 type FastPaths struct {
 	peers       map[Name]*fastPeer
 	nonces      fastNonces
 	ticked      time.Time
 	heartbeatAt time.Time
+	inspectAt   time.Time
+	idle        time.Duration // see FastTick
 	eff         FastEffects
 	saved       []byte
 	scope       Scope
@@ -68,6 +73,7 @@ type FastPaths struct {
 // fastPeer is the state of one peer. While it is probing or on, at is fixed and froms only grows.
 type fastPeer struct {
 	FastPeer
+	fastDemand
 	at    netip.Addr
 	froms []netip.Addr
 
@@ -118,24 +124,27 @@ type (
 	FastTick struct {
 		Sealed  bool // clear text may go to trusted peers only
 		Scope   Scope
-		Secrets []SecretID // as in FastAdopt
+		Secrets []SecretID    // as in FastAdopt
+		Idle    time.Duration // how long a distant peer stays busy after the last frame
 	}
 	// FastStop is the last input before the daemon stops. Only peers that the next daemon may adopt stay on.
 	FastStop struct{ Scope Scope }
 	// FastPeer describes a peer. Send it before each FastTick.
 	FastPeer struct {
 		Name        Name
-		Incarnation uint64       // changes when the peer's daemon restarts
-		At          netip.Addr   // its underlay address for this path; invalid if it has none
-		Froms       []netip.Addr // the possible source addresses of its datagrams
-		Why         string       // why the path must not be used; "" if it may
-		Pending     bool         // At and Why are not known yet
-		Distant     bool         // Why is only that the connection has ended, as it also does if the peer's daemon stalls
-		Trusted     bool         // clear text may go to it although there is a password
-		Encrypt     bool         // the path must be encrypted, see FastEncryption
-		Connected   bool         // there is a control connection
-		Tie         ConnOrigin   // of that connection
-		Hosts       []netip.Addr // for FastKnock
+		Incarnation uint64        // changes when the peer's daemon restarts
+		At          netip.Addr    // its underlay address for this path; invalid if it has none
+		Froms       []netip.Addr  // the possible source addresses of its datagrams
+		Why         string        // why the path must not be used; "" if it may
+		Pending     bool          // At and Why are not known yet
+		Distant     bool          // it has no connection, in a sparse network
+		Frames      uint64        // changes when user space sends frames to it
+		Patience    time.Duration // see Paths.Patience
+		Trusted     bool          // clear text may go to it although there is a password
+		Encrypt     bool          // the path must be encrypted, see FastEncryption
+		Connected   bool          // there is a control connection
+		Tie         ConnOrigin    // of that connection; for a distant peer, only Reserved and Secrets are set
+		Hosts       []netip.Addr  // for FastKnock
 	}
 	// FastGone reports that the driver no longer knows a peer.
 	FastGone struct{ Name Name }
@@ -153,6 +162,11 @@ type (
 	}
 	// FastAnswered reports that a peer's kernel has answered a FastKnock. It is not authenticated.
 	FastAnswered struct{ Name Name }
+	// FastInspected answers FastEffects.Inspect. Do not send it if the inspection has failed.
+	FastInspected struct {
+		Began time.Time
+		Used  map[netip.Addr]time.Time // when the kernel last exchanged a container's frame with each address
+	}
 )
 
 func (FastAdopt) fastInput()     {}
@@ -164,6 +178,7 @@ func (FastHeartbeat) fastInput() {}
 func (FastReported) fastInput()  {}
 func (FastAnswered) fastInput()  {}
 func (FastRemoved) fastInput()   {}
+func (FastInspected) fastInput() {}
 
 // FastEffects are the actions that the driver performs after a step, in field order.
 type FastEffects struct {
@@ -176,6 +191,7 @@ type FastEffects struct {
 	Lower      []FastEncryption
 	Heartbeat  *wire.FastNonce // to be sent now; nil: none
 	Knocks     []FastKnock
+	Inspect    bool // find out which paths the kernel uses, and send FastInspected
 	Reports    []FastSend
 }
 
@@ -223,13 +239,15 @@ func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 	case FastAdopt:
 		f.adopt(now, in)
 	case FastTick:
-		f.scope, f.secrets = in.Scope, in.Secrets
+		f.scope, f.secrets, f.idle = in.Scope, in.Secrets, in.Idle
 		f.tick(now, in.Sealed)
 	case FastStop:
 		f.scope = in.Scope
 		f.stop(now)
 	case FastPeer:
-		f.update(in)
+		f.update(now, in)
+	case FastInspected:
+		f.inspected(in)
 	case FastGone:
 		if p := f.peers[in.Name]; p != nil && p.gone.IsZero() {
 			p.gone = now
@@ -295,6 +313,8 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 		return p.state, p.Why
 	case p.excluded():
 		return p.state, p.barred
+	case !p.needed():
+		return p.state, textIdle
 	case p.failed != "":
 		return p.state, p.failed
 	}
@@ -427,7 +447,7 @@ func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 		}
 		f.peers[s.Name] = &fastPeer{
 			FastPeer: FastPeer{Name: s.Name, Trusted: in.Sealed, Hosts: s.Hosts}, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
-			encrypted: slices.Contains(in.Encrypted, s.At), tie: s.Tie,
+			encrypted: slices.Contains(in.Encrypted, s.At), tie: s.Tie, fastDemand: fastDemand{busy: true},
 		}
 	}
 	for _, a := range left {

@@ -29,6 +29,7 @@ type Config struct {
 	TunnelKey      TunnelKey
 	NoDiscovery    bool           // dial only targets, and send nothing to peers that are not connected
 	ConnLimit      int            // limit on inbound plus outbound connections; 0 = none
+	SparseAbove    int            // the size of the largest full mesh, for tests; 0 = the default
 	Password       bool           // shown to users as "encrypted"
 	TrustedSubnets []netip.Prefix // peers in these subnets exchange unencrypted data with us if they trust us too
 	Secrets        []SecretID     // of the accepted passwords, sorted

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -131,7 +132,8 @@ func choose(self Name, names iter.Seq[Name]) map[Name]choice {
 func (m *Mesh) reviewOverlay() {
 	o := &m.overlay
 	size := m.topo.crdt.reached
-	o.sparse = size > sparseAbove || (o.sparse && size >= sparseBelow)
+	limit := cmp.Or(m.cfg.SparseAbove, sparseAbove)
+	o.sparse = size > limit || (o.sparse && size >= limit*sparseBelow/sparseAbove)
 	o.chosen, o.dial = nil, nil
 	o.observed = make(map[Name]addressList)
 	if o.sparse {

@@ -39,6 +39,8 @@ const (
 	CapCalls
 	// CapHosts means that the peer forgets removed hosts, tells others its contacts, and takes part in rotations of the password.
 	CapHosts
+	// CapFastOnDemand means that the peer uses the kernel path with busy peers that are not its neighbours.
+	CapFastOnDemand
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.

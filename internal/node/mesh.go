@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	mathrand "math/rand/v2"
+	"os"
+	"strconv"
 
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/datapath"
@@ -60,12 +62,13 @@ func (n *node) meshConfig() peer.Config {
 		cfg.Capabilities |= peer.CapAES
 	}
 	if n.sessions.Fast.Core != nil {
-		cfg.Capabilities |= peer.CapFast | n.sessions.Fast.Encryption.Capabilities()
+		cfg.Capabilities |= peer.CapFast | peer.CapFastOnDemand | n.sessions.Fast.Encryption.Capabilities()
 		cfg.TunnelKey = n.sessions.Fast.Encryption.Tunnels.Key()
 	}
 	if n.memory.Crashed || n.cfg.Resume {
 		cfg.KnownAddresses = n.memory.Mesh.Addresses
 	}
+	cfg.SparseAbove, _ = strconv.Atoi(os.Getenv("WEAVE_TEST_SPARSE_ABOVE")) // lets tests form a sparse network of few hosts
 	cfg.Rand = coreloop.NewRand()
 	return cfg
 }

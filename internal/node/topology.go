@@ -48,7 +48,11 @@ func (n *node) describeConnections(m *api.Mesh, v *peer.View, nicks map[peer.Nam
 	}
 	for _, p := range v.Peers {
 		if r, ok := reports[p.Name]; ok && !linked[p.Name] {
-			m.Paths = append(m.Paths, r.Show(p.Name, nicks))
+			path := r.Show(p.Name, nicks)
+			if v.Sparse && r.Kernel.IsValid() { // in a full mesh, the line stays as released
+				path.Kind = api.PathKernel
+			}
+			m.Paths = append(m.Paths, path)
 		}
 	}
 	carried := n.mesh.Carried()

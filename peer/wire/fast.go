@@ -83,11 +83,12 @@ const (
 //	+------+-------+-------+-------+
 //	| 7    | flags | nonce | tag   |
 //	+------+-------+-------+-------+
-//	flags: bits 0 and 1 the state, bit 2 proven
+//	flags: bits 0 and 1 the state, bit 2 proven, bit 3 idle
 //	tag: the first half of HMAC-SHA-256 over the names of sender and receiver and bytes 0 to 17, keyed by FastKey
 type FastReport struct {
 	State  FastState
 	Proven bool      // the sender's heartbeats are known to arrive
+	Idle   bool      // the sender keeps the path only while the receiver needs it
 	Nonce  FastNonce // of the latest heartbeat that the sender got from the receiver; zero if none
 }
 
@@ -96,6 +97,7 @@ const (
 	fastSigned = 18
 	fastStates = 3 // mask
 	fastProven = 1 << 2
+	fastIdle   = 1 << 3
 )
 
 // AppendFastReport appends the plaintext of r from one peer to another.
@@ -103,6 +105,9 @@ func AppendFastReport(dst []byte, r FastReport, key *[32]byte, from, to [6]byte)
 	flags := byte(r.State) & fastStates
 	if r.Proven {
 		flags |= fastProven
+	}
+	if r.Idle {
+		flags |= fastIdle
 	}
 	start := len(dst)
 	dst = append(dst, byte(KindFast), flags)
@@ -119,7 +124,7 @@ func ParseFastReport(plaintext []byte, key *[32]byte, from, to [6]byte) (r FastR
 	if !hmac.Equal(fastTag(plaintext[:fastSigned], key, from, to), plaintext[fastSigned:fastLen]) {
 		return r, false
 	}
-	r = FastReport{State: FastState(plaintext[1] & fastStates), Proven: plaintext[1]&fastProven != 0}
+	r = FastReport{State: FastState(plaintext[1] & fastStates), Proven: plaintext[1]&fastProven != 0, Idle: plaintext[1]&fastIdle != 0}
 	copy(r.Nonce[:], plaintext[2:])
 	return r, r.State <= FastOn
 }

@@ -38,10 +38,11 @@ func (l *SessionLoop) tickPeer(ctx context.Context, p *peerState, now time.Time)
 	}
 	l.unstage(p, now)
 	engaged := l.engaged(p, now)
-	if engaged && !p.busy {
+	if engaged && !p.engaged {
+		p.added = now
 		l.offerCandidates(p, now)
 	}
-	if p.busy = engaged; !engaged {
+	if p.engaged = engaged; !engaged {
 		l.rest(p, now)
 		return
 	}

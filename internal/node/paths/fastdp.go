@@ -160,7 +160,7 @@ func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	if len(eff.Raise) > 0 || eff.Changed {
 		f.Encryption.Apply(now)
 	}
-	j := fastJob{save: eff.Save, admit: eff.Changed, knocks: eff.Knocks, then: fastThen{reports: eff.Reports}}
+	j := fastJob{save: eff.Save, admit: eff.Changed, knocks: eff.Knocks, inspect: eff.Inspect, then: fastThen{reports: eff.Reports}}
 	if len(eff.Knocks) > 0 {
 		f.knocked = now
 	}
@@ -191,12 +191,12 @@ func (f *Fastdp) enqueue(l *SessionLoop, j fastJob) {
 	if j.empty() || l != nil && !(j.quick() && f.queue.quiet()) && f.queue.put(j) {
 		return
 	}
-	f.do(j)
+	f.do(&j)
 	f.after(l, j.then, time.Now())
 }
 
 // do executes the worker's part of a job.
-func (f *Fastdp) do(j fastJob) {
+func (f *Fastdp) do(j *fastJob) {
 	if j.save != nil {
 		f.Store.Keep(store.Save{Key: keyFast, Value: j.save})
 	}
@@ -221,6 +221,20 @@ func (f *Fastdp) do(j fastJob) {
 			f.Log.Debug("cannot update the kernel's entry for a MAC address", "err", err)
 		}
 	}
+	if j.inspect {
+		j.then.inspected = f.inspect()
+	}
+}
+
+// inspect finds out which paths the kernel uses. It returns nil if that fails, so that no busy peer counts as idle.
+func (f *Fastdp) inspect() *peer.FastInspected {
+	began := time.Now()
+	used, err := f.Kernel.Used()
+	if err != nil {
+		f.Log.Debug("cannot find the idle peers on the kernel path", "err", err)
+		return nil
+	}
+	return &peer.FastInspected{Began: began, Used: used}
 }
 
 // heartbeat builds a heartbeat with as many reports as fit. It also returns the reports that must be sent over the session.
@@ -253,6 +267,9 @@ func (f *Fastdp) after(l *SessionLoop, then fastThen, now time.Time) {
 		if f.moving[n]--; f.moving[n] == 0 {
 			delete(f.moving, n)
 		}
+	}
+	if then.inspected != nil {
+		f.Core.Step(now, *then.inspected)
 	}
 	if l == nil {
 		return

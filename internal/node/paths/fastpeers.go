@@ -28,7 +28,7 @@ func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 	for _, p := range l.Book.peers {
 		f.perform(l, f.Core.Step(now, l.fastPeer(p, now)))
 	}
-	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope(), Secrets: peer.IDsOf(l.Secrets())}))
+	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope(), Secrets: peer.IDsOf(l.Secrets()), Idle: l.Idle}))
 	l.fastHold(now)
 	l.fastEncryption(now)
 	l.fastNews(ctx)
@@ -65,8 +65,8 @@ func (l *SessionLoop) fastPeer(p *peerState, now time.Time) peer.FastPeer {
 	trusted := l.fastTrusted(p)
 	in := peer.FastPeer{
 		Name: p.Name, Incarnation: p.desired.uid, Trusted: trusted, Encrypt: l.Sealed() && !trusted, Connected: p.gone.IsZero() && p.desired.conn != 0,
-		Hosts: p.hosts(),
-		Tie:   peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
+		Hosts: p.hosts(), Distant: p.desired.distant, Frames: p.frames, Patience: p.paths.Patience(now),
+		Tie: peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
 	}
 	switch {
 	case !p.gone.IsZero():
@@ -75,8 +75,10 @@ func (l *SessionLoop) fastPeer(p *peerState, now time.Time) peer.FastPeer {
 		in.Why = "not offered by the other end"
 	case !l.Fast.Auto && p.desired.mtu != 0 && p.desired.mtu < l.Fast.Host.MTU():
 		in.Why = fmt.Sprintf("its containers take packets of %d bytes only", p.desired.mtu)
-	case p.desired.distant:
-		in.Why, in.Distant = "no neighbour, in a network of this size", true
+	case p.desired.distant && !p.desired.onDemand:
+		in.Why = peer.TextDistant
+	case !p.engaged: // its paths are not probed
+		in.Pending = true
 	default:
 		l.fastPlace(p, &in, now)
 	}

@@ -19,6 +19,7 @@ type fastJob struct {
 	heartbeat         []byte // payload to send, or nil
 	knocks            []peer.FastKnock
 	learn             *fastStation
+	inspect           bool
 	then              fastThen
 }
 
@@ -37,19 +38,22 @@ type fastStation struct {
 
 // fastThen is the session loop's work after a job. Reports and the removal of encryption must not come earlier.
 type fastThen struct {
-	lower   []netip.Addr
-	moved   []peer.Name
-	reports []peer.FastSend
+	lower     []netip.Addr
+	moved     []peer.Name
+	reports   []peer.FastSend
+	inspected *peer.FastInspected // set by the worker
 }
 
 func (j *fastJob) empty() bool { return j.quick() && j.heartbeat == nil && j.then.empty() }
 
 // quick reports whether the job has nothing that blocks, as with heartbeats and most reports.
 func (j *fastJob) quick() bool {
-	return j.save == nil && !j.admit && len(j.moves)+len(j.knocks) == 0 && j.learn == nil
+	return j.save == nil && !j.admit && len(j.moves)+len(j.knocks) == 0 && j.learn == nil && !j.inspect
 }
 
-func (t *fastThen) empty() bool { return len(t.lower)+len(t.moved)+len(t.reports) == 0 }
+func (t *fastThen) empty() bool {
+	return len(t.lower)+len(t.moved)+len(t.reports) == 0 && t.inspected == nil
+}
 
 // staleHeartbeats is the queue length from which heartbeats are dropped. A late heartbeat proves nothing.
 const staleHeartbeats = 8
@@ -154,7 +158,7 @@ func (q *fastQueue) end() bool {
 func (f *Fastdp) work(ctx context.Context) {
 	for {
 		for j, ok := f.queue.take(); ok; j, ok = f.queue.take() {
-			f.do(j)
+			f.do(&j)
 			f.queue.finish(j)
 		}
 		select {

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// EngagedFor is how long the session with a distant peer in a sparse network is kept after the last frame to it.
+	// EngagedFor is how long the session with a distant peer in a sparse network is kept after the last frame to it. Its kernel path
+	// lasts as long after the last frame in either direction.
 	EngagedFor = time.Minute
 	// trafficFor is how long after a frame its path counts as carrying traffic.
 	trafficFor = 2 * time.Second
@@ -33,7 +34,7 @@ type peerState struct {
 	desired  neighbour // the mesh's latest description
 	news     bool      // it has another control connection or incarnation
 	reported linkReport
-	busy     bool      // result of engaged at the last tick
+	engaged  bool      // result of SessionLoop.engaged at the last tick
 	yield    time.Time // this host starts no handshake before this time
 	rekey    bool      // a handshake is due even if there is a key; see renew
 	rerouted bool      // the mesh has a new route to it through a relay
@@ -85,7 +86,7 @@ func (l *SessionLoop) scope() peer.Scope {
 
 // engaged reports whether the session with a peer should be kept alive.
 func (l *SessionLoop) engaged(p *peerState, now time.Time) bool {
-	return !p.desired.distant || now.Sub(p.trafficAt) < l.Idle
+	return !p.desired.distant || now.Sub(p.trafficAt) < l.Idle || l.Fast.active() && l.Fast.Core.Wants(p.Name)
 }
 
 // sync brings the peers in line with the desired state.

@@ -33,7 +33,7 @@ func DesiredSessions(v *peer.View, before *desired) desired {
 		}
 		n := neighbour{
 			name: p.Name, uid: p.Incarnation, key: p.X25519, aes: both(v, p.Capabilities, peer.CapAES), fast: both(v, p.Capabilities, peer.CapFast),
-			segments: both(v, p.Capabilities, peer.CapSegments), light: both(v, p.Capabilities, peer.CapLight), distant: v.Sparse,
+			segments: both(v, p.Capabilities, peer.CapSegments), light: both(v, p.Capabilities, peer.CapLight), distant: v.Sparse, onDemand: both(v, p.Capabilities, peer.CapFastOnDemand),
 			secrets: p.Secrets, via: routes[p.Name].Via, mtu: int(p.MTU), esp: p.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6), tunnel: p.TunnelKey,
 		}
 		if !n.distant {
@@ -70,7 +70,7 @@ func (w *desired) add(n *neighbour, before *desired) {
 }
 
 func (n *neighbour) same(o *neighbour) bool {
-	return n.name == o.name && n.uid == o.uid && n.key == o.key && n.aes == o.aes && n.fast == o.fast &&
+	return n.name == o.name && n.uid == o.uid && n.key == o.key && n.aes == o.aes && n.fast == o.fast && n.onDemand == o.onDemand &&
 		n.segments == o.segments && n.light == o.light && n.esp == o.esp && n.tunnel == o.tunnel && n.mtu == o.mtu &&
 		n.clear == o.clear && n.undecided == o.undecided && n.conn == o.conn && n.dialled == o.dialled && n.distant == o.distant && n.via == o.via &&
 		slices.Equal(n.secrets, o.secrets) && slices.Equal(n.candidates, o.candidates)
@@ -94,6 +94,7 @@ type neighbour struct {
 	conn       uint64           // its control connection; 0 if there is none
 	dialled    string           // the address that this host dialled; "" if the peer dialled
 	distant    bool             // unconnected peer in a sparse network; gets a session on demand
+	onDemand   bool             // both ends give the kernel path to distant peers; unset for a neighbour
 	via        peer.Name        // first hop of the route, possibly the peer itself; zero without a route
 	candidates []netip.AddrPort // for a distant peer, requested on demand
 }
