@@ -66,6 +66,8 @@ func (t *connections) addPath(p api.Path, address, state, overlay string) {
 	switch p.Kind {
 	case "none":
 		overlay = "-"
+	case api.PathKernel:
+		overlay = "fastdp"
 	case "relayed":
 		via := t.byLabel[p.Via]
 		notes = append(notes, "by way of "+cmp.Or(t.names.of(via.Name, via.NickName), p.Via))
