@@ -1,11 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
+	"os"
 	"syscall"
 	"time"
 
@@ -42,10 +44,11 @@ func (n *node) openData(_ context.Context, p *part) error {
 	if err != nil {
 		return err
 	}
+	idle, _ := time.ParseDuration(os.Getenv("WEAVE_TEST_IDLE")) // lets tests see a busy peer become idle
 	n.sessions = &paths.SessionLoop{
 		DP: n.dp, Machine: machine, Self: machine.PublicKey(),
 		Out: datapath.NewOutput(n.dp, n.dp.Sockets[0], datapath.ReplyArena, datapath.NumberSessions), Log: n.log.With("part", "sessions"),
-		Wake: make(chan struct{}, 1), Book: paths.NewPeerBook(), Idle: paths.EngagedFor, Returning: len(n.memory.Mesh.Addresses) > 0,
+		Wake: make(chan struct{}, 1), Book: paths.NewPeerBook(), Idle: cmp.Or(idle, paths.EngagedFor), Returning: len(n.memory.Mesh.Addresses) > 0,
 	}
 	n.sessions.Accept(n.memory.Secrets)
 	p.loop(carry, "maintain sessions", n.sessions.Run)
