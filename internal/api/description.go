@@ -81,12 +81,13 @@ const (
 	ProblemClient       ProblemKind = "client"       // a client's file is out of date, or its site hides the host's LAN
 	ProblemSubnet       ProblemKind = "subnet"       // a host uses a network's subnet outside of weave
 	ProblemSingle       ProblemKind = "single"       // a service that must run once, or that has a volume, is on several hosts
+	ProblemProcessor    ProblemKind = "processor"    // the daemon is short of processor time
 )
 
 // ProblemKinds lists all kinds.
 var ProblemKinds = []ProblemKind{
 	ProblemClone, ProblemPassword, ProblemInterference, ProblemDisk, ProblemPolicy, ProblemAllocation, ProblemDuplicate, ProblemDisagreement,
-	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet, ProblemDenial, ProblemStart, ProblemSingle,
+	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet, ProblemDenial, ProblemStart, ProblemSingle, ProblemProcessor,
 }
 
 // String returns the problem's text, with a command that tells more if the text lacks one.
