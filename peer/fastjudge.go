@@ -87,9 +87,9 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 	if !open {
 		return
 	}
-	f.eff.Heartbeat = new(f.nonces.at(now))
+	f.beatAt, f.eff.Heartbeat = now, new(f.nonces.at(now))
 	for _, n := range sortedNames(f.peers) {
-		if p := f.peers[n]; p.state != wire.FastOff {
+		if p := f.peers[n]; p.state != wire.FastOff && !p.Opening {
 			f.report(now, p)
 			f.eff.Reports[len(f.eff.Reports)-1].Carried = p.reads(now)
 		}
@@ -195,19 +195,30 @@ func (f *FastPaths) advance(now time.Time, p *fastPeer, passed time.Duration) {
 			f.open(now, p)
 		}
 	case wire.FastProbing:
-		if p.Encrypt != p.encrypted {
-			f.leave(now, p, "")
-		} else if now.Sub(p.since) > fastTrial {
-			f.fail(now, p, p.unreached(now))
-		}
+		f.probe(now, p)
 	case wire.FastOn:
 		f.watch(now, p, passed)
 	}
 }
 
+// probe ends a round of probing that cannot succeed.
+func (f *FastPaths) probe(now time.Time, p *fastPeer) {
+	switch {
+	case p.Encrypt != p.encrypted:
+		f.leave(now, p, "")
+	case p.Opening:
+		p.since = now
+	case now.Sub(p.since) <= fastTrial+p.Patience:
+	case p.denials >= fastDenials, p.declined && p.acked.After(p.since) && p.received.Before(p.since):
+		f.fail(now, p, p.unreached())
+	case p.declined:
+		f.fail(now, p, "the other end does not try it")
+	}
+}
+
 // unreached describes which direction of a failed probe did not work.
-func (p *fastPeer) unreached(now time.Time) string {
-	switch here, there := now.Sub(p.received) < fastTrial, now.Sub(p.acked) < fastTrial; {
+func (p *fastPeer) unreached() string {
+	switch here, there := p.received.After(p.since), p.denials < fastDenials; {
 	case here && !there:
 		return fmt.Sprintf("full-size VXLAN packets do not reach %s", p.at)
 	case there && !here:
@@ -246,11 +257,13 @@ func (f *FastPaths) open(now time.Time, p *fastPeer) {
 	}
 	p.at, p.froms = p.At, slices.Clone(p.Froms)
 	p.state, p.since, p.proofs, p.nonce = wire.FastProbing, now, 0, wire.FastNonce{}
+	p.denials, p.joined, p.declined = 0, time.Time{}, false
+	f.eff.Opened = append(f.eff.Opened, p.Name)
 	if p.encrypted = p.Encrypt; p.encrypted {
 		f.eff.Raise = append(f.eff.Raise, FastEncryption{p.Name, p.at, p.froms})
 	}
 	f.eff.Changed = true
-	f.heartbeatAt = now
+	f.heartbeatAt = f.beatAt.Add(PaceBusy) // soon, but all peers get each heartbeat
 }
 
 // fail leaves the path and schedules the next probe with exponential back-off.
@@ -292,12 +305,16 @@ func (f *FastPaths) enter(now time.Time, p *fastPeer) {
 // direction, and its statement about the inbound direction is current. To keep a path, any nonce will do that is newer than the last.
 func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roundTrip time.Time) {
 	sent := f.nonces.sent(r.Nonce)
-	proven := r.Proven && now.Sub(sent) <= fastFresh
+	proven := r.Proven && now.Sub(sent) <= fastFresh+p.Patience
+	if p.joined.IsZero() || p.declined || p.Opening {
+		p.joined = now
+	}
+	p.declined = r.State == wire.FastOff
 	switch {
 	case sent.After(p.acked):
 		p.acked, p.missed, p.denials, p.unheard = sent, min(p.missed, now.Sub(sent)), 0, 0
-	case roundTrip.Sub(p.acked) > 2*fastHeartbeat && !p.denied.Equal(f.heartbeatAt):
-		p.denials, p.denied = p.denials+1, f.heartbeatAt
+	case f.denies(p, roundTrip) && !p.denied.Equal(f.beatAt):
+		p.denials, p.denied = p.denials+1, f.beatAt
 	}
 	p.asked = time.Time{}
 	if r.State != wire.FastOff && !r.Idle {
@@ -321,8 +338,18 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 	}
 }
 
+// denies reports whether a report without news of our heartbeats shows that one was lost. One must be outstanding, the peer must have been
+// ready for it, and user space must have made a round trip since.
+func (f *FastPaths) denies(p *fastPeer, roundTrip time.Time) bool {
+	since := p.acked
+	if p.state == wire.FastProbing {
+		since = later(since, p.joined)
+	}
+	return !p.declined && f.beatAt.After(p.acked) && roundTrip.Sub(since) > 2*fastHeartbeat
+}
+
 func (f *FastPaths) report(now time.Time, p *fastPeer) {
-	r := wire.FastReport{State: p.state, Idle: p.idle(), Proven: !p.acked.IsZero() && now.Sub(p.acked) < fastProven}
+	r := wire.FastReport{State: p.state, Idle: p.idle(), Proven: !p.acked.IsZero() && now.Sub(p.acked) < fastProven+p.Patience}
 	if p.state != wire.FastOff { // however old: this daemon may have stalled since it read the heartbeat
 		r.Nonce = p.nonce
 	}

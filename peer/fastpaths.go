@@ -18,7 +18,7 @@ const (
 	fastHeartbeat = 500 * time.Millisecond // between heartbeats, and between reports
 	fastFresh     = 2 * time.Second        // how long after a heartbeat its nonce counts as proof
 	fastProofs    = 2                      // proofs needed before a path is used
-	fastTrial     = 5 * time.Second        // duration of one round of probing
+	fastTrial     = 5 * time.Second        // minimum duration of a round of probing that fails
 	fastLost      = 2250 * time.Millisecond
 	fastProven    = 1250 * time.Millisecond // how long after an acknowledged heartbeat we report that ours arrive
 	fastGrace     = 3 * time.Second         // added to fastLost for a peer that has just returned
@@ -38,7 +38,7 @@ const (
 //
 //	        may be used       heartbeats arrive both ways            shown to be broken, or may not be used,
 //	off ───────────────► probing ─────────────────────► on      or the other end has left
-//	 ▲  after a back-off   │  fastTrial over             │
+//	 ▲  after a back-off   │  refused or shown to fail   │
 //	 └─────────────────────┴────────────────────────────┘
 //
 // A heartbeat is a full-size frame with an unpredictable nonce, sent over VXLAN to all peers that are probing or on. The receiver reports the
@@ -47,7 +47,8 @@ const (
 //
 // The kernel keeps forwarding while a daemon is dead, stalled or slow, and user space does not. Silence and delay therefore never end a
 // path. It counts as broken only if user space has made a round trip since the missing heartbeats were sent, and the peer's later reports
-// still have no news of them. Each end judges its own direction. Time counts only while this daemon runs.
+// still have no news of them. Each end judges its own direction. Time counts only while this daemon runs. Likewise, a probe fails only on such
+// evidence or if the peer does not probe, and its proofs may be as late as the two daemons are.
 //
 // A peer without a connection stays on while its kernel answers (FastKnock), and for fastAway after that. The peers that are on are saved,
 // and the next daemon adopts them. Both rules apply only to peers that the Scope expects back; other peers are on only while they are
@@ -61,7 +62,8 @@ type FastPaths struct {
 	peers       map[Name]*fastPeer
 	nonces      fastNonces
 	ticked      time.Time
-	heartbeatAt time.Time
+	beatAt      time.Time // of the last heartbeat
+	heartbeatAt time.Time // of the next
 	inspectAt   time.Time
 	idle        time.Duration // see FastTick
 	eff         FastEffects
@@ -92,11 +94,13 @@ type fastPeer struct {
 
 	// The following fields track the heartbeats to and from the peer.
 	acked    time.Time     // send time of our latest heartbeat that is known to have arrived
+	joined   time.Time     // since when both ends are known to probe, unless declined is set
+	declined bool          // its latest report in this round of probing says that it is off
 	proofs   int           // received in the current state
 	carried  time.Time     // when one of the peer's heartbeats last carried a report
 	missed   time.Duration // time without proof
 	denials  int           // reports since acked that deny our heartbeats, at most one for each heartbeat
-	denied   time.Time     // FastPaths.heartbeatAt at the latest of them
+	denied   time.Time     // FastPaths.beatAt at the latest of them
 	unheard  time.Duration // time without a sign of life from the peer's host
 	knocked  time.Time
 	removed  bool           // see FastRemoved
@@ -139,6 +143,7 @@ type (
 		Pending     bool          // At and Why are not known yet
 		Distant     bool          // it has no connection, in a sparse network
 		Frames      uint64        // changes when user space sends frames to it
+		Opening     bool          // the driver is still carrying out FastEffects.Opened, so its heartbeats cannot pass yet
 		Patience    time.Duration // see Paths.Patience
 		Trusted     bool          // clear text may go to it although there is a password
 		Encrypt     bool          // the path must be encrypted, see FastEncryption
@@ -187,6 +192,7 @@ type FastEffects struct {
 	Changed    bool // Allow and Heartbeats are set
 	Allow      []netip.Addr
 	Heartbeats []netip.Addr // the destinations of heartbeats
+	Opened     []Name       // the peers that are probed from now on
 	Moves      []FastMove
 	Lower      []FastEncryption
 	Heartbeat  *wire.FastNonce // to be sent now; nil: none

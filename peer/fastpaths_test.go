@@ -34,6 +34,11 @@ type fastEnd struct {
 	queued      []FastInput // arrived during a stall
 	roundTrip   time.Time
 	distant     bool
+	frames      uint64
+	used        time.Time // by containers, on the kernel path
+	opening     bool
+	patience    time.Duration
+	accepted    []SecretID // by the other end
 	secrets     []SecretID
 }
 
@@ -112,6 +117,9 @@ func (w *fastWorld) step(i int, in FastInput) {
 	if len(eff.Knocks) > 0 && w.vxlan[0] && w.vxlan[1] && slices.Contains(o.allow, e.addr) {
 		w.step(i, FastAnswered{Name: o.name})
 	}
+	if eff.Inspect {
+		w.step(i, FastInspected{Began: w.now, Used: map[netip.Addr]time.Time{o.addr: e.used}})
+	}
 	for _, s := range eff.Reports {
 		if s.To == o.name && w.session && o.up {
 			w.deliver(1-i, FastReported{Name: e.name, Report: s.Report})
@@ -154,10 +162,11 @@ func (w *fastWorld) run(d time.Duration) {
 			if !w.gone[i] {
 				w.step(i, FastPeer{
 					Name: o.name, Incarnation: o.incarnation, At: o.addr, Froms: []netip.Addr{o.addr}, Why: e.why, Encrypt: e.encryption,
-					Pending: !o.up, Connected: o.up && !e.distant, Distant: e.distant, Tie: ConnOrigin{Reserved: e.scope.NoDiscovery}, Hosts: []netip.Addr{o.addr},
+					Pending: !o.up, Connected: o.up && !e.distant, Distant: e.distant, Tie: ConnOrigin{Reserved: e.scope.NoDiscovery, Secrets: e.accepted}, Hosts: []netip.Addr{o.addr},
+					Frames: e.frames, Opening: e.opening, Patience: e.patience,
 				})
 			}
-			w.step(i, FastTick{Sealed: e.sealed, Scope: e.scope, Secrets: e.secrets})
+			w.step(i, FastTick{Sealed: e.sealed, Scope: e.scope, Secrets: e.secrets, Idle: time.Minute})
 		}
 	}
 }

@@ -114,3 +114,57 @@ func TestFastPathsDistant(t *testing.T) {
 	w.run(2 * time.Second)
 	w.want(false, "its daemon runs again")
 }
+
+// A probe blames the network only for packets that it has lost, and says in which direction.
+func TestFastPathsBlame(t *testing.T) {
+	for want, fault := range map[string]func(*fastWorld){
+		"no full-size VXLAN packets pass between here and 192.0.2.2": func(w *fastWorld) { w.vxlan = [2]bool{} },
+		"full-size VXLAN packets do not reach 192.0.2.2":             func(w *fastWorld) { w.vxlan[0] = false },
+		"full-size VXLAN packets of 192.0.2.2 do not arrive":         func(w *fastWorld) { w.vxlan[1] = false },
+		"the other end does not try it":                              func(w *fastWorld) { w.ends[1].why = "no" },
+	} {
+		w := newFastWorld(t)
+		fault(w)
+		for range 10 {
+			w.run(2 * fastTrial)
+			if _, why := w.ends[0].f.State(w.ends[1].name); why != want {
+				t.Fatalf("got %q, want %q", why, want)
+			}
+		}
+	}
+}
+
+// A probe waits for a daemon that is stalled, or slow to change its kernel.
+func TestFastPathsProbeWaits(t *testing.T) {
+	for what, slow := range map[string]func(*fastWorld, bool){
+		"stalled": func(w *fastWorld, on bool) { w.ends[1].stalled = on },
+		"opening": func(w *fastWorld, on bool) { w.ends[1].opening, w.vxlan = on, [2]bool{!on, !on} },
+	} {
+		w := newFastWorld(t)
+		slow(w, true)
+		w.run(time.Minute)
+		for i, e := range w.ends {
+			if p := e.f.peers[w.ends[1-i].name]; p != nil && p.failed != "" {
+				t.Errorf("%s: end %d says %q", what, i, p.failed)
+			}
+		}
+		slow(w, false)
+		w.run(3 * time.Second)
+		w.want(true, what)
+	}
+}
+
+// Daemons that run only now and then still get onto the path, and stay.
+func TestFastPathsStarved(t *testing.T) {
+	w := newFastWorld(t)
+	for range 30 {
+		for _, e := range w.ends {
+			w.ends[0].stalled, w.ends[1].stalled = true, true
+			w.run(1500 * time.Millisecond)
+			e.stalled, e.patience = false, 12*time.Second
+			w.run(250 * time.Millisecond)
+		}
+	}
+	w.want(true, "starved")
+	w.unmoved()
+}

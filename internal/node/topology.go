@@ -20,6 +20,9 @@ func (n *node) describeMesh(_ context.Context, d *api.Description) {
 	if v.Refused {
 		d.AddProblems(api.ProblemLink, "this host was removed from the network; run 'weave leave' here, or 'weave admit "+v.Self.Name.String()+"' on another host")
 	}
+	if n.sessions.Short() {
+		d.AddProblems(api.ProblemProcessor, paths.TextShort)
+	}
 	d.AddProblems(api.ProblemPassword, n.secrets.Warnings()...)
 	d.Reachable, d.Links, d.Router.TrustedSubnets = len(v.Peers), n.describeLinks(v, nicks), api.Texts(n.cfg.TrustedSubnets)
 	d.Router.Mesh = api.Mesh{

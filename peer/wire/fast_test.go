@@ -29,6 +29,15 @@ func TestGoldenFast(t *testing.T) {
 	}
 }
 
+func TestFastReportIdle(t *testing.T) {
+	key, r := FastKey(nil), FastReport{State: FastProbing, Idle: true}
+	p := AppendFastReport(nil, r, &key, [6]byte{1}, [6]byte{2})
+	wantBytes(t, "flags", p[:2], "07 09")
+	if got, ok := ParseFastReport(p, &key, [6]byte{1}, [6]byte{2}); !ok || got != r {
+		t.Errorf("parsed %+v", got)
+	}
+}
+
 // goldenFastTag was worked out with Python's hmac.
 const goldenFastTag = "378e9e9eb3d7bbf6a908e3a63ee97e16"
 

@@ -69,12 +69,13 @@ type Fastdp struct {
 type fastMemory struct {
 	learned  map[fastStation]time.Time // when the kernel's entry was last updated; the key has no address
 	moving   map[peer.Name]int         // number of pending moves
+	opening  map[peer.Name]int         // number of pending jobs that begin to probe it
 	lowering map[netip.Addr]int        // number of pending jobs that end an address's encryption
 	knocked  time.Time                 // when a peer's kernel was last asked for a sign of life
 }
 
 func newFastMemory() fastMemory {
-	return fastMemory{learned: map[fastStation]time.Time{}, moving: map[peer.Name]int{}, lowering: map[netip.Addr]int{}}
+	return fastMemory{learned: map[fastStation]time.Time{}, moving: map[peer.Name]int{}, opening: map[peer.Name]int{}, lowering: map[netip.Addr]int{}}
 }
 
 // FastRules are the operator's settings for the kernel path.
@@ -146,7 +147,8 @@ func (f *Fastdp) key(p *peerState) *[32]byte {
 }
 
 // perform carries out the core's effects in order. Encryption comes first and at once, because session keys need its policies. The slow
-// changes go to the worker. Whatever depends on them follows in after.
+// changes go to the worker. Whatever depends on them follows in after. Heartbeats and all other reports never wait for earlier jobs: a
+// slow worker would look like a broken path.
 func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	now := time.Now()
 	for _, s := range eff.Raise {
@@ -160,12 +162,30 @@ func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	if len(eff.Raise) > 0 || eff.Changed {
 		f.Encryption.Apply(now)
 	}
-	j := fastJob{save: eff.Save, admit: eff.Changed, knocks: eff.Knocks, inspect: eff.Inspect, then: fastThen{reports: eff.Reports}}
+	j := fastJob{save: eff.Save, admit: eff.Changed, knocks: eff.Knocks, inspect: eff.Inspect, then: fastThen{opened: eff.Opened}}
 	if len(eff.Knocks) > 0 {
 		f.knocked = now
 	}
+	for _, n := range eff.Opened {
+		f.opening[n]++
+	}
+	var prompt []peer.FastSend
+	for _, s := range eff.Reports {
+		if l == nil || s.Report.State == wire.FastOff || f.opening[s.To] > 0 {
+			j.then.reports = append(j.then.reports, s)
+		} else {
+			prompt = append(prompt, s)
+		}
+	}
 	if eff.Heartbeat != nil {
-		j.heartbeat, j.then.reports = f.heartbeat(l, *eff.Heartbeat, eff.Reports)
+		j.heartbeat, prompt = f.heartbeat(l, *eff.Heartbeat, prompt)
+		if len(eff.Opened) == 0 || !f.queue.quiet() { // otherwise it follows the new peers' admission
+			f.beat(j.heartbeat)
+			j.heartbeat = nil
+		}
+	}
+	for _, s := range prompt {
+		l.sendReport(s)
 	}
 	if eff.Changed {
 		j.allow, j.heartbeats = f.Encryption.Without(eff.Allow), f.Encryption.Without(eff.Heartbeats)
@@ -207,9 +227,7 @@ func (f *Fastdp) do(j *fastJob) {
 		f.move(m)
 	}
 	if j.heartbeat != nil {
-		if err := f.Kernel.Heartbeat(j.heartbeat); err != nil { // if heartbeats keep failing, the peers leave the path
-			f.Log.Debug("heartbeat", "err", err)
-		}
+		f.beat(j.heartbeat)
 	}
 	for _, k := range j.knocks {
 		if err := f.Kernel.Knock(k.At, k.Name, k.Hosts); err != nil {
@@ -223,6 +241,13 @@ func (f *Fastdp) do(j *fastJob) {
 	}
 	if j.inspect {
 		j.then.inspected = f.inspect()
+	}
+}
+
+// beat sends a heartbeat. If that keeps failing, the peers leave the path.
+func (f *Fastdp) beat(payload []byte) {
+	if err := f.Kernel.Heartbeat(payload); err != nil {
+		f.Log.Debug("heartbeat", "err", err)
 	}
 }
 
@@ -263,11 +288,8 @@ func (f *Fastdp) after(l *SessionLoop, then fastThen, now time.Time) {
 			f.Encryption.Lower(a, now)
 		}
 	}
-	for _, n := range then.moved {
-		if f.moving[n]--; f.moving[n] == 0 {
-			delete(f.moving, n)
-		}
-	}
+	countDown(f.opening, then.opened)
+	countDown(f.moving, then.moved)
 	if then.inspected != nil {
 		f.Core.Step(now, *then.inspected)
 	}
@@ -281,6 +303,15 @@ func (f *Fastdp) after(l *SessionLoop, then fastThen, now time.Time) {
 	}
 	for _, s := range then.reports {
 		l.sendReport(s)
+	}
+}
+
+// countDown decrements the counts of some peers, and deletes those that reach zero.
+func countDown(counts map[peer.Name]int, names []peer.Name) {
+	for _, n := range names {
+		if counts[n]--; counts[n] == 0 {
+			delete(counts, n)
+		}
 	}
 }
 

@@ -65,7 +65,7 @@ func (l *SessionLoop) fastPeer(p *peerState, now time.Time) peer.FastPeer {
 	trusted := l.fastTrusted(p)
 	in := peer.FastPeer{
 		Name: p.Name, Incarnation: p.desired.uid, Trusted: trusted, Encrypt: l.Sealed() && !trusted, Connected: p.gone.IsZero() && p.desired.conn != 0,
-		Hosts: p.hosts(), Distant: p.desired.distant, Frames: p.frames, Patience: p.paths.Patience(now),
+		Hosts: p.hosts(), Distant: p.desired.distant, Frames: p.frames, Opening: l.Fast.opening[p.Name] > 0, Patience: p.paths.Patience(now),
 		Tie: peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
 	}
 	switch {

@@ -3,6 +3,7 @@ package paths
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"sync"
 
 	"weave.example/weave/internal/node/queue"
@@ -36,12 +37,12 @@ type fastStation struct {
 	at      netip.Addr
 }
 
-// fastThen is the session loop's work after a job. Reports and the removal of encryption must not come earlier.
+// fastThen is the session loop's work after a job. Reports of a change and the removal of encryption must not come earlier.
 type fastThen struct {
-	lower     []netip.Addr
-	moved     []peer.Name
-	reports   []peer.FastSend
-	inspected *peer.FastInspected // set by the worker
+	lower         []netip.Addr
+	opened, moved []peer.Name
+	reports       []peer.FastSend
+	inspected     *peer.FastInspected // set by the worker
 }
 
 func (j *fastJob) empty() bool { return j.quick() && j.heartbeat == nil && j.then.empty() }
@@ -52,7 +53,7 @@ func (j *fastJob) quick() bool {
 }
 
 func (t *fastThen) empty() bool {
-	return len(t.lower)+len(t.moved)+len(t.reports) == 0 && t.inspected == nil
+	return len(t.lower)+len(t.opened)+len(t.moved)+len(t.reports) == 0 && t.inspected == nil
 }
 
 // staleHeartbeats is the queue length from which heartbeats are dropped. A late heartbeat proves nothing.
@@ -79,7 +80,8 @@ func newFastQueue() *fastQueue {
 	return q
 }
 
-// put adds a job. It reports false if the worker has ended.
+// put adds a job. It reports false if the worker has ended. The state to save and the lists of addresses replace those of a waiting job,
+// so that a host with many new peers writes them only a few times.
 func (q *fastQueue) put(j fastJob) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -88,6 +90,14 @@ func (q *fastQueue) put(j fastJob) bool {
 	}
 	if len(q.jobs) >= staleHeartbeats {
 		j.heartbeat, j.knocks = nil, nil
+	}
+	if i := slices.IndexFunc(q.jobs, func(o fastJob) bool { return o.admit }); i >= 0 && j.admit {
+		first := &q.jobs[i]
+		first.allow, first.heartbeats = j.allow, j.heartbeats
+		if j.save != nil {
+			first.save = j.save
+		}
+		j.save, j.admit, j.allow, j.heartbeats = nil, false, nil, nil
 	}
 	q.jobs = append(q.jobs, j)
 	queue.Wake(q.wake)

@@ -2,11 +2,14 @@ package paths
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 	"testing"
 	"testing/synctest"
 
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/wire"
+	"weave.example/weave/runtime/netlink/fastdp"
 )
 
 // jobOf returns a job that can be recognized by a peer name.
@@ -88,4 +91,34 @@ func TestFastQueueSettles(t *testing.T) {
 		}
 		q.settle()
 	})
+}
+
+// Waiting jobs write only the latest lists and state, before any of their moves.
+func TestFastQueueAdmitsOnce(t *testing.T) {
+	q := newFastQueue()
+	for n, save := range [][]byte{{0}, {1}, nil} {
+		j := jobOf(byte(n))
+		j.admit, j.save, j.allow = true, save, make([]netip.Addr, n)
+		q.put(j)
+	}
+	if j, _ := q.take(); !j.admit || len(j.allow) != 2 || !slices.Equal(j.save, []byte{1}) {
+		t.Errorf("the first job is %+v", j)
+	}
+	for range 2 {
+		if j, _ := q.take(); !j.quick() || len(j.then.moved) != 1 {
+			t.Errorf("a later job is %+v", j)
+		}
+	}
+}
+
+// A heartbeat does not wait for a worker that is behind. The report that a peer is off does.
+func TestHeartbeatsPassTheQueue(t *testing.T) {
+	f := &Fastdp{Kernel: &fastdp.Path{}, queue: newFastQueue(), fastMemory: newFastMemory()}
+	f.queue.put(jobOf(1))
+	f.perform(&SessionLoop{Fast: f}, peer.FastEffects{
+		Heartbeat: &wire.FastNonce{}, Reports: []peer.FastSend{{Report: wire.FastReport{State: wire.FastOn}}, {Report: wire.FastReport{State: wire.FastOff}}},
+	})
+	if j := f.queue.jobs[1]; j.heartbeat != nil || len(j.then.reports) != 1 || j.then.reports[0].Report.State != wire.FastOff {
+		t.Errorf("the worker got %+v", j)
+	}
 }

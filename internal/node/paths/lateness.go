@@ -1,6 +1,7 @@
 package paths
 
 import (
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/peer"
@@ -9,12 +10,24 @@ import (
 // maxRest limits the time between two ticks of an overloaded loop.
 const maxRest = 4 * time.Second
 
+// An overloaded loop runs up a debt of the time by which it is late, and pays it off at 1/debtRepaid of the time that passes. The host is
+// short of processor time from a debt of shortDebt until the debt is paid.
+const (
+	shortDebt  = 4 * time.Second
+	debtRepaid = 8
+)
+
+// TextShort describes a host whose daemon is late again and again.
+const TextShort = "this host is short of processor time, so weave runs late and notices faults later; reduce the load, or raise weave's CPU limit"
+
 // lateness measures how late the loop's timer is served, and thins out the ticks of a loop that is late again and again. Each tick sends
 // heartbeats that all peers must answer, so ticking on would keep hosts overloaded that share a processor.
 type lateness struct {
 	due          time.Time     // the timer fires no later than this
 	last, before time.Duration // of the last two times that it fired
 	ticked       time.Time
+	paid         time.Time // when the debt will be paid
+	short        atomic.Bool
 }
 
 // reset records that the timer was given a new period; see ticker.New.
@@ -24,6 +37,31 @@ func (l *lateness) reset(now time.Time, period time.Duration) { l.due = now.Add(
 func (l *lateness) fired(now time.Time, period time.Duration) {
 	l.before, l.last, l.due = l.last, max(now.Sub(l.due), 0), now.Add(period)
 }
+
+// account adds the last firing to the debt, and reports whether that has changed short. A single pause adds nothing.
+func (l *lateness) account(now time.Time) (changed bool) {
+	debt := max(l.paid.Sub(now), 0) / debtRepaid
+	if late := min(l.last, l.before); late > peer.PaceBusy {
+		debt = min(debt+late, shortDebt)
+		l.paid = now.Add(debt * debtRepaid)
+	}
+	short := debt == shortDebt || l.short.Load() && debt > 0
+	return l.short.Swap(short) != short
+}
+
+// noteShortage logs when a shortage of processor time begins and ends.
+func (l *SessionLoop) noteShortage(now time.Time) {
+	switch {
+	case !l.late.account(now):
+	case l.Short():
+		l.Log.Warn(TextShort, "late", l.late.last.Round(time.Millisecond))
+	default:
+		l.Log.Info("this host has enough processor time again")
+	}
+}
+
+// Short reports whether the host is short of processor time. It is safe for concurrent use.
+func (l *SessionLoop) Short() bool { return l.late.short.Load() }
 
 // at returns how late the loop is.
 func (l *lateness) at(now time.Time) time.Duration {

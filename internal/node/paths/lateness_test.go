@@ -34,3 +34,32 @@ func TestTicksThinOutOnlyWhileLate(t *testing.T) {
 		t.Errorf("%d of 20 ticks after the overload, late by %v", ran, l.at(now))
 	}
 }
+
+func TestShortOnlyWhileLateForLong(t *testing.T) {
+	var l lateness
+	now := time.Unix(1e9, 0)
+	l.reset(now, peer.PaceBusy)
+	for _, c := range []struct {
+		what    string
+		firings int
+		delay   time.Duration
+		short   bool
+	}{
+		{"a busy machine", 200, 100 * time.Millisecond, false},
+		{"one pause", 1, time.Minute, false},
+		{"calm", 1, 0, false},
+		{"a moment of overload", 3, time.Second, false},
+		{"lasting overload", 10, time.Second, true},
+		{"a moment of calm", 20, 0, true},
+		{"lasting calm", 120, 0, false},
+	} {
+		for range c.firings {
+			now = now.Add(peer.PaceBusy + c.delay)
+			l.fired(now, peer.PaceBusy)
+			l.account(now)
+		}
+		if got := l.short.Load(); got != c.short {
+			t.Errorf("after %s: short is %t", c.what, got)
+		}
+	}
+}

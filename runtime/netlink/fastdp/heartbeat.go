@@ -25,11 +25,13 @@ const (
 
 // SetHeartbeat adds an address to the receivers of heartbeats, or removes it.
 func (p *Path) SetHeartbeat(to netip.Addr, on bool) error {
+	p.beating.Lock()
 	if t := p.of(to); t != nil && on {
 		t.targets[to] = true
 	} else if t != nil {
 		delete(t.targets, to)
 	}
+	p.beating.Unlock()
 	return p.member(HeartbeatMAC, to, on)
 }
 
@@ -72,6 +74,8 @@ func receive(socket *os.File, buf []byte, take func([]byte)) error {
 
 // Heartbeat sends a heartbeat to all addresses given to SetHeartbeat. payload follows the Ethernet header and is padded to the MTU.
 func (p *Path) Heartbeat(payload []byte) error {
+	p.beating.Lock()
+	defer p.beating.Unlock()
 	var errs []error
 	for _, t := range p.tunnels {
 		if t == nil || len(t.targets) == 0 {

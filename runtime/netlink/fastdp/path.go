@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"sync"
 	"syscall"
 
 	vnl "github.com/vishvananda/netlink"
@@ -30,8 +31,7 @@ type Config struct {
 	WireGuard *wireguard.Device
 }
 
-// Path is the open kernel path of the host or of a segment. SetHeartbeat and Heartbeat must be called from one goroutine at a time, and so
-// must Heartbeats and Answers.
+// Path is the open kernel path of the host or of a segment. Heartbeats and Answers must be called from one goroutine at a time.
 type Path struct {
 	d       *Devices
 	cfg     Config
@@ -39,6 +39,7 @@ type Path struct {
 	tunnels [tunnelKinds]*tunnel // nil where the host lacks the IP version or WireGuard
 	buf     []byte               // receives heartbeats
 	answers *os.File             // see Answers; nil in a segment
+	beating sync.Mutex           // guards the tunnels' out and targets; never held while the kernel is changed
 
 	// Guarded by the mutex of Devices:
 	shared []netip.Addr // flood list of the segments, see Share
