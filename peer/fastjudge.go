@@ -174,7 +174,7 @@ func (f *FastPaths) advance(now time.Time, p *fastPeer, passed time.Duration) {
 		f.leave(now, p, p.barred)
 		return
 	case p.away():
-		if p.state == wire.FastProbing {
+		if p.state == wire.FastProbing && now.Sub(p.acked) > fastTrial+p.Patience { // the other end may be on already
 			f.leave(now, p, "")
 		}
 		return
@@ -209,9 +209,9 @@ func (f *FastPaths) probe(now time.Time, p *fastPeer) {
 	case p.Opening:
 		p.since = now
 	case now.Sub(p.since) <= fastTrial+p.Patience:
-	case p.denials >= fastDenials, p.declined && p.acked.After(p.since) && p.received.Before(p.since):
+	case p.denials >= fastDenials, p.theirs == wire.FastOff && p.acked.After(p.since) && p.received.Before(p.since):
 		f.fail(now, p, p.unreached())
-	case p.declined:
+	case p.theirs == wire.FastOff:
 		f.fail(now, p, "the other end does not try it")
 	}
 }
@@ -257,7 +257,7 @@ func (f *FastPaths) open(now time.Time, p *fastPeer) {
 	}
 	p.at, p.froms = p.At, slices.Clone(p.Froms)
 	p.state, p.since, p.proofs, p.nonce = wire.FastProbing, now, 0, wire.FastNonce{}
-	p.denials, p.joined, p.declined = 0, time.Time{}, false
+	p.denials, p.joined, p.theirs = 0, time.Time{}, wire.FastProbing
 	f.eff.Opened = append(f.eff.Opened, p.Name)
 	if p.encrypted = p.Encrypt; p.encrypted {
 		f.eff.Raise = append(f.eff.Raise, FastEncryption{p.Name, p.at, p.froms})
@@ -306,10 +306,10 @@ func (f *FastPaths) enter(now time.Time, p *fastPeer) {
 func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roundTrip time.Time) {
 	sent := f.nonces.sent(r.Nonce)
 	proven := r.Proven && now.Sub(sent) <= fastFresh+p.Patience
-	if p.joined.IsZero() || p.declined || p.Opening {
+	if p.joined.IsZero() || p.Opening || r.State == wire.FastProbing && p.theirs != wire.FastProbing {
 		p.joined = now
 	}
-	p.declined = r.State == wire.FastOff
+	p.theirs = r.State
 	switch {
 	case sent.After(p.acked):
 		p.acked, p.missed, p.denials, p.unheard = sent, min(p.missed, now.Sub(sent)), 0, 0
@@ -325,6 +325,7 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 		f.open(now, p) // probing succeeds only if both ends probe
 	case p.state == wire.FastOff && r.State != wire.FastOff:
 		f.report(now, p)
+	case r.State == wire.FastOff && now.Sub(p.since) < p.Patience: // later reports may have overtaken it; if not, the peer repeats it
 	case r.State == wire.FastOff && !p.needed():
 		f.leave(now, p, textIdle)
 	case p.state == wire.FastOn && r.State == wire.FastOff:
@@ -341,11 +342,7 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 // denies reports whether a report without news of our heartbeats shows that one was lost. One must be outstanding, the peer must have been
 // ready for it, and user space must have made a round trip since.
 func (f *FastPaths) denies(p *fastPeer, roundTrip time.Time) bool {
-	since := p.acked
-	if p.state == wire.FastProbing {
-		since = later(since, p.joined)
-	}
-	return !p.declined && f.beatAt.After(p.acked) && roundTrip.Sub(since) > 2*fastHeartbeat
+	return p.theirs != wire.FastOff && f.beatAt.After(p.acked) && roundTrip.Sub(later(p.acked, p.joined)) > 2*fastHeartbeat
 }
 
 func (f *FastPaths) report(now time.Time, p *fastPeer) {

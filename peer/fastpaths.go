@@ -47,8 +47,8 @@ const (
 //
 // The kernel keeps forwarding while a daemon is dead, stalled or slow, and user space does not. Silence and delay therefore never end a
 // path. It counts as broken only if user space has made a round trip since the missing heartbeats were sent, and the peer's later reports
-// still have no news of them. Each end judges its own direction. Time counts only while this daemon runs. Likewise, a probe fails only on such
-// evidence or if the peer does not probe, and its proofs may be as late as the two daemons are.
+// still have no news of them. Each end judges its own direction. Time counts only while this daemon runs. Likewise, a probe fails only on
+// such evidence or if the peer does not probe, and its proofs may be as late as the two daemons are.
 //
 // A peer without a connection stays on while its kernel answers (FastKnock), and for fastAway after that. The peers that are on are saved,
 // and the next daemon adopts them. Both rules apply only to peers that the Scope expects back; other peers are on only while they are
@@ -93,15 +93,15 @@ type fastPeer struct {
 	unlinked time.Time   // since when the peer has no connection; zero if it has one or is gone
 
 	// The following fields track the heartbeats to and from the peer.
-	acked    time.Time     // send time of our latest heartbeat that is known to have arrived
-	joined   time.Time     // since when both ends are known to probe, unless declined is set
-	declined bool          // its latest report in this round of probing says that it is off
-	proofs   int           // received in the current state
-	carried  time.Time     // when one of the peer's heartbeats last carried a report
-	missed   time.Duration // time without proof
-	denials  int           // reports since acked that deny our heartbeats, at most one for each heartbeat
-	denied   time.Time     // FastPaths.beatAt at the latest of them
-	unheard  time.Duration // time without a sign of life from the peer's host
+	acked    time.Time      // send time of our latest heartbeat that is known to have arrived
+	theirs   wire.FastState // in the peer's latest report; FastProbing before the first of a round
+	joined   time.Time      // since when both ends are known to be ready for heartbeats
+	proofs   int            // received in the current state
+	carried  time.Time      // when one of the peer's heartbeats last carried a report
+	missed   time.Duration  // time without proof
+	denials  int            // reports since acked that deny our heartbeats, at most one for each heartbeat
+	denied   time.Time      // FastPaths.beatAt at the latest of them
+	unheard  time.Duration  // time without a sign of life from the peer's host
 	knocked  time.Time
 	removed  bool           // see FastRemoved
 	nonce    wire.FastNonce // of the peer's latest heartbeat

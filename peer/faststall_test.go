@@ -154,6 +154,18 @@ func TestFastPathsProbeWaits(t *testing.T) {
 	}
 }
 
+// Between hosts that lag, a report may arrive after later ones. A peer that has really left says so again.
+func TestFastPathsOvertakenReport(t *testing.T) {
+	w := newFastWorld(t)
+	w.ends[0].patience = 4 * time.Second
+	w.run(3 * time.Second)
+	w.step(0, FastReported{Name: w.ends[1].name})
+	w.unmoved()
+	w.ends[1].why = "no"
+	w.run(3 * time.Second)
+	w.want(false, "the other end has left")
+}
+
 // Daemons that run only now and then still get onto the path, and stay.
 func TestFastPathsStarved(t *testing.T) {
 	w := newFastWorld(t)

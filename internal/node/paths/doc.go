@@ -26,9 +26,13 @@
 //
 // Full-size heartbeats over VXLAN prove a path; their numbers come back over the session. During a move the peer is briefly in neither set
 // while the TAP's queue is drained, so that no broadcast arrives twice (Fastdp.move). The changes to the kernel and the disk take
-// milliseconds. A worker therefore makes them, in the order in which the loop decided them (fastQueue), and reports to the other end wait
-// for it. The devices, their lists and their nftables table outlive the daemon. The next daemon adopts them for the peers that it may talk
-// to (peer.Scope). Carried tells other loops which peers are on the path, so that they keep the names and rights of those peers' containers.
+// milliseconds. A worker therefore makes them, in the order in which the loop decided them (fastQueue). A report that a path has ended
+// waits for it, and so do those of a path that is being opened; heartbeats do not. The devices, their lists and their nftables table
+// outlive the daemon. The next daemon adopts them for the peers that it may talk to (peer.Scope). Carried tells other loops which peers are
+// on the path, so that they keep the names and rights of those peers' containers.
+//
+// In a sparse network a neighbour always has the kernel path, and a distant peer has it while the pair is busy. The frames that user space
+// sends show when that begins, and the kernel's forwarding entries when it ends (Fastdp.inspect). The session with such a peer stays alive.
 //
 // Where data must be encrypted, package encryption/manager protects an address before it is allowed or sent to, and until shortly after
 // that ends. With WireGuard, the peer has a tunnel address (encryption.TunnelAddr) that peer.FastPaths and the VXLAN lists treat like any
@@ -41,7 +45,7 @@
 //
 // Repair work shrinks under load, or it would keep up the overload that caused it. Heartbeats and their timeouts stretch with the lag of
 // either end (peer.Paths), and a loop that is late repeatedly ticks less often (lateness). Queued handshakes are taken newest first, and
-// unanswered ones back off.
+// unanswered ones back off. A loop that stays late reports a shortage of processor time (SessionLoop.Short).
 //
 // # MTU and flooding
 //
@@ -59,6 +63,8 @@
 //   - Unknown unicast goes to the TAP only, so that a frame takes one path even if the two ends disagree.
 //   - Above 32 peers, neighbours flood over all connections and suppress copies. One ARP request among a thousand peers would otherwise
 //     need a thousand sessions, and a spanning tree of connections is not always complete.
+//   - Busy peers get the kernel path without a control connection. Each connection would change two records on all hosts and carry a copy of
+//     every flood, and a database has a thousand clients. Trust is agreed on a connection, so such a pair never uses clear text with a password.
 //
 // Frames are handled in package datapath. The mesh decides who is a peer, and publishes that in its View.
 package paths

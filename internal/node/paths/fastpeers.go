@@ -96,19 +96,18 @@ func (p *peerState) forEncryption() *manager.Peer {
 // fastPlace chooses a peer's address for the kernel path among those that answer session heartbeats. Both ends prefer IPv4, so that they
 // usually choose the same version. Clear text may arrive from any of the addresses, encrypted packets only from the chosen one.
 //
-// A peer on the path keeps its address. Its VXLAN heartbeats are better evidence than the session's path, which begins with TCP after a
-// restart.
+// A peer that is probing or on keeps its address. Its VXLAN heartbeats are better evidence than the session's path, which begins with TCP
+// after a restart, and comes and goes under load.
 func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer, now time.Time) {
 	best := p.paths.Best()
 	direct, ports, up := l.fastDirect(p)
 	var refused string
 	in.Froms, refused = l.fastFroms(p, in.Encrypt, direct)
-	on, _ := l.Fast.state(p.Name)
 	at := l.Fast.Core.At(p.Name)
 	switch {
 	case !up:
 		in.Pending = true
-	case on && (in.Encrypt && l.Fast.Encryption.Lasts(*p.forEncryption(), at) || l.Fast.clearAt(at, l.Sealed())):
+	case at.IsValid() && (in.Encrypt && l.Fast.Encryption.Lasts(*p.forEncryption(), at) || l.Fast.clearAt(at, l.Sealed())):
 		in.At = at
 	case !at.IsValid() && p.awaitsIPv4(direct, now):
 		in.Pending = true

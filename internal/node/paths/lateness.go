@@ -10,10 +10,11 @@ import (
 // maxRest limits the time between two ticks of an overloaded loop.
 const maxRest = 4 * time.Second
 
-// An overloaded loop runs up a debt of the time by which it is late, and pays it off at 1/debtRepaid of the time that passes. The host is
-// short of processor time from a debt of shortDebt until the debt is paid.
+// A late loop runs up a debt of time, at most pauseDebt at once, because one pause may be a signal or a snapshot. A punctual loop repays
+// 1/debtRepaid of each period. The host is short of processor time from a debt of shortDebt until the debt is paid.
 const (
 	shortDebt  = 4 * time.Second
+	pauseDebt  = 1500 * time.Millisecond
 	debtRepaid = 8
 )
 
@@ -26,7 +27,7 @@ type lateness struct {
 	due          time.Time     // the timer fires no later than this
 	last, before time.Duration // of the last two times that it fired
 	ticked       time.Time
-	paid         time.Time // when the debt will be paid
+	debt         time.Duration
 	short        atomic.Bool
 }
 
@@ -38,21 +39,21 @@ func (l *lateness) fired(now time.Time, period time.Duration) {
 	l.before, l.last, l.due = l.last, max(now.Sub(l.due), 0), now.Add(period)
 }
 
-// account adds the last firing to the debt, and reports whether that has changed short. A single pause adds nothing.
-func (l *lateness) account(now time.Time) (changed bool) {
-	debt := max(l.paid.Sub(now), 0) / debtRepaid
-	if late := min(l.last, l.before); late > peer.PaceBusy {
-		debt = min(debt+late, shortDebt)
-		l.paid = now.Add(debt * debtRepaid)
+// account adds the last firing to the debt, and reports whether that has changed short.
+func (l *lateness) account(period time.Duration) (changed bool) {
+	if l.last > peer.PaceBusy {
+		l.debt = min(l.debt+min(l.last, pauseDebt), shortDebt)
+	} else {
+		l.debt = max(l.debt-period/debtRepaid, 0)
 	}
-	short := debt == shortDebt || l.short.Load() && debt > 0
+	short := l.debt == shortDebt || l.short.Load() && l.debt > 0
 	return l.short.Swap(short) != short
 }
 
 // noteShortage logs when a shortage of processor time begins and ends.
-func (l *SessionLoop) noteShortage(now time.Time) {
+func (l *SessionLoop) noteShortage(period time.Duration) {
 	switch {
-	case !l.late.account(now):
+	case !l.late.account(period):
 	case l.Short():
 		l.Log.Warn(TextShort, "late", l.late.last.Round(time.Millisecond))
 	default:

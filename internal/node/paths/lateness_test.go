@@ -47,7 +47,7 @@ func TestShortOnlyWhileLateForLong(t *testing.T) {
 	}{
 		{"a busy machine", 200, 100 * time.Millisecond, false},
 		{"one pause", 1, time.Minute, false},
-		{"calm", 1, 0, false},
+		{"calm", 50, 0, false},
 		{"a moment of overload", 3, time.Second, false},
 		{"lasting overload", 10, time.Second, true},
 		{"a moment of calm", 20, 0, true},
@@ -56,7 +56,7 @@ func TestShortOnlyWhileLateForLong(t *testing.T) {
 		for range c.firings {
 			now = now.Add(peer.PaceBusy + c.delay)
 			l.fired(now, peer.PaceBusy)
-			l.account(now)
+			l.account(peer.PaceBusy)
 		}
 		if got := l.short.Load(); got != c.short {
 			t.Errorf("after %s: short is %t", c.what, got)

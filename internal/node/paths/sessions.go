@@ -152,7 +152,7 @@ func (l *SessionLoop) Run(ctx context.Context) error {
 		case <-tick.C:
 			ticked = true
 			l.late.fired(time.Now(), pace)
-			l.noteShortage(time.Now())
+			l.noteShortage(pace)
 		}
 		if ticked && l.late.allows(time.Now()) {
 			l.tick(ctx, l.now())

@@ -11,7 +11,7 @@
 // broadcasts to exactly the peers in the flood list.
 //
 // Devices, entries and rules outlive the daemon. Which peers use the path is decided by peer.FastPaths, and how it is encrypted by package
-// encryption. Heartbeats need a daemon at the other end, and Knock only its kernel.
+// encryption. Heartbeats need a daemon at the other end, and Knock only its kernel. Used shows which peers exchange frames.
 //
 // The bridge decides where frames go. Package flowcache lets busy flows skip it.
 package fastdp
