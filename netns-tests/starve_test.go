@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,15 +21,22 @@ import (
 )
 
 // Twelve daemons share 1 % of a processor for the time in WEAVE_STARVE, and then three times what they need. The kernel forwards all the while, and every
-// path is back within 30 seconds.
+// path is back within 30 seconds. No daemon leaves a path, and each says what it lacks. WEAVE_SCALE sets another
+// number of daemons, and WEAVE_SHARE another percentage.
 func TestStarvation(t *testing.T) {
 	area.In(t, area.Hosts)
 	span, err := time.ParseDuration(os.Getenv("WEAVE_STARVE"))
 	if err != nil {
 		skip.Because(t, "starving twelve daemons takes minutes; set WEAVE_STARVE=1m")
 	}
-	const hosts = 12
-	l := mesh(t, lab.Config{Hosts: hosts})
+	hosts, percent := numberIn("WEAVE_SCALE", 12), numberIn("WEAVE_SHARE", 1)
+	l := newLab(t, lab.Config{Hosts: hosts})
+	defer func() {
+		if left := departures(l.Hosts); len(left) > 0 {
+			t.Errorf("paths were left: %v", left)
+		}
+	}()
+	launchAll(t, l.Hosts)
 	var pids []int
 	var cs []*lab.Container
 	for _, h := range l.Hosts {
@@ -46,7 +55,7 @@ func TestStarvation(t *testing.T) {
 	need := used(10 * time.Second)
 	t.Logf("the daemons need %.1f %% of a processor", 100*need)
 
-	quota, err := lab.Starve(0.01, pids...)
+	quota, err := lab.Starve(float64(percent)/100, pids...)
 	if errors.Is(err, lab.ErrNoQuota) {
 		skip.Because(t, err)
 	}
@@ -73,6 +82,32 @@ func TestStarvation(t *testing.T) {
 	} else {
 		t.Logf("all %d pings were answered", sent)
 	}
+	for _, h := range l.Hosts {
+		if !strings.Contains(h.Log(), "short of processor time") {
+			t.Errorf("host%d did not say what it lacks", h.Index)
+		}
+	}
+}
+
+// departures counts how often the hosts have left the kernel path, by reason.
+func departures(hosts []*lab.Host) map[string]int {
+	left := map[string]int{}
+	for _, h := range hosts {
+		for _, why := range whyLeft.FindAllStringSubmatch(h.Log(), -1) {
+			left[why[1]]++
+		}
+	}
+	return left
+}
+
+var whyLeft = regexp.MustCompile(leftPath + `.* why=(.*)`)
+
+// numberIn returns the number in an environment variable, or otherwise.
+func numberIn(variable string, otherwise int) int {
+	if n, err := strconv.Atoi(os.Getenv(variable)); err == nil {
+		return n
+	}
+	return otherwise
 }
 
 // kernelPaths returns the number of established connections on the kernel path, summed over the hosts.

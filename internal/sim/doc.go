@@ -6,6 +6,9 @@
 // sessions are simulated only by their outcome, PathChanged. For thousands of peers, Config.Fast skips the encoding (sizes stay exact) and
 // shares equal records.
 //
+// TestBusyPairs runs peer.FastPaths on the same clock, over fixed connections. For a large network, run
+// go test ./internal/sim -run TestBusyPairs -v -hosts 1000.
+//
 // Play runs a script. Each line is a verb with arguments, and "#" starts a comment. A command's expected output follows it, after "> ". To
 // write the actual output into testdata/*.txt, run go test ./internal/sim -run TestScripts -update.
 //
