@@ -10,7 +10,7 @@ import (
 )
 
 // update stores what the driver knows about a peer. The next tick acts on it.
-func (f *FastPaths) update(in FastPeer) {
+func (f *FastPaths) update(now time.Time, in FastPeer) {
 	p := f.peers[in.Name]
 	if p == nil {
 		p = &fastPeer{}
@@ -23,10 +23,10 @@ func (f *FastPaths) update(in FastPeer) {
 	if len(in.Hosts) == 0 {
 		in.Hosts = p.Hosts
 	}
+	p.count(now, in)
 	p.FastPeer, p.gone = in, time.Time{}
-	if in.Connected && (p.tie == nil || !p.tie.equal(in.Tie)) {
-		tie := in.Tie
-		p.tie, f.eff.Changed = &tie, p.state == wire.FastOn
+	if tie, known := p.origin(); known && (p.tie == nil || !p.tie.equal(tie)) {
+		p.tie, f.eff.Changed = new(tie), p.state == wire.FastOn
 	}
 	if p.state == wire.FastOff {
 		return
@@ -37,6 +37,16 @@ func (f *FastPaths) update(in FastPeer) {
 			f.eff.Changed = true
 		}
 	}
+}
+
+// origin returns the peer's current ConnOrigin, and whether it is known. A distant peer may never have had a connection, but its passwords
+// must count like a neighbour's.
+func (p *fastPeer) origin() (ConnOrigin, bool) {
+	tie := p.Tie
+	if p.Distant && p.tie != nil {
+		tie.Dialled, tie.Reserved = p.tie.Dialled, p.tie.Reserved
+	}
+	return tie, p.Connected || p.Distant && !p.Tie.Reserved
 }
 
 // taken reports whether a peer other than p uses the address.
@@ -63,8 +73,12 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 		}
 		f.updateBarred(now, p)
 		f.listen(now, p, passed)
+		p.expire(now, f.idle)
 		f.advance(now, p, passed)
 		open = open || p.state != wire.FastOff
+		if p.Distant && p.state == wire.FastOn && !now.Before(f.inspectAt) {
+			f.eff.Inspect, f.inspectAt = true, now.Add(f.idle/idleInspections)
+		}
 	}
 	if now.Add(tickSlack).Before(f.heartbeatAt) {
 		return
@@ -73,9 +87,9 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 	if !open {
 		return
 	}
-	f.eff.Heartbeat = new(f.nonces.at(now))
+	f.beatAt, f.eff.Heartbeat = now, new(f.nonces.at(now))
 	for _, n := range sortedNames(f.peers) {
-		if p := f.peers[n]; p.state != wire.FastOff {
+		if p := f.peers[n]; p.state != wire.FastOff && !p.Opening {
 			f.report(now, p)
 			f.eff.Reports[len(f.eff.Reports)-1].Carried = p.reads(now)
 		}
@@ -85,7 +99,7 @@ func (f *FastPaths) tick(now time.Time, sealed bool) {
 // reads reports whether the peer is sure to receive a report inside a heartbeat: heartbeats arrive in both directions, and the peer's own
 // heartbeats carry reports.
 func (p *fastPeer) reads(now time.Time) bool {
-	return p.state == wire.FastOn && p.Connected && now.Sub(p.acked) < fastProven && now.Sub(p.carried) < fastProven
+	return p.state == wire.FastOn && (p.Connected || p.Distant) && now.Sub(p.acked) < fastProven && now.Sub(p.carried) < fastProven
 }
 
 // updateBarred decides whether a peer may use the kernel path without a control connection.
@@ -106,13 +120,19 @@ func (f *FastPaths) updateBarred(now time.Time, p *fastPeer) {
 	p.barred = barred
 }
 
-// away reports whether nothing shows that a peer could be reached through user space.
+// away reports whether nothing shows that a peer could be reached through user space. A stalled daemon loses its connections too, so a
+// distant peer is refused only once it has shown that it runs.
 func (p *fastPeer) away() bool {
-	return !p.gone.IsZero() || p.Pending || p.Distant && !p.acked.After(p.unlinked) && p.unheard < fastLives
+	return !p.gone.IsZero() || p.Pending || p.Distant && p.Why != "" && !p.acked.After(p.unlinked) && p.unheard < fastLives
 }
 
 // excluded reports whether a peer is barred and has no connection.
 func (p *fastPeer) excluded() bool { return p.barred != "" && (!p.Connected || !p.gone.IsZero()) }
+
+// usable reports whether a peer may be probed.
+func (p *fastPeer) usable() bool {
+	return p.Why == "" && p.gone.IsZero() && !p.Pending && !p.excluded() && p.needed()
+}
 
 // welcome reports whether a peer accepted one of this host's passwords when it was last connected.
 func (f *FastPaths) welcome(p *fastPeer) bool {
@@ -154,7 +174,7 @@ func (f *FastPaths) advance(now time.Time, p *fastPeer, passed time.Duration) {
 		f.leave(now, p, p.barred)
 		return
 	case p.away():
-		if p.state == wire.FastProbing {
+		if p.state == wire.FastProbing && now.Sub(p.acked) > fastTrial+p.Patience { // the other end may be on already
 			f.leave(now, p, "")
 		}
 		return
@@ -164,6 +184,10 @@ func (f *FastPaths) advance(now time.Time, p *fastPeer, passed time.Duration) {
 		}
 		f.leave(now, p, p.Why)
 		return
+	case !p.needed():
+		p.fails, p.failed = 0, ""
+		f.leave(now, p, textIdle)
+		return
 	}
 	switch p.state {
 	case wire.FastOff:
@@ -171,19 +195,30 @@ func (f *FastPaths) advance(now time.Time, p *fastPeer, passed time.Duration) {
 			f.open(now, p)
 		}
 	case wire.FastProbing:
-		if p.Encrypt != p.encrypted {
-			f.leave(now, p, "")
-		} else if now.Sub(p.since) > fastTrial {
-			f.fail(now, p, p.unreached(now))
-		}
+		f.probe(now, p)
 	case wire.FastOn:
 		f.watch(now, p, passed)
 	}
 }
 
+// probe ends a round of probing that cannot succeed.
+func (f *FastPaths) probe(now time.Time, p *fastPeer) {
+	switch {
+	case p.Encrypt != p.encrypted:
+		f.leave(now, p, "")
+	case p.Opening:
+		p.since = now
+	case now.Sub(p.since) <= fastTrial+p.Patience:
+	case p.denials >= fastDenials, p.theirs == wire.FastOff && p.acked.After(p.since) && p.received.Before(p.since):
+		f.fail(now, p, p.unreached())
+	case p.theirs == wire.FastOff:
+		f.fail(now, p, "the other end does not try it")
+	}
+}
+
 // unreached describes which direction of a failed probe did not work.
-func (p *fastPeer) unreached(now time.Time) string {
-	switch here, there := now.Sub(p.received) < fastTrial, now.Sub(p.acked) < fastTrial; {
+func (p *fastPeer) unreached() string {
+	switch here, there := p.received.After(p.since), p.denials < fastDenials; {
 	case here && !there:
 		return fmt.Sprintf("full-size VXLAN packets do not reach %s", p.at)
 	case there && !here:
@@ -222,11 +257,13 @@ func (f *FastPaths) open(now time.Time, p *fastPeer) {
 	}
 	p.at, p.froms = p.At, slices.Clone(p.Froms)
 	p.state, p.since, p.proofs, p.nonce = wire.FastProbing, now, 0, wire.FastNonce{}
+	p.denials, p.joined, p.theirs = 0, time.Time{}, wire.FastProbing
+	f.eff.Opened = append(f.eff.Opened, p.Name)
 	if p.encrypted = p.Encrypt; p.encrypted {
 		f.eff.Raise = append(f.eff.Raise, FastEncryption{p.Name, p.at, p.froms})
 	}
 	f.eff.Changed = true
-	f.heartbeatAt = now
+	f.heartbeatAt = f.beatAt.Add(PaceBusy) // soon, but all peers get each heartbeat
 }
 
 // fail leaves the path and schedules the next probe with exponential back-off.
@@ -268,18 +305,29 @@ func (f *FastPaths) enter(now time.Time, p *fastPeer) {
 // direction, and its statement about the inbound direction is current. To keep a path, any nonce will do that is newer than the last.
 func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roundTrip time.Time) {
 	sent := f.nonces.sent(r.Nonce)
-	proven := r.Proven && now.Sub(sent) <= fastFresh
+	proven := r.Proven && now.Sub(sent) <= fastFresh+p.Patience
+	if p.joined.IsZero() || p.Opening || r.State == wire.FastProbing && p.theirs != wire.FastProbing {
+		p.joined = now
+	}
+	p.theirs = r.State
 	switch {
 	case sent.After(p.acked):
 		p.acked, p.missed, p.denials, p.unheard = sent, min(p.missed, now.Sub(sent)), 0, 0
-	case roundTrip.Sub(p.acked) > 2*fastHeartbeat && !p.denied.Equal(f.heartbeatAt):
-		p.denials, p.denied = p.denials+1, f.heartbeatAt
+	case f.denies(p, roundTrip) && !p.denied.Equal(f.beatAt):
+		p.denials, p.denied = p.denials+1, f.beatAt
+	}
+	p.asked = time.Time{}
+	if r.State != wire.FastOff && !r.Idle {
+		p.asked = now
 	}
 	switch {
-	case p.state == wire.FastOff && p.Why == "" && p.gone.IsZero() && !p.Pending && !p.excluded() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
+	case p.state == wire.FastOff && p.usable() && r.State == wire.FastProbing && now.Sub(p.since) > fastRetry/2:
 		f.open(now, p) // probing succeeds only if both ends probe
 	case p.state == wire.FastOff && r.State != wire.FastOff:
 		f.report(now, p)
+	case r.State == wire.FastOff && now.Sub(p.since) < p.Patience: // later reports may have overtaken it; if not, the peer repeats it
+	case r.State == wire.FastOff && !p.needed():
+		f.leave(now, p, textIdle)
 	case p.state == wire.FastOn && r.State == wire.FastOff:
 		f.fail(now, p, "the other end has left the path")
 	case p.state == wire.FastOn && p.broken():
@@ -291,8 +339,14 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 	}
 }
 
+// denies reports whether a report without news of our heartbeats shows that one was lost. One must be outstanding, the peer must have been
+// ready for it, and user space must have made a round trip since.
+func (f *FastPaths) denies(p *fastPeer, roundTrip time.Time) bool {
+	return p.theirs != wire.FastOff && f.beatAt.After(p.acked) && roundTrip.Sub(later(p.acked, p.joined)) > 2*fastHeartbeat
+}
+
 func (f *FastPaths) report(now time.Time, p *fastPeer) {
-	r := wire.FastReport{State: p.state, Proven: !p.acked.IsZero() && now.Sub(p.acked) < fastProven}
+	r := wire.FastReport{State: p.state, Idle: p.idle(), Proven: !p.acked.IsZero() && now.Sub(p.acked) < fastProven+p.Patience}
 	if p.state != wire.FastOff { // however old: this daemon may have stalled since it read the heartbeat
 		r.Nonce = p.nonce
 	}

@@ -18,7 +18,7 @@ const (
 	fastHeartbeat = 500 * time.Millisecond // between heartbeats, and between reports
 	fastFresh     = 2 * time.Second        // how long after a heartbeat its nonce counts as proof
 	fastProofs    = 2                      // proofs needed before a path is used
-	fastTrial     = 5 * time.Second        // duration of one round of probing
+	fastTrial     = 5 * time.Second        // minimum duration of a round of probing that fails
 	fastLost      = 2250 * time.Millisecond
 	fastProven    = 1250 * time.Millisecond // how long after an acknowledged heartbeat we report that ours arrive
 	fastGrace     = 3 * time.Second         // added to fastLost for a peer that has just returned
@@ -38,7 +38,7 @@ const (
 //
 //	        may be used       heartbeats arrive both ways            shown to be broken, or may not be used,
 //	off ───────────────► probing ─────────────────────► on      or the other end has left
-//	 ▲  after a back-off   │  fastTrial over             │
+//	 ▲  after a back-off   │  refused or shown to fail   │
 //	 └─────────────────────┴────────────────────────────┘
 //
 // A heartbeat is a full-size frame with an unpredictable nonce, sent over VXLAN to all peers that are probing or on. The receiver reports the
@@ -47,18 +47,25 @@ const (
 //
 // The kernel keeps forwarding while a daemon is dead, stalled or slow, and user space does not. Silence and delay therefore never end a
 // path. It counts as broken only if user space has made a round trip since the missing heartbeats were sent, and the peer's later reports
-// still have no news of them. Each end judges its own direction. Time counts only while this daemon runs.
+// still have no news of them. Each end judges its own direction. Time counts only while this daemon runs. Likewise, a probe fails only on
+// such evidence or if the peer does not probe, and its proofs may be as late as the two daemons are.
 //
 // A peer without a connection stays on while its kernel answers (FastKnock), and for fastAway after that. The peers that are on are saved,
 // and the next daemon adopts them. Both rules apply only to peers that the Scope expects back; other peers are on only while they are
 // connected.
+//
+// A distant peer is probed only while one of the two ends needs the path, and leaves it when neither does. Each report says whether its
+// sender needs the path, so one-way traffic opens both ends, and they never disagree for long.
 //
 // FastPaths is pure and not safe for concurrent use.
 type FastPaths struct {
 	peers       map[Name]*fastPeer
 	nonces      fastNonces
 	ticked      time.Time
-	heartbeatAt time.Time
+	beatAt      time.Time // of the last heartbeat
+	heartbeatAt time.Time // of the next
+	inspectAt   time.Time
+	idle        time.Duration // see FastTick
 	eff         FastEffects
 	saved       []byte
 	scope       Scope
@@ -68,6 +75,7 @@ type FastPaths struct {
 // fastPeer is the state of one peer. While it is probing or on, at is fixed and froms only grows.
 type fastPeer struct {
 	FastPeer
+	fastDemand
 	at    netip.Addr
 	froms []netip.Addr
 
@@ -85,13 +93,15 @@ type fastPeer struct {
 	unlinked time.Time   // since when the peer has no connection; zero if it has one or is gone
 
 	// The following fields track the heartbeats to and from the peer.
-	acked    time.Time     // send time of our latest heartbeat that is known to have arrived
-	proofs   int           // received in the current state
-	carried  time.Time     // when one of the peer's heartbeats last carried a report
-	missed   time.Duration // time without proof
-	denials  int           // reports since acked that deny our heartbeats, at most one for each heartbeat
-	denied   time.Time     // FastPaths.heartbeatAt at the latest of them
-	unheard  time.Duration // time without a sign of life from the peer's host
+	acked    time.Time      // send time of our latest heartbeat that is known to have arrived
+	theirs   wire.FastState // in the peer's latest report; FastProbing before the first of a round
+	joined   time.Time      // since when both ends are known to be ready for heartbeats
+	proofs   int            // received in the current state
+	carried  time.Time      // when one of the peer's heartbeats last carried a report
+	missed   time.Duration  // time without proof
+	denials  int            // reports since acked that deny our heartbeats, at most one for each heartbeat
+	denied   time.Time      // FastPaths.beatAt at the latest of them
+	unheard  time.Duration  // time without a sign of life from the peer's host
 	knocked  time.Time
 	removed  bool           // see FastRemoved
 	nonce    wire.FastNonce // of the peer's latest heartbeat
@@ -118,24 +128,28 @@ type (
 	FastTick struct {
 		Sealed  bool // clear text may go to trusted peers only
 		Scope   Scope
-		Secrets []SecretID // as in FastAdopt
+		Secrets []SecretID    // as in FastAdopt
+		Idle    time.Duration // how long a distant peer stays busy after the last frame
 	}
 	// FastStop is the last input before the daemon stops. Only peers that the next daemon may adopt stay on.
 	FastStop struct{ Scope Scope }
 	// FastPeer describes a peer. Send it before each FastTick.
 	FastPeer struct {
 		Name        Name
-		Incarnation uint64       // changes when the peer's daemon restarts
-		At          netip.Addr   // its underlay address for this path; invalid if it has none
-		Froms       []netip.Addr // the possible source addresses of its datagrams
-		Why         string       // why the path must not be used; "" if it may
-		Pending     bool         // At and Why are not known yet
-		Distant     bool         // Why is only that the connection has ended, as it also does if the peer's daemon stalls
-		Trusted     bool         // clear text may go to it although there is a password
-		Encrypt     bool         // the path must be encrypted, see FastEncryption
-		Connected   bool         // there is a control connection
-		Tie         ConnOrigin   // of that connection
-		Hosts       []netip.Addr // for FastKnock
+		Incarnation uint64        // changes when the peer's daemon restarts
+		At          netip.Addr    // its underlay address for this path; invalid if it has none
+		Froms       []netip.Addr  // the possible source addresses of its datagrams
+		Why         string        // why the path must not be used; "" if it may
+		Pending     bool          // At and Why are not known yet
+		Distant     bool          // it has no connection, in a sparse network
+		Frames      uint64        // changes when user space sends frames to it
+		Opening     bool          // the driver is still carrying out FastEffects.Opened, so its heartbeats cannot pass yet
+		Patience    time.Duration // see Paths.Patience
+		Trusted     bool          // clear text may go to it although there is a password
+		Encrypt     bool          // the path must be encrypted, see FastEncryption
+		Connected   bool          // there is a control connection
+		Tie         ConnOrigin    // of that connection; for a distant peer, only Reserved and Secrets are set
+		Hosts       []netip.Addr  // for FastKnock
 	}
 	// FastGone reports that the driver no longer knows a peer.
 	FastGone struct{ Name Name }
@@ -153,6 +167,11 @@ type (
 	}
 	// FastAnswered reports that a peer's kernel has answered a FastKnock. It is not authenticated.
 	FastAnswered struct{ Name Name }
+	// FastInspected answers FastEffects.Inspect. Do not send it if the inspection has failed.
+	FastInspected struct {
+		Began time.Time
+		Used  map[netip.Addr]time.Time // when the kernel last exchanged a container's frame with each address
+	}
 )
 
 func (FastAdopt) fastInput()     {}
@@ -164,6 +183,7 @@ func (FastHeartbeat) fastInput() {}
 func (FastReported) fastInput()  {}
 func (FastAnswered) fastInput()  {}
 func (FastRemoved) fastInput()   {}
+func (FastInspected) fastInput() {}
 
 // FastEffects are the actions that the driver performs after a step, in field order.
 type FastEffects struct {
@@ -172,10 +192,12 @@ type FastEffects struct {
 	Changed    bool // Allow and Heartbeats are set
 	Allow      []netip.Addr
 	Heartbeats []netip.Addr // the destinations of heartbeats
+	Opened     []Name       // the peers that are probed from now on
 	Moves      []FastMove
 	Lower      []FastEncryption
 	Heartbeat  *wire.FastNonce // to be sent now; nil: none
 	Knocks     []FastKnock
+	Inspect    bool // find out which paths the kernel uses, and send FastInspected
 	Reports    []FastSend
 }
 
@@ -223,13 +245,15 @@ func (f *FastPaths) Step(now time.Time, in FastInput) FastEffects {
 	case FastAdopt:
 		f.adopt(now, in)
 	case FastTick:
-		f.scope, f.secrets = in.Scope, in.Secrets
+		f.scope, f.secrets, f.idle = in.Scope, in.Secrets, in.Idle
 		f.tick(now, in.Sealed)
 	case FastStop:
 		f.scope = in.Scope
 		f.stop(now)
 	case FastPeer:
-		f.update(in)
+		f.update(now, in)
+	case FastInspected:
+		f.inspected(in)
 	case FastGone:
 		if p := f.peers[in.Name]; p != nil && p.gone.IsZero() {
 			p.gone = now
@@ -295,6 +319,8 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 		return p.state, p.Why
 	case p.excluded():
 		return p.state, p.barred
+	case !p.needed():
+		return p.state, textIdle
 	case p.failed != "":
 		return p.state, p.failed
 	}
@@ -427,7 +453,7 @@ func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 		}
 		f.peers[s.Name] = &fastPeer{
 			FastPeer: FastPeer{Name: s.Name, Trusted: in.Sealed, Hosts: s.Hosts}, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
-			encrypted: slices.Contains(in.Encrypted, s.At), tie: s.Tie,
+			encrypted: slices.Contains(in.Encrypted, s.At), tie: s.Tie, fastDemand: fastDemand{busy: true},
 		}
 	}
 	for _, a := range left {

@@ -20,6 +20,9 @@ func (n *node) describeMesh(_ context.Context, d *api.Description) {
 	if v.Refused {
 		d.AddProblems(api.ProblemLink, "this host was removed from the network; run 'weave leave' here, or 'weave admit "+v.Self.Name.String()+"' on another host")
 	}
+	if n.sessions.Short() {
+		d.AddProblems(api.ProblemProcessor, paths.TextShort)
+	}
 	d.AddProblems(api.ProblemPassword, n.secrets.Warnings()...)
 	d.Reachable, d.Links, d.Router.TrustedSubnets = len(v.Peers), n.describeLinks(v, nicks), api.Texts(n.cfg.TrustedSubnets)
 	d.Router.Mesh = api.Mesh{
@@ -48,7 +51,11 @@ func (n *node) describeConnections(m *api.Mesh, v *peer.View, nicks map[peer.Nam
 	}
 	for _, p := range v.Peers {
 		if r, ok := reports[p.Name]; ok && !linked[p.Name] {
-			m.Paths = append(m.Paths, r.Show(p.Name, nicks))
+			path := r.Show(p.Name, nicks)
+			if v.Sparse && r.Kernel.IsValid() { // in a full mesh, the line stays as released
+				path.Kind = api.PathKernel
+			}
+			m.Paths = append(m.Paths, path)
 		}
 	}
 	carried := n.mesh.Carried()

@@ -28,7 +28,7 @@ func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 	for _, p := range l.Book.peers {
 		f.perform(l, f.Core.Step(now, l.fastPeer(p, now)))
 	}
-	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope(), Secrets: peer.IDsOf(l.Secrets())}))
+	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope(), Secrets: peer.IDsOf(l.Secrets()), Idle: l.Idle}))
 	l.fastHold(now)
 	l.fastEncryption(now)
 	l.fastNews(ctx)
@@ -65,8 +65,8 @@ func (l *SessionLoop) fastPeer(p *peerState, now time.Time) peer.FastPeer {
 	trusted := l.fastTrusted(p)
 	in := peer.FastPeer{
 		Name: p.Name, Incarnation: p.desired.uid, Trusted: trusted, Encrypt: l.Sealed() && !trusted, Connected: p.gone.IsZero() && p.desired.conn != 0,
-		Hosts: p.hosts(),
-		Tie:   peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
+		Hosts: p.hosts(), Distant: p.desired.distant, Frames: p.frames, Opening: l.Fast.opening[p.Name] > 0, Patience: p.paths.Patience(now),
+		Tie: peer.ConnOrigin{Dialled: p.desired.dialled, Reserved: l.Book.reserve != nil, Secrets: p.desired.secrets},
 	}
 	switch {
 	case !p.gone.IsZero():
@@ -75,8 +75,10 @@ func (l *SessionLoop) fastPeer(p *peerState, now time.Time) peer.FastPeer {
 		in.Why = "not offered by the other end"
 	case !l.Fast.Auto && p.desired.mtu != 0 && p.desired.mtu < l.Fast.Host.MTU():
 		in.Why = fmt.Sprintf("its containers take packets of %d bytes only", p.desired.mtu)
-	case p.desired.distant:
-		in.Why, in.Distant = "no neighbour, in a network of this size", true
+	case p.desired.distant && !p.desired.onDemand:
+		in.Why = peer.TextDistant
+	case !p.engaged: // its paths are not probed
+		in.Pending = true
 	default:
 		l.fastPlace(p, &in, now)
 	}
@@ -94,19 +96,18 @@ func (p *peerState) forEncryption() *manager.Peer {
 // fastPlace chooses a peer's address for the kernel path among those that answer session heartbeats. Both ends prefer IPv4, so that they
 // usually choose the same version. Clear text may arrive from any of the addresses, encrypted packets only from the chosen one.
 //
-// A peer on the path keeps its address. Its VXLAN heartbeats are better evidence than the session's path, which begins with TCP after a
-// restart.
+// A peer that is probing or on keeps its address. Its VXLAN heartbeats are better evidence than the session's path, which begins with TCP
+// after a restart, and comes and goes under load.
 func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer, now time.Time) {
 	best := p.paths.Best()
 	direct, ports, up := l.fastDirect(p)
 	var refused string
 	in.Froms, refused = l.fastFroms(p, in.Encrypt, direct)
-	on, _ := l.Fast.state(p.Name)
 	at := l.Fast.Core.At(p.Name)
 	switch {
 	case !up:
 		in.Pending = true
-	case on && (in.Encrypt && l.Fast.Encryption.Lasts(*p.forEncryption(), at) || l.Fast.clearAt(at, l.Sealed())):
+	case at.IsValid() && (in.Encrypt && l.Fast.Encryption.Lasts(*p.forEncryption(), at) || l.Fast.clearAt(at, l.Sealed())):
 		in.At = at
 	case !at.IsValid() && p.awaitsIPv4(direct, now):
 		in.Pending = true
