@@ -32,8 +32,9 @@ type Worker struct {
 	spin   spin
 	Waiter *waiter
 
-	index, of int  // its share of the queues; see serve
-	several   bool // there are other workers
+	index, of int       // its share of the queues; see serve
+	woke      time.Time // when the last long wait ended; zero after handOffPoller
+	several   bool      // there are other workers
 	seen      *localPorts
 	inlets    []inlet
 	quiet     []quiet // of the devices: downs, then inlets
@@ -179,15 +180,21 @@ func (l *Worker) sleep() []int {
 		l.up.trim()
 	}
 	ready := l.Waiter.wait()
-	if l.several {
-		handOffPoller()
+	if l.woke = time.Now(); l.several { // the other workers cannot wait for keepPoller
+		l.handOffPoller()
 	}
 	return ready
 }
 
+// keepPoller is how long a single worker keeps the thread that has woken it. A lone frame thus wakes only one thread.
+const keepPoller = time.Millisecond
+
 // handOffPoller makes another thread take over the runtime's network poller. Only one thread polls, and it runs the goroutine that it wakes. The
-// scheduler does not notice that a worker keeps that thread through short polls, so the other workers would not be woken.
-func handOffPoller() { go func() {}() } // a new goroutine makes the scheduler wake a thread
+// scheduler does not notice that a worker keeps that thread while frames arrive, so no other goroutine would get its messages or ticks.
+func (l *Worker) handOffPoller() {
+	l.woke = time.Time{}
+	go func() {}() // a new goroutine makes the scheduler wake a thread
+}
 
 // shortPolls reports whether frames arrive often enough for a short poll before sleeping. If the process runs its own TCP/IP stack, only
 // bulk traffic qualifies: otherwise published ports were slower in some runs, for an unknown reason.
@@ -206,7 +213,11 @@ func (l *Worker) turn(only []int) (bytes int, err error) {
 	}
 	asked, ready := l.turns%QuietEvery == 0 || l.moved > quietBytes, only
 	if l.turns++; asked {
-		l.dp.Advance(time.Now())
+		now := time.Now()
+		l.dp.Advance(now)
+		if !l.woke.IsZero() && now.Sub(l.woke) > keepPoller {
+			l.handOffPoller()
+		}
 		if l.moved = 0; len(only) == 0 {
 			ready = l.Waiter.look()
 		}
