@@ -7,6 +7,7 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
@@ -14,6 +15,9 @@ import (
 
 // flowLimit is the size of the table. Only the flows of the last lease count, and the oldest make room.
 const flowLimit = 2048
+
+// portLimit is four times the number of ports that a bridge can have, because deleted ones stay until Onlooker.
+const portLimit, stationSize = 4096, 8
 
 // Grain says which frames the bridge's rules tell apart. The cache must do the same.
 type Grain uint8
@@ -29,14 +33,15 @@ const (
 
 // Cache is the flow cache of one bridge. It is not safe for concurrent use.
 type Cache struct {
-	ns          *netns.NS
-	flows, gate *ebpf.Map
-	entry       *ebpf.Program
-	lookup      *ebpf.Program // for meter and grain; nil until Switch needs it
-	grain       Grain
-	meter       *meter         // nil unless frames are counted
-	running     *ebpf.Program  // in the gate; nil while the cache is off
-	ports       map[int]string // names by index
+	ns            *netns.NS
+	flows, gate   *ebpf.Map
+	stations      *ebpf.Map     // the MAC address behind each of the ports, padded to stationSize
+	entry, record *ebpf.Program // of all ports: loading a program takes a millisecond or two
+	lookup        *ebpf.Program // for meter and grain; nil until Switch needs it
+	grain         Grain
+	meter         *meter         // nil unless frames are counted
+	running       *ebpf.Program  // in the gate; nil while the cache is off
+	ports         map[int]string // names by index
 }
 
 // New loads a cache for the ports in a namespace. It is off until Switch. New fails in a user namespace and before Linux 6.6.
@@ -53,6 +58,14 @@ func New(ns *netns.NS) (*Cache, error) {
 	}
 	if err == nil {
 		c.entry, err = newProgram("entry", entry(c.gate))
+	}
+	if err == nil {
+		c.stations, err = ebpf.NewMap(&ebpf.MapSpec{
+			Name: "weave_stations", Type: ebpf.Hash, KeySize: 4, ValueSize: stationSize, MaxEntries: portLimit, Flags: unix.BPF_F_NO_PREALLOC,
+		})
+	}
+	if err == nil {
+		c.record, err = newProgram("record", record(c.flows, c.stations))
 	}
 	if err == nil {
 		err = c.loadLookup()
@@ -95,7 +108,7 @@ func (c *Cache) SetGrain(g Grain) {
 func (c *Cache) Close() {
 	_ = c.Switch(false) // the kernel would empty the gate only some time later
 	c.meter.close()
-	_ = errors.Join(c.gate.Close(), c.flows.Close(), c.entry.Close(), c.lookup.Close()) // they accept nil
+	_ = errors.Join(c.gate.Close(), c.flows.Close(), c.stations.Close(), c.entry.Close(), c.record.Close(), c.lookup.Close()) // they accept nil
 }
 
 // Switch switches the cache on or off. While it is off, all frames cross the bridge.
@@ -127,15 +140,11 @@ func (c *Cache) Switch(on bool) (err error) {
 // Add includes a port of the bridge, and replaces the programs of an earlier Cache. station is the only MAC address behind the port. It
 // may be zero if the bridge floods no unicast frames to the port.
 func (c *Cache) Add(port vnl.Link, station runtime.MAC) error {
-	egress, err := newProgram("record", record(c.flows, station))
-	if err != nil {
-		return fmt.Errorf("load the flow cache: %w", err)
-	}
-	defer egress.Close()
 	a := port.Attrs()
 	c.ports[a.Index] = a.Name
 	if err := c.ns.Do(func() error {
-		return errors.Join(attach(a.Index, ebpf.AttachTCXEgress, egress), attach(a.Index, ebpf.AttachTCXIngress, c.entry))
+		return errors.Join(c.stations.Put(uint32(a.Index), append(station[:], 0, 0)),
+			attach(a.Index, ebpf.AttachTCXEgress, c.record), attach(a.Index, ebpf.AttachTCXIngress, c.entry))
 	}); err != nil {
 		return fmt.Errorf("add %s to the flow cache: %w", a.Name, err)
 	}

@@ -69,6 +69,7 @@ func (c *Cache) Onlooker() (why string) {
 		for index, name := range c.ports {
 			if list, err := attached(index, ebpf.AttachTCXIngress); errors.Is(err, unix.ENODEV) {
 				delete(c.ports, index)
+				_ = c.stations.Delete(uint32(index)) // it is missing if Add has failed
 			} else if len(list) > 1 {
 				why = name + " has another eBPF program for incoming frames"
 			}

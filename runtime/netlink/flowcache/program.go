@@ -27,7 +27,7 @@ const (
 	ipAt    = frameAt + ethernetLen
 	valueAt = keyAt - valueSize
 	flagsAt = valueAt - 8
-	savedAt = flagsAt + 4 // the ports, while the key lacks them
+	savedAt = flagsAt + 4 // the ports, while the key lacks them; or a key of the stations
 
 	valueExpiry, valuePort = 0, 8 // offsets in a value
 )
@@ -96,19 +96,28 @@ func lookup(flows *ebpf.Map, grain Grain, count asm.Instructions) asm.Instructio
 	})
 }
 
-// record returns the egress program of a port, which records the flows that the bridge sends there. It ignores frames for other addresses
-// than station, which the bridge has only flooded. station is zero for a port that gets no such frames.
-func record(flows *ebpf.Map, station runtime.MAC) asm.Instructions {
-	var addressed asm.Instructions
-	for i := 0; i < len(station) && !station.IsZero(); i += 2 {
-		addressed = append(addressed, asm.LoadMem(asm.R1, asm.RFP, int16(frameAt+i), asm.Half), asm.JNE.Imm(asm.R1, raw16(station[i:]...), "pass"))
+// record returns the egress program, which records the flows that the bridge sends to a port. It ignores frames for other addresses than
+// the port's entry in stations, which the bridge has only flooded. That entry is zero for a port that gets no such frames.
+func record(flows, stations *ebpf.Map) asm.Instructions {
+	addressed := slices.Concat(asm.Instructions{
+		asm.LoadMem(asm.R1, skb, skbIfindex, asm.Word),
+		asm.StoreMem(asm.RFP, savedAt, asm.R1, asm.Word),
+	}, address(asm.R2, savedAt), asm.Instructions{
+		asm.LoadMapPtr(asm.R1, stations.FD()),
+		asm.FnMapLookupElem.Call(),
+		asm.JEq.Imm(asm.R0, 0, "pass"),
+		asm.LoadMem(asm.R1, asm.R0, 0, asm.DWord),
+		asm.JEq.Imm(asm.R1, 0, "addressed"),
+	})
+	for i := int16(0); i < int16(len(runtime.MAC{})); i += 2 {
+		addressed = append(addressed, asm.LoadMem(asm.R1, asm.RFP, frameAt+i, asm.Half), asm.LoadMem(asm.R2, asm.R0, i, asm.Half), asm.JNE.Reg(asm.R1, asm.R2, "pass"))
 	}
 	return program(asm.Instructions{
 		asm.LoadMem(asm.R8, skb, skbTCIndex, asm.Word),
 		asm.JLT.Imm(asm.R8, missed, "pass"),
 		asm.JGT.Imm(asm.R8, missedWide, "pass"),
 	}, mark(0), readKey(false), addressed, asm.Instructions{
-		asm.JEq.Imm(asm.R8, missed, "record"),
+		asm.JEq.Imm(asm.R8, missed, "record").WithSymbol("addressed"),
 		asm.StoreImm(ports, 0, 0, asm.Word),
 		asm.FnKtimeGetNs.Call().WithSymbol("record"),
 		asm.Add.Imm(asm.R0, int32(Lease)),
