@@ -16,8 +16,8 @@ const (
 	crowdedTime = 15 * time.Minute
 	// crowdedServer is the containers' name server. It does not exist, so only the interception of their queries can answer.
 	crowdedServer = "192.0.2.53"
-	// crowdedProbes is the number of containers whose traffic and names are watched.
-	crowdedProbes = 5
+	// crowdedProbes is the number of containers whose traffic and names are watched. Each takes a tenth of a processor from the restart.
+	crowdedProbes = 2
 )
 
 var (
