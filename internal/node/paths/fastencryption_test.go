@@ -10,6 +10,7 @@ import (
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/encryption/manager"
+	"weave.example/weave/runtime/netlink/fastdp"
 )
 
 // fakeIPsec is a kernel that accepts every change and has no earlier policies.
@@ -26,7 +27,7 @@ func TestEncryptionOutlastsSlowWorker(t *testing.T) {
 	there := netip.MustParseAddr("192.0.2.2")
 	m := manager.New(fakeIPsec{}, encryption.IPsecSupport{}, 6784, netip.Addr{}, slog.New(slog.DiscardHandler))
 	f := &Fastdp{
-		Core: peer.NewFastPaths(rand.Reader), Encryption: m,
+		Core: peer.NewFastPaths(rand.Reader), Encryption: m, Kernel: &fastdp.Path{},
 		queue: newFastQueue(), fastMemory: newFastMemory(),
 	}
 	l, now := &SessionLoop{Book: NewPeerBook()}, time.Now()
