@@ -36,6 +36,7 @@ type side struct {
 	tap      datapath.TapQueue
 	reports  chan peer.Input
 	up       *datapath.Transmitter
+	stop     func() // ends what run has started
 }
 
 func newSide(t *testing.T, queue datapath.TapQueue) *side {
@@ -88,7 +89,7 @@ func (s *side) run(t *testing.T) {
 			}
 		})
 	}
-	t.Cleanup(func() {
+	s.stop = sync.OnceFunc(func() {
 		cancel()
 		wg.Wait()
 		s.dp.CloseSockets()
@@ -96,6 +97,7 @@ func (s *side) run(t *testing.T) {
 			c.Close()
 		}
 	})
+	t.Cleanup(s.stop)
 }
 
 // join makes two sides peers and waits until their data paths are up. With aes they also support light messages.

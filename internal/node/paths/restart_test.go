@@ -163,6 +163,7 @@ func TestRestartedRelayNeedsNoRoutes(t *testing.T) {
 	}
 	c.meet()
 
+	c.sides[1].stop() // or it would answer the handshakes that are meant for its successor
 	c.renew(1)
 	relay := unrouted(c.linked(1))
 	relay.uid++
@@ -173,8 +174,6 @@ func TestRestartedRelayNeedsNoRoutes(t *testing.T) {
 	c.start(1, unrouted(c.linked(0)), unrouted(c.linked(2)))
 	c.awaitLink(0, 1)
 	c.awaitLink(1, 2)
-	eventually(t, func() bool { // the old relay still runs, and may take the first frames
-		c.meet()
-		return c.sides[1].dp.Table.Load().Names[crewName(2)].Passed.Frames.Load() > 0
-	})
+	c.meet()
+	eventually(t, func() bool { return c.sides[1].dp.Table.Load().Names[crewName(2)].Passed.Frames.Load() > 0 })
 }
