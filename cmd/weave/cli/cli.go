@@ -70,7 +70,7 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 			text += runHint(app.Command(verb), rest, console.IsTerminal(inv.Stderr))
 		}
 		if verb == "restart" {
-			text += "\nWithout arguments, 'weave restart' restarts the daemon."
+			text += "\nWithout arguments, 'weave restart' restarts the daemon. To change an option: weave stop; weave launch --resume OPTION"
 		}
 		return console.Exit(console.CodeFailed, text)
 	}

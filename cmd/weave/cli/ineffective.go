@@ -160,7 +160,9 @@ func (inv *invocation) warnIdleOptions(c *cli.Context, kube bool) {
 		inv.warnIdle(c, when("without --tlsverify", "tlsverify"), "tlscacert")
 	}
 	if c.Bool("no-fastdp") {
-		inv.warnIdle(c, when("with --no-fastdp", "no-fastdp"), "fastdp-encryption")
+		inv.warnIdle(c, when("with --no-fastdp", "no-fastdp"), "fastdp-encryption", "no-esp-offload")
+	} else if c.String("fastdp-encryption") == config.EncryptWireGuard {
+		inv.warnIdle(c, when("with --fastdp-encryption=wireguard", "fastdp-encryption"), "no-esp-offload")
 	}
 	if !c.Bool("ipv6") {
 		inv.warnIdle(c, when("with --ipv6=false", "ipv6"), "ipalloc-range-v6")

@@ -15,21 +15,22 @@ func TestLaunchWarnings(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	for file, want := range map[string]string{
-		"password = $SECRET":                       "line 1: weave replaces no variables, so the $ is part of the value of password.",
-		`password = "${SECRET}"`:                   "replaces no variables",
-		"password = $(cat SECRET)":                 "replaces no variables",
-		"password = '$SECRET'":                     "",
-		"password = pa$sword":                      "",
-		"nickname = web-$HOSTNAME":                 "part of the value of nickname",
-		"hostname-replacement = ${name}":           "",
-		"resolv-conf = weave.conf":                 "relative path, so weave reads " + dir + "/weave.conf",
-		"resolv-conf = " + dir + "/weave.conf":     "",
-		"resolv-conf = " + dir + "/absent":         "names no servers until the file can be read",
-		"no-fastdp\nfastdp-encryption = ipsec":     "--fastdp-encryption has no effect with --no-fastdp",
-		"ipv6 = off\nipalloc-range-v6 = fd00::/64": "--ipalloc-range-v6 has no effect with --ipv6=false",
-		"runtime = none\ndocker-api = unix:///d":   "--docker-api has no effect with --runtime=none",
-		"runtime = docker\ndocker-api = unix:///d": "",
-		"docker-api = unix:///d":                   "",
+		"password = $SECRET":                            "line 1: weave replaces no variables, so the $ is part of the value of password.",
+		`password = "${SECRET}"`:                        "replaces no variables",
+		"password = $(cat SECRET)":                      "replaces no variables",
+		"password = '$SECRET'":                          "",
+		"password = pa$sword":                           "",
+		"nickname = web-$HOSTNAME":                      "part of the value of nickname",
+		"hostname-replacement = ${name}":                "",
+		"resolv-conf = weave.conf":                      "relative path, so weave reads " + dir + "/weave.conf",
+		"resolv-conf = " + dir + "/weave.conf":          "",
+		"resolv-conf = " + dir + "/absent":              "names no servers until the file can be read",
+		"fastdp-encryption = wireguard\nno-esp-offload": "--no-esp-offload has no effect with --fastdp-encryption=wireguard",
+		"no-fastdp\nfastdp-encryption = ipsec":          "--fastdp-encryption has no effect with --no-fastdp",
+		"ipv6 = off\nipalloc-range-v6 = fd00::/64":      "--ipalloc-range-v6 has no effect with --ipv6=false",
+		"runtime = none\ndocker-api = unix:///d":        "--docker-api has no effect with --runtime=none",
+		"runtime = docker\ndocker-api = unix:///d":      "",
+		"docker-api = unix:///d":                        "",
 	} {
 		if err := os.WriteFile("weave.conf", []byte(file), 0o600); err != nil {
 			t.Fatal(err)
