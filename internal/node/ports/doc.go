@@ -23,7 +23,8 @@
 // ends it when the namespace has lost its name or its last process.
 //
 // A daemon starts in three steps, so that traffic and names need not wait for the repair of hundreds of namespaces. Open does what
-// forwarding needs, StartIntercepting takes the queries, and TakeOver does the rest. Changes wait for each step.
+// forwarding needs, StartIntercepting takes the queries, and TakeOver does the rest. Each works on several namespaces at once. Changes wait
+// for them.
 //
 // All methods may be called concurrently. Changes are serialised, and lookups do not wait for them.
 //

@@ -58,7 +58,7 @@ func (ps *Ports) Enter(endpoint string, t runtime.Target) {
 	}
 }
 
-// interceptAtOnce limits the interceptions that start in parallel without root. They wait for the child processes that they share.
+// interceptAtOnce limits the interceptions that start in parallel. Most of them wait, for the kernel or for a process that they share.
 const interceptAtOnce = 64
 
 // syncQueries starts or stops the interception of the queries in distinct namespaces, as their ports require.
@@ -68,9 +68,6 @@ func (ps *Ports) syncQueries(spaces ...runtime.Target) {
 	}
 	var starting errgroup.Group
 	starting.SetLimit(interceptAtOnce)
-	if ps.Persistent { // this process does the work, which must not delay its connections to peers
-		starting.SetLimit(1)
-	}
 	var started []*interception
 	for _, t := range spaces {
 		a, wanted := ps.reviewQueries(t)
@@ -155,7 +152,7 @@ func (ps *Ports) interceptFirst(p Port) (undo func()) {
 	}
 }
 
-// StartIntercepting intercepts the queries of the saved ports, and allows that for later ones.
+// StartIntercepting intercepts the queries of the saved ports in parallel, and allows that for later ones.
 func (ps *Ports) StartIntercepting(by Interceptor) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

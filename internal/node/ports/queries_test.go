@@ -74,7 +74,7 @@ func TestInterception(t *testing.T) {
 	}
 }
 
-// A user's new daemon starts the interceptions of all namespaces in parallel, and only one for a namespace with several ports.
+// A new daemon starts the interceptions of all namespaces in parallel, and only one for a namespace with several ports.
 func TestInterceptionsStartTogether(t *testing.T) {
 	t.Parallel()
 	const spaces = 3
