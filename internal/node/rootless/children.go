@@ -84,12 +84,13 @@ func (cs *children) take(first *call) []*call {
 }
 
 // serve completes calls with one child in the namespaces of the first. If that child fails, each call gets one of its own, because the
-// cause may concern only the first.
+// cause may concern only the first. So does a later call that fails: the child may be unable to open another process's namespace.
 func (cs *children) serve(calls []*call) {
 	var req insideRequest
 	for _, c := range calls {
 		req.Each = append(req.Each, c.req)
 	}
+	req.Each[0].Namespace = "/proc/thread-self/ns/net"
 	reply, files, err := cs.run(calls[0].ctx, calls[0].pid, req)
 	if err == nil && !reply.answers(len(calls), len(files)) {
 		rootless.CloseAll(files)
@@ -97,7 +98,7 @@ func (cs *children) serve(calls []*call) {
 	}
 	for i, c := range calls {
 		switch {
-		case err != nil && len(calls) > 1:
+		case err != nil && len(calls) > 1, err == nil && i > 0 && reply.Each[i].Err != "":
 			cs.serve([]*call{c})
 			continue
 		case err != nil:

@@ -18,7 +18,7 @@ import (
 
 // Calls that wait share children, and each gets its own reply and files. A call that fails, or that makes its child fail, affects no other.
 func TestCallsShareChildren(t *testing.T) {
-	const calls, refused, fatal = 100, "7", "8"
+	const calls, refused, fatal, hidden = 100, "7", "8", "9"
 	for _, withFatal := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			var started, running atomic.Int32
@@ -35,7 +35,7 @@ func TestCallsShareChildren(t *testing.T) {
 					case id == fatal && withFatal:
 						rootless.CloseAll(files)
 						return insideReply{}, nil, errors.New(id)
-					case id == refused:
+					case id == refused, id == hidden && one.Namespace != "/proc/thread-self/ns/net": // as for a process that is not dumpable
 						reply.Each = append(reply.Each, insideReply{Err: id})
 					default:
 						reply.Each, files = append(reply.Each, insideReply{Warnings: []string{id}, Files: 1}), append(files, named(t, id))
@@ -63,7 +63,7 @@ func TestCallsShareChildren(t *testing.T) {
 			synctest.Wait()
 			close(begin)
 			all.Wait()
-			if most := int32(childrenAtOnce + calls/callsPerChild); !withFatal && started.Load() > most {
+			if most := int32(childrenAtOnce + calls/callsPerChild + 2); !withFatal && started.Load() > most { // refused and hidden try again alone
 				t.Errorf("%d children for %d calls; want at most %d", started.Load(), calls, most)
 			}
 		})
