@@ -58,7 +58,7 @@ type spares struct {
 	used   time.Duration // when a worker last read ahead, by Dataplane.now; 0 after trim
 }
 
-// get returns the buffer that was used last, or nil if there is none.
+// get returns the most recently freed buffer, or nil if all are lent.
 func (s *spares) get() *waiting {
 	if s.memory == nil {
 		s.open()
