@@ -96,13 +96,13 @@ func (s *spares) trim(now time.Duration) {
 	}
 }
 
-// overtakes reports whether a packet that has waited in a port's queue is light. If so, it extends the time of reading ahead. Super-frames
-// do not extend it, because each stream begins with light ones.
+// overtakes reports whether a packet from a port's queue is light. If it has met a stream there, that extends the time of reading ahead.
+// Super-frames do not extend it, because each stream begins with light ones.
 func (u *Transmitter) overtakes(packet []byte, from *LocalPort) bool {
 	if len(packet) < wire.VnetLen || u.dp.classify(packet[wire.VnetLen:], 0) { // its bytes are counted when it is forwarded
 		return false
 	}
-	if !wire.IsSuper(packet) {
+	if from.backlog.behind && !wire.IsSuper(packet) {
 		from.backlog.until = u.dp.now() + aheadTime
 	}
 	return true

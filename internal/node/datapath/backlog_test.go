@@ -98,7 +98,7 @@ func TestReadingAheadNeedsLightPackets(t *testing.T) {
 		q.send(bulkFlow, 8, 60000)
 		q.send(lightFlow, light, 100)
 		q.finish()
-		if begun := q.port.backlog.until > 0; begun != (light > 0) || q.up.spares.memory != nil {
+		if begun := q.port.backlog.until > 0; begun != (light > 0) || begun != (q.up.spares.memory != nil) {
 			t.Errorf("with %d light packets, reading ahead has begun: %v, with %d bytes of buffers", light, begun, len(q.up.spares.memory))
 		}
 	}
@@ -115,6 +115,24 @@ func TestLightPacketsOvertake(t *testing.T) {
 		if at := slices.Index(flows, lightFlow); len(flows) != c.count+1 || at < 0 || c.count-at < c.overtaken {
 			t.Errorf("%+v: %d packets have arrived, the light one at %d", c, len(flows), at)
 		}
+	}
+}
+
+// A light packet does not wait for a turn of the backlog. Light packets alone do not keep the worker reading ahead.
+func TestLightPacketsGoFirst(t *testing.T) {
+	const count, size = 8, burstBytes / 4
+	q := newSharedQueue(t)
+	q.port.backlog.until = time.Hour
+	q.send(bulkFlow, count, size)
+	before := q.step() / size
+	q.send(lightFlow, 1, 100)
+	if at := slices.Index(q.finish(), lightFlow); at != before {
+		t.Errorf("the light packet has arrived after %d others; want %d", at, before)
+	}
+	q.port.backlog.until = time.Hour
+	q.send(lightFlow, 1, 100)
+	if q.finish(); q.port.backlog.until != time.Hour {
+		t.Error("a light packet without a stream has changed the time of reading ahead")
 	}
 }
 

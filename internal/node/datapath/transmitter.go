@@ -48,6 +48,10 @@ func NewTransmitter(dp *Dataplane, socks SocketPair, number uint8) *Transmitter 
 // turn forwards the packets waiting at an inlet, and returns the number of bytes. It ends after burstBytes, not counting the light packets
 // that it finds by reading ahead.
 func (u *Transmitter) turn(in *inlet) (total int, err error) {
+	light := 0
+	if in.port.ReadAhead {
+		light = u.readAhead(in) // first: the last frames for the container have probably caused an answer
+	}
 	if in.port.backlog.empty() {
 		total, err = u.burst(in)
 	} else {
@@ -56,13 +60,10 @@ func (u *Transmitter) turn(in *inlet) (total int, err error) {
 	if in.port.ReadAhead {
 		in.port.backlog.behind = total >= burstBytes
 	}
-	if total == 0 {
+	if total += light; total == 0 {
 		return 0, err
 	}
 	u.Out.Flush()
-	if in.port.backlog.behind {
-		total += u.readAhead(in)
-	}
 	if u.held == nil {
 		u.watchLink(total)
 	}
