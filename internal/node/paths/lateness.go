@@ -14,7 +14,7 @@ const maxRest = 4 * time.Second
 // 1/debtRepaid of each period. The host is short of processor time from a debt of shortDebt until the debt is paid.
 const (
 	shortDebt  = 4 * time.Second
-	pauseDebt  = 1500 * time.Millisecond
+	pauseDebt  = shortDebt / 2
 	debtRepaid = 8
 )
 

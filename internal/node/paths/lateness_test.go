@@ -52,6 +52,7 @@ func TestShortOnlyWhileLateForLong(t *testing.T) {
 		{"lasting overload", 10, time.Second, true},
 		{"a moment of calm", 20, 0, true},
 		{"lasting calm", 120, 0, false},
+		{"two pauses in a row", 2, 20 * time.Second, true},
 	} {
 		for range c.firings {
 			now = now.Add(peer.PaceBusy + c.delay)
