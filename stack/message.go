@@ -215,6 +215,16 @@ func (m *message) joined() []groupAddr {
 	return out
 }
 
+// linkScope reports whether all records are of link-scope groups.
+func (m *message) linkScope() bool {
+	for b := m.records; len(b) > 0; b = b[recordLen(b, m.width):] {
+		if g, _ := readGroup(b[4:], m.width); !g.isLinkScope() {
+			return false
+		}
+	}
+	return true
+}
+
 // joins reports whether the first record in b announces a member: it is in exclude mode, or includes at least one source. Sources are not
 // tracked, so a member receives everything sent to the group.
 func joins(b []byte) bool {

@@ -8,7 +8,8 @@ type route uint8
 const (
 	routeMembers route = iota // data: to the group's members
 	routeAll                  // to every port
-	routeRouters              // to local routers, and to all peers for their routers
+	routeRouters              // to local routers, and to all peers for their routers; to every port while no router is known
+	routeKnown                // like routeRouters, but never to other local ports
 )
 
 // multicast decides on a frame for a group address. It forwards to the group's members if they are known, and floods otherwise.
@@ -22,7 +23,7 @@ func (s *Switch) multicast(p *plan, now Stamp, f Frame, in Port) Verdict {
 		return s.flood(p.groups, p, now, in, multicasts)
 	}
 	key := newSegmentKey(vlan, pkt.dst)
-	switch s.control(now, key, &pkt, in) {
+	switch r := s.control(now, key, &pkt, in); r {
 	case routeMembers:
 		seg := p.segments[key]
 		if seg == nil || now >= seg.until || pkt.dst.isLinkScope() {
@@ -31,9 +32,12 @@ func (s *Switch) multicast(p *plan, now Stamp, f Frame, in Port) Verdict {
 		if o := seg.groups[pkt.dst]; o != nil {
 			return s.spread(o.from(in, kind), Group, DropNoMember)
 		}
-	case routeRouters:
+	case routeRouters, routeKnown:
 		if seg := p.segments[key]; seg != nil && seg.reports != nil {
 			return s.spread(seg.reports.from(in, kind), Group, DropNoRouter)
+		}
+		if r == routeKnown {
+			return s.flood(p.peers, p, now, in, multicasts)
 		}
 	case routeAll:
 	}
@@ -43,6 +47,9 @@ func (s *Switch) multicast(p *plan, now Stamp, f Frame, in Port) Verdict {
 // control learns from IGMP, MLD and PIM packets and returns a packet's route. IGMPv1, IGMPv2 and MLDv1 reports must not reach other
 // members, which would suppress their own reports and stay unknown (RFC 4541 section 2.1.1 point 1). All peers must receive them, since
 // each tracks members itself. IGMPv3 and MLDv2 have no report suppression.
+//
+// Each IPv6 interface reports its link-scope groups when its carrier returns. After a restart, flooding those reports would take time in
+// the square of the number of containers, and no router forwards such groups.
 func (s *Switch) control(now Stamp, key segmentKey, pkt *packet, in Port) route {
 	var m message
 	ok := true
@@ -66,6 +73,9 @@ func (s *Switch) control(now Stamp, key segmentKey, pkt *packet, in Port) route 
 	s.observe(now, key, &m, in)
 	if m.kind == msgReport || m.kind == msgLeave {
 		return routeRouters
+	}
+	if m.kind == msgRecords && m.linkScope() {
+		return routeKnown
 	}
 	return routeAll
 }

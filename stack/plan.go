@@ -103,6 +103,7 @@ type plan struct {
 	flood    *outlet
 	groups   *outlet  // flood without the bypassed ports
 	nearby   *outlet  // the local ports only
+	peers    *outlet  // groups without the local ports
 	meters   []*meter // by port; nil or absent where there is no limit
 	segments map[segmentKey]*segment
 }
@@ -137,7 +138,7 @@ func newPlan(kinds []PortKind, bypassed map[Port]bool) *plan {
 	}
 	return &plan{
 		kinds: kinds, bypassed: bypassed, flood: newOutlet(locals, remotes), groups: newOutlet(locals, rest), nearby: newOutlet(locals, nil),
-		segments: map[segmentKey]*segment{},
+		peers: newOutlet(nil, rest), segments: map[segmentKey]*segment{},
 	}
 }
 

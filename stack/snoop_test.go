@@ -81,6 +81,24 @@ func TestRecords(t *testing.T) {
 	})
 }
 
+// Reports of link-scope groups alone reach peers and routers, but no other local port.
+func TestLinkScopeRecords(t *testing.T) {
+	both(t, func(t *testing.T, six bool, g func(int) groupAddr) {
+		near := record{recordToExclude, 0, group4([]byte{224, 0, 0, 251})}
+		if six {
+			near.group = groupAddr{0: 0xff, 1: 2, 11: 1, 12: 0xff, 15: 9}
+		}
+		s := trio(Config{})
+		s.AddPort(5, Local)
+		want(t, "no router", tell(t, s, 1, records(number(1), near), 1), 3, 4)
+		want(t, "from a peer", tell(t, s, 1, records(number(3), near), 3))
+		want(t, "with a wider group", tell(t, s, 1, records(number(1), near, record{recordToExclude, 0, g(1)}), 1), 2, 3, 4, 5)
+		tell(t, s, 2, query(six, number(2), 10), 2)
+		want(t, "a router", tell(t, s, 3, records(number(1), near), 1), 2, 3, 4)
+		want(t, "from a peer, for the router", tell(t, s, 3, records(number(3), near), 3), 2)
+	})
+}
+
 // A port that is added later receives every group until it has been queried and had time to answer.
 func TestLatePort(t *testing.T) {
 	s := trio(Config{})
