@@ -313,7 +313,8 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 	switch {
 	case sent.After(p.acked):
 		p.acked, p.missed, p.denials, p.unheard = sent, min(p.missed, now.Sub(sent)), 0, 0
-	case f.denies(p, roundTrip) && !p.denied.Equal(f.beatAt):
+	case !sent.IsZero() && sent.Before(p.acked): // a later report has overtaken it
+	case f.denies(p, roundTrip):
 		p.denials, p.denied = p.denials+1, f.beatAt
 	}
 	p.asked = time.Time{}
@@ -340,9 +341,11 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 }
 
 // denies reports whether a report without news of our heartbeats shows that one was lost. One must be outstanding, the peer must have been
-// ready for it, and user space must have made a round trip since.
+// ready for it, and user space must have made a round trip since. A report may arrive twice, so each denial needs a heartbeat of its own.
+// For a path in use it also needs its own round trip; during a probe those are seconds apart.
 func (f *FastPaths) denies(p *fastPeer, roundTrip time.Time) bool {
-	return p.theirs != wire.FastOff && f.beatAt.After(p.acked) && roundTrip.Sub(later(p.acked, p.joined)) > 2*fastHeartbeat
+	fresh := f.beatAt.After(later(p.acked, p.denied)) && (p.state != wire.FastOn || roundTrip.After(p.denied))
+	return fresh && p.theirs != wire.FastOff && roundTrip.Sub(later(p.acked, p.joined)) > 2*fastHeartbeat
 }
 
 func (f *FastPaths) report(now time.Time, p *fastPeer) {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"weave.example/weave/peer/wire"
 )
 
 // onPath returns a world in which both ends have moved once, onto the path.
@@ -164,6 +166,31 @@ func TestFastPathsOvertakenReport(t *testing.T) {
 	w.ends[1].why = "no"
 	w.run(3 * time.Second)
 	w.want(false, "the other end has left")
+}
+
+// Reports that were held up are no evidence of loss, however many heartbeats they span.
+func TestFastPathsLateReports(t *testing.T) {
+	for what, c := range map[string]struct {
+		older     time.Duration // than the last acknowledged heartbeat
+		roundTrip bool          // user space keeps making them
+	}{"overtaken": {fastHeartbeat, true}, "repeated": {0, false}} {
+		t.Run(what, func(t *testing.T) {
+			w := onPath(t)
+			e, other := w.ends[0], w.ends[1]
+			other.stalled = true
+			w.run(10 * time.Second)
+			late := FastReported{Name: other.name, RoundTrip: w.now.Add(-time.Second)}
+			late.Report = wire.FastReport{State: wire.FastOn, Nonce: e.f.nonces.at(e.f.peers[other.name].acked.Add(-c.older))}
+			for range 2 * fastDenials {
+				if c.roundTrip {
+					late.RoundTrip = w.now
+				}
+				w.step(0, late)
+				w.run(fastHeartbeat)
+			}
+			w.unmoved()
+		})
+	}
 }
 
 // Daemons that run only now and then still get onto the path, and stay.
