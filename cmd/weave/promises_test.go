@@ -19,7 +19,7 @@ import (
 	"weave.example/weave/internal/lab"
 )
 
-// testdata/promises.txt lists the interface of the releases 0.1.0 to 0.4.0, one item per line, in the format of the functions below.
+// testdata/promises.txt lists the interface of the releases 0.1.0 to 0.5.0, one item per line, in the format of the functions below.
 // No line may be removed; new items are added with the release that has them. Package node checks the routes, and netns-tests checks the
 // metrics against a running daemon.
 
@@ -50,16 +50,22 @@ func TestPromises(t *testing.T) {
 }
 
 // jsonOutputs holds the types that commands print as JSON, by the word that precedes their fields in the list. The report has none.
+// "hosts" stands for `status --all-hosts`, and "host" for a row of `weave hosts`.
 var jsonOutputs = map[string]reflect.Type{
-	"":       reflect.TypeFor[api.Report](),
-	"check":  reflect.TypeFor[check.Finding](),
-	"client": reflect.TypeFor[api.ClientStatus](),
-	"flows":  reflect.TypeFor[api.SeenFlow](),
-	"hosts":  reflect.TypeFor[api.HostSummary](),
-	"lab":    reflect.TypeFor[lab.Status](),
-	"ps":     reflect.TypeFor[api.HostContainers](),
-	"survey": reflect.TypeFor[api.Survey](),
-	"trace":  reflect.TypeFor[api.Trace](),
+	"":         reflect.TypeFor[api.Report](),
+	"check":    reflect.TypeFor[check.Finding](),
+	"client":   reflect.TypeFor[api.ClientStatus](),
+	"flows":    reflect.TypeFor[api.SeenFlow](),
+	"host":     reflect.TypeFor[api.ListedHost](),
+	"hosts":    reflect.TypeFor[api.HostSummary](),
+	"lab":      reflect.TypeFor[lab.Status](),
+	"password": reflect.TypeFor[api.Password](),
+	"policy":   reflect.TypeFor[api.PolicyStatus](),
+	"ps":       reflect.TypeFor[api.HostContainers](),
+	"service":  reflect.TypeFor[api.ServiceTarget](),
+	"survey":   reflect.TypeFor[api.Survey](),
+	"trace":    reflect.TypeFor[api.Trace](),
+	"verdict":  reflect.TypeFor[api.PolicyVerdict](),
 }
 
 // offeredCommands lists the commands and their subcommands with all names, their flags, and the kind of value of each flag.
