@@ -74,10 +74,11 @@ func TestPluginEndpointsAlone(t *testing.T) {
 	endpointsAlone(t, "")
 }
 
+// A host of 0.4.0 grants shares in advance, although it asks for none.
 func TestPluginEndpointsAloneBesideRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	endpointsAlone(t, releaseBinary(t, previousRelease))
+	endpointsAlone(t, releaseBinary(t, fourthRelease))
 }
 
 // endpointsAlone runs the first host with the program bin, unless that is "".

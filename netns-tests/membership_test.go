@@ -229,11 +229,34 @@ func TestRetiredPasswordIsNotRevivedSilently(t *testing.T) {
 	outputHas(t, h, "status", "was retired here", false)
 }
 
+// Hosts of the previous release and of this one admit each other, and follow each other's rotations and departures.
 func TestMembershipBesidePreviousRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 3}).Hosts
 	h[1].Bin = releaseBinary(t, previousRelease)
+	launch(t, h[0])
+	joinsAt(t, h[1], h[0], "--nickname=host2")
+	joinsAt(t, h[2], h[1], "--nickname=host3")
+	consistsOf(t, h...)
+	for _, leader := range h[:2] {
+		reports(t, leader, "^The new password is the only one on 3 hosts", "password", "rotate")
+		for _, one := range h {
+			acceptedBy(t, one, 3, 3)
+		}
+	}
+	reports(t, h[2], "host3 has left", "leave")
+	consistsOf(t, h[:2]...)
+	reports(t, h[1], "host2 has left", "leave")
+	consistsOf(t, h[0])
+}
+
+// A host of 0.4.0 knows neither rotations nor departures.
+func TestMembershipBesideFourthRelease(t *testing.T) {
+	area.In(t, area.Releases)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 3}).Hosts
+	h[1].Bin = releaseBinary(t, fourthRelease)
 	launch(t, h[0])
 	launch(t, h[1], "--join", invitationOf(t, h[0]))
 	joinsAt(t, h[2], h[0], "--nickname=host3")
@@ -253,7 +276,7 @@ func TestMembershipBesidePreviousRelease(t *testing.T) {
 	acceptedBy(t, h[0], 2, 2)
 
 	run(t, h[1], "stop") // now it takes no password from others
-	h[1].Bin = releaseBinary(t, previousRelease)
+	h[1].Bin = releaseBinary(t, fourthRelease)
 	launch(t, h[1], "--resume")
 	waitMesh(t, h[:2]...)
 	refused(t, h[0], 1, "take no password from others: host2", "password", "rotate")

@@ -222,13 +222,13 @@ func TestNamesWithoutRedirection(t *testing.T) {
 	}
 }
 
-// An upgrade frees port 53, and clients keep their sockets. The earlier release's saved redirection still loads, and does no harm.
+// An upgrade from 0.4.0 frees port 53, and clients keep their sockets. That release's saved redirection still loads, and does no harm.
 func TestPort53AfterUpgrade(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	now := h.Bin
-	h.Bin = releaseBinary(t, previousRelease)
+	h.Bin = releaseBinary(t, fourthRelease)
 	nft(t, h, otherNAT)
 	other := listens(t, h.NS, ":53")
 	launch(t, h)

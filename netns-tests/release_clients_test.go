@@ -129,6 +129,9 @@ func keptClients(t *testing.T, l *lab.Lab, release string) {
 	if sinceFourth(release) {
 		kinds = append(kinds, "dns/peers", "hostnetworks", "network/", "secrets/doubts")
 	}
+	if sinceFifth(release) {
+		kinds = append(kinds, "mesh/contact/")
+	}
 	keptRecords(t, h, filepath.Join(dir, "killed.db"), kinds...)
 }
 
@@ -171,7 +174,7 @@ func stateKeys(t *testing.T, path string) (keys []string) {
 func TestFeaturesAcrossReleases(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	forReleases(t, featuresAcross, thirdRelease, previousRelease)
+	forReleases(t, featuresAcross, thirdRelease, fourthRelease, previousRelease)
 }
 
 func featuresAcross(t *testing.T, release string) {

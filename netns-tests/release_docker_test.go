@@ -15,7 +15,7 @@ import (
 func TestEngineContainersOfEarlierRelease(t *testing.T) {
 	area.In(t, area.Engines)
 	t.Parallel()
-	forReleases(t, containersOfRelease, firstRelease, secondRelease, thirdRelease, previousRelease)
+	eachRelease(t, containersOfRelease)
 }
 
 func containersOfRelease(t *testing.T, release string) {
@@ -60,7 +60,7 @@ func containersOfRelease(t *testing.T, release string) {
 func TestEngineNetworksOfEarlierRelease(t *testing.T) {
 	area.In(t, area.Engines)
 	t.Parallel()
-	forReleases(t, networksOfRelease, secondRelease, thirdRelease, previousRelease) // the first release has no drivers
+	forReleases(t, networksOfRelease, secondRelease, thirdRelease, fourthRelease, previousRelease) // the first release has no drivers
 }
 
 func networksOfRelease(t *testing.T, release string) {
@@ -120,6 +120,9 @@ func networksOfRelease(t *testing.T, release string) {
 		good(t, m.Weave("launch", peer.Host.IP))
 		check()
 	}
+	if *record && sinceFifth(release) {
+		furnishEngines(t, m, peer)
+	}
 	populate(50)
 	if *record {
 		good(t, m.Proxied("run", "-d", "--name", "proxy", "-e", "WEAVE_CIDR=10.32.3.50/12", "--hostname", "box", "--health-cmd", "false", "--health-interval", "1h", lab.ImageName))
@@ -144,4 +147,30 @@ func networksOfRelease(t *testing.T, release string) {
 	change(now)
 	good(t, m.Run("sh", "-c", "docker rm -f $(docker ps -q); ip -all netns delete"))
 	prints(t, "^0 0$", m.Weave, "report", "-f", "{{.Containers}} {{.IPAM.ActiveIPs}}")
+}
+
+// furnishEngines gives the first machine of networksOfRelease the kinds of records that 0.5.0 added: a stranded container, a bridge of Docker,
+// and the claims of both hosts. It leaves no container running there, so that all releases record the same ports.
+func furnishEngines(t *testing.T, m, peer *lab.Machine) {
+	t.Helper()
+	start := func(on *lab.Machine, name, flags string) lab.Result {
+		return on.Docker(words("run -d --net front --name %s %s %s", name, flags, lab.ImageName)...)
+	}
+	good(t, m.Run("mkdir", "/run/lost"))
+	good(t, start(m, "stranded", "--restart always --mount type=bind,src=/run/lost,dst=/lost"))
+	good(t, m.Docker("stop", "-t", "0", "stranded"))
+	good(t, m.Weave("stop"))
+	bad(t, m.Docker("start", "stranded"), "weave")
+	good(t, m.Run("rmdir", "/run/lost")) // so that weave cannot start it either
+	good(t, m.Weave("launch", peer.Host.IP))
+	prints(t, "stranded is down", m.Weave, "status")
+
+	good(t, m.Docker(words("network create --subnet 10.5.0.0/24 -o com.docker.network.bridge.name=custom0 custom")...))
+
+	const single = "--label weave.single=true"
+	good(t, start(peer, "files", "--label com.docker.compose.project=shop --label com.docker.compose.service=files -v files:/files"))
+	good(t, start(peer, "db", single))
+	good(t, start(m, "queue", single))
+	bad(t, start(m, "db", single), "db belongs to")
+	good(t, m.Docker("stop", "-t", "0", "queue"))
 }

@@ -22,42 +22,40 @@ type correction struct {
 const curl = "curl -sS --fail --unix-socket /run/weave/weave-api.sock http://weave"
 
 // corrections lists all intended differences from the previous release.
-var corrections = []correction{
-	{"0.4.0 ends a line with the container's health, where scripts read an address or a peer", []string{
-		"weave ps", "weave ps store", "weave ps queue", "weave ps --all-hosts", curl + "/ps",
-		"weave status dns", "weave status --all-hosts dns", curl + "/status/dns",
-	}},
-	{"0.4.0 ends a line with the network's warning, where scripts read its hosts", []string{
-		"weave status networks", curl + "/status/networks",
-	}},
-	{"0.4.0 refuses the options of other tools", []string{
-		"docker network create -d weavemesh --subnet 10.8.1.0/24 -o com.example.owner=x owned",
-		"docker network create -d weavemesh --subnet 10.8.2.0/24 --ipam-driver weavemesh --ipam-opt com.example.owner=x pooled",
-		"docker network inspect -f {{.Options}}{{.IPAM.Options}} owned pooled",
-	}},
-}
+var corrections = []correction{}
 
 // aboutContainers lists the commands that need an engine, and so are not among the recorded ones.
 var aboutContainers = []string{
+	"weave ps store",
+	"weave ps queue",
+	"weave ps --all-hosts",
 	"weave ps --json",
 	"weave status --json dns",
 	"weave status --json networks",
 	"weave status --all-hosts",
+	"weave status --all-hosts dns",
 	"weave dns-lookup store",
 	"weave dns-lookup queue",
 	"weave dns-lookup api",
 	"weave policy test web queue 80",
 	curl + "/status",
+	curl + "/status/dns",
+	curl + "/status/networks",
+	curl + "/ps",
 	curl + "/ps?name=web",
 	curl + "/lookup/api",
 	curl + "/service",
 	"docker exec web nslookup -type=a store.weave.local.",
 	"docker exec web nslookup -type=a api.weave.local.",
+	"docker exec web nslookup -type=a tasks.api.weave.local.",
 	"docker exec web ip route show dev ethwe",
 	"docker network inspect -f {{.Options}} front",
+	"docker network create -d weavemesh --subnet 10.8.1.0/24 -o com.example.owner=x owned",
+	"docker network create -d weavemesh --subnet 10.8.2.0/24 --ipam-driver weavemesh --ipam-opt com.example.owner=x pooled",
+	"docker network inspect -f {{.Options}}{{.IPAM.Options}} owned pooled",
 }
 
-// mistyped lists commands that must fail. They run last, because they leave networks behind in 0.3.0.
+// mistyped lists commands that must fail. They run last, because they leave networks behind if they succeed.
 var mistyped = []string{
 	"docker network create -d weavemesh --subnet 10.8.3.0/24 -o mut=1200 mistyped",
 	"docker network create -d weavemesh --subnet 10.8.4.0/24 --ipam-driver weavemesh --ipam-opt size=24 sized",
@@ -89,7 +87,7 @@ func TestDockerAnswersLikePreviousRelease(t *testing.T) {
 	area.In(t, area.Engines)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox", "curl")
-	previousBin, thirdBin := releaseBinary(t, previousRelease), releaseBinary(t, thirdRelease)
+	previousBin := releaseBinary(t, previousRelease)
 	ms := machines(t, 2)
 	one, two := ms[0], ms[1]
 	nowBin := one.Host.Bin
@@ -106,9 +104,12 @@ func TestDockerAnswersLikePreviousRelease(t *testing.T) {
 	good(t, two.Run("sh", "-c", "ip netns add app && ip route add 10.8.0.0/25 dev lo"))
 	greets(t, two.Host.NS, two.Host.IP+":70", "file")
 
-	third := oracleAnswers(t, one, two, thirdBin, false)
-	previous := oracleAnswers(t, one, two, previousBin, true)
-	now := oracleAnswers(t, one, two, nowBin, true)
+	var fourth [][]string
+	if len(corrections) > 0 {
+		fourth = oracleAnswers(t, one, two, releaseBinary(t, fourthRelease))
+	}
+	previous := oracleAnswers(t, one, two, previousBin)
+	now := oracleAnswers(t, one, two, nowBin)
 	for i, command := range oracleCommands() {
 		command = strings.ReplaceAll(command, "\t", " ")
 		oracle, want := previousRelease, previous[i]
@@ -116,7 +117,8 @@ func TestDockerAnswersLikePreviousRelease(t *testing.T) {
 			if !slices.Contains(c.commands, command) {
 				continue
 			}
-			if oracle, want = thirdRelease, third[i]; cmp.Equal(want, previous[i]) {
+			oracle, want = fourthRelease, fourth[i]
+			if cmp.Equal(want, previous[i]) {
 				t.Errorf("%s: both releases answer alike, although %s", command, c.reason)
 			}
 		}
@@ -127,16 +129,14 @@ func TestDockerAnswersLikePreviousRelease(t *testing.T) {
 }
 
 // oracleAnswers sets the scenario up with a program, runs oracleCommands on the first host, and resets both hosts. Each answer is a list of
-// lines, whose fields are separated by one space. watchful says that the program notices health and subnets that overlap.
-func oracleAnswers(t *testing.T, one, two *lab.Machine, bin string, watchful bool) (answers [][]string) {
+// lines, whose fields are separated by one space.
+func oracleAnswers(t *testing.T, one, two *lab.Machine, bin string) (answers [][]string) {
 	t.Helper()
 	one.Host.Bin, two.Host.Bin = bin, bin
 	inhabitMachines(t, one, two)
-	if watchful {
-		prints(t, `(?s)"starting".*"unhealthy"`, one.Weave, "ps", "--json")
-		prints(t, `^[\d.]+$`, one.Weave, "dns-lookup", "api") // the only fit replica
-		prints(t, "overlaps 10.8.0.0/25", one.Weave, "status")
-	}
+	prints(t, `(?s)"starting".*"unhealthy"`, one.Weave, "ps", "--json")
+	prints(t, `^[\d.]+$`, one.Weave, "dns-lookup", "api") // the only fit replica
+	prints(t, "overlaps 10.8.0.0/25", one.Weave, "status")
 	version := regexp.MustCompile(`\b` + regexp.QuoteMeta(good(t, one.Weave("report", "-f", "{{.Version}}"))) + `\b`)
 	for _, command := range oracleCommands() {
 		args := strings.Split(command, "\t")

@@ -19,18 +19,20 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The commits of the releases 0.1.0 to 0.4.0, with which this version must stay compatible. The third added clients, the survey and trace.
-// The last added health, audits, the saved launch, and hosts and clients in separate networks.
+// The commits of the releases 0.1.0 to 0.5.0, with which this version must stay compatible. The third added clients, the survey and trace.
+// The fourth added health, audits, the saved launch, and hosts and clients in separate networks. The last added the removal of hosts,
+// rotations of the password, and single services.
 const (
 	firstRelease    = "29f4466"
 	secondRelease   = "2e03614"
 	thirdRelease    = "92242b2"
-	previousRelease = "f51679de"
+	fourthRelease   = "f51679de"
+	previousRelease = "ab4b9350"
 )
 
 // eachRelease runs a test for each earlier release, in parallel.
 func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
-	forReleases(t, test, firstRelease, secondRelease, thirdRelease, previousRelease)
+	forReleases(t, test, firstRelease, secondRelease, thirdRelease, fourthRelease, previousRelease)
 }
 
 func forReleases(t *testing.T, test func(t *testing.T, release string), releases ...string) {
@@ -47,6 +49,9 @@ func hasClients(release string) bool { return release != firstRelease && release
 
 // sinceFourth reports whether a release has what 0.4.0 added, such as flows, the saved launch and the records of furnish.
 func sinceFourth(release string) bool { return hasClients(release) && release != thirdRelease }
+
+// sinceFifth reports whether a release has what 0.5.0 added, such as the records of recordMembership and furnishEngines.
+func sinceFifth(release string) bool { return sinceFourth(release) && release != fourthRelease }
 
 // recordState copies a state file into testdata.
 func recordState(t *testing.T, from, release, name string) {
@@ -200,17 +205,35 @@ var recordedOnly = map[string][][]string{
 		{"prime"},
 		{"launch"},
 	},
-	thirdRelease: recordedSinceThird,
-	previousRelease: slices.Concat(recordedSinceThird, [][]string{
-		{"ps", "nobody", "@web"},
-		{"service", "ls"},
-		{"policy", "test", "app@two", "web:80"},
-		{"policy", "test", "web", "store", "53/udp"},
-		{"dns-lookup", "app@two"},
-		{"dns-lookup", "--network", "nowhere", "web"},
-		{"flows", "nobody"},
+	thirdRelease:  recordedSinceThird,
+	fourthRelease: recordedSinceFourth,
+	previousRelease: slices.Concat(recordedSinceFourth, [][]string{
+		{"hosts"},
+		{"ps", "--network", "weave"},
+		{"ps", "--network", "nowhere"},
+		{"status", "--network", "weave", "dns"},
+		{"dns-lookup", "--json", "app"},
+		{"dns-lookup", "--json", "nobody"},
+		{"service", "list", "--json"},
+		{"service", "list", "--network", "weave"},
+		{"password", "list", "--json"},
+		{"policy", "test", "--json", "app", "web", "80"},
+		{"policy", "test", "--json", "app", "web", "82"},
+		{"remove", "nobody"},
+		{"remove", "one"},
+		{"join", "nonsense"},
 	}),
 }
+
+var recordedSinceFourth = slices.Concat(recordedSinceThird, [][]string{
+	{"ps", "nobody", "@web"},
+	{"service", "ls"},
+	{"policy", "test", "app@two", "web:80"},
+	{"policy", "test", "web", "store", "53/udp"},
+	{"dns-lookup", "app@two"},
+	{"dns-lookup", "--network", "nowhere", "web"},
+	{"flows", "nobody"},
+})
 
 var recordedSinceThird = [][]string{
 	{"status", "networks"},
@@ -247,6 +270,8 @@ var varying = []struct {
 	{runs, `rtt=\S+ loss=\S+`, "rtt="},
 	// On a busy machine, the path over IPv6 may measure faster for a while.
 	{runs, `mtu=1398 direct \[fd99::2\]:6783 rtt= mtu=1398`, "mtu=1418 direct 10.99.0.2:6783 rtt= mtu=1418"},
+	{runs, `(?m)^(\w+) +(\S+:6783) +up +(\w+) +\S+ +(\d+) +\S+$`, "$1 $2 up $3 RTT $4 VERSION"}, // of hosts, whose padding follows the RTT
+	{setups, ` up (direct|kernel) RTT `, " up PATH RTT "},
 	{runs, `set at \S+ \S+ `, "set at TIME "},
 	{runs, `(?m) +\d+ +\d+$`, " COUNT"},
 	{setups, `(?m)^( *Version: |weave script |weave )\S+`, "${1}VERSION"},
@@ -411,7 +436,7 @@ func stateOf(t *testing.T, release string) {
 func TestReleasesShareANetwork(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	forReleases(t, shareANetwork, firstRelease, secondRelease, thirdRelease, previousRelease)
+	eachRelease(t, shareANetwork)
 }
 
 func shareANetwork(t *testing.T, release string) {

@@ -135,7 +135,7 @@ func TestFirewallReload(t *testing.T) {
 	}
 }
 
-// The stale entries that the previous release has left in the kernel's table stall no connection after an upgrade.
+// The stale entries that 0.4.0 has left in the kernel's table stall no connection after an upgrade.
 func TestFirewallReloadAcrossUpgrade(t *testing.T) {
 	area.In(t, area.Engines)
 	t.Parallel()
@@ -143,7 +143,7 @@ func TestFirewallReloadAcrossUpgrade(t *testing.T) {
 	now, err := lab.Binary()
 	must(t, err)
 	m := machines(t, 1)[0]
-	m.Host.Bin = releaseBinary(t, previousRelease)
+	m.Host.Bin = releaseBinary(t, fourthRelease)
 	h := newFirewalled(t, m, "docker", true)
 	h.sh(t, "iptables -I DOCKER-USER"+dropInvalid)
 	h.survives(t, "iptables -F DOCKER-USER", m.Host.Bin+" stop", now+" launch", "iptables -I DOCKER-USER"+dropInvalid, now+" stop", now+" launch")

@@ -204,13 +204,13 @@ func TestSavedRulesetOfContainer(t *testing.T) {
 	answered()
 }
 
-// The rules that the previous release has left load once a new daemon runs, also with a connection that has lasted.
+// The rules that 0.4.0 has left load once a new daemon runs, also with a connection that has lasted.
 func TestSavedRulesetAfterUpgrade(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
 	needs(t, "nft", "unshare")
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
-	h.Bin = releaseBinary(t, previousRelease)
+	h.Bin = releaseBinary(t, fourthRelease)
 	launch(t, h)
 	c, err := h.NewContainer()
 	must(t, err)
