@@ -15,8 +15,14 @@ import (
 
 // The records and conditions that an earlier release stored are written back with all their fields, which it needs after a downgrade.
 func TestStateOfEarlierRelease(t *testing.T) {
+	for _, release := range []string{"f51679de", "ab4b9350"} {
+		t.Run(release, func(t *testing.T) { stateOf(t, release) })
+	}
+}
+
+func stateOf(t *testing.T, release string) {
 	path := filepath.Join(t.TempDir(), "db")
-	state, err := os.ReadFile("../../../netns-tests/testdata/release/f51679de/engines.db")
+	state, err := os.ReadFile("../../../netns-tests/testdata/release/" + release + "/engines.db")
 	if err = errors.Join(err, os.WriteFile(path, state, 0o600)); err != nil {
 		t.Fatal(err)
 	}

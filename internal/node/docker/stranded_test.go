@@ -2,8 +2,10 @@ package docker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -105,5 +107,33 @@ func TestStrandedAfterRefusal(t *testing.T) {
 		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			t.Fatal("the container stays down")
 		}
+	}
+}
+
+// The stranded containers and the bridges that release 0.5.0 stored load with all their fields.
+func TestStateOfEarlierRelease(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "db")
+	state, err := os.ReadFile("../../../netns-tests/testdata/release/ab4b9350/engines.db")
+	if err := errors.Join(err, os.WriteFile(path, state, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	st, err := store.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer st.Close()
+	list := newStranded(st, nil, slog.New(slog.DiscardHandler)).list()
+	if len(list) != 1 {
+		t.Errorf("stranded are %v, want one container", list)
+	}
+	for id, f := range list {
+		if f.ID != id || f.Name != "stranded" || !strings.Contains(f.Error, "/run/lost") {
+			t.Errorf("%s is loaded as %+v", id, f)
+		}
+	}
+	var bridges []string
+	text, _ := st.Get(keyBridges)
+	if err := json.Unmarshal(text, &bridges); err != nil || !slices.Contains(bridges, "custom0") {
+		t.Errorf("the bridges are %q, want custom0 among them: %v", text, err)
 	}
 }
