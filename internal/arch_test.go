@@ -64,7 +64,7 @@ var rules = map[string]rule{
 	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/enginelist":           {may: []string{"runtime"}, reason: "what edges to engines have in common"},
 	"runtime/proxy":                {may: []string{"internal/resolvconf", "runtime", "internal/textfile"}, tests: []string{"internal/nstest"}, reason: edgeReason},
-	"runtime/plugin":               {may: []string{"internal/peercred", "runtime"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"runtime/plugin":               {may: []string{"internal/peercred", "runtime"}, tests: []string{"internal/nstest", "netns-tests/lab"}, reason: edgeReason},
 	"runtime/cni":                  {reason: edgeReason},
 	"runtime/process":              {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/hostsfile":            {may: []string{"internal/resolvconf", "internal/textfile", "runtime"}, reason: edgeReason},

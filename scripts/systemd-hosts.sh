@@ -165,10 +165,10 @@ keep_logs() { # name
   done'
 }
 
-# crashes prints the lines in which Go reports a race or a crash, from a host's logs and from the journals of all its users and boots.
+# crashes prints the lines that report a race, a crash or a refused Join, from a host's logs and from the journals of all its users and boots.
 crashes() { # name
   shell "$1" "cd /tmp; journalctl --sync; journalctl --quiet --all --output=with-unit >journal; test -s journal
-    grep -aHE 'DATA RACE|panic:|fatal error:' journal \$($find_logs) || [ \$? = 1 ]"
+    grep -aHE 'DATA RACE|panic:|fatal error:|refused a request of dockerd.*NetworkDriver[.]Join' journal \$($find_logs) || [ \$? = 1 ]"
 }
 
 on() { # name, command…: runs a command as root

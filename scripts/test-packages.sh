@@ -9,7 +9,7 @@
 #            the image and the plugin
 #   all      does all that once, builds for both architectures, twice, and types the examples for a build with cgo (the default)
 #
-# A race or a crash in any log of a host fails the run.
+# A race, a crash or a refused Join in any log of a host fails the run.
 #
 # ROUNDS repeats the examples from a fresh launch. JSON=yes prints the events of 'go test -json'. current-root.sh gives the hosts' files.
 # shellcheck disable=SC2016 # the hosts' shells expand what is in single quotes
@@ -82,7 +82,7 @@ start_hosts() { # what they are for, number
   boot_hosts "$2"
 }
 end_hosts() { # searches the hosts' logs, and halts them
-  [ -z "$scene" ] || check "$scene: no log has a race or a crash" no_crashes
+  [ -z "$scene" ] || check "$scene: no log has a race, a crash or a refused Join" no_crashes
   scene=
   halt_hosts
 }

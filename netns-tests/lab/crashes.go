@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -13,12 +14,16 @@ import (
 // crashLines is how many lines of a report Crashes returns: enough for both stacks of a race.
 const crashLines = 40
 
-// Crashes returns the beginning of each report of a data race, a panic or a fatal error in a Go program's output.
+// crashMark matches the first line of a report. A refused Join counts on every version of Docker, because Docker 29 forgets the
+// container's network after it. scripts/systemd-hosts.sh has the same pattern.
+var crashMark = regexp.MustCompile(`DATA RACE|panic:|fatal error:|refused a request of dockerd.*NetworkDriver\.Join`)
+
+// Crashes returns the beginning of each report of a data race, a panic, a fatal error or a refused Join in a Go program's output.
 func Crashes(output string) []string {
 	var reports []string
 	lines := strings.Split(output, "\n")
 	for i := 0; i < len(lines); i++ {
-		if line := lines[i]; strings.Contains(line, "DATA RACE") || strings.Contains(line, "panic:") || strings.Contains(line, "fatal error:") {
+		if crashMark.MatchString(lines[i]) {
 			reports = append(reports, strings.Join(lines[i:min(i+crashLines, len(lines))], "\n"))
 			i += crashLines - 1
 		}

@@ -12,6 +12,9 @@
 //	RequestAddress ─► CreateEndpoint ─► Join (its network namespace is there, its program does not run yet)
 //	Leave ─► DeleteEndpoint ─► ReleaseAddress
 //
+// Since Docker 29, dockerd removes the network from the container's settings for good if anything fails after CreateEndpoint. Join is
+// therefore answered without an error, also for a driver that is late or gone: see joinUnaided.
+//
 // dockerd holds locks during a call. It retries a dead socket for half a minute, and waits for an answer without limit. A socket therefore
 // lives no longer than its Server, and every request is answered within a timeout, if necessary with an error. StandIn answers
 // after the driver has stopped. A Front also covers a driver that has crashed or is stalled.

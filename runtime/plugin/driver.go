@@ -19,12 +19,21 @@ type Driver interface {
 
 	CreateNetwork(ctx context.Context, n Network) error
 	DeleteNetwork(ctx context.Context, id string) error
-	// CreateEndpoint returns the endpoint's MAC address, which it chooses if e has none.
+	// CreateEndpoint returns the endpoint's MAC address, which it chooses if e has none. It is the last call that may refuse a container,
+	// so it also creates the interface, under the name that runtime.Lease gives it.
 	CreateEndpoint(ctx context.Context, e Endpoint) (runtime.MAC, error)
 	DeleteEndpoint(ctx context.Context, network, id string) error
-	// Join gives an endpoint its interface. dockerd moves it into the network namespace at the path sandbox.
+	// Join names the endpoint's interface. dockerd moves it into the network namespace at the path sandbox. Join should not fail; see
+	// the package's comment. If it is late, dockerd gets the interface all the same.
 	Join(ctx context.Context, network, id, sandbox string) (Joined, error)
 	Leave(ctx context.Context, network, id string) error
+}
+
+// NamedAllocator is a Driver that uses the container's name, which dockerd sends with a request for an address since Docker 29.
+type NamedAllocator interface {
+	Driver
+	// RequestAddressFor is called in place of RequestAddress. container is "" if dockerd has sent no name.
+	RequestAddressFor(ctx context.Context, container, pool string, want netip.Addr) (netip.Prefix, error)
 }
 
 // Swarm is a Driver for the networks of a swarm. The swarm's managers choose subnets and addresses (moby/swarmkit, manager/allocator). A
@@ -67,6 +76,6 @@ type Endpoint struct {
 
 // Joined tells dockerd how an endpoint gets its interface.
 type Joined struct {
-	Move   string         // the host interface that dockerd moves into the sandbox
+	Move   string         // the host interface that dockerd moves into the sandbox; "": the container runs without one
 	Routes []netip.Prefix // through that interface
 }

@@ -73,11 +73,6 @@ func (p *probe) endsWithin(limit time.Duration) bool {
 	}
 }
 
-type call struct {
-	method string
-	body   []byte
-}
-
 // NewFront returns a Front for the socket at path. It does nothing until Run.
 func NewFront(path string, log *slog.Logger) *Front {
 	f := &Front{
@@ -104,7 +99,7 @@ func (f *Front) Run(ctx context.Context, listening func()) error {
 	}
 	var serving sync.WaitGroup
 	defer serving.Wait()
-	defer srv.Close()
+	defer shutDown(srv)
 	for ctx.Err() == nil {
 		l, err := f.claim()
 		if err != nil {
@@ -172,12 +167,11 @@ func (f *Front) claim() (*listener, error) {
 }
 
 func (f *Front) serve(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
+	c, err := readCall(w, r)
 	if err != nil {
-		refuse(w, err)
+		c.unanswered(w, f.log, err)
 		return
 	}
-	c := call{r.URL.Path, body}
 	if c.method == yieldPath {
 		f.serveYield(w)
 		return
@@ -199,7 +193,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request) {
 			standIn = f.stalled
 		}
 	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.Body = io.NopCloser(bytes.NewReader(c.body))
 	standIn.ServeHTTP(w, r)
 }
 

@@ -27,8 +27,8 @@ func TestFront(t *testing.T) {
 	docker := dockerd{t, http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}}}}
-	join := func() string {
-		_, reply := docker.ask("NetworkDriver.Join", `{"NetworkID":"n","EndpointID":"e"}`)
+	create := func() string {
+		_, reply := docker.ask("NetworkDriver.CreateEndpoint", `{"NetworkID":"n","EndpointID":"e","Interface":{}}`)
 		return reply
 	}
 	start := func(run func(context.Context) error) (stop func()) {
@@ -56,20 +56,20 @@ func TestFront(t *testing.T) {
 	first, l := new(fakeDriver), listenAsDriver()
 	stopFirst := start(func(ctx context.Context) error { return New(first, log).Run(ctx, l) })
 	stopFront := start(func(ctx context.Context) error { return f.Run(ctx, func() { claimed <- struct{}{} }) })
-	if <-claimed; !f.HasDriver() || !strings.Contains(join(), "veth1") {
-		t.Fatalf("the driver that was there first is not behind the front: %s", join())
+	if <-claimed; !f.HasDriver() || !strings.Contains(create(), "MacAddress") {
+		t.Fatalf("the driver that was there first is not behind the front: %s", create())
 	}
 	if _, err := Listen(path); err == nil || !strings.Contains(err.Error(), "another network driver") {
 		t.Errorf("a driver was ousted: %v", err)
 	}
-	if stopFirst(); !strings.Contains(join(), "--resume") {
-		t.Errorf("without a driver: %s", join())
+	if stopFirst(); !strings.Contains(create(), "--resume") {
+		t.Errorf("without a driver: %s", create())
 	}
 
 	// The next driver listens, but does not serve yet.
 	second, l := new(fakeDriver), listenAsDriver()
-	if <-claimed; !strings.Contains(join(), TextAbsent+": its daemon does not answer") {
-		t.Errorf("with a stalled driver: %s", join())
+	if <-claimed; !strings.Contains(create(), TextAbsent+": its daemon does not answer") {
+		t.Errorf("with a stalled driver: %s", create())
 	}
 	began := time.Now()
 	for _, id := range []string{"a", "b", "c", "d", "e"} {
@@ -81,7 +81,7 @@ func TestFront(t *testing.T) {
 		t.Errorf("each request waits for the stalled driver: %v", took)
 	}
 	start(func(ctx context.Context) error { return New(second, log).Run(ctx, l) })
-	for !strings.Contains(join(), "veth1") {
+	for !strings.Contains(create(), "MacAddress") {
 		if time.Since(began) > time.Minute {
 			t.Fatal("the driver stays stalled")
 		}
@@ -89,11 +89,11 @@ func TestFront(t *testing.T) {
 	second.mu.Lock()
 	heard := slices.Clone(second.heard)
 	second.mu.Unlock()
-	if want := []string{"leave n a", "leave n b", "leave n c", "leave n d", "leave n e", "join n e "}; !slices.Equal(heard, want) {
+	if want := []string{"leave n a", "leave n b", "leave n c", "leave n d", "leave n e", "endpoint n e [] 00:00:00:00:00:00"}; !slices.Equal(heard, want) {
 		t.Errorf("the driver heard %q, want %q", heard, want)
 	}
-	if stopFront(); !strings.Contains(join(), "veth1") {
-		t.Errorf("the driver has not got its socket back: %s", join())
+	if stopFront(); !strings.Contains(create(), "MacAddress") {
+		t.Errorf("the driver has not got its socket back: %s", create())
 	}
 }
 
@@ -117,7 +117,7 @@ func TestFrontWaitsForBusyDriver(t *testing.T) {
 		takes, waits time.Duration
 		reply        string
 	}{
-		{true, 20 * time.Second, 20 * time.Second, "veth1"},
+		{true, 20 * time.Second, 20 * time.Second, "MacAddress"},
 		{true, time.Minute, Timeout, TextAbsent},
 		{false, 20 * time.Second, StallTimeout, TextAbsent},
 	} {
@@ -126,7 +126,7 @@ func TestFrontWaitsForBusyDriver(t *testing.T) {
 			f := NewFront("unused.sock", log)
 			f.running = func() bool { return c.running }
 			f.client.Transport = slowTransport{New(new(fakeDriver), log).routes(), began.Add(c.takes)}
-			f.serve(w, httptest.NewRequest("POST", "/NetworkDriver.Join", strings.NewReader("{}")))
+			f.serve(w, httptest.NewRequest("POST", "/NetworkDriver.CreateEndpoint", strings.NewReader(`{"Interface":{}}`)))
 			if took := time.Since(began); took != c.waits || !strings.Contains(w.Body.String(), c.reply) {
 				t.Errorf("%+v: after %v %s", c, took, w.Body)
 			}

@@ -22,11 +22,9 @@ const (
 	labelGeneric = "com.docker.network.generic"
 	labelIPv6    = "com.docker.network.enable_ipv6"
 	labelGateway = "com.docker.network.gateway"
+	labelName    = "com.docker.network.endpoint.name"
 	requestType  = "RequestAddressType"
 )
-
-// routeConnected is libnetwork's route type for a subnet that is reached without a gateway.
-const routeConnected = 1
 
 type (
 	none struct{}
@@ -69,15 +67,6 @@ type (
 	endpointReply struct {
 		Interface *interfaceData `json:",omitempty"`
 	}
-	interfaceName struct{ SrcName, DstPrefix string }
-	staticRoute   struct {
-		Destination string
-		RouteType   int
-	}
-	joinReply struct {
-		InterfaceName interfaceName
-		StaticRoutes  []staticRoute `json:",omitempty"`
-	}
 )
 
 func (s *Server) routes() http.Handler {
@@ -86,7 +75,7 @@ func (s *Server) routes() http.Handler {
 	fixed(mux, "NetworkDriver.GetCapabilities", map[string]string{"Scope": "local", "ConnectivityScope": "global"})
 	fixed(mux, "IpamDriver.GetCapabilities", none{})
 	fixed(mux, "IpamDriver.GetDefaultAddressSpaces", map[string]string{"LocalDefaultAddressSpace": addressSpace, "GlobalDefaultAddressSpace": addressSpace})
-	for _, path := range []string{"EndpointOperInfo", "DiscoverNew", "DiscoverDelete", "ProgramExternalConnectivity", "RevokeExternalConnectivity"} {
+	for _, path := range append([]string{"DiscoverNew", "DiscoverDelete"}, afterJoin...) {
 		fixed(mux, "NetworkDriver."+path, none{})
 	}
 	if s.yield != nil {
@@ -152,6 +141,10 @@ func (s *Server) requestAddress(ctx context.Context, r addressRequest) (addressR
 	}
 	if r.Options[requestType] == labelGateway && want.IsValid() { // --gateway: nothing will use the address
 		return addressReply{netip.PrefixFrom(want, want.BitLen()).String()}, nil
+	}
+	if d, ok := s.driver.(NamedAllocator); ok {
+		got, err := d.RequestAddressFor(ctx, r.Options[labelName], r.PoolID, want.Unmap())
+		return addressReply{got.String()}, err
 	}
 	got, err := s.driver.RequestAddress(ctx, r.PoolID, want.Unmap())
 	return addressReply{got.String()}, err
@@ -222,14 +215,7 @@ func (s *Server) deleteEndpoint(ctx context.Context, r endpointRequest) (none, e
 
 func (s *Server) join(ctx context.Context, r endpointRequest) (joinReply, error) {
 	j, err := s.driver.Join(ctx, r.NetworkID, r.EndpointID, r.SandboxKey)
-	if err != nil {
-		return joinReply{}, err
-	}
-	reply := joinReply{InterfaceName: interfaceName{SrcName: j.Move, DstPrefix: runtime.Inner}} // dockerd appends a number
-	for _, p := range j.Routes {
-		reply.StaticRoutes = append(reply.StaticRoutes, staticRoute{Destination: p.String(), RouteType: routeConnected})
-	}
-	return reply, nil
+	return j.reply(), err
 }
 
 func (s *Server) leave(ctx context.Context, r endpointRequest) (none, error) {

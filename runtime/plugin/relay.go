@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,13 +19,13 @@ import (
 const startPoll = 50 * time.Millisecond
 
 // offlineOK lists the methods that succeed without a daemon. A swarm creates and deletes networks and removes containers whether the daemon
-// runs or not. CreateEndpoint succeeds because dockerd tells the swarm of a failed attachment only if Join is the call that fails.
+// runs or not.
 var offlineOK = map[string]bool{
-	"/NetworkDriver.CreateNetwork": true, "/NetworkDriver.DeleteNetwork": true, "/NetworkDriver.CreateEndpoint": true,
+	"/NetworkDriver.CreateNetwork": true, "/NetworkDriver.DeleteNetwork": true,
 	"/NetworkDriver.Leave": true, "/NetworkDriver.DeleteEndpoint": true,
 }
 
-// errNoDaemon is the error of all other methods.
+// errNoDaemon is the error of all other methods but Join.
 var errNoDaemon = errors.New("weave does not run on this host: start it with 'weave launch', or disable and enable its plugin")
 
 // Relay serves the protocol in a managed plugin, so that dockerd always gets an answer. It answers the calls whose results dockerd caches,
@@ -52,21 +53,24 @@ func (r *Relay) routes() http.Handler {
 			answer(w, none{})
 		})
 	}
-	client := &http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return r.dial(ctx) }, ResponseHeaderTimeout: Timeout,
+	for _, path := range afterJoin {
+		fixed(mux, "NetworkDriver."+path, none{})
+	}
+	client := &http.Client{Timeout: Timeout, Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return r.dial(ctx) },
 	}}
 	mux.HandleFunc("POST /", func(w http.ResponseWriter, req *http.Request) {
-		err := r.Fault
+		c, err := readCall(w, req)
+		err = cmp.Or(r.Fault, err)
 		if err == nil {
-			err = forward(client, w, req)
+			err = c.forward(req.Context(), client, w)
 		}
 		switch {
 		case err == nil:
-		case offlineOK[req.URL.Path] && (r.Fault != nil || errors.Is(err, errNoDaemon)):
+		case offlineOK[c.method] && (r.Fault != nil || errors.Is(err, errNoDaemon)):
 			answer(w, none{})
 		default:
-			r.Log.Warn("refused a request of dockerd", "what", req.URL.Path, "err", err)
-			refuse(w, err)
+			c.unanswered(w, r.Log, err)
 		}
 	})
 	return mux
@@ -85,13 +89,9 @@ func (r *Relay) dial(ctx context.Context) (net.Conn, error) {
 	}
 }
 
-// forward passes a request to the daemon and copies the response to w.
-func forward(client *http.Client, w http.ResponseWriter, from *http.Request) error {
-	body, err := io.ReadAll(http.MaxBytesReader(w, from.Body, maxRequest))
-	if err != nil {
-		return fmt.Errorf("unreadable request: %w", err)
-	}
-	to, err := http.NewRequestWithContext(from.Context(), http.MethodPost, "http://weave"+from.URL.Path, bytes.NewReader(body))
+// forward passes the call to the daemon and copies the response to w.
+func (c call) forward(ctx context.Context, client *http.Client, w http.ResponseWriter) error {
+	to, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://weave"+c.method, bytes.NewReader(c.body))
 	if err != nil {
 		return err
 	}

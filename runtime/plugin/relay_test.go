@@ -53,7 +53,7 @@ func TestRelay(t *testing.T) {
 	want("NetworkDriver.GetCapabilities", ``, `"Scope":"global"`)
 	want("NetworkDriver.DiscoverNew", `{}`, `{}`)
 	<-changed
-	want("NetworkDriver.Join", `{}`, "weave does not run on this host")
+	want("NetworkDriver.CreateEndpoint", `{}`, "weave does not run on this host")
 	want("NetworkDriver.Leave", `{}`, `{}`)
 
 	starting.Store(true)
@@ -91,7 +91,7 @@ func TestRelay(t *testing.T) {
 // A plugin that cannot work still answers, and says why.
 func TestRelayWithoutHost(t *testing.T) {
 	relay := Relay{Fault: errors.New("it does not see the host"), Log: slog.New(slog.DiscardHandler)}
-	for method, reply := range map[string]string{"Plugin.Activate": "Implements", "NetworkDriver.Join": "it does not see the host"} {
+	for method, reply := range map[string]string{"Plugin.Activate": "Implements", "NetworkDriver.CreateEndpoint": "it does not see the host"} {
 		w := httptest.NewRecorder()
 		relay.routes().ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/"+method, strings.NewReader("{}")))
 		if !strings.Contains(w.Body.String(), reply) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -157,24 +158,65 @@ func run(ctx context.Context, srv *http.Server, log *slog.Logger, sockets ...net
 		all.Go(func() error { return srv.Serve(l) })
 	}
 	<-serving.Done()
-	_ = srv.Close()
+	shutDown(srv)
 	if err := all.Wait(); ctx.Err() == nil {
 		return err
 	}
 	return nil
 }
 
+// shutDown closes a server whose requests have been cancelled. It lets their answers go out first.
+func shutDown(srv *http.Server) {
+	ctx, cancel := context.WithTimeout(context.Background(), margin)
+	defer cancel()
+	_ = srv.Shutdown(ctx) // Close ends what is left
+	_ = srv.Close()
+}
+
+// A call is a request of dockerd.
+type call struct {
+	method string
+	body   []byte
+}
+
+func readCall(w http.ResponseWriter, r *http.Request) (call, error) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
+	if err != nil {
+		err = fmt.Errorf("unreadable request: %w", err)
+	}
+	return call{r.URL.Path, body}, err
+}
+
+// decode stores the call's arguments in req.
+func (c call) decode(req any) error {
+	if len(c.body) == 0 {
+		return errInterrupted
+	}
+	if err := json.Unmarshal(c.body, req); err != nil {
+		return fmt.Errorf("unreadable request: %w", err)
+	}
+	return nil
+}
+
 // fixed registers a method whose reply is always the same.
 func fixed(mux *http.ServeMux, method string, reply any) {
-	mux.HandleFunc("POST /"+method, func(w http.ResponseWriter, _ *http.Request) { answer(w, reply) })
+	mux.HandleFunc("POST /"+method, func(w http.ResponseWriter, r *http.Request) {
+		_, _ = readCall(w, r) // otherwise the connection may close while the client is writing
+		answer(w, reply)
+	})
 }
 
 // serve returns the handler for a method. It answers within Timeout even if the method does not return.
 func serve[Request, Reply any](s *Server, do func(context.Context, Request) (Reply, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var req Request
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(&req); err != nil && r.ContentLength != 0 {
-			refuse(w, fmt.Errorf("unreadable request: %w", err))
+		c, err := readCall(w, r)
+		if err == nil {
+			err = c.decode(&req)
+		}
+		if err != nil {
+			s.Refused()
+			c.unanswered(w, s.log, err)
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), Timeout-margin)
@@ -196,18 +238,17 @@ func serve[Request, Reply any](s *Server, do func(context.Context, Request) (Rep
 		case <-time.After(Timeout - margin/2):
 			got.err = context.DeadlineExceeded
 		}
-		if errors.Is(got.err, context.DeadlineExceeded) || errors.Is(got.err, context.Canceled) {
-			got.err = fmt.Errorf("%s %v; try again, and see 'weave status' (%w)", TextSlow, Timeout, got.err)
-		}
 		if got.err != nil || r.Context().Err() != nil {
 			s.Refused()
 		}
-		if got.err != nil {
-			s.log.Info("refused a request of dockerd", "what", r.URL.Path, "err", got.err)
-			refuse(w, got.err)
-			return
+		switch {
+		case got.err == nil:
+			answer(w, got.reply)
+		case errors.Is(got.err, context.DeadlineExceeded), errors.Is(got.err, context.Canceled):
+			c.unanswered(w, s.log, fmt.Errorf("%s %v; try again, and see 'weave status' (%w)", TextSlow, Timeout, got.err))
+		default:
+			c.refuse(w, s.log, got.err)
 		}
-		answer(w, got.reply)
 	}
 }
 
@@ -217,6 +258,7 @@ func answer(w http.ResponseWriter, reply any) {
 }
 
 // refuse sends an error under both keys that dockerd reads: Err for network drivers and Error for IPAM drivers.
-func refuse(w http.ResponseWriter, err error) {
+func (c call) refuse(w http.ResponseWriter, log *slog.Logger, err error) {
+	log.Info("refused a request of dockerd", "what", c.method, "err", err)
 	answer(w, map[string]string{"Err": err.Error(), "Error": err.Error()})
 }

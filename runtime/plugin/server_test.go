@@ -192,6 +192,7 @@ func TestRefusals(t *testing.T) {
 	refused("IpamDriver.RequestPool", `{"Pool":"10.0.0.0/99"}`, `invalid subnet "10.0.0.0/99"`)
 	refused("NetworkDriver.CreateEndpoint", `{"Interface":{"MacAddress":"02:00"}}`, "invalid MAC")
 	refused("NetworkDriver.CreateEndpoint", `{}`, "without an interface")
+	refused("NetworkDriver.CreateEndpoint", ``, TextAbsent)
 	refused("NetworkDriver.Leave", `{`, "unreadable")
 }
 
@@ -225,14 +226,14 @@ func TestSockets(t *testing.T) {
 
 // On a busy host a call ends late instead of failing. dockerd gets an answer even if the driver ignores its deadline.
 func TestBusyDriver(t *testing.T) {
-	for _, method := range []string{"IpamDriver.RequestPool", "IpamDriver.RequestAddress", "NetworkDriver.CreateNetwork", "NetworkDriver.Join", "NetworkDriver.Leave"} {
+	for _, method := range []string{"IpamDriver.RequestPool", "IpamDriver.RequestAddress", "NetworkDriver.CreateNetwork", "NetworkDriver.CreateEndpoint", "NetworkDriver.Leave"} {
 		for takes, fails := range map[time.Duration]bool{20 * time.Second: false, time.Minute: true} {
 			synctest.Test(t, func(t *testing.T) {
 				f, w, refused := &fakeDriver{hang: make(chan struct{})}, httptest.NewRecorder(), false
 				time.AfterFunc(takes, func() { close(f.hang) })
 				s, began := New(f, slog.New(slog.DiscardHandler)), time.Now()
 				s.Refused = func() { refused = true }
-				s.routes().ServeHTTP(w, httptest.NewRequest("POST", "/"+method, strings.NewReader("{}")))
+				s.routes().ServeHTTP(w, httptest.NewRequest("POST", "/"+method, strings.NewReader(`{"Interface":{}}`)))
 				if took := time.Since(began); strings.Contains(w.Body.String(), TextSlow) != fails || refused != fails || took > Timeout {
 					t.Errorf("%s that takes %v: after %v %s", method, takes, took, w.Body)
 				}

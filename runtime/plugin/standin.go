@@ -21,11 +21,14 @@ var ErrAbsent = errors.New(TextAbsent + "; start it with 'weave launch --resume'
 // errStalled is a Front's answer to those requests while the driver is stalled.
 var errStalled = errors.New(TextAbsent + ": its daemon does not answer; see 'weave status'")
 
-// TextAbsent begins both errors in all releases.
+// errInterrupted is the answer to a request without a body. dockerd repeats a call like that after its connection has broken.
+var errInterrupted = errors.New(TextAbsent + ", or did not a moment ago; try again")
+
+// TextAbsent begins these errors in all releases.
 const TextAbsent = "weave does not run on this host"
 
 // StandIn answers in place of a stopped driver, until ctx ends or the driver returns. It lets dockerd remove containers and networks
-// without waiting, and refuses all other requests. The driver finds out about the removals when it returns.
+// without waiting, and finish a start that the driver has accepted. It refuses all other requests. The driver catches up when it returns.
 func StandIn(ctx context.Context, log *slog.Logger, sockets ...net.Listener) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -85,7 +88,7 @@ func (a absent) CreateEndpoint(context.Context, Endpoint) (runtime.MAC, error) {
 	return runtime.MAC{}, a.err
 }
 func (absent) DeleteEndpoint(context.Context, string, string) error { return nil }
-func (a absent) Join(context.Context, string, string, string) (Joined, error) {
-	return Joined{}, a.err
+func (absent) Join(_ context.Context, _, id, _ string) (Joined, error) {
+	return joinUnaided(id), nil
 }
 func (absent) Leave(context.Context, string, string) error { return nil }

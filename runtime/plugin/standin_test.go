@@ -26,7 +26,7 @@ func TestStandIn(t *testing.T) {
 	}}}
 	for call, refused := range map[string]bool{
 		"NetworkDriver.Leave": false, "NetworkDriver.DeleteEndpoint": false, "NetworkDriver.DeleteNetwork": false, "IpamDriver.ReleasePool": false,
-		"NetworkDriver.Join": true, "NetworkDriver.CreateNetwork": true, "IpamDriver.RequestPool": true, "IpamDriver.RequestAddress": true,
+		"NetworkDriver.CreateEndpoint": true, "NetworkDriver.CreateNetwork": true, "IpamDriver.RequestPool": true, "IpamDriver.RequestAddress": true,
 	} {
 		reply, err := client.Post("http://plugin/"+call, "application/json", strings.NewReader(`{"Interface":{}}`))
 		if err != nil {
