@@ -64,6 +64,7 @@ func TestDockerSingle(t *testing.T) {
 	// The claim outlasts its container's replacement, its daemon, and the other host's daemon.
 	good(t, compose(one, "up --no-start --force-recreate db"))
 	bad(t, two.Docker("start", db), refusal)
+	prints(t, "^1$", two.Docker, "inspect", "-f", "{{len .NetworkSettings.Networks}}", db)
 	good(t, one.Weave("stop"))
 	good(t, two.Weave("stop"))
 	good(t, two.Weave("launch", "--resume"))
@@ -95,4 +96,26 @@ func TestPodmanSingle(t *testing.T) {
 		return nil
 	})
 	good(t, two.sh("podman start db && weave dns-lookup db | grep ."))
+}
+
+// Docker reveals the container of `network connect` too late for a refusal, and before version 28 every container. The copy then keeps
+// its network, runs without names, and is reported.
+func TestDockerSingleSeenLate(t *testing.T) {
+	area.In(t, area.Docker, area.Older)
+	t.Parallel()
+	hosts := dockers(t, 2)
+	one := hosts[0]
+	two := hosts[1]
+	good(t, one.Docker(words("network create -d weavemesh shop")...))
+	succeeds(t, two.Docker, "network", "inspect", "shop")
+	good(t, two.Docker(words("run -d --name db --net shop --label weave.single=true %s", lab.ImageName)...))
+	good(t, one.Docker(words("run -d --name api --net shop %s", lab.ImageName)...))
+	findsByName(t, one, "api", "db")
+	good(t, one.Docker(words("network create local")...))
+	good(t, one.Docker(words("run -d --name db --net local %s", lab.ImageName)...))
+	good(t, one.Docker(words("network connect shop db")...))
+	prints(t, "db here is a copy", one.Weave, "status")
+	prints(t, "the copy db runs on", two.Weave, "status")
+	prints(t, "^"+addressIn(t, two, "shop", "db")+"$", one.Docker, "exec", "api", "sh", "-c", "nslookup -type=a db. | sed -n 's/^Address: //p'")
+	findsByName(t, one, "api", addressIn(t, one, "shop", "db"))
 }

@@ -76,6 +76,7 @@ const (
 	ProblemDisagreement ProblemKind = "disagreement" // a peer has another range or ring
 	ProblemEngine       ProblemKind = "engine"       // a container engine does not answer
 	ProblemStart        ProblemKind = "start"        // weave keeps trying to start a container that its engine has given up on
+	ProblemInterface    ProblemKind = "interface"    // a running container has no working interface in one of its networks
 	ProblemLink         ProblemKind = "link"         // a link is down, loses packets, or takes a detour
 	ProblemService      ProblemKind = "service"      // a service's target is down, or the host is not in a network that it needs
 	ProblemClient       ProblemKind = "client"       // a client's file is out of date, or its site hides the host's LAN
@@ -88,6 +89,7 @@ const (
 var ProblemKinds = []ProblemKind{
 	ProblemClone, ProblemPassword, ProblemInterference, ProblemDisk, ProblemPolicy, ProblemAllocation, ProblemDuplicate, ProblemDisagreement,
 	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet, ProblemDenial, ProblemStart, ProblemSingle, ProblemProcessor,
+	ProblemInterface,
 }
 
 // String returns the problem's text, with a command that tells more if the text lacks one.

@@ -24,12 +24,13 @@ func (n *node) openEngines(_ context.Context, p *part) error {
 func (n *node) openDocker(_ context.Context, p *part) error {
 	n.docker = docker.New(docker.Host{
 		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets, Names: n.names, Catalogue: n.catalogue,
-		Containers: n.containers, Await: n.engines.Await, Resolve: n.host.Resolve, Admit: n.admit, Log: n.log,
+		Containers: n.containers, Await: n.engines.Await, Resolve: n.host.Resolve, Admit: n.admit, Enforce: n.enforce, Log: n.log,
 	})
 	p.start(takeInterfaces, n.docker.ForwardFirst)
 	p.start(followEngines, n.docker.StartNetworks)
 	p.start(followEngines, n.docker.StartSwarm)
 	p.loop(followEngines, "close Docker's bridges", n.docker.FollowBridges)
+	p.loop(followEngines, "find containers without their networks", n.docker.Audit)
 	p.do(awaitEngines, n.docker.AwaitNetworks)
 	p.describe = n.docker.Describe
 	p.operations = []api.Handler{api.Action(api.SyncNetworks, func(ctx context.Context, _ api.None) error { return n.docker.SyncNetworks(ctx) })}

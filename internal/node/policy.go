@@ -36,6 +36,9 @@ func (n *node) admit(ctx context.Context, e policy.Endpoint) (done func(), err e
 	return n.policy.Admit(ctx, e)
 }
 
+// enforce is like admit for policies.Loop.Enforce.
+func (n *node) enforce(ctx context.Context) error { return n.policy.Enforce(ctx) }
+
 // onChange subscribes to the changes of owners' ports and names.
 func (n *node) onChange(f func(ownerIDs ...string)) {
 	n.ports.OnChange(func(ownerID string) { f(ownerID) })

@@ -91,16 +91,18 @@ func (e *Engine) List(ctx context.Context) (all []runtime.Container, err error) 
 	return all, err
 }
 
-// All implements runtime.Inventory.
+// All implements runtime.Inventory. It also names the containers' networks, and does not wait for the end of a start.
 func (e *Engine) All(ctx context.Context) (all []runtime.Container, err error) {
 	err = e.Call(ctx, "list all containers", func(ctx context.Context, api *client.Client) error {
 		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true})
 		for _, item := range found.Items {
-			for _, name := range item.Names {
-				if name = strings.TrimPrefix(name, "/"); !strings.Contains(name, "/") { // the others are links
-					all = append(all, runtime.Container{ID: item.ID, Name: name, Engine: e.name, Labels: item.Labels})
+			c := runtime.Container{ID: item.ID, Name: ownName(item.ID, item.Names), Engine: e.name, Labels: item.Labels}
+			if item.NetworkSettings != nil {
+				for _, name := range slices.Sorted(maps.Keys(item.NetworkSettings.Networks)) {
+					c.Endpoints = append(c.Endpoints, runtime.Endpoint{Network: name})
 				}
 			}
+			all = append(all, c)
 		}
 		return err
 	})

@@ -49,6 +49,26 @@ func (h *Host) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, e
 	return macOf(link), addresses, err == nil, err
 }
 
+// Broken reports whether a namespace's interface is missing, down or without addresses. One that the container has put on a bridge needs no
+// address. Broken reports false if it cannot tell.
+func (h *Host) Broken(t runtime.Target) bool {
+	inside, err := h.enter(t)
+	if err != nil {
+		return false
+	}
+	defer inside.Close()
+	port, err := h.ns.LinkByName(inside.port)
+	if err != nil {
+		return netns.IsGone(err)
+	}
+	link, err := inside.LinkByIndex(port.Attrs().ParentIndex) // the container may have renamed it
+	if err != nil {
+		return netns.IsGone(err)
+	}
+	addresses, err := inside.addresses(link)
+	return !netns.IsUp(link.Attrs()) || err == nil && len(addresses) == 0 && link.Attrs().MasterIndex == 0
+}
+
 // Bridge returns the bridge's MAC address and addresses, except IPv6 link-local ones. It reports false if there is no bridge.
 func (h *Host) Bridge() (runtime.MAC, []netip.Prefix, bool, error) {
 	b, err := h.bridge()

@@ -127,8 +127,25 @@ func (h *Host) RemovePort(port string) error {
 	return err
 }
 
+// LeaseRoutes returns the routes that an engine adds to a leased interface, in their order.
+func (h *Host) LeaseRoutes(multicast bool) []netip.Prefix {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.leaseRoutes(multicast)
+}
+
+func (h *Host) leaseRoutes(multicast bool) (routes []netip.Prefix) {
+	if multicast {
+		routes = append(routes, runtime.Multicast())
+	}
+	if h.service.IsValid() {
+		routes = append(routes, runtime.ServiceRange())
+	}
+	return routes
+}
+
 // Moved returns the name that an engine has given to a leased interface in a namespace, and restores the sysctls that the move has reset.
-// It returns "" while the engine is still configuring the interface. routed says that the engine also adds routes.
+// It returns "" while the engine is still configuring the interface. routed says that the engine also adds LeaseRoutes.
 func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed bool) (string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -155,8 +172,9 @@ func (h *Host) Moved(ctx context.Context, t runtime.Target, port string, routed 
 	if strings.HasPrefix(inner.Attrs().Name, runtime.HostPrefix) || !netns.IsUp(inner.Attrs()) {
 		return "", nil
 	}
-	if routed && h.service.IsValid() {
-		if routes, _, err := inside.routesBy(inner); !slices.Contains(routes, runtime.ServiceRange()) {
+	if routed {
+		all := h.leaseRoutes(true)
+		if routes, _, err := inside.routesBy(inner); !slices.Contains(routes, all[len(all)-1]) {
 			return "", err
 		}
 	}

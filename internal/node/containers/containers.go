@@ -32,6 +32,7 @@ type Containers struct {
 	servers    *hostServers
 	health     healths
 	inspection inspection
+	cutOff     cutOff
 	engines    []*Engine
 	quirks     []engineQuirks
 

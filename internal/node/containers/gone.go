@@ -76,12 +76,14 @@ func (cs *Containers) releaseContainer(ctx context.Context, owner string, again 
 	return cs.Addresses.Release(ctx, owner, again)
 }
 
-// CleanUp periodically releases the resources of containers whose exit was not reported. It returns when ctx ends.
+// CleanUp periodically releases the resources of containers whose exit was not reported, and finds those that are cut off. It returns
+// when ctx ends.
 func (cs *Containers) CleanUp(ctx context.Context) error {
 	settled := time.Now()
 	for range ticker.Every(ctx, reapInterval) {
 		_, err := cs.Reap(ctx, "")
 		cs.checkClaims()
+		cs.findCutOff()
 		due := time.Since(settled) >= settleInterval
 		if cs.inspect(ctx, !due); due {
 			settled, err = time.Now(), errors.Join(err, cs.settle(ctx))

@@ -26,7 +26,8 @@ func (es *Engines) Join(ctx context.Context, c runtime.Container, all bool) erro
 	return err
 }
 
-func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) error {
+func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) (err error) {
+	defer func() { es.cs.noteJoin(ctx, c, err) }()
 	release, err := es.cs.Hold(ctx, c.ID)
 	if err != nil {
 		return err
@@ -81,7 +82,7 @@ func (es *Engines) joinLater(c runtime.Container) {
 	}
 	ctx := es.base
 	es.running.Go(func() {
-		for ctx.Err() == nil && es.stillRunning(was) {
+		for ctx.Err() == nil && es.cs.stillRunning(was) {
 			attempt, cancel := context.WithTimeout(ctx, joinAttemptTimeout)
 			err := es.joinNow(attempt, c, true)
 			timedOut := attempt.Err() != nil
@@ -89,7 +90,7 @@ func (es *Engines) joinLater(c runtime.Container) {
 			if timedOut {
 				continue
 			}
-			if err != nil && es.stillRunning(was) {
+			if err != nil && es.cs.stillRunning(was) {
 				es.log.Warn("a container that started without an address cannot be attached", "container", c.Name, "id", c.ID, "err", err)
 			}
 			return
@@ -98,8 +99,8 @@ func (es *Engines) joinLater(c runtime.Container) {
 }
 
 // stillRunning reports whether the process of was is still in the same namespace. Its pid may have been reused.
-func (es *Engines) stillRunning(was runtime.Target) bool {
-	now, err := es.cs.Resolve(was.Text)
+func (cs *Containers) stillRunning(was runtime.Target) bool {
+	now, err := cs.Resolve(was.Text)
 	if err != nil || now.ID != was.ID {
 		return false
 	}

@@ -10,6 +10,11 @@ import (
 
 // RequestAddress implements plugin.Driver.
 func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (netip.Prefix, error) {
+	return n.RequestAddressFor(ctx, "", id, want)
+}
+
+// RequestAddressFor implements plugin.NamedAllocator.
+func (n *Nets) RequestAddressFor(ctx context.Context, container, id string, want netip.Addr) (netip.Prefix, error) {
 	p, err := parsePool(id)
 	if err != nil {
 		return netip.Prefix{}, err
@@ -19,9 +24,26 @@ func (n *Nets) RequestAddress(ctx context.Context, id string, want netip.Addr) (
 	}
 	var had []netip.Prefix
 	if !want.IsValid() {
-		had = n.HadByStarting(p.subnet)
+		had, err = n.HadByStarting(ctx, container, p.subnet)
+		if err != nil {
+			return netip.Prefix{}, err
+		}
 	}
-	return n.cfg.Subnets.Offer(ctx, p.subnet, p.part, want, had)
+	got, err := n.cfg.Subnets.Offer(ctx, p.subnet, p.part, want, had)
+	if err == nil {
+		n.offeredTo.Store(got, container)
+	}
+	return got, err
+}
+
+// takeRequester returns the name of the container for which dockerd has requested these addresses, or "", and forgets it.
+func (n *Nets) takeRequester(list []netip.Prefix) (container string) {
+	for _, p := range list {
+		if name, ok := n.offeredTo.LoadAndDelete(p); ok {
+			container = name.(string)
+		}
+	}
+	return container
 }
 
 // ReleaseAddress implements plugin.Driver. Releasing a free address is not an error: dockerd repeats releases after a crash.
@@ -33,7 +55,9 @@ func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) erro
 	if n.stopping.Load() { // the allocator has stopped and would keep the engine waiting; the next daemon frees the address
 		return nil
 	}
-	return n.cfg.Subnets.Release(ctx, netip.PrefixFrom(a, p.subnet.Bits()))
+	released := netip.PrefixFrom(a, p.subnet.Bits())
+	n.offeredTo.Delete(released)
+	return n.cfg.Subnets.Release(ctx, released)
 }
 
 // noteLow tells Subnets in which networks Docker's own allocator chooses addresses on this host.

@@ -25,6 +25,9 @@
 // starting.go finds out which one an address is for, and preview.go finds its name and labels. It does not retry a restart that has failed:
 // stranded.go does. It resolves the names in its other networks itself: localnames.go knows them.
 //
+// Since Docker 29, dockerd forgets a container's network if its start fails after CreateEndpoint. So CreateEndpoint does all that may
+// refuse (Wiring.Lease), and Join cannot fail (Wiring.HandOver). audit.go reports the containers that lack a network all the same.
+//
 // The functions of offline.go work while no daemon runs. All methods may be called concurrently.
 //
 // What does not belong here: the protocols (runtime/plugin, runtime/proxy), records and names of containers.

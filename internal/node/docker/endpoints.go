@@ -107,9 +107,8 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 		}
 		return e.MAC, err
 	}
-	if err = ctx.Err(); err == nil { // dockerd does not delete an endpoint that it gave up on
-		err = n.Reserve(ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours}, e.MAC)
-	}
+	endpoint := ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours}
+	err = n.Lease(ctx, ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: k.Segment, Options: k.Options}, n.takeRequester(e.Addresses))
 	if n.cfg.Subnets.Unpin(e.Addresses...); err != nil {
 		err = errors.Join(err, n.cfg.Subnets.Free(ctx, e.Addresses...))
 	}
@@ -134,5 +133,5 @@ func (n *Nets) await(ctx context.Context, id string) (k known, err error) {
 // Join implements plugin.Driver.
 func (n *Nets) Join(ctx context.Context, network, id, sandbox string) (plugin.Joined, error) {
 	k, _ := n.lookup(network)
-	return n.Lease(ctx, id, sandbox, k.Segment, k.Options)
+	return n.HandOver(ctx, id, sandbox, k.Segment, k.Options), nil
 }

@@ -17,15 +17,19 @@ import (
 
 // Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
 type Wiring interface {
-	Reserve(e ports.Endpoint, mac runtime.MAC) error
-	// Lease gives a reserved endpoint its interface in a segment, as the network's options describe it.
-	Lease(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (plugin.Joined, error)
+	// Lease creates an endpoint's interface, and does all else that may refuse a container. After an error nothing is left. container is
+	// the name that dockerd has sent, or "".
+	Lease(ctx context.Context, r ports.Request, container string) error
+	// HandOver gives dockerd the interface for a namespace. It cannot fail, because Docker would forget the container's network. segment
+	// and options describe the network.
+	HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) plugin.Joined
 	Leave(ctx context.Context, network, id string) error
 	DeleteEndpoint(ctx context.Context, network, id string) error
 	// ReportUse tells the catalogue how many containers each network has on this host.
 	ReportUse()
 	// HadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
-	HadByStarting(subnet netip.Prefix) []netip.Prefix
+	// container is as for Lease. It fails if the container will be started again and can be recognized then.
+	HadByStarting(ctx context.Context, container string, subnet netip.Prefix) ([]netip.Prefix, error)
 }
 
 // Config holds the dependencies of Nets.
@@ -44,7 +48,7 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Nets implements plugin.Driver.
+// Nets implements plugin.NamedAllocator.
 type Nets struct {
 	Wiring
 	Synced chan struct{} // closed after the first successful sync
@@ -52,7 +56,8 @@ type Nets struct {
 	cfg  Config
 	poke chan struct{} // triggers a sync
 
-	stopping atomic.Bool // Withdraw was called
+	stopping  atomic.Bool // Withdraw was called
+	offeredTo sync.Map    // the container's name by netip.Prefix, from RequestAddressFor until CreateEndpoint or ReleaseAddress
 
 	syncing   sync.Mutex                              // serialises changes of the engine's networks
 	creating  atomic.Pointer[[]runtime.NetworkSubnet] // the subnets of the network that createInEngine is creating

@@ -179,18 +179,18 @@ type wires struct {
 	had   []netip.Prefix
 }
 
-func (w wires) HadByStarting(netip.Prefix) []netip.Prefix { return w.had }
+func (w wires) HadByStarting(context.Context, string, netip.Prefix) ([]netip.Prefix, error) {
+	return w.had, nil
+}
 
-func (w wires) Reserve(e ports.Endpoint, mac runtime.MAC) error {
-	w.ports[e.ID] = ports.Port{Endpoint: e, Attachment: runtime.Attachment{MAC: mac, Addresses: e.Addresses}}
+func (w wires) Lease(_ context.Context, r ports.Request, _ string) error {
+	r.Addresses = r.Endpoint.Addresses
+	w.ports[r.Endpoint.ID] = r.Port()
 	return nil
 }
 
-func (w wires) Lease(_ context.Context, id, _ string, segment uint16, o runtime.NetworkOptions) (plugin.Joined, error) {
-	p := w.ports[id]
-	p.Segment, p.MTU = segment, o.MTU
-	w.ports[id] = p
-	return plugin.Joined{Move: "veth"}, nil
+func (w wires) HandOver(context.Context, string, string, uint16, runtime.NetworkOptions) plugin.Joined {
+	return plugin.Joined{Move: "veth"}
 }
 
 func (w wires) Leave(context.Context, string, string) error { return nil }

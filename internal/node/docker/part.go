@@ -34,6 +34,7 @@ type Containers interface {
 	ResolvePID(pid int) (runtime.Target, error)
 	Recorded(id string) containers.Attachment
 	RecordedBy(engine string) []string
+	NameOf(id string) string
 	Had(id string) []netip.Prefix
 	NameServer() netip.Addr
 	Routes(multicast bool) []netip.Prefix
@@ -61,6 +62,7 @@ type Host struct {
 	Await      func(ctx context.Context, e *containers.Engine, ref string) error // see containers.Engines
 	Resolve    func(target string) (runtime.Target, error)
 	Admit      func(context.Context, policy.Endpoint) (done func(), err error) // see policies.Loop
+	Enforce    func(context.Context) error                                     // likewise
 }
 
 // A Part is all that the daemon does for Docker alone. It implements containers.Quirks.
@@ -72,9 +74,11 @@ type Part struct {
 	nets     atomic.Pointer[Nets]         // nil if the network driver is off
 	pending  atomic.Pointer[shim.Pending] // nil if no container has a shim
 	major    atomic.Int32                 // of Docker's version; set before its containers are listed
+	silent   atomic.Pointer[time.Time]    // see restoring
 	previews sync.Map                     // a runtime.Container by the ID of Docker's endpoint; see preview
 	local    localNames
 	stranded *stranded
+	audit    audit
 
 	connects chan struct{} // has a value after Docker has connected
 	bridges  chan struct{} // has a value after Docker's bridges may have changed
@@ -83,6 +87,7 @@ type Part struct {
 // New returns the Part, and subscribes it to the containers.
 func New(host Host) *Part {
 	d := &Part{Host: host, engine: host.Containers.Engine(config.EngineDocker), connects: make(chan struct{}, 1), bridges: make(chan struct{}, 1)}
+	d.audit.due = make(chan struct{}, 1)
 	d.stranded = newStranded(d.Store, d.Cfg.Plugin.Drivers, d.Log)
 	if d.engine != nil {
 		d.client = d.engine.Client().(*dockerd.Engine)
@@ -101,9 +106,12 @@ func (d *Part) connected() (ok bool) {
 	return ok
 }
 
-// Describe adds the containers that Docker could not restart to the host's problems.
+// Describe adds the containers that Docker could not restart, or that run without their networks, to the host's problems.
 func (d *Part) Describe(_ context.Context, to *api.Description) {
 	to.AddProblems(api.ProblemStart, d.stranded.problems()...)
+	if texts := d.audit.problems.Load(); texts != nil {
+		to.AddProblems(api.ProblemInterface, *texts...)
+	}
 }
 
 // Notice implements containers.Quirks.
@@ -114,7 +122,11 @@ func (d *Part) Notice(ev runtime.Event) {
 		queue.Wake(d.bridges)
 	case runtime.Disconnected:
 		d.local.leave(ev.ID, ev.Network)
+	case runtime.Removed:
+		d.audit.stale.Store(true)
 	case runtime.NetworksChanged:
+		d.audit.stale.Store(true)
+		queue.Wake(d.audit.due)
 		queue.Wake(d.bridges)
 		if nets := d.nets.Load(); nets != nil {
 			nets.Poke()
@@ -124,6 +136,8 @@ func (d *Part) Notice(ev runtime.Event) {
 
 // Listed implements containers.Quirks.
 func (d *Part) Listed(running []runtime.Container) {
+	d.audit.stale.Store(true)
+	d.audit.running.Clear() // Started follows for each
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true
@@ -135,6 +149,7 @@ func (d *Part) Listed(running []runtime.Container) {
 
 // Started implements containers.Quirks. It assigns the driver's ports to the container, which Docker does not reveal earlier.
 func (d *Part) Started(ctx context.Context, c runtime.Container) error {
+	d.audit.note(c)
 	for _, why := range runtime.IgnoredSettings(c, false) {
 		d.Log.Warn(why, "part", "containers", "container", c.Name)
 	}
@@ -145,8 +160,11 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 	}()
 	for _, e := range c.Endpoints {
 		p, ours := d.Ports.Endpoint(e.ID)
-		if !ours || p.Unwired {
+		if !ours || !d.handedOver(e.ID) {
 			continue
+		}
+		if p.Endpoint.Sandbox == "" { // this daemon has missed Join
+			d.Ports.SetSandbox(e.ID, c.Sandbox)
 		}
 		if d.imported(p) {
 			e.Aliases = slices.DeleteFunc(slices.Clone(e.Aliases), func(alias string) bool { return !strings.Contains(alias, ".") })
@@ -162,7 +180,10 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 func (d *Part) Renamed(c runtime.Container) { d.noteLocalNames(c) }
 
 // Ended implements containers.Quirks.
-func (d *Part) Ended(id string) { d.local.set(id, nil, nil) }
+func (d *Part) Ended(id string) {
+	d.local.set(id, nil, nil)
+	d.audit.note(runtime.Container{ID: id})
+}
 
 // Domain implements containers.Quirks.
 func (d *Part) Domain() string { return "" }

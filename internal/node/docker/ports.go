@@ -1,9 +1,11 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -29,69 +32,92 @@ const (
 // wiring implements Wiring.
 type wiring struct {
 	*Part
-	ctx context.Context // for work that continues after Lease has returned
+	ctx context.Context // for work that continues after a call has returned
 	g   *errgroup.Group
 }
 
 func (w wiring) ReportUse() { w.Containers.ReportUse() }
 
-func (w wiring) Reserve(e ports.Endpoint, mac runtime.MAC) error {
-	defer w.Containers.ReportUse()
-	return w.Ports.Reserve(ports.Request{Owner: e.ID, MAC: mac, Endpoint: e})
-}
-
-// Lease creates the interface that dockerd moves into a container. dockerd may call before the namespace exists.
-func (w wiring) Lease(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined, err error) {
-	p, known := w.Ports.Endpoint(id)
-	if !known {
-		return j, fmt.Errorf("weave does not know the endpoint %s: start the container again, or connect it to the network again", id)
+// Lease leaves the interface guarded and under the policy, as that of an unknown container. So it is safe even if this daemon misses Join.
+func (w wiring) Lease(ctx context.Context, r ports.Request, container string) error {
+	if err := w.refuseCopy(ctx, r, container); err != nil {
+		return err
 	}
-	if p.Endpoint.Driver == ports.Swarm && w.Cfg.Engines.NoMulticastRoute { // the managed plugin's WEAVE_MULTICAST=0
-		options.NoMulticastRoute = true
+	v6 := slices.ContainsFunc(r.Endpoint.Addresses, func(p netip.Prefix) bool { return p.Addr().Is6() })
+	if mtu := r.FitMTU(w.Bridge.MTU()); v6 && mtu < runtime.MinIPv6MTU { // dockerd would fail after Join
+		return fmt.Errorf("IPv6 needs an MTU of %d, and this network has %d: launch weave with a larger --mtu, or use a network without --ipv6", runtime.MinIPv6MTU, mtu)
 	}
-	r := ports.Request{Owner: p.ID, MAC: p.MAC, Endpoint: p.Endpoint, Segment: segment, Addresses: p.Endpoint.Addresses, Options: options}
-	if r.Endpoint.Sandbox = sandbox; segment == 0 {
+	r.Owner = r.Endpoint.ID
+	r.Addresses = r.Endpoint.Addresses
+	if r.Segment == 0 {
 		r.Addresses = w.Cfg.Addresses.Dual(r.Addresses)
 	}
-	// dockerd fails if a route already exists, so it gets the routes of a container's first interface only. Ports.Moved adds the others.
-	t, _ := w.Resolve(sandbox)
-	if w.mustStartAlone(ctx, r.Endpoint, t) {
-		w.stranded.putOff.Store(true)
-		return j, errStartsAlone
+	if r.Endpoint.Driver == ports.Swarm && w.Cfg.Engines.NoMulticastRoute { // the managed plugin's WEAVE_MULTICAST=0
+		r.Options.NoMulticastRoute = true
 	}
-	previewed := w.preview(p.Endpoint)
-	if w.Ports.OwnerIn(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox }) {
-		j.Routes = w.Containers.Routes(!options.NoMulticastRoute)
+	defer w.Containers.ReportUse()
+	if err := w.Ports.Lease(ctx, r); err != nil {
+		return containers.UserError(err)
 	}
-	if j.Move, err = w.Ports.Lease(ctx, r); err != nil {
-		return j, containers.UserError(err)
+	err := cmp.Or(w.Enforce(ctx), ctx.Err())
+	if err != nil { // dockerd does not delete an endpoint that it gave up on
+		_, undo := w.Ports.Release(w.ctx, r.Endpoint.ID)
+		return errors.Join(err, undo)
 	}
-	previewed()
-	if c, ok := w.previews.Load(id); ok && p.Endpoint.Driver.HasNames() {
-		if err := w.Containers.ClaimService(ctx, c.(runtime.Container), segment); err != nil {
-			return j, errors.Join(err, w.Leave(w.ctx, "", id))
+	return nil
+}
+
+// HandOver may be called before the namespace exists. Part.Started makes up for whatever it cannot do.
+func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined) {
+	if p, _ := w.Ports.Endpoint(id); p.Unwired { // it joins again after Leave, or release 0.5.0 has created it
+		if err := w.Lease(ctx, ports.Request{Endpoint: p.Endpoint, MAC: p.MAC, Segment: segment, Options: options}, ""); err != nil {
+			w.Log.Warn("cannot create an interface; its container runs without it", "endpoint", id, "err", err)
 		}
 	}
-	done, err := w.Admit(ctx, policy.Endpoint{ID: id}) // the port has all that is known
-	if err == nil {
-		done()
+	t, _ := w.Resolve(sandbox)
+	first := w.Ports.OwnerIn(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox })
+	p, wired := w.Ports.SetSandbox(id, sandbox)
+	if !wired {
+		return j
 	}
-	if ctx.Err() != nil { // dockerd has given up
-		return j, errors.Join(ctx.Err(), w.Leave(w.ctx, "", id))
+	if first { // dockerd fails if a route already exists. Ports.Moved adds those of further interfaces
+		j.Routes = w.Bridge.LeaseRoutes(p.MulticastRoute)
 	}
-	if p, known = w.Ports.Endpoint(id); !known { // it was removed meanwhile
-		return j, nil
-	}
+	w.introduce(ctx, p)
 	// Since Docker 28 the namespace exists by now, and dockerd waits. Earlier versions create it after Join.
 	w.Containers.EnterPort(p, t)
-	free, to := j.Move, ports.Placement{Routed: slices.Contains(j.Routes, runtime.ServiceRange())}
+	to := ports.Placement{Routed: len(j.Routes) > 0, Later: w.overlappingSites()}
 	w.g.Go(func() error {
-		if placed, ok := w.awaitSandbox(w.ctx, p, free, to); ok {
+		if placed, ok := w.awaitSandbox(w.ctx, p, to); ok {
 			w.announceMoved(w.ctx, placed, p.MAC)
 		}
 		return nil
 	})
-	return j, nil
+	j.Move = p.FreeEnd()
+	return j
+}
+
+// overlappingSites returns the sites that overlap a route of the host, and so possibly one of Docker's bridges.
+func (w wiring) overlappingSites() (list []runtime.Site) {
+	for _, s := range w.Ports.Sites() {
+		if _, found, err := netlink.Overlapping(s.Subnet, w.Bridge.Name()); found || err != nil {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
+// introduce makes the container of a port known to all hosts before its program runs.
+func (w wiring) introduce(ctx context.Context, p ports.Port) {
+	w.preview(p.Endpoint)
+	if c, ok := w.previews.Load(p.Endpoint.ID); ok && p.Endpoint.Driver.HasNames() {
+		if err := w.Containers.ClaimService(ctx, c.(runtime.Container), p.Segment); err != nil {
+			w.Log.Warn("a container was recognized too late to refuse it; it starts without names", "why", err)
+		}
+	}
+	if done, err := w.Admit(ctx, policy.Endpoint{ID: p.Endpoint.ID}); err == nil { // the port has all that is known
+		done()
+	}
 }
 
 // Leave and DeleteEndpoint finish even if dockerd stops waiting, because dockerd does not retry them.
@@ -103,12 +129,13 @@ func (w wiring) Leave(_ context.Context, _, id string) error {
 
 func (w wiring) DeleteEndpoint(_ context.Context, _, id string) error {
 	defer w.previews.Delete(id)
+	defer queue.Wake(w.audit.due) // its container may be leaving on purpose
 	return w.Containers.ReleasePort(w.ctx, id)
 }
 
 // awaitSandbox configures a leased interface as soon as dockerd has moved it, and returns its namespace. It polls, because the container is
-// reported only after its program has started. free is the interface's name before the move.
-func (d *Part) awaitSandbox(ctx context.Context, p ports.Port, free string, to ports.Placement) (t runtime.Target, ok bool) {
+// reported only after its program has started.
+func (d *Part) awaitSandbox(ctx context.Context, p ports.Port, to ports.Placement) (t runtime.Target, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, sandboxTimeout)
 	defer cancel()
 	look := time.NewTicker(sandboxPoll)
@@ -130,7 +157,7 @@ func (d *Part) awaitSandbox(ctx context.Context, p ports.Port, free string, to p
 			to.Target = found
 			d.Containers.EnterPort(p, found) // dockerd has yet to start its name server and to move the interfaces
 		}
-		if netlink.HasLink(free) { // not moved yet; the steps below would delay dockerd
+		if p.FreeEnd() != "" { // not moved yet; the steps below would delay dockerd
 			continue
 		}
 		there, err := d.Ports.Moved(ctx, p.Endpoint.ID, to)

@@ -18,10 +18,10 @@ const (
 
 // preview finds the name and labels of the container for which Docker has created an endpoint, and lends them to it. Docker reports the
 // container only once its program runs. The policy would hold back its first packets until then, and a short job would stay nameless.
-// The caller should call await before it lets Docker go on.
-func (w wiring) preview(e ports.Endpoint) (await func()) {
+// Docker lists the endpoint only after CreateEndpoint.
+func (w wiring) preview(e ports.Endpoint) {
 	if !w.connected() {
-		return func() {}
+		return
 	}
 	ctx, done := context.WithTimeout(w.ctx, previewTimeout)
 	w.g.Go(func() error {
@@ -35,10 +35,11 @@ func (w wiring) preview(e ports.Endpoint) (await func()) {
 		}
 		return nil
 	})
-	if w.Containers.Contested() { // without the preview, a copy would start
-		return func() { <-ctx.Done() }
+	if w.Containers.Contested() { // without the preview, Docker would resolve a copy's names for a moment
+		<-ctx.Done()
+		return
 	}
-	return func() { wait.Sleep(ctx, previewWait) }
+	wait.Sleep(ctx, previewWait)
 }
 
 // Preview implements containers.Quirks.

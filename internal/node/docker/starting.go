@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"net/netip"
 	"os"
 	"slices"
@@ -17,12 +18,13 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// dockerd requests an address without naming the container, and its API blocks on that container meanwhile. But since Docker 28 the
-// container's first process exists by then, as runc waiting to run the program. If only one such container can be meant, it gets its earlier
-// address. Otherwise it gets a new one, never that of another container.
+// A container's earlier address, and the refusal of a copy, depend on which container dockerd is starting. Join reveals that, but too late
+// for both. Since Docker 29, dockerd sends the container's name when it requests an address.
 //
-// A dockerd that starts restarts its containers all at once. Join reveals the container, too late to change the address. It then fails, and
-// stranded starts those containers one by one. No program has run by then, and no client has seen the error.
+// Docker 28 does not, and its API blocks on the container meanwhile. But the container's first process exists by then, as runc waiting to
+// run the program. If only one such container can be meant, it gets its earlier address. Otherwise it gets a new one, never that of another
+// container. A dockerd that starts restarts its containers all at once. Their requests are then refused, and stranded starts them one by
+// one. No program has run by then, and no client has seen the error.
 
 // restoreTimeout is how long Docker's API must be silent for Docker to count as still starting.
 const restoreTimeout = time.Second
@@ -34,10 +36,10 @@ func (d *Part) Returns(c runtime.Container, e ports.Endpoint) bool {
 	return e.Driver == ports.Docker && !e.OwnsAddresses && showsStart(d.major.Load(), c.Runtime)
 }
 
-// showsStart reports whether startingContainers finds a container while this version of Docker requests its addresses. Docker reserves
-// both names of the runtime for runc.
+// showsStart reports whether a container can be recognized while this version of Docker requests its addresses. Docker reserves both names
+// of the runtime for runc.
 func showsStart(major int32, ociRuntime string) bool {
-	return major >= 28 && (ociRuntime == "runc" || ociRuntime == "io.containerd.runc.v2")
+	return major >= 29 || major == 28 && (ociRuntime == "runc" || ociRuntime == "io.containerd.runc.v2")
 }
 
 // majorOf returns the first number of a version, or 0.
@@ -47,24 +49,56 @@ func majorOf(version string) int32 {
 	return int32(n)
 }
 
-// HadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
-func (d *Part) HadByStarting(subnet netip.Prefix) []netip.Prefix {
+// HadByStarting implements Wiring.
+func (d *Part) HadByStarting(ctx context.Context, container string, subnet netip.Prefix) ([]netip.Prefix, error) {
+	if container != "" {
+		return d.hadByName(container), nil
+	}
 	if !d.anyReturns(subnet) {
-		return nil
+		return nil, nil
 	}
 	var meant [][]netip.Prefix
+	returning := false // one of them had an address that is free
 	for _, id := range startingContainers("/proc") {
 		had := d.Containers.Had(id)
 		p := runtime.InSubnet(had, subnet)
-		if user, used := d.endpointAt(p); len(had) > 0 && !p.IsValid() || used && user.ID == user.Endpoint.ID {
+		user, used := d.endpointAt(p)
+		if len(had) > 0 && !p.IsValid() || used && user.ID == user.Endpoint.ID {
 			continue // it is in other networks, or has just got its address
 		}
 		meant = append(meant, had)
+		returning = returning || p.IsValid() && !used
 	}
-	if len(meant) != 1 {
-		return nil
+	switch {
+	case len(meant) == 1:
+		return meant[0], nil
+	case returning && d.restoring(ctx):
+		return nil, errStartsAlone
 	}
-	return meant[0]
+	return nil, nil
+}
+
+// hadByName returns the earlier addresses of Docker's container with a name.
+func (d *Part) hadByName(name string) []netip.Prefix {
+	for _, id := range d.Containers.RecordedBy(config.EngineDocker) {
+		if d.Containers.NameOf(id) == name {
+			return d.Containers.Had(id)
+		}
+	}
+	return nil
+}
+
+// restoring reports whether dockerd is still restarting its containers, and serves no clients yet. A silence counts for restoreTimeout,
+// because the requests for a network's addresses come in turn.
+func (d *Part) restoring(ctx context.Context) bool {
+	if last := d.silent.Load(); last != nil && time.Since(*last) < restoreTimeout {
+		return !d.connected()
+	}
+	if d.engine.ConnectNow(ctx, restoreTimeout) {
+		return false
+	}
+	d.silent.Store(new(time.Now()))
+	return true
 }
 
 // anyReturns reports whether a stopped container of Docker had an address in a subnet.
@@ -84,30 +118,32 @@ func (d *Part) endpointAt(p netip.Prefix) (ports.Port, bool) {
 	return ports.Port{}, false
 }
 
-// mustStartAlone reports whether the container in a namespace has missed an earlier address that is free, and will be started again if this
-// start fails.
-func (d *Part) mustStartAlone(ctx context.Context, e ports.Endpoint, t runtime.Target) bool {
-	retrying := d.stranded.retrying.Load()
-	if e.Driver != ports.Docker || e.OwnsAddresses || t.ID.IsZero() || retrying == nil && d.connected() {
-		return false
+// refuseCopy fails if the container that is about to get an interface is a copy of another host's service. container is its name, or "".
+// A copy that is not recognized here runs without names.
+func (d *Part) refuseCopy(ctx context.Context, r ports.Request, container string) error {
+	if !r.Endpoint.Driver.HasNames() || !d.Containers.Contested() || !d.connected() {
+		return nil
 	}
-	id, starting := d.startingIn(t)
-	missed := starting && slices.ContainsFunc(e.Addresses, func(got netip.Prefix) bool {
-		had := runtime.InSubnet(d.Containers.Had(id), got)
-		_, used := d.endpointAt(had)
-		return had.IsValid() && !used
-	})
-	return missed && (retrying != nil && *retrying == id || !d.engine.ConnectNow(ctx, restoreTimeout))
-}
-
-// startingIn returns the ID of the container that is starting in a namespace, and reports whether there is one.
-func (d *Part) startingIn(t runtime.Target) (id string, found bool) {
-	for pid, id := range startingContainers("/proc") {
-		if in, err := d.Containers.ResolvePID(pid); err == nil && in.ID == t.ID {
-			return id, true
+	meant := func(c runtime.Container) bool { return c.Name == container }
+	if container == "" {
+		if d.major.Load() < 28 {
+			return nil
+		}
+		network, _ := d.nets.Load().lookup(r.Endpoint.Network)
+		starting := slices.Collect(maps.Values(startingContainers("/proc")))
+		meant = func(c runtime.Container) bool {
+			_, in := endpointIn(c, network.Name)
+			return in && slices.Contains(starting, c.ID)
 		}
 	}
-	return "", false
+	limited, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	all, _ := d.client.All(limited) // after an error no container is recognized
+	all = slices.DeleteFunc(all, func(c runtime.Container) bool { return !meant(c) })
+	if len(all) != 1 {
+		return nil
+	}
+	return d.Containers.ClaimService(ctx, all[0], r.Segment)
 }
 
 // startingContainers returns the IDs of the containers that runc has created but not started, by the pid of their first process. proc is the

@@ -43,6 +43,7 @@ func TestShowsStart(t *testing.T) {
 	}{
 		{"28.5.2", "runc", true},
 		{"29.0.0", "io.containerd.runc.v2", true},
+		{"29.0.0", "crun", true},
 		{"28.5.2", "crun", false},
 		{"28.5.2", "runsc", false},
 		{"20.10.24+dfsg1", "runc", false},

@@ -9,22 +9,17 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
 	dockerd "weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/plugin"
 )
 
 const (
-	// aloneTries limits the starts of a container that another one's start disturbs. The last gets any address.
-	aloneTries = 5
-	alonePause = 300 * time.Millisecond
 	// The pause between two rounds of starts doubles from startRetryMin to startRetryMax.
 	startRetryMin = time.Second
 	startRetryMax = 30 * time.Second
@@ -44,12 +39,10 @@ type starter interface {
 // stranded starts the containers that Docker could not restart because of weave. Docker does not retry, so stranded does until the
 // container runs, is removed or loses its restart policy. It saves the containers, because a later error replaces the one that names weave.
 type stranded struct {
-	store    *store.Store
-	log      *slog.Logger
-	texts    []string               // parts of the errors that are weave's fault; Docker's record of a failure is only text
-	refused  chan struct{}          // has a value after the driver has failed a call
-	retrying atomic.Pointer[string] // the ID of the container that startAlone is starting, if it would try again
-	putOff   atomic.Bool            // the driver has returned errStartsAlone during that start
+	store   *store.Store
+	log     *slog.Logger
+	texts   []string      // parts of the errors that are weave's fault; Docker's record of a failure is only text
+	refused chan struct{} // has a value after the driver has failed a call
 
 	mu    sync.Mutex
 	taken map[string]dockerd.Failure // by ID
@@ -140,7 +133,7 @@ func (s *stranded) round(ctx context.Context, engine starter) error {
 		s.drop(id)
 	}
 	for _, f := range list {
-		switch err := s.startAlone(ctx, engine, f.ID); {
+		switch err := engine.Start(ctx, f.ID); {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err == nil:
@@ -159,22 +152,6 @@ func (s *stranded) round(ctx context.Context, engine starter) error {
 
 func mentions(text string, parts []string) bool {
 	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
-}
-
-// startAlone starts a container. It tries again if the container has missed its earlier address.
-func (s *stranded) startAlone(ctx context.Context, engine starter, id string) error {
-	s.retrying.Store(&id)
-	defer s.retrying.Store(nil)
-	for try := 1; ; try++ {
-		if try == aloneTries {
-			s.retrying.Store(nil)
-		}
-		s.putOff.Store(false)
-		err := engine.Start(ctx, id)
-		if err == nil || try == aloneTries || !s.putOff.Load() || !wait.Sleep(ctx, alonePause) {
-			return err
-		}
-	}
 }
 
 // keep records a container, and reports whether that has changed anything.

@@ -185,8 +185,8 @@ func (s *Swarm) FreeNetwork(_ context.Context, id string) error {
 	return nil
 }
 
-// CreateNetwork implements plugin.Driver. It is called when the first task comes to this node. Faults are reported later, by Join: Docker
-// hides the errors of CreateNetwork, and never releases a network in which CreateEndpoint failed.
+// CreateNetwork implements plugin.Driver. It is called when the first task comes to this node. Faults are reported later, by
+// CreateEndpoint, because Docker hides the errors of CreateNetwork.
 func (s *Swarm) CreateNetwork(_ context.Context, n plugin.Network) error {
 	segment, _ := strconv.ParseUint(n.Options[optionSegment], 10, 16)
 	options, _ := runtime.ParseNetworkOptions(n.Options, n.IPv6) // the manager has checked them
@@ -215,13 +215,22 @@ func (s *Swarm) DeleteNetwork(_ context.Context, id string) error {
 	return nil
 }
 
+// network returns a network on this node.
+func (s *Swarm) network(id string) (swarmNetwork, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n, known := s.networks[id]
+	return n, known
+}
+
 // CreateEndpoint implements plugin.Driver.
 func (s *Swarm) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.MAC, error) {
-	s.mu.Lock()
-	_, known := s.networks[e.Network]
-	s.mu.Unlock()
-	if !known { // it was created while no daemon ran, or the state was lost
+	if _, known := s.network(e.Network); !known { // it was created while no daemon ran, or the state was lost
 		_ = s.CreateNetwork(ctx, plugin.Network{ID: e.Network})
+	}
+	n, _ := s.network(e.Network)
+	if n.Fault != "" {
+		return e.MAC, errors.New(n.Fault)
 	}
 	if e.MAC.IsZero() {
 		seed := e.ID
@@ -230,19 +239,18 @@ func (s *Swarm) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.
 		}
 		e.MAC = runtime.MACOf(e.Network, seed)
 	}
-	return e.MAC, s.Reserve(ports.Endpoint{Driver: ports.Swarm, ID: e.ID, Network: e.Network, Addresses: e.Addresses}, e.MAC)
+	endpoint := ports.Endpoint{Driver: ports.Swarm, ID: e.ID, Network: e.Network, Addresses: e.Addresses}
+	return e.MAC, s.Lease(ctx, ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: n.Segment, Options: n.Options}, "")
 }
 
 // Join implements plugin.Driver.
 func (s *Swarm) Join(ctx context.Context, network, id, sandbox string) (plugin.Joined, error) {
-	s.mu.Lock()
-	n := s.networks[network]
-	s.mu.Unlock()
-	if n.Fault != "" {
-		return plugin.Joined{}, errors.New(n.Fault)
+	n, known := s.network(network)
+	if !known || n.Fault != "" { // it has no segment, and must not get an interface in the default network
+		return plugin.Joined{}, nil
 	}
 	defer queue.Wake(s.Joined)
-	return s.Lease(ctx, id, sandbox, n.Segment, n.Options)
+	return s.HandOver(ctx, id, sandbox, n.Segment, n.Options), nil
 }
 
 var errAddresses = errors.New("a swarm's managers allocate the addresses of its networks: leave out --ipam-driver")

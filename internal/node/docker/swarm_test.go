@@ -110,11 +110,11 @@ func TestSwarmRefuses(t *testing.T) {
 		if err := n.CreateNetwork(ctx, net); err != nil {
 			t.Error(err)
 		}
-		if _, err := n.CreateEndpoint(ctx, plugin.Endpoint{ID: "e", Network: net.ID, Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.1.5/24")}}); err != nil {
-			t.Error(err)
-		}
-		if _, err := n.Join(ctx, net.ID, "e", "/run/docker/netns/1"); err == nil || !strings.Contains(err.Error(), why) {
+		if _, err := n.CreateEndpoint(ctx, plugin.Endpoint{ID: "e", Network: net.ID, Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.1.5/24")}}); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%v, want %q", err, why)
+		}
+		if j, err := n.Join(ctx, net.ID, "e", "/run/docker/netns/1"); err != nil || j.Move != "" {
+			t.Errorf("Join gives %+v, %v; want no interface and no error", j, err)
 		}
 	}
 	for _, c := range []struct {

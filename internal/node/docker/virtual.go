@@ -72,6 +72,7 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 		clear(v.networks)
 		return time.Hour // Joined wakes run earlier
 	}
+	delete(sandboxes, "") // of ports that await Join, or whose Join a Relay has answered
 	// A new container's network may be new on this host. The swarm then reports its services within the next seconds.
 	age := time.Since(v.joined)
 	pause := min(max(age/20, minVirtualInterval), virtualInterval)

@@ -12,8 +12,8 @@
 //
 // # Life cycle
 //
-//	Attach ────────────────────────────────────────► Detach, Release
-//	Reserve ─► Lease ─► Enter ─► Moved ─► Reclaim ─► Release
+//	Attach, Reserve ──────────────────────────────────► Detach, Release
+//	Lease ─► SetSandbox ─► Enter ─► Moved ─► Reclaim ─► Release
 //
 // A port is saved before its interface is created, and outlives the daemon. It ends with its namespace, or with the last process of its
 // container; Lost finds the ports whose end was not reported. A segment stays a few seconds longer than its last port, so that restarting a

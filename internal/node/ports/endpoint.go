@@ -9,16 +9,13 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Reserve records an endpoint for which weave has not created an interface, or not yet. It uses only the owner, the MAC address and the
-// endpoint of r.
+// Reserve records an endpoint whose interface another program creates. It uses only the owner, the MAC address and the endpoint of r.
 func (ps *Ports) Reserve(r Request) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	p := unwired(r.Endpoint, r.Owner, r.MAC)
-	if !p.leased() { // Lease saves a leased port synchronously later
-		if err := ps.Store.Update(ps.saves(Port{}, p)); err != nil {
-			return err
-		}
+	if err := ps.Store.Update(ps.saves(Port{}, p)); err != nil {
+		return err
 	}
 	was, _ := ps.Endpoint(r.Endpoint.ID)
 	ps.replace(was, p)
@@ -29,24 +26,37 @@ func unwired(e Endpoint, ownerID string, mac runtime.MAC) Port {
 	return Port{Attachment: runtime.Attachment{ID: ownerID, MAC: mac}, Endpoint: e, Unwired: true}
 }
 
-// Lease creates the interface of a reserved port. It returns the name of the free end in the host's namespace, which Docker moves into the
-// container.
-func (ps *Ports) Lease(ctx context.Context, r Request) (free string, err error) {
+// Lease creates the interface of an endpoint. Its FreeEnd is in the host's namespace, until Docker moves it into the container.
+func (ps *Ports) Lease(ctx context.Context, r Request) error {
 	p := r.Port()
 	if err := check(p.Attachment); err != nil {
-		return "", err
+		return err
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	was, _ := ps.Endpoint(p.Endpoint.ID)
 	l := p.lease()
-	free, port := l.Names()
+	_, port := l.Names()
 	p.Unwired, p.Target = false, runtime.Target{Text: port, Port: port}
 	l.Guarded, l.Cached = ps.guarded(p), ps.cached(p)
-	return free, ps.commit(was, p, func(w Wiring) error {
+	return ps.commit(was, p, func(w Wiring) error {
 		_, err := w.Lease(ctx, l)
 		return err
 	})
+}
+
+// SetSandbox records the path of the namespace that a leased port is meant for. It returns the port, or false if that has no interface.
+func (ps *Ports) SetSandbox(endpoint, path string) (Port, bool) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	was, known := ps.Endpoint(endpoint)
+	if !known || was.Unwired {
+		return was, false
+	}
+	now := was
+	now.Endpoint.Sandbox = path
+	ps.replace(was, now)
+	return now, true
 }
 
 // Import records a leased port whose interface another program has created. Moved completes it.
@@ -65,6 +75,8 @@ func (ps *Ports) Import(r Request) {
 type Placement struct {
 	Target runtime.Target // the namespace
 	Routed bool           // Docker adds routes as well
+	// Later lists the sites whose routes must wait for the next call of Moved. Docker fails if a route overlaps an interface that it adds.
+	Later []runtime.Site
 }
 
 // Moved completes a leased port in its container. It returns false while Docker is still configuring the interface.
@@ -77,6 +89,11 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placement) (done
 		return true, nil
 	}
 	now := was
+	if was.lacksSites {
+		now.lacksSites = false
+		ps.put(now)
+		return true, ps.rewire(ctx, now)
+	}
 	if slices.ContainsFunc(ps.In(to.Target), func(p Port) bool { return p.Segment == now.Segment }) {
 		return true, nil // already complete, or a second interface in one segment, which is left as Docker made it
 	}
@@ -84,7 +101,10 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placement) (done
 	if now.Target.Link, err = w.Moved(ctx, to.Target, now.Target.Port, to.Routed); err != nil || now.Target.Link == "" {
 		return false, err
 	}
-	warnings, err := w.Attach(ctx, ps.desired(now))
+	want := ps.desired(now)
+	want.Sites = slices.DeleteFunc(slices.Clone(want.Sites), func(s runtime.Site) bool { return slices.Contains(to.Later, s) })
+	now.lacksSites = len(to.Later) > 0
+	warnings, err := w.Attach(ctx, want)
 	if err != nil {
 		return false, err
 	}

@@ -27,7 +27,15 @@ func (ps *Ports) Interface(p Port) (runtime.MAC, []netip.Prefix, bool, error) {
 	return w.Interface(p.Target)
 }
 
-// reserveTimeout is how long an engine may take from reserving a port to using it.
+// Broken reports whether the interface of a port cannot carry traffic. It may enter the namespace.
+func (ps *Ports) Broken(p Port) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	w := ps.wiring(p.Segment)
+	return w != nil && !p.Unplaced() && w.Broken(p.Target)
+}
+
+// reserveTimeout is how long an engine may take from reserving or leasing a port to using it.
 const reserveTimeout = time.Minute
 
 // Lost forgets and returns the ports that have gone without notice. It checks the ports of one owner, or all if ownerID is "".
@@ -40,7 +48,7 @@ func (ps *Ports) Lost(ownerID string) (lost []Port) {
 		ps.removeIdle(time.Now())
 	}
 	for p := range list {
-		if !ps.lives(p) || ps.removeDeserted(p) {
+		if !ps.lives(p) || ps.removeDeserted(p) || ps.removeUnmoved(p) {
 			ps.Log.Info("a container is gone", "target", p.Target.Text, "owner", p.OwnerID(), "segment", p.Segment)
 			ps.forget(p)
 			lost = append(lost, p)
@@ -70,6 +78,12 @@ func (ps *Ports) lives(p Port) bool {
 func (ps *Ports) removeDeserted(p Port) bool {
 	w := ps.wiring(p.Segment)
 	return w != nil && p.Endpoint.ID == "" && runtime.IsEngineID(p.ID) && netlink.Deserted(p.Target) && w.RemovePort(p.Target.HostPort()) == nil
+}
+
+// removeUnmoved removes a leased interface that Docker has not moved in time, and reports whether it did.
+func (ps *Ports) removeUnmoved(p Port) bool {
+	w := ps.wiring(p.Segment)
+	return w != nil && p.Unplaced() && p.Age() >= reserveTimeout && p.FreeEnd() != "" && w.RemovePort(p.Target.HostPort()) == nil
 }
 
 // ForgetReused forgets the ports of a dead namespace whose inode t has reused. Without namespace cookies, it assumes reuse if t lacks the

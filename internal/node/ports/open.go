@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink"
 )
 
 // Open loads the saved ports, forgets those that have gone, and restores forwarding for the others. It logs the ports that it cannot
@@ -50,11 +49,12 @@ func (ps *Ports) warnTakeOver(err error) {
 	}
 }
 
-// releaseReturned releases the leased ports that Docker moved back to the host because their containers left while no daemon ran.
+// releaseReturned releases the leased ports that Docker moved back to the host because their containers left while no daemon ran. It keeps
+// those that have been in no container, because Docker may be about to move them.
 func (ps *Ports) releaseReturned(ctx context.Context) error {
 	var errs []error
 	for _, p := range ps.All() {
-		if free, _ := p.lease().Names(); p.leased() && netlink.HasLink(free) {
+		if used := !p.Unplaced() || p.ID != p.Endpoint.ID; used && p.FreeEnd() != "" {
 			_, err := ps.openSegment(p.Segment)
 			if err == nil {
 				_, err = ps.Release(ctx, p.Endpoint.ID)

@@ -9,16 +9,18 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 )
 
 // Port is an interface that a container has in one network.
 type Port struct {
 	runtime.Attachment
 	Endpoint Endpoint // zero: no driver asked for it
-	Unwired  bool     // it has only addresses: Docker asks for the interface later, or another CNI plugin creates it
+	Unwired  bool     // it has only addresses: Docker has given the interface back, or another CNI plugin creates it
 
-	since   time.Time      // of the last change
-	entered runtime.Target // the namespace of a leased port, from Enter until Moved
+	since      time.Time      // of the last change
+	entered    runtime.Target // the namespace of a leased port, from Enter until Moved
+	lacksSites bool           // see Placement.Later
 }
 
 // Driver is the protocol by which an engine asked for a port.
@@ -74,6 +76,14 @@ func (p Port) leased() bool { return p.Endpoint.Driver == Docker || p.Endpoint.D
 // lease describes a leased port to a Wiring.
 func (p Port) lease() runtime.Lease {
 	return runtime.Lease{ID: p.Endpoint.ID, Segment: p.Segment, MAC: p.MAC, Addresses: p.Addresses, MTU: p.MTU}
+}
+
+// FreeEnd returns the name of a leased port's interface while that is in the host's namespace, and otherwise "".
+func (p Port) FreeEnd() string {
+	if free, _ := p.lease().Names(); p.leased() && netlink.HasLink(free) {
+		return free
+	}
+	return ""
 }
 
 // key identifies a port on this host by its segment and the name of its end on the bridge.

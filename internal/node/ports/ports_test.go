@@ -87,6 +87,8 @@ func (w *wired) Lives(t runtime.Target) bool {
 	return ok
 }
 
+func (w *wired) Broken(t runtime.Target) bool { return !w.Lives(t) }
+
 func (w *wired) Resolve(path string) (runtime.Target, error) {
 	if path != "/there" {
 		return runtime.Target{}, errors.New("no namespace")
@@ -170,11 +172,10 @@ func at(inode uint64, segment uint16, addr string) Request {
 func lease(t *testing.T, ps *Ports, id string, segment uint16) error {
 	t.Helper()
 	r := Request{Owner: id, MAC: NewMAC(), Endpoint: Endpoint{Driver: Docker, ID: id, Addresses: at(0, 0, "10.3.1.1/24").Addresses}}
-	if err := ps.Reserve(r); err != nil {
-		t.Fatal(err)
-	}
-	r.Endpoint.Sandbox, r.Segment, r.Addresses = "/there", segment, r.Endpoint.Addresses
-	_, err := ps.Lease(t.Context(), r)
+	r.Segment = segment
+	r.Addresses = r.Endpoint.Addresses
+	err := ps.Lease(t.Context(), r)
+	ps.SetSandbox(id, "/there")
 	return err
 }
 
@@ -281,6 +282,25 @@ func TestLeasedPorts(t *testing.T) {
 	}
 }
 
+// The next daemon knows all about an interface for which Docker has yet to call Join.
+func TestLeaseOutlivesDaemon(t *testing.T) {
+	for segment := range uint16(2) {
+		k, st := newKernel(t)
+		dual := []netip.Prefix{netip.MustParsePrefix("10.32.0.1/12"), netip.MustParsePrefix("fd00::1/108")}
+		r := Request{
+			Owner: web, MAC: NewMAC(), Segment: segment, Addresses: dual, Options: runtime.NetworkOptions{MTU: 1300},
+			Endpoint: Endpoint{Driver: Docker, ID: web, Addresses: dual[:1]},
+		}
+		if err := daemon(t, k, st).Lease(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+		p, wired := daemon(t, k, st).SetSandbox(web, "/there")
+		if !wired || p.Segment != segment || p.MAC != r.MAC || p.MTU != 1300 || !p.MulticastRoute || !slices.Equal(p.Addresses, dual) {
+			t.Errorf("got %+v, want the port of %+v", p, r)
+		}
+	}
+}
+
 // A failure leaves nothing behind, and invalid ports are refused.
 func TestPortsRefuse(t *testing.T) {
 	k, st := newKernel(t)
@@ -292,8 +312,8 @@ func TestPortsRefuse(t *testing.T) {
 	if err := lease(t, ps, "x", 1); !errors.Is(err, k.refuses) {
 		t.Error(err)
 	}
-	if p, err := ps.Release(t.Context(), "x"); err != nil || !p.Unwired {
-		t.Errorf("released: %+v, %v", p, err)
+	if p, known := ps.Endpoint("x"); known {
+		t.Errorf("left: %+v", p)
 	}
 	k.refuses = nil
 	if left := keys(t, st); len(left) > 0 || len(ps.All()) > 0 {

@@ -34,6 +34,13 @@ type savedDockerEndpoint struct {
 	MAC                       runtime.MAC
 	Addresses                 []netip.Prefix
 	Claimed, NoMulticastRoute bool
+	Lease                     savedLease `json:",omitzero"`
+}
+
+// savedLease describes a leased interface until its namespace is known. In segment 0 it has no other record meanwhile.
+type savedLease struct {
+	Addresses []netip.Prefix
+	MTU       int
 }
 
 type savedPluginEndpoint struct {
@@ -69,7 +76,11 @@ func (ps *Ports) records(p Port) map[string]any {
 	}
 	switch key := string(e.Driver) + infixEndpoint + e.ID; e.Driver {
 	case Docker, Swarm:
-		out[key] = savedDockerEndpoint{ps.Boot, e.Network, e.Sandbox, p.MAC, e.Addresses, e.OwnsAddresses, !p.MulticastRoute}
+		var lease savedLease
+		if p.Unplaced() && !p.Unwired {
+			lease = savedLease{p.Addresses, p.MTU}
+		}
+		out[key] = savedDockerEndpoint{ps.Boot, e.Network, e.Sandbox, p.MAC, e.Addresses, e.OwnsAddresses, !p.MulticastRoute, lease}
 	case Plugin:
 		port := savedPluginPort{p.ID, e.Reply.Interface, p.Target, p.Segment, p.MAC, e.Addresses}
 		out[key] = savedPluginEndpoint{ps.Boot, e.Reply, e.Network, port, !e.OwnsAddresses, p.Unwired, e.Request}
@@ -136,6 +147,11 @@ func (ps *Ports) load() {
 			}
 			if !ok {
 				p.ID, p.MAC, p.Addresses, p.Target.Port, p.Unwired = id, v.MAC, v.Addresses, port, v.Sandbox == ""
+			}
+			if len(v.Lease.Addresses) > 0 {
+				p.Unwired = false
+				p.Addresses = v.Lease.Addresses
+				p.MTU = v.Lease.MTU
 			}
 			if p.Unplaced() {
 				p.MulticastRoute = !v.NoMulticastRoute

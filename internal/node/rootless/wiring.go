@@ -317,6 +317,18 @@ func (h *Wiring) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool,
 	return tap.at.MAC, slices.Clone(tap.at.Addresses), true, nil
 }
 
+// Broken implements ports.Wiring. It looks for the route to the interface's IPv4 subnet, because entering the namespace would need a process.
+func (h *Wiring) Broken(t runtime.Target) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	tap := h.living(t.ID)
+	if tap == nil || !slices.ContainsFunc(tap.at.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() && !p.IsSingleIP() }) {
+		return false
+	}
+	routes, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/route", tap.watch.PID()))
+	return err == nil && !strings.Contains(string(routes), "\n"+tap.at.Name()+"\t")
+}
+
 // Lives implements ports.Wiring.
 func (h *Wiring) Lives(t runtime.Target) bool {
 	h.mu.Lock()

@@ -1,0 +1,150 @@
+package docker
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/ticker"
+	"weave.example/weave/runtime"
+)
+
+const (
+	// auditInterval is the longest time between two audits. They ask Docker only after a change, or about a container that seems cut off.
+	auditInterval = 5 * time.Second
+	// membershipsPrefix begins the keys of memberships in the state file. The container's ID follows it.
+	membershipsPrefix = "docker/memberships/"
+)
+
+// An audit finds the running containers that lack a weave network, because Docker has forgotten it or has got no interface for it.
+type audit struct {
+	due      chan struct{}
+	stale    atomic.Bool // Docker's networks may have changed, or containers may have been removed
+	running  sync.Map    // a *runtime.Container by its ID
+	problems atomic.Pointer[[]string]
+
+	// Audit owns the following.
+	networks []runtime.EngineNetwork
+	saved    map[string]memberships // by container ID
+}
+
+// note records a container's latest description.
+func (a *audit) note(c runtime.Container) {
+	if c.Running {
+		a.running.Store(c.ID, &c)
+	} else {
+		a.running.Delete(c.ID)
+	}
+	queue.Wake(a.due)
+}
+
+// Audit keeps the problems of containers without their networks up to date, until ctx ends.
+func (d *Part) Audit(ctx context.Context) error {
+	if d.engine == nil || d.Cfg.Rootless {
+		return nil
+	}
+	d.audit.saved = map[string]memberships{}
+	load(d.Store, membershipsPrefix, d.audit.saved)
+	tick := ticker.New(auditInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-d.audit.due:
+		case <-tick.C:
+		}
+		if !d.connected() {
+			d.audit.problems.Store(nil)
+			continue
+		}
+		if d.audit.stale.Swap(false) && d.refreshAudit(ctx) != nil {
+			d.audit.stale.Store(true)
+		}
+		d.audit.problems.Store(new(d.auditAll(ctx)))
+	}
+}
+
+// refreshAudit reads Docker's networks, and deletes the memberships of removed containers.
+func (d *Part) refreshAudit(ctx context.Context) error {
+	networks, err := d.client.Networks(ctx, "")
+	if err != nil {
+		return err
+	}
+	d.audit.networks = networks
+	if len(d.audit.saved) == 0 {
+		return nil
+	}
+	all, err := d.client.All(ctx)
+	if err != nil {
+		return err
+	}
+	removed := maps.Clone(d.audit.saved)
+	for _, c := range all {
+		delete(removed, c.ID)
+	}
+	for id := range removed {
+		delete(d.audit.saved, id)
+		d.Store.Keep(store.Save{Key: membershipsPrefix + id})
+	}
+	return nil
+}
+
+// auditAll returns the problems of all running containers. It inspects each suspect again, which waits for a stop or a disconnection
+// that is under way.
+func (d *Part) auditAll(ctx context.Context) (problems []string) {
+	networks := slices.DeleteFunc(slices.Clone(d.audit.networks), func(n runtime.EngineNetwork) bool { return !d.drives(n) })
+	for id, noted := range d.audit.running.Range {
+		if len(d.auditOne(*noted.(*runtime.Container), networks)) == 0 {
+			continue
+		}
+		c, err := d.client.Inspect(ctx, id.(string))
+		if err == nil && c.Running && d.audit.running.CompareAndSwap(id, noted, &c) { // otherwise an event causes another audit
+			problems = append(problems, d.auditOne(c, networks)...)
+		}
+	}
+	slices.Sort(problems)
+	return problems
+}
+
+// drives reports whether this daemon is the driver of one of Docker's networks.
+func (d *Part) drives(n runtime.EngineNetwork) bool {
+	if nets := d.nets.Load(); nets != nil && slices.Contains(d.Cfg.Plugin.Drivers, n.Driver) {
+		return true
+	}
+	return d.Catalogue.List().Find(n.ID) != nil // of a swarm
+}
+
+// auditOne updates a running container's memberships in weave's networks, and returns its problems.
+func (d *Part) auditOne(c runtime.Container, networks []runtime.EngineNetwork) (problems []string) {
+	was := d.audit.saved[c.ID]
+	now := memberships{}
+	maps.Copy(now, was)
+	now.update(c, networks, d.Containers.Had(c.ID), d.major.Load() >= 29)
+	for _, n := range networks {
+		if text := now.lost(c, n.Name); text != "" {
+			problems = append(problems, text)
+		}
+		if e, in := endpointIn(c, n.Name); in && !d.handedOver(e.ID) {
+			problems = append(problems, fmt.Sprintf("the container %s has no interface in its network %s; run 'docker restart %[1]s'", c.Name, n.Name))
+		}
+	}
+	if len(now) > 0 && !reflect.DeepEqual(was, now) {
+		d.audit.saved[c.ID] = now
+		d.Store.KeepJSON(membershipsPrefix+c.ID, now)
+	}
+	return problems
+}
+
+// handedOver reports whether an endpoint has an interface, and Docker has taken it.
+func (d *Part) handedOver(endpoint string) bool {
+	p, known := d.Ports.Endpoint(endpoint)
+	return known && !p.Unwired && (!p.Unplaced() || p.FreeEnd() == "")
+}

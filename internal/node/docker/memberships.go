@@ -1,0 +1,104 @@
+package docker
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+
+	"weave.example/weave/runtime"
+)
+
+// memberships lists the weave networks that a container has been in, by name. It is saved as JSON.
+//
+// Docker shows a network that it has forgotten like one that the user has disconnected. But it forgets only during a start, so a network
+// that goes while the container runs was left on purpose.
+type memberships map[string]membership
+
+type membership struct {
+	Run     int64          `json:",omitempty"` // the start of the last run with this network, in Unix nanoseconds; 0: none was seen
+	Aliases []string       `json:",omitempty"` // Docker forgets them with the network
+	Subnets []netip.Prefix // a later network may have them too
+	Left    bool           `json:",omitempty"` // on purpose
+}
+
+// update records in which of weave's networks a running container is. had lists its earlier addresses. forgets says whether this version
+// of Docker forgets networks. On others, only a container without any network counts as having lost one.
+func (all memberships) update(c runtime.Container, networks []runtime.EngineNetwork, had []netip.Prefix, forgets bool) {
+	run := c.Started.UnixNano()
+	var others []runtime.EngineNetwork
+	for _, n := range networks {
+		if e, in := endpointIn(c, n.Name); in {
+			all[n.Name] = membership{Run: run, Aliases: e.Aliases, Subnets: prefixesOf(n)}
+		} else {
+			others = append(others, n)
+		}
+	}
+	for _, n := range others {
+		m, known := all[n.Name]
+		if !known {
+			m, known = all.infer(c, n, had)
+		}
+		if known {
+			m.Left = m.Left || m.Run == run || !forgets && len(c.Endpoints) > 0
+			all[n.Name] = m
+		}
+	}
+}
+
+// infer returns a membership that was never recorded, as under release 0.5.0. It reports whether the container was created in the
+// network, or had an address there that no recorded membership explains.
+func (all memberships) infer(c runtime.Container, n runtime.EngineNetwork, had []netip.Prefix) (membership, bool) {
+	m := membership{Subnets: prefixesOf(n)}
+	if _, service, composed := strings.Cut(c.Service(), "/"); composed {
+		m.Aliases = []string{service}
+	}
+	const shortID = 12
+	if c.NetworkMode == n.Name || len(c.NetworkMode) >= shortID && strings.HasPrefix(n.ID, c.NetworkMode) {
+		return m, true
+	}
+	unexplained := m.Subnets
+	for _, other := range all {
+		unexplained = runtime.Remove(unexplained, other.Subnets)
+	}
+	return m, slices.ContainsFunc(unexplained, func(s netip.Prefix) bool { return runtime.InSubnet(had, s).IsValid() })
+}
+
+// lost describes a network that Docker has forgotten, with the commands that restore it. It returns "" for any other network.
+func (all memberships) lost(c runtime.Container, network string) string {
+	m, known := all[network]
+	if _, in := endpointIn(c, network); in || !known || m.Left {
+		return ""
+	}
+	connect := "docker network connect"
+	for _, alias := range m.Aliases {
+		connect += " --alias " + shellWord(alias)
+	}
+	return fmt.Sprintf("the container %s runs without its network %s, which Docker no longer lists for it; run '%s %s %[1]s'. "+
+		"If it was meant to leave, disconnect it again afterwards", c.Name, network, connect, shellWord(network))
+}
+
+func prefixesOf(n runtime.EngineNetwork) (list []netip.Prefix) {
+	for _, s := range n.Subnets {
+		list = append(list, s.Prefix)
+	}
+	return list
+}
+
+// endpointIn returns a container's endpoint in the network with a name.
+func endpointIn(c runtime.Container, network string) (runtime.Endpoint, bool) {
+	for _, e := range c.Endpoints {
+		if e.Network == network {
+			return e, true
+		}
+	}
+	return runtime.Endpoint{}, false
+}
+
+// shellWord quotes text for a shell, if it needs that.
+func shellWord(text string) string {
+	word, _ := syntax.Quote(strings.ReplaceAll(text, "\x00", ""), syntax.LangBash) // fails only for a NUL
+	return word
+}
