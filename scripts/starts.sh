@@ -6,7 +6,7 @@
 #   host3   a user has only the program, in ~/bin; two Quadlets
 #
 # All three kill a session's processes at its logout. Each command runs in a login session of its own.
-: "${tmp:?}" "${range:?}" "${previous:?}" "${install_new:?}" "${import_images:?}" "${version:?}" "${arch:?}"
+: "${tmp:?}" "${range:?}" "${install_new:?}" "${import_images:?}" "${version:?}" "${arch:?}"
 hosts="host1 host2 host3"
 
 # login runs a script in a login session of the daemon's owner. systemctl talks to that user's manager, and $conf is the unit's file.
@@ -135,14 +135,14 @@ quadlet_waits_for_restart() {
     systemctl restart host3-a host3-b; rm -r weave.service.d; systemctl daemon-reload'
 }
 
-# start_earlier replaces weave by the previous release, and starts that in each way. It has no units for a lone program.
+# start_earlier replaces weave by release 0.4.0, and starts that in each way. It has no units for a lone program.
 start_earlier() { # host
   if [ "$1" = host3 ]; then
     login host3 'weave stop; rm -r ~/.local/share/systemd $conf; systemctl daemon-reload; install /packages/earlier-program ~/bin/weave'
     anna host3 "bin/weave launch --ipalloc-range $range --runtime=podman --password-file /packages/password host1" # no session, which would end it
     return
   fi
-  shell "$1" "weave stop; apt-get install -y --allow-downgrades -o Dpkg::Options::=--force-confold /packages/$previous.deb"
+  shell "$1" "weave stop; apt-get install -y --allow-downgrades -o Dpkg::Options::=--force-confold /packages/0.4.0.deb"
   if [ "$1" = host2 ]; then
     shell host2 'systemctl start weave'
   else # that release ignores the file, whose password must not cut the host off after the upgrade
@@ -193,7 +193,7 @@ stays_outside_the_unit() {
 
 test_starts() {
   dpkg-deb --fsys-tarfile "$tmp/packages/new/"*_"$arch".deb | tar -xO ./usr/bin/weave >"$tmp/packages/program"
-  cp "$tmp/$previous/weave" "$tmp/packages/earlier-program"
+  cp "$tmp/0.4.0/weave" "$tmp/packages/earlier-program"
   chmod a+rx "$tmp/packages/"{,earlier-}program
   start_hosts starts 3
   require "starts: three hosts boot" each "$hosts" prepare_start
@@ -209,7 +209,7 @@ test_starts() {
   check "starts: Quadlets wait for a daemon that restarts" then_all_back quadlet_waits_for_restart
   check "starts: all containers come back after a reboot under load" reboot_loaded
   check "starts: the edits last" each "$hosts" has_ttl 8
-  require "starts: $previous starts in each way" each "$hosts" start_earlier
+  require "starts: 0.4.0 starts in each way" each "$hosts" start_earlier
   check "starts: an upgrade keeps each way" then_all_back each "$hosts" upgrade_start
   check "starts: also after a reboot" then_all_back reboot_hosts
   check "starts: a user's reset removes the units" login host3 'systemctl stop host3-a host3-b; rm -r ~/.config/containers/systemd

@@ -8,8 +8,8 @@
 #
 # Each step is followed by the same checks, in holds.
 : "${tmp:?}" "${arch:?}" "${version:?}" "${install_new:?}" "${import_images:?}"
-previous=0.4.0
-declare -A commit_of=([0.3.0]=92242b2 [0.4.0]=f51679de)
+previous=0.5.0
+declare -A commit_of=([0.3.0]=92242b2 [0.4.0]=f51679de [0.5.0]=ab4b9350)
 range=10.40.0.0/16 # not the default, so that a lost option shows
 
 # story_files writes the project and the policy. Both servers also listen on port 9000, which the policy denies.
@@ -43,7 +43,11 @@ release_package() { # release
     [ -e "$dir/scripts/${script%:*}.sh" ] || continue
     sed 's|@bindir@|/usr/bin|g' "$dir/scripts/${script%:*}.sh" | install -m 755 /dev/stdin "$dir/tree/DEBIAN/${script#*:}"
   done
-  echo /etc/weave/weave.conf >"$dir/tree/DEBIAN/conffiles"
+  if dpkg --compare-versions "$1" lt 0.5.0; then
+    echo /etc/weave/weave.conf >"$dir/tree/DEBIAN/conffiles"
+  else
+    rm -f "$dir/tree/etc/weave/weave.conf" # its postinst creates it
+  fi
   printf 'Package: weave\nVersion: %s\nArchitecture: %s\nMaintainer: weave <packages@weave.example>\nDescription: weave\n' \
     "$1" "$arch" >"$dir/tree/DEBIAN/control"
   chmod -R u=rwX,go=rX "$dir/tree"
@@ -251,15 +255,39 @@ intrude() {
   await says 'allow shop-office -> shop-db tcp 5432' "$as" host2 '! weave trace shop/office shop/db 5432'
 }
 
+# The visitors give each host at least five containers, which its engine restarts all at once.
+visitors="visitor1 visitor2 visitor3 visitor4"
+
+add_visitors() { # host
+  $as "$1" "for name in $visitors; do
+    case \$name in *1) in=weave ;; *2) in=shop_front ;; *) in='shop_front --network weave' ;; esac
+    $engine run -d --name \$name --label com.docker.compose.service=\$name --restart always --stop-signal KILL --network \$in busybox sleep 100000
+  done"
+  interfaces "$1"
+  cp "$tmp/$1.interfaces" "$tmp/$1.before"
+}
+
+# came_back checks that a host's containers have their networks and addresses, and that each interface of a visitor reaches web.
+came_back() { # host
+  local name network script='' blur=''
+  [ "$engine:$1" != docker:host1 ] || blur='/ shop_front /s/ [^ ]*$//' # Docker's own allocator chooses these anew
+  interfaces "$1" && diff <(sed "$blur" "$tmp/$1.before") <(sed "$blur" "$tmp/$1.interfaces") || return
+  while read -r _ name network _; do
+    script+="$engine exec $name timeout 3 wget -qO /dev/null $(replicas web "$network" | head -n 1);"
+  done < <(grep ' visitor' "$tmp/$1.interfaces")
+  $as "$1" "$script"
+}
+
 reboot_all() {
-  local before
-  before=$(cat "$tmp"/host?.interfaces)
+  local host
+  each "host1 host2 host3" add_visitors
   each "host1 host2 host3" power_off
   each "host1 host2 host3" boot
   each "host1 host2 host3" booted
   holds
-  echo "want: the addresses of before the reboot"
-  diff <(echo "$before") <(cat "$tmp"/host?.interfaces)
+  echo "want: the networks and addresses of before the reboot"
+  for host in host1 host2 host3; do await came_back $host; done
+  each "host1 host2 host3" "$as" "$engine rm -f $visitors"
 }
 
 downgrade() { # host, release, options of launch
@@ -303,7 +331,7 @@ earlier_releases() { # options of launch
   local host
   step "all hosts go back to $previous" each "host1 host2 host3" downgrade $previous
   for host in host3 host1 host2; do step "$host is upgraded from $previous" upgrade $host; done
-  step "all hosts go back to $previous again" each "host1 host2 host3" downgrade $previous
+  step "all hosts go back to 0.4.0" each "host1 host2 host3" downgrade 0.4.0
   older="host1 host2 host3"
   step "all hosts go back to 0.3.0" each "$older" downgrade 0.3.0 "$1" # it reads no saved options
   older="host1 host2"
@@ -395,7 +423,7 @@ story() { # shell or anna
 test_stories() {
   local release name
   scripts/tools.sh jq wg-quick wireguard-go
-  for release in 0.3.0 $previous; do require "the package of $release is built" release_package "$release"; done
+  for release in "${!commit_of[@]}"; do require "the package of $release is built" release_package "$release"; done
   for name in ${STORIES:-shell anna starts}; do
     if [ "$name" = starts ]; then test_starts; else story "$name"; fi
   done
