@@ -85,7 +85,7 @@ func TestDockerProxy(t *testing.T) {
 	t.Run("refused", func(t *testing.T) { proxyRefusals(t, one) })
 	t.Run("stopped", func(t *testing.T) {
 		good(t, one.Weave("stop"))
-		bad(t, one.Proxied("ps"), "Cannot connect")
+		bad(t, one.Proxied("ps"), "connect to the ") // "Cannot", or since Docker 29 "failed to"
 		r := one.Docker("run", "--rm", "-e", "WEAVE_WAIT=1s", "-v", "/var/lib/weave/w:/w:ro", "--entrypoint", "/w/w", lab.ImageName, "true")
 		if r.RC != 1 || !strings.Contains(r.Stderr, "Is weave running on this host?") {
 			t.Error(r)

@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"cmp"
 	"context"
 	"debug/elf"
 	"errors"
@@ -98,6 +99,7 @@ func (h *oldHost) install(program string, targets []*oldHost) error {
 }
 
 func (h *oldHost) startDocker() error {
+	h.DockerEnv = cmp.Or(h.DockerEnv, "DOCKER_MIN_API_VERSION=1.24") // Docker 29 refuses the version that Weave Net speaks
 	return h.StartDocker("--bip", oldDNS+"/16", "--ip6tables=false")
 }
 

@@ -164,12 +164,17 @@ func TestProxyFlags(t *testing.T) {
 	}
 	good(t, m.Docker("-H", "tcp://127.0.0.1:12375", "run", "-d", "--name", "asks", "--net", "none", "-e", "WEAVE_CIDR=10.2.1.9/24", lab.ImageName))
 	good(t, m.Docker("-H", "unix:///run/other/w.sock", "run", "-d", "--name", "silent", "--net", "none", lab.ImageName))
-	const format = "{{.NetworkSettings.IPAddress}}/{{.NetworkSettings.IPPrefixLen}} {{.Config.Hostname}} {{.HostConfig.Dns}}"
+	const format = "{{.NetworkSettings.IPAddress}}/{{.NetworkSettings.IPPrefixLen}} {{.Config.Hostname}} [{{range .HostConfig.Dns}}{{.}}{{end}}]"
 	if got := good(t, m.Proxied("inspect", "-f", format, "asks")); !strings.HasPrefix(got, "10.2.1.9/24 ") || !strings.HasSuffix(got, " []") || strings.Contains(got, "asks") {
 		t.Errorf("inspect: %s", got)
 	}
-	if got := good(t, m.Proxied("inspect", "-f", format, "silent")); !strings.HasPrefix(got, "/0 ") {
+	const inNetworks = "{{range .NetworkSettings.Networks}}{{.IPAddress}}/{{.IPPrefixLen}}{{end}}" // from API 1.52 on, Docker has no other address
+	if got := good(t, m.Proxied("inspect", "-f", inNetworks, "asks")); got != "10.2.1.9/24" {
 		t.Errorf("inspect: %s", got)
+	}
+	const settings = "{{json .NetworkSettings}}"
+	if got := good(t, m.Proxied("inspect", "-f", settings, "silent")); got != good(t, m.Docker("inspect", "-f", settings, "silent")) {
+		t.Errorf("inspect has changed a container without an address: %s", got)
 	}
 	if got := good(t, m.Proxied("exec", "asks", "env")); strings.Contains(got, "WEAVE_EXEC") {
 		t.Errorf("the mark is seen:\n%s", got)
