@@ -119,6 +119,13 @@ func TestDockerJoinNeverFails(t *testing.T) {
 		complete()
 	}
 
+	// The next daemon frees the address of an endpoint that has ended without any daemon seeing it in a container.
+	gate.restart(t, "guest-weave", stop)
+	had := addressIn(t, m, "weave", "guest-weave")
+	good(t, m.Docker("stop", "guest-weave"))
+	launch()
+	good(t, m.Docker("run", "--rm", "--net", "weave", "--ip", had, lab.ImageName, "true"))
+
 	gate.restart(t, "guest-weave", func() {
 		good(t, m.Run("ip", "link", "del", regexp.MustCompile(`vethwecl\w+`).FindString(good(t, m.Run("ip", "link")))))
 	})
@@ -168,8 +175,13 @@ func TestDockerCutOff(t *testing.T) {
 	good(t, m.Weave("stop"))
 	good(t, m.Docker("restart", "forgotten", "left"))
 	good(t, m.Weave("launch"))
+	prints(t, "forgotten", m.Weave, interfaceProblems...)
+	traces(t, m.Weave, "deleted forgotten", "not-attached", "--alias db front forgotten'")
 	repairs(t, h, "^the container forgotten runs without its network front.*$")
 	findsByName(t, m, "deleted", "db")
+
+	bad(t, m.Docker("network", "connect", "--ip", addressIn(t, m, "weave", "down"), "weave", "forgotten"), "in use")
+	repairs(t, h, "^the container forgotten runs without its network weave, which Docker could not connect.*$")
 
 	good(t, m.Docker(words("exec down ip link set ethwe0 down")...))
 	good(t, m.Docker(words("exec deleted ip link del ethwe0")...))

@@ -29,8 +29,9 @@ type RunningContainers struct {
 // RunningContainer is a container that need not be attached.
 type RunningContainer struct {
 	Name, Engine string
-	OnHost       bool   // it uses the host's network namespace
-	Owner        string // the Interface.ID under which its namespace is attached, or ""
+	OnHost       bool     // it uses the host's network namespace
+	Owner        string   // the Interface.ID under which its namespace is attached, or ""
+	Problems     []string `json:",omitempty"` // about the networks that it has lost, with their repairs
 }
 
 // TraceEnd is one end of a trace. Fields that are not known are empty.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/netip"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/trace"
 )
 
@@ -12,7 +14,7 @@ func (n *node) openTrace(_ context.Context, p *part) error {
 	host := trace.Host{
 		Calls: n.calls, Survey: n.survey.Survey, TestPolicy: n.judge.TestPolicy, Ports: n.ports, Lookup: n.names.Lookup, Bridged: n.bridge != nil,
 		StandIn:   func(a netip.Addr, take func([]byte) bool) (trace.StandIn, error) { return n.tunnels.StandIn(a, take) },
-		KnownEnds: n.knownEnds, Directory: n.known.Directory, FindRunning: n.containers.FindRunning, Log: n.log.With("part", "trace"),
+		KnownEnds: n.knownEnds, Directory: n.known.Directory, FindRunning: n.findRunning, Log: n.log.With("part", "trace"),
 	}
 	if n.ipam != nil {
 		host.Ranges = n.ipam.Report
@@ -22,4 +24,15 @@ func (n *node) openTrace(_ context.Context, p *part) error {
 	}
 	p.operations = trace.New(host).Operations()
 	return nil
+}
+
+// findRunning is containers.Containers.FindRunning with the networks that Docker's containers have lost.
+func (n *node) findRunning(ctx context.Context, text string) api.RunningContainers {
+	found := n.containers.FindRunning(ctx, text)
+	for i, c := range found.Containers {
+		if c.Engine == config.EngineDocker {
+			found.Containers[i].Problems = n.docker.Lacks()[c.Name]
+		}
+	}
+	return found
 }

@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,18 +22,29 @@ const (
 
 // cutOff tracks the running containers that could not be attached, or whose interface does not work.
 type cutOff struct {
-	unattached sync.Map // an *unattached by container ID
-	problems   atomic.Pointer[[]string]
+	unattached sync.Map // a *fault by the ID of a container whose last attach has failed
+	faults     atomic.Pointer[[]fault]
 
 	// CleanUp owns the following.
 	next     time.Time               // when all interfaces are checked again
 	suspects map[runtime.Target]bool // the interfaces that were broken in the last round
 }
 
-// unattached is a container whose last attach has failed.
-type unattached struct {
+// A fault is the problem of a container. It ends with the container's namespace at the latest.
+type fault struct {
 	namespace runtime.Target
-	problem   string
+	text      string
+}
+
+// cutOffProblems describes the containers without a working interface.
+func (cs *Containers) cutOffProblems() (texts []string) {
+	for _, f := range *cmp.Or(cs.cutOff.faults.Load(), new([]fault)) {
+		if cs.Ports.OwnerIn(f.namespace) != "" || cs.stillRunning(f.namespace) {
+			texts = append(texts, f.text)
+		}
+	}
+	slices.Sort(texts)
+	return texts
 }
 
 // noteJoin records the result of attaching a running container.
@@ -43,7 +55,7 @@ func (cs *Containers) noteJoin(ctx context.Context, c runtime.Container, result 
 	}
 	if t, err := cs.ResolvePID(c.PID); err == nil {
 		text := fmt.Sprintf("the container %s runs without the default network: %v; correct that, and run %s", c.Name, result, cs.restartCommand(c.Engine, c.Name))
-		cs.cutOff.unattached.Store(c.ID, &unattached{t, text})
+		cs.cutOff.unattached.Store(c.ID, &fault{t, text})
 	}
 }
 
@@ -51,20 +63,19 @@ func (cs *Containers) noteJoin(ctx context.Context, c runtime.Container, result 
 func (cs *Containers) findCutOff() {
 	problems := cs.brokenInterfaces()
 	for id, value := range cs.cutOff.unattached.Range {
-		u := value.(*unattached)
+		u := value.(*fault)
 		if _, attached := cs.defaultPort(cs.Ports.OwnerIn(u.namespace)); attached || !cs.stillRunning(u.namespace) {
 			cs.cutOff.unattached.CompareAndDelete(id, value)
 			continue
 		}
-		problems = append(problems, u.problem)
+		problems = append(problems, *u)
 	}
-	slices.Sort(problems)
-	cs.cutOff.problems.Store(&problems)
+	cs.cutOff.faults.Store(&problems)
 }
 
 // brokenInterfaces describes the interfaces that are broken in two rounds. One round may meet a container that is stopping. Plain
 // namespaces and pods are left out, because their users and further plugins rearrange interfaces.
-func (cs *Containers) brokenInterfaces() (problems []string) {
+func (cs *Containers) brokenInterfaces() (problems []fault) {
 	began := time.Now()
 	all := began.After(cs.cutOff.next)
 	was := cs.cutOff.suspects
@@ -79,7 +90,7 @@ func (cs *Containers) brokenInterfaces() (problems []string) {
 		}
 		cs.cutOff.suspects[p.Target] = true
 		if was[p.Target] {
-			problems = append(problems, cs.describeBroken(p, r))
+			problems = append(problems, fault{p.Target, cs.describeBroken(p, r)})
 		}
 	}
 	if all {

@@ -19,9 +19,7 @@ func (cs *Containers) Operations() []api.Handler {
 // Describe adds the engines, their problems and those of their containers to the host's description. An engine that was not requested by
 // name counts only while it has containers in the network.
 func (es *Engines) Describe(_ context.Context, d *api.Description) {
-	if texts := es.cs.cutOff.problems.Load(); texts != nil {
-		d.AddProblems(api.ProblemInterface, *texts...)
-	}
+	d.AddProblems(api.ProblemInterface, es.cs.cutOffProblems()...)
 	if d.Runtime = es.cs.Report(); d.Runtime == nil {
 		return
 	}

@@ -26,9 +26,10 @@ const (
 // An audit finds the running containers that lack a weave network, because Docker has forgotten it or has got no interface for it.
 type audit struct {
 	due      chan struct{}
-	stale    atomic.Bool // Docker's networks may have changed, or containers may have been removed
-	running  sync.Map    // a *runtime.Container by its ID
-	problems atomic.Pointer[[]string]
+	stale    atomic.Bool                         // Docker's networks may have changed, or containers may have been removed
+	running  sync.Map                            // a *runtime.Container by its ID
+	refused  atomic.Bool                         // the driver has failed a call. No event tells that Docker keeps a network that it could not connect
+	problems atomic.Pointer[map[string][]string] // by container name
 
 	// Audit owns the following.
 	networks []runtime.EngineNetwork
@@ -43,6 +44,14 @@ func (a *audit) note(c runtime.Container) {
 		a.running.Delete(c.ID)
 	}
 	queue.Wake(a.due)
+}
+
+// Lacks describes the networks that running containers lack, with their repairs, by container name. The caller must not change the map.
+func (d *Part) Lacks() map[string][]string {
+	if all := d.audit.problems.Load(); all != nil {
+		return *all
+	}
+	return nil
 }
 
 // Audit keeps the problems of containers without their networks up to date, until ctx ends.
@@ -99,18 +108,19 @@ func (d *Part) refreshAudit(ctx context.Context) error {
 
 // auditAll returns the problems of all running containers. It inspects each suspect again, which waits for a stop or a disconnection
 // that is under way.
-func (d *Part) auditAll(ctx context.Context) (problems []string) {
+func (d *Part) auditAll(ctx context.Context) map[string][]string {
+	problems := map[string][]string{}
+	refused := d.audit.refused.Swap(false)
 	networks := slices.DeleteFunc(slices.Clone(d.audit.networks), func(n runtime.EngineNetwork) bool { return !d.drives(n) })
 	for id, noted := range d.audit.running.Range {
-		if len(d.auditOne(*noted.(*runtime.Container), networks)) == 0 {
+		if len(d.auditOne(*noted.(*runtime.Container), networks)) == 0 && !refused {
 			continue
 		}
 		c, err := d.client.Inspect(ctx, id.(string))
 		if err == nil && c.Running && d.audit.running.CompareAndSwap(id, noted, &c) { // otherwise an event causes another audit
-			problems = append(problems, d.auditOne(c, networks)...)
+			problems[c.Name] = d.auditOne(c, networks)
 		}
 	}
-	slices.Sort(problems)
 	return problems
 }
 
@@ -129,10 +139,12 @@ func (d *Part) auditOne(c runtime.Container, networks []runtime.EngineNetwork) (
 	maps.Copy(now, was)
 	now.update(c, networks, d.Containers.Had(c.ID), d.major.Load() >= 29)
 	for _, n := range networks {
-		if text := now.lost(c, n.Name); text != "" {
-			problems = append(problems, text)
-		}
-		if e, in := endpointIn(c, n.Name); in && !d.handedOver(e.ID) {
+		switch e, listed := endpointIn(c, n.Name); {
+		case !listed && now.lost(n.Name):
+			problems = append(problems, notConnected(c.Name, n.Name, now[n.Name].Aliases, "Docker no longer lists for it"))
+		case listed && e.ID == "":
+			problems = append(problems, notConnected(c.Name, n.Name, e.Aliases, "Docker could not connect and will need for its next start"))
+		case listed && !d.handedOver(e.ID):
 			problems = append(problems, fmt.Sprintf("the container %s has no interface in its network %s; run 'docker restart %[1]s'", c.Name, n.Name))
 		}
 	}

@@ -30,10 +30,11 @@ func (all memberships) update(c runtime.Container, networks []runtime.EngineNetw
 	run := c.Started.UnixNano()
 	var others []runtime.EngineNetwork
 	for _, n := range networks {
-		if e, in := endpointIn(c, n.Name); in {
-			all[n.Name] = membership{Run: run, Aliases: e.Aliases, Subnets: prefixesOf(n)}
-		} else {
+		switch e, listed := endpointIn(c, n.Name); {
+		case !listed:
 			others = append(others, n)
+		case e.ID != "": // otherwise its `network connect` has failed
+			all[n.Name] = membership{Run: run, Aliases: e.Aliases, Subnets: prefixesOf(n)}
 		}
 	}
 	for _, n := range others {
@@ -66,18 +67,20 @@ func (all memberships) infer(c runtime.Container, n runtime.EngineNetwork, had [
 	return m, slices.ContainsFunc(unexplained, func(s netip.Prefix) bool { return runtime.InSubnet(had, s).IsValid() })
 }
 
-// lost describes a network that Docker has forgotten, with the commands that restore it. It returns "" for any other network.
-func (all memberships) lost(c runtime.Container, network string) string {
+// lost reports whether a network that Docker does not list for the container was forgotten.
+func (all memberships) lost(network string) bool {
 	m, known := all[network]
-	if _, in := endpointIn(c, network); in || !known || m.Left {
-		return ""
-	}
+	return known && !m.Left
+}
+
+// notConnected describes a running container that must be connected to a network again.
+func notConnected(container, network string, aliases []string, why string) string {
 	connect := "docker network connect"
-	for _, alias := range m.Aliases {
+	for _, alias := range aliases {
 		connect += " --alias " + shellWord(alias)
 	}
-	return fmt.Sprintf("the container %s runs without its network %s, which Docker no longer lists for it; run '%s %s %[1]s'. "+
-		"If it was meant to leave, disconnect it again afterwards", c.Name, network, connect, shellWord(network))
+	return fmt.Sprintf("the container %s runs without its network %s, which %s; run '%s %s %[1]s' with any further --alias or --ip that it needs, "+
+		"or recreate it. If it is not meant to be there, connect and then disconnect it", container, network, why, connect, shellWord(network))
 }
 
 func prefixesOf(n runtime.EngineNetwork) (list []netip.Prefix) {

@@ -44,7 +44,7 @@ func TestMemberships(t *testing.T) {
 				for look := range strings.SplitSeq(run, ",") {
 					web := runtime.Container{Name: "web", NetworkMode: c.mode, Started: time.Unix(int64(number+1), 0)}
 					for name := range strings.FieldsSeq(look) {
-						web.Endpoints = append(web.Endpoints, runtime.Endpoint{Network: name})
+						web.Endpoints = append(web.Endpoints, runtime.Endpoint{ID: name, Network: name})
 					}
 					var all memberships
 					if err := json.Unmarshal(saved, &all); err != nil {
@@ -54,7 +54,7 @@ func TestMemberships(t *testing.T) {
 					saved, _ = json.Marshal(all)
 					lost = nil
 					for _, n := range networks {
-						if all.lost(web, n.Name) != "" {
+						if _, listed := endpointIn(web, n.Name); !listed && all.lost(n.Name) {
 							lost = append(lost, n.Name)
 						}
 					}
@@ -75,7 +75,7 @@ func TestRepairCommand(t *testing.T) {
 	all := memberships{}
 	all.update(c, []runtime.EngineNetwork{{Name: "shop_default"}}, nil, true)
 	const want = "docker network connect --alias 'db; reboot' shop_default shop-db-1"
-	if got := all.lost(c, "shop_default"); !strings.Contains(got, want) {
+	if got := notConnected(c.Name, "shop_default", all["shop_default"].Aliases, "is lost"); !strings.Contains(got, want) {
 		t.Errorf("got %q, want the command %q", got, want)
 	}
 }

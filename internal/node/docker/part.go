@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -109,8 +110,9 @@ func (d *Part) connected() (ok bool) {
 // Describe adds the containers that Docker could not restart, or that run without their networks, to the host's problems.
 func (d *Part) Describe(_ context.Context, to *api.Description) {
 	to.AddProblems(api.ProblemStart, d.stranded.problems()...)
-	if texts := d.audit.problems.Load(); texts != nil {
-		to.AddProblems(api.ProblemInterface, *texts...)
+	lacks := d.Lacks()
+	for _, name := range slices.Sorted(maps.Keys(lacks)) {
+		to.AddProblems(api.ProblemInterface, lacks[name]...)
 	}
 }
 

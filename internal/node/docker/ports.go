@@ -133,6 +133,23 @@ func (w wiring) DeleteEndpoint(_ context.Context, _, id string) error {
 	return w.Containers.ReleasePort(w.ctx, id)
 }
 
+// releaseAbandoned releases those of an earlier daemon's endpoints that are in no container, and that dockerd has deleted meanwhile. They
+// would expire by themselves, but their containers need the addresses for the next start.
+func (d *Part) releaseAbandoned(ctx context.Context, inherited []ports.Port) {
+	for _, p := range inherited {
+		e := p.Endpoint
+		if e.Driver != ports.Docker || d.handedOver(e.ID) {
+			continue
+		}
+		if _, err := d.client.Preview(ctx, e.Network, e.ID); !errors.Is(err, runtime.ErrNoContainer) {
+			continue
+		}
+		if err := errors.Join(d.Containers.ReleasePort(ctx, e.ID), d.Subnets.Free(ctx, e.Addresses...)); err != nil {
+			d.Log.Info("cannot release the endpoint of a start that has failed; it will expire", "endpoint", e.ID, "err", err)
+		}
+	}
+}
+
 // awaitSandbox configures a leased interface as soon as dockerd has moved it, and returns its namespace. It polls, because the container is
 // reported only after its program has started.
 func (d *Part) awaitSandbox(ctx context.Context, p ports.Port, to ports.Placement) (t runtime.Target, ok bool) {

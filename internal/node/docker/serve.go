@@ -42,6 +42,7 @@ func (d *Part) StartNetworks(ctx context.Context, g *errgroup.Group) {
 	})
 	d.nets.Store(nets)
 	d.Containers.ReportUse()
+	inherited := d.Ports.Endpoints() // before the driver adds any
 	expected := d.dockerExpected()
 	if expected {
 		d.serveNetworks(ctx, g, nets, log)
@@ -59,6 +60,7 @@ func (d *Part) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		if err := d.writeDockerNote(); err != nil {
 			log.Warn("cannot record that Docker uses weave; 'weave reset' may not find Docker's networks", "err", err)
 		}
+		d.releaseAbandoned(ctx, inherited)
 		g.Go(func() error { d.stranded.watch(ctx, d.client, d.connects); return nil })
 		return nets.Follow(ctx)
 	})
@@ -106,7 +108,10 @@ func (d *Part) serveNetworks(ctx context.Context, g *errgroup.Group, nets *Nets,
 	})
 	g.Go(func() error {
 		server := plugin.New(nets, log)
-		server.Refused = d.stranded.suspect
+		server.Refused = func() {
+			d.stranded.suspect()
+			d.audit.refused.Store(true)
+		}
 		err := server.Run(serving, sockets...)
 		if d.Cfg.LeavesNetworks != nil && nets.HasNetworks() {
 			d.Cfg.LeavesNetworks()

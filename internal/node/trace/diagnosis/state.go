@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"weave.example/weave/internal/api"
 )
@@ -33,6 +34,8 @@ func (t *tracing) state(e End) {
 func attachRemedy(e, other End) string {
 	c := e.Unattached
 	switch {
+	case len(c.Problems) > 0:
+		return fmt.Sprintf("on %s, %s", e.Host, strings.Join(c.Problems, "; "))
 	case c.OnHost:
 		return fmt.Sprintf("it uses the network of its host: create it without '--network host', or run 'weave expose' on %s and use that address", e.Host)
 	case other.Network != "" && other.Network != api.DefaultNetwork:
