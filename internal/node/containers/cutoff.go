@@ -14,11 +14,8 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// After checking all interfaces, findCutOff pauses for checkPause times as long as that took, up to maxCheckPause.
-const (
-	checkPause    = 200
-	maxCheckPause = time.Minute
-)
+// checkPause is the least time between two checks of all interfaces, for each attached container. A check enters their namespaces.
+const checkPause = 50 * time.Millisecond
 
 // cutOff tracks the running containers that could not be attached, or whose interface does not work.
 type cutOff struct {
@@ -76,8 +73,10 @@ func (cs *Containers) findCutOff() {
 // brokenInterfaces describes the interfaces that are broken in two rounds. One round may meet a container that is stopping. Plain
 // namespaces and pods are left out, because their users and further plugins rearrange interfaces.
 func (cs *Containers) brokenInterfaces() (problems []fault) {
-	began := time.Now()
-	all := began.After(cs.cutOff.next)
+	all := time.Now().After(cs.cutOff.next)
+	if all {
+		cs.cutOff.next = time.Now().Add(time.Duration(cs.Ports.Count()) * checkPause)
+	}
 	was := cs.cutOff.suspects
 	cs.cutOff.suspects = map[runtime.Target]bool{}
 	for _, p := range cs.Ports.All() {
@@ -92,9 +91,6 @@ func (cs *Containers) brokenInterfaces() (problems []fault) {
 		if was[p.Target] {
 			problems = append(problems, fault{p.Target, cs.describeBroken(p, r)})
 		}
-	}
-	if all {
-		cs.cutOff.next = began.Add(min(checkPause*time.Since(began), maxCheckPause))
 	}
 	return problems
 }

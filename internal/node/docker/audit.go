@@ -28,7 +28,7 @@ type audit struct {
 	due      chan struct{}
 	stale    atomic.Bool                         // Docker's networks may have changed, or containers may have been removed
 	running  sync.Map                            // a *runtime.Container by its ID
-	refused  atomic.Bool                         // the driver has failed a call. No event tells that Docker keeps a network that it could not connect
+	refused  atomic.Bool                         // the driver has failed a call; Docker sends no event for a failed connect
 	problems atomic.Pointer[map[string][]string] // by container name
 
 	// Audit owns the following.
