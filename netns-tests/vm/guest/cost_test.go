@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -28,6 +29,12 @@ func TestCost(t *testing.T) {
 					best = min(best, d)
 				}
 			}
+			eventually(t, func() error {
+				if now := p.wire.now(); now.clear+now.esp == 0 {
+					return errors.New("the capture has counted none of the pings")
+				}
+				return nil
+			})
 			if now := p.wire.now(); sealed != (now.clear == 0) {
 				t.Fatalf("%s: %+v", what, now)
 			}

@@ -100,7 +100,7 @@ func unwrap(frame []byte) (proto byte, payload []byte) {
 	return 0, nil
 }
 
-// now returns the counts up to this moment. The capture lags, so it first waits for a frame that it sends.
+// now returns the counts up to this moment. The capture may lag behind the wire.
 func (w *wire) now() crossed {
 	w.mu.Lock()
 	defer w.mu.Unlock()
