@@ -32,7 +32,6 @@ import (
 type Containers interface {
 	Engine(name string) *containers.Engine
 	AddQuirks(engine string, q containers.Quirks)
-	ResolvePID(pid int) (runtime.Target, error)
 	Recorded(id string) containers.Attachment
 	RecordedBy(engine string) []string
 	NameOf(id string) string
