@@ -259,8 +259,10 @@ intrude() {
 visitors="visitor1 visitor2 visitor3 visitor4"
 
 add_visitors() { # host
+  local other=shop_front
+  [ "$engine:$1" != docker:host1 ] || other=shop_back # Docker's own allocator would shuffle the addresses in shop_front
   $as "$1" "for name in $visitors; do
-    case \$name in *1) in=weave ;; *2) in=shop_front ;; *) in='shop_front --network weave' ;; esac
+    case \$name in *1) in=weave ;; *2) in=$other ;; *) in='$other --network weave' ;; esac
     $engine run -d --name \$name --label com.docker.compose.service=\$name --restart always --stop-signal KILL --network \$in busybox sleep 100000
   done"
   interfaces "$1"
@@ -269,9 +271,8 @@ add_visitors() { # host
 
 # came_back checks that a host's containers have their networks and addresses, and that each interface of a visitor reaches web.
 came_back() { # host
-  local name network script='' blur=''
-  [ "$engine:$1" != docker:host1 ] || blur='/ shop_front /s/ [^ ]*$//' # Docker's own allocator chooses these anew
-  interfaces "$1" && diff <(sed "$blur" "$tmp/$1.before") <(sed "$blur" "$tmp/$1.interfaces") || return
+  local name network script=''
+  interfaces "$1" && diff "$tmp/$1.before" "$tmp/$1.interfaces" || return
   while read -r _ name network _; do
     script+="$engine exec $name timeout 3 wget -qO /dev/null $(replicas web "$network" | head -n 1);"
   done < <(grep ' visitor' "$tmp/$1.interfaces")
