@@ -1,6 +1,6 @@
 module weave.example/weave/bench/nebula
 
-go 1.26.3
+go 1.26.8
 
 tool (
 	github.com/slackhq/nebula/cmd/nebula
