@@ -8,6 +8,9 @@
 // The assembly covers what data messages need: 256-bit keys, 96-bit nonces, 128-bit tags and no additional data. Other calls go to the
 // standard library, which is also the oracle of the tests. The running time depends only on lengths, not on keys or data.
 //
+// On a processor without VAES, the tests build themselves again, with one 128-bit instruction for each lane in place of VAES and
+// VPCLMULQDQ. The names of such subtests end in "emulated". The 512-bit code still needs AVX-512; without it, the tests print a note.
+//
 // An AEAD is safe for concurrent use. Only New and the calls that go to the standard library allocate.
 //
 // Package session manages nonces, keys and cipher suites.

@@ -56,8 +56,8 @@ func Vectors() bool { return hasWide || hasNarrow }
 // Package cpu checks that both the processor and the operating system support the wide registers. It reports VAES and VPCLMULQDQ only
 // together with AVX-512, so hasNarrow reads CPUID itself.
 var (
-	hasWide = cpu.X86.HasAES && cpu.X86.HasAVX2 && cpu.X86.HasBMI2 && cpu.X86.HasAVX512F && cpu.X86.HasAVX512BW &&
-		cpu.X86.HasAVX512DQ && cpu.X86.HasAVX512VL && cpu.X86.HasAVX512VAES && cpu.X86.HasAVX512VPCLMULQDQ
+	hasAVX512 = cpu.X86.HasBMI2 && cpu.X86.HasAVX512F && cpu.X86.HasAVX512BW && cpu.X86.HasAVX512DQ && cpu.X86.HasAVX512VL
+	hasWide   = cpu.X86.HasAES && cpu.X86.HasAVX2 && hasAVX512 && cpu.X86.HasAVX512VAES && cpu.X86.HasAVX512VPCLMULQDQ
 	hasNarrow = cpu.X86.HasAES && cpu.X86.HasAVX2 && features()&vaesVPCLMULQDQ == vaesVPCLMULQDQ
 )
 

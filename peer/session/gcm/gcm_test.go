@@ -4,16 +4,43 @@ import (
 	"bytes"
 	"crypto/cipher"
 	"fmt"
+	"maps"
 	mathrand "math/rand/v2"
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"weave.example/weave/internal/skip"
 )
 
-// each runs test with every implementation that this processor can run, and the
-// standard library's as their oracle.
+// A way is the constructor of an implementation.
+type way = func(*[32]byte) cipher.AEAD
+
+// ways returns assemblyWays and the standard library's implementation.
+func ways() map[string]way {
+	all := map[string]way{"standard": byStandard}
+	maps.Copy(all, assemblyWays())
+	return all
+}
+
+// needsAssembly ends a test if no assembly can run. The summary counts it as neither passed nor failed.
+func needsAssembly(t testing.TB) {
+	t.Helper()
+	if len(assemblyWays()) == 0 {
+		skip.Note("no assembly is tested: it needs amd64 with AES-NI, PCLMULQDQ and AVX2")
+		t.Skip(skip.Elsewhere, "units, on amd64 with AES-NI, PCLMULQDQ and AVX2")
+	}
+}
+
+// each runs test with every implementation in assembly, and the standard library's as the oracle.
 func each(t *testing.T, test func(t *testing.T, both maker)) {
-	for name, way := range ways() {
+	needsAssembly(t)
+	eachOf(t, assemblyWays(), test)
+}
+
+// eachOf is like each for the given implementations. They may include the standard library's only if test ignores the oracle.
+func eachOf(t *testing.T, ways map[string]way, test func(t *testing.T, both maker)) {
+	for name, way := range ways {
 		t.Run(name, func(t *testing.T) {
 			test(t, func(key [32]byte) (ours, oracle cipher.AEAD) {
 				oracle, err := NewStandard(&key)
@@ -90,7 +117,7 @@ func equalsOracle(t *testing.T, ours, oracle cipher.AEAD, rng *mathrand.Rand, n 
 }
 
 func TestRefusesForgeries(t *testing.T) {
-	each(t, func(t *testing.T, both maker) {
+	eachOf(t, ways(), func(t *testing.T, both maker) {
 		rapid.Check(t, func(t *rapid.T) { refusesForgery(t, both) })
 	})
 }
@@ -160,12 +187,14 @@ func TestEqualsForAnyInput(t *testing.T) {
 			ours, oracle := both([32]byte(bytesOf("key", 32, 32)))
 			nonce, extra := bytesOf("nonce", 12, 12), bytesOf("additional", 0, 80)
 			plain := bytesOf("plain", 0, 700)
-			sealed := ours.Seal(nil, nonce, plain, extra)
-			if !bytes.Equal(sealed, oracle.Seal(nil, nonce, plain, extra)) {
-				t.Fatal("sealed differently")
-			}
-			if got, err := ours.Open(nil, nonce, sealed, extra); err != nil || !bytes.Equal(got, plain) {
-				t.Fatalf("opened %x, %v", got, err)
+			for _, additional := range [][]byte{nil, extra} { // only a call without additional data reaches the assembly
+				sealed := ours.Seal(nil, nonce, plain, additional)
+				if !bytes.Equal(sealed, oracle.Seal(nil, nonce, plain, additional)) {
+					t.Fatal("sealed differently")
+				}
+				if got, err := ours.Open(nil, nonce, sealed, additional); err != nil || !bytes.Equal(got, plain) {
+					t.Fatalf("opened %x, %v", got, err)
+				}
 			}
 		})
 	})
@@ -190,7 +219,7 @@ func TestAdditionalData(t *testing.T) {
 }
 
 func TestOverlap(t *testing.T) {
-	each(t, func(t *testing.T, both maker) {
+	eachOf(t, ways(), func(t *testing.T, both maker) {
 		ours, _ := both([32]byte{1})
 		buf := make([]byte, 300)
 		defer func() {
@@ -203,7 +232,7 @@ func TestOverlap(t *testing.T) {
 }
 
 func TestNoAllocation(t *testing.T) {
-	each(t, func(t *testing.T, both maker) {
+	eachOf(t, ways(), func(t *testing.T, both maker) {
 		ours, _ := both([32]byte{1})
 		buf, nonce := make([]byte, 1400, 1416), make([]byte, 12)
 		if n := testing.AllocsPerRun(100, func() {
@@ -218,6 +247,7 @@ func TestNoAllocation(t *testing.T) {
 }
 
 func FuzzSeal(f *testing.F) {
+	needsAssembly(f)
 	f.Add([]byte("key"), []byte("nonce"), []byte("plain"))
 	f.Add([]byte("key"), []byte("nonce"), make([]byte, 1100))
 	f.Fuzz(func(t *testing.T, key, nonce, plain []byte) {
@@ -230,7 +260,7 @@ func FuzzSeal(f *testing.F) {
 			t.Fatal(err)
 		}
 		want := oracle.Seal(nil, n[:], plain, nil)
-		for name, way := range ways() {
+		for name, way := range assemblyWays() {
 			ours := way(&k)
 			sealed := ours.Seal(nil, n[:], plain, nil)
 			if !bytes.Equal(sealed, want) {

@@ -36,7 +36,7 @@ var specCases = []struct{ name, key, nonce, plain, additional, sealed string }{
 }
 
 func TestSpecification(t *testing.T) {
-	each(t, func(t *testing.T, both maker) {
+	eachOf(t, ways(), func(t *testing.T, both maker) {
 		for _, c := range specCases {
 			read := func(text string) []byte {
 				b, err := hex.DecodeString(text)

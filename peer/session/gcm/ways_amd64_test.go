@@ -2,14 +2,18 @@ package gcm
 
 import "crypto/cipher"
 
-// ways are the implementations that this processor can run, by name.
-func ways() map[string]func(*[32]byte) cipher.AEAD {
-	w := map[string]func(*[32]byte) cipher.AEAD{"standard": byStandard}
+// assemblyWays returns the implementations in assembly that this processor can run or emulate, by name.
+func assemblyWays() map[string]way {
+	suffix := ""
+	if emulated {
+		suffix = " emulated"
+	}
+	w := map[string]way{}
 	if hasWide {
-		w["512 bits"] = func(key *[32]byte) cipher.AEAD { return newVectors(key, false) }
+		w["512 bits"+suffix] = func(key *[32]byte) cipher.AEAD { return newVectors(key, false) }
 	}
 	if hasNarrow {
-		w["256 bits"] = func(key *[32]byte) cipher.AEAD { return newVectors(key, true) }
+		w["256 bits"+suffix] = func(key *[32]byte) cipher.AEAD { return newVectors(key, true) }
 	}
 	return w
 }

@@ -2,9 +2,5 @@
 
 package gcm
 
-import "crypto/cipher"
-
-// ways are the implementations that this processor can run, by name.
-func ways() map[string]func(*[32]byte) cipher.AEAD {
-	return map[string]func(*[32]byte) cipher.AEAD{"standard": byStandard}
-}
+// assemblyWays returns no implementation, because the assembly exists only for amd64.
+func assemblyWays() map[string]way { return nil }
