@@ -8,10 +8,13 @@
 // The assembly covers what data messages need: 256-bit keys, 96-bit nonces, 128-bit tags and no additional data. Other calls go to the
 // standard library, which is also the oracle of the tests. The running time depends only on lengths, not on keys or data.
 //
+// Before its first use, the assembly must seal and open known messages and refuse forged tags. If it fails, New falls back to the
+// standard library, and Check returns the reason. A program that only imports the package does not pay for this check.
+//
 // On a processor without VAES, the tests build themselves again, with one 128-bit instruction for each lane in place of VAES and
 // VPCLMULQDQ. The names of such subtests end in "emulated". The 512-bit code still needs AVX-512; without it, the tests print a note.
 //
-// An AEAD is safe for concurrent use. Only New and the calls that go to the standard library allocate.
+// An AEAD is safe for concurrent use. Only New, the check and the calls that go to the standard library allocate.
 //
 // Package session manages nonces, keys and cipher suites.
 package gcm

@@ -50,8 +50,8 @@ func New(key *[32]byte) (cipher.AEAD, error) {
 	return NewStandard(key)
 }
 
-// Vectors reports whether New uses this package's assembly.
-func Vectors() bool { return hasWide || hasNarrow }
+// Vectors reports whether New uses this package's assembly. The processor must support it, and Check must succeed.
+func Vectors() bool { return (hasWide || hasNarrow) && Check() == nil }
 
 // Package cpu checks that both the processor and the operating system support the wide registers. It reports VAES and VPCLMULQDQ only
 // together with AVX-512, so hasNarrow reads CPUID itself.
