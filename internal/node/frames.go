@@ -20,9 +20,18 @@ import (
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/link"
 	"weave.example/weave/peer/session"
+	"weave.example/weave/peer/session/gcm"
 	"weave.example/weave/stack"
 	"weave.example/weave/tun"
 )
+
+// checkCipher warns if the assembly for AES-GCM gives wrong answers. Package gcm falls back by itself.
+func (n *node) checkCipher(context.Context, *part) error {
+	if err := gcm.Check(); err != nil {
+		n.log.Warn("the vectorised AES-GCM failed its self-test; sessions use Go's slower implementation", "err", err)
+	}
+	return nil
+}
 
 // openData creates the switch, the UDP sockets and the session loop.
 func (n *node) openData(_ context.Context, p *part) error {

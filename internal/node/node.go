@@ -116,6 +116,7 @@ func (n *node) stateParts() []entry {
 func (n *node) networkParts() []entry {
 	root, cluster := !n.cfg.Rootless, n.cfg.Pods.Node != ""
 	return []entry{
+		{"check the cipher", n.cfg.UsesAES() && n.cfg.Cipher != config.CipherStdAES, n.checkCipher},
 		{"open the data plane", always, n.openData},
 		{"set up the host's interfaces", root, n.openHost},
 		{"set up the host's interfaces", !root, n.openUserHost},
