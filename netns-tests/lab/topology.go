@@ -121,3 +121,14 @@ func (n *NS) addRoute(dev, cidr, via string) error {
 		return h.RouteAdd(&r)
 	})
 }
+
+// Isolate silently drops all frames among the given hosts, which still reach the others. Unlike Partition, it does not need nft.
+func (l *Lab) Isolate(hosts ...*Host) error {
+	for _, h := range hosts {
+		err := l.Under.WithLink(h.port(), func(nl *netlink.Handle, port netlink.Link) error { return nl.LinkSetIsolated(port, true) })
+		if err != nil {
+			return fmt.Errorf("isolate host%d: %w", h.Index, err)
+		}
+	}
+	return nil
+}
