@@ -124,6 +124,9 @@ var openTUN = sync.OnceValue(func() error {
 	if err == nil && info.Mode().Perm() == 0o666 {
 		return nil
 	}
+	if Ordinary() && unix.Access(device, unix.R_OK|unix.W_OK) == nil { // by a group, for example; all users share this one's rights
+		return nil
+	}
 	if err := unix.Mount("tmpfs", "/dev/net", "tmpfs", 0, "mode=755"); err != nil {
 		return fmt.Errorf("mount over /dev/net: %w", err)
 	}
