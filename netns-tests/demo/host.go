@@ -3,97 +3,87 @@ package main
 import (
 	"context"
 	"fmt"
-	"net"
-	"strconv"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
 	"strings"
+	"syscall"
 
 	"weave.example/weave/netns-tests/lab"
 )
 
-// host is a lab host. It runs weave as root, or as an ordinary user if the demo is unprivileged.
+// A host runs commands as root, or as an ordinary user if the demo is unprivileged.
 type host struct {
 	*lab.Host
-	user *lab.User
+	user *lab.User // nil for root
+	env  []string
 }
 
-func hosts(l *lab.Lab) ([]host, error) {
-	var all []host
-	for _, h := range l.Hosts {
-		at := host{Host: h}
-		if lab.Ordinary() {
-			var err error
-			if at.user, err = h.NewUser(); err != nil {
-				return nil, err
-			}
-		}
-		all = append(all, at)
+func newHost(h *lab.Host, env []string) (*host, error) {
+	if !lab.Ordinary() {
+		dirs := []string{"WEAVE_STATE_DIR=" + h.StateDir, "WEAVE_RUN_DIR=" + h.RunDir}
+		return &host{Host: h, env: slices.Concat(env, dirs)}, nil
 	}
-	return all, nil
-}
-
-// weave runs the weave command.
-func (h host) weave(args ...string) lab.Result {
-	switch {
-	case h.user == nil:
-		return h.Weave(args...)
-	case args[0] == "launch":
-		return h.user.Launch(args[1:]...)
-	}
-	return h.user.Weave(args...)
-}
-
-// address returns the address at which other hosts reach this host's daemon.
-func (h host) address() string {
-	if h.user != nil {
-		return h.user.Address()
-	}
-	return h.IP
-}
-
-func (h host) log() string {
-	if h.user != nil {
-		return h.user.Log()
-	}
-	return h.Log()
-}
-
-// container is a network namespace on a host.
-type container struct {
-	*lab.NS
-	on     host
-	target string // the argument for `weave attach`
-}
-
-func (h host) container() (container, error) {
-	if h.user != nil {
-		b, err := h.user.NewBox()
-		if err != nil {
-			return container{}, err
-		}
-		return container{b.NS, h, strconv.Itoa(b.PID)}, nil
-	}
-	c, err := h.NewContainer()
+	user, err := h.NewUser()
 	if err != nil {
-		return container{}, err
+		return nil, err
 	}
-	return container{c.NS, h, c.Name}, nil
+	path := []string{"PATH=" + user.Home + ":" + h.Lab().Dir} // the lab recognises a user's daemon by its copy of weave
+	return &host{Host: h, user: user, env: slices.Concat(env, user.Env(), path)}, nil
 }
 
-// lookup asks the host's name server for a name, as a program in the container does.
-func (c container) lookup(name string) ([]string, error) {
-	args := c.on.weave("dns-args")
-	server, ok := strings.CutPrefix(strings.Fields(args.Stdout + " -")[0], "--dns=")
-	if !ok {
-		return nil, fmt.Errorf("no name server: %v", args)
+func (h *host) String() string { return fmt.Sprint("host", h.Index) }
+
+// command returns a shell that runs line in a session of its own. The end of ctx kills its process group.
+func (h *host) command(ctx context.Context, line string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", line)
+	if h.user != nil {
+		cmd = h.user.Command(ctx, cmd.Args...)
 	}
-	r := net.Resolver{PreferGo: true, Dial: func(_ context.Context, network, _ string) (conn net.Conn, err error) {
-		failed := c.Do(func() error {
-			conn, err = net.Dial(network, net.JoinHostPort(server, "53"))
-			return err
-		})
-		return conn, failed
-	}}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	cmd.Dir = "/"
+	cmd.Env = h.env
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	return cmd
+}
+
+func (h *host) run(ctx context.Context, line string) (result, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return r.LookupHost(ctx, name)
+	screen, tty, err := openTerminal()
+	if err != nil {
+		return result{}, err
+	}
+	defer screen.Close()
+	cmd := h.command(ctx, line)
+	cmd.Stdout = tty
+	cmd.Stderr = tty
+	err = h.Start(cmd)
+	tty.Close()
+	if err != nil {
+		return result{}, err
+	}
+	text, _ := io.ReadAll(screen) // a terminal ends with EIO
+	_ = cmd.Wait()                // the caller judges the exit code
+	return result{strings.ReplaceAll(string(text), "\r\n", "\n"), cmd.ProcessState.ExitCode()}, ctx.Err()
+}
+
+// background shows and starts a command that runs until the demo ends.
+func (h *host) background(ctx context.Context, line string) error {
+	prompt(h, line+" &")
+	cmd := h.command(ctx, line)
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stdout
+	return h.Start(cmd)
+}
+
+// logTail returns the last lines of the daemon's log.
+func (h *host) logTail() string {
+	log := h.Log()
+	if h.user != nil {
+		log = h.user.Log()
+	}
+	lines := slices.Collect(strings.Lines(log))
+	return strings.Join(lines[max(0, len(lines)-5):], "")
 }

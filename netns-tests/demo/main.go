@@ -1,53 +1,64 @@
-// Command demo shows weave on one machine: three hosts and six containers, all network namespaces, share one Ethernet. It changes nothing
-// outside its own namespaces. It needs user namespaces and access to /dev/net/tun, but not root.
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
-	"time"
+	"os/signal"
+	"path/filepath"
+	"syscall"
 
 	"weave.example/weave/netns-tests/lab"
 )
 
-func main() { os.Exit(lab.Main(run)) }
+func main() {
+	name := filepath.Base(os.Args[0])
+	program, ok := programs[name]
+	if !ok {
+		os.Exit(lab.Main(run))
+	}
+	if err := program(os.Args[1:]); err != nil {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
+		os.Exit(1)
+	}
+}
+
+// cannotRun begins the message about a missing prerequisite.
+const cannotRun = "The demo cannot run here:"
 
 func run() int {
-	began := time.Now()
 	if err := possible(); err != nil {
-		fmt.Fprintln(os.Stderr, "The demo cannot run here:", err)
+		fmt.Fprintln(os.Stderr, cannotRun, err)
 		return 1
 	}
-	d := &demo{began: began, out: os.Stdout}
-	err := d.play()
-	if d.lab != nil {
-		d.say("taking everything down")
-		err = errors.Join(err, d.lab.Close())
+	// If the lab has no PID namespace, the daemons would outlive a demo that a signal kills.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	err := play(ctx)
+	if ctx.Err() != nil {
+		return 1
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "\nThe demo failed:", err)
+		fmt.Fprintf(os.Stderr, "\nThe demo failed: %v\n", err)
 		return 1
 	}
-	d.say("done: every step worked, and nothing is left behind")
+	fmt.Println("\n# All checks passed, and the hosts are gone. For your own hosts, read docs/get-started.md.")
 	return 0
 }
 
-// possible checks the demo's prerequisites. Its error says what is missing and how to get it.
+// possible checks what the demo needs of the kernel. Its error says what is missing and how to get it.
 func possible() error {
 	if err := lab.Available(); err != nil {
-		return err
-	}
-	if _, err := lab.Binary(); err != nil {
 		return err
 	}
 	f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)
 	switch {
 	case err == nil:
 		return f.Close()
-	case errors.Is(err, os.ErrPermission):
-		return errors.New("this user may not open /dev/net/tun.\nEither run `make demo` as root, or open it to users, as most distributions do: sudo chmod 666 /dev/net/tun")
-	default:
-		return fmt.Errorf("no TAP devices: %w.\nLoad the driver: sudo modprobe tun", err)
+	case errors.Is(err, syscall.EACCES):
+		return errors.New("weave needs /dev/net/tun, which this user may not open.\n" +
+			"Run the demo as root, or open the device to users, as most distributions do: sudo chmod 666 /dev/net/tun")
 	}
+	return fmt.Errorf("%w.\nRun 'sudo modprobe tun', or start this container with --device /dev/net/tun", err)
 }
