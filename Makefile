@@ -34,8 +34,9 @@ image: ## OCI image for amd64 and arm64, dist/weave.oci.tar, which packaging/kub
 plugin: ## Docker's managed plugin for a swarm, for amd64 and arm64: directories in dist/plugin
 	@GO=$(GO) scripts/plugin.sh
 
-demo: build ## three hosts and six containers on this machine, under a minute
-	@WEAVE_BIN=$(BIN) $(GO) run ./netns-tests/demo
+demo: build ## three hosts on this machine: join, names, encryption, a relay and a policy, in half a minute
+	@$(GO) build -o bin/demo ./netns-tests/demo
+	@WEAVE_BIN=$(BIN) bin/demo
 
 pictures: build ## the pictures of the page in docs/, from four hosts with traffic (the font is Inter, if installed)
 	@scripts/tools.sh nft chromium-headless-shell
