@@ -51,7 +51,7 @@ if [ ! -f "$old" ]; then
 fi
 
 # Each side has its own versions of the dependencies. apidiff compares their types by name, except for the members of embedded types.
-# A line about such a member begins with a domain, and a line about this module with "./" or "package".
+# The lines about their methods begin with a domain, and are dropped. Their fields count as those of the embedding struct.
 changes=$(quietly "$apidiff" -m -incompatible "$old" . | sed -E '\|^- [[:alnum:]-]+\.[[:alnum:].-]+/|d' | sort -u)
 if [ -n "$changes" ]; then
   echo "$changes"
