@@ -8,10 +8,11 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
-	"sync"
 
 	podmanssh "github.com/containers/common/pkg/ssh"
+	"github.com/containers/storage/pkg/homedir"
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
 	"golang.org/x/crypto/ssh/knownhosts"
@@ -24,9 +25,6 @@ import (
 type sshDialer struct {
 	url  *url.URL
 	addr string // host:port
-
-	mu           sync.Mutex
-	checkHostKey ssh.HostKeyCallback // nil before the first login
 }
 
 // newSSHDialer parses an ssh:// endpoint. Its errors do not quote the endpoint, which may contain a password.
@@ -133,24 +131,37 @@ func (d *sshDialer) attempt(ctx context.Context, config *ssh.ClientConfig, use f
 
 // config returns the settings for one login. They are valid until ctx ends.
 //
-// Host keys are checked by Podman's own code: it adds an unknown host to ~/.ssh/known_hosts and rejects a changed key. Its
-// authentication methods are not used, because they prompt on the terminal and never close their connection to the agent.
+// Podman's own settings are not used. They prompt on the terminal, never close their connection to the agent, and read known_hosts only
+// once, so that they would accept any key of a host that was new at that time.
 func (d *sshDialer) config(ctx context.Context) (*ssh.ClientConfig, error) {
-	keyFile := os.Getenv("CONTAINER_SSHKEY")
-	keys, err := signers(ctx, keyFile)
+	keys, err := signers(ctx, os.Getenv("CONTAINER_SSHKEY"))
 	if err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.checkHostKey == nil {
-		podmans, err := podmanssh.ValidateAndConfigure(d.url, keyFile, false)
-		if err != nil {
-			return nil, err
-		}
-		d.checkHostKey = podmans.HostKeyCallback
+	return &ssh.ClientConfig{User: d.url.User.Username(), Auth: []ssh.AuthMethod{ssh.PublicKeys(keys...)}, HostKeyCallback: checkHostKey}, nil
+}
+
+// checkHostKey rejects a key that differs from the one in ~/.ssh/known_hosts. It adds an unknown host to that file, as Podman does.
+func checkHostKey(host string, remote net.Addr, key ssh.PublicKey) error {
+	path := filepath.Join(homedir.Get(), ".ssh", "known_hosts")
+	check, err := knownhosts.New(path)
+	if err == nil {
+		err = check(host, remote, key)
 	}
-	return &ssh.ClientConfig{User: d.url.User.Username(), Auth: []ssh.AuthMethod{ssh.PublicKeys(keys...)}, HostKeyCallback: d.checkHostKey}, nil
+	mismatch, ok := errors.AsType[*knownhosts.KeyError](err)
+	unknown := errors.Is(err, os.ErrNotExist) || ok && len(mismatch.Want) == 0
+	if !unknown {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(file, "\n%s\n", knownhosts.Line([]string{host}, key)) // the last line may lack its end
+	return errors.Join(err, file.Close())
 }
 
 // signers returns the key in keyFile or, without a file, the agent's keys. These work until ctx ends.

@@ -228,6 +228,17 @@ func TestSSH(t *testing.T) {
 	s.awaitIdle(t)
 }
 
+// A host that was unknown at the first login must show the recorded key at the next one.
+func TestSSHChecksEachLogin(t *testing.T) {
+	s := startSSH(t)
+	e := s.open(t, serve(t, oneContainer))
+	wantContainer(t, e)
+	s.trust(t, must(ssh.NewPublicKey(newKey().Public())))
+	if err := e.ssh.checkSameHost(t.Context()); err == nil || !strings.Contains(err.Error(), "the host key differs") {
+		t.Errorf("the second login: %v; want a refusal of the key", err)
+	}
+}
+
 func TestSSHAgent(t *testing.T) {
 	s, keys := startSSH(t), agent.NewKeyring()
 	t.Setenv("CONTAINER_SSHKEY", "")
