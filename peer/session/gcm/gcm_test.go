@@ -23,12 +23,11 @@ func ways() map[string]way {
 	return all
 }
 
-// needsAssembly ends a test if no assembly can run. The summary counts it as neither passed nor failed.
+// needsAssembly skips a test if no assembly can run.
 func needsAssembly(t testing.TB) {
 	t.Helper()
 	if len(assemblyWays()) == 0 {
-		skip.Note("no assembly is tested: it needs amd64 with AES-NI, PCLMULQDQ and AVX2")
-		t.Skip(skip.Elsewhere, "units, on amd64 with AES-NI, PCLMULQDQ and AVX2")
+		skip.Because(t, "no assembly is tested: it needs amd64 with AES-NI, PCLMULQDQ and AVX2")
 	}
 }
 
