@@ -33,13 +33,16 @@ type step struct {
 	code int
 }
 
+// bootNotice matches what each host says for lack of systemd. The first scene says it once for all.
+var bootNotice = regexp.MustCompile(`(?m)^weave will not start at boot: .*\n`)
+
 func prompt(on shell, line string) { fmt.Printf("%s$ %s\n", on, line) }
 
 // show runs the step once, and prints it with its output.
 func (s step) show(ctx context.Context) (output string, err error) {
 	prompt(s.on, s.line)
 	r, err := s.on.run(ctx, s.line)
-	fmt.Print(r.output)
+	fmt.Print(bootNotice.ReplaceAllString(r.output, ""))
 	return r.output, s.wrap(cmp.Or(err, s.check(r)))
 }
 
