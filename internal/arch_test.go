@@ -383,6 +383,7 @@ var rules = map[string]rule{
 	"examples/replica":   {reason: "it stands for a user's program"},
 	"packaging":          {reason: "packages are made of the built binary"},
 	"packaging/ociimage": {reason: "packages are made of the built binary"},
+	"scripts/stylecheck": {reason: "it knows the code only as text"},
 	"scripts/testrun":    {may: []string{"internal/skip", "netns-tests/lab"}, reason: "it knows tests only by their output"},
 }
 

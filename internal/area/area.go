@@ -16,7 +16,7 @@ type Area string
 // A test's first area is its subject.
 const (
 	Hosts    Area = "hosts"    // hosts that are network namespaces
-	Long     Area = "long"     // the same, and unit tests, that are too slow for make test
+	Long     Area = "long"     // the same, and unit tests, that are too slow for make test, or need a server or a browser
 	Crowd    Area = "crowd"    // so many daemons that no processor time is left to other tests
 	Releases Area = "releases" // with the programs of earlier releases
 	Readme   Area = "readme"   // the README's examples on current engines
@@ -27,15 +27,21 @@ const (
 	Kube     Area = "kube"     // on a Kubernetes cluster
 )
 
-// These areas repeat tests under other conditions. They are also the subject of a test that needs those conditions.
+// These areas run tests again under other conditions. They are also the subject of a test that needs those conditions.
 const (
-	Older  Area = "older"  // on the engines of the machine's distribution
-	Kernel Area = "kernel" // in a guest whose kernel has all that weave uses
-	Race   Area = "race"   // with the race detector in the daemons
-	User   Area = "user"   // started by an ordinary user
+	Older   Area = "older"   // on the engines of the machine's distribution
+	Kernel  Area = "kernel"  // in a guest whose kernel has all that weave uses
+	Race    Area = "race"    // with the race detector in the daemons
+	User    Area = "user"    // started by an ordinary user
+	Further Area = "further" // like Older, and with the programs of all releases
 )
 
-var all = []Area{Hosts, Long, Crowd, Releases, Readme, Docker, Podman, Engines, Science, Kube, Older, Kernel, Race, User}
+// The areas that CI runs, and those of `make test AREA=repeats`.
+var (
+	gate    = []Area{Hosts, Long, Crowd, Releases, Readme, Docker, Podman, Engines, Kube, Older, Kernel, Race, User}
+	repeats = []Area{Further, Science}
+	all     = slices.Concat(gate, repeats)
+)
 
 var (
 	selected = flag.String("area", "", "run only the tests of this `area`")
@@ -55,6 +61,14 @@ func In(t testing.TB, areas ...Area) {
 	case areas[0] != Hosts && flag.Lookup("test.run").Value.String() == "":
 		skip.Because(t, skip.Elsewhere, "make test AREA="+areas[0])
 	}
+}
+
+// Repeats is like In, for a test that runs only outside the gate. It names the original: the test of the same package that holds the
+// feature in the gate, such as "TestTrace" or "TestTrace/relayed".
+func Repeats(t testing.TB, a Area, original string) {
+	t.Helper()
+	t.Log(skip.Repeats, original)
+	In(t, a)
 }
 
 // Of returns the areas that the top-level test of t has named.

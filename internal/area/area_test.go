@@ -9,11 +9,14 @@ import (
 	"weave.example/weave/internal/skip"
 )
 
-// recorder notes the message of a skip, and lets the test go on.
+// recorder notes the messages of a test, and lets the test go on.
 type recorder struct {
 	testing.TB
+	logged  []any
 	skipped []any
 }
+
+func (r *recorder) Log(args ...any) { r.logged = args }
 
 func (r *recorder) Skip(args ...any) { r.skipped = args }
 
@@ -33,15 +36,28 @@ func TestFlagSelects(t *testing.T) {
 	})
 }
 
-// CI runs every area that a test can name. Only Science runs on request.
-func TestCIRunsAllAreas(t *testing.T) {
-	out, err := exec.Command("../../scripts/test.sh", "--list").Output()
-	if err != nil {
-		t.Fatal(err)
+func TestRepeatNamesItsOriginal(t *testing.T) {
+	defer func() { *selected = "" }()
+	*selected = string(Hosts)
+	r := &recorder{TB: t}
+	Repeats(r, Further, "TestOriginal")
+	got := slices.Concat(r.logged, r.skipped)
+	if want := []any{skip.Repeats, "TestOriginal", skip.Elsewhere, Further}; !slices.Equal(got, want) {
+		t.Errorf("the test prints %v, want %v", got, want)
 	}
-	for _, a := range all {
-		if a != Science && !slices.Contains(strings.Fields(string(out)), string(a)) {
-			t.Errorf("scripts/test.sh does not run the area %s, only:\n%s", a, out)
+}
+
+// The gate and the repeats run every area that a test can name.
+func TestAllAreasRun(t *testing.T) {
+	for group, areas := range map[string][]Area{"gate": gate, "repeats": repeats} {
+		out, err := exec.Command("../../scripts/test.sh", "--list", group).Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, a := range areas {
+			if !slices.Contains(strings.Fields(string(out)), string(a)) {
+				t.Errorf("scripts/test.sh does not run the area %s in the %s, only:\n%s", a, group, out)
+			}
 		}
 	}
 }

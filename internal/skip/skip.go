@@ -14,6 +14,9 @@ import (
 // Elsewhere begins the message of a test that is left to another area. The summary does not count such a test as skipped.
 const Elsewhere = "runs in another area:"
 
+// Repeats begins the line in which a test outside the gate names the gate's test that it repeats.
+const Repeats = "repeats the gate's test:"
+
 // notesVar names the file in which Relay collects the reasons.
 const notesVar = "WEAVE_TEST_SKIPS"
 

@@ -1,7 +1,8 @@
 // Command testrun runs areas of tests side by side, and summarises their results. It prints each failure with its output, each skipped
 // test with its reason, the times, and a last line "N passed, N failed, N skipped". Its exit code is 1 if anything failed.
 //
-//	testrun [-no-skips] [-lanes N] PROGRAM STAGE...
+//	testrun [-no-skips] [-lanes N] [-ledger FILE] PROGRAM STAGE...
+//	testrun -audit <FILE
 //
 // A stage is a list of areas. They start in that order as lanes become free, and the next stage starts when all have ended.
 // "PROGRAM AREA" must print the events of `go test -json`, and "PROGRAM AREA PACKAGE TEST" those of one test.
@@ -11,6 +12,9 @@
 //
 // Each failed test runs once more, after all others have ended. If it passes then, it counts as passed and as flaky. A test whose output
 // shows a data race, a panic or a fatal error gets no second run. After SIGINT or SIGTERM, each area that has not ended counts as failed.
+//
+// With -ledger, it appends to a file which tests ran and which did not. With -audit, it reads the ledger of the whole gate, and fails
+// unless each test ran in some area, or repeats a test that did.
 package main
 
 import (
@@ -33,13 +37,27 @@ const outputGrace = 5 * time.Second
 func main() {
 	strict := flag.Bool("no-skips", false, "count a skipped test as failed")
 	lanes := flag.Int("lanes", 1, "how many areas run at once")
+	ledger := flag.String("ledger", os.DevNull, "append the tests that ran, and those that did not, to this `file`")
+	audits := flag.Bool("audit", false, "check the ledger on standard input")
 	flag.Parse()
+	if *audits {
+		if !audit(os.Stdout, os.Stdin) {
+			os.Exit(1)
+		}
+		return
+	}
 	if flag.NArg() < 2 || *lanes < 1 {
-		fmt.Fprintln(os.Stderr, "usage: testrun [-no-skips] [-lanes N] PROGRAM STAGE...")
+		fmt.Fprintln(os.Stderr, "usage: testrun [-no-skips] [-lanes N] [-ledger FILE] PROGRAM STAGE...")
+		os.Exit(2)
+	}
+	file, err := os.OpenFile(*ledger, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "testrun:", err)
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	s := newSummary(os.Stdout, *strict)
+	s.ledger = file
 	s.runAll(ctx, flag.Arg(0), *lanes, flag.Args()[1:])
 	stop()
 	if !s.finish() {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -60,7 +61,8 @@ type result struct {
 // summary counts passed, failed and skipped tests from their events.
 type summary struct {
 	out    io.Writer
-	strict bool // a skip is a failure
+	strict bool      // a skip is a failure
+	ledger io.Writer // gets a sighting for each test that ends
 
 	mu      sync.Mutex               // guards the fields below while events are read
 	output  map[key]*strings.Builder // of tests and packages that have not ended
@@ -73,7 +75,7 @@ type summary struct {
 
 func newSummary(out io.Writer, strict bool) *summary {
 	return &summary{
-		out: out, strict: strict,
+		out: out, strict: strict, ledger: io.Discard,
 		output: map[key]*strings.Builder{}, builds: map[string]*strings.Builder{},
 		parent: map[key]bool{}, failed: map[key]bool{}, results: map[key]*result{},
 	}
@@ -108,9 +110,14 @@ func entry[K comparable, V any](m map[K]*V, k K) *V {
 func (s *summary) end(k key, e event) {
 	r, said := entry(s.results, k.top()), entry(s.output, k).String()
 	r.seconds = max(r.seconds, e.Elapsed)
-	switch {
-	case k.Test == "":
+	if k.Test == "" {
 		s.endPackage(k, e)
+		return
+	}
+	if err := json.NewEncoder(s.ledger).Encode(sight(e, said)); err != nil {
+		s.report(k.pkg(), fmt.Sprintf("FAIL  write the ledger: %v\n", err))
+	}
+	switch {
 	case e.Action == "fail":
 		s.fail(k, e)
 	case e.Action == "skip" && strings.Contains(said, skip.Elsewhere):
@@ -222,6 +229,7 @@ func (s *summary) retry(run func(second *summary, k key)) {
 	for _, k := range failed {
 		fmt.Fprintf(s.out, "\nOnce more, alone: %v\n", k)
 		second, first := newSummary(s.out, s.strict), s.results[k]
+		second.ledger = s.ledger
 		run(second, k)
 		// A skip instead of the failure does not count as a pass.
 		if r := second.total(""); r.passed > 0 && r.passed >= first.passed && len(r.failures) == 0 && len(r.skips) <= len(first.skips) {
