@@ -100,7 +100,8 @@ func TestHostsJoinAndGo(t *testing.T) {
 	must(t, h[2].KillAll())
 	good(t, h[1].Weave("restart"))
 	joinsAt(t, h[3], h[1], "--nickname=host4") // it never meets host3
-	prints(t, `host3 +\S+:6783 +down`, h[3].Weave, "hosts")
+	prints(t, `host2 +\S+ +up +(direct|kernel) .*\nhost3 +\S+:6783 +down`, h[3].Weave, "hosts")
+	prints(t, `host4 +\S+ +up +(direct|kernel) `, h[1].Weave, "hosts") // until then, its frames travel inside TCP, which is a problem
 	onTerminal(t, h[3], "status").shows(`1 problem:\s+- host3: .*'weave remove host3'`)
 	reports(t, h[3], `^Removing host3 .*\n.*password rotate`, "remove", "HOST3")
 	consistsOf(t, h[1], h[3])
@@ -122,7 +123,7 @@ func TestHostsJoinAndGo(t *testing.T) {
 }
 
 func TestContainersGoWithTheirHost(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	n := newClientNet(t, "root root root root", "--password", "word")
 	first := n.Hosts[0]
