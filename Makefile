@@ -9,13 +9,17 @@ NFPM := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.43.0
 VERSION :=
 MODULE := $(shell $(GO) list -m)
 LDFLAGS := -s -w $(if $(VERSION),-X $(MODULE)/internal/api.Version=$(VERSION))
+# All targets compile with the same flags, so that they share Go's build cache.
+export CGO_ENABLED := 0
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
 .PHONY: all build install uninstall packages image plugin demo pictures test lint bench bench-counted sim soak fuzz clean help
 
 all: build
 
 build: ## the static binary bin/weave
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/weave
+	@[ -e $(BIN) ] || echo "Building weave. The first build takes minutes …" >&2
+	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/weave
 
 install: build ## weave with its units, completion and manual below PREFIX (/usr/local), or in a root file system DESTDIR
 	@GO=$(GO) scripts/stage.sh $(BIN) bin/install
@@ -42,18 +46,18 @@ pictures: build ## the pictures of the page in docs/, from four hosts with traff
 	@scripts/tools.sh nft chromium-headless-shell
 	WEAVE_BIN=$(CURDIR)/$(BIN) $(GO) test -count=1 -run '^TestPageOfAShop$$' ./netns-tests -pictures $(CURDIR)/docs
 
-test: ## units, hosts, and the README on Docker and Podman; or others: AREA=kube, AREA="docker race", AREA=slow (RUN=TestAddon selects)
+test: ## the quick units and host tests; or others: AREA=kube, AREA="docker race", AREA=slow, AREA=repeats (RUN=TestAddon selects)
 	@GO=$(GO) NFPM=$(NFPM) scripts/test.sh $(AREA)
 
-lint: ## gofumpt, go vet with the tags of tests and for arm64, staticcheck, shellcheck
+lint: ## gofumpt, go vet, staticcheck, apidiff, stylecheck, and the linters of shell, Python and JavaScript
 	@GO=$(GO) GOFUMPT=$(GOFUMPT) STATICCHECK=$(STATICCHECK) scripts/lint.sh
 
 bench: build ## weave beside other tunnels; writes docs/reference/benchmarks.md, or takes BENCH="flags"
 	@scripts/tools.sh nft iperf3
 	-@scripts/tools.sh tincd fastd
-	CGO_ENABLED=0 $(GO) build -C bench -o ../bin/bench/wireguard-go ./wireguard
-	CGO_ENABLED=0 $(GO) build -C bench -o ../bin/bench/ . ./relay
-	-CGO_ENABLED=0 $(GO) build -C bench/nebula -o $(CURDIR)/bin/bench/ github.com/slackhq/nebula/cmd/nebula github.com/slackhq/nebula/cmd/nebula-cert
+	$(GO) build -C bench -o ../bin/bench/wireguard-go ./wireguard
+	$(GO) build -C bench -o ../bin/bench/ . ./relay
+	-$(GO) build -C bench/nebula -o $(CURDIR)/bin/bench/ github.com/slackhq/nebula/cmd/nebula github.com/slackhq/nebula/cmd/nebula-cert
 	WEAVE_BIN=$(BIN) bin/bench/bench $(or $(BENCH),-write docs/reference/benchmarks.md)
 
 bench-counted: build ## the encrypted kernel paths, by instructions in QEMU (KERNEL=stable, 6.12 or testing)

@@ -40,7 +40,6 @@ export_commit() (
 )
 
 apidiff=$(quietly scripts/gotool.sh "golang.org/x/exp/cmd/apidiff@$version")
-apidiff=$(realpath "$apidiff")
 module=$("$GO" list -m)
 cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave/apidiff
 key=$(echo "$version $module $("$GO" env GOVERSION GOOS GOARCH)" | sha256sum)

@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
-# gotool.sh PATH@VERSION: installs a Go program into bin/ if it is missing, and prints its path.
+# gotool.sh PATH@VERSION: prints the path of a Go program, and builds it into the cache once.
 set -euo pipefail
 GO=${GO:-go}
-cd "$(dirname "$0")/.."
 path=${1%@*}
-stamp="bin/${path##*/}-${1##*@}"
-if [ ! -x "$stamp" ]; then
-  mkdir -p bin
-  echo "fetching $1 …" >&2
-  GOBIN=$PWD/bin GOFLAGS= GOOS= GOARCH= "$GO" install "$1"
-  mv "bin/${path##*/}" "$stamp"
+name=${path##*/}
+dir=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave/tools/$name-${1##*@}-$("$GO" env GOVERSION) # a linter knows only the Go that built it
+mkdir -p "$dir"
+exec 9>"$dir/lock"
+flock 9
+if [ ! -x "$dir/$name" ]; then
+  echo "Building $1, once …" >&2
+  # With weave's flags, the standard library is compiled only once.
+  GOBIN=$dir/new CGO_ENABLED=0 GOFLAGS=-trimpath GOOS= GOARCH= "$GO" install -ldflags '-s -w' "$1"
+  mv "$dir/new/$name" "$dir"
 fi
-echo "$stamp"
+echo "$dir/$name"

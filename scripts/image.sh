@@ -20,5 +20,5 @@ for arch in "${arches[@]}"; do
 done
 mkdir -p "$(dirname "$out")"
 scripts/notices.sh >"$tmp/copyright"
-CGO_ENABLED=0 "$GO" run ./packaging/ociimage -version "$version" -notices "$tmp/copyright" -name localhost/weave:latest -o "$out" "${programs[@]}"
+CGO_ENABLED=0 "$GO" run -trimpath ./packaging/ociimage -version "$version" -notices "$tmp/copyright" -name localhost/weave:latest -o "$out" "${programs[@]}"
 echo "$out: localhost/weave:latest for ${arches[*]}"

@@ -4,6 +4,7 @@ set -uo pipefail
 GO=${GO:-go}
 GOFLAGS="$("$GO" env GOFLAGS) -trimpath"
 export CGO_ENABLED=0 GOFLAGS # as weave is built, so that both share the build cache
+export GOGC=400 GOMEMLIMIT=3GiB # the linters would spend much of their time collecting garbage
 bad=0
 
 step() { # name, command...
@@ -34,12 +35,13 @@ fi
 mapfile -t files < <(find . -name '*.go' -not -path './.*' -not -name '*.pb.go')
 step gofumpt "$gofumpt" -l "${files[@]}"
 step "go vet" "$GO" vet -tags scale,vm ./...
-step "go vet for arm64" env GOARCH=arm64 "$GO" vet ./...
 step staticcheck "$staticcheck" ./...
 for module in bench examples/redis; do
   step "go vet in $module" "$GO" -C $module vet ./...
-  step "staticcheck in $module" env -C $module "$PWD/$staticcheck" ./...
+  step "staticcheck in $module" env -C $module "$staticcheck" ./...
 done
+step apidiff scripts/apidiff.sh ab4b9350 # the previous release
+step stylecheck "$GO" run ./scripts/stylecheck ab4b9350 # the last release before this check
 step pyflakes pyflakes3 examples/redis
 older='/(vm/init|debian-root|gotool|kubernetes)\.sh$' # than this check
 mapfile -t files < <(find . -name '*.sh' -not -path './.*' -not -path './bin/*' -not -path './dist/*' | grep -Ev "$older")

@@ -22,7 +22,7 @@ progress() { printf '[%3d s] %s\n' $SECONDS "$*"; }
 if ! nfpm=$(command -v nfpm); then
   NFPM=${NFPM:-$(sed -n 's/^NFPM := //p' Makefile)}
   progress "nfpm is not installed: using $NFPM, which is compiled once"
-  nfpm=$PWD/$(CGO_ENABLED=0 scripts/gotool.sh "$NFPM")
+  nfpm=$(scripts/gotool.sh "$NFPM")
 fi
 version=${VERSION:-$(scripts/version.sh)}
 image=${REGISTRY:-localhost}/weave:${version//[~+]/-}

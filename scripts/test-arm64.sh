@@ -2,7 +2,7 @@
 # test-arm64.sh: tests the arm64 build on this machine, under QEMU's user-mode emulation. It needs root, and prints the events of
 # `go test -json`. WEAVE_BIN is the native binary.
 #
-# It first runs the unit tests that depend on the processor: ciphers, wire formats, frames and memory-mapped files. Then an arm64 host and
+# It runs go vet, and the unit tests that depend on the processor: ciphers, wire formats, frames and memory-mapped files. Then an arm64 host and
 # a native host form an encrypted connection, and one pings the other through the network. Both hosts are rootless, because the emulation
 # lacks system calls that weave needs as root.
 set -euo pipefail
@@ -17,6 +17,7 @@ GOARCH=arm64 make -s --no-print-directory build GO="$GO" BIN="$tmp/weave-arm64"
 cp "$WEAVE_BIN" "$tmp/weave"
 install -d -m 700 -o 65534 -g 65534 "$tmp/home"
 
+GOARCH=arm64 CGO_ENABLED=0 "$GO" vet ./...
 GOARCH=arm64 CGO_ENABLED=0 "$GO" test -exec "$emulator" -vet=off -json -count=1 -timeout 20m \
   ./peer/session/... ./peer/wire ./stack ./stack/filter ./internal/store
 
