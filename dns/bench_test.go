@@ -6,7 +6,7 @@ import (
 	goruntime "runtime"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/area"
 	"weave.example/weave/peer"
 )
 
@@ -64,7 +64,7 @@ func TestAddCostIsFlat(t *testing.T) {
 
 // A hundred thousand names take less than a hundred megabytes.
 func TestMemory(t *testing.T) {
-	skip.UnderRace(t)
+	area.In(t, area.Long)
 	var before, after goruntime.MemStats
 	goruntime.GC()
 	goruntime.ReadMemStats(&before)

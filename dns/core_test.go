@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/area"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/gossip"
 )
@@ -184,7 +184,7 @@ func TestCataloguesConverge(t *testing.T) {
 
 // A catalogue larger than one message is transferred in parts, even if some are lost.
 func TestLargeCatalogueArrives(t *testing.T) {
-	skip.UnderRace(t)
+	area.In(t, area.Long)
 	w := newWorld(t, 2, 1)
 	w.cores[bob] = nil
 	delete(w.cores, bob)

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/area"
 )
 
 // formed holds the cost of forming a network.
@@ -68,7 +68,7 @@ func (w *world) known() int {
 // Every peer must receive every name once, and the cost must grow no faster than that: messages with the number of peers, bytes with the
 // number of names.
 func TestFormingIsLinear(t *testing.T) {
-	skip.UnderRace(t)
+	area.In(t, area.Long)
 	small := form(t, 10, 40)
 	for _, c := range []struct{ peers, names int }{{40, 40}, {10, 400}, {80, 10}} {
 		f := form(t, c.peers, c.names)

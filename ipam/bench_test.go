@@ -7,6 +7,8 @@ import (
 	goruntime "runtime"
 	"testing"
 	"time"
+
+	"weave.example/weave/internal/area"
 )
 
 func benchCore(r string) *Core {
@@ -56,6 +58,7 @@ func heldMemory(n int) uint64 {
 
 // A million addresses must fit in 50 MB.
 func TestMillionAddressesFit(t *testing.T) {
+	area.In(t, area.Long)
 	const n = 1000000
 	got := heldMemory(n)
 	t.Logf("%d addresses in use take %.1f MB", n, float64(got)/1e6)

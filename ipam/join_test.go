@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weave.example/weave/internal/area"
 )
 
 // sharing returns the users of each address that several hosts use.
@@ -253,6 +255,7 @@ func TestRepairOfThree(t *testing.T) {
 
 // A large network avoids all-to-all messages and still converges on one ring.
 func TestLargeNetworksMeet(t *testing.T) {
+	area.In(t, area.Long)
 	const r = "10.32.0.0/16"
 	n := newNetwork(t, simConfig{seed: 1, hosts: 80, nets: 2, rng: r})
 	for i := range 80 {

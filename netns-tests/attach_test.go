@@ -180,7 +180,7 @@ func TestMulticastStaysInItsSubnet(t *testing.T) {
 
 // Linux limits the number of ports on a bridge. Attaching one more container fails with a clear error.
 func TestFullBridge(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

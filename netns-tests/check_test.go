@@ -229,7 +229,7 @@ func TestCheckFirewall(t *testing.T) {
 
 // weave check finds a host that refuses the password, before and after launch.
 func TestCheckPassword(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h, shut, open := l.Hosts[0], l.Hosts[1], l.Hosts[2]

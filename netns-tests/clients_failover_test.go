@@ -28,7 +28,7 @@ const (
 //	phone ── NAT    ┄┄ 10.99.0.50 ┄┄ host1 ═══ host2 ═══ host3 (a user's)
 //	desk ── office  ┄┄┄┄┄┄┘
 func TestClientFailover(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	const floating = "10.99.0.50"
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
@@ -95,7 +95,7 @@ func TestClientFailover(t *testing.T) {
 //
 //	phone ┄┄ host1 ═══ host2 ═══ host3 (a user's)
 func TestClientMovesAndReplays(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	n := newClientNet(t, "root root user", "--password", "word", "--trusted-subnets", "10.99.0.0/24")
 	n.onKernelPath(t)

@@ -318,7 +318,7 @@ func TestClientOutlivesAddingHost(t *testing.T) {
 //
 //	client ┄┄ host1 ═══ host2 (second release) ═══ host3
 func TestClientBesideSecondRelease(t *testing.T) {
-	area.In(t, area.Releases)
+	area.Repeats(t, area.Further, "TestFeaturesAcrossReleases/"+previousRelease)
 	t.Parallel()
 	n := newClientNet(t, "root "+secondRelease+" root", "--password", "word")
 	c := n.connect(t, n.gates[0], "phone")

@@ -18,7 +18,7 @@ import (
 //
 //	laptop ── router ┄┄ host1 ═══ host2 (a user's)
 func TestClientPlaces(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	n := newClientNet(t, "root user", "--password", "word")
 	g := n.gates[0]

@@ -34,7 +34,7 @@ type streams struct {
 // below 0.8. It also shows what 20 clients get from wireguard-go as their server, since the clients share the machine's processors with it.
 // The machine should otherwise be idle: WEAVE_ROUNDS=5.
 func TestClientThroughput(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	const clients, target = 20, 0.8
 	rounds, err := strconv.Atoi(os.Getenv("WEAVE_ROUNDS"))
 	if err != nil || rounds < 1 {

@@ -42,16 +42,21 @@ type cniHost struct {
 	bin, conf string
 }
 
-// withCNI installs the CNI plugins on a host.
+// withCNI installs the CNI plugins on a host. The area hosts goes without the standard ones, which make test does not install.
 func withCNI(t *testing.T, h *lab.Host) cniHost {
 	t.Helper()
 	dir := t.TempDir()
 	c := cniHost{h, filepath.Join(dir, "bin"), filepath.Join(dir, "net.d")}
 	must(t, os.Mkdir(c.bin, 0o755))
+	setup := []string{"setup-cni", "--bin-dir", c.bin, "--conf-dir", c.conf}
+	if area.Selected(area.Hosts) {
+		warned(t, h, "there is no portmap", setup...)
+		return c
+	}
 	if err := linkPlugins(c.bin); err != nil {
 		skip.Because(t, err)
 	}
-	run(t, h, "setup-cni", "--bin-dir", c.bin, "--conf-dir", c.conf)
+	run(t, h, setup...)
 	return c
 }
 
@@ -83,7 +88,7 @@ func (c cniHost) call(t *testing.T, plugin, command, config string, env ...strin
 
 // CNI containers on two hosts reach each other, and reach the outside through their hosts.
 func TestCNI(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Hosts, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	one, two := withCNI(t, l.Hosts[0]), withCNI(t, l.Hosts[1])
@@ -267,7 +272,7 @@ echo $CNI_COMMAND >>`+commands+`
 
 // Other plugins can use weave-ipam, weave-net can use other IPAM plugins, and chained plugins work on weave-net's interface.
 func TestCNIWithOtherPlugins(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])
@@ -310,7 +315,7 @@ func TestCNIWithOtherPlugins(t *testing.T) {
 
 // A MAC address set by a chained plugin is accepted. One set by the container itself counts as forged.
 func TestCNITunedMAC(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 1})
 	h := withCNI(t, l.Hosts[0])

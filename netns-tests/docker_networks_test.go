@@ -122,7 +122,7 @@ func findsNameBeforeDaemon(t *testing.T, m *lab.Machine, name string) {
 
 // Containers of `docker run --net=weave` on two hosts reach each other by name, without a flag or the proxy.
 func TestDockerNetworks(t *testing.T) {
-	area.In(t, area.Docker, area.Older, area.Race)
+	area.In(t, area.Docker, area.Further, area.Race)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]

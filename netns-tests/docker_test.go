@@ -11,7 +11,7 @@ import (
 
 // Containers started through the proxy on two hosts reach each other by name at once. Other Docker commands work as without the proxy.
 func TestDockerProxy(t *testing.T) {
-	area.In(t, area.Docker, area.Older, area.Race)
+	area.In(t, area.Docker, area.Further, area.Race)
 	t.Parallel()
 	ms := dockers(t, 2)
 	one, two := ms[0], ms[1]

@@ -48,8 +48,11 @@ func machines(t *testing.T, n int) []*lab.Machine {
 func needs(t *testing.T, programs ...string) {
 	t.Helper()
 	for _, p := range programs {
-		if p == "dockerd" || p == "podman" || p == "containerd" {
+		switch p {
+		case "dockerd", "podman", "containerd":
 			inArea(t, area.Readme, area.Docker, area.Podman, area.Engines, area.Older)
+		case "etcd", "prometheus", "pytest-3", "redis-server", "tshark":
+			inArea(t, area.Long)
 		}
 		if _, err := exec.LookPath(p); err != nil {
 			skip.Because(t, p, "is missing: make test installs it when it is root")

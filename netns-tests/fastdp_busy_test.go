@@ -57,7 +57,7 @@ func onKernel(a, b *lab.Host, want bool) error {
 //	          ╱     ╲
 //	c2 ── host2 ═══► host3 ── c3
 func TestFastdpBusyPair(t *testing.T) {
-	area.In(t, area.Hosts, area.Kernel)
+	area.In(t, area.Long, area.Kernel)
 	t.Parallel()
 	const idle, marker = 6 * time.Second, "MARKER-of-a-busy-pair"
 	options := map[string][]string{"clear": nil}

@@ -156,7 +156,7 @@ func TestFastdpPassword(t *testing.T) {
 //	c1 ── host1 ═══ host2 ── c2
 //	       †↺        †↺
 func TestFastdpOutlivesDaemon(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	launch(t, l.Hosts[0], "--no-restart")

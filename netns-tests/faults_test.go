@@ -162,7 +162,7 @@ func TestPartitionAndHeal(t *testing.T) {
 //	c1 ── host1 ═══ ✂ ═══ host2 ── c2
 //	        ╚═══ host3 ═══╝      host4 (frozen), connected with all
 func TestControlConnectionDropped(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	const noticed = 25 * time.Second // 15 s are promised, and the machine may be busy
 	l := mesh(t, lab.Config{Hosts: 4})

@@ -275,7 +275,7 @@ func TestSuggestionForServices(t *testing.T) {
 // A host of an earlier release enforces neither an audited policy nor the one before. Before 0.4.0, its flows show only at their
 // other ends.
 func TestAuditBesideEarlierRelease(t *testing.T) {
-	area.In(t, area.Releases)
+	area.In(t, area.Releases, area.Further)
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, release string) {
 		n := newFlowNet(t, "root "+release)

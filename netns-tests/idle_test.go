@@ -25,7 +25,7 @@ const (
 // An idle host rarely wakes up and uses little memory, on either path. The test counts context switches instead of time, so a busy machine
 // does not affect it.
 func TestIdleHostsSleep(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	for _, path := range []string{"sleeve", "fastdp"} {
 		t.Run(path, func(t *testing.T) {

@@ -163,7 +163,7 @@ func TestVersion(t *testing.T) {
 }
 
 func TestLogIsBounded(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	// An oversized log, as an earlier version could leave it.

@@ -18,7 +18,7 @@ import (
 //
 //	c1 ── host1 ═══ host2 ── c2
 func TestLongFrames(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	p := newPair(t, lab.Config{}, "--no-fastdp")
 	long := func() int {

@@ -15,7 +15,7 @@ import (
 //
 //	host1 ═══ host2 ═══ host3   host3 is expelled, let in again, then reinstalled with the same --name
 func TestExpelledAndReinstalledHost(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts

@@ -79,7 +79,7 @@ func TestMTUAuto(t *testing.T) {
 
 // A path that drops large packets is reported while it does, and is used in full afterwards.
 func TestMTUAfterBlackHole(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2, Plain: true}, "--no-fastdp")
 	shows := func(want string, narrow bool) {
@@ -104,7 +104,7 @@ func TestMTUAfterBlackHole(t *testing.T) {
 //
 //	c1 ── host1 ══9000══ host2 ── c2,   host3 ══1500══
 func TestMTUAutoJumbo(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3, MTU: 9000, Plain: true})
 	launch(t, l.Hosts[0], "--mtu", "auto")
@@ -220,7 +220,7 @@ func TestMTURaisedInside(t *testing.T) {
 // IPv6 needs an MTU of 1280. Addresses, routes, names and settings return when --mtu auto reaches that again, and come to containers that
 // joined meanwhile.
 func TestMTUAutoBelowIPv6(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3, Plain: true})
 	launch(t, l.Hosts[0], "--mtu", "auto")

@@ -129,7 +129,7 @@ func TestPort53StaysFree(t *testing.T) {
 
 // The redirection to the name server's port follows changes of that port and of the host's rules, also for clients that keep their socket.
 func TestNamesRedirection(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

@@ -20,7 +20,7 @@ import (
 
 // The queries of a process follow the daemon's life, with and without root. Its own server runs in its namespace, and denies all names.
 func TestQueriesFollowTheDaemon(t *testing.T) {
-	area.In(t, area.Hosts, area.Kernel)
+	area.In(t, area.Long, area.Kernel)
 	t.Parallel()
 	needs(t, "nft")
 	for _, who := range []string{"root", "user"} {
@@ -125,7 +125,7 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 
 // The first query by TCP after an attachment passes, although the kernel still remembers connections that were diverted before it.
 func TestQueriesReusePorts(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	launch(t, h)

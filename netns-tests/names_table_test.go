@@ -141,7 +141,7 @@ func nameTable(t *testing.T) []nameSite {
 //	far: the containers whose names are asked for ──┬── each site: rows, twins, a local db, a replica of api
 //	outside: each site's name servers ──────────────┘
 func TestEngineNames(t *testing.T) {
-	area.In(t, area.Engines, area.Older)
+	area.In(t, area.Engines, area.Further)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "rootlesskit", "slirp4netns", "iptables")
 	sites := nameTable(t)

@@ -156,7 +156,7 @@ func TestNamesAcrossHosts(t *testing.T) {
 //
 //	web ── host1 (restarted) ═══ host2 ── c2
 func TestNamesOverRestarts(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h1 := l.Hosts[0]
@@ -226,7 +226,7 @@ func keepsResolving(t *testing.T, c *lab.Container, names map[string]string) (en
 //
 //	host1 ═══ host2 ═══ host3
 func TestNamesKnownAfterLaunch(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]

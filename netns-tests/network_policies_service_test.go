@@ -32,7 +32,7 @@ func (c *podCluster) allow(t *testing.T, spec string) {
 //	x/a ── 10.96.0.1:80 ► y/a:81    10.96.0.2:80 ► out1:80    10.96.0.3:80 ► x/a:80
 //	out1, out2 ── node1:3080 ► x/a:80
 func TestNetworkPoliciesBehindServices(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	c := newPodCluster(t)
 	for _, h := range c.Hosts {

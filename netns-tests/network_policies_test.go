@@ -266,7 +266,7 @@ func awaitPod(h *lab.Host, namespace, name string, a netip.Addr) error {
 // A policy change takes effect within a second, and a new pod is isolated from its first packet. Policies stay in force without the API
 // server, even if the daemon stops or restarts.
 func TestNetworkPoliciesThroughLife(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	c := newPodCluster(t)
 	closed := &policytest.Case{Name: "x is closed but for b"}

@@ -126,7 +126,7 @@ func showsDenial(t *testing.T, b *browser.Tab, from *lab.NS, to string) {
 
 // TestPageOfAShop follows the page's links through a network with real traffic. `make pictures` runs it for the pictures in docs.
 func TestPageOfAShop(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	berlin, front := busyShop(t)
 	b := browser.New(t, berlin.Start)

@@ -60,7 +60,7 @@ func passwordFile(t *testing.T, h *lab.Host, name, text string) string {
 //
 //	host1 ═══ host2 (closed, open, closed again) ─── host3, a stranger
 func TestOpenRunLeavesNoTrace(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	for _, back := range []string{"password", "resume"} {
 		t.Run(back, func(t *testing.T) {
@@ -140,7 +140,7 @@ func TestOpenRunIsNoGuest(t *testing.T) {
 
 // A network that is opened on purpose keeps its state. It stays open once the password is retired, or goes on with a new one.
 func TestNetworkOpenedOnPurpose(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--password", "ours")
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -176,7 +176,7 @@ func TestNetworkOpenedOnPurpose(t *testing.T) {
 //
 //	host1 (a comment and a password) ◄── host2 (both as passwords, like an earlier release), host3 (the comment alone)
 func TestCommentsInPasswordFiles(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h := l.Hosts

@@ -39,7 +39,7 @@ func acceptedBy(t *testing.T, h *lab.Host, peers int, counts ...int) (ids []stri
 //
 //	c1 ── host1 ═══ host2 ── c2,  host3 joins with the new one; host4 knows only the old one
 func TestRollingPassword(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 4})
 	h := l.Hosts
@@ -179,7 +179,7 @@ func gone(h *lab.Host) error {
 }
 
 func TestPasswordRefusals(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	with, without := l.Hosts[0], l.Hosts[1]

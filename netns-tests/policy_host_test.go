@@ -18,7 +18,7 @@ const webToDB = "group web name web*\ngroup db name db*\nallow web -> db tcp 80\
 
 // Established connections survive and denied ones stay denied when a daemon is killed or relaunched, or the nftables rules are flushed.
 func TestPolicySurvives(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	s, hosts := rootScene(t)
 	one, two := hosts[0], hosts[1]

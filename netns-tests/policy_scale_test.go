@@ -19,7 +19,7 @@ import (
 // Measures policy changes with a thousand containers and a thousand rules. The test takes minutes, needs an otherwise idle machine, and is
 // built only with the tag scale: WEAVE_SCALE=1000. The limits leave room for a busy machine.
 func TestPolicyOfThousands(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	count, err := strconv.Atoi(os.Getenv("WEAVE_SCALE"))
 	if err != nil || count < 4 {
 		t.Fatal("say how many: WEAVE_SCALE=1000")

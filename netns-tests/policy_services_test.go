@@ -138,7 +138,7 @@ func (s *shop) routed(t *testing.T) {
 
 // Policies apply to published ports and imported services, with or without bridge-nf-call-iptables.
 func TestPolicyOfServices(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	s, hosts := openShop(t)
 	one := hosts[0]

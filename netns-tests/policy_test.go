@@ -359,7 +359,7 @@ func TestPolicy(t *testing.T) {
 
 // Without root, the daemon enforces the policy.
 func TestPolicyOfUsers(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	plays(t, userScene(t))
 }

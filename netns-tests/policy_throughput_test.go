@@ -27,7 +27,7 @@ type ends struct {
 // Measures the cost of a thousand rules for a TCP stream, on the kernel path, on the user-space path and without root. Each round runs with
 // and without the policy. The test prints the median ratios. The machine should otherwise be idle: WEAVE_ROUNDS=7.
 func TestPolicyThroughput(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	rounds, err := strconv.Atoi(os.Getenv("WEAVE_ROUNDS"))
 	if err != nil || rounds < 1 {
 		t.Fatal("say how many: WEAVE_ROUNDS=7")

@@ -18,7 +18,7 @@ func TestDockerReadme(t *testing.T) {
 
 // The first commands of docs/docker-proxy.md work.
 func TestDockerProxyPage(t *testing.T) {
-	area.In(t, area.Readme, area.Older)
+	area.In(t, area.Readme, area.Further)
 	t.Parallel()
 	followsOnTwoDockers(t, "../docs/docker-proxy.md#Two hosts", 6)
 }

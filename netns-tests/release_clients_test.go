@@ -172,7 +172,7 @@ func stateKeys(t *testing.T, path string) (keys []string) {
 //
 //	web1 ── host1 (now) ═══ host2 (earlier) ── web2
 func TestFeaturesAcrossReleases(t *testing.T) {
-	area.In(t, area.Releases)
+	area.In(t, area.Releases, area.Further)
 	t.Parallel()
 	forReleases(t, featuresAcross, thirdRelease, fourthRelease, previousRelease)
 }

@@ -13,7 +13,7 @@ import (
 // Docker containers that were attached by an earlier release keep their addresses and names: across an upgrade, a container restart and a
 // downgrade.
 func TestEngineContainersOfEarlierRelease(t *testing.T) {
-	area.In(t, area.Engines)
+	area.In(t, area.Engines, area.Further)
 	t.Parallel()
 	eachRelease(t, containersOfRelease)
 }
@@ -58,7 +58,7 @@ func containersOfRelease(t *testing.T, release string) {
 // Containers attached through any driver of an earlier release keep their interfaces, addresses and names across an upgrade and a
 // downgrade. Another host stays on that release throughout.
 func TestEngineNetworksOfEarlierRelease(t *testing.T) {
-	area.In(t, area.Engines)
+	area.In(t, area.Engines, area.Further)
 	t.Parallel()
 	forReleases(t, networksOfRelease, secondRelease, thirdRelease, fourthRelease, previousRelease) // the first release has no drivers
 }

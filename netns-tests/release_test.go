@@ -30,12 +30,29 @@ const (
 	previousRelease = "ab4b9350"
 )
 
-// eachRelease runs a test for each earlier release, in parallel.
+var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, previousRelease}
+
+// eachRelease runs a test with the program of each earlier release.
 func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
-	forReleases(t, test, firstRelease, secondRelease, thirdRelease, fourthRelease, previousRelease)
+	forReleases(t, test, allReleases...)
 }
 
+// forReleases runs a test with the programs of releases. Those before 0.4.0 are repeats, so the test must also name area.Further.
 func forReleases(t *testing.T, test func(t *testing.T, release string), releases ...string) {
+	original := t.Name() + "/" + previousRelease
+	forFixtures(t, func(t *testing.T, release string) {
+		if sinceFourth(release) {
+			area.In(t, area.Of(t)[0])
+		} else {
+			inArea(t, area.Further)
+			area.Repeats(t, area.Further, original)
+		}
+		test(t, release)
+	}, releases...)
+}
+
+// forFixtures runs a test for each of the releases, in parallel and in the gate. The test may use what testdata has of the release.
+func forFixtures(t *testing.T, test func(t *testing.T, release string), releases ...string) {
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
@@ -72,7 +89,7 @@ var record = flag.Bool("record", false, "write what testdata has of a release; W
 // releaseBinary returns the program of a release, or skips the test if it cannot be built.
 func releaseBinary(t *testing.T, release string) string {
 	t.Helper()
-	inArea(t, area.Releases, area.Engines)
+	inArea(t, area.Releases, area.Engines, area.Further)
 	var stderr bytes.Buffer
 	cmd := exec.Command("../scripts/release.sh", release)
 	cmd.Stderr = &stderr
@@ -328,7 +345,7 @@ func series(t *testing.T, h *lab.Host) []string {
 func TestAnswersOfEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	eachRelease(t, answersOf)
+	forFixtures(t, answersOf, allReleases...)
 }
 
 func answersOf(t *testing.T, release string) {
@@ -398,7 +415,7 @@ func keptBy(h *lab.Host, want ...[2]string) error {
 func TestStateOfEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	eachRelease(t, stateOf)
+	forFixtures(t, stateOf, allReleases...)
 }
 
 func stateOf(t *testing.T, release string) {
@@ -434,7 +451,7 @@ func stateOf(t *testing.T, release string) {
 //
 //	web, db ── host1 (earlier, now, earlier) ═══ host2 (now, earlier, now) ── app
 func TestReleasesShareANetwork(t *testing.T) {
-	area.In(t, area.Releases)
+	area.In(t, area.Releases, area.Further)
 	t.Parallel()
 	eachRelease(t, shareANetwork)
 }
@@ -523,7 +540,7 @@ func shareANetwork(t *testing.T, release string) {
 //
 //	c1 ── host1 (now) ═══ host2 (now, earlier, now) ── c2
 func TestEarlierReleaseAfterInvitation(t *testing.T) {
-	area.In(t, area.Releases)
+	area.In(t, area.Releases, area.Further)
 	t.Parallel()
 	eachRelease(t, stepBackAfterInvitation)
 }

@@ -15,7 +15,7 @@ import (
 //
 //	c1 ── host1 ═══ host2 ═══ host3 ── c3
 func TestRestartsPauseRelayedTrafficBriefly(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	const limit = 4 * time.Second // a lost handshake is repeated after five
 	l := newLab(t, lab.Config{Hosts: 3})

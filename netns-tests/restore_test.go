@@ -20,7 +20,7 @@ import (
 //
 //	c1 ── host1 (another program interferes) ═══ host2 ── c2
 func TestInterfacesAreRestored(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	h := l.Hosts[0]

@@ -201,7 +201,7 @@ func TestRootlessPortPolicy(t *testing.T) {
 
 // Prepared sockets do not keep a container's network namespace alive. The next container with the same address gets its own.
 func TestRootlessPortRestart(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	one := user(t, h)

@@ -135,7 +135,7 @@ func pester(t *testing.T, n *lab.NS, next func(i uint32) []byte) (stop func() in
 // A container floods the switch with new source MACs, ARP requests or multicast groups. It is limited to its share of the MAC table and of
 // flooding. Other containers on all hosts keep working, and new ones can join.
 func TestRootlessFloods(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one := user(t, l.Hosts[0], "--status-addr", "127.0.0.1:6782")

@@ -14,13 +14,14 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The tests in this file use the machine's nft in the area hosts, and the current one in the area engines.
+// The tests in this file use the machine's nft in the areas hosts and long, and the current one in the area engines.
 
 var weaveTables = regexp.MustCompile(`(?ms)^table \w+ weave.*?^}\n`)
 
 // checkSaved checks that the tables that a test leaves on its first host would load at a boot.
 func checkSaved(t *testing.T, l *lab.Lab) {
-	if t.Failed() || !area.Selected(area.Hosts) || len(l.Hosts) == 0 || l.Hosts[0].Bin != "" {
+	plain := area.Selected(area.Hosts) || area.Selected(area.Long)
+	if t.Failed() || !plain || len(l.Hosts) == 0 || l.Hosts[0].Bin != "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), settle)
@@ -87,7 +88,7 @@ func hasRuleLines(t *testing.T, h *lab.Host, want []string) {
 
 // An administrator saves the rules of a busy host, and loads them at once, after changes, without a daemon, and at a boot.
 func TestSavedRuleset(t *testing.T) {
-	area.In(t, area.Hosts, area.Engines)
+	area.In(t, area.Long, area.Engines)
 	t.Parallel()
 	needs(t, "nft", "unshare", "iptables-nft", "iptables-legacy")
 	s, hosts := rootScene(t)

@@ -18,7 +18,7 @@ import (
 // WEAVE_SCIENCE_IMAGE is a tar file that stands in for Debian's image. It already holds the page's packages and has no package sources,
 // so the Containerfile builds unchanged without a network.
 func TestPodmanSciencePage(t *testing.T) {
-	area.In(t, area.Science)
+	area.Repeats(t, area.Science, "TestRootlessPodman")
 	const example, page = "../examples/science", "../examples/science/README.md"
 	image := os.Getenv("WEAVE_SCIENCE_IMAGE")
 	if image == "" {

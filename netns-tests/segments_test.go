@@ -402,7 +402,7 @@ func TestSegmentsOfUsers(t *testing.T) {
 
 // A host of an earlier release shares the default network with all others, and receives no frames of other networks.
 func TestSegmentsBesideEarlierRelease(t *testing.T) {
-	area.In(t, area.Releases)
+	area.Repeats(t, area.Further, "TestSegments")
 	t.Parallel()
 	old := releaseBinary(t, firstRelease)
 	l := newLab(t, lab.Config{Hosts: 3})

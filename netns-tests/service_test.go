@@ -382,7 +382,7 @@ func TestServiceRefusals(t *testing.T) {
 // Services work even if their rules exceed a socket's default buffer. They and the exposed address are restored after the kernel has lost
 // them.
 func TestServiceMany(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
 	one, outside := l.Hosts[0], l.Hosts[1]

@@ -100,7 +100,7 @@ func TestSharedHome(t *testing.T) {
 
 // The state of an earlier release stays its machine's, even if another machine is the first to run this release.
 func TestSharedHomeOfEarlierRelease(t *testing.T) {
-	area.In(t, area.Releases)
+	area.In(t, area.Releases, area.Further)
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, release string) {
 		u := logins(t, "bob", newLab(t, lab.Config{Hosts: 2}).Hosts...)
@@ -129,7 +129,7 @@ func TestSharedHomeOfEarlierRelease(t *testing.T) {
 //
 //	host1, host2: alice at 6783, bob at 6793      host3: alice, and later bob
 func TestSharedMachines(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 3}).Hosts
 	alice, bob := logins(t, "alice", h...), logins(t, "bob", h...)

@@ -32,7 +32,7 @@ func (o operator) joins(id, name, network string, aliases []string, labels map[s
 
 // Every verb takes every spelling of a container. Those that act on one host are run on the container's.
 func TestSpellings(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "curl")
 	l := newLab(t, lab.Config{Hosts: 2})

@@ -29,7 +29,7 @@ func (p pair) reaches(t *testing.T, span time.Duration, when string) {
 //
 //	c1 ── host1 ═══ host2 (stalled) ── c2
 func TestStalledDaemon(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	p := newPair(t, lab.Config{})
 	one, two := p.Hosts[0], p.Hosts[1]
@@ -84,7 +84,7 @@ func TestStalledDaemon(t *testing.T) {
 //
 //	c1, web ── host1 ═══ host2 (stalled) ── web
 func TestStalledReplicaFailsOver(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	h := mesh(t, lab.Config{Hosts: 2}, "--no-fastdp").Hosts
 	c1 := named(t, h[0], "10.2.1.1/24", "--name", "web")
@@ -145,7 +145,7 @@ func stayed(t *testing.T, hosts ...*lab.Host) {
 //
 //	c1 ── host1 ═══ host2 (stopped) ── web
 func TestNamesOfStoppedDaemon(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	onFast(t, l.Hosts...)

@@ -44,7 +44,7 @@ func (g *gate) survey(t *testing.T) map[string]surveyedHost {
 
 // The rates of containers and links agree with iperf3's within 5 %, at both ends, on the kernel path and in user space.
 func TestSurveyRates(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "iperf3")
 	n := newClientNet(t, "root root user")

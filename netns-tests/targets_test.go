@@ -30,7 +30,7 @@ func hostsFile(t *testing.T, l *lab.Lab) (write func(text string)) {
 //
 //	host1 ──► seed.example: no address, then host2, then host3
 func TestNameThatGetsAnAddressLater(t *testing.T) { // serial: it mounts over /etc/hosts
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	l := newLab(t, lab.Config{Hosts: 3})
 	h, write := l.Hosts, hostsFile(t, l)
 	launch(t, h[1], "--no-discovery")

@@ -21,7 +21,7 @@ const (
 
 // The commands in docs/lab.md work for an ordinary user. They run as one script, without retries, as a reader's test would run them.
 func TestLabPage(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "jq", "ping", "curl", "python3", "redis-server")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
@@ -112,7 +112,7 @@ func TestLabRedis(t *testing.T) {
 
 // examples/etcd passes for an ordinary user.
 func TestLabEtcd(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "etcd", "etcdctl")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])

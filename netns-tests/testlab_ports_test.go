@@ -13,7 +13,7 @@ import (
 
 // A client on the machine reaches published ports by TCP and UDP, only on the loopback, and meets the faults of the node host.
 func TestLabPublishedPorts(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "jq")
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {

@@ -111,7 +111,7 @@ test: |
 
 // The name server answers through a cut and a NAT, moves no counter, and leaves port 53 to the nodes.
 func TestLabNameServer(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "busybox", "python3")
 	l := usersLab(t, "--nodes db1.example.test,web,home --nat home")

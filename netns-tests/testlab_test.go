@@ -107,7 +107,7 @@ ping -c 1 n1 >/dev/null; ping -c 1 fd00:200::5 >/dev/null; ip link set eth0 mtu 
 }
 
 func TestLabSignals(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		o.passesSignals("weave lab --")

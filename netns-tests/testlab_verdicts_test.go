@@ -10,7 +10,7 @@ import (
 
 // A lab passes only what its file's author would pass.
 func TestLabVerdicts(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	needs(t, "ping", "pkill", "bash")
 	o := userOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
@@ -85,7 +85,7 @@ func TestLabAfterFailure(t *testing.T) {
 
 // logs --follow prints lines until stop ends the lab. stop returns the verdict once the lab's name and ports are free.
 func TestLabFollowAndStop(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	asRootAndUser(t, 1, func(t *testing.T, o operator, _ *lab.Lab) {
 		o.write("lab.yaml", `on-crash: fail

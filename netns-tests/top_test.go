@@ -22,7 +22,7 @@ import (
 // TestAllHosts tries status, ps, top and the monitoring files on one network. host1 has the container web. host2 has db, and is restarted.
 // host3 has none.
 func TestAllHosts(t *testing.T) {
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h1, h2, h3 := l.Hosts[0], l.Hosts[1], l.Hosts[2]
@@ -135,7 +135,7 @@ func TestAllHosts(t *testing.T) {
 
 // A host of the second release describes nothing. The views of all hosts list it with the reason.
 func TestAllHostsBesideSecondRelease(t *testing.T) {
-	area.In(t, area.Releases)
+	area.Repeats(t, area.Further, "TestFeaturesAcrossReleases/"+previousRelease)
 	t.Parallel()
 	needs(t, "jq")
 	l := newLab(t, lab.Config{Hosts: 2})

@@ -378,7 +378,7 @@ func TestTraceRelayed(t *testing.T) {
 
 // A host of the second release cannot take part in a trace. The steps on that host are unknown.
 func TestTraceBesideSecondRelease(t *testing.T) {
-	area.In(t, area.Releases)
+	area.Repeats(t, area.Further, "TestFeaturesAcrossReleases/"+previousRelease)
 	t.Parallel()
 	n := newClientNet(t, "root "+secondRelease)
 	p := newTracePair(t, n.gates[0], n.gates[1])

@@ -44,7 +44,7 @@ func outage(t *testing.T, c *lab.Container, addr string, limit time.Duration, du
 //
 //	c1 ── host1 (stopped and launched) ═══ host2 ── c2
 func TestUpgradeOutage(t *testing.T) { // serial: it measures time
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	for _, path := range []struct {
 		name   string
 		flags  []string

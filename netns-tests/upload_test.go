@@ -14,7 +14,7 @@ import (
 //
 //	c1, other ── host1 ══ 100 Mbit/s ══ host2 ── c2
 func TestUploadLeavesOthersRoom(t *testing.T) { // serial: it measures time
-	area.In(t, area.Hosts)
+	area.In(t, area.Long)
 	const queue = 60 * time.Millisecond
 	l := newLab(t, lab.Config{Hosts: 2, Plain: true})
 	h1, h2 := l.Hosts[0], l.Hosts[1]

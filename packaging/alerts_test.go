@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/skip"
 )
 
@@ -60,6 +61,7 @@ var alertCases = map[string][]struct{ series, bad, harmless string }{
 }
 
 func TestAlerts(t *testing.T) {
+	area.In(t, area.Long)
 	path, err := filepath.Abs("monitoring/prometheus-alerts.yml")
 	if err != nil {
 		t.Fatal(err)

@@ -332,6 +332,8 @@ earlier_releases() { # options of launch
   local host
   step "all hosts go back to $previous" each "host1 host2 host3" downgrade $previous
   for host in host3 host1 host2; do step "$host is upgraded from $previous" upgrade $host; done
+  repeats "$engine: hosts go back to 0.3.0 and are upgraded" "$engine: host3 is upgraded from $previous" || return 0
+  require "the package of 0.3.0 is built" release_package 0.3.0
   step "all hosts go back to 0.4.0" each "host1 host2 host3" downgrade 0.4.0
   older="host1 host2 host3"
   step "all hosts go back to 0.3.0" each "$older" downgrade 0.3.0 "$1" # it reads no saved options
@@ -424,7 +426,7 @@ story() { # shell or anna
 test_stories() {
   local release name
   scripts/tools.sh jq wg-quick wireguard-go
-  for release in "${!commit_of[@]}"; do require "the package of $release is built" release_package "$release"; done
+  for release in 0.4.0 $previous; do require "the package of $release is built" release_package "$release"; done
   for name in ${STORIES:-shell anna starts}; do
     if [ "$name" = starts ]; then test_starts; else story "$name"; fi
   done

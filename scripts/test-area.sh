@@ -39,6 +39,9 @@ sequential='ipam|peer(/clients|/gossip|/wire)?|stack/(faults|filter|gateway|poli
 sequential+='|internal/(api|render|pcapfilter|pcapng|sim(/report)?|spelling|suggest|node/trace/diagnosis)'
 sequential+='|internal|packaging|peer/session/gcm|runtime/(cni|netavark|netlink/nft)'
 sequential+='|internal/(api/wire|check|console|diskfault|fileutil|node/config|textfile|top|ui)'
+# The gate runs the race detector on the most concurrent packages, and race-rest on the others.
+concurrent='internal/(node(/[^ ]*)?|api/server|fair|store|ticker)|dns/server|peer/(control|link|session)|runtime/(plugin|proxy)|stack(/host|/tally)?|tun'
+race=(-race -tags 'netgo,osusergo') # the same for units and daemons, so that they share the build cache
 
 # gotest is go test without go vet, which make lint runs.
 gotest() { "$GO" test -vet=off -json -timeout=30m -run "$pattern" "$@" || code=1; }
@@ -54,21 +57,35 @@ units() { # flag…
     return
   fi
   all=$(packages)
-  [ "$area" != race ] || all=$(grep -Ev "^$module/($sequential) " <<<"$all")
+  case $area in
+  race) all=$(grep -E "^$module/($concurrent) " <<<"$all" | grep -Ev "^$module/($sequential) ") ;;
+  race-rest) all=$(grep -Ev "^$module/($concurrent|$sequential) " <<<"$all") ;;
+  esac
   # The go command reuses the results of unchanged packages. It does not track what other programs read, and CI runs every test.
   local untracked='os/exec|testscript'
   [ "${CI:-}" != true ] || untracked=.
   mapfile -t list < <(grep -E "$untracked" <<<"$all" | cut -d' ' -f1)
-  gotest "$@" -count=1 "${list[@]}"
+  [ ${#list[@]} -eq 0 ] || gotest "$@" -count=1 "${list[@]}"
   mapfile -t list < <(grep -Ev "$untracked" <<<"$all" | cut -d' ' -f1)
   [ ${#list[@]} -eq 0 ] || gotest "$@" "${list[@]}"
-  (cd bench && gotest "$@" -count=1 ./... && exit $code) || code=1
+  [ "$area" = race ] || (cd bench && gotest "$@" -count=1 ./... && exit $code) || code=1
 }
 
-# releases builds the earlier releases, because the tests' namespaces have no network to fetch modules from. The tests of a release that
-# cannot be built are skipped.
+# longUnits runs the unit tests whose first line names the area long. The flag -area alone would also run their packages' other tests.
+longUnits() {
+  local dir names
+  for dir in $(packages | sed -n "s|^$module/\([^ ]*\) .*$module/internal/area[] ].*|\1|p"); do
+    names=$(grep -h -B1 'area.In(t, area.Long' "$dir"/*_test.go | sed -n 's/^func \(Test\w*\).*/\1/p' | grep -E -- "${pattern%%/*}" | paste -sd'|')
+    if [ -n "$names" ] && wanted "$dir"; then pattern="^($names)\$" gotest -count=1 "./$dir" -area=long; fi
+  done
+}
+
+# releases builds the earlier releases of this area, because the tests' namespaces have no network to fetch modules from. The tests of a
+# release that cannot be built are skipped.
 releases() {
-  for release in netns-tests/testdata/release/*; do
+  local release list=(f51679de ab4b9350)
+  [ "$area" != further ] || list=(netns-tests/testdata/release/*)
+  for release in "${list[@]}"; do
     scripts/release.sh "${release##*/}" >/dev/null
   done
 }
@@ -100,10 +117,7 @@ hosts | long | crowd)
   else
     events netns-tests "$NETNS_TESTS" "${flags[@]}"
   fi
-  [ "$area" = long ] || exit $code
-  for package in $(packages | grep "$module/internal/area[] ]" | cut -d' ' -f1); do
-    if wanted "${package#"$module"/}"; then gotest -count=1 "$package" -area=long; fi
-  done
+  [ "$area" != long ] || longUnits
   ;;
 releases)
   releases
@@ -116,19 +130,20 @@ engines)
   releases
   current
   ;;
-older)
+older | further)
   needsRoot "container engines"
-  releases
+  [ "$area" = older ] || releases
   echo "Docker $(dockerd --version | cut -d' ' -f3) $(podman --version)" >&2
   events netns-tests "$NETNS_TESTS" "${flags[@]}" -test.parallel="$(($(nproc) * 2))"
   ;;
-race)
+race | race-rest)
   command -v "${CC:-gcc}" >/dev/null || leftOut "the race detector needs a C compiler: install gcc"
   export CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
-  units -race
+  units "${race[@]}"
+  [ "$area" = race ] || exit $code
   wanted netns-tests || exit $code
   export WEAVE_BIN=$TEST_DIR/weave-race # static, because it also runs inside containers
-  "$GO" build -race -tags netgo,osusergo -ldflags '-linkmode external -extldflags -static' -o "$WEAVE_BIN" ./cmd/weave || exit
+  "$GO" build "${race[@]}" -ldflags '-linkmode external -extldflags -static' -o "$WEAVE_BIN" ./cmd/weave || exit
   if [ "$(id -u)" -eq 0 ]; then current; else events netns-tests "$NETNS_TESTS" "${flags[@]}"; fi
   ;;
 user)
@@ -154,6 +169,10 @@ kube)
 packages | stories)
   needsRoot "hosts with systemd"
   JSON=yes scripts/test-packages.sh "${area/packages/ci}" || code=1
+  ;;
+history)
+  needsRoot "hosts with systemd"
+  JSON=yes REPEATS=yes STORIES=shell scripts/test-packages.sh stories || code=1
   ;;
 arm64)
   needsRoot "the hosts of the emulation"

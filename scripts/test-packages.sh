@@ -12,6 +12,7 @@
 # A race, a crash or a refused Join in any log of a host fails the run.
 #
 # ROUNDS repeats the examples from a fresh launch. JSON=yes prints the events of 'go test -json'. current-root.sh gives the hosts' files.
+# REPEATS=yes adds further releases to the stories.
 # shellcheck disable=SC2016 # the hosts' shells expand what is in single quotes
 set -euo pipefail
 export GO=${GO:-go}
@@ -67,6 +68,13 @@ require() { # like check, but ends the run after a failure
   local before=$failed
   check "$@"
   [ $failed -eq $before ] || exit 1
+}
+repeats() { # description, that of the gate's check that it repeats: succeeds if repeats run, and else reports this one as left out
+  [ "${REPEATS:-no}" != yes ] || return 0
+  if [ "${JSON:-no}" = text ]; then # in the words of package skip
+    printf '%s\n' "=== RUN   ${1//[ \/]/_}" "repeats the gate's test: ${2//[ \/]/_}" "runs in another area: history" "--- SKIP: ${1//[ \/]/_} (0.00s)"
+  fi
+  return 1
 }
 not() { ! "$@"; }
 says() { # text, command…: succeeds if the command does, and its output contains text
@@ -126,9 +134,8 @@ runs_image() { # directory of packages, the image that their manifest must run
 }
 
 build_again() {
-  mkdir -p "$tmp/again/bin"
+  mkdir -p "$tmp/again"
   git ls-files -z | tar --null --files-from=- -c | tar -C "$tmp/again" -x
-  command -v nfpm >/dev/null || cp bin/nfpm-* "$tmp/again/bin"
   (umask 077 && cd "$tmp/again" && TZ=Asia/Tokyo ALL=yes scripts/packages.sh)
   diff "$tmp/packages/new/SHA256SUMS" "$tmp/again/dist/SHA256SUMS"
 }

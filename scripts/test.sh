@@ -1,29 +1,33 @@
 #!/usr/bin/env bash
 # test.sh [AREA…]: runs areas of tests, by default the quick ones. The last line is "N passed, N failed, N skipped".
 #
-# The area "slow" stands for the others that CI runs, and --list prints the names of both kinds.
-# RUN is a pattern for go test -run. test-area.sh runs each area.
+# "slow" stands for the other areas of the gate, which is what CI runs, and "repeats" for those outside it. --list prints the areas instead.
+# RUN is a pattern for go test -run. LEDGER is a file for testrun -ledger. test-area.sh runs each area.
 set -uo pipefail
 export GO=${GO:-go}
 cd "$(dirname "$0")/.." || exit
 
-quick="hosts units readme"
+quick="hosts units"
 # Three areas run at once, the longest first. They wait as much as they compute. Guests and a crowd need the machine to themselves.
-slow="docker kube podman older engines packages stories race long releases user" alone="kernel crowd"
-onRequest="arm64 science"
+slow="kube docker long stories podman race engines packages older releases readme user" alone=(crowd kernel)
+repeats="arm64 history science further race-rest"
+list=no
+[ "${1:-}" != --list ] || { list=yes && shift; }
 case $* in
---list) echo "$quick $slow $alone" && exit ;;
 "") stages=("$quick") ;;
-slow) read -ra stages <<<"$alone" && stages=("$slow" "${stages[@]}") ;;
+slow) stages=("$slow" "${alone[@]}") ;;
+gate) stages=("$quick" "$slow" "${alone[@]}") ;;
+repeats) stages=("$repeats") ;;
 *) stages=("$*") ;;
 esac
 read -ra areas <<<"${stages[*]}"
 for area in "${areas[@]}"; do
-  if [[ " $quick $slow $alone $onRequest " != *" $area "* ]]; then
-    echo "There is no area '$area'. The areas are: $quick (by default), $slow $alone (as 'slow'), $onRequest." >&2
+  if [[ " $quick $slow ${alone[*]} $repeats " != *" $area "* ]]; then
+    echo "There is no area '$area'. The areas are: $quick (by default), $slow ${alone[*]} (as 'slow'), $repeats (as 'repeats')." >&2
     exit 2
   fi
 done
+[ $list = no ] || { echo "${areas[*]}" && exit; }
 runs() { [[ " ${stages[*]} " == *" $1 "* ]]; }
 
 export PATH=$PATH:/usr/sbin:/sbin
@@ -48,22 +52,21 @@ trap 'rm -rf "$tmp"' EXIT
 chmod 755 "$tmp"
 export TEST_DIR=$tmp WEAVE_BIN=$tmp/weave NETNS_TESTS=$tmp/netns.test # see test-area.sh
 
-install nft ip ping curl python3 jq tcpdump pytest-3 zsh fish groff wg-quick wireguard-go iperf3 tshark prometheus chromium-headless-shell \
-  portmap busybox nsenter script iptables ipset etcd etcdctl pkill redis-server python3-redis
-if { runs older || runs science; } && [ "$(id -u)" -eq 0 ]; then
-  install dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit
+tools=(nft ip ping curl python3 jq tcpdump groff wg-quick nsenter script iptables ipset pkill) # small ones, of which none is a service
+if runs long; then
+  tools+=(busybox portmap iperf3 zsh fish tshark chromium-headless-shell prometheus etcd etcdctl redis-server python3-redis pytest-3)
 fi
-echo "Building weave and its tests …"
+if { runs older || runs further || runs science; } && [ "$(id -u)" -eq 0 ]; then
+  tools+=(busybox portmap dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit)
+fi
+install "${tools[@]}"
+echo "Building weave and its tests. The first build takes minutes …"
 "$GO" build -o "$tmp/" ./scripts/testrun ./cmd/weave ./netns-tests/vm || fail
 "$GO" test -c -vet=off -o "$NETNS_TESTS" ./netns-tests || fail
 # cnitool calls CNI plugins as a runtime does. If it cannot be installed, its tests are skipped.
-if GOBIN=$tmp "$GO" install github.com/containernetworking/cni/cnitool@v1.3.0; then
-  export CNITOOL=$tmp/cnitool
-fi
-if runs packages || runs stories; then # before two lanes need it at once
-  command -v nfpm >/dev/null || scripts/gotool.sh "${NFPM:?}" >/dev/null
-fi
+CNITOOL=$(scripts/gotool.sh github.com/containernetworking/cni/cnitool@v1.3.0)
+export CNITOOL
 
 strict=false
 [ "$(id -u)" -ne 0 ] || [ "${CI:-}" != true ] || strict=true # nothing prevents any test here
-"$tmp/testrun" -no-skips=$strict -lanes 3 scripts/test-area.sh "${stages[@]}"
+"$tmp/testrun" -no-skips=$strict -lanes 3 -ledger "${LEDGER:-/dev/null}" scripts/test-area.sh "${stages[@]}"

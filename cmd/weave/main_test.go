@@ -15,6 +15,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"weave.example/weave/cmd/weave/cli"
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/skip"
 	"weave.example/weave/internal/wait"
@@ -43,8 +44,26 @@ const noExitPause = "atexit_sleep_ms=0"
 func TestScript(t *testing.T) {
 	skip.UnderRace(t)
 	t.Parallel()
+	runScripts(t, "testdata/script/*.txtar")
+}
+
+func TestCompletionInOtherShells(t *testing.T) {
+	area.In(t, area.Long)
+	for _, shell := range []string{"zsh", "fish"} {
+		if _, err := exec.LookPath(shell); err != nil {
+			skip.Because(t, shell, "is missing: make test installs it when it is root")
+		}
+	}
+	runScripts(t, "testdata/shells.txtar")
+}
+
+func runScripts(t *testing.T, pattern string) {
+	files, err := filepath.Glob(pattern)
+	if len(files) == 0 {
+		t.Fatalf("no script matches %s: %v", pattern, err)
+	}
 	testscript.Run(t, testscript.Params{
-		Dir: filepath.Join("testdata", "script"),
+		Files: files,
 		Setup: func(env *testscript.Env) error {
 			for _, name := range []string{
 				"WEAVE_PASSWORD", "WEAVE_PORT", "WEAVE_MTU", "WEAVE_LAUNCH_ROLE", "WEAVE_INSTANCE", "XDG_RUNTIME_DIR", "XDG_STATE_HOME",

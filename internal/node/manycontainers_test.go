@@ -15,12 +15,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/skip"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
@@ -153,7 +153,7 @@ func allocated(do func()) uint64 {
 
 // Attaching, naming and detaching a container costs the same however many containers exist.
 func TestThousandContainers(t *testing.T) {
-	skip.UnderRace(t)
+	area.In(t, area.Long)
 	n := newManyNode(t)
 	each := func(from int, do func(testing.TB, *node, int)) func() {
 		return func() {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"weave.example/weave/internal/area"
 )
 
 type sampleItem struct {
@@ -110,6 +112,7 @@ func TestTemplateEnds(t *testing.T) {
 }
 
 func TestTemplateMemory(t *testing.T) {
+	area.In(t, area.Long)
 	for _, text := range []string{
 		`{{$s := "1"}}{{range 28}}{{$s = $.When.Format $s}}{{end}}`, // the layouts "1" and "2" both become "12"
 		`{{if "1"` + strings.Repeat(" | .When.Format", 28) + `}}{{end}}`,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/browser"
 )
 
@@ -20,6 +21,7 @@ func flow(id int, from, to string, port uint16, verdict api.FlowVerdict, rule st
 }
 
 func TestApplications(t *testing.T) {
+	area.In(t, area.Long)
 	f := newFleet(2)
 	for i := range f.first.Hosts {
 		h := &f.first.Hosts[i]

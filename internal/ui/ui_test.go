@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/area"
 	"weave.example/weave/netns-tests/browser"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 func TestThreeHundredHosts(t *testing.T) {
-	skip.UnderRace(t)
+	area.In(t, area.Long)
 	const n = 300
 	f := newFleet(n)
 	f.first.Hosts[250].Problems = []string{"the disk is full"}
@@ -69,6 +69,7 @@ func TestThreeHundredHosts(t *testing.T) {
 }
 
 func TestPage(t *testing.T) {
+	area.In(t, area.Long)
 	f := newFleet(3)
 	tab, address := f.show(t)
 	subtest := func(name, fragment string, test func(*testing.T, *browser.Tab)) {
