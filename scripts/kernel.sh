@@ -13,7 +13,7 @@ flock 9
 if [ ! -x "$kernel" ]; then
   scripts/tools.sh gcc flex bison bc xz >&2
   root=$(scripts/current-root.sh)
-  echo "Building $kernel: twenty minutes on two processors, once …" >&2
+  echo "Building $kernel: ten minutes on two processors, once …" >&2
   tmp=$(mktemp -d "$cache/build.XXXXXX")
   trap 'rm -rf "$tmp"' EXIT
   mkdir -p "$tmp/lists/partial" "$tmp/source"
