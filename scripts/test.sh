@@ -52,12 +52,12 @@ trap 'rm -rf "$tmp"' EXIT
 chmod 755 "$tmp"
 export TEST_DIR=$tmp WEAVE_BIN=$tmp/weave NETNS_TESTS=$tmp/netns.test # see test-area.sh
 
-tools=(nft ip ping curl python3 jq tcpdump groff wg-quick nsenter script iptables ipset pkill) # small ones, of which none is a service
+tools=(nft ip ping curl python3 jq tcpdump groff wg-quick busybox nsenter script iptables ipset pkill) # small ones, of which none is a service
 if runs long; then
-  tools+=(busybox portmap iperf3 zsh fish tshark chromium-headless-shell prometheus etcd etcdctl redis-server python3-redis pytest-3)
+  tools+=(portmap iperf3 zsh fish tshark chromium-headless-shell prometheus etcd etcdctl redis-server python3-redis pytest-3)
 fi
 if { runs older || runs further || runs science; } && [ "$(id -u)" -eq 0 ]; then
-  tools+=(busybox portmap dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit)
+  tools+=(portmap dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit)
 fi
 install "${tools[@]}"
 echo "Building weave and its tests. The first build takes minutes …"
