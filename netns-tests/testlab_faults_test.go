@@ -249,7 +249,7 @@ func TestLabSeed(t *testing.T) {
 
 // With -v, this test prints ideal and measured values. A measurement is repeated if it is off, because other tests share the machine.
 func TestLabAccuracy(t *testing.T) { // serial: it measures time
-	area.In(t, area.Long)
+	area.In(t, area.Crowd)
 	l := usersLab(t, "")
 	n1, n2 := l.node("n1"), l.node("n2")
 	measure := func(options, what string, want, tolerance float64, value func() float64) {

@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"context"
 	"errors"
 	"os"
 	"syscall"
@@ -43,7 +44,7 @@ func TestLabPublishedPorts(t *testing.T) {
 		for _, sides := range []string{"host a", "a"} {
 			l.do("cut " + sides)
 			for _, err := range []error{o.host.AskTCP(aTCP, word, 200*time.Millisecond), o.host.AskUDP(aUDP, word, 200*time.Millisecond)} {
-				if !errors.Is(err, os.ErrDeadlineExceeded) {
+				if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, context.DeadlineExceeded) { // a dial may end with either
 					t.Errorf("cut %s: got %v, want a timeout", sides, err)
 				}
 			}

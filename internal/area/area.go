@@ -17,7 +17,7 @@ type Area string
 const (
 	Hosts    Area = "hosts"    // hosts that are network namespaces
 	Long     Area = "long"     // the same, and unit tests, that are too slow for make test, or need a server or a browser
-	Crowd    Area = "crowd"    // so many daemons that no processor time is left to other tests
+	Crowd    Area = "crowd"    // tests that need the whole machine, for many daemons or to measure time
 	Releases Area = "releases" // with the programs of earlier releases
 	Readme   Area = "readme"   // the README's examples on current engines
 	Docker   Area = "docker"   // on current Docker
