@@ -72,7 +72,7 @@ func (h *host) run(ctx context.Context, line string) (result, error) {
 // background shows and starts a command that runs until the demo ends.
 func (h *host) background(ctx context.Context, line string) error {
 	prompt(h, line+" &")
-	cmd := h.command(ctx, line)
+	cmd := h.command(ctx, "exec "+line) // a shell would print "Killed" at the end
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stdout
 	return h.Start(cmd)
