@@ -3,6 +3,7 @@ package netnstests
 import (
 	"flag"
 	"io/fs"
+	"log"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"weave.example/weave/internal/area"
@@ -25,7 +27,25 @@ func TestMain(m *testing.M) {
 	}
 	// These tests wait more than they compute. Run parses the command line later, so -parallel overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(min(4*runtime.GOMAXPROCS(0), 24)))
-	os.Exit(skip.Relay(func() int { return lab.Main(m.Run) }))
+	run := func() int {
+		if err := coverCNIState(); err != nil {
+			log.Fatal(err)
+		}
+		return m.Run()
+	}
+	os.Exit(skip.Relay(func() int { return lab.Main(run) }))
+}
+
+// coverCNIState gives the lab its own /var/lib/cni. Runtimes write their results to that fixed path, and daemons read them.
+func coverCNIState() error {
+	if lab.Available() != nil { // there is no private mount namespace
+		return nil
+	}
+	dir := "/var/lib/cni"
+	if os.MkdirAll(dir, 0o700) != nil { // a user cannot create the mount point
+		dir = "/var/lib"
+	}
+	return os.NewSyscallError("mount "+dir, syscall.Mount("tmpfs", dir, "tmpfs", 0, "mode=755"))
 }
 
 // topName returns the name of the top-level test.
