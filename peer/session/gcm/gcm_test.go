@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	mathrand "math/rand/v2"
+	"runtime"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -26,6 +27,9 @@ func ways() map[string]way {
 // needsAssembly skips a test if no assembly can run.
 func needsAssembly(t testing.TB) {
 	t.Helper()
+	if runtime.GOARCH != "amd64" { // this build has no assembly
+		t.Skip(skip.Elsewhere, "units, on amd64")
+	}
 	if len(assemblyWays()) == 0 {
 		skip.Because(t, "no assembly is tested: it needs amd64 with AES-NI, PCLMULQDQ and AVX2")
 	}
