@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # test.sh [AREA…]: runs areas of tests, by default the quick ones. The last line is "N passed, N failed, N skipped".
 #
-# "slow" stands for the other areas of the gate, which is what CI runs, and "repeats" for those outside it. --list prints the areas instead.
+# "gate" stands for the areas that CI runs, "slow" for those without the quick ones, and "repeats" for the rest. --list only prints them.
 # RUN is a pattern for go test -run. LEDGER is a file for testrun -ledger. test-area.sh runs each area.
 set -uo pipefail
 export GO=${GO:-go}
@@ -23,7 +23,8 @@ esac
 read -ra areas <<<"${stages[*]}"
 for area in "${areas[@]}"; do
   if [[ " $quick $slow ${alone[*]} $repeats " != *" $area "* ]]; then
-    echo "There is no area '$area'. The areas are: $quick (by default), $slow ${alone[*]} (as 'slow'), $repeats (as 'repeats')." >&2
+    printf '%s\n' "There is no area '$area'. Name areas, or just one of their groups:" \
+      "  the default: $quick" "  slow:        $slow ${alone[*]}" "  gate:        all of the above" "  repeats:     $repeats" >&2
     exit 2
   fi
 done
