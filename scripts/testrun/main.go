@@ -1,5 +1,5 @@
-// Command testrun runs areas of tests side by side, and summarises their results. It prints each failure with its output, each skipped
-// test with its reason, the times, and a last line "N passed, N failed, N skipped". Its exit code is 1 if anything failed.
+// Command testrun runs areas of tests side by side, and summarises their results. It prints each failure with its output, each reason
+// for a skip, the times, and a last line "N passed, N failed, N skipped". Its exit code is 1 if anything failed.
 //
 //	testrun [-no-skips] [-lanes N] [-ledger FILE] PROGRAM STAGE...
 //	testrun -audit <FILE

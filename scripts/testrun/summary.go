@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -247,7 +248,7 @@ func (s *summary) finish() bool {
 		fmt.Fprint(s.out, "\nFlaky (failed as shown here, then passed alone):\n", indent(strings.Join(all.flaky, "")))
 	}
 	if len(all.skips) > 0 {
-		fmt.Fprint(s.out, "\nSkipped:\n  ", strings.Join(all.skips, "\n  "), "\n")
+		fmt.Fprint(s.out, "\nSkipped:\n  ", strings.Join(byReason(all.skips), "\n  "), "\n")
 	}
 	failed := len(all.failures)
 	if failed > 0 {
@@ -268,6 +269,28 @@ func (s *summary) printTimes() {
 		fmt.Fprintf(s.out, "  %4.0f s  %v\n", s.results[k].seconds, k)
 	}
 	fmt.Fprint(s.out, "\nAreas:\n  ", strings.Join(s.times, "\n  "), "\n")
+}
+
+// beforeReason matches the test and the position with which a skip's line begins.
+var beforeReason = regexp.MustCompile(`^.*\.go:\d+: `)
+
+// byReason keeps the first skip with each reason, and counts the others.
+func byReason(skips []string) []string {
+	var first []string
+	count := map[string]int{}
+	for _, line := range skips {
+		why := beforeReason.ReplaceAllString(line, "")
+		if count[why] == 0 {
+			first = append(first, line)
+		}
+		count[why]++
+	}
+	for i, line := range first {
+		if n := count[beforeReason.ReplaceAllString(line, "")]; n > 1 {
+			first[i] += fmt.Sprintf(" (and %d more)", n-1)
+		}
+	}
+	return first
 }
 
 // brief shortens a failure to its first lines, without the daemons' logs, so that the end of a long log still says what failed.

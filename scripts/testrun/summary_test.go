@@ -57,6 +57,12 @@ func TestSummary(t *testing.T) {
 			want: []string{"weave/x TestA: a_test.go:5: no tun"},
 			last: "0 passed, 0 failed, 1 skipped", ok: true,
 		},
+		"skips with one reason share a line": {
+			in: line("output", pkg, "TestA", "a_test.go:5: no tun") + line("skip", pkg, "TestA", "") +
+				line("output", pkg, "TestB", "b_test.go:9: no tun") + line("skip", pkg, "TestB", ""),
+			want: []string{"TestA: a_test.go:5: no tun (and 1 more)\n\n"},
+			last: "0 passed, 0 failed, 2 skipped", ok: true,
+		},
 		"a skip where none is allowed": {
 			strict: true,
 			in:     line("run", pkg, "TestA", "") + line("skip", pkg, "TestA", "") + line("pass", pkg, "", ""),
