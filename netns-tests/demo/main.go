@@ -58,7 +58,7 @@ func possible() error {
 		return f.Close()
 	case errors.Is(err, syscall.EACCES):
 		return errors.New("weave needs /dev/net/tun, which this user may not open.\n" +
-			"Run the demo as root, or open the device to users, as most distributions do: sudo chmod 666 /dev/net/tun")
+			"Run the demo as root, or ask root to open the device to users, as most distributions do: chmod 666 /dev/net/tun")
 	}
 	return fmt.Errorf("%w.\nRun 'sudo modprobe tun', or start this container with --device /dev/net/tun", err)
 }

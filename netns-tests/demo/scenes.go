@@ -27,7 +27,7 @@ func (d *demo) join(ctx context.Context) error {
 	if lab.Ordinary() {
 		rights = "without root"
 	}
-	fmt.Printf("# Three hosts form a network, %s. They are namespaces that nothing outside can reach, and will not start at boot.\n", rights)
+	fmt.Printf("# Three hosts form a network, %s. They are namespaces that nothing outside can reach, and they end with the demo.\n", rights)
 	if err := show(ctx, step{on: d.hosts[0], line: "weave launch"}); err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ type step struct {
 	code int
 }
 
-// bootNotice matches what each host says for lack of systemd. The first scene says it once for all.
+// bootNotice matches what each host says for lack of systemd. These hosts never boot.
 var bootNotice = regexp.MustCompile(`(?m)^weave will not start at boot: .*\n`)
 
 func prompt(on shell, line string) { fmt.Printf("%s$ %s\n", on, line) }
