@@ -207,6 +207,7 @@ func TestNamesWithoutRedirection(t *testing.T) {
 	t.Parallel()
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	owner := exec.CommandContext(t.Context(), "nft", "-i")
+	owner.Env = []string{"HOME=/nonexistent"} // it would save its history
 	commands, err := owner.StdinPipe()
 	must(t, err, h.Start(owner))
 	t.Cleanup(func() { _ = owner.Wait() })

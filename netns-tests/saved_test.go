@@ -31,6 +31,10 @@ func checkSaved(t *testing.T, l *lab.Lab) {
 	if saved := strings.Join(weaveTables.FindAllString(r.Stdout, -1), ""); r.RC == 0 && saved != "" {
 		r = n.Run(ctx, nil, saved, "unshare", "--net", "nft", "-f", "-")
 	}
+	if lab.Ordinary() && strings.Contains(r.Stderr, "Message too long") {
+		t.Log("the saved ruleset is not checked: without root, nft cannot enlarge its socket's buffer for it")
+		return
+	}
 	if r.RC != 0 && r.Err == nil { // a test that needs nft says so itself
 		t.Errorf("the saved ruleset does not load: %.2000s", r.Stderr)
 	}

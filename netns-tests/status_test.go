@@ -242,6 +242,7 @@ func TestProblemsAgree(t *testing.T) {
 	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
 	attached(t, h)
 	owner := exec.CommandContext(t.Context(), "nft", "-i")
+	owner.Env = []string{"HOME=/nonexistent"} // it would save its history
 	commands, err := owner.StdinPipe()
 	must(t, err, h.Start(owner))
 	_, err = io.WriteString(commands, "add table bridge weave-policy { flags owner; }\n")
