@@ -196,7 +196,7 @@ func TestFastdpOutlivesDaemon(t *testing.T) {
 			return nil
 		})
 		from := sent.Load()
-		eventually(t, soon, func() error { // long enough for the other end to notice
+		eventually(t, settle, func() error { // long enough for the other end to notice
 			if n := sent.Load() - from; n < 500 {
 				return fmt.Errorf("%d pings yet", n)
 			}
