@@ -84,20 +84,21 @@ func testUnicast(t *testing.T, p pair) {
 }
 
 func testBroadcast(t *testing.T, p pair) {
-	for _, to := range []string{"10.2.1.255:7002", "255.255.255.255:7002"} {
-		for _, d := range p.both() {
-			in, err := d[1].Listen("0.0.0.0:7002")
-			must(t, err)
+	for _, d := range p.both() {
+		in, err := d[1].Listen("0.0.0.0:7002") // only once: a child that another test has just forked keeps a closed socket bound
+		must(t, err)
+		for _, to := range []string{"10.2.1.255:7002", "255.255.255.255:7002"} {
 			if to[0] == '2' { // the limited broadcast needs a route
 				r := d[0].Run(t.Context(), nil, "", "ip", "route", "replace", "255.255.255.255/32", "dev", "ethwe")
 				must(t, r.Err)
 			}
-			must(t, d[0].Send("", to, "to all "+d[0].Name))
-			if _, err := in.Expect("to all "+d[0].Name, soon); err != nil {
+			text := "to " + to + " from " + d[0].Name
+			must(t, d[0].Send("", to, text))
+			if _, err := in.Expect(text, soon); err != nil {
 				t.Errorf("%s: %v", to, err)
 			}
-			must(t, in.Close())
 		}
+		must(t, in.Close())
 	}
 }
 
