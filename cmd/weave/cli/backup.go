@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/render"
@@ -41,25 +40,24 @@ func (inv *invocation) backupVerbs() []*cli.Command {
 	}
 }
 
-// backup writes the state to standard output, or atomically to a file.
+// backup writes the state to standard output or to a path.
 func (inv *invocation) backup(c *cli.Context) error {
+	const onTerminal = "cannot write a backup to a terminal: name a file, or use a pipe (weave backup - | …)"
 	path := c.Args().First()
 	if path == "-" {
 		if inv.OnTerminal() {
-			return misused(c.Command, "cannot write a backup to a terminal: name a file, or use a pipe (weave backup - | …)")
+			return misused(c.Command, onTerminal)
 		}
 		return inv.copyState(c.Context, inv.Stdout)
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600: it holds keys
-	if err != nil {
-		return fmt.Errorf("cannot write the backup: %w", err)
-	}
-	defer os.Remove(f.Name()) // no effect after the rename
-	defer f.Close()
-	if err := inv.copyState(c.Context, f); err != nil {
+	var state strings.Builder // so that a failure leaves an earlier backup alone
+	if err := inv.copyState(c.Context, &state); err != nil {
 		return err
 	}
-	if err := errors.Join(f.Sync(), os.Rename(f.Name(), path)); err != nil {
+	switch err := fileutil.WritePrivate(path, state.String()); {
+	case errors.Is(err, fileutil.ErrTerminal):
+		return misused(c.Command, onTerminal)
+	case err != nil:
 		return fmt.Errorf("cannot write the backup: %w", err)
 	}
 	return nil

@@ -8,10 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 )
@@ -83,8 +83,7 @@ func absolute(path string) string {
 // isRereadable reports whether path names the same file for another process, unlike a pipe or /dev/stdin.
 func isRereadable(path string) bool {
 	info, err := os.Stat(path)
-	return err == nil && info.Mode().IsRegular() && filepath.IsAbs(path) &&
-		!slices.ContainsFunc([]string{"/dev/stdin", "/dev/fd/", "/proc/"}, func(own string) bool { return strings.HasPrefix(path, own) })
+	return err == nil && info.Mode().IsRegular() && filepath.IsAbs(path) && !fileutil.IsDescriptor(path)
 }
 
 // recallOptions applies the options of the launch that this one repeats, finds the unit, and chooses the configuration file.
