@@ -34,4 +34,7 @@ type Restored struct {
 	Targets   []string
 	Passwords int
 	Outdated  bool // it has a password that was retired since, so the host keeps its present ones
+
+	Unconfirmed bool // its password may be retired, so the host admits no unknown host for now
+	BeforeJoin  bool // the host has joined a network since, and is now outside it
 }

@@ -92,7 +92,7 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 			}
 		})()
 	}
-	if err := h.Dirs.Explain(h.runWithRestores(ctx, cfg)); err != nil {
+	if err := h.Dirs.Explain(h.runWithRestores(ctx, cfg, opts.StandingInvitation)); err != nil {
 		log.Error("weave failed", "err", err)
 		fmt.Fprintln(last, err)
 		return &failure{err}
@@ -122,17 +122,31 @@ func (h *Host) concludeForeground(ctx context.Context, opts Options, instance st
 	}
 }
 
-// runWithRestores runs the node, and again with the new state after each `weave restore`.
-func (h *Host) runWithRestores(ctx context.Context, cfg config.Config) error {
+const textNotJoined = "this host was restored from a backup, and cannot join with the invitation in its options. It runs as the backup has it: " +
+	"remove that option, and run 'weave join' with a new invitation if the host is outside its network"
+
+// runWithRestores runs the node, and again with the new state after each `weave restore`. A restored host does without a standing
+// invitation that fails, because the host may have used it up after the backup.
+func (h *Host) runWithRestores(ctx context.Context, cfg config.Config, standingInvitation bool) error {
 	for {
-		err := h.RunNode(ctx, cfg)
-		if !node.IsRestored(err) {
+		switch err := h.RunNode(ctx, cfg); {
+		case node.IsRestored(err):
+			cfg.Log.Info(err.Error())
+		case err != nil && ctx.Err() == nil && standingInvitation && node.RestoredWithout(h.Dirs.State, cfg.Invitation):
+			cfg.Log.Warn(textNotJoined, "err", err)
+		default:
 			return err
 		}
-		cfg.Log.Info(err.Error())
 		cfg.Restarted = cfg.Restarted || !cfg.Resume
-		cfg.Resume, cfg.Peers = true, nil
+		resume(&cfg)
 	}
+}
+
+// resume makes a daemon take its peers and its network from the state, which may have changed since the launch.
+func resume(cfg *config.Config) {
+	cfg.Resume = true
+	cfg.Peers = nil
+	cfg.Invitation = ""
 }
 
 // A failure is an error that the daemon has already logged. It unwraps to an ExitError without text, so it is not printed twice.

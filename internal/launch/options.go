@@ -21,6 +21,8 @@ type Options struct {
 	Node      config.Config // without Log and Instance
 	Level     string        // a key of logLevels
 	NoRestart bool
+	// StandingInvitation is set if every start repeats the invitation, as from a file or a service's command line.
+	StandingInvitation bool
 
 	// For a daemon in the background:
 	Unit *Unit `json:"-"` // where it runs; nil for a supervisor

@@ -20,6 +20,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/render"
 	"weave.example/weave/runtime/sandbox"
@@ -92,6 +93,9 @@ func (h *Host) Background(ctx context.Context, opts Options, given Saved, check 
 	_, _ = held.WriteTo(h.Stderr)
 	if err != nil {
 		return err
+	}
+	if opts.StandingInvitation && node.RestoredWithout(h.Dirs.State, opts.Node.Invitation) {
+		h.Warn(textNotJoined)
 	}
 	if mark {
 		h.noteBoot(ctx)

@@ -104,7 +104,7 @@ func (h *Host) superviseWith(opts Options, link *os.File) error {
 func (h *Host) daemonCommand(opts Options, again bool, instance string) *exec.Cmd {
 	if again {
 		opts.Node.Restarted = !opts.Node.Resume
-		opts.Node.Resume, opts.Node.Peers = true, nil
+		resume(&opts.Node)
 	}
 	cmd := exec.Command(sandbox.Executable())
 	cmd.Args = opts.commandLine()

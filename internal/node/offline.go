@@ -78,6 +78,12 @@ func Restore(stateDir string, backup io.Reader) (r api.Restored, _ error) {
 	return r, err
 }
 
+// RestoredWithout reports whether the state stems from a backup, and has not joined with the invitation. A daemon may have it open.
+func RestoredWithout(stateDir, invitation string) bool {
+	state, _ := store.Peek(config.Paths{State: stateDir}.Store()) // an unreadable one counts as not restored
+	return mesh.RestoredWithout(state, invitation)
+}
+
 // LastMachine describes the machine on which the state last ran, even while a daemon has it open. See mesh.LastMachine.
 func LastMachine(stateDir string) (macs []string, otherSystem bool) {
 	return mesh.LastMachine(config.Paths{State: stateDir}.Store())

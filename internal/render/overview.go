@@ -146,12 +146,20 @@ func Launched(r api.Report) string {
 
 // Restored says what `weave restore` has restored, and what the network will overrule.
 func Restored(r api.Restored) string {
+	if r.BeforeJoin {
+		return "Restored the key of " + r.Name + ", its addresses, names and services.\n" +
+			"The backup is from before this host joined its network. The host is now outside it, and admits no other host.\n" +
+			"'weave join' with a new invitation brings it back. Otherwise run 'weave remove " + r.Name + "' in that network."
+	}
 	passwords := "It has no password, so any host can join this one."
 	switch {
 	case r.Outdated:
 		passwords = "Its password was retired since, so this host keeps the present one."
 	case r.Passwords > 0:
 		passwords = "It has " + Count(r.Passwords, "password") + ". If the network has rotated since, this host stays out until 'weave join'."
+	}
+	if r.Unconfirmed {
+		passwords += "\nHosts that the backup does not know are refused until this one has met a known host or a target, or until 'weave invite'."
 	}
 	return fmt.Sprintf("Restored the key of %s, its addresses, names and services, and its targets: %s.\n%s\n"+
 		"The other hosts overrule it where they know better: the policy, networks, clients, removed hosts and the shares of the range.",

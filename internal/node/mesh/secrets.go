@@ -54,6 +54,7 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 		list: m.Secrets, offer: resumeOffer(m, host.Cfg), note: m.note,
 	}
 	l.owners.open(m, host.Cfg)
+	l.probation.open(l.Store, m)
 	s.aside.Store(&m.Aside)
 	s.retired.Store(new(storedSecrets(l.Store, keyRetired)))
 	s.doubts.Store(new(recallDoubts(l.Store)))
