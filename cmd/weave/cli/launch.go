@@ -89,6 +89,7 @@ func (inv *invocation) options(c *cli.Context) (launch.Options, error) {
 	// Passwords that the unit's file had at the last start must not replace those that were added since.
 	cfg.Restarted = inv.file.continued || cfg.Resume && inv.file.implied && (inv.file.has("password") || inv.file.has("password-file"))
 	opts.Unit, opts.Inherited = inv.unit, inv.file.inherited
+	opts.StandingInvitation = cfg.Invitation != "" && (inv.file.has("join") || !c.IsSet("join") || c.Bool("foreground"))
 	return opts, nil
 }
 

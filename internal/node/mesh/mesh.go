@@ -28,7 +28,8 @@ type Loop struct {
 	received map[peer.Channel]func(from peer.Name, data []byte) // the subsystems' handlers; they must not block
 	watchers []func(*peer.View)
 
-	owners owners
+	owners    owners
+	probation probation
 
 	In      chan peer.Input
 	Events  chan control.Event
@@ -52,7 +53,9 @@ func (l *Loop) Run(ctx context.Context) error {
 				l.Step(l.amend(in))
 			}
 		case ev := <-l.Events:
-			l.screen(ctx, ev)
+			if l.passesProbation(ev) {
+				l.screen(ctx, ev)
+			}
 		case then := <-l.owners.ended:
 			then()
 		case <-timer.C:

@@ -26,6 +26,7 @@ func (s *Secrets) Operations() []api.Handler {
 		api.Expel.By(s.mesh.Expel),
 		api.Admit.By(s.mesh.Admit),
 		api.Invite.By(func(ctx context.Context, q api.InviteRequest) (string, error) {
+			defer s.mesh.endProbation() // once an open host has its password
 			return s.Invite(ctx, q.Addresses, time.Duration(q.For))
 		}),
 		api.Query(api.CancelInvitations, s.CancelInvitations),
