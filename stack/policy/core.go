@@ -61,6 +61,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		fx.Save, fx.Send = new(c.doc), []peer.SendMessage{c.doc.broadcast()}
 	case Recall:
 		c.recall(in)
+	case Yield:
+		news.Gone = c.yield(in.Document, &fx)
 	case Own:
 		news.Own = c.difference(in.Endpoints)
 	case Changed:

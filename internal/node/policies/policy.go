@@ -172,6 +172,10 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 	if set, ok := in.(policy.Set); ok && r.err == nil { // saved first: if that fails, nothing changes and no peer is notified
 		r.err = l.Store.Update([]store.Save{savePolicy(l.core.Next(now, set.Text))})
 	}
+	if yield, ok := in.(policy.Yield); ok {
+		r.document = l.core.Document()
+		r.err = l.saveYield(now, yield.Document)
+	}
 	if in, ok := in.(policy.Input); ok && r.err == nil {
 		fx.Send = l.feed(now, in)
 	}
@@ -180,6 +184,7 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 	switch in := in.(type) {
 	case policy.Set:
 		r.document = l.core.Document()
+	case policy.Yield: // the reply holds the replaced document
 	case inspection:
 		in()
 	case catchUp:
@@ -218,7 +223,7 @@ func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 	fx := l.core.Step(now, in)
 	if d := fx.Save; d != nil {
 		l.Store.Keep(savePolicy(*d))
-		if d.Version != had.Version || d.Author != had.Author || d.Text != had.Text {
+		if !d.Same(&had) {
 			l.applyDocument()
 		} else {
 			l.Show()
