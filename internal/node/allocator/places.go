@@ -44,6 +44,11 @@ func (p Places) Addresses() []netip.Prefix {
 	return out
 }
 
+// Chosen reports whether the user has chosen one of the addresses.
+func (p Places) Chosen() bool {
+	return slices.ContainsFunc(p, func(at Place) bool { return !at.Allocate })
+}
+
 // Given returns the address assigned for each of specs, in order.
 func (p Places) Given(specs []api.AddressSpec) []netip.Prefix {
 	var out []netip.Prefix

@@ -116,6 +116,10 @@ func (cs *Containers) recordFor(p location, req api.AttachRequest) record {
 	} else if len(names) == 0 && !req.WithoutDNS {
 		names = hostName(req.Target)
 	}
+	for _, w := range cs.withdrawals(cs.ofNamespace(p.target, 0)) { // the request replaces its addresses, and it keeps its names
+		r.Places = nil
+		r.add(nil, w.Record.Names)
+	}
 	r.add(req.Addresses, names)
 	return r
 }
@@ -138,6 +142,14 @@ func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.At
 			return api.AttachReply{}, err
 		}
 		defer release()
+	}
+	if withdrawn := cs.ofNamespace(p.target, req.Network); len(cs.withdrawals(withdrawn)) > 0 {
+		cs.endWithdrawals(withdrawn)
+		if r, ok := cs.recordOf(p.nameOwner); ok && req.Network == 0 {
+			r.Places = nil
+			cs.saveRecord(p.nameOwner, r)
+		}
+		return api.AttachReply{}, nil
 	}
 	if req.Network != 0 {
 		var reply api.AttachReply

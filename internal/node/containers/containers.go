@@ -105,6 +105,7 @@ func Open(host Host) (*Containers, error) {
 		cs.forgetUnowned(id)
 	}
 	cs.loadHealth()
+	cs.loadWithdrawals()
 	return cs, nil
 }
 

@@ -20,6 +20,7 @@ const checkPause = 50 * time.Millisecond
 // cutOff tracks the running containers that could not be attached, or whose interface does not work.
 type cutOff struct {
 	unattached sync.Map // a *fault by the ID of a container whose last attach has failed
+	withdrawn  sync.Map // a *withdrawal by its key
 	faults     atomic.Pointer[[]fault]
 
 	// CleanUp owns the following.
@@ -40,6 +41,9 @@ func (cs *Containers) cutOffProblems() (texts []string) {
 			texts = append(texts, f.text)
 		}
 	}
+	for _, w := range cs.withdrawals(cs.lasts) {
+		texts = append(texts, cs.describeWithdrawn(w))
+	}
 	slices.Sort(texts)
 	return texts
 }
@@ -58,6 +62,7 @@ func (cs *Containers) noteJoin(ctx context.Context, c runtime.Container, result 
 
 // findCutOff updates the problems of containers without a working interface.
 func (cs *Containers) findCutOff() {
+	cs.endWithdrawals(func(w *withdrawal) bool { return !cs.lasts(w) })
 	problems := cs.brokenInterfaces()
 	for id, value := range cs.cutOff.unattached.Range {
 		u := value.(*fault)

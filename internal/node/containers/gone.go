@@ -27,6 +27,7 @@ func (cs *Containers) Reap(ctx context.Context, owner string) (found bool, err e
 
 // ReleasePort implements endpoints.Wiring.
 func (cs *Containers) ReleasePort(ctx context.Context, endpoint string) error {
+	cs.endWithdrawals(ofEndpoint(endpoint))
 	p, err := cs.Ports.Release(ctx, endpoint)
 	if err != nil || p.Endpoint.ID == "" {
 		return err

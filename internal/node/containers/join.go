@@ -44,6 +44,9 @@ func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) (
 	if err != nil {
 		return UserError(err)
 	}
+	if len(es.cs.withdrawals(es.cs.ofNamespace(p.target, 0))) > 0 {
+		return nil
+	}
 	for _, q := range es.cs.quirks {
 		defer q.Attaching(c, p.target)()
 	}
@@ -158,6 +161,7 @@ func (cs *Containers) attach(ctx context.Context, r ports.Request, c *runtime.Co
 		done()
 		return nil, UserError(err)
 	}
+	cs.endWithdrawals(cs.ofNamespace(r.Target, r.Segment))
 	return done, nil
 }
 

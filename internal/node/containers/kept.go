@@ -2,11 +2,14 @@ package containers
 
 import (
 	"cmp"
+	"context"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 )
 
@@ -75,4 +78,49 @@ func (cs *Containers) stoppedInPlugin(e *Engine) []string {
 		return nil
 	}
 	return cs.unwatched()
+}
+
+// ReleaseIdle frees the addresses and tickets that no interface uses. Stopped containers will not return to those that are taken.
+func (cs *Containers) ReleaseIdle(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error {
+	if _, err := cs.Reap(ctx, ""); err != nil {
+		return err
+	}
+	known := cs.Catalogue.List()
+	lost := func(p netip.Prefix) bool {
+		var segment uint16
+		if n := known.Home(p.Addr()); n != nil {
+			segment = n.Segment
+		}
+		return len(cs.Ports.At(p.Addr())) == 0 && taken(segment, p.Addr())
+	}
+	held, err := cs.holdings(ctx)
+	if err != nil {
+		return err
+	}
+	owners := cs.recordedIDs()
+	for _, h := range held {
+		if h.Container && (runtime.IsEngineID(h.OwnerID) || strings.HasPrefix(h.OwnerID, "net:[")) {
+			owners = append(owners, h.OwnerID)
+		}
+	}
+	for _, id := range owners {
+		release, err := cs.Hold(ctx, id)
+		if err != nil {
+			return err
+		}
+		cs.forgetAddresses(id, lost)
+		if !cs.Ports.Has(id) {
+			_ = cs.Addresses.Release(ctx, id, false) // fails only when ctx ends
+		}
+		release()
+	}
+	return cs.settle(ctx)
+}
+
+// holdings returns the allocator's holdings, if there is one.
+func (cs *Containers) holdings(ctx context.Context) ([]ipam.Holding, error) {
+	if cs.Addresses == nil {
+		return nil, nil
+	}
+	return cs.Addresses.Holdings(ctx)
 }

@@ -144,7 +144,7 @@ func (d *Part) auditOne(c runtime.Container, networks []runtime.EngineNetwork) (
 			problems = append(problems, notConnected(c.Name, n.Name, now[n.Name].Aliases, "Docker no longer lists for it"))
 		case listed && e.ID == "":
 			problems = append(problems, notConnected(c.Name, n.Name, e.Aliases, "Docker could not connect and will need for its next start"))
-		case listed && !d.handedOver(e.ID):
+		case listed && !d.handedOver(e.ID) && !d.Containers.Withdrawn(e.ID):
 			problems = append(problems, fmt.Sprintf("the container %s has no interface in its network %s; run 'docker restart %[1]s'", c.Name, n.Name))
 		}
 	}

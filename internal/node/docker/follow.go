@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/wait"
@@ -216,8 +217,27 @@ func (n *Nets) reconcile(ctx context.Context, net runtime.EngineNetwork, listed 
 			n.cfg.Log.Info("a network was removed on another host", "network", net.Name)
 		}
 		return err == nil, err
+	case !there && networkloop.Abandoned(n.cfg.Store, k.Listed):
+		n.record(net, n.successor(net, k.Listed))
+		return false, nil
 	}
 	return n.publish(ctx, net, used)
+}
+
+// successor returns the network that has taken the place of an abandoned one. If the engine's containers cannot start there, it returns the
+// abandoned one with a fault.
+func (n *Nets) successor(net runtime.EngineNetwork, abandoned string) networks.Network {
+	if c := n.cfg.Catalogue.List().Find(net.Name); c != nil && sameSubnets(c.ForEngine(), net) {
+		return *c
+	}
+	return networks.Network{ID: abandoned, Fault: networkloop.AbandonedFault("docker", net.Name)}
+}
+
+// hasFaults reports whether one of the engine's networks is unusable.
+func (n *Nets) hasFaults() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(slices.Collect(maps.Values(n.known)), func(k known) bool { return k.Fault != "" })
 }
 
 // publish adds one of the engine's networks to the catalogue. If used is set, the network has containers and cannot be replaced.

@@ -44,6 +44,7 @@ type Containers interface {
 	AssignPort(context.Context, runtime.Container, runtime.Endpoint, ports.Port) error
 	ReleasePort(ctx context.Context, endpoint string) error
 	ReportUse()
+	Withdrawn(endpoint string) bool
 }
 
 // Host holds the dependencies of a Part.
@@ -125,6 +126,9 @@ func (d *Part) Notice(ev runtime.Event) {
 		d.local.leave(ev.ID, ev.Network)
 	case runtime.Removed:
 		d.audit.stale.Store(true)
+		if nets := d.nets.Load(); nets != nil && nets.hasFaults() { // such a network may wait for its last container to go
+			nets.Poke()
+		}
 	case runtime.NetworksChanged:
 		d.audit.stale.Store(true)
 		queue.Wake(d.audit.due)

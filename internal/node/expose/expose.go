@@ -51,6 +51,8 @@ type exposed struct {
 	Proxy        string // IP:port of the SOCKS5 and HTTP proxy; "" if there is none
 	ProxyNetwork string `json:",omitempty"` // see api.HostProxyRequest
 	ProxyOutside bool   `json:",omitempty"`
+
+	Withdrawn *withdrawal `json:",omitempty"`
 }
 
 // named binds a name of the host to one of its addresses, which containers in other subnets may be unable to reach.
@@ -88,6 +90,7 @@ type Exposure struct {
 	proxied atomic.Pointer[api.HostProxyRequest] // the proxy's settings, for its connections
 
 	addresses atomic.Pointer[[]netip.Prefix] // the host's addresses, for readers that must not block
+	withdrawn atomic.Pointer[withdrawal]     // likewise
 }
 
 // Host holds the dependencies of an Exposure.
@@ -216,6 +219,7 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 	var warnings []string
 	if err == nil {
 		got := places.Given(req.Addresses)
+		e.state.Withdrawn = nil
 		e.state.Places, e.state.Named, e.state.Plain = places, slices.Clone(before.Named), runtime.Remove(before.Plain, got)
 		if req.WithoutMasquerade {
 			e.state.Plain = append(e.state.Plain, got...)
@@ -304,6 +308,12 @@ func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachRep
 		return api.AttachReply{}, err
 	}
 	defer e.sem.Release(1)
+	e.state.Withdrawn = nil
+	return e.hideLocked(ctx, list)
+}
+
+// hideLocked is hide for a caller that holds the lock.
+func (e *Exposure) hideLocked(ctx context.Context, list []netip.Prefix) (api.AttachReply, error) {
 	list = slices.DeleteFunc(list, func(p netip.Prefix) bool {
 		return !slices.ContainsFunc(e.state.Places, func(had allocator.Place) bool { return had.Got == p })
 	})
@@ -321,7 +331,7 @@ func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachRep
 }
 
 func (e *Exposure) save() error {
-	return saveJSON(e.Store, keyExpose, e.state, len(e.state.Places) == 0 && len(e.state.Shown) == 0 && e.state.Proxy == "")
+	return saveJSON(e.Store, keyExpose, e.state, len(e.state.Places) == 0 && len(e.state.Shown) == 0 && e.state.Proxy == "" && e.state.Withdrawn == nil)
 }
 
 // loadJSON reads the record of saveJSON, if there is one. It deletes an unreadable record and logs the warning.
@@ -373,6 +383,7 @@ func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
 		return nil, err
 	}
 	e.state.Shown = all
+	e.withdrawn.Store(e.state.Withdrawn)
 	e.addresses.Store(&all)
 	if err := e.save(); err != nil {
 		return nil, err

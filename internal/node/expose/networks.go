@@ -42,6 +42,7 @@ type membership struct {
 	Names     []string // from `weave expose -h`
 	Segment   uint16   // 0 while the network is missing
 	Addresses []netip.Prefix
+	Withdrawn *absence `json:",omitempty"`
 
 	release func()        // of the segment; nil until that is held
 	stack   *overlay.Host // the segment's, without a bridge
@@ -163,6 +164,9 @@ func (n *Networks) sync(ctx context.Context, name string) (warnings []string, er
 	net, err := n.host.network(name)
 	if err == nil && net.Segment == 0 {
 		err = api.Invalid(fmt.Sprintf("the network %s is now part of the default network", name))
+	}
+	if m.Withdrawn != nil {
+		err = api.Invalid(fmt.Sprintf("it has lost its address there, because %s; run 'weave expose --network %s'", m.Withdrawn.Reason, name))
 	}
 	if m.Segment != 0 && (err != nil || m.Segment != net.Segment || m.taken && !slices.Equal(net.Prefixes(), masked(m.Addresses))) {
 		err = errors.Join(err, n.leave(ctx, m))
@@ -370,6 +374,7 @@ func (n *Networks) member(name string) *membership {
 func (n *Networks) expose(ctx context.Context, name string, names []string) (reply api.AttachReply, err error) {
 	err = n.locked(ctx, func() (err error) {
 		m := n.member(name)
+		m.Withdrawn = nil
 		was, had := m.Exposed, m.Names
 		m.Exposed, m.Names = true, slices.Compact(slices.Sorted(slices.Values(slices.Concat(had, names))))
 		if reply.Warnings, err = n.sync(ctx, name); err == nil {

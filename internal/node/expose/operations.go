@@ -36,6 +36,7 @@ func (e *Exposure) Operations() []api.Handler {
 // Describe adds the host's addresses and services to its description.
 func (e *Exposure) Describe(_ context.Context, d *api.Description) {
 	d.Addresses, d.Joined, d.Services = e.Exposed(), e.Networks.interfaces(), e.Services.ListServices()
+	d.AddProblems(api.ProblemInterface, e.withdrawn.Load().problem())
 	for _, j := range e.Networks.list() {
 		if !slices.ContainsFunc(d.Services, func(t api.ServiceTarget) bool { return t.Reason == j.problem }) { // the service reports it
 			d.AddProblems(api.ProblemService, j.problem)

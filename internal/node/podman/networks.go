@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/peer"
@@ -162,6 +163,8 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 	defer n.mu.Unlock()
 	if req.New {
 		n.prune(ctx)
+	} else if n.abandoned(create.Network) {
+		return api.Network{}, api.Invalid(networkloop.AbandonedFault(engine, req.Name))
 	}
 	made, _, err := n.cfg.Catalogue.Create(ctx, create)
 	if err != nil && req.New && n.removeStale(ctx, req.Name) {
@@ -176,6 +179,19 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 		out.Subnets = append(out.Subnets, api.NetworkSubnet(s))
 	}
 	return out, nil
+}
+
+// abandoned reports whether this host has given up one of Podman's networks, and no equal one has taken its place. n.mu must be held.
+func (n *Networks) abandoned(net networks.Network) bool {
+	if c := n.cfg.Catalogue.List().Find(net.Name); c != nil && c.Subnet == net.Subnet {
+		return false
+	}
+	for path, f := range n.files {
+		if filepath.Base(path) == net.Name+".json" && networkloop.Abandoned(n.cfg.Store, f.ID) {
+			return true
+		}
+	}
+	return false
 }
 
 // check refuses options that would have no effect in a new network. It only logs those of a network that exists, here or on other hosts.
