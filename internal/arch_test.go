@@ -148,6 +148,16 @@ var rules = map[string]rule{
 	"internal/node/survey":          {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, tests: []string{"internal/node/calls/callstest"}, reason: "hosts describe themselves"},
 	"internal/node/hosts":           {may: []string{"internal/api", "internal/node/calls", "internal/node/mesh", "internal/wait", "peer"}, reason: "it asks the mesh and the other hosts"},
 	"internal/node/queue":           {reason: "queues are independent of their contents"},
+	"internal/node/joining": {
+		may: []string{
+			"dns/single", "internal/api", "internal/fileutil", "internal/node/allocator", "internal/node/calls", "internal/node/clients",
+			"internal/node/coreloop", "internal/node/joining/compare", "internal/node/mesh", "internal/node/names", "internal/node/networks",
+			"internal/node/policies", "internal/render", "internal/store", "internal/wait", "ipam", "peer", "peer/clients", "runtime/networks",
+			"stack/filter", "stack/policy",
+		},
+		reason: "it knows each kind of replicated state, and containers only by their descriptions",
+	},
+	"internal/node/joining/compare": {pure: true, may: []string{"dns/single", "internal/api", "peer", "peer/clients", "runtime/networks"}, reason: coreReason},
 	"internal/node/trace": {
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis",

@@ -49,6 +49,8 @@ func (c *Core) handle(in Input) {
 		c.handOver(in.ID)
 	case Repair:
 		c.repair(in.ID)
+	case Yield:
+		c.yield(in)
 	case Commit:
 		c.cfg.Init.Provisional = false
 	case Exclude:

@@ -183,15 +183,7 @@ func (c *Core) joinAnswered(from peer.Name, a *WireAnswer) {
 func (c *Core) finishJoin() {
 	j, was := c.join, c.ring.genesis
 	c.reservations = c.joinReservations()
-	c.saveReservations()
-	c.join = nil
-	clear(c.work.spaceRequests)
-	clear(c.work.given)
-	for a := range c.users {
-		c.setUsers(a, nil)
-	}
-	c.peers.whole = c.now
-	c.adopt(j.ring)
+	c.switchTo(j.ring)
 	c.event(LevelInfo, "two networks have merged; this host has adopted the other network's division of the address range",
 		"it was seeded by", c.seedList(c.ring.genesis), "ours by", c.seedList(was))
 	for _, n := range sortedNames(c.peers.reachable) {
@@ -203,6 +195,19 @@ func (c *Core) finishJoin() {
 		}
 	}
 	c.work.reportDue = true
+}
+
+// switchTo adopts another network's ring, and forgets what was under way in the old one.
+func (c *Core) switchTo(r *Ring) {
+	c.saveReservations()
+	c.join = nil
+	clear(c.work.spaceRequests)
+	clear(c.work.given)
+	for a := range c.users {
+		c.setUsers(a, nil)
+	}
+	c.peers.whole = c.now
+	c.adopt(r)
 }
 
 func (c *Core) seedList(g Genesis) string {

@@ -161,6 +161,9 @@ func (m *Mesh) handle(in Input) {
 	case LocalAddresses:
 		m.cfg.Addresses = ownAddresses(in.Addresses)
 		m.ownGained()
+	case Entered:
+		m.cfg.Capabilities &^= CapNewcomer
+		m.ownGained()
 	case MTU:
 		m.cfg.MTU = in.MTU
 		m.ownGained()

@@ -41,6 +41,8 @@ const (
 	CapHosts
 	// CapFastOnDemand means that the peer uses the kernel path with busy peers that are not its neighbours.
 	CapFastOnDemand
+	// CapNewcomer means that the peer has entered no network yet. It shares no state and no frames until it drops the bit.
+	CapNewcomer
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.

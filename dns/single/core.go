@@ -81,6 +81,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Release:
 		c.fx.Reply = &Reply{}
 		delete(c.own, in.ID)
+	case Yield:
+		c.fx.Reply = &Reply{}
+		c.giveWay(in)
 	case Gone:
 		c.gone = in.Hosts
 	case Reachable:

@@ -31,7 +31,9 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 	p.loop(decide, "allocate addresses", n.ipam.Run)
 	p.loop(decide, "reserve the addresses of networks and clients", n.excludeAddresses)
 	p.operations, p.describe, p.metrics = n.ipam.Operations(), n.ipam.Describe, []prometheus.Collector{allocator.Metrics{Loop: n.ipam}}
-	p.warnings = func(context.Context) []string { return n.ipam.Warnings }
+	if n.join == nil || !n.join.OldRange.IsValid() { // a join changes the range on purpose
+		p.warnings = func(context.Context) []string { return n.ipam.Warnings }
+	}
 	return nil
 }
 

@@ -23,11 +23,21 @@ func (n *node) openControl(_ context.Context, p *part) error {
 	n.mesh = &mesh.Loop{
 		Mesh: peer.NewMesh(n.meshConfig()), Transport: n.transport, Store: n.store, Sessions: n.sessions,
 		Log: n.log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: mesh.RefusedLog{},
+		Entry: func(ctx context.Context) ([]string, bool) { return n.entry.Await(ctx) },
+	}
+	if n.isNewcomer() {
+		n.door = n.mesh.CloseDoor(n.join != nil, n.hasPast)
 	}
 	n.sessions.Report = n.mesh.In
 	n.secrets = n.mesh.OpenSecrets(n.memory, n.addresses())
 	n.mesh.Step(peer.Connect{Targets: n.memory.Targets(n.cfg), Replace: true})
 	p.loop(carry, "serve control connections", func(ctx context.Context) error {
+		if n.join != nil {
+			select {
+			case <-n.join.checked:
+			case <-ctx.Done(): // Run closes the listeners
+			}
+		}
 		if err := n.transport.Run(ctx, n.mesh.Events); ctx.Err() == nil {
 			return err
 		}
@@ -37,7 +47,10 @@ func (n *node) openControl(_ context.Context, p *part) error {
 	p.loop(decide, "resolve the peers' host names", n.mesh.WatchTargets)
 	p.loop(decide, "manage passwords", n.secrets.Run)
 	p.loop(decide, "watch the host's addresses", func(ctx context.Context) error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
-	p.operations, p.describe, p.warnings = n.secrets.Operations(), n.describeMesh, n.secrets.LaunchWarnings
+	p.operations, p.describe = n.secrets.Operations(), n.describeMesh
+	p.warnings = func(ctx context.Context) []string {
+		return n.mesh.AfterEntry(ctx, func() []string { return n.secrets.LaunchWarnings(ctx) })
+	}
 	p.reset = func(ctx context.Context) error {
 		if !n.leaving.Load() {
 			return nil
@@ -57,6 +70,9 @@ func (n *node) meshConfig() peer.Config {
 		Settled: n.memory.Settled, MaybeCopied: n.memory.MaybeCopied, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
 		Pins: n.memory.Mesh.Pins, PinsUsed: n.memory.Mesh.PinsUsed, Rulings: n.memory.Mesh.Rulings, Contacts: n.memory.Mesh.Contacts,
 		Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU),
+	}
+	if n.isNewcomer() {
+		cfg.Capabilities |= peer.CapNewcomer
 	}
 	if n.cfg.UsesAES() {
 		cfg.Capabilities |= peer.CapAES
@@ -79,7 +95,7 @@ func (n *node) listenTCP() error {
 	n.transport, err = control.New(control.Config{
 		Private: n.memory.Identity.X25519Private(), PSKs: mesh.PSKsOf(n.memory.Secrets),
 		Port: uint16(n.cfg.Port), Source: n.cfg.Host, Log: n.log.With("part", "control"),
-		Data: n.receiveStream, Grant: func(psk, static [32]byte) []byte { return n.secrets.Grant(psk, static) },
+		Data: n.receiveStream, Grant: n.grant,
 	})
 	if err != nil {
 		return err

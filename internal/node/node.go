@@ -27,6 +27,7 @@ import (
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/joining"
 	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/names"
@@ -67,6 +68,9 @@ type node struct {
 	mesh      *mesh.Loop
 	secrets   *mesh.Secrets
 	calls     *calls.Calls
+	door      *mesh.Door // nil unless this host is a newcomer
+	join      *join      // nil unless it uses a new invitation
+	entry     *joining.Entry
 
 	ports      *ports.Ports
 	ipam       *allocator.Loop // nil if addresses are not allocated
@@ -106,7 +110,7 @@ func (n *node) stateParts() []entry {
 		{"create the directories", always, n.makeDirs},
 		{"open the state file", always, n.openStore}, // waits for an earlier daemon to end
 	}, n.probes(), []entry{
-		{"load the saved state", always, func(context.Context, *part) (err error) { n.memory, err = mesh.Recall(n.store, n.cfg); return err }},
+		{"load the saved state", always, n.recall},
 		{"use the invitation", n.cfg.Invitation != "", n.redeem},
 		{"choose the MTU", n.cfg.AutoMTU, n.chooseMTU},
 	})
@@ -144,6 +148,7 @@ func (n *node) networkParts() []entry {
 		{"open the status", always, n.openStatus},
 		{"open the survey", always, n.openSurvey},
 		{"open the list of hosts", always, n.openHosts},
+		{"prepare to join a network", always, n.openEntry},
 		{"open the list of flows", always, n.openFlows},
 		{"open captures", always, n.openCapture},
 		{"open traces", always, n.openTrace},
@@ -187,6 +192,9 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	if n.restoring.Load() {
 		return errRestored
 	}
+	if n.join != nil {
+		return n.join.failure
+	}
 	return nil
 }
 
@@ -217,10 +225,12 @@ func (n *node) run(ctx context.Context) error {
 	defer cancel()
 	context.AfterFunc(carrying, cancel) // stop the other loops if one of these fails
 	g, ctx := errgroup.WithContext(ctx)
-	n.parts.run(ctx, g, decide, awaitEngines)
+	n.parts.run(ctx, g, decide, enter)
 	resident.GiveBack() // frees the memory used during the start
-	n.ready.Store(true)
-	n.log.Info("running", "name", n.memory.Name, "nickname", n.cfg.Nickname, "port", n.cfg.Port, "instance", n.cfg.Instance)
+	if ctx.Err() == nil {
+		n.ready.Store(true)
+		n.log.Info("running", "name", n.memory.Name, "nickname", n.cfg.Nickname, "port", n.cfg.Port, "instance", n.cfg.Instance)
+	}
 	n.parts.run(ctx, g, answer, answer)
 
 	err := g.Wait()

@@ -39,6 +39,7 @@ const (
 	followEngines               // new containers are attached
 	serveHost                   // the host's own addresses and routes work
 	awaitEngines                // the engines know the networks
+	enter                       // a newcomer compares itself with the network
 	answer                      // the daemon is ready, and answers its user and other hosts
 )
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
 )
@@ -20,6 +21,7 @@ func (n *node) openStore(_ context.Context, p *part) (err error) {
 	if n.store, err = store.OpenAs(n.cfg.Paths.Store(), api.Version); err != nil {
 		return err
 	}
+	aborted := mesh.AbortJoin(n.store)
 	n.found = &checkpoint{absent: absent, records: n.store.List("")}
 	p.loop(decide, "watch the disk", n.watchDisk)
 	p.operations = []api.Handler{
@@ -45,7 +47,7 @@ func (n *node) openStore(_ context.Context, p *part) (err error) {
 			n.log.Warn("cannot close the state file; the last changes are lost", "err", err)
 		}
 	}
-	return nil
+	return aborted
 }
 
 // A checkpoint is the content of the state file at one time.
@@ -66,15 +68,6 @@ func (c *checkpoint) revert(st *store.Store) {
 		}
 	}
 	st.Keep(saves...)
-}
-
-// redeem uses the invitation. That may work only once, so its result stays even if the start fails.
-func (n *node) redeem(ctx context.Context, _ *part) error {
-	if err := n.memory.Redeem(ctx, n.store, &n.cfg); err != nil {
-		return err
-	}
-	n.found = &checkpoint{records: n.store.List("")}
-	return nil
 }
 
 // diskInterval is how often watchDisk checks the store.

@@ -73,6 +73,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		c.fx.Reply = c.edit(in.Name, func(w *WireClient, _ Client) { w.Disabled = true })
 	case Enable:
 		c.fx.Reply = c.enable(in)
+	case Yield:
+		c.fx.Reply = c.yield(in)
 	case Report:
 		for id, v := range in.Visits {
 			if i, err := newVisit(id, v); err == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -101,6 +102,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		c.fx.Reply = c.create(in)
 	case Remove:
 		c.fx.Reply = c.remove(in)
+	case Yield:
+		c.fx.Reply = c.yield(in)
 	case Use:
 		if idText.MatchString(in.ID) { // an invalid ID would make peers reject this host's messages
 			c.own = append(c.own, entry{Key: key{in.ID, true}, Value: &item{containers: in.Containers}, Removed: in.Containers <= 0})
@@ -361,14 +364,19 @@ func (c *Core) conflict(n *Network, others []*network) (winner, why string) {
 			return o.ID, fmt.Sprintf("the subnet %v overlaps %v of the network %q, created earlier on %s", n.Subnet, o.Subnet, o.Name, o.Host)
 		}
 	}
-	switch whole := c.cfg.Range; {
+	return "", misfit(n, c.cfg.Range)
+}
+
+// misfit returns why n cannot be used beside the allocator's range, or "".
+func misfit(n *Network, whole netip.Prefix) string {
+	switch {
 	case !whole.IsValid():
 	case n.Shared && !within(n.Subnet, whole):
-		return "", fmt.Sprintf("the subnet %v of a shared network should be part of %v, the address range of the default network", n.Subnet, whole)
+		return fmt.Sprintf("the subnet %v of a shared network should be part of %v, the address range of the default network", n.Subnet, whole)
 	case !n.Shared && n.Subnet.Overlaps(whole):
-		return "", fmt.Sprintf("the subnet %v overlaps %v, the address range of the default network", n.Subnet, whole)
+		return fmt.Sprintf("the subnet %v overlaps %v, the address range of the default network", n.Subnet, whole)
 	}
-	return "", ""
+	return ""
 }
 
 // overlap reports whether the subnets of two networks overlap. Two shared networks may overlap, since they are on one Ethernet.

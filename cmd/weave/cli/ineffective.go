@@ -159,6 +159,9 @@ func (inv *invocation) warnIdleOptions(c *cli.Context, kube bool) {
 	case !c.Bool("tlsverify"):
 		inv.warnIdle(c, when("without --tlsverify", "tlsverify"), "tlscacert")
 	}
+	if !c.IsSet("join") && os.Getenv("WEAVE_JOIN") == "" {
+		inv.warnIdle(c, when("without --join", "join"), "force")
+	}
 	if c.Bool("no-fastdp") {
 		inv.warnIdle(c, when("with --no-fastdp", "no-fastdp"), "fastdp-encryption", "no-esp-offload")
 	} else if c.String("fastdp-encryption") == config.EncryptWireGuard {

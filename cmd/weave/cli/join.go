@@ -22,11 +22,18 @@ import (
 // joinTimeout limits the wait for the first connection, and that for the networks.
 const joinTimeout = 10 * time.Second
 
+const (
+	textNotJoined = "this host has not joined"
+	textAsBefore  = "\nweave runs as before"
+)
+
 func (inv *invocation) joinVerb() *cli.Command {
+	others := slices.DeleteFunc(launchFlags(), func(f cli.Flag) bool { return f.Names()[0] == "force" })
 	return &cli.Command{
 		Name: "join", ArgsUsage: "<invitation>", Usage: "join a network, with an invitation from one of its hosts", Action: inv.join,
-		Flags: append(hidden(launchFlags()), &cli.BoolFlag{Name: "force", Usage: "even if this host is connected to another network"}),
+		Flags: append(hidden(others), &cli.BoolFlag{Name: "force", Usage: "even if containers here conflict, or this host is in another network"}),
 		Description: "Starts weave, or restarts it with its options. It also takes those of 'weave launch', such as --runtime=podman.\n" +
+			"This host takes the network's range, policy and networks. In a conflict, only its own give way.\n" +
 			"A dead host that had this host's name and address is removed.",
 	}
 }
@@ -63,7 +70,7 @@ func (inv *invocation) join(c *cli.Context) error {
 		return inv.concludeJoin(c)
 	}
 	if errors.Is(err, launch.ErrDied) {
-		err = errors.New("this host has not joined")
+		err = errors.New(textNotJoined)
 	}
 	if !running {
 		return err
@@ -74,7 +81,7 @@ func (inv *invocation) join(c *cli.Context) error {
 		inv.Say(why + "\nweave does not start as before either:")
 		return err
 	}
-	return errors.New(why + "\nweave runs as before")
+	return errors.New(why + textAsBefore)
 }
 
 // stopToJoin stops the daemon, unless a launch with args would be refused or would cut this host off from another network.
@@ -96,6 +103,13 @@ func (inv *invocation) stopToJoin(c *cli.Context, args []string) error {
 	checker.Stderr = io.Discard // the launch has the same warnings
 	if err := checker.asLaunch(c.Context, checker.checkOptions, args...); err != nil {
 		return err
+	}
+	// The launch compares too. It alone can for the daemon of an earlier release, and with options that change the result.
+	if !slices.ContainsFunc([]string{"force", "ipalloc-range", "ipalloc-default-subnet", "name", "host", configFlag}, c.IsSet) {
+		err := client.Do(c.Context, inv.Client(), api.CheckJoin, api.JoinRequest{Invitation: c.Args().First()})
+		if api.KindOf(err) == api.KindInvalid {
+			return errors.New(err.Error() + "\n" + textNotJoined + textAsBefore)
+		}
 	}
 	_, err := inv.StopForGood(c.Context)
 	return err
@@ -131,12 +145,9 @@ func (inv *invocation) concludeJoin(c *cli.Context) error {
 	}
 	report, _ = inv.Report(c.Context)
 	for _, p := range report.AllProblems() {
-		if p.Kind == api.ProblemDisagreement {
+		if p.Kind == api.ProblemDisagreement || p.Kind == api.ProblemDuplicate {
 			inv.Warn("%s", p)
 		}
-	}
-	if slices.ContainsFunc(report.AllProblems(), func(p api.Problem) bool { return p.Kind == api.ProblemDuplicate }) {
-		inv.Warn("containers here have addresses that other hosts use too. Remove this host's containers and networks, as with 'docker compose down', and create them again")
 	}
 	return inv.Print(render.OneLine(self.Label()+" has joined "+api.Listed(otherHosts(list, isUp)))+".\n", err)
 }

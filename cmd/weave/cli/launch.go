@@ -117,7 +117,7 @@ func (inv *invocation) checkHost(c *cli.Context, opts launch.Options) error {
 	if err := inv.checkNameServer(c, opts.Node.Names); err != nil {
 		return err
 	}
-	if err := inv.checkRange(c, opts.Node.Addresses); err != nil {
+	if err := inv.checkRange(c, opts.Node); err != nil {
 		return err
 	}
 	return inv.CheckHost(c.Context, opts.Node)
@@ -134,9 +134,10 @@ func (inv *invocation) checkNameServer(c *cli.Context, cfg config.NameConfig) er
 }
 
 // checkRange checks that the range overlaps no route of the host, which could not reach both. An overlap is an error for the default range,
-// and a warning for a range that the user chose.
-func (inv *invocation) checkRange(c *cli.Context, cfg config.AddressConfig) error {
-	if !cfg.Range.IsValid() {
+// and a warning for a range that the user chose. A join checks the network's range itself.
+func (inv *invocation) checkRange(c *cli.Context, all config.Config) error {
+	cfg := all.Addresses
+	if !cfg.Range.IsValid() || cfg.Unchosen && all.Invitation != "" {
 		return nil
 	}
 	route, err := config.OverlappingRoute(cfg.Range)
@@ -147,6 +148,7 @@ func (inv *invocation) checkRange(c *cli.Context, cfg config.AddressConfig) erro
 	case c.IsSet("ipalloc-range"):
 		inv.Warn("Specified --ipalloc-range %s overlaps with existing route on host.\n"+
 			"Unless this is deliberate, you must pick another range and set it on all hosts.", cfg.Range)
+	case inv.Dirs.TakenRange().IsValid():
 	default:
 		return console.Exit(console.CodeFailed, fmt.Sprintf("Network %s overlaps with existing route %s on host.\n"+
 			"ERROR: Default --ipalloc-range %s overlaps with existing route on host.\n"+

@@ -128,6 +128,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 				return err
 			},
 		},
+		{flag: &cli.BoolFlag{Name: "force", Usage: "with --join: even if containers here conflict with the network"}, read: into(&cfg.ForceJoin), once: true},
 		{
 			flag: &cli.IntFlag{
 				Name: "port", Usage: "TCP and UDP `port`; UDP uses the next one, too", Value: config.DefaultPort, EnvVars: []string{"WEAVE_PORT"},
@@ -244,8 +245,9 @@ func addressOptions(cfg *config.Config) optionGroup {
 			flag: timeOption(cli.DurationFlag{Name: "reclaim-after", Usage: "take over the addresses of peers gone for this `time`", DefaultText: "never"}),
 			read: into(&f.ReclaimAfter),
 		},
-	}, finish: func(*cli.Context) (err error) {
+	}, finish: func(c *cli.Context) (err error) {
 		cfg.Addresses, err = config.ParseAddressFlags(f)
+		cfg.Addresses.Unchosen = !c.IsSet("ipalloc-range")
 		return err
 	}}
 }

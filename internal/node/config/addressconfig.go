@@ -36,6 +36,7 @@ type AddressFlags struct {
 // AddressConfig configures address allocation. An invalid Range turns allocation off.
 type AddressConfig struct {
 	Range         netip.Prefix
+	Unchosen      bool `json:",omitempty"` // the user has not given Range, so that of a joined network replaces it
 	DefaultSubnet netip.Prefix
 	V6            netip.Prefix // the /64 for the IPv6 addresses that accompany those of Range; invalid = none
 	NodeV6        netip.Prefix // start of this node's IPv6 podCIDR, with the length of the cluster's range; invalid = none
@@ -116,6 +117,21 @@ func (c AddressConfig) Flags() (f AddressFlags) {
 		f.Init = fmt.Sprintf("consensus=%d", c.Init.Count)
 	}
 	return f
+}
+
+// InRange returns the configuration for a network with a range. It returns c if the user has chosen a range, or if whole is invalid.
+func (c AddressConfig) InRange(whole netip.Prefix) (AddressConfig, error) {
+	if !c.Unchosen || !whole.IsValid() || whole == c.Range {
+		return c, nil
+	}
+	f := c.Flags()
+	f.Range = whole.String()
+	next, err := ParseAddressFlags(f)
+	if err != nil {
+		return c, fmt.Errorf("the network has the range %v: %w", whole, err)
+	}
+	next.Unchosen = true
+	return next, nil
 }
 
 // minReclaim is the least --reclaim-after, so that a restarting peer is not mistaken for a dead one.

@@ -73,6 +73,8 @@ type Config struct {
 	KeepPasswords bool
 	// Invitation is used to fetch the passwords from the host that issued it; see peer.Invitation.
 	Invitation string
+	// ForceJoin uses the invitation even if containers of this host conflict with the network's.
+	ForceJoin bool `json:",omitempty"`
 
 	Port           int            // TCP control and UDP data
 	PortFound      bool           // the user did not choose Port, so it does not imply the port of other hosts

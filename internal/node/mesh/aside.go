@@ -36,7 +36,7 @@ var (
 	// host and its containers.
 	networkState = []string{keySecrets, keyLaunchSecrets, keyInvitations, keyJoined, meshPrefix, ownPrefix, "ipam/", "policy/", "network/", "client/", "dns/"}
 	// hostState lists the exceptions: the version of this host's record must not go back, and its containers keep their addresses.
-	hostState = []string{meshPrefix + "version", "ipam/holding/"}
+	hostState = []string{keyVersion, "ipam/holding/"}
 )
 
 const (
@@ -55,7 +55,7 @@ func networkRecords(st *store.Store, prefix string) (all []store.Save) {
 	for _, part := range networkState {
 		for _, r := range st.List(prefix + part) {
 			r.Key = strings.TrimPrefix(r.Key, prefix)
-			if !slices.ContainsFunc(hostState, func(own string) bool { return strings.HasPrefix(r.Key, own) }) {
+			if !hasPrefixIn(r.Key, hostState) {
 				all = append(all, r)
 			}
 		}

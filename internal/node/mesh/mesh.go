@@ -28,7 +28,11 @@ type Loop struct {
 	received map[peer.Channel]func(from peer.Name, data []byte) // the subsystems' handlers; they must not block
 	watchers []func(*peer.View)
 
+	// Entry waits while this host enters a network, and returns what has given way since the last call. It may be nil.
+	Entry func(context.Context) (notes []string, waited bool)
+
 	owners owners
+	door   *Door // nil unless it is closed
 
 	In      chan peer.Input
 	Events  chan control.Event
@@ -58,12 +62,16 @@ func (l *Loop) Run(ctx context.Context) error {
 		case <-timer.C:
 			l.Step(peer.Tick{})
 		}
-		wait := IdleTick
-		if d := l.Mesh.Deadline(); !d.IsZero() {
-			wait = max(time.Until(d), 0)
-		}
-		timer.Reset(wait)
+		timer.Reset(untilDeadline(l.Mesh))
 	}
+}
+
+// untilDeadline returns the time until a mesh needs a Tick.
+func untilDeadline(m *peer.Mesh) time.Duration {
+	if d := m.Deadline(); !d.IsZero() {
+		return max(time.Until(d), 0)
+	}
+	return IdleTick
 }
 
 // Submit queues an input for the mesh. It blocks while the queue is full.
@@ -104,13 +112,16 @@ func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, er
 
 // deliver feeds the mesh a transport event.
 func (l *Loop) deliver(ev control.Event) {
-	if in := l.translate(ev); in != nil {
+	if r, refused := ev.(control.Refused); refused && l.Refused.shouldLog(r.Remote.Addr(), time.Now()) {
+		l.Log.Warn("connection refused", "remote", r.Remote, "err", r.Err)
+	}
+	if in := translate(ev); in != nil {
 		l.Step(in)
 	}
 }
 
 // translate converts a transport event to an input. It returns nil if the mesh need not see the event.
-func (l *Loop) translate(ev control.Event) peer.Input {
+func translate(ev control.Event) peer.Input {
 	switch ev := ev.(type) {
 	case control.Up:
 		return peer.ConnUp{Conn: peer.ConnID(ev.Conn.ID()), Dialled: ev.Conn.Dialled, Remote: ev.Conn.Remote, Static: ev.Conn.Static}
@@ -120,24 +131,33 @@ func (l *Loop) translate(ev control.Event) peer.Input {
 		return peer.ConnDown{Conn: peer.ConnID(ev.Conn.ID()), Reason: ev.Err.Error()}
 	case control.DialFailed:
 		return peer.DialFailed{Address: ev.Target, Reason: ev.Err.Error(), Cause: ev.Cause}
-	case control.Refused:
-		if l.Refused.shouldLog(ev.Remote.Addr(), time.Now()) {
-			l.Log.Warn("connection refused", "remote", ev.Remote, "err", ev.Err)
-		}
 	}
 	return nil
 }
 
 // Step feeds the mesh one input and performs the effects. The saved state can be relearnt, so Step does not wait for the disk.
 func (l *Loop) Step(in peer.Input) peer.Effects {
-	eff := l.Mesh.Step(time.Now(), in)
-	if len(eff.Save) > 0 {
-		saves := make([]store.Save, len(eff.Save))
-		for i, s := range eff.Save {
-			saves[i] = store.Save{Key: meshPrefix + s.Key, Value: s.Value}
-		}
-		l.Store.Keep(saves...)
+	d := l.door
+	eff := l.Mesh.Step(time.Now(), d.admit(in))
+	if d == nil {
+		l.perform(eff)
+		return eff
 	}
+	d.withhold(&eff)
+	if _, enters := in.(peer.Entered); enters {
+		d.release(&eff)
+		l.door = nil
+		defer close(d.opened)
+	}
+	l.perform(eff)
+	if l.door != nil && d.needless() {
+		l.Step(peer.Entered{})
+	}
+	return eff
+}
+
+func (l *Loop) perform(eff peer.Effects) {
+	keep(l.Store, eff.Save)
 	if eff.Publish != nil {
 		l.View.Store(eff.Publish)
 		l.Sessions.Want(paths.DesiredSessions(eff.Publish, l.Sessions.Desired.Load()))
@@ -163,7 +183,18 @@ func (l *Loop) Step(in peer.Input) peer.Effects {
 	for _, e := range eff.Events {
 		l.logEvent(e)
 	}
-	return eff
+}
+
+// keep stores what the mesh saves.
+func keep(st *store.Store, list []peer.Save) {
+	if len(list) == 0 {
+		return
+	}
+	saves := make([]store.Save, len(list))
+	for i, s := range list {
+		saves[i] = store.Save{Key: meshPrefix + s.Key, Value: s.Value}
+	}
+	st.Keep(saves...)
 }
 
 func (l *Loop) logEvent(e peer.Event) {

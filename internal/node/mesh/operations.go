@@ -66,7 +66,7 @@ func (s *Secrets) connect(ctx context.Context, q api.Targets) (warnings api.Warn
 		return nil, err
 	}
 	if len(good) > 0 {
-		warnings = s.TargetWarnings(ctx, good)
+		warnings = s.mesh.AfterEntry(ctx, func() []string { return s.TargetWarnings(ctx, good) })
 	}
 	// The user may not expect to lose the old list if the new one is empty or lacks some of what was typed.
 	dropped := slices.DeleteFunc(slices.Clone(before), func(t string) bool { return slices.Contains(good, t) })

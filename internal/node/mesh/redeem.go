@@ -3,8 +3,10 @@ package mesh
 import (
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -14,51 +16,140 @@ import (
 	"weave.example/weave/peer/control"
 )
 
-// Redeem fetches the passwords with the invitation given to launch. A host that is restarted with the same invitation uses its stored
-// passwords.
-func (m *Memory) Redeem(ctx context.Context, st *store.Store, cfg *config.Config) error {
-	if cfg.Invitation == "" {
-		return nil
-	}
+// A join is a transaction on the state file. BeginJoin keeps a copy of what it replaces, and CommitJoin deletes the copy. If the daemon
+// fails or is killed in between, AbortJoin brings the copy back.
+
+// ErrRotated means that the network no longer accepts the passwords of a Pass.
+var ErrRotated = errors.New("the password was changed during the join: 'weave invite' makes a new invitation")
+
+// A Pass is what an invitation yields.
+type Pass struct {
+	at      string // the target that has granted it
+	mark    string
+	learnt  string // for keyLearnt
+	secrets []peer.Secret
+}
+
+// markOf returns how the value of keyJoined begins.
+func markOf(in peer.Invitation) string {
+	psk := in.PSK()
+	return hex.EncodeToString(psk[:8]) + "@"
+}
+
+// Joined reports whether this host has joined with the invitation given to launch. It then adds the inviting host to the targets.
+func (m *Memory) Joined(st *store.Store, cfg *config.Config) bool {
 	in, err := peer.ParseInvitation(cfg.Invitation)
 	if err != nil {
-		return err
+		return false
 	}
-	psk := in.PSK()
-	mark := hex.EncodeToString(psk[:8]) + "@"
 	joined, _ := st.Get(keyJoined)
 	_, stillLearnt := st.Get(keyLearnt)
-	if at, again := strings.CutPrefix(string(joined), mark); again && stillLearnt && m.Password() {
-		invitedBy(cfg, at)
-		return nil
+	at, again := strings.CutPrefix(string(joined), markOf(in))
+	if !again || !stillLearnt || !m.Password() {
+		return false
 	}
-	t, err := control.New(control.Config{
-		Private: m.Identity.X25519Private(), Port: control.DefaultPort, Source: cfg.Host, Log: cfg.Log.With("part", "control"),
-	})
+	invitedBy(cfg, at)
+	return true
+}
+
+// HadPeer reports whether this host has been in a network with others.
+func (m *Memory) HadPeer() bool { return len(m.Mesh.Pins)+len(m.Mesh.Rulings) > 0 }
+
+// Redeem fetches the passwords with the invitation in cfg. The invitation stays valid for this host.
+func (m *Memory) Redeem(ctx context.Context, cfg config.Config) (Pass, error) {
+	in, err := peer.ParseInvitation(cfg.Invitation)
 	if err != nil {
-		return err
+		return Pass{}, err
 	}
-	at, gift, err := t.Redeem(ctx, in.Addresses, psk)
+	t, err := m.dialler(cfg, nil)
 	if err != nil {
-		return fmt.Errorf("cannot join the network: %w", err)
+		return Pass{}, err
+	}
+	at, gift, err := t.Redeem(ctx, in.Addresses, in.PSK())
+	if err != nil {
+		return Pass{}, err
 	}
 	list, err := peer.UnmarshalSecrets(gift[1:])
 	if err != nil || len(list) == 0 {
-		return errors.Join(errors.New("cannot join the network: the host that invited this one has no password to give"), err)
+		return Pass{}, errors.Join(errors.New("the host that invited this one has no password to give"), err)
 	}
-	m.Secrets = list
-	learnt := learntByGuest
+	pass := Pass{at: at, mark: markOf(in), learnt: learntByGuest, secrets: list}
 	if gift[0] == 1 {
-		learnt = learntByAll
+		pass.learnt = learntByAll
 	}
-	invitedBy(cfg, at)
-	m.Mesh.Targets = append(m.Mesh.Targets, at) // for a launch that resumes
-	return st.Update(append(secretSaves(list),
-		store.Save{Key: keyRetired}, // they may be another network's; this one sends its own
-		store.Save{Key: keyLearnt, Value: []byte(learnt)},
+	return pass, nil
+}
+
+// dialler returns a transport that does not listen.
+func (m *Memory) dialler(cfg config.Config, secrets []peer.Secret) (*control.Transport, error) {
+	return control.New(control.Config{
+		Private: m.Identity.X25519Private(), PSKs: PSKsOf(secrets), Port: control.DefaultPort, Source: cfg.Host, Log: cfg.Log.With("part", "control"),
+	})
+}
+
+// Self returns the records by which other hosts know this one.
+func Self(st *store.Store) []store.Save { return append(st.List("identity/"), st.List(keyVersion)...) }
+
+// Known returns the names of the hosts that this one has met.
+func Known(st *store.Store, cfg config.Config) map[peer.Name]peer.PublicKey {
+	return savedMesh(st, meshPrefix, cfg.Log).Pins
+}
+
+// BeginJoin replaces this host's passwords by those of a pass, and stores the range in cfg unless the user has chosen it. The host forgets
+// its invitations and its rulings. Unless it returns to its own network, it also forgets its peers and targets. found is the content of
+// the state file before Recall.
+func (m *Memory) BeginJoin(st *store.Store, cfg *config.Config, pass Pass, returns bool, found []store.Save) error {
+	before, err := json.Marshal(slices.DeleteFunc(slices.Clone(found), func(r store.Save) bool {
+		return r.Key == keyVersion || !hasPrefixIn(r.Key, append([]string{asidePrefix, keyLaunchPeers}, networkState...))
+	}))
+	if err != nil {
+		return err
+	}
+	forgotten := []string{keyInvitations, keyRetired, keyRange, rulingPrefix} // the network sends its own retired passwords and rulings
+	if !returns {
+		forgotten = append(forgotten, keyWithdrawn, meshPrefix, ownPrefix)
+	}
+	saves := deletions(slices.DeleteFunc(networkRecords(st, ""), func(r store.Save) bool { return !hasPrefixIn(r.Key, forgotten) }))
+	if cfg.Addresses.Unchosen {
+		saves = append(saves, store.Save{Key: keyRange, Value: []byte(cfg.Addresses.Range.String())})
+	}
+	if err := st.Update(slices.Concat(saves, secretSaves(pass.secrets), []store.Save{
+		{Key: keyUnjoin, Value: before},
+		{Key: keyLearnt, Value: []byte(pass.learnt)},
+		{Key: keyJoined, Value: []byte(pass.mark + pass.at)},
 		doubts(nil).save(),
-		store.Save{Key: keyJoined, Value: []byte(mark + at)},
-	))
+	})); err != nil {
+		return err
+	}
+	m.Secrets = pass.secrets
+	m.Mesh = savedMesh(st, meshPrefix, cfg.Log)
+	m.Mesh.Targets = append(m.Mesh.Targets, pass.at) // for a launch that resumes
+	invitedBy(cfg, pass.at)
+	return nil
+}
+
+// CommitJoin makes a join final.
+func CommitJoin(st *store.Store) error { return st.Update([]store.Save{{Key: keyUnjoin}}) }
+
+// AbortJoin undoes a join that is not final, if there is one.
+func AbortJoin(st *store.Store) error {
+	value, begun := st.Get(keyUnjoin)
+	if !begun {
+		return nil
+	}
+	var before []store.Save
+	if err := json.Unmarshal(value, &before); err != nil {
+		return fmt.Errorf("read the state from before an interrupted join: %w", err)
+	}
+	st.Keep(slices.Concat(deletions(networkRecords(st, "")), before, []store.Save{{Key: keyUnjoin}})...)
+	return nil
+}
+
+// TakenRange returns the range that this host has taken from its network, or an invalid prefix. get reads the state file.
+func TakenRange(get func(key string) ([]byte, bool)) netip.Prefix {
+	text, _ := get(keyRange)
+	taken, _ := netip.ParsePrefix(string(text))
+	return taken
 }
 
 // invitedBy adds the inviting host to the targets.

@@ -26,10 +26,13 @@ const (
 	keyRetired       = "secrets/retired"   // by rotations, on all hosts; see retired.go
 	keyWithdrawn     = "secrets/withdrawn" // retired on this host alone
 	keyInvitations   = "invitations"       // the open invitations, as JSON
-	keyJoined        = "joined"            // the invitation that this host joined with, see Memory.Redeem
+	keyJoined        = "joined"            // the invitation that this host joined with, see Memory.Joined
 	keyRunning       = "running"           // present while the daemon runs; at start it indicates a crash
 	keyLaunchPeers   = "launch/peers"      // the peers that launch was given, one per line
 	keyService       = "launch/service"    // present once a service manager has started the daemon with a password
+	keyRange         = "joined/range"      // the range that this host has taken from its network
+	keyUnjoin        = "unjoin"            // present during a join: the records that it replaces, as JSON
+	keyVersion       = meshPrefix + "version"
 	meshPrefix       = "mesh/"
 )
 

@@ -1,0 +1,229 @@
+package joining
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/node/allocator"
+	clientloop "weave.example/weave/internal/node/clients"
+	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/names"
+	networkloop "weave.example/weave/internal/node/networks"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/peer"
+)
+
+const (
+	// connectTime limits the wait for the first connection after an invitation.
+	connectTime = 15 * time.Second
+	// otherTargetsTime is how long hosts that never had a peer wait for targets that may be in a network.
+	otherTargetsTime = time.Second
+	retryInterval    = 2 * time.Second
+)
+
+// Host holds the dependencies of an Entry.
+type Host struct {
+	Identity  peer.Identity
+	Dir       string // for the policy that gives way
+	Store     *store.Store
+	Mesh      *mesh.Loop
+	Secrets   *mesh.Secrets
+	Addresses *allocator.Loop // nil if addresses are not allocated
+	Names     *names.Loop     // nil if names are not served
+	Singles   *names.Singles  // likewise
+	Catalogue *networkloop.Loop
+	Clients   *clientloop.Catalogue
+	Policy    *policies.Loop
+	Interfaces
+	Log *slog.Logger
+}
+
+// Interfaces reads and changes the interfaces of this host and its containers.
+type Interfaces struct {
+	List        func(context.Context) api.Host
+	Withdraw    func(ctx context.Context, ownerID string, segment uint16, reason string) error
+	Renew       func(ctx context.Context, ownerID string, segment uint16) (netip.Prefix, error)
+	ReleaseIdle func(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error
+	StopCommand func(api.Interface) string
+}
+
+// Terms describe how a host comes to a network. The zero value stands for a connection without an invitation.
+type Terms struct {
+	Invited  bool
+	Returns  bool         // see Sight.Includes
+	OldRange netip.Prefix // the range that it gives up for the network's; invalid if none
+}
+
+// An Entry takes this host through its door.
+type Entry struct {
+	Host
+	Door *mesh.Door // nil if the host is no newcomer
+
+	mu      sync.Mutex
+	busy    bool
+	notes   []string // that no user has read
+	failure error    // of the last attempt
+	policy  string   // the file with the policy that has given way without an invitation
+}
+
+// Join enters the network whose invitation this host has used, and makes the join final. past is false if there is nothing to compare.
+func (e *Entry) Join(ctx context.Context, terms Terms, past bool) error {
+	link := e.Door.Link()
+	rotated := func(c peer.ConnView) bool { return c.Cause == peer.CauseWrongPassword }
+	limited, cancel := context.WithTimeout(ctx, connectTime)
+	defer cancel()
+	wait.Until(limited, pollInterval, func() bool {
+		attempts := link.View().Connections
+		hopeless := len(attempts) > 0 && !slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return !rotated(c) })
+		return hopeless || len(link.Members()) > 0
+	})
+	switch {
+	case len(link.Members()) > 0:
+	case slices.ContainsFunc(link.View().Connections, rotated):
+		return mesh.ErrRotated
+	default:
+		return errors.New("the host that invited this one no longer answers; try again")
+	}
+	var sight *Sight
+	if past {
+		var err error
+		if sight, err = e.look(ctx); err != nil {
+			return err
+		}
+	}
+	shares := func(p *peer.PeerView) bool {
+		return slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(link.View().Self.Secrets, id) })
+	}
+	if members := link.Members(); len(members) > 0 && !slices.ContainsFunc(members, shares) {
+		return mesh.ErrRotated
+	}
+	return e.enter(ctx, sight, terms)
+}
+
+// Run serves the door of a host without an invitation, until it is open or ctx ends.
+func (e *Entry) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-e.Door.Opened():
+			return nil
+		case <-e.Door.Knocks():
+		}
+		for e.Door.Waiting() && ctx.Err() == nil {
+			e.locked(func() { e.busy = true })
+			err := e.meet(ctx)
+			e.locked(func() {
+				e.busy = false
+				e.failure = err
+			})
+			if err != nil && ctx.Err() == nil {
+				e.Log.Warn("cannot take the network's state; this host stays apart and tries again", "err", err)
+				wait.Sleep(ctx, retryInterval)
+			}
+		}
+	}
+}
+
+// meet yields to the peers at the door, or lets them in as equals.
+func (e *Entry) meet(ctx context.Context) error {
+	link := e.Door.Link()
+	limited, cancel := context.WithTimeout(ctx, otherTargetsTime)
+	defer cancel()
+	wait.Until(limited, pollInterval, func() bool { return !e.Door.Waiting() || len(link.Members()) > 0 })
+	switch {
+	case !e.Door.Waiting():
+		return nil
+	case len(link.Members()) == 0 && len(link.View().Peers) == 1: // the mesh has yet to list its neighbours
+		return nil
+	case len(link.Members()) == 0:
+		return e.Door.Open(ctx)
+	}
+	sight, err := e.look(ctx)
+	switch {
+	case !e.Door.Waiting():
+		return nil
+	case err != nil:
+		return err
+	case !sight.hadPeer || sight.isBlank():
+		return e.Door.Open(ctx)
+	}
+	return e.enter(ctx, sight, Terms{})
+}
+
+// look reads the state of the peers at the door, for as long as they wait.
+func (e *Entry) look(ctx context.Context) (*Sight, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer wait.Alongside(ctx, func(ctx context.Context) {
+		wait.Until(ctx, pollInterval, func() bool { return !e.Door.Waiting() })
+		cancel()
+	})()
+	depth := Whole
+	if len(e.Clients.All()) > 0 {
+		depth = WithClients
+	}
+	return Look(ctx, e.Door.Link(), e.Identity, depth)
+}
+
+// Await implements mesh.Loop.Entry.
+func (e *Entry) Await(ctx context.Context) (notes []string, waited bool) {
+	ctx, cancel := context.WithTimeout(ctx, lookTime+renewTime)
+	defer cancel()
+	wait.Until(ctx, pollInterval, func() (idle bool) {
+		e.locked(func() { idle = e.failure != nil || !e.busy && !e.waiting() })
+		waited = waited || !idle
+		return idle
+	})
+	e.locked(func() {
+		notes = e.notes
+		e.notes = nil
+	})
+	if text := e.trouble(); text != "" {
+		notes = append(notes, text)
+	}
+	return notes, waited
+}
+
+func (e *Entry) waiting() bool { return e.Door != nil && e.Door.Waiting() }
+
+// trouble returns why peers wait at the door, or "".
+func (e *Entry) trouble() (text string) {
+	e.locked(func() {
+		if e.failure != nil && e.waiting() {
+			text = "this host stays out of the network until it can compare their state: " + e.failure.Error()
+		}
+	})
+	return text
+}
+
+// Describe adds a failing entry to the host's problems, and a policy that has given way without the user's command.
+func (e *Entry) Describe(_ context.Context, d *api.Description) {
+	d.AddProblems(api.ProblemLink, e.trouble())
+	e.locked(func() {
+		if len(e.notes) > 0 && e.policy != "" && fileutil.Exists(e.policy) {
+			d.AddProblems(api.ProblemPolicy, textPolicy+e.policy+"; move or delete that file to end this problem")
+		}
+	})
+}
+
+// note tells the user of something that has given way.
+func (e *Entry) note(text string) {
+	e.Log.Warn(text)
+	e.locked(func() { e.notes = append(e.notes, text) })
+}
+
+func (e *Entry) locked(f func()) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	f()
+}

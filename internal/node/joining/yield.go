@@ -1,0 +1,184 @@
+package joining
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/dns/single"
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/node/joining/compare"
+	"weave.example/weave/internal/node/mesh"
+	networkloop "weave.example/weave/internal/node/networks"
+	"weave.example/weave/internal/render"
+	"weave.example/weave/peer"
+	"weave.example/weave/peer/clients"
+	"weave.example/weave/runtime/networks"
+	"weave.example/weave/stack/filter"
+)
+
+// renewTime limits the wait for the new addresses of all containers.
+const renewTime = 30 * time.Second
+
+const textPolicy = "this host's policy has given way to the network, and no longer applies. It is kept in "
+
+// plan compares this host with a network.
+func (e *Entry) plan(ctx context.Context, s *Sight, terms Terms) compare.Plan {
+	own := compare.Newcomer{
+		Host: e.List(ctx), Self: e.Mesh.View.Load().Self.Name, Networks: e.Catalogue.List(), Clients: e.Clients.All(),
+		Claims: e.Singles.Claims().Own, Secrets: peer.IDsOf(e.Secrets.ForClients()), OldRange: terms.OldRange,
+	}
+	if e.Names != nil {
+		own.Domain = string(e.Names.Cfg.Domain)
+	}
+	// Without an invitation or a ring of its own, it may be a member that has lost its state.
+	own.Stranger = !terms.Returns && !s.hasShare(own.Self) && (terms.Invited || e.Addresses != nil && e.Addresses.View().HasRing)
+	return compare.Compare(own, s.Network)
+}
+
+// Check returns an error that names this host's containers which conflict with a network, and the commands that stop them.
+func (e *Entry) Check(ctx context.Context, s *Sight, terms Terms) error {
+	var conflicts, commands []string
+	for _, c := range e.plan(ctx, s, terms).Interfaces {
+		if c.ID != api.HostOwner {
+			conflicts = append(conflicts, render.OneLine(fmt.Sprintf("%s, in the network %s: %s", compare.Label(c.Interface), c.Network, c.Reason)))
+			commands = append(commands, render.OneLine(e.StopCommand(c.Interface)))
+		}
+	}
+	if len(conflicts) == 0 {
+		return nil
+	}
+	indented := func(lines []string) string {
+		slices.Sort(lines)
+		return "\n  " + strings.Join(slices.Compact(lines), "\n  ") + "\n"
+	}
+	return api.Invalid("containers of this host conflict with it:" + indented(conflicts) +
+		"The invitation is still valid. Run these commands here, and join again:" + indented(commands) +
+		"Or join with --force: these containers then get other addresses or are cut off, and the network's stay as they are.")
+}
+
+// enter yields to a network and opens the door. s is nil if this host has no state.
+func (e *Entry) enter(ctx context.Context, s *Sight, terms Terms) (err error) {
+	var conflicts []compare.Conflict
+	if s != nil {
+		if conflicts, err = e.yield(ctx, s, terms); err != nil {
+			return err
+		}
+	}
+	if err := mesh.CommitJoin(e.Store); err != nil { // also writes what the cores have kept in memory
+		return err
+	}
+	if err := e.Door.Open(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, renewTime)
+	defer cancel()
+	for _, c := range conflicts {
+		e.note(e.settle(ctx, c))
+	}
+	return nil
+}
+
+// settle gives a withdrawn interface another address if that is all it needs, and describes the outcome.
+func (e *Entry) settle(ctx context.Context, c compare.Conflict) string {
+	who := compare.Label(c.Interface)
+	remedy := "'weave status' says what to do"
+	if c.Movable {
+		got, err := e.Renew(ctx, c.ID, c.Segment)
+		if err == nil {
+			return fmt.Sprintf("%s now has the address %v, because %s", who, got.Addr(), c.Reason)
+		}
+		remedy = err.Error()
+	}
+	return fmt.Sprintf("%s is cut off from the network %s, because %s; %s", who, c.Network, c.Reason, remedy)
+}
+
+// yield replaces each kind of replicated state by the network's, and returns the interfaces that it has withdrawn. It may be repeated.
+func (e *Entry) yield(ctx context.Context, s *Sight, terms Terms) ([]compare.Conflict, error) {
+	if e.Addresses != nil { // first: without space of its own, the host gives no container an address that the plan lacks
+		if err := e.Addresses.Yield(ctx, s.ring.Ring(), s.members); err != nil {
+			return nil, fmt.Errorf("take the network's ring: %w", err)
+		}
+	}
+	plan := e.plan(ctx, s, terms)
+	for _, step := range []func(context.Context, *Sight, compare.Plan) error{
+		e.yieldNames, e.yieldInterfaces, e.yieldClients, e.yieldNetworks, e.yieldPolicy,
+	} {
+		if err := step(ctx, s, plan); err != nil {
+			return nil, err
+		}
+	}
+	_, err := e.Secrets.CancelInvitations(ctx) // they were not meant for this network
+	return plan.Interfaces, err
+}
+
+func (e *Entry) yieldNames(ctx context.Context, s *Sight, plan compare.Plan) error {
+	if e.Names == nil {
+		return nil
+	}
+	for _, n := range plan.Names {
+		if err := e.Names.Unregister(ctx, n.What.Owner, n.What.Name, n.What.Address); err != nil {
+			return fmt.Errorf("remove the name %s: %w", n.What.Name, err)
+		}
+		e.note(fmt.Sprintf("%s no longer leads to %v, because %s", n.What.Name, n.What.Address, n.Reason))
+	}
+	r, err := e.Singles.Call(ctx, single.Yield{Theirs: s.claims, Copies: plan.Copies})
+	if err != nil {
+		return err
+	}
+	return r.Err
+}
+
+func (e *Entry) yieldInterfaces(ctx context.Context, _ *Sight, plan compare.Plan) error {
+	for _, c := range plan.Interfaces {
+		if err := e.Withdraw(ctx, c.ID, c.Segment, c.Reason); err != nil {
+			return fmt.Errorf("take %s off the network %s: %w", compare.Label(c.Interface), c.Network, err)
+		}
+	}
+	return e.ReleaseIdle(ctx, plan.Taken)
+}
+
+func (e *Entry) yieldClients(ctx context.Context, s *Sight, plan compare.Plan) error {
+	in := clients.Yield{Theirs: s.clients}
+	for _, c := range plan.Clients {
+		in.Drop = append(in.Drop, c.What.ID)
+		e.note(fmt.Sprintf("this host's client %s is removed, because %s; 'weave client add' makes a new file for it", c.What.Name, c.Reason))
+	}
+	return e.Clients.Yield(ctx, in)
+}
+
+func (e *Entry) yieldNetworks(ctx context.Context, s *Sight, plan compare.Plan) error {
+	in := networks.Yield{Theirs: s.networks}
+	for _, n := range plan.Networks {
+		in.Drop = slices.Concat(in.Drop, []string{n.What.ID}, n.What.Aliases)
+		e.note(fmt.Sprintf("this host's network %s is removed, because %s", n.What.Name, n.Reason))
+	}
+	for _, id := range in.Drop {
+		if err := networkloop.Abandon(e.Store, id); err != nil {
+			return err
+		}
+	}
+	_, err := e.Catalogue.Call(ctx, in)
+	return err
+}
+
+func (e *Entry) yieldPolicy(ctx context.Context, s *Sight, _ compare.Plan) error {
+	own, err := e.Policy.PolicyStatus(ctx)
+	if err != nil {
+		return err
+	}
+	if theirs, _ := filter.Source(s.policy.Text); own.Text != "" && own.Text != theirs {
+		path := filepath.Join(e.Dir, "policy-before-join-"+time.Now().UTC().Format("20060102-150405")+".txt")
+		if err := fileutil.Replace(path, own.Text, 0o600); err != nil {
+			return fmt.Errorf("keep this host's policy: %w", err)
+		}
+		e.locked(func() { e.policy = path })
+		e.note(textPolicy + path)
+	}
+	_, err = e.Policy.Yield(ctx, s.policy)
+	return err
+}
