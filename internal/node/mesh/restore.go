@@ -2,7 +2,6 @@ package mesh
 
 import (
 	"bytes"
-	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,8 +20,9 @@ import (
 // A backup from before a join takes the host out of that network. Its members may admit this host's key even without the password, and
 // would merge the old state as an equal's. So that host forgets its targets, and its probation has no known hosts.
 
-// keyRestored is present in a state that stems from a backup.
-const keyRestored = "restored"
+// keyRestored is present in a state that stems from a backup. It is part of networkState, so that neither a failed join nor a run without
+// the password ends a probation.
+const keyRestored = keyJoined + "/restored"
 
 // Values of keyRestored.
 const (
@@ -64,7 +64,7 @@ func Restore(backup, present map[string][]byte) (r api.Restored, saves []store.S
 	switch {
 	case r.Outdated, sameHost && sameJoin:
 		invitations.Value = present[from+keyInvitations]
-		if last, ok := present[keyRestored]; ok {
+		if last, ok := present[from+keyRestored]; ok {
 			mark = string(last)
 		}
 	case sameHost && len(present[keyJoined]) > 0 && !overlap(passwords, secretsIn(present[from+keySecrets])):
@@ -78,7 +78,7 @@ func Restore(backup, present map[string][]byte) (r api.Restored, saves []store.S
 		r.Targets = nil
 		saves = append(saves, store.Save{Key: meshPrefix + "targets"}, store.Save{Key: meshPrefix + "addresses"})
 	}
-	return r, append(saves, invitations, store.Save{Key: keyRestored, Value: []byte(mark)})
+	return r, append(saves, invitations, store.Save{Key: to + keyRestored, Value: []byte(mark)})
 }
 
 // closedPrefix returns the prefix of the closed network's keys in a state.
@@ -101,11 +101,8 @@ func hasPins(state map[string][]byte) bool {
 // RestoredWithout reports whether a state stems from a backup, and has not joined with the invitation.
 func RestoredWithout(state map[string][]byte, invitation string) bool {
 	in, err := peer.ParseInvitation(invitation)
-	if err != nil || state[keyRestored] == nil {
-		return false
-	}
-	psk := in.PSK()
-	return !strings.HasPrefix(string(state[keyJoined]), hex.EncodeToString(psk[:8]))
+	closed := closedPrefix(state)
+	return err == nil && state[closed+keyRestored] != nil && !strings.HasPrefix(string(state[closed+keyJoined]), markOf(in))
 }
 
 // A probation keeps unknown hosts from a restored one. The zero value admits all. The maps belong to the loop.
