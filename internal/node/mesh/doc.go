@@ -3,6 +3,7 @@
 //   - Secrets holds the accepted and the retired passwords and the invitations, and gives an open network its first password.
 //   - Memory is the state read at start: key, name, and the peers of the last run. A launch without the stored password sets the closed
 //     network's state aside, and one with a password brings it back (aside.go).
+//   - Door keeps a newcomer's state from its peers, and a Link lets it read theirs. Package joining uses both.
 //   - HostAddresses finds the addresses at which other hosts may reach this one.
 //
 // A target without a port means the daemon of the same user on that host; see owners.go.

@@ -1,0 +1,45 @@
+package mesh
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/peer"
+)
+
+// A join that is not final leaves no trace, whatever the daemon has saved of the network by then.
+func TestAbortJoin(t *testing.T) {
+	for _, final := range []bool{false, true} {
+		st := newStore(t)
+		cfg := config.Config{Log: slog.New(slog.DiscardHandler)}
+		for _, key := range []string{keyInvitations, rulingPrefix + "x", meshPrefix + "targets", "policy/document", "ipam/holding/10.32.0.1"} {
+			st.Keep(store.Save{Key: key, Value: []byte("trial")})
+		}
+		want := st.List("")
+		var m Memory
+		if err := m.BeginJoin(st, &cfg, Pass{at: "host1", secrets: []peer.Secret{{PSK: [32]byte{1}}}}, false, want); err != nil {
+			t.Fatal(err)
+		}
+		if left := append(st.List(meshPrefix), st.List(keyInvitations)...); len(left) > 0 {
+			t.Errorf("the join brings along %v", left)
+		}
+		st.Keep(store.Save{Key: "policy/document", Value: []byte("theirs")}, store.Save{Key: "network/1", Value: []byte("theirs")})
+		st.Keep(store.Save{Key: "ipam/holding/10.32.0.1"})
+		if final {
+			if err := CommitJoin(st); err != nil {
+				t.Fatal(err)
+			}
+			want = st.List("")
+		}
+		if err := AbortJoin(st); err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(want, st.List("")); diff != "" {
+			t.Errorf("final: %v; the state differs (-want +got):\n%s", final, diff)
+		}
+	}
+}
