@@ -174,6 +174,9 @@ const smallRing = 1024
 
 func (c *Core) ownPart() Delta {
 	all := c.ring.Snapshot()
+	if len(all.Tombs) > smallRing/2 { // they may not fit in the message
+		all.Tombs = nil
+	}
 	if len(all.Entries) > smallRing {
 		all.Entries = slices.DeleteFunc(all.Entries, func(e Entry) bool { return e.Owner != c.self })
 	}

@@ -88,13 +88,11 @@ func (c *Core) sendState(to peer.Name, digest bool) {
 		return
 	}
 	c.gossip.stateSent[to] = c.now
-	all := c.ring.Snapshot()
-	for len(all.Entries) > chunkEntries {
-		piece := Delta{Genesis: all.Genesis, Entries: all.Entries[:chunkEntries]}
-		all.Entries = all.Entries[chunkEntries:]
-		c.send(to, &WireMessage{Delta: c.wireDelta(piece)})
+	parts := c.ring.Snapshot().split(c.peers.nicks)
+	for i, part := range parts {
+		last := i == len(parts)-1
+		c.send(to, &WireMessage{Delta: c.wireDelta(part), Digest: digest && last, Whole: last})
 	}
-	c.send(to, &WireMessage{Delta: c.wireDelta(all), Digest: digest, Whole: true})
 }
 
 // sendAll broadcasts the whole ring. It is meant for rare events.

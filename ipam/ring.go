@@ -50,6 +50,38 @@ func (d Delta) Empty() bool {
 	return len(d.Entries) == 0 && len(d.Tombs) == 0 && len(d.Settled) == 0
 }
 
+// split returns d in parts that each fit in a message. The tombstones follow the entries.
+func (d Delta) split(nicks map[peer.Name]string) []Delta {
+	const entrySize, memberSize = 20, 16 // at most, without the nickname
+	var parts []Delta
+	var named map[Member]bool
+	var room int
+	next := func(members ...Member) *Delta {
+		if room <= 0 {
+			parts = append(parts, Delta{Genesis: d.Genesis, Tombs: map[Member]Member{}})
+			named = map[Member]bool{}
+			room = chunkEntries * entrySize
+		}
+		room -= entrySize
+		for _, m := range members {
+			if !named[m] {
+				named[m] = true
+				room -= memberSize + len(nicks[m.Name])
+			}
+		}
+		return &parts[len(parts)-1]
+	}
+	for _, e := range d.Entries {
+		part := next(e.Owner)
+		part.Entries = append(part.Entries, e)
+	}
+	for _, gone := range slices.SortedFunc(maps.Keys(d.Tombs), Member.Compare) {
+		next(gone, d.Tombs[gone]).Tombs[gone] = d.Tombs[gone]
+	}
+	next().Settled = d.Settled
+	return parts
+}
+
 var (
 	errGenesis = errors.New("the ring has another genesis")
 	errEntry   = errors.New("malformed entry")
@@ -58,8 +90,8 @@ var (
 // Limits on what a ring accepts from other peers. Tombstones are never deleted, but only a user or a peer's death creates one.
 const (
 	maxEntries     = 1 << 18
-	maxTombs       = 1 << 14
-	maxSettled     = 64
+	maxTombs       = 1 << 18
+	maxSettled     = 64 // a peer adds no more, but the union of several peers' lists may be longer
 	maxIncarnation = 1 << 30
 )
 
@@ -136,7 +168,7 @@ func (r *Ring) validate(d Delta) error {
 			return fmt.Errorf("%w: successor %s of %s", errEntry, successor, gone)
 		}
 	}
-	if len(r.entries)+len(d.Entries) > 2*maxEntries || len(r.tombs)+len(d.Tombs) > 2*maxTombs || len(d.Settled) > maxSettled {
+	if len(r.entries)+len(d.Entries) > 2*maxEntries || len(r.tombs)+len(d.Tombs) > 2*maxTombs || len(d.Settled) > maxGeneses {
 		return errors.New("the delta exceeds the size limits of a ring")
 	}
 	return nil
