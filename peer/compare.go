@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"math/bits"
-	"slices"
 	"time"
 
 	"weave.example/weave/peer/wire"
@@ -92,7 +91,7 @@ func (m *Mesh) compareInTurn() {
 	}
 	one := m.opening(false)
 	count := min(len(all), max(8, 2*bits.Len(uint(len(all)))))
-	ruled := m.rulingsMessage(slices.Collect(maps.Keys(m.topo.rulings)))
+	ruled := m.rulingsMessage(m.topo.repeatedRulings())
 	for i := range count {
 		c := all[(m.gossip.turn+i)%len(all)]
 		m.send(c.id, one)

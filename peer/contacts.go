@@ -1,18 +1,23 @@
 package peer
 
 import (
+	"cmp"
 	"encoding/hex"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"weave.example/weave/peer/wire"
 )
 
 const (
 	maxContactAddresses = 4
 	// departureTime is how long a peer may stay reachable after it has Departed. One that stays longer has come back.
 	departureTime = time.Minute
+
+	markVacated = "vacated"
 )
 
 // A Contact is what a peer remembers of another beyond its record, and across restarts.
@@ -20,15 +25,19 @@ type Contact struct {
 	Key      PublicKey
 	Name     Name
 	Gone     bool   // it has Departed, and has not been back
-	Nickname string // "" if only an earlier release has met it
+	Vacated  bool   // it has only Vacated, and has not been back
+	Nickname string // "" if it has only visited, or only an earlier release has met it
 	Address  string // "ip:port" at which it last listened for this peer, preferably IPv4; or ""
 
 	leads   []string  // the addresses, "host:port", that led to it and to no other peer since
-	leaving time.Time // until when it stays Gone although it is reachable
+	leaving time.Time // until when it stays Gone or Vacated although it is reachable
 }
 
 func (m *Mesh) saveContact(c *Contact) {
 	lines := []string{c.Name.String(), strconv.FormatBool(c.Gone), c.Nickname, c.Address, strings.Join(c.leads, " ")}
+	if c.Vacated {
+		lines = append(lines, markVacated)
+	}
 	m.save(keyContact+c.Key.String(), joinLines(lines))
 }
 
@@ -40,7 +49,9 @@ func readContact(key string, value []byte) (c Contact, ok bool) {
 		return c, false
 	}
 	name, err := ParseName(lines[0])
-	return Contact{Key: PublicKey(raw), Name: name, Gone: lines[1] == "true", Nickname: lines[2], Address: lines[3], leads: strings.Fields(lines[4])}, err == nil
+	c = Contact{Key: PublicKey(raw), Name: name, Gone: lines[1] == "true", Nickname: lines[2], Address: lines[3], leads: strings.Fields(lines[4])}
+	c.Vacated = len(lines) > 5 && lines[5] == markVacated
+	return c, err == nil
 }
 
 func (m *Mesh) dropContact(k PublicKey) {
@@ -55,7 +66,7 @@ func (m *Mesh) meet(r *Record) *Contact {
 		c = &Contact{Key: r.Key}
 		m.topo.contacts[r.Key] = c
 	}
-	if nickname := printable(r.Nickname, maxNickname); c.Name != r.Name || c.Nickname != nickname {
+	if nickname := cmp.Or(printable(r.Nickname, maxNickname), c.Nickname); c.Name != r.Name || c.Nickname != nickname {
 		c.Name, c.Nickname = r.Name, strings.Clone(nickname)
 		m.saveContact(c)
 	}
@@ -117,12 +128,14 @@ func (m *Mesh) targetsOf(c *Contact) (targets []string) {
 	return targets
 }
 
-func (m *Mesh) departed(n Name) {
+// departed records that a peer has lost its addresses, and with ended also its membership.
+func (m *Mesh) departed(n Name, ended bool) {
 	c := m.topo.contacts[m.topo.pins[n]]
 	if c == nil || c.Name != n {
 		return
 	}
-	c.Gone = true
+	c.Gone = c.Gone || ended
+	c.Vacated = !c.Gone
 	if m.present(n) {
 		c.leaving = m.now.Add(departureTime)
 	}
@@ -130,33 +143,93 @@ func (m *Mesh) departed(n Name) {
 	m.topo.touch(m.now, 0)
 }
 
-// reviewContacts lists the absent and the gone peers. It allocates new slices because published views share the old ones.
+// reset spreads the reset of a peer. No peer may rule on its own key, so this one only gives notice to its neighbours.
+func (m *Mesh) reset(n Name) {
+	if n == m.cfg.Name {
+		notice := &wire.Rulings{Rulings: []*wire.Ruling{resetNotice(n).wire(m.cfg.Identity.PublicKey())}}
+		for _, c := range m.conns.joined() {
+			m.send(c.id, &wire.Control{Kind: &wire.Control_Rulings{Rulings: notice}})
+		}
+		return
+	}
+	m.departed(n, true)
+	if c := m.topo.contacts[m.topo.pins[n]]; c != nil {
+		m.ruleReset(c, true)
+	}
+}
+
+// resetNotice returns what a peer says of itself before its reset. Unlike a stored ruling, it has no time.
+func resetNotice(n Name) Ruling { return Ruling{Name: n, Exit: ExitReset} }
+
+// ruleReset tells all peers that a peer was reset, or is back from a backup. The ruling is only just later than the one before, so that it
+// loses to a refusal that has not arrived yet.
+func (m *Mesh) ruleReset(c *Contact, reset bool) {
+	held := m.topo.rulings[c.Key]
+	if held.Refused || held.At >= maxRuledAt || (held.Exit == ExitReset) == reset {
+		return
+	}
+	next := Ruling{Name: c.Name, Nickname: printable(c.Nickname, maxRuledNickname), At: held.At + 1, Exit: ExitUndone}
+	if reset {
+		next.Exit = ExitReset
+	}
+	m.applyRulings(0, decision{c.Key, next})
+}
+
+// followReset applies a ruling of ruleReset to the contact of its key.
+func (m *Mesh) followReset(k PublicKey, reset bool) {
+	switch c := m.topo.contacts[k]; {
+	case c == nil || m.topo.pins[c.Name] != k:
+	case reset:
+		m.departed(c.Name, true)
+	case !c.Gone:
+		return
+	default:
+		c.Gone = false
+		m.saveContact(c)
+	}
+	m.topo.touch(m.now, 0)
+}
+
+// attends reports whether a contact is reachable. A visit does not end the absence of a member.
+func (t *membership) attends(c *Contact) bool {
+	return t.crdt.reaches(c.Name) && (c.Nickname == "" || !t.crdt.get(c.Name).view.Visitor())
+}
+
+// reviewContacts lists the absent, gone and ended peers. It allocates new slices because published views share the old ones.
 func (m *Mesh) reviewContacts() {
 	t := &m.topo
-	t.absent, t.gone = nil, nil
+	t.absent = nil
+	t.gone = nil
+	t.ended = nil
 	for k, c := range t.contacts {
-		switch reached := t.crdt.reaches(c.Name); {
-		case reached && !c.Gone, t.pins[c.Name] != k:
+		switch reached := t.attends(c); {
+		case reached && !c.Gone && !c.Vacated, t.pins[c.Name] != k:
 		case !reached:
 			c.leaving = time.Time{}
-			t.absent = append(t.absent, Contact{Key: k, Name: c.Name, Gone: c.Gone, Nickname: c.Nickname, Address: c.Address})
+			t.absent = append(t.absent, Contact{Key: k, Name: c.Name, Gone: c.Gone, Vacated: c.Vacated, Nickname: c.Nickname, Address: c.Address})
 			if c.Gone {
+				t.ended = append(t.ended, c.Name)
+			} else if c.Vacated {
 				t.gone = append(t.gone, c.Name)
 			}
 		case m.now.Before(c.leaving):
 			t.gcAt = earlier(t.gcAt, c.leaving)
 		default:
 			c.Gone = false
+			c.Vacated = false
 			m.saveContact(c)
+			m.ruleReset(c, false)
 		}
 	}
 	for _, r := range t.rulings {
-		if _, taken := t.pins[r.Name]; r.Refused && !taken {
-			t.gone = append(t.gone, r.Name)
+		if _, taken := t.pins[r.Name]; (r.Refused || r.Exit == ExitReset) && !taken {
+			t.ended = append(t.ended, r.Name)
 		}
 	}
+	t.gone = append(t.gone, t.ended...)
 	slices.SortFunc(t.absent, func(a, b Contact) int { return a.Name.Compare(b.Name) })
 	slices.SortFunc(t.gone, Name.Compare)
+	slices.SortFunc(t.ended, Name.Compare)
 }
 
 // forgetHost drops the contact, the addresses and the targets of a peer that has left or was removed.

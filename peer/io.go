@@ -39,7 +39,13 @@ type Remove struct {
 	Nickname string
 }
 
-// Departed reports that a peer was reset, or has lost its addresses to another. It is Gone while it is unreachable, but may come back.
+// Vacated reports that a peer has lost its addresses to another. It is Gone while it is unreachable, but stays a member.
+type Vacated struct{ Peer Name }
+
+// Reset reports that a peer, which may be this one, deletes its state. All peers take it for Departed, also those that are away.
+type Reset struct{ Peer Name }
+
+// Departed reports that a peer is no longer a member. It has Ended while it is unreachable, but may come back.
 type Departed struct{ Peer Name }
 
 // Admit readmits an expelled peer, or a peer that was reinstalled with a new key under its old name.
@@ -135,6 +141,8 @@ func (Connect) input()        {}
 func (Forget) input()         {}
 func (Expel) input()          {}
 func (Remove) input()         {}
+func (Vacated) input()        {}
+func (Reset) input()          {}
 func (Departed) input()       {}
 func (Admit) input()          {}
 func (Resolved) input()       {}

@@ -135,7 +135,11 @@ func (m *Mesh) handle(in Input) {
 	case Remove:
 		m.fx.Ruled = m.remove(in)
 	case Departed:
-		m.departed(in.Peer)
+		m.departed(in.Peer, true)
+	case Vacated:
+		m.departed(in.Peer, false)
+	case Reset:
+		m.reset(in.Peer)
 	case Admit:
 		m.fx.Ruled = m.admitAgain(in.Peer)
 	case Resolved:

@@ -157,8 +157,8 @@ func (m *Mesh) newRuling(d decision, refused bool) decision {
 func (m *Mesh) issue(n Name, all ...decision) RulingResult {
 	m.applyRulings(0, all...)
 	for _, d := range all {
-		if m.topo.rulings[d.key] != d.Ruling {
-			return RulingResult{Fault: fmt.Sprintf("%d hosts are expelled, which is the limit: change the password instead", maxRulings)}
+		if m.topo.rulings[d.key].At != d.At {
+			return RulingResult{Fault: fmt.Sprintf("%d refused hosts know the password, which is the limit: run 'weave password rotate --force', and try again", maxRulings)}
 		}
 	}
 	return RulingResult{Peer: n}

@@ -93,7 +93,7 @@ func parseRecord(raw []byte) (Record, error) {
 	if p.addresses > maxAddresses || p.links > maxLinks {
 		return Record{}, fmt.Errorf("%w: too many addresses or links", ErrBadRecord)
 	}
-	if p.secrets > maxSecrets {
+	if p.secrets > MaxSecrets {
 		return Record{}, fmt.Errorf("%w: too many passwords", ErrBadRecord)
 	}
 	p.record.Addresses = slices.Grow(p.record.Addresses, p.addresses)

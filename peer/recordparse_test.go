@@ -47,7 +47,7 @@ func recordFromWire(m *wire.Record) (Record, error) {
 	if len(r.Addresses) > maxAddresses || len(m.GetLinks()) > maxLinks {
 		return Record{}, fmt.Errorf("%w: too many addresses or links", ErrBadRecord)
 	}
-	if len(m.GetSecrets()) > maxSecrets {
+	if len(m.GetSecrets()) > MaxSecrets {
 		return Record{}, fmt.Errorf("%w: too many passwords", ErrBadRecord)
 	}
 	for _, id := range m.GetSecrets() {

@@ -2,6 +2,8 @@ package peer
 
 import (
 	"bytes"
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,7 +12,9 @@ import (
 
 const (
 	// maxRulings limits the stored rulings. Those that keep nobody out are evicted.
-	maxRulings = 512
+	maxRulings = 4096
+	// maxRepeated limits the rulings that each periodic comparison repeats.
+	maxRepeated = 512
 	// maxRejected limits the rejected peers that are remembered for Admit.
 	maxRejected = 256
 	// maxRuledAt limits Ruling.At. It is beyond any real clock and far from overflow.
@@ -28,10 +32,12 @@ type Ruling struct {
 	Nickname string
 	Refused  bool
 	At       uint64 // Unix time in milliseconds; greater than that of the ruling it replaced
-	Exit     Exit   // if Refused
+	Exit     Exit
+
+	secrets [MaxSecrets]SecretID // if Refused, the passwords that the host may know; then zeros
 }
 
-// Exit says how a refused peer went. All hosts drop the targets that led to it, unless it was only expelled.
+// Exit says how a peer went. All hosts drop the targets that led to a refused one, unless it was only expelled.
 type Exit uint32
 
 // The ways to go. The values are on the wire.
@@ -39,17 +45,42 @@ const (
 	ExitExpelled Exit = iota
 	ExitLeft          // by itself, and it has deleted its key
 	ExitRemoved
+	ExitReset  // it is not refused, because a backup may bring it back
+	ExitUndone // it is back after ExitReset
 )
 
-// dispensable reports whether the ruling keeps nobody out.
-func (r Ruling) dispensable() bool { return !r.Refused || r.Exit == ExitLeft }
+// dispensable reports whether the ruling keeps nobody out of a network that accepts these passwords.
+func (r Ruling) dispensable(accepted []SecretID) bool {
+	return !r.Refused || r.Exit == ExitLeft || !Passwordless(accepted) && !inCommon(accepted, r.known())
+}
+
+// known returns the passwords that the refused host may know.
+func (r Ruling) known() []SecretID {
+	return slices.DeleteFunc(r.secrets[:], func(id SecretID) bool { return id == 0 })
+}
+
+// knowing returns a refusal with further passwords that its host may know.
+func (r Ruling) knowing(ids []SecretID) Ruling {
+	if len(ids) == 0 {
+		ids = []SecretID{NoPassword.ID}
+	}
+	if r.Refused {
+		others := slices.DeleteFunc(r.known(), func(id SecretID) bool { return slices.Contains(ids, id) })
+		copy(r.secrets[:], slices.Concat(ids, others))
+	}
+	return r
+}
 
 func (r Ruling) replaces(o Ruling) bool {
 	return r.At > o.At || r.At == o.At && r.Refused && (!o.Refused || r.Exit > o.Exit)
 }
 
 func (r Ruling) wire(k PublicKey) *wire.Ruling {
-	return &wire.Ruling{Key: k[:], Name: r.Name[:], Nickname: r.Nickname, Refused: r.Refused, At: r.At, Exit: uint32(r.Exit)}
+	w := &wire.Ruling{Key: k[:], Name: r.Name[:], Nickname: r.Nickname, Refused: r.Refused, At: r.At, Exit: uint32(r.Exit)}
+	for _, id := range r.known() {
+		w.Secrets = append(w.Secrets, uint64(id))
+	}
+	return w
 }
 
 func readRuling(w *wire.Ruling) (k PublicKey, r Ruling, ok bool) {
@@ -57,6 +88,9 @@ func readRuling(w *wire.Ruling) (k PublicKey, r Ruling, ok bool) {
 		return k, r, false
 	}
 	r = Ruling{Nickname: printable(w.GetNickname(), maxRuledNickname), Refused: w.GetRefused(), At: w.GetAt(), Exit: Exit(w.GetExit())}
+	for i, id := range w.GetSecrets()[:min(len(w.GetSecrets()), MaxSecrets)] {
+		r.secrets[i] = SecretID(id)
+	}
 	r.Name, ok = nameFromBytes(w.GetName())
 	return PublicKey(w.GetKey()), r, ok
 }
@@ -69,9 +103,10 @@ type rejected struct {
 
 // noteRejected remembers a refused peer, so that Admit can find its key.
 func (m *Mesh) noteRejected(r *Record) {
-	if _, ok := m.topo.rejected[r.Name]; ok || len(m.topo.rejected) < maxRejected {
-		m.topo.rejected[r.Name] = rejected{r.Key, strings.Clone(r.Nickname)}
+	if len(m.topo.rejected) >= maxRejected {
+		clear(m.topo.rejected) // those that still matter dial again
 	}
+	m.topo.rejected[r.Name] = rejected{r.Key, strings.Clone(r.Nickname)}
 }
 
 // expelled reports whether a key is banned from the network. Our own key is never banned locally.
@@ -88,16 +123,10 @@ type decision struct {
 // applyRulings stores the new rulings, sends them to all neighbours except from, and enforces them. An expelled neighbour gets the ruling
 // before it is disconnected, as it may be the only route to other peers.
 func (m *Mesh) applyRulings(from ConnID, all ...decision) {
-	var news []PublicKey
-	for _, d := range all {
-		if m.storeRuling(d) {
-			news = append(news, d.key)
-		}
-	}
+	news := m.storeRulings(all)
 	if len(news) == 0 {
 		return
 	}
-	m.topo.listExpelled()
 	m.stale = true
 	m.dialler.retry(func(a *attempt) bool { return a.state == attemptWaiting }) // a dial that was refused may succeed now
 	for _, c := range m.conns.joined() {
@@ -108,6 +137,8 @@ func (m *Mesh) applyRulings(from ConnID, all ...decision) {
 	for _, k := range news {
 		r := m.topo.rulings[k]
 		switch {
+		case !r.Refused && r.Exit >= ExitReset:
+			m.followReset(k, r.Exit == ExitReset)
 		case !r.Refused:
 			m.event(LevelInfo, "peer "+Label(r.Name, r.Nickname)+" may join the network again")
 		case k == m.cfg.Identity.PublicKey() && r.Exit == ExitLeft:
@@ -124,47 +155,118 @@ func (m *Mesh) applyRulings(from ConnID, all ...decision) {
 	}
 }
 
-// storeRuling stores a ruling and reports whether it was new.
-func (m *Mesh) storeRuling(d decision) bool {
-	held, known := m.topo.rulings[d.key]
-	if known && !d.replaces(held) || !known && !m.roomForRuling(d.Ruling) {
-		return false
+// storeRulings stores the rulings that are new and fit, and returns their keys.
+func (m *Mesh) storeRulings(all []decision) (news []PublicKey) {
+	t := &m.topo
+	var added []PublicKey
+	fresh := map[PublicKey]bool{}
+	for _, d := range all {
+		held, known := t.rulings[d.key]
+		if known && !d.replaces(held) {
+			continue
+		}
+		if d.secrets[0] == 0 || t.pins[d.Name] == d.key { // the issuer may have missed a rotation
+			d.Ruling = d.knowing(m.cfg.Secrets)
+		}
+		if !known {
+			added = append(added, d.key)
+		}
+		if !fresh[d.key] {
+			news = append(news, d.key)
+		}
+		fresh[d.key] = true
+		t.rulings[d.key] = d.Ruling
 	}
-	m.topo.rulings[d.key] = d.Ruling
-	m.save(rulingKey(d.key), marshal(d.wire(d.key)))
-	return true
+	if len(news) == 0 {
+		return nil
+	}
+	evicted := m.evictRulings(added)
+	news = slices.DeleteFunc(news, func(k PublicKey) bool { return !t.ruled(k) })
+	for _, k := range news {
+		m.save(rulingKey(k), marshal(t.rulings[k].wire(k)))
+	}
+	t.listExpelled(slices.Concat(news, evicted))
+	return news
 }
 
-// listExpelled rebuilds the list of expelled keys. It allocates a new slice because published views share the old one.
-func (t *trust) listExpelled() {
-	t.expelled = nil
+func (t *trust) ruled(k PublicKey) bool {
+	_, ok := t.rulings[k]
+	return ok
+}
+
+// evictRulings deletes the rulings beyond the limit, and returns the keys of those that were saved. Dispensable ones go first, in the same
+// order on all peers. Then the added ones go, so that no flood lifts a refusal. The ruling on our own key stays.
+func (m *Mesh) evictRulings(added []PublicKey) (saved []PublicKey) {
+	t := &m.topo
+	if len(t.rulings) <= maxRulings {
+		return nil
+	}
+	var order []decision
 	for k, r := range t.rulings {
-		if x, err := k.X25519(); r.Refused && err == nil {
-			t.expelled = append(t.expelled, x)
+		if r.dispensable(m.cfg.Secrets) {
+			order = append(order, decision{k, r})
 		}
 	}
-	slices.SortFunc(t.expelled, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(order, func(a, b decision) int { return cmp.Or(cmp.Compare(a.At, b.At), compareKeys(a.key, b.key)) })
+	unsaved := map[PublicKey]bool{}
+	for _, k := range slices.Backward(added) {
+		unsaved[k] = true
+		order = append(order, decision{k, t.rulings[k]})
+	}
+	own := m.cfg.Identity.PublicKey()
+	room := maxRulings
+	if t.ruled(own) {
+		room++
+	}
+	for _, d := range order {
+		if len(t.rulings) <= room || d.key == own || !t.ruled(d.key) {
+			continue
+		}
+		delete(t.rulings, d.key)
+		if !unsaved[d.key] {
+			saved = append(saved, d.key)
+			m.save(rulingKey(d.key), nil)
+			continue
+		}
+		m.counters.TooMany++
+		if d.Exit == ExitLeft {
+			m.followReset(d.key, true)
+		}
+	}
+	return saved
 }
 
-// roomForRuling reports whether another ruling fits. At the limit it evicts the oldest dispensable one, which may be the new one.
-func (m *Mesh) roomForRuling(next Ruling) bool {
-	if len(m.topo.rulings) < maxRulings {
-		return true
-	}
-	var oldest PublicKey
-	found := false
-	for k, r := range m.topo.rulings {
-		if r.dispensable() && (!found || r.At < m.topo.rulings[oldest].At) {
-			oldest, found = k, true
+func compareKeys[K ~[32]byte](a, b K) int { return bytes.Compare(a[:], b[:]) }
+
+// listExpelled updates the list of expelled keys after their rulings have changed. It copies the list because published views share it.
+func (t *trust) listExpelled(changed []PublicKey) {
+	t.expelled = slices.Clone(t.expelled)
+	for _, k := range changed {
+		x, err := k.X25519()
+		if err != nil {
+			continue
+		}
+		twin := k
+		twin[KeyLen-1] ^= 0x80 // the negated point has the same X25519 form
+		refused := t.rulings[k].Refused || t.rulings[twin].Refused
+		switch at, listed := slices.BinarySearchFunc(t.expelled, x, compareKeys); {
+		case refused && !listed:
+			t.expelled = slices.Insert(t.expelled, at, x)
+		case !refused && listed:
+			t.expelled = slices.Delete(t.expelled, at, at+1)
 		}
 	}
-	if !found || next.dispensable() && next.At <= m.topo.rulings[oldest].At {
-		m.counters.TooMany++
-		return false
+}
+
+// repeatedRulings returns the keys of the rulings that a periodic comparison repeats: all, or a changing part of a long list.
+func (t *trust) repeatedRulings() []PublicKey {
+	keys := slices.SortedFunc(maps.Keys(t.rulings), compareKeys)
+	if len(keys) <= maxRepeated {
+		return keys
 	}
-	delete(m.topo.rulings, oldest)
-	m.save(rulingKey(oldest), nil)
-	return true
+	parts := slices.Collect(slices.Chunk(keys, maxRepeated))
+	t.repeats++
+	return parts[mix(t.repeats)%uint64(len(parts))] // not in turn, because the neighbours are
 }
 
 // removeKey disconnects and forgets the peers with the key k, and unpins their names.
@@ -193,6 +295,8 @@ func (m *Mesh) rulingsReceived(c *conn, in *wire.Rulings) {
 		}
 		if r.Refused || k != c.record.Record.Key {
 			all = append(all, decision{k, r})
+		} else if r == resetNotice(c.peer) {
+			m.reset(c.peer)
 		}
 	}
 	m.applyRulings(c.id, all...)
@@ -203,7 +307,7 @@ func (m *Mesh) rulingsMessage(keys []PublicKey) *wire.Control {
 	if len(keys) == 0 {
 		return nil
 	}
-	slices.SortFunc(keys, func(a, b PublicKey) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(keys, compareKeys)
 	out := &wire.Rulings{}
 	for _, k := range keys {
 		out.Rulings = append(out.Rulings, m.topo.rulings[k].wire(k))

@@ -180,10 +180,15 @@ func TestRulingsAreBounded(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	r := newRemote(2)
 	b.join(1, r, "")
+	var batch []*wire.Ruling
 	for i := range maxRulings + 10 {
 		k := PublicKey{1, byte(i), byte(i >> 8)}
-		b.step(Received{Conn: 1, Message: rulings(Ruling{Name: Name{2, 9, byte(i), byte(i >> 8)}, Refused: i > 0, At: uint64(i)}.wire(k))})
-		b.run(50 * time.Millisecond)
+		batch = append(batch, Ruling{Name: Name{2, 9, byte(i), byte(i >> 8)}, Refused: i > 0, At: uint64(i)}.wire(k))
+		if i >= maxRulings-10 {
+			b.step(Received{Conn: 1, Message: rulings(batch...)})
+			b.run(50 * time.Millisecond)
+			batch = nil
+		}
 	}
 	if n := len(b.m.topo.rulings); n != maxRulings {
 		t.Errorf("%d rulings", n)

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxSecrets limits the passwords that a peer accepts at a time.
-const maxSecrets = 8
+// MaxSecrets limits the passwords that a peer accepts at a time.
+const MaxSecrets = 8
 
 // SecretID identifies a password. It is sent only to members of the network. Guessing the password from it costs as much as guessing by
 // connecting.
@@ -136,7 +136,7 @@ func MarshalSecrets(secrets []Secret) []byte {
 }
 
 // UnmarshalSecrets decodes the output of MarshalSecrets.
-func UnmarshalSecrets(b []byte) ([]Secret, error) { return unmarshalSecrets(b, maxSecrets) }
+func UnmarshalSecrets(b []byte) ([]Secret, error) { return unmarshalSecrets(b, MaxSecrets) }
 
 // MaxRetired limits the retired passwords that a peer remembers.
 const MaxRetired = 4096
@@ -160,7 +160,7 @@ func AddSecret(list []Secret, s Secret) ([]Secret, error) {
 	if slices.Contains(list, s) {
 		return list, fmt.Errorf("password %s is accepted already", s.ID)
 	}
-	if len(list) >= maxSecrets {
+	if len(list) >= MaxSecrets {
 		return list, fmt.Errorf("%d passwords are accepted, which is the limit: retire one first", len(list))
 	}
 	return append(slices.Clip(list), s), nil
@@ -178,7 +178,7 @@ func AddSpellings(list, more []Secret) []Secret {
 
 // WithNone returns the list with NoPassword appended. In a full list it replaces the last secret.
 func WithNone(list []Secret) []Secret {
-	return append(slices.Clip(list[:min(len(list), maxSecrets-1)]), NoPassword)
+	return append(slices.Clip(list[:min(len(list), MaxSecrets-1)]), NoPassword)
 }
 
 // RetireSecret returns the list without the given secret. It returns an error if that secret is absent or the only one.

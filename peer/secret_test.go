@@ -15,7 +15,7 @@ func fakeSecret(n byte) Secret { return secretFrom([32]byte{n}) }
 func TestCommonSecretIsTheSameOnBothEnds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(what string) (out []Secret) {
-			for _, n := range rapid.SliceOfNDistinct(rapid.Byte(), 0, maxSecrets, rapid.ID).Draw(t, what) {
+			for _, n := range rapid.SliceOfNDistinct(rapid.Byte(), 0, MaxSecrets, rapid.ID).Draw(t, what) {
 				out = append(out, fakeSecret(n%12))
 			}
 			return out
@@ -57,7 +57,7 @@ func TestSpellings(t *testing.T) {
 
 func TestSecretLists(t *testing.T) {
 	var list []Secret
-	for n := range byte(maxSecrets) {
+	for n := range byte(MaxSecrets) {
 		var err error
 		if list, err = AddSecret(list, fakeSecret(n)); err != nil {
 			t.Fatal(err)
@@ -73,7 +73,7 @@ func TestSecretLists(t *testing.T) {
 	if err != nil || !slices.Equal(again, list) {
 		t.Errorf("%v, %v", again, err)
 	}
-	for _, bad := range [][]byte{make([]byte, 31), make([]byte, 32*maxSecrets+32)} {
+	for _, bad := range [][]byte{make([]byte, 31), make([]byte, 32*MaxSecrets+32)} {
 		if _, err := UnmarshalSecrets(bad); err == nil {
 			t.Errorf("%d bytes were taken", len(bad))
 		}

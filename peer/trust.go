@@ -18,10 +18,12 @@ type trust struct {
 	contacts map[PublicKey]*Contact // of the other peers that are pinned or expelled
 	absent   []Contact              // for views
 	gone     []Name                 // for views
+	ended    []Name                 // for views
 
 	rulings  map[PublicKey]Ruling
 	expelled [][32]byte // X25519 keys of the refusing rulings, for views
 	rejected map[Name]rejected
+	repeats  uint64 // calls of repeatedRulings
 
 	mismatchedSince map[Name]time.Time // since when each peer has had no password in common with us
 	mismatchAt      time.Time          // when the next mismatchGrace ends; zero if none is running
@@ -35,7 +37,12 @@ func newTrust(cfg Config) trust {
 	}
 	maps.Copy(t.pins, cfg.Pins)
 	maps.Copy(t.used, cfg.PinsUsed)
-	maps.Copy(t.rulings, cfg.Rulings)
+	for k, r := range cfg.Rulings {
+		if r.secrets[0] == 0 { // saved by an earlier release
+			r = r.knowing(cfg.Secrets)
+		}
+		t.rulings[k] = r
+	}
 	for n, k := range cfg.Pins { // earlier releases saved no contacts
 		t.contacts[k] = &Contact{Key: k, Name: n}
 	}
@@ -44,7 +51,7 @@ func newTrust(cfg Config) trust {
 		t.contacts[c.Key] = &c
 	}
 	delete(t.contacts, cfg.Identity.PublicKey())
-	t.listExpelled()
+	t.listExpelled(slices.Collect(maps.Keys(t.rulings)))
 	t.pins[cfg.Name] = cfg.Identity.PublicKey()
 	return t
 }
@@ -53,6 +60,8 @@ const (
 	day = 24 * time.Hour
 	// pinLife is how long a name stays pinned to its key after its last use.
 	pinLife = 180 * day
+	// crowdedPinLife replaces pinLife while more than half of maxPins are taken.
+	crowdedPinLife = 7 * day
 	// firstSweep is the time from the start to the first sweep of unused pins. Peers have reconnected by then.
 	firstSweep = time.Hour
 )
@@ -79,7 +88,7 @@ func (m *Mesh) pin(r *Record) string {
 	if len(m.topo.pins) >= maxPins {
 		m.counters.TooMany++
 		return fmt.Sprintf("%d names of peers are known here, which is the limit: names are forgotten %d days after their last use",
-			maxPins, pinLife/day)
+			maxPins, crowdedPinLife/day)
 	}
 	m.topo.pins[r.Name] = r.Key
 	m.save(pinKey(r.Name), slices.Clone(r.Key[:]))
@@ -108,7 +117,8 @@ func (m *Mesh) dropPin(n Name) {
 	m.save(usedKey(n), nil)
 }
 
-// sweepPins drops pins that have been unused for pinLife, with their contacts. It runs once a day.
+// sweepPins drops pins that have been unused for pinLife, with their contacts. It runs once a day. A peer that has Vacated stays,
+// because no share of the range names it to the operator.
 func (m *Mesh) sweepPins() {
 	t := &m.topo
 	if t.sweptAt.IsZero() {
@@ -118,12 +128,16 @@ func (m *Mesh) sweepPins() {
 		return
 	}
 	t.sweptAt = m.now
-	for n := range t.pins {
+	crowded := len(t.pins) > maxPins/2
+	for n, k := range t.pins {
 		_, noted := t.used[n] // earlier releases did not record use
 		switch {
 		case n == m.cfg.Name:
 		case t.crdt.get(n) != nil || !noted:
 			m.usePin(n)
+		case crowded && m.now.Sub(t.used[n]) >= crowdedPinLife:
+			m.dropPin(n)
+		case t.contacts[k] != nil && t.contacts[k].Vacated:
 		case m.now.Sub(t.used[n]) >= pinLife:
 			m.dropPin(n)
 		}

@@ -25,7 +25,8 @@ type View struct {
 	Refused  bool       // our own key is among them
 
 	Absent []Contact // the known peers that are neither reachable nor refused, sorted by name
-	Gone   []Name    // the unreachable peers that nobody waits for, sorted: refused ones, and those that have Departed
+	Gone   []Name    // the unreachable peers whose addresses are void, sorted: those that have Ended or Vacated
+	Ended  []Name    // the unreachable peers that are no longer members, sorted: refused ones, and those that have Departed
 
 	Counters Counters
 
@@ -76,6 +77,9 @@ type PeerView struct {
 
 	number uint64 // Name as an integer, which sorts in the same order
 }
+
+// Visitor reports whether the peer only looks at the network before it joins. Members have nicknames.
+func (p *PeerView) Visitor() bool { return p.Nickname == "" }
 
 // ConnState is the state of a connection as shown to users.
 type ConnState string
@@ -170,6 +174,7 @@ func (m *Mesh) view() *View {
 		Refused:     m.topo.rulings[m.cfg.Identity.PublicKey()].Refused,
 		Absent:      m.topo.absent,
 		Gone:        m.topo.gone,
+		Ended:       m.topo.ended,
 		Counters:    m.counters,
 		routes:      m.topo.routes,
 	}

@@ -1472,9 +1472,10 @@ type Ruling struct {
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`   // Ed25519 public key, 32 bytes
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the peer that has the key
 	Nickname      string                 `protobuf:"bytes,3,opt,name=nickname,proto3" json:"nickname,omitempty"`
-	Refused       bool                   `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // true: the key is expelled; false: it is readmitted
-	At            uint64                 `protobuf:"fixed64,5,opt,name=at,proto3" json:"at,omitempty"`          // Unix time in milliseconds; greater than that of the ruling it replaces
-	Exit          uint32                 `protobuf:"varint,6,opt,name=exit,proto3" json:"exit,omitempty"`       // of a refused key, see peer.Exit; earlier releases forward the ruling without it
+	Refused       bool                   `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`         // true: the key is expelled; false: it is readmitted
+	At            uint64                 `protobuf:"fixed64,5,opt,name=at,proto3" json:"at,omitempty"`                  // Unix time in milliseconds; greater than that of the ruling it replaces
+	Exit          uint32                 `protobuf:"varint,6,opt,name=exit,proto3" json:"exit,omitempty"`               // see peer.Exit; earlier releases forward the ruling without it
+	Secrets       []uint64               `protobuf:"fixed64,7,rep,packed,name=secrets,proto3" json:"secrets,omitempty"` // IDs of the passwords that the host of a refused key may know; earlier releases drop them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1549,6 +1550,13 @@ func (x *Ruling) GetExit() uint32 {
 		return x.Exit
 	}
 	return 0
+}
+
+func (x *Ruling) GetSecrets() []uint64 {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
 }
 
 type Digest_Entry struct {
@@ -1717,14 +1725,15 @@ const file_peer_wire_control_proto_rawDesc = "" +
 	"\x04Data\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\fR\amessage\"=\n" +
 	"\aRulings\x122\n" +
-	"\arulings\x18\x01 \x03(\v2\x18.weave.control.v1.RulingR\arulings\"\x88\x01\n" +
+	"\arulings\x18\x01 \x03(\v2\x18.weave.control.v1.RulingR\arulings\"\xa2\x01\n" +
 	"\x06Ruling\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +
 	"\bnickname\x18\x03 \x01(\tR\bnickname\x12\x18\n" +
 	"\arefused\x18\x04 \x01(\bR\arefused\x12\x0e\n" +
 	"\x02at\x18\x05 \x01(\x06R\x02at\x12\x12\n" +
-	"\x04exit\x18\x06 \x01(\rR\x04exitB\x11Z\x0fweave/peer/wireb\x06proto3"
+	"\x04exit\x18\x06 \x01(\rR\x04exit\x12\x18\n" +
+	"\asecrets\x18\a \x03(\x06R\asecretsB\x11Z\x0fweave/peer/wireb\x06proto3"
 
 var (
 	file_peer_wire_control_proto_rawDescOnce sync.Once
