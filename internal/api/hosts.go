@@ -25,7 +25,7 @@ var (
 // HostList is the reply of ListHosts.
 type HostList struct {
 	Hosts    []ListedHost // this host, and then the others by nickname
-	Gone     []ListedHost // hosts that were reset or have lost their addresses; targets may still lead to them
+	Gone     []ListedHost // hosts that were reset or have only visited; targets may still lead to them
 	Refused  bool         // the others have removed this host
 	Lax      []string     // the nicknames of the hosts that accept a retired password
 	Networks []ListedNetwork

@@ -4,7 +4,7 @@
 // neighbours for theirs, so every command works on any host.
 //
 // A rotation has two steps. All hosts accept the new password, and only then all retire the others. It can stop at any point without cutting
-// a host off, and the next rotation retires what it has left.
+// a host off, and the next rotation retires what it has left. The first step waits for the hosts that were just granted the old password.
 //
 // Hosts is safe for concurrent use.
 package hosts

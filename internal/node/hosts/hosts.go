@@ -56,20 +56,25 @@ func (h *Hosts) absent(ctx context.Context) map[peer.Name]peer.Contact {
 	v, all := h.Mesh.View.Load(), map[peer.Name]peer.Contact{}
 	live := map[peer.PublicKey]bool{}
 	for _, p := range v.Peers {
-		live[p.Key] = true
+		live[p.Key] = !p.Visitor()
 	}
 	for _, c := range slices.Concat(v.Absent, slices.Concat(theirs...)) {
 		first, known := all[c.Name]
 		switch {
 		case known:
-			first.Nickname, first.Address, first.Gone = cmp.Or(first.Nickname, c.Nickname), familiar(first.Address, c.Address), first.Gone || c.Gone
+			first.Nickname, first.Address = cmp.Or(first.Nickname, c.Nickname), familiar(first.Address, c.Address)
+			first.Vacated = first.Vacated || c.Vacated
+			first.Gone = (first.Gone || c.Gone) && !first.Vacated // earlier releases report both as Gone
 			all[c.Name] = first
-		case !live[c.Key] && v.Peer(c.Name) == nil && (c.Gone || !slices.Contains(v.Gone, c.Name)):
+		case !live[c.Key] && !isMember(v.Peer(c.Name)) && (c.Gone || !slices.Contains(v.Ended, c.Name)):
 			all[c.Name] = c
 		}
 	}
 	return all
 }
+
+// isMember reports whether a peer, which may be nil, takes part in the network.
+func isMember(p *peer.PeerView) bool { return p != nil && !p.Visitor() }
 
 // list implements api.ListHosts.
 func (h *Hosts) list(ctx context.Context) (api.HostList, error) {
@@ -111,6 +116,9 @@ func listOf(survey api.Survey, absent map[peer.Name]peer.Contact, v *peer.View, 
 	list := api.HostList{Refused: v.Refused, Networks: networksOf(survey), Problems: survey.Findings()}
 	for _, host := range survey.Hosts {
 		name, _ := peer.ParseName(host.Name) // the survey has written it
+		if _, met := absent[name]; host.NickName == "" && (met || v.Peer(name) != nil) && host.Name != survey.Self {
+			continue // a visitor
+		}
 		row := api.ListedHost{
 			Name: host.Name, NickName: cmp.Or(host.NickName, absent[name].Nickname), Self: host.Name == survey.Self, Address: absent[name].Address,
 			State: api.HostDown, Containers: api.CountContainers(slices.Concat(host.Containers, host.LastContainers)), Version: host.Version,
@@ -187,7 +195,7 @@ func (h *Hosts) remove(ctx context.Context, q api.PeerRef) (api.Warnings, error)
 	if c, ok := h.absent(ctx)[name]; ok {
 		return nil, h.Mesh.Remove(ctx, peer.Remove{Key: c.Key, Name: name, Nickname: c.Nickname})
 	}
-	if slices.Contains(v.Gone, name) {
+	if slices.Contains(v.Ended, name) {
 		return nil, nil
 	}
 	return api.Warnings{"its key is not known here, so it can come back. To prevent that, run 'weave expel " + q.Peer + "' on a host that has met it"}, nil

@@ -38,7 +38,8 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	if err := h.Secrets.CheckRotation(next); err != nil {
 		return r, err
 	}
-	present := h.Mesh.View.Load().Peers
+	present := h.members()
+	known := h.Mesh.View.Load().Absent
 	absent, err := h.down(ctx)
 	if err != nil {
 		return r, err
@@ -49,8 +50,15 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	}
 	ctx, cancel := context.WithTimeout(ctx, mesh.RotationTime)
 	defer cancel()
+	spare, err := h.Secrets.MakeRoom(ctx, next)
+	if err != nil {
+		return r, err
+	}
+	h.await(ctx, func(p *peer.PeerView) bool { // a host that is still full says so below
+		return !isEarlier(p) && slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(spare, id) })
+	})
 	lacks := func(p *peer.PeerView) bool { return !slices.Contains(p.Secrets, next.ID) }
-	for _, p := range h.Mesh.View.Load().Peers { // first, because these are the likeliest to fail
+	for _, p := range h.members() { // first, because these are the likeliest to fail
 		if isEarlier(p) {
 			_ = h.Secrets.Offer(ctx, p.Name, next) // fails only when ctx ends
 		}
@@ -64,7 +72,8 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 		return r, api.Invalid(err.Error() + "\n" + textStays + "The next rotation also retires the unused new one.")
 	}
 	late := h.await(ctx, lacks)
-	late = append(late, droppedOut(present, h.Mesh.View.Load().Peers)...)
+	late = slices.Concat(late, droppedOut(present, h.members()), newlyAbsent(known, h.Mesh.View.Load().Absent))
+	late = slices.Compact(slices.Sorted(slices.Values(late)))
 	if len(late) > 0 && !q.Force {
 		return r, api.Invalid("these hosts have not taken the new password: " + api.Listed(late) + "\n" + textStays + "Try again, or use --force.")
 	}
@@ -94,6 +103,22 @@ func droppedOut(was, now []*peer.PeerView) (names []string) {
 	return names
 }
 
+// newlyAbsent returns the nicknames of the members that have become absent, including those that have only just joined.
+func newlyAbsent(was, now []peer.Contact) (names []string) {
+	for _, c := range now {
+		same := func(o peer.Contact) bool { return o.Key == c.Key && o.Nickname == c.Nickname }
+		if !c.Gone && c.Nickname != "" && !slices.ContainsFunc(was, same) {
+			names = append(names, c.Nickname)
+		}
+	}
+	return names
+}
+
+// members returns the reachable hosts, without visitors.
+func (h *Hosts) members() []*peer.PeerView {
+	return slices.DeleteFunc(slices.Clone(h.Mesh.View.Load().Peers), (*peer.PeerView).Visitor)
+}
+
 // isEarlier reports whether a host's release knows no rotations.
 func isEarlier(p *peer.PeerView) bool { return p.Capabilities&peer.CapHosts == 0 }
 
@@ -112,8 +137,8 @@ func (h *Hosts) down(ctx context.Context) (names []string, _ error) {
 func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, recordsTime)
 	defer cancel()
-	wait.Until(ctx, pollInterval, func() bool { return !slices.ContainsFunc(h.Mesh.View.Load().Peers, late) })
-	for _, p := range h.Mesh.View.Load().Peers {
+	wait.Until(ctx, pollInterval, func() bool { return !slices.ContainsFunc(h.members(), late) })
+	for _, p := range h.members() {
 		if late(p) {
 			names = append(names, p.Nickname)
 		}
@@ -123,8 +148,27 @@ func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) (name
 }
 
 // beginAll makes all reachable hosts of this release accept next, and returns their other passwords. force skips those that do not answer.
-func (h *Hosts) beginAll(ctx context.Context, next peer.Secret, force bool) ([]peer.Secret, error) {
-	peers := slices.DeleteFunc(slices.Clone(h.Mesh.View.Load().Peers), isEarlier)
+// Each host answers once its guests have arrived, and those are asked next.
+func (h *Hosts) beginAll(ctx context.Context, next peer.Secret, force bool) (old []peer.Secret, _ error) {
+	asked := map[peer.Name]bool{}
+	for {
+		peers := slices.DeleteFunc(h.members(), func(p *peer.PeerView) bool { return isEarlier(p) || asked[p.Name] })
+		if len(peers) == 0 {
+			return old, nil
+		}
+		theirs, err := h.beginOn(ctx, peers, next, force)
+		if err != nil {
+			return nil, err
+		}
+		old = append(old, theirs...)
+		for _, p := range peers {
+			asked[p.Name] = true
+		}
+	}
+}
+
+// beginOn is one round of beginAll.
+func (h *Hosts) beginOn(ctx context.Context, peers []*peer.PeerView, next peer.Secret, force bool) ([]peer.Secret, error) {
 	old := make([][]peer.Secret, len(peers))
 	var all errgroup.Group
 	all.SetLimit(askers)
@@ -151,7 +195,11 @@ func (h *Hosts) begin(ctx context.Context, key []byte) ([]byte, error) {
 		return nil, errors.New("the request holds no password")
 	}
 	old, err := h.Secrets.BeginRotation(ctx, calls.Caller(ctx), next[0])
-	return peer.MarshalSecrets(old), err
+	if err != nil {
+		return nil, err
+	}
+	h.Secrets.AwaitGuests(ctx)
+	return peer.MarshalSecrets(old), ctx.Err()
 }
 
 // confirm waits until the hosts that have the new password accept none of the old ones, and completes the reply. Another host's rotation
@@ -162,7 +210,7 @@ func (h *Hosts) confirm(ctx context.Context, next peer.SecretID, old []peer.Secr
 	if late := h.await(ctx, func(p *peer.PeerView) bool { return lax(p) && !isEarlier(p) && slices.ContainsFunc(p.Secrets, isOld) }); len(late) > 0 {
 		return r, api.Invalid("these hosts still accept an old password: " + api.Listed(late) + "\n'weave status' there may say why.")
 	}
-	for _, p := range h.Mesh.View.Load().Peers {
+	for _, p := range h.members() {
 		if slices.Equal(p.Secrets, []peer.SecretID{next}) {
 			r.Hosts++
 		}

@@ -11,20 +11,29 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/wait"
 	"weave.example/weave/peer"
 )
 
 const (
-	maxInvitations   = 32
+	maxInvitations = 32 // unused ones
+	// maxStored also counts those whose guests have not arrived. An invited host's handshake tries each.
+	maxStored        = 256
 	invitationExpiry = 24 * time.Hour
+
+	// joinTime is how long a guest may take from its grant to its arrival.
+	joinTime = 12 * time.Second
+	// spreadTime is how long the news of an arrival may take to reach all hosts.
+	spreadTime = time.Second
 )
 
 // invitation is the stored form of an open invitation, which admits hosts that do not know the password.
 type invitation struct {
-	PSK   [32]byte
-	Until time.Time
-	Many  bool      // valid for any number of hosts
-	Guest *[32]byte // the key of the host that used it, which may retry if our answer was lost
+	PSK     [32]byte
+	Until   time.Time
+	Many    bool      // valid for any number of hosts
+	Guest   *[32]byte // the key of the host that used it, which may retry if our answer was lost or its join has failed
+	Arrived bool      `json:",omitempty"` // the guest has been a member, so the invitation may be dropped
 }
 
 // Invite implements api.Invite.
@@ -41,17 +50,85 @@ func (s *Secrets) Invite(ctx context.Context, addresses []string, many time.Dura
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := s.checkMember(); err != nil {
+		return "", err
+	}
 	if len(s.list) == 0 {
 		if err := s.introduce(ctx, peer.SecretOf(rand.Text())); err != nil {
 			return "", err
 		}
 	}
-	open := slices.DeleteFunc(slices.Clone(s.invitations), func(i invitation) bool { return time.Now().After(i.Until) })
-	if len(open) >= maxInvitations {
-		return "", api.Invalid(fmt.Sprintf("%d invitations are open, which is the limit: 'weave invite --cancel' withdraws them", len(open)))
+	open, err := roomToInvite(s.invitations, time.Now())
+	if err != nil {
+		return "", err
 	}
 	next := invitation{PSK: made.PSK(), Until: time.Now().Add(cmp.Or(many, invitationExpiry)), Many: many > 0}
 	return made.String(), s.keepInvitations(append(open, next))
+}
+
+// roomToInvite returns the invitations to keep beside a new one. Spent ones stay in a short list, to explain why they admit no other host.
+func roomToInvite(all []invitation, now time.Time) ([]invitation, error) {
+	var kept []invitation
+	unused := 0
+	for _, i := range all {
+		if now.After(i.Until) || i.Arrived && len(all) >= maxInvitations {
+			continue
+		}
+		kept = append(kept, i)
+		if i.Guest == nil {
+			unused++
+		}
+	}
+	if unused >= maxInvitations || len(kept) >= maxStored {
+		return nil, api.Invalid(fmt.Sprintf("%d invitations are open, which is the limit: 'weave invite --cancel' withdraws them", len(kept)))
+	}
+	return kept, nil
+}
+
+// checkMember returns an error if this host's guests would form a second network with it. The caller holds s.mu.
+func (s *Secrets) checkMember() error {
+	switch {
+	case s.mesh.View.Load().Refused:
+		return api.Invalid("this host was removed from the network, so it cannot invite: run 'weave invite' on another host, or 'weave leave' here")
+	case len(s.list) > 0 && len(except(s.list, *s.retired.Load())) == 0:
+		return api.Invalid(textMissedRotation)
+	}
+	return nil
+}
+
+// noteArrivals records the guests that have become members. The caller holds s.mu.
+func (s *Secrets) noteArrivals() {
+	v := s.mesh.View.Load()
+	arrived := func(key [32]byte) bool {
+		return slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.X25519 == key && !p.Visitor() })
+	}
+	for key, until := range s.rotation.joining {
+		switch left := time.Until(until); {
+		case left <= 0, slices.Contains(v.Expelled, key):
+			delete(s.rotation.joining, key)
+		case left > spreadTime && arrived(key):
+			s.rotation.joining[key] = time.Now().Add(spreadTime)
+		}
+	}
+	next := slices.Clone(s.invitations)
+	for at, i := range next {
+		next[at].Arrived = i.Arrived || i.Guest != nil && arrived(*i.Guest)
+	}
+	if !slices.Equal(next, s.invitations) {
+		_ = s.keepInvitations(next) // the next view tries again
+	}
+}
+
+// AwaitGuests waits until the hosts that were just granted the password are known to the network, or their time is up.
+func (s *Secrets) AwaitGuests(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, joinTime)
+	defer cancel()
+	wait.Until(ctx, refusalsLook, func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.noteArrivals()
+		return len(s.rotation.joining) == 0
+	})
 }
 
 // CancelInvitations implements api.CancelInvitations.
@@ -111,13 +188,22 @@ func (s *Secrets) Grant(psk, static [32]byte) []byte {
 	if slices.Contains(s.mesh.View.Load().Expelled, static) {
 		return nil
 	}
+	if err := s.checkMember(); err != nil {
+		s.log.Warn("cannot admit an invited host", "err", err)
+		return nil
+	}
 	if !next[at].Many {
+		next[at].Arrived = false
 		next[at].Guest = &static
 		if err := s.keepInvitations(next); err != nil {
 			s.log.Warn("cannot save the use of an invitation; refusing the invited host", "err", err)
 			return nil
 		}
 	}
+	if s.rotation.joining == nil {
+		s.rotation.joining = map[[32]byte]time.Time{}
+	}
+	s.rotation.joining[static] = time.Now().Add(joinTime)
 	s.log.Info("a host was let in by an invitation", "key", hex.EncodeToString(static[:]))
 	shared := byte(0)
 	if s.shared() {

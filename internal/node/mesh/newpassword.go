@@ -99,7 +99,7 @@ func (s *Secrets) received(from peer.Name, data []byte) {
 func (s *Secrets) Run(ctx context.Context) error {
 	sent := map[peer.Name]resend{}
 	var retired []peer.Secret // not stored yet
-	informed := map[peer.ConnID]int{}
+	informed := map[peer.ConnID]peer.SecretID{}
 	again := time.NewTimer(0)
 	defer again.Stop()
 	for {
@@ -114,6 +114,7 @@ func (s *Secrets) Run(ctx context.Context) error {
 		case <-again.C:
 		}
 		s.mu.Lock()
+		s.noteArrivals()
 		err := s.retireAll(ctx, retired)
 		if err == nil {
 			retired, err = nil, s.inform(ctx, informed)

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// A rotation retires passwords for the whole network, and for good. Their list only grows. Each host stores it and sends it to its
+// A rotation retires passwords for the whole network, and for good. Each host stores their list and sends it to its
 // neighbours, so that it reaches those that join, return or are upgraded later. It holds the keys, because those in clients' files are
 // derived from them.
 //
@@ -26,9 +26,18 @@ const RotationTime = 30 * time.Second
 type rotation struct {
 	leader peer.Name
 	began  time.Time
+
+	joining map[[32]byte]time.Time // until when a rotation waits for each guest
+}
+
+// excludes reports whether the promise is to another leader, and still holds.
+func (r rotation) excludes(leader peer.Name) bool {
+	return r.leader != leader && time.Since(r.began) < 2*RotationTime
 }
 
 const textGivenRetired = "the given password was retired by 'weave password rotate', so this host uses the network's new one. Leave the old one out"
+
+const textMissedRotation = "this host has missed a rotation of the password: 'weave invite' on another host prints the command that brings it back"
 
 var errRetired = api.Invalid("that password was retired by 'weave password rotate', and stays so: choose another")
 
@@ -53,20 +62,58 @@ func (s *Secrets) BeginRotation(ctx context.Context, leader peer.Name, next peer
 	if err := s.CheckRotation(next); err != nil {
 		return nil, err
 	}
-	if s.rotation.leader != leader && time.Since(s.rotation.began) < 2*RotationTime {
+	if s.rotation.excludes(leader) {
 		return nil, api.Invalid("another host is rotating the password: try again in a minute")
 	}
 	only := []peer.Secret{next}
 	old := except(s.list, only)
-	list, err := peer.AddSecret(old, next)
+	list, err := peer.AddSecret(except(old, s.surplus(peer.IDsOf(s.list), next)), next)
 	if err != nil {
 		return nil, api.Invalid(err.Error())
 	}
 	if err := s.keepInvitations(nil); err != nil {
 		return nil, err
 	}
-	s.guests, s.rotation = nil, rotation{leader, time.Now()}
+	s.guests = nil
+	s.rotation.leader = leader
+	s.rotation.began = time.Now()
 	return old, s.change(ctx, list, saveLearnt, saveWithdrawn(except(storedSecrets(s.mesh.Store, keyWithdrawn), only)))
+}
+
+// surplus returns the password, if any, that a host with the accepted ones must drop to take next. It is the latest that no reachable host
+// needs, since failed rotations leave theirs at the end. The caller holds s.mu.
+func (s *Secrets) surplus(accepted []peer.SecretID, next peer.Secret) []peer.Secret {
+	if len(accepted) < peer.MaxSecrets || slices.Contains(accepted, next.ID) {
+		return nil
+	}
+	for at := len(s.list) - 1; at > 0; at-- {
+		one := []peer.Secret{s.list[at]}
+		if slices.Contains(accepted, one[0].ID) && len(s.strangers(except(s.list, one))) == len(s.strangers(s.list)) {
+			return one
+		}
+	}
+	return nil
+}
+
+// MakeRoom retires a surplus password of each host that has no room for next, and returns their IDs. Earlier releases drop none themselves.
+func (s *Secrets) MakeRoom(ctx context.Context, next peer.Secret) (ids []peer.SecretID, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v := s.mesh.View.Load()
+	if s.rotation.excludes(v.Self.Name) { // the latest password is not a leftover
+		return nil, nil
+	}
+	for _, p := range v.Peers {
+		one := s.surplus(p.Secrets, next)
+		if one == nil || slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(ids, id) }) {
+			continue
+		}
+		if err := s.retireEverywhere(ctx, one); err != nil {
+			return nil, err
+		}
+		ids = append(ids, one[0].ID)
+	}
+	return ids, nil
 }
 
 // saveLearnt keeps the stored passwords for a launch without any, because the operator may not know them.
@@ -81,6 +128,11 @@ func (s *Secrets) Offer(ctx context.Context, to peer.Name, next peer.Secret) err
 func (s *Secrets) EndRotation(ctx context.Context, old []peer.Secret) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.retireEverywhere(ctx, old)
+}
+
+// retireEverywhere implements EndRotation. The caller holds s.mu.
+func (s *Secrets) retireEverywhere(ctx context.Context, old []peer.Secret) error {
 	if err := s.retireAll(ctx, old); err != nil {
 		return err
 	}
@@ -99,24 +151,21 @@ func (s *Secrets) receivedRetired(_ peer.Name, data []byte) {
 // holds s.mu.
 func (s *Secrets) retireAll(ctx context.Context, list []peer.Secret) error {
 	had := *s.retired.Load()
-	all := slices.Clip(had)
-	for _, one := range list {
-		if !slices.Contains(all, one) && len(all) < peer.MaxRetired {
-			all = append(all, one)
-		}
-	}
+	all := addRetired(had, list, func(one peer.Secret) bool {
+		return slices.Contains(s.list, one) || len(accepting(s.mesh.View.Load(), []peer.Secret{one}, 0)) > 0
+	})
 	next := except(s.list, all)
 	if len(next) == 0 {
 		next = s.list
 	}
-	if len(all) == len(had) && len(next) == len(s.list) || !paths.Sealed(s.list) {
+	if slices.Equal(all, had) && len(next) == len(s.list) || !paths.Sealed(s.list) {
 		return nil
 	}
 	saves := []store.Save{{Key: keyRetired, Value: peer.MarshalSecrets(all)}, saveLearnt}
 	s.guests = nil
 	if len(next) < len(s.list) {
 		s.log.Info("a rotation has retired passwords", "accepted", len(next), "before", len(s.list))
-		s.rotation = rotation{}
+		s.rotation.began = time.Time{}
 		if err := s.keepInvitations(nil); err != nil { // this host may have missed the beginning
 			return err
 		}
@@ -129,16 +178,33 @@ func (s *Secrets) retireAll(ctx context.Context, list []peer.Secret) error {
 	return err
 }
 
-// inform sends the retired passwords to the neighbours that lack some. sent holds how many each connection has had. The caller holds s.mu.
-func (s *Secrets) inform(ctx context.Context, sent map[peer.ConnID]int) error {
+// addRetired returns the retired passwords with more appended. A full list takes only those in use, or hosts would pass the dropped ones
+// around for ever. It keeps its older half, which password files and clients are likeliest to have.
+func addRetired(all, more []peer.Secret, inUse func(peer.Secret) bool) []peer.Secret {
+	const half = peer.MaxRetired / 2
+	all = slices.Clip(all)
+	for _, one := range more {
+		switch {
+		case slices.Contains(all, one):
+		case len(all) < peer.MaxRetired:
+			all = append(all, one)
+		case inUse(one):
+			all = slices.Concat(all[:half], all[half+1:], []peer.Secret{one})
+		}
+	}
+	return all
+}
+
+// inform sends the retired passwords to the neighbours that lack some. sent holds the last that each connection has had. The caller holds s.mu.
+func (s *Secrets) inform(ctx context.Context, sent map[peer.ConnID]peer.SecretID) error {
 	retired, before := *s.retired.Load(), maps.Clone(sent)
 	if len(retired) == 0 || !paths.Sealed(s.list) {
 		return nil
 	}
 	clear(sent)
 	for _, n := range s.mesh.View.Load().Neighbours {
-		sent[n.Conn] = len(retired)
-		if before[n.Conn] == len(retired) {
+		sent[n.Conn] = retired[len(retired)-1].ID
+		if before[n.Conn] == sent[n.Conn] {
 			continue
 		}
 		if err := s.mesh.Submit(ctx, peer.SendMessage{Channel: peer.ChannelRetired, To: n.Name, Data: peer.MarshalSecrets(retired)}); err != nil {
@@ -181,7 +247,7 @@ func (s *Secrets) retiredWarnings() (all []string) {
 	v, retired, withdrawn := s.mesh.View.Load(), *s.retired.Load(), storedSecrets(s.mesh.Store, keyWithdrawn)
 	switch own := s.mesh.Sessions.Secrets(); {
 	case overlap(own, retired):
-		all = append(all, "this host has missed a rotation of the password: 'weave invite' on another host prints the command that brings it back")
+		all = append(all, textMissedRotation)
 	case overlap(own, withdrawn):
 		all = append(all, "this host accepts a password again that was retired here: take it out of the options of launch, and 'weave password retire' it")
 	}

@@ -56,7 +56,9 @@ func (s *Survey) review(ctx context.Context) (*peer.View, map[peer.Name]api.Host
 	defer r.mu.Unlock()
 	v, members := s.View(), s.Members()
 	for _, p := range v.Peers {
-		r.hosts[p.Name] = &entry{nickname: p.Nickname, addresses: p.Addresses}
+		if !p.Visitor() {
+			r.hosts[p.Name] = &entry{nickname: p.Nickname, addresses: p.Addresses}
+		}
 	}
 	for name, nickname := range members {
 		if r.hosts[name] == nil { // lost before this daemon started
