@@ -61,11 +61,13 @@ func TestDockerSingle(t *testing.T) {
 	bad(t, compose(two, "up -d api"), "--no-deps")
 	prints(t, refusal, two.Weave, "status")
 
-	// The claim outlasts its container's replacement, its daemon, and the other host's daemon.
+	// The claim outlasts its container's replacement, its daemon, its addresses, and the other host's daemon.
 	good(t, compose(one, "up --no-start --force-recreate db"))
 	bad(t, two.Docker("start", db), refusal)
 	prints(t, "^1$", two.Docker, "inspect", "-f", "{{len .NetworkSettings.Networks}}", db)
+	name := strings.TrimSpace(one.Weave("report", "-f", "{{.Router.Name}}").Stdout)
 	good(t, one.Weave("stop"))
+	succeeds(t, two.Weave, "rmpeer", name)
 	good(t, two.Weave("stop"))
 	good(t, two.Weave("launch", "--resume"))
 	bad(t, two.Docker("start", db), "weave remove")

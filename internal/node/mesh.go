@@ -21,7 +21,7 @@ func (n *node) openControl(_ context.Context, p *part) error {
 		return err
 	}
 	n.mesh = &mesh.Loop{
-		Mesh: peer.NewMesh(n.meshConfig()), Transport: n.transport, Store: n.store, Sessions: n.sessions,
+		Mesh: peer.NewMesh(n.meshConfig()), Transport: n.transport, Store: n.store, Sessions: n.sessions, Cluster: n.cfg.KeepPasswords,
 		Log: n.log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: mesh.RefusedLog{},
 	}
 	n.sessions.Report = n.mesh.In
@@ -40,7 +40,7 @@ func (n *node) openControl(_ context.Context, p *part) error {
 	p.operations, p.describe, p.warnings = n.secrets.Operations(), n.describeMesh, n.secrets.LaunchWarnings
 	p.reset = func(ctx context.Context) error {
 		if !n.leaving.Load() {
-			return nil
+			return n.mesh.Apply(ctx, peer.Reset{Peer: n.memory.Name})
 		}
 		return n.mesh.Leave(ctx) // the later parts have sent their last messages
 	}

@@ -20,7 +20,17 @@ func (l *Loop) WatchCarried(wake func()) { l.carried().Watch(wake) }
 // not block, and is safe for concurrent use.
 func (l *Loop) Removed(n peer.Name) {
 	l.carried().Remove(n)
-	queue.Offer[peer.Input](l.In, peer.Departed{Peer: n}) // if this drops it, the peer counts as down
+	var in peer.Input = peer.Vacated{Peer: n}
+	if l.Cluster {
+		in = peer.Departed{Peer: n}
+	}
+	queue.Offer(l.In, in) // if this drops it, the peer counts as down
+}
+
+// WasReset is like Removed for a peer that has announced its reset, which also ends its membership.
+func (l *Loop) WasReset(n peer.Name) {
+	l.carried().Remove(n)
+	queue.Offer[peer.Input](l.In, peer.Reset{Peer: n}) // if this drops it, another peer reports it
 }
 
 func (l *Loop) carried() *paths.Carried {

@@ -24,6 +24,7 @@ type Loop struct {
 	Store     *store.Store
 	Sessions  *paths.SessionLoop
 	Log       *slog.Logger
+	Cluster   bool // Kubernetes has the list of members, and only a deleted node loses its addresses
 
 	received map[peer.Channel]func(from peer.Name, data []byte) // the subsystems' handlers; they must not block
 	watchers []func(*peer.View)

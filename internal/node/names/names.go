@@ -91,7 +91,11 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 		if _, ok := in.(dns.Restored); ok {
 			l.start.restored = true
 		}
-		if !fx.Dismissed.IsZero() {
+		switch message, _ := in.(dns.Message); fx.Dismissed {
+		case peer.Name{}:
+		case message.From: // earlier releases give no other notice
+			host.Mesh.WasReset(fx.Dismissed)
+		default:
 			host.Mesh.Removed(fx.Dismissed)
 		}
 		l.review(now)

@@ -65,8 +65,8 @@ func (s *Singles) look() (all []single.Input) {
 	if now := v.Incarnations(); !maps.Equal(now, s.reported) {
 		s.reported, all = now, append(all, single.Reachable{Peers: now})
 	}
-	if !slices.Equal(v.Gone, s.gone) {
-		s.gone, all = v.Gone, append(all, single.Gone{Hosts: v.Gone})
+	if !slices.Equal(v.Ended, s.gone) {
+		s.gone, all = v.Ended, append(all, single.Gone{Hosts: v.Ended})
 	}
 	return all
 }
