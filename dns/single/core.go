@@ -166,7 +166,7 @@ func (c *Core) learn() {
 	ignored := func(n peer.Name) bool { return n != c.cfg.Name && slices.Contains(c.gone, n) }
 	for origin := range c.log.Origins() {
 		for n, s := range c.log.Entries(origin) {
-			if !ignored(n) && s.supersedes(c.all[n]) && (c.all[n] != nil || len(c.all) < maxHosts-1) {
+			if !ignored(n) && s.supersedes(c.all[n]) && (c.all[n] != nil || len(c.all) < maxHosts-1 || c.evictFor(s)) {
 				c.all[n], c.fx.Save[n] = s, []byte(s.raw)
 			}
 		}

@@ -166,7 +166,7 @@ func (c *Core) add(client Client) *Reply {
 		return &Reply{Fault: why}
 	}
 	if !c.announce(record) {
-		return &Reply{Fault: "too many clients were removed within a year: reuse clients with 'weave client disable' and 'enable'"}
+		return &Reply{Fault: "the list of clients is full: 'weave client remove' makes room"}
 	}
 	return &Reply{Client: record.client}
 }
@@ -229,7 +229,7 @@ func (c *Core) merge(i *item) bool {
 	switch {
 	case had != nil && !i.newer(had), had == nil && c.obsolete(i):
 		return false
-	case had == nil && len(c.items) >= maxItems:
+	case had == nil && len(c.items) >= maxItems && !c.evictFor(i):
 		c.log.Counters().Bad++
 		return false
 	}

@@ -185,7 +185,7 @@ func (c *Core) merge(r *record) bool {
 	switch {
 	case had != nil && !r.newer(had), had == nil && c.expired(r):
 		return false
-	case had == nil && len(c.records) >= maxRecords:
+	case had == nil && len(c.records) >= maxRecords && !c.evictFor(r):
 		c.log.Counters().Bad++
 		return false
 	}

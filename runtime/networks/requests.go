@@ -36,7 +36,7 @@ func (c *Core) create(in Create) *Reply {
 		return &Reply{Fault: err.Error()}
 	}
 	if c.announce(r); c.records[r.ID] != r {
-		return &Reply{Fault: fmt.Sprintf("there are %d networks, removed ones included, and no room for more", len(c.records))}
+		return &Reply{Fault: fmt.Sprintf("there are %d networks, which is the limit: remove some", len(c.records))}
 	}
 	return &Reply{Network: r.Network}
 }
