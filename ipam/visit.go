@@ -1,6 +1,7 @@
 package ipam
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -47,26 +48,22 @@ func (v *Visit) Receive(from peer.Name, data []byte) {
 	for i, first := range use.GetFirst() {
 		p.used = append(p.used, span{first, use.GetLast()[i]})
 	}
-	d, nicks, err := m.GetDelta().deltaOrNone(whole)
+	if m.Delta == nil {
+		return
+	}
+	d, nicks, err := m.Delta.delta(whole)
 	if err != nil || d.Genesis.ID() == 0 {
 		return
 	}
 	if v.ring == nil {
 		v.ring = emptyRing(d.Genesis)
+		v.nicks = nicks
 		v.whole = whole
 	}
-	if _, err := v.ring.Merge(d); err == nil && (m.GetWhole() || v.ring.sum == m.GetSum()) && !v.known {
-		v.known = true
-		v.nicks = nicks
+	if _, err := v.ring.Merge(d); err == nil {
+		v.known = v.known || m.GetWhole() || v.ring.sum == m.GetSum()
+		maps.Copy(v.nicks, nicks)
 	}
-}
-
-// deltaOrNone is like delta, and accepts nil.
-func (w *WireDelta) deltaOrNone(whole netip.Prefix) (Delta, map[peer.Name]string, error) {
-	if w == nil {
-		return Delta{}, nil, nil
-	}
-	return w.delta(whole)
 }
 
 // Asks returns the requests for what the peers have not told yet. There are none until one of them has sent the range.

@@ -130,6 +130,9 @@ type LocalAddresses struct{ Addresses []string }
 // once.
 type Secrets struct{ IDs, Shunned []SecretID }
 
+// Entered drops CapNewcomer from our record.
+type Entered struct{}
+
 // MTU replaces the MTU in our record: the largest packet that our containers accept, in bytes.
 type MTU struct{ MTU uint16 }
 
@@ -155,6 +158,7 @@ func (Received) input()       {}
 func (PathChanged) input()    {}
 func (LocalAddresses) input() {}
 func (Secrets) input()        {}
+func (Entered) input()        {}
 func (MTU) input()            {}
 func (Tunnel) input()         {}
 

@@ -219,8 +219,3 @@ func unixTime(t time.Time) uint64 {
 	}
 	return uint64(max(t.Unix(), 1))
 }
-
-// Entered drops CapNewcomer from our record.
-type Entered struct{}
-
-func (Entered) input() {}

@@ -81,6 +81,9 @@ type PeerView struct {
 // Visitor reports whether the peer only looks at the network before it joins. Members have nicknames.
 func (p *PeerView) Visitor() bool { return p.Nickname == "" }
 
+// Newcomer reports whether the peer has CapNewcomer.
+func (p *PeerView) Newcomer() bool { return p.Capabilities&CapNewcomer != 0 }
+
 // ConnState is the state of a connection as shown to users.
 type ConnState string
 

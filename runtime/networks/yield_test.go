@@ -40,6 +40,7 @@ func TestYield(t *testing.T) {
 		}
 	}
 	w.step(newcomer, in)
+	w.pass(time.Second) // what it has sent so far is lost
 	w.hosts[newcomer].part = 0
 	w.meet()
 	w.pass(time.Minute)

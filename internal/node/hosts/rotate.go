@@ -152,7 +152,8 @@ func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) (name
 func (h *Hosts) beginAll(ctx context.Context, next peer.Secret, force bool) (old []peer.Secret, _ error) {
 	asked := map[peer.Name]bool{}
 	for {
-		peers := slices.DeleteFunc(h.members(), func(p *peer.PeerView) bool { return isEarlier(p) || asked[p.Name] })
+		self := h.Mesh.View.Load().Self.Name
+		peers := slices.DeleteFunc(h.members(), func(p *peer.PeerView) bool { return isEarlier(p) || asked[p.Name] || p.Newcomer() && p.Name != self })
 		if len(peers) == 0 {
 			return old, nil
 		}

@@ -100,7 +100,7 @@ func (s *Secrets) checkMember() error {
 func (s *Secrets) noteArrivals() {
 	v := s.mesh.View.Load()
 	arrived := func(key [32]byte) bool {
-		return slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.X25519 == key && !p.Visitor() })
+		return slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.X25519 == key && !p.Visitor() && !p.Newcomer() })
 	}
 	for key, until := range s.rotation.joining {
 		switch left := time.Until(until); {

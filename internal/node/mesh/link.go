@@ -29,7 +29,7 @@ type Link struct {
 // Members returns the reachable hosts that are in a network.
 func (k Link) Members() []*peer.PeerView {
 	return slices.DeleteFunc(slices.Clone(k.View().Peers), func(p *peer.PeerView) bool {
-		return p.Capabilities&peer.CapNewcomer != 0 || k.equal != nil && k.equal(p.Name)
+		return p.Newcomer() || k.equal != nil && k.equal(p.Name)
 	})
 }
 
