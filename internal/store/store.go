@@ -172,8 +172,13 @@ func (s *Store) lacks(save Save) bool {
 // first. Use it for state that can be learned again, or to delete obsolete records. If the disk works, Keep waits briefly for the write.
 func (s *Store) Keep(saves ...Save) {
 	s.mu.Lock()
-	changes := slices.DeleteFunc(slices.Clone(saves), func(save Save) bool { return !s.differs(save) })
-	s.apply(changes)
+	var changes []Save
+	for _, save := range saves { // one by one, because a later one may undo an earlier one
+		if s.differs(save) {
+			s.apply([]Save{save})
+			changes = append(changes, save)
+		}
+	}
 	s.markDirty(changes)
 	healthy := s.fault == nil
 	s.mu.Unlock()
