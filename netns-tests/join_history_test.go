@@ -206,6 +206,9 @@ func (s *joinHistory) join(d disturbance) {
 	s.window = cmp.Or(s.window, r.Took*2/3)
 
 	killed := strings.HasSuffix(d.name, "of the joiner")
+	if killed {
+		must(s.t, h.KillAll()) // the first may have come before the command began
+	}
 	if killed || r.RC != 0 && way[0] == "launch" {
 		good(s.t, s.try(h, "launch", "--resume"))
 	}
