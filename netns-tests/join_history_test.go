@@ -247,7 +247,7 @@ func (s *joinHistory) check() {
 	for _, m := range s.members {
 		eventually(s.t, settle, func() error {
 			if got := hostStates(m.Host); !slices.Equal(got, want) {
-				return fmt.Errorf("host%d lists %q, want %q", m.Index, got, want)
+				return fmt.Errorf("host%d lists %q, want %q; the range:\n%s", m.Index, got, want, m.Weave("status", "ipam").Stdout)
 			}
 			if r := m.Weave("password", "list"); !strings.Contains(r.Stdout, shared) {
 				return fmt.Errorf("host%d has no password that all accept: %v", m.Index, r)
