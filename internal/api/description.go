@@ -70,6 +70,7 @@ const (
 	ProblemInterference ProblemKind = "interference" // another program keeps changing weave's interfaces
 	ProblemDisk         ProblemKind = "disk"         // the state cannot be saved
 	ProblemPolicy       ProblemKind = "policy"       // a policy is not enforced
+	ProblemOverruled    ProblemKind = "overruled"    // a policy has lost to a command that was given without knowledge of it
 	ProblemDenial       ProblemKind = "denial"       // the policy keeps denying a flow
 	ProblemAllocation   ProblemKind = "allocation"   // a request waits for an address
 	ProblemDuplicate    ProblemKind = "duplicate"    // containers on two hosts use one address
@@ -89,7 +90,7 @@ const (
 var ProblemKinds = []ProblemKind{
 	ProblemClone, ProblemPassword, ProblemInterference, ProblemDisk, ProblemPolicy, ProblemAllocation, ProblemDuplicate, ProblemDisagreement,
 	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet, ProblemDenial, ProblemStart, ProblemSingle, ProblemProcessor,
-	ProblemInterface,
+	ProblemInterface, ProblemOverruled,
 }
 
 // String returns the problem's text, with a command that tells more if the text lacks one.

@@ -17,6 +17,8 @@ var (
 	UndoPolicy = Op[None, Warnings]{Route: "POST /policy/undo"}
 	// GetPolicy returns the policy's source text.
 	GetPolicy = Op[None, string]{Route: "GET /policy"}
+	// GetOverruledPolicy returns the source text of the latest policy that has lost to a command that was given without knowledge of it.
+	GetOverruledPolicy = Op[None, string]{Route: "GET /policy/overruled"}
 	// GetPolicyStatus returns the policy's rules, with this host's counters.
 	GetPolicyStatus = Op[None, PolicyStatus]{Route: "GET /policy/status"}
 	// TestPolicy returns the policy's verdict on a flow.

@@ -77,7 +77,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		c.clients = in.Endpoints
 	case Message:
 		news.From = in.From
-		news.Message, reply = c.receive(in.Data, &fx)
+		news.Message, reply = c.receive(in.From, in.Data, &fx)
 	default:
 		panic(fmt.Sprintf("policy: unknown input %T", in))
 	}

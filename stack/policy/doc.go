@@ -8,6 +8,10 @@
 // neither peer knew of the other's. Clocks may be wrong, so a document also lists what its author knew, and a Core reports the commands
 // that were overruled unseen. Users see a document's Number, which counts commands.
 //
+// A clear does not replace a policy with which it has no common history, as when two networks meet. A peer that sees both reissues the
+// policy with a version above the clear's, so that earlier releases follow. They would also follow the clear, so a peer passes one on only
+// after it has seen the document that it replaces. A peer that joins a network instead drops its own document with Yield.
+//
 // Endpoints are entries in their origin's log (package gossip). The document is attached to the log's messages for peers that lack it. The
 // endpoints of an unreachable peer are kept while it is on the kernel path, and for two minutes in any case. They lose each address
 // that another endpoint gets meanwhile.

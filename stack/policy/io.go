@@ -14,7 +14,7 @@ type Document struct {
 	Text    string // "" if the policy was cleared
 	Time    time.Time
 	Number  uint64  `json:",omitempty"` // counts commands; users see it as the version
-	Knew    []Known `json:",omitempty"` // the documents that its author knew, and itself; nil from earlier releases
+	Knew    []Known `json:",omitempty"` // the documents that its author knew, and itself as first issued; nil from earlier releases
 
 	// These fields are not replicated.
 	Adopted   time.Time `json:",omitzero"`  // by this peer's clock
@@ -28,12 +28,13 @@ type Known struct {
 	Version uint64
 }
 
-// Command identifies a document without its text.
+// Command describes the command that created a document.
 type Command struct {
 	Version uint64
 	Author  peer.Name
 	Time    time.Time
-	Cleared bool `json:",omitempty"`
+	Cleared bool   `json:",omitempty"`
+	Text    string `json:",omitempty"` // earlier releases did not save it
 }
 
 // newer reports whether d supersedes than.

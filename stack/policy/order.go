@@ -21,14 +21,18 @@ const (
 // Next returns the document that Set would create, so that the caller can save it first.
 func (c *Core) Next(now time.Time, text string) Document {
 	d := Document{Version: c.nextVersion(now), Author: c.cfg.Name, Text: text, Time: now, Number: c.doc.Number + 1, Adopted: now}
-	d.Before, d.Knew = c.doc.before(&d), slices.Clone(c.doc.Knew)
+	d.Knew = slices.Clone(c.doc.Knew)
 	if d.Knew == nil && c.doc.Version > 0 { // there is no telling what an earlier release knew
 		d.Knew = []Known{{Version: c.doc.Version}}
+	}
+	if c.doc.Version > 0 { // a reissued document lists only its first version
+		d.Knew = append(d.Knew, Known{c.doc.Author, c.doc.Version})
 	}
 	for _, o := range c.doc.Overruled {
 		d.Knew = append(d.Knew, Known{o.Author, o.Version})
 	}
 	d.Knew = condensed(append(d.Knew, Known{d.Author, d.Version}))
+	d.Before = c.doc.before(&d)
 	return d
 }
 
@@ -59,7 +63,9 @@ func (c *Core) numberOf(d Document) uint64 {
 // before returns the Before of a document that replaces d.
 func (d *Document) before(next *Document) *string {
 	switch {
-	case next.Number != d.Number+1:
+	case next.original().Same(d.original()):
+		return d.Before
+	case next.Number != d.Number+1 || d.Version > 0 && next.overrules(d.Command()):
 		return nil
 	case next.Text == d.Text:
 		return d.Before
@@ -88,7 +94,9 @@ func covers(list []Known, k Known) bool {
 }
 
 // Command returns the command that created the document.
-func (d *Document) Command() Command { return Command{d.Version, d.Author, d.Time, d.Text == ""} }
+func (d *Document) Command() Command {
+	return Command{d.original().Version, d.Author, d.Time, d.Text == "", d.Text}
+}
 
 // overrules reports whether d, which has won, was set without knowledge of lost. If d does not say what its author knew, that is evident
 // only from an equal version or an earlier time.
@@ -104,7 +112,7 @@ func (c *Core) weigh(d Document, fx *Effects) {
 	if d.newer(&c.doc) {
 		d.Number, d.Adopted = c.numberOf(d), c.now
 		d.Before = c.doc.before(&d)
-		d.Overruled = slices.DeleteFunc(slices.Clone(c.doc.Overruled), func(o Command) bool { return !d.overrules(o) })
+		d.Overruled = slices.DeleteFunc(slices.Clone(c.doc.Overruled), func(o Command) bool { return !d.overrules(o) || o.Text != "" && o.Text == d.Text })
 		c.doc, d = d, c.doc
 		fx.Save = new(c.doc)
 	}
@@ -116,7 +124,8 @@ func (c *Core) weigh(d Document, fx *Effects) {
 	all := append(slices.Clone(c.doc.Overruled), lost)
 	c.doc.Overruled = all[max(len(all)-maxOverruled, 0):]
 	fx.Save, fx.Overruled = new(c.doc), []Command{lost}
-	if lost.Author == c.cfg.Name { // the peers on the winning side may never have seen it
+	// The peers on the winning side may never have seen it. Earlier releases among them could still adopt an unrelated clear.
+	if lost.Author == c.cfg.Name && !c.doc.original().withstands(&d) {
 		fx.Send = append(fx.Send, d.broadcast())
 	}
 }

@@ -35,14 +35,14 @@ func (d *Document) sum() uint64 {
 }
 
 // receive decodes a message and merges its document. It returns the part for the log, and the local document if the sender needs it.
-func (c *Core) receive(data []byte, fx *Effects) (m *message, due *WireDocument) {
+func (c *Core) receive(from peer.Name, data []byte, fx *Effects) (m *message, due *WireDocument) {
 	var w WireMessage
 	err := proto.Unmarshal(data, &w)
 	if err == nil {
 		m, err = w.message()
 	}
 	if err == nil && w.Document != nil {
-		err = c.merge(w.Document, fx)
+		err = c.merge(from, w.Document, fx)
 	}
 	if err != nil {
 		c.log.Counters().Bad++
@@ -50,6 +50,9 @@ func (c *Core) receive(data []byte, fx *Effects) (m *message, due *WireDocument)
 	}
 	if m.Digest != nil {
 		m.Digest.Sum ^= c.doc.sum()
+	}
+	if c.doc.Text == "" && max(w.GetAsk().GetDocument(), w.GetDigest().GetDocument()) > 0 {
+		return m, nil // an earlier release would drop an unrelated policy, so merge must see that first
 	}
 	theirs := Document{Version: w.GetAsk().GetDocument(), Text: c.doc.Text} // texts differ only if one peer set a version twice
 	theirs.Author, _ = gossip.ReadName(w.GetAsk().GetAuthor())
@@ -59,8 +62,8 @@ func (c *Core) receive(data []byte, fx *Effects) (m *message, due *WireDocument)
 	return m, due
 }
 
-// merge validates a received document and adopts it if it is newer.
-func (c *Core) merge(w *WireDocument, fx *Effects) error {
+// merge validates a received document and adopts it if it is newer. It answers with the clear that has replaced it, if any.
+func (c *Core) merge(from peer.Name, w *WireDocument, fx *Effects) error {
 	author, err := gossip.ReadName(w.Author)
 	if err != nil || !c.plausible(w.Version) || len(w.Text) > MaxText || len(w.Knew) > maxKnown {
 		return fmt.Errorf("%w: document %d", gossip.ErrMessage, w.Version)
@@ -72,7 +75,12 @@ func (c *Core) merge(w *WireDocument, fx *Effects) error {
 		}
 		d.Knew = append(d.Knew, Known{peer.Name(k.Author), k.Version})
 	}
-	c.weigh(d, fx)
+	c.resolve(d, fx)
+	if c.doc.Text == "" && c.doc.newer(&d) {
+		answer := c.doc.broadcast()
+		answer.To = from
+		fx.Send = append(fx.Send, answer)
+	}
 	return nil
 }
 
@@ -86,10 +94,10 @@ func (c *Core) wire(m message) *WireMessage {
 		}
 	}
 	if a := m.Ask; a != nil {
-		w.Ask = &WireAsk{Incarnation: a.Incarnation, Since: a.Since, Listing: a.Listing, Document: c.doc.Version, Author: c.doc.Author[:]}
+		w.Ask = &WireAsk{Incarnation: a.Incarnation, Since: a.Since, Listing: a.Listing, Document: c.doc.advertised(), Author: c.doc.Author[:]}
 	}
 	if d := m.Digest; d != nil {
-		w.Digest = &WireDigest{Sum: d.Sum ^ c.doc.sum(), Document: c.doc.Version, Answer: d.Answer}
+		w.Digest = &WireDigest{Sum: d.Sum ^ c.doc.sum(), Document: c.doc.advertised(), Answer: d.Answer}
 		for _, h := range d.Held {
 			w.Digest.Held = append(w.Digest.Held, &WireHeld{Origin: h.Origin[:], Incarnation: h.Incarnation, Version: h.Version})
 		}

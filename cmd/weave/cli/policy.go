@@ -41,8 +41,13 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 		inv.suggestCommand(),
 		{
 			Name: "show", Usage: "print the policy",
+			Flags: []cli.Flag{&cli.BoolFlag{Name: "overruled", Usage: "print the policy that was lost when hosts with different ones met"}},
 			Action: func(c *cli.Context) error {
-				return inv.Print(client.Text(c.Context, inv.Client(), api.GetPolicy, api.None{}))
+				op := api.GetPolicy
+				if c.Bool("overruled") {
+					op = api.GetOverruledPolicy
+				}
+				return inv.Print(client.Text(c.Context, inv.Client(), op, api.None{}))
 			},
 		},
 		{

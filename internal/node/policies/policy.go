@@ -43,6 +43,7 @@ type Loop struct {
 	core     *policy.Core
 	log      *slog.Logger
 	Shown    atomic.Pointer[api.PolicyStatus]
+	current  atomic.Pointer[policy.Document] // the core's document, for other goroutines
 	touched  touched
 	doc      *filter.Document // nil if there is no policy
 	fault    string           // why the kernel has refused doc
@@ -223,6 +224,7 @@ func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 	fx := l.core.Step(now, in)
 	if d := fx.Save; d != nil {
 		l.Store.Keep(savePolicy(*d))
+		l.current.Store(d)
 		if !d.Same(&had) {
 			l.applyDocument()
 		} else {
@@ -302,6 +304,7 @@ func Open(host Host, log *slog.Logger) *Loop {
 	for _, r := range slices.Concat(l.pollMesh(), []any{policy.Own{Endpoints: l.own(nil)}, was}, l.pollClients()) {
 		l.loop.Feed(r)
 	}
+	l.current.Store(new(l.core.Document()))
 	l.applyDocument()
 	return l
 }

@@ -40,6 +40,7 @@ func (l *Loop) Operations(j Judge) []api.Handler {
 			s, err := l.PolicyStatus(ctx)
 			return s.Text, err
 		}),
+		api.Query(api.GetOverruledPolicy, l.overruledPolicy),
 		api.Query(api.GetPolicyStatus, j.PolicyStatus),
 		api.TestPolicy.By(j.TestPolicy),
 	}
@@ -47,6 +48,7 @@ func (l *Loop) Operations(j Judge) []api.Handler {
 
 // Describe adds the policy to the host's description.
 func (l *Loop) Describe(ctx context.Context, d *api.Description) {
+	d.AddProblems(api.ProblemOverruled, l.overruledProblem())
 	if d.Policy = l.Shown.Load(); d.Policy == nil {
 		return
 	}
