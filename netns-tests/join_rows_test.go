@@ -29,7 +29,7 @@ var joinPasts = []joinPast{
 			m.addedNameRow(), m.ringRow(),
 		}
 	}},
-	{"idle", "10.48", func(m *meeting) []joinRow {
+	{"idle", "10.32", func(m *meeting) []joinRow {
 		return []joinRow{m.policyRow("policy-default-deny", productionPolicy, trialPolicy), m.ringRow(), m.formerPeerRow(), m.passwordsRow()}
 	}},
 	{"elsewhere", "10.48", func(m *meeting) []joinRow {
@@ -99,23 +99,6 @@ func (m *meeting) policyRow(name, ours, theirs string) joinRow {
 	}
 }
 
-// renumbered checks that a container of the newcomer has got another address, at which one of the network reaches it.
-func (m *meeting) renumbered(t *testing.T, name string, from *lodger) {
-	if m.way.refuses { // it was removed
-		return
-	}
-	c := m.theirs[name]
-	eventually(t, settle, func() error {
-		now, _ := look(t, c.NS, "eth0")
-		if len(now.Addrs) != 1 || strings.HasPrefix(now.Addrs[0], c.addr+"/") {
-			return fmt.Errorf("%s had %s and has %v: %v", name, c.addr, now.Addrs, m.newcomer.Weave("status"))
-		}
-		addr, _, _ := strings.Cut(now.Addrs[0], "/")
-		_, err := from.Ping(addr, 56, time.Second)
-		return err
-	})
-}
-
 // cutOff checks that the newcomer reports a container, and that this does not reach one of the network.
 func (m *meeting) cutOff(t *testing.T, name string, to *lodger) {
 	if m.way.refuses { // it was removed
@@ -135,13 +118,30 @@ func sameAddress(t *testing.T, got, want string) {
 	}
 }
 
+// addressRow attaches a container with the server's address. It gets another.
 func (m *meeting) addressRow() joinRow {
+	var twin *lab.NS
 	return joinRow{
 		name:     "address",
 		conflict: []string{"twin", "server"},
-		past:     func(t *testing.T) { sameAddress(t, m.start(t, m.newcomer, "twin", "", "").addr, "10.32.0.1") },
-		kept:     func(t *testing.T) { allPrint(t, m.members(), onlyText("10.32.0.1"), "dns-lookup", "server") },
-		joined:   func(t *testing.T) { m.renumbered(t, "twin", m.ours["sender"]) },
+		past: func(t *testing.T) {
+			twin = resident(t, m.one.Lab().ID+"twin")
+			sameAddress(t, good(t, m.newcomer.Weave("attach", twin.Name)), "10.32.0.1")
+		},
+		resolve: func(t *testing.T) { run(t, m.newcomer, "detach", twin.Name) },
+		kept:    func(t *testing.T) { allPrint(t, m.members(), onlyText("10.32.0.1"), "dns-lookup", "server") },
+		joined: func(t *testing.T) {
+			if m.way.refuses { // it was detached
+				return
+			}
+			eventually(t, settle, func() error {
+				if now, _ := look(t, twin, "ethwe"); len(now.Addrs) != 1 || now.Addrs[0] == "10.32.0.1/12" {
+					return fmt.Errorf("it has %v: %v", now.Addrs, m.newcomer.Weave("status"))
+				}
+				return nil
+			})
+			pingsFrom(t, twin, "10.32.0.1", settle)
+		},
 	}
 }
 
@@ -157,7 +157,7 @@ func (m *meeting) exposedRow() joinRow {
 	}
 }
 
-// clientsRow gives the newcomer one client with a container's address, one with a client's name, and one that comes along.
+// clientsRow gives the newcomer one client with a container's address, one with a client's name, and one without a conflict.
 func (m *meeting) clientsRow() joinRow {
 	var laptop string
 	return joinRow{
@@ -178,7 +178,14 @@ func (m *meeting) clientsRow() joinRow {
 			pings(t, m.ours["server"].Container, "10.32.0.3", soon)
 		},
 		joined: func(t *testing.T) {
-			allPrint(t, m.all(), `(?s)laptop.*tablet`, "client", "list")
+			prints(t, onlyText(laptop), m.newcomer.Weave, "dns-lookup", "laptop")
+			if m.way.invited { // its file depends on the old password
+				if !strings.Contains(m.result.Stderr, "tablet is removed") {
+					t.Errorf("the end of a client is not reported: %v", m.result)
+				}
+			} else {
+				allPrint(t, m.all(), "tablet", "client", "list")
+			}
 			noneMentions(t, m.all(), "10.32.0.3", "client", "list")
 			noneMentions(t, m.all(), "10.33.2.", "client", "list")
 		},
@@ -205,7 +212,7 @@ func (m *meeting) harmlessRow() joinRow {
 // serves checks that a host lists a network without a fault, and that a new container in it reaches another.
 func (m *meeting) serves(t *testing.T, h *lab.Host, network, subnet string, other *lodger) {
 	t.Helper()
-	prints(t, `(?m)^`+network+` +`+subnet+` +\d+ +\S+$`, h.Weave, "status", "networks")
+	prints(t, `(?m)^`+network+` +`+subnet+` +\d+ +[\w(), ]+$`, h.Weave, "status", "networks")
 	c := m.start(t, h, fmt.Sprint("probe", len(m.ours)+len(m.theirs)), network, "")
 	if c.addr == other.addr {
 		t.Errorf("%s is given out twice", c.addr)
@@ -257,7 +264,7 @@ func (m *meeting) identicalNetworkRow() joinRow {
 	row := m.unusedNetworkRow("network-identical", "chat", "10.9.5.0/24", "chat", "10.9.5.0/24")
 	return m.inhabit(row, "chat", "lurker", "chat-app", func(t *testing.T, name string, rival *lodger) {
 		sameAddress(t, m.theirs[name].addr, rival.addr)
-		m.renumbered(t, name, rival)
+		m.cutOff(t, name, rival) // only its engine can give it another address
 	})
 }
 
@@ -290,18 +297,27 @@ func (m *meeting) addedNameRow() joinRow {
 	}
 }
 
+// keepsRange reports whether the newcomer stays with a range that is not the network's. Only an invitation changes its options.
+func (m *meeting) keepsRange() bool { return !m.way.invited && m.block != "10.32" }
+
 // ringRow gives the newcomer a ring in the default range. Afterwards all hosts allocate from the network's.
 func (m *meeting) ringRow() joinRow {
 	return joinRow{
 		name: "ring-and-range",
 		past: func(t *testing.T) { run(t, m.newcomer, "prime") },
 		joined: func(t *testing.T) {
-			prints(t, "Range: "+m.block+".0.0/12", m.newcomer.Weave, "status")
-			for _, h := range m.all() {
+			hosts := m.all()
+			if m.keepsRange() {
+				hosts = m.members()
+			}
+			allPrint(t, hosts, "Range: "+m.block+".0.0/12", "status")
+			for _, h := range hosts {
 				c := m.start(t, h, fmt.Sprint("fresh", h.Index), "", "")
 				pings(t, m.ours["server"].Container, c.addr, settle)
 			}
-			allPrint(t, m.all(), "No disagreement", "ipam", "check")
+			if !m.keepsRange() {
+				allPrint(t, hosts, "No disagreement", "ipam", "check")
+			}
 		},
 	}
 }
@@ -311,7 +327,13 @@ func (m *meeting) usedRangeRow() joinRow {
 		name:     "range-in-use",
 		conflict: []string{"stray", m.block + ".0.0/12"},
 		past:     func(t *testing.T) { m.start(t, m.newcomer, "stray", "", "") },
-		joined:   func(t *testing.T) { m.cutOff(t, "stray", m.ours["server"]) },
+		joined: func(t *testing.T) {
+			if m.keepsRange() {
+				prints(t, "Incompatible IP allocation ranges", m.newcomer.Weave, "status")
+			} else {
+				m.cutOff(t, "stray", m.ours["server"])
+			}
+		},
 	}
 }
 
@@ -345,12 +367,12 @@ func (m *meeting) passwordsRow() joinRow {
 			}
 		},
 		joined: func(t *testing.T) {
-			hosts := m.members()
-			if m.way.invited {
-				hosts = m.all()
+			counts := []int{3}
+			if !m.way.invited { // the newcomer alone keeps accepting its own
+				counts = append(counts, 1)
 			}
-			for _, h := range hosts {
-				if now := acceptedBy(t, h, 3, 3); now[0] != ids[0] {
+			for _, h := range m.members() {
+				if now := acceptedBy(t, h, 3, counts...); now[0] != ids[0] {
 					t.Errorf("host%d accepts the password %s instead of %s", h.Index, now, ids)
 				}
 			}

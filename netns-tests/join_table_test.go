@@ -58,6 +58,7 @@ type joinRow struct {
 	network  func(t *testing.T) // creates the members' state
 	past     func(t *testing.T) // creates the newcomer's
 	conflict []string           // the containers that make a join refuse: the newcomer's, then the network's
+	resolve  func(t *testing.T) // ends the conflict; by default the plugin removes the container
 	kept     func(t *testing.T) // checks the members, after a refusal and after the join
 	joined   func(t *testing.T) // checks the outcome of the join
 }
@@ -210,7 +211,9 @@ func (m *meeting) refusal(t *testing.T, rows []joinRow) {
 			}
 			perform(t, row.kept)
 		})
-		if row.conflict != nil {
+		if row.resolve != nil {
+			row.resolve(t)
+		} else if row.conflict != nil {
 			leaves(t, m.newcomer, m.theirs[row.conflict[0]].Name, "eth0")
 		}
 	}
