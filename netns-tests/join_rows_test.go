@@ -86,11 +86,12 @@ func (m *meeting) policyRow(name, ours, theirs string) joinRow {
 				return
 			}
 			said := m.result.Stderr
-			if !m.way.invited { // the command does not wait for the join
-				said = m.newcomer.Log()
+			if m.way.name == "connect-on-member" { // no command has run on the newcomer
+				said = m.newcomer.Weave("status").Stdout
 			}
 			for _, path := range regexp.MustCompile(regexp.QuoteMeta(m.newcomer.StateDir)+`/[\w./-]*\w`).FindAllString(said, -1) {
 				if text, _ := os.ReadFile(path); string(text) == theirs {
+					must(t, os.Remove(path)) // it is a problem if no command has named it
 					return
 				}
 			}
@@ -368,7 +369,7 @@ func (m *meeting) passwordsRow() joinRow {
 		},
 		joined: func(t *testing.T) {
 			counts := []int{3}
-			if !m.way.invited { // the newcomer alone keeps accepting its own
+			if !m.way.invited && !m.way.stopped { // the newcomer alone accepts its own, until its next launch
 				counts = append(counts, 1)
 			}
 			for _, h := range m.members() {

@@ -24,7 +24,7 @@ func TestJoinTable(t *testing.T) {
 	joinTable(t, "")
 }
 
-// The same holds if the members run the previous release.
+// The same holds if the members run the previous release. To save time, the ways take turns with the newcomer's age.
 func TestJoinTableBesidePreviousRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
@@ -94,9 +94,13 @@ const (
 )
 
 func joinTable(t *testing.T, membersBin string) {
-	for _, past := range joinPasts {
-		for _, way := range joinWays {
-			for _, age := range []string{"older", "newer"} {
+	for i, past := range joinPasts {
+		for j, way := range joinWays {
+			ages := []string{"older", "newer"}
+			if membersBin != "" {
+				ages = []string{ages[(i+j)%2]}
+			}
+			for _, age := range ages {
 				t.Run(past.name+","+way.name+","+age, func(t *testing.T) {
 					t.Parallel()
 					h := newLab(t, lab.Config{Hosts: 4}).Hosts
