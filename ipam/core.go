@@ -136,6 +136,7 @@ func (c *Core) ringChanged() {
 	if c.ring.Removed(c.self) && !c.left {
 		c.reincarnate()
 	}
+	c.forgetHandedOver()
 	c.segs = c.ring.Segments()
 	c.space.setOwn(spansOf(c.segs, c.self))
 	c.findConflicts()
