@@ -176,17 +176,23 @@ type holderInfo struct {
 	since int64  // when it got its first address, in milliseconds since 1970; 0 = unknown, which counts as oldest
 }
 
-// describeHolder saves a container's name and chosen addresses with its holdings.
+// describeHolder saves a container's name and chosen addresses with its holdings. The names of other holders stay in memory, so that
+// a container's start does not wait for the disk again.
 func (c *Core) describeHolder(in Describe) {
-	it, known := c.holders[in.OwnerID]
-	if !known {
+	held := c.held.of(in.OwnerID)
+	if len(held) == 0 {
 		return
 	}
+	it := c.holders[in.OwnerID]
 	name := printable(in.Name, maxNick)
 	renamed := it.name != name
 	it.name = name
 	c.holders[in.OwnerID] = it
-	for _, h := range c.held.of(in.OwnerID) {
+	for _, h := range held {
+		if !h.Container {
+			c.out.stale = true
+			continue
+		}
 		chosen := slices.Contains(in.Chosen, h.CIDR.Addr())
 		if chosen == h.Chosen && !renamed {
 			continue
@@ -244,7 +250,8 @@ func (c *Core) tryClaim(r *request) bool {
 	_, dying := c.held.dying[old.OwnerID]
 	switch {
 	case taken && old.OwnerID != r.hold.OwnerID && old.OwnerID != r.from && !r.anon && !dying:
-		c.reply(Reply{ID: r.id, Holder: old.OwnerID, Taken: true, User: old.OwnerID, Fault: Fault(fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, old.OwnerID))})
+		text := fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, c.localUser(old).asHolder())
+		c.reply(Reply{ID: r.id, Holder: old.OwnerID, Taken: true, User: old.OwnerID, Fault: Fault(text)})
 		return true
 	case taken && r.anon && old.OwnerID != r.from: // the current holder keeps the address
 		r.hold = old

@@ -106,11 +106,17 @@ func (c *Core) findConflicts() {
 	}
 }
 
-// endClaims answers the claims for an address whose owner refused it or is unreachable.
-func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, unreachable bool) {
-	user, used := strings.CutPrefix(reason, inUse) // the wire's form in all releases
-	if !used {
-		user = ""
+// endClaims answers the claims for an address whose owner refused it or is unreachable. by is the user in the refusal, or nil.
+func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, by *WireUser, unreachable bool) {
+	var holder user
+	var label string
+	if ownerID, used := strings.CutPrefix(reason, inUse); used { // the wire's form in all releases
+		holder = user{peer: owner, ownerID: ownerID}
+		if by.GetIdent() == ownerID {
+			holder = userOf(owner, by)
+		}
+		reason = inUse + holder.asHolder()
+		label = c.userLabel(holder)
 	}
 	if reason != "" {
 		reason = " - " + reason
@@ -125,7 +131,7 @@ func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, un
 			c.conflicting(r)
 		} else {
 			text := fmt.Sprintf("Unable to claim: address %s is owned by other peer %s (%s)%s", r.hold.CIDR, owner, c.peers.nicks[owner], reason)
-			c.reply(Reply{ID: r.id, Fault: Fault(text), Taken: !unreachable, User: user})
+			c.reply(Reply{ID: r.id, Fault: Fault(text), Taken: !unreachable, User: holder.ownerID, Text: label})
 		}
 		return true
 	})

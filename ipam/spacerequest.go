@@ -218,7 +218,7 @@ func (c *Core) requestAddress(h *spaceRequest, r *request) {
 	h.tries++
 	if h.tries >= claimTries || r.assume {
 		h.tries = 0
-		c.endClaims(h.target, owner.Owner.Name, "not reachable", true)
+		c.endClaims(h.target, owner.Owner.Name, "not reachable", nil, true)
 	}
 }
 
@@ -278,7 +278,7 @@ func (c *Core) answered(from peer.Name, a *WireAnswer) {
 		if target.Bits() == 32 {
 			h.rest(c.now)
 			if owner, known := ownerAt(c.segs, toUint(target.Addr())); !known || owner.Owner.Name == from {
-				c.endClaims(target, from, printable(a.GetReason(), maxNick), false)
+				c.endClaims(target, from, printable(a.GetReason(), maxNick), a.GetUser(), false)
 			}
 			c.refused(target, from, a)
 		}

@@ -67,15 +67,17 @@ func (c *Core) localUser(h Holding) user {
 	return user{peer: c.cfg.Name, ownerID: h.OwnerID, name: c.holders[h.OwnerID].name, since: c.holders[h.OwnerID].since, fixed: h.Chosen || !h.Container}
 }
 
-// usersOf returns the remote users of an address that is held here.
+// usersOf returns the remote users of an address that is held here. It leaves out those for which it stands for another address.
 func (c *Core) usersOf(a uint32) []user {
+	all := c.users[a]
 	if s := c.work.conflicts[toAddr(a)]; s != nil {
 		if s.other == nil {
 			return nil
 		}
-		return []user{*s.other}
+		all = []user{*s.other}
 	}
-	return c.users[a]
+	h, _ := c.held.get(toAddr(a))
+	return slices.DeleteFunc(slices.Clone(all), func(u user) bool { return standsFor(u.ownerID) != standsFor(h.OwnerID) })
 }
 
 // yields reports whether h must leave its address to a remote user.
@@ -147,11 +149,7 @@ func (c *Core) allShared() []shared {
 
 // describe names the users of a shared address and explains how to resolve the conflict.
 func (c *Core) describe(s shared) string {
-	end := c.userLabel(s.yields) + " gets another when it next starts, or at once by 'weave ipam check --repair'"
-	if s.yields.fixed {
-		end = "attach " + c.userLabel(s.yields) + " with another"
-	}
-	return fmt.Sprintf("%s is used by %s and by %s: %s", s.hold.CIDR.Addr(), c.userLabel(c.localUser(s.hold)), c.userLabel(s.other), end)
+	return fmt.Sprintf("%s is used by %s and by %s: %s", s.hold.Address().Addr(), c.userLabel(c.localUser(s.hold)), c.userLabel(s.other), c.remedy(s))
 }
 
 // logShared logs a warning that a is also used on the peer other.
@@ -164,12 +162,14 @@ func (c *Core) logShared(a uint32, other peer.Name) {
 }
 
 // userLabel formats a user for messages.
-func (c *Core) userLabel(u user) string {
-	name := cmp.Or(u.name, shortID(u.ownerID), "a container")
+func (c *Core) userLabel(u user) string { return u.title() + c.where(u) }
+
+// where returns " on HOST" for a remote user, and otherwise "".
+func (c *Core) where(u user) string {
 	if u.peer == c.cfg.Name {
-		return name
+		return ""
 	}
-	return name + " on " + cmp.Or(c.peers.nicks[u.peer], u.peer.String())
+	return " on " + cmp.Or(c.peers.nicks[u.peer], u.peer.String())
 }
 
 // shortID abbreviates a container ID to the usual 12 characters.
@@ -301,7 +301,9 @@ type repair struct {
 func (c *Core) repair(id ReqID) {
 	r := repair{id: id, until: c.now.Add(repairTime)}
 	for _, s := range c.allShared() {
-		if !s.yields.fixed {
+		if s.yields.fixed {
+			r.did = append(r.did, fmt.Sprintf("weave cannot replace %s of %s: %s", s.hold.Address().Addr(), c.userLabel(s.yields), c.remedy(s)))
+		} else {
 			r.did = append(r.did, fmt.Sprintf("%s gets another address instead of %s", c.userLabel(s.yields), s.hold.CIDR.Addr()))
 		}
 	}
@@ -310,8 +312,8 @@ func (c *Core) repair(id ReqID) {
 		c.readdress()
 	}
 	for a, s := range c.work.conflicts {
-		if s.other == nil {
-			r.did = append(r.did, fmt.Sprintf("claiming %s, in use by %s, from its owner again", a, s.hold.OwnerID))
+		if len(c.usersOf(toUint(a))) == 0 {
+			r.did = append(r.did, fmt.Sprintf("claiming %s, in use by %s, from its owner again", s.hold.Address().Addr(), c.localUser(s.hold).title()))
 		}
 		s.reason = ""
 		delete(c.work.spaceRequests, s.target())
@@ -319,6 +321,8 @@ func (c *Core) repair(id ReqID) {
 	for n, f := range c.peers.faults {
 		if f.otherRange {
 			r.did = append(r.did, c.label(n)+" has another range: launch it again with --ipalloc-range "+c.cfg.Range.String())
+		} else {
+			r.did = append(r.did, "comparing the division of the range with "+c.label(n)+" again")
 		}
 	}
 	slices.Sort(r.did)

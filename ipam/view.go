@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"weave.example/weave/peer"
 )
@@ -21,6 +22,7 @@ type View struct {
 	Pending   []PendingView
 	Conflicts []ConflictView
 	Shared    []SharedView
+	Displaced []Holding       // tickets that the caller must exchange, because another peer holds them for other addresses
 	Faults    []string        // disagreements with other peers
 	Removed   []string        // peers whose space has a successor
 	Gone      map[Member]bool // the same
@@ -54,6 +56,7 @@ type PendingView struct {
 // ConflictView is a local holding in another peer's space.
 type ConflictView struct {
 	Holding
+	Name   string // display name of the holder
 	Owner  string
 	Reason string // why the owner refuses the address; empty if not known yet
 }
@@ -64,13 +67,14 @@ type SharedView struct {
 	Name    string // display name of the local holder
 	Other   string // the remote user and its peer
 	Yields  bool   // the local holder must get another address
+	Manual  bool   // Repair cannot change the address
 	Text    string // a full description, with the remedy
 }
 
 func (c *Core) view() *View {
 	v := &View{
 		Range: c.cfg.Range, HasRing: c.ring != nil, Active: c.held.len(), LocalUsed: c.space.inUse, Owned: c.space.size,
-		Counters: c.out.count,
+		Counters: c.out.count, Displaced: c.displaced(),
 	}
 	if c.ring != nil && c.out.table == nil {
 		c.out.table = c.segmentViews()
@@ -87,7 +91,10 @@ func (c *Core) view() *View {
 		v.Pending = append(v.Pending, p)
 	}
 	for a, r := range c.work.conflicts {
-		s := ConflictView{Holding: r.hold, Reason: r.reason}
+		s := ConflictView{Holding: r.hold, Name: c.localUser(r.hold).title(), Reason: r.reason}
+		if r.other != nil && strings.HasPrefix(r.reason, inUse) {
+			s.Reason = c.obstacle(r)
+		}
 		if o, known := ownerAt(c.segs, toUint(a)); known {
 			s.Owner = c.label(o.Owner.Name)
 		}
@@ -97,6 +104,7 @@ func (c *Core) view() *View {
 	for _, s := range c.allShared() {
 		v.Shared = append(v.Shared, SharedView{
 			Holding: s.hold, Name: c.userLabel(c.localUser(s.hold)), Other: c.userLabel(s.other), Yields: s.yields.peer == c.cfg.Name, Text: c.describe(s),
+			Manual: s.yields.fixed,
 		})
 	}
 	for n, f := range c.peers.faults {

@@ -40,6 +40,7 @@ func KindOf(err error) Kind {
 type TakenError struct {
 	Text string
 	User string // the owner ID that uses the address; "" if it is unknown
+	Name string // a remote user for display, as NAME on HOST; "" for any other
 }
 
 func (e *TakenError) Error() string { return e.Text }

@@ -64,6 +64,7 @@ type CIDR struct {
 // Stray is an address in use here that belongs to another peer.
 type Stray struct {
 	Ident  string
+	Name   string `json:",omitempty"` // the holder's display name
 	CIDR   string
 	Owner  string // name(nickname)
 	Reason string // why the owner refuses it; "" = not known yet
@@ -76,6 +77,7 @@ type Shared struct {
 	CIDR   string
 	Other  string // the remote holder: NAME on HOST
 	Yields bool   // the local holder must get another address
+	Manual bool   `json:",omitempty"` // a repair cannot change the address; Text has the commands
 	Text   string // a full description, with the remedy
 }
 

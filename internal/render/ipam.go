@@ -81,7 +81,7 @@ func SpaceCheck(r api.Report) (string, error) {
 		if slices.ContainsFunc(i.Shared, func(x api.Shared) bool { return x.CIDR == s.CIDR }) {
 			continue
 		}
-		strays = append(strays, fmt.Sprintf("%s, used by %s, belongs to %s: %s", s.CIDR, s.Ident, s.Owner, cmp.Or(s.Reason, "asking")))
+		strays = append(strays, fmt.Sprintf("%s, used by %s, belongs to %s: %s", s.CIDR, cmp.Or(s.Name, s.Ident), s.Owner, cmp.Or(s.Reason, "asking")))
 	}
 	list("Addresses in use here that belong to other peers:", strays)
 	var kept, faulty []string
@@ -95,9 +95,9 @@ func SpaceCheck(r api.Report) (string, error) {
 	list("Addresses on interfaces without a record, not allocated while they are there (restart their containers, or repeat the attach):", kept)
 	list("Addresses on interfaces that contradict the records (detach or restart their containers):", faulty)
 	list("Disagreements:", i.Disagreements)
-	if len(twice)+len(strays)+len(i.Disagreements) > 0 {
+	if len(strays)+len(i.Disagreements) > 0 || slices.ContainsFunc(i.Shared, func(s api.Shared) bool { return !s.Manual }) {
 		b.WriteString("'weave ipam check --repair' settles what can be settled; connections and all other addresses work meanwhile.\n")
-	} else if len(faulty) == 0 {
+	} else if len(faulty)+len(twice) == 0 {
 		b.WriteString("No disagreement.\n")
 	}
 	return b.String(), nil

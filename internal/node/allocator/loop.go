@@ -198,7 +198,7 @@ func (r reply) failure(ctx context.Context) error {
 	case r.Fault == "":
 		return nil
 	case r.Taken:
-		return &api.TakenError{Text: string(r.Fault), User: r.User}
+		return &api.TakenError{Text: string(r.Fault), User: r.User, Name: r.Text}
 	case r.Fault != ipam.ErrCancelled:
 		return api.Invalid(string(r.Fault))
 	case r.Text != "" && errors.Is(context.Cause(ctx), context.DeadlineExceeded):

@@ -56,7 +56,7 @@ func (l *Loop) Report() *api.IPAM {
 	}
 	for _, s := range v.Shared {
 		out.Shared = append(out.Shared, api.Shared{
-			Ident: s.OwnerID, Name: s.Name, CIDR: s.CIDR.String(), Other: s.Other, Yields: s.Yields, Text: s.Text,
+			Ident: s.OwnerID, Name: s.Name, CIDR: s.Address().String(), Manual: s.Manual, Other: s.Other, Yields: s.Yields, Text: s.Text,
 		})
 	}
 	for _, s := range v.Segments {
@@ -76,7 +76,7 @@ func (l *Loop) Report() *api.IPAM {
 		}
 	}
 	for _, s := range v.Conflicts {
-		out.Strays = append(out.Strays, api.Stray{Ident: s.OwnerID, CIDR: s.CIDR.String(), Owner: s.Owner, Reason: s.Reason})
+		out.Strays = append(out.Strays, api.Stray{Ident: s.OwnerID, Name: s.Name, CIDR: s.Address().String(), Owner: s.Owner, Reason: s.Reason})
 	}
 	out.Unrecorded = l.found.report()
 	return out

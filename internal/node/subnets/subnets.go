@@ -247,6 +247,9 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 		case !isHeld || ctx.Err() != nil: // after any other error the ticket may be free
 			return err
 		case strings.Contains(held.User, holderPrefix+key+"#"): // an error about the ticket would confuse users
+			if held.Name != "" {
+				return fmt.Errorf("%w: %s", taken, held.Name)
+			}
 			return taken
 		case t.own() || after == tries-1:
 			return fmt.Errorf("the address %s is %w (%w)", a, errInUse, err)
