@@ -38,6 +38,10 @@ func (n *node) openContainers(_ context.Context, p *part) (err error) {
 			n.log.Warn("cannot reclaim all addresses of the previous run; see 'weave ipam check'", "err", err)
 		}
 	})
+	p.reset = func(ctx context.Context) error {
+		n.containers.NoteReset(ctx)
+		return nil
+	}
 	p.operations, p.describe, p.close = n.containers.Operations(), n.describeContainers, checks.Wait
 	return nil
 }

@@ -13,6 +13,7 @@ func (n *node) withdraw(ctx context.Context, ownerID string, segment uint16, rea
 	if ownerID == api.HostOwner {
 		return n.exposure.Withdraw(ctx, segment, reason)
 	}
+	defer n.docker.Recheck()
 	return n.containers.Withdraw(ctx, ownerID, segment, reason)
 }
 

@@ -82,9 +82,6 @@ func (inv *invocation) leave(c *cli.Context) error {
 	if err := inv.resetHost(c.Context, api.ResetRequest{Leave: true}, force); err != nil {
 		return err
 	}
-	if len(list.Hosts) > 0 && list.Hosts[0].Containers > 0 {
-		inv.Warn("this has cut off %s, which will need a restart if this host joins again", render.Count(list.Hosts[0].Containers, "container"))
-	}
 	if len(told) == 0 {
 		return inv.Print("This host is reset. It has reached no other; if one still lists it, run 'weave remove' there.\n", nil)
 	}

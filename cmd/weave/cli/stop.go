@@ -5,7 +5,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,6 +17,7 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/render"
 )
 
 // keptByReset is part of the help of reset and leave.
@@ -108,5 +112,28 @@ func (inv *invocation) resetHost(ctx context.Context, q api.ResetRequest, force 
 	if err := cmp.Or(migrate.CheckFinished(inv.Dirs), migrate.Obstacle(ctx, inv.Dirs, dockerEndpoint())); err != nil {
 		return err
 	}
+	inv.warnOfCutOff(ctx)
 	return inv.Reset(ctx, q, force)
+}
+
+// cutOffTimeout limits how long a daemon that hangs can delay its reset.
+const cutOffTimeout = 3 * time.Second
+
+// warnOfCutOff names the containers that a reset takes off the network.
+func (inv *invocation) warnOfCutOff(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, cutOffTimeout)
+	defer cancel()
+	list, _ := client.Call(ctx, inv.Client(), api.ListContainers, api.ContainersRequest{Show: "names"}) // only for the warning
+	var names []string
+	for _, c := range list.Containers {
+		if c.ID != api.HostOwner {
+			names = append(names, render.OneLine(cmp.Or(c.Name, c.ID)))
+		}
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if len(names) > 0 {
+		inv.Warn("this will cut off %s: %s. After the next launch or join, 'weave status' shows how to bring back those that weave cannot attach again",
+			render.Count(len(names), "container"), strings.Join(names, ", "))
+	}
 }

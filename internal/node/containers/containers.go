@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -33,6 +34,7 @@ type Containers struct {
 	health     healths
 	inspection inspection
 	cutOff     cutOff
+	doubled    atomic.Pointer[[]string] // the problems that exchangeTickets has found
 	engines    []*Engine
 	quirks     []engineQuirks
 
@@ -106,6 +108,7 @@ func Open(host Host) (*Containers, error) {
 	}
 	cs.loadHealth()
 	cs.loadWithdrawals()
+	cs.readResetNote()
 	return cs, nil
 }
 

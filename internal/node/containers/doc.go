@@ -34,7 +34,8 @@
 //
 // A copy of a service that belongs to another host is refused, or runs without names (single.go).
 //
-// A running container that could not be attached, or whose interface does not work, is a problem of the host (cutoff.go).
+// A running container that could not be attached, or whose interface does not work, is a problem of the host (cutoff.go). So is one
+// that has lost its interface to a join (withdraw.go) or to a reset (reset.go).
 //
 // Package allocator chooses addresses, package names serves names, and package expose attaches the host itself.
 package containers

@@ -85,6 +85,7 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 		_, err := cs.Reap(ctx, "")
 		cs.checkClaims()
 		cs.findCutOff()
+		cs.exchangeTickets(ctx)
 		due := time.Since(settled) >= settleInterval
 		if cs.inspect(ctx, !due); due {
 			settled, err = time.Now(), errors.Join(err, cs.settle(ctx))
@@ -111,6 +112,7 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 		return cs.settle(ctx)
 	}
 	err := errors.Join(cs.settle(ctx), cs.adoptRecorded(ctx, host))
+	cs.describePorts(ctx, cs.Ports.Endpoints()...)
 	cs.inspection.mu.Lock()
 	cs.inspection.host = host
 	cs.inspection.mu.Unlock()

@@ -44,7 +44,7 @@ func (es *Engines) joinNow(ctx context.Context, c runtime.Container, all bool) (
 	if err != nil {
 		return UserError(err)
 	}
-	if len(es.cs.withdrawals(es.cs.ofNamespace(p.target, 0))) > 0 {
+	if es.cs.keptOff(p.target) {
 		return nil
 	}
 	for _, q := range es.cs.quirks {

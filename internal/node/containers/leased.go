@@ -29,6 +29,7 @@ func (cs *Containers) AssignPort(ctx context.Context, c runtime.Container, e run
 	named.Aliases = cs.endpointAliases(c, e)
 	names := cs.namesOf(named)
 	p.ID = c.ID
+	defer cs.describePorts(ctx, p)
 	done, err := cs.admit(ctx, p, &c, names)
 	if err != nil {
 		return err
@@ -39,6 +40,7 @@ func (cs *Containers) AssignPort(ctx context.Context, c runtime.Container, e run
 	}
 	cs.Ports.Assign(e.ID, c.ID)
 	cs.EnterPort(p, t)
+	cs.endWithdrawals(func(w *withdrawal) bool { return w.Port.ID == c.ID && w.Network == e.Network && w.Reset })
 	if _, err := cs.Ports.Moved(ctx, e.ID, ports.Placement{Target: t}); err != nil {
 		return err
 	}

@@ -35,6 +35,8 @@ type Quirks interface {
 	// Neighbours returns the containers that have a name in one of a container's networks of the engine's own. ok is false if the engine
 	// does not know the container.
 	Neighbours(id, name string) (list []Neighbour, ok bool)
+	// Misleads reports whether the engine would give a container an address for a name that its holder has lost.
+	Misleads(id, name string) bool
 	// SearchOrder returns a container's networks in the order in which the engine searches them for a name, or nil if it has no such order.
 	SearchOrder(id string) []runtime.Endpoint
 	// Unsure reports whether the networks and names of a port's owner are about to become known. engine is that of its record, or "".
@@ -66,6 +68,7 @@ func (NoQuirks) Returns(runtime.Container, ports.Endpoint) bool       { return f
 func (NoQuirks) Preview(ports.Port) (string, map[string]string, bool) { return "", nil, false }
 func (NoQuirks) Network(ports.Endpoint) (string, bool)                { return "", false }
 func (NoQuirks) Neighbours(string, string) ([]Neighbour, bool)        { return nil, false }
+func (NoQuirks) Misleads(string, string) bool                         { return false }
 func (NoQuirks) SearchOrder(string) []runtime.Endpoint                { return nil }
 func (NoQuirks) Unsure(ports.Port, string) bool                       { return false }
 func (NoQuirks) Domain() string                                       { return "" }

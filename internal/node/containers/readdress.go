@@ -2,11 +2,14 @@ package containers
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 )
@@ -82,4 +85,45 @@ func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Pref
 	old := cs.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR})
 	cs.Names.UnregisterNames(ctx, p.nameOwner, old)
 	return r.Places[i].Got, cs.detach(ctx, p, old)
+}
+
+// NameHolders passes the display names for addresses from package subnets to the allocator, which does not save them.
+func (cs *Containers) NameHolders(ctx context.Context, names map[netip.Prefix]string) {
+	if cs.Subnets == nil || cs.Addresses == nil || len(names) == 0 {
+		return
+	}
+	for p, holder := range cs.Subnets.Holders(ctx, slices.Collect(maps.Keys(names))) {
+		_ = cs.Addresses.Send(ctx, ipam.Describe{OwnerID: holder, Name: names[p]}) // fails only when ctx ends
+	}
+}
+
+// describePorts calls NameHolders for the ports of network drivers.
+func (cs *Containers) describePorts(ctx context.Context, list ...ports.Port) {
+	names := map[netip.Prefix]string{}
+	for _, p := range list {
+		for _, a := range p.Endpoint.Addresses {
+			names[a] = cs.NameOf(p.ID)
+		}
+	}
+	cs.NameHolders(ctx, names)
+}
+
+// exchangeTickets replaces the tickets that collide with other addresses after a merge. That may reveal addresses that are used twice.
+func (cs *Containers) exchangeTickets(ctx context.Context) {
+	if cs.Addresses == nil {
+		return
+	}
+	var doubled []string
+	for _, h := range cs.Addresses.View().Displaced {
+		other, err := cs.Subnets.Exchange(ctx, h)
+		if err != nil {
+			cs.Log.Debug("cannot reserve an address anew after a merge; trying again", "address", h.Address(), "err", err)
+		}
+		for _, p := range cs.Ports.At(h.Address().Addr()) {
+			if r, _ := cs.recordOf(p.ID); other != "" {
+				doubled = append(doubled, fmt.Sprintf("%s is used by %s and by %s: run %s", h.Address().Addr(), r.Name, other, cs.restartCommand(r.Engine, r.Name)))
+			}
+		}
+	}
+	cs.doubled.Store(&doubled)
 }

@@ -165,8 +165,13 @@ func (cs *Containers) unnameCopy(ctx context.Context, id string) {
 	}
 }
 
-// Barred holds for the names of a copy in one of the asker's networks, unless a local neighbour has the name too.
+// Barred holds for the names of a copy or a cut-off container in one of the asker's networks, unless a local neighbour has the name too.
 func (c asker) Barred(name string) bool {
+	for _, p := range c.ports() {
+		if slices.ContainsFunc(c.quirks, func(q engineQuirks) bool { return q.Misleads(p.OwnerID(), name) }) {
+			return true
+		}
+	}
 	for _, one := range c.Singles.Claims().Own {
 		if !one.Copy {
 			continue

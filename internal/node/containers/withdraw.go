@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -28,6 +29,7 @@ type withdrawal struct {
 	Port    ports.Port
 	Network string // its name
 	Reason  string
+	Reset   bool   // a reset has caused it
 	Record  record // the container's; made up for a plain namespace
 }
 
@@ -68,7 +70,18 @@ func (cs *Containers) endWithdrawals(match func(*withdrawal) bool) {
 }
 
 // lasts reports whether the namespace of a withdrawal still exists.
-func (cs *Containers) lasts(w *withdrawal) bool { return cs.stillRunning(w.Port.Target) }
+func (cs *Containers) lasts(w *withdrawal) bool {
+	t := w.Port.Target
+	if w.Port.Endpoint.Driver == ports.Plugin && t.Kind == runtime.ByPID { // the process may be the plugin's, which ends early
+		return !netlink.Deserted(t) && cmp.Or(cs.Ports.OwnerIn(t), w.Port.OwnerID()) == w.Port.OwnerID()
+	}
+	return cs.stillRunning(t)
+}
+
+// keptOff reports whether only Renew or the user may attach a namespace to the default network.
+func (cs *Containers) keptOff(t runtime.Target) bool {
+	return slices.ContainsFunc(cs.withdrawals(cs.ofNamespace(t, 0)), func(w *withdrawal) bool { return !w.Reset || w.Port.Endpoint.ID != "" })
+}
 
 // ofEndpoint matches the withdrawal of a driver's endpoint.
 func ofEndpoint(id string) func(*withdrawal) bool {
@@ -270,7 +283,7 @@ func (cs *Containers) canReturn(w *withdrawal) bool {
 	if n := cs.Catalogue.List().Find(w.Network); n != nil {
 		subnet = n.Subnet
 	} else if w.Network != networks.Default {
-		return false
+		return w.Reset // its engine creates the network again
 	}
 	return runtime.InSubnet(w.Port.Addresses, subnet).IsValid()
 }

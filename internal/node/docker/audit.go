@@ -31,6 +31,8 @@ type audit struct {
 	refused  atomic.Bool                         // the driver has failed a call; Docker sends no event for a failed connect
 	problems atomic.Pointer[map[string][]string] // by container name
 
+	staleNames atomic.Pointer[map[string][]string] // see Part.staleNames
+
 	// Audit owns the following.
 	networks []runtime.EngineNetwork
 	saved    map[string]memberships // by container ID
@@ -78,6 +80,7 @@ func (d *Part) Audit(ctx context.Context) error {
 			d.audit.stale.Store(true)
 		}
 		d.audit.problems.Store(new(d.auditAll(ctx)))
+		d.audit.staleNames.Store(new(d.staleNames()))
 	}
 }
 

@@ -233,13 +233,6 @@ func (n *Nets) successor(net runtime.EngineNetwork, abandoned string) networks.N
 	return networks.Network{ID: abandoned, Fault: networkloop.AbandonedFault("docker", net.Name)}
 }
 
-// hasFaults reports whether one of the engine's networks is unusable.
-func (n *Nets) hasFaults() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.ContainsFunc(slices.Collect(maps.Values(n.known)), func(k known) bool { return k.Fault != "" })
-}
-
 // publish adds one of the engine's networks to the catalogue. If used is set, the network has containers and cannot be replaced.
 func (n *Nets) publish(ctx context.Context, net runtime.EngineNetwork, used bool) (removed bool, err error) {
 	joins := n.exists(net.Name)

@@ -126,9 +126,6 @@ func (d *Part) Notice(ev runtime.Event) {
 		d.local.leave(ev.ID, ev.Network)
 	case runtime.Removed:
 		d.audit.stale.Store(true)
-		if nets := d.nets.Load(); nets != nil && nets.hasFaults() { // such a network may wait for its last container to go
-			nets.Poke()
-		}
 	case runtime.NetworksChanged:
 		d.audit.stale.Store(true)
 		queue.Wake(d.audit.due)

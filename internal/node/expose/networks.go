@@ -246,6 +246,7 @@ func (n *Networks) take(ctx context.Context, m *membership, net networks.Network
 			return errors.Join(containers.UserError(err), subnets.Free(ctx, got...))
 		}
 		got = append(got, p)
+		n.host.Containers.NameHolders(ctx, map[netip.Prefix]string{p: OwnerID})
 	}
 	n.host.Names.UnregisterNames(ctx, OwnerID, runtime.Remove(m.Addresses, got))
 	m.Addresses, m.taken = got, true

@@ -105,14 +105,19 @@ func (ps *Ports) saves(was, now Port) (out []store.Save) {
 
 // Saved returns the interfaces of this boot that a store records.
 func Saved(st *store.Store, boot string) (list []runtime.Attachment) {
-	ps := &Ports{Config: Config{Store: st, Boot: boot}, table: newTable()}
-	ps.load()
-	for _, p := range ps.All() {
+	for _, p := range SavedPorts(st, boot) {
 		if !p.Unplaced() {
 			list = append(list, p.Attachment)
 		}
 	}
 	return list
+}
+
+// SavedPorts is like Saved for whole ports, including those whose namespace is not known.
+func SavedPorts(st *store.Store, boot string) []Port {
+	ps := &Ports{Config: Config{Store: st, Boot: boot}, table: newTable()}
+	ps.load()
+	return ps.All()
 }
 
 // load reads the ports of this boot.

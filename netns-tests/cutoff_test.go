@@ -1,0 +1,145 @@
+package netnstests
+
+import (
+	"io"
+	"net/netip"
+	"regexp"
+	"strings"
+	"testing"
+
+	"weave.example/weave/internal/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// cutsOff runs leave or reset, which must succeed and begin by naming the containers.
+func cutsOff(t *testing.T, h engineHost, verb, names string) {
+	t.Helper()
+	r := h.weave(verb)
+	good(t, r)
+	if !regexp.MustCompile(`^WARNING: this will cut off \d+ containers?: ` + names + `\. `).MatchString(r.Stderr) {
+		t.Errorf("%s does not name %s: %v", verb, names, r)
+	}
+}
+
+// The namespaces that a reset has cut off are problems until they are attached or detached, also after a reset without a daemon.
+func TestResetReportsNamespaces(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	launch(t, h)
+	a, _ := attached(t, h)
+	warned(t, h, "this will cut off 1 container: "+a.Name, "reset")
+	launch(t, h)
+	b, _ := attached(t, h)
+	run(t, h, "stop")
+	run(t, h, "reset", "--force")
+	launch(t, h)
+	run(t, h, "stop")
+	launch(t, h)
+	for _, c := range []*lab.Container{a, b} {
+		prints(t, "network weave, because this host was reset.* run 'weave attach "+c.Name+"'", h.Weave, interfaceProblems...)
+	}
+	run(t, h, "attach", a.Name)
+	run(t, h, "detach", b.Name)
+	prints(t, "^$", h.Weave, interfaceProblems...)
+}
+
+const cutOffCompose = `
+services:
+  cache: {image: ` + lab.ImageName + `, stop_signal: KILL}
+networks:
+  default: {driver: weavemesh}
+`
+
+// After a leave and a new join, Docker's containers are attached again or reported. Their names do not lead to their old addresses.
+func TestDockerLeaveAndJoin(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "docker-compose")
+	ms := dockers(t, 2)
+	h := engineHost{Machine: ms[1], engine: "docker"}
+	writeOn(t, h.Machine, "/run/shop/compose.yaml", cutOffCompose)
+	compose := func(args string) { good(t, h.Run(words("docker-compose -f /run/shop/compose.yaml %s", args)...)) }
+	start := func(args string) {
+		good(t, h.client(words("run -d --stop-signal KILL --name %s %s", args, lab.ImageName)...))
+	}
+	compose("up -d")
+	start("db --net weave")
+	start("hand")
+	good(t, h.weave("attach", "hand"))
+	cutsOff(t, h, "leave", "db, hand, shop.cache.1")
+	invitation := strings.Fields(good(t, ms[0].Weave("invite")))
+	good(t, h.weave("join", invitation[len(invitation)-1]))
+
+	prints(t, `^the container db .*'docker restart db'\nthe container shop.cache.1 .*'docker compose down'.* shop$`, h.weave, interfaceProblems...)
+	start("asker --net weave")
+	h.resolves(t, "asker", "hand", address(t, h.Machine, "hand"))
+	h.resolves(t, "asker", "db")
+	compose("down")
+	compose("up -d")
+	repairs(t, h, "^the container db .*$")
+	h.resolves(t, "asker", "db", address(t, h.Machine, "db"))
+}
+
+// After a reset and a launch, the containers of Podman's plugin and hook are reported, although its service does not run.
+func TestPodmanResetAndLaunch(t *testing.T) {
+	area.In(t, area.Podman)
+	t.Parallel()
+	needsDrivers(t)
+	eachPodman(t, func(t *testing.T, h engineHost) {
+		good(t, h.client(words("network create -d weave shop")...))
+		good(t, h.client(words("network create --ignore -d weave weave")...))
+		good(t, h.client(words("run -d --name db --network shop --network weave %s", lab.ImageName)...))
+		good(t, h.client(words("run -d --name web -l weave.cidr=net:default %s", lab.ImageName)...))
+		cutsOff(t, h, "reset", "db, web")
+		good(t, h.launch())
+		repairs(t, h, `^the container db .* shop, .*\nthe container db .* weave, .*\nthe container web .*'podman restart web'$`)
+		h.reaches(t, "web", "db")
+	})
+}
+
+// When hosts merge, a doubled address of Docker's is reported with names and a command. A ticket gives way to a real address by itself.
+func TestDockerConflictsHaveNames(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox")
+	ms := machines(t, 2)
+	start := func(m *lab.Machine, args string) {
+		good(t, m.Docker(words("run -d --stop-signal KILL --name %s %s", args, lab.ImageName)...))
+	}
+	for i, m := range ms {
+		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
+		good(t, m.Weave("launch", "--name", []string{"02:00:00:00:00:01", "02:00:00:00:00:02"}[i]))
+		good(t, m.Docker(words("network create -d weavemesh --ipam-driver weavemesh --subnet 10.9.1.0/24 shop")...))
+		start(m, []string{"db", "web"}[i]+" --net shop")
+	}
+	start(ms[0], "lone --net shop --ip 10.9.1.7")
+	ticket := func() netip.Prefix {
+		reply, err := clientOf(ms[0].Path("/run/weave/weave-api.sock")).Get("http://weave/ip")
+		must(t, err)
+		defer reply.Body.Close()
+		text, err := io.ReadAll(reply.Body)
+		must(t, err)
+		found := regexp.MustCompile(`(?s)10\.9\.1\.7/24#.*?"([\d.]+/12)"`).FindSubmatch(text)
+		if found == nil {
+			t.Fatalf("no ticket in %s", text)
+		}
+		return netip.MustParsePrefix(string(found[1]))
+	}
+	first := ticket()
+	start(ms[1], "real")
+	good(t, ms[1].Weave("attach", first.String(), "real"))
+	good(t, ms[1].Weave("connect", ms[0].Host.IP))
+	prints(t, `twice:\n +10\.9\.1\.129 is used by db and by web on \S+: run 'docker restart web' on .*$`, ms[0].Weave, "ipam", "check")
+	if out := good(t, ms[1].Weave("ipam", "check", "--repair")); !strings.Contains(out, "cannot replace 10.9.1.129 of web: run 'docker restart web' here") {
+		t.Errorf("the repair says:\n%s", out)
+	}
+	good(t, ms[1].Docker("restart", "web"))
+	for _, m := range ms {
+		prints(t, `No disagreement`, m.Weave, "ipam", "check")
+	}
+	if ticket() == first || address(t, ms[1], "real") != first.Addr().String() {
+		t.Errorf("the ticket %s has not given way", first)
+	}
+	bad(t, ms[1].Docker(words("run --net shop --ip 10.9.1.7 %s true", lab.ImageName)...), "of the network: lone on ")
+}
