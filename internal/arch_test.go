@@ -254,7 +254,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/podman": {
 		may: []string{
-			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/ports", "internal/podman/hook", "internal/store",
+			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/networks", "internal/node/ports", "internal/podman/hook", "internal/store",
 			"internal/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
 		},
 		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
@@ -264,6 +264,7 @@ var rules = map[string]rule{
 			"dns", "dns/server", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/names",
 			"internal/node/ports", "internal/node/subnets", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/hostsfile",
 			"runtime/netlink", "runtime/networks", "runtime/plugin", "stack/filter", "stack/policy", "dns/single", "internal/node/queue",
+			"internal/fileutil", "internal/node/networks",
 			"internal/resolvconf", "runtime/process",
 		},
 		reason: "attaching is independent of the data plane and of any one engine",

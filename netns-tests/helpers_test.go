@@ -81,7 +81,8 @@ func tunUsable() error {
 var peerWarnings = regexp.MustCompile(`(?m)^WARNING: (.* cannot be reached|this host starts without peers).*\n`)
 
 // launchNotes matches what launch says when nothing is wrong: that the network has no password, and how containers join.
-var launchNotes = regexp.MustCompile(`(?m)^(WARNING: this network has no password|Containers join with): .*\n`)
+// It also matches the list of containers that a reset cuts off.
+var launchNotes = regexp.MustCompile(`(?m)^(WARNING: this network has no password|WARNING: this will cut off \d+ containers?|Containers join with): .*\n`)
 
 // complaints returns a command's standard error without launchNotes.
 func complaints(r lab.Result) string { return launchNotes.ReplaceAllString(r.Stderr, "") }

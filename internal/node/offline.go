@@ -23,6 +23,7 @@ import (
 // Reset removes the interfaces, rules, state file and socket of a daemon that is not running. It is no error if nothing is there.
 func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	state := config.Paths{State: stateDir}.Store()
+	containers.NoteOfflineReset(state, runDir)
 	var left error // a container that refuses must not keep the user from a reset
 	if rootless {
 		left = removeTaps(ctx, state)
