@@ -52,7 +52,7 @@ func NoteOfflineReset(stateFile, runDir string) {
 		if text, recorded := st.Get(recordPrefix + p.OwnerID()); recorded {
 			_ = json.Unmarshal(text, &w.Record) // the name above will do
 		}
-		if p.Endpoint.Driver != ports.Docker && p.Endpoint.Driver != ports.Swarm { // their engine knows the network's name, and its part reports them
+		if p.Endpoint.ID == "" || p.Endpoint.Driver == ports.Plugin { // the engine's part reports leased ports, and knows their networks' names
 			w.Network = cmp.Or(w.Network, networks.List{}.NameAt(p.Segment, netip.Addr{}))
 			list = append(list, w)
 		}

@@ -276,7 +276,7 @@ func (cs *Containers) remedy(w *withdrawal) string {
 // canReturn reports whether a restart gives a withdrawn endpoint a free address in its network.
 func (cs *Containers) canReturn(w *withdrawal) bool {
 	e := w.Port.Endpoint
-	if e.Driver == ports.Docker && e.OwnsAddresses { // the engine would choose the same address
+	if e.Driver != ports.Plugin && e.OwnsAddresses { // the engine would choose the same address
 		return false
 	}
 	subnet := cs.Cfg.Addresses.DefaultSubnet
