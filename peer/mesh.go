@@ -135,7 +135,11 @@ func (m *Mesh) handle(in Input) {
 	case Remove:
 		m.fx.Ruled = m.remove(in)
 	case Departed:
-		m.departed(in.Peer)
+		m.departed(in.Peer, true)
+	case Vacated:
+		m.departed(in.Peer, false)
+	case Reset:
+		m.reset(in.Peer)
 	case Admit:
 		m.fx.Ruled = m.admitAgain(in.Peer)
 	case Resolved:
@@ -160,6 +164,9 @@ func (m *Mesh) handle(in Input) {
 		m.pathChanged(in)
 	case LocalAddresses:
 		m.cfg.Addresses = ownAddresses(in.Addresses)
+		m.ownGained()
+	case Entered:
+		m.cfg.Capabilities &^= CapNewcomer
 		m.ownGained()
 	case MTU:
 		m.cfg.MTU = in.MTU
