@@ -73,7 +73,7 @@ func TestHostsJoinAndGo(t *testing.T) {
 	outputHas(t, h[2], "status", "TTL: 7", true)
 	consistsOf(t, h[:3]...)
 	web, _ := attached(t, h[1], "--name=web")
-	_, ip := attached(t, h[2], "--name=db")
+	db, ip := attached(t, h[2], "--name=db")
 	pings(t, web, ip, settle)
 	onTerminal(t, h[1], "status").shows(`^host2 runs weave .*\n\s+HOST .*\n(host\d .*\n){3}\s+NETWORK .*\nweave +10.32.0.0/12.* 2\s+No problems`)
 	onTerminal(t, h[1], "ps").shows(`NAME +NETWORK(?s:.*) weave +\w\w:`)
@@ -86,6 +86,8 @@ func TestHostsJoinAndGo(t *testing.T) {
 	if said := joinsAt(t, h[2], h[0], "--nickname=host3"); !strings.Contains(said, "Removing host3") {
 		t.Errorf("the replaced host stays: %s", said)
 	}
+	outputHas(t, h[2], "status", db.Name+" is cut off", true)
+	run(t, h[2], "detach", db.Name)
 	consistsOf(t, h[:3]...)
 	outputHas(t, h[1], "dns-lookup db", ip, false)
 

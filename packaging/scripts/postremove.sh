@@ -55,4 +55,5 @@ enabled=/etc/systemd/system/multi-user.target.wants/weave.service # it may lead 
 if [ ! -e $enabled ] || grep -qF "ExecStart=@bindir@/weave launch --foreground" $enabled; then
   rm -f $enabled
 fi
+rm -f /run/weave/cut-off.json
 rmdir $state /run/weave /etc/weave 2>/dev/null || true # remaining files are not the package's: container data or a password
