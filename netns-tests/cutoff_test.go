@@ -143,3 +143,32 @@ func TestDockerConflictsHaveNames(t *testing.T) {
 	}
 	bad(t, ms[1].Docker(words("run --net shop --ip 10.9.1.7 %s true", lab.ImageName)...), "of the network: lone on ")
 }
+
+// In a forced join the newcomer's Compose project yields. It comes back in the network of the same name.
+func TestDockerProjectYields(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox", "docker-compose")
+	ms := machines(t, 2)
+	compose := func(m *lab.Machine, args string) {
+		good(t, m.Run(words("docker-compose -f /run/shop/compose.yaml %s", args)...))
+	}
+	for _, m := range ms {
+		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
+		good(t, m.Weave("launch"))
+		writeOn(t, m, "/run/shop/compose.yaml", cutOffCompose)
+		compose(m, "up -d")
+	}
+	kept := address(t, ms[0], "shop/cache")
+	shown(t, ms[1], "shop/cache")
+	invitation := strings.Fields(good(t, ms[0].Weave("invite")))
+	good(t, ms[1].Weave("join", "--force", invitation[len(invitation)-1]))
+	prints(t, `^the container shop.cache.1 is cut off .*'docker compose down'.* shop$`, ms[1].Weave, interfaceProblems...)
+	compose(ms[1], "down")
+	compose(ms[1], "up -d")
+	prints(t, "^$", ms[1].Weave, interfaceProblems...)
+	if address(t, ms[1], "shop/cache") == kept || address(t, ms[0], "shop/cache") != kept {
+		t.Errorf("%s has not stayed with the network's container", kept)
+	}
+	compose(ms[1], "exec -T cache ping -c1 -w10 "+kept)
+}
