@@ -5,7 +5,6 @@ import (
 	"net/netip"
 
 	"weave.example/weave/internal/api"
-	networkloop "weave.example/weave/internal/node/networks"
 )
 
 // withdraw takes a container, or the host itself, out of a segment. reason follows "because" in the problem that reports it.
@@ -23,13 +22,4 @@ func (n *node) renew(ctx context.Context, ownerID string, segment uint16) (netip
 		return n.exposure.Renew(ctx, segment)
 	}
 	return n.containers.Renew(ctx, ownerID, segment)
-}
-
-// abandonNetwork keeps the engines from announcing a network again, as they would for their stopped containers. It must be called before
-// the network leaves the catalogue.
-func (n *node) abandonNetwork(id string) error { return networkloop.Abandon(n.store, id) }
-
-// releaseIdle frees the addresses and tickets that no interface uses. Stopped containers will not return to those that are taken.
-func (n *node) releaseIdle(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error {
-	return n.containers.ReleaseIdle(ctx, taken)
 }

@@ -104,9 +104,9 @@ func (cs *Containers) ReleaseIdle(ctx context.Context, taken func(segment uint16
 		}
 	}
 	for _, id := range owners {
-		release, err := cs.Hold(ctx, id)
-		if err != nil {
-			return err
+		release, idle := cs.holdBriefly(ctx, id)
+		if !idle {
+			continue
 		}
 		cs.forgetAddresses(id, lost)
 		if !cs.Ports.Has(id) {

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"weave.example/weave/internal/api"
 	networkloop "weave.example/weave/internal/node/networks"
@@ -98,13 +99,22 @@ func (cs *Containers) Withdrawn(endpoint string) bool {
 	return len(cs.withdrawals(ofEndpoint(endpoint))) > 0
 }
 
+// holdTimeout limits holdBriefly.
+const holdTimeout = 250 * time.Millisecond
+
+// holdBriefly is Hold for a host that is joining. It gives up, because the holder may wait for an address that comes only after the join.
+func (cs *Containers) holdBriefly(ctx context.Context, id string) (release func(), held bool) {
+	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
+	defer cancel()
+	release, err := cs.Hold(ctx, id)
+	return release, err == nil
+}
+
 // Withdraw removes an owner's interface in a segment with its names and addresses, and reports that as a problem.
-func (cs *Containers) Withdraw(ctx context.Context, owner string, segment uint16, reason string) error {
-	release, err := cs.Hold(ctx, owner)
-	if err != nil {
-		return err
+func (cs *Containers) Withdraw(ctx context.Context, owner string, segment uint16, reason string) (err error) {
+	if release, held := cs.holdBriefly(ctx, owner); held {
+		defer release()
 	}
-	defer release()
 	for _, p := range cs.Ports.Of(owner) {
 		if p.Segment == segment {
 			err = errors.Join(err, cs.withdraw(ctx, p, reason))
