@@ -9,12 +9,14 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"weave.example/weave/internal/api"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -28,6 +30,7 @@ type withdrawal struct {
 	Port    ports.Port
 	Network string // its name
 	Reason  string
+	Reset   bool   // a reset has caused it
 	Record  record // the container's; made up for a plain namespace
 }
 
@@ -68,7 +71,18 @@ func (cs *Containers) endWithdrawals(match func(*withdrawal) bool) {
 }
 
 // lasts reports whether the namespace of a withdrawal still exists.
-func (cs *Containers) lasts(w *withdrawal) bool { return cs.stillRunning(w.Port.Target) }
+func (cs *Containers) lasts(w *withdrawal) bool {
+	t := w.Port.Target
+	if w.Port.Endpoint.Driver == ports.Plugin && t.Kind == runtime.ByPID { // the process may be the plugin's, which ends early
+		return !netlink.Deserted(t) && cmp.Or(cs.Ports.OwnerIn(t), w.Port.OwnerID()) == w.Port.OwnerID()
+	}
+	return cs.stillRunning(t)
+}
+
+// keptOff reports whether only Renew or the user may attach a namespace to the default network.
+func (cs *Containers) keptOff(t runtime.Target) bool {
+	return slices.ContainsFunc(cs.withdrawals(cs.ofNamespace(t, 0)), func(w *withdrawal) bool { return !w.Reset || w.Port.Endpoint.ID != "" })
+}
 
 // ofEndpoint matches the withdrawal of a driver's endpoint.
 func ofEndpoint(id string) func(*withdrawal) bool {
@@ -85,13 +99,22 @@ func (cs *Containers) Withdrawn(endpoint string) bool {
 	return len(cs.withdrawals(ofEndpoint(endpoint))) > 0
 }
 
+// holdTimeout limits holdBriefly.
+const holdTimeout = 250 * time.Millisecond
+
+// holdBriefly is Hold for a host that is joining. It gives up, because the holder may wait for an address that comes only after the join.
+func (cs *Containers) holdBriefly(ctx context.Context, id string) (release func(), held bool) {
+	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
+	defer cancel()
+	release, err := cs.Hold(ctx, id)
+	return release, err == nil
+}
+
 // Withdraw removes an owner's interface in a segment with its names and addresses, and reports that as a problem.
-func (cs *Containers) Withdraw(ctx context.Context, owner string, segment uint16, reason string) error {
-	release, err := cs.Hold(ctx, owner)
-	if err != nil {
-		return err
+func (cs *Containers) Withdraw(ctx context.Context, owner string, segment uint16, reason string) (err error) {
+	if release, held := cs.holdBriefly(ctx, owner); held {
+		defer release()
 	}
-	defer release()
 	for _, p := range cs.Ports.Of(owner) {
 		if p.Segment == segment {
 			err = errors.Join(err, cs.withdraw(ctx, p, reason))
@@ -263,14 +286,14 @@ func (cs *Containers) remedy(w *withdrawal) string {
 // canReturn reports whether a restart gives a withdrawn endpoint a free address in its network.
 func (cs *Containers) canReturn(w *withdrawal) bool {
 	e := w.Port.Endpoint
-	if e.Driver == ports.Docker && e.OwnsAddresses { // the engine would choose the same address
+	if e.Driver != ports.Plugin && e.OwnsAddresses { // the engine would choose the same address
 		return false
 	}
 	subnet := cs.Cfg.Addresses.DefaultSubnet
 	if n := cs.Catalogue.List().Find(w.Network); n != nil {
 		subnet = n.Subnet
 	} else if w.Network != networks.Default {
-		return false
+		return w.Reset // its engine creates the network again
 	}
 	return runtime.InSubnet(w.Port.Addresses, subnet).IsValid()
 }
