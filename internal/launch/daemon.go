@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"strconv"
 	"sync/atomic"
@@ -78,7 +79,7 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable()
 	var left atomic.Bool
 	cfg.LeavesNetworks = func() { left.Store(true) }
-	defer wait.Alongside(ctx, func(ctx context.Context) { h.Podman.KeepNetwork(ctx, opts.Node, log) })()
+	defer wait.Alongside(ctx, func(ctx context.Context) { h.Podman.KeepNetwork(ctx, h.inUse(ctx, opts.Node), log) })()
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
 	if !supervised {
 		manager, watchdog := findServiceManager(log)
@@ -102,6 +103,22 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 	}
 	log.Info("weave stopped")
 	return nil
+}
+
+// inUse returns the configuration for Podman, with the range that the daemon may have taken from its network.
+func (h *Host) inUse(ctx context.Context, cfg config.Config) config.Config {
+	if !cfg.Addresses.Unchosen || cfg.Engines.Endpoint(config.EnginePodman) == "" {
+		return cfg
+	}
+	wait.Until(ctx, PollInterval, func() bool {
+		report, running := h.Report(ctx)
+		if report.IPAM != nil {
+			whole, _ := netip.ParsePrefix(report.IPAM.Range) // the daemon has formatted it
+			cfg.Addresses, _ = cfg.Addresses.InRange(whole)  // and has accepted it
+		}
+		return running
+	})
+	return cfg
 }
 
 // concludeForeground is like conclude, but runs in the daemon. service is true under a service manager.

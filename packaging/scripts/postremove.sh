@@ -50,7 +50,7 @@ fi
 if grep -qs '^# written by weave' /etc/NetworkManager/dnsmasq.d/weave.conf; then
   rm -f /etc/NetworkManager/dnsmasq.d/weave.conf
 fi
-rm -f $state/weave $state/program-for-purge $state/name-for-purge $state/docker.json /etc/weave/weave.conf
+rm -f $state/weave $state/program-for-purge $state/name-for-purge $state/docker.json "$state"/policy-before-join-*.txt /etc/weave/weave.conf
 enabled=/etc/systemd/system/multi-user.target.wants/weave.service # it may lead to Weave Net's unit
 if [ ! -e $enabled ] || grep -qF "ExecStart=@bindir@/weave launch --foreground" $enabled; then
   rm -f $enabled

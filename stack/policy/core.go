@@ -176,3 +176,6 @@ func (c *Core) plausible(version uint64) bool {
 	highest := plainVersions + uint64(max(c.now.Unix(), 0))*versionsPerSecond
 	return version > 0 && (version <= highest || version-1 == c.doc.Version)
 }
+
+// Listed reports whether a peer has sent all its endpoints, and its document with them.
+func (c *Core) Listed(n peer.Name) bool { return c.log.Listed(n) }

@@ -69,9 +69,6 @@ func (inv *invocation) join(c *cli.Context) error {
 	if err == nil {
 		return inv.concludeJoin(c)
 	}
-	if errors.Is(err, launch.ErrDied) {
-		err = errors.New(textNotJoined)
-	}
 	if !running {
 		return err
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/migrate"
+	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 )
 
@@ -70,11 +72,15 @@ func (inv *invocation) start(c *cli.Context) error {
 		}
 		return inv.Foreground(opts)
 	}
-	return inv.Background(c.Context, opts, given, func(out console.Streams) error {
+	err = inv.Background(c.Context, opts, given, func(out console.Streams) error {
 		early := *inv
 		early.Streams = out
 		return early.checkHost(c, opts)
 	})
+	if errors.Is(err, launch.ErrDied) && opts.Node.Invitation != "" && !opts.StandingInvitation {
+		return errors.New(textNotJoined)
+	}
+	return err
 }
 
 // options returns the checked options of a launch that prepareLaunch has completed.
@@ -149,7 +155,7 @@ func (inv *invocation) checkRange(c *cli.Context, all config.Config) error {
 	case c.IsSet("ipalloc-range"):
 		inv.Warn("Specified --ipalloc-range %s overlaps with existing route on host.\n"+
 			"Unless this is deliberate, you must pick another range and set it on all hosts.", cfg.Range)
-	case inv.Dirs.TakenRange().IsValid():
+	case node.TakenRange(inv.Dirs.State).IsValid():
 	default:
 		return console.Exit(console.CodeFailed, fmt.Sprintf("Network %s overlaps with existing route %s on host.\n"+
 			"ERROR: Default --ipalloc-range %s overlaps with existing route on host.\n"+

@@ -236,3 +236,9 @@ func (l *Loop) Shortage(ctx context.Context) string {
 	}
 	return fmt.Sprintf("all addresses of %s are in use", l.Cfg.Range)
 }
+
+// Yield takes the ring of a network with some hosts. See ipam.Yield.
+func (l *Loop) Yield(ctx context.Context, ring ipam.Delta, hosts []peer.Name) error {
+	_, err := l.ask(ctx, func(id ipam.ReqID) ipam.Input { return ipam.Yield{ID: id, Ring: ring, Hosts: hosts} })
+	return err
+}

@@ -211,7 +211,7 @@ func (e *Entry) Describe(_ context.Context, d *api.Description) {
 	d.AddProblems(api.ProblemLink, e.trouble())
 	e.locked(func() {
 		if len(e.notes) > 0 && e.policy != "" && fileutil.Exists(e.policy) {
-			d.AddProblems(api.ProblemPolicy, textPolicy+e.policy+"; move or delete that file to end this problem")
+			d.AddProblems(api.ProblemOverruled, textPolicy+e.policy+"; move or delete that file to end this problem")
 		}
 	})
 }

@@ -106,7 +106,7 @@ func (e *Entry) yield(ctx context.Context, s *Sight, terms Terms) ([]compare.Con
 	}
 	plan := e.plan(ctx, s, terms)
 	for _, step := range []func(context.Context, *Sight, compare.Plan) error{
-		e.yieldNames, e.yieldInterfaces, e.yieldClients, e.yieldNetworks, e.yieldPolicy,
+		e.yieldNames, e.yieldInterfaces, e.yieldClients, e.yieldHoldings, e.yieldNetworks, e.yieldPolicy,
 	} {
 		if err := step(ctx, s, plan); err != nil {
 			return nil, err
@@ -151,6 +151,27 @@ func (e *Entry) yieldClients(ctx context.Context, s *Sight, plan compare.Plan) e
 	return e.Clients.Yield(ctx, in)
 }
 
+// yieldHoldings frees the remaining addresses that the network uses too. Scripts have allocated them, and they are on no interface of weave.
+func (e *Entry) yieldHoldings(ctx context.Context, s *Sight, _ compare.Plan) error {
+	if e.Addresses == nil {
+		return nil
+	}
+	held, err := e.Addresses.Holdings(ctx)
+	if err != nil {
+		return err
+	}
+	for _, h := range held {
+		if _, used := s.ring.User(h.CIDR.Addr()); !used || h.Address() != h.CIDR { // a ticket is exchanged later
+			continue
+		}
+		if err := e.Addresses.Free(ctx, h.OwnerID, h.CIDR.Addr()); err != nil {
+			return err
+		}
+		e.note(fmt.Sprintf("%s no longer holds %v, because the network uses that address", h.OwnerID, h.CIDR.Addr()))
+	}
+	return nil
+}
+
 func (e *Entry) yieldNetworks(ctx context.Context, s *Sight, plan compare.Plan) error {
 	in := networks.Yield{Theirs: s.networks}
 	for _, n := range plan.Networks {
@@ -179,6 +200,5 @@ func (e *Entry) yieldPolicy(ctx context.Context, s *Sight, _ compare.Plan) error
 		e.locked(func() { e.policy = path })
 		e.note(textPolicy + path)
 	}
-	_, err = e.Policy.Yield(ctx, s.policy)
-	return err
+	return e.Policy.Yield(ctx, s.policy)
 }

@@ -16,7 +16,7 @@ func TestAbortJoin(t *testing.T) {
 	for _, final := range []bool{false, true} {
 		st := newStore(t)
 		cfg := config.Config{Log: slog.New(slog.DiscardHandler)}
-		for _, key := range []string{keyInvitations, rulingPrefix + "x", meshPrefix + "targets", "policy/document", "ipam/holding/10.32.0.1"} {
+		for _, key := range []string{keyInvitations, rulingPrefix + "x", meshPrefix + "targets", "policy/document", "client/1", "ipam/holding/10.32.0.1"} {
 			st.Keep(store.Save{Key: key, Value: []byte("trial")})
 		}
 		want := st.List("")

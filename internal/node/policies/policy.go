@@ -174,7 +174,6 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 		r.err = l.Store.Update([]store.Save{savePolicy(l.core.Next(now, set.Text))})
 	}
 	if yield, ok := in.(policy.Yield); ok {
-		r.document = l.core.Document()
 		r.err = l.saveYield(now, yield.Document)
 	}
 	if in, ok := in.(policy.Input); ok && r.err == nil {
@@ -185,7 +184,7 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 	switch in := in.(type) {
 	case policy.Set:
 		r.document = l.core.Document()
-	case policy.Yield: // the reply holds the replaced document
+	case policy.Yield:
 	case inspection:
 		in()
 	case catchUp:

@@ -6,22 +6,16 @@ import (
 	"time"
 
 	"weave.example/weave/internal/store"
-	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
 
 // Yield replaces this host's document by that of a network, which may be the zero Document, and forgets the old one's history. The host
-// must have no connection yet. old is the source of the replaced policy, or "" if there was none or the network has the same.
-func (l *Loop) Yield(ctx context.Context, network policy.Document) (old string, err error) {
-	r, err := l.ask(ctx, policy.Yield{Document: network})
-	if err != nil {
-		return "", fmt.Errorf("take the network's policy: %w", err)
+// must see no peer yet.
+func (l *Loop) Yield(ctx context.Context, network policy.Document) error {
+	if _, err := l.ask(ctx, policy.Yield{Document: network}); err != nil {
+		return fmt.Errorf("take the network's policy: %w", err)
 	}
-	old, _ = filter.Source(r.document.Text)
-	if source, _ := filter.Source(network.Text); source == old {
-		return "", nil
-	}
-	return old, nil
+	return nil
 }
 
 // saveYield stores the outcome of a policy.Yield.
