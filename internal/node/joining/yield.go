@@ -3,6 +3,7 @@ package joining
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -31,6 +32,13 @@ func (e *Entry) plan(ctx context.Context, s *Sight, terms Terms) compare.Plan {
 	own := compare.Newcomer{
 		Host: e.List(ctx), Self: e.Mesh.View.Load().Self.Name, Networks: e.Catalogue.List(), Clients: e.Clients.All(),
 		Claims: e.Singles.Claims().Own, Secrets: peer.IDsOf(e.Secrets.ForClients()), OldRange: terms.OldRange,
+	}
+	if e.Addresses != nil {
+		held, _ := e.Addresses.Holdings(ctx) // fails only when ctx ends
+		own.Tickets = map[netip.Addr]netip.Addr{}
+		for _, h := range held {
+			own.Tickets[h.Address().Addr()] = h.CIDR.Addr()
+		}
 	}
 	if e.Names != nil {
 		own.Domain = string(e.Names.Cfg.Domain)

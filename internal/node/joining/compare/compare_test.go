@@ -39,9 +39,12 @@ func TestCompare(t *testing.T) {
 	host := api.Host{Name: peer.Name{2}.String(), NickName: "host1"}
 	run(&host, "web", common, "10.32.0.1/12")
 	run(&host, "cache", shop, "172.18.0.2/16")
+	back := networks.Network{ID: "5", Name: "back", Segment: 5, Subnet: prefix("172.25.0.0/16")}
+	run(&host, "web", back, "172.25.0.2/16")
+	run(&host, "db", back, "172.25.0.3/16")
 	office := clients.Client{ID: "o", Name: "office", Key: [32]byte{1}, Addrs: []netip.Prefix{prefix("10.32.0.5/12")}, Routes: []netip.Prefix{prefix("192.168.7.0/24")}}
 	theirs := Network{
-		Hosts: []api.Host{host}, Addresses: allocations{}, Catalogue: &networks.View{Networks: networks.List{shop}},
+		Hosts: []api.Host{host}, Addresses: allocations{}, Catalogue: &networks.View{Networks: networks.List{shop, back}},
 		Clients: &clients.View{Clients: []clients.Status{{Client: office}}}, Claims: &single.View{},
 	}
 
@@ -72,6 +75,8 @@ func TestCompare(t *testing.T) {
 		{container("web", common, "10.32.0.2/12"), "web on host1 has the name web", ""},
 		{container("office", common, "10.32.0.2/12"), "a client has the name office", ""},
 		{container("cache", common, "10.32.0.2/12"), "", ""},
+		{container("db", common, "10.32.0.2/12"), "db on host1 has the name db", ""}, // web would see both
+		{container("a", twin, "172.18.200.1/16"), "host2 is down, and may use the address 172.18.200.1", ""},
 		{container("cache", wiki, "172.19.0.2/16"), "", ""},
 		{container("cache", twin, "172.18.0.3/16"), "cache on host1 has the name cache", ""},
 		{container("a", twin, "172.18.0.2/16"), "cache on host1 has the address 172.18.0.2", same},
@@ -93,6 +98,7 @@ func TestCompare(t *testing.T) {
 	} {
 		for stranger, want := range map[bool]string{true: c.stranger, false: strings.Replace(c.member, same, c.stranger, 1)} {
 			own := Newcomer{Domain: "weave.local", Stranger: stranger}
+			own.Tickets = map[netip.Addr]netip.Addr{netip.MustParseAddr("172.18.200.1"): netip.MustParseAddr("10.44.128.25")}
 			c.past(&own)
 			plan := Compare(own, theirs)
 			got := plan.Copies
