@@ -66,6 +66,9 @@ func Create(path, text string, mode fs.FileMode) error {
 // place writes a temporary file, and calls place to give it its path.
 func place(path, text string, mode fs.FileMode, place func(from, to string) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+strings.TrimPrefix(filepath.Base(path), ".")+"-*")
+	if failed, is := errors.AsType[*fs.PathError](err); is { // the temporary name would puzzle the user
+		failed.Path = path
+	}
 	if err != nil {
 		return err
 	}

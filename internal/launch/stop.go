@@ -36,17 +36,29 @@ func (h *Host) Stop(ctx context.Context) error {
 
 // StopForGood is like EnsureStopped, but also keeps systemd from starting the daemon again, now or at boot.
 func (h *Host) StopForGood(ctx context.Context) (bool, error) {
+	var unmarked error
+	running, err := h.stopWith(ctx, func() { unmarked = h.Dirs.unmark() })
+	if err == nil && unmarked != nil {
+		h.Warn("cannot turn off the start at boot, so weave will start again then: %v", h.Dirs.Explain(unmarked))
+	}
+	return running, err
+}
+
+// StopUntilBoot is like StopForGood, but a marked launch comes back at boot.
+func (h *Host) StopUntilBoot(ctx context.Context) (bool, error) {
+	return h.stopWith(ctx, func() {})
+}
+
+// stopWith stops the unit and the daemon. It calls then once systemd will not restart the daemon.
+func (h *Host) stopWith(ctx context.Context, then func()) (bool, error) {
 	h.AdoptLaunch()
 	unit := h.stopUnit(ctx)
-	unmarked := h.Dirs.unmark()
+	then()
 	running, err := h.EnsureStopped(ctx)
 	if unit {
 		_, _ = Systemctl(ctx, "stop", Alone, daemonUnit) // wait until systemd agrees
 	}
 	_ = fileutil.Remove(h.Dirs.environmentPath()) // the next launch replaces it
-	if err == nil && unmarked != nil {
-		h.Warn("cannot turn off the start at boot, so weave will start again then: %v", h.Dirs.Explain(unmarked))
-	}
 	return running || unit, err
 }
 

@@ -67,7 +67,10 @@ func (inv *invocation) join(c *cli.Context) error {
 	previous := joiner
 	err := joiner.asLaunch(c.Context, joiner.launch, args...)
 	if err == nil {
-		return inv.concludeJoin(c)
+		if err := inv.concludeJoin(c); err == nil || c.Context.Err() == nil {
+			return err
+		}
+		return errors.New("interrupted, but this host has joined: see 'weave status'")
 	}
 	if !running {
 		return err
@@ -108,7 +111,10 @@ func (inv *invocation) stopToJoin(c *cli.Context, args []string) error {
 			return errors.New(err.Error() + "\n" + textNotJoined + textAsBefore)
 		}
 	}
-	_, err := inv.StopForGood(c.Context)
+	if c.Context.Err() != nil {
+		return errors.New("interrupted" + textAsBefore)
+	}
+	_, err := inv.StopUntilBoot(context.WithoutCancel(c.Context))
 	return err
 }
 
@@ -142,7 +148,7 @@ func (inv *invocation) concludeJoin(c *cli.Context) error {
 	}
 	report, _ = inv.Report(c.Context)
 	for _, p := range report.AllProblems() {
-		if p.Kind == api.ProblemDisagreement || p.Kind == api.ProblemDuplicate {
+		if slices.Contains([]api.ProblemKind{api.ProblemDisagreement, api.ProblemDuplicate, api.ProblemSubnet, api.ProblemInterface}, p.Kind) {
 			inv.Warn("%s", p)
 		}
 	}
