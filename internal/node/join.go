@@ -131,7 +131,8 @@ func (n *node) isNewcomer() bool { return n.join != nil || !n.memory.HadPeer() &
 // hasPast reports whether this host has state that could conflict with a network's.
 func (n *node) hasPast() bool {
 	saved := func(prefix string) bool { return len(n.store.List(prefix)) > 0 }
-	return n.ports.Count() > 0 || slices.ContainsFunc([]string{"ipam/entry/", "policy/", "network/", "client/", "dns/", "name/", "expose"}, saved)
+	return n.ports.Count() > 0 || len(n.containers.Known()) > 0 ||
+		slices.ContainsFunc([]string{"ipam/entry/", "policy/", "network/", "client/", "dns/", "name/", "expose"}, saved)
 }
 
 // openEntry lets this host compare itself with a network, and enter it.
@@ -145,6 +146,8 @@ func (n *node) openEntry(_ context.Context, p *part) error {
 				return n.describe(ctx, api.WithContainers).Host()
 			},
 			Withdraw: n.withdraw, Renew: n.renew, ReleaseIdle: n.containers.ReleaseIdle, StopCommand: n.containers.StopCommand,
+			DropName: n.exposure.DropName, Known: n.containers.Known,
+			Running: func(id string) (string, bool) { return n.containers.NameOf(id), n.ports.Has(id) },
 		},
 	}}
 	p.describe = n.entry.Describe

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
 )
 
@@ -114,4 +115,39 @@ func (n *Networks) renew(ctx context.Context, segment uint16) (got netip.Prefix,
 		return errNotWithdrawn
 	})
 	return got, err
+}
+
+// DropName removes a name of the host, or the imports that have it, so that it is not registered again.
+func (e *Exposure) DropName(ctx context.Context, n api.HostedName) error {
+	is := func(name string) bool { return name != "" && dns.Canonical(e.Cfg.Names.Domain.Qualify(name)) == n.Name }
+	if n.Owner == serviceOwner {
+		s := e.Services
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		_, err := s.change(ctx, slices.DeleteFunc(slices.Clone(s.saved.List), func(one api.PortService) bool { return is(one.Name) }))
+		return err
+	}
+	if n.Owner != OwnerID {
+		return nil
+	}
+	if err := e.Networks.dropName(ctx, n.Address, is); err != nil {
+		return err
+	}
+	if err := e.sem.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer e.sem.Release(1)
+	e.state.Named = slices.DeleteFunc(slices.Clone(e.state.Named), func(x named) bool { return is(x.Name) && x.At.Addr() == n.Address })
+	return e.save()
+}
+
+func (n *Networks) dropName(ctx context.Context, at netip.Addr, is func(name string) bool) error {
+	return n.locked(ctx, func() error {
+		for _, m := range n.members {
+			if slices.ContainsFunc(m.Addresses, func(p netip.Prefix) bool { return p.Addr() == at }) {
+				m.Names = slices.DeleteFunc(slices.Clone(m.Names), is)
+			}
+		}
+		return n.save()
+	})
 }

@@ -3,7 +3,9 @@ package joining
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -53,6 +55,9 @@ type Interfaces struct {
 	Withdraw    func(ctx context.Context, ownerID string, segment uint16, reason string) error
 	Renew       func(ctx context.Context, ownerID string, segment uint16) (netip.Prefix, error)
 	ReleaseIdle func(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error
+	DropName    func(context.Context, api.HostedName) error
+	Known       func() (ownerIDs []string) // of running and stopped containers
+	Running     func(ownerID string) (name string, attached bool)
 	StopCommand func(api.Interface) string
 }
 
@@ -206,9 +211,16 @@ func (e *Entry) trouble() (text string) {
 	return text
 }
 
-// Describe adds a failing entry to the host's problems, and a policy that has given way without the user's command.
+// Describe adds a failing entry to the host's problems, containers that lack a name, and a policy that has given way without the user's command.
 func (e *Entry) Describe(_ context.Context, d *api.Description) {
 	d.AddProblems(api.ProblemLink, e.trouble())
+	refused := e.Names.Refused()
+	for _, id := range slices.Sorted(maps.Keys(refused)) {
+		if name, attached := e.Running(id); attached {
+			d.AddProblems(api.ProblemInterface, fmt.Sprintf("the container %s is from before this host joined, so it does not get the network's name %s; "+
+				"remove it, or create it anew if it should answer as a replica", name, refused[id]))
+		}
+	}
 	e.locked(func() {
 		if len(e.notes) > 0 && e.policy != "" && fileutil.Exists(e.policy) {
 			d.AddProblems(api.ProblemOverruled, textPolicy+e.policy+"; move or delete that file to end this problem")
@@ -218,8 +230,12 @@ func (e *Entry) Describe(_ context.Context, d *api.Description) {
 
 // note tells the user of something that has given way.
 func (e *Entry) note(text string) {
-	e.Log.Warn(text)
-	e.locked(func() { e.notes = append(e.notes, text) })
+	e.locked(func() {
+		if !slices.Contains(e.notes, text) {
+			e.Log.Warn(text)
+			e.notes = append(e.notes, text)
+		}
+	})
 }
 
 func (e *Entry) locked(f func()) {

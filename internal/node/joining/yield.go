@@ -2,6 +2,7 @@ package joining
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/joining/compare"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/names"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/render"
 	"weave.example/weave/peer"
@@ -44,7 +46,7 @@ func (e *Entry) plan(ctx context.Context, s *Sight, terms Terms) compare.Plan {
 		own.Domain = string(e.Names.Cfg.Domain)
 	}
 	// Without an invitation or a ring of its own, it may be a member that has lost its state.
-	own.Stranger = !terms.Returns && !s.hasShare(own.Self) && (terms.Invited || e.Addresses != nil && e.Addresses.View().HasRing)
+	own.Stranger = terms.Invited && !terms.Returns || !terms.Invited && !s.hasShare(own.Self) && e.Addresses != nil && e.Addresses.View().HasRing
 	return compare.Compare(own, s.Network)
 }
 
@@ -65,7 +67,7 @@ func (e *Entry) Check(ctx context.Context, s *Sight, terms Terms) error {
 		return "\n  " + strings.Join(slices.Compact(lines), "\n  ") + "\n"
 	}
 	return api.Invalid("containers of this host conflict with it:" + indented(conflicts) +
-		"The invitation is still valid. Run these commands here, and join again:" + indented(commands) +
+		"The invitation is still valid. Stop or remove them with these commands, and join again:" + indented(commands) +
 		"Or join with --force: these containers then get other addresses or are cut off, and the network's stay as they are.")
 }
 
@@ -114,7 +116,7 @@ func (e *Entry) yield(ctx context.Context, s *Sight, terms Terms) ([]compare.Con
 	}
 	plan := e.plan(ctx, s, terms)
 	for _, step := range []func(context.Context, *Sight, compare.Plan) error{
-		e.yieldNames, e.yieldInterfaces, e.yieldClients, e.yieldHoldings, e.yieldNetworks, e.yieldPolicy,
+		e.yieldNames, e.yieldInterfaces, e.yieldClients, e.yieldHoldings, e.yieldNetworks, e.barNames, e.yieldPolicy,
 	} {
 		if err := step(ctx, s, plan); err != nil {
 			return nil, err
@@ -129,10 +131,10 @@ func (e *Entry) yieldNames(ctx context.Context, s *Sight, plan compare.Plan) err
 		return nil
 	}
 	for _, n := range plan.Names {
-		if err := e.Names.Unregister(ctx, n.What.Owner, n.What.Name, n.What.Address); err != nil {
+		if err := errors.Join(e.DropName(ctx, n.What), e.Names.Unregister(ctx, n.What.Owner, n.What.Name, n.What.Address)); err != nil {
 			return fmt.Errorf("remove the name %s: %w", n.What.Name, err)
 		}
-		e.note(fmt.Sprintf("%s no longer leads to %v, because %s", n.What.Name, n.What.Address, n.Reason))
+		e.note(fmt.Sprintf("this host's name or import %s is removed, because %s", n.What.Name, n.Reason))
 	}
 	r, err := e.Singles.Call(ctx, single.Yield{Theirs: s.claims, Copies: plan.Copies})
 	if err != nil {
@@ -155,6 +157,11 @@ func (e *Entry) yieldClients(ctx context.Context, s *Sight, plan compare.Plan) e
 	for _, c := range plan.Clients {
 		in.Drop = append(in.Drop, c.What.ID)
 		e.note(fmt.Sprintf("this host's client %s is removed, because %s; 'weave client add' makes a new file for it", c.What.Name, c.Reason))
+	}
+	for _, c := range e.Clients.All() {
+		if s.clients[c.ID] == nil && !slices.Contains(in.Drop, c.ID) {
+			e.note(fmt.Sprintf("this host's client %s can now reach the network; 'weave client remove %[1]s' ends that", c.Name))
+		}
 	}
 	return e.Clients.Yield(ctx, in)
 }
@@ -193,6 +200,20 @@ func (e *Entry) yieldNetworks(ctx context.Context, s *Sight, plan compare.Plan) 
 	}
 	_, err := e.Catalogue.Call(ctx, in)
 	return err
+}
+
+// barNames keeps the network's names from all containers of this host's past, since stopped ones do not tell theirs.
+func (e *Entry) barNames(ctx context.Context, _ *Sight, plan compare.Plan) error {
+	if e.Names == nil || !plan.Stranger {
+		return nil
+	}
+	var scopes []names.Scope
+	for _, n := range e.Catalogue.List() { // it has the network's segments by now
+		if n.Segment != 0 {
+			scopes = append(scopes, names.Scope{Subnets: n.Prefixes(), Names: plan.TakenNames(n.Segment)})
+		}
+	}
+	return e.Names.Bar(ctx, e.Known(), append(scopes, names.Scope{Names: plan.TakenNames(0)}))
 }
 
 func (e *Entry) yieldPolicy(ctx context.Context, s *Sight, _ compare.Plan) error {

@@ -86,6 +86,7 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand(), Restoring: true})
 	l := &Loop{Host: host, index: core.Index()}
 	l.begin(core.Complete)
+	l.loadBar()
 	step := func(now time.Time, in dns.Input) effects {
 		fx := core.Step(now, in)
 		if _, ok := in.(dns.Restored); ok {

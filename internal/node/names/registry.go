@@ -31,6 +31,7 @@ func Shown(health string) string {
 
 // registry is the Loop's state for local names.
 type registry struct {
+	bar        bar
 	publishing sync.Mutex // keeps Refresh from bringing back a removed record, and Add from bringing back an earlier health
 }
 
@@ -103,7 +104,7 @@ func (l *Loop) Hosted() (all []api.HostedName) {
 
 // Add saves records and then registers them. If the core refuses one, it adds none, and those that were registered before stay.
 func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
-	records = slices.DeleteFunc(records, func(r dns.Record) bool { return !l.Cfg.Domain.Holds(dns.Canonical(r.Name)) })
+	records = slices.DeleteFunc(l.allowed(records), func(r dns.Record) bool { return !l.Cfg.Domain.Holds(dns.Canonical(r.Name)) })
 	if len(records) == 0 {
 		return nil
 	}

@@ -46,6 +46,7 @@ type Newcomer struct {
 
 // A Plan lists what gives way.
 type Plan struct {
+	Stranger   bool       // as in Newcomer
 	Interfaces []Conflict // of containers, and of the host itself
 	Networks   []Loss[networks.Network]
 	Clients    []Loss[clients.Client]
@@ -79,7 +80,7 @@ type comparison struct {
 // Compare returns what the newcomer must give up.
 func Compare(own Newcomer, theirs Network) Plan {
 	c := &comparison{own: own, theirs: theirs, holders: holdersOf(theirs), together: segmentSets(theirs), dropped: map[string]string{}}
-	p := Plan{c: c}
+	p := Plan{Stranger: own.Stranger, c: c}
 	for _, n := range own.Networks {
 		if reason := c.againstNetwork(n); reason != "" {
 			p.Networks = append(p.Networks, Loss[networks.Network]{n, reason})
@@ -114,3 +115,14 @@ func Compare(own Newcomer, theirs Network) Plan {
 
 // Taken reports whether the newcomer must not use an address in one of its segments.
 func (p Plan) Taken(segment uint16, a netip.Addr) bool { return p.c.againstAddress(segment, a) != "" }
+
+// TakenNames returns the sorted names that the newcomer's containers must not take in a segment of the network.
+func (p Plan) TakenNames(segment uint16) (taken []string) {
+	for at := range p.c.holders {
+		if full, is := at.what.(name); is && p.c.againstNameIn(segment, string(full)) != "" {
+			taken = append(taken, string(full))
+		}
+	}
+	slices.Sort(taken)
+	return slices.Compact(taken)
+}

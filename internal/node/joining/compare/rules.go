@@ -85,15 +85,19 @@ func (c *comparison) againstNames(i api.Interface) string {
 }
 
 func (c *comparison) againstName(own uint16, full string) string {
-	segment, merges := c.merged(own)
-	if !merges || !c.own.Stranger {
-		return ""
+	if segment, merges := c.merged(own); merges && c.own.Stranger {
+		return c.againstNameIn(segment, full)
 	}
+	return ""
+}
+
+// againstNameIn is like againstName for a segment of the network.
+func (c *comparison) againstNameIn(segment uint16, full string) string {
 	short := strings.TrimSuffix(full, "."+c.own.Domain)
 	holder := c.holders[place{segment, name(full)}]
 	for _, set := range c.together {
-		for _, other := range set {
-			if slices.Contains(set, segment) {
+		if slices.Contains(set, segment) {
+			for _, other := range set {
 				holder = cmp.Or(holder, c.holders[place{other, name(full)}])
 			}
 		}
