@@ -74,6 +74,7 @@ type Endpoint struct {
 	Priority  int               // of its gateway
 	Gateway   bool              // the network gives it one
 	DualStack bool              // it has addresses of both versions
+	Fixed     bool              // the user has chosen an address
 }
 
 // Predefined reports whether a network is one of those that Docker always has. Docker resolves no names in them.

@@ -214,6 +214,9 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 					Gateway:   settings.Gateway.IsValid() || settings.IPv6Gateway.IsValid(),
 					DualStack: settings.IPAddress.IsValid() && settings.GlobalIPv6Address.IsValid(),
 				}
+				if asked := settings.IPAMConfig; asked != nil {
+					e.Fixed = asked.IPv4Address.IsValid() || asked.IPv6Address.IsValid()
+				}
 				c.Endpoints, c.Aliases = append(c.Endpoints, e), append(c.Aliases, e.Aliases...)
 			}
 		}
