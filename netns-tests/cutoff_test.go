@@ -71,13 +71,14 @@ func TestDockerLeaveAndJoin(t *testing.T) {
 	invitation := strings.Fields(good(t, ms[0].Weave("invite")))
 	good(t, h.weave("join", invitation[len(invitation)-1]))
 
-	prints(t, `^the container db .*'docker restart db'\nthe container shop.cache.1 .*'docker compose down'.* shop$`, h.weave, interfaceProblems...)
+	prints(t, `^the container db .*'docker restart db'\nthe container shop.cache.1 .*'docker restart shop.cache.1'$`, h.weave, interfaceProblems...)
 	start("asker --net weave")
 	h.resolves(t, "asker", "hand", address(t, h.Machine, "hand"))
 	h.resolves(t, "asker", "db")
+	repairs(t, h, "^the container db ")
+	shown(t, h.Machine, "shop/cache")
 	compose("down")
 	compose("up -d")
-	repairs(t, h, "^the container db .*$")
 	h.resolves(t, "asker", "db", address(t, h.Machine, "db"))
 }
 
@@ -163,12 +164,79 @@ func TestDockerProjectYields(t *testing.T) {
 	shown(t, ms[1], "shop/cache")
 	invitation := strings.Fields(good(t, ms[0].Weave("invite")))
 	good(t, ms[1].Weave("join", "--force", invitation[len(invitation)-1]))
-	prints(t, `^the container shop.cache.1 is cut off .*'docker compose down'.* shop$`, ms[1].Weave, interfaceProblems...)
-	compose(ms[1], "down")
+	prints(t, `^the container shop.cache.1 is cut off .*; run 'docker compose -p shop down'; [^']* share their names [^']*$`, ms[1].Weave, interfaceProblems...)
+	good(t, ms[1].Run(words("docker-compose -p shop down")...))
 	compose(ms[1], "up -d")
 	prints(t, "^$", ms[1].Weave, interfaceProblems...)
 	if address(t, ms[1], "shop/cache") == kept || address(t, ms[0], "shop/cache") != kept {
 		t.Errorf("%s has not stayed with the network's container", kept)
 	}
 	compose(ms[1], "exec -T cache ping -c1 -w10 "+kept)
+}
+
+// occupiedNetwork launches a host that uses the address 10.32.0.4, and returns an invitation.
+func occupiedNetwork(t *testing.T, m *lab.Machine) string {
+	t.Helper()
+	good(t, m.Weave("launch"))
+	good(t, m.Weave("expose", "10.32.0.4/12"))
+	invitation := strings.Fields(good(t, m.Weave("invite")))
+	return invitation[len(invitation)-1]
+}
+
+const replaceFixed = "remove fixed, and create it again with another address"
+
+// The advice for a container of Podman's plugin names Podman and heeds a fixed address, although Podman's service does not run.
+func TestPodmanConflictAdvice(t *testing.T) {
+	area.In(t, area.Podman)
+	t.Parallel()
+	needsDrivers(t)
+	needs(t, "podman", "runc", "busybox", "newuidmap", "slirp4netns")
+	for _, who := range []string{"user", "root"} {
+		t.Run(who, func(t *testing.T) {
+			ms := machines(t, 2)
+			invitation := occupiedNetwork(t, ms[0])
+			h := engineHost{Machine: ms[1], engine: "podman", user: who == "user"}
+			h.importImage(t)
+			good(t, h.launch())
+			good(t, h.weave("setup-podman"))
+			good(t, h.client(words("network create --ignore -d weave weave")...))
+			good(t, h.client(words("run -d --stop-signal KILL --name fixed --network weave --ip 10.32.0.4 %s", lab.ImageName)...))
+			bad(t, h.weave("join", invitation), "podman stop fixed")
+			good(t, h.weave("join", "--force", invitation))
+			prints(t, replaceFixed, h.weave, interfaceProblems...)
+			good(t, h.client("stop", "fixed"))
+			prints(t, "^$", h.weave, interfaceProblems...)
+		})
+	}
+}
+
+// A container that is starting during a join is reported by its name. A restart is advised only while its fixed address is free.
+func TestDockerStartsDuringJoin(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox")
+	ms := machines(t, 2)
+	invitation := occupiedNetwork(t, ms[0])
+	m := ms[1]
+	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
+	gate := newJoinGate(t, m)
+	good(t, m.Weave("launch", "--plugin-mesh-socket", gatedSocket))
+	good(t, m.Docker(words("create --stop-signal KILL --name fixed --net weave --ip 10.32.0.4 %s", lab.ImageName)...))
+	gate.restart(t, "fixed", func() {
+		r := m.Weave("join", "--force", invitation)
+		if !strings.Contains(good(t, r)+r.Stderr, "Docker is still starting it") {
+			t.Errorf("the join does not report the start: %v", r)
+		}
+	})
+	prints(t, "^the container fixed is cut off .*"+replaceFixed+".*$", m.Weave, interfaceProblems...)
+	good(t, m.Docker("rm", "-f", "fixed"))
+	good(t, m.Docker(words("run -d --stop-signal KILL --name fixed --net weave --ip 10.32.0.5 %s", lab.ImageName)...))
+	prints(t, "^$", m.Weave, interfaceProblems...)
+
+	good(t, m.Weave("leave"))
+	again := strings.Fields(good(t, ms[0].Weave("invite")))
+	good(t, m.Weave("launch", "--plugin-mesh-socket", gatedSocket, "--join", again[len(again)-1]))
+	prints(t, "'docker restart fixed'$", m.Weave, interfaceProblems...)
+	good(t, ms[0].Weave("expose", "10.32.0.5/12"))
+	prints(t, replaceFixed, m.Weave, interfaceProblems...)
 }

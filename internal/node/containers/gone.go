@@ -84,6 +84,7 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 	for range ticker.Every(ctx, reapInterval) {
 		_, err := cs.Reap(ctx, "")
 		cs.checkClaims()
+		cs.identifyWithdrawn(ctx)
 		cs.findCutOff()
 		cs.exchangeTickets(ctx)
 		due := time.Since(settled) >= settleInterval

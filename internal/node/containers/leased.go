@@ -24,6 +24,7 @@ func (cs *Containers) AssignPort(ctx context.Context, c runtime.Container, e run
 		return err
 	}
 	cs.identify(c)
+	cs.noteFixed(c.ID, p.Segment, e.Fixed)
 	cs.keep(c, p.Endpoint)
 	named := c
 	named.Aliases = cs.endpointAliases(c, e)

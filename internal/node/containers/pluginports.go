@@ -50,6 +50,7 @@ func (cs *Containers) JoinPort(ctx context.Context, r ports.Request, req api.End
 		return err
 	}
 	cs.identify(c)
+	cs.noteFixed(c.ID, r.Segment, len(req.Addresses) > 0)
 	_, pod := api.PodOf(req.Labels, nil) // a cluster has its own names
 	r.Queries.Intercepted = !req.NoNames && !pod && cs.usesNames(c, record{})
 	r.Queries.QueryRoute = r.Queries.Intercepted && cs.networkOf(r.Segment, r.Endpoint).Internal

@@ -121,7 +121,11 @@ func (cs *Containers) exchangeTickets(ctx context.Context) {
 		}
 		for _, p := range cs.Ports.At(h.Address().Addr()) {
 			if r, _ := cs.recordOf(p.ID); other != "" {
-				doubled = append(doubled, fmt.Sprintf("%s is used by %s and by %s: run %s", h.Address().Addr(), r.Name, other, cs.restartCommand(r.Engine, r.Name)))
+				remedy := "run " + cs.restartCommand(r.Engine, r.Name)
+				if slices.Contains(r.Fixed, p.Segment) {
+					remedy = replaceFixed(r.Name)
+				}
+				doubled = append(doubled, fmt.Sprintf("%s is used by %s and by %s: %s", h.Address().Addr(), r.Name, other, remedy))
 			}
 		}
 	}

@@ -30,6 +30,7 @@ type record struct {
 	Places           allocator.Places
 	Had              []netip.Prefix `json:",omitempty"` // its last addresses from network drivers
 	Joined           int64          `json:",omitempty"` // when it got the latest of Had, in seconds since 1970
+	Fixed            []uint16       `json:",omitempty"` // the segments in which it asks a network driver for an address of the user's choice
 	Names            []string       // for DNS
 	Added            []string       `json:",omitempty"` // those of Names that are from dns-add
 	Extras           []extra        `json:",omitempty"` // what dns-add gave besides a name for all its addresses
@@ -141,6 +142,16 @@ func (cs *Containers) identify(c runtime.Container) {
 	r, _ := cs.recordOf(c.ID)
 	r.Engine, r.Name, r.Labels, r.Owner = cmp.Or(c.Engine, r.Engine), c.Name, c.Labels, c.ID
 	cs.saveRecord(c.ID, r)
+}
+
+// noteFixed records whether the user has chosen an identified container's address in a segment.
+func (cs *Containers) noteFixed(id string, segment uint16, fixed bool) {
+	r, _ := cs.recordOf(id)
+	r.Fixed = slices.DeleteFunc(slices.Clone(r.Fixed), func(s uint16) bool { return s == segment })
+	if fixed {
+		r.Fixed = append(r.Fixed, segment)
+	}
+	cs.saveRecord(id, r)
 }
 
 // forgetUnowned deletes the record of a container without ports if no engine will report its removal, unless it has addresses to

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -27,6 +26,8 @@ const withdrawnPrefix = "withdrawn/"
 // the engine releases the endpoint, or when the namespace is attached again.
 type withdrawal struct {
 	Boot    string
+	Key     string `json:",omitempty"` // set if its container became known later
+	Since   time.Time
 	Port    ports.Port
 	Network string // its name
 	Reason  string
@@ -38,7 +39,9 @@ func withdrawalKey(owner string, segment uint16) string {
 	return fmt.Sprintf("%s%s/%d", withdrawnPrefix, owner, segment)
 }
 
-func (w *withdrawal) key() string { return withdrawalKey(w.Port.OwnerID(), w.Port.Segment) }
+func (w *withdrawal) key() string {
+	return cmp.Or(w.Key, withdrawalKey(w.Port.OwnerID(), w.Port.Segment))
+}
 
 // loadWithdrawals reads the withdrawals of this boot.
 func (cs *Containers) loadWithdrawals() {
@@ -72,6 +75,9 @@ func (cs *Containers) endWithdrawals(match func(*withdrawal) bool) {
 
 // lasts reports whether the namespace of a withdrawal still exists.
 func (cs *Containers) lasts(w *withdrawal) bool {
+	if starting(w.Port) && w.Port.Unplaced() {
+		return time.Since(w.Since) < revealTimeout
+	}
 	t := w.Port.Target
 	if w.Port.Endpoint.Driver == ports.Plugin && t.Kind == runtime.ByPID { // the process may be the plugin's, which ends early
 		return !netlink.Deserted(t) && cmp.Or(cs.Ports.OwnerIn(t), w.Port.OwnerID()) == w.Port.OwnerID()
@@ -112,6 +118,9 @@ func (cs *Containers) holdBriefly(ctx context.Context, id string) (release func(
 
 // Withdraw removes an owner's interface in a segment with its names and addresses, and reports that as a problem.
 func (cs *Containers) Withdraw(ctx context.Context, owner string, segment uint16, reason string) (err error) {
+	if p, found := cs.Ports.Endpoint(owner); found { // its container may have become known since the caller listed it
+		owner = p.OwnerID()
+	}
 	if release, held := cs.holdBriefly(ctx, owner); held {
 		defer release()
 	}
@@ -166,7 +175,7 @@ func (cs *Containers) withdrawalOf(ctx context.Context, p ports.Port, reason str
 	}
 	r.Name = cmp.Or(r.Name, p.Target.Text)
 	network := cmp.Or(cs.networkOf(p.Segment, p.Endpoint).Name, cs.networkName(p.Segment))
-	return &withdrawal{Boot: BootID(), Port: p, Network: network, Reason: reason, Record: r}
+	return &withdrawal{Boot: BootID(), Since: time.Now(), Port: p, Network: network, Reason: reason, Record: r}
 }
 
 // inferRecord returns the record that would attach a plain namespace as it is.
@@ -218,7 +227,9 @@ func (cs *Containers) Renew(ctx context.Context, owner string, segment uint16) (
 		return netip.Prefix{}, err
 	}
 	defer release()
-	list := cs.withdrawals(func(w *withdrawal) bool { return w.key() == withdrawalKey(owner, segment) && cs.lasts(w) })
+	list := cs.awaitIdentified(ctx, func(w *withdrawal) bool {
+		return (w.key() == withdrawalKey(owner, segment) || w.Port.Endpoint.ID == owner) && cs.lasts(w)
+	})
 	if len(list) == 0 {
 		return netip.Prefix{}, api.Invalid("it has stopped, or is attached already")
 	}
@@ -267,33 +278,59 @@ func (cs *Containers) describeWithdrawn(w *withdrawal) string {
 func (cs *Containers) remedy(w *withdrawal) string {
 	r := w.Record
 	e := w.Port.Endpoint
+	r.Engine = engineFor(r, e)
+	fixed := slices.Contains(r.Fixed, w.Port.Segment)
+	repeats := fixed || e.Driver != ports.Plugin && e.OwnsAddresses // a restart asks for the same address
 	switch {
+	case starting(w.Port):
+		return "Docker is still starting it, and 'weave status' then says what to do"
 	case e.ID == "" && w.Port.Segment != 0:
 		return fmt.Sprintf("run 'weave attach --network %d ADDRESS/LENGTH %s' with a free address", w.Port.Segment, r.Name)
 	case e.ID == "" && r.Places.Chosen():
 		return fmt.Sprintf("run 'weave attach ADDRESS/LENGTH %s' with a free address", r.Name)
 	case e.ID == "" && r.Engine == "":
 		return "run 'weave attach " + r.Name + "'"
-	case e.ID == "" || cs.canReturn(w):
+	case e.ID == "" || cs.hasNetwork(w) && (!repeats || w.Reset && !cs.addressTaken(w)):
 		return "run " + cs.restartCommand(r.Engine, r.Name)
+	case fixed && cs.hasNetwork(w):
+		return replaceFixed(r.Name) + textSharedNames
+	case downCommand(r) != "":
+		return "run '" + downCommand(r) + "'" + textSharedNames
 	}
-	if project, _, composed := strings.Cut(runtime.Container{Labels: r.Labels}.Service(), "/"); composed {
-		return fmt.Sprintf("run '%s compose down' and '%[1]s compose up -d' in the project %s", cmp.Or(r.Engine, e.Reply.Owner), project)
-	}
-	return "remove the container and that network, and create them again"
+	return "remove " + r.Name + " and that network" + textSharedNames
 }
 
-// canReturn reports whether a restart gives a withdrawn endpoint a free address in its network.
-func (cs *Containers) canReturn(w *withdrawal) bool {
-	e := w.Port.Endpoint
-	if e.Driver != ports.Plugin && e.OwnsAddresses { // the engine would choose the same address
-		return false
+// textSharedNames follows the advice to remove a container. Its successor may answer requests that are meant for the network's containers.
+const textSharedNames = "; containers that are created anew share their names with those of other hosts"
+
+// replaceFixed is the remedy for a container whose fixed address is in use. A restart would fail and leave it stopped.
+func replaceFixed(name string) string {
+	return "remove " + name + ", and create it again with another address"
+}
+
+// addressTaken reports whether an interface on any host has an address of a withdrawal.
+func (cs *Containers) addressTaken(w *withdrawal) bool {
+	had := addrsOf(w.Port.Addresses)
+	for _, entry := range cs.Directory().Entries {
+		for _, i := range entry.Interfaces {
+			if entry.ID != w.Port.OwnerID() && slices.ContainsFunc(i.Addresses, func(p netip.Prefix) bool { return slices.Contains(had, p.Addr()) }) {
+				return true
+			}
+		}
 	}
+	return false
+}
+
+// hasNetwork reports whether containers can still start in the engine's network of a withdrawn endpoint.
+func (cs *Containers) hasNetwork(w *withdrawal) bool {
+	all := cs.Catalogue.List()
 	subnet := cs.Cfg.Addresses.DefaultSubnet
-	if n := cs.Catalogue.List().Find(w.Network); n != nil {
+	if n := all.Find(w.Network); n != nil {
 		subnet = n.Subnet
-	} else if w.Network != networks.Default {
-		return w.Reset // its engine creates the network again
+	} else if w.Network != networks.Default { // after a reset its engine creates it again, unless another has the subnet
+		return w.Reset && !slices.ContainsFunc(all, func(n networks.Network) bool {
+			return n.Segment != 0 && slices.ContainsFunc(w.Port.Addresses, n.Subnet.Overlaps)
+		})
 	}
 	return runtime.InSubnet(w.Port.Addresses, subnet).IsValid()
 }

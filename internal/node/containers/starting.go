@@ -1,0 +1,85 @@
+package containers
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
+)
+
+const (
+	// revealTimeout is how long a port's container may take to start, and ownerTimeout how long a join waits for that.
+	revealTimeout = time.Minute
+	ownerTimeout  = 5 * time.Second
+	ownerPoll     = 100 * time.Millisecond
+)
+
+// starting reports whether Docker has yet to reveal the container or the namespace of a port.
+func starting(p ports.Port) bool {
+	return p.Endpoint.Driver == ports.Docker && (p.ID == p.Endpoint.ID || p.Unplaced())
+}
+
+// AwaitOwners waits until the ports of starting containers have their owners, for a few seconds at most.
+func (cs *Containers) AwaitOwners(ctx context.Context) {
+	docker := cs.Engine(config.EngineDocker)
+	if docker == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
+	defer cancel()
+	awaited := func(p ports.Port) bool { return starting(p) && !p.Unwired && p.Age() < revealTimeout }
+	for slices.ContainsFunc(cs.Ports.Endpoints(), awaited) && wait.Sleep(ctx, ownerPoll) {
+		docker.ConnectNow(ctx, ownerTimeout)
+	}
+}
+
+// awaitIdentified returns the withdrawals that match. It waits for the containers of recent ones to become known.
+func (cs *Containers) awaitIdentified(ctx context.Context, match func(*withdrawal) bool) []*withdrawal {
+	awaited := func(w *withdrawal) bool { return match(w) && starting(w.Port) && time.Since(w.Since) < ownerTimeout }
+	for len(cs.withdrawals(awaited)) > 0 && wait.Sleep(ctx, ownerPoll) {
+		cs.identifyWithdrawn(ctx)
+	}
+	return cs.withdrawals(match)
+}
+
+// identifyWithdrawn asks Docker for the containers that were still starting when their ports were withdrawn.
+func (cs *Containers) identifyWithdrawn(ctx context.Context) {
+	docker := cs.Engine(config.EngineDocker)
+	unknown := cs.withdrawals(func(w *withdrawal) bool { return starting(w.Port) })
+	if docker == nil || len(unknown) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
+	defer cancel()
+	running, _ := docker.client.List(ctx) // CleanUp tries again
+	for _, c := range running {
+		for _, e := range c.Endpoints {
+			if i := slices.IndexFunc(unknown, ofEndpoint(e.ID)); i >= 0 {
+				cs.assignWithdrawal(unknown[i], c, e)
+			}
+		}
+	}
+}
+
+// assignWithdrawal completes a withdrawal with its running container. Its key stays.
+func (cs *Containers) assignWithdrawal(was *withdrawal, c runtime.Container, e runtime.Endpoint) {
+	t, err := cs.ResolvePID(c.PID)
+	if err != nil { // it has stopped
+		return
+	}
+	w := *was
+	w.Key = was.key()
+	w.Port.ID = c.ID
+	w.Port.Target = t
+	w.Record = record{Engine: c.Engine, Name: c.Name, Labels: c.Labels, Owner: c.ID}
+	if e.Fixed {
+		w.Record.Fixed = []uint16{w.Port.Segment}
+	}
+	if cs.cutOff.withdrawn.CompareAndSwap(w.Key, was, &w) {
+		cs.Store.KeepJSON(w.Key, &w)
+	}
+}
