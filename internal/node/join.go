@@ -142,6 +142,7 @@ func (n *node) openEntry(_ context.Context, p *part) error {
 		Names: n.names, Singles: n.singles, Catalogue: n.catalogue, Clients: n.clients, Policy: n.policy, Log: n.log.With("part", "join"),
 		Interfaces: joining.Interfaces{
 			List: func(ctx context.Context) api.Host {
+				n.containers.AwaitOwners(ctx)
 				_, _ = n.containers.Reap(ctx, "") // what it misses counts as running
 				return n.describe(ctx, api.WithContainers).Host()
 			},

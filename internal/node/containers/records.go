@@ -201,3 +201,12 @@ func (cs *Containers) Recorded(id string) Attachment {
 	r, _ := cs.recordOf(id)
 	return Attachment{Name: r.Name, Labels: r.Labels, MAC: r.MAC, Addresses: r.Places.Addresses()}
 }
+
+// Known returns the IDs of the engines' containers that have been in a network, whether or not they run.
+func (cs *Containers) Known() []string {
+	ids := cs.recordedIDs()
+	for _, w := range cs.withdrawals(func(w *withdrawal) bool { return runtime.IsEngineID(w.Port.OwnerID()) }) {
+		ids = append(ids, w.Port.OwnerID())
+	}
+	return ids
+}
