@@ -78,10 +78,10 @@ func (n *Nets) chosenByDocker(c networks.Network) string {
 }
 
 // takeOver recreates a network with weave's allocator, if it has no containers and Docker's would choose the addresses of an unreachable
-// host. The caller holds n.syncing.
+// host or of the network's creator. The caller holds n.syncing.
 func (n *Nets) takeOver(ctx context.Context, c networks.Network) error {
 	id := n.chosenByDocker(c)
-	if id == "" || n.isDeleted(id) || !n.cfg.Subnets.LacksLow(c) {
+	if id == "" || n.isDeleted(id) || !n.createdElsewhere(c) && !n.cfg.Subnets.LacksLow(c) {
 		return nil
 	}
 	if used, err := n.cfg.Engine.NetworkUsed(ctx, id); used || err != nil {
@@ -91,7 +91,7 @@ func (n *Nets) takeOver(ctx context.Context, c networks.Network) error {
 	if err := n.remove(ctx, id); err != nil {
 		return err
 	}
-	n.cfg.Log.Info("a network is recreated with weave's allocator, because Docker would choose addresses of an unreachable host", "network", c.Name)
+	n.cfg.Log.Info("a network is recreated with weave's allocator, because Docker would choose addresses of another host", "network", c.Name)
 	if k.Chosen { // it may still have to move
 		n.mu.Lock()
 		n.chosen[c.Subnet] = true

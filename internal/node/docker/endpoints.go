@@ -102,7 +102,9 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 	}
 	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Listed, e.Network), e.Addresses[0].Addr().String()))
 	if err := n.cfg.Subnets.Accept(ctx, e.Addresses, k.Ours); err != nil {
-		if !k.Ours && api.KindOf(err) == api.KindUnavailable {
+		if why := n.misfit(k); why != "" {
+			err = fmt.Errorf("%w. %s", err, why)
+		} else if !k.Ours && api.KindOf(err) == api.KindUnavailable {
 			err = fmt.Errorf("%w; for that, create the network with --ipam-driver %s", err, n.cfg.Drivers[0])
 		}
 		return e.MAC, err

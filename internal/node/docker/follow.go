@@ -41,6 +41,8 @@ type known struct {
 	Foreign bool // another host created it, and no client on this host has asked for it
 
 	Imported netip.Prefix `json:",omitzero"` // its subnet, if it stems from Import
+
+	outOfRange string // see Nets.outOfRange
 }
 
 const (
@@ -137,8 +139,9 @@ func (n *Nets) Sync(ctx context.Context) error {
 	has := map[string]bool{} // names that the engine still has
 	for _, net := range there {
 		if k, _ := n.lookup(net.ID); net.Name == networks.Default || k.Imported.IsValid() {
-			n.record(net, networks.Network{})
-			has[net.Name] = true
+			removed, err := n.reconcileDefault(ctx, net)
+			has[net.Name] = has[net.Name] || !removed
+			errs = append(errs, err)
 			continue
 		}
 		removed, err := n.reconcile(ctx, net, listed)
@@ -148,7 +151,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 	for _, name := range n.forgetUnlisted(there) {
 		has[name] = true
 	}
-	if !n.shadowed(networks.Default, others) && !slices.ContainsFunc(there, func(net runtime.EngineNetwork) bool { return net.Name == networks.Default }) {
+	if !n.shadowed(networks.Default, others) && !has[networks.Default] {
 		_, err := n.createInEngine(ctx, networks.Network{Name: networks.Default, Subnet: n.cfg.Default, Options: map[string]string{runtime.OptionShared: "true"}})
 		errs = append(errs, err)
 	}
@@ -376,6 +379,7 @@ func (n *Nets) HasNetworks() bool {
 func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 	k := known{Name: net.Name, Listed: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.autoSubnet(net)}
 	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
+	k.outOfRange = n.outOfRange(net)
 	n.mu.Lock()
 	had, ok := n.known[net.ID]
 	k.Foreign, k.Imported = had.Foreign, had.Imported

@@ -11,6 +11,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
 )
@@ -35,6 +36,8 @@ type Wiring interface {
 // Config holds the dependencies of Nets.
 type Config struct {
 	Range, Default netip.Prefix // the allocator's range, and the default subnet on the default network
+	RangeTaken     bool         // Range is that of a network that this host has joined
+	Self           peer.Name
 	Subnets        *subnets.Subnets
 	Wiring         Wiring
 	Catalogue      Catalogue

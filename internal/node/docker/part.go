@@ -107,9 +107,12 @@ func (d *Part) connected() (ok bool) {
 	return ok
 }
 
-// Describe adds the containers that Docker could not restart, or that run without their networks, to the host's problems.
+// Describe adds misfits, and the containers that Docker could not restart or that run without their networks, to the host's problems.
 func (d *Part) Describe(_ context.Context, to *api.Description) {
 	to.AddProblems(api.ProblemStart, d.stranded.problems()...)
+	if nets := d.nets.Load(); nets != nil {
+		to.AddProblems(api.ProblemSubnet, nets.misfits()...)
+	}
 	lacks := d.Lacks()
 	for _, name := range slices.Sorted(maps.Keys(lacks)) {
 		to.AddProblems(api.ProblemInterface, lacks[name]...)
@@ -126,6 +129,9 @@ func (d *Part) Notice(ev runtime.Event) {
 		d.local.leave(ev.ID, ev.Network)
 	case runtime.Removed:
 		d.audit.stale.Store(true)
+		if nets := d.nets.Load(); nets != nil && len(nets.misfits()) > 0 {
+			nets.Poke()
+		}
 	case runtime.NetworksChanged:
 		d.audit.stale.Store(true)
 		queue.Wake(d.audit.due)

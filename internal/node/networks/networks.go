@@ -173,6 +173,9 @@ func (l *Loop) Remove(ctx context.Context, id string) error {
 	return err
 }
 
+// Self returns the name under which this host creates and uses networks.
+func (l *Loop) Self() peer.Name { return l.self }
+
 // List returns all networks, the oldest first.
 func (l *Loop) List() networks.List { return l.View().Networks }
 
