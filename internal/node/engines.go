@@ -79,6 +79,9 @@ func (n *node) openPodman(_ context.Context, p *part) error {
 	hooks := &podman.Hooks{Cfg: n.cfg, Ports: n.ports, Containers: n.containers, Engines: n.engines, Log: n.log}
 	n.containers.AddQuirks(config.EnginePodman, hooks)
 	p.loop(takeInterfaces, "maintain Podman's networks", nets.Run)
+	if n.cfg.Engines.Endpoint(config.EnginePodman) != "" {
+		p.describe = nets.Describe
+	}
 	p.operations = append(nets.Operations(), hooks.Operations()...)
 	return nil
 }

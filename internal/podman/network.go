@@ -40,7 +40,7 @@ func (n network) madeByLaunch() bool {
 
 // unfit returns why n cannot serve as the default network with the given subnet, or nil.
 func (n network) unfit(subnet string) error {
-	const remedy = "Remove it with 'podman network rm " + defaultNetwork + "', and launch weave again"
+	const remedy = "Remove it and its containers with 'podman network rm -f " + defaultNetwork + "', and run 'podman network create -d weave " + defaultNetwork + "'"
 	switch {
 	case !n.usesWeave():
 		return fmt.Errorf("a network of that name has the driver %s. %s", n.Driver, remedy)
@@ -61,16 +61,22 @@ func listNetworks(ctx context.Context) (all []network, err error) {
 	return all, nil
 }
 
-// ensureDefaultNetwork creates the default network in Podman, unless it exists. It replaces the network of an earlier launch that had
-// another subnet. The daemon must be running. With byFile it reads and writes the network's file, and runs no podman command.
+// ensureDefaultNetwork creates the default network in Podman, unless it exists. It moves the network of an earlier launch to the
+// subnet. The daemon must be running. With byFile it reads and writes the network's file, and runs no podman command.
 func ensureDefaultNetwork(ctx context.Context, subnet string, byFile bool) error {
 	old, err := findDefaultNetwork(ctx, byFile)
 	if err != nil {
 		return err
 	}
 	if old != nil {
-		if err := old.unfit(subnet); err == nil || !old.madeByLaunch() || !byFile && removeDefaultNetwork(ctx) != nil {
+		if err := old.unfit(subnet); err == nil || !old.madeByLaunch() {
 			return err
+		}
+		if moveDefaultNetwork(subnet) == nil {
+			return nil
+		}
+		if !byFile && removeDefaultNetwork(ctx) != nil {
+			return old.unfit(subnet)
 		}
 	}
 	if byFile {
@@ -79,6 +85,18 @@ func ensureDefaultNetwork(ctx context.Context, subnet string, byFile bool) error
 	// --ignore, because a machine that shares Podman's storage may have been quicker.
 	_, err = runPodman(ctx, "network", "create", "--ignore", "--driver", driverNames[0], "--label", launchLabel+"=true", defaultNetwork)
 	return err
+}
+
+// moveDefaultNetwork changes the subnet in the default network's file, which no podman command can do. The network keeps its ID and its
+// containers, which get new addresses when they start.
+func moveDefaultNetwork(subnet string) error {
+	path := defaultNetworkPath()
+	var fields map[string]any
+	if err := json.Unmarshal([]byte(fileutil.Text(path)), &fields); err != nil || fields == nil {
+		return cmp.Or(err, os.ErrInvalid)
+	}
+	fields["subnets"] = []map[string]string{{"subnet": subnet}}
+	return generatedFile{path, fileutil.IndentedJSON(fields), 0o644}.write()
 }
 
 // findDefaultNetwork returns the network that has the name of the default network, or nil.

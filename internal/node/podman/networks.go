@@ -225,6 +225,9 @@ func (n *Networks) track(req api.NetworkRequest, id string) {
 // defaultNetwork handles a request for the default network, which always exists.
 func (n *Networks) defaultNetwork(req api.NetworkRequest) (api.Network, error) {
 	for _, s := range req.Subnets {
+		if why := n.misfit(s.Prefix); why != "" && !req.New {
+			return api.Network{}, api.Invalid(why)
+		}
 		if s.Prefix != n.cfg.Default || s.Range.IsValid() {
 			return api.Network{}, api.Invalid(fmt.Sprintf("the network %s exists on all hosts, with the subnet %s: leave out --subnet, or take another name", req.Name, n.cfg.Default))
 		}
@@ -236,6 +239,22 @@ func (n *Networks) defaultNetwork(req api.NetworkRequest) (api.Network, error) {
 		return api.Network{}, api.Invalid(api.NoAllocation)
 	}
 	return api.Network{Subnets: []api.NetworkSubnet{{Prefix: n.cfg.Default}}}, nil
+}
+
+// misfit explains why no container starts in Podman's default network if it has this subnet, or returns "".
+func (n *Networks) misfit(subnet netip.Prefix) string {
+	if subnet == n.cfg.Default || !n.cfg.Default.IsValid() {
+		return ""
+	}
+	return fmt.Sprintf("Podman's network %s still has the subnet %s instead of %s, so no container can start in it; "+
+		"remove it and its containers with 'podman network rm -f %[1]s', and run 'podman network create -d weave %[1]s'", networks.Default, subnet, n.cfg.Default)
+}
+
+// Describe adds a default network with another subnet to the host's problems.
+func (n *Networks) Describe(_ context.Context, d *api.Description) {
+	if net, other := readLocal(filepath.Join(n.cfg.Dir, networks.Default+".json")); !other && len(net.Subnets) > 0 {
+		d.AddProblems(api.ProblemSubnet, n.misfit(net.Subnets[0].Subnet))
+	}
 }
 
 // asked returns the network that a request describes.
