@@ -200,7 +200,7 @@ var rules = map[string]rule{
 		may: []string{
 			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/config", "internal/node/containers", "internal/node/names",
 			"internal/node/networks", "internal/node/ports", "internal/node/queue", "internal/node/subnets", "internal/store", "internal/ticker",
-			"runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin", "runtime/proxy", "runtime/shim", "stack/filter",
+			"peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin", "runtime/proxy", "runtime/shim", "stack/filter",
 			"stack/policy",
 		},
 		tests:  []string{"internal/node/subnets/subnetstest", "ipam"},

@@ -224,7 +224,7 @@ func TestDockerStartsDuringJoin(t *testing.T) {
 	good(t, m.Docker(words("create --stop-signal KILL --name fixed --net weave --ip 10.32.0.4 %s", lab.ImageName)...))
 	gate.restart(t, "fixed", func() {
 		r := m.Weave("join", "--force", invitation)
-		if !strings.Contains(good(t, r)+r.Stderr, "Docker is still starting it") {
+		if !strings.Contains(good(t, r)+r.Stderr, "its engine is still starting it") {
 			t.Errorf("the join does not report the start: %v", r)
 		}
 	})

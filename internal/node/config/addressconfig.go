@@ -37,6 +37,7 @@ type AddressFlags struct {
 type AddressConfig struct {
 	Range         netip.Prefix
 	Unchosen      bool `json:",omitempty"` // the user has not given Range, so that of a joined network replaces it
+	Taken         bool `json:"-"`          // Range is that of a joined network
 	DefaultSubnet netip.Prefix
 	V6            netip.Prefix // the /64 for the IPv6 addresses that accompany those of Range; invalid = none
 	NodeV6        netip.Prefix // start of this node's IPv6 podCIDR, with the length of the cluster's range; invalid = none
@@ -121,7 +122,11 @@ func (c AddressConfig) Flags() (f AddressFlags) {
 
 // InRange returns the configuration for a network with a range. It returns c if the user has chosen a range, or if whole is invalid.
 func (c AddressConfig) InRange(whole netip.Prefix) (AddressConfig, error) {
-	if !c.Unchosen || !whole.IsValid() || whole == c.Range {
+	if !c.Unchosen || !whole.IsValid() {
+		return c, nil
+	}
+	c.Taken = true
+	if whole == c.Range {
 		return c, nil
 	}
 	f := c.Flags()
@@ -131,6 +136,7 @@ func (c AddressConfig) InRange(whole netip.Prefix) (AddressConfig, error) {
 		return c, fmt.Errorf("the network has the range %v: %w", whole, err)
 	}
 	next.Unchosen = true
+	next.Taken = true
 	return next, nil
 }
 

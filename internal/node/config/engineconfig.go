@@ -32,6 +32,13 @@ type Engine struct {
 	// names Docker's containers after their pods instead.
 	RenamesPlugins bool
 
+	// Leases is set if its network driver hands out an interface before the engine reveals the container.
+	Leases bool
+	// PluginOwner is the Owner in the requests of its network plugin, or "".
+	PluginOwner string
+	// ProjectDown is the format of the command that removes a Compose project by its name, or "" if that needs more than the name.
+	ProjectDown string
+
 	// Open returns a client. It does not connect.
 	Open func(name, endpoint string) (runtime.Engine, error)
 
@@ -47,7 +54,7 @@ type Engine struct {
 // that implements runtime.Engine.
 var Engines = []Engine{
 	{
-		Name: EngineDocker, Title: "Docker", Oldest: [2]int{20, 10},
+		Name: EngineDocker, Title: "Docker", Oldest: [2]int{20, 10}, Leases: true, ProjectDown: "docker compose -p %s down",
 		Open: func(name, endpoint string) (runtime.Engine, error) {
 			if endpoint == os.Getenv("DOCKER_HOST") {
 				endpoint = "" // also use the TLS files that the environment names
@@ -56,7 +63,7 @@ var Engines = []Engine{
 		},
 	},
 	{
-		Name: EnginePodman, Title: "Podman", Oldest: [2]int{4, 0}, SSH: true, RenamesPlugins: true,
+		Name: EnginePodman, Title: "Podman", Oldest: [2]int{4, 0}, SSH: true, RenamesPlugins: true, PluginOwner: "netavark",
 		Open:    func(name, endpoint string) (runtime.Engine, error) { return podman.Open(name, endpoint) },
 		Default: podman.DefaultEndpoint, NoService: podman.NoService,
 	},

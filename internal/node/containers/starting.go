@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
@@ -18,44 +17,49 @@ const (
 	ownerPoll     = 100 * time.Millisecond
 )
 
-// starting reports whether Docker has yet to reveal the container or the namespace of a port.
-func starting(p ports.Port) bool {
-	return p.Endpoint.Driver == ports.Docker && (p.ID == p.Endpoint.ID || p.Unplaced())
+// leasing returns the engine that reveals its containers late, or nil.
+func (cs *Containers) leasing() *Engine {
+	for _, e := range cs.engines {
+		if e.Leases {
+			return e
+		}
+	}
+	return nil
 }
 
 // AwaitOwners waits until the ports of starting containers have their owners, for a few seconds at most.
 func (cs *Containers) AwaitOwners(ctx context.Context) {
-	docker := cs.Engine(config.EngineDocker)
-	if docker == nil {
+	engine := cs.leasing()
+	if engine == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
 	defer cancel()
-	awaited := func(p ports.Port) bool { return starting(p) && !p.Unwired && p.Age() < revealTimeout }
+	awaited := func(p ports.Port) bool { return p.Starting() && !p.Unwired && p.Age() < revealTimeout }
 	for slices.ContainsFunc(cs.Ports.Endpoints(), awaited) && wait.Sleep(ctx, ownerPoll) {
-		docker.ConnectNow(ctx, ownerTimeout)
+		engine.ConnectNow(ctx, ownerTimeout)
 	}
 }
 
 // awaitIdentified returns the withdrawals that match. It waits for the containers of recent ones to become known.
 func (cs *Containers) awaitIdentified(ctx context.Context, match func(*withdrawal) bool) []*withdrawal {
-	awaited := func(w *withdrawal) bool { return match(w) && starting(w.Port) && time.Since(w.Since) < ownerTimeout }
+	awaited := func(w *withdrawal) bool { return match(w) && w.Port.Starting() && time.Since(w.Since) < ownerTimeout }
 	for len(cs.withdrawals(awaited)) > 0 && wait.Sleep(ctx, ownerPoll) {
 		cs.identifyWithdrawn(ctx)
 	}
 	return cs.withdrawals(match)
 }
 
-// identifyWithdrawn asks Docker for the containers that were still starting when their ports were withdrawn.
+// identifyWithdrawn asks the engine for the containers that were still starting when their ports were withdrawn.
 func (cs *Containers) identifyWithdrawn(ctx context.Context) {
-	docker := cs.Engine(config.EngineDocker)
-	unknown := cs.withdrawals(func(w *withdrawal) bool { return starting(w.Port) })
-	if docker == nil || len(unknown) == 0 {
+	engine := cs.leasing()
+	unknown := cs.withdrawals(func(w *withdrawal) bool { return w.Port.Starting() })
+	if engine == nil || len(unknown) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
 	defer cancel()
-	running, _ := docker.client.List(ctx) // CleanUp tries again
+	running, _ := engine.client.List(ctx) // CleanUp tries again
 	for _, c := range running {
 		for _, e := range c.Endpoints {
 			if i := slices.IndexFunc(unknown, ofEndpoint(e.ID)); i >= 0 {

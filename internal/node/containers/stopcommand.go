@@ -19,8 +19,8 @@ func (cs *Containers) StopCommand(i api.Interface) string {
 		r.Engine = engineFor(r, p.Endpoint)
 	}
 	switch down := downCommand(r); {
-	case p.Endpoint.Driver == ports.Docker && r.Name == "":
-		return "# Docker is still starting a container; the next join names it"
+	case p.Starting() && r.Name == "":
+		return "# a container is still starting; the next join names it"
 	case down != "":
 		return down
 	case r.Engine != "":
@@ -34,19 +34,23 @@ func (cs *Containers) StopCommand(i api.Interface) string {
 	return strings.Join(append(words, cmp.Or(p.Target.Text, i.Name)), " ")
 }
 
-// engineFor returns the engine of a container with an endpoint, or "". The records of Podman's plugin have none.
+// engineFor returns the engine of a container with an endpoint, or "". The records of a plugin's containers have none.
 func engineFor(r record, e ports.Endpoint) string {
-	if e.Reply.Owner == api.OwnerPodman {
-		return config.EnginePodman
+	for _, kind := range config.Engines {
+		if kind.PluginOwner != "" && kind.PluginOwner == e.Reply.Owner {
+			return kind.Name
+		}
 	}
 	return r.Engine
 }
 
-// downCommand returns the command that removes a container's Compose project, or "". Podman's would need the project's file or its service.
+// downCommand returns the command that removes a container's Compose project, or "".
 func downCommand(r record) string {
 	project, _, composed := strings.Cut(runtime.Container{Labels: r.Labels}.Service(), "/")
-	if !composed || r.Engine != config.EngineDocker {
-		return ""
+	for _, kind := range config.Engines {
+		if composed && kind.Name == r.Engine && kind.ProjectDown != "" {
+			return fmt.Sprintf(kind.ProjectDown, project)
+		}
 	}
-	return "docker compose -p " + project + " down"
+	return ""
 }

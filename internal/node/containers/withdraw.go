@@ -75,7 +75,7 @@ func (cs *Containers) endWithdrawals(match func(*withdrawal) bool) {
 
 // lasts reports whether the namespace of a withdrawal still exists.
 func (cs *Containers) lasts(w *withdrawal) bool {
-	if starting(w.Port) && w.Port.Unplaced() {
+	if w.Port.Starting() && w.Port.Unplaced() {
 		return time.Since(w.Since) < revealTimeout
 	}
 	t := w.Port.Target
@@ -282,8 +282,8 @@ func (cs *Containers) remedy(w *withdrawal) string {
 	fixed := slices.Contains(r.Fixed, w.Port.Segment)
 	repeats := fixed || e.Driver != ports.Plugin && e.OwnsAddresses // a restart asks for the same address
 	switch {
-	case starting(w.Port):
-		return "Docker is still starting it, and 'weave status' then says what to do"
+	case w.Port.Starting():
+		return "its engine is still starting it, and 'weave status' then says what to do"
 	case e.ID == "" && w.Port.Segment != 0:
 		return fmt.Sprintf("run 'weave attach --network %d ADDRESS/LENGTH %s' with a free address", w.Port.Segment, r.Name)
 	case e.ID == "" && r.Places.Chosen():

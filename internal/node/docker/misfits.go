@@ -43,7 +43,7 @@ func (n *Nets) misfit(k known) string {
 	for host := range c.Use {
 		if host != n.cfg.Self {
 			return fmt.Sprintf("Docker's network %s has merged with that of %s, but Docker still chooses its addresses as if this host were alone, "+
-				"so containers may fail to start here. Run 'docker compose down' and 'docker compose up -d' in its project, or %s, and create them again",
+				"so containers may fail to start here. Run 'docker compose down' in its project, or %s, and create those again that should run here",
 				k.Name, c.Host, removeContainers(k.Name))
 		}
 	}

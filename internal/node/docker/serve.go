@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -38,7 +37,7 @@ func (d *Part) StartNetworks(ctx context.Context, g *errgroup.Group) {
 	log := d.Log.With("part", "networks")
 	nets := Open(Config{
 		Range: d.Cfg.Addresses.Range, Default: d.Cfg.Addresses.DefaultSubnet, Subnets: d.Subnets,
-		RangeTaken: mesh.TakenRange(d.Store.Get) == d.Cfg.Addresses.Range, Self: d.Catalogue.Self(),
+		RangeTaken: d.Cfg.Addresses.Taken, Self: d.Catalogue.Self(),
 		Wiring: wiring{d, ctx, g}, Catalogue: catalogue{d.Catalogue, config.EngineDocker}, Engine: d.client, Drivers: d.Cfg.Plugin.Drivers,
 		Overlap: hostRoute, SetAside: d.Bridge.SetAside, Store: d.Store, Log: log,
 	})

@@ -16,6 +16,6 @@ func Abandoned(st *store.Store, id string) bool {
 
 // AbandonedFault explains why no container starts in an engine's copy of an abandoned network.
 func AbandonedFault(engine, name string) string {
-	return "this host gave up its network " + name + " when it joined other hosts; remove the network and its containers and create them again, " +
-		"as '" + engine + " compose down' and '" + engine + " compose up' do"
+	return "this host gave up its network " + name + " when it joined other hosts; remove the network and its containers, " +
+		"as '" + engine + " compose down' does"
 }

@@ -36,6 +36,11 @@ const (
 // HasNames reports whether the driver's containers get their names from weave. Only Docker knows a swarm's names.
 func (d Driver) HasNames() bool { return d != Swarm }
 
+// Starting reports whether Docker has yet to reveal the container or the namespace of a port.
+func (p Port) Starting() bool {
+	return p.Endpoint.Driver == Docker && (p.ID == p.Endpoint.ID || p.Unplaced())
+}
+
 // Endpoint is a port as an engine knows it.
 type Endpoint struct {
 	Driver        Driver
