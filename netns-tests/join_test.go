@@ -110,6 +110,27 @@ func TestTrialNetworkJoinsHostByHost(t *testing.T) {
 	}
 }
 
+// What was decided on a host under a retired password does not follow it back into the network.
+func TestReturnAfterARotation(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	h := mesh(t, lab.Config{Hosts: 2}, "--password=old").Hosts
+	attached(t, h[0])
+	good(t, h[1].Weave("client", "add", "laptop"))
+	outputHas(t, h[0], "client list", "laptop", true)
+	run(t, h[1], "stop")
+	succeeds(t, h[0].Weave, "password", "rotate", "--force")
+	good(t, h[1].Weave("launch", "--resume"))
+	good(t, h[1].Weave("client", "add", "thief"))
+	good(t, h[1].Policy("default deny\n"))
+
+	reports(t, h[1], "client thief is removed", "join", invitationOf(t, h[0]))
+	consistsOf(t, h...)
+	allPrint(t, h, "laptop", "client", "list")
+	noneMentions(t, h, "thief", "client", "list")
+	allPrint(t, h, "^$", "policy", "show")
+}
+
 // Newcomers that name each other as well as the network do not take themselves for a network.
 func TestNewcomersAtOnce(t *testing.T) {
 	area.In(t, area.Long)

@@ -274,7 +274,7 @@ func (l *look) missing(now time.Time) string {
 			return "the network " + n.Name + " has not arrived"
 		}
 	}
-	if l.depth == WithClients && l.hadPeer && now.Sub(l.began) < clients.AdoptionTime+askInterval {
+	if l.depth == WithClients && now.Sub(l.began) < clients.AdoptionTime+askInterval {
 		return "the clients have not arrived"
 	}
 	return ""

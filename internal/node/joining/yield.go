@@ -33,7 +33,7 @@ const textPolicy = "this host's policy has given way to the network, and no long
 func (e *Entry) plan(ctx context.Context, s *Sight, terms Terms) compare.Plan {
 	own := compare.Newcomer{
 		Host: e.List(ctx), Self: e.Mesh.View.Load().Self.Name, Networks: e.Catalogue.List(), Clients: e.Clients.All(),
-		Claims: e.Singles.Claims().Own, Secrets: peer.IDsOf(e.Secrets.ForClients()), OldRange: terms.OldRange,
+		Claims: e.Singles.Claims().Own, Secrets: peer.IDsOf(e.Secrets.ForClients()), OldRange: terms.OldRange, Returns: terms.Returns,
 	}
 	if e.Addresses != nil {
 		held, _ := e.Addresses.Holdings(ctx) // fails only when ctx ends

@@ -40,6 +40,7 @@ type Newcomer struct {
 	Tickets  map[netip.Addr]netip.Addr // the address of the range that stands for each address in a separate network
 	Secrets  []peer.SecretID           // of the network's passwords
 	OldRange netip.Prefix              // the range that it gives up; invalid if it keeps its own
+	Returns  bool                      // it comes back with an invitation, so holders of a retired password may have reached it
 	// Stranger is set if its containers were made outside of this network. Otherwise those that share a name with others are their replicas.
 	Stranger bool
 }

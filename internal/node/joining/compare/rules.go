@@ -155,7 +155,7 @@ func (c *comparison) againstClient(client clients.Client) string {
 	if slices.ContainsFunc(c.theirs.Clients.Clients, func(s clients.Status) bool { return s.ID == client.ID }) {
 		return ""
 	}
-	if client.Secret != 0 && c.own.Stranger && !slices.Contains(c.own.Secrets, client.Secret) {
+	if (c.own.Returns || c.own.Stranger && client.Secret != 0) && !slices.Contains(c.own.Secrets, client.Secret) {
 		return "its file was made for this host's old password"
 	}
 	if why := c.theirs.Clients.Conflict(&client); why != "" {
