@@ -99,7 +99,7 @@ func (v *Visit) Has(n peer.Name) bool {
 // Range returns the network's range. It is invalid if no allocator has answered.
 func (v *Visit) Range() netip.Prefix { return v.whole }
 
-// Ring returns the network's ring. It has no seeds if there is none.
+// Ring returns the network's ring, or the zero Delta.
 func (v *Visit) Ring() Delta {
 	if v.ring == nil {
 		return Delta{}

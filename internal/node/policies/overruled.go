@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// lastOverruled returns the latest policy that has lost to d. Its Text is empty if there is none.
+// lastOverruled returns the latest policy that has lost to d, or the zero Command.
 func lastOverruled(d *policy.Document) (last policy.Command) {
 	for _, c := range d.Overruled {
 		if c.Text != "" && c.Version >= last.Version {
