@@ -129,6 +129,14 @@ func peerOptions(cfg *config.Config) optionGroup {
 			},
 		},
 		{flag: &cli.BoolFlag{Name: "force", Usage: "with --join: even if containers here conflict with the network"}, read: into(&cfg.ForceJoin), once: true},
+		{flag: &cli.BoolFlag{Name: "ephemeral", Usage: "leave the network at shutdown, and be forgotten after vanishing"}},
+		{
+			flag: timeOption(cli.DurationFlag{Name: "ephemeral-timeout", Usage: "`time` after which the others forget this host", Value: config.DefaultEphemeral}),
+			read: func(c *cli.Context, _ string) (err error) {
+				cfg.Ephemeral, err = readEphemeral(c)
+				return err
+			},
+		},
 		{
 			flag: &cli.IntFlag{
 				Name: "port", Usage: "TCP and UDP `port`; UDP uses the next one, too", Value: config.DefaultPort, EnvVars: []string{"WEAVE_PORT"},
@@ -248,6 +256,9 @@ func addressOptions(cfg *config.Config) optionGroup {
 	}, finish: func(c *cli.Context) (err error) {
 		cfg.Addresses, err = config.ParseAddressFlags(f)
 		cfg.Addresses.Unchosen = !c.IsSet("ipalloc-range")
+		if err == nil && cfg.Ephemeral > 0 {
+			return cfg.Addresses.MakeEphemeral(f)
+		}
 		return err
 	}}
 }

@@ -109,6 +109,18 @@ func checkPeers(peers []string, resume bool) error {
 	return nil
 }
 
+// readEphemeral returns the timeout of an ephemeral host, or 0 for a lasting one. --ephemeral=false also overrides a saved timeout.
+func readEphemeral(c *cli.Context) (time.Duration, error) {
+	timeout := flagValue[time.Duration](c, "ephemeral-timeout")
+	switch {
+	case c.IsSet("ephemeral-timeout") && !c.IsSet("ephemeral"):
+		return 0, errors.New("--ephemeral-timeout is for ephemeral hosts: add --ephemeral, or leave it out")
+	case !c.Bool("ephemeral"):
+		return 0, nil
+	}
+	return timeout, config.CheckEphemeral(timeout)
+}
+
 // parseHost parses --host. The zero Addr stands for all addresses.
 func parseHost(text string) (netip.Addr, error) {
 	host, err := netip.ParseAddr(text)

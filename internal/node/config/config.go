@@ -75,6 +75,8 @@ type Config struct {
 	Invitation string
 	// ForceJoin uses the invitation even if containers of this host conflict with the network's.
 	ForceJoin bool `json:",omitempty"`
+	// Ephemeral is the time after which other hosts forget this one if they cannot reach it. It is 0 for a lasting host.
+	Ephemeral time.Duration `json:",omitempty"`
 
 	Port           int            // TCP control and UDP data
 	PortFound      bool           // the user did not choose Port, so it does not imply the port of other hosts
