@@ -28,6 +28,7 @@ func (h *Host) daemon(opts Options, supervised bool) error {
 	ctx, stop := wait.Interruptible(context.Background())
 	defer stop()
 	h.Dirs.Own()
+	opts.Node.Departs = h.departure(supervised)
 	return h.daemonUntil(ctx, opts, supervised)
 }
 
@@ -50,6 +51,7 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 		return err
 	}
 	defer release()
+	_ = os.Remove(h.Dirs.stayPath()) // an interrupted stop may have left it
 	instance = cmp.Or(instance, NewID())
 	out, last := h.Stderr, io.Discard
 	switch {

@@ -19,6 +19,8 @@
 // Without a unit, the launch starts the supervisor, which starts the daemon. Both run this program, and get their role and Options from the
 // environment.
 //
+// A signal makes an ephemeral host leave its network, unless the signal may be part of a restart (departure.go).
+//
 // # Concurrency
 //
 // Processes exclude each other by POSIX locks (lock.go). A process loses those when it closes any descriptor of a lock file, so a daemon

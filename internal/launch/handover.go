@@ -136,6 +136,7 @@ func (h *Host) TakeLaunch(ctx context.Context) (taken bool, err error) {
 	ready := make(chan struct{})
 	go listen(link, ready, stop)
 	launch.Options.instance = launch.Instance
+	launch.Options.Node.Departs = h.departure(false)
 	h.Dirs.Own()
 	err = h.Dirs.Explain(h.Serve(ctx, launch.Options))
 	if isClosed(ready) {

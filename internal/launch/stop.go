@@ -87,6 +87,8 @@ func (h *Host) EnsureStopped(ctx context.Context) (bool, error) {
 	if err == nil && h.waitGone(ctx, stopTimeout) {
 		return true, nil
 	}
+	_ = os.WriteFile(h.Dirs.stayPath(), nil, 0o600) // the stop matters more
+	defer os.Remove(h.Dirs.stayPath())
 	for _, step := range []struct {
 		signal syscall.Signal
 		grace  time.Duration

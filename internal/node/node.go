@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,6 +94,9 @@ type node struct {
 
 	ready, resetting, leaving, restoring atomic.Bool
 	stop                                 context.CancelFunc
+
+	signalled <-chan struct{} // closed when the caller's context ends; nil unless the host may depart
+	departing atomic.Bool
 }
 
 // An entry is a part that a daemon may have.
@@ -156,6 +160,7 @@ func (n *node) networkParts() []entry {
 		{"open the guest", n.guest != nil, n.openGuest},
 		{"create the workers", always, n.openWorkers},
 		{"release memory", always, openTidy},
+		{"prepare to leave at shutdown", n.signalled != nil, n.openDeparture},
 		{"open the API socket", always, n.openAPI},
 	}
 }
@@ -170,9 +175,9 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	n := &node{cfg: cfg, log: cfg.Log, guest: guest, stop: stop}
+	n := &node{cfg: cfg, log: cfg.Log, guest: guest}
+	ctx, n.stop = n.lifetime(ctx)
+	defer n.stop()
 	defer func() { n.parts.close() }()
 	if err := n.open(ctx, n.stateParts()); err != nil {
 		return err
@@ -185,7 +190,7 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	if err := n.run(ctx); err != nil {
 		return err
 	}
-	if !n.resetting.Load() {
+	if !n.dismantled() {
 		n.sessions.Resign()
 	}
 	mesh.End(n.store)
@@ -224,8 +229,10 @@ func (n *node) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(carrying, cancel) // stop the other loops if one of these fails
-	g, ctx := errgroup.WithContext(ctx)
-	n.parts.run(ctx, g, decide, enter)
+	cores, deciding := errgroup.WithContext(ctx)
+	n.parts.run(deciding, cores, decide, decide)
+	g, ctx := errgroup.WithContext(deciding)
+	n.parts.run(ctx, g, decide+1, enter)
 	resident.GiveBack() // frees the memory used during the start
 	if ctx.Err() == nil {
 		n.ready.Store(true)
@@ -234,7 +241,13 @@ func (n *node) run(ctx context.Context) error {
 	n.parts.run(ctx, g, answer, answer)
 
 	err := g.Wait()
-	n.parts.leave(err == nil && carrying.Err() == nil && !n.resetting.Load())
+	if errors.Is(err, errDeparts) {
+		err = nil
+		n.depart(deciding)
+	}
+	cancel()
+	err = cmp.Or(cores.Wait(), err)
+	n.parts.leave(err == nil && carrying.Err() == nil && !n.dismantled())
 	stop()
 	return errors.Join(carriers.Wait(), err)
 }
@@ -279,10 +292,13 @@ func (n *node) openAPI(_ context.Context, p *part) error {
 	return nil
 }
 
-// unlessReset ignores a loop's error during a reset, which removes the loop's interfaces on purpose.
+// dismantled reports whether the host's interfaces end with this daemon.
+func (n *node) dismantled() bool { return n.resetting.Load() || n.departing.Load() }
+
+// unlessReset ignores a loop's error during a reset or a departure, which removes the loop's interfaces on purpose.
 func (n *node) unlessReset(loop func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		if err := loop(ctx); !n.resetting.Load() {
+		if err := loop(ctx); !n.dismantled() {
 			return err
 		}
 		return nil

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -122,6 +123,9 @@ type Config struct {
 	Log *slog.Logger `json:"-"`
 	// Program is the path of this program, for the process that keeps DNS queries during a restart. "" starts none.
 	Program string `json:"-"`
+	// Departs reports whether an ephemeral host leaves its network, and how long it first waits for its containers to stop. The daemon
+	// calls it when its context ends. If it is nil, the host stays.
+	Departs func(context.Context) (grace time.Duration, leaves bool) `json:"-"`
 	// LeavesNetworks, if not nil, is called when the daemon ends while Docker still has networks of weave.
 	LeavesNetworks func() `json:"-"`
 	Instance       string // 64 hex digits that identify this launch

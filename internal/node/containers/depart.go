@@ -1,0 +1,43 @@
+package containers
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
+)
+
+// stoppedInterval is how often AwaitStopped looks at the containers.
+const stoppedInterval = 100 * time.Millisecond
+
+// AwaitStopped waits up to limit until no container of an engine is attached. Nothing stops plain namespaces, so they do not count.
+func (cs *Containers) AwaitStopped(ctx context.Context, limit time.Duration) {
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	wait.Until(limited, stoppedInterval, func() bool {
+		_, _ = cs.Reap(ctx, "") // what it misses counts as running
+		return !slices.ContainsFunc(cs.Ports.All(), func(p ports.Port) bool { return runtime.IsEngineID(p.OwnerID()) })
+	})
+}
+
+// Depart removes all interfaces with their names, before the host returns its addresses. Nothing may attach containers any more. The next
+// daemon treats those that still run as it would after a reset.
+func (cs *Containers) Depart(ctx context.Context) error {
+	for _, p := range cs.Ports.All() {
+		if err := ctx.Err(); err != nil {
+			return fmt.Errorf("remove the containers' interfaces: %w", err)
+		}
+		w := cs.withdrawalOf(ctx, p, resetReason)
+		w.Reset = true
+		if err := cs.removePort(ctx, p); err != nil && cs.lasts(w) {
+			return fmt.Errorf("remove the interface of %s: %w", w.Record.Name, err)
+		}
+		cs.Store.KeepJSON(w.key(), w)
+		cs.Names.UnregisterNames(ctx, p.OwnerID(), p.Addresses)
+	}
+	return nil
+}
