@@ -2,6 +2,7 @@ package peer
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net/netip"
 	"time"
@@ -46,6 +47,9 @@ type Config struct {
 	Settled        time.Time            // when the state arrived on this machine, see Tenure
 	MaybeCopied    bool                 // the state may be a copy: the key existed before this first run on this machine
 	Original       []byte               // as saved: the record of the peer whose clone we are
+
+	// Ephemeral is how long this peer may be unreachable before the others forget it, rounded up to seconds. It is 0 for a lasting peer.
+	Ephemeral time.Duration
 }
 
 // Mesh is the state machine of the control plane; see the package comment.
@@ -75,6 +79,7 @@ func NewMesh(cfg Config) *Mesh {
 	}
 	cfg.Nickname = printable(cfg.Nickname, maxNickname)
 	cfg.Addresses = ownAddresses(cfg.Addresses)
+	cfg.Ephemeral = (min(max(cfg.Ephemeral, 0), math.MaxUint32*time.Second) + time.Second - 1).Truncate(time.Second)
 	m := &Mesh{cfg: cfg, rng: rand.New(cfg.Rand), stale: true}
 	m.own = ownRecord{version: cfg.Version, reserved: cfg.Version}
 	m.topo = membership{trust: newTrust(cfg), lostAt: make(map[Name]time.Time), pace: make(map[Name]bucket)}

@@ -138,7 +138,7 @@ func (m *Mesh) buildRecord() Record {
 	r := Record{
 		Name: m.cfg.Name, Nickname: m.cfg.Nickname, Key: m.cfg.Identity.PublicKey(), Incarnation: m.cfg.Incarnation,
 		Addresses: m.cfg.Addresses, Capabilities: m.cfg.Capabilities, Port: m.cfg.Port,
-		Secrets: m.cfg.Secrets, MTU: m.cfg.MTU, TunnelKey: m.cfg.TunnelKey,
+		Secrets: m.cfg.Secrets, MTU: m.cfg.MTU, TunnelKey: m.cfg.TunnelKey, Ephemeral: m.cfg.Ephemeral,
 		Tenure: Tenure{Settled: unixTime(m.cfg.Settled), Started: unixTime(m.own.started), Rival: m.own.rivalry.incarnation},
 	}
 	names := sortedNames(m.conns.byPeer)
@@ -209,7 +209,7 @@ func sameButTimes(a, b *Record) bool { return sameHost(a, b) && a.Links.equalBut
 func sameHost(a, b *Record) bool {
 	return a.Name == b.Name && a.Nickname == b.Nickname && a.Key == b.Key && a.Incarnation == b.Incarnation &&
 		a.Capabilities == b.Capabilities && a.Port == b.Port && a.MTU == b.MTU && a.TunnelKey == b.TunnelKey && a.Tenure == b.Tenure &&
-		slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Secrets, b.Secrets)
+		slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Secrets, b.Secrets) && a.Ephemeral == b.Ephemeral
 }
 
 // unixTime returns t as a record stores it: in seconds, and 0 for the zero time.

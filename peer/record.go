@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"google.golang.org/protobuf/proto"
@@ -43,6 +44,8 @@ const (
 	CapFastOnDemand
 	// CapNewcomer means that the peer has entered no network yet. It shares no state and no frames until it drops the bit.
 	CapNewcomer
+	// CapLoans means that the peer judges and lends addresses, and forgets ephemeral hosts.
+	CapLoans
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.
@@ -78,6 +81,7 @@ type Record struct {
 	MTU          uint16     // the largest packet that its containers accept, in bytes; 0 = not reported
 	TunnelKey    TunnelKey
 	Tenure       Tenure
+	Ephemeral    time.Duration // see Config.Ephemeral; whole seconds
 }
 
 // TunnelKey is the public key of the WireGuard device that encrypts a peer's kernel path, or zero if it has none. It differs from the
@@ -192,6 +196,7 @@ func (r *Record) wire() *wire.Record {
 		Capabilities: uint64(r.Capabilities),
 		Port:         uint32(r.Port),
 		Mtu:          uint32(r.MTU),
+		Ephemeral:    uint32(r.Ephemeral / time.Second),
 	}
 	if !r.TunnelKey.IsZero() {
 		m.TunnelKey = r.TunnelKey[:]

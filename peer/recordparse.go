@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 	"unicode/utf8"
 	"unsafe"
 
@@ -174,6 +175,8 @@ func (p *recordParser) take(f field) error {
 		r.Tenure.Started = f.value
 	case f.is(15, protowire.Fixed64Type):
 		r.Tenure.Rival = f.value
+	case f.is(16, protowire.VarintType):
+		r.Ephemeral = time.Duration(uint32(f.value)) * time.Second
 	}
 	return nil
 }

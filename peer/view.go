@@ -74,6 +74,7 @@ type PeerView struct {
 	MTU          uint16 // the largest packet that its containers accept, in bytes; 0 = not reported
 	TunnelKey    TunnelKey
 	Connections  Links
+	Ephemeral    time.Duration // see Config.Ephemeral
 
 	number uint64 // Name as an integer, which sorts in the same order
 }
@@ -155,7 +156,7 @@ func peerView(s *Signed) *PeerView {
 	return &PeerView{
 		Name: r.Name, Nickname: r.Nickname, Key: r.Key, Incarnation: r.Incarnation, Version: r.Version, Port: r.Port,
 		X25519: s.x25519, Addresses: r.Addresses, Capabilities: r.Capabilities, Connections: r.Links,
-		Secrets: r.Secrets, MTU: r.MTU, TunnelKey: r.TunnelKey,
+		Secrets: r.Secrets, MTU: r.MTU, TunnelKey: r.TunnelKey, Ephemeral: r.Ephemeral,
 		number: r.Name.number(),
 	}
 }

@@ -463,6 +463,7 @@ type Record struct {
 	Settled       uint64                 `protobuf:"varint,13,opt,name=settled,proto3" json:"settled,omitempty"`                     // when the peer's state arrived on its current machine, Unix time in seconds; 0 = not reported
 	Started       uint64                 `protobuf:"varint,14,opt,name=started,proto3" json:"started,omitempty"`                     // when the peer started, Unix time in seconds
 	Rival         uint64                 `protobuf:"fixed64,15,opt,name=rival,proto3" json:"rival,omitempty"`                        // uid of the latest other incarnation with the same key that the peer has seen; 0 = none
+	Ephemeral     uint32                 `protobuf:"varint,16,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`                 // after how many seconds of absence others forget the peer; 0 = never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -598,6 +599,13 @@ func (x *Record) GetStarted() uint64 {
 func (x *Record) GetRival() uint64 {
 	if x != nil {
 		return x.Rival
+	}
+	return 0
+}
+
+func (x *Record) GetEphemeral() uint32 {
+	if x != nil {
+		return x.Ephemeral
 	}
 	return 0
 }
@@ -1652,7 +1660,7 @@ const file_peer_wire_control_proto_rawDesc = "" +
 	"\x05owner\x18\x05 \x01(\tR\x05owner\"D\n" +
 	"\fSignedRecord\x12\x16\n" +
 	"\x06record\x18\x01 \x01(\fR\x06record\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\"\x8f\x03\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xad\x03\n" +
 	"\x06Record\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x1a\n" +
 	"\bnickname\x18\x02 \x01(\tR\bnickname\x12\x10\n" +
@@ -1670,7 +1678,8 @@ const file_peer_wire_control_proto_rawDesc = "" +
 	"tunnel_key\x18\f \x01(\fR\ttunnelKey\x12\x18\n" +
 	"\asettled\x18\r \x01(\x04R\asettled\x12\x18\n" +
 	"\astarted\x18\x0e \x01(\x04R\astarted\x12\x14\n" +
-	"\x05rival\x18\x0f \x01(\x06R\x05rival\"\xdf\x01\n" +
+	"\x05rival\x18\x0f \x01(\x06R\x05rival\x12\x1c\n" +
+	"\tephemeral\x18\x10 \x01(\rR\tephemeral\"\xdf\x01\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\fR\x04peer\x12\x1a\n" +
 	"\boutbound\x18\x02 \x01(\bR\boutbound\x12 \n" +
