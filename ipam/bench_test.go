@@ -47,7 +47,7 @@ func heldMemory(n int) uint64 {
 	c := benchCore("10.32.0.0/12")
 	for i := range n { // like Allocate, but without effects
 		a, _ := c.space.lowest(c.cfg.Range, nil)
-		c.hold(Holding{OwnerID: fmt.Sprintf("c%09d", i), CIDR: netip.PrefixFrom(toAddr(a), 12)})
+		c.hold(Holding{OwnerID: fmt.Sprintf("c%09d", i), CIDR: netip.PrefixFrom(toAddr(a), 12)}, false)
 		c.out.Effects = Effects{}
 	}
 	goruntime.GC()

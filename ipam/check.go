@@ -23,7 +23,10 @@ func (c *Core) checkHoldings() error {
 			return fmt.Errorf("%s is not listed for %s", a, h.OwnerID)
 		}
 		n++
-		if !c.inRange(a) {
+		if c.held.isBorrowed(h) && !c.left && !c.space.lent.has(toUint(a)) {
+			return fmt.Errorf("%s is borrowed, but not in the ledger", h.Address())
+		}
+		if !c.inRange(a) || c.held.isBorrowed(h) {
 			continue
 		}
 		ours := c.space.owns(toUint(a))

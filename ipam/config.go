@@ -20,7 +20,7 @@ const (
 	InitConsensus InitMode = iota
 	// InitSeeds derives the ring from a list of peers, which must be the same on every peer.
 	InitSeeds
-	// InitObserver waits for other peers to create the ring.
+	// InitObserver waits for other peers to create the ring, and counts in no majority.
 	InitObserver
 )
 
@@ -97,8 +97,10 @@ type Config struct {
 	Range        netip.Prefix // must pass CheckSubnet(Range, Range)
 	Init         Init
 	ReclaimAfter time.Duration // take over the space of peers that are unreachable this long; 0 = never
-	Rand         rand.Source
-	Saved        Saved // state of the previous run
+	// Ephemeral makes this peer an observer that borrows its addresses. They are freed when it is unreachable this long; 0 = not ephemeral.
+	Ephemeral time.Duration
+	Rand      rand.Source
+	Saved     Saved // state of the previous run
 }
 
 // Core is the allocator of one peer; see the package comment.
@@ -108,8 +110,11 @@ type Core struct {
 	self         Member
 	ring         *Ring // nil until the first ring is known
 	segs         []Segment
+	owners       []peer.Name // of segs, sorted
 	space        space
 	held         holdings
+	ledger       ledger
+	debts        debts
 	peers        peerTable
 	work         work
 	elections    map[Member]*election // by the member to be removed; the zero Member is the election of the first ring
@@ -151,10 +156,15 @@ func New(cfg Config) *Core {
 	cfg.Nickname = printable(cfg.Nickname, maxNick)
 	slices.SortFunc(cfg.Init.Seeds, peer.Name.Compare)
 	cfg.Init.Seeds = slices.Compact(cfg.Init.Seeds)
+	if cfg.Ephemeral > 0 {
+		cfg.Init.Mode = InitObserver
+	}
 	c := &Core{
 		cfg: cfg, rng: rand.New(cfg.Rand), self: Member{cfg.Name, 1}, held: newHoldings(cfg.Range),
 		peers: newPeerTable(), work: newWork(), elections: map[Member]*election{},
 		users: map[uint32][]user{}, holders: map[string]holderInfo{},
+		ledger: ledger{accounts: map[peer.Name]*account{}, borrowers: map[uint32][]borrower{}},
+		debts:  debts{owed: map[peer.Name]int64{}, asks: map[uint64]place{}, rivals: map[place]user{}},
 		gossip: gossip{stateSent: map[peer.Name]time.Time{}, reclaimed: map[Member]time.Time{}},
 	}
 	c.space.ranges = spanOf(cfg.Range)

@@ -26,7 +26,12 @@ func (c *Core) handle(in Input) {
 	case Claim:
 		c.claim(in)
 	case Acquire:
-		c.acquire(in)
+		c.acquire(in, nil)
+	case Stock:
+		c.acquire(Acquire{in.ID, netip.PrefixFrom(in.First, 32)}, in.More)
+	case Confirm:
+		c.reconfirm()
+		c.debts.waiters = append(c.debts.waiters, waiter{id: in.ID})
 	case Lookup:
 		c.lookup(in)
 	case List:
@@ -71,6 +76,7 @@ func (c *Core) handle(in Input) {
 func (c *Core) settle() {
 	c.expireDead()
 	c.runUsers()
+	c.runLedger()
 	c.runGrants()
 	c.runJoin()
 	c.runReports()
@@ -79,7 +85,9 @@ func (c *Core) settle() {
 	c.serve()
 	c.runRepairs()
 	c.runHandover()
+	c.runDebts()
 	c.runGossip()
+	c.tidy()
 	if c.out.stale {
 		c.out.stale = false
 		c.out.Publish = c.view()
@@ -89,6 +97,7 @@ func (c *Core) settle() {
 // Deadline returns the latest time for the next Step, or the zero time if none is needed.
 func (c *Core) Deadline() time.Time {
 	next := earliest(c.usersDue(), c.joinDue(), c.reportsDue(), c.repairsDue(), c.reclaimAt(), c.work.dueAt(), c.gossip.dueAt)
+	next = earliest(next, c.ledger.dueAt(), c.debts.dueAt())
 	for _, t := range c.held.dying {
 		next = earliest(next, t)
 	}
@@ -138,8 +147,15 @@ func (c *Core) ringChanged() {
 	}
 	c.forgetHandedOver()
 	c.segs = c.ring.Segments()
+	c.owners = ownersOf(c.segs)
+	had := c.space.size
 	c.space.setOwn(spansOf(c.segs, c.self))
+	if c.space.size > had {
+		c.work.ahead = time.Time{}
+	}
+	c.reviewMarks()
 	c.findConflicts()
+	c.relist()
 	for a := range c.users {
 		if !c.space.owns(a) {
 			c.setUsers(a, nil)
@@ -159,6 +175,8 @@ func (c *Core) reincarnate() {
 	successor := c.ring.Successor(c.self)
 	c.self.Incarnation = c.ring.nextIncarnation(c.cfg.Name)
 	c.saveMeta()
+	c.debts.changed = true
+	c.reconfirm()
 	c.event(LevelWarn, "this peer was removed from the network while it was away; it starts again without address space",
 		"successor", c.label(successor.Name), "addresses to reclaim", fmt.Sprint(c.held.len()))
 }

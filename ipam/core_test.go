@@ -235,8 +235,8 @@ func TestRemoteAllocationTakesTwoRoundTrips(t *testing.T) {
 	if asked := h.core.Counters().Asked - before; asked > 2 {
 		t.Errorf("%d questions", asked)
 	}
-	if h.core.space.size < 1000 {
-		t.Errorf("got %d addresses only", h.core.space.size)
+	if h.core.space.size != firstShare {
+		t.Errorf("got %d addresses", h.core.space.size)
 	}
 	n.verify()
 }

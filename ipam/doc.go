@@ -17,6 +17,22 @@
 //   - Election: one instance of Paxos. It decides the seeds of the first ring, or the successor of a removed peer.
 //   - Usage report: a message that lists the addresses in use at its sender.
 //
+// # One judge for each address
+//
+// A number of the range is an address of the default network, and the Ticket of addresses in other networks. Its owner judges them all. It
+// grants a number that nobody uses, so that the holder can keep it alone. If the number serves another address, the owner lends the address
+// instead, and the ring does not change (judge.go). A number with loans is never granted, so its judge stays the same.
+//
+//   - The judge saves a loan before it answers. Only a list from the borrower that reflects the answer can end it (WireLoans.complete).
+//   - A borrower broadcasts its list after each change, and repeats it until its judges answer (borrow.go).
+//   - Every lasting peer keeps all lists, and sends them ahead of its ring (ledger.go). A successor thus knows the loans in its new space.
+//   - Releases without loans take a later ticket after a collision, and so does this one if such a peer is the judge. The holder lists a
+//     later ticket as a loan of the first. That also registers those that were saved before an upgrade.
+//
+// An ephemeral peer borrows all its addresses. It is therefore in no majority, leaves no entry or tombstone, and allocates nothing while it
+// is cut off. Each judge ends its loans after the timeout, without a vote. If it returns, its list renews those that are still free, and the
+// others become View.Revoked. An observer owns space like any peer, but its mark keeps it out of majorities (roles.go).
+//
 // # Merging two networks
 //
 // Networks that started separately each have a ring that covers the whole range, so they use the same addresses. When they connect, the

@@ -159,12 +159,13 @@ func (c *Core) broadcastVote(gone Member, d *election) {
 	c.send(peer.Name{}, m)
 }
 
-// voteMessage returns a message with this peer's vote. A vote about a successor also carries this peer's ring entries, because the
-// removed peer may have granted them without the successor's knowledge.
+// voteMessage returns a message with this peer's vote. A vote about a successor also carries this peer's ring entries and loans,
+// because the removed peer may have granted them without the successor's knowledge.
 func (c *Core) voteMessage(gone Member, d *election) *WireMessage {
 	m := &WireMessage{Votes: []*WireVote{d.wire(gone, c.cfg.Name)}}
 	if !gone.IsZero() && c.ring != nil {
 		m.Delta = c.wireDelta(c.ownPart())
+		m.Loans = c.ownLoans()
 	}
 	return m
 }

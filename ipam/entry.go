@@ -62,6 +62,13 @@ type span struct{ first, last uint32 }
 
 func (s span) size() uint64 { return uint64(s.last) - uint64(s.first) + 1 }
 
+func sizeOf(runs []span) (size uint64) {
+	for _, r := range runs {
+		size += r.size()
+	}
+	return size
+}
+
 func (s span) has(a uint32) bool { return s.first <= a && a <= s.last }
 
 // locate returns -1, 0 or 1 if s lies before, around or after a. It is the comparison for a binary search in sorted spans.

@@ -67,6 +67,13 @@ func (c *Core) pickSome(names []peer.Name, n int) []peer.Name {
 func (c *Core) send(to peer.Name, m *WireMessage) {
 	m.RangeStart, m.RangeBits = c.space.ranges.first, uint32(c.cfg.Range.Bits())
 	m.Release = release
+	m.Role = uint32(c.role())
+	if m.Digest {
+		m.RolesSum = c.marksSum()
+	}
+	if names, _ := namesOf(m.Delta.GetNames()); len(names) > 0 {
+		m.Roles = c.wireMarks(names)
+	}
 	if c.ring != nil {
 		m.Genesis, m.Sum = c.ring.genesis.ID(), c.ring.sum
 		m.Free = c.space.free()
@@ -88,6 +95,7 @@ func (c *Core) sendState(to peer.Name, digest bool) {
 		return
 	}
 	c.gossip.stateSent[to] = c.now
+	c.sendLedger(to)
 	parts := c.ring.Snapshot().split(c.peers.nicks)
 	for i, part := range parts {
 		last := i == len(parts)-1
@@ -115,17 +123,27 @@ func (c *Core) receive(in Message) {
 		c.foreignRange(in.From, r, m)
 		return
 	}
-	if m.GetWanted() {
-		c.ringWanted(in.From)
-	}
 	if m.Delta != nil && !c.takeDelta(in.From, m) {
 		return
 	}
+	if m.Loans != nil {
+		c.takeLoans(in.From, m.Loans)
+	}
 	c.hear(in.From, m)
+	c.takeMarks(in.From, m)
+	if m.GetWanted() {
+		c.ringWanted(in.From)
+	}
+	if m.GetLoansWanted() {
+		c.send(in.From, &WireMessage{Loans: c.ownLoans()})
+	}
+	if m.Verdict != nil {
+		c.takeVerdict(in.From, m.Verdict)
+	}
 	c.compareGenesis(in.From, m)
 	c.takeVotes(in.From, m)
 	if m.Ask != nil && m.Use == nil && c.sharesRing(in.From, m.GetGenesis()) {
-		c.asked(in.From, m.GetRelease(), m.Ask)
+		c.asked(inquiry{in.From, m})
 	}
 	if m.Answer != nil {
 		c.answered(in.From, m.Answer)

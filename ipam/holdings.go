@@ -1,7 +1,9 @@
 package ipam
 
 import (
+	"cmp"
 	"encoding/binary"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -17,21 +19,95 @@ type Holding struct {
 
 // holdings stores the addresses in use on this host. Addresses outside the range are only recorded.
 type holdings struct {
-	within    netip.Prefix // the range
-	inside    *table
-	outside   map[netip.Addr]Holding
-	byOwnerID map[string][]netip.Addr // the keys of outside by owner ID, sorted
-	dying     map[string]time.Time    // when the addresses of dead containers expire, by owner ID
+	within     netip.Prefix // the range
+	inside     *table       // at most one for each number
+	borrowed   map[place]Holding
+	borrowedBy map[string][]place // the keys of borrowed by owner ID
+	later      map[place]bool     // the tickets that are not the first of their addresses
+	outside    map[netip.Addr]Holding
+	byOwnerID  map[string][]netip.Addr // the keys of outside by owner ID, sorted
+	dying      map[string]time.Time    // when the addresses of dead containers expire, by owner ID
 }
 
 func newHoldings(within netip.Prefix) holdings {
 	return holdings{
-		within: within, inside: newTable(),
+		within: within, inside: newTable(), borrowed: map[place]Holding{}, borrowedBy: map[string][]place{}, later: map[place]bool{},
 		outside: map[netip.Addr]Holding{}, byOwnerID: map[string][]netip.Addr{}, dying: map[string]time.Time{},
 	}
 }
 
-// get returns the holding of a.
+// at returns the holding of a place.
+func (h *holdings) at(p place) (Holding, bool) {
+	if v, there := h.get(toAddr(p.number)); there && placeOf(v) == p {
+		return v, true
+	}
+	v, there := h.borrowed[p]
+	return v, there
+}
+
+// like returns the holding that w would replace.
+func (h *holdings) like(w Holding) (Holding, bool) {
+	if h.within.Contains(w.CIDR.Addr()) {
+		return h.at(placeOf(w))
+	}
+	return h.get(w.CIDR.Addr())
+}
+
+// isBorrowed reports whether the place of w is held as a loan.
+func (h *holdings) isBorrowed(w Holding) bool {
+	return h.within.Contains(w.CIDR.Addr()) && h.borrowed[placeOf(w)].OwnerID != ""
+}
+
+// isLater reports whether w is a ticket, but not the first of its address.
+func (h *holdings) isLater(w Holding) bool {
+	a := standsFor(w.OwnerID)
+	return a.IsValid() && !h.within.Overlaps(a) && h.within.Contains(w.CIDR.Addr()) && h.firstPlace(a) != placeOf(w)
+}
+
+// borrow stores w as a loan, and replaces any other loan of its place.
+func (h *holdings) borrow(w Holding) {
+	p := placeOf(w)
+	if old, there := h.borrowed[p]; old.OwnerID != w.OwnerID {
+		if there {
+			h.drop(old)
+		}
+		h.borrowedBy[w.OwnerID] = append(h.borrowedBy[w.OwnerID], p)
+	}
+	h.borrowed[p] = w
+}
+
+// put stores w. It is a loan if lent is set, or if its place is one already.
+func (h *holdings) put(w Holding, lent bool) {
+	if lent || h.isBorrowed(w) {
+		h.borrow(w)
+	} else {
+		h.set(w)
+	}
+	if h.isLater(w) {
+		h.later[placeOf(w)] = true
+	}
+}
+
+// drop deletes a holding of any kind.
+func (h *holdings) drop(w Holding) {
+	if h.isLater(w) {
+		delete(h.later, placeOf(w))
+	}
+	if !h.isBorrowed(w) {
+		h.remove(w.CIDR.Addr())
+		return
+	}
+	delete(h.borrowed, placeOf(w))
+	h.borrowedBy[w.OwnerID] = slices.DeleteFunc(h.borrowedBy[w.OwnerID], func(p place) bool { return p == placeOf(w) })
+	if len(h.borrowedBy[w.OwnerID]) == 0 {
+		delete(h.borrowedBy, w.OwnerID)
+	}
+	if len(h.of(w.OwnerID)) == 0 {
+		delete(h.dying, w.OwnerID)
+	}
+}
+
+// get returns the holding of a that is no loan.
 func (h *holdings) get(a netip.Addr) (Holding, bool) {
 	if !h.within.Contains(a) {
 		v, there := h.outside[a]
@@ -99,13 +175,18 @@ func (h *holdings) of(ownerID string) []Holding {
 	for n := h.inside.lookOwnerID(ownerID); n != 0; n = h.inside.record(n).next {
 		out = append(out, h.inside.holding(n))
 	}
+	for _, p := range h.borrowedBy[ownerID] {
+		out = append(out, h.borrowed[p])
+	}
 	for _, a := range h.byOwnerID[ownerID] {
 		out = append(out, h.outside[a])
 	}
 	return out
 }
 
-func byAddress(x, y Holding) int { return x.CIDR.Addr().Compare(y.CIDR.Addr()) }
+func byAddress(x, y Holding) int {
+	return cmp.Or(x.CIDR.Addr().Compare(y.CIDR.Addr()), cmp.Compare(x.OwnerID, y.OwnerID))
+}
 
 // all returns all holdings, sorted by address.
 func (h *holdings) all() []Holding {
@@ -118,11 +199,12 @@ func (h *holdings) all() []Holding {
 	for _, v := range h.outside {
 		out = append(out, v)
 	}
+	out = slices.AppendSeq(out, maps.Values(h.borrowed))
 	slices.SortFunc(out, byAddress)
 	return out
 }
 
-func (h *holdings) len() int { return h.inside.byAddr.n + len(h.outside) }
+func (h *holdings) len() int { return h.inside.byAddr.n + len(h.borrowed) + len(h.outside) }
 
 // table stores the holdings in the range. A million of them take less than 50 MB, which maps of strings cannot achieve. Each holding is a
 // 16-byte record, each owner ID is stored once in text, and two indexes find records by address and by owner ID.

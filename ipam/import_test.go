@@ -52,7 +52,7 @@ func TestImport(t *testing.T) {
 
 	// It lends an address, returns, and gives away what is behind that.
 	lent := toUint(subnet.Addr()) + 100
-	late.donate(1, Member{a, 1}, span{lent, lent})
+	late.give(Member{a, 1}, []span{{lent, lent}})
 	late.importRing([]Imported{part(0, a, 9), part(2, c, 1), part(64, c, 2), part(96, b, 2), part(101, c, 0), part(112, c, 0), part(128, c, 0)})
 	owns(late, 96, 99)
 }

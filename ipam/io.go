@@ -51,6 +51,16 @@ type Acquire struct {
 	Prefix netip.Prefix
 }
 
+// Stock is like Acquire for the single address First. The owner that grants it also grants what it has free in More.
+type Stock struct {
+	ID    ReqID
+	First netip.Addr
+	More  []netip.Prefix
+}
+
+// Confirm has the borrowed addresses judged again. It waits for all reachable judges, so that View.Revoked is then current.
+type Confirm struct{ ID ReqID }
+
 // Describe sets a holder's display name and lists the addresses that a user chose for it. A chosen address is never replaced.
 type Describe struct {
 	OwnerID, Name string
@@ -93,7 +103,7 @@ type Remove struct {
 	Peer string
 }
 
-// HandOver gives all of this peer's space to another peer, before a reset.
+// HandOver gives all of this peer's space to another peer and returns its loans, before a reset.
 type HandOver struct{ ID ReqID }
 
 // Repair readdresses containers that share an address with an older one, and requests conflicting addresses from their owners again.
@@ -111,10 +121,11 @@ type Exclude struct{ Prefixes []netip.Prefix }
 type Avoid struct{ Addrs []netip.Addr }
 
 // Reachable lists the other reachable peers. Electors is the number of peers, this one included, of which the first ring needs a majority.
-// Send it whenever either changes.
+// Send it whenever a field changes.
 type Reachable struct {
 	Peers    map[peer.Name]string // with their nicknames
 	Electors int
+	Gone     []peer.Name // unreachable peers whose loans are void
 }
 
 // Message is a message from another peer's Core.
@@ -127,6 +138,8 @@ func (Tick) input()      {}
 func (Allocate) input()  {}
 func (Claim) input()     {}
 func (Acquire) input()   {}
+func (Stock) input()     {}
+func (Confirm) input()   {}
 func (Describe) input()  {}
 func (Lookup) input()    {}
 func (List) input()      {}

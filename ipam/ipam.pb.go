@@ -9,11 +9,12 @@
 package ipam
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -41,8 +42,14 @@ type WireMessage struct {
 	Answer        *WireAnswer            `protobuf:"bytes,13,opt,name=answer,proto3" json:"answer,omitempty"`
 	Release       uint32                 `protobuf:"varint,14,opt,name=release,proto3" json:"release,omitempty"` // the sender's protocol level; 1 adds WireUse
 	Use           *WireUse               `protobuf:"bytes,15,opt,name=use,proto3" json:"use,omitempty"`
-	Whole         bool                   `protobuf:"varint,16,opt,name=whole,proto3" json:"whole,omitempty"`         // this delta completes the sender's whole ring
-	Readdress     bool                   `protobuf:"varint,17,opt,name=readdress,proto3" json:"readdress,omitempty"` // readdress containers that share an address with an older one now
+	Whole         bool                   `protobuf:"varint,16,opt,name=whole,proto3" json:"whole,omitempty"`                        // this delta completes the sender's whole ring
+	Readdress     bool                   `protobuf:"varint,17,opt,name=readdress,proto3" json:"readdress,omitempty"`                // readdress containers that share an address with an older one now
+	Role          uint32                 `protobuf:"varint,18,opt,name=role,proto3" json:"role,omitempty"`                          // the sender's: 1 lasting, 2 observer, 3 ephemeral; 0 in releases without loans
+	Roles         []*WireRole            `protobuf:"bytes,19,rep,name=roles,proto3" json:"roles,omitempty"`                         // of owners
+	RolesSum      uint64                 `protobuf:"fixed64,20,opt,name=roles_sum,json=rolesSum,proto3" json:"roles_sum,omitempty"` // with digest: checksum of the roles of all owners
+	Loans         *WireLoans             `protobuf:"bytes,21,opt,name=loans,proto3" json:"loans,omitempty"`
+	Verdict       *WireVerdict           `protobuf:"bytes,22,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	LoansWanted   bool                   `protobuf:"varint,23,opt,name=loans_wanted,json=loansWanted,proto3" json:"loans_wanted,omitempty"` // asks for the receiver's loans
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -196,6 +203,356 @@ func (x *WireMessage) GetReaddress() bool {
 	return false
 }
 
+func (x *WireMessage) GetRole() uint32 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *WireMessage) GetRoles() []*WireRole {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *WireMessage) GetRolesSum() uint64 {
+	if x != nil {
+		return x.RolesSum
+	}
+	return 0
+}
+
+func (x *WireMessage) GetLoans() *WireLoans {
+	if x != nil {
+		return x.Loans
+	}
+	return nil
+}
+
+func (x *WireMessage) GetVerdict() *WireVerdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return nil
+}
+
+func (x *WireMessage) GetLoansWanted() bool {
+	if x != nil {
+		return x.LoansWanted
+	}
+	return false
+}
+
+// WireRole is the role of an owner.
+type WireRole struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peer          []byte                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	Role          uint32                 `protobuf:"varint,2,opt,name=role,proto3" json:"role,omitempty"`
+	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireRole) Reset() {
+	*x = WireRole{}
+	mi := &file_ipam_ipam_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireRole) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireRole) ProtoMessage() {}
+
+func (x *WireRole) ProtoReflect() protoreflect.Message {
+	mi := &file_ipam_ipam_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireRole.ProtoReflect.Descriptor instead.
+func (*WireRole) Descriptor() ([]byte, []int) {
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *WireRole) GetPeer() []byte {
+	if x != nil {
+		return x.Peer
+	}
+	return nil
+}
+
+func (x *WireRole) GetRole() uint32 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *WireRole) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// WireLoans lists the addresses that one peer has borrowed. It is also the saved form of an account.
+type WireLoans struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Borrower      []byte                 `protobuf:"bytes,1,opt,name=borrower,proto3" json:"borrower,omitempty"` // a list from another peer than the borrower only adds loans
+	Incarnation   uint32                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Version       int64                  `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`   // grows with each list and each request of the borrower
+	Complete      int64                  `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"` // the list reflects the answers to all requests with a lower version
+	Timeout       uint32                 `protobuf:"varint,5,opt,name=timeout,proto3" json:"timeout,omitempty"`   // milliseconds of absence after which the loans end; 0 = never
+	Loans         []*WireLoan            `protobuf:"bytes,6,rep,name=loans,proto3" json:"loans,omitempty"`
+	Confirm       bool                   `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"` // asks for a verdict, even if the receiver judges none of them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireLoans) Reset() {
+	*x = WireLoans{}
+	mi := &file_ipam_ipam_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireLoans) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireLoans) ProtoMessage() {}
+
+func (x *WireLoans) ProtoReflect() protoreflect.Message {
+	mi := &file_ipam_ipam_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireLoans.ProtoReflect.Descriptor instead.
+func (*WireLoans) Descriptor() ([]byte, []int) {
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *WireLoans) GetBorrower() []byte {
+	if x != nil {
+		return x.Borrower
+	}
+	return nil
+}
+
+func (x *WireLoans) GetIncarnation() uint32 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *WireLoans) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *WireLoans) GetComplete() int64 {
+	if x != nil {
+		return x.Complete
+	}
+	return 0
+}
+
+func (x *WireLoans) GetTimeout() uint32 {
+	if x != nil {
+		return x.Timeout
+	}
+	return 0
+}
+
+func (x *WireLoans) GetLoans() []*WireLoan {
+	if x != nil {
+		return x.Loans
+	}
+	return nil
+}
+
+func (x *WireLoans) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
+}
+
+// WireLoan is a borrowed address.
+type WireLoan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint32                 `protobuf:"fixed32,1,opt,name=number,proto3" json:"number,omitempty"`                      // the address of the range
+	StandsFor     []byte                 `protobuf:"bytes,2,opt,name=stands_for,json=standsFor,proto3" json:"stands_for,omitempty"` // for a ticket, the address and the length of its prefix
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`                            // the holder's display name
+	Asked         int64                  `protobuf:"varint,4,opt,name=asked,proto3" json:"asked,omitempty"`                         // the version of the request that it answers, if any
+	Since         int64                  `protobuf:"varint,5,opt,name=since,proto3" json:"since,omitempty"`                         // saved only: when it was recorded, in milliseconds since 1970
+	Rival         *WireUser              `protobuf:"bytes,6,opt,name=rival,proto3" json:"rival,omitempty"`                          // in a verdict, who has the better right
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireLoan) Reset() {
+	*x = WireLoan{}
+	mi := &file_ipam_ipam_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireLoan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireLoan) ProtoMessage() {}
+
+func (x *WireLoan) ProtoReflect() protoreflect.Message {
+	mi := &file_ipam_ipam_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireLoan.ProtoReflect.Descriptor instead.
+func (*WireLoan) Descriptor() ([]byte, []int) {
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WireLoan) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *WireLoan) GetStandsFor() []byte {
+	if x != nil {
+		return x.StandsFor
+	}
+	return nil
+}
+
+func (x *WireLoan) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WireLoan) GetAsked() int64 {
+	if x != nil {
+		return x.Asked
+	}
+	return 0
+}
+
+func (x *WireLoan) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *WireLoan) GetRival() *WireUser {
+	if x != nil {
+		return x.Rival
+	}
+	return nil
+}
+
+// WireVerdict answers a WireLoans.
+type WireVerdict struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       int64                  `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`   // the highest that the judge has seen
+	Complete      int64                  `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"` // of the list; 0 if that was out of date
+	Judged        uint32                 `protobuf:"varint,3,opt,name=judged,proto3" json:"judged,omitempty"`     // how many of the loans are in the sender's space
+	Refused       []*WireLoan            `protobuf:"bytes,4,rep,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireVerdict) Reset() {
+	*x = WireVerdict{}
+	mi := &file_ipam_ipam_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireVerdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireVerdict) ProtoMessage() {}
+
+func (x *WireVerdict) ProtoReflect() protoreflect.Message {
+	mi := &file_ipam_ipam_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireVerdict.ProtoReflect.Descriptor instead.
+func (*WireVerdict) Descriptor() ([]byte, []int) {
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WireVerdict) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *WireVerdict) GetComplete() int64 {
+	if x != nil {
+		return x.Complete
+	}
+	return 0
+}
+
+func (x *WireVerdict) GetJudged() uint32 {
+	if x != nil {
+		return x.Judged
+	}
+	return 0
+}
+
+func (x *WireVerdict) GetRefused() []*WireLoan {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
 // WireUse is a usage report: the addresses in use at the sender, regardless of their owner.
 type WireUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -212,7 +569,7 @@ type WireUse struct {
 
 func (x *WireUse) Reset() {
 	*x = WireUse{}
-	mi := &file_ipam_ipam_proto_msgTypes[1]
+	mi := &file_ipam_ipam_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -224,7 +581,7 @@ func (x *WireUse) String() string {
 func (*WireUse) ProtoMessage() {}
 
 func (x *WireUse) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[1]
+	mi := &file_ipam_ipam_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -237,7 +594,7 @@ func (x *WireUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireUse.ProtoReflect.Descriptor instead.
 func (*WireUse) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{1}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WireUse) GetWanted() bool {
@@ -303,7 +660,7 @@ type WireUser struct {
 
 func (x *WireUser) Reset() {
 	*x = WireUser{}
-	mi := &file_ipam_ipam_proto_msgTypes[2]
+	mi := &file_ipam_ipam_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -315,7 +672,7 @@ func (x *WireUser) String() string {
 func (*WireUser) ProtoMessage() {}
 
 func (x *WireUser) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[2]
+	mi := &file_ipam_ipam_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -328,7 +685,7 @@ func (x *WireUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireUser.ProtoReflect.Descriptor instead.
 func (*WireUser) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{2}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WireUser) GetPeer() []byte {
@@ -386,7 +743,7 @@ type WireDelta struct {
 
 func (x *WireDelta) Reset() {
 	*x = WireDelta{}
-	mi := &file_ipam_ipam_proto_msgTypes[3]
+	mi := &file_ipam_ipam_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -398,7 +755,7 @@ func (x *WireDelta) String() string {
 func (*WireDelta) ProtoMessage() {}
 
 func (x *WireDelta) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[3]
+	mi := &file_ipam_ipam_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -411,7 +768,7 @@ func (x *WireDelta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireDelta.ProtoReflect.Descriptor instead.
 func (*WireDelta) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{3}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WireDelta) GetSeeds() [][]byte {
@@ -511,7 +868,7 @@ type WireVote struct {
 
 func (x *WireVote) Reset() {
 	*x = WireVote{}
-	mi := &file_ipam_ipam_proto_msgTypes[4]
+	mi := &file_ipam_ipam_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +880,7 @@ func (x *WireVote) String() string {
 func (*WireVote) ProtoMessage() {}
 
 func (x *WireVote) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[4]
+	mi := &file_ipam_ipam_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +893,7 @@ func (x *WireVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireVote.ProtoReflect.Descriptor instead.
 func (*WireVote) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{4}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WireVote) GetGone() []byte {
@@ -622,16 +979,20 @@ type WireAsk struct {
 	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
 	Start         uint32                 `protobuf:"fixed32,2,opt,name=start,proto3" json:"start,omitempty"` // with bits: the subnet that needs addresses, or a single address if bits is 32
 	Bits          uint32                 `protobuf:"varint,3,opt,name=bits,proto3" json:"bits,omitempty"`
-	Ident         string                 `protobuf:"bytes,4,opt,name=ident,proto3" json:"ident,omitempty"`              // the holder, if a single address is requested
-	Incarnation   uint32                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // the sender's
-	User          *WireUser              `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`                // the container that already uses the single address
+	Ident         string                 `protobuf:"bytes,4,opt,name=ident,proto3" json:"ident,omitempty"`                                   // the holder, if a single address is requested
+	Incarnation   uint32                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                      // the sender's
+	User          *WireUser              `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`                                     // the container that already uses the single address
+	Borrow        *WireLoans             `protobuf:"bytes,7,opt,name=borrow,proto3" json:"borrow,omitempty"`                                 // the sender's account without loans, if it accepts a loan; with a timeout it wants nothing else
+	Ahead         bool                   `protobuf:"varint,8,opt,name=ahead,proto3" json:"ahead,omitempty"`                                  // the sender has addresses left, so only an owner with plenty grants more
+	MoreFirst     []uint32               `protobuf:"fixed32,9,rep,packed,name=more_first,json=moreFirst,proto3" json:"more_first,omitempty"` // with more_last: runs whose free addresses the sender wants too
+	MoreLast      []uint32               `protobuf:"fixed32,10,rep,packed,name=more_last,json=moreLast,proto3" json:"more_last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WireAsk) Reset() {
 	*x = WireAsk{}
-	mi := &file_ipam_ipam_proto_msgTypes[5]
+	mi := &file_ipam_ipam_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +1004,7 @@ func (x *WireAsk) String() string {
 func (*WireAsk) ProtoMessage() {}
 
 func (x *WireAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[5]
+	mi := &file_ipam_ipam_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +1017,7 @@ func (x *WireAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireAsk.ProtoReflect.Descriptor instead.
 func (*WireAsk) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{5}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WireAsk) GetId() uint64 {
@@ -701,20 +1062,49 @@ func (x *WireAsk) GetUser() *WireUser {
 	return nil
 }
 
+func (x *WireAsk) GetBorrow() *WireLoans {
+	if x != nil {
+		return x.Borrow
+	}
+	return nil
+}
+
+func (x *WireAsk) GetAhead() bool {
+	if x != nil {
+		return x.Ahead
+	}
+	return false
+}
+
+func (x *WireAsk) GetMoreFirst() []uint32 {
+	if x != nil {
+		return x.MoreFirst
+	}
+	return nil
+}
+
+func (x *WireAsk) GetMoreLast() []uint32 {
+	if x != nil {
+		return x.MoreLast
+	}
+	return nil
+}
+
 // WireAnswer answers a WireAsk. The message's delta contains the granted space.
 type WireAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
 	Refused       bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	User          *WireUser              `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"` // the user of the single address, if it was refused as in use
+	User          *WireUser              `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`         // the user of the single address, if it was refused as in use
+	Lent          *uint32                `protobuf:"fixed32,5,opt,name=lent,proto3,oneof" json:"lent,omitempty"` // the address of the range that is lent instead of granted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WireAnswer) Reset() {
 	*x = WireAnswer{}
-	mi := &file_ipam_ipam_proto_msgTypes[6]
+	mi := &file_ipam_ipam_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -726,7 +1116,7 @@ func (x *WireAnswer) String() string {
 func (*WireAnswer) ProtoMessage() {}
 
 func (x *WireAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[6]
+	mi := &file_ipam_ipam_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -739,7 +1129,7 @@ func (x *WireAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireAnswer.ProtoReflect.Descriptor instead.
 func (*WireAnswer) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{6}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WireAnswer) GetId() uint64 {
@@ -770,6 +1160,13 @@ func (x *WireAnswer) GetUser() *WireUser {
 	return nil
 }
 
+func (x *WireAnswer) GetLent() uint32 {
+	if x != nil && x.Lent != nil {
+		return *x.Lent
+	}
+	return 0
+}
+
 // SavedMeta is the header of the saved state.
 type SavedMeta struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -785,7 +1182,7 @@ type SavedMeta struct {
 
 func (x *SavedMeta) Reset() {
 	*x = SavedMeta{}
-	mi := &file_ipam_ipam_proto_msgTypes[7]
+	mi := &file_ipam_ipam_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +1194,7 @@ func (x *SavedMeta) String() string {
 func (*SavedMeta) ProtoMessage() {}
 
 func (x *SavedMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[7]
+	mi := &file_ipam_ipam_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +1207,7 @@ func (x *SavedMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedMeta.ProtoReflect.Descriptor instead.
 func (*SavedMeta) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{7}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SavedMeta) GetName() []byte {
@@ -870,7 +1267,7 @@ type SavedHolding struct {
 
 func (x *SavedHolding) Reset() {
 	*x = SavedHolding{}
-	mi := &file_ipam_ipam_proto_msgTypes[8]
+	mi := &file_ipam_ipam_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +1279,7 @@ func (x *SavedHolding) String() string {
 func (*SavedHolding) ProtoMessage() {}
 
 func (x *SavedHolding) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[8]
+	mi := &file_ipam_ipam_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +1292,7 @@ func (x *SavedHolding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedHolding.ProtoReflect.Descriptor instead.
 func (*SavedHolding) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{8}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SavedHolding) GetIdent() string {
@@ -950,7 +1347,7 @@ type SavedUsers struct {
 
 func (x *SavedUsers) Reset() {
 	*x = SavedUsers{}
-	mi := &file_ipam_ipam_proto_msgTypes[9]
+	mi := &file_ipam_ipam_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1359,7 @@ func (x *SavedUsers) String() string {
 func (*SavedUsers) ProtoMessage() {}
 
 func (x *SavedUsers) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[9]
+	mi := &file_ipam_ipam_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1372,7 @@ func (x *SavedUsers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedUsers.ProtoReflect.Descriptor instead.
 func (*SavedUsers) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{9}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SavedUsers) GetUsers() []*WireUser {
@@ -989,7 +1386,7 @@ var File_ipam_ipam_proto protoreflect.FileDescriptor
 
 const file_ipam_ipam_proto_rawDesc = "" +
 	"\n" +
-	"\x0fipam/ipam.proto\x12\rweave.ipam.v1\"\xa8\x04\n" +
+	"\x0fipam/ipam.proto\x12\rweave.ipam.v1\"\x91\x06\n" +
 	"\vWireMessage\x12\x1f\n" +
 	"\vrange_start\x18\x01 \x01(\aR\n" +
 	"rangeStart\x12\x1d\n" +
@@ -1010,7 +1407,38 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\arelease\x18\x0e \x01(\rR\arelease\x12(\n" +
 	"\x03use\x18\x0f \x01(\v2\x16.weave.ipam.v1.WireUseR\x03use\x12\x14\n" +
 	"\x05whole\x18\x10 \x01(\bR\x05whole\x12\x1c\n" +
-	"\treaddress\x18\x11 \x01(\bR\treaddress\"\xd5\x01\n" +
+	"\treaddress\x18\x11 \x01(\bR\treaddress\x12\x12\n" +
+	"\x04role\x18\x12 \x01(\rR\x04role\x12-\n" +
+	"\x05roles\x18\x13 \x03(\v2\x17.weave.ipam.v1.WireRoleR\x05roles\x12\x1b\n" +
+	"\troles_sum\x18\x14 \x01(\x06R\brolesSum\x12.\n" +
+	"\x05loans\x18\x15 \x01(\v2\x18.weave.ipam.v1.WireLoansR\x05loans\x124\n" +
+	"\averdict\x18\x16 \x01(\v2\x1a.weave.ipam.v1.WireVerdictR\averdict\x12!\n" +
+	"\floans_wanted\x18\x17 \x01(\bR\vloansWanted\"L\n" +
+	"\bWireRole\x12\x12\n" +
+	"\x04peer\x18\x01 \x01(\fR\x04peer\x12\x12\n" +
+	"\x04role\x18\x02 \x01(\rR\x04role\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\"\xe2\x01\n" +
+	"\tWireLoans\x12\x1a\n" +
+	"\bborrower\x18\x01 \x01(\fR\bborrower\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x03R\aversion\x12\x1a\n" +
+	"\bcomplete\x18\x04 \x01(\x03R\bcomplete\x12\x18\n" +
+	"\atimeout\x18\x05 \x01(\rR\atimeout\x12-\n" +
+	"\x05loans\x18\x06 \x03(\v2\x17.weave.ipam.v1.WireLoanR\x05loans\x12\x18\n" +
+	"\aconfirm\x18\a \x01(\bR\aconfirm\"\xb0\x01\n" +
+	"\bWireLoan\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\aR\x06number\x12\x1d\n" +
+	"\n" +
+	"stands_for\x18\x02 \x01(\fR\tstandsFor\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x14\n" +
+	"\x05asked\x18\x04 \x01(\x03R\x05asked\x12\x14\n" +
+	"\x05since\x18\x05 \x01(\x03R\x05since\x12-\n" +
+	"\x05rival\x18\x06 \x01(\v2\x17.weave.ipam.v1.WireUserR\x05rival\"\x8e\x01\n" +
+	"\vWireVerdict\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x03R\aversion\x12\x1a\n" +
+	"\bcomplete\x18\x02 \x01(\x03R\bcomplete\x12\x16\n" +
+	"\x06judged\x18\x03 \x01(\rR\x06judged\x121\n" +
+	"\arefused\x18\x04 \x03(\v2\x17.weave.ipam.v1.WireLoanR\arefused\"\xd5\x01\n" +
 	"\aWireUse\x12\x16\n" +
 	"\x06wanted\x18\x01 \x01(\bR\x06wanted\x12\x18\n" +
 	"\ajoining\x18\x02 \x01(\x06R\ajoining\x12\x14\n" +
@@ -1052,20 +1480,28 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\fincarnations\x18\t \x03(\rR\fincarnations\x12\x18\n" +
 	"\arefused\x18\n" +
 	" \x01(\bR\arefused\x12\x18\n" +
-	"\areclaim\x18\v \x01(\bR\areclaim\"\xa8\x01\n" +
+	"\areclaim\x18\v \x01(\bR\areclaim\"\xac\x02\n" +
 	"\aWireAsk\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\aR\x05start\x12\x12\n" +
 	"\x04bits\x18\x03 \x01(\rR\x04bits\x12\x14\n" +
 	"\x05ident\x18\x04 \x01(\tR\x05ident\x12 \n" +
 	"\vincarnation\x18\x05 \x01(\rR\vincarnation\x12+\n" +
-	"\x04user\x18\x06 \x01(\v2\x17.weave.ipam.v1.WireUserR\x04user\"{\n" +
+	"\x04user\x18\x06 \x01(\v2\x17.weave.ipam.v1.WireUserR\x04user\x120\n" +
+	"\x06borrow\x18\a \x01(\v2\x18.weave.ipam.v1.WireLoansR\x06borrow\x12\x14\n" +
+	"\x05ahead\x18\b \x01(\bR\x05ahead\x12\x1d\n" +
+	"\n" +
+	"more_first\x18\t \x03(\aR\tmoreFirst\x12\x1b\n" +
+	"\tmore_last\x18\n" +
+	" \x03(\aR\bmoreLast\"\x9d\x01\n" +
 	"\n" +
 	"WireAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12+\n" +
-	"\x04user\x18\x04 \x01(\v2\x17.weave.ipam.v1.WireUserR\x04user\"\xb1\x01\n" +
+	"\x04user\x18\x04 \x01(\v2\x17.weave.ipam.v1.WireUserR\x04user\x12\x17\n" +
+	"\x04lent\x18\x05 \x01(\aH\x00R\x04lent\x88\x01\x01B\a\n" +
+	"\x05_lent\"\xb1\x01\n" +
 	"\tSavedMeta\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x1f\n" +
 	"\vrange_start\x18\x02 \x01(\aR\n" +
@@ -1099,34 +1535,48 @@ func file_ipam_ipam_proto_rawDescGZIP() []byte {
 	return file_ipam_ipam_proto_rawDescData
 }
 
-var file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
-var file_ipam_ipam_proto_goTypes = []any{
-	(*WireMessage)(nil),  // 0: weave.ipam.v1.WireMessage
-	(*WireUse)(nil),      // 1: weave.ipam.v1.WireUse
-	(*WireUser)(nil),     // 2: weave.ipam.v1.WireUser
-	(*WireDelta)(nil),    // 3: weave.ipam.v1.WireDelta
-	(*WireVote)(nil),     // 4: weave.ipam.v1.WireVote
-	(*WireAsk)(nil),      // 5: weave.ipam.v1.WireAsk
-	(*WireAnswer)(nil),   // 6: weave.ipam.v1.WireAnswer
-	(*SavedMeta)(nil),    // 7: weave.ipam.v1.SavedMeta
-	(*SavedHolding)(nil), // 8: weave.ipam.v1.SavedHolding
-	(*SavedUsers)(nil),   // 9: weave.ipam.v1.SavedUsers
-}
+var (
+	file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+	file_ipam_ipam_proto_goTypes  = []any{
+		(*WireMessage)(nil),  // 0: weave.ipam.v1.WireMessage
+		(*WireRole)(nil),     // 1: weave.ipam.v1.WireRole
+		(*WireLoans)(nil),    // 2: weave.ipam.v1.WireLoans
+		(*WireLoan)(nil),     // 3: weave.ipam.v1.WireLoan
+		(*WireVerdict)(nil),  // 4: weave.ipam.v1.WireVerdict
+		(*WireUse)(nil),      // 5: weave.ipam.v1.WireUse
+		(*WireUser)(nil),     // 6: weave.ipam.v1.WireUser
+		(*WireDelta)(nil),    // 7: weave.ipam.v1.WireDelta
+		(*WireVote)(nil),     // 8: weave.ipam.v1.WireVote
+		(*WireAsk)(nil),      // 9: weave.ipam.v1.WireAsk
+		(*WireAnswer)(nil),   // 10: weave.ipam.v1.WireAnswer
+		(*SavedMeta)(nil),    // 11: weave.ipam.v1.SavedMeta
+		(*SavedHolding)(nil), // 12: weave.ipam.v1.SavedHolding
+		(*SavedUsers)(nil),   // 13: weave.ipam.v1.SavedUsers
+	}
+)
+
 var file_ipam_ipam_proto_depIdxs = []int32{
-	3, // 0: weave.ipam.v1.WireMessage.delta:type_name -> weave.ipam.v1.WireDelta
-	4, // 1: weave.ipam.v1.WireMessage.votes:type_name -> weave.ipam.v1.WireVote
-	5, // 2: weave.ipam.v1.WireMessage.ask:type_name -> weave.ipam.v1.WireAsk
-	6, // 3: weave.ipam.v1.WireMessage.answer:type_name -> weave.ipam.v1.WireAnswer
-	1, // 4: weave.ipam.v1.WireMessage.use:type_name -> weave.ipam.v1.WireUse
-	3, // 5: weave.ipam.v1.WireUse.reservations:type_name -> weave.ipam.v1.WireDelta
-	2, // 6: weave.ipam.v1.WireAsk.user:type_name -> weave.ipam.v1.WireUser
-	2, // 7: weave.ipam.v1.WireAnswer.user:type_name -> weave.ipam.v1.WireUser
-	2, // 8: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	7,  // 0: weave.ipam.v1.WireMessage.delta:type_name -> weave.ipam.v1.WireDelta
+	8,  // 1: weave.ipam.v1.WireMessage.votes:type_name -> weave.ipam.v1.WireVote
+	9,  // 2: weave.ipam.v1.WireMessage.ask:type_name -> weave.ipam.v1.WireAsk
+	10, // 3: weave.ipam.v1.WireMessage.answer:type_name -> weave.ipam.v1.WireAnswer
+	5,  // 4: weave.ipam.v1.WireMessage.use:type_name -> weave.ipam.v1.WireUse
+	1,  // 5: weave.ipam.v1.WireMessage.roles:type_name -> weave.ipam.v1.WireRole
+	2,  // 6: weave.ipam.v1.WireMessage.loans:type_name -> weave.ipam.v1.WireLoans
+	4,  // 7: weave.ipam.v1.WireMessage.verdict:type_name -> weave.ipam.v1.WireVerdict
+	3,  // 8: weave.ipam.v1.WireLoans.loans:type_name -> weave.ipam.v1.WireLoan
+	6,  // 9: weave.ipam.v1.WireLoan.rival:type_name -> weave.ipam.v1.WireUser
+	3,  // 10: weave.ipam.v1.WireVerdict.refused:type_name -> weave.ipam.v1.WireLoan
+	7,  // 11: weave.ipam.v1.WireUse.reservations:type_name -> weave.ipam.v1.WireDelta
+	6,  // 12: weave.ipam.v1.WireAsk.user:type_name -> weave.ipam.v1.WireUser
+	2,  // 13: weave.ipam.v1.WireAsk.borrow:type_name -> weave.ipam.v1.WireLoans
+	6,  // 14: weave.ipam.v1.WireAnswer.user:type_name -> weave.ipam.v1.WireUser
+	6,  // 15: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_ipam_ipam_proto_init() }
@@ -1134,13 +1584,14 @@ func file_ipam_ipam_proto_init() {
 	if File_ipam_ipam_proto != nil {
 		return
 	}
+	file_ipam_ipam_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ipam_ipam_proto_rawDesc), len(file_ipam_ipam_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

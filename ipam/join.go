@@ -220,7 +220,8 @@ func (c *Core) seedList(g Genesis) string {
 
 // A peer that is unreachable while its network adopts another ring cannot report the addresses that it uses. The joining peers therefore
 // request a reservation for it: the lower half of its old space. Its containers are there, because the lowest free address is allocated
-// first. The upper half stays with the other network, so an unreachable peer can never take the whole range.
+// first. The upper half stays with the other network, so an unreachable peer can never take the whole range. A small share may be
+// nearly full, and is reserved whole.
 
 // maxReservations limits the number of entries reserved for unreachable peers.
 const maxReservations = 1 << 12
@@ -243,7 +244,9 @@ func (c *Core) joinReservations() []Entry {
 		out = append(out, Entry{Start: s.Start, Last: s.Last, Version: 1, Owner: owner})
 	}
 	for i := len(c.reservations); i < len(out); i++ {
-		out[i].Last = out[i].Start + uint32((out[i].Size()-1)/2)
+		if out[i].Size() > c.space.ranges.size()/firstPart {
+			out[i].Last = out[i].Start + uint32((out[i].Size()-1)/2)
+		}
 	}
 	return out[:min(len(out), maxReservations)]
 }

@@ -41,9 +41,10 @@ type election struct {
 	retry    time.Time // time of the next attempt; zero if none is due
 	wants    bool      // this peer needs the decision
 	required map[peer.Name]bool
-	reclaim  bool      // started by --reclaim-after, not by a user
-	requests []ReqID   // Remove requests that wait for the decision
-	until    time.Time // when the attempt times out
+	passing  map[peer.Name]bool // those of required that count only while they are reachable
+	reclaim  bool               // started by --reclaim-after, not by a user
+	requests []ReqID            // Remove requests that wait for the decision
+	until    time.Time          // when the attempt times out
 }
 
 func newElection() *election { return &election{votes: map[peer.Name]vote{}} }

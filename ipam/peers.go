@@ -10,13 +10,16 @@ import (
 
 // peerTable holds what the Core knows about other peers.
 type peerTable struct {
-	reachable map[peer.Name]bool
-	nicks     map[peer.Name]string
-	heard     map[peer.Name]*peerState   // reachable peers that have an allocator with the same range
-	away      map[peer.Name]time.Time    // since when each unreachable owner has been unreachable
-	met       map[peer.Name]bool         // peers that have been reachable since the start
-	faults    map[peer.Name]disagreement // with reachable peers
-	electors  int                        // 0 until the first Reachable
+	reachable  map[peer.Name]bool
+	nicks      map[peer.Name]string
+	heard      map[peer.Name]*peerState   // reachable peers that have an allocator with the same range
+	away       map[peer.Name]time.Time    // since when each unreachable owner has been unreachable
+	met        map[peer.Name]bool         // peers that have been reachable since the start
+	faults     map[peer.Name]disagreement // with reachable peers
+	marks      map[peer.Name]mark         // of the owners
+	gone       map[peer.Name]bool         // see Reachable.Gone
+	companions map[peer.Name]bool         // the reachable peers when this peer was last not outvoted
+	electors   int                        // 0 until the first Reachable
 
 	awaited    map[peer.Name]*reportWait // peers whose usage report is outstanding
 	pauseUntil time.Time                 // end of the pause for these reports
@@ -31,6 +34,7 @@ type peerState struct {
 	genesis, sum uint64
 	free         uint64
 	release      uint32
+	role         role
 	switched     time.Time // when it switched rings
 
 	reported    bool // a usage report has arrived; the fields below come from it
@@ -44,7 +48,7 @@ type peerState struct {
 func newPeerTable() peerTable {
 	return peerTable{
 		reachable: map[peer.Name]bool{}, nicks: map[peer.Name]string{}, heard: map[peer.Name]*peerState{},
-		away: map[peer.Name]time.Time{}, met: map[peer.Name]bool{}, faults: map[peer.Name]disagreement{},
+		away: map[peer.Name]time.Time{}, met: map[peer.Name]bool{}, faults: map[peer.Name]disagreement{}, marks: map[peer.Name]mark{},
 		awaited: map[peer.Name]*reportWait{}, silent: map[peer.Name]bool{}, geneses: map[uint64]Genesis{}, inquired: map[uint64]time.Time{},
 	}
 }
@@ -74,7 +78,20 @@ func (c *Core) setReachable(in Reachable) {
 			}
 			delete(w.faults, n)
 			delete(w.awaited, n)
+			delete(c.work.given, n)
+			delete(c.gossip.stateSent, n)
+			c.work.tidy = true
+			if c.isOwner(n) { // its last grants may have reached only some
+				c.gossip.soon(c.now)
+			}
 		}
+	}
+	w.gone = map[peer.Name]bool{}
+	for _, n := range in.Gone {
+		w.gone[n] = true
+	}
+	if c.cfg.ReclaimAfter > 0 && !c.outvoted() {
+		w.companions = maps.Clone(w.reachable)
 	}
 	if in.Electors != w.electors || len(fresh) > 0 {
 		w.electors = in.Electors
@@ -84,7 +101,10 @@ func (c *Core) setReachable(in Reachable) {
 		c.gossip.greet = append(c.gossip.greet, fresh...)
 		c.gossip.soon(c.now)
 		c.awaitReports(fresh, alone)
-		c.conflictAgain()
+		c.askSooner(slices.ContainsFunc(fresh, c.isOwner))
+	}
+	if slices.ContainsFunc(fresh, c.isOwner) {
+		c.reconfirm()
 	}
 	c.out.stale, c.out.table = true, nil
 	c.work.recheck = true
@@ -104,10 +124,44 @@ func (c *Core) learnNick(n peer.Name, nick string) {
 // isReachable reports whether n is this peer or a reachable one.
 func (c *Core) isReachable(n peer.Name) bool { return n == c.cfg.Name || c.peers.reachable[n] }
 
-// owners returns the peers that own part of the ring, sorted.
-func (c *Core) owners() []peer.Name {
+// tidy forgets the unreachable peers that nothing refers to.
+func (c *Core) tidy() {
+	if !c.work.tidy || c.ring == nil || c.join != nil {
+		return
+	}
+	c.work.tidy = false
+	w := &c.peers
+	strangers := map[peer.Name]bool{}
+	for _, n := range slices.Concat(sortedNames(w.nicks), sortedNames(w.met), sortedNames(c.gossip.stateSent)) {
+		if !c.isReachable(n) && !c.isOwner(n) && c.ledger.accounts[n] == nil && !c.ring.Removed(Member{n, 1}) {
+			strangers[n] = true
+		}
+	}
+	for _, list := range c.users {
+		for _, u := range list {
+			delete(strangers, u.peer)
+		}
+	}
+	for _, e := range c.reservations {
+		delete(strangers, e.Owner.Name)
+	}
+	for n := range strangers {
+		if w.nicks[n] != "" {
+			c.save(nickPrefix+n.String(), nil)
+		}
+		delete(w.nicks, n)
+		delete(w.met, n)
+		delete(c.gossip.stateSent, n)
+	}
+	if len(w.silent) > maxGeneses {
+		clear(w.silent)
+	}
+}
+
+// ownersOf returns the peers that own some of the segments, sorted.
+func ownersOf(segs []Segment) []peer.Name {
 	seen := map[peer.Name]bool{}
-	for _, s := range c.segs {
+	for _, s := range segs {
 		seen[s.Owner.Name] = true
 	}
 	return sortedNames(seen)
@@ -119,36 +173,18 @@ func sortedNames[V any](m map[peer.Name]V) []peer.Name {
 
 // reachableOwners returns the owners that are reachable, this peer included, sorted.
 func (c *Core) reachableOwners() []peer.Name {
-	return slices.DeleteFunc(c.owners(), func(n peer.Name) bool { return !c.isReachable(n) })
+	return slices.DeleteFunc(slices.Clone(c.owners), func(n peer.Name) bool { return !c.isReachable(n) })
 }
 
 // watchAbsence records when owners became unreachable.
 func (c *Core) watchAbsence() {
-	for _, n := range c.owners() {
+	maps.DeleteFunc(c.peers.away, func(n peer.Name, _ time.Time) bool { return !c.isOwner(n) })
+	maps.DeleteFunc(c.gossip.reclaimed, func(m Member, _ time.Time) bool { return !c.isOwner(m.Name) })
+	for _, n := range c.owners {
 		if _, known := c.peers.away[n]; !known && !c.isReachable(n) {
 			c.peers.away[n] = c.now
 		}
 	}
-}
-
-// fenced reports whether this peer must leave its free space alone. That is so when most owners have been unreachable for so long that they
-// may be about to reclaim it. Owners not seen since the start count as lost, because this peer may have been removed while it was down.
-func (c *Core) fenced() bool {
-	if c.cfg.ReclaimAfter <= 0 || c.ring == nil {
-		return false
-	}
-	owners := c.owners()
-	lost := 0
-	for _, n := range owners {
-		if c.isReachable(n) {
-			continue
-		}
-		since, known := c.peers.away[n]
-		if !c.peers.met[n] || known && c.now.Sub(since) >= c.cfg.ReclaimAfter*3/4 {
-			lost++
-		}
-	}
-	return lost > len(owners)/2
 }
 
 // A disagreement keeps a peer from sharing the ring.

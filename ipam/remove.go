@@ -29,6 +29,10 @@ func (c *Core) remove(in Remove) {
 		c.fail(in.ID, Fault(fmt.Sprintf("peer %s is reachable, so its addresses are in use: stop it first, or run 'weave reset' there", c.label(gone.Name))))
 		return
 	}
+	if c.role() == roleEphemeral {
+		c.fail(in.ID, Fault(fmt.Sprintf("this host is ephemeral, so it cannot take over the addresses of %s: run the command on a lasting host", c.label(gone.Name))))
+		return
+	}
 	d := c.beginRemoval(gone, false)
 	d.requests = append(d.requests, in.ID)
 }
@@ -52,8 +56,11 @@ func (c *Core) beginRemoval(gone Member, reclaim bool) *election {
 	d.wants, d.reclaim, d.retry = true, reclaim, c.now.Add(ballotTime+c.jitter(ballotTime))
 	d.until = c.now.Add(removeTime)
 	d.required = map[peer.Name]bool{c.cfg.Name: true}
+	voters := c.voters()
+	d.passing = map[peer.Name]bool{}
 	for _, n := range slices.AppendSeq(c.reachableOwners(), maps.Keys(c.peers.heard)) {
 		d.required[n] = true
+		d.passing[n] = c.roleOf(n) > roleLasting && !slices.Contains(voters, n)
 	}
 	d.propose(c.cfg.Name)
 	c.save(voteKey(gone), marshal(d.wire(gone, c.cfg.Name)))
@@ -70,6 +77,7 @@ func (c *Core) runRemoval(gone Member, d *election) {
 		c.endRemoval(gone, d, "peer "+c.label(gone.Name)+" has come back")
 		return
 	}
+	maps.DeleteFunc(d.required, func(n peer.Name, _ bool) bool { return d.passing[n] && !c.isReachable(n) })
 	if d.wants && !c.now.Before(d.until) {
 		if d.reclaim {
 			c.endRemoval(gone, d, "not all peers answered")
@@ -170,13 +178,13 @@ func (c *Core) removalVote(from peer.Name, gone Member, voter peer.Name, v vote,
 // maxElections limits the number of elections that other peers can start.
 const maxElections = 1024
 
-// refuses reports whether this peer rejects the removal of gone. It does if gone is itself or reachable. It rejects a reclaim also if gone
-// has not been unreachable long enough from here.
+// refuses reports whether this peer rejects the removal of gone. It does if gone is itself or reachable. A voter rejects a reclaim also if
+// gone has not been unreachable long enough from here.
 func (c *Core) refuses(gone Member, reclaim bool) bool {
 	if c.isReachable(gone.Name) {
 		return true
 	}
-	if !reclaim {
+	if !reclaim || !c.votes() {
 		return false
 	}
 	since, away := c.peers.away[gone.Name]
@@ -186,7 +194,7 @@ func (c *Core) refuses(gone Member, reclaim bool) bool {
 // reclaimAt returns the time of the next attempt to remove an unreachable owner, or the zero time if there is none.
 func (c *Core) reclaimAt() time.Time {
 	var next time.Time
-	if c.cfg.ReclaimAfter <= 0 || c.ring == nil || c.left {
+	if c.cfg.ReclaimAfter <= 0 || c.ring == nil || c.left || !c.votes() || c.role() == roleEphemeral {
 		return next
 	}
 	for _, gone := range c.absentOwners() {
@@ -216,26 +224,31 @@ func (c *Core) absentOwners() []Member {
 	return out
 }
 
-// startReclaims starts removing owners that have been unreachable for ReclaimAfter. The reachable owners must be a majority. All
-// unreachable owners must have been gone that long, because one of them may have been granted part of the space.
+// startReclaims starts removing owners that have been unreachable for ReclaimAfter. The reachable voters must be a majority. Owners that
+// vanished together are removed together, because one may have been granted part of the other's space. Those that vanished later have told
+// of their grants, and took no more: see mayAsk.
 func (c *Core) startReclaims() {
 	at := c.reclaimAt()
 	if at.IsZero() || c.now.Before(at) {
 		return
 	}
-	owners, reachable := c.owners(), c.reachableOwners()
-	rank := time.Duration(max(0, slices.Index(reachable, c.cfg.Name)))
+	present := slices.DeleteFunc(slices.Clone(c.voters()), func(n peer.Name) bool { return !c.isReachable(n) })
+	rank := time.Duration(max(0, slices.Index(present, c.cfg.Name)))
+	together := min(c.cfg.ReclaimAfter/10, 2*digestEvery)
 	absent := c.absentOwners()
-	recent := slices.ContainsFunc(absent, func(m Member) bool {
-		return c.now.Sub(c.peers.away[m.Name]) < c.cfg.ReclaimAfter
-	})
 	for _, gone := range absent {
-		if due := c.reclaimDue(gone, rank*ballotTime); c.now.Before(due) {
+		var delay time.Duration
+		for _, m := range absent {
+			if later := c.peers.away[m.Name].Sub(c.peers.away[gone.Name]); later < together || c.roleOf(m.Name) == roleUnknown {
+				delay = max(delay, min(later, c.cfg.ReclaimAfter))
+			}
+		}
+		if due := c.reclaimDue(gone, delay+rank*ballotTime); c.now.Before(due) {
 			c.gossip.reclaimed[gone] = due
 			continue
 		}
 		c.gossip.reclaimed[gone] = c.now.Add(retryEvery + c.jitter(retryEvery))
-		if !recent && len(reachable) > len(owners)/2 {
+		if c.most(c.isReachable) {
 			c.beginRemoval(gone, true)
 		}
 	}
@@ -249,21 +262,26 @@ type handover struct {
 	until     time.Time
 }
 
-// handOver gives all local space to a successor. It prefers a reachable owner, then any reachable peer, then any owner.
+// handOver gives all local space to a successor, and returns all loans.
 func (c *Core) handOver(id ReqID) {
 	successor, found := c.chooseSuccessor()
+	if found || c.space.size == 0 && len(c.debts.listed) > 0 {
+		c.left = true
+		c.dropRequests(func(*request) bool { return true }, "this peer is handing its addresses over before a reset")
+		c.relist()
+	}
 	if !found {
-		c.reply(Reply{ID: id})
+		c.debts.waiters = append(c.debts.waiters, waiter{id, c.now.Add(handoverTime)})
 		return
 	}
-	c.left = true
-	c.dropRequests(func(*request) bool { return true }, "this peer is handing its addresses over before a reset")
 	c.mergeRing(c.cfg.Name, Delta{Genesis: c.ring.genesis, Tombs: map[Member]Member{c.self: successor}})
 	c.event(LevelInfo, "handed all addresses over", "successor", c.label(successor.Name))
 	c.sendAll()
 	c.work.handover = &handover{id: id, successor: successor, next: c.now, until: c.now.Add(handoverTime)}
 }
 
+// chooseSuccessor prefers a reachable owner, then any reachable peer, then any owner. Among equals it prefers one that knows the loans.
+// Observers come last.
 func (c *Core) chooseSuccessor() (Member, bool) {
 	if c.ring == nil || c.space.size == 0 || c.left {
 		return Member{}, false
@@ -271,6 +289,12 @@ func (c *Core) chooseSuccessor() (Member, bool) {
 	var best Member
 	rank := 0
 	consider := func(m Member, r int) {
+		switch c.roleOf(m.Name) {
+		case roleLasting:
+			r = 4*r + 1
+		case roleUnknown:
+			r = 4 * r
+		}
 		if m.Name != c.cfg.Name && r > rank {
 			best, rank = m, r
 		}
@@ -282,7 +306,7 @@ func (c *Core) chooseSuccessor() (Member, bool) {
 		}
 		consider(s.Owner, r)
 	}
-	for _, n := range c.pickSome(slices.Concat(c.peers.withGenesis(c.ring.genesis.ID()), c.peers.withGenesis(0)), 1) {
+	for _, n := range c.pickSome(slices.Concat(c.peers.withGenesis(c.ring.genesis.ID()), c.peers.withGenesis(0)), len(c.peers.heard)) {
 		consider(Member{n, c.ring.nextIncarnation(n)}, 2)
 	}
 	return best, rank > 0

@@ -101,6 +101,7 @@ func TestRemovedPeerReturns(t *testing.T) {
 		t.Errorf("strays: %+v", v.Conflicts)
 	}
 	n.alloc(2, "c9", "10.32.0.0/24")
+	n.run(time.Second)
 	n.verify()
 	n.verifyWhole()
 	// The conflict ends when the other holder frees the address.

@@ -20,20 +20,21 @@ type work struct {
 	moved         map[netip.Addr]bool // addresses already handled in that period
 	claims        map[uint32]user     // the last request by a peer of release 0 for each address in use here
 	paused        bool                // allocation is paused; see Core.paused
-	// deferred holds each peer's last request for space during the pause.
-	deferred  map[peer.Name]*WireAsk
-	wanted    time.Time // until then, another peer waits for the first ring
-	handover  *handover
-	woken     bool // a change may have unblocked a request
-	reportDue bool // the last usage report is out of date
-	grown     bool // the ring has changed, so runGrants is due
-	recheck   bool // the set of unreachable owners may have changed
+	deferred      []inquiry           // requests for space during the pause
+	ahead         time.Time           // until then, askAhead has asked already
+	wanted        time.Time           // until then, another peer waits for the first ring
+	handover      *handover
+	woken         bool // a change may have unblocked a request
+	reportDue     bool // the last usage report is out of date
+	grown         bool // the ring has changed, so runGrants is due
+	tidy          bool // a peer may have become a stranger
+	recheck       bool // the set of unreachable owners may have changed
 }
 
 func newWork() work {
 	return work{
 		spaceRequests: map[netip.Prefix]*spaceRequest{}, conflicts: map[netip.Addr]*request{}, given: map[peer.Name]grant{},
-		claims: map[uint32]user{}, deferred: map[peer.Name]*WireAsk{},
+		claims: map[uint32]user{},
 	}
 }
 
@@ -54,6 +55,8 @@ type request struct {
 	assume   bool
 	starts   bool
 	unheld   bool                // see Acquire
+	more     []span              // see Stock.More
+	lent     bool                // its judge has lent the address
 	from     string              // see Claim.From
 	last     map[netip.Addr]bool // see Allocate.Last
 	reason   string              // what the request waits for
@@ -97,7 +100,7 @@ func (c *Core) allocate(in Allocate) {
 // acquirer is the owner ID under which Acquire asks other peers.
 const acquirer = "weave:acquire"
 
-func (c *Core) acquire(in Acquire) {
+func (c *Core) acquire(in Acquire, more []netip.Prefix) {
 	r := &request{id: in.ID, kind: kindClaim, hold: Holding{OwnerID: acquirer, CIDR: in.Prefix}, unheld: true}
 	if !in.Prefix.IsSingleIP() || !c.inRange(in.Prefix.Addr()) {
 		if err := CheckSubnet(in.Prefix, c.cfg.Range); err != nil {
@@ -105,6 +108,11 @@ func (c *Core) acquire(in Acquire) {
 			return
 		}
 		r.kind = kindAllocate
+	}
+	for _, p := range more {
+		if p.Overlaps(c.cfg.Range) && len(r.more) < maxRuns {
+			r.more = append(r.more, spanOf(p))
+		}
 	}
 	c.enqueue(r)
 }
@@ -114,7 +122,7 @@ func (c *Core) tryAllocate(r *request) bool {
 	subnet := r.hold.CIDR
 	for _, h := range c.held.of(r.hold.OwnerID) {
 		a := h.CIDR.Addr()
-		if r.anon || !subnet.Contains(a) || !c.inRange(a) {
+		if r.anon || !subnet.Contains(a) || !c.inRange(a) || c.revoked(h) {
 			continue
 		}
 		delete(c.held.dying, r.hold.OwnerID)
@@ -132,27 +140,35 @@ func (c *Core) tryAllocate(r *request) bool {
 		c.reply(Reply{ID: r.id})
 		return true
 	}
-	h := Holding{OwnerID: r.hold.OwnerID, CIDR: netip.PrefixFrom(toAddr(at), subnet.Bits()), Container: r.hold.Container}
-	if r.anon {
-		h.OwnerID = toAddr(at).String()
-	}
-	c.hold(h)
-	c.out.count.Allocated++
-	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{h.CIDR}})
+	c.grantAddress(r, at)
+	c.askAhead(subnet, at)
 	return true
 }
 
-// hold records and saves a holding.
-func (c *Core) hold(h Holding) {
+// grantAddress answers the allocation r with the address at.
+func (c *Core) grantAddress(r *request, at uint32) {
+	h := Holding{OwnerID: r.hold.OwnerID, CIDR: netip.PrefixFrom(toAddr(at), r.hold.CIDR.Bits()), Container: r.hold.Container}
+	if r.anon {
+		h.OwnerID = toAddr(at).String()
+	}
+	c.hold(h, r.lent)
+	c.out.count.Allocated++
+	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{h.CIDR}})
+}
+
+// hold records and saves a holding. It becomes a loan if lent is set, or if it cannot have its number to itself.
+func (c *Core) hold(h Holding, lent bool) {
 	a := h.CIDR.Addr()
-	in := c.inRange(a)
-	old, there := c.held.get(a)
+	old, there := c.held.like(h)
+	_, occupied := c.held.get(a)
+	lent = c.inRange(a) && (lent || c.held.isBorrowed(h) || c.role() == roleEphemeral || occupied && !there)
+	in := c.inRange(a) && !lent
 	if there && old.OwnerID == h.OwnerID {
 		h.Chosen = old.Chosen
 	} else {
 		c.work.reportDue = c.work.reportDue || in && (c.join != nil || c.ring != nil && !c.space.owns(toUint(a)))
 	}
-	c.held.set(h)
+	c.held.put(h, lent)
 	if there && len(c.held.of(old.OwnerID)) == 0 { // h replaced the last holding of a dead container
 		delete(c.holders, old.OwnerID)
 	}
@@ -163,11 +179,19 @@ func (c *Core) hold(h Holding) {
 	if in {
 		c.space.add(toUint(a))
 	}
-	if s := c.work.conflicts[a]; s != nil {
+	if s := c.work.conflicts[a]; s != nil && in {
 		s.hold = h
 	}
 	c.saveHolding(h)
+	c.relistFor(h)
 	c.out.stale = true
+}
+
+// relistFor calls relist if a holding may be on the list.
+func (c *Core) relistFor(h Holding) {
+	if c.held.isBorrowed(h) || c.held.isLater(h) || len(c.debts.listed) > 0 {
+		c.relist()
+	}
 }
 
 // holderInfo describes a container to other peers.
@@ -198,23 +222,26 @@ func (c *Core) describeHolder(in Describe) {
 			continue
 		}
 		h.Chosen = chosen
-		c.held.set(h)
+		c.held.put(h, false)
 		c.saveHolding(h)
 		c.out.stale = true
 	}
+	c.relistFor(held[0])
 }
 
 // release ends a holding.
-func (c *Core) release(a netip.Addr) {
-	old, _ := c.held.get(a)
-	c.held.remove(a)
-	if len(c.held.of(old.OwnerID)) == 0 {
-		delete(c.holders, old.OwnerID)
+func (c *Core) release(h Holding) {
+	defer c.relistFor(h)
+	a := h.CIDR.Addr()
+	lent := c.held.isBorrowed(h)
+	c.save(c.holdingKey(h), nil)
+	c.held.drop(h)
+	if len(c.held.of(h.OwnerID)) == 0 {
+		delete(c.holders, h.OwnerID)
 	}
-	c.save(holdingPrefix+a.String(), nil)
 	c.out.count.Freed++
 	c.out.stale, c.work.woken = true, true
-	if !c.inRange(a) {
+	if lent || !c.inRange(a) {
 		return
 	}
 	c.space.remove(toUint(a))
@@ -246,20 +273,22 @@ func (c *Core) claim(in Claim) {
 // tryClaim grants or refuses r if that needs no other peer, and reports whether it did.
 func (c *Core) tryClaim(r *request) bool {
 	a := r.hold.CIDR.Addr()
-	old, taken := c.held.get(a)
+	old, taken := c.held.like(r.hold)
 	_, dying := c.held.dying[old.OwnerID]
 	switch {
 	case taken && old.OwnerID != r.hold.OwnerID && old.OwnerID != r.from && !r.anon && !dying:
 		text := fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.CIDR, c.localUser(old).asHolder())
 		c.reply(Reply{ID: r.id, Holder: old.OwnerID, Taken: true, User: old.OwnerID, Fault: Fault(text)})
 		return true
-	case taken && r.anon && old.OwnerID != r.from: // the current holder keeps the address
-		r.hold = old
-	case taken && r.starts && old.OwnerID == r.hold.OwnerID && c.yields(old):
-		other := c.userLabel(oldest(c.usersOf(toUint(a))))
-		c.release(a)
+	case taken && (c.revoked(old) || r.starts && old.OwnerID == r.hold.OwnerID && c.yields(old)):
+		other := c.userLabel(oldest(c.usersOf(old)))
+		if r.starts {
+			c.release(old)
+		}
 		c.fail(r.id, Fault(fmt.Sprintf("Unable to claim: address %s is in use by %s, which had it first", r.hold.CIDR, other)))
 		return true
+	case taken && r.anon && old.OwnerID != r.from: // the current holder keeps the address
+		r.hold = old
 	}
 	switch {
 	case taken || !c.inRange(a):
@@ -267,11 +296,31 @@ func (c *Core) tryClaim(r *request) bool {
 		if !r.assume {
 			return false
 		}
-		c.conflicting(r)
-	case !c.space.owns(toUint(a)), c.left, c.paused() && !r.assume:
+		defer c.conflicting(r)
+	case c.refuseLent(r):
+		return true
+	case !c.space.owns(toUint(a)), c.left, (c.paused() || c.fenced()) && !r.assume:
 		return false
 	}
 	c.grantClaim(r)
+	return true
+}
+
+// refuseLent refuses the claim of an address that another peer has, unless a judge will. It reports whether it did.
+func (c *Core) refuseLent(r *request) bool {
+	p := placeOf(r.hold)
+	if c.held.isLater(r.hold) {
+		p = c.held.firstPlace(p.standsFor)
+	} else if !c.space.owns(p.number) {
+		return false
+	}
+	others := c.usersAt(p)
+	if len(others) == 0 {
+		return false
+	}
+	label := c.userLabel(others[0])
+	text := fmt.Sprintf("Unable to claim: address %s is already owned by %s", r.hold.Address(), label)
+	c.reply(Reply{ID: r.id, Fault: Fault(text), Taken: true, User: others[0].ownerID, Text: label})
 	return true
 }
 
@@ -280,13 +329,16 @@ func (c *Core) grantClaim(r *request) {
 		c.reply(Reply{ID: r.id})
 		return
 	}
-	c.hold(r.hold)
+	c.hold(r.hold, r.lent)
 	c.out.count.Claimed++
 	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{r.hold.CIDR}})
 }
 
 // conflicting continues the granted claim r in the background, until the address's owner agrees.
 func (c *Core) conflicting(r *request) {
+	if c.held.isBorrowed(r.hold) {
+		return
+	}
 	c.work.conflicts[r.hold.CIDR.Addr()] = &request{kind: kindClaim, hold: r.hold, conflict: true, assume: r.assume}
 	c.work.woken = true
 }
@@ -309,23 +361,27 @@ func (c *Core) free(in Free) {
 			return
 		}
 		for _, h := range all {
-			c.release(h.CIDR.Addr())
+			c.release(h)
 		}
 		c.reply(Reply{ID: in.ID})
 		return
 	}
-	h, there := c.held.get(in.Addr)
+	h, there := c.held.like(Holding{OwnerID: in.OwnerID, CIDR: netip.PrefixFrom(in.Addr, 0)})
 	if !there || h.OwnerID != in.OwnerID {
 		c.fail(in.ID, Fault(fmt.Sprintf("Unable to free: Free: address %s not found for %s", in.Addr, in.OwnerID)))
 		return
 	}
-	c.release(in.Addr)
+	c.release(h)
 	c.reply(Reply{ID: in.ID})
 }
 
 func (c *Core) cancel(id ReqID) {
 	c.dropRequests(func(r *request) bool { return r.id == id }, ErrCancelled)
 	c.cancelRemoval(id)
+	if i := slices.IndexFunc(c.debts.waiters, func(w waiter) bool { return w.id == id }); i >= 0 {
+		c.debts.waiters = slices.Delete(c.debts.waiters, i, i+1)
+		c.fail(id, ErrCancelled)
+	}
 	if c.work.handover != nil && c.work.handover.id == id {
 		c.work.handover = nil
 		c.fail(id, ErrCancelled)
@@ -355,7 +411,7 @@ func (c *Core) gone(ownerID string) {
 	c.dropRequests(func(r *request) bool { return r.hold.Container && r.hold.OwnerID == ownerID }, ErrCancelled)
 	for _, h := range c.held.of(ownerID) {
 		if h.Container {
-			c.release(h.CIDR.Addr())
+			c.release(h)
 		}
 	}
 }

@@ -20,7 +20,10 @@ const (
 	holdingPrefix   = "holding/"
 	votePrefix      = "vote/" // followed by NAME@INCARNATION of the member to be removed
 	nickPrefix      = "nick/"
-	usersPrefix     = "users/" // followed by a local address that other peers use too
+	usersPrefix     = "users/"    // followed by a local address that other peers use too
+	borrowedPrefix  = "borrowed/" // followed by the number, a slash and the address that it stands for
+	accountPrefix   = "account/"  // followed by the borrower
+	rolePrefix      = "role/"
 	keyReservations = "estates"
 )
 
@@ -32,6 +35,9 @@ type Saved struct {
 	entries      []Entry
 	tombs        map[Member]Member
 	holdings     []Holding
+	borrowed     []Holding
+	accounts     []*WireLoans
+	marks        map[peer.Name]mark
 	votes        []*WireVote
 	nicks        map[peer.Name]string
 	holders      map[string]holderInfo
@@ -45,6 +51,7 @@ func (s *Saved) Restore(key string, value []byte) error {
 	if s.keys == nil {
 		s.tombs, s.nicks = map[Member]Member{}, map[peer.Name]string{}
 		s.holders, s.users = map[string]holderInfo{}, map[uint32][]user{}
+		s.marks = map[peer.Name]mark{}
 	}
 	s.keys = append(s.keys, key)
 	var err error
@@ -60,7 +67,14 @@ func (s *Saved) Restore(key string, value []byte) error {
 		s.entries = append(s.entries, d.Entries...)
 		maps.Copy(s.tombs, d.Tombs)
 	case holdingPrefix:
-		err = s.restoreHolding(name, value)
+		err = s.restoreHolding(&s.holdings, name, value)
+	case borrowedPrefix:
+		number, _, _ := strings.Cut(name, "/")
+		err = s.restoreHolding(&s.borrowed, number, value)
+	case accountPrefix:
+		err = s.restoreAccount(value)
+	case rolePrefix:
+		err = s.restoreMark(value)
 	case usersPrefix:
 		err = s.restoreUsers(name, value)
 	case keyReservations + "/":
@@ -93,7 +107,7 @@ func unmarshalDelta(value []byte) (Delta, error) {
 	return d, err
 }
 
-func (s *Saved) restoreHolding(name string, value []byte) error {
+func (s *Saved) restoreHolding(list *[]Holding, name string, value []byte) error {
 	v := &SavedHolding{}
 	if err := proto.Unmarshal(value, v); err != nil {
 		return err
@@ -109,7 +123,7 @@ func (s *Saved) restoreHolding(name string, value []byte) error {
 	if v.GetContainer() {
 		s.holders[v.GetIdent()] = holderInfo{printable(v.GetName(), maxNick), int64(min(v.GetSince(), 1<<50))}
 	}
-	s.holdings = append(s.holdings, Holding{OwnerID: v.GetIdent(), CIDR: p, Container: v.GetContainer(), Chosen: v.GetChosen()})
+	*list = append(*list, Holding{OwnerID: v.GetIdent(), CIDR: p, Container: v.GetContainer(), Chosen: v.GetChosen()})
 	return nil
 }
 
@@ -126,7 +140,7 @@ func (c *Core) restore(s Saved) {
 	}
 	if why != "" {
 		c.event(LevelWarn, "dropping the saved address allocations: "+why, "was", name+" "+r, "is", c.cfg.Name.String()+" "+c.cfg.Range.String())
-		if len(s.holdings) > 0 && r != c.cfg.Range.String() {
+		if len(s.holdings)+len(s.borrowed) > 0 && r != c.cfg.Range.String() {
 			c.dropped = r
 		}
 		for _, k := range s.keys {
@@ -141,11 +155,27 @@ func (c *Core) restore(s Saved) {
 	c.restoreRing(s)
 	maps.Copy(c.holders, s.holders)
 	for _, h := range s.holdings {
-		c.held.set(h)
+		c.held.put(h, false)
 		if c.inRange(h.CIDR.Addr()) {
-			c.space.held.add(toUint(h.CIDR.Addr()))
+			c.space.add(toUint(h.CIDR.Addr()))
+			if c.role() == roleEphemeral {
+				c.toLoan(h)
+			}
 		}
 	}
+	for _, h := range s.borrowed {
+		if !c.inRange(h.CIDR.Addr()) {
+			continue
+		}
+		if _, held := c.held.like(h); !held {
+			c.held.put(h, true)
+		} else if !c.held.isBorrowed(h) { // an earlier release has run in between
+			c.save(borrowedKey(h), nil)
+		}
+	}
+	maps.Copy(c.peers.marks, s.marks)
+	c.restoreLedger(s.accounts)
+	c.relist()
 	for _, w := range s.votes {
 		if gone, voter, v, err := w.parse(); err == nil && voter == c.cfg.Name {
 			c.election(gone).joinVote(voter, v)
@@ -235,8 +265,20 @@ func (c *Core) unsaveRing() {
 	}
 }
 
+func (c *Core) holdingKey(h Holding) string {
+	if c.held.isBorrowed(h) {
+		return borrowedKey(h)
+	}
+	return holdingPrefix + h.CIDR.Addr().String()
+}
+
+func borrowedKey(h Holding) string {
+	address, _ := standsFor(h.OwnerID).MarshalText() // never fails
+	return fmt.Sprintf("%s%s/%s", borrowedPrefix, h.CIDR.Addr(), address)
+}
+
 func (c *Core) saveHolding(h Holding) {
-	c.save(holdingPrefix+h.CIDR.Addr().String(), marshal(&SavedHolding{
+	c.save(c.holdingKey(h), marshal(&SavedHolding{
 		Ident: h.OwnerID, Bits: uint32(h.CIDR.Bits()), Container: h.Container, Chosen: h.Chosen,
 		Since: uint64(c.holders[h.OwnerID].since), Name: c.holders[h.OwnerID].name,
 	}))

@@ -107,7 +107,7 @@ func (c *Core) findConflicts() {
 }
 
 // endClaims answers the claims for an address whose owner refused it or is unreachable. by is the user in the refusal, or nil.
-func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, by *WireUser, unreachable bool) {
+func (c *Core) endClaims(p place, owner peer.Name, reason string, by *WireUser, unreachable bool) {
 	var holder user
 	var label string
 	if ownerID, used := strings.CutPrefix(reason, inUse); used { // the wire's form in all releases
@@ -115,14 +115,17 @@ func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, by
 		if by.GetIdent() == ownerID {
 			holder = userOf(owner, by)
 		}
-		reason = inUse + holder.asHolder()
 		label = c.userLabel(holder)
+		reason = inUse + holder.asHolder()
+		if holder.peer != owner {
+			reason += c.where(holder)
+		}
 	}
 	if reason != "" {
 		reason = " - " + reason
 	}
 	c.work.pending = slices.DeleteFunc(c.work.pending, func(r *request) bool {
-		if r.kind != kindClaim || r.target() != target {
+		if r.kind != kindClaim || r.hold.CIDR.Addr() != toAddr(p.number) || placeOf(r.hold) != p {
 			return false
 		}
 		c.out.stale = true
@@ -138,9 +141,9 @@ func (c *Core) endClaims(target netip.Prefix, owner peer.Name, reason string, by
 }
 
 // refused records that a peer refused a conflicting address, and which container uses it there.
-func (c *Core) refused(target netip.Prefix, owner peer.Name, a *WireAnswer) {
-	r, reason := c.work.conflicts[target.Addr()], printable(a.GetReason(), maxNick)
-	if r == nil {
+func (c *Core) refused(p place, owner peer.Name, a *WireAnswer) {
+	r, reason := c.work.conflicts[toAddr(p.number)], printable(a.GetReason(), maxNick)
+	if r == nil || placeOf(r.hold) != p {
 		return
 	}
 	r.reason, c.out.stale = reason, true
@@ -159,6 +162,7 @@ func (c *Core) refused(target netip.Prefix, owner peer.Name, a *WireAnswer) {
 func (c *Core) noteOther(r *request, other user) {
 	if r.other == nil || !r.other.same(other) {
 		r.other = &other
+		c.relist()
 		c.logShared(toUint(r.hold.CIDR.Addr()), other.peer)
 	}
 }

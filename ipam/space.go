@@ -11,7 +11,8 @@ type space struct {
 	own    []span // sorted and not adjacent
 	size   uint64 // number of addresses in own
 	held   bitmap
-	inUse  int // number of held addresses in own
+	lent   bitmap // the numbers in the ledger, which are neither allocated nor granted
+	inUse  int    // number of held addresses in own
 	ranges span
 
 	excluded []netip.Prefix
@@ -72,7 +73,7 @@ func (s *space) lowest(subnet netip.Prefix, last map[netip.Addr]bool) (uint32, b
 	for _, o := range s.usable(s.own, subnet) {
 		m, found := o.intersect(in)
 		for a := m.first; found; a++ {
-			if a, found = s.held.next(a, m.last, false); found && !last[toAddr(a)] {
+			if a, found = s.held.next(a, m.last, false); found && !last[toAddr(a)] && !s.lent.has(a) {
 				return a, true
 			}
 			found = found && a < m.last
@@ -99,16 +100,18 @@ func (s *space) gaps(within span) []span {
 	var out []span
 	for _, o := range s.own {
 		if m, some := o.intersect(within); some {
-			out = slices.AppendSeq(out, s.held.runs(m, false))
+			for run := range s.held.runs(m, false) {
+				out = slices.AppendSeq(out, s.lent.runs(run, false))
+			}
 		}
 	}
 	return out
 }
 
-// spare returns the block to grant to a peer that needs addresses in the subnet. It is the largest free CIDR block with at most half of the
-// subnet's free addresses, but at least one usable address. Of equal blocks it picks the last, because local allocation starts at the
-// first.
-func (s *space) spare(subnet netip.Prefix) (span, bool) {
+// spare returns the block to grant to a peer that needs addresses in the subnet. It is the largest free CIDR block that exceeds neither
+// most nor half of the subnet's free addresses, but has at least one usable address. Of equal blocks it picks the last, because local
+// allocation starts at the first.
+func (s *space) spare(subnet netip.Prefix, most uint64) (span, bool) {
 	useful := hosts(subnet)
 	gaps := s.usable(s.gaps(spanOf(subnet)), subnet)
 	var free uint64
@@ -117,10 +120,10 @@ func (s *space) spare(subnet netip.Prefix) (span, bool) {
 			free += m.size()
 		}
 	}
-	if free == 0 {
+	if free == 0 || most == 0 {
 		return span{}, false
 	}
-	limit := uint64(1) << (bits.Len64(max(free/2, 1)) - 1)
+	limit := uint64(1) << (bits.Len64(min(max(free/2, 1), most)) - 1)
 	var best span
 	for _, g := range gaps {
 		b := lastBlock(g, limit)

@@ -1,7 +1,7 @@
 package ipam
 
 import (
-	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -29,8 +29,10 @@ type spaceRequest struct {
 }
 
 type question struct {
-	id    uint64
-	until time.Time
+	id        uint64
+	until     time.Time
+	version   int64        // of the request, if it may be answered with a loan
+	standsFor netip.Prefix // of the requested number
 }
 
 // grant is the space last granted to a peer, with the ID of its request.
@@ -56,10 +58,10 @@ func (c *Core) givesUnasked(a netip.Addr) bool {
 	return known && heard != nil && heard.release > 0
 }
 
-// conflictAgain brings the requests for conflicting addresses forward, after peers became reachable.
-func (c *Core) conflictAgain() {
+// askSooner brings the requests for conflicting addresses forward after peers became reachable, and all requests if some are owners.
+func (c *Core) askSooner(owners bool) {
 	for _, h := range c.work.spaceRequests {
-		if at := c.now.Add(conflictPause); h.slow && len(h.asked) == 0 && h.next.After(at) {
+		if at := c.now.Add(conflictPause); (h.slow || owners) && len(h.asked) == 0 && h.next.After(at) {
 			h.next = at
 		}
 	}
@@ -95,6 +97,9 @@ func (c *Core) requestSpace(target netip.Prefix, r *request) {
 			h.next = c.now.Add(conflictPause)
 		}
 	}
+	if h.slow && !r.conflict { // the number is wanted for another address too
+		h.next = c.now
+	}
 	h.slow = r.conflict
 	for n, q := range h.asked {
 		if !c.isReachable(n) || !c.now.Before(q.until) {
@@ -116,7 +121,7 @@ func (c *Core) requestSpace(target netip.Prefix, r *request) {
 	if r.kind == kindClaim {
 		c.requestAddress(h, r)
 	} else {
-		c.requestSubnet(h)
+		c.requestSubnet(h, r)
 	}
 }
 
@@ -128,14 +133,14 @@ func (h *spaceRequest) rest(now time.Time) {
 }
 
 // requestSubnet asks owners of parts of the subnet for space.
-func (c *Core) requestSubnet(h *spaceRequest) {
+func (c *Core) requestSubnet(h *spaceRequest, r *request) {
 	weights, absent := c.candidates(h)
 	n := 1
 	if len(h.tried) > 0 {
 		n = fanOut
 	}
 	for ; n > 0 && len(weights) > 0; n-- {
-		c.ask(h, c.choose(weights), nil)
+		c.ask(h, c.choose(weights), r)
 	}
 	if len(h.asked) > 0 {
 		c.explain(h.target, "asking other peers for addresses in "+h.target.String())
@@ -143,6 +148,9 @@ func (c *Core) requestSubnet(h *spaceRequest) {
 	}
 	h.rest(c.now)
 	reason := "no peer has a free address in " + h.target.String()
+	if c.role() == roleEphemeral {
+		reason = "this host is ephemeral, and no other lends it an address in " + h.target.String()
+	}
 	if len(absent) > 0 {
 		reason += "; not reachable: " + strings.Join(absent, ", ")
 	}
@@ -169,12 +177,16 @@ func (c *Core) candidates(h *spaceRequest) (map[peer.Name]uint64, []string) {
 		switch {
 		case n == c.cfg.Name || h.tried[n]:
 			delete(owned, n)
-		case !c.isReachable(n):
+		case !c.mayAsk(n):
 			absent = append(absent, c.label(n))
 			delete(owned, n)
 		case c.peers.heard[n] != nil: // assume that its free addresses are spread evenly
 			owned[n] = max(1, uint64(float64(size)*float64(min(c.peers.heard[n].free, total[n]))/float64(total[n])))
 		}
+	}
+	lasts := func(n peer.Name) bool { return c.roleOf(n) == roleLasting }
+	if c.role() == roleEphemeral && slices.ContainsFunc(sortedNames(owned), lasts) {
+		maps.DeleteFunc(owned, func(n peer.Name, _ uint64) bool { return !lasts(n) })
 	}
 	slices.Sort(absent)
 	return owned, absent
@@ -202,7 +214,7 @@ func (c *Core) requestAddress(h *spaceRequest, r *request) {
 	owner, known := ownerAt(c.segs, toUint(h.target.Addr()))
 	another := c.alsoUses(h)
 	switch {
-	case known && c.isReachable(owner.Owner.Name) && owner.Owner != c.self && !h.tried[owner.Owner.Name]:
+	case known && c.mayAsk(owner.Owner.Name) && owner.Owner != c.self && !h.tried[owner.Owner.Name]:
 		c.ask(h, owner.Owner.Name, r)
 		c.explain(h.target, "asking its owner "+c.label(owner.Owner.Name))
 		return
@@ -218,7 +230,7 @@ func (c *Core) requestAddress(h *spaceRequest, r *request) {
 	h.tries++
 	if h.tries >= claimTries || r.assume {
 		h.tries = 0
-		c.endClaims(h.target, owner.Owner.Name, "not reachable", nil, true)
+		c.endClaims(placeOf(r.hold), owner.Owner.Name, "not reachable", nil, true)
 	}
 }
 
@@ -243,25 +255,39 @@ func (c *Core) explain(target netip.Prefix, reason string) {
 	}
 }
 
-// ask sends a request for space to peer n. r is the claim if a single address is requested, and nil otherwise.
-func (c *Core) ask(h *spaceRequest, n peer.Name, r *request) {
-	q := question{id: c.rng.Uint64() | 1, until: c.now.Add(askTimeout)}
-	h.asked[n] = q
+func (c *Core) newAsk(target netip.Prefix) *WireAsk {
 	c.out.count.Asked++
-	a := &WireAsk{Id: q.id, Start: spanOf(h.target).first, Bits: uint32(h.target.Bits()), Incarnation: c.self.Incarnation}
-	if r != nil {
+	return &WireAsk{Id: c.rng.Uint64() | 1, Start: spanOf(target).first, Bits: uint32(target.Bits()), Incarnation: c.self.Incarnation}
+}
+
+// ask sends a request for the space that r needs to peer n.
+func (c *Core) ask(h *spaceRequest, n peer.Name, r *request) {
+	a := c.newAsk(h.target)
+	if !r.unheld {
+		a.Borrow = c.terms()
+	}
+	if r.kind == kindClaim {
 		a.Ident = r.hold.OwnerID
 	}
-	if r != nil && r.conflict {
+	if r.conflict {
 		h, _ := c.held.get(r.hold.CIDR.Addr())
 		a.User = c.localUser(h).wire()
 	}
+	for _, s := range r.more {
+		a.MoreFirst = append(a.MoreFirst, s.first)
+		a.MoreLast = append(a.MoreLast, s.last)
+	}
+	h.asked[n] = question{a.Id, c.now.Add(askTimeout), a.Borrow.GetVersion(), standsFor(a.Ident)}
 	c.send(n, &WireMessage{Ask: a})
 }
 
 // answered processes the answer to a request for space. Granted space has already been merged into the ring.
 func (c *Core) answered(from peer.Name, a *WireAnswer) {
 	c.joinAnswered(from, a)
+	c.reminded(from, a)
+	if a.Lent != nil { // the list returns a loan that nobody takes
+		c.owe(from)
+	}
 	for target, h := range c.work.spaceRequests {
 		q, there := h.asked[from]
 		if !there || q.id != a.GetId() {
@@ -270,102 +296,25 @@ func (c *Core) answered(from peer.Name, a *WireAnswer) {
 		delete(h.asked, from)
 		h.tried[from] = true
 		c.work.woken = true
+		if a.Lent != nil {
+			c.borrow(target, place{a.GetLent(), q.standsFor})
+		}
 		if !a.GetRefused() {
 			clear(h.tried)
 			h.tries = 0
 			return
 		}
 		if target.Bits() == 32 {
-			h.rest(c.now)
-			if owner, known := ownerAt(c.segs, toUint(target.Addr())); !known || owner.Owner.Name == from {
-				c.endClaims(target, from, printable(a.GetReason(), maxNick), a.GetUser(), false)
+			p := place{toUint(target.Addr()), q.standsFor}
+			if owner, known := ownerAt(c.segs, p.number); !known || owner.Owner.Name == from {
+				c.endClaims(p, from, printable(a.GetReason(), maxNick), a.GetUser(), false)
+				h.next = c.now // for other addresses with this number
 			}
-			c.refused(target, from, a)
+			if h.slow {
+				h.rest(c.now)
+			}
+			c.refused(p, from, a)
 		}
 		return
 	}
-}
-
-// asked answers a peer's request for space.
-func (c *Core) asked(from peer.Name, release uint32, q *WireAsk) {
-	if g, there := c.work.given[from]; there && g.id == q.GetId() {
-		c.send(from, &WireMessage{Delta: c.wireDelta(g.delta), Answer: &WireAnswer{Id: q.GetId()}})
-		return
-	}
-	target, err := prefixOf(q.GetStart(), q.GetBits())
-	block, refusal := span{}, ""
-	var other *WireUser
-	switch {
-	case err != nil || target.Bits() > MinSubnet && target.Bits() != 32:
-		c.out.count.BadMessages++
-		return
-	case c.ring == nil:
-		refusal = "there is no ring yet"
-	case c.left || c.fenced():
-		refusal = "this peer is not granting addresses at the moment"
-	case c.paused() && (target.Bits() != 32 || release > 0 && q.GetUser() == nil): // an address that the peer already uses is not deferred
-		c.work.deferred[from] = q
-		return
-	case target.Bits() == 32:
-		block, refusal, other = c.oneAddress(from, release, toUint(target.Addr()), q)
-	default:
-		var some bool
-		if block, some = c.space.spare(target); !some {
-			refusal = "no free address"
-		} else if c.cfg.Init.Provisional {
-			block, _ = block.intersect(hosts(target))
-			block.first = block.last
-		}
-	}
-	if refusal != "" {
-		a := &WireAnswer{Id: q.GetId(), Refused: true, Reason: refusal, User: other}
-		c.send(from, &WireMessage{Answer: a, Digest: c.ring != nil}) // the requester's ring may be out of date
-		return
-	}
-	to := Member{from, max(c.ring.nextIncarnation(from), min(q.GetIncarnation(), maxIncarnation))}
-	c.donate(q.GetId(), to, block)
-}
-
-// inUse is the prefix of the reason for refusing an address that is in use.
-const inUse = "in use by "
-
-// oneAddress handles a request for the single address a. It returns the block to grant, or the reason to refuse and the current user.
-func (c *Core) oneAddress(from peer.Name, release uint32, a uint32, q *WireAsk) (span, string, *WireUser) {
-	h, taken := c.held.get(toAddr(a))
-	asks := user{peer: from, ownerID: printable(q.GetIdent(), maxOwnerID), fixed: true} // release 0 never gives an address up
-	if q.GetUser() != nil {
-		asks = userOf(from, q.GetUser())
-		asks.peer = from
-	}
-	switch conflict := c.work.conflicts[toAddr(a)]; {
-	case conflict != nil && q.GetUser() != nil: // both peers use the address, and its owner is unreachable
-		c.noteOther(conflict, asks)
-		return span{}, inUse + h.OwnerID, c.localUser(h).wire()
-	case !c.space.owns(a):
-		return span{}, "it has another owner now", nil
-	case !taken:
-		return span{a, a}, "", nil
-	}
-	who := []user{c.localUser(h)}
-	if q.GetUser() != nil || release == 0 && c.askedAgain(a, asks) {
-		c.noteUser(a, asks)
-	}
-	for _, u := range c.users[a] {
-		if u.peer != from {
-			who = append(who, u)
-		}
-	}
-	return span{}, inUse + h.OwnerID, oldest(who).wire()
-}
-
-// donate grants a block in answer to the request id, and broadcasts the change.
-func (c *Core) donate(id uint64, to Member, block span) {
-	d := Delta{Genesis: c.ring.genesis, Entries: c.ring.give(c.self, to, block)}
-	c.saveDelta(d)
-	c.ringChanged()
-	c.work.given[to.Name] = grant{id, d}
-	c.out.count.Given += block.size()
-	c.event(LevelDebug, "gave addresses away", "peer", c.label(to.Name), "first", toAddr(block.first).String(), "count", fmt.Sprint(block.size()))
-	c.send(to.Name, &WireMessage{Delta: c.wireDelta(d), Answer: &WireAnswer{Id: id}})
-	c.broadcast(d)
 }

@@ -3,8 +3,8 @@ package ipam
 import (
 	"cmp"
 	"fmt"
+	"hash/fnv"
 	"net/netip"
-	"slices"
 	"strings"
 )
 
@@ -32,22 +32,63 @@ func standsFor(ownerID string) netip.Prefix {
 // Address returns the address on the holder's interface. It differs from CIDR if that only stands for an address outside the range.
 func (h Holding) Address() netip.Prefix { return cmp.Or(standsFor(h.OwnerID), h.CIDR) }
 
-// displaced returns the local tickets that must be exchanged, because another peer holds the same number for another address. A ticket
-// gives way to a real address. Of two tickets, that of the number's owner stays, because claims go there.
-func (c *Core) displaced() (list []Holding) {
-	for _, r := range c.work.conflicts {
-		if own := standsFor(r.hold.OwnerID); own.IsValid() && r.other != nil && standsFor(r.other.ownerID) != own {
-			list = append(list, r.hold)
-		}
+// Ticket returns the address of the range that stands for an address, which has the length of its subnet's prefix. An address of a subnet
+// that overlaps the range stands for itself. IPv4 tickets are spread evenly over the range, and IPv6 tickets by a hash:
+//
+//	subnet of 4 addresses   0       1       2       3
+//	range of 16             .x...x...x...x..      the offset of x depends on the subnet, so that two subnets rarely collide
+//
+// The owner of the first ticket, for which after is 0, judges the address. Releases without loans take the next after each collision.
+func Ticket(within, a netip.Prefix, after uint32) netip.Addr {
+	const leap = 0x9e3779b1 // odd, so that its multiples reach all numbers below a power of two
+	if within.Overlaps(a) {
+		return a.Addr()
 	}
-	isReal := func(u user) bool { return u.ownerID != "" && !standsFor(u.ownerID).IsValid() }
-	for a, users := range c.users {
-		if h, _ := c.held.get(toAddr(a)); standsFor(h.OwnerID).IsValid() && slices.ContainsFunc(users, isReal) {
-			list = append(list, h)
-		}
+	whole := spanOf(within)
+	hash := fnv.New32a()
+	var at uint32
+	if a.Addr().Is6() {
+		b := a.Addr().As16()
+		_, _ = hash.Write(b[:])
+		at = hash.Sum32()
+	} else {
+		b := a.Masked().Addr().As4()
+		_, _ = hash.Write([]byte{b[0], b[1], b[2], b[3], byte(a.Bits())})
+		stride := uint32(1) << max(a.Bits()-within.Bits(), 0)
+		at = toUint(a.Addr())*stride + hash.Sum32()%stride
 	}
-	slices.SortFunc(list, byAddress)
-	return list
+	return toAddr(whole.first + (at+after*leap)&(whole.last-whole.first))
+}
+
+// A place is what one holder may have: a number of the range, either as an address or as the ticket of one.
+type place struct {
+	number    uint32
+	standsFor netip.Prefix
+}
+
+// placeOf returns the place of a holding in the range.
+func placeOf(h Holding) place { return place{toUint(h.CIDR.Addr()), standsFor(h.OwnerID)} }
+
+// firstPlace returns the place of an address's first ticket.
+func (h *holdings) firstPlace(a netip.Prefix) place { return place{toUint(Ticket(h.within, a, 0)), a} }
+
+func (p place) compare(o place) int {
+	return cmp.Or(cmp.Compare(p.number, o.number), p.standsFor.Compare(o.standsFor))
+}
+
+func (p place) address() netip.Addr { return cmp.Or(p.standsFor.Addr(), toAddr(p.number)) }
+
+// ownerID returns an owner ID from which all releases can tell the address.
+func (p place) ownerID() string {
+	if !p.standsFor.IsValid() {
+		return driverPrefix + "#"
+	}
+	return driverPrefix + p.standsFor.String() + "#"
+}
+
+// collides reports whether the other user of a conflicting number has it for another address. That is no fault.
+func (r *request) collides() bool {
+	return r.other != nil && standsFor(r.other.ownerID) != standsFor(r.hold.OwnerID)
 }
 
 // title returns a user's name without its host.
@@ -69,14 +110,6 @@ func (u user) asHolder() string {
 		return u.ownerID + " (" + u.name + ")"
 	}
 	return u.ownerID
-}
-
-// obstacle says why the owner refuses a local holding that has a remote user.
-func (c *Core) obstacle(r *request) string {
-	if standsFor(r.hold.OwnerID) == standsFor(r.other.ownerID) {
-		return inUse + r.other.asHolder()
-	}
-	return "only its reservation collides with that of " + c.userLabel(*r.other) + ", and both keep their addresses"
 }
 
 // remedy tells how the yielding user of a shared address gets another.

@@ -27,15 +27,14 @@ func TestTicketsMeet(t *testing.T) {
 		n.run(5 * time.Second)
 		one := n.hosts[0].core.view()
 		two := n.hosts[1].core.view()
-		displaced := append(one.Displaced, two.Displaced...)
 		if c.want == "" {
-			if len(one.Shared)+len(two.Shared) > 0 || len(displaced) != 1 || displaced[0].OwnerID == "real" {
-				t.Errorf("%v: shared %v and %v, displaced %v", c, one.Shared, two.Shared, displaced)
+			if len(one.Shared)+len(two.Shared)+len(one.Conflicts)+len(two.Conflicts) > 0 || len(one.Borrowers) != 1 {
+				t.Errorf("%v: %+v and %+v", c, one, two)
 			}
 			continue
 		}
-		if len(one.Shared) != 1 || !strings.HasPrefix(one.Shared[0].Text, c.want) || len(displaced) > 0 {
-			t.Errorf("%v: shared %v, displaced %v", c, one.Shared, displaced)
+		if len(one.Shared) != 1 || !strings.HasPrefix(one.Shared[0].Text, c.want) || len(one.Borrowers) > 0 {
+			t.Errorf("%v: shared %v, borrowers %v", c, one.Shared, one.Borrowers)
 		}
 		if text := n.must(0, Repair{ID: 2}, 2).Text; !strings.Contains(text, "restart web' on host2") {
 			t.Errorf("%v: the repair says %q", c, text)

@@ -105,9 +105,9 @@ func (c *Core) runReports() {
 	}
 	c.work.woken, c.out.stale = true, true
 	later := c.work.deferred
-	c.work.deferred = map[peer.Name]*WireAsk{}
-	for _, n := range sortedNames(later) {
-		c.asked(n, release, later[n])
+	c.work.deferred = nil
+	for _, q := range later {
+		c.asked(q)
 	}
 }
 
@@ -155,7 +155,7 @@ func (c *Core) sendUsage(to []peer.Name, wanted bool) {
 	}
 	slices.SortFunc(to, peer.Name.Compare)
 	for _, n := range to {
-		m := &WireMessage{Use: c.usage()}
+		m := &WireMessage{Use: c.usage(), Loans: c.ownLoans()}
 		m.Use.Wanted = wanted
 		if wanted { // an impossible request, so that peers of release 0 answer too
 			m.Ask = &WireAsk{Id: c.rng.Uint64() | 1, Bits: 32}
@@ -241,6 +241,7 @@ func (c *Core) hear(from peer.Name, m *WireMessage) {
 		o.switched = c.now
 	}
 	o.genesis, o.sum, o.free, o.release = m.GetGenesis(), m.GetSum(), m.GetFree(), m.GetRelease()
+	o.role = role(m.GetRole())
 	u := m.GetUse()
 	if u == nil {
 		return
@@ -332,23 +333,7 @@ func (c *Core) runGrants() {
 }
 
 // giveFree grants a member the free local addresses within runs, and broadcasts the change.
-func (c *Core) giveFree(to Member, runs []span) {
-	d := Delta{Genesis: c.ring.genesis}
-	for _, run := range disjoint(runs) {
-		for _, s := range c.space.gaps(run) {
-			d.Entries = append(d.Entries, c.ring.give(c.self, to, s)...)
-			c.out.count.Given += s.size()
-		}
-	}
-	if len(d.Entries) == 0 {
-		return
-	}
-	c.saveDelta(d)
-	c.ringChanged()
-	for part := range slices.Chunk(d.Entries, chunkEntries) {
-		c.broadcast(Delta{Genesis: d.Genesis, Entries: part})
-	}
-}
+func (c *Core) giveFree(to Member, runs []span) { c.give(to, c.freeIn(runs)) }
 
 // forgetHandedOver removes from the peers' reported usage the space that they have just handed over. A successor would otherwise grant it
 // back to a peer that is leaving. One that stays claims its addresses. It must be called before c.segs follows the ring.

@@ -68,7 +68,17 @@ func (c *Core) localUser(h Holding) user {
 }
 
 // usersOf returns the remote users of an address that is held here. It leaves out those for which it stands for another address.
-func (c *Core) usersOf(a uint32) []user {
+func (c *Core) usersOf(h Holding) []user {
+	if !c.inRange(h.CIDR.Addr()) {
+		return nil
+	}
+	if c.held.isBorrowed(h) {
+		if rival, there := c.debts.rivals[placeOf(h)]; there {
+			return []user{rival}
+		}
+		return nil
+	}
+	a := toUint(h.CIDR.Addr())
 	all := c.users[a]
 	if s := c.work.conflicts[toAddr(a)]; s != nil {
 		if s.other == nil {
@@ -76,14 +86,13 @@ func (c *Core) usersOf(a uint32) []user {
 		}
 		all = []user{*s.other}
 	}
-	h, _ := c.held.get(toAddr(a))
 	return slices.DeleteFunc(slices.Clone(all), func(u user) bool { return standsFor(u.ownerID) != standsFor(h.OwnerID) })
 }
 
 // yields reports whether h must leave its address to a remote user.
 func (c *Core) yields(h Holding) bool {
-	others := c.usersOf(toUint(h.CIDR.Addr()))
-	return len(others) > 0 && oldest(others).before(c.localUser(h))
+	others := c.usersOf(h)
+	return len(others) > 0 && (c.held.isBorrowed(h) || oldest(others).before(c.localUser(h)))
 }
 
 // noteUser records a remote user of an address that is in use here.
@@ -120,7 +129,7 @@ type shared struct {
 // sharedBy returns the pairs that the local holder of a forms with remote users.
 func (c *Core) sharedBy(a uint32) []shared {
 	h, held := c.held.get(toAddr(a))
-	others := c.usersOf(a)
+	others := c.usersOf(h)
 	if !held || len(others) == 0 {
 		return nil
 	}
@@ -142,6 +151,9 @@ func (c *Core) allShared() []shared {
 	}
 	for a := range c.work.conflicts {
 		out = append(out, c.sharedBy(toUint(a))...)
+	}
+	if c.role() != roleEphemeral { // it gives them up by itself
+		out = append(out, c.disputed()...)
 	}
 	slices.SortStableFunc(out, func(x, y shared) int { return byAddress(x.hold, y.hold) })
 	return out
@@ -311,8 +323,8 @@ func (c *Core) repair(id ReqID) {
 		c.send(peer.Name{}, &WireMessage{Readdress: true})
 		c.readdress()
 	}
-	for a, s := range c.work.conflicts {
-		if len(c.usersOf(toUint(a))) == 0 {
+	for _, s := range c.work.conflicts {
+		if s.other == nil {
 			r.did = append(r.did, fmt.Sprintf("claiming %s, in use by %s, from its owner again", s.hold.Address().Addr(), c.localUser(s.hold).title()))
 		}
 		s.reason = ""

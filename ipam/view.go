@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sort"
 	"strings"
 
 	"weave.example/weave/peer"
@@ -22,7 +23,8 @@ type View struct {
 	Pending   []PendingView
 	Conflicts []ConflictView
 	Shared    []SharedView
-	Displaced []Holding       // tickets that the caller must exchange, because another peer holds them for other addresses
+	Revoked   []SharedView    // an ephemeral peer's addresses that others have by now; the caller must free them
+	Borrowers []BorrowerView  // sorted
 	Faults    []string        // disagreements with other peers
 	Removed   []string        // peers whose space has a successor
 	Gone      map[Member]bool // the same
@@ -43,6 +45,14 @@ type SegmentView struct {
 	Nickname  string
 	Reachable bool
 	Version   uint32
+}
+
+// BorrowerView is a peer that has borrowed addresses.
+type BorrowerView struct {
+	Peer      peer.Name
+	Nickname  string
+	Count     int
+	Reachable bool
 }
 
 // PendingView is a waiting request.
@@ -74,7 +84,7 @@ type SharedView struct {
 func (c *Core) view() *View {
 	v := &View{
 		Range: c.cfg.Range, HasRing: c.ring != nil, Active: c.held.len(), LocalUsed: c.space.inUse, Owned: c.space.size,
-		Counters: c.out.count, Displaced: c.displaced(),
+		Counters: c.out.count,
 	}
 	if c.ring != nil && c.out.table == nil {
 		c.out.table = c.segmentViews()
@@ -91,9 +101,12 @@ func (c *Core) view() *View {
 		v.Pending = append(v.Pending, p)
 	}
 	for a, r := range c.work.conflicts {
+		if r.collides() {
+			continue
+		}
 		s := ConflictView{Holding: r.hold, Name: c.localUser(r.hold).title(), Reason: r.reason}
 		if r.other != nil && strings.HasPrefix(r.reason, inUse) {
-			s.Reason = c.obstacle(r)
+			s.Reason = inUse + r.other.asHolder()
 		}
 		if o, known := ownerAt(c.segs, toUint(a)); known {
 			s.Owner = c.label(o.Owner.Name)
@@ -102,10 +115,15 @@ func (c *Core) view() *View {
 	}
 	slices.SortFunc(v.Conflicts, func(x, y ConflictView) int { return byAddress(x.Holding, y.Holding) })
 	for _, s := range c.allShared() {
-		v.Shared = append(v.Shared, SharedView{
-			Holding: s.hold, Name: c.userLabel(c.localUser(s.hold)), Other: c.userLabel(s.other), Yields: s.yields.peer == c.cfg.Name, Text: c.describe(s),
-			Manual: s.yields.fixed,
-		})
+		v.Shared = append(v.Shared, c.sharedView(s))
+	}
+	if c.role() == roleEphemeral {
+		for _, s := range c.disputed() {
+			v.Revoked = append(v.Revoked, c.sharedView(s))
+		}
+	}
+	for _, n := range sortedNames(c.ledger.accounts) {
+		v.Borrowers = append(v.Borrowers, BorrowerView{n, c.peers.nicks[n], len(c.ledger.accounts[n].loans), c.isReachable(n)})
 	}
 	for n, f := range c.peers.faults {
 		v.Faults = append(v.Faults, c.label(n)+": "+f.text)
@@ -121,6 +139,13 @@ func (c *Core) view() *View {
 	}
 	v.Status, v.Paxos = c.status()
 	return v
+}
+
+func (c *Core) sharedView(s shared) SharedView {
+	return SharedView{
+		Holding: s.hold, Name: c.userLabel(c.localUser(s.hold)), Other: c.userLabel(s.other), Yields: s.yields.peer == c.cfg.Name, Text: c.describe(s),
+		Manual: s.yields.fixed,
+	}
 }
 
 func (c *Core) segmentViews() []SegmentView {
@@ -150,7 +175,7 @@ func (c *Core) status() (string, *PaxosView) {
 	}
 	if slices.ContainsFunc(c.work.pending, func(r *request) bool { return r.kind == kindAllocate && !r.unheld }) {
 		otherReachable := slices.ContainsFunc(c.segs, func(s Segment) bool { return c.peers.reachable[s.Owner.Name] })
-		if !otherReachable && len(c.owners()) > 1 && !c.cfg.Init.Provisional {
+		if !otherReachable && len(c.owners) > 1 && !c.cfg.Init.Provisional {
 			return "all IP ranges owned by unreachable peers - use 'rmpeer' if they are dead", nil
 		}
 		return "waiting for IP(s) to become available", nil
@@ -167,4 +192,13 @@ func (v *View) Reasons(ownerID string) []string {
 		}
 	}
 	return out
+}
+
+// SegmentAt returns the part of the ring that contains an address.
+func (v *View) SegmentAt(a netip.Addr) (s SegmentView, known bool) {
+	i := sort.Search(len(v.Segments), func(i int) bool { return a.Less(v.Segments[i].Start) })
+	if i == 0 || !v.Range.Contains(a) {
+		return s, false
+	}
+	return v.Segments[i-1], true
 }

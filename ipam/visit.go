@@ -48,6 +48,11 @@ func (v *Visit) Receive(from peer.Name, data []byte) {
 	for i, first := range use.GetFirst() {
 		p.used = append(p.used, span{first, use.GetLast()[i]})
 	}
+	if _, loans, err := m.GetLoans().parse(whole); err == nil && use != nil {
+		for lent := range loans {
+			p.used = append(p.used, span{lent.number, lent.number})
+		}
+	}
 	if m.Delta == nil {
 		return
 	}

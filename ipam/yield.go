@@ -35,6 +35,11 @@ func (c *Core) yield(in Yield) {
 	for gone := range c.elections {
 		c.dropElection(gone)
 	}
+	for n, a := range c.ledger.accounts {
+		if n != c.cfg.Name && !slices.Contains(in.Hosts, n) {
+			c.setLoans(n, a, nil)
+		}
+	}
 	c.reservations = nil
 	c.switchTo(next)
 }
@@ -45,7 +50,7 @@ func (c *Core) ringAfter(in Yield) *Ring {
 	switch id := in.Ring.Genesis.ID(); {
 	case c.ring == nil:
 		return nil
-	case id == 0 && c.cfg.Init.Mode != InitSeeds && slices.ContainsFunc(c.owners(), stranger):
+	case id == 0 && c.cfg.Init.Mode != InitSeeds && slices.ContainsFunc(c.owners, stranger):
 		return NewRing(Genesis{Range: c.cfg.Range, Seeds: []peer.Name{c.cfg.Name}})
 	case id == 0, in.Ring.Genesis.Range != c.cfg.Range, id == c.ring.genesis.ID() && !c.removesOwnerOf(in.Ring):
 		return nil

@@ -57,7 +57,7 @@ func TestVisitAndYield(t *testing.T) {
 	first := alone(0, 0, 1) // the network has no ring yet, and must not wait for a host of the trial
 	first.cfg.Init = Init{}
 	first.Step(now, Yield{ID: 2, Hosts: hosts})
-	if got := first.owners(); !slices.Equal(got, []peer.Name{simName(0)}) {
+	if got := first.owners; !slices.Equal(got, []peer.Name{simName(0)}) {
 		t.Errorf("the ring that comes along has the owners %v", got)
 	}
 }

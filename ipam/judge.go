@@ -1,0 +1,208 @@
+package ipam
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"weave.example/weave/peer"
+)
+
+const (
+	// inUse is the prefix of the reason for refusing an address that is in use.
+	inUse = "in use by "
+	// textMoved is the reason for refusing an address of another owner.
+	textMoved    = "it has another owner now"
+	textReserved = "the last free addresses are kept for lasting hosts"
+	// reserveRatio is how many addresses of a subnet an owner lends for each that it keeps free.
+	reserveRatio = 7
+	maxDeferred  = 1024
+)
+
+// An inquiry is a message with a WireAsk.
+type inquiry struct {
+	from peer.Name
+	*WireMessage
+}
+
+// onlyBorrows reports whether the sender wants no space.
+func (q inquiry) onlyBorrows() bool { return q.Ask.GetBorrow().GetTimeout() > 0 }
+
+// asked answers a peer's request for space.
+func (c *Core) asked(q inquiry) {
+	if g, there := c.work.given[q.from]; there && g.id == q.Ask.GetId() {
+		c.send(q.from, &WireMessage{Delta: c.wireDelta(g.delta), Answer: &WireAnswer{Id: g.id}})
+		return
+	}
+	switch target, err := prefixOf(q.Ask.GetStart(), q.Ask.GetBits()); {
+	case err != nil, target.Bits() > MinSubnet && target.Bits() != 32, len(q.Ask.MoreFirst) != len(q.Ask.MoreLast),
+		len(q.Ask.MoreFirst) > maxRuns, q.Ask.GetBorrow().GetVersion() > maxLoanVersion:
+		c.out.count.BadMessages++
+	case c.ring == nil:
+		c.refuse(q, "there is no ring yet", nil)
+	case c.left || c.fenced():
+		c.refuse(q, "this peer is not granting addresses at the moment", nil)
+	case c.paused() && (target.Bits() != 32 || q.GetRelease() > 0 && q.Ask.User == nil): // an address that the peer already uses is not deferred
+		c.work.deferred = append(c.work.deferred[max(len(c.work.deferred)+1-maxDeferred, 0):], q)
+	case target.Bits() == 32:
+		c.judge(q, place{q.Ask.GetStart(), standsFor(q.Ask.GetIdent())})
+	case q.onlyBorrows() && c.role() != roleEphemeral:
+		c.lendAny(q, target)
+	default:
+		c.grantShare(q, target)
+	}
+}
+
+func (c *Core) refuse(q inquiry, reason string, by *WireUser) {
+	m := &WireMessage{Answer: &WireAnswer{Id: q.Ask.GetId(), Refused: true, Reason: reason, User: by}}
+	m.Digest = c.ring != nil // the requester's ring may be out of date
+	if _, known := ownerAt(c.segs, q.Ask.GetStart()); known && reason == textMoved {
+		m.Delta = c.wireDelta(Delta{Genesis: c.ring.genesis, Entries: []Entry{c.ring.entries[c.ring.covering(q.Ask.GetStart())]}})
+	}
+	c.send(q.from, m)
+}
+
+// judge answers the request for one address. It grants a free number, lends an address whose number stands for others too, and refuses an
+// address that is in use.
+func (c *Core) judge(q inquiry, p place) {
+	h, held := c.held.get(toAddr(p.number))
+	asks := user{ownerID: printable(q.Ask.GetIdent(), maxOwnerID), fixed: true} // release 0 never gives an address up
+	if q.Ask.User != nil {
+		asks = userOf(q.from, q.Ask.User)
+	}
+	asks.peer = q.from
+	if conflict := c.work.conflicts[toAddr(p.number)]; conflict != nil && q.Ask.User != nil { // both use it, and its owner is unreachable
+		c.noteOther(conflict, asks)
+		c.refuse(q, inUse+h.OwnerID, c.localUser(h).wire())
+		return
+	}
+	rivals := slices.DeleteFunc(c.usersAt(p), func(u user) bool { return u.peer == q.from })
+	busy := held || c.space.lent.has(p.number)
+	lends := q.Ask.Borrow != nil && c.role() != roleEphemeral
+	switch {
+	case !c.space.owns(p.number):
+		c.refuse(q, textMoved, nil)
+	case lends && len(rivals) == 0 && q.onlyBorrows() && c.keepsTickets(p.standsFor.Masked()):
+		c.refuse(q, textReserved, nil)
+	case lends && len(rivals) == 0 && (busy || q.onlyBorrows()):
+		c.lend(q, p)
+	case !busy:
+		wanted := []span{{p.number, p.number}}
+		for i, first := range q.Ask.MoreFirst {
+			wanted = append(wanted, span{first, max(first, q.Ask.MoreLast[i])})
+		}
+		c.donate(q, c.freeIn(wanted))
+	default:
+		if held && (q.Ask.User != nil || q.GetRelease() == 0 && c.askedAgain(p.number, asks)) {
+			c.noteUser(p.number, asks)
+		}
+		if len(rivals) == 0 { // a peer of an earlier release then tries its next ticket
+			rivals = c.usersOfNumber(p.number)
+		}
+		c.refuse(q, inUse+rivals[0].ownerID, oldest(rivals).wire())
+	}
+}
+
+// usersOfNumber returns all known users of a number, whatever it stands for. Of the users of one address, the first has the best right.
+func (c *Core) usersOfNumber(number uint32) (all []user) {
+	for _, b := range c.ledger.borrowers[number] {
+		l := c.ledger.accounts[b.peer].loans[b.place]
+		all = append(all, user{peer: b.peer, ownerID: b.ownerID(), name: l.name, since: l.since, fixed: true})
+	}
+	slices.SortFunc(all, func(a, b user) int {
+		return cmp.Or(cmp.Compare(a.since, b.since), a.peer.Compare(b.peer), cmp.Compare(a.ownerID, b.ownerID))
+	})
+	if h, held := c.held.get(toAddr(number)); held {
+		all = slices.Insert(all, 0, c.localUser(h))
+	}
+	return append(all, c.users[number]...)
+}
+
+// usersAt returns those of usersOfNumber that use the same address.
+func (c *Core) usersAt(p place) []user {
+	return slices.DeleteFunc(c.usersOfNumber(p.number), func(u user) bool { return standsFor(u.ownerID) != p.standsFor })
+}
+
+// lend records a loan, and answers the request for it.
+func (c *Core) lend(q inquiry, p place) {
+	a := c.accountOf(q.from)
+	if len(a.loans) >= maxLoans || len(c.ledger.accounts) >= maxAccounts {
+		c.refuse(q, "too many addresses are lent", nil)
+		return
+	}
+	if o := c.peers.heard[q.from]; o != nil && q.Ask.User != nil { // the loan ends a conflict
+		o.used = without(o.used, span{p.number, p.number})
+		c.dropUser(p.number, q.from)
+	}
+	a.renew(c.now, q.Ask.Borrow)
+	loans := map[place]loan{p: {since: c.now.UnixMilli()}}
+	maps.Copy(loans, a.loans)
+	loans[p] = loan{loans[p].name, a.version, loans[p].since}
+	c.setLoans(q.from, a, loans)
+	c.send(q.from, &WireMessage{Answer: &WireAnswer{Id: q.Ask.GetId(), Lent: &p.number}})
+}
+
+// lendAny lends a random address in the upper half of those that are free in a subnet. It is thus seldom one that a stopped container had,
+// or that a borrower still uses after its timeout.
+func (c *Core) lendAny(q inquiry, subnet netip.Prefix) {
+	gaps := c.space.usable(c.space.gaps(hosts(subnet)), subnet)
+	free := sizeOf(gaps)
+	if free <= c.reserveIn(subnet) {
+		c.refuse(q, textReserved, nil)
+		return
+	}
+	skip := free/2 + c.rng.Uint64N(free-free/2)
+	for skip >= gaps[0].size() {
+		skip -= gaps[0].size()
+		gaps = gaps[1:]
+	}
+	c.lend(q, place{number: gaps[0].first + uint32(skip)})
+	c.askAhead(subnet, hosts(subnet).first)
+}
+
+// reserveIn returns how many free addresses of a subnet this peer keeps from ephemeral peers.
+func (c *Core) reserveIn(subnet netip.Prefix) (lent uint64) {
+	for number, list := range c.ledger.borrowers {
+		for _, b := range list {
+			if subnet.Contains(b.address()) && c.space.owns(number) && c.ledger.accounts[b.peer].timeout > 0 {
+				lent++
+			}
+		}
+	}
+	return lent / reserveRatio
+}
+
+// keepsTickets reports whether this peer has only its reserve left in a small subnet outside the range.
+func (c *Core) keepsTickets(subnet netip.Prefix) bool {
+	if !subnet.IsValid() || subnet.Addr().BitLen()-subnet.Bits() > 12 {
+		return false
+	}
+	reserve := c.reserveIn(subnet)
+	var free uint64
+	for a := subnet.Addr().Next(); subnet.Contains(a.Next()) && free <= reserve; a = a.Next() {
+		if p := c.held.firstPlace(netip.PrefixFrom(a, subnet.Bits())); c.space.owns(p.number) && len(c.usersAt(p)) == 0 {
+			free++
+		}
+	}
+	return reserve > 0 && free <= reserve
+}
+
+// verdict judges the loans of a list that are in this peer's space. The list must be in the ledger.
+func (c *Core) verdict(n peer.Name, w *WireLoans) *WireVerdict {
+	const maxRefused = 256 // they fit in a message
+	v := &WireVerdict{Version: w.GetVersion(), Complete: w.GetComplete()}
+	for _, one := range w.GetLoans() {
+		p, _ := one.place()
+		if !c.space.owns(p.number) {
+			continue
+		}
+		v.Judged++
+		if first := c.usersAt(p)[0]; first.peer != n && len(v.Refused) < maxRefused {
+			refused := p.wire()
+			refused.Rival = first.wire()
+			v.Refused = append(v.Refused, refused)
+		}
+	}
+	return v
+}

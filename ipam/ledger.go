@@ -1,0 +1,279 @@
+package ipam
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"weave.example/weave/peer"
+)
+
+const (
+	// maxLoans and maxLoanName keep the list of one borrower within a message.
+	maxLoans    = 1024
+	maxLoanName = 64
+	maxAccounts = 1 << 14
+	// maxLoanVersion is beyond any real clock and far from overflow.
+	maxLoanVersion = 1 << 62
+	// auditEvery is the time without a list after which a reachable borrower is asked for one.
+	auditEvery = 2 * time.Minute
+)
+
+// A loan is the record of a borrowed address.
+type loan struct {
+	name  string // the holder's display name
+	asked int64  // see WireLoan
+	since int64  // of two loans of one place, the earlier is valid
+}
+
+// An account holds the loans of one borrower, whoever judges them.
+type account struct {
+	loans       map[place]loan
+	incarnation uint32
+	version     int64
+	timeout     time.Duration // 0 unless the borrower is ephemeral
+	away        bool
+	due         time.Time // when the loans end if the borrower is away, or else the next audit; zero = never
+}
+
+// A ledger holds the accounts of all borrowers, this peer included. Any lasting peer may come to judge any loan, so each keeps all.
+type ledger struct {
+	accounts  map[peer.Name]*account
+	borrowers map[uint32][]borrower // by number
+}
+
+type borrower struct {
+	place
+	peer peer.Name
+}
+
+// setLoans replaces the loans in a peer's account, and deletes an account without any.
+func (c *Core) setLoans(n peer.Name, a *account, loans map[place]loan) {
+	if maps.Equal(a.loans, loans) {
+		return
+	}
+	index := c.ledger.borrowers
+	for p := range a.loans {
+		index[p.number] = slices.DeleteFunc(index[p.number], func(b borrower) bool { return b == borrower{p, n} })
+		if len(index[p.number]) == 0 {
+			delete(index, p.number)
+			c.space.lent.remove(p.number)
+		}
+	}
+	for p := range loans {
+		index[p.number] = append(index[p.number], borrower{p, n})
+		c.space.lent.add(p.number)
+	}
+	a.loans = loans
+	c.work.woken = true
+	c.work.grown = true
+	c.out.stale = true
+	var record []byte
+	if len(loans) == 0 {
+		delete(c.ledger.accounts, n)
+		c.work.tidy = true
+	} else {
+		c.ledger.accounts[n] = a
+		record = marshal(a.wire(n))
+	}
+	if n != c.cfg.Name { // its own follow from its holdings
+		c.save(accountPrefix+n.String(), record)
+	}
+}
+
+// accountOf returns a peer's account, or a new one that setLoans adds to the ledger.
+func (c *Core) accountOf(n peer.Name) *account {
+	if a := c.ledger.accounts[n]; a != nil {
+		return a
+	}
+	return &account{}
+}
+
+// renew takes the terms of an account from its borrower's message, and restarts its timer.
+func (a *account) renew(now time.Time, w *WireLoans) {
+	a.incarnation = w.GetIncarnation()
+	a.version = max(a.version, w.GetVersion())
+	a.timeout = time.Duration(w.GetTimeout()) * time.Millisecond
+	a.away = false
+	a.due = now.Add(auditEvery)
+}
+
+func (a *account) wire(n peer.Name) *WireLoans {
+	w := &WireLoans{Borrower: n[:], Incarnation: a.incarnation, Version: a.version, Timeout: uint32(a.timeout.Milliseconds())}
+	for _, p := range slices.SortedFunc(maps.Keys(a.loans), place.compare) {
+		one := p.wire()
+		one.Name = a.loans[p].name
+		one.Asked = a.loans[p].asked
+		one.Since = a.loans[p].since
+		w.Loans = append(w.Loans, one)
+	}
+	return w
+}
+
+func (p place) wire() *WireLoan {
+	w := &WireLoan{Number: p.number}
+	if p.standsFor.IsValid() {
+		w.StandsFor, _ = p.standsFor.MarshalBinary() // never fails
+	}
+	return w
+}
+
+func (w *WireLoan) place() (p place, ok bool) {
+	p.number = w.GetNumber()
+	if len(w.GetStandsFor()) == 0 {
+		return p, true
+	}
+	err := p.standsFor.UnmarshalBinary(w.GetStandsFor())
+	return p, err == nil && p.standsFor.IsValid()
+}
+
+// parse decodes a list of loans in a range.
+func (w *WireLoans) parse(within netip.Prefix) (n peer.Name, loans map[place]loan, err error) {
+	if len(w.GetLoans()) > maxLoans || w.GetVersion() > maxLoanVersion {
+		return n, nil, errMessage
+	}
+	loans = map[place]loan{}
+	for _, one := range w.GetLoans() {
+		p, ok := one.place()
+		if !ok || !within.Contains(toAddr(p.number)) {
+			return n, nil, errMessage
+		}
+		loans[p] = loan{printable(one.GetName(), maxLoanName), min(one.GetAsked(), w.GetVersion()), one.GetSince()}
+	}
+	n, err = nameOf(w.GetBorrower())
+	return n, loans, err
+}
+
+// takeLoans enters a list into the ledger, and judges it if it comes from its borrower.
+func (c *Core) takeLoans(from peer.Name, w *WireLoans) {
+	n, loans, err := w.parse(c.cfg.Range)
+	a := c.accountOf(n)
+	switch {
+	case err != nil || len(a.loans) == 0 && len(c.ledger.accounts) >= maxAccounts:
+		c.out.count.BadMessages++
+		return
+	case n == c.cfg.Name || c.role() == roleEphemeral || n != from && w.GetVersion() <= a.version:
+		return
+	case w.GetVersion() < a.version:
+		c.send(n, &WireMessage{Verdict: &WireVerdict{Version: a.version}})
+		return
+	}
+	for p, l := range loans {
+		l.since = c.now.UnixMilli()
+		loans[p] = l
+	}
+	judged := false
+	for p, had := range a.loans {
+		judged = judged || c.space.owns(p.number)
+		if l, listed := loans[p]; listed {
+			loans[p] = loan{l.name, max(l.asked, had.asked), had.since}
+		} else if (n != from || had.asked >= w.GetComplete()) && len(loans) < maxLoans {
+			loans[p] = had
+		}
+	}
+	if n == from || len(a.loans) == 0 {
+		a.renew(c.now, w)
+	}
+	c.setLoans(n, a, loans)
+	if n != from {
+		return
+	}
+	if v := c.verdict(n, w); judged || v.Judged > 0 || w.GetConfirm() {
+		c.send(n, &WireMessage{Verdict: v})
+	}
+}
+
+// sendLedger sends all accounts. A peer that is new, or was away, thus learns those of absent borrowers before it can inherit them.
+func (c *Core) sendLedger(to peer.Name) {
+	if r := c.roleOf(to); !to.IsZero() && (r == roleEphemeral || r == roleUnknown && c.peers.heard[to] != nil) {
+		return
+	}
+	for _, n := range sortedNames(c.ledger.accounts) {
+		a := c.ledger.accounts[n]
+		w := a.wire(n)
+		if n == c.cfg.Name {
+			w = c.ownLoans()
+		} else if a.away && a.timeout > 0 { // or peers could pass it on for ever
+			w.Timeout = uint32(max(a.due.Sub(c.now).Milliseconds(), 1))
+		}
+		c.send(to, &WireMessage{Loans: w})
+	}
+}
+
+// runLedger ends the loans of borrowers that are gone, and audits those of the others.
+func (c *Core) runLedger() {
+	var ended, audited []peer.Name
+	for n, a := range c.ledger.accounts {
+		if n == c.cfg.Name {
+			continue
+		}
+		if away := !c.peers.reachable[n]; away != a.away {
+			a.away = away
+			a.restart(c.now)
+		}
+		switch {
+		case a.away && (c.peers.gone[n] || c.ring != nil && c.ring.Removed(Member{n, a.incarnation})):
+			ended = append(ended, n)
+		case a.due.IsZero() || c.now.Before(a.due):
+		case !a.away:
+			audited = append(audited, n)
+			a.restart(c.now)
+		case c.isolated(): // the borrower is probably with the others
+			a.restart(c.now)
+		default:
+			ended = append(ended, n)
+		}
+	}
+	for _, n := range ended {
+		c.event(LevelDebug, "the loans of an absent peer have ended", "peer", c.label(n))
+		c.setLoans(n, c.ledger.accounts[n], nil)
+	}
+	slices.SortFunc(audited, peer.Name.Compare)
+	for _, n := range audited {
+		c.send(n, &WireMessage{LoansWanted: true})
+	}
+}
+
+// restart sets the account's timer.
+func (a *account) restart(now time.Time) {
+	switch {
+	case !a.away:
+		a.due = now.Add(auditEvery)
+	case a.timeout > 0:
+		a.due = now.Add(a.timeout)
+	default:
+		a.due = time.Time{}
+	}
+}
+
+func (l *ledger) dueAt() (next time.Time) {
+	for _, a := range l.accounts {
+		next = earliest(next, a.due)
+	}
+	return next
+}
+
+func (s *Saved) restoreAccount(value []byte) error {
+	w := &WireLoans{}
+	if err := proto.Unmarshal(value, w); err != nil {
+		return err
+	}
+	s.accounts = append(s.accounts, w)
+	return nil
+}
+
+// restoreLedger loads the saved accounts. Their timeouts begin anew.
+func (c *Core) restoreLedger(saved []*WireLoans) {
+	written := len(c.out.Save)
+	for _, w := range saved {
+		if n, loans, err := w.parse(c.cfg.Range); err == nil {
+			a := c.accountOf(n)
+			a.renew(c.now, w)
+			c.setLoans(n, a, loans)
+		}
+	}
+	c.out.Save = c.out.Save[:written]
+}
