@@ -193,7 +193,7 @@ var rules = map[string]rule{
 	"internal/suggest":   {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
 	"internal/directory": {pure: true, may: []string{"internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
 	"internal/node/allocator": {
-		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store", "ipam", "peer"},
+		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue", "internal/api", "internal/store", "ipam", "peer"},
 		reason: "the allocator knows holders only by their owner IDs",
 	},
 	"internal/node/docker": {
@@ -303,11 +303,11 @@ var rules = map[string]rule{
 		reason: "which networks there are has nothing to do with how engines use them",
 	},
 	"internal/node/subnets": {
-		may:    []string{"internal/api", "internal/node/ports", "internal/node/queue", "ipam", "runtime/networks"},
+		may:    []string{"internal/api", "internal/node/ports", "internal/node/queue", "ipam", "peer", "runtime/networks"},
 		tests:  []string{"internal/node/subnets/subnetstest", "runtime"},
 		reason: "addresses in networks are the same for all engines",
 	},
-	"internal/node/subnets/subnetstest": {may: []string{"internal/api", "ipam"}, reason: "it stands in for the allocator"},
+	"internal/node/subnets/subnetstest": {may: []string{"internal/api", "ipam", "peer"}, reason: "it stands in for the allocator"},
 	"internal/node/clients": {
 		may: []string{
 			"internal/node/allocator", "internal/node/coreloop", "internal/node/datapath", "internal/node/mesh", "internal/node/names", "internal/node/queue",

@@ -22,6 +22,15 @@ type IPAM struct {
 	Shared           []Shared     `json:",omitempty"`
 	Removed          []string     `json:",omitempty"` // removed peers, with their successors
 	Unrecorded       []Unrecorded `json:",omitempty"`
+	Borrowers        []Borrower   `json:",omitempty"`
+}
+
+// Borrower is a peer that uses addresses in other peers' space, with their consent.
+type Borrower struct {
+	Peer        string
+	Nickname    string
+	Addresses   int
+	IsKnownPeer bool // it is reachable
 }
 
 // Unrecorded is an address on an interface of this host that does not agree with weave's records.

@@ -27,7 +27,8 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 	if !n.cfg.SharesBridge {
 		later.Readdress = func(ctx context.Context, h ipam.Holding) { n.exposure.Readdress(ctx, h) }
 	}
-	n.ipam = allocator.Open(n.cfg.Addresses, ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname}, n.store, n.mesh, later, n.log.With("part", "ipam"))
+	self := ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname, Ephemeral: n.cfg.Ephemeral}
+	n.ipam = allocator.Open(n.cfg.Addresses, self, n.store, n.mesh, later, n.log.With("part", "ipam"))
 	p.loop(decide, "allocate addresses", n.ipam.Run)
 	p.loop(decide, "reserve the addresses of networks and clients", n.excludeAddresses)
 	p.operations, p.describe, p.metrics = n.ipam.Operations(), n.ipam.Describe, []prometheus.Collector{allocator.Metrics{Loop: n.ipam}}

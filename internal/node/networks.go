@@ -8,6 +8,7 @@ import (
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/ipam"
+	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -27,9 +28,29 @@ func (n *node) openSubnets(_ context.Context, p *part) error {
 		Reserved: func(a netip.Addr) bool { return n.clients.Seated(a) || n.catalogue.List().Reserves(a) },
 		Gateway:  func(a netip.Addr) bool { return n.catalogue.List().IsGateway(a) },
 		Kept:     func() map[netip.Addr]bool { return n.containers.Kept() },
+		Unjudged: n.unjudged,
 	}
 	if n.cfg.Addresses.Init.Mode != ipam.InitObserver { // a short-lived host would take its shares with it
 		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return n.subnets.Stock(ctx, n.catalogue) })
 	}
 	return nil
+}
+
+// unjudged names the container on another host that has announced an address, if its judge may not know of it. Releases without loans do
+// not tell the judge of a second ticket, and a random IPv6 address may have none.
+func (n *node) unjudged(p netip.Prefix) string {
+	home := n.catalogue.List().Home(p.Addr())
+	if home == nil {
+		return ""
+	}
+	v := n.mesh.View.Load()
+	k, found := n.known.Holder(members.Place{Segment: home.Segment, Addr: p.Addr()}, func(host peer.Name) bool {
+		other := v.Peer(host)
+		return host != v.Self.Name && !host.IsZero() && (p.Addr().Is6() || other == nil || other.Capabilities&peer.CapLoans == 0)
+	})
+	if !found {
+		return ""
+	}
+	e := members.EntryOf(new(n.known.ForFilter(k, n.known.Get(k))))
+	return e.Name + " on " + e.Host()
 }

@@ -76,6 +76,21 @@ func (l *Loop) Acquire(ctx context.Context, p netip.Prefix) error {
 	return err
 }
 
+// Stock is like Acquire for the address first. Its owner also grants what it has free in more.
+func (l *Loop) Stock(ctx context.Context, first netip.Addr, more []netip.Prefix) error {
+	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Stock{ID: req, First: first, More: more} })
+	return err
+}
+
+// Confirm has the borrowed addresses judged again, and waits for all reachable judges. View().Revoked is then current.
+func (l *Loop) Confirm(ctx context.Context) error {
+	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Confirm{ID: req} })
+	return err
+}
+
+// Revoked returns a channel for one reader. It is signalled after a view with revoked addresses is published.
+func (l *Loop) Revoked() <-chan struct{} { return l.revoked }
+
 // refuseOnClone returns an error if this host is a clone of another, because its space belongs to the original. It allows a holder to
 // request an address that it already has.
 func (l *Loop) refuseOnClone(ctx context.Context, id string, wanted func(netip.Addr) bool) error {
@@ -180,7 +195,7 @@ func (l *Loop) Waiting() []string {
 // Yields releases an address if a container on another host has had it longer, and reports whether it did.
 func (l *Loop) Yields(ctx context.Context, ownerID string, cidr netip.Prefix) bool {
 	shared := func(s ipam.SharedView) bool { return s.Yields && s.OwnerID == ownerID && s.CIDR.Addr() == cidr.Addr() }
-	if !slices.ContainsFunc(l.View().Shared, shared) {
+	if !slices.ContainsFunc(slices.Concat(l.View().Shared, l.View().Revoked), shared) {
 		return false
 	}
 	_, err := l.ask(ctx, func(id ipam.ReqID) ipam.Input {
@@ -194,18 +209,14 @@ func (l *Loop) Reasons(ownerID string) []string { return l.View().Reasons(ownerI
 
 // Owner reports whether this host owns an address of the range, and whether its owner is unreachable.
 func (l *Loop) Owner(a netip.Addr) (self, away bool) {
-	v, m := l.View(), l.mesh.View.Load()
-	if !a.Is4() {
-		return false, false
-	}
-	i, _ := slices.BinarySearchFunc(v.Segments, a, func(s ipam.SegmentView, a netip.Addr) int {
-		if s.Start.Compare(a) <= 0 {
-			return -1
-		}
-		return 1
-	})
-	self = i > 0 && v.Segments[i-1].Owner == m.Self.Name
-	return self, i > 0 && !self && !v.Segments[i-1].Reachable
+	s, known := l.View().SegmentAt(a)
+	return known && s.Owner == l.self, known && !s.Reachable
+}
+
+// OwnerOf returns the owner of an address of the range, or the zero Name.
+func (l *Loop) OwnerOf(a netip.Addr) peer.Name {
+	s, _ := l.View().SegmentAt(a)
+	return s.Owner
 }
 
 // HasSpace reports whether a peer owns a part of the range. It does not after its reset or removal. A nil Loop reports false.

@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
@@ -32,6 +33,8 @@ type Loop struct {
 	Cfg      config.AddressConfig
 	mesh     *mesh.Loop
 	log      *slog.Logger
+	self     peer.Name
+	revoked  chan struct{}
 	reported ipam.Reachable
 	last     *ipam.View // see noteGone
 
@@ -66,7 +69,7 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 			log.Warn("cannot read part of the saved address allocations; ignoring it", "err", err)
 		}
 	}
-	l := &Loop{core: ipam.New(self), Cfg: cfg, mesh: m, log: log}
+	l := &Loop{core: ipam.New(self), Cfg: cfg, mesh: m, log: log, self: self.Name, revoked: make(chan struct{}, 1)}
 	l.loop = coreloop.New(driver{
 		Step: l.step, Deadline: l.core.Deadline, Look: l.look, Tick: ipam.Tick{}, Refuse: refuse,
 		Message: func(from peer.Name, data []byte) ipam.Input { return ipam.Message{From: from, Data: data} },
@@ -104,6 +107,9 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 	}
 	if fx.Publish != nil {
 		l.noteGone(fx.Publish)
+		if len(fx.Publish.Revoked) > 0 {
+			out.After = append(out.After, func(context.Context) { queue.Wake(l.revoked) })
+		}
 	}
 	if l.others.Readdress == nil {
 		return out
@@ -147,16 +153,16 @@ type unsavedError struct{ cause error }
 func (e unsavedError) Error() string   { return e.cause.Error() }
 func (e unsavedError) Unwrap() []error { return []error{api.Invalid(e.Error()), e.cause} }
 
-// look returns a Reachable input if the reachable peers or the electors have changed.
+// look returns a Reachable input if it differs from the last.
 func (l *Loop) look() []ipam.Input {
 	v := l.mesh.View.Load()
-	now := ipam.Reachable{Peers: make(map[peer.Name]string, len(v.Peers)), Electors: electors(v)}
+	now := ipam.Reachable{Peers: make(map[peer.Name]string, len(v.Peers)), Electors: electors(v), Gone: v.Gone}
 	for _, p := range v.Peers {
 		if p.Name != v.Self.Name && (l.Cfg.GatewayPort == 0 || int(p.Port) != l.Cfg.GatewayPort) {
 			now.Peers[p.Name] = p.Nickname
 		}
 	}
-	if now.Electors == l.reported.Electors && maps.Equal(now.Peers, l.reported.Peers) {
+	if now.Electors == l.reported.Electors && maps.Equal(now.Peers, l.reported.Peers) && slices.Equal(now.Gone, l.reported.Gone) {
 		return nil
 	}
 	l.reported = now

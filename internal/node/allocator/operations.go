@@ -78,6 +78,9 @@ func (l *Loop) Report() *api.IPAM {
 	for _, s := range v.Conflicts {
 		out.Strays = append(out.Strays, api.Stray{Ident: s.OwnerID, Name: s.Name, CIDR: s.Address().String(), Owner: s.Owner, Reason: s.Reason})
 	}
+	for _, b := range v.Borrowers {
+		out.Borrowers = append(out.Borrowers, api.Borrower{Peer: b.Peer.String(), Nickname: b.Nickname, Addresses: b.Count, IsKnownPeer: b.Reachable})
+	}
 	out.Unrecorded = l.found.report()
 	return out
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -34,7 +33,6 @@ type Containers struct {
 	health     healths
 	inspection inspection
 	cutOff     cutOff
-	doubled    atomic.Pointer[[]string] // the problems that exchangeTickets has found
 	engines    []*Engine
 	quirks     []engineQuirks
 

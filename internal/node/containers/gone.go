@@ -86,7 +86,6 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 		cs.checkClaims()
 		cs.identifyWithdrawn(ctx)
 		cs.findCutOff()
-		cs.exchangeTickets(ctx)
 		due := time.Since(settled) >= settleInterval
 		if cs.inspect(ctx, !due); due {
 			settled, err = time.Now(), errors.Join(err, cs.settle(ctx))

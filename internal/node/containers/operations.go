@@ -20,9 +20,6 @@ func (cs *Containers) Operations() []api.Handler {
 // name counts only while it has containers in the network.
 func (es *Engines) Describe(_ context.Context, d *api.Description) {
 	d.AddProblems(api.ProblemInterface, es.cs.cutOffProblems()...)
-	if doubled := es.cs.doubled.Load(); doubled != nil {
-		d.AddProblems(api.ProblemDuplicate, *doubled...)
-	}
 	if d.Runtime = es.cs.Report(); d.Runtime == nil {
 		return
 	}

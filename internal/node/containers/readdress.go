@@ -2,7 +2,6 @@ package containers
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -106,28 +105,4 @@ func (cs *Containers) describePorts(ctx context.Context, list ...ports.Port) {
 		}
 	}
 	cs.NameHolders(ctx, names)
-}
-
-// exchangeTickets replaces the tickets that collide with other addresses after a merge. That may reveal addresses that are used twice.
-func (cs *Containers) exchangeTickets(ctx context.Context) {
-	if cs.Addresses == nil {
-		return
-	}
-	var doubled []string
-	for _, h := range cs.Addresses.View().Displaced {
-		other, err := cs.Subnets.Exchange(ctx, h)
-		if err != nil {
-			cs.Log.Debug("cannot reserve an address anew after a merge; trying again", "address", h.Address(), "err", err)
-		}
-		for _, p := range cs.Ports.At(h.Address().Addr()) {
-			if r, _ := cs.recordOf(p.ID); other != "" {
-				remedy := "run " + cs.restartCommand(r.Engine, r.Name)
-				if slices.Contains(r.Fixed, p.Segment) {
-					remedy = replaceFixed(r.Name)
-				}
-				doubled = append(doubled, fmt.Sprintf("%s is used by %s and by %s: %s", h.Address().Addr(), r.Name, other, remedy))
-			}
-		}
-	}
-	cs.doubled.Store(&doubled)
 }

@@ -176,7 +176,7 @@ func (e *Entry) yieldHoldings(ctx context.Context, s *Sight, _ compare.Plan) err
 		return err
 	}
 	for _, h := range held {
-		if _, used := s.ring.User(h.CIDR.Addr()); !used || h.Address() != h.CIDR { // a ticket is exchanged later
+		if _, used := s.ring.User(h.CIDR.Addr()); !used || h.Address() != h.CIDR { // a ticket becomes a loan
 			continue
 		}
 		if err := e.Addresses.Free(ctx, h.OwnerID, h.CIDR.Addr()); err != nil {

@@ -2,8 +2,8 @@
 //
 // # Nouns
 //
-//   - A ticket is an address of the allocator's range that stands for an address of a subnet outside that range. Holding the ticket
-//     reserves the address on all hosts.
+//   - A ticket is an address of the allocator's range that stands for an address of a subnet outside that range. Its owner is the only
+//     judge of that address: see package ipam.
 //   - A holder is the owner ID under which the allocator records such an address. It is random, because an engine may request addresses
 //     before it names the container.
 //   - A pin lasts from before the allocator is asked until a port has the address.

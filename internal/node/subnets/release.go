@@ -197,3 +197,15 @@ func (s *Subnets) keys(list []netip.Prefix) (keys []string) {
 	}
 	return keys
 }
+
+// Holders returns the owner ID under which the allocator records each of the addresses that Take has returned.
+func (s *Subnets) Holders(ctx context.Context, list []netip.Prefix) map[netip.Prefix]string {
+	held, _ := s.held(ctx) // fails only when ctx ends
+	holders := map[netip.Prefix]string{}
+	for _, p := range list {
+		if h, ok := held[s.key(p)]; ok {
+			holders[p] = h.OwnerID
+		}
+	}
+	return holders
+}

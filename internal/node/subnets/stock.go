@@ -3,11 +3,9 @@ package subnets
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"maps"
 	"math/bits"
-	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
@@ -16,6 +14,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/ipam"
+	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -25,11 +24,16 @@ import (
 const (
 	// lowStock is the number of addresses that are acquired for Docker's own allocator, which takes the lowest that is free on its host.
 	lowStock = 32
-	// A host acquires a share of a subnet if it has less than 1/shareOf of it free, and fewer than shareStock addresses.
+	// A host keeps 1/shareOf of a subnet free, but at most shareStock addresses. A busy one keeps half as many as it uses.
 	shareOf    = 64
-	shareStock = 16
+	shareStock = 8
+	// Hosts take no stock from the last 1/spared of a subnet, which thus stays however many of them vanish.
+	spared = 4
+	// denseStride is the distance of tickets up to which the addresses between them are acquired too. That keeps the ring small.
+	denseStride = 16
 	// surveyed limits the addresses of a subnet whose owners are looked up.
-	surveyed = 1 << 14
+	surveyedBits = 16
+	surveyed     = 1 << surveyedBits
 	// The pause after an incomplete round doubles from stockRetry to stockInterval, which is the pause after a complete one.
 	stockRetry    = time.Second
 	stockInterval = time.Minute
@@ -52,9 +56,10 @@ type stock struct {
 	mu  sync.Mutex
 	low []netip.Prefix // the addresses that Docker's allocator takes first on this host
 
-	// Each subnet and each ticket is requested once, so that hosts do not take the same addresses from each other forever.
-	shared map[netip.Prefix]bool
-	asked  map[netip.Addr]bool
+	taken sync.Map // the subnets in which an address was taken since the last round
+
+	stocked map[netip.Prefix]bool // the subnets that need no survey before stockInterval is over, or an address is taken
+	asked   map[netip.Addr]bool   // of low; each is requested once, so that hosts do not take it from each other forever
 }
 
 func (k *stock) changed() chan struct{} {
@@ -101,8 +106,7 @@ func lowOf(net networks.Network) (list []netip.Prefix) {
 // AddStocked adds the tickets that Docker's own allocator will need to a set. The allocator should choose them last.
 func (s *Subnets) AddStocked(set map[netip.Addr]bool) {
 	for _, p := range s.stock.lowAddresses() {
-		t := tickets{p.Masked(), s.Range}
-		set[t.of(p.Addr())], set[t.try(p.Addr(), 1)] = true, true
+		set[ipam.Ticket(s.Range, p, 0)] = true
 	}
 }
 
@@ -128,6 +132,7 @@ func (s *Subnets) Stock(ctx context.Context, c Catalogue) error {
 		case <-changed:
 		case <-s.stock.changed():
 		case <-next.C:
+			clear(s.stock.stocked)
 		}
 		if err := s.restock(ctx, c.List()); err != nil {
 			s.Log.Debug("cannot acquire addresses in advance; trying again", "err", err)
@@ -145,28 +150,23 @@ func (s *Subnets) restock(ctx context.Context, all networks.List) error {
 	if len(all) == 0 {
 		return nil
 	}
-	if s.stock.shared == nil {
-		s.stock.shared, s.stock.asked = map[netip.Prefix]bool{}, map[netip.Addr]bool{}
+	if s.stock.stocked == nil {
+		s.stock.stocked, s.stock.asked = map[netip.Prefix]bool{}, map[netip.Addr]bool{}
 	}
-	holdings, err := s.Addresses.Holdings(ctx)
-	if err != nil {
+	if err := briefly(ctx, s.Addresses.Prime); err != nil {
 		return err
 	}
-	held := make(map[netip.Addr]string, len(holdings))
-	for _, h := range holdings {
-		held[h.CIDR.Addr()] = keyOf(h)
-	}
-	var errs []error
+	errs := []error{s.stockSubnet(ctx, s.Range, s.Range)}
 	for _, c := range all {
 		for _, sub := range c.Subnets() {
 			if !c.Swarm() && c.Fault == "" {
-				errs = append(errs, s.stockShare(ctx, request{tickets: tickets{sub.Prefix, s.Range}, part: cmp.Or(sub.Range, sub.Prefix)}, held))
+				errs = append(errs, s.stockSubnet(ctx, sub.Prefix, cmp.Or(sub.Range, sub.Prefix)))
 			}
 		}
 	}
 	var got []netip.Prefix
 	for _, p := range s.stock.lowAddresses() {
-		acquired, err := s.stockAddress(ctx, p, held)
+		acquired, err := s.stockAddress(ctx, p)
 		if acquired && !slices.Contains(got, p.Masked()) {
 			got = append(got, p.Masked())
 		}
@@ -180,97 +180,116 @@ func (s *Subnets) restock(ctx context.Context, all networks.List) error {
 	return cmp.Or(errs...)
 }
 
-// stockShare acquires a share of the tickets of t.part, if this host has too few. held has the key for each ticket in use here.
-func (s *Subnets) stockShare(ctx context.Context, t request, held map[netip.Addr]string) error {
-	if s.stock.shared[t.part] || isSparse(t.part) {
+// stockSubnet calls stockShare for a part of a subnet, unless nothing has changed.
+func (s *Subnets) stockSubnet(ctx context.Context, subnet, part netip.Prefix) error {
+	if _, taken := s.stock.taken.LoadAndDelete(subnet); !taken && s.stock.stocked[part] {
 		return nil
 	}
-	foreign, enough := s.survey(t, held)
-	if enough {
+	err := s.stockShare(ctx, request{tickets: tickets{subnet, s.Range}, part: part})
+	s.stock.stocked[part] = err == nil
+	return err
+}
+
+// stockShare acquires tickets of t.part, if this host has too few.
+func (s *Subnets) stockShare(ctx context.Context, t request) error {
+	switch large := hostBits(t.part) > surveyedBits; {
+	case large && t.own():
+		return briefly(ctx, func(ctx context.Context) error { return s.Addresses.Acquire(ctx, t.part) })
+	case large && t.part.Addr().Is6(): // any share of the range has tickets of it
 		return nil
 	}
-	// The owner grants half of what it has free in a block, but is not asked if this host has a free address there. So the blocks shrink.
-	for try := 0; try < tries && !enough; try++ {
-		if len(foreign) == 0 {
-			return errOwnerAway
+	holdings, err := s.Addresses.Holdings(ctx)
+	if err != nil {
+		return err
+	}
+	used := map[netip.Addr]bool{}
+	for _, h := range holdings {
+		if a := h.Address().Addr(); t.part.Contains(a) {
+			used[a] = true
 		}
-		length := t.spread() + try
-		if length > ipam.MinSubnet || try == tries-1 {
-			length = 32
-		}
-		if err := s.acquire(ctx, netip.PrefixFrom(foreign[rand.IntN(len(foreign))], length).Masked()); err != nil {
+	}
+	asked := map[netip.Addr]bool{}
+	for range 2 * tries { // a ticket may be in use, and an earlier release grants one at a time
+		wanted, err := s.survey(t, used, asked)
+		if len(wanted) == 0 {
+			if err == nil && len(asked) > 0 {
+				s.Log.Info("acquired a share of a network's addresses", "subnet", t.subnet)
+			}
 			return err
 		}
-		foreign, enough = s.survey(t, held)
+		asked[wanted[0]] = true
+		if err := briefly(ctx, func(ctx context.Context) error { return s.Addresses.Stock(ctx, wanted[0], t.blocks(wanted)) }); err != nil {
+			return err
+		}
 	}
-	s.stock.shared[t.part] = true
-	s.Log.Info("acquired a share of a network's addresses", "subnet", t.subnet)
 	return nil
 }
 
-// spread returns the prefix length of the block of the range that has all first tickets of t.part.
-func (t request) spread() int {
-	switch {
-	case t.part.Addr().Is6():
-		return t.span.Bits()
-	case t.own():
-		return max(t.part.Bits(), t.span.Bits())
-	}
-	return 32 - bits.TrailingZeros32(tickets{t.part, t.span}.count()*t.stride())
-}
-
-// survey reports whether this host owns enough free tickets of t.part. If not, it returns tickets of reachable hosts. It looks at a sample
-// of a large subnet.
-func (s *Subnets) survey(t request, held map[netip.Addr]string) (foreign []netip.Addr, enough bool) {
-	size := uint32(1) << min(t.part.Addr().BitLen()-t.part.Bits(), 24)
-	want := min(max(size/shareOf, 1), shareStock)
-	for i := range min(size, surveyed) {
-		b := t.part.Masked().Addr().AsSlice()
-		last := b[len(b)-4:]
-		binary.BigEndian.PutUint32(last, binary.BigEndian.Uint32(last)+i*leap%size)
-		a, _ := netip.AddrFromSlice(b)
-		switch self, away := s.Addresses.Owner(t.of(a)); {
-		case away || a == t.subnet.Addr() || a.Is4() && !t.subnet.Contains(a.Next()):
-		case !self:
-			foreign = append(foreign, t.of(a))
-		case held[t.of(a)] == "" && !s.withheld(a):
-			if want--; want == 0 {
-				return nil, true
+// survey returns the tickets of t.part that this host should acquire. They are the highest of the reachable host that has most, and leave
+// it more than this one has, so that no two hosts take them from each other forever.
+func (s *Subnets) survey(t request, used, asked map[netip.Addr]bool) ([]netip.Addr, error) {
+	size := 1 << min(hostBits(t.part), surveyedBits, hostBits(t.span))
+	lacking := max(min(size/shareOf, shareStock), len(used)/2, 1)
+	var own, absent int
+	var richest peer.Name
+	theirs := map[peer.Name][]netip.Addr{}
+	for i := size - 1; i >= 0 && lacking > 0; i-- {
+		a := nth(t.part, uint32(i))
+		ticket := t.of(a)
+		switch self, away := s.Addresses.Owner(ticket); {
+		case !t.usable(a) || !t.span.Contains(ticket):
+		case away:
+			absent++
+		case self:
+			own++
+			if !used[a] && !s.withheld(a) {
+				lacking--
+			}
+		case !asked[ticket]:
+			owner := s.Addresses.OwnerOf(ticket)
+			theirs[owner] = append(theirs[owner], ticket)
+			if len(theirs[owner]) > len(theirs[richest]) {
+				richest = owner
 			}
 		}
 	}
-	return foreign, false
-}
-
-// stockAddress acquires the ticket that claim would use for an address, and adds it to held. It reports whether it came from another host.
-func (s *Subnets) stockAddress(ctx context.Context, p netip.Prefix, held map[netip.Addr]string) (acquired bool, err error) {
-	t := tickets{p.Masked(), s.Range}
-	for after := range uint32(tries) {
-		ticket, key := t.try(p.Addr(), after), t.key(p.Addr())
-		if other := held[ticket]; other != "" && other != key {
-			continue
-		}
-		self, away := s.Addresses.Owner(ticket)
-		switch held[ticket] = key; {
-		case self || s.stock.asked[ticket]:
-			return false, nil
-		case away:
-			return false, errOwnerAway
-		}
-		if err := s.acquire(ctx, netip.PrefixFrom(ticket, 32)); err != nil {
-			return false, err
-		}
-		s.stock.asked[ticket] = true
-		return true, nil
+	if lacking > 0 && size-absent-own <= size/spared+2 && absent > 0 {
+		return nil, errOwnerAway
 	}
-	return false, nil
+	return theirs[richest][:min(lacking, max(len(theirs[richest])-own, 0)/2)], nil
 }
 
-// acquire asks for a part of the range. It is no error if another host uses the address.
-func (s *Subnets) acquire(ctx context.Context, p netip.Prefix) error {
+// blocks returns the parts of the range to acquire for some tickets.
+func (t tickets) blocks(list []netip.Addr) (all []netip.Prefix) {
+	length := 32
+	if t.subnet.Addr().Is4() && !t.own() && t.stride() <= denseStride {
+		length -= bits.TrailingZeros32(t.stride())
+	}
+	for _, ticket := range list {
+		all = append(all, netip.PrefixFrom(ticket, length).Masked())
+	}
+	return all
+}
+
+// stockAddress acquires the ticket of an address. It reports whether it has asked another host.
+func (s *Subnets) stockAddress(ctx context.Context, p netip.Prefix) (acquired bool, err error) {
+	ticket := ipam.Ticket(s.Range, p, 0)
+	switch self, away := s.Addresses.Owner(ticket); {
+	case self || s.stock.asked[ticket]:
+		return false, nil
+	case away:
+		return false, errOwnerAway
+	}
+	err = briefly(ctx, func(ctx context.Context) error { return s.Addresses.Stock(ctx, ticket, nil) })
+	s.stock.asked[ticket] = err == nil
+	return err == nil, err
+}
+
+// briefly calls the allocator with a time limit. It is no error if another host uses the address.
+func briefly(ctx context.Context, call func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
-	err := s.Addresses.Acquire(ctx, p)
+	err := call(ctx)
 	if _, taken := errors.AsType[*api.TakenError](err); taken {
 		return nil
 	}

@@ -16,7 +16,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/ipam"
+	"weave.example/weave/peer"
 )
 
 const (
@@ -42,9 +44,14 @@ type Addresses interface {
 	ClaimFor(ctx context.Context, ownerID string, cidr netip.Prefix, assume, container bool) error
 	// Acquire makes this host the owner of a free address in a part of the range, without allocating it.
 	Acquire(ctx context.Context, p netip.Prefix) error
+	// Stock is like Acquire for the address first. Its owner also grants what it has free in more.
+	Stock(ctx context.Context, first netip.Addr, more []netip.Prefix) error
+	// Prime waits until the range is divided.
+	Prime(ctx context.Context) error
 	Free(ctx context.Context, ownerID string, a netip.Addr) error
 	Holdings(ctx context.Context) ([]ipam.Holding, error)
 	Owner(a netip.Addr) (self, away bool)
+	OwnerOf(a netip.Addr) peer.Name
 	// Waiting returns the reasons for which requests wait for other hosts.
 	Waiting() []string
 }
@@ -60,7 +67,9 @@ type Subnets struct {
 	Refresh   func(context.Context) // calls KeepFound before an address is taken; may be nil
 	// Kept returns the addresses that containers may return to, which are chosen last. It may be nil.
 	Kept func() map[netip.Addr]bool
-	Log  *slog.Logger
+	// Unjudged names a container elsewhere that has an address of which its judge may not know, or returns "". It may be nil.
+	Unjudged func(netip.Prefix) string
+	Log      *slog.Logger
 
 	picking sync.Mutex // one choice of a ticket at a time
 	freeing sync.Mutex // one release at a time
@@ -146,6 +155,8 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		}
 		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; see 'weave status ipam': %s", what, err, remedy)}
 	}
+	s.stock.taken.Store(subnet, true)
+	queue.Wake(s.stock.changed())
 	return netip.PrefixFrom(got, subnet.Bits()), err
 }
 
@@ -173,23 +184,19 @@ func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part ne
 const sparseBits = 48
 
 // isSparse reports whether the random addresses of a subnet need no tickets.
-func isSparse(p netip.Prefix) bool { return p.Addr().BitLen()-p.Bits() >= sparseBits }
+func isSparse(p netip.Prefix) bool { return hostBits(p) >= sparseBits }
 
 // pick6 chooses a random IPv6 address. If this host has a free ticket for it, pick6 claims the ticket too, so that no container can request
 // the same address. In a small subnet the address must have a ticket, if necessary one of another host.
 func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
-	own := 4 * tries // the number of draws that accept only this host's tickets
-	if !isSparse(t.part) {
-		own = surveyed
-	}
+	own := surveyed // the number of draws that accept only this host's tickets
 	taken := map[netip.Addr]bool{}
+	var a netip.Addr
 	for i := 0; i < own+28*tries && ctx.Err() == nil; i++ {
-		b, random := t.part.Masked().Addr().As16(), [16]byte{}
-		_, _ = rand.Read(random[:]) // crypto/rand never fails
-		for i := t.part.Bits(); i < 128; i++ {
-			b[i/8] |= random[i/8] & (0x80 >> (i % 8))
+		a = a.Next()
+		if i >= own || !t.part.Contains(a) {
+			a = randomIn(t.part)
 		}
-		a := netip.AddrFrom16(b)
 		switch self, away := s.Addresses.Owner(t.of(a)); {
 		case !self && i < own || taken[a] || a == t.subnet.Addr() || s.withheld(a):
 		case i >= own && isSparse(t.part):
@@ -206,6 +213,17 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 	return netip.Addr{}, cmp.Or(ctx.Err(), fmt.Errorf("no free address was found in %s", t.part))
 }
 
+// randomIn returns a random address of an IPv6 prefix.
+func randomIn(p netip.Prefix) netip.Addr {
+	var random [16]byte
+	_, _ = rand.Read(random[:]) // crypto/rand never fails
+	b := p.Masked().Addr().As16()
+	for i := p.Bits(); i < 128; i++ {
+		b[i/8] |= random[i/8] & (0x80 >> (i % 8))
+	}
+	return netip.AddrFrom16(b)
+}
+
 // withheld reports whether an address must not be chosen for a container that asks for any.
 func (s *Subnets) withheld(a netip.Addr) bool {
 	return s.Reserved(a) || s.Gateway != nil && s.Gateway(a)
@@ -219,7 +237,7 @@ func (s *Subnets) allocate(ctx context.Context, t request) (netip.Addr, error) {
 	})
 }
 
-// tries is the number of alternative tickets for one address.
+// tries is the number of tickets for one address. Only a judge of a release without loans refuses one that stands for another address.
 const tries = 8
 
 var errInUse = errors.New("in use")
@@ -237,6 +255,9 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 		if held, err := s.held(ctx); err != nil || held[key].OwnerID != "" {
 			return cmp.Or(err, taken)
 		}
+		if other := s.unjudged(t, a); other != "" {
+			return fmt.Errorf("%w: %s", taken, other)
+		}
 	}
 	for after := range uint32(tries) {
 		ticket := t.try(a, after)
@@ -251,16 +272,23 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 				return fmt.Errorf("%w: %s", taken, held.Name)
 			}
 			return taken
-		case t.own() || after == tries-1:
+		case t.own() || held.User == "" || after == tries-1:
 			return fmt.Errorf("the address %s is %w (%w)", a, errInUse, err)
 		}
 	}
 	return nil
 }
 
-// pick chooses a free address. It tries this host's tickets, those of reachable hosts, kept addresses and the tickets of unreachable hosts,
-// in that order. It searches upwards from the middle of the range and then downwards, because users and Docker's own allocator prefer low
-// addresses.
+func (s *Subnets) unjudged(t request, a netip.Addr) string {
+	if s.Unjudged == nil || t.found {
+		return ""
+	}
+	return s.Unjudged(netip.PrefixFrom(a, t.subnet.Bits()))
+}
+
+// pick chooses a free address. It tries this host's free tickets, those that it uses for other addresses, those of reachable hosts, kept
+// addresses and the tickets of unreachable hosts, in that order. It searches upwards from the middle of the range and then downwards,
+// because users and Docker's own allocator prefer low addresses.
 func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
@@ -268,38 +296,43 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	held := make(map[netip.Addr]bool, len(all))
+	held := make(map[netip.Addr]netip.Addr, len(all))
 	for _, h := range all {
-		held[h.CIDR.Addr()] = true
+		held[h.CIDR.Addr()] = h.Address().Addr()
 	}
 	var kept map[netip.Addr]bool
 	if s.Kept != nil {
 		kept = s.Kept()
 	}
-	var others, last, unreachable []netip.Addr
+	var colliding, others, last, unreachable []netip.Addr
 	part := tickets{t.part, t.span}
 	for i := range part.count() {
-		a := part.at(part.count()/2 + 1 + i)
+		a := nth(t.part, part.count()/2+1+i)
 		if part.count()/2+1+i >= part.count() {
-			a = part.at(part.count() - 1 - i)
+			a = nth(t.part, part.count()-1-i)
 		}
 		switch self, away := s.Addresses.Owner(t.of(a)); {
-		case a == t.subnet.Addr() || !t.subnet.Contains(a.Next()): // the first and the broadcast address
+		case !t.usable(a):
 		case away:
 			unreachable = append(unreachable, a)
 		case kept[a]:
 			last = append(last, a)
 		case !self:
 			others = append(others, a)
-		case !held[t.of(a)] && !s.withheld(a):
+		case held[t.of(a)] == a:
+		case held[t.of(a)].IsValid():
+			colliding = append(colliding, a)
+		case !s.withheld(a):
 			if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
 				return a, err
 			}
 		}
 	}
-	// Each owner has allocated its first addresses, so a random one is more likely to be free.
-	mathrand.Shuffle(len(others)/2, func(i, j int) { others[i], others[j] = others[j], others[i] })
-	for _, a := range slices.Concat(others, last, unreachable) {
+	// Owners have used the first of these addresses, and users prefer the last.
+	quarter := len(others) / 4
+	likely := others[quarter : len(others)-quarter]
+	mathrand.Shuffle(len(likely), func(i, j int) { likely[i], likely[j] = likely[j], likely[i] })
+	for _, a := range slices.Concat(colliding, likely, others[:quarter], others[len(others)-quarter:], last, unreachable) {
 		if s.withheld(a) {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/ipam"
+	"weave.example/weave/peer"
 )
 
 // Range is the range of a Ring.
@@ -73,6 +74,12 @@ func (r Ring) Holdings(context.Context) (out []ipam.Holding, err error) {
 
 func (r Ring) Owner(a netip.Addr) (self, away bool) { return r.has(a), false }
 
+func (Ring) OwnerOf(netip.Addr) peer.Name { return peer.Name{} }
+
+func (Ring) Prime(context.Context) error { return nil }
+
+func (Ring) Stock(context.Context, netip.Addr, []netip.Prefix) error { return nil }
+
 func (Ring) Waiting() []string { return nil }
 
 func (Ring) Acquire(context.Context, netip.Prefix) error { return nil }
@@ -90,8 +97,8 @@ func (b *Borrower) Owner(a netip.Addr) (self, away bool) {
 	return self, !self && b.CutOff
 }
 
-func (b *Borrower) Acquire(_ context.Context, p netip.Prefix) error {
+func (b *Borrower) Stock(_ context.Context, first netip.Addr, _ []netip.Prefix) error {
 	b.Asks++
-	b.Got[p.Addr()] = true
+	b.Got[first] = true
 	return nil
 }
