@@ -174,7 +174,7 @@ var rules = map[string]rule{
 		may: []string{
 			"internal/api", "internal/directory", "internal/node/calls", "internal/node/coreloop", "internal/node/datapath", "internal/node/members",
 			"internal/node/mesh", "internal/node/queue", "internal/store", "internal/textfile", "peer", "peer/gossip", "runtime", "runtime/netlink",
-			"stack/filter", "stack/policy",
+			"stack/filter", "stack/gateway", "stack/policy",
 		},
 		tests:  []string{"internal/nstest", "runtime/networks", "stack/tally"},
 		reason: "policies are about endpoints, wherever these come from",

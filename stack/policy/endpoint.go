@@ -10,9 +10,32 @@ import (
 // Interface returns an endpoint that has only the addresses of one interface.
 func Interface(segment uint16, linkLocal netip.Addr, addresses []netip.Prefix) (e Endpoint) {
 	for _, p := range addresses {
-		e.Addrs, e.Links, e.LinkLocal = append(e.Addrs, p.Addr()), append(e.Links, Link{segment, uint8(p.Bits())}), []netip.Addr{linkLocal}
+		e.Addrs = append(e.Addrs, p.Addr())
+		e.Links = append(e.Links, Link{Segment: segment, Bits: uint8(p.Bits()), MAC: macOf(linkLocal)})
+		e.LinkLocal = []netip.Addr{linkLocal}
 	}
 	return e
+}
+
+// MAC returns the MAC address of the interface with Addrs[i], or zero if it is unknown. Earlier releases reveal it only by the link-local
+// address of an endpoint that has just one.
+func (e *Endpoint) MAC(i int) (mac [6]byte) {
+	if len(e.LinkLocal) == 1 {
+		return macOf(e.LinkLocal[0])
+	}
+	if i < len(e.Links) {
+		return e.Links[i].MAC
+	}
+	return mac
+}
+
+// macOf returns the MAC address from which a link-local address is derived (RFC 4291, appendix A), or zero.
+func macOf(linkLocal netip.Addr) [6]byte {
+	b := linkLocal.As16()
+	if b[11] != 0xff || b[12] != 0xfe {
+		return [6]byte{}
+	}
+	return [6]byte{b[8] ^ 2, b[9], b[10], b[13], b[14], b[15]}
 }
 
 // With returns e with the names, labels and addresses that only other has. It has no links if one is missing, or an address is in two segments.

@@ -59,10 +59,11 @@ type Endpoint struct {
 	LinkLocal []netip.Addr `json:",omitempty"`
 }
 
-// Link is the segment and subnet of an address.
+// Link is the segment, subnet and interface of an address.
 type Link struct {
-	Segment uint16 // 0 is the default network
-	Bits    uint8  // length of the subnet's prefix
+	Segment uint16  // 0 is the default network
+	Bits    uint8   // length of the subnet's prefix
+	MAC     [6]byte `json:",omitzero"` // zero if unknown, as from earlier releases
 }
 
 // Limits of an endpoint, an origin and a document.

@@ -432,11 +432,12 @@ func (x *WireEndpoint) GetMoreLabels() map[string]string {
 	return nil
 }
 
-// WireLink is the segment and subnet of an address.
+// WireLink is the segment, subnet and interface of an address.
 type WireLink struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Segment       uint32                 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"` // 0 is the default network
 	Bits          uint32                 `protobuf:"varint,2,opt,name=bits,proto3" json:"bits,omitempty"`       // length of the subnet's prefix
+	Mac           []byte                 `protobuf:"bytes,3,opt,name=mac,proto3" json:"mac,omitempty"`          // of the interface; 6 bytes, or none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -483,6 +484,13 @@ func (x *WireLink) GetBits() uint32 {
 		return x.Bits
 	}
 	return 0
+}
+
+func (x *WireLink) GetMac() []byte {
+	if x != nil {
+		return x.Mac
+	}
+	return nil
 }
 
 // WireAsk asks the receiver for its own endpoints after a version.
@@ -737,10 +745,11 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
 	"\x0fMoreLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
 	"\bWireLink\x12\x18\n" +
 	"\asegment\x18\x01 \x01(\rR\asegment\x12\x12\n" +
-	"\x04bits\x18\x02 \x01(\rR\x04bits\"\x8f\x01\n" +
+	"\x04bits\x18\x02 \x01(\rR\x04bits\x12\x10\n" +
+	"\x03mac\x18\x03 \x01(\fR\x03mac\"\x8f\x01\n" +
 	"\aWireAsk\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x1a\n" +

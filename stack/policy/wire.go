@@ -151,7 +151,11 @@ func wireEndpoint(e entry) *WireEndpoint {
 		w.LinkLocal = append(w.LinkLocal, a.AsSlice())
 	}
 	for _, l := range e.Value.Links {
-		w.Links = append(w.Links, &WireLink{Segment: uint32(l.Segment), Bits: uint32(l.Bits)})
+		link := &WireLink{Segment: uint32(l.Segment), Bits: uint32(l.Bits)}
+		if l.MAC != [6]byte{} {
+			link.Mac = l.MAC[:]
+		}
+		w.Links = append(w.Links, link)
 	}
 	return w
 }
@@ -174,8 +178,10 @@ func (w *WireEndpoint) entry() (entry, error) {
 	}
 	bad = bad || len(w.Links) > 0 && len(w.Links) != len(e.Addrs)
 	for _, l := range w.Links {
-		e.Links = append(e.Links, Link{Segment: uint16(l.Segment), Bits: uint8(l.Bits)})
-		bad = bad || l.Segment > math.MaxUint16 || l.Bits > 128
+		link := Link{Segment: uint16(l.Segment), Bits: uint8(l.Bits)}
+		copy(link.MAC[:], l.Mac)
+		e.Links = append(e.Links, link)
+		bad = bad || l.Segment > math.MaxUint16 || l.Bits > 128 || len(l.Mac) != 0 && len(l.Mac) != len(link.MAC)
 	}
 	if bad || w.Dead != (len(e.Addrs) == 0) {
 		return entry{}, fmt.Errorf("%w: endpoint %.64q", gossip.ErrMessage, e.ID)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/node/members"
+	"weave.example/weave/stack/gateway"
 	"weave.example/weave/stack/policy"
 )
 
@@ -26,7 +27,13 @@ func (c *Client) endpoint() policy.Endpoint {
 		e.Names = append(e.Names, strings.TrimSuffix(c.FullName, "."))
 	}
 	for i, p := range c.Addrs {
-		e.Addrs, e.Links = append(e.Addrs, p.Addr()), append(e.Links, policy.Link{Segment: c.Segments[i], Bits: uint8(p.Bits())})
+		link := policy.Link{Segment: c.Segments[i], Bits: uint8(p.Bits())}
+		if p.Addr().Is4() {
+			seat := gateway.Seat{Addrs: c.Addrs[i:]}
+			link.MAC = seat.MAC()
+		}
+		e.Addrs = append(e.Addrs, p.Addr())
+		e.Links = append(e.Links, link)
 	}
 	return e
 }
