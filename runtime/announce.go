@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// MACOf derives a MAC address from a network and an IP address, as Docker's own networks do. A container that restarts or moves with the
-// same IP address keeps its MAC address, so the neighbours' caches stay valid.
+// MACOf derives a MAC address from a network and an IP address. It does not suit containers, which may keep their MAC address after
+// another has got their IP address.
 func MACOf(network, address string) MAC {
 	sum := sha256.Sum256([]byte(network + " " + address))
 	sum[0] = sum[0]&^1 | 2 // unicast, locally administered

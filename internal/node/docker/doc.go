@@ -28,6 +28,9 @@
 // Since Docker 29, dockerd forgets a container's network if its start fails after CreateEndpoint. So CreateEndpoint does all that may
 // refuse (Wiring.Lease), and Join cannot fail (Wiring.HandOver). audit.go reports the containers that lack a network all the same.
 //
+// Updaters such as Watchtower recreate a container with its old MAC address, and any IP address. No host knows of that MAC address while the
+// container is stopped. So the drivers choose random ones, and announce them to the neighbours.
+//
 // The functions of offline.go work while no daemon runs. All methods may be called concurrently.
 //
 // What does not belong here: the protocols (runtime/plugin, runtime/proxy), records and names of containers.

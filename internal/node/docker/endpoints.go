@@ -100,7 +100,7 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 	if err != nil {
 		return e.MAC, err
 	}
-	e.MAC = cmp.Or(e.MAC, runtime.MACOf(cmp.Or(k.Listed, e.Network), e.Addresses[0].Addr().String()))
+	e.MAC = cmp.Or(e.MAC, ports.NewMAC())
 	if err := n.cfg.Subnets.Accept(ctx, e.Addresses, k.Ours); err != nil {
 		if why := n.misfit(k); why != "" {
 			err = fmt.Errorf("%w. %s", err, why)

@@ -180,6 +180,9 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 		if err := d.Containers.AssignPort(ctx, c, e, p); err != nil {
 			return err
 		}
+		if now, _ := d.Ports.Endpoint(e.ID); p.Unplaced() && !now.Unplaced() { // HandOver may not have seen it arrive
+			_ = d.Bridge.AnnounceIn(now.Target, now.MAC) // ARP repairs a loss
+		}
 	}
 	return nil
 }

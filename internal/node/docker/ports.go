@@ -188,8 +188,8 @@ func (d *Part) awaitSandbox(ctx context.Context, p ports.Port, to ports.Placemen
 	}
 }
 
-// announceMoved announces the addresses of an interface that an engine has moved into a container, because they may just have been on
-// another host. It announces twice, as RFC 5227 (section 2.3) requires.
+// announceMoved announces the addresses of an interface that an engine has moved into a container, because they may just have had
+// another MAC address. It announces twice, as RFC 5227 (section 2.3) requires.
 func (d *Part) announceMoved(ctx context.Context, t runtime.Target, mac runtime.MAC) {
 	err := d.Bridge.AnnounceIn(t, mac)
 	if err == nil && wait.Sleep(ctx, announceInterval) {

@@ -233,11 +233,7 @@ func (s *Swarm) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.
 		return e.MAC, errors.New(n.Fault)
 	}
 	if e.MAC.IsZero() {
-		seed := e.ID
-		if len(e.Addresses) > 0 {
-			seed = e.Addresses[0].Addr().String()
-		}
-		e.MAC = runtime.MACOf(e.Network, seed)
+		e.MAC = ports.NewMAC()
 	}
 	endpoint := ports.Endpoint{Driver: ports.Swarm, ID: e.ID, Network: e.Network, Addresses: e.Addresses}
 	return e.MAC, s.Lease(ctx, ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: n.Segment, Options: n.Options}, "")
