@@ -73,7 +73,7 @@ const (
 	ProblemOverruled    ProblemKind = "overruled"    // a policy has lost to a command that was given without knowledge of it
 	ProblemDenial       ProblemKind = "denial"       // the policy keeps denying a flow
 	ProblemAllocation   ProblemKind = "allocation"   // a request waits for an address
-	ProblemDuplicate    ProblemKind = "duplicate"    // containers on two hosts use one address
+	ProblemDuplicate    ProblemKind = "duplicate"    // two endpoints of a network use one IP or MAC address
 	ProblemDisagreement ProblemKind = "disagreement" // a peer has another range or ring
 	ProblemEngine       ProblemKind = "engine"       // a container engine does not answer
 	ProblemStart        ProblemKind = "start"        // weave keeps trying to start a container that its engine has given up on

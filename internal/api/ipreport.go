@@ -20,6 +20,7 @@ type IPAM struct {
 	Disagreements    []string     `json:",omitempty"` // with other peers
 	Strays           []Stray      `json:",omitempty"`
 	Shared           []Shared     `json:",omitempty"`
+	Doubles          []Double     `json:",omitempty"` // of all hosts, without those in Shared
 	Removed          []string     `json:",omitempty"` // removed peers, with their successors
 	Unrecorded       []Unrecorded `json:",omitempty"`
 }

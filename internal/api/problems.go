@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -105,8 +106,8 @@ type Finding struct {
 	Text  string
 }
 
-// Findings lists each problem of the network once. A link's is listed at the first end that reports it. Hosts whose services fail alike
-// share one.
+// Findings lists each problem of the network once. That of a link or of a duplicate address is listed at the first host that reports it.
+// Hosts whose services fail alike share one.
 func (s Survey) Findings() (list []Finding) {
 	index := map[string]int{}
 	add := func(id, where, text string) {
@@ -115,11 +116,18 @@ func (s Survey) Findings() (list []Finding) {
 		}
 	}
 	for _, h := range s.WithoutSymptoms().byLabel() {
+		doubled := map[string]int{} // several networks may have one address
 		for i, text := range h.ownProblems() {
+			id := fmt.Sprintf("host %s %06d", h.Name, i)
 			if at := slices.Index(h.Problems, text); at >= 0 && at < len(h.ProblemKinds) {
 				text += remedies[h.ProblemKinds[at]]
+				if h.ProblemKinds[at] == ProblemDuplicate { // each host words it from its own side
+					address, _, _ := strings.Cut(text, " is used by ")
+					doubled[address]++
+					id = fmt.Sprintf("duplicate %s %d", address, doubled[address])
+				}
 			}
-			add(fmt.Sprintf("host %s %06d", h.Name, i), h.Label(), text)
+			add(id, h.Label(), text)
 		}
 		for i, l := range h.Links {
 			for _, p := range problemsOf(h.Links[i:i+1], nil, "") {

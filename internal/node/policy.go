@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/peer/clients"
@@ -27,7 +28,12 @@ func (n *node) openPolicy(_ context.Context, p *part) error {
 		return n.clients.Follow(ctx, func([]clients.Status) { n.policy.Wake() })
 	})
 	p.do(answer, func(context.Context) { n.policy.UseCalls(n.calls) })
-	p.operations, p.describe, p.metrics = n.policy.Operations(n.judge), n.policy.Describe, []prometheus.Collector{policies.Metrics{Loop: n.policy}}
+	p.operations = n.policy.Operations(n.judge)
+	p.metrics = []prometheus.Collector{policies.Metrics{Loop: n.policy}}
+	p.describe = func(ctx context.Context, d *api.Description) {
+		d.AddDoubles(n.memory.Name.String(), n.known.LastingDoubles())
+		n.policy.Describe(ctx, d)
+	}
 	return nil
 }
 

@@ -75,7 +75,7 @@ func SpaceCheck(r api.Report) (string, error) {
 	list("Removed peers:", i.Removed)
 	list("Waiting:", i.Waiting)
 	var strays []string
-	twice := i.Duplicates(nil)
+	twice := append(i.Duplicates(nil), api.Texts(i.Doubles)...)
 	list("Addresses that are used twice:", twice)
 	for _, s := range i.Strays {
 		if slices.ContainsFunc(i.Shared, func(x api.Shared) bool { return x.CIDR == s.CIDR }) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/directory"
@@ -39,11 +40,12 @@ type Table struct {
 	departed  []departure               // the latest last
 	snapshot  *directory.Directory      // nil after a change
 	seen      *networks.View            // by snapshot
+	check     doubleCheck
 }
 
 // New returns an empty Table. It names the networks of addresses as view does.
 func New(view func() *networks.View) *Table {
-	return &Table{networks: view, known: map[Key]policy.Endpoint{}, nicknames: map[peer.Name]string{}}
+	return &Table{networks: view, known: map[Key]policy.Endpoint{}, nicknames: map[peer.Name]string{}, check: doubleCheck{changed: map[Key]time.Time{}}}
 }
 
 // Put adds or replaces an endpoint, or removes one without addresses. It reports whether an address has lost its owner.
@@ -51,6 +53,7 @@ func (t *Table) Put(k Key, e policy.Endpoint) (departed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	departed = t.noteDeparture(k, e)
+	t.check.note(k, t.known[k], e)
 	if t.known[k], t.snapshot = e, nil; len(e.Addrs) == 0 {
 		delete(t.known, k)
 	}
@@ -143,7 +146,7 @@ func (t *Table) Directory() *directory.Directory {
 			keys = append(keys, k)
 		}
 	}
-	slices.SortFunc(keys, func(a, b Key) int { return cmp.Or(a.Origin.Compare(b.Origin), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(keys, Key.compare)
 	d := &directory.Directory{Networks: append(view.Networks.Names(), networks.Default)}
 	for _, k := range keys {
 		e := EntryOf(new(t.forFilter(k, t.known[k])))

@@ -281,6 +281,7 @@ func (l *Loop) pollMesh() []any {
 		return nil
 	}
 	l.reported = now
+	l.Table.SetReachable(now)
 	return []any{policy.Reachable{Peers: now}}
 }
 

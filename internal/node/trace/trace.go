@@ -42,6 +42,7 @@ type Host struct {
 	TestPolicy func(context.Context, api.Flow) (api.PolicyVerdict, error)
 	KnownEnds  func(context.Context, api.KnownEndsRequest) ([]api.KnownEnd, error)
 	Directory  func() *directory.Directory // of the replicated endpoints
+	Doubles    func() []api.Double         // among them
 	Ports      *ports.Ports
 	Lookup     func(name string) []dns.Record
 	Ranges     func() *api.IPAM // nil if addresses are not allocated
@@ -93,9 +94,11 @@ func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
 	if err != nil {
 		return api.Trace{}, err
 	}
+	doubles := t.host.Doubles()
 	var replicas errgroup.Group
 	replicas.SetLimit(parallelReplicas)
 	for i := range all {
+		all[i].Doubles = doubles
 		replicas.Go(func() error {
 			if f := &all[i]; f.From.Address.IsValid() && f.To.Address.IsValid() {
 				t.gather(ctx, f)

@@ -31,6 +31,7 @@ type Facts struct {
 	Unreachable []string           // hosts
 	Unasked     []string           // engines that may run a container called Asked, as ENGINE on HOST
 	Owners      map[string]string  // containers, by MAC address
+	Doubles     []api.Double       // of all networks
 	Probe       *Probe             // nil if none was sent
 }
 

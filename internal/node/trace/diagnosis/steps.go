@@ -43,8 +43,9 @@ type tracing struct {
 	Facts
 	steps       []api.TraceStep
 	findings    []finding
-	caveats     []string // what an arrival does not prove
-	policyLines []string // see api.TraceVerdict
+	doubled     []netip.Addr // those for which doubles has added a step
+	caveats     []string     // what an arrival does not prove
+	policyLines []string     // see api.TraceVerdict
 }
 
 func (t *tracing) caveat(format string, args ...any) {
@@ -95,6 +96,7 @@ func examine(f Facts) *tracing {
 		t.state(t.To)
 	}
 	if t.From.Address.IsValid() && t.To.Address.IsValid() {
+		t.doubles()
 		t.network()
 		t.route()
 		t.routeBack()
@@ -324,6 +326,7 @@ func (t *tracing) neighbour(e, other End, stops stage) {
 		names[i] = cmp.Or(t.Owners[mac], mac)
 	}
 	switch sent := e.Seen.SentTo; {
+	case len(claims) > 1 && slices.Contains(t.doubled, hop):
 	case len(claims) > 1:
 		if other.Inside != nil && sent == other.Inside.MAC {
 			stops = 0 // this time
