@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// confirmAgain is the interval between lists for a judge that has not answered.
+// confirmAgain is the first interval between lists for a judge that has not answered. It grows to conflictEvery.
 const confirmAgain = 500 * time.Millisecond
 
 // debts is the borrower's side of its loans.
@@ -22,6 +22,7 @@ type debts struct {
 	owed    map[peer.Name]int64 // the judges that must answer a list which is complete up to that version
 	asks    map[uint64]place    // requests to judges of earlier releases, by ID
 	rivals  map[place]user      // who has the better right to a listed address
+	since   time.Time           // when owed last grew
 	next    time.Time           // when the list is sent to the judges in owed
 	again   time.Time           // when refusals and judges of earlier releases are tried again
 	heir    peer.Name           // see shed
@@ -82,6 +83,7 @@ func (c *Core) relist() {
 func (c *Core) owe(n peer.Name) {
 	if c.peers.reachable[n] {
 		c.debts.owed[n] = c.nextVersion()
+		c.debts.since = c.now
 		c.debts.next = c.now
 	}
 }
@@ -236,7 +238,7 @@ func (c *Core) runDebts() {
 		clear(d.asks)
 		for _, n := range sortedNames(d.owed) {
 			c.remind(n)
-			d.next = c.now.Add(confirmAgain)
+			d.next = c.now.Add(min(max(c.now.Sub(d.since)/4, confirmAgain), conflictEvery))
 		}
 	}
 	if len(d.rivals)+len(d.asks) > 0 && d.again.IsZero() {
@@ -257,7 +259,11 @@ func (c *Core) remind(n peer.Name) {
 	if c.lends(n) {
 		w := c.ownLoans()
 		w.Confirm = true
-		c.send(n, &WireMessage{Loans: w, Digest: true})
+		if m := (&WireMessage{Loans: w, Digest: true}); c.work.handover != nil {
+			c.sendWithLedger(n, m)
+		} else {
+			c.send(n, m)
+		}
 		return
 	}
 	delete(d.owed, n)

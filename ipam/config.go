@@ -163,7 +163,7 @@ func New(cfg Config) *Core {
 		cfg: cfg, rng: rand.New(cfg.Rand), self: Member{cfg.Name, 1}, held: newHoldings(cfg.Range),
 		peers: newPeerTable(), work: newWork(), elections: map[Member]*election{},
 		users: map[uint32][]user{}, holders: map[string]holderInfo{},
-		ledger: ledger{accounts: map[peer.Name]*account{}, borrowers: map[uint32][]borrower{}},
+		ledger: ledger{accounts: map[peer.Name]*account{}, borrowers: map[uint32][]borrower{}, complete: map[peer.Name]int64{}},
 		debts:  debts{owed: map[peer.Name]int64{}, asks: map[uint64]place{}, rivals: map[place]user{}},
 		gossip: gossip{stateSent: map[peer.Name]time.Time{}, reclaimed: map[Member]time.Time{}},
 	}

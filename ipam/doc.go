@@ -25,7 +25,7 @@
 //
 //   - The judge saves a loan before it answers. Only a list from the borrower that reflects the answer can end it (WireLoans.complete).
 //   - A borrower broadcasts its list after each change, and repeats it until its judges answer (borrow.go).
-//   - Every lasting peer keeps all lists, and sends them ahead of its ring (ledger.go). A successor thus knows the loans in its new space.
+//   - Every lasting peer keeps all lists, and sends them with its ring (ledger.go). A successor thus knows the loans in its new space.
 //   - Releases without loans take a later ticket after a collision, and so does this one if such a peer is the judge. The holder lists a
 //     later ticket as a loan of the first. That also registers those that were saved before an upgrade.
 //

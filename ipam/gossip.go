@@ -95,12 +95,12 @@ func (c *Core) sendState(to peer.Name, digest bool) {
 		return
 	}
 	c.gossip.stateSent[to] = c.now
-	c.sendLedger(to)
 	parts := c.ring.Snapshot().split(c.peers.nicks)
-	for i, part := range parts {
-		last := i == len(parts)-1
-		c.send(to, &WireMessage{Delta: c.wireDelta(part), Digest: digest && last, Whole: last})
+	last := len(parts) - 1
+	for _, part := range parts[:last] {
+		c.send(to, &WireMessage{Delta: c.wireDelta(part)})
 	}
+	c.sendWithLedger(to, &WireMessage{Delta: c.wireDelta(parts[last]), Digest: digest, Whole: true})
 }
 
 // sendAll broadcasts the whole ring. It is meant for rare events.
@@ -122,6 +122,9 @@ func (c *Core) receive(in Message) {
 	if r != c.cfg.Range {
 		c.foreignRange(in.From, r, m)
 		return
+	}
+	for _, w := range m.GetAccounts() {
+		c.takeLoans(in.From, w)
 	}
 	if m.Delta != nil && !c.takeDelta(in.From, m) {
 		return

@@ -126,6 +126,8 @@ type Reachable struct {
 	Peers    map[peer.Name]string // with their nicknames
 	Electors int
 	Gone     []peer.Name // unreachable peers whose loans are void
+	// Ephemeral lists those of Peers that are ephemeral. Allocation does not pause for their usage reports.
+	Ephemeral []peer.Name
 }
 
 // Message is a message from another peer's Core.

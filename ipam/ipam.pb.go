@@ -9,12 +9,11 @@
 package ipam
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -50,6 +49,7 @@ type WireMessage struct {
 	Loans         *WireLoans             `protobuf:"bytes,21,opt,name=loans,proto3" json:"loans,omitempty"`
 	Verdict       *WireVerdict           `protobuf:"bytes,22,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	LoansWanted   bool                   `protobuf:"varint,23,opt,name=loans_wanted,json=loansWanted,proto3" json:"loans_wanted,omitempty"` // asks for the receiver's loans
+	Accounts      []*WireLoans           `protobuf:"bytes,24,rep,name=accounts,proto3" json:"accounts,omitempty"`                           // from the sender's ledger
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -245,6 +245,13 @@ func (x *WireMessage) GetLoansWanted() bool {
 	return false
 }
 
+func (x *WireMessage) GetAccounts() []*WireLoans {
+	if x != nil {
+		return x.Accounts
+	}
+	return nil
+}
+
 // WireRole is the role of an owner.
 type WireRole struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -315,7 +322,7 @@ type WireLoans struct {
 	Complete      int64                  `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"` // the list reflects the answers to all requests with a lower version
 	Timeout       uint32                 `protobuf:"varint,5,opt,name=timeout,proto3" json:"timeout,omitempty"`   // milliseconds of absence after which the loans end; 0 = never
 	Loans         []*WireLoan            `protobuf:"bytes,6,rep,name=loans,proto3" json:"loans,omitempty"`
-	Confirm       bool                   `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"` // asks for a verdict, even if the receiver judges none of them
+	Confirm       bool                   `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"` // asks for a verdict, even if the receiver refuses none of them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1386,7 +1393,7 @@ var File_ipam_ipam_proto protoreflect.FileDescriptor
 
 const file_ipam_ipam_proto_rawDesc = "" +
 	"\n" +
-	"\x0fipam/ipam.proto\x12\rweave.ipam.v1\"\x91\x06\n" +
+	"\x0fipam/ipam.proto\x12\rweave.ipam.v1\"\xc7\x06\n" +
 	"\vWireMessage\x12\x1f\n" +
 	"\vrange_start\x18\x01 \x01(\aR\n" +
 	"rangeStart\x12\x1d\n" +
@@ -1413,7 +1420,8 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\troles_sum\x18\x14 \x01(\x06R\brolesSum\x12.\n" +
 	"\x05loans\x18\x15 \x01(\v2\x18.weave.ipam.v1.WireLoansR\x05loans\x124\n" +
 	"\averdict\x18\x16 \x01(\v2\x1a.weave.ipam.v1.WireVerdictR\averdict\x12!\n" +
-	"\floans_wanted\x18\x17 \x01(\bR\vloansWanted\"L\n" +
+	"\floans_wanted\x18\x17 \x01(\bR\vloansWanted\x124\n" +
+	"\baccounts\x18\x18 \x03(\v2\x18.weave.ipam.v1.WireLoansR\baccounts\"L\n" +
 	"\bWireRole\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\fR\x04peer\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\rR\x04role\x12\x18\n" +
@@ -1535,26 +1543,23 @@ func file_ipam_ipam_proto_rawDescGZIP() []byte {
 	return file_ipam_ipam_proto_rawDescData
 }
 
-var (
-	file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
-	file_ipam_ipam_proto_goTypes  = []any{
-		(*WireMessage)(nil),  // 0: weave.ipam.v1.WireMessage
-		(*WireRole)(nil),     // 1: weave.ipam.v1.WireRole
-		(*WireLoans)(nil),    // 2: weave.ipam.v1.WireLoans
-		(*WireLoan)(nil),     // 3: weave.ipam.v1.WireLoan
-		(*WireVerdict)(nil),  // 4: weave.ipam.v1.WireVerdict
-		(*WireUse)(nil),      // 5: weave.ipam.v1.WireUse
-		(*WireUser)(nil),     // 6: weave.ipam.v1.WireUser
-		(*WireDelta)(nil),    // 7: weave.ipam.v1.WireDelta
-		(*WireVote)(nil),     // 8: weave.ipam.v1.WireVote
-		(*WireAsk)(nil),      // 9: weave.ipam.v1.WireAsk
-		(*WireAnswer)(nil),   // 10: weave.ipam.v1.WireAnswer
-		(*SavedMeta)(nil),    // 11: weave.ipam.v1.SavedMeta
-		(*SavedHolding)(nil), // 12: weave.ipam.v1.SavedHolding
-		(*SavedUsers)(nil),   // 13: weave.ipam.v1.SavedUsers
-	}
-)
-
+var file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_ipam_ipam_proto_goTypes = []any{
+	(*WireMessage)(nil),  // 0: weave.ipam.v1.WireMessage
+	(*WireRole)(nil),     // 1: weave.ipam.v1.WireRole
+	(*WireLoans)(nil),    // 2: weave.ipam.v1.WireLoans
+	(*WireLoan)(nil),     // 3: weave.ipam.v1.WireLoan
+	(*WireVerdict)(nil),  // 4: weave.ipam.v1.WireVerdict
+	(*WireUse)(nil),      // 5: weave.ipam.v1.WireUse
+	(*WireUser)(nil),     // 6: weave.ipam.v1.WireUser
+	(*WireDelta)(nil),    // 7: weave.ipam.v1.WireDelta
+	(*WireVote)(nil),     // 8: weave.ipam.v1.WireVote
+	(*WireAsk)(nil),      // 9: weave.ipam.v1.WireAsk
+	(*WireAnswer)(nil),   // 10: weave.ipam.v1.WireAnswer
+	(*SavedMeta)(nil),    // 11: weave.ipam.v1.SavedMeta
+	(*SavedHolding)(nil), // 12: weave.ipam.v1.SavedHolding
+	(*SavedUsers)(nil),   // 13: weave.ipam.v1.SavedUsers
+}
 var file_ipam_ipam_proto_depIdxs = []int32{
 	7,  // 0: weave.ipam.v1.WireMessage.delta:type_name -> weave.ipam.v1.WireDelta
 	8,  // 1: weave.ipam.v1.WireMessage.votes:type_name -> weave.ipam.v1.WireVote
@@ -1564,19 +1569,20 @@ var file_ipam_ipam_proto_depIdxs = []int32{
 	1,  // 5: weave.ipam.v1.WireMessage.roles:type_name -> weave.ipam.v1.WireRole
 	2,  // 6: weave.ipam.v1.WireMessage.loans:type_name -> weave.ipam.v1.WireLoans
 	4,  // 7: weave.ipam.v1.WireMessage.verdict:type_name -> weave.ipam.v1.WireVerdict
-	3,  // 8: weave.ipam.v1.WireLoans.loans:type_name -> weave.ipam.v1.WireLoan
-	6,  // 9: weave.ipam.v1.WireLoan.rival:type_name -> weave.ipam.v1.WireUser
-	3,  // 10: weave.ipam.v1.WireVerdict.refused:type_name -> weave.ipam.v1.WireLoan
-	7,  // 11: weave.ipam.v1.WireUse.reservations:type_name -> weave.ipam.v1.WireDelta
-	6,  // 12: weave.ipam.v1.WireAsk.user:type_name -> weave.ipam.v1.WireUser
-	2,  // 13: weave.ipam.v1.WireAsk.borrow:type_name -> weave.ipam.v1.WireLoans
-	6,  // 14: weave.ipam.v1.WireAnswer.user:type_name -> weave.ipam.v1.WireUser
-	6,  // 15: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	2,  // 8: weave.ipam.v1.WireMessage.accounts:type_name -> weave.ipam.v1.WireLoans
+	3,  // 9: weave.ipam.v1.WireLoans.loans:type_name -> weave.ipam.v1.WireLoan
+	6,  // 10: weave.ipam.v1.WireLoan.rival:type_name -> weave.ipam.v1.WireUser
+	3,  // 11: weave.ipam.v1.WireVerdict.refused:type_name -> weave.ipam.v1.WireLoan
+	7,  // 12: weave.ipam.v1.WireUse.reservations:type_name -> weave.ipam.v1.WireDelta
+	6,  // 13: weave.ipam.v1.WireAsk.user:type_name -> weave.ipam.v1.WireUser
+	2,  // 14: weave.ipam.v1.WireAsk.borrow:type_name -> weave.ipam.v1.WireLoans
+	6,  // 15: weave.ipam.v1.WireAnswer.user:type_name -> weave.ipam.v1.WireUser
+	6,  // 16: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_ipam_ipam_proto_init() }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"weave.example/weave/peer"
 )
@@ -14,6 +15,7 @@ const (
 	inUse = "in use by "
 	// textMoved is the reason for refusing an address of another owner.
 	textMoved    = "it has another owner now"
+	textNoneFree = "no free address"
 	textReserved = "the last free addresses are kept for lasting hosts"
 	// reserveRatio is how many addresses of a subnet an owner lends for each that it keeps free.
 	reserveRatio = 7
@@ -43,6 +45,8 @@ func (c *Core) asked(q inquiry) {
 		c.refuse(q, "there is no ring yet", nil)
 	case c.left || c.fenced():
 		c.refuse(q, "this peer is not granting addresses at the moment", nil)
+	case role(q.GetRole()) != roleUnknown && c.ring.Removed(Member{q.from, q.Ask.GetIncarnation()}):
+		c.sendState(q.from, false) // it has left since it asked, or must first learn of its removal
 	case c.paused() && (target.Bits() != 32 || q.GetRelease() > 0 && q.Ask.User == nil): // an address that the peer already uses is not deferred
 		c.work.deferred = append(c.work.deferred[max(len(c.work.deferred)+1-maxDeferred, 0):], q)
 	case target.Bits() == 32:
@@ -110,8 +114,9 @@ func (c *Core) usersOfNumber(number uint32) (all []user) {
 		l := c.ledger.accounts[b.peer].loans[b.place]
 		all = append(all, user{peer: b.peer, ownerID: b.ownerID(), name: l.name, since: l.since, fixed: true})
 	}
+	yields := func(u user) time.Duration { return min(c.ledger.accounts[u.peer].timeout, 1) } // only an ephemeral peer does so by itself
 	slices.SortFunc(all, func(a, b user) int {
-		return cmp.Or(cmp.Compare(a.since, b.since), a.peer.Compare(b.peer), cmp.Compare(a.ownerID, b.ownerID))
+		return cmp.Or(cmp.Compare(yields(a), yields(b)), cmp.Compare(a.since, b.since), a.peer.Compare(b.peer), cmp.Compare(a.ownerID, b.ownerID))
 	})
 	if h, held := c.held.get(toAddr(number)); held {
 		all = slices.Insert(all, 0, c.localUser(h))
@@ -122,6 +127,25 @@ func (c *Core) usersOfNumber(number uint32) (all []user) {
 // usersAt returns those of usersOfNumber that use the same address.
 func (c *Core) usersAt(p place) []user {
 	return slices.DeleteFunc(c.usersOfNumber(p.number), func(u user) bool { return standsFor(u.ownerID) != p.standsFor })
+}
+
+// isUsed reports whether usersAt has any.
+func (c *Core) isUsed(p place) bool {
+	_, held := c.held.at(p)
+	return held || slices.ContainsFunc(c.ledger.borrowers[p.number], func(b borrower) bool { return b.place == p }) ||
+		slices.ContainsFunc(c.users[p.number], func(u user) bool { return standsFor(u.ownerID) == p.standsFor })
+}
+
+// behindTickets returns the free local addresses of a subnet whose numbers are in use as tickets. They are allocated last.
+func (c *Core) behindTickets(subnet netip.Prefix) (free []span) {
+	for _, used := range []*bitmap{&c.space.held, &c.space.lent} {
+		for number := range used.members(hosts(subnet)) {
+			if c.space.owns(number) && !c.isUsed(place{number: number}) {
+				free = append(free, span{number, number})
+			}
+		}
+	}
+	return c.space.usable(disjoint(free), subnet)
 }
 
 // lend records a loan, and answers the request for it.
@@ -147,9 +171,16 @@ func (c *Core) lend(q inquiry, p place) {
 // or that a borrower still uses after its timeout.
 func (c *Core) lendAny(q inquiry, subnet netip.Prefix) {
 	gaps := c.space.usable(c.space.gaps(hosts(subnet)), subnet)
+	var reserve uint64
+	if q.onlyBorrows() {
+		reserve = c.reserveIn(subnet)
+	}
+	if sizeOf(gaps) <= reserve {
+		gaps = append(gaps, c.behindTickets(subnet)...)
+	}
 	free := sizeOf(gaps)
-	if free <= c.reserveIn(subnet) {
-		c.refuse(q, textReserved, nil)
+	if free <= reserve {
+		c.refuse(q, textNoneFree, nil)
 		return
 	}
 	skip := free/2 + c.rng.Uint64N(free-free/2)
@@ -180,8 +211,8 @@ func (c *Core) keepsTickets(subnet netip.Prefix) bool {
 	}
 	reserve := c.reserveIn(subnet)
 	var free uint64
-	for a := subnet.Addr().Next(); subnet.Contains(a.Next()) && free <= reserve; a = a.Next() {
-		if p := c.held.firstPlace(netip.PrefixFrom(a, subnet.Bits())); c.space.owns(p.number) && len(c.usersAt(p)) == 0 {
+	for a := subnet.Addr().Next(); subnet.Contains(a.Next()) && reserve > 0 && free <= reserve; a = a.Next() {
+		if p := c.held.firstPlace(netip.PrefixFrom(a, subnet.Bits())); c.space.owns(p.number) && !c.isUsed(p) {
 			free++
 		}
 	}

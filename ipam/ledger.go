@@ -1,6 +1,7 @@
 package ipam
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -35,6 +36,7 @@ type account struct {
 	incarnation uint32
 	version     int64
 	timeout     time.Duration // 0 unless the borrower is ephemeral
+	unsaved     bool          // incarnation or timeout has changed
 	away        bool
 	due         time.Time // when the loans end if the borrower is away, or else the next audit; zero = never
 }
@@ -43,6 +45,7 @@ type account struct {
 type ledger struct {
 	accounts  map[peer.Name]*account
 	borrowers map[uint32][]borrower // by number
+	complete  map[peer.Name]int64   // of each peer's last list; it outlasts the account, so that no older list revives a loan
 }
 
 type borrower struct {
@@ -52,9 +55,10 @@ type borrower struct {
 
 // setLoans replaces the loans in a peer's account, and deletes an account without any.
 func (c *Core) setLoans(n peer.Name, a *account, loans map[place]loan) {
-	if maps.Equal(a.loans, loans) {
+	if maps.Equal(a.loans, loans) && (!a.unsaved || len(loans) == 0) {
 		return
 	}
+	a.unsaved = false
 	index := c.ledger.borrowers
 	for p := range a.loans {
 		index[p.number] = slices.DeleteFunc(index[p.number], func(b borrower) bool { return b == borrower{p, n} })
@@ -89,14 +93,16 @@ func (c *Core) accountOf(n peer.Name) *account {
 	if a := c.ledger.accounts[n]; a != nil {
 		return a
 	}
-	return &account{}
+	return &account{version: c.ledger.complete[n]}
 }
 
 // renew takes the terms of an account from its borrower's message, and restarts its timer.
 func (a *account) renew(now time.Time, w *WireLoans) {
+	timeout := time.Duration(w.GetTimeout()) * time.Millisecond
+	a.unsaved = a.incarnation != w.GetIncarnation() || a.timeout != timeout
 	a.incarnation = w.GetIncarnation()
 	a.version = max(a.version, w.GetVersion())
-	a.timeout = time.Duration(w.GetTimeout()) * time.Millisecond
+	a.timeout = timeout
 	a.away = false
 	a.due = now.Add(auditEvery)
 }
@@ -132,7 +138,7 @@ func (w *WireLoan) place() (p place, ok bool) {
 
 // parse decodes a list of loans in a range.
 func (w *WireLoans) parse(within netip.Prefix) (n peer.Name, loans map[place]loan, err error) {
-	if len(w.GetLoans()) > maxLoans || w.GetVersion() > maxLoanVersion {
+	if len(w.GetLoans()) > maxLoans || w.GetVersion() > maxLoanVersion || w.GetComplete() > w.GetVersion() {
 		return n, nil, errMessage
 	}
 	loans = map[place]loan{}
@@ -154,44 +160,66 @@ func (c *Core) takeLoans(from peer.Name, w *WireLoans) {
 	switch {
 	case err != nil || len(a.loans) == 0 && len(c.ledger.accounts) >= maxAccounts:
 		c.out.count.BadMessages++
-		return
-	case n == c.cfg.Name || c.role() == roleEphemeral || n != from && w.GetVersion() <= a.version:
-		return
+	case n == c.cfg.Name || c.role() == roleEphemeral:
+	case n != from:
+		c.addLoans(n, w, loans)
 	case w.GetVersion() < a.version:
 		c.send(n, &WireMessage{Verdict: &WireVerdict{Version: a.version}})
-		return
+	default:
+		c.replaceLoans(n, w, loans)
 	}
+}
+
+// replaceLoans takes a borrower's own list. It keeps the loans whose answers may still be under way.
+func (c *Core) replaceLoans(n peer.Name, w *WireLoans, loans map[place]loan) {
+	a := c.accountOf(n)
 	for p, l := range loans {
-		l.since = c.now.UnixMilli()
-		loans[p] = l
+		loans[p] = loan{l.name, a.loans[p].asked, cmp.Or(a.loans[p].since, c.now.UnixMilli())}
 	}
-	judged := false
 	for p, had := range a.loans {
-		judged = judged || c.space.owns(p.number)
-		if l, listed := loans[p]; listed {
-			loans[p] = loan{l.name, max(l.asked, had.asked), had.since}
-		} else if (n != from || had.asked >= w.GetComplete()) && len(loans) < maxLoans {
+		if _, listed := loans[p]; !listed && had.asked >= w.GetComplete() && len(loans) < maxLoans {
 			loans[p] = had
 		}
 	}
-	if n == from || len(a.loans) == 0 {
-		a.renew(c.now, w)
+	if c.peers.met[n] {
+		c.ledger.complete[n] = w.GetComplete()
 	}
+	a.renew(c.now, w)
 	c.setLoans(n, a, loans)
-	if n != from {
-		return
-	}
-	if v := c.verdict(n, w); judged || v.Judged > 0 || w.GetConfirm() {
+	if v := c.verdict(n, w); len(v.Refused) > 0 || w.GetConfirm() {
 		c.send(n, &WireMessage{Verdict: v})
 	}
 }
 
-// sendLedger sends all accounts. A peer that is new, or was away, thus learns those of absent borrowers before it can inherit them.
-func (c *Core) sendLedger(to peer.Name) {
-	if r := c.roleOf(to); !to.IsZero() && (r == roleEphemeral || r == roleUnknown && c.peers.heard[to] != nil) {
+// addLoans takes an account from another peer's ledger. That may be out of date, so it ends no loan and disputes none that is judged here.
+func (c *Core) addLoans(n peer.Name, w *WireLoans, loans map[place]loan) {
+	a := c.accountOf(n)
+	for p, l := range loans {
+		loans[p] = loan{l.name, l.asked, c.now.UnixMilli()}
+	}
+	maps.DeleteFunc(loans, func(p place, _ loan) bool { return c.space.owns(p.number) && c.isUsed(p) })
+	maps.Copy(loans, a.loans)
+	if w.GetVersion() < c.ledger.complete[n] || len(loans) == len(a.loans) || len(loans) > maxLoans {
 		return
 	}
-	for _, n := range sortedNames(c.ledger.accounts) {
+	if len(a.loans) == 0 || w.GetVersion() > a.version {
+		a.renew(c.now, w)
+	}
+	c.setLoans(n, a, loans)
+	if c.peers.reachable[n] {
+		c.send(n, &WireMessage{LoansWanted: true})
+	}
+}
+
+// sendWithLedger sends m with all accounts, so that a peer cannot inherit space without its loans. Those that do not fit go ahead.
+func (c *Core) sendWithLedger(to peer.Name, m *WireMessage) {
+	const room = peer.MaxMessage * 5 / 8 // the rest is for the marks
+	names := sortedNames(c.ledger.accounts)
+	if c.peers.heard[to] != nil && !c.lends(to) {
+		names = nil
+	}
+	size := proto.Size(m)
+	for _, n := range names {
 		a := c.ledger.accounts[n]
 		w := a.wire(n)
 		if n == c.cfg.Name {
@@ -199,8 +227,15 @@ func (c *Core) sendLedger(to peer.Name) {
 		} else if a.away && a.timeout > 0 { // or peers could pass it on for ever
 			w.Timeout = uint32(max(a.due.Sub(c.now).Milliseconds(), 1))
 		}
-		c.send(to, &WireMessage{Loans: w})
+		alone := &WireMessage{Accounts: []*WireLoans{w}}
+		size += proto.Size(alone)
+		if size > room {
+			c.send(to, alone)
+		} else {
+			m.Accounts = append(m.Accounts, w)
+		}
 	}
+	c.send(to, m)
 }
 
 // runLedger ends the loans of borrowers that are gone, and audits those of the others.

@@ -141,6 +141,9 @@ func FuzzMessage(f *testing.F) {
 	for _, l := range n {
 		f.Add(l)
 	}
+	for _, m := range append(malformedLoans(), loanMessage()) {
+		f.Add(marshal(inTestRange(m)))
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		fuzzMessage(t, Init{}, data)
 		fuzzMessage(t, Init{Mode: InitSeeds, Seeds: []peer.Name{simName(0)}}, data) // has a ring
@@ -202,6 +205,11 @@ func FuzzRestore(f *testing.F) {
 		Name: []byte{2, 0, 0, 0, 0, 1}, RangeStart: 0x0a200000, RangeBits: 12, Incarnation: 1, Seeds: [][]byte{{2, 0, 0, 0, 0, 1}},
 	}))
 	f.Add("holding/10.32.0.1", marshal(&SavedHolding{Ident: "a", Bits: 12}), "vote/00:00:00:00:00:00@0", marshal(newElection().wire(Member{}, simName(0))))
+	meta := marshal(&SavedMeta{Name: nameBytes(0), RangeStart: 0x0a200000, RangeBits: 12, Seeds: [][]byte{nameBytes(0)}})
+	for key, text := range loanRecords {
+		value, _ := hex.DecodeString(text)
+		f.Add(keyMeta, meta, key, value)
+	}
 	f.Fuzz(func(t *testing.T, k1 string, v1 []byte, k2 string, v2 []byte) {
 		cfg := Config{Name: simName(0), Range: netip.MustParsePrefix("10.32.0.0/12"), Rand: rand.NewPCG(1, 1)}
 		_ = cfg.Saved.Restore(k1, v1)

@@ -56,7 +56,7 @@ func newPeerTable() peerTable {
 // setReachable updates the set of reachable peers.
 func (c *Core) setReachable(in Reachable) {
 	w := &c.peers
-	alone := len(w.reachable) == 0
+	alone := !slices.ContainsFunc(sortedNames(w.reachable), func(n peer.Name) bool { return !slices.Contains(in.Ephemeral, n) })
 	var fresh []peer.Name
 	for n, nick := range in.Peers {
 		if n == c.cfg.Name {
@@ -100,7 +100,7 @@ func (c *Core) setReachable(in Reachable) {
 	if len(fresh) > 0 {
 		c.gossip.greet = append(c.gossip.greet, fresh...)
 		c.gossip.soon(c.now)
-		c.awaitReports(fresh, alone)
+		c.awaitReports(fresh, in.Ephemeral, alone)
 		c.askSooner(slices.ContainsFunc(fresh, c.isOwner))
 	}
 	if slices.ContainsFunc(fresh, c.isOwner) {
@@ -151,6 +151,7 @@ func (c *Core) tidy() {
 		}
 		delete(w.nicks, n)
 		delete(w.met, n)
+		delete(c.ledger.complete, n)
 		delete(c.gossip.stateSent, n)
 	}
 	if len(w.silent) > maxGeneses {

@@ -269,6 +269,7 @@ func (c *Core) handOver(id ReqID) {
 		c.left = true
 		c.dropRequests(func(*request) bool { return true }, "this peer is handing its addresses over before a reset")
 		c.relist()
+		c.sendUsage([]peer.Name{{}}, false)
 	}
 	if !found {
 		c.debts.waiters = append(c.debts.waiters, waiter{id, c.now.Add(handoverTime)})
@@ -277,6 +278,9 @@ func (c *Core) handOver(id ReqID) {
 	c.mergeRing(c.cfg.Name, Delta{Genesis: c.ring.genesis, Tombs: map[Member]Member{c.self: successor}})
 	c.event(LevelInfo, "handed all addresses over", "successor", c.label(successor.Name))
 	c.sendAll()
+	if len(c.ledger.accounts) > 0 { // the ring may reach it through a peer that keeps no ledger
+		c.owe(successor.Name)
+	}
 	c.work.handover = &handover{id: id, successor: successor, next: c.now, until: c.now.Add(handoverTime)}
 }
 
@@ -319,7 +323,7 @@ func (c *Core) runHandover() {
 		return
 	}
 	o := c.peers.heard[h.successor.Name]
-	done := o != nil && o.sum == c.ring.sum
+	done := o != nil && o.sum == c.ring.sum && c.debts.owed[h.successor.Name] == 0
 	if done || !c.now.Before(h.until) || !c.isReachable(h.successor.Name) {
 		c.work.handover = nil
 		c.reply(Reply{ID: h.id, Text: h.successor.Name.String()})

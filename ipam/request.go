@@ -134,7 +134,11 @@ func (c *Core) tryAllocate(r *request) bool {
 	}
 	at, found := c.space.lowest(subnet, r.last)
 	if !found {
-		return false
+		free := c.behindTickets(subnet)
+		if len(free) == 0 || r.unheld {
+			return false
+		}
+		at = free[0].first
 	}
 	if r.unheld {
 		c.reply(Reply{ID: r.id})

@@ -96,6 +96,8 @@ func (c *Core) takeMarks(from peer.Name, m *WireMessage) {
 	for _, w := range m.GetRoles() {
 		if n, err := nameOf(w.GetPeer()); err == nil {
 			c.mergeMark(n, mark{w.GetVersion(), role(w.GetRole())})
+		} else {
+			c.out.count.BadMessages++
 		}
 	}
 	c.markOwner(from)

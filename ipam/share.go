@@ -32,8 +32,10 @@ func (c *Core) grantShare(q inquiry, subnet netip.Prefix) {
 	}
 	if block, some := c.space.spare(subnet, most); some {
 		c.donate(q, []span{block})
+	} else if q.Ask.Borrow != nil && c.role() != roleEphemeral {
+		c.lendAny(q, subnet)
 	} else {
-		c.refuse(q, "no free address", nil)
+		c.refuse(q, textNoneFree, nil)
 	}
 }
 

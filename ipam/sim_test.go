@@ -36,8 +36,9 @@ type simConfig struct {
 	loss    float64
 	init    func(i int) Init
 	reclaim time.Duration
-	careful bool // live peers are never removed, so no address may ever be owned twice
-	nets    int  // number of separate networks at the start; 0 means 1
+	timeout time.Duration // makes the observers ephemeral
+	careful bool          // live peers are never removed, so no address may ever be owned twice
+	nets    int           // number of separate networks at the start; 0 means 1
 }
 
 type simHost struct {
@@ -96,6 +97,9 @@ func (n *network) start(h *simHost) {
 	}
 	if n.cfg.init != nil {
 		cfg.Init = n.cfg.init(int(h.name[5]) - 1)
+	}
+	if cfg.Init.Mode == InitObserver {
+		cfg.Ephemeral = n.cfg.timeout
 	}
 	for _, k := range slices.Sorted(maps.Keys(h.disk)) {
 		if err := cfg.Saved.Restore(k, h.disk[k]); err != nil {
@@ -176,6 +180,9 @@ func (n *network) perform(h *simHost, fx Effects) {
 		}
 	}
 	for _, s := range fx.Send {
+		if len(s.Data) > peer.MaxMessage {
+			n.fail("%s sends %d bytes", h.name, len(s.Data))
+		}
 		for _, o := range n.hosts {
 			if o == h || !s.To.IsZero() && o.name != s.To {
 				continue

@@ -11,7 +11,7 @@ type space struct {
 	own    []span // sorted and not adjacent
 	size   uint64 // number of addresses in own
 	held   bitmap
-	lent   bitmap // the numbers in the ledger, which are neither allocated nor granted
+	lent   bitmap // the numbers in the ledger, which are never granted
 	inUse  int    // number of held addresses in own
 	ranges span
 

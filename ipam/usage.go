@@ -37,8 +37,18 @@ const (
 	unicasts = 8
 )
 
-// awaitReports starts waiting for the usage reports of newly reachable peers. alone says that no peer was reachable before.
-func (c *Core) awaitReports(fresh []peer.Name, alone bool) {
+// awaitReports starts waiting for the usage reports of newly reachable peers. alone says that only ephemeral peers were reachable before.
+// Those are not awaited: they often vanish, and give up an address that another has.
+func (c *Core) awaitReports(all, ephemeral []peer.Name, alone bool) {
+	var fresh, passing []peer.Name
+	for _, n := range all {
+		if !slices.Contains(ephemeral, n) {
+			fresh = append(fresh, n)
+		} else if c.role() != roleEphemeral && len(c.peers.reachable) <= smallNetwork {
+			passing = append(passing, n)
+		}
+	}
+	c.sendUsage(passing, false)
 	if len(c.peers.reachable) > smallNetwork {
 		if !alone {
 			return
@@ -107,7 +117,9 @@ func (c *Core) runReports() {
 	later := c.work.deferred
 	c.work.deferred = nil
 	for _, q := range later {
-		c.asked(q)
+		if c.peers.reachable[q.from] {
+			c.asked(q)
+		}
 	}
 }
 
@@ -187,6 +199,9 @@ const maxRuns = 1 << 13
 // usedRuns returns the addresses of the range that are in use here, as at most maxRuns runs. If there are more, it merges runs across the
 // smallest gaps.
 func (c *Core) usedRuns() []span {
+	if c.left { // or the successor would grant them back
+		return nil
+	}
 	for slack := uint64(0); ; slack = slack*2 + 1 {
 		var runs []span
 		for r := range c.space.held.runs(c.space.ranges, true) {
