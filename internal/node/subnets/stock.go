@@ -27,7 +27,7 @@ const (
 	// A host keeps 1/shareOf of a subnet free, but at most shareStock addresses. A busy one keeps half as many as it uses.
 	shareOf    = 64
 	shareStock = 8
-	// Hosts take no stock from the last 1/spared of a subnet, which thus stays however many of them vanish.
+	// Hosts take no stock once absent ones own all but 1/spared of a subnet, so that steady turnover cannot use it up.
 	spared = 4
 	// denseStride is the distance of tickets up to which the addresses between them are acquired too. That keeps the ring small.
 	denseStride = 16

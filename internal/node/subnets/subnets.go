@@ -189,13 +189,14 @@ func isSparse(p netip.Prefix) bool { return hostBits(p) >= sparseBits }
 // pick6 chooses a random IPv6 address. If this host has a free ticket for it, pick6 claims the ticket too, so that no container can request
 // the same address. In a small subnet the address must have a ticket, if necessary one of another host.
 func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
-	own := surveyed // the number of draws that accept only this host's tickets
+	size := 1 << min(hostBits(t.part), surveyedBits)
+	own := size // the number of draws that accept only this host's tickets
 	taken := map[netip.Addr]bool{}
-	var a netip.Addr
-	for i := 0; i < own+28*tries && ctx.Err() == nil; i++ {
+	a := randomIn(t.part)
+	for i := 0; i < own+min(size, 128*tries) && ctx.Err() == nil; i++ {
 		a = a.Next()
-		if i >= own || !t.part.Contains(a) {
-			a = randomIn(t.part)
+		if !t.part.Contains(a) {
+			a = t.part.Addr()
 		}
 		switch self, away := s.Addresses.Owner(t.of(a)); {
 		case !self && i < own || taken[a] || a == t.subnet.Addr() || s.withheld(a):
@@ -206,7 +207,7 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 				return a, nil
 			}
 			if len(taken) == 4*tries { // this host has few free tickets
-				own = min(own, i)
+				own = min(own, i+1)
 			}
 		}
 	}
@@ -331,7 +332,9 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	// Owners have used the first of these addresses, and users prefer the last.
 	quarter := len(others) / 4
 	likely := others[quarter : len(others)-quarter]
-	mathrand.Shuffle(len(likely), func(i, j int) { likely[i], likely[j] = likely[j], likely[i] })
+	var seed [32]byte
+	_, _ = rand.Read(seed[:]) // crypto/rand never fails, and tests can make it repeat
+	mathrand.New(mathrand.NewChaCha8(seed)).Shuffle(len(likely), func(i, j int) { likely[i], likely[j] = likely[j], likely[i] })
 	for _, a := range slices.Concat(colliding, likely, others[:quarter], others[len(others)-quarter:], last, unreachable) {
 		if s.withheld(a) {
 			continue
