@@ -99,7 +99,7 @@ func TestPodmanResetAndLaunch(t *testing.T) {
 	})
 }
 
-// When hosts merge, a doubled address of Docker's is reported with names and a command. A ticket gives way to a real address by itself.
+// When hosts merge, a doubled address of Docker's is reported with names and a command. A ticket and a real address share their number.
 func TestDockerConflictsHaveNames(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
@@ -139,8 +139,8 @@ func TestDockerConflictsHaveNames(t *testing.T) {
 	for _, m := range ms {
 		prints(t, `No disagreement`, m.Weave, "ipam", "check")
 	}
-	if ticket() == first || address(t, ms[1], "real") != first.Addr().String() {
-		t.Errorf("the ticket %s has not given way", first)
+	if ticket() != first || address(t, ms[1], "real") != first.Addr().String() {
+		t.Errorf("%s is not both a ticket and an address", first)
 	}
 	bad(t, ms[1].Docker(words("run --net shop --ip 10.9.1.7 %s true", lab.ImageName)...), "of the network: lone on ")
 }
