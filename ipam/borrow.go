@@ -190,6 +190,7 @@ func (c *Core) takeVerdict(from peer.Name, v *WireVerdict) {
 	}
 	if v.GetJudged() >= expected || len(d.listed) > maxLoans { // otherwise the rings differ
 		delete(d.owed, from)
+		c.retryAt(from)
 	}
 }
 

@@ -67,6 +67,17 @@ func (c *Core) askSooner(owners bool) {
 	}
 }
 
+// retryAt lets the requests for subnets ask a judge again. Its last free address may have been a surplus loan, which it now has back.
+func (c *Core) retryAt(judge peer.Name) {
+	for target, h := range c.work.spaceRequests {
+		if h.tried[judge] && !target.IsSingleIP() {
+			delete(h.tried, judge)
+			h.next = time.Time{}
+			c.work.woken = true
+		}
+	}
+}
+
 func (h *spaceRequest) dueAt() time.Time {
 	if len(h.asked) == 0 {
 		return h.next

@@ -99,7 +99,7 @@ func (w *world) turnover(count int) (refused int) {
 	if refused > 0 && w.span.Bits() == 24 { // the servers have passed single addresses to each other, which the ring records
 		slack = 16 << 10
 	}
-	if saved > savedBefore+slack || heap > heapBefore+256<<10 {
+	if saved > savedBefore+slack || heap > heapBefore+512<<10 { // maps keep their largest size
 		w.fail("the state or the heap has grown")
 	}
 	return refused
