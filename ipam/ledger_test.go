@@ -183,11 +183,20 @@ func TestSavedSecondTicket(t *testing.T) {
 	n.must(2, claimOf(2, ticket+"b", "10.32.0.5/24"), 2)
 }
 
+// A peer does not wait for an ephemeral one, but asks for its loans, as it must after an upgrade.
 func TestNoPauseForEphemeralPeers(t *testing.T) {
-	n := served(t, simConfig{hosts: 1, rng: narrow})
-	n.step(n.hosts[0], Reachable{Peers: map[peer.Name]string{simName(1): "guest"}, Ephemeral: []peer.Name{simName(1)}})
-	if n.hosts[0].core.paused() {
+	n := served(t, simConfig{hosts: 1, rng: narrow, timeout: time.Minute})
+	guest := simName(n.addUser())
+	h := n.hosts[0]
+	delete(h.disk, accountPrefix+guest.String())
+	n.start(h)
+	n.step(h, Reachable{Peers: map[peer.Name]string{guest: "guest"}, Ephemeral: []peer.Name{guest}})
+	if h.core.paused() {
 		t.Error("allocation pauses")
+	}
+	n.run(time.Second)
+	if h.core.ledger.accounts[guest] == nil {
+		t.Error("the loans are unknown")
 	}
 }
 

@@ -48,7 +48,7 @@ func (c *Core) awaitReports(all, ephemeral []peer.Name, alone bool) {
 			passing = append(passing, n)
 		}
 	}
-	c.sendUsage(passing, false)
+	c.sendUsage(passing, true) // they may not have noticed a quick restart
 	if len(c.peers.reachable) > smallNetwork {
 		if !alone {
 			return

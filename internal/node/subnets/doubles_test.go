@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -176,7 +177,9 @@ func (h *host) confirm() {
 		}
 	}))
 	for _, lost := range h.view.Revoked {
-		if !h.lapsed {
+		// A successor that has missed the end of a departed host's loan errs on the safe side.
+		present := slices.ContainsFunc(h.w.hosts, func(o *host) bool { return strings.HasSuffix(lost.Other, o.nick) })
+		if !h.lapsed && present {
 			h.w.fail("%s was not away, and loses an address: %s", h.nick, lost.Text)
 		}
 		h.stop(lost.Address())
