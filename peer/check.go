@@ -76,7 +76,7 @@ func (m *Mesh) checkAttempts() error {
 
 func (m *Mesh) checkOverlay() error {
 	o := &m.overlay
-	if len(o.chosen) > 2*ringSide+shortcuts {
+	if len(o.chosen) > 2*(2*ringSide+shortcuts) {
 		return fmt.Errorf("%d peers chosen", len(o.chosen))
 	}
 	if !o.sparse && len(o.chosen) > 0 {

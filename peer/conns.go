@@ -184,7 +184,9 @@ func (m *Mesh) removeConn(c *conn, reason string) {
 	lasted := time.Duration(0)
 	if c.joined {
 		lasted = m.now.Sub(c.joinedAt)
-		m.counters.Terminations++
+		if !c.record.Record.transient() {
+			m.counters.Terminations++
+		}
 		level := LevelInfo
 		if c.usage.surplus {
 			level = LevelDebug

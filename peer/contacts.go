@@ -17,7 +17,9 @@ const (
 	// departureTime is how long a peer may stay reachable after it has Departed. One that stays longer has come back.
 	departureTime = time.Minute
 
-	markVacated = "vacated"
+	markVacated   = "vacated"
+	markVisitor   = "visitor"
+	markEphemeral = "ephemeral " // followed by the timeout
 )
 
 // A Contact is what a peer remembers of another beyond its record, and across restarts.
@@ -29,8 +31,13 @@ type Contact struct {
 	Nickname string // "" if it has only visited, or only an earlier release has met it
 	Address  string // "ip:port" at which it last listened for this peer, preferably IPv4; or ""
 
-	leads   []string  // the addresses, "host:port", that led to it and to no other peer since
-	leaving time.Time // until when it stays Gone or Vacated although it is reachable
+	Ephemeral time.Duration `json:",omitempty"` // see Config.Ephemeral
+
+	leads    []string  // the addresses, "host:port", that led to it and to no other peer since
+	leaving  time.Time // until when it stays Gone or Vacated although it is reachable
+	visitor  bool      // it has only visited
+	met      bool      // this run has seen a record of it
+	absentAt time.Time // since when it has been unreachable in this run, if it has a timeout
 }
 
 func (m *Mesh) saveContact(c *Contact) {
@@ -38,10 +45,16 @@ func (m *Mesh) saveContact(c *Contact) {
 	if c.Vacated {
 		lines = append(lines, markVacated)
 	}
+	if c.visitor {
+		lines = append(lines, markVisitor)
+	}
+	if c.Ephemeral > 0 {
+		lines = append(lines, markEphemeral+c.Ephemeral.String())
+	}
 	m.save(keyContact+c.Key.String(), joinLines(lines))
 }
 
-// readContact decodes what saveContact has stored for a key. It ignores further lines.
+// readContact decodes what saveContact has stored for a key. It ignores unknown marks.
 func readContact(key string, value []byte) (c Contact, ok bool) {
 	raw, _ := hex.DecodeString(key)
 	lines := splitLines(value)
@@ -50,7 +63,14 @@ func readContact(key string, value []byte) (c Contact, ok bool) {
 	}
 	name, err := ParseName(lines[0])
 	c = Contact{Key: PublicKey(raw), Name: name, Gone: lines[1] == "true", Nickname: lines[2], Address: lines[3], leads: strings.Fields(lines[4])}
-	c.Vacated = len(lines) > 5 && lines[5] == markVacated
+	marks := lines[5:]
+	c.Vacated = slices.Contains(marks, markVacated)
+	c.visitor = slices.Contains(marks, markVisitor)
+	for _, mark := range marks {
+		if text, ok := strings.CutPrefix(mark, markEphemeral); ok {
+			c.Ephemeral, _ = time.ParseDuration(text) // otherwise it lasts
+		}
+	}
 	return c, err == nil
 }
 
@@ -63,10 +83,17 @@ func (m *Mesh) dropContact(k PublicKey) {
 func (m *Mesh) meet(r *Record) *Contact {
 	c := m.topo.contacts[r.Key]
 	if c == nil {
-		c = &Contact{Key: r.Key}
+		c = &Contact{Key: r.Key, visitor: r.visits()}
 		m.topo.contacts[r.Key] = c
 	}
-	if nickname := cmp.Or(printable(r.Nickname, maxNickname), c.Nickname); c.Name != r.Name || c.Nickname != nickname {
+	c.met = true
+	changed := !r.visits() && (c.visitor || c.Ephemeral != r.Ephemeral)
+	if changed {
+		c.visitor = false
+		c.Ephemeral = r.Ephemeral
+		c.absentAt = time.Time{}
+	}
+	if nickname := cmp.Or(printable(r.Nickname, maxNickname), c.Nickname); changed || c.Name != r.Name || c.Nickname != nickname {
 		c.Name, c.Nickname = r.Name, strings.Clone(nickname)
 		m.saveContact(c)
 	}
@@ -165,7 +192,7 @@ func resetNotice(n Name) Ruling { return Ruling{Name: n, Exit: ExitReset} }
 // loses to a refusal that has not arrived yet.
 func (m *Mesh) ruleReset(c *Contact, reset bool) {
 	held := m.topo.rulings[c.Key]
-	if held.Refused || held.At >= maxRuledAt || (held.Exit == ExitReset) == reset {
+	if reset && c.Ephemeral > 0 || held.Refused || held.At >= maxRuledAt || (held.Exit == ExitReset) == reset {
 		return
 	}
 	next := Ruling{Name: c.Name, Nickname: printable(c.Nickname, maxRuledNickname), At: held.At + 1, Exit: ExitUndone}
@@ -200,21 +227,21 @@ func (m *Mesh) reviewContacts() {
 	t := &m.topo
 	t.absent = nil
 	t.gone = nil
-	t.ended = nil
+	t.ended = t.expiredNames()
 	for k, c := range t.contacts {
 		switch reached := t.attends(c); {
 		case reached && !c.Gone && !c.Vacated, t.pins[c.Name] != k:
 		case !reached:
 			c.leaving = time.Time{}
-			t.absent = append(t.absent, Contact{Key: k, Name: c.Name, Gone: c.Gone, Vacated: c.Vacated, Nickname: c.Nickname, Address: c.Address})
+			t.absent = append(t.absent, Contact{
+				Key: k, Name: c.Name, Gone: c.Gone, Vacated: c.Vacated, Nickname: c.Nickname, Address: c.Address, Ephemeral: c.Ephemeral,
+			})
 			if c.Gone {
 				t.ended = append(t.ended, c.Name)
 			} else if c.Vacated {
 				t.gone = append(t.gone, c.Name)
 			}
-		case m.now.Before(c.leaving):
-			t.gcAt = earlier(t.gcAt, c.leaving)
-		default:
+		case m.passed(c.leaving):
 			c.Gone = false
 			c.Vacated = false
 			m.saveContact(c)
@@ -239,10 +266,13 @@ func (m *Mesh) forgetHost(key PublicKey) {
 		return
 	}
 	m.dropContact(key)
+	booked := len(k.book)
 	for _, addr := range c.leads {
 		k.dropFromBook(addr)
 	}
-	m.save(keyAddresses, joinLines(k.book))
+	if len(k.book) < booked {
+		m.save(keyAddresses, joinLines(k.book))
+	}
 	dropped := m.targetsOf(c)
 	targets := slices.DeleteFunc(slices.Clone(k.targets), func(t string) bool { return slices.Contains(dropped, t) })
 	if len(dropped) > 0 && len(targets) == 0 && !m.cfg.NoDiscovery {
@@ -251,12 +281,12 @@ func (m *Mesh) forgetHost(key PublicKey) {
 	m.setTargets(targets)
 }
 
-// spareTarget returns one target in place of the last, if a neighbour can be dialled. Only targets are dialled for ever, so hosts without
+// spareTarget returns one target in place of the last, if a lasting neighbour can be dialled. Only targets are dialled for ever, so hosts without
 // any could miss each other after an outage. All choose the lowest name, which keeps them in one group.
 func (m *Mesh) spareTarget() []string {
 	for _, c := range m.conns.joined() {
 		switch at, ok := c.listensAt(&c.record.Record); {
-		case !ok:
+		case !ok || c.record.Record.transient():
 		case at.Port() == m.dialler.port:
 			return []string{at.Addr().String()} // an inbound connection serves a target without a port
 		default:

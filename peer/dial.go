@@ -147,14 +147,16 @@ func (k *dialler) want(addr string, first time.Time) *attempt {
 func (m *Mesh) settled(a *attempt) bool { return a.surplus && m.topo.crdt.reaches(a.peer) }
 
 // wantPeers marks the addresses of unconnected peers as wanted: of all peers in a small network, of the chosen ones in a sparse network.
-// This includes peers that recently became unreachable.
+// This includes lasting peers that recently became unreachable.
 func (m *Mesh) wantPeers() {
 	missing := make(map[Name]choice)
 	if m.overlay.sparse {
 		maps.Copy(missing, m.overlay.dial)
 	} else {
-		for n := range m.topo.crdt.records {
-			missing[n] = chosenRing
+		for n, e := range m.topo.crdt.records {
+			if m.topo.worthDialling(e) {
+				missing[n] = chosenRing
+			}
 		}
 	}
 	maps.DeleteFunc(missing, func(n Name, _ choice) bool {

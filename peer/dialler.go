@@ -321,9 +321,10 @@ func (k *dialler) remember(m *Mesh, c *conn) {
 	m.save(keyAddresses, joinLines(k.book))
 }
 
-// bookAddress returns the address at which a joined peer can be dialled, or "" if there is none.
+// bookAddress returns the address at which a joined peer can be dialled, or "" if there is none that will last.
 func (c *conn) bookAddress() string {
 	switch port := c.record.Record.Port; {
+	case c.record.Record.transient():
 	case c.dialled != "":
 		return c.dialled
 	case port != 0:

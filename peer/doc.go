@@ -8,6 +8,7 @@
 //   - Incarnation: one run of a peer's daemon, identified by a random number.
 //   - Ruling: an operator's decision to expel, remove or readmit a key. It applies to the whole network.
 //   - Contact: a peer's key, names and addresses, which outlast its record. They let an operator name a host that is dead.
+//   - Ephemeral peer: one that the others forget when it leaves, or has been unreachable for its timeout; see ephemeral.go. The rest are lasting.
 //   - Record: a peer's versioned description of itself and its links, signed by that peer (Signed). Other peers forward the signed bytes
 //     unchanged.
 //   - Topology: the newest record of every peer, as a CRDT.

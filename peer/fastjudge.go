@@ -249,7 +249,24 @@ func (f *FastPaths) watch(now time.Time, p *fastPeer, passed time.Duration) {
 
 const textBroken = "VXLAN packets stopped passing"
 
+// displace ends the paths of absent peers at whose address p answers, and reports whether there were any.
+func (f *FastPaths) displace(now time.Time, p *fastPeer) (found bool) {
+	for _, n := range sortedNames(f.peers) {
+		o := f.peers[n]
+		absent := !o.gone.IsZero() || o.Pending && !o.Connected
+		if absent && o.state != wire.FastOff && (o.at == p.At || slices.Contains(p.Froms, o.at)) {
+			f.leave(now, o, textOtherHost)
+			found = true
+		}
+	}
+	return found
+}
+
 func (f *FastPaths) open(now time.Time, p *fastPeer) {
+	if f.displace(now, p) {
+		p.retry = now.Add(fastRetry) // the driver removes the old encryption first
+		return
+	}
 	if f.taken(p, p.At) || slices.ContainsFunc(p.Froms, func(a netip.Addr) bool { return f.taken(p, a) }) {
 		p.failed = fmt.Sprintf("another peer is at %s", p.At)
 		p.retry = now.Add(fastRetryMax)

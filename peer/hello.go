@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"weave.example/weave/peer/wire"
 )
@@ -137,6 +138,9 @@ func (m *Mesh) join(c *conn, s *Signed) {
 	delete(m.dialler.forgotten, c.peer)
 	delete(m.dialler.dropped, c.dialled)
 	delete(m.topo.rejected, c.peer)
+	if known := m.topo.contacts[s.Record.Key]; known != nil {
+		known.absentAt = time.Time{} // the connection may end before the next recompute
+	}
 	m.dialler.notePeer(c, c.peer)
 	m.dialler.remember(m, c)
 	m.event(LevelInfo, c.label()+": connection added")

@@ -233,7 +233,7 @@ type Counters struct {
 	Expelled      uint64 // records and connections of expelled peers
 	TooMany       uint64 // records and lists beyond a limit
 	Refused       uint64 // connections closed because of their Hello
-	Terminations  uint64 // joined connections that ended
+	Terminations  uint64 // joined connections with lasting peers that ended
 	UnknownKinds  uint64 // messages of a newer protocol
 	Throttled     uint64 // messages and records dropped by a rate limit
 	LinksOmitted  uint64 // versions of our record that lacked room for all links

@@ -82,6 +82,7 @@ func (m *Mesh) recompute() {
 		t.gcAt = earlier(t.gcAt, gone)
 	}
 	slices.SortFunc(t.peers, func(a, b *PeerView) int { return cmp.Compare(a.number, b.number) })
+	m.expireContacts()
 	m.reviewContacts()
 	t.routes = newRouteCache(t.routes, m.cfg.Name, t.peers)
 	m.gossip.sums.dirty = true

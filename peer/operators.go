@@ -79,6 +79,9 @@ func (m *Mesh) remove(in Remove) RulingResult {
 	d.Exit = ExitRemoved
 	if in.Key == m.cfg.Identity.PublicKey() {
 		d.Exit = ExitLeft
+		if m.cfg.Ephemeral > 0 && m.topo.rulings[in.Key].At <= farewellAt {
+			d.At = farewellAt
+		}
 	}
 	return m.issue(in.Name, d)
 }

@@ -128,6 +128,28 @@ func choose(self Name, names iter.Seq[Name]) map[Name]choice {
 	return out
 }
 
+// chooseAmong chooses among the peers whose records fit. A lasting peer also chooses among the lasting ones alone, so that these stay
+// connected if all others vanish at once.
+func (m *Mesh) chooseAmong(fits func(*entry) bool) map[Name]choice {
+	mixed := false
+	names := func(all bool) iter.Seq[Name] {
+		return func(yield func(Name) bool) {
+			for n, e := range m.topo.crdt.records {
+				lasting := e.Record.Ephemeral == 0
+				mixed = mixed || !lasting
+				if (all || lasting) && fits(e) && !yield(n) {
+					return
+				}
+			}
+		}
+	}
+	out := choose(m.cfg.Name, names(true))
+	if mixed && m.cfg.Ephemeral == 0 {
+		maps.Copy(out, choose(m.cfg.Name, names(false)))
+	}
+	return out
+}
+
 // reviewOverlay chooses peers again after the membership changed, and reports changed needs to the neighbours.
 func (m *Mesh) reviewOverlay() {
 	o := &m.overlay
@@ -138,14 +160,8 @@ func (m *Mesh) reviewOverlay() {
 	o.observed = make(map[Name]addressList)
 	if o.sparse {
 		failing := m.dialler.undiallablePeers(m)
-		o.chosen = choose(m.cfg.Name, func(yield func(Name) bool) {
-			for _, p := range m.topo.peers {
-				if !failing[p.Name] && !yield(p.Name) {
-					return
-				}
-			}
-		})
-		o.dial = choose(m.cfg.Name, maps.Keys(m.topo.crdt.records))
+		o.chosen = m.chooseAmong(func(e *entry) bool { return e.found(&m.topo.crdt) && !failing[e.Record.Name] })
+		o.dial = m.chooseAmong(m.topo.worthDialling)
 		maps.Copy(o.dial, o.chosen)
 	}
 	m.reportNeeds()

@@ -41,6 +41,7 @@ func recordFromWire(m *wire.Record) (Record, error) {
 		return Record{}, fmt.Errorf("%w: port or nickname", ErrBadRecord)
 	}
 	r.Port, r.MTU = uint16(m.GetPort()), uint16(min(m.GetMtu(), math.MaxUint16))
+	r.Ephemeral = time.Duration(m.GetEphemeral()) * time.Second
 	if k := m.GetTunnelKey(); len(k) == len(r.TunnelKey) { // an unusable key disables the kernel path but does not reject the peer
 		copy(r.TunnelKey[:], k)
 	}

@@ -103,6 +103,9 @@ type rejected struct {
 
 // noteRejected remembers a refused peer, so that Admit can find its key.
 func (m *Mesh) noteRejected(r *Record) {
+	if m.topo.expired[r.Key].left {
+		return
+	}
 	if len(m.topo.rejected) >= maxRejected {
 		clear(m.topo.rejected) // those that still matter dial again
 	}
@@ -299,6 +302,7 @@ func (m *Mesh) rulingsReceived(c *conn, in *wire.Rulings) {
 			m.reset(c.peer)
 		}
 	}
+	all = slices.DeleteFunc(all, func(d decision) bool { return m.followEphemeral(c.id, d) })
 	m.applyRulings(c.id, all...)
 }
 

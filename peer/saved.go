@@ -18,6 +18,7 @@ const (
 	keyTargets   = "targets"
 	keyAddresses = "addresses"
 	keyOriginal  = "original"
+	keyHadPeer   = "had-peer"
 	keyPinPrefix = "pin/"
 	keyUsed      = "used/" // last use of a pin, Unix time in seconds
 	keyRuling    = "ruling/"
@@ -34,6 +35,7 @@ type Saved struct {
 	Targets   []string // for Connect, when the daemon resumes
 	Addresses []string // for Config.KnownAddresses after a crash
 	Original  []byte   // for Config.Original
+	HadPeer   bool     // set when the last pin has expired
 }
 
 // Restore loads one saved key and value. It ignores unknown keys. For an unreadable value it returns an error and leaves s unchanged.
@@ -49,6 +51,8 @@ func (s *Saved) Restore(key string, value []byte) error {
 		s.Targets = splitLines(value)
 	case key == keyAddresses:
 		s.Addresses = splitLines(value)
+	case key == keyHadPeer:
+		s.HadPeer = true
 	case key == keyOriginal:
 		s.Original = value
 	case strings.HasPrefix(key, keyPinPrefix):

@@ -53,6 +53,7 @@ func (m *Mesh) scope() Scope {
 			s.Excluded = append(s.Excluded, r.Name)
 		}
 	}
+	s.Excluded = slices.Concat(s.Excluded, m.topo.overdue, m.topo.expiredNames())
 	slices.SortFunc(s.Excluded, Name.Compare)
 	return s
 }

@@ -20,6 +20,9 @@ type trust struct {
 	gone     []Name                 // for views
 	ended    []Name                 // for views
 
+	expired map[PublicKey]expiry
+	overdue []Name // ephemeral peers of an earlier run that have not come back
+
 	rulings  map[PublicKey]Ruling
 	expelled [][32]byte // X25519 keys of the refusing rulings, for views
 	rejected map[Name]rejected
@@ -33,7 +36,7 @@ func newTrust(cfg Config) trust {
 	t := trust{
 		pins: make(map[Name]PublicKey, len(cfg.Pins)), used: make(map[Name]time.Time, len(cfg.PinsUsed)),
 		rulings: make(map[PublicKey]Ruling, len(cfg.Rulings)), rejected: make(map[Name]rejected),
-		mismatchedSince: make(map[Name]time.Time), contacts: make(map[PublicKey]*Contact, len(cfg.Pins)),
+		mismatchedSince: make(map[Name]time.Time), contacts: make(map[PublicKey]*Contact, len(cfg.Pins)), expired: make(map[PublicKey]expiry),
 	}
 	maps.Copy(t.pins, cfg.Pins)
 	maps.Copy(t.used, cfg.PinsUsed)
@@ -73,6 +76,9 @@ func (m *Mesh) pin(r *Record) string {
 		m.counters.Expelled++
 		return "peer " + Label(r.Name, r.Nickname) + textExpelled
 	}
+	if m.topo.expired[r.Key].left {
+		return "peer " + Label(r.Name, r.Nickname) + textLeft
+	}
 	key, ok := m.topo.pins[r.Name]
 	if ok && key == r.Key {
 		return ""
@@ -93,6 +99,11 @@ func (m *Mesh) pin(r *Record) string {
 	m.topo.pins[r.Name] = r.Key
 	m.save(pinKey(r.Name), slices.Clone(r.Key[:]))
 	m.usePin(r.Name)
+	delete(m.topo.expired, r.Key)
+	if r.transient() && r.Key != m.cfg.Identity.PublicKey() { // the pin must expire even if the peer gets no further
+		m.meet(r)
+		m.topo.touchRemote(m.now)
+	}
 	return ""
 }
 

@@ -26,7 +26,7 @@ type View struct {
 
 	Absent []Contact // the known peers that are neither reachable nor refused, sorted by name
 	Gone   []Name    // the unreachable peers whose addresses are void, sorted: those that have Ended or Vacated
-	Ended  []Name    // the unreachable peers that are no longer members, sorted: refused ones, and those that have Departed
+	Ended  []Name    // the unreachable peers that are no longer members, sorted: refused, Departed, or ephemeral and just forgotten
 
 	Counters Counters
 
@@ -117,7 +117,7 @@ type ConnView struct {
 	Attrs    ConnAttrs
 	Trouble  string    // how the other end misbehaves, if it does
 	Retry    time.Time // next attempt after a failure; zero = never
-	Needless bool      // the address is this host's own, or its peer is gone or reached another way: its failure is no fault
+	Needless bool      // the address is this host's own, or its peer is gone, ephemeral or reached another way: its failure is no fault
 }
 
 // Info returns why the last attempt failed and when the next is due, in Weave Net's words.
@@ -236,7 +236,7 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 			v.Expected = c.Name
 		}
 	}
-	v.Needless = v.Needless || !a.explicit && slices.Contains(m.topo.gone, v.Expected)
+	v.Needless = v.Needless || !a.wanted || !a.explicit && slices.Contains(m.topo.gone, v.Expected) || m.topo.ephemeral(v.Expected) && !a.cause.Refused()
 	return v, true
 }
 

@@ -69,7 +69,7 @@ func (n *node) meshConfig() peer.Config {
 		Secrets: peer.IDsOf(n.memory.Secrets), Shunned: peer.IDsOf(n.memory.Aside), TrustedSubnets: n.cfg.TrustedSubnets,
 		Settled: n.memory.Settled, MaybeCopied: n.memory.MaybeCopied, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
 		Pins: n.memory.Mesh.Pins, PinsUsed: n.memory.Mesh.PinsUsed, Rulings: n.memory.Mesh.Rulings, Contacts: n.memory.Mesh.Contacts,
-		Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU),
+		Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU), Ephemeral: n.cfg.Ephemeral,
 	}
 	if n.isNewcomer() {
 		cfg.Capabilities |= peer.CapNewcomer

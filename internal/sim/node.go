@@ -20,6 +20,8 @@ type Node struct {
 	Log      []peer.Event
 	Received []peer.ReceivedMessage // across all incarnations
 
+	Ephemeral time.Duration // for the next Start, see peer.Config
+
 	w        *Network
 	index    int
 	identity peer.Identity
@@ -77,6 +79,22 @@ func (n *Node) Clone() *Node {
 // Forget erases the node's saved state, like a reinstallation that keeps the key.
 func (n *Node) Forget() { clear(n.saved) }
 
+// Replace makes a stopped node a new host, which keeps only the address and the nickname.
+func (n *Node) Replace() {
+	var seed [32]byte
+	for k := range seed {
+		seed[k] = byte(n.w.rng.Uint32())
+	}
+	delete(n.w.named, n.Name)
+	n.identity = peer.IdentityFromSeed(seed)
+	n.Name = peer.NameFromKey(n.identity.PublicKey())
+	n.w.named[n.Name] = n
+	n.Forget()
+}
+
+// Saved returns a copy of the node's saved state.
+func (n *Node) Saved() map[string][]byte { return maps.Clone(n.saved) }
+
 // Start runs the node with these targets.
 func (n *Node) Start(targets ...string) {
 	if n.up {
@@ -99,6 +117,7 @@ func (n *Node) Start(targets ...string) {
 		NoDiscovery: n.w.cfg.Isolated, ConnLimit: n.w.cfg.ConnLimit,
 		Rand: rand.NewPCG(n.w.rng.Uint64(), 7), Records: n.w.shared.records,
 		Pins: s.Pins, PinsUsed: s.PinsUsed, Rulings: s.Rulings, Version: s.Version, KnownAddresses: s.Addresses, Settled: n.settled, Original: s.Original,
+		Contacts: s.Contacts, Ephemeral: n.Ephemeral,
 	})
 	n.Step(peer.Connect{Targets: targets})
 }

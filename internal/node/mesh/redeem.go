@@ -53,7 +53,7 @@ func (m *Memory) Joined(st *store.Store, cfg *config.Config) bool {
 }
 
 // HadPeer reports whether this host has been in a network with others.
-func (m *Memory) HadPeer() bool { return len(m.Mesh.Pins)+len(m.Mesh.Rulings) > 0 }
+func (m *Memory) HadPeer() bool { return m.Mesh.HadPeer || len(m.Mesh.Pins)+len(m.Mesh.Rulings) > 0 }
 
 // Redeem fetches the passwords with the invitation in cfg. The invitation stays valid for this host.
 func (m *Memory) Redeem(ctx context.Context, cfg config.Config) (Pass, error) {
