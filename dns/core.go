@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -109,6 +110,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		for _, n := range in.Peers {
 			c.dismiss(n)
 		}
+		c.forgetOf(in.Peers)
 	case Silent:
 		c.silence(in.Peers)
 	case Carried:
@@ -254,6 +256,20 @@ func (c *Core) forget(now time.Time) {
 		c.index.forget(c.tombstones[0])
 		c.tombstones = c.tombstones[1:]
 	}
+}
+
+// forgetOf drops the tombstones of peers from the index.
+func (c *Core) forgetOf(peers []peer.Name) {
+	gone := make(map[peer.Name]bool, len(peers))
+	for _, n := range peers {
+		gone[n] = true
+	}
+	c.tombstones = slices.DeleteFunc(c.tombstones, func(o Owned) bool {
+		if gone[o.Origin] {
+			c.index.forget(o)
+		}
+		return gone[o.Origin]
+	})
 }
 
 // Check verifies the invariants and returns the first violation.

@@ -23,6 +23,7 @@ type Config struct {
 	Nickname    string
 	Incarnation uint64 // the incarnation that the mesh announces
 	Rand        rand.Source
+	Ephemeral   bool // the host may vanish: its single containers are copies, and no other host learns its claims
 }
 
 // Core is one peer's replica of all claims.
@@ -34,6 +35,7 @@ type Core struct {
 	gone  []peer.Name
 	peers map[peer.Name]uint64
 	shown *View
+	kept  string // the statement that an ephemeral host has saved for itself
 	fx    Effects
 }
 
@@ -57,6 +59,10 @@ func (c *Core) Restore(data []byte) error {
 	if c.all[s.Host] = s; s.Host == c.cfg.Name {
 		for _, one := range s.Claims {
 			c.own[one.ID] = one
+		}
+		if c.cfg.Ephemeral {
+			c.kept = s.raw
+			delete(c.all, s.Host)
 		}
 	}
 	return nil
@@ -195,6 +201,9 @@ func (c *Core) yield() {
 
 func (c *Core) loses(v *View, one Claim) bool {
 	r := v.Rival(one)
+	if c.cfg.Ephemeral {
+		return one.Single || r != nil
+	}
 	return r != nil && (byAge(*r, Hosted{Claim: one, Host: c.cfg.Name}) < 0 || slices.Contains(c.gone, c.cfg.Name))
 }
 
@@ -203,6 +212,10 @@ func (c *Core) state(now time.Time) {
 	s := &statement{Host: c.cfg.Name, Nickname: c.cfg.Nickname}
 	was := cmp.Or(c.all[s.Host], &statement{Nickname: s.Nickname})
 	s.Claims = slices.SortedFunc(maps.Values(c.own), func(a, b Claim) int { return strings.Compare(a.ID, b.ID) })
+	if c.cfg.Ephemeral {
+		defer c.keep(*s)
+		s.Claims = nil
+	}
 	if was.Nickname == s.Nickname && slices.Equal(encode(was.Claims), encode(s.Claims)) {
 		return
 	}
@@ -211,8 +224,21 @@ func (c *Core) state(now time.Time) {
 	c.all[s.Host], c.fx.Save[s.Host] = s, []byte(s.raw)
 }
 
+// keep saves the true statement of an ephemeral host, in place of any that others know.
+func (c *Core) keep(s statement) {
+	s.Version = 1
+	raw := ""
+	if len(s.Claims) > 0 {
+		raw = string(encode(s))
+	}
+	if raw != c.kept || c.fx.Save[s.Host] != nil {
+		c.kept = raw
+		c.fx.Save[s.Host] = append([]byte(nil), raw...) // nil without claims
+	}
+}
+
 func (c *Core) view() *View {
-	v := &View{Own: maps.Clone(c.own), Complete: c.log.Complete(), others: map[string][]Hosted{}}
+	v := &View{Own: maps.Clone(c.own), Complete: c.log.Complete(), others: map[string][]Hosted{}, ephemeral: c.cfg.Ephemeral}
 	for n, s := range c.all {
 		if n == c.cfg.Name {
 			continue

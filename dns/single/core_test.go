@@ -27,6 +27,8 @@ type host struct {
 	side int
 	skew time.Duration
 	disk map[peer.Name][]byte
+
+	ephemeral bool
 }
 
 func nameOf(i int) peer.Name { return peer.Name{2, 5: byte(i + 1)} }
@@ -44,7 +46,7 @@ func newWorld(t rapid.TB) *world {
 func (w *world) boot(i int) {
 	w.boots++
 	h := w.hosts[i]
-	h.Core = New(Config{Name: nameOf(i), Nickname: fmt.Sprint("host", i), Incarnation: w.boots, Rand: rand.NewPCG(w.boots, 0)})
+	h.Core = New(Config{Name: nameOf(i), Nickname: fmt.Sprint("host", i), Incarnation: w.boots, Rand: rand.NewPCG(w.boots, 0), Ephemeral: h.ephemeral})
 	for _, data := range h.disk {
 		if err := h.Restore(data); err != nil {
 			w.t.Fatal(err)

@@ -13,7 +13,8 @@ type View struct {
 	Own      map[string]Claim // by ID
 	Complete bool             // all reachable peers have listed what they know; those of release 0.4.0 never do
 
-	others map[string][]Hosted // by service, the oldest first
+	others    map[string][]Hosted // by service, the oldest first
+	ephemeral bool                // see Config
 }
 
 // Hosted is a claim of another host.
@@ -26,8 +27,8 @@ type Hosted struct {
 
 func byAge(a, b Hosted) int { return cmp.Or(cmp.Compare(a.Since, b.Since), a.Host.Compare(b.Host)) }
 
-// Contested reports whether other hosts have any claims.
-func (v *View) Contested() bool { return len(v.others) > 0 }
+// Contested reports whether a local claim could be a copy: other hosts have claims, or this one is ephemeral.
+func (v *View) Contested() bool { return len(v.others) > 0 || v.ephemeral }
 
 // Rival returns the oldest rival of a local claim, or nil.
 func (v *View) Rival(c Claim) *Hosted {
@@ -42,6 +43,10 @@ func (v *View) Rival(c Claim) *Hosted {
 // Refusal tells the user why a local container is a copy, and what to do.
 func (v *View) Refusal(c Claim) string {
 	r := v.Rival(c)
+	if r == nil && v.ephemeral && c.Single {
+		return printable(fmt.Sprintf("%s has the label weave.single, but this host is ephemeral and would take the service's data with it, so it gets no names. "+
+			"Run it on a host without --ephemeral, or remove the label", c.Name))
+	}
 	if r == nil {
 		return printable(fmt.Sprintf("%s has no names, because another host had %s first (weave.single). No other host has it now: "+
 			"restart this container if it has the right data, or else remove it", c.Name, c.Service))

@@ -39,6 +39,15 @@ func (s *seenPeers) note(v *peer.View, carried peer.Carried, now time.Time) {
 	}
 }
 
+// forget drops peers that are no longer members.
+func (s *seenPeers) forget(names []peer.Name) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, n := range names {
+		delete(s.peers, n)
+	}
+}
+
 // called returns the peers with a name or nickname.
 func (s *seenPeers) called(who string) (all []peer.Name) {
 	if n, err := peer.ParseName(who); err == nil {

@@ -141,6 +141,7 @@ func (l *Loop) look() (all []dns.Input) {
 	v := l.Mesh.View.Load()
 	if !slices.Equal(v.Gone, l.gone) {
 		l.gone, all = v.Gone, append(all, dns.Gone{Peers: v.Gone})
+		l.seen.forget(v.Ended)
 	}
 	now := v.Incarnations()
 	if !l.Known() {

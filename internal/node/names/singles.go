@@ -31,7 +31,9 @@ type Singles struct {
 // OpenSingles loads the saved claims. While the loop runs, it calls changed after each new view; changed must not block.
 func OpenSingles(st *store.Store, m *mesh.Loop, changed func(), log *slog.Logger) *Singles {
 	self := m.View.Load().Self
-	s := &Singles{mesh: m, core: single.New(single.Config{Name: self.Name, Nickname: self.Nickname, Incarnation: self.Incarnation, Rand: coreloop.NewRand()})}
+	s := &Singles{mesh: m, core: single.New(single.Config{
+		Name: self.Name, Nickname: self.Nickname, Incarnation: self.Incarnation, Rand: coreloop.NewRand(), Ephemeral: self.Ephemeral > 0,
+	})}
 	for _, saved := range st.List(singlePrefix) {
 		if err := s.core.Restore(saved.Value); err != nil {
 			log.Warn("cannot restore a host's single services; they count again when that host reports them", "key", saved.Key, "err", err)
