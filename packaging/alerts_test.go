@@ -60,6 +60,9 @@ var alertCases = map[string][]struct{ series, bad, harmless string }{
 	"WeaveLastingDenial":   {{`weave_problems{kind="denial"}`, "1x20", "0x7 1x3 0x9"}},
 }
 
+// excused lists the alerts that must not fire on an ephemeral host with the bad samples, with its samples of weave_ephemeral.
+var excused = map[string]string{"WeaveDown": "1 stale", "WeaveRestarts": "1x20"}
+
 func TestAlerts(t *testing.T) {
 	area.In(t, area.Long)
 	path, err := filepath.Abs("monitoring/prometheus-alerts.yml")
@@ -88,9 +91,18 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("%s lacks a severity, a summary or a remedy", r.Alert)
 		}
 		var input []object
+		if values := excused[r.Alert]; values != "" {
+			input = append(input,
+				object{"series": `weave_ephemeral{job="weave",instance="ephemeral"}`, "values": values},
+				object{"series": `weave_ephemeral{job="weave",instance="bad"}`, "values": "0x20"})
+		}
 		for _, c := range alertCases[r.Alert] {
 			name, labels, _ := strings.Cut(strings.TrimSuffix(c.series, "}"), "{")
-			for host, values := range map[string]string{"bad": c.bad, "harmless": c.harmless} {
+			hosts := map[string]string{"bad": c.bad, "harmless": c.harmless}
+			if excused[r.Alert] != "" {
+				hosts["ephemeral"] = c.bad
+			}
+			for host, values := range hosts {
 				input = append(input, object{"series": name + `{job="weave",instance="` + host + `",` + labels + "}", "values": values})
 			}
 		}

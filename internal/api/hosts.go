@@ -62,7 +62,12 @@ type ListedHost struct {
 
 	Earlier  bool `json:",omitempty"` // its release keeps the targets that led to a removed host
 	Replaced bool `json:",omitempty"` // it is down, and this host has its nickname and its address
+
+	Ephemeral bool `json:",omitempty"` // it is forgotten when it has been absent for its timeout
 }
+
+// Missed reports whether the host is not up although it should be.
+func (h ListedHost) Missed() bool { return h.State != HostUp && !h.Ephemeral }
 
 // Label returns the name by which users know the host.
 func (h ListedHost) Label() string { return cmp.Or(h.NickName, h.Name) }

@@ -55,6 +55,9 @@ func (h Host) AllProblems() []string {
 
 func (h Host) ownProblems() []string {
 	list := []string{}
+	if h.Ephemeral && h.Down {
+		return list
+	}
 	if !h.Since.IsZero() {
 		list = append(list, "down since "+h.Since.UTC().Format(time.DateTime)+" UTC: "+h.Silent)
 	} else if h.Silent != "" {

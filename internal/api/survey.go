@@ -70,6 +70,9 @@ type Host struct {
 	// ProblemKinds has the kind of each of Problems. Earlier releases send none.
 	ProblemKinds []ProblemKind `json:",omitempty"`
 
+	// Ephemeral is set for a host that is expected to vanish. It is no problem if it is Down.
+	Ephemeral bool `json:",omitempty"`
+
 	// Since is when the surveying host lost a host that is Down. It is zero if that is not known, as after a restart.
 	Since time.Time `json:",omitzero"`
 	// LastContainers are those that a host had when it went Down. They have no MAC, rate or health.

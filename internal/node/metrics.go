@@ -16,6 +16,8 @@ var (
 		"Number of peer-to-peer connections.", []string{"state", "type", "encryption"}, nil)
 	descTerminations = prometheus.NewDesc("weave_connection_terminations_total",
 		"Number of peer-to-peer connections terminated.", nil, nil)
+	descEphemeral = prometheus.NewDesc("weave_ephemeral",
+		"1 if this host is expected to vanish.", nil, nil)
 	descDropped = prometheus.NewDesc("weave_dropped_total",
 		"Dropped frames, datagrams and messages.", []string{"reason"}, nil)
 	descLongFrames = prometheus.NewDesc("weave_long_frames_total",
@@ -35,7 +37,7 @@ type frameMetrics struct{ n *node }
 // Describe implements prometheus.Collector.
 func (m frameMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descConnections, descTerminations, descDropped, descLongFrames, descMACs, descPeerBytes, descPeerFrames, descSpoofed,
+		descConnections, descTerminations, descEphemeral, descDropped, descLongFrames, descMACs, descPeerBytes, descPeerFrames, descSpoofed,
 	} {
 		ch <- d
 	}
@@ -81,6 +83,7 @@ func (m frameMetrics) connections(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(descConnections, prometheus.GaugeValue, n, k.state, k.typ, k.encryption)
 	}
 	ch <- prometheus.MustNewConstMetric(descTerminations, prometheus.CounterValue, float64(v.Counters.Terminations))
+	ch <- prometheus.MustNewConstMetric(descEphemeral, prometheus.GaugeValue, float64(min(v.Self.Ephemeral, 1)))
 }
 
 // control reports the messages and connections that the control plane dropped.

@@ -23,7 +23,9 @@ func (n *node) describeLinks(v *peer.View, nicks map[peer.Name]string) []api.Lin
 			r.Describe(&l, nicks)
 			delete(reports, to)
 		}
-		if l.Problem == "" && l.Trouble() != "" && !isChosen(v, l) {
+		p := v.Peer(to)
+		lasting := p == nil || p.Ephemeral == 0 // any other may be vanishing, and reports the link itself if not
+		if lasting && l.Problem == "" && l.Trouble() != "" && !isChosen(v, l) {
 			l.Problem, l.Remedy = l.Trouble(), pathRemedy(v, to, l)
 		}
 		all = append(all, l)

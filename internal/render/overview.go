@@ -40,7 +40,11 @@ func HostList(hosts []api.ListedHost, form api.Form) string {
 		if h.Version != "" || h.Containers > 0 {
 			containers = strconv.Itoa(h.Containers)
 		}
-		t.add(name, h.Address, h.State, h.Path, rtt, containers, h.Version)
+		state := string(h.State)
+		if h.Ephemeral && form == api.FormTable {
+			state += " (ephemeral)"
+		}
+		t.add(name, h.Address, state, h.Path, rtt, containers, h.Version)
 	}
 	if form != api.FormTable {
 		return t.String()
@@ -52,7 +56,7 @@ func HostList(hosts []api.ListedHost, form api.Form) string {
 func Overview(r api.Report, list api.HostList) string {
 	hosts := list.Hosts
 	if len(hosts) > overviewRows { // keep this host, and those that need attention
-		ordinary := func(h api.ListedHost) bool { return h.State == api.HostUp && !h.Self }
+		ordinary := func(h api.ListedHost) bool { return !h.Missed() && !h.Self }
 		hosts = slices.DeleteFunc(slices.Clone(hosts), ordinary)
 		for _, h := range list.Hosts {
 			if ordinary(h) {

@@ -5,7 +5,7 @@ groups:
   - name: weave
     rules:
       - alert: WeaveDown
-        expr: up{job=~".*weave.*"} == 0
+        expr: up{job=~".*weave.*"} == 0 unless on (job, instance) last_over_time(weave_ephemeral[1d]) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -117,7 +117,7 @@ groups:
           remedy: "'weave status' there gives the reason. Start the engine or its API socket."
 
       - alert: WeaveRestarts
-        expr: changes(process_start_time_seconds[30m]) > 2 and on (job, instance) weave_build_info
+        expr: changes(process_start_time_seconds[30m]) > 2 and on (job, instance) weave_build_info unless on (job, instance) weave_ephemeral == 1
         labels: {severity: warning}
         annotations:
           summary: "The daemon on {{ $labels.instance }} keeps restarting."

@@ -218,7 +218,7 @@ func (c *Calls) keyFor(host peer.Name) (cipher.AEAD, error) {
 	}
 	derived, _ := hkdf.Key(sha256.New, shared, nil, "weave calls v1", chacha20poly1305.KeySize) // fails only for other sizes
 	key, _ := chacha20poly1305.NewX(derived)
-	if len(c.keys) >= maxKeys {
+	if len(c.keys) >= min(maxKeys, 2*len(c.mesh.View().Peers)) { // most may be of hosts that are gone
 		clear(c.keys)
 	}
 	c.keys[p.X25519] = key

@@ -63,6 +63,7 @@ func (h *Hosts) absent(ctx context.Context) map[peer.Name]peer.Contact {
 		switch {
 		case known:
 			first.Nickname, first.Address = cmp.Or(first.Nickname, c.Nickname), familiar(first.Address, c.Address)
+			first.Ephemeral = cmp.Or(first.Ephemeral, c.Ephemeral) // earlier releases report none
 			first.Vacated = first.Vacated || c.Vacated
 			first.Gone = (first.Gone || c.Gone) && !first.Vacated // earlier releases report both as Gone
 			all[c.Name] = first
@@ -122,6 +123,7 @@ func listOf(survey api.Survey, absent map[peer.Name]peer.Contact, v *peer.View, 
 		row := api.ListedHost{
 			Name: host.Name, NickName: cmp.Or(host.NickName, absent[name].Nickname), Self: host.Name == survey.Self, Address: absent[name].Address,
 			State: api.HostDown, Containers: api.CountContainers(slices.Concat(host.Containers, host.LastContainers)), Version: host.Version,
+			Ephemeral: host.Ephemeral || absent[name].Ephemeral > 0,
 		}
 		delete(absent, name)
 		if p := v.Peer(name); p != nil {
@@ -136,7 +138,11 @@ func listOf(survey api.Survey, absent map[peer.Name]peer.Contact, v *peer.View, 
 		list.Hosts = append(list.Hosts, row)
 	}
 	for _, c := range absent {
-		row := api.ListedHost{Name: c.Name.String(), NickName: c.Nickname, Address: c.Address, State: api.HostDown}
+		row := api.ListedHost{Name: c.Name.String(), NickName: c.Nickname, Address: c.Address, State: api.HostDown, Ephemeral: c.Ephemeral > 0}
+		if row.Ephemeral && carried[c.Name] { // the survey does not keep its containers
+			row.State = api.HostStopped
+			row.Path = api.PathKernel
+		}
 		if c.Gone || c.Nickname == "" {
 			list.Gone = append(list.Gone, row)
 		} else {
@@ -147,7 +153,7 @@ func listOf(survey api.Survey, absent map[peer.Name]peer.Contact, v *peer.View, 
 		if name, _ := peer.ParseName(row.Name); row.State == api.HostDown && v.Rejects(name) {
 			list.Hosts[i].State = api.HostApart
 		}
-		list.Hosts[i].Replaced = row.State != api.HostUp && !row.Self && row.NickName == v.Self.Nickname && slices.Contains(v.Self.Addresses, row.Address)
+		list.Hosts[i].Replaced = row.Missed() && !row.Self && row.NickName == v.Self.Nickname && slices.Contains(v.Self.Addresses, row.Address)
 	}
 	order := func(h api.ListedHost) string {
 		if h.Self {

@@ -71,7 +71,8 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	if err != nil {
 		return r, api.Invalid(err.Error() + "\n" + textStays + "The next rotation also retires the unused new one.")
 	}
-	late := h.await(ctx, lacks)
+	lacking := h.await(ctx, lacks)
+	late := h.nicknames(func(p *peer.PeerView) bool { return p.Ephemeral == 0 && lacks(p) })
 	late = slices.Concat(late, droppedOut(present, h.members()), newlyAbsent(known, h.Mesh.View.Load().Absent))
 	late = slices.Compact(slices.Sorted(slices.Values(late)))
 	if len(late) > 0 && !q.Force {
@@ -84,7 +85,7 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	if err := h.Secrets.EndRotation(ctx, old); err != nil {
 		return r, err
 	}
-	if out := slices.Compact(slices.Sorted(slices.Values(append(absent, late...)))); len(out) > 0 {
+	if out := slices.Compact(slices.Sorted(slices.Values(slices.Concat(absent, late, lacking)))); len(out) > 0 {
 		r.Warnings = api.Warnings{"these hosts are locked out until they join with a new invitation: " + api.Listed(out)}
 	}
 	if len(old) == 0 {
@@ -93,21 +94,21 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	return h.confirm(ctx, next.ID, peer.IDsOf(old), r)
 }
 
-// droppedOut returns the nicknames of the hosts that were reachable, and no longer are.
+// droppedOut returns the nicknames of the lasting hosts that were reachable, and no longer are.
 func droppedOut(was, now []*peer.PeerView) (names []string) {
 	for _, p := range was {
-		if !slices.ContainsFunc(now, func(o *peer.PeerView) bool { return o.Name == p.Name }) {
+		if p.Ephemeral == 0 && !slices.ContainsFunc(now, func(o *peer.PeerView) bool { return o.Name == p.Name }) {
 			names = append(names, p.Nickname)
 		}
 	}
 	return names
 }
 
-// newlyAbsent returns the nicknames of the members that have become absent, including those that have only just joined.
+// newlyAbsent returns the nicknames of the lasting members that have become absent, including those that have only just joined.
 func newlyAbsent(was, now []peer.Contact) (names []string) {
 	for _, c := range now {
 		same := func(o peer.Contact) bool { return o.Key == c.Key && o.Nickname == c.Nickname }
-		if !c.Gone && c.Nickname != "" && !slices.ContainsFunc(was, same) {
+		if !c.Gone && c.Ephemeral == 0 && c.Nickname != "" && !slices.ContainsFunc(was, same) {
 			names = append(names, c.Nickname)
 		}
 	}
@@ -122,11 +123,11 @@ func (h *Hosts) members() []*peer.PeerView {
 // isEarlier reports whether a host's release knows no rotations.
 func isEarlier(p *peer.PeerView) bool { return p.Capabilities&peer.CapHosts == 0 }
 
-// down returns the names of the hosts that are not up.
+// down returns the names of the lasting hosts that are not up.
 func (h *Hosts) down(ctx context.Context) (names []string, _ error) {
 	list, err := h.list(ctx)
 	for _, host := range list.Hosts {
-		if host.State != api.HostUp {
+		if host.Missed() {
 			names = append(names, host.Label())
 		}
 	}
@@ -134,12 +135,17 @@ func (h *Hosts) down(ctx context.Context) (names []string, _ error) {
 }
 
 // await waits a while until no reachable host is late, and returns the nicknames of those that still are.
-func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) (names []string) {
+func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) []string {
 	ctx, cancel := context.WithTimeout(ctx, recordsTime)
 	defer cancel()
 	wait.Until(ctx, pollInterval, func() bool { return !slices.ContainsFunc(h.members(), late) })
+	return h.nicknames(late)
+}
+
+// nicknames returns the sorted nicknames of the reachable hosts that match.
+func (h *Hosts) nicknames(match func(*peer.PeerView) bool) (names []string) {
 	for _, p := range h.members() {
-		if late(p) {
+		if match(p) {
 			names = append(names, p.Nickname)
 		}
 	}
@@ -147,8 +153,8 @@ func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) (name
 	return names
 }
 
-// beginAll makes all reachable hosts of this release accept next, and returns their other passwords. force skips those that do not answer.
-// Each host answers once its guests have arrived, and those are asked next.
+// beginAll makes all reachable hosts of this release accept next, and returns their other passwords. Of those that do not answer, it skips
+// the ephemeral ones, and with force all. Each host answers once its guests have arrived, and those are asked next.
 func (h *Hosts) beginAll(ctx context.Context, next peer.Secret, force bool) (old []peer.Secret, _ error) {
 	asked := map[peer.Name]bool{}
 	for {
@@ -179,7 +185,7 @@ func (h *Hosts) beginOn(ctx context.Context, peers []*peer.PeerView, next peer.S
 			if err == nil {
 				old[i], err = peer.UnmarshalSecrets(keys)
 			}
-			if err != nil && (!force || !calls.IsDown(err)) {
+			if err != nil && (!force && p.Ephemeral == 0 || !calls.IsDown(err)) {
 				return fmt.Errorf("add the new password on %s: %w", p.Nickname, err)
 			}
 			return nil

@@ -54,8 +54,11 @@ type desired struct {
 	view   *peer.View // has the addresses of distant peers; nil if there are none
 }
 
-// same reports whether the session loop would have nothing to do. It ignores the views, which the loop reads on demand.
+// same reports whether the session loop would have nothing to do. Of the views, which the loop reads on demand, only the excluded peers count.
 func (w *desired) same(o *desired) bool {
+	if w.view != nil && o.view != nil && !slices.Equal(w.view.Scope.Excluded, o.view.Scope.Excluded) {
+		return false
+	}
 	return w.sparse == o.sparse && slices.EqualFunc(w.peers, o.peers, func(a, b *neighbour) bool { return a == b || a.same(b) })
 }
 

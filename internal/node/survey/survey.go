@@ -120,6 +120,7 @@ func (s *Survey) read(ctx context.Context, p *peer.PeerView, req request, take f
 			return fmt.Errorf("%s sends a description that this host cannot read: %w", named(p).Label(), err)
 		}
 		h.Name, h.NickName = p.Name.String(), p.Nickname // a host speaks only for itself
+		h.Ephemeral = p.Ephemeral > 0
 		h.Links = s.roster.attribute(p.Name, h.Links)
 		take(h)
 	}
@@ -129,7 +130,9 @@ func (s *Survey) read(ctx context.Context, p *peer.PeerView, req request, take f
 	return fmt.Errorf("%s %w", named(p).Label(), calls.ErrSilent)
 }
 
-func named(p *peer.PeerView) api.Host { return api.Host{Name: p.Name.String(), NickName: p.Nickname} }
+func named(p *peer.PeerView) api.Host {
+	return api.Host{Name: p.Name.String(), NickName: p.Nickname, Ephemeral: p.Ephemeral > 0}
+}
 
 // silent returns the entry of a host that has not described itself since a time, which may be zero.
 func (s *Survey) silent(ctx context.Context, p *peer.PeerView, why error, since time.Time) api.Host {

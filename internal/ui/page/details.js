@@ -27,7 +27,7 @@ function host(model, route, name) {
   return it && detail('hosts', it === model.self ? 'This host' : 'Host', it,
     facts({
       Name: it.Name, Version: it.Version, 'Down since': it.Down && (time(it.Since) ?? 'unknown'),
-      'Runs as': it.known && (it.Rootless ? 'a user' : 'root'), Addresses: lines(it.Addresses),
+      'Runs as': it.known && (it.Rootless ? 'a user' : 'root'), Ephemeral: it.Ephemeral && 'yes', Addresses: lines(it.Addresses),
       ...it.known && rates(it), Map: link('Neighbours', 'map', 'host', it.Name),
     }),
     it.known ? own(kinds.links, model.linksOf(it)) : table(kinds.links, model.linksOf(it), route),

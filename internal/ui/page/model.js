@@ -22,6 +22,7 @@ export function group(rows, key) {
 }
 
 function hostState(h) {
+  if (h.Down && h.Ephemeral) return { level: IDLE, state: 'down', note: 'ephemeral' };
   if (h.Down) return { level: BAD, state: 'down', note: (h.Since ? `since ${time(h.Since)}: ` : '') + h.Silent };
   if (h.Silent) return { level: BAD, state: 'silent', note: h.Silent };
   if (!h.Version) return { level: IDLE, state: 'waiting', note: 'has not answered yet' };
