@@ -7,8 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/bbolt"
+
 	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/store"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -18,15 +19,18 @@ func storesNone(t *testing.T, h *lab.Host, words ...string) {
 	eventually(t, settle, func() error {
 		file := filepath.Join(t.TempDir(), "backup")
 		run(t, h, "backup", file)
-		saved, err := store.Peek(file)
-		for key, value := range saved {
+		db, err := bbolt.Open(file, 0, &bbolt.Options{ReadOnly: true})
+		must(t, err)
+		defer db.Close()
+		check := func(key, value []byte) error {
 			for _, word := range words {
-				if !strings.HasPrefix(key, "ipam/") && strings.Contains(key+string(value), word) {
+				if !strings.HasPrefix(string(key), "ipam/") && strings.Contains(string(key)+string(value), word) {
 					return fmt.Errorf("%s is in %s: %q", word, key, value)
 				}
 			}
+			return nil
 		}
-		return err
+		return db.View(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("state")).ForEach(check) })
 	})
 }
 
@@ -41,7 +45,7 @@ func TestEphemeralHostsAreForgotten(t *testing.T) {
 	traces := []string{"worker", worker.IP, "mesh/pin/", "mesh/contact/", "mesh/ruling/"}
 	join := func(timeout string) {
 		t.Helper()
-		reports(t, worker, `(?m)^worker has joined`, "join", invitationOf(t, server), "--nickname=worker",
+		reports(t, worker, `(?m)^worker has joined`, "join", invitationOf(t, server, server.IP), "--nickname=worker",
 			"--ephemeral", "--ephemeral-timeout", timeout, "--trusted-subnets", server.IP+"/32")
 		traces = append(traces, strings.TrimSpace(run(t, worker, "report", "-f", "{{.Router.Name}}")))
 		prints(t, `worker\S* +\S+ +up +kernel `, server.Weave, "hosts")

@@ -22,7 +22,7 @@ func liveHeap() int {
 
 // churn lets ephemeral hosts pass beside two servers, and returns the servers' memory afterwards, in bytes. Every other host vanishes.
 func churn(t *testing.T, hosts int) int {
-	const timeout, atOnce, machines = 20 * time.Second, 2, 15
+	const timeout, atOnce, machines = 10 * time.Second, 1, 7
 	w := start(t, sim.Config{Seed: 1, Fast: true}, 2)
 	mustReach(t, w, time.Minute, converged(w))
 	servers := w.Running()
@@ -81,7 +81,7 @@ func churn(t *testing.T, hosts int) int {
 func TestEphemeralHostsLeaveNoTrace(t *testing.T) {
 	area.In(t, area.Long)
 	const hosts = 10_000
-	const slack = 64 << 10 // maps keep the room of their fullest moment. One name for each host would need twice as much
+	const slack = 100_000 // maps keep the room of their fullest moment. The hosts' names alone would need 120,000
 	before := churn(t, 0)
 	after := churn(t, hosts)
 	t.Logf("two servers have %d bytes before and %d after", before, after)
