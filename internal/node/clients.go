@@ -77,10 +77,10 @@ func (n *node) takeSeat(ctx context.Context, in *networks.Network, v6 bool) (add
 	return addrs, func() { subnets.Unpin(addrs...) }, nil
 }
 
-// addressUsers returns the ports that use addresses of engines' networks, and one that stands for the clients there.
+// addressUsers returns the ports that use addresses of engines' networks, and one that stands for the clients and the host there.
 func (n *node) addressUsers() []ports.Port {
 	var seats ports.Port
-	seats.Endpoint.Addresses = n.clients.Taken()
+	seats.Endpoint.Addresses = append(n.exposure.Networks.Inherited(), n.clients.Taken()...)
 	return append(n.ports.Endpoints(), seats)
 }
 

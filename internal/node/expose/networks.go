@@ -86,6 +86,8 @@ type Networks struct {
 	host *Exposure
 	view atomic.Pointer[[]joined] // sorted by name
 
+	inherited sync.Map // the addresses that a *membership still has from the previous run
+
 	sem      *semaphore.Weighted // guards the fields below
 	members  map[string]*membership
 	admitted []func() // the results of Exposure.admit, until publish
@@ -102,12 +104,22 @@ func openNetworks(host *Exposure) *Networks {
 	for _, m := range n.members {
 		if m.Segment != 0 {
 			err = errors.Join(err, n.hold(m))
+			n.inherited.Store(m, m.Addresses)
 		}
 	}
 	if err := errors.Join(err, n.passLinks()); err != nil {
 		host.Log.Warn("cannot take over the host's interfaces in separate networks; it joins them again", "err", err)
 	}
 	return n
+}
+
+// Inherited returns the addresses that the host's interfaces have from the previous run. They have no pin, and must stay allocated: a
+// borrowed one could not be taken again while its judge is away.
+func (n *Networks) Inherited() (all []netip.Prefix) {
+	for _, list := range n.inherited.Range {
+		all = append(all, list.([]netip.Prefix)...)
+	}
+	return all
 }
 
 func (n *Networks) locked(ctx context.Context, f func() error) error {
@@ -238,9 +250,17 @@ func (n *Networks) take(ctx context.Context, m *membership, net networks.Network
 	}
 	limited, cancel := context.WithTimeout(ctx, exposeTimeout)
 	defer cancel()
+	var held map[netip.Prefix]string
+	if _, inherits := n.inherited.Load(m); inherits {
+		held = subnets.Holders(ctx, m.Addresses)
+	}
 	var got []netip.Prefix
 	for _, s := range net.Subnets() {
-		p, err := subnets.TakeAgain(limited, ports.Plugin, s.Prefix, s.Range, m.Addresses)
+		var err error
+		p := runtime.InSubnet(m.Addresses, s.Prefix)
+		if held[p] == "" || p.Masked() != s.Prefix || len(n.host.Containers.Ports.At(p.Addr())) > 0 {
+			p, err = subnets.TakeAgain(limited, ports.Plugin, s.Prefix, s.Range, m.Addresses)
+		}
 		if err != nil {
 			subnets.Unpin(got...)
 			return errors.Join(containers.UserError(err), subnets.Free(ctx, got...))
@@ -261,7 +281,8 @@ func (n *Networks) leave(ctx context.Context, m *membership) (err error) {
 	case m.stack != nil:
 		err = (&rootless.Presence{Host: m.stack}).SetAddresses(nil)
 	}
-	if n.host.Names.UnregisterNames(ctx, OwnerID, m.Addresses); m.taken {
+	n.host.Names.UnregisterNames(ctx, OwnerID, m.Addresses)
+	if _, inherited := n.inherited.LoadAndDelete(m); inherited || m.taken {
 		n.host.Containers.Subnets.Unpin(m.Addresses...)
 		err = errors.Join(err, n.host.Containers.Subnets.Free(ctx, m.Addresses...))
 	}
