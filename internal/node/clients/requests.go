@@ -67,6 +67,9 @@ func (c *Catalogue) check(client *clients.Client) error {
 	if c.Addresses == nil {
 		return errors.New("this host allocates no addresses: add the client on a host with an --ipalloc-range")
 	}
+	if c.Mesh.View.Load().Self.Ephemeral > 0 {
+		return errors.New("this host is ephemeral, and a client's address must outlast it: add the client on a lasting host")
+	}
 	if why := c.loop.View().Conflict(client); why != "" {
 		return errors.New(why)
 	}
