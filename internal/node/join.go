@@ -169,7 +169,28 @@ func (n *node) openEntry(_ context.Context, p *part) error {
 	case n.door != nil:
 		p.loop(enter, "wait for a network", n.entry.Run)
 	}
+	if n.ipam != nil {
+		n.prepareReturn(p)
+	}
 	return nil
+}
+
+// prepareReturn lets this host give up the addresses that others have got during its absence.
+func (n *node) prepareReturn(p *part) {
+	r := &joining.Return{Host: n.entry.Host}
+	p.loop(enter, "replace revoked addresses", r.Replace)
+	if n.cfg.Ephemeral == 0 {
+		return
+	}
+	r.Gate = n.mesh.UseGate(func() bool {
+		v := n.ipam.View()
+		return v.Active > 0 || len(v.Revoked) > 0
+	})
+	p.loop(decide, "confirm borrowed addresses", r.Confirm)
+	p.describe = func(ctx context.Context, d *api.Description) {
+		n.entry.Describe(ctx, d)
+		r.Describe(ctx, d)
+	}
 }
 
 // completeJoin connects this host, unless its containers conflict with the network.

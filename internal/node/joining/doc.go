@@ -13,5 +13,8 @@
 //
 // A new kind of replicated state needs a channel in Look, a rule in package compare and a step in Entry.yield.
 //
-// Entry is safe for concurrent use.
+// An ephemeral host that comes back is no newcomer, but others may have its addresses. Return asks their judges while the mesh.Gate is
+// closed, and withdraws the interfaces whose addresses are revoked.
+//
+// Entry and Return are safe for concurrent use.
 package joining

@@ -32,7 +32,7 @@ const (
 	retryInterval    = 2 * time.Second
 )
 
-// Host holds the dependencies of an Entry.
+// Host holds the dependencies of an Entry and a Return.
 type Host struct {
 	Identity  peer.Identity
 	Dir       string // for the policy that gives way

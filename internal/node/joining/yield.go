@@ -94,11 +94,11 @@ func (e *Entry) enter(ctx context.Context, s *Sight, terms Terms) (err error) {
 }
 
 // settle gives a withdrawn interface another address if that is all it needs, and describes the outcome.
-func (e *Entry) settle(ctx context.Context, c compare.Conflict) string {
+func (h *Host) settle(ctx context.Context, c compare.Conflict) string {
 	who := compare.Label(c.Interface)
 	remedy := "'weave status' says what to do"
 	if c.Movable {
-		got, err := e.Renew(ctx, c.ID, c.Segment)
+		got, err := h.Renew(ctx, c.ID, c.Segment)
 		if err == nil {
 			return fmt.Sprintf("%s now has the address %v, because %s", who, got.Addr(), c.Reason)
 		}
