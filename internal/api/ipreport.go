@@ -20,8 +20,18 @@ type IPAM struct {
 	Disagreements    []string     `json:",omitempty"` // with other peers
 	Strays           []Stray      `json:",omitempty"`
 	Shared           []Shared     `json:",omitempty"`
+	Doubles          []Double     `json:",omitempty"` // of all hosts, without those in Shared
 	Removed          []string     `json:",omitempty"` // removed peers, with their successors
 	Unrecorded       []Unrecorded `json:",omitempty"`
+	Borrowers        []Borrower   `json:",omitempty"`
+}
+
+// Borrower is a peer that uses addresses in other peers' space, with their consent.
+type Borrower struct {
+	Peer        string
+	Nickname    string
+	Addresses   int
+	IsKnownPeer bool // it is reachable
 }
 
 // Unrecorded is an address on an interface of this host that does not agree with weave's records.
