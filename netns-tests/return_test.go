@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -125,7 +126,7 @@ func returnsAfter(t *testing.T, away absence, path string) {
 		noneMentions(t, []*lab.Host{runner}, " "+addr+"/", "ps")
 	}
 	pingsFrom(t, runner.NS, client.addr, soon)
-	pingsFrom(t, runner.NS, buyer.addr, soon)
+	pingsFrom(t, runner.NS, buyer.addr, settle) // after a lost request, the host joins a network again only later
 	findsAt(t, client.NS, resolver, "script.weave.local.", mdns.TypeA)
 	if _, held := plugin(t, runner, http.MethodGet, "/ip/script", nil, nil); strings.Contains(held, scripted) {
 		t.Errorf("the script still holds %s", held)
@@ -178,8 +179,8 @@ func TestEphemeralHostsOutlastServers(t *testing.T) {
 	launch(t, h[0])
 	run(t, h[0], "prime")
 	launch(t, h[1], h[0].IP)
-	launch(t, h[2], "--ephemeral", h[0].IP)
 	launch(t, h[3], "--ephemeral", h[0].IP)
+	launch(t, h[2], "--ephemeral", h[0].IP, h[3].IP) // it remembers no other ephemeral host than its target
 	web := attachNamed(t, h[2], "web")
 	db := attachNamed(t, h[3], "db")
 	bad(t, h[2].Weave("client", "add", "phone"), "add the client on a lasting host")
@@ -224,4 +225,44 @@ func TestEphemeralHostWithPastJoins(t *testing.T) {
 	}
 	must(t, h[1].KillAll())
 	inherits(t, h[0], "heir", "", web.addr)
+}
+
+// Docker's containers lose the addresses that others have got, and the remedy in the status brings them back.
+func TestDockerOnReturningHost(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox")
+	ms := machines(t, 2)
+	server := ms[0]
+	runner := ms[1]
+	for _, m := range ms {
+		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
+	}
+	good(t, server.Weave("launch"))
+	good(t, server.Docker(words("network create -d weavemesh --subnet 10.9.1.0/24 shop")...))
+	good(t, runner.Weave("launch", "--ephemeral", "--ephemeral-timeout=2s", server.Host.IP))
+	succeeds(t, runner.Docker, "network", "inspect", "shop")
+	networks := map[string]string{"cart": "shop", "tool": "weave"}
+	had := map[string]string{}
+	for name, network := range networks {
+		good(t, runner.Docker("run", "-d", "--name", name, "--net", network, lab.ImageName))
+		had[name] = address(t, runner, name)
+	}
+	good(t, runner.Docker("run", "-d", "--name", "web", lab.ImageName))
+	had["web"] = good(t, runner.Weave("attach", "web"))
+	good(t, runner.Weave("stop"))
+	for name, addr := range had {
+		good(t, server.Docker("create", "--name", name+"-heir", "--net", cmp.Or(networks[name], "weave"), "--ip", addr, lab.ImageName))
+		succeeds(t, server.Docker, "start", name+"-heir")
+	}
+	good(t, runner.Weave("launch", "--resume"))
+	for name := range networks {
+		prints(t, name+" is cut off .* went to .*'docker restart "+name+"'", runner.Weave, "status")
+		good(t, runner.Docker("restart", "-t0", name))
+	}
+	for name, addr := range had {
+		succeeds(t, runner.Docker, "exec", name, "sh", "-c", "! ip addr | grep -F ' "+addr+"/' && ping -c1 -w2 "+addr)
+	}
+	prints(t, onlyText(address(t, runner, "web")), server.Weave, "dns-lookup", "web")
+	prints(t, "^$", runner.Weave, "report", "-f", "{{range .Problems}}{{.Text}}{{end}}")
 }

@@ -112,7 +112,7 @@ func (r *Return) withdrawRevoked(ctx context.Context) (withdrawn []compare.Confl
 		a := s.Address().Addr()
 		reasons[a] = fmt.Sprintf("%v went to %s while this host was away", a, cmp.Or(s.Other, "another host"))
 	}
-	for _, i := range r.List(ctx).Containers {
+	for _, i := range compare.InterfacesOf(r.List(ctx)) {
 		at := slices.IndexFunc(i.Addresses, func(p netip.Prefix) bool { return reasons[p.Addr()] != "" })
 		if at < 0 {
 			continue

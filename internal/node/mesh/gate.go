@@ -159,7 +159,7 @@ func (g *Gate) admit(in peer.Input) peer.Input {
 // review closes the gate if a view has no lasting host, or a new peer that may lead to a judge.
 func (g *Gate) review(v *peer.View) {
 	absent := func(n peer.Name) bool {
-		return slices.ContainsFunc(v.Absent, func(c peer.Contact) bool { return c.Name == n })
+		return slices.ContainsFunc(v.Absent, func(c peer.Contact) bool { return c.Name == n && c.Ephemeral == 0 })
 	}
 	leadsToJudge := func(p *peer.PeerView) bool {
 		_, known := g.met[p.X25519]

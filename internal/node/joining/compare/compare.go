@@ -88,7 +88,7 @@ func Compare(own Newcomer, theirs Network) Plan {
 			c.dropped[n.Name] = reason
 		}
 	}
-	for _, i := range interfacesOf(own.Host) {
+	for _, i := range InterfacesOf(own.Host) {
 		if reason := cmp.Or(c.againstHome(i), c.againstService(i), c.againstNames(i)); reason != "" {
 			p.Interfaces = append(p.Interfaces, Conflict{Interface: i, Reason: reason})
 		} else if reason := c.againstAddresses(i); reason != "" {

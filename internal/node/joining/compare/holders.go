@@ -22,8 +22,8 @@ type (
 	service string
 )
 
-// interfacesOf returns the interfaces of a host's containers, and its own.
-func interfacesOf(h api.Host) []api.Interface {
+// InterfacesOf returns the interfaces of a host's containers, and its own.
+func InterfacesOf(h api.Host) []api.Interface {
 	all := slices.Clone(h.Containers)
 	for _, i := range append([]api.Interface{{Network: api.DefaultNetwork, Addresses: h.Addresses}}, h.Joined...) {
 		i.ID = api.HostOwner
@@ -56,7 +56,7 @@ func holdersOf(theirs Network) map[place]string {
 	all := map[place]string{}
 	for _, h := range theirs.Hosts {
 		labels := map[string]string{}
-		for _, i := range interfacesOf(h) {
+		for _, i := range InterfacesOf(h) {
 			label := Label(i) + " on " + h.Label()
 			if i.ID == api.HostOwner {
 				label = h.Label()
@@ -92,7 +92,7 @@ func holdersOf(theirs Network) map[place]string {
 func segmentSets(theirs Network) (sets [][]uint16) {
 	for _, h := range theirs.Hosts {
 		byOwner := map[string][]uint16{}
-		for _, i := range interfacesOf(h) {
+		for _, i := range InterfacesOf(h) {
 			byOwner[i.ID] = append(byOwner[i.ID], i.Segment)
 		}
 		sets = slices.AppendSeq(sets, maps.Values(byOwner))
