@@ -173,6 +173,8 @@ func (m *Mesh) handle(in Input) {
 	case Entered:
 		m.cfg.Capabilities &^= CapNewcomer
 		m.ownGained()
+	case Returning:
+		m.setReturning(in.Is)
 	case MTU:
 		m.cfg.MTU = in.MTU
 		m.ownGained()

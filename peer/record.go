@@ -46,6 +46,9 @@ const (
 	CapNewcomer
 	// CapLoans means that the peer judges and lends addresses, and forgets ephemeral hosts.
 	CapLoans
+	// CapReturning means that the peer is ephemeral and may have been forgotten, so others may have its addresses by now. Hosts that have
+	// lost it take no state and no frames from it until it drops the bit.
+	CapReturning
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.

@@ -73,7 +73,7 @@ func (inv *invocation) leave(c *cli.Context) error {
 		return fmt.Errorf(untold, "weave is not running", "Start it with 'weave launch --resume'")
 	case err != nil:
 		return err
-	case len(told) == 0 && len(list.Hosts) > 1:
+	case len(told) == 0 && len(otherHosts(list, api.ListedHost.Missed)) > 0:
 		return fmt.Errorf(untold, "this host is cut off", "Wait until 'weave hosts' shows one that is up")
 	}
 	if len(told) > 0 {
@@ -131,7 +131,7 @@ func objection(list api.HostList, h api.ListedHost) string {
 		return h.Label() + " is alive, or was seconds ago: its daemon is silent, but its kernel has answered."
 	case h.State != api.HostDown:
 		return fmt.Sprintf("%s is alive, with %s: run 'weave leave' there.", h.Label(), render.Count(h.Containers, "container"))
-	case len(list.Hosts) > 2 && len(otherHosts(list, isUp)) == 0:
+	case len(otherHosts(list, api.ListedHost.Missed)) > 1 && len(otherHosts(list, isUp)) == 0:
 		return h.Label() + " may be alive: this host reaches none of the others, so it may be the one that is cut off."
 	}
 	return ""

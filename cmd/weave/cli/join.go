@@ -139,7 +139,7 @@ func (inv *invocation) concludeJoin(c *cli.Context) error {
 		switch {
 		case h.Replaced:
 			err = errors.Join(err, inv.removeHost(c, h))
-		case h.NickName == self.NickName && !isUp(h):
+		case h.NickName == self.NickName && h.Missed():
 			inv.Warn("another host called %s is down. If this one replaces it, run 'weave remove %s'", h.NickName, h.Name)
 		}
 	}

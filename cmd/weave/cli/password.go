@@ -79,7 +79,7 @@ func (inv *invocation) passwordSubcommands() []*cli.Command {
 // warnOfAbsent names the hosts whose passwords are not known.
 func (inv *invocation) warnOfAbsent(ctx context.Context) {
 	list, _ := inv.listHosts(ctx) // only for the warning
-	if absent := otherHosts(list, func(h api.ListedHost) bool { return !isUp(h) }); len(absent) > 0 {
+	if absent := otherHosts(list, api.ListedHost.Missed); len(absent) > 0 {
 		inv.Warn("these hosts are absent, and may accept other passwords: %s", api.Listed(absent))
 	}
 }

@@ -155,7 +155,7 @@ func (e unsavedError) Unwrap() []error { return []error{api.Invalid(e.Error()), 
 
 // look returns a Reachable input if it differs from the last.
 func (l *Loop) look() []ipam.Input {
-	v := l.mesh.View.Load()
+	v := l.mesh.Whole()
 	now := ipam.Reachable{Peers: make(map[peer.Name]string, len(v.Peers)), Electors: electors(v), Gone: v.Gone}
 	for _, p := range v.Peers {
 		if p.Name != v.Self.Name && (l.Cfg.GatewayPort == 0 || int(p.Port) != l.Cfg.GatewayPort) {

@@ -34,6 +34,7 @@ type Loop struct {
 
 	owners owners
 	door   *Door // nil unless it is closed
+	gate   Gate
 
 	probation probation
 
@@ -142,6 +143,7 @@ func translate(ev control.Event) peer.Input {
 
 // Step feeds the mesh one input and performs the effects. The saved state can be relearnt, so Step does not wait for the disk.
 func (l *Loop) Step(in peer.Input) peer.Effects {
+	in = l.gate.admit(in)
 	d := l.door
 	eff := l.Mesh.Step(time.Now(), d.admit(in))
 	if d == nil {
@@ -164,6 +166,8 @@ func (l *Loop) Step(in peer.Input) peer.Effects {
 func (l *Loop) perform(eff peer.Effects) {
 	keep(l.Store, eff.Save)
 	if eff.Publish != nil {
+		eff.Publish = l.gate.filter(eff.Publish, l.View.Load())
+		defer l.gate.announce()
 		l.View.Store(eff.Publish)
 		l.Sessions.Want(paths.DesiredSessions(eff.Publish, l.Sessions.Desired.Load()))
 		for _, show := range l.watchers {
