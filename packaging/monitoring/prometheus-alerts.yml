@@ -41,7 +41,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "A container on {{ $labels.instance }} has the address of a container on another host."
+          summary: "{{ $labels.instance }} knows of an IP or MAC address that is used twice."
           remedy: "'weave ipam check' there names both, and the one that needs a new address."
 
       - alert: WeaveAddressRequestsWait

@@ -24,7 +24,7 @@ var (
 	descLoss       = prometheus.NewDesc("weave_path_loss_ratio", "Share of heartbeats lost on the median and on the worst path.", []string{"path"}, nil)
 	descDiskFault  = prometheus.NewDesc("weave_disk_fault", "1 while the state cannot be saved.", nil, nil)
 	descEngine     = prometheus.NewDesc("weave_engine_up", "1 while a container engine answers.", []string{"engine"}, nil)
-	descDuplicates = prometheus.NewDesc("weave_ipam_duplicates", "Addresses that a container here and one on another host both use.", nil, nil)
+	descDuplicates = prometheus.NewDesc("weave_ipam_duplicates", "IP or MAC addresses that are used twice in one network.", nil, nil)
 	descProblems   = prometheus.NewDesc("weave_problems", "Problems of this host, as weave status lists them.", []string{"kind"}, nil)
 )
 
