@@ -36,7 +36,8 @@ prepare_start() { # host
 
 start_each_way() {
   login host1 "weave launch --ipalloc-range $range --password-file /packages/password --nickname typed | grep -Ex '[0-9a-f]{64}'"
-  login host2 "printf '%s\n' 'ipalloc-range = $range' 'password-file = /packages/password' 'peer = host1' >>\$conf; systemctl enable --now weave"
+  login host2 "printf '%s\n' 'ipalloc-range = $range' 'password-file = /packages/password' 'peer = host1' >>\$conf; systemctl enable --now weave
+    weave prime --wait 1m"
   login host3 "WEAVE_PASSWORD=\$(cat /packages/password) weave launch --ipalloc-range $range --runtime=podman host1"
 }
 
@@ -164,6 +165,43 @@ reboot_hosts() {
   each "$hosts" booted
 }
 
+invitation() { on host1 weave invite | cut -d ' ' -f 4; } # prints one that admits a single host
+
+# become_ephemeral makes a host leave, and join again as docs/automate.md says.
+become_ephemeral() { # host
+  if [ "$1" = host3 ]; then
+    login host3 "systemctl stop host3-a host3-b; weave leave; weave join --ephemeral --runtime=podman $(invitation)"
+  else
+    login "$1" "docker rm -f $1-a $1-b; weave leave; INVITATION=$(invitation)
+$(awk '/^## Short-lived/ { found = 1 } found && /^```/ { fences++; next } fences == 1' docs/automate.md)"
+  fi
+  start_containers "$1"
+}
+
+never_leaves() { # host
+  login "$1" 'weave restart; systemctl restart weave; systemctl stop weave; systemctl start weave; ! weave log | grep "has left its network"'
+}
+
+is_alone() { # host1 knows no other host, and has no problem
+  on host1 weave hosts | awk '{ print } /host[23]/ { found = 1 } END { exit found }' &&
+    on host1 weave status --all-hosts --json | jq -e 'map(.Problems[]) | debug | length == 0'
+}
+
+# leave_at_shutdown powers the ephemeral hosts off. One container still needs the network a second after its stop signal.
+leave_at_shutdown() {
+  on host2 docker run -d --name last --network weave busybox sh -c 'trap "sleep 1; wget -qO- host1-a; exit" TERM; sleep 1000 & wait'
+  each "host2 host3" power_off
+  await is_alone
+}
+
+return_at_boot() {
+  each "host2 host3" boot
+  each "host2 host3" booted
+  all_back
+  each "host2 host3" login 'weave log | grep "has left its network"'
+  says "hello from web" shell host2 'docker logs last; docker rm last'
+}
+
 # Without lingering, the user's manager ends with the last session that has a process.
 outlives_logout_without_lingering() {
   shell host3 'printf "[Login]\nUserStopDelaySec=0\n" >/etc/systemd/logind.conf.d/kill.conf; loginctl disable-linger anna
@@ -212,6 +250,10 @@ test_starts() {
   require "starts: 0.4.0 starts in each way" each "$hosts" start_earlier
   check "starts: an upgrade keeps each way" then_all_back each "$hosts" upgrade_start
   check "starts: also after a reboot" then_all_back reboot_hosts
+  require "starts: two hosts join again as ephemeral ones" each "host2 host3" become_ephemeral
+  check "starts: they stay through restarts and stops" then_all_back each "host2 host3" never_leaves
+  check "starts: they leave at shutdown" leave_at_shutdown
+  require "starts: they return at boot, with their containers" return_at_boot
   check "starts: a user's reset removes the units" login host3 'systemctl stop host3-a host3-b; rm -r ~/.config/containers/systemd
     weave reset; ! systemctl cat weave && ! test -e ~/.local/share/systemd'
   check "starts: a user's daemon outlives a logout without lingering" outlives_logout_without_lingering
