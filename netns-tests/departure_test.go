@@ -81,7 +81,7 @@ func isUnwired(t *testing.T, n *lab.NS) {
 	all, err := links.AddrList(nil, syscall.AF_INET)
 	must(t, err)
 	for _, a := range all {
-		if a.IP.IsPrivate() {
+		if a.IP.IsPrivate() && a.Label != "ethout" { // which leads only to the outside
 			t.Errorf("the container still has %v", a)
 		}
 	}
