@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -135,9 +136,7 @@ func (n *turnover) checkStatus() {
 	n.t.Helper()
 	for _, h := range n.servers {
 		var report api.Report
-		if code, text := plugin(n.t, h, http.MethodGet, "/report", nil, &report); code != http.StatusOK {
-			n.t.Fatalf("the report of host%d: %d %s", h.Index, code, text)
-		}
+		must(n.t, json.Unmarshal([]byte(run(n.t, h, "report")), &report))
 		if problems := report.AllProblems(); len(problems) > 0 {
 			n.t.Errorf("after %d hosts, host%d has the problems %v", n.passed, h.Index, problems)
 		}
