@@ -3,6 +3,7 @@ package containers
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -24,7 +25,7 @@ func (cs *Containers) AwaitStopped(ctx context.Context, limit time.Duration) {
 	})
 }
 
-// Depart removes all interfaces with their names, before the host returns its addresses. Nothing may attach containers any more. The next
+// Depart removes all interfaces with their names, and then frees their addresses. Nothing may attach containers any more. The next
 // daemon treats those that still run as it would after a reset.
 func (cs *Containers) Depart(ctx context.Context) error {
 	for _, p := range cs.Ports.All() {
@@ -39,5 +40,6 @@ func (cs *Containers) Depart(ctx context.Context) error {
 		cs.Store.KeepJSON(w.key(), w)
 		cs.Names.UnregisterNames(ctx, p.OwnerID(), p.Addresses)
 	}
-	return nil
+	// Others may get these addresses, so a container that starts again must ask for its own.
+	return cs.ReleaseIdle(ctx, func(uint16, netip.Addr) bool { return false })
 }
