@@ -1,7 +1,6 @@
 package netnstests
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/api"
+	"go.etcd.io/bbolt"
+
 	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/store"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -30,6 +29,9 @@ type turnover struct {
 	holders  map[netip.Addr]*lab.Container // the running containers
 	passed   int
 }
+
+// launchRunner starts an ephemeral host. With one processor it takes the least time from other tests.
+const launchRunner = "GOMAXPROCS=1 exec weave launch --foreground --runtime none --ephemeral --ephemeral-timeout 3s"
 
 var turnoverNetworks = []string{"weave", "jobs"}
 
@@ -73,8 +75,8 @@ func (n *turnover) round() {
 	var daemons []*job
 	for _, h := range n.machines {
 		n.passed++
-		daemons = append(daemons, rootOf(n.t, h).start(fmt.Sprintf(
-			"exec weave launch --foreground --runtime none --ephemeral --ephemeral-timeout 3s --nickname runner%d %s", n.passed, n.servers[n.passed%2].IP)))
+		line := fmt.Sprintf("%s --nickname runner%d %s", launchRunner, n.passed, n.servers[n.passed%2].IP)
+		daemons = append(daemons, rootOf(n.t, h).start(line))
 	}
 	for _, h := range n.machines {
 		n.startContainer(h)
@@ -106,7 +108,15 @@ func (n *turnover) round() {
 // startContainer starts a container in both networks, at the first attempt, and waits until it reaches the anchors.
 func (n *turnover) startContainer(h *lab.Host) (c *lab.Container, addresses []netip.Addr) {
 	n.t.Helper()
-	prints(n.t, "jobs", h.Weave, "status", "networks")
+	eventually(n.t, settle, func() error { // polls without starting a process
+		if _, err := os.Stat(filepath.Join(h.RunDir, "weave-api.sock")); err != nil {
+			return err
+		}
+		if _, text := plugin(n.t, h, http.MethodGet, "/status/networks", nil, nil); !strings.Contains(text, "jobs") {
+			return fmt.Errorf("host%d has the networks %q", h.Index, text)
+		}
+		return nil
+	})
 	c, err := h.NewContainer()
 	must(n.t, err)
 	for i, network := range turnoverNetworks {
@@ -135,10 +145,8 @@ func (n *turnover) hold(e endpoint, c *lab.Container) netip.Addr {
 func (n *turnover) checkStatus() {
 	n.t.Helper()
 	for _, h := range n.servers {
-		var report api.Report
-		must(n.t, json.Unmarshal([]byte(run(n.t, h, "report")), &report))
-		if problems := report.AllProblems(); len(problems) > 0 {
-			n.t.Errorf("after %d hosts, host%d has the problems %v", n.passed, h.Index, problems)
+		if text := run(n.t, h, "status"); strings.Contains(text, "Problem") {
+			n.t.Errorf("after %d hosts, host%d says:\n%s", n.passed, h.Index, text)
 		}
 	}
 }
@@ -164,12 +172,19 @@ type remains struct {
 
 func remainsOf(t *testing.T, h *lab.Host) (r remains) {
 	t.Helper()
-	state, err := store.Peek(filepath.Join(h.StateDir, "weave.db"))
+	backup := filepath.Join(t.TempDir(), "backup")
+	good(t, h.Weave("backup", backup))
+	db, err := bbolt.Open(backup, 0, &bbolt.Options{ReadOnly: true})
 	must(t, err)
-	r.keys = slices.Sorted(maps.Keys(state))
-	for key, value := range state {
+	defer db.Close()
+	count := func(key, value []byte) error {
+		r.keys = append(r.keys, string(key))
 		r.bytes += len(key) + len(value)
+		return nil
 	}
+	must(t, db.View(func(tx *bbolt.Tx) error {
+		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error { return b.ForEach(count) })
+	}))
 	_, metrics := plugin(t, h, http.MethodGet, "/metrics", nil, nil)
 	gauge := func(name string) int {
 		_, rest, _ := strings.Cut(metrics, "\n"+name+" ")
@@ -179,7 +194,7 @@ func remainsOf(t *testing.T, h *lab.Host) (r remains) {
 		return int(value)
 	}
 	r.goroutines = gauge("go_goroutines")
-	r.heap = gauge("go_memstats_heap_alloc_bytes")
+	r.heap = gauge("go_memstats_next_gc_bytes") // follows the live heap, without the garbage
 	return r
 }
 
