@@ -145,8 +145,8 @@ func (n *turnover) hold(e endpoint, c *lab.Container) netip.Addr {
 func (n *turnover) checkStatus() {
 	n.t.Helper()
 	for _, h := range n.servers {
-		if text := run(n.t, h, "status"); strings.Contains(text, "Problem") {
-			n.t.Errorf("after %d hosts, host%d says:\n%s", n.passed, h.Index, text)
+		if text := run(n.t, h, "report", "-f", "{{.Problems}}"); strings.TrimSpace(text) != "[]" {
+			n.t.Errorf("after %d hosts, host%d has the problems %s", n.passed, h.Index, text)
 		}
 	}
 }
@@ -185,7 +185,8 @@ func remainsOf(t *testing.T, h *lab.Host) (r remains) {
 	must(t, db.View(func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error { return b.ForEach(count) })
 	}))
-	_, metrics := plugin(t, h, http.MethodGet, "/metrics", nil, nil)
+	// Go's client would ask for gzip, whose buffers take a megabyte of the daemon's heap.
+	metrics := rootOf(t, h).does("curl -sSf --unix-socket $WEAVE_RUN_DIR/weave-api.sock http://weave/metrics")
 	gauge := func(name string) int {
 		_, rest, _ := strings.Cut(metrics, "\n"+name+" ")
 		text, _, _ := strings.Cut(rest, "\n")
