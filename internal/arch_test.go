@@ -307,7 +307,7 @@ var rules = map[string]rule{
 		tests:  []string{"internal/node/subnets/subnetstest", "runtime"},
 		reason: "addresses in networks are the same for all engines",
 	},
-	"internal/node/subnets/subnetstest": {may: []string{"internal/api", "ipam", "peer"}, reason: "it stands in for the allocator"},
+	"internal/node/subnets/subnetstest": {may: []string{"internal/api", "ipam"}, reason: "it stands in for the allocator"},
 	"internal/node/clients": {
 		may: []string{
 			"internal/node/allocator", "internal/node/coreloop", "internal/node/datapath", "internal/node/mesh", "internal/node/names", "internal/node/queue",

@@ -48,8 +48,7 @@ func (c *Core) relist() {
 	loans := map[place]loan{}
 	list := func(p place, h Holding) {
 		if !c.left {
-			owner, _ := ownerAt(c.segs, p.number)
-			listed[p] = debt{h, owner.Owner.Name}
+			listed[p] = debt{h, c.judgeOf(p)}
 			loans[p] = loan{name: printable(c.localUser(h).title(), maxLoanName)}
 		}
 	}
@@ -79,6 +78,20 @@ func (c *Core) relist() {
 	c.setLoans(c.cfg.Name, own, loans)
 }
 
+// judgeOf returns the peer that confirms a loan: the owner of its number. While that is away, an ephemeral peer asks a lasting one instead,
+// whose ledger shows whether the address was lent again.
+func (c *Core) judgeOf(p place) peer.Name {
+	s, _ := ownerAt(c.segs, p.number)
+	if c.role() == roleEphemeral && !c.isReachable(s.Owner.Name) {
+		for _, n := range c.owners {
+			if c.peers.reachable[n] && c.roleOf(n) == roleLasting {
+				return n
+			}
+		}
+	}
+	return s.Owner.Name
+}
+
 // owe sends the list to a reachable peer until it answers.
 func (c *Core) owe(n peer.Name) {
 	if c.peers.reachable[n] {
@@ -101,9 +114,9 @@ func (c *Core) nextVersion() int64 {
 	return c.debts.version
 }
 
-// terms returns this peer's list without the loans. They outlast its membership by a tenth, so that its frames stop first.
+// terms returns this peer's list without the loans.
 func (c *Core) terms() *WireLoans {
-	timeout := min((c.cfg.Ephemeral + c.cfg.Ephemeral/10).Milliseconds(), math.MaxUint32)
+	timeout := min((c.cfg.Ephemeral + c.cfg.Ephemeral/overtime).Milliseconds(), math.MaxUint32)
 	return &WireLoans{Borrower: c.cfg.Name[:], Incarnation: c.self.Incarnation, Version: c.nextVersion(), Timeout: uint32(timeout)}
 }
 

@@ -219,17 +219,19 @@ func (c *Core) keepsTickets(subnet netip.Prefix) bool {
 	return reserve > 0 && free <= reserve
 }
 
-// verdict judges the loans of a list that are in this peer's space. The list must be in the ledger.
+// verdict judges the loans of a list that are in this peer's space, or in that of an absent owner. The list must be in the ledger.
 func (c *Core) verdict(n peer.Name, w *WireLoans) *WireVerdict {
 	const maxRefused = 256 // they fit in a message
 	v := &WireVerdict{Version: w.GetVersion(), Complete: w.GetComplete()}
 	for _, one := range w.GetLoans() {
 		p, _ := one.place()
-		if !c.space.owns(p.number) {
+		owner, _ := ownerAt(c.segs, p.number)
+		if c.peers.reachable[owner.Owner.Name] {
 			continue
 		}
 		v.Judged++
-		if first := c.usersAt(p)[0]; first.peer != n && len(v.Refused) < maxRefused {
+		first := c.usersAt(p)[0]
+		if first.peer != n && (owner.Owner == c.self || c.isReachable(first.peer)) && len(v.Refused) < maxRefused {
 			refused := p.wire()
 			refused.Rival = first.wire()
 			v.Refused = append(v.Refused, refused)

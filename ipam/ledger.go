@@ -19,6 +19,8 @@ const (
 	maxAccounts = 1 << 14
 	// maxLoanVersion is beyond any real clock and far from overflow.
 	maxLoanVersion = 1 << 62
+	// An ephemeral peer's loans outlast its membership by 1/overtime, so that its frames stop first.
+	overtime = 10
 	// auditEvery is the time without a list after which a reachable borrower is asked for one.
 	auditEvery = 2 * time.Minute
 )
@@ -249,8 +251,11 @@ func (c *Core) runLedger() {
 			a.away = away
 			a.restart(c.now)
 		}
+		if a.away && a.timeout > 0 && c.peers.gone[n] { // others may forget it slightly later
+			a.due = earliest(a.due, c.now.Add(a.timeout/(overtime+1)))
+		}
 		switch {
-		case a.away && (c.peers.gone[n] || c.ring != nil && c.ring.Removed(Member{n, a.incarnation})):
+		case a.away && (c.peers.gone[n] && a.timeout == 0 || c.ring != nil && c.ring.Removed(Member{n, a.incarnation})):
 			ended = append(ended, n)
 		case a.due.IsZero() || c.now.Before(a.due):
 		case !a.away:

@@ -103,6 +103,7 @@ func (c *Core) setReachable(in Reachable) {
 		c.awaitReports(fresh, in.Ephemeral, alone)
 		c.askSooner(slices.ContainsFunc(fresh, c.isOwner))
 	}
+	c.relist()
 	if slices.ContainsFunc(fresh, c.isOwner) {
 		c.reconfirm()
 	}
@@ -126,14 +127,14 @@ func (c *Core) isReachable(n peer.Name) bool { return n == c.cfg.Name || c.peers
 
 // tidy forgets the unreachable peers that nothing refers to.
 func (c *Core) tidy() {
-	if !c.work.tidy || c.ring == nil || c.join != nil {
+	if !c.work.tidy || c.join != nil {
 		return
 	}
 	c.work.tidy = false
 	w := &c.peers
 	strangers := map[peer.Name]bool{}
 	for _, n := range slices.Concat(sortedNames(w.nicks), sortedNames(w.met), sortedNames(c.gossip.stateSent)) {
-		if !c.isReachable(n) && !c.isOwner(n) && c.ledger.accounts[n] == nil && !c.ring.Removed(Member{n, 1}) {
+		if !c.isReachable(n) && !c.isOwner(n) && c.ledger.accounts[n] == nil && (c.ring == nil || !c.ring.Removed(Member{n, 1})) {
 			strangers[n] = true
 		}
 	}

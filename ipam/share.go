@@ -23,14 +23,18 @@ func (c *Core) grantShare(q inquiry, subnet netip.Prefix) {
 	whole, _ := spanOf(subnet).intersect(c.space.ranges)
 	most := max(min(whole.size()/firstPart, firstShare), c.shareOf(q.from, whole), 1)
 	switch {
-	case c.cfg.Init.Provisional:
-		most = 1
 	case q.Ask.GetAhead():
 		most = min(most, sizeOf(c.space.gaps(whole))/aheadPart)
+	case c.cfg.Init.Provisional:
+		most = whole.size()
 	case role(q.GetRole()) == roleUnknown && subnet != c.cfg.Range: // earlier releases acquire tickets in such blocks
 		most = whole.size()
 	}
 	if block, some := c.space.spare(subnet, most); some {
+		if c.cfg.Init.Provisional { // only the last address
+			block, _ = block.intersect(hosts(subnet))
+			block.first = block.last
+		}
 		c.donate(q, []span{block})
 	} else if q.Ask.Borrow != nil && c.role() != roleEphemeral {
 		c.lendAny(q, subnet)

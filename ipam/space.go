@@ -108,9 +108,9 @@ func (s *space) gaps(within span) []span {
 	return out
 }
 
-// spare returns the block to grant to a peer that needs addresses in the subnet. It is the largest free CIDR block that exceeds neither
-// most nor half of the subnet's free addresses, but has at least one usable address. Of equal blocks it picks the last, because local
-// allocation starts at the first.
+// spare returns the block to grant to a peer that needs addresses in the subnet. It is the beginning, up to most addresses, of the largest
+// free CIDR block with at most half of the subnet's free addresses. It has at least one usable address. Of equal blocks spare picks the last,
+// because local allocation starts at the first.
 func (s *space) spare(subnet netip.Prefix, most uint64) (span, bool) {
 	useful := hosts(subnet)
 	gaps := s.usable(s.gaps(spanOf(subnet)), subnet)
@@ -123,7 +123,7 @@ func (s *space) spare(subnet netip.Prefix, most uint64) (span, bool) {
 	if free == 0 || most == 0 {
 		return span{}, false
 	}
-	limit := uint64(1) << (bits.Len64(min(max(free/2, 1), most)) - 1)
+	limit := uint64(1) << (bits.Len64(max(free/2, 1)) - 1)
 	var best span
 	for _, g := range gaps {
 		b := lastBlock(g, limit)
@@ -137,6 +137,9 @@ func (s *space) spare(subnet netip.Prefix, most uint64) (span, bool) {
 		if best == (span{}) || b.size() >= best.size() {
 			best = b
 		}
+	}
+	if size := uint64(1) << (bits.Len64(most) - 1); size < best.size() {
+		best.last = max(best.first+uint32(size-1), useful.first)
 	}
 	return best, true
 }

@@ -103,7 +103,7 @@ func TestSpareAndLowest(t *testing.T) {
 		if low, found := s.lowest(subnet, nil); found != (len(free) > 0) || found && low != free[0] {
 			t.Fatalf("lowest is %s %t, free are %d", toAddr(low), found, len(free))
 		}
-		b, some := s.spare(subnet, 1<<32)
+		b, some := s.spare(subnet, rapid.SampledFrom([]uint64{1, 5, 1 << 32}).Draw(t, "most"))
 		if some != (len(free) > 0) {
 			t.Fatalf("spare says %t with %d free", some, len(free))
 		}

@@ -25,6 +25,7 @@ type spaceRequest struct {
 	tried  map[peer.Name]bool // peers that refused or timed out in this round
 	next   time.Time          // start of the next round
 	tries  int                // rounds without a peer to ask
+	lost   bool               // a reachable peer has not answered in this round, so the next begins soon
 	slow   bool               // no caller waits, so retry less often
 }
 
@@ -116,6 +117,7 @@ func (c *Core) requestSpace(target netip.Prefix, r *request) {
 		if !c.isReachable(n) || !c.now.Before(q.until) {
 			delete(h.asked, n)
 			h.tried[n] = true
+			h.lost = h.lost || c.isReachable(n)
 		}
 	}
 	if c.left || c.fenced() {
@@ -137,10 +139,15 @@ func (c *Core) requestSpace(target netip.Prefix, r *request) {
 }
 
 func (h *spaceRequest) rest(now time.Time) {
-	h.next = now.Add(retryEvery)
-	if h.slow {
+	switch {
+	case h.slow:
 		h.next = now.Add(conflictEvery)
+	case h.lost:
+		h.next = now.Add(conflictPause)
+	default:
+		h.next = now.Add(retryEvery)
 	}
+	h.lost = false
 }
 
 // requestSubnet asks owners of parts of the subnet for space.

@@ -16,6 +16,7 @@ type View struct {
 	Range     netip.Prefix
 	Paxos     *PaxosView // nil unless the first ring is being decided
 	Segments  []SegmentView
+	Owners    int // of Segments
 	HasRing   bool
 	Active    int    // addresses held here, those outside the range included
 	LocalUsed int    // addresses held here in this peer's space
@@ -84,7 +85,7 @@ type SharedView struct {
 func (c *Core) view() *View {
 	v := &View{
 		Range: c.cfg.Range, HasRing: c.ring != nil, Active: c.held.len(), LocalUsed: c.space.inUse, Owned: c.space.size,
-		Counters: c.out.count,
+		Counters: c.out.count, Owners: len(c.owners),
 	}
 	if c.ring != nil && c.out.table == nil {
 		c.out.table = c.segmentViews()
@@ -175,7 +176,7 @@ func (c *Core) status() (string, *PaxosView) {
 	}
 	if slices.ContainsFunc(c.work.pending, func(r *request) bool { return r.kind == kindAllocate && !r.unheld }) {
 		otherReachable := slices.ContainsFunc(c.segs, func(s Segment) bool { return c.peers.reachable[s.Owner.Name] })
-		if !otherReachable && len(c.owners) > 1 && !c.cfg.Init.Provisional {
+		if !otherReachable && len(c.owners) > 1 && !c.cfg.Init.Provisional && c.role() != roleEphemeral {
 			return "all IP ranges owned by unreachable peers - use 'rmpeer' if they are dead", nil
 		}
 		return "waiting for IP(s) to become available", nil

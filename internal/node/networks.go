@@ -28,7 +28,7 @@ func (n *node) openSubnets(_ context.Context, p *part) error {
 		Reserved: func(a netip.Addr) bool { return n.clients.Seated(a) || n.catalogue.List().Reserves(a) },
 		Gateway:  func(a netip.Addr) bool { return n.catalogue.List().IsGateway(a) },
 		Kept:     func() map[netip.Addr]bool { return n.containers.Kept() },
-		Unjudged: n.unjudged,
+		Unjudged: n.unjudged, Ephemeral: n.cfg.Ephemeral > 0,
 	}
 	if n.cfg.Addresses.Init.Mode != ipam.InitObserver { // a short-lived host would take its shares with it
 		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return n.subnets.Stock(ctx, n.catalogue) })

@@ -213,12 +213,6 @@ func (l *Loop) Owner(a netip.Addr) (self, away bool) {
 	return known && s.Owner == l.self, known && !s.Reachable
 }
 
-// OwnerOf returns the owner of an address of the range, or the zero Name.
-func (l *Loop) OwnerOf(a netip.Addr) peer.Name {
-	s, _ := l.View().SegmentAt(a)
-	return s.Owner
-}
-
 // HasSpace reports whether a peer owns a part of the range. It does not after its reset or removal. A nil Loop reports false.
 func (l *Loop) HasSpace(n peer.Name) bool {
 	return l != nil && slices.ContainsFunc(l.View().Segments, func(s ipam.SegmentView) bool { return s.Owner == n })

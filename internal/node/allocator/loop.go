@@ -161,8 +161,12 @@ func (l *Loop) look() []ipam.Input {
 		if p.Name != v.Self.Name && (l.Cfg.GatewayPort == 0 || int(p.Port) != l.Cfg.GatewayPort) {
 			now.Peers[p.Name] = p.Nickname
 		}
+		if p.Ephemeral > 0 {
+			now.Ephemeral = append(now.Ephemeral, p.Name)
+		}
 	}
-	if now.Electors == l.reported.Electors && maps.Equal(now.Peers, l.reported.Peers) && slices.Equal(now.Gone, l.reported.Gone) {
+	if now.Electors == l.reported.Electors && maps.Equal(now.Peers, l.reported.Peers) && slices.Equal(now.Gone, l.reported.Gone) &&
+		slices.Equal(now.Ephemeral, l.reported.Ephemeral) {
 		return nil
 	}
 	l.reported = now

@@ -491,9 +491,6 @@ func (h *host) Owner(a netip.Addr) (self, away bool) {
 	return known && s.Owner == h.name, known && !s.Reachable
 }
 
-func (h *host) OwnerOf(a netip.Addr) peer.Name {
-	s, _ := h.view.SegmentAt(a)
-	return s.Owner
-}
+func (h *host) View() *ipam.View { return h.view }
 
 func (*host) Waiting() []string { return nil }

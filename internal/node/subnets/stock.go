@@ -27,6 +27,11 @@ const (
 	// A host keeps 1/shareOf of a subnet free, but at most shareStock addresses. A busy one keeps half as many as it uses.
 	shareOf    = 64
 	shareStock = 8
+	// Each of two hosts may have to stand in for the other, and keeps 1/pairOf free, but at most pairStock. Each further host halves that.
+	pairOf    = 4
+	pairStock = 16
+	// largeRing is the size of a ring from which hosts take no stock. Its entries are never deleted.
+	largeRing = 1 << 16
 	// Hosts take no stock once absent ones own all but 1/spared of a subnet, so that steady turnover cannot use it up.
 	spared = 4
 	// denseStride is the distance of tickets up to which the addresses between them are acquired too. That keeps the ring small.
@@ -197,6 +202,8 @@ func (s *Subnets) stockShare(ctx context.Context, t request) error {
 		return briefly(ctx, func(ctx context.Context) error { return s.Addresses.Acquire(ctx, t.part) })
 	case large && t.part.Addr().Is6(): // any share of the range has tickets of it
 		return nil
+	case len(s.Addresses.View().Segments) >= largeRing:
+		return nil
 	}
 	holdings, err := s.Addresses.Holdings(ctx)
 	if err != nil {
@@ -229,7 +236,8 @@ func (s *Subnets) stockShare(ctx context.Context, t request) error {
 // it more than this one has, so that no two hosts take them from each other forever.
 func (s *Subnets) survey(t request, used, asked map[netip.Addr]bool) ([]netip.Addr, error) {
 	size := 1 << min(hostBits(t.part), surveyedBits, hostBits(t.span))
-	lacking := max(min(size/shareOf, shareStock), len(used)/2, 1)
+	ring := s.Addresses.View()
+	lacking := max(min(size/shareOf, shareStock), min(size/pairOf, pairStock)>>max(ring.Owners-2, 0), len(used)/2, 1)
 	var own, absent int
 	var richest peer.Name
 	theirs := map[peer.Name][]netip.Addr{}
@@ -246,7 +254,8 @@ func (s *Subnets) survey(t request, used, asked map[netip.Addr]bool) ([]netip.Ad
 				lacking--
 			}
 		case !asked[ticket]:
-			owner := s.Addresses.OwnerOf(ticket)
+			part, _ := ring.SegmentAt(ticket)
+			owner := part.Owner
 			theirs[owner] = append(theirs[owner], ticket)
 			if len(theirs[owner]) > len(theirs[richest]) {
 				richest = owner

@@ -18,7 +18,6 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/ipam"
-	"weave.example/weave/peer"
 )
 
 const (
@@ -51,7 +50,7 @@ type Addresses interface {
 	Free(ctx context.Context, ownerID string, a netip.Addr) error
 	Holdings(ctx context.Context) ([]ipam.Holding, error)
 	Owner(a netip.Addr) (self, away bool)
-	OwnerOf(a netip.Addr) peer.Name
+	View() *ipam.View
 	// Waiting returns the reasons for which requests wait for other hosts.
 	Waiting() []string
 }
@@ -60,6 +59,7 @@ type Addresses interface {
 type Subnets struct {
 	Range     netip.Prefix // the allocator's range, from which tickets come
 	Addresses Addresses
+	Ephemeral bool                  // this host owns no addresses
 	Reserved  func(netip.Addr) bool // reports whether a network keeps an address from containers
 	// Gateway reports whether an address is a network's gateway, which a container gets only if it asks for it. It may be nil.
 	Gateway   func(netip.Addr) bool
@@ -152,6 +152,9 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		what, remedy := TextNoAddress, "connect the missing hosts, or run 'weave remove' for those that are gone for good"
 		if want.IsValid() {
 			what, remedy = fmt.Sprintf("the address %s %s", want, TextNoClaim), "connect that host, or let weave choose the address"
+		}
+		if s.Ephemeral {
+			remedy = "this host is ephemeral, so it needs a connection to the lasting host that lends the address"
 		}
 		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; see 'weave status ipam': %s", what, err, remedy)}
 	}

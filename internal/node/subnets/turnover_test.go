@@ -123,7 +123,7 @@ func TestIdleHostsVanish(t *testing.T) {
 
 // A host that is cut off can start half as many containers again as it has.
 func TestStockGrowsAheadOfUse(t *testing.T) {
-	for used, want := range map[int]int{0: 4, 40: 20} {
+	for used, want := range map[int]int{0: pairStock, 40: 20} {
 		w := newWorld(t, 1, defaultRange, 1)
 		h := w.add(lasting)
 		w.await(h.restock(created))

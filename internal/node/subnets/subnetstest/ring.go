@@ -10,7 +10,6 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/ipam"
-	"weave.example/weave/peer"
 )
 
 // Range is the range of a Ring.
@@ -74,7 +73,7 @@ func (r Ring) Holdings(context.Context) (out []ipam.Holding, err error) {
 
 func (r Ring) Owner(a netip.Addr) (self, away bool) { return r.has(a), false }
 
-func (Ring) OwnerOf(netip.Addr) peer.Name { return peer.Name{} }
+func (Ring) View() *ipam.View { return &ipam.View{} }
 
 func (Ring) Prime(context.Context) error { return nil }
 
