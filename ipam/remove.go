@@ -1,6 +1,7 @@
 package ipam
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -303,7 +304,9 @@ func (c *Core) chooseSuccessor() (Member, bool) {
 			best, rank = m, r
 		}
 	}
-	for _, s := range c.segs {
+	largest := slices.MaxFunc(c.space.own, func(a, b span) int { return cmp.Compare(a.size(), b.size()) })
+	next := c.ring.covering(largest.last) // a share that returns to its giver is granted again without new entries
+	for _, s := range slices.Concat(c.segs[next:], c.segs[:next]) {
 		r := 1
 		if c.isReachable(s.Owner.Name) {
 			r = 3

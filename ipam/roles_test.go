@@ -192,3 +192,37 @@ func TestSingleServerIsCutOff(t *testing.T) {
 	}
 	n.expectFault(0, time.Second, claimOf(2, "b", kept), 2, "first on host3")
 }
+
+// Another server tells a returning peer that its address was lent again, while their judge is down.
+func TestReturnWithoutJudge(t *testing.T) {
+	const address = "10.32.0.9/24"
+	n := served(t, simConfig{hosts: 2, rng: narrow, timeout: time.Minute})
+	loser := n.addUser()
+	keeper := n.addUser()
+	n.must(loser, claimOf(2, "old", address), 2)
+	n.isolate(loser)
+	n.run(2 * time.Minute)
+	n.must(keeper, claimOf(2, "new", address), 2)
+	n.run(time.Second)
+	n.kill(0)
+	n.isolate(-1)
+	for i, want := range map[int]int{loser: 1, keeper: 0} {
+		n.must(i, Confirm{ID: 3}, 3)
+		if got := n.hosts[i].core.view().Revoked; len(got) != want {
+			n.fail("revoked on host%d: %v", i+1, got)
+		}
+	}
+}
+
+// A request that was lost with its connection is repeated within the four seconds that Docker waits.
+func TestLostRequestIsRepeated(t *testing.T) {
+	n := served(t, simConfig{hosts: 1, rng: narrow, timeout: time.Minute})
+	h := n.hosts[n.addUser()]
+	n.cfg.loss = 1
+	n.step(h, claimOf(2, "db", "10.32.0.9/24"))
+	n.cfg.loss = 0
+	n.run(3 * time.Second)
+	if len(h.replies[2].CIDRs) != 1 {
+		n.fail("the reply is %+v", h.replies[2])
+	}
+}
