@@ -124,6 +124,9 @@ func (c *Core) terms() *WireLoans {
 func (c *Core) ownLoans() *WireLoans {
 	w := c.terms()
 	all := c.accountOf(c.cfg.Name).wire(c.cfg.Name).Loans
+	if len(all) > maxLoans { // those that this peer judges itself are safe without the list
+		all = slices.DeleteFunc(all, func(one *WireLoan) bool { return c.space.owns(one.Number) })
+	}
 	w.Loans = all[:min(len(all), maxLoans)]
 	w.Complete = w.Version
 	for _, h := range c.work.spaceRequests {
@@ -149,7 +152,7 @@ func (c *Core) borrow(target netip.Prefix, p place) {
 	switch {
 	case held:
 		c.toLoan(h)
-	case i >= 0:
+	case i >= 0 && len(c.ownLoans().Loans) < maxLoans: // several judges may lend the last one at once
 		r := c.work.pending[i]
 		r.lent = true
 		c.work.pending = slices.Delete(c.work.pending, i, i+1)

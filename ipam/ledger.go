@@ -121,23 +121,6 @@ func (a *account) wire(n peer.Name) *WireLoans {
 	return w
 }
 
-func (p place) wire() *WireLoan {
-	w := &WireLoan{Number: p.number}
-	if p.standsFor.IsValid() {
-		w.StandsFor, _ = p.standsFor.MarshalBinary() // never fails
-	}
-	return w
-}
-
-func (w *WireLoan) place() (p place, ok bool) {
-	p.number = w.GetNumber()
-	if len(w.GetStandsFor()) == 0 {
-		return p, true
-	}
-	err := p.standsFor.UnmarshalBinary(w.GetStandsFor())
-	return p, err == nil && p.standsFor.IsValid()
-}
-
 // parse decodes a list of loans in a range.
 func (w *WireLoans) parse(within netip.Prefix) (n peer.Name, loans map[place]loan, err error) {
 	if len(w.GetLoans()) > maxLoans || w.GetVersion() > maxLoanVersion || w.GetComplete() > w.GetVersion() {

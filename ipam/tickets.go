@@ -60,32 +60,6 @@ func Ticket(within, a netip.Prefix, after uint32) netip.Addr {
 	return toAddr(whole.first + (at+after*leap)&(whole.last-whole.first))
 }
 
-// A place is what one holder may have: a number of the range, either as an address or as the ticket of one.
-type place struct {
-	number    uint32
-	standsFor netip.Prefix
-}
-
-// placeOf returns the place of a holding in the range.
-func placeOf(h Holding) place { return place{toUint(h.CIDR.Addr()), standsFor(h.OwnerID)} }
-
-// firstPlace returns the place of an address's first ticket.
-func (h *holdings) firstPlace(a netip.Prefix) place { return place{toUint(Ticket(h.within, a, 0)), a} }
-
-func (p place) compare(o place) int {
-	return cmp.Or(cmp.Compare(p.number, o.number), p.standsFor.Compare(o.standsFor))
-}
-
-func (p place) address() netip.Addr { return cmp.Or(p.standsFor.Addr(), toAddr(p.number)) }
-
-// ownerID returns an owner ID from which all releases can tell the address.
-func (p place) ownerID() string {
-	if !p.standsFor.IsValid() {
-		return driverPrefix + "#"
-	}
-	return driverPrefix + p.standsFor.String() + "#"
-}
-
 // collides reports whether the other user of a conflicting number has it for another address. That is no fault.
 func (r *request) collides() bool {
 	return r.other != nil && standsFor(r.other.ownerID) != standsFor(r.hold.OwnerID)

@@ -174,7 +174,8 @@ func (m *Mesh) farewell(from ConnID, d decision) {
 		m.save(rulingKey(d.key), nil)
 		t.touch(m.now, 0)
 	}
-	switch c, e := t.contacts[d.key], t.expired[d.key]; {
+	e := t.expired[d.key]
+	switch c := t.contacts[d.key]; {
 	case c != nil && t.pins[c.Name] == d.key:
 		if open := m.conns.byPeer[c.Name]; open != nil {
 			m.closeConn(open, "peer "+Label(c.Name, c.Nickname)+textLeft)
