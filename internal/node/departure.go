@@ -96,7 +96,7 @@ func (n *node) returnAddresses(ctx context.Context) error {
 			continue
 		}
 		if _, err := op.Serve(ctx, func(any) error { return nil }); err != nil {
-			return fmt.Errorf("return the addresses: %w", err)
+			return fmt.Errorf("not all hosts that have lent it addresses have answered: %w", err)
 		}
 	}
 	return nil

@@ -85,6 +85,8 @@ func (s *Survey) review(ctx context.Context) (*peer.View, map[peer.Name]api.Host
 		switch {
 		case v.Rejects(name):
 			h.Silent = h.Label() + " is not reachable with this host's password; the one that has missed a rotation needs 'weave join'"
+		case v.Self.Ephemeral > 0: // it cannot take over addresses, and may be the one that is cut off
+			h.Silent = h.Label() + " is not reachable from this ephemeral host; see 'weave status' on a lasting one"
 		case slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.Nickname == e.nickname }):
 			h.Silent = fmt.Sprintf("%s is not reachable, and another host has its name; if that has replaced it, run 'weave remove %s'", h.Label(), name)
 		}
