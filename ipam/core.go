@@ -61,8 +61,10 @@ func (c *Core) handle(in Input) {
 	case Exclude:
 		c.space.excluded, c.work.woken = in.Prefixes, true
 	case Avoid:
-		c.space.avoid(in.Addrs)
+		c.space.avoided = runsOf(in.Addrs)
 		c.work.woken = true
+	case Keep:
+		c.space.kept = in.Addrs
 	case Reachable:
 		c.setReachable(in)
 	case Message:

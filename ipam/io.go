@@ -42,6 +42,8 @@ type Claim struct {
 	Starts bool
 	// From is another holder on this host from which the address may be taken over.
 	From string
+	// Spare says that another address would do. Its owner then refuses one that it keeps for itself, and names no user.
+	Spare bool
 }
 
 // Acquire makes this peer the owner of a free address in Prefix, which is a subnet or a single address. It asks other peers as Allocate and
@@ -120,6 +122,10 @@ type Exclude struct{ Prefixes []netip.Prefix }
 // Avoid replaces the list of addresses that are in use even without a holding. They are not allocated, but can still be claimed.
 type Avoid struct{ Addrs []netip.Addr }
 
+// Keep replaces the set of addresses and tickets that local containers will need. Other peers get them only by a claim that is not Spare,
+// or within a share. The caller must not change the set afterwards.
+type Keep struct{ Addrs map[netip.Addr]bool }
+
 // Reachable lists the other reachable peers. Electors is the number of peers, this one included, of which the first ring needs a majority.
 // Send it whenever a field changes.
 type Reachable struct {
@@ -155,6 +161,7 @@ func (HandOver) input()  {}
 func (Commit) input()    {}
 func (Exclude) input()   {}
 func (Avoid) input()     {}
+func (Keep) input()      {}
 func (Repair) input()    {}
 func (Reachable) input() {}
 func (Message) input()   {}

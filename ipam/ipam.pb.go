@@ -9,11 +9,12 @@
 package ipam
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -993,6 +994,7 @@ type WireAsk struct {
 	Ahead         bool                   `protobuf:"varint,8,opt,name=ahead,proto3" json:"ahead,omitempty"`                                  // the sender has addresses left, so only an owner with plenty grants more
 	MoreFirst     []uint32               `protobuf:"fixed32,9,rep,packed,name=more_first,json=moreFirst,proto3" json:"more_first,omitempty"` // with more_last: runs whose free addresses the sender wants too
 	MoreLast      []uint32               `protobuf:"fixed32,10,rep,packed,name=more_last,json=moreLast,proto3" json:"more_last,omitempty"`
+	Spare         bool                   `protobuf:"varint,11,opt,name=spare,proto3" json:"spare,omitempty"` // another single address would do, so the owner may keep this one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1095,6 +1097,13 @@ func (x *WireAsk) GetMoreLast() []uint32 {
 		return x.MoreLast
 	}
 	return nil
+}
+
+func (x *WireAsk) GetSpare() bool {
+	if x != nil {
+		return x.Spare
+	}
+	return false
 }
 
 // WireAnswer answers a WireAsk. The message's delta contains the granted space.
@@ -1488,7 +1497,7 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\fincarnations\x18\t \x03(\rR\fincarnations\x12\x18\n" +
 	"\arefused\x18\n" +
 	" \x01(\bR\arefused\x12\x18\n" +
-	"\areclaim\x18\v \x01(\bR\areclaim\"\xac\x02\n" +
+	"\areclaim\x18\v \x01(\bR\areclaim\"\xc2\x02\n" +
 	"\aWireAsk\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\aR\x05start\x12\x12\n" +
@@ -1501,7 +1510,8 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\n" +
 	"more_first\x18\t \x03(\aR\tmoreFirst\x12\x1b\n" +
 	"\tmore_last\x18\n" +
-	" \x03(\aR\bmoreLast\"\x9d\x01\n" +
+	" \x03(\aR\bmoreLast\x12\x14\n" +
+	"\x05spare\x18\v \x01(\bR\x05spare\"\x9d\x01\n" +
 	"\n" +
 	"WireAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
@@ -1543,23 +1553,26 @@ func file_ipam_ipam_proto_rawDescGZIP() []byte {
 	return file_ipam_ipam_proto_rawDescData
 }
 
-var file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
-var file_ipam_ipam_proto_goTypes = []any{
-	(*WireMessage)(nil),  // 0: weave.ipam.v1.WireMessage
-	(*WireRole)(nil),     // 1: weave.ipam.v1.WireRole
-	(*WireLoans)(nil),    // 2: weave.ipam.v1.WireLoans
-	(*WireLoan)(nil),     // 3: weave.ipam.v1.WireLoan
-	(*WireVerdict)(nil),  // 4: weave.ipam.v1.WireVerdict
-	(*WireUse)(nil),      // 5: weave.ipam.v1.WireUse
-	(*WireUser)(nil),     // 6: weave.ipam.v1.WireUser
-	(*WireDelta)(nil),    // 7: weave.ipam.v1.WireDelta
-	(*WireVote)(nil),     // 8: weave.ipam.v1.WireVote
-	(*WireAsk)(nil),      // 9: weave.ipam.v1.WireAsk
-	(*WireAnswer)(nil),   // 10: weave.ipam.v1.WireAnswer
-	(*SavedMeta)(nil),    // 11: weave.ipam.v1.SavedMeta
-	(*SavedHolding)(nil), // 12: weave.ipam.v1.SavedHolding
-	(*SavedUsers)(nil),   // 13: weave.ipam.v1.SavedUsers
-}
+var (
+	file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+	file_ipam_ipam_proto_goTypes  = []any{
+		(*WireMessage)(nil),  // 0: weave.ipam.v1.WireMessage
+		(*WireRole)(nil),     // 1: weave.ipam.v1.WireRole
+		(*WireLoans)(nil),    // 2: weave.ipam.v1.WireLoans
+		(*WireLoan)(nil),     // 3: weave.ipam.v1.WireLoan
+		(*WireVerdict)(nil),  // 4: weave.ipam.v1.WireVerdict
+		(*WireUse)(nil),      // 5: weave.ipam.v1.WireUse
+		(*WireUser)(nil),     // 6: weave.ipam.v1.WireUser
+		(*WireDelta)(nil),    // 7: weave.ipam.v1.WireDelta
+		(*WireVote)(nil),     // 8: weave.ipam.v1.WireVote
+		(*WireAsk)(nil),      // 9: weave.ipam.v1.WireAsk
+		(*WireAnswer)(nil),   // 10: weave.ipam.v1.WireAnswer
+		(*SavedMeta)(nil),    // 11: weave.ipam.v1.SavedMeta
+		(*SavedHolding)(nil), // 12: weave.ipam.v1.SavedHolding
+		(*SavedUsers)(nil),   // 13: weave.ipam.v1.SavedUsers
+	}
+)
+
 var file_ipam_ipam_proto_depIdxs = []int32{
 	7,  // 0: weave.ipam.v1.WireMessage.delta:type_name -> weave.ipam.v1.WireDelta
 	8,  // 1: weave.ipam.v1.WireMessage.votes:type_name -> weave.ipam.v1.WireVote

@@ -16,7 +16,7 @@ const (
 	// textMoved is the reason for refusing an address of another owner.
 	textMoved    = "it has another owner now"
 	textNoneFree = "no free address"
-	textReserved = "the last free addresses are kept for lasting hosts"
+	textReserved = "its owner keeps it for other containers"
 	// reserveRatio is how many addresses of a subnet an owner lends for each that it keeps free.
 	reserveRatio = 7
 	maxDeferred  = 1024
@@ -83,11 +83,12 @@ func (c *Core) judge(q inquiry, p place) {
 	}
 	rivals := slices.DeleteFunc(c.usersAt(p), func(u user) bool { return u.peer == q.from })
 	busy := held || c.space.lent.has(p.number)
+	kept := c.space.kept[p.address()] || c.space.kept[toAddr(p.number)] && !held
 	lends := q.Ask.Borrow != nil && c.role() != roleEphemeral
 	switch {
 	case !c.space.owns(p.number):
 		c.refuse(q, textMoved, nil)
-	case lends && len(rivals) == 0 && q.onlyBorrows() && c.keepsTickets(p.standsFor.Masked()):
+	case len(rivals) == 0 && q.Ask.GetSpare() && (kept || q.onlyBorrows() && c.keepsTickets(p.standsFor.Masked())):
 		c.refuse(q, textReserved, nil)
 	case lends && len(rivals) == 0 && (busy || q.onlyBorrows()):
 		c.lend(q, p)
@@ -167,16 +168,18 @@ func (c *Core) lend(q inquiry, p place) {
 	c.send(q.from, &WireMessage{Answer: &WireAnswer{Id: q.Ask.GetId(), Lent: &p.number}})
 }
 
-// lendAny lends a random address in the upper half of those that are free in a subnet. It is thus seldom one that a stopped container had,
-// or that a borrower still uses after its timeout.
+// lendAny lends a random address in the upper half of those that are free in a subnet. It is thus seldom one that a borrower still uses
+// after its timeout.
 func (c *Core) lendAny(q inquiry, subnet netip.Prefix) {
-	gaps := c.space.usable(c.space.gaps(hosts(subnet)), subnet)
 	var reserve uint64
+	var kept []span
 	if q.onlyBorrows() {
 		reserve = c.reserveIn(subnet)
+		kept = runsOf(slices.Collect(maps.Keys(c.space.kept)))
 	}
+	gaps := without(c.space.usable(c.space.gaps(hosts(subnet)), subnet), kept...)
 	if sizeOf(gaps) <= reserve {
-		gaps = append(gaps, c.behindTickets(subnet)...)
+		gaps = append(gaps, without(c.behindTickets(subnet), kept...)...)
 	}
 	free := sizeOf(gaps)
 	if free <= reserve {
@@ -201,7 +204,7 @@ func (c *Core) reserveIn(subnet netip.Prefix) (lent uint64) {
 			}
 		}
 	}
-	return lent / reserveRatio
+	return (lent + reserveRatio - 1) / reserveRatio
 }
 
 // keepsTickets reports whether this peer has only its reserve left in a small subnet outside the range.

@@ -211,3 +211,34 @@ func TestNoGrantAfterHandover(t *testing.T) {
 		t.Errorf("%d addresses were granted", n.total.Given)
 	}
 }
+
+// Loans that a peer judges itself do not push others off its list.
+func TestLongListKeepsOthersLoans(t *testing.T) {
+	n := served(t, simConfig{hosts: 2, rng: narrow})
+	const ticket = "10.32.0.200/24"
+	n.must(1, claimOf(2, "real", ticket), 2)
+	n.must(0, claimOf(2, "docker:172.18.0.200/24#a", ticket), 2)
+	c := n.hosts[0].core
+	for i := range maxLoans {
+		id := fmt.Sprintf("docker:172.20.%d.%d/24#a", i/100, i%100)
+		c.held.put(Holding{OwnerID: id, CIDR: netip.PrefixFrom(toAddr(0x0a200000+uint32(i%100)), 24)}, true)
+	}
+	c.relist()
+	n.must(0, Confirm{ID: 2}, 2)
+	n.expectFault(1, time.Second, claimOf(2, "docker:172.18.0.200/24#b", ticket), 2, "on host1")
+}
+
+func TestKeptAddressesAreNotLent(t *testing.T) {
+	n := served(t, simConfig{hosts: 1, rng: "10.32.0.0/29", timeout: time.Minute})
+	kept := map[netip.Addr]bool{}
+	for i := range uint32(5) {
+		kept[toAddr(0x0a200002+i)] = true
+	}
+	n.step(n.hosts[0], Keep{kept})
+	guest := n.addUser()
+	if got := n.alloc(guest, "first", n.cfg.rng); got != "10.32.0.1/29" {
+		t.Errorf("%s was lent", got)
+	}
+	n.expectWaiting(guest, "no other lends")
+	n.must(guest, claimOf(2, "fixed", "10.32.0.4/29"), 2)
+}

@@ -54,6 +54,7 @@ type request struct {
 	anon     bool
 	assume   bool
 	starts   bool
+	spare    bool                // see Claim.Spare
 	unheld   bool                // see Acquire
 	more     []span              // see Stock.More
 	lent     bool                // its judge has lent the address
@@ -271,7 +272,7 @@ func (c *Core) claim(in Claim) {
 		c.fail(in.ID, Fault(fmt.Sprintf("Unable to claim: invalid address %s", in.CIDR)))
 		return
 	}
-	c.enqueue(&request{id: in.ID, kind: kindClaim, hold: h, anon: in.Anonymous, assume: in.Assume, starts: in.Starts, from: in.From})
+	c.enqueue(&request{id: in.ID, kind: kindClaim, hold: h, anon: in.Anonymous, assume: in.Assume, starts: in.Starts, from: in.From, spare: in.Spare})
 }
 
 // tryClaim grants or refuses r if that needs no other peer, and reports whether it did.

@@ -16,18 +16,19 @@ type space struct {
 	ranges span
 
 	excluded []netip.Prefix
-	avoided  []span // sorted and disjoint
+	kept     map[netip.Addr]bool // see Keep
+	avoided  []span              // sorted and disjoint
 }
 
-// avoid replaces the avoided addresses.
-func (s *space) avoid(list []netip.Addr) {
+// runsOf returns the IPv4 addresses of a list as sorted runs.
+func runsOf(list []netip.Addr) []span {
 	var all []span
 	for _, a := range list {
 		if a.Is4() {
 			all = append(all, span{toUint(a), toUint(a)})
 		}
 	}
-	s.avoided = disjoint(all)
+	return disjoint(all)
 }
 
 // setOwn replaces the owned addresses.

@@ -286,6 +286,7 @@ func (c *Core) ask(h *spaceRequest, n peer.Name, r *request) {
 	}
 	if r.kind == kindClaim {
 		a.Ident = r.hold.OwnerID
+		a.Spare = r.spare
 	}
 	if r.conflict {
 		h, _ := c.held.get(r.hold.CIDR.Addr())

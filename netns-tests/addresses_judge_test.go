@@ -173,3 +173,32 @@ func TestVanishedObserversAreReclaimed(t *testing.T) {
 		joins(t, server, inShop("web"))
 	}
 }
+
+// An ephemeral host that fills a subnet leaves a server the addresses that Docker chooses next, and that of its stopped container.
+func TestDockerKeepsAddressesFromEphemeralHost(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox", "curl")
+	ms := machines(t, 2)
+	server := ms[0]
+	must(t, server.StartDocker(), server.Import("docker", lab.ImageName, idles))
+	good(t, server.Weave("launch"))
+	good(t, server.Docker(words("network create -d weavemesh --subnet 10.72.0.0/28 shop")...))
+	good(t, server.Docker(words("run -d --stop-signal KILL --net shop --ip 10.72.0.12 --name db %s", lab.ImageName)...))
+	good(t, ms[1].Weave("launch", "--ephemeral", server.Host.IP))
+	prints(t, "shop", ms[1].Weave, "status", "networks")
+	prints(t, "10.72.0.12", server.Weave, "ps", "db")
+	good(t, server.Docker("stop", "db"))
+	for i := 0; ; i++ {
+		r := posted(ms[1], "/endpoint", fmt.Sprintf(`{"Container":"job%d","Interface":"eth0","Network":"shop","AddressOnly":true}`, i))
+		if r.RC == 0 {
+			continue
+		}
+		if i < 4 || !strings.Contains(r.Stdout, "kept for lasting hosts") {
+			t.Fatalf("after %d addresses: %v", i, r)
+		}
+		break
+	}
+	good(t, server.Docker("start", "db"))
+	good(t, server.Docker(words("run --rm --net shop %s true", lab.ImageName)...))
+}

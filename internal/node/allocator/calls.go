@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -54,6 +55,24 @@ func (l *Loop) Claim(ctx context.Context, id string, cidr netip.Prefix, assume b
 func (l *Loop) ClaimFor(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) error {
 	_, err := l.claim(ctx, ipam.Claim{OwnerID: id, CIDR: cidr, Container: container, Assume: assume})
 	return err
+}
+
+// ClaimSpare is like ClaimFor, for a holder that would take another address as well. See ipam.Claim.Spare.
+func (l *Loop) ClaimSpare(ctx context.Context, id string, cidr netip.Prefix) error {
+	_, err := l.claim(ctx, ipam.Claim{OwnerID: id, CIDR: cidr, Spare: true})
+	return err
+}
+
+// RefreshKept tells the core if Callbacks.Kept has changed. It does nothing on a nil Loop.
+func (l *Loop) RefreshKept(ctx context.Context) {
+	if l == nil || l.others.Kept == nil {
+		return
+	}
+	l.keeping.Lock()
+	defer l.keeping.Unlock()
+	if now := l.others.Kept(); !maps.Equal(now, l.kept) && l.Send(ctx, ipam.Keep{Addrs: now}) == nil {
+		l.kept = now
+	}
 }
 
 // claim completes a claim and submits it. It returns the local holder if the address is taken.
@@ -116,6 +135,7 @@ func (l *Loop) Free(ctx context.Context, id string, addr netip.Addr) error {
 	if id == api.Anonymous && addr.IsValid() {
 		id = addr.String()
 	}
+	l.RefreshKept(ctx)
 	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Free{ID: req, OwnerID: id, Addr: addr} })
 	return err
 }

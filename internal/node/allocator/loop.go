@@ -45,6 +45,9 @@ type Loop struct {
 	background sync.WaitGroup // followPods and calls of Readdress
 	pods       podAddresses
 	found      foundAddresses
+
+	keeping sync.Mutex
+	kept    map[netip.Addr]bool // as the core has it
 }
 
 // Callbacks are the functions that the Loop calls in other packages. It calls none before Run.

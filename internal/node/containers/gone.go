@@ -86,6 +86,7 @@ func (cs *Containers) CleanUp(ctx context.Context) error {
 		cs.checkClaims()
 		cs.identifyWithdrawn(ctx)
 		cs.findCutOff()
+		cs.Addresses.RefreshKept(ctx)
 		due := time.Since(settled) >= settleInterval
 		if cs.inspect(ctx, !due); due {
 			settled, err = time.Now(), errors.Join(err, cs.settle(ctx))
@@ -113,6 +114,7 @@ func (cs *Containers) Adopt(ctx context.Context, host string) error {
 	}
 	err := errors.Join(cs.settle(ctx), cs.adoptRecorded(ctx, host))
 	cs.describePorts(ctx, cs.Ports.Endpoints()...)
+	cs.Addresses.RefreshKept(ctx)
 	cs.inspection.mu.Lock()
 	cs.inspection.host = host
 	cs.inspection.mu.Unlock()

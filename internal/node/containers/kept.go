@@ -16,12 +16,12 @@ import (
 // maxUnwatched limits the records of stopped containers whose removal no engine may report.
 const maxUnwatched = 1024
 
-// keep records the addresses that a network driver gave a container, if it can return to them. They replace its earlier ones in the same
-// subnets.
-func (cs *Containers) keep(c runtime.Container, e ports.Endpoint) {
+// keep records the addresses that a network driver gave a container, if it can return to them. It does if its engine asks for fixed ones.
+// They replace its earlier ones in the same subnets.
+func (cs *Containers) keep(c runtime.Container, e ports.Endpoint, fixed bool) {
 	id, list := c.ID, e.Addresses
 	r, known := cs.recordOf(id)
-	if !known || !slices.ContainsFunc(cs.quirks, func(q engineQuirks) bool { return q.Returns(c, e) }) {
+	if !known || !fixed && !slices.ContainsFunc(cs.quirks, func(q engineQuirks) bool { return q.Returns(c, e) }) {
 		return
 	}
 	r.Had = append(slices.DeleteFunc(r.Had, func(had netip.Prefix) bool { return runtime.InSubnet(list, had).IsValid() }), list...)

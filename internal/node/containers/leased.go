@@ -25,7 +25,7 @@ func (cs *Containers) AssignPort(ctx context.Context, c runtime.Container, e run
 	}
 	cs.identify(c)
 	cs.noteFixed(c.ID, p.Segment, e.Fixed)
-	cs.keep(c, p.Endpoint)
+	cs.keep(c, p.Endpoint, e.Fixed)
 	named := c
 	named.Aliases = cs.endpointAliases(c, e)
 	names := cs.namesOf(named)

@@ -64,7 +64,7 @@ func (cs *Containers) JoinPort(ctx context.Context, r ports.Request, req api.End
 		return err
 	}
 	defer done()
-	cs.keep(c, r.Endpoint)
+	cs.keep(c, r.Endpoint, false)
 	cs.describePorts(ctx, r.Port())
 	if err := cs.Bridge.AddRoutes(r.Target, req.Interface, routes); err != nil || req.NoNames {
 		return err

@@ -100,7 +100,7 @@ func TestKeep(t *testing.T) {
 		{"10.1.0.1/24", true, "[10.1.0.1/24 10.2.0.1/24]"},
 		{"10.2.0.9/24", true, "[10.1.0.1/24 10.2.0.9/24]"},
 	} {
-		cs.keep(c, ports.Endpoint{Addresses: []netip.Prefix{netip.MustParsePrefix(step.address)}, OwnsAddresses: step.returns})
+		cs.keep(c, ports.Endpoint{Addresses: []netip.Prefix{netip.MustParsePrefix(step.address)}, OwnsAddresses: step.returns}, false)
 		if got := fmt.Sprint(cs.Had(c.ID)); got != step.want || len(cs.Kept()) != len(cs.Had(c.ID)) {
 			t.Errorf("after %s: got %s and %v, want %s", step.address, got, cs.Kept(), step.want)
 		}

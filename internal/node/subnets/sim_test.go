@@ -248,6 +248,7 @@ func (h *host) boot() {
 	h.waiting = map[ipam.ReqID]func(ipam.Reply){}
 	h.subnets = open(h)
 	h.subnets.Range = w.span
+	h.subnets.Ephemeral = cfg.Ephemeral > 0
 	h.subnets.Endpoints = func() []ports.Port {
 		var p ports.Port
 		p.Endpoint.Addresses = h.containers
@@ -465,6 +466,10 @@ func (h *host) AllocateFor(ctx context.Context, ownerID string, subnet netip.Pre
 
 func (h *host) ClaimFor(ctx context.Context, ownerID string, p netip.Prefix, assume, _ bool) error {
 	return h.do(ctx, ipam.Claim{ID: h.id(), OwnerID: ownerID, CIDR: p, Assume: assume})
+}
+
+func (h *host) ClaimSpare(ctx context.Context, ownerID string, p netip.Prefix) error {
+	return h.do(ctx, ipam.Claim{ID: h.id(), OwnerID: ownerID, CIDR: p, Spare: true})
 }
 
 func (h *host) Acquire(ctx context.Context, p netip.Prefix) error {

@@ -41,6 +41,8 @@ const (
 type Addresses interface {
 	AllocateFor(ctx context.Context, ownerID string, subnet netip.Prefix, container bool) (netip.Prefix, error)
 	ClaimFor(ctx context.Context, ownerID string, cidr netip.Prefix, assume, container bool) error
+	// ClaimSpare is like ClaimFor, but the owner may keep the address for its own containers.
+	ClaimSpare(ctx context.Context, ownerID string, cidr netip.Prefix) error
 	// Acquire makes this host the owner of a free address in a part of the range, without allocating it.
 	Acquire(ctx context.Context, p netip.Prefix) error
 	// Stock is like Acquire for the address first. Its owner also grants what it has free in more.
@@ -97,6 +99,7 @@ type request struct {
 	tickets
 	driver ports.Driver
 	part   netip.Prefix
+	spare  bool // another address would do
 	found  bool // the address is on an interface already
 }
 
@@ -130,7 +133,7 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 	if want.IsValid() && !subnet.Contains(want) {
 		return netip.Prefix{}, fmt.Errorf("the address %s is not within the network's subnet %s", want, subnet)
 	}
-	t := request{tickets: tickets{subnet, s.Range}, driver: d, part: part}
+	t := request{tickets: tickets{subnet, s.Range}, driver: d, part: part, spare: s.Ephemeral && !want.IsValid()}
 	if s.Refresh != nil {
 		s.Refresh(ctx)
 	}
@@ -266,6 +269,9 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	for after := range uint32(tries) {
 		ticket := t.try(a, after)
 		_, err := s.pinned(ctx, holder, func(holder string) (netip.Addr, string, error) {
+			if t.spare {
+				return ticket, key, s.Addresses.ClaimSpare(ctx, holder, netip.PrefixFrom(ticket, t.span.Bits()))
+			}
 			return ticket, key, s.Addresses.ClaimFor(ctx, holder, netip.PrefixFrom(ticket, t.span.Bits()), t.found, false)
 		})
 		switch held, isHeld := errors.AsType[*api.TakenError](err); {
@@ -292,7 +298,7 @@ func (s *Subnets) unjudged(t request, a netip.Addr) string {
 
 // pick chooses a free address. It tries this host's free tickets, those that it uses for other addresses, those of reachable hosts, kept
 // addresses and the tickets of unreachable hosts, in that order. It searches upwards from the middle of the range and then downwards,
-// because users and Docker's own allocator prefer low addresses.
+// because users and Docker's own allocator prefer low addresses. An ephemeral host gets none that another keeps.
 func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
@@ -338,13 +344,32 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	var seed [32]byte
 	_, _ = rand.Read(seed[:]) // crypto/rand never fails, and tests can make it repeat
 	mathrand.New(mathrand.NewChaCha8(seed)).Shuffle(len(likely), func(i, j int) { likely[i], likely[j] = likely[j], likely[i] })
-	for _, a := range slices.Concat(colliding, likely, others[:quarter], others[len(others)-quarter:], last, unreachable) {
+	queued := slices.Concat(colliding, likely, others[:quarter], others[len(others)-quarter:])
+	polite := t
+	polite.spare = true
+	var theirs []netip.Addr // kept by their owners
+	for _, a := range queued {
+		if s.withheld(a) {
+			continue
+		}
+		err := s.claim(ctx, polite, a)
+		if !errors.Is(err, errInUse) {
+			return a, err
+		}
+		if refusal, is := errors.AsType[*api.TakenError](err); is && refusal.User == "" {
+			theirs = append(theirs, a)
+		}
+	}
+	for _, a := range slices.Concat(last, theirs, unreachable) {
 		if s.withheld(a) {
 			continue
 		}
 		if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
 			return a, err
 		}
+	}
+	if s.Ephemeral && len(theirs) > 0 {
+		return netip.Addr{}, fmt.Errorf("all addresses of %s are in use, or kept for lasting hosts: use a larger subnet", t.part)
 	}
 	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use", t.part)
 }

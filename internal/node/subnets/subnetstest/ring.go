@@ -50,6 +50,10 @@ func (r Ring) ClaimFor(ctx context.Context, ownerID string, p netip.Prefix, _, _
 	return ctx.Err()
 }
 
+func (r Ring) ClaimSpare(ctx context.Context, ownerID string, p netip.Prefix) error {
+	return r.ClaimFor(ctx, ownerID, p, false, false)
+}
+
 func (r Ring) Free(_ context.Context, ownerID string, a netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
