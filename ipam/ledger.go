@@ -32,7 +32,7 @@ type loan struct {
 	since int64  // of two loans of one place, the earlier is valid
 }
 
-// An account holds the loans of one borrower, whoever judges them.
+// An account holds the loans of one borrower from all judges.
 type account struct {
 	loans       map[place]loan
 	incarnation uint32

@@ -153,7 +153,7 @@ func (c *Core) voters() (lasting []peer.Name) {
 	return lasting
 }
 
-// votes reports whether this peer has a say in the reclaiming of space.
+// votes reports whether this peer may start or refuse a reclaim.
 func (c *Core) votes() bool {
 	return c.role() == roleLasting || slices.Contains(c.voters(), c.cfg.Name)
 }

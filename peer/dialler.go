@@ -321,7 +321,7 @@ func (k *dialler) remember(m *Mesh, c *conn) {
 	m.save(keyAddresses, joinLines(k.book))
 }
 
-// bookAddress returns the address at which a joined peer can be dialled, or "" if there is none that will last.
+// bookAddress returns the address at which a joined, lasting peer can be dialled, or "".
 func (c *conn) bookAddress() string {
 	switch port := c.record.Record.Port; {
 	case c.record.Record.transient():

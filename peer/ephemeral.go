@@ -149,7 +149,7 @@ func (m *Mesh) wayBack(had []string) []string {
 	return nil
 }
 
-// followEphemeral applies a ruling that only tells of an ephemeral peer's departure, and reports whether d is one.
+// followEphemeral applies a ruling that only announces an ephemeral peer's departure, and reports whether d is one.
 func (m *Mesh) followEphemeral(from ConnID, d decision) bool {
 	_, expired := m.topo.expired[d.key]
 	switch {

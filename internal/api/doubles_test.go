@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The allocator, the endpoints and all hosts tell of the same double.
+// A double is listed once, although the allocator, the endpoints and all hosts report it.
 func TestDoubleIsListedOnce(t *testing.T) {
 	double := Double{Addresses: []netip.Addr{netip.MustParseAddr("10.32.0.1")}, Holders: []DoubleHolder{{Peer: "one"}, {Peer: "two"}}}
 	var s Survey
