@@ -69,6 +69,7 @@ all_back() {
   local host
   if ! await all_answer; then
     for host in $hosts; do login "$host" '$engine ps -a; weave status connections; weave log | tail -n 15 | cut -c 17-250' || true; done
+    shell host3 'journalctl -b --no-pager -o short-precise _UID=1000 | tail -n 40 | cut -c 8-330' || true # Podman's errors
     return 1
   fi
   each "$hosts" in_unit
