@@ -104,7 +104,7 @@ func endpointsAlone(t *testing.T, bin string) {
 		}
 	}
 	launch(t, late, first.IP)
-	for _, subnet := range []string{`10\.[789]\.0\.0`, `10\.33\.0\.0`, "fd00:9::"} { // one share of the range serves several networks
+	for _, subnet := range []string{`10\.8\.0\.0`, `10\.33\.0\.0`, "fd00:9::"} { // one share of the range serves several networks
 		prints(t, "acquired a share.*subnet="+subnet, late.Weave, "log")
 	}
 	must(t, first.Cut(true))

@@ -216,7 +216,7 @@ func (s *Subnets) stockShare(ctx context.Context, t request) error {
 		}
 	}
 	asked := map[netip.Addr]bool{}
-	for range 2 * tries { // a ticket may be in use, and an earlier release grants one at a time
+	for range 2 * pairStock { // a ticket may be in use, and an earlier release grants one at a time
 		wanted, err := s.survey(t, used, asked)
 		if len(wanted) == 0 {
 			if err == nil && len(asked) > 0 {
