@@ -13,9 +13,9 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node"
-	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
@@ -115,7 +115,7 @@ func (h *heir) failed(what string, err error) {
 }
 
 // expose imports an address of the bridge.
-func (h *heir) expose(ctx context.Context, p node.Parts, at allocator.Place) error {
+func (h *heir) expose(ctx context.Context, p node.Parts, at records.Place) error {
 	if p.Addresses != nil {
 		if err := p.Addresses.ClaimFor(ctx, expose.OwnerID, at.Got, true, true); err != nil {
 			return err
@@ -133,7 +133,7 @@ func (h *heir) expose(ctx context.Context, p node.Parts, at allocator.Place) err
 
 // placesOf returns requests that lead to the addresses. Weave Net does not record how it was asked. An address counts as allocated if
 // it is in the range, alone in its subnet, and not among those asked for.
-func placesOf(addresses []netip.Prefix, asked []api.AddressSpec, cfg config.AddressConfig) (places allocator.Places) {
+func placesOf(addresses []netip.Prefix, asked []api.AddressSpec, cfg config.AddressConfig) (places records.Places) {
 	for _, p := range addresses {
 		spec := api.AddressSpec{Prefix: p}
 		alone := !slices.ContainsFunc(addresses, func(o netip.Prefix) bool { return o != p && p.Contains(o.Addr()) })
@@ -142,7 +142,7 @@ func placesOf(addresses []netip.Prefix, asked []api.AddressSpec, cfg config.Addr
 				spec.Prefix = p.Masked()
 			}
 		}
-		places = append(places, allocator.Place{AddressSpec: spec, Got: p})
+		places = append(places, records.Place{AddressSpec: spec, Got: p})
 	}
 	return places
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/ipam"
 )
 
@@ -85,13 +86,13 @@ func (l *Loop) KeepFound(ctx context.Context, list []Found) (failed map[Found]er
 func (l *Loop) ShowUnrecorded(list []api.Unrecorded) { l.found.shown.Store(&list) }
 
 // Inherit gives a holder the addresses that were found behind its port and that satisfy its places. It does nothing on a nil Loop.
-func (l *Loop) Inherit(ctx context.Context, port, ownerID string, places Places) {
+func (l *Loop) Inherit(ctx context.Context, port, ownerID string, places records.Places) {
 	if l == nil {
 		return
 	}
 	l.Refresh(ctx)
 	for _, f := range l.found.list() {
-		if f.Port != port || !slices.ContainsFunc(places, func(p Place) bool { return l.satisfies(f.Address.Addr(), p) }) {
+		if f.Port != port || !slices.ContainsFunc(places, func(p records.Place) bool { return l.satisfies(f.Address.Addr(), p) }) {
 			continue
 		}
 		if _, err := l.claim(ctx, ipam.Claim{OwnerID: ownerID, CIDR: f.Address, Container: true, Assume: true, From: f.ownerID()}); err != nil {
@@ -101,7 +102,7 @@ func (l *Loop) Inherit(ctx context.Context, port, ownerID string, places Places)
 }
 
 // satisfies reports whether FillOne could choose a for p.
-func (l *Loop) satisfies(a netip.Addr, p Place) bool {
+func (l *Loop) satisfies(a netip.Addr, p records.Place) bool {
 	switch {
 	case p.Got.IsValid():
 		return a == p.Got.Addr()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/ipam"
 )
@@ -40,8 +41,8 @@ func TestRequestsWrapTheStoresError(t *testing.T) {
 	l, st := newStoredLoop(t)
 	st.Close()
 	cause, p := st.Put("key", nil), netip.MustParsePrefix("10.32.0.9/12")
-	fill := func(at Place) error {
-		_, err := l.Fill(t.Context(), "c", Places{at})
+	fill := func(at records.Place) error {
+		_, err := l.Fill(t.Context(), "c", records.Places{at})
 		return err
 	}
 	var fresh Place

@@ -7,68 +7,14 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/ipam"
 )
-
-// Place is an address request and its result.
-type Place struct {
-	api.AddressSpec
-	Got netip.Prefix // invalid until the request is filled
-}
-
-// Places are the address requests of one holder. They are stored in the state file.
-type Places []Place
-
-// Ask adds the specs that no place satisfies yet.
-func (p *Places) Ask(specs []api.AddressSpec) {
-	for _, s := range specs {
-		if !slices.ContainsFunc(*p, func(at Place) bool { return at.meets(s) }) {
-			*p = append(*p, Place{AddressSpec: s})
-		}
-	}
-}
-
-// meets reports whether p satisfies s.
-func (p Place) meets(s api.AddressSpec) bool {
-	return p.AddressSpec == s || (!s.Allocate && p.Got == s.Prefix)
-}
-
-// Addresses returns the addresses assigned so far.
-func (p Places) Addresses() []netip.Prefix {
-	var out []netip.Prefix
-	for _, at := range p {
-		if at.Got.IsValid() && !slices.Contains(out, at.Got) {
-			out = append(out, at.Got)
-		}
-	}
-	return out
-}
-
-// Chosen reports whether the user has chosen one of the addresses.
-func (p Places) Chosen() bool {
-	return slices.ContainsFunc(p, func(at Place) bool { return !at.Allocate })
-}
-
-// Given returns the address assigned for each of specs, in order.
-func (p Places) Given(specs []api.AddressSpec) []netip.Prefix {
-	var out []netip.Prefix
-	for _, s := range specs {
-		if i := slices.IndexFunc(p, func(at Place) bool { return at.meets(s) }); i >= 0 {
-			out = append(out, p[i].Got)
-		}
-	}
-	return out
-}
-
-// Drop removes the places that have one of the listed addresses.
-func (p *Places) Drop(list []netip.Prefix) {
-	*p = slices.DeleteFunc(*p, func(at Place) bool { return slices.Contains(list, at.Got) })
-}
 
 // The methods below accept a nil Loop, which means that allocation is off. Chosen addresses are then granted without any check.
 
 // Fill gets an address for each place. It returns the addresses that the holder did not have before.
-func (l *Loop) Fill(ctx context.Context, ownerID string, places Places) (fresh []netip.Prefix, err error) {
+func (l *Loop) Fill(ctx context.Context, ownerID string, places records.Places) (fresh []netip.Prefix, err error) {
 	var had []netip.Prefix
 	if l != nil {
 		if had, err = l.Lookup(ctx, ownerID, netip.Prefix{}); err != nil {
@@ -89,7 +35,7 @@ func (l *Loop) Fill(ctx context.Context, ownerID string, places Places) (fresh [
 }
 
 // FillOne gets the address for one place. It prefers the address that the place had before.
-func (l *Loop) FillOne(ctx context.Context, ownerID string, p Place) (netip.Prefix, error) {
+func (l *Loop) FillOne(ctx context.Context, ownerID string, p records.Place) (netip.Prefix, error) {
 	switch {
 	case l == nil && p.Got.IsValid():
 		return p.Got, nil
@@ -118,7 +64,7 @@ func (l *Loop) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) 
 }
 
 // claimAgain claims a container's previous address. If that was allocated and has been taken since, it allocates another.
-func (l *Loop) claimAgain(ctx context.Context, ownerID string, p Place) (netip.Prefix, error) {
+func (l *Loop) claimAgain(ctx context.Context, ownerID string, p records.Place) (netip.Prefix, error) {
 	err := l.claimChosen(ctx, ownerID, p.Got)
 	if err == nil || !p.Allocate || ctx.Err() != nil {
 		return p.Got, err

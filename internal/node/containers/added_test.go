@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"weave.example/weave/dns"
-	"weave.example/weave/internal/api"
 )
 
 func textsOf(records []dns.Record) (list []string) {
@@ -40,17 +39,5 @@ func TestRecordsFor(t *testing.T) {
 	got := recordsFor([]string{"web"}, []netip.Addr{a, b}, dns.Record{Role: dns.Own}, had)
 	if want := []string{"web 10.0.0.1 0 true", "web 10.0.0.2 0 false"}; !slices.Equal(textsOf(got), want) || len(got[0].Hosts) != 1 {
 		t.Errorf("got %+v, want %q and the host name", got, want)
-	}
-}
-
-func TestLacking(t *testing.T) {
-	removed := []netip.Prefix{netip.MustParsePrefix("10.2.1.1/24")}
-	for arg, want := range map[string]string{
-		"10.2.1.1/24": "", "net:10.2.1.0/24": "", "10.2.1.1/16": "no address 10.2.1.1/16", "net:10.2.2.0/24": "in 10.2.2.0/24", "net:default": "in 10.32.0.0/12",
-	} {
-		asked, _ := api.ParseAddresses([]string{arg})
-		if got := strings.Join(Lacking("web", asked, removed, netip.MustParsePrefix("10.32.0.0/12")), ""); !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("%s: got %q, want %q", arg, got, want)
-		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -190,23 +191,9 @@ func (cs *Containers) notDetached(p location, req api.AttachRequest, removed []n
 	for _, port := range cs.Ports.Of(p.owner) {
 		leased = append(leased, port.Endpoint.Addresses...)
 	}
-	warnings := Lacking(req.Target, req.Addresses, slices.Concat(removed, leased), cs.Cfg.Addresses.DefaultSubnet)
+	warnings := allocator.Lacking(req.Target, req.Addresses, slices.Concat(removed, leased), cs.Cfg.Addresses.DefaultSubnet)
 	if len(removed) == 0 && len(leased) > 0 {
 		warnings = append(warnings, req.Target+" stays in its engine's networks; the engine's command 'network disconnect' takes it out")
-	}
-	return warnings
-}
-
-// Lacking returns a warning for each address that a holder was to give up, and that is not among the removed ones.
-func Lacking(holder string, asked []api.AddressSpec, removed []netip.Prefix, defaultSubnet netip.Prefix) (warnings []string) {
-	for _, s := range asked {
-		subnet := cmp.Or(s.Prefix, defaultSubnet)
-		switch {
-		case !s.Allocate && !slices.Contains(removed, s.Prefix):
-			warnings = append(warnings, fmt.Sprintf("%s has no address %s to remove; 'weave ps' lists its addresses", holder, s.Prefix))
-		case s.Allocate && !slices.ContainsFunc(removed, func(p netip.Prefix) bool { return subnet.Contains(p.Addr()) }):
-			warnings = append(warnings, fmt.Sprintf("%s has no address in %s to remove; 'weave ps' lists its addresses", holder, subnet))
-		}
 	}
 	return warnings
 }

@@ -5,16 +5,16 @@ import (
 	"errors"
 	"slices"
 
-	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/runtime"
 )
 
 // Imported is a container that another program has put on the default network.
 type Imported struct {
 	runtime.Container
-	Places           allocator.Places // of the interface runtime.Inner, which a stopped container gets when it starts
-	MAC              runtime.MAC      // of that interface
+	Places           records.Places // of the interface runtime.Inner, which a stopped container gets when it starts
+	MAC              runtime.MAC    // of that interface
 	NoMulticastRoute bool
 	Leased           []ports.Request // its interfaces in its engine's networks
 	Names            []string        // that it has for all its addresses while it runs

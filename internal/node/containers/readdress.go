@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 )
@@ -71,9 +71,9 @@ func (cs *Containers) Readdress(ctx context.Context, h ipam.Holding) (netip.Pref
 	r, recorded := cs.recordOf(h.OwnerID)
 	if !recorded {
 		r = record{NoMulticastRoute: true, Names: cs.Names.At(p.nameOwner, h.CIDR.Addr())} // leave the route unchanged
-		r.Places = allocator.Places{{AddressSpec: api.AddressSpec{Allocate: true, Prefix: h.CIDR.Masked()}, Got: h.CIDR}}
+		r.Places = records.Places{{AddressSpec: api.AddressSpec{Allocate: true, Prefix: h.CIDR.Masked()}, Got: h.CIDR}}
 	}
-	i := slices.IndexFunc(r.Places, func(at allocator.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
+	i := slices.IndexFunc(r.Places, func(at records.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
 	if i < 0 || !cs.Addresses.Yields(ctx, h.OwnerID, h.CIDR) {
 		return h.CIDR, nil // the conflict is already resolved
 	}

@@ -9,7 +9,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/directory"
-	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 )
@@ -27,7 +27,7 @@ type record struct {
 	Container        string            `json:",omitempty"` // the container's ID in the previous release's per-endpoint records
 	MAC              runtime.MAC
 	MTU              int `json:",omitempty"` // 0 means the network's MTU
-	Places           allocator.Places
+	Places           records.Places
 	Had              []netip.Prefix `json:",omitempty"` // its last addresses from network drivers
 	Joined           int64          `json:",omitempty"` // when it got the latest of Had, in seconds since 1970
 	Fixed            []uint16       `json:",omitempty"` // the segments in which it asks a network driver for an address of the user's choice

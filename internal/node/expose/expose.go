@@ -22,7 +22,9 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
@@ -44,7 +46,7 @@ const keyExpose = "expose"
 
 // exposed is the host's desired state on the overlay. It is saved as JSON and survives a reboot.
 type exposed struct {
-	Places       allocator.Places
+	Places       records.Places
 	Plain        []netip.Prefix // the addresses in Places that are not masqueraded
 	Shown        []netip.Prefix // addresses that weave may have put on the bridge
 	Named        []named
@@ -243,13 +245,13 @@ func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (
 		if _, again := e.apply(ctx); again != nil {
 			e.Log.Warn("cannot restore the host's previous exposed addresses", "err", again)
 		}
-		return api.AttachReply{}, containers.UserError(err)
+		return api.AttachReply{}, ports.UserError(err)
 	}
 	return api.AttachReply{Addresses: places.Given(req.Addresses), Warnings: warnings}, nil
 }
 
 // inherit takes over the addresses for places that are on the bridge without a record.
-func (e *Exposure) inherit(ctx context.Context, places allocator.Places) {
+func (e *Exposure) inherit(ctx context.Context, places records.Places) {
 	if e.Bridge != nil {
 		e.Addresses.Inherit(ctx, e.Bridge.Name(), OwnerID, places)
 	}
@@ -276,7 +278,7 @@ func (e *Exposure) Hide(ctx context.Context, req api.HideRequest) (api.AttachRep
 		if err != nil {
 			return api.AttachReply{}, err
 		}
-		reply.Warnings = append(reply.Warnings, containers.Lacking("this host", req.Addresses, reply.Addresses, e.Cfg.Addresses.DefaultSubnet)...)
+		reply.Warnings = append(reply.Warnings, allocator.Lacking("this host", req.Addresses, reply.Addresses, e.Cfg.Addresses.DefaultSubnet)...)
 	}
 	for _, name := range separate {
 		exposed := slices.ContainsFunc(e.Networks.list(), func(j joined) bool { return j.Network == name && j.exposed })
@@ -315,7 +317,7 @@ func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachRep
 // hideLocked is hide for a caller that holds the lock.
 func (e *Exposure) hideLocked(ctx context.Context, list []netip.Prefix) (api.AttachReply, error) {
 	list = slices.DeleteFunc(list, func(p netip.Prefix) bool {
-		return !slices.ContainsFunc(e.state.Places, func(had allocator.Place) bool { return had.Got == p })
+		return !slices.ContainsFunc(e.state.Places, func(had records.Place) bool { return had.Got == p })
 	})
 	e.state.Places = slices.Clone(e.state.Places)
 	e.state.Places.Drop(list)
@@ -469,7 +471,7 @@ func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix,
 		return netip.Prefix{}, err
 	}
 	defer e.sem.Release(1)
-	i := slices.IndexFunc(e.state.Places, func(at allocator.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
+	i := slices.IndexFunc(e.state.Places, func(at records.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
 	if i < 0 || !e.Addresses.Yields(ctx, h.OwnerID, h.CIDR) {
 		return h.CIDR, nil
 	}

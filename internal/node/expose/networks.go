@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/rootless"
@@ -263,7 +262,7 @@ func (n *Networks) take(ctx context.Context, m *membership, net networks.Network
 		}
 		if err != nil {
 			subnets.Unpin(got...)
-			return errors.Join(containers.UserError(err), subnets.Free(ctx, got...))
+			return errors.Join(ports.UserError(err), subnets.Free(ctx, got...))
 		}
 		got = append(got, p)
 		n.host.Containers.NameHolders(ctx, map[netip.Prefix]string{p: OwnerID})

@@ -285,3 +285,30 @@ func (t *table) OwnerIn(space runtime.Target) string {
 func (t *table) Uses(ownerID string, d Driver) bool {
 	return slices.ContainsFunc(t.Of(ownerID), func(p Port) bool { return p.Endpoint.Driver == d })
 }
+
+// InDefault returns an owner's port on the default network.
+func (t *table) InDefault(owner string) (Port, bool) {
+	for _, p := range t.Of(owner) {
+		if p.Segment == 0 && !p.Unplaced() {
+			return p, true
+		}
+	}
+	return Port{}, false
+}
+
+// AddressesOf returns the addresses of the ports, without duplicates.
+func AddressesOf(list []Port) (out []netip.Prefix) {
+	for _, p := range list {
+		out = runtime.Add(out, p.Addresses)
+	}
+	return out
+}
+
+// Addrs returns the addresses of the prefixes.
+func Addrs(list []netip.Prefix) []netip.Addr {
+	out := make([]netip.Addr, 0, len(list))
+	for _, p := range list {
+		out = append(out, p.Addr())
+	}
+	return out
+}

@@ -1,0 +1,121 @@
+package attach
+
+import (
+	"slices"
+	"strings"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/runtime"
+	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/policy"
+)
+
+// A Roster describes all that this host has on networks, as endpoints of the policy. It implements policies.Endpoints.
+type Roster struct {
+	Ports   *ports.Ports
+	Records *records.Records
+	Names   *names.Loop // nil if names are not served
+}
+
+// Count returns how many containers and namespaces are attached.
+func (r *Roster) Count() int { return r.Ports.Count() }
+
+// Endpoints returns the attached containers and namespaces, and the host if it has an address.
+func (r *Roster) Endpoints() (all []policy.Endpoint) {
+	seen := map[string]bool{}
+	for _, p := range r.Ports.All() {
+		if id := p.OwnerID(); !seen[id] {
+			seen[id] = true
+			all = append(all, r.Endpoint(id))
+		}
+	}
+	if host := r.host(); len(host.Addrs) > 0 {
+		all = append(all, host)
+	}
+	return all
+}
+
+// Endpoint returns the endpoint of an owner ID. It has no addresses if the owner is not attached.
+func (r *Roster) Endpoint(id string) policy.Endpoint {
+	if id == api.HostOwner {
+		return r.host()
+	}
+	e := policy.Endpoint{ID: id}
+	list := r.Ports.Of(id)
+	if len(list) == 0 {
+		return e
+	}
+	for _, p := range list {
+		e = e.With(policy.Interface(p.Segment, runtime.LinkLocal(p.MAC), p.Addresses))
+	}
+	return called(e, r.containerOf(list[0]), r.Names.Of(id))
+}
+
+func (r *Roster) host() policy.Endpoint {
+	e := policy.Endpoint{ID: api.HostOwner, Names: r.Names.Of(api.HostOwner), Labels: map[string]string{filter.HostLabel: "true"}}
+	separate := false
+	for _, i := range r.Records.Host() {
+		e = e.With(policy.Interface(i.Segment, runtime.LinkLocal(i.MAC), i.Addresses))
+		separate = separate || i.Segment != 0
+	}
+	if !separate { // without links, the addresses count as reachable from every subnet of the default network
+		e.Links = nil
+	}
+	return e
+}
+
+// coming returns what a request will add to its owner's endpoint.
+func (r *Roster) coming(req Request) policy.Endpoint {
+	e := policy.Interface(req.Segment, runtime.LinkLocal(req.MAC), req.Addresses)
+	e.ID = req.Owner
+	c := r.containerOf(req.Port())
+	names := slices.Clone(req.Names)
+	switch {
+	case req.Container == nil:
+	case req.Container.ID != req.Owner: // the policy goes by the owner of the namespace or the endpoint
+		names = nil
+	default:
+		c = *req.Container
+		record, _ := r.Records.Get(c.ID)
+		for _, x := range record.Extras {
+			names = append(names, x.Name)
+		}
+	}
+	return called(e, c, r.Names.Spellings(r.Names.Qualify(names)))
+}
+
+// containerOf returns the name and labels of a port's owner. The labels say what its engine has yet to reveal.
+func (r *Roster) containerOf(p ports.Port) runtime.Container {
+	id := p.OwnerID()
+	if _, recorded := r.Records.Get(id); recorded {
+		return r.Records.Container(id)
+	}
+	if c := r.Records.Preview(id); c != nil { // it lacks the host name and the aliases
+		return runtime.Container{Name: c.Name, Labels: filter.Doubted(c.Labels, filter.UnknownNames)}
+	}
+	if p.Endpoint.ID == id {
+		return runtime.Container{Labels: filter.Doubted(nil, filter.UnknownNames, filter.UnknownLabels)}
+	}
+	return runtime.Container{Name: textOf(p)}
+}
+
+// called returns e with a container's name and labels, and with its DNS names.
+func called(e policy.Endpoint, c runtime.Container, names []string) policy.Endpoint {
+	if c.Name != "" {
+		e.Names = []string{c.Name}
+	}
+	e.Names = append(e.Names, names...)
+	e.Labels = c.Labels
+	return e
+}
+
+// textOf returns the name that a plain namespace was attached with, or "" for a path or a pid.
+func textOf(p ports.Port) string {
+	if text := p.Target.Text; !runtime.IsEngineID(p.ID) && !strings.Contains(text, "/") && strings.Trim(text, "0123456789") != "" {
+		return text
+	}
+	return ""
+}

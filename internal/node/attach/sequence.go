@@ -1,0 +1,172 @@
+package attach
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
+	"weave.example/weave/stack/policy"
+)
+
+// grace is how long a step that must finish may outlast its caller.
+const grace = 2 * time.Second
+
+// A Sequence puts containers, namespaces and the host on networks.
+type Sequence struct {
+	Claims Claims
+	Roster *Roster
+	Policy Policy
+	Names  Registry
+}
+
+// Claims is the first step; see singles.Claims.
+type Claims interface {
+	Claim(ctx context.Context, c runtime.Container, segment uint16, late bool) (release func(context.Context), err error)
+}
+
+// Policy is the third step; see policies.Loop.
+type Policy interface {
+	Admit(context.Context, policy.Endpoint) (done func(), err error)
+}
+
+// Registry is the last step; see naming.Registrar. It adds no name if it fails.
+type Registry interface {
+	Register(ctx context.Context, owner string, c *runtime.Container, names []string, addresses []netip.Prefix) error
+}
+
+// A Request asks for an interface with all that belongs to it. Its MAC must be set, because the link-local address follows from it.
+type Request struct {
+	ports.Request
+	Container *runtime.Container // nil for a plain namespace, the host and an unknown container; it may share the Owner's namespace
+	Source    Source             // of the Addresses; nil if they are given
+	Names     []string
+	NoNames   bool // not even those from dns-add are registered
+	Late      bool // the container runs whatever happens, so a copy of a single service only loses its names
+	Unwired   bool // another program creates the interface, outside the policy
+}
+
+// A Step changes something, and returns how to undo that, or nil. It may return both an Undo and an error.
+type Step func(context.Context) (Undo, error)
+
+// An Undo removes what a Step has added, and nothing that was there before.
+type Undo func(context.Context) error
+
+// A Pending request has its addresses, and is in force in the policy. Either Commit or Abort must end it.
+type Pending struct {
+	Request
+	names Registry
+	undo  []Undo
+	done  func() // ends the admission; by then the Roster knows the same, or the interface has gone
+}
+
+// Do is Prepare and Commit.
+func (s *Sequence) Do(ctx context.Context, r Request, wire ...Step) error {
+	p, err := s.Prepare(ctx, r)
+	if err != nil {
+		return err
+	}
+	return p.Commit(ctx, wire...)
+}
+
+// Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
+func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
+	p := &Pending{Request: r, names: s.Names, done: func() {}}
+	if r.Container != nil {
+		release, err := s.Claims.Claim(ctx, *r.Container, r.Segment, r.Late)
+		if err != nil {
+			return nil, err
+		}
+		p.undo = append(p.undo, func(ctx context.Context) error {
+			release(ctx)
+			return nil
+		})
+	}
+	if r.Source != nil {
+		p.undo = append(p.undo, r.Source.Free)
+		addresses, err := r.Source.Take(ctx)
+		if err != nil {
+			return nil, p.Abort(ctx, err)
+		}
+		p.Addresses = addresses
+	}
+	if !r.Unwired {
+		done, err := s.Policy.Admit(ctx, s.Roster.coming(p.Request))
+		if err != nil {
+			return nil, p.Abort(ctx, err)
+		}
+		p.done = done
+	}
+	return p, nil
+}
+
+// Commit takes the steps that wire the interface, and registers the names. The steps must make the interface known to the Roster. After an
+// error nothing is left.
+func (p *Pending) Commit(ctx context.Context, wire ...Step) error {
+	for _, step := range wire {
+		undo, err := step(ctx)
+		if undo != nil {
+			p.undo = append(p.undo, undo)
+		}
+		if err != nil {
+			return p.Abort(ctx, ports.UserError(err))
+		}
+	}
+	if err := p.register(ctx); err != nil {
+		return p.Abort(ctx, err)
+	}
+	p.keep()
+	p.done()
+	return nil
+}
+
+func (p *Pending) register(ctx context.Context) error {
+	if p.NoNames {
+		return nil
+	}
+	ctx, cancel := withGrace(ctx) // the container's program may be using the interface already
+	defer cancel()
+	owner := p.Owner
+	if p.Container != nil {
+		owner = p.Container.ID
+	}
+	return p.names.Register(ctx, owner, p.Container, p.Names, p.Addresses)
+}
+
+func (p *Pending) keep() {
+	if p.Source != nil {
+		p.Source.Keep()
+	}
+}
+
+// Abort undoes all steps in reverse, even if ctx has ended, and returns the cause. It stops at a step that it cannot undo: an interface that
+// stays must keep its addresses.
+func (p *Pending) Abort(ctx context.Context, cause error) error {
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
+	defer p.done()
+	for _, undo := range slices.Backward(p.undo) {
+		if err := undo(ctx); err != nil {
+			p.keep()
+			return fmt.Errorf("%w; undo the attempt: %v", cause, err)
+		}
+	}
+	return cause
+}
+
+// withGrace returns a context that ends some time after ctx. The daemon may be stopping, and its loops then never answer.
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		wait.Sleep(longer, grace)
+		cancel()
+	})
+	return longer, func() {
+		stop()
+		cancel()
+	}
+}

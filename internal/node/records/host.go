@@ -1,0 +1,32 @@
+package records
+
+import (
+	"net/netip"
+	"reflect"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime"
+)
+
+// A HostInterface is the host's own interface in a segment.
+type HostInterface struct {
+	Segment   uint16
+	MAC       runtime.MAC
+	Addresses []netip.Prefix
+	Exposed   bool // the user has asked for it; otherwise a service or a command needs it
+}
+
+// SetHost replaces the host's interfaces. Package expose saves them. The caller must not change list afterwards.
+func (rs *Records) SetHost(list []HostInterface) {
+	if was := rs.host.Swap(&list); was == nil || !reflect.DeepEqual(*was, list) {
+		rs.changed(api.HostOwner)
+	}
+}
+
+// Host returns the host's interfaces. The caller must not change them.
+func (rs *Records) Host() []HostInterface {
+	if list := rs.host.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
