@@ -152,8 +152,8 @@ var rules = map[string]rule{
 		may: []string{
 			"dns/single", "internal/api", "internal/fileutil", "internal/node/allocator", "internal/node/calls", "internal/node/clients",
 			"internal/node/coreloop", "internal/node/joining/compare", "internal/node/mesh", "internal/node/names", "internal/node/networks",
-			"internal/node/policies", "internal/render", "internal/store", "internal/wait", "ipam", "peer", "peer/clients", "runtime/networks",
-			"stack/filter", "stack/policy",
+			"internal/node/policies", "internal/node/singles", "internal/render", "internal/store", "ipam", "peer", "peer/clients",
+			"runtime/networks", "stack/filter", "stack/policy",
 		},
 		reason: "it knows each kind of replicated state, and containers only by their descriptions",
 	},
@@ -193,21 +193,29 @@ var rules = map[string]rule{
 	"internal/suggest":   {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
 	"internal/directory": {pure: true, may: []string{"internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
 	"internal/node/allocator": {
-		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue", "internal/api", "internal/store", "ipam", "peer"},
+		may: []string{
+			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue",
+			"internal/node/records", "internal/store", "ipam", "peer",
+		},
 		reason: "the allocator knows holders only by their owner IDs",
 	},
 	"internal/node/docker": {
 		may: []string{
-			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/config", "internal/node/containers", "internal/node/names",
-			"internal/node/networks", "internal/node/ports", "internal/node/queue", "internal/node/subnets", "internal/store", "internal/ticker",
-			"peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin", "runtime/proxy", "runtime/shim", "stack/filter",
-			"stack/policy",
+			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/attach", "internal/node/config",
+			"internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports", "internal/node/queue",
+			"internal/node/records", "internal/node/resolver", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals",
+			"internal/store", "internal/ticker", "peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin",
+			"runtime/proxy", "runtime/shim",
 		},
 		tests:  []string{"internal/node/subnets/subnetstest", "ipam"},
 		reason: "only this part knows the peculiarities of Docker; it knows nothing of policies, clients and the data plane",
 	},
 	"internal/node/endpoints": {
-		may:    []string{"internal/api", "internal/api/left", "internal/node/ports", "runtime", "runtime/cni", "runtime/networks"},
+		may: []string{
+			"internal/api", "internal/api/left", "internal/node/attach", "internal/node/ports", "internal/node/records", "runtime",
+			"runtime/cni", "runtime/networks",
+		},
+		tests:  []string{"internal/node/nodetest"},
 		reason: "plugins request interfaces; other packages create and filter them",
 	},
 	"internal/addon/cniplugin": {
@@ -249,8 +257,8 @@ var rules = map[string]rule{
 	},
 	"internal/node/names": {
 		may: []string{
-			"internal/peercred", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store",
-			"dns", "dns/server", "dns/single", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
+			"dns", "dns/server", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/peercred",
+			"internal/store", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
 		},
 		reason: "names know their holders only by their owner IDs",
 	},
@@ -264,26 +272,106 @@ var rules = map[string]rule{
 	},
 	"internal/node/podman": {
 		may: []string{
-			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/networks", "internal/node/ports", "internal/podman/hook", "internal/store",
+			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/naming", "internal/node/networks",
+			"internal/node/ports", "internal/node/records", "internal/node/resolver", "internal/podman/hook", "internal/store",
 			"internal/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
 		},
 		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
 	},
+	"internal/node/records": {
+		may:    []string{"dns", "internal/api", "internal/store", "runtime"},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "the records are opened first, and depend on no part",
+	},
+	"internal/node/engines": {
+		may:    []string{"internal/api", "internal/node/config", "internal/ticker", "runtime", "runtime/plugin"},
+		reason: "a connection to an engine is independent of what its events cause",
+	},
+	"internal/node/health": {
+		may:    []string{"internal/node/engines", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/store", "runtime"},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "health is read from engines; its listeners subscribe",
+	},
+	"internal/node/singles": {
+		may: []string{
+			"dns/single", "internal/api", "internal/node/coreloop", "internal/node/engines", "internal/node/mesh", "internal/node/names",
+			"internal/node/ports", "internal/node/queue", "internal/node/records", "internal/store", "peer", "runtime",
+		},
+		tests:  []string{"internal/node/nodetest", "runtime/networks"},
+		reason: "a claim is made before a container has addresses or an interface",
+	},
+	"internal/node/resolver": {
+		may: []string{
+			"dns", "dns/server", "dns/single", "internal/node/config", "internal/node/names", "internal/node/ports", "internal/node/records",
+			"internal/resolvconf", "runtime", "runtime/networks", "runtime/process",
+		},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "the meaning of a name changes nothing",
+	},
+	"internal/node/targets": {
+		may: []string{
+			"dns", "internal/api", "internal/directory", "internal/node/engines", "internal/node/names", "internal/node/ports",
+			"internal/node/records", "runtime", "runtime/netlink", "stack/filter",
+		},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "finding a container is independent of what is done with it",
+	},
+	"internal/node/naming": {
+		may: []string{
+			"dns", "internal/api", "internal/node/config", "internal/node/engines", "internal/node/health", "internal/node/names",
+			"internal/node/ports", "internal/node/records", "internal/node/singles", "internal/node/targets", "runtime", "runtime/hostsfile",
+			"runtime/netlink",
+		},
+		reason: "a container's names are independent of its way in",
+	},
+	"internal/node/attach": {
+		may: []string{
+			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/names", "internal/node/naming",
+			"internal/node/ports", "internal/node/records", "internal/node/subnets", "internal/node/targets", "ipam", "runtime",
+			"runtime/netlink", "stack/filter", "stack/policy",
+		},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "attaching is independent of the data plane and of any one engine",
+	},
+	"internal/node/inuse": {
+		may: []string{
+			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/ports", "internal/node/records",
+			"internal/node/subnets", "internal/ticker", "runtime/netlink",
+		},
+		reason: "it tells the allocator what the interfaces have",
+	},
+	"internal/node/withdrawals": {
+		may: []string{
+			"internal/api", "internal/directory", "internal/fileutil", "internal/node/allocator", "internal/node/attach",
+			"internal/node/config", "internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports",
+			"internal/node/records", "internal/node/subnets", "internal/node/targets", "internal/store", "ipam", "runtime", "runtime/netlink",
+			"runtime/networks",
+		},
+		reason: "it takes interfaces away and back through package attach",
+	},
+	"internal/node/nodetest": {
+		may: []string{
+			"internal/node/config", "internal/node/engines", "internal/node/mesh", "internal/node/names", "internal/node/ports",
+			"internal/node/records", "internal/store", "peer", "runtime", "runtime/netlink", "runtime/networks",
+		},
+		reason: "it stands in for the kernel and the engines",
+	},
 	"internal/node/containers": {
 		may: []string{
-			"dns", "dns/server", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/names",
-			"internal/node/ports", "internal/node/subnets", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/hostsfile",
-			"runtime/netlink", "runtime/networks", "runtime/plugin", "stack/filter", "stack/policy", "dns/single", "internal/node/queue",
-			"internal/fileutil", "internal/node/networks",
-			"internal/resolvconf", "runtime/process",
+			"internal/api", "internal/node/allocator", "internal/node/attach", "internal/node/config", "internal/node/engines",
+			"internal/node/health", "internal/node/names", "internal/node/naming", "internal/node/ports", "internal/node/records",
+			"internal/node/singles", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals", "internal/store",
+			"internal/ticker", "ipam", "runtime", "runtime/netlink", "stack/filter",
 		},
-		reason: "attaching is independent of the data plane and of any one engine",
+		tests:  []string{"internal/node/nodetest"},
+		reason: "it decides when to attach, for any engine",
 	},
 	"internal/node/expose": {
 		may: []string{
-			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/containers",
-			"internal/node/names", "internal/node/ports", "internal/node/queue", "internal/node/rootless", "internal/store", "internal/ticker", "ipam",
-			"runtime", "runtime/netlink", "runtime/networks", "stack/filter", "stack/host", "stack/policy",
+			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
+			"internal/node/names", "internal/node/ports", "internal/node/queue", "internal/node/records", "internal/node/rootless",
+			"internal/node/subnets", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/netlink", "runtime/networks",
+			"stack/host", "stack/policy",
 		},
 		reason: "the host is one more endpoint of the network, and leads to others",
 	},
@@ -292,7 +380,11 @@ var rules = map[string]rule{
 		reason: "it creates interfaces; its callers allocate addresses",
 	},
 	"internal/node/ports": {
-		may:    []string{"internal/api", "peer/wire", "internal/node/datapath", "internal/store", "runtime", "runtime/netlink", "stack", "tun"},
+		may: []string{
+			"internal/api", "internal/node/datapath", "internal/store", "peer/wire", "runtime", "runtime/netlink", "runtime/networks",
+			"stack", "tun",
+		},
+		tests:  []string{"internal/node/nodetest"},
 		reason: "its callers assign network numbers and addresses",
 	},
 	"internal/node/networks": {

@@ -110,16 +110,18 @@ func TestPartsKeepTheirFields(t *testing.T) {
 	}
 }
 
-func TestContainersNamesNoEngine(t *testing.T) {
+func TestMiddleNamesNoEngine(t *testing.T) {
 	engine := regexp.MustCompile(`(?i).*(docker|podman|swarm|netavark).*`)
-	names, _ := filepath.Glob("node/containers/*.go") // the pattern is valid
-	for _, name := range names {
-		text, err := os.ReadFile(name)
-		if line := engine.Find(text); err != nil || line != nil && !strings.HasSuffix(name, "_test.go") {
-			t.Errorf("%s: %s: %v; an engine's peculiarity belongs in its part, see containers.Quirks", name, line, err)
+	for dir := range strings.FieldsSeq("attach containers engines health inuse naming records resolver singles targets withdrawals") {
+		names, _ := filepath.Glob("node/" + dir + "/*.go") // the pattern is valid
+		for _, name := range names {
+			text, err := os.ReadFile(name)
+			if line := engine.Find(text); err != nil || line != nil && !strings.HasSuffix(name, "_test.go") {
+				t.Errorf("%s: %s: %v; an engine's peculiarity belongs in its part", name, line, err)
+			}
 		}
-	}
-	if len(names) == 0 {
-		t.Error("the package has no files")
+		if len(names) == 0 {
+			t.Errorf("the package %s has no files", dir)
+		}
 	}
 }

@@ -91,10 +91,10 @@ func importContainer(ctx context.Context, p node.Parts, snap snapshot, c runtime
 	in.OwnNames = snap.Saved || !c.Running || c.Shimmed() && len(in.Names)+len(partial) == 0 // the proxy names a container some time after its start
 	var err error
 	if len(in.Places)+len(in.Leased) > 0 {
-		err = p.Import(ctx, in)
+		err = p.Watcher.Import(ctx, in)
 	}
 	for i := 0; c.Running && p.Names != nil && i < len(partial); i++ {
-		_, failed := p.AddName(ctx, partial[i])
+		_, failed := p.Verbs.AddName(ctx, partial[i])
 		err = errors.Join(err, failed)
 	}
 	return err

@@ -20,7 +20,6 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/endpoints"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
@@ -239,7 +238,7 @@ func importPod(ctx context.Context, p node.Parts, s station, box podSandbox) err
 	if err := s.rename(port); err != nil {
 		return err
 	}
-	return errors.Join(p.Subnets.Import(ctx, req.Assigned), endpoints.Import(ctx, p.Containers, req))
+	return errors.Join(p.Subnets.Import(ctx, req.Assigned), p.Endpoints.Import(ctx, req))
 }
 
 // A podSandbox is a pod's network namespace, as libcni saves it.

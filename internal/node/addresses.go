@@ -2,12 +2,17 @@ package node
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/inuse"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
@@ -19,23 +24,52 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 	if n.cfg.Addresses, lacks = n.cfg.Addresses.WithoutV6(); lacks {
 		n.log.Info("this kernel has no IPv6: containers get IPv4 addresses only")
 	}
-	later := allocator.Callbacks{ // these parts are opened later
-		Reap:    func(ctx context.Context) (bool, error) { return n.containers.Reap(ctx, "") },
-		Inspect: func(ctx context.Context) { n.containers.Inspect(ctx) },
-		Kept:    func() map[netip.Addr]bool { return n.containers.KeptInRange() },
-	}
-	if !n.cfg.SharesBridge {
-		later.Readdress = func(ctx context.Context, h ipam.Holding) { n.exposure.Readdress(ctx, h) }
-	}
 	self := ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname, Ephemeral: n.cfg.Ephemeral}
-	n.ipam = allocator.Open(n.cfg.Addresses, self, n.store, n.mesh, later, n.log.With("part", "ipam"))
+	n.ipam = allocator.Open(n.cfg.Addresses, self, n.store, n.mesh, n.log.With("part", "ipam"))
+	n.ipam.OnChoose(func(last map[netip.Addr]bool) { maps.Copy(last, n.records.Kept()) })
 	p.loop(decide, "allocate addresses", n.ipam.Run)
-	p.loop(decide, "reserve the addresses of networks and clients", n.excludeAddresses)
 	p.operations, p.describe, p.metrics = n.ipam.Operations(), n.ipam.Describe, []prometheus.Collector{allocator.Metrics{Loop: n.ipam}}
 	if n.join == nil || !n.join.OldRange.IsValid() { // a join changes the range on purpose
 		p.warnings = func(context.Context) []string { return n.ipam.Warnings }
 	}
 	return nil
+}
+
+// openInUse keeps the addresses on this host's interfaces from being allocated.
+func (n *node) openInUse(_ context.Context, p *part) error {
+	inspector := &inuse.Inspector{Cfg: n.cfg, Records: n.records, Ports: n.ports, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets, Log: n.log}
+	n.ipam.OnRefresh(inspector.Inspect)
+	n.ipam.OnTaken(func(ctx context.Context) bool {
+		found, err := n.releaser.Reap(ctx, "")
+		return found && err == nil
+	})
+	p.do(takeAddresses, func(ctx context.Context) {
+		if err := errors.Join(n.releaser.Settle(ctx), inspector.Adopt(ctx)); err != nil {
+			n.log.Warn("cannot reclaim all addresses of the previous run; see 'weave ipam check'", "err", err)
+		}
+		n.ways.DescribePorts(ctx, n.ports.Endpoints()...)
+	})
+	p.loop(takeAddresses, "find the addresses in use", inspector.Run)
+	return nil
+}
+
+// readdressTimeout bounds one change of address.
+const readdressTimeout = 30 * time.Second
+
+// readdress gives a running container, or the host itself, a new address after a conflict.
+func (n *node) readdress(ctx context.Context, h ipam.Holding) {
+	ctx, cancel := context.WithTimeout(ctx, readdressTimeout)
+	defer cancel()
+	change := n.verbs.Readdress
+	if h.OwnerID == api.HostOwner {
+		change = n.exposure.Readdress
+	}
+	got, err := change(ctx, h)
+	if err != nil {
+		n.log.Warn("cannot give a container a new address; it still shares its address with another", "address", h.CIDR, "owner", h.OwnerID, "err", err)
+		return
+	}
+	n.log.Info("changed a container's address, because an older container on another host has the same one", "owner", h.OwnerID, "was", h.CIDR, "is", got)
 }
 
 // excludeAddresses keeps the allocator from handing out what networks have reserved, and the addresses of clients. It runs until ctx ends.

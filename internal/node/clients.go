@@ -6,11 +6,13 @@ import (
 	"net/netip"
 	"slices"
 
+	"weave.example/weave/internal/node/attach"
 	clientloop "weave.example/weave/internal/node/clients"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
@@ -18,15 +20,26 @@ import (
 	"weave.example/weave/tun"
 )
 
-// openClients loads the network's WireGuard clients and creates the gateway for them.
+// openClients loads the network's WireGuard clients.
 func (n *node) openClients(_ context.Context, p *part) error {
 	n.clients = clientloop.Open(clientloop.Host{
 		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names, Networks: n.catalogue,
 		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, HostsIn: n.hostsIn,
 		Secrets: n.secrets.ForClients, Comments: n.secrets.Comments, Log: n.log.With("part", "clients"),
 	})
+	p.loop(decide, "manage clients", n.clients.Run)
+	p.loop(decide, "follow the networks of clients", n.clients.FollowNetworks)
+	p.do(restoreNames, n.clients.RestoreNames)
+	p.loop(announceNames, "register clients", n.clients.Register)
+	p.operations, p.describe, p.warnings = n.clients.Operations(), n.describeClients, n.clients.CommentWarnings
+	n.secrets.OnRetire(n.clients.RetiredWarnings)
+	return nil
+}
+
+// openGateway creates the gateway for the clients.
+func (n *node) openGateway(_ context.Context, p *part) error {
 	wiring := clientloop.Wiring{
-		Data: n.dp, MTU: func() int { return n.cfg.MTU }, Segment: n.holdBridge, Enforce: func(ctx context.Context) { n.policy.Sync(ctx) },
+		Data: n.dp, MTU: func() int { return n.cfg.MTU }, Segment: n.holdBridge, Enforce: n.policy.Sync,
 		Exit: overlay.EgressConfig{DeniedPorts: []uint16{uint16(n.cfg.Port)}, Allow: func(_, network string, to netip.AddrPort) bool {
 			return n.outside(to.Addr()) && !isTunnel(n.mesh.View.Load(), network, to)
 		}},
@@ -40,14 +53,8 @@ func (n *node) openClients(_ context.Context, p *part) error {
 		wiring.Take = n.takeSeat
 	}
 	n.tunnels = clientloop.NewGateway(n.clients, wiring)
-	p.loop(decide, "manage clients", n.clients.Run)
-	p.loop(decide, "follow the networks of clients", n.clients.FollowNetworks)
 	p.loop(decide, "serve clients", n.tunnels.Run)
-	p.do(restoreNames, n.clients.RestoreNames)
-	p.loop(announceNames, "register clients", n.clients.Register)
 	p.loop(serveHost, "route to sites", n.routeSites)
-	p.operations, p.describe, p.warnings = n.clients.Operations(), n.describeClients, n.clients.CommentWarnings
-	n.secrets.OnRetire(n.clients.RetiredWarnings)
 	return nil
 }
 
@@ -62,25 +69,20 @@ func (n *node) holdBridge(number uint16) (clientloop.Bridge, func(), error) {
 
 // takeSeat implements Wiring.Take of package clients.
 func (n *node) takeSeat(ctx context.Context, in *networks.Network, v6 bool) (addrs []netip.Prefix, done func(), err error) {
-	subnets := n.subnets
-	a, err := subnets.Take(ctx, ports.Plugin, in.Subnet, in.Range, netip.Addr{})
-	if err != nil {
-		return nil, nil, err
+	from := &attach.FromSubnets{Subnets: n.subnets, Wants: []attach.Want{{Subnet: in.Subnet, Part: in.Range}}}
+	if v6 {
+		from.Wants = append(from.Wants, attach.Want{Subnet: in.Subnet6})
 	}
-	if addrs = append(addrs, a); v6 {
-		if a, err = subnets.Take(ctx, ports.Plugin, in.Subnet6, netip.Prefix{}, netip.Addr{}); err != nil {
-			subnets.Unpin(addrs...)
-			return nil, nil, errors.Join(err, subnets.Free(ctx, addrs...))
-		}
-		addrs = append(addrs, a)
+	if addrs, err = from.Take(ctx); err != nil {
+		return nil, nil, errors.Join(err, from.Free(ctx))
 	}
-	return addrs, func() { subnets.Unpin(addrs...) }, nil
+	return addrs, from.Keep, nil
 }
 
 // addressUsers returns the ports that use addresses of engines' networks, and one that stands for the clients and the host there.
 func (n *node) addressUsers() []ports.Port {
 	var seats ports.Port
-	seats.Endpoint.Addresses = append(n.exposure.Networks.Inherited(), n.clients.Taken()...)
+	seats.Endpoint.Addresses = append(n.records.HostAddresses(func(i records.HostInterface) bool { return i.Segment != 0 }), n.clients.Taken()...)
 	return append(n.ports.Endpoints(), seats)
 }
 
@@ -112,7 +114,8 @@ func (n *node) policyClients() (out []policies.Client) {
 // containerSubnets returns the subnets that containers' addresses are from, or may be in future.
 func (n *node) containerSubnets() []netip.Prefix {
 	c := n.cfg.Addresses
-	all := slices.Concat([]netip.Prefix{c.Range, c.V6, c.NodeV6, netip.MustParsePrefix(networks.DefaultPool)}, n.exposure.Exposed())
+	exposed := n.records.HostAddresses(func(i records.HostInterface) bool { return i.Segment == 0 })
+	all := slices.Concat([]netip.Prefix{c.Range, c.V6, c.NodeV6, netip.MustParsePrefix(networks.DefaultPool)}, exposed)
 	for _, s := range n.catalogue.List() {
 		all = append(all, s.Subnet, s.Subnet6)
 	}

@@ -8,39 +8,84 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/attach"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/endpoints"
-	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/flows"
+	"weave.example/weave/internal/node/health"
 	"weave.example/weave/internal/node/podman"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/internal/node/withdrawals"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
-// openContainers opens the records of containers, and the operations that attach them.
-func (n *node) openContainers(_ context.Context, p *part) (err error) {
+// openRecords loads the records of containers, and creates the clients of their engines.
+func (n *node) openRecords(context.Context, *part) (err error) {
+	n.records = records.Open(n.store)
+	n.engines, err = engines.Open(n.cfg, n.log)
+	return err
+}
+
+// openHealth restores the health of containers.
+func (n *node) openHealth(_ context.Context, p *part) error {
 	checks := &podman.Checks{Log: n.log}
-	n.containers, err = containers.Open(containers.Host{
-		Self: n.memory.Name.String(), Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Resolve: n.host.Resolve, Addresses: n.ipam,
-		Subnets: n.subnets, Names: n.names, Catalogue: n.catalogue, Directory: n.known.Directory, Checks: checks, Log: n.log,
-		Singles: n.singles, Admit: n.admit, HasPolicy: func() bool { return n.policy.Shown.Load() != nil },
-	})
-	if err != nil {
-		return err
+	n.health = health.Open(health.Config{Store: n.store, Records: n.records, Ports: n.ports, Engines: n.engines, Checks: checks})
+	p.loop(followEngines, "follow the containers' health", n.health.Run)
+	p.close = checks.Wait
+	return nil
+}
+
+// openAttach opens the ways onto networks and off them.
+func (n *node) openAttach(_ context.Context, p *part) error {
+	parts := attach.Parts{
+		Cfg: n.cfg, Records: n.records, Ports: n.ports, Networks: n.networks, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets,
+		Names: n.names, Naming: n.naming, Log: n.log,
 	}
-	n.engines = containers.NewEngines(n.containers)
-	p.loop(takeInterfaces, "clean up after containers", n.containers.CleanUp)
-	p.do(takeAddresses, func(ctx context.Context) {
-		if err := n.containers.Adopt(ctx, expose.OwnerID); err != nil {
-			n.log.Warn("cannot reclaim all addresses of the previous run; see 'weave ipam check'", "err", err)
-		}
+	n.sequence = &attach.Sequence{Claims: n.claims, Roster: n.roster, Policy: n.policy, Names: n.naming}
+	n.ways = &attach.Ways{Parts: parts, Sequence: n.sequence}
+	n.releaser = attach.OpenReleaser(parts)
+	n.targets = &targets.Finder{
+		Self: n.memory.Name.String(), Engines: n.engines, Records: n.records, Ports: n.ports, Names: n.names, Directory: n.known.Directory,
+		Alive: n.naming.Alive, OwnerOf: n.releaser.OwnerOf,
+	}
+	p.describe = n.describeContainers
+	return nil
+}
+
+// openWithdrawals loads the interfaces that weave has taken from running containers.
+func (n *node) openWithdrawals(_ context.Context, p *part) error {
+	n.withdrawals = withdrawals.Open(withdrawals.Config{
+		Cfg: n.cfg, Store: n.store, Records: n.records, Ports: n.ports, Networks: n.networks, Engines: n.engines, Addresses: n.ipam,
+		Subnets: n.subnets, Names: n.names, Ways: n.ways, Releaser: n.releaser, Directory: n.known.Directory, Log: n.log,
 	})
 	p.reset = func(ctx context.Context) error {
-		n.containers.NoteReset(ctx)
+		n.withdrawals.NoteReset(ctx)
 		return nil
 	}
-	p.operations, p.describe, p.close = n.containers.Operations(), n.describeContainers, checks.Wait
+	return nil
+}
+
+// openContainers serves the verbs on containers, and follows their engines.
+func (n *node) openContainers(_ context.Context, p *part) error {
+	parts := containers.Parts{
+		Cfg: n.cfg, Engines: n.engines, Records: n.records, Ports: n.ports, Networks: n.networks, Addresses: n.ipam, Subnets: n.subnets,
+		Names: n.names, Health: n.health, Singles: n.claims, Naming: n.naming, Ways: n.ways, Releaser: n.releaser, Targets: n.targets,
+		Withdrawals: n.withdrawals, Log: n.log.With("part", "containers"),
+	}
+	n.verbs = &containers.Verbs{Parts: parts, HasPolicy: func() bool { return n.policy.Shown.Load() != nil }, HostLines: n.exposure.Shown}
+	n.watcher = containers.NewWatcher(parts, map[string]containers.Driver{config.EngineDocker: n.docker}, n.docker.Delay)
+	if n.ipam != nil && !n.cfg.SharesBridge {
+		n.ipam.OnYield(n.readdress)
+	}
+	p.loop(takeInterfaces, "clean up after containers", n.watcher.CleanUp)
+	p.loop(followEngines, "follow the container engines", n.watcher.Run)
+	p.operations = n.verbs.Operations()
+	p.describe = n.watcher.Describe
 	return nil
 }
 
@@ -51,11 +96,11 @@ func (n *node) describeContainers(_ context.Context, d *api.Description) {
 	}
 	known := n.catalogue.List()
 	for _, p := range n.ports.All() {
-		e := n.containers.Endpoint(p.OwnerID())
+		e := n.roster.Endpoint(p.OwnerID())
 		d.Containers = append(d.Containers, api.Interface{
-			ID: p.OwnerID(), Name: cmp.Or(n.containers.NameOf(p.ID), nameOfNamespace(p, d.Names)), Network: networkOf(p, known), Segment: p.Segment,
-			MAC: p.MAC.String(), Addresses: p.Addresses, Health: n.containers.HealthOf(p.OwnerID()),
-			Service: flows.ServiceOf(e.ID, n.workloadOf(e.Labels), e.Names, e.Labels), Healthy: n.containers.Healthy(p.OwnerID()),
+			ID: p.OwnerID(), Name: cmp.Or(n.records.NameOf(p.ID), nameOfNamespace(p, d.Names)), Network: networkOf(p, known), Segment: p.Segment,
+			MAC: p.MAC.String(), Addresses: p.Addresses, Health: n.health.Of(p.OwnerID()),
+			Service: flows.ServiceOf(e.ID, n.workloadOf(e.Labels), e.Names, e.Labels), Healthy: n.health.Healthy(p.OwnerID()),
 		})
 	}
 }
@@ -84,7 +129,7 @@ func networkOf(p ports.Port, known networks.List) string {
 // openEndpoints creates the service that answers interface requests from the CNI and Podman plugins.
 func (n *node) openEndpoints(_ context.Context, p *part) error {
 	e := &endpoints.Endpoints{
-		Subnets: n.subnets, Networks: n.catalogue.List, Ports: n.ports, Wiring: n.containers,
+		Subnets: n.subnets, Networks: n.catalogue.List, Ports: n.ports, Records: n.records, Ways: n.ways, Releaser: n.releaser,
 		Dual: n.cfg.Addresses.PodDual, MTU: func() int { return n.cfg.MTU }, Run: n.cfg.Paths.Run, Log: n.log.With("part", "endpoints"),
 	}
 	if n.ipam != nil {
@@ -93,6 +138,11 @@ func (n *node) openEndpoints(_ context.Context, p *part) error {
 	if n.bridge != nil {
 		e.MTU, e.Gateway = n.bridge.MTU, n.gateway
 	}
+	if at := n.naming.NameServer(); at.IsValid() {
+		e.NameServers = []netip.Addr{at}
+		e.Search = []string{n.cfg.Names.Domain.String()}
+	}
+	n.endpoints = e
 	p.do(followEngines, e.CatchUp)
 	p.operations = e.Operations()
 	return nil

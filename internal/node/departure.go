@@ -47,7 +47,7 @@ func (n *node) openDeparture(_ context.Context, p *part) error {
 		}
 		grace, leaves := n.cfg.Departs(ctx)
 		if leaves {
-			n.containers.AwaitStopped(ctx, grace)
+			n.withdrawals.AwaitStopped(ctx, grace)
 		}
 		if leaves && ctx.Err() == nil {
 			return errDeparts
@@ -80,7 +80,7 @@ func within(ctx context.Context, limit time.Duration, step func(context.Context)
 
 // unwire takes the containers and the host itself off the network.
 func (n *node) unwire(ctx context.Context) error {
-	if err := n.containers.Depart(ctx); err != nil {
+	if err := n.withdrawals.Depart(ctx); err != nil {
 		return err
 	}
 	if n.bridge != nil {

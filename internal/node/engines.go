@@ -13,18 +13,12 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// openEngines opens the part that follows the container engines.
-func (n *node) openEngines(_ context.Context, p *part) error {
-	p.loop(followEngines, "follow the container engines", n.engines.Run)
-	p.describe = n.engines.Describe
-	return nil
-}
-
 // openDocker opens Docker's network drivers.
 func (n *node) openDocker(_ context.Context, p *part) error {
 	n.docker = docker.New(docker.Host{
 		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets, Names: n.names, Catalogue: n.catalogue,
-		Containers: n.containers, Await: n.engines.Await, Resolve: n.host.Resolve, Admit: n.admit, Enforce: n.enforce, Log: n.log,
+		Engines: n.engines, Records: n.records, Networks: n.networks, Ways: n.ways, Releaser: n.releaser, Withdrawals: n.withdrawals,
+		Contested: n.claims.Contested, NameServer: n.naming.NameServer(), Log: n.log,
 	})
 	p.start(takeInterfaces, n.docker.ForwardFirst)
 	p.start(followEngines, n.docker.StartNetworks)
@@ -44,7 +38,7 @@ func (n *node) openDocker(_ context.Context, p *part) error {
 
 // openProxy opens the Docker API proxy. Without Docker it only explains why it does not listen.
 func (n *node) openProxy(_ context.Context, p *part) error {
-	proxy, err := n.docker.OpenProxy()
+	proxy, err := n.docker.OpenProxy(n.watcher.Await)
 	p.loop(followEngines, "serve the Docker proxy", proxy.Run)
 	p.operations, p.describe, p.close = proxy.Operations(), proxy.Describe, proxy.Close
 	return err
@@ -76,8 +70,7 @@ func (n *node) openPodman(_ context.Context, p *part) error {
 		})
 	}
 	nets := podman.Open(cfg)
-	hooks := &podman.Hooks{Cfg: n.cfg, Ports: n.ports, Containers: n.containers, Engines: n.engines, Log: n.log}
-	n.containers.AddQuirks(config.EnginePodman, hooks)
+	hooks := &podman.Hooks{Cfg: n.cfg, Ports: n.ports, Records: n.records, Naming: n.naming, Watcher: n.watcher, Log: n.log}
 	p.loop(takeInterfaces, "maintain Podman's networks", nets.Run)
 	if n.cfg.Engines.Endpoint(config.EnginePodman) != "" {
 		p.describe = nets.Describe

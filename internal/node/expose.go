@@ -14,10 +14,11 @@ import (
 // openExposure opens the host's own addresses and its services.
 func (n *node) openExposure(_ context.Context, p *part) error {
 	n.exposure = expose.New(expose.Host{
-		Cfg: n.cfg, Store: n.store, Bridge: n.bridge, Presence: n.presence, Wiring: n.rootless, Containers: n.containers,
+		Cfg: n.cfg, Store: n.store, Bridge: n.bridge, Presence: n.presence, Wiring: n.rootless,
+		Records: n.records, Ports: n.ports, Subnets: n.subnets, Admit: n.policy.Admit, AddressesOf: n.targets.AddressesOf,
 		MAC: n.memory.Name[:], Addresses: n.ipam, Names: n.names, Catalogue: n.catalogue, Log: n.log,
 		Directory:  n.known.Directory,
-		TestPolicy: func(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) { return n.judge.TestPolicy(ctx, f) },
+		TestPolicy: n.judge.TestPolicy,
 	})
 	if n.cfg.SharesBridge {
 		return nil

@@ -6,10 +6,16 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/endpoints"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/podpolicies"
+	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/store"
 )
 
 // A Guest is a part of the daemon that another package supplies. An error of one of its methods ends the daemon.
@@ -26,14 +32,24 @@ type Guest interface {
 
 // Parts are the parts of the daemon that a Guest may use.
 type Parts struct {
-	*containers.Containers // and its dependencies
-	Mesh                   *mesh.Loop
-	Exposure               *expose.Exposure
-	PodPolicies            *podpolicies.Loop // nil outside a cluster
+	Cfg         config.Config
+	Store       *store.Store
+	Addresses   *allocator.Loop  // nil if addresses are not allocated
+	Subnets     *subnets.Subnets // likewise
+	Names       *names.Loop      // nil if names are not served
+	Verbs       *containers.Verbs
+	Watcher     *containers.Watcher
+	Endpoints   *endpoints.Endpoints
+	Mesh        *mesh.Loop
+	Exposure    *expose.Exposure
+	PodPolicies *podpolicies.Loop // nil outside a cluster
 }
 
 func (n *node) openGuest(_ context.Context, p *part) error {
-	parts := Parts{Containers: n.containers, Mesh: n.mesh, Exposure: n.exposure, PodPolicies: n.pods}
+	parts := Parts{
+		Cfg: n.cfg, Store: n.store, Addresses: n.ipam, Subnets: n.subnets, Names: n.names, Verbs: n.verbs, Watcher: n.watcher,
+		Endpoints: n.endpoints, Mesh: n.mesh, Exposure: n.exposure, PodPolicies: n.pods,
+	}
 	must := func(s stage, do func(context.Context, Parts) error) {
 		p.start(s, func(ctx context.Context, g *errgroup.Group) {
 			if err := do(ctx, parts); err != nil && ctx.Err() == nil {

@@ -121,8 +121,7 @@ func (n *node) chooseMTU(context.Context, *part) (err error) {
 
 // openMTU opens the adjustment of the MTU to the paths.
 func (n *node) openMTU(_ context.Context, p *part) error {
-	resize := func(ctx context.Context, mtu int) error { return n.containers.Resize(ctx, mtu) } // the containers are opened later
-	mtu := links.MTU{Bridge: n.bridge, Resize: resize, Mesh: n.mesh, Sessions: n.sessions, Expected: n.ipam.HasSpace, Store: n.store, Log: n.log}
+	mtu := links.MTU{Bridge: n.bridge, Resize: n.naming.Resize, Mesh: n.mesh, Sessions: n.sessions, Expected: n.ipam.HasSpace, Store: n.store, Log: n.log}
 	p.loop(takeInterfaces, "adjust the MTU", mtu.Run)
 	return nil
 }

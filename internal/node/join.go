@@ -131,7 +131,7 @@ func (n *node) isNewcomer() bool { return n.join != nil || !n.memory.HadPeer() &
 // hasPast reports whether this host has state that could conflict with a network's.
 func (n *node) hasPast() bool {
 	saved := func(prefix string) bool { return len(n.store.List(prefix)) > 0 }
-	return n.ports.Count() > 0 || len(n.containers.Known()) > 0 ||
+	return n.ports.Count() > 0 || len(n.withdrawals.Known()) > 0 ||
 		slices.ContainsFunc([]string{"ipam/entry/", "policy/", "network/", "client/", "dns/", "name/", "expose"}, saved)
 }
 
@@ -142,13 +142,13 @@ func (n *node) openEntry(_ context.Context, p *part) error {
 		Names: n.names, Singles: n.singles, Catalogue: n.catalogue, Clients: n.clients, Policy: n.policy, Log: n.log.With("part", "join"),
 		Interfaces: joining.Interfaces{
 			List: func(ctx context.Context) api.Host {
-				n.containers.AwaitOwners(ctx)
-				_, _ = n.containers.Reap(ctx, "") // what it misses counts as running
+				n.withdrawals.AwaitOwners(ctx)
+				_, _ = n.releaser.Reap(ctx, "") // what it misses counts as running
 				return n.describe(ctx, api.WithContainers).Host()
 			},
-			Withdraw: n.withdraw, Renew: n.renew, ReleaseIdle: n.containers.ReleaseIdle, StopCommand: n.containers.StopCommand,
-			DropName: n.exposure.DropName, Known: n.containers.Known,
-			Running: func(id string) (string, bool) { return n.containers.NameOf(id), n.ports.Has(id) },
+			Withdraw: n.withdraw, Renew: n.renew, ReleaseIdle: n.withdrawals.ReleaseIdle, StopCommand: n.withdrawals.StopCommand,
+			DropName: n.exposure.DropName, Known: n.withdrawals.Known,
+			Running: func(id string) (string, bool) { return n.records.NameOf(id), n.ports.Has(id) },
 		},
 	}}
 	p.describe = n.entry.Describe
@@ -221,7 +221,7 @@ func (n *node) withdraw(ctx context.Context, ownerID string, segment uint16, rea
 		return n.exposure.Withdraw(ctx, segment, reason)
 	}
 	defer n.docker.Recheck()
-	return n.containers.Withdraw(ctx, ownerID, segment, reason)
+	return n.withdrawals.Withdraw(ctx, ownerID, segment, reason)
 }
 
 // renew gives a withdrawn interface a new address. If only the user can do that, the error has the command.
@@ -229,5 +229,5 @@ func (n *node) renew(ctx context.Context, ownerID string, segment uint16) (netip
 	if ownerID == api.HostOwner {
 		return n.exposure.Renew(ctx, segment)
 	}
-	return n.containers.Renew(ctx, ownerID, segment)
+	return n.withdrawals.Renew(ctx, ownerID, segment)
 }

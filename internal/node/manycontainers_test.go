@@ -3,87 +3,58 @@ package node
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net/netip"
-	"path/filepath"
 	goruntime "runtime"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 
-	"golang.org/x/sync/errgroup"
-
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/nodetest"
 	"weave.example/weave/internal/node/policies"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/policy"
 )
 
-// manySpaces is a wiring with any number of namespaces, named c0, c1 and so on.
-type manySpaces struct{ ports.Wiring }
-
-func (manySpaces) Reconcile(context.Context, []runtime.Attachment) ([]runtime.Attachment, error) {
-	return nil, nil
-}
-
-func (manySpaces) Resolve(text string) (runtime.Target, error) {
-	i, err := strconv.Atoi(strings.TrimPrefix(text, "c"))
-	return runtime.Target{Text: text, ID: runtime.Identity{Dev: 4, Inode: uint64(i) + 1}, Cookie: uint64(i) + 1}, err
-}
-
-func (manySpaces) Attach(context.Context, runtime.Attachment) ([]string, error) { return nil, nil }
-
-func (manySpaces) Detach(context.Context, runtime.Target, []netip.Prefix) error { return nil }
-
-func (manySpaces) Interface(runtime.Target) (m runtime.MAC, a []netip.Prefix, p bool, e error) {
-	return
-}
-
 // newManyNode returns a daemon that attaches containers, allocates addresses, registers names and announces endpoints. The caller drives
 // its policy loop.
 func newManyNode(tb testing.TB) *node {
 	tb.Helper()
-	quiet := slog.New(slog.DiscardHandler)
-	st, err := store.Open(filepath.Join(tb.TempDir(), "weave.db"))
-	if err != nil {
-		tb.Fatal(err)
+	b := nodetest.NewBase(tb)
+	b.Kernel.Find = func(text string) (runtime.Target, error) { // c0, c1 and so on, or process IDs
+		i, err := strconv.Atoi(strings.TrimPrefix(text, "c"))
+		t := nodetest.Namespace(i + 1)
+		t.Text = text
+		return t, err
 	}
-	tb.Cleanup(func() { st.Close() })
-	n := &node{host: manySpaces{}, store: st, log: quiet, dp: &datapath.Dataplane{}, memory: mesh.Memory{Name: peer.Name{2, 1}, Identity: peer.IdentityFromSeed([peer.KeyLen]byte{1})}}
+	n := &node{host: b.Kernel, store: b.Store, records: b.Records, ports: b.Ports, log: nodetest.Quiet, dp: &datapath.Dataplane{}}
+	n.memory = mesh.Memory{Name: peer.Name{2, 1}, Identity: peer.IdentityFromSeed([peer.KeyLen]byte{1})}
+	n.cfg.Paths.Run = tb.TempDir()
+	n.cfg.MTU = 1376
+	var err error
 	if n.cfg.Addresses, err = config.ParseAddressFlags(config.AddressFlags{Range: config.DefaultRange}); err != nil {
 		tb.Fatal(err)
 	}
 	n.cfg.Names.Domain, n.cfg.Names.Listen = "weave.local", netip.MustParseAddrPort("127.0.0.1:0")
-	n.mesh = &mesh.Loop{In: make(chan peer.Input, 256)}
-	n.mesh.View.Store(&peer.View{Self: peer.PeerView{}})
+	n.mesh = nodetest.Mesh()
 	n.secrets = &mesh.Secrets{}
 	for _, open := range []func(context.Context, *part) error{
-		n.openPorts, n.openAddresses, n.openCatalogue, n.openNames, n.openContainers, n.openExposure, n.openClients, n.openPolicy,
+		n.openAddresses, n.openCatalogue, n.openHealth, n.openNames, n.openSingles, n.openNaming, n.openClients, n.openSubnets, n.openPolicy,
+		n.openAttach, n.openWithdrawals, n.openDocker, n.openEndpoints, n.openContainers,
 	} {
 		if err := open(tb.Context(), &part{}); err != nil {
 			tb.Fatal(err)
 		}
 	}
 	n.policy.Ends = &countedEnds{provider: n.policy.Ends}
-	g, ctx := errgroup.WithContext(tb.Context())
-	ctx, stop := context.WithCancel(ctx)
-	for _, loop := range []func(context.Context) error{n.ipam.Run, n.names.Run, n.policy.Run} {
-		g.Go(func() error { return loop(ctx) })
-	}
-	tb.Cleanup(func() {
-		stop()
-		if err := g.Wait(); err != nil {
-			tb.Error(err)
-		}
-	})
+	nodetest.Run(tb, n.ipam.Run, n.names.Run, n.singles.Run, n.policy.Run)
+	n.names.Announce(tb.Context())
 	if err := n.ipam.Prime(tb.Context()); err != nil {
 		tb.Fatal(err)
 	}
@@ -127,17 +98,17 @@ func attachOne(tb testing.TB, n *node, i int) {
 	tb.Helper()
 	name := fmt.Sprint("c", i)
 	req := api.AttachRequest{Target: name, Addresses: []api.AddressSpec{{Allocate: true}}, Names: []string{name}}
-	if _, err := n.containers.Attach(tb.Context(), req); err != nil {
+	if _, err := n.verbs.Attach(tb.Context(), req); err != nil {
 		tb.Fatal(err)
 	}
-	if _, err := n.containers.AddName(tb.Context(), api.NameRequest{Target: name, Name: "also-" + name}); err != nil {
+	if _, err := n.verbs.AddName(tb.Context(), api.NameRequest{Target: name, Name: "also-" + name}); err != nil {
 		tb.Fatal(err)
 	}
 }
 
 func detachOne(tb testing.TB, n *node, i int) {
 	tb.Helper()
-	if _, err := n.containers.Detach(tb.Context(), api.AttachRequest{Target: fmt.Sprint("c", i), Addresses: []api.AddressSpec{{Allocate: true}}}); err != nil {
+	if _, err := n.verbs.Detach(tb.Context(), api.AttachRequest{Target: fmt.Sprint("c", i), Addresses: []api.AddressSpec{{Allocate: true}}}); err != nil {
 		tb.Fatal(err)
 	}
 }
@@ -171,8 +142,8 @@ func TestThousandContainers(t *testing.T) {
 		each(i, attachOne)()
 	}
 	last := allocated(each(900, attachOne))
-	if status, _ := n.policy.PolicyStatus(t.Context()); status.Endpoints != 1000 || n.names.Len() != 4000 || n.containers.Count() != 1000 {
-		t.Fatalf("%d endpoints, %d names, %d attached", status.Endpoints, n.names.Len(), n.containers.Count())
+	if status, _ := n.policy.PolicyStatus(t.Context()); status.Endpoints != 1000 || n.names.Len() != 4000 || n.ports.Count() != 1000 {
+		t.Fatalf("%d endpoints, %d names, %d attached", status.Endpoints, n.names.Len(), n.ports.Count())
 	}
 	lastLeft := allocated(each(900, detachOne))
 	t.Logf("objects for a hundred: attached %d, then %d; detached %d, then %d", first, last, firstLeft, lastLeft)

@@ -3,11 +3,19 @@ package node
 import (
 	"context"
 	"net/netip"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/naming"
+	"weave.example/weave/internal/node/podman"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/resolver"
+	"weave.example/weave/internal/node/singles"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
 )
@@ -15,11 +23,11 @@ import (
 // openNames opens the name catalogue and the name server.
 func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	host := names.Host{
-		Name: n.memory.Name, Boot: containers.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
+		Name: n.memory.Name, Boot: ports.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
 		Joined:   len(n.memory.Mesh.Addresses) > 0,
-		Forwards: func(segment uint16, client netip.Addr) bool { return n.containers.Forwards(segment, client) },
+		Forwards: n.networks.Forwards,
 		Networks: func(client netip.Addr) map[string][]netip.Prefix { return n.clients.NetworksAt(client) },
-		HealthOf: func(ownerID string) string { return n.containers.HealthForNames(ownerID) },
+		HealthOf: n.health.ForNames,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
 			case q := <-n.dp.Questions:
@@ -40,13 +48,8 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 		n.ipam.OnRemove(n.names.Dismiss)
 	}
 	p.loop(decide, "serve names", n.names.Run)
-	p.do(restoreNames, func(ctx context.Context) {
-		if err := n.names.Restore(ctx, n.containers.Alive()); err != nil {
-			n.log.Warn("cannot restore all names of the previous run; some do not resolve", "err", err)
-		}
-	})
+	n.health.OnChange(n.names.Refresh)
 	p.do(announceNames, n.names.Announce)
-	p.do(followEngines, func(ctx context.Context) { n.names.Prune(ctx, n.containers.Alive()) }) // more containers may have been found gone
 	p.operations, p.describe, p.metrics = n.names.Operations(), n.names.Describe, []prometheus.Collector{names.Metrics{Loop: n.names}}
 	p.reset = func(ctx context.Context) error {
 		n.names.Leave(ctx)
@@ -66,9 +69,51 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 
 // openSingles opens the claims to services that run on one host only.
 func (n *node) openSingles(_ context.Context, p *part) error {
-	n.singles = names.OpenSingles(n.store, n.mesh, func() { n.containers.ClaimsChanged() }, n.log.With("part", "names"))
+	n.singles = singles.Open(n.store, n.mesh, n.log.With("part", "names"))
 	p.loop(decide, "keep services single", n.singles.Run)
 	p.describe = n.singles.Describe
+	return nil
+}
+
+// openNaming opens the parts that decide which names a container has, and the roster that lists them for the policy.
+func (n *node) openNaming(_ context.Context, p *part) error {
+	n.claims = singles.NewClaims(singles.Config{
+		Loop: n.singles, Names: n.names, Records: n.records, Ports: n.ports, Networks: n.networks, Engines: n.engines, Log: n.log,
+	})
+	n.naming = &naming.Registrar{
+		Cfg: n.cfg, Records: n.records, Ports: n.ports, Bridge: n.bridge, Names: n.names, Health: n.health, Singles: n.claims, Log: n.log,
+	}
+	n.roster = &attach.Roster{Ports: n.ports, Records: n.records, Names: n.names}
+	if n.names == nil {
+		return nil
+	}
+	p.do(restoreNames, func(ctx context.Context) {
+		if err := n.names.Restore(ctx, n.naming.Alive); err != nil {
+			n.log.Warn("cannot restore all names of the previous run; some do not resolve", "err", err)
+		}
+	})
+	p.do(followEngines, func(ctx context.Context) { n.names.Prune(ctx, n.naming.Alive) }) // more containers may have been found gone
+	p.loop(followEngines, "take the names from copies", n.claims.Follow)
+	p.loop(followEngines, "end the claims of removed containers", n.claims.Reap)
+	return nil
+}
+
+// openResolver takes the DNS queries of containers over from the previous daemon.
+func (n *node) openResolver(_ context.Context, p *part) error {
+	r := resolver.New(resolver.Config{
+		Cfg: n.cfg.Names, Records: n.records, Ports: n.ports, Networks: n.networks, Names: n.names, Claims: n.singles.Claims,
+		Engines: []resolver.Engine{
+			{LocalNames: n.docker, Server: runtime.DockerResolver()},
+			{LocalNames: podman.LocalNames{Rootless: n.cfg.Rootless}, Domain: runtime.PodmanDomain},
+		},
+	})
+	p.do(takeQueries, func(context.Context) {
+		done := n.names.Inherit(n.cfg.Paths.Run)
+		defer done()
+		if n.names != nil {
+			n.ports.StartIntercepting(r.Intercept)
+		}
+	})
 	return nil
 }
 
@@ -78,7 +123,7 @@ func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
 	if may, decided := n.clients.Resolves(client, a); decided && segment == 0 {
 		return may
 	}
-	if segment == 0 && (client == n.hostService() || client.IsLoopback()) && n.exposure.Networks.Shows(a) {
+	if segment == 0 && (client == n.hostService() || client.IsLoopback()) && n.exposedAround(a) {
 		return true
 	}
 	all, home := n.catalogue.List(), uint16(0)
@@ -89,6 +134,12 @@ func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
 		home = other.Segment
 	}
 	return home == segment || n.ports.AlsoIn(client, segment, home)
+}
+
+// exposedAround reports whether the host is exposed in the separate network that has an address.
+func (n *node) exposedAround(a netip.Addr) bool {
+	exposed := n.records.HostAddresses(func(i records.HostInterface) bool { return i.Segment != 0 && i.Exposed })
+	return slices.ContainsFunc(exposed, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // serveSegment runs a name server in a segment's network namespace.

@@ -6,6 +6,7 @@ import (
 
 	"weave.example/weave/internal/node/members"
 	networkloop "weave.example/weave/internal/node/networks"
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
@@ -15,6 +16,8 @@ import (
 // openCatalogue opens the catalogue of networks, which all hosts share, and the table of their members.
 func (n *node) openCatalogue(_ context.Context, p *part) error {
 	n.catalogue = networkloop.Open(networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}, n.store, n.mesh, n.log.With("part", "networks"))
+	n.networks = &ports.Networks{Catalogue: n.catalogue, Ports: n.ports}
+	p.do(takeAddresses, func(context.Context) { n.networks.ReportUse() })
 	p.loop(decide, "manage networks", n.catalogue.Run)
 	p.loop(decide, "announce the host's subnets", n.catalogue.AnnounceRoutes)
 	p.describe, n.known = n.catalogue.Describe, members.New(n.catalogue.View)
@@ -27,9 +30,11 @@ func (n *node) openSubnets(_ context.Context, p *part) error {
 		Range: n.cfg.Addresses.Range, Addresses: n.ipam, Refresh: n.ipam.Refresh, Endpoints: n.addressUsers, Log: n.log.With("part", "networks"),
 		Reserved: func(a netip.Addr) bool { return n.clients.Seated(a) || n.catalogue.List().Reserves(a) },
 		Gateway:  func(a netip.Addr) bool { return n.catalogue.List().IsGateway(a) },
-		Kept:     func() map[netip.Addr]bool { return n.containers.Kept() },
+		Kept:     n.records.Kept,
 		Unjudged: n.unjudged, Ephemeral: n.cfg.Ephemeral > 0,
 	}
+	n.ipam.OnChoose(n.subnets.AddStocked)
+	p.loop(decide, "reserve the addresses of networks and clients", n.excludeAddresses)
 	if n.cfg.Addresses.Init.Mode != ipam.InitObserver { // a short-lived host would take its shares with it
 		p.loop(followEngines, "acquire addresses in networks", func(ctx context.Context) error { return n.subnets.Stock(ctx, n.catalogue) })
 	}

@@ -21,25 +21,34 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/calls"
 	clientloop "weave.example/weave/internal/node/clients"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/node/endpoints"
+	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/health"
 	"weave.example/weave/internal/node/joining"
 	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/naming"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/node/singles"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/node/survey"
+	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/internal/node/withdrawals"
 	"weave.example/weave/internal/resident"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer/control"
@@ -73,24 +82,38 @@ type node struct {
 	join      *join      // nil unless it uses a new invitation
 	entry     *joining.Entry
 
-	ports      *ports.Ports
-	ipam       *allocator.Loop // nil if addresses are not allocated
-	names      *names.Loop     // nil if names are not served
-	singles    *names.Singles  // likewise
-	catalogue  *networkloop.Loop
-	subnets    *subnets.Subnets // nil if addresses are not allocated
-	known      *members.Table
-	containers *containers.Containers
-	engines    *containers.Engines
-	docker     *docker.Part
-	exposure   *expose.Exposure
-	clients    *clientloop.Catalogue
-	tunnels    *clientloop.Gateway
-	locals     func() []netip.Prefix // see netlink.Host.Locals; nil without root
-	policy     *policies.Loop
-	pods       *podpolicies.Loop // nil unless Kubernetes network policies are enforced
-	judge      policies.Judge
-	survey     *survey.Survey
+	records   *records.Records
+	engines   engines.Set
+	ports     *ports.Ports
+	ipam      *allocator.Loop // nil if addresses are not allocated
+	catalogue *networkloop.Loop
+	networks  *ports.Networks
+	known     *members.Table
+	health    *health.Monitor
+	names     *names.Loop   // nil if names are not served
+	singles   *singles.Loop // likewise
+	claims    *singles.Claims
+	naming    *naming.Registrar
+	clients   *clientloop.Catalogue
+	subnets   *subnets.Subnets // nil if addresses are not allocated
+	roster    *attach.Roster
+	pods      *podpolicies.Loop // nil unless Kubernetes network policies are enforced
+	policy    *policies.Loop
+	judge     policies.Judge
+
+	sequence    *attach.Sequence
+	ways        *attach.Ways
+	releaser    *attach.Releaser
+	targets     *targets.Finder
+	withdrawals *withdrawals.List
+	docker      *docker.Part
+	exposure    *expose.Exposure
+	endpoints   *endpoints.Endpoints
+	verbs       *containers.Verbs
+	watcher     *containers.Watcher
+	tunnels     *clientloop.Gateway
+	locals      func() []netip.Prefix // see netlink.Host.Locals; nil without root
+	survey      *survey.Survey
 
 	ready, resetting, leaving, restoring atomic.Bool
 	stop                                 context.CancelFunc
@@ -129,25 +152,32 @@ func (n *node) networkParts() []entry {
 		{"set up the host's interfaces", root, n.openHost},
 		{"set up the host's interfaces", !root, n.openUserHost},
 		{"open the kernel path", always, n.openFast},
+		{"load the containers", always, n.openRecords},
 		{"load containers' interfaces", always, n.openPorts},
 		{"guard the bridge", root, n.openGuard},
 		{"open the control plane", always, n.openControl},
 		{"open the address allocator", n.cfg.Addresses.Range.IsValid(), n.openAddresses},
-		{"follow the paths' MTU", n.cfg.AutoMTU, n.openMTU},
 		{"load the networks", always, n.openCatalogue},
-		{"open the networks' addresses", n.cfg.Addresses.Range.IsValid(), n.openSubnets},
+		{"load the containers' health", always, n.openHealth},
 		{"open the name server", n.cfg.Names.Domain != "", n.openNames},
 		{"load the single services", n.cfg.Names.Domain != "", n.openSingles},
-		{"load the containers", always, n.openContainers},
-		{"open Docker's drivers", always, n.openDocker},
-		{"load Podman's networks", always, n.openPodman},
-		{"load the host's addresses", always, n.openExposure},
-		{"serve the plugins", always, n.openEndpoints},
-		{"follow the container engines", always, n.openEngines},
+		{"name the containers", always, n.openNaming},
+		{"follow the paths' MTU", n.cfg.AutoMTU, n.openMTU},
 		{"load the clients", always, n.openClients},
+		{"open the networks' addresses", n.cfg.Addresses.Range.IsValid(), n.openSubnets},
 		{"follow Kubernetes network policies", root && cluster, n.openPods},
 		{"remove Kubernetes network policies", root && !cluster, n.removePodRules},
 		{"load the policy", always, n.openPolicy},
+		{"open the ways onto networks", always, n.openAttach},
+		{"find the addresses in use", n.cfg.Addresses.Range.IsValid(), n.openInUse},
+		{"load the withdrawn interfaces", always, n.openWithdrawals},
+		{"open Docker's drivers", always, n.openDocker},
+		{"take containers' DNS queries", always, n.openResolver},
+		{"load the host's addresses", always, n.openExposure},
+		{"serve the plugins", always, n.openEndpoints},
+		{"follow the container engines", always, n.openContainers},
+		{"load Podman's networks", always, n.openPodman},
+		{"open the gateway for clients", always, n.openGateway},
 		{"open calls between hosts", always, n.openCalls},
 		{"open the status", always, n.openStatus},
 		{"open the survey", always, n.openSurvey},

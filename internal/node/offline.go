@@ -9,11 +9,11 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/node/withdrawals"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime/netlink"
 )
@@ -23,7 +23,7 @@ import (
 // Reset removes the interfaces, rules, state file and socket of a daemon that is not running. It is no error if nothing is there.
 func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	state := config.Paths{State: stateDir}.Store()
-	containers.NoteOfflineReset(state, runDir)
+	withdrawals.NoteOfflineReset(state, runDir)
 	var left error // a container that refuses must not keep the user from a reset
 	if rootless {
 		left = removeTaps(ctx, state)
@@ -59,7 +59,7 @@ func removeTaps(ctx context.Context, path string) error {
 		return nil
 	}
 	defer st.Close()
-	return rootless.Remove(ctx, ports.Saved(st, containers.BootID()))
+	return rootless.Remove(ctx, ports.Saved(st, ports.BootID()))
 }
 
 // Backup writes a copy of the state file to w. It is for a daemon that is not running.

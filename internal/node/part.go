@@ -34,6 +34,7 @@ const (
 	decide                      // the cores run
 	restoreNames                // queries wait for this, so it comes before the work that enters every container
 	announceNames               // other hosts learn that the names are complete
+	takeQueries                 // of the running containers
 	takeInterfaces              // of the previous run
 	takeAddresses               // of the previous run, with its services
 	followEngines               // new containers are attached

@@ -10,13 +10,12 @@ import (
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime/netlink/firewall"
-	"weave.example/weave/stack/policy"
 )
 
 // openPolicy restores the saved policy and enforces it.
 func (n *node) openPolicy(_ context.Context, p *part) error {
 	n.policy = policies.Open(policies.Host{
-		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.exposure, Table: n.known,
+		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.roster, Table: n.known,
 		Clients: n.policyClients, Hosts: n.hosts,
 	}, n.log.With("part", "policy"))
 	n.onChange(n.policy.Touch)
@@ -37,17 +36,10 @@ func (n *node) openPolicy(_ context.Context, p *part) error {
 	return nil
 }
 
-// admit is policies.Loop.Admit, for the parts that are opened before the policy.
-func (n *node) admit(ctx context.Context, e policy.Endpoint) (done func(), err error) {
-	return n.policy.Admit(ctx, e)
-}
-
-// enforce is like admit for policies.Loop.Enforce.
-func (n *node) enforce(ctx context.Context) error { return n.policy.Enforce(ctx) }
-
-// onChange subscribes to the changes of owners' ports and names.
+// onChange subscribes to the changes of owners' ports, records and names.
 func (n *node) onChange(f func(ownerIDs ...string)) {
 	n.ports.OnChange(func(ownerID string) { f(ownerID) })
+	n.records.OnChange(func(ownerID string) { f(ownerID) })
 	if n.names != nil {
 		n.names.OnChange(f)
 	}
@@ -61,7 +53,7 @@ func (n *node) openPods(_ context.Context, p *part) (err error) {
 	if n.ipam != nil {
 		n.ipam.AvoidPods(n.pods.FollowAddresses, n.cfg.Pods.Only)
 	}
-	for _, pod := range n.containers.Pods() { // the cluster may not list their addresses yet
+	for _, pod := range n.roster.Pods() { // the cluster may not list their addresses yet
 		n.pods.Restore(pod)
 	}
 	p.loop(decide, "follow Kubernetes network policies", n.pods.Run)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/rootless"
@@ -14,7 +13,7 @@ import (
 // openPorts opens the registry of containers' interfaces, with those that an earlier daemon recorded.
 func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 	cfg := ports.Config{
-		Default: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(),
+		Default: n.host, Segments: userSegments{n}, Store: n.store, Boot: ports.BootID(),
 		Guard: !n.cfg.AllowSpoof, Cache: !n.cfg.NoFlowCache, Names: n.cfg.Names.Domain != "",
 		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "ports"),
 	}
@@ -28,14 +27,7 @@ func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 	if n.ports, err = ports.Open(ctx, cfg); err != nil {
 		return err
 	}
-	p.do(takeInterfaces, func(ctx context.Context) {
-		done := n.names.Inherit(n.cfg.Paths.Run)
-		if n.names != nil {
-			n.ports.StartIntercepting(n.containers.Intercept)
-		}
-		done()
-		n.ports.TakeOver(ctx)
-	})
+	p.do(takeInterfaces, n.ports.TakeOver)
 	p.loop(takeInterfaces, "maintain containers' interfaces", n.ports.Run)
 	p.reset = func(context.Context) error {
 		if n.ports.StopIntercepting(); n.bridge == nil { // a bridge removes its segments itself

@@ -26,9 +26,9 @@ func (n *node) openTrace(_ context.Context, p *part) error {
 	return nil
 }
 
-// findRunning is containers.Containers.FindRunning with the networks that Docker's containers have lost.
+// findRunning is targets.Finder.ListRunning with the networks that Docker's containers have lost.
 func (n *node) findRunning(ctx context.Context, text string) api.RunningContainers {
-	found := n.containers.FindRunning(ctx, text)
+	found := n.targets.ListRunning(ctx, text)
 	for i, c := range found.Containers {
 		if c.Engine == config.EngineDocker {
 			found.Containers[i].Problems = n.docker.Lacks()[c.Name]

@@ -117,7 +117,7 @@ func (n *node) count() survey.Counts {
 // openCapture lets this host serve captures and ask for them.
 func (n *node) openCapture(_ context.Context, p *part) error {
 	source := &capture.Source{
-		Self: n.memory.Name, Ports: n.ports, Bridge: n.bridge, Always: n.cfg.AllowCapture, NameOf: n.containers.NameOf, Log: n.log.With("part", "capture"),
+		Self: n.memory.Name, Ports: n.ports, Bridge: n.bridge, Always: n.cfg.AllowCapture, NameOf: n.records.NameOf, Log: n.log.With("part", "capture"),
 		Label: func(host peer.Name) string {
 			if p := n.mesh.View.Load().Peer(host); p != nil && p.Nickname != "" {
 				return p.Nickname
@@ -126,6 +126,7 @@ func (n *node) openCapture(_ context.Context, p *part) error {
 		},
 	}
 	n.ports.OnChange(func(string) { source.Wake() })
+	n.records.OnChange(func(string) { source.Wake() })
 	n.calls.Handle(capture.Method, source.Serve)
 	p.operations = (&capture.Collector{Source: source, Survey: n.survey, Open: n.calls.Open}).Operations()
 	return nil

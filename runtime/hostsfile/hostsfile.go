@@ -20,3 +20,13 @@ func Write(path string, h runtime.Hosts) error {
 	}
 	return textfile.Overwrite(path, string(was), text)
 }
+
+// Save returns a function that gives a file its present text again, as far as that is possible.
+func Save(path string) (restore func()) {
+	was, unread := os.ReadFile(path)
+	return func() {
+		if now, err := os.ReadFile(path); unread == nil && err == nil {
+			_ = textfile.Overwrite(path, string(now), string(was))
+		}
+	}
+}

@@ -32,10 +32,7 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 		return netip.Prefix{}, err
 	}
 	l.Refresh(ctx)
-	var last map[netip.Addr]bool
-	if l.others.Kept != nil {
-		last = l.others.Kept()
-	}
+	last := l.avoided()
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
 		return ipam.Allocate{ID: req, OwnerID: id, Subnet: subnet, Container: container, Anonymous: id == api.Anonymous, Last: last}
 	})
@@ -63,14 +60,14 @@ func (l *Loop) ClaimSpare(ctx context.Context, id string, cidr netip.Prefix) err
 	return err
 }
 
-// RefreshKept tells the core if Callbacks.Kept has changed. It does nothing on a nil Loop.
+// RefreshKept tells the core if the addresses from OnChoose have changed. It does nothing on a nil Loop.
 func (l *Loop) RefreshKept(ctx context.Context) {
-	if l == nil || l.others.Kept == nil {
+	if l == nil {
 		return
 	}
 	l.keeping.Lock()
 	defer l.keeping.Unlock()
-	if now := l.others.Kept(); !maps.Equal(now, l.kept) && l.Send(ctx, ipam.Keep{Addrs: now}) == nil {
+	if now := l.avoided(); !maps.Equal(now, l.kept) && l.Send(ctx, ipam.Keep{Addrs: now}) == nil {
 		l.kept = now
 	}
 }

@@ -54,8 +54,8 @@ func (f *foundAddresses) report() []api.Unrecorded {
 
 // Refresh brings the found addresses up to date before an address is given out.
 func (l *Loop) Refresh(ctx context.Context) {
-	if l.others.Inspect != nil {
-		l.others.Inspect(ctx)
+	for _, f := range l.onRefresh {
+		f(ctx)
 	}
 }
 

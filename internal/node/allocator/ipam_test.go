@@ -37,7 +37,7 @@ func newStoredLoop(tb testing.TB, prepare ...func(*Loop)) (*Loop, *store.Store) 
 	}
 	mesh := &mesh.Loop{In: make(chan peer.Input, 256)}
 	mesh.View.Store(&peer.View{Self: peer.PeerView{}})
-	l := Open(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, mesh, Callbacks{}, slog.New(slog.DiscardHandler))
+	l := Open(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, mesh, slog.New(slog.DiscardHandler))
 	for _, f := range prepare {
 		f(l)
 	}

@@ -40,7 +40,7 @@ type Loop struct {
 
 	Warnings []string // for launch; set by Open
 
-	others     Callbacks
+	listeners
 	onRemove   []func(context.Context, string)
 	background sync.WaitGroup // followPods and calls of Readdress
 	pods       podAddresses
@@ -50,14 +50,6 @@ type Loop struct {
 	kept    map[netip.Addr]bool // as the core has it
 }
 
-// Callbacks are the functions that the Loop calls in other packages. It calls none before Run.
-type Callbacks struct {
-	Readdress func(context.Context, ipam.Holding)     // gives a container another address; may be nil
-	Reap      func(ctx context.Context) (bool, error) // releases the addresses of vanished namespaces; reports whether there were any
-	Inspect   func(ctx context.Context)               // calls KeepFound with the addresses on this host's interfaces; may be nil
-	Kept      func() map[netip.Addr]bool              // returns the addresses that containers may return to, which are allocated last; may be nil
-}
-
 type (
 	loop    = coreloop.Loop[ipam.Input, ipam.View, reply]
 	driver  = coreloop.Driver[ipam.Input, ipam.View, reply]
@@ -65,7 +57,7 @@ type (
 )
 
 // Open creates the allocator for the peer named in self and restores its saved state.
-func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.Loop, others Callbacks, log *slog.Logger) *Loop {
+func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) *Loop {
 	self.Range, self.Init, self.ReclaimAfter, self.Rand = cfg.Range, cfg.Init, cfg.ReclaimAfter, coreloop.NewRand()
 	for _, s := range st.List(ipamPrefix) {
 		if err := self.Saved.Restore(strings.TrimPrefix(s.Key, ipamPrefix), s.Value); err != nil {
@@ -83,7 +75,6 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 			" If that is a mistake: 'weave stop', then 'weave launch --resume --ipalloc-range %[1]s'", was, cfg.Range))
 	}
 	l.Feed(ipam.Tick{}) // publishes the first view
-	l.others = others
 	return l
 }
 
@@ -114,11 +105,10 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 			out.After = append(out.After, func(context.Context) { queue.Wake(l.revoked) })
 		}
 	}
-	if l.others.Readdress == nil {
-		return out
-	}
 	for _, h := range fx.Readdress {
-		out.After = append(out.After, func(ctx context.Context) { l.background.Go(func() { l.others.Readdress(ctx, h) }) })
+		for _, f := range l.onYield {
+			out.After = append(out.After, func(ctx context.Context) { l.background.Go(func() { f(ctx, h) }) })
+		}
 	}
 	return out
 }

@@ -45,7 +45,7 @@ func TestRequestsWrapTheStoresError(t *testing.T) {
 		_, err := l.Fill(t.Context(), "c", records.Places{at})
 		return err
 	}
-	var fresh Place
+	var fresh records.Place
 	fresh.Allocate = true
 	for name, err := range map[string]error{
 		"Fill": fill(fresh), "Claim": l.Claim(t.Context(), "d", p, false), "Free": l.Free(t.Context(), "d", p.Addr()),

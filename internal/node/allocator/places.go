@@ -57,7 +57,7 @@ func (l *Loop) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) 
 	if holder == "" {
 		return err
 	}
-	if reaped, reapErr := l.others.Reap(ctx); reapErr != nil || !reaped {
+	if !slices.ContainsFunc(l.onTaken, func(reap func(context.Context) bool) bool { return reap(ctx) }) {
 		return err
 	}
 	return l.ClaimFor(ctx, ownerID, p, false, true)

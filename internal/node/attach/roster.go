@@ -119,3 +119,13 @@ func textOf(p ports.Port) string {
 	}
 	return ""
 }
+
+// Pods lists the pods that have an interface.
+func (r *Roster) Pods() (out []api.PodAddresses) {
+	for _, p := range r.Ports.All() {
+		if pod, is := api.PodOf(r.Records.Container(p.ID).Labels, p.Endpoint.Addresses); is && p.Endpoint.Driver == ports.Plugin {
+			out = append(out, pod)
+		}
+	}
+	return out
+}

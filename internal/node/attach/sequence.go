@@ -43,7 +43,7 @@ type Registry interface {
 type Request struct {
 	ports.Request
 	Container *runtime.Container // nil for a plain namespace, the host and an unknown container; it may share the Owner's namespace
-	Source    Source             // of the Addresses; nil if they are given
+	Source    Source             // adds to the Addresses; may be nil
 	Names     []string
 	NoNames   bool // not even those from dns-add are registered
 	Late      bool // the container runs whatever happens, so a copy of a single service only loses its names
@@ -92,7 +92,7 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 		if err != nil {
 			return nil, p.Abort(ctx, err)
 		}
-		p.Addresses = addresses
+		p.Addresses = runtime.Add(r.Addresses, addresses)
 	}
 	if !r.Unwired {
 		done, err := s.Policy.Admit(ctx, s.Roster.coming(p.Request))

@@ -16,7 +16,7 @@ import (
 
 // A Source takes the addresses for one Request. It is the second step.
 type Source interface {
-	// Take returns all addresses of the interface. It may hold some after an error.
+	// Take returns the addresses for the interface. It may hold some after an error.
 	Take(context.Context) ([]netip.Prefix, error)
 	// Keep passes the addresses on to the interface, which is recorded by now.
 	Keep()

@@ -78,7 +78,7 @@ func runCatalogue(t *testing.T) *Catalogue {
 	must(t, err)
 	c := Open(Host{
 		Private: [32]byte{9}, Store: st, Mesh: m, Names: served, Networks: fixedNetworks{&networks.View{}}, Secrets: m.Sessions.Secrets, Log: log,
-		Addresses: allocator.Open(ranges, ipam.Config{Name: thisHost}, st, m, allocator.Callbacks{}, log),
+		Addresses: allocator.Open(ranges, ipam.Config{Name: thisHost}, st, m, log),
 		Endpoint:  func() string { return "" },
 		Subnets:   func() []netip.Prefix { return prefixes(config.DefaultRange) },
 		HostsIn:   func(netip.Prefix) string { return "" },

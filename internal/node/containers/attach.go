@@ -5,24 +5,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
-	goruntime "runtime"
 	"slices"
-
-	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/naming"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
 
-// Attach implements api.Attach. It allocates or claims the addresses first, so that waiting for them blocks no other attach. It releases
-// them if a later step fails.
-func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
-	if err := cs.Names.Check(req.Names); err != nil {
+// Attach implements api.Attach.
+func (v *Verbs) Attach(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
+	if err := v.Names.Check(req.Names); err != nil {
 		return api.AttachReply{}, err
 	}
 	for _, extra := range req.AddHosts {
@@ -35,53 +34,47 @@ func (cs *Containers) Attach(ctx context.Context, req api.AttachRequest) (api.At
 	if err := cmp.Or(badMAC, badMTU); err != nil {
 		return api.AttachReply{}, api.Invalid(err.Error())
 	}
-	p, err := cs.locateRunning(ctx, req.Target)
+	p, err := v.Targets.FindRunning(ctx, req.Target)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
-	if p.container != nil {
-		release, err := cs.Hold(ctx, p.container.ID)
+	if p.Container != nil {
+		release, err := v.Records.Hold(ctx, p.Container.ID)
 		if err != nil {
 			return api.AttachReply{}, err
 		}
 		defer release()
 	}
 	if req.Network != 0 { // such a network has no allocator, names or multicast route
-		r := ports.Request{Owner: p.owner, Target: p.target, Segment: req.Network, MAC: mac, Options: runtime.NetworkOptions{MTU: mtu, NoMulticastRoute: true}}
+		r := ports.Request{Owner: p.Owner, Target: p.Target, Segment: req.Network, MAC: mac, Options: runtime.NetworkOptions{MTU: mtu, NoMulticastRoute: true}}
 		if r.Addresses, err = given(req.Addresses); err != nil {
 			return api.AttachReply{}, err
 		}
-		if p.container != nil && p.container.ID == p.owner {
-			cs.identify(*p.container)
-		}
-		done, err := cs.attach(ctx, r, p.container, nil)
-		if err == nil {
-			done()
-		}
-		return api.AttachReply{Addresses: r.Addresses}, err
+		return api.AttachReply{Addresses: r.Addresses}, v.Ways.JoinSegment(ctx, p.Container, r)
 	}
-	if had, ok := cs.defaultPort(cs.Ports.OwnerIn(p.target)); ok && !mac.IsZero() && mac != had.MAC {
+	if had, ok := v.Ports.InDefault(v.Ports.OwnerIn(p.Target)); ok && !mac.IsZero() && mac != had.MAC {
 		return api.AttachReply{}, api.Invalid(fmt.Sprintf("%s is attached with the MAC address %s: detach it first", req.Target, had.MAC))
 	}
-	r := cs.recordFor(p, req)
-	r.MAC, r.MTU = cmp.Or(mac, r.MAC), cmp.Or(mtu, r.MTU)
-	if err := cs.join(ctx, p, &r); err != nil {
+	r := v.recordFor(p, req)
+	r.MAC = cmp.Or(mac, r.MAC)
+	r.MTU = cmp.Or(mtu, r.MTU)
+	if err := v.Ways.Join(ctx, p, &r); err != nil {
 		return api.AttachReply{}, err
 	}
-	reply := api.AttachReply{Addresses: r.Places.Given(req.Addresses), Warnings: append(cs.Names.Foreign(req.Names), p.inDefault()...)}
+	reply := api.AttachReply{Addresses: r.Places.Given(req.Addresses), Warnings: append(v.Names.Foreign(req.Names), inDefault(p)...)}
 	if req.NoMulticastRoute && !r.NoMulticastRoute {
 		reply.Warnings = append(reply.Warnings, "--no-multicast-route has no effect: "+req.Target+" has been attached without it")
 	}
-	if p.container == nil && (req.RewriteHosts || len(req.AddHosts) > 0) {
+	if p.Container == nil && (req.RewriteHosts || len(req.AddHosts) > 0) {
 		reply.Warnings = append(reply.Warnings, "--rewrite-hosts and --add-host have no effect: weave rewrites /etc/hosts only in an engine's container")
 	}
-	if p.container == nil && cs.NameOf(p.owner) == "" && p.target.Kind == runtime.ByPID && cs.HasPolicy() && ContainerOf("/proc/"+p.target.Text) != ContainerOf("/proc/self") {
+	if p.Container == nil && v.Records.NameOf(p.Owner) == "" && p.Target.Kind == runtime.ByPID && v.HasPolicy() && targets.ContainerOf("/proc/"+p.Target.Text) != targets.ContainerOf("/proc/self") {
 		reply.Warnings = append(reply.Warnings, "the policy does not see the name and labels of a container that is attached by its process ID; attach it by name")
 	}
 	if req.WithoutDNS {
-		return reply, cs.Ports.LeaveQueries(ctx, p.target)
+		return reply, v.Ports.LeaveQueries(ctx, p.Target)
 	}
-	if _, err := cs.Ports.Intercepts(p.target); err != nil {
+	if _, err := v.Ports.Intercepts(p.Target); err != nil {
 		reply.Warnings = append(reply.Warnings, fmt.Sprintf("%s does not find names of the network: %v. Create it with the options that 'weave dns-args' prints", req.Target, err))
 	}
 	return reply, nil
@@ -99,99 +92,103 @@ func given(specs []api.AddressSpec) (list []netip.Prefix, err error) {
 }
 
 // recordFor returns the record of p with the request's additions.
-func (cs *Containers) recordFor(p location, req api.AttachRequest) record {
-	r := record{NoMulticastRoute: req.NoMulticastRoute, WithoutDNS: req.WithoutDNS}
+func (v *Verbs) recordFor(p targets.Location, req api.AttachRequest) records.Record {
+	r := records.Record{NoMulticastRoute: req.NoMulticastRoute, WithoutDNS: req.WithoutDNS}
 	names := req.Names
-	if p.container != nil {
-		was, again := cs.recordOf(p.container.ID)
+	if p.Container != nil {
+		was, again := v.Records.Get(p.Container.ID)
 		if again {
 			r = was
 		}
-		r.Engine = p.container.Engine
+		r.Engine = p.Container.Engine
 		if len(names) == 0 && !req.WithoutDNS && len(r.Places) == 0 {
-			names = cs.ownNames(*p.container)
+			names = v.Naming.Own(*p.Container)
 		}
 		r.WithoutDNS = req.WithoutDNS
 		r.RewriteHosts = r.RewriteHosts || req.RewriteHosts || len(req.AddHosts) > 0
 		r.ExtraHosts = append(r.ExtraHosts, req.AddHosts...)
 	} else if len(names) == 0 && !req.WithoutDNS {
-		names = hostName(req.Target)
+		names = naming.HostName(req.Target)
 	}
-	for _, w := range cs.withdrawals(cs.ofNamespace(p.target, 0)) { // the request replaces its addresses, and it keeps its names
+	if was, withdrawn := v.Withdrawals.Of(p.Target, 0); withdrawn { // the request replaces its addresses, and it keeps its names
 		r.Places = nil
-		r.add(nil, w.Record.Names)
+		r.Add(nil, was.Names)
 	}
-	r.add(req.Addresses, names)
+	r.Add(req.Addresses, names)
 	return r
 }
 
 // Detach implements api.Detach. It never allocates addresses and never waits for other peers.
-func (cs *Containers) Detach(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
-	p, err := cs.locate(ctx, req.Target)
+func (v *Verbs) Detach(ctx context.Context, req api.AttachRequest) (api.AttachReply, error) {
+	p, err := v.Targets.Find(ctx, req.Target)
 	if errors.Is(err, netlink.ErrNoTarget) {
 		// The namespace is gone: find it by the name that it was attached with.
-		if owner := cs.Ports.Named(req.Target); owner != "" {
-			p.owner, p.nameOwner, err = owner, owner, nil
+		if owner := v.Ports.Named(req.Target); owner != "" {
+			p.Owner = owner
+			p.NameOwner = owner
+			err = nil
 		}
 	}
 	if err != nil {
-		return api.AttachReply{}, UserError(err)
+		return api.AttachReply{}, ports.UserError(err)
 	}
-	if p.container != nil {
-		release, err := cs.Hold(ctx, p.container.ID)
+	if p.Container != nil {
+		release, err := v.Records.Hold(ctx, p.Container.ID)
 		if err != nil {
 			return api.AttachReply{}, err
 		}
 		defer release()
 	}
-	if withdrawn := cs.ofNamespace(p.target, req.Network); len(cs.withdrawals(withdrawn)) > 0 {
-		cs.endWithdrawals(withdrawn)
-		if r, ok := cs.recordOf(p.nameOwner); ok && req.Network == 0 {
+	if _, withdrawn := v.Withdrawals.Of(p.Target, req.Network); withdrawn {
+		v.Withdrawals.End(p.Target, req.Network)
+		if r, ok := v.Records.Get(p.NameOwner); ok && req.Network == 0 {
 			r.Places = nil
-			cs.saveRecord(p.nameOwner, r)
+			v.Records.Put(p.NameOwner, r)
 		}
 		return api.AttachReply{}, nil
 	}
 	if req.Network != 0 {
 		var reply api.AttachReply
-		if !slices.ContainsFunc(cs.Ports.Of(p.owner), func(p ports.Port) bool { return p.Segment == req.Network }) {
+		if !slices.ContainsFunc(v.Ports.Of(p.Owner), func(p ports.Port) bool { return p.Segment == req.Network }) {
 			reply.Warnings = []string{fmt.Sprintf("%s has no interface in the network %d; nothing is removed", req.Target, req.Network)}
 		}
-		return reply, UserError(cs.Ports.Detach(ctx, p.target, req.Network, nil))
+		return reply, ports.UserError(v.Ports.Detach(ctx, p.Target, req.Network, nil))
 	}
-	had := slices.Concat(addressesOf(cs.Ports.Of(p.owner)), cs.Recorded(p.nameOwner).Addresses)
-	list, err := cs.Addresses.Held(ctx, p.owner, req.Addresses)
+	recorded, _ := v.Records.Get(p.NameOwner)
+	had := slices.Concat(ports.AddressesOf(v.Ports.Of(p.Owner)), recorded.Places.Addresses())
+	list, err := v.Addresses.Held(ctx, p.Owner, req.Addresses)
 	if err != nil {
 		return api.AttachReply{}, err
 	}
-	if err := cs.detach(ctx, p, cs.Cfg.Addresses.Dual(list)); err != nil {
+	if err := v.detach(ctx, p, v.Cfg.Addresses.Dual(list)); err != nil {
 		return api.AttachReply{}, err
 	}
-	if r, ok := cs.recordOf(p.nameOwner); ok && p.container != nil {
-		inNetwork := len(r.Had) > 0 || slices.ContainsFunc(cs.Ports.Of(p.nameOwner), func(p ports.Port) bool { return p.Endpoint.ID != "" })
-		if r.Places.Drop(list); len(r.Places) == 0 && !inNetwork {
-			cs.deleteRecord(p.nameOwner)
+	if r, ok := v.Records.Get(p.NameOwner); ok && p.Container != nil {
+		inNetwork := len(r.Had) > 0 || slices.ContainsFunc(v.Ports.Of(p.NameOwner), func(p ports.Port) bool { return p.Endpoint.ID != "" })
+		r.Places.Drop(list)
+		if len(r.Places) == 0 && !inNetwork {
+			v.Records.Delete(p.NameOwner)
 		} else {
-			cs.saveRecord(p.nameOwner, r)
+			v.Records.Put(p.NameOwner, r)
 		}
 	}
-	if p.target.ID.IsZero() { // its namespace is gone
-		cs.Names.UnregisterAll(ctx, p.nameOwner)
+	if p.Target.ID.IsZero() { // its namespace is gone
+		v.Names.UnregisterAll(ctx, p.NameOwner)
 	} else {
-		cs.Names.UnregisterNames(ctx, p.nameOwner, cs.Cfg.Addresses.Dual(list))
+		v.Names.UnregisterNames(ctx, p.NameOwner, v.Cfg.Addresses.Dual(list))
 	}
-	cs.Addresses.GiveBack(ctx, p.owner, list)
+	v.Addresses.GiveBack(ctx, p.Owner, list)
 	removed := slices.DeleteFunc(slices.Clone(list), func(p netip.Prefix) bool { return !slices.Contains(had, p) })
-	return api.AttachReply{Addresses: list, Warnings: append(cs.notDetached(p, req, removed), p.inDefault()...)}, nil
+	return api.AttachReply{Addresses: list, Warnings: append(v.notDetached(p, req, removed), inDefault(p)...)}, nil
 }
 
 // notDetached explains why a request has not removed all that it names.
-func (cs *Containers) notDetached(p location, req api.AttachRequest, removed []netip.Prefix) []string {
+func (v *Verbs) notDetached(p targets.Location, req api.AttachRequest, removed []netip.Prefix) []string {
 	var leased []netip.Prefix
-	for _, port := range cs.Ports.Of(p.owner) {
+	for _, port := range v.Ports.Of(p.Owner) {
 		leased = append(leased, port.Endpoint.Addresses...)
 	}
-	warnings := allocator.Lacking(req.Target, req.Addresses, slices.Concat(removed, leased), cs.Cfg.Addresses.DefaultSubnet)
+	warnings := allocator.Lacking(req.Target, req.Addresses, slices.Concat(removed, leased), v.Cfg.Addresses.DefaultSubnet)
 	if len(removed) == 0 && len(leased) > 0 {
 		warnings = append(warnings, req.Target+" stays in its engine's networks; the engine's command 'network disconnect' takes it out")
 	}
@@ -199,57 +196,58 @@ func (cs *Containers) notDetached(p location, req api.AttachRequest, removed []n
 }
 
 // detach removes addresses from p's interface on the default network.
-func (cs *Containers) detach(ctx context.Context, p location, list []netip.Prefix) error {
-	if p.target.ID.IsZero() {
-		cs.Ports.ForgetOwner(p.owner)
+func (v *Verbs) detach(ctx context.Context, p targets.Location, list []netip.Prefix) error {
+	if p.Target.ID.IsZero() {
+		v.Ports.ForgetOwner(p.Owner)
 		return nil
 	}
 	if len(list) == 0 { // nil would mean all addresses
 		return nil
 	}
-	return UserError(cs.Ports.Detach(ctx, p.target, 0, list))
+	return ports.UserError(v.Ports.Detach(ctx, p.Target, 0, list))
 }
 
-// ShowAll returns the interfaces of all containers and namespaces, as the kernel reports them.
-func (cs *Containers) ShowAll() []api.Container { return cs.show(cs.Ports.All(), "") }
-
-// Show is like ShowAll for the containers or the namespace that a word stands for. An unknown name is an error;
-// one that is not attached yields no interfaces.
-func (cs *Containers) Show(ctx context.Context, name string) ([]api.Container, error) {
-	p, err := cs.locate(ctx, name)
-	if errors.Is(err, netlink.ErrHostNamespace) {
-		return nil, nil
+// inDefault returns the warning of Unconfined for attach and detach.
+func inDefault(p targets.Location) []string {
+	if p.Network == api.DefaultNetwork {
+		return nil
 	}
-	if several, is := errors.AsType[replicas](err); is {
-		var list []ports.Port
-		for _, id := range several.owners {
-			list = append(list, cs.Ports.Of(id)...)
-		}
-		return cs.show(list, name), nil
-	}
-	return cs.show(cs.Ports.Of(cs.Ports.OwnerIn(p.target)), name), UserError(err)
+	return p.Unconfined("changes its addresses in the default network")
 }
 
-// show reads the ports' interfaces from the kernel. A non-empty name replaces the container IDs in the result.
-func (cs *Containers) show(list []ports.Port, name string) []api.Container {
-	all := make([][]api.Container, len(list))
-	var g errgroup.Group
-	g.SetLimit(goruntime.NumCPU())
-	for i, p := range list {
-		g.Go(func() error {
-			mac, addresses, there, err := cs.Ports.Interface(p)
-			if err != nil || !there {
-				return nil
-			}
-			one := api.Container{ID: name, MAC: net.HardwareAddr(mac[:]), Addresses: addresses, Health: cs.HealthOf(p.OwnerID())}
-			if name == "" {
-				r, _ := cs.recordOf(p.ID)
-				one.ID, one.Name = p.ID, r.Name
-			}
-			all[i] = []api.Container{one}
-			return nil
-		})
+// Readdress gives a running container another address. It adds the new address before it removes the old one, so that the interface and its
+// routes stay.
+func (v *Verbs) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
+	at, found := v.Ports.InDefault(h.OwnerID)
+	if !found {
+		return netip.Prefix{}, api.Invalid("it is not attached")
 	}
-	_ = g.Wait() // no goroutine returns an error
-	return slices.Concat(all...)
+	p, err := v.Targets.Find(ctx, at.Target.Text)
+	if runtime.IsEngineID(h.OwnerID) {
+		p, err = v.Targets.Find(ctx, h.OwnerID)
+	}
+	if err != nil {
+		return netip.Prefix{}, err
+	}
+	release, err := v.Records.Hold(ctx, h.OwnerID)
+	if err != nil {
+		return netip.Prefix{}, err
+	}
+	defer release()
+	r, recorded := v.Records.Get(h.OwnerID)
+	if !recorded {
+		r = records.Record{NoMulticastRoute: true, Names: v.Names.At(p.NameOwner, h.CIDR.Addr())} // leave the route unchanged
+		r.Places = records.Places{{AddressSpec: api.AddressSpec{Allocate: true, Prefix: h.CIDR.Masked()}, Got: h.CIDR}}
+	}
+	i := slices.IndexFunc(r.Places, func(at records.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
+	if i < 0 || !v.Addresses.Yields(ctx, h.OwnerID, h.CIDR) {
+		return h.CIDR, nil // the conflict is already resolved
+	}
+	r.Places[i].Got = netip.Prefix{}
+	if err := v.Ways.Join(ctx, p, &r); err != nil {
+		return netip.Prefix{}, err
+	}
+	old := v.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR})
+	v.Names.UnregisterNames(ctx, p.NameOwner, old)
+	return r.Places[i].Got, v.detach(ctx, p, old)
 }

@@ -3,6 +3,7 @@ package containers
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,7 +12,14 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime"
+)
+
+const (
+	reapInterval   = 5 * time.Second // between searches for vanished namespaces
+	settleInterval = time.Minute     // between searches for addresses without a port
 )
 
 // checkPause is the least time between two checks of all interfaces, for each attached container. A check enters their namespaces.
@@ -20,7 +28,6 @@ const checkPause = 50 * time.Millisecond
 // cutOff tracks the running containers that could not be attached, or whose interface does not work.
 type cutOff struct {
 	unattached sync.Map // a *fault by the ID of a container whose last attach has failed
-	withdrawn  sync.Map // a *withdrawal by its key
 	faults     atomic.Pointer[[]fault]
 
 	// CleanUp owns the following.
@@ -32,85 +39,119 @@ type cutOff struct {
 type fault struct {
 	namespace runtime.Target
 	text      string
+	endpoint  string // the leased port that lacks its container, if that is the fault
 }
 
-// cutOffProblems describes the containers without a working interface.
-func (cs *Containers) cutOffProblems() (texts []string) {
-	for _, f := range *cmp.Or(cs.cutOff.faults.Load(), new([]fault)) {
-		if cs.Ports.OwnerIn(f.namespace) != "" || cs.stillRunning(f.namespace) {
+// CleanUp periodically releases the resources of containers whose exit was not reported, and finds those that are cut off. It returns
+// when ctx ends.
+func (w *Watcher) CleanUp(ctx context.Context) error {
+	settled := time.Now()
+	for range ticker.Every(ctx, reapInterval) {
+		_, err := w.Releaser.Reap(ctx, "")
+		w.Singles.Check()
+		w.Withdrawals.Review(ctx)
+		w.findCutOff()
+		if time.Since(settled) >= settleInterval {
+			settled = time.Now()
+			err = errors.Join(err, w.Releaser.Settle(ctx))
+		}
+		if err != nil && ctx.Err() == nil {
+			w.Log.Warn("cannot clean up after stopped containers; their addresses may stay allocated", "err", err)
+		}
+	}
+	return nil
+}
+
+// Describe adds the containers without a working interface, and the engines, to the host's description.
+func (w *Watcher) Describe(_ context.Context, d *api.Description) {
+	texts := w.Withdrawals.Problems()
+	for _, f := range *cmp.Or(w.cutOff.faults.Load(), new([]fault)) {
+		if w.Ports.OwnerIn(f.namespace) != "" || w.Ports.StillRunning(f.namespace) {
 			texts = append(texts, f.text)
 		}
 	}
-	for _, w := range cs.withdrawals(cs.lasts) {
-		texts = append(texts, cs.describeWithdrawn(w))
-	}
 	slices.Sort(texts)
-	return texts
+	d.AddProblems(api.ProblemInterface, texts...)
+	w.Engines.Describe(d, w.Records.OfEngine)
 }
 
 // noteJoin records the result of attaching a running container.
-func (cs *Containers) noteJoin(ctx context.Context, c runtime.Container, result error) {
-	if result == nil || ctx.Err() != nil || cs.isCopy(c.ID) { // a copy has its own problem
-		cs.cutOff.unattached.Delete(c.ID)
+func (w *Watcher) noteJoin(ctx context.Context, c runtime.Container, result error) {
+	if result == nil || ctx.Err() != nil || w.Singles.IsCopy(c.ID) { // a copy has its own problem
+		w.cutOff.unattached.Delete(c.ID)
 		return
 	}
-	if t, err := cs.ResolvePID(c.PID); err == nil {
-		text := fmt.Sprintf("the container %s runs without the default network: %v; correct that, and run %s", c.Name, result, cs.restartCommand(c.Engine, c.Name))
-		cs.cutOff.unattached.Store(c.ID, &fault{t, text})
+	if t, err := w.Ports.ResolvePID(c.PID); err == nil {
+		text := fmt.Sprintf("the container %s runs without the default network: %v; correct that, and run %s", c.Name, result, w.Engines.RestartCommand(c.Engine, c.Name))
+		w.cutOff.unattached.Store(c.ID, &fault{namespace: t, text: text})
 	}
 }
 
+// noteUnassigned records why a running container has not got one of its leased ports.
+func (w *Watcher) noteUnassigned(ctx context.Context, c runtime.Container, why error) {
+	t, err := w.Ports.ResolvePID(c.PID)
+	if err != nil || ctx.Err() != nil {
+		return
+	}
+	for _, e := range c.Endpoints {
+		if p, leased := w.Ports.Endpoint(e.ID); leased && p.ID != c.ID {
+			text := fmt.Sprintf("the container %s runs without names in the network %s, and a policy treats it as unknown: %v; correct that, and run %s",
+				c.Name, e.Network, why, w.Engines.RestartCommand(c.Engine, c.Name))
+			w.cutOff.unattached.Store(c.ID, &fault{namespace: t, text: text, endpoint: e.ID})
+		}
+	}
+}
+
+// repaired reports whether a container has got what it failed to get.
+func (w *Watcher) repaired(f *fault) bool {
+	if f.endpoint != "" {
+		p, _ := w.Ports.Endpoint(f.endpoint)
+		return p.ID != f.endpoint
+	}
+	_, attached := w.Ports.InDefault(w.Ports.OwnerIn(f.namespace))
+	return attached
+}
+
 // findCutOff updates the problems of containers without a working interface.
-func (cs *Containers) findCutOff() {
-	cs.endWithdrawals(func(w *withdrawal) bool { return !cs.lasts(w) })
-	problems := cs.brokenInterfaces()
-	for id, value := range cs.cutOff.unattached.Range {
+func (w *Watcher) findCutOff() {
+	problems := w.brokenInterfaces()
+	for id, value := range w.cutOff.unattached.Range {
 		u := value.(*fault)
-		if _, attached := cs.defaultPort(cs.Ports.OwnerIn(u.namespace)); attached || !cs.stillRunning(u.namespace) {
-			cs.cutOff.unattached.CompareAndDelete(id, value)
+		if w.repaired(u) || !w.Ports.StillRunning(u.namespace) {
+			w.cutOff.unattached.CompareAndDelete(id, value)
 			continue
 		}
 		problems = append(problems, *u)
 	}
-	cs.cutOff.faults.Store(&problems)
+	w.cutOff.faults.Store(&problems)
 }
 
 // brokenInterfaces describes the interfaces that are broken in two rounds. One round may meet a container that is stopping. Plain
 // namespaces and pods are left out, because their users and further plugins rearrange interfaces.
-func (cs *Containers) brokenInterfaces() (problems []fault) {
-	all := time.Now().After(cs.cutOff.next)
+func (w *Watcher) brokenInterfaces() (problems []fault) {
+	all := time.Now().After(w.cutOff.next)
 	if all {
-		cs.cutOff.next = time.Now().Add(time.Duration(cs.Ports.Count()) * checkPause)
+		w.cutOff.next = time.Now().Add(time.Duration(w.Ports.Count()) * checkPause)
 	}
-	was := cs.cutOff.suspects
-	cs.cutOff.suspects = map[runtime.Target]bool{}
-	for _, p := range cs.Ports.All() {
+	was := w.cutOff.suspects
+	w.cutOff.suspects = map[runtime.Target]bool{}
+	for _, p := range w.Ports.All() {
 		if !all && !was[p.Target] {
 			continue
 		}
-		r, recorded := cs.recordOf(p.ID)
-		if _, pod := api.PodOf(r.Labels, nil); pod || !recorded || !cs.Ports.Broken(p) {
+		r, recorded := w.Records.Get(p.ID)
+		if _, pod := api.PodOf(r.Labels, nil); pod || !recorded || !w.Ports.Broken(p) {
 			continue
 		}
-		cs.cutOff.suspects[p.Target] = true
+		w.cutOff.suspects[p.Target] = true
 		if was[p.Target] {
-			problems = append(problems, fault{p.Target, cs.describeBroken(p, r)})
+			problems = append(problems, fault{namespace: p.Target, text: w.describeBroken(p, r)})
 		}
 	}
 	return problems
 }
 
-func (cs *Containers) describeBroken(p ports.Port, r record) string {
+func (w *Watcher) describeBroken(p ports.Port, r records.Record) string {
 	return fmt.Sprintf("the container %s is cut off from the network %s, because %s is gone, down or without addresses; run %s",
-		r.Name, cs.networkName(p.Segment), p.Name(), cs.restartCommand(r.Engine, r.Name))
-}
-
-// restartCommand tells the user how to restart a container. A network plugin does not reveal its engine.
-func (cs *Containers) restartCommand(engine, name string) string {
-	for _, e := range cs.engines {
-		if e.Name == engine || engine == "" && e.RenamesPlugins {
-			return "'" + e.Name + " restart " + name + "'"
-		}
-	}
-	return "its engine's command to restart it"
+		r.Name, w.Networks.NameOf(p.Segment), p.Name(), w.Engines.RestartCommand(r.Engine, r.Name))
 }

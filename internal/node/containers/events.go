@@ -3,10 +3,11 @@ package containers
 import (
 	"context"
 	"errors"
-	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
@@ -20,11 +21,15 @@ const (
 	vanishPoll         = 10 * time.Millisecond
 )
 
-// Engines follows the container engines and attaches their containers. It runs one job per container at a time. A newer event cancels the
+// A Watcher follows the container engines and attaches their containers. It runs one job per container at a time. A newer event cancels the
 // job of an older one.
-type Engines struct {
-	cs      *Containers
-	log     *slog.Logger
+type Watcher struct {
+	Parts
+	Drivers map[string]Driver // by the engine's name
+	// Delay keeps a container's program from starting until done is called, if it can.
+	Delay func(runtime.Container, runtime.Target) (done func())
+
+	cutOff  cutOff
 	running sync.WaitGroup // counts jobs
 	base    context.Context
 
@@ -42,162 +47,175 @@ type job struct {
 	err    error // valid after done is closed
 }
 
-// NewEngines returns an Engines that attaches containers through cs.
-func NewEngines(cs *Containers) *Engines {
-	return &Engines{cs: cs, log: cs.Log.With("part", "containers"), base: context.Background(), jobs: map[string]*job{}}
+// NewWatcher returns a Watcher.
+func NewWatcher(parts Parts, drivers map[string]Driver, delay func(runtime.Container, runtime.Target) func()) *Watcher {
+	return &Watcher{Parts: parts, Drivers: drivers, Delay: delay, base: context.Background(), jobs: map[string]*job{}}
 }
 
 // Run follows all engines until ctx ends, and then waits for running jobs.
-func (es *Engines) Run(ctx context.Context) error {
-	es.mu.Lock()
-	es.base = ctx
-	es.mu.Unlock()
-	es.cs.nameUnnamed(ctx)
+func (w *Watcher) Run(ctx context.Context) error {
+	w.mu.Lock()
+	w.base = ctx
+	w.mu.Unlock()
+	w.Naming.CatchUp(ctx)
 	var loops sync.WaitGroup
-	loops.Go(func() { es.cs.followHealth(ctx) })
-	loops.Go(func() { es.cs.followClaims(ctx) })
-	loops.Go(func() { es.cs.reapClaims(ctx) })
-	for _, e := range es.cs.engines {
-		loops.Go(func() { e.run(ctx, es) })
+	for _, e := range w.Engines {
+		loops.Go(func() { e.Follow(ctx, w) })
 	}
 	loops.Wait()
 	<-ctx.Done()
-	es.mu.Lock()
-	await := es.running.Wait // begin starts no more jobs from here on
-	es.mu.Unlock()
+	w.mu.Lock()
+	await := w.running.Wait // begin starts no more jobs from here on
+	w.mu.Unlock()
 	await()
 	return nil
 }
 
-// event starts the job for an event.
-func (es *Engines) event(e *Engine, ev runtime.Event) {
+// Lost implements engines.Handler.
+func (w *Watcher) Lost(ctx context.Context, e *engines.Engine) {
+	if e.NoService != nil {
+		w.Health.ForgetPauses(ctx, e)
+	}
+}
+
+// Event implements engines.Handler. It starts the job for an event.
+func (w *Watcher) Event(e *engines.Engine, ev runtime.Event) {
+	w.driverOf(e.Name).Notice(ev)
 	switch ev.Change {
 	case runtime.Started, runtime.Connected: // Connected also precedes Started, so the two must not share a job
-		es.begin(ev.ID, ev.Change, func(ctx context.Context) error { return es.started(ctx, e, ev.ID) })
-		es.cs.checkHealth(e, ev)
+		w.begin(ev.ID, ev.Change, func(ctx context.Context) error { return w.started(ctx, e, ev.ID) })
+		w.Health.Check(e, ev)
 	case runtime.HealthChanged, runtime.Signalled:
-		es.cs.checkHealth(e, ev)
+		w.Health.Check(e, ev)
 	case runtime.Renamed: // not a job, which the next event would cancel: only this event has the old name
-		es.running.Go(func() {
-			if w := es.latest(ev.ID); w != nil { // it may still register the old name
-				<-w.done
+		w.running.Go(func() {
+			if j := w.latest(ev.ID); j != nil { // it may still register the old name
+				<-j.done
 			}
-			es.cs.followRename(es.base, e, ev.ID, ev.OldName)
+			w.followRename(w.base, e, ev.ID, ev.OldName)
 		})
 	case runtime.Died:
-		es.begin(ev.ID, runtime.Died, func(ctx context.Context) error { return es.died(ctx, e, ev.ID) })
+		w.begin(ev.ID, runtime.Died, func(ctx context.Context) error { return w.died(ctx, e, ev.ID) })
 	case runtime.Removed:
-		es.begin(ev.ID, runtime.Removed, func(ctx context.Context) error { return es.removed(ctx, e, ev.ID) })
+		w.begin(ev.ID, runtime.Removed, func(ctx context.Context) error { return w.removed(ctx, e, ev.ID) })
 	}
 }
 
 // begin starts a job for a container. If the container has a job for the same change, begin returns that one. Any other job is cancelled,
 // and the new one waits for its end.
-func (es *Engines) begin(id string, change runtime.Change, do func(context.Context) error) *job {
-	es.mu.Lock()
-	defer es.mu.Unlock()
-	if err := es.base.Err(); err != nil {
+func (w *Watcher) begin(id string, change runtime.Change, do func(context.Context) error) *job {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.base.Err(); err != nil {
 		over := &job{change: change, cancel: func() {}, done: make(chan struct{}), err: err}
 		close(over.done)
 		return over
 	}
-	before := es.jobs[id]
+	before := w.jobs[id]
 	if before != nil && before.change == change && change != runtime.Connected { // two Connected events may concern different networks
 		return before
 	}
 	if before != nil {
 		before.cancel()
 	}
-	ctx, cancel := context.WithCancel(es.base)
-	w := &job{change: change, cancel: cancel, done: make(chan struct{})}
-	es.jobs[id] = w
-	es.running.Go(func() {
+	ctx, cancel := context.WithCancel(w.base)
+	j := &job{change: change, cancel: cancel, done: make(chan struct{})}
+	w.jobs[id] = j
+	w.running.Go(func() {
 		defer cancel()
 		if before != nil {
 			<-before.done
 		}
-		w.err = do(ctx)
-		es.cs.checkClaims()
-		es.mu.Lock()
-		if es.jobs[id] == w {
-			delete(es.jobs, id)
+		j.err = do(ctx)
+		w.Singles.Check()
+		w.mu.Lock()
+		if w.jobs[id] == j {
+			delete(w.jobs, id)
 		}
-		es.mu.Unlock()
-		close(w.done)
+		w.mu.Unlock()
+		close(j.done)
 	})
-	return w
+	return j
 }
 
 // latest returns a container's unfinished job, or nil.
-func (es *Engines) latest(id string) *job {
-	es.mu.Lock()
-	defer es.mu.Unlock()
-	return es.jobs[id]
+func (w *Watcher) latest(id string) *job {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.jobs[id]
 }
 
 // Await returns when a running container is attached or has failed to attach. It shares the job that the container's events have started.
-func (es *Engines) Await(ctx context.Context, e *Engine, ref string) error {
-	c, err := e.client.Inspect(ctx, ref)
+func (w *Watcher) Await(ctx context.Context, e *engines.Engine, ref string) error {
+	c, err := e.Client().Inspect(ctx, ref)
 	if errors.Is(err, runtime.ErrNoContainer) {
-		return es.killed.get(ref)
+		return w.killed.get(ref)
 	}
 	if err != nil {
 		return err
 	}
-	w := es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.started(ctx, e, c.ID) })
-	for ; w != nil; w = es.latest(c.ID) {
+	j := w.begin(c.ID, runtime.Started, func(ctx context.Context) error { return w.started(ctx, e, c.ID) })
+	for ; j != nil; j = w.latest(c.ID) {
 		select {
-		case <-w.done:
+		case <-j.done:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if !errors.Is(w.err, context.Canceled) {
-			return w.err
+		if !errors.Is(j.err, context.Canceled) {
+			return j.err
 		}
 	}
-	return es.base.Err() // an event cancelled the job, or the daemon is stopping
+	return w.base.Err() // an event cancelled the job, or the daemon is stopping
 }
 
 // started attaches a running container, if it asks for that. It retries while the disk is slow. After any other failure it kills a
 // container that is waiting in the shim, which its engine then does not restart.
-func (es *Engines) started(ctx context.Context, e *Engine, id string) error {
-	c, err := e.client.Inspect(ctx, id)
+func (w *Watcher) started(ctx context.Context, e *engines.Engine, id string) error {
+	c, err := e.Client().Inspect(ctx, id)
 	if errors.Is(err, runtime.ErrNoContainer) || (err == nil && !c.Running) {
-		return es.killed.get(id) // an earlier job may have killed it
+		return w.killed.get(id) // an earlier job may have killed it
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			es.log.Warn("cannot inspect a container", "id", id, "err", err)
+			w.Log.Warn("cannot inspect a container", "id", id, "err", err)
 		}
 		return err
 	}
-	es.killed.set(id, nil)
-	err = es.joinStarted(ctx, c)
+	w.killed.set(id, nil)
+	err = w.joinStarted(ctx, c)
 	for errors.Is(err, store.ErrSlow) && wait.Sleep(ctx, attachRetryMin) {
-		err = es.joinStarted(ctx, c)
+		err = w.joinStarted(ctx, c)
 	}
 	switch {
 	case err == nil || ctx.Err() != nil:
-	case es.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since
+	case w.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since
 		return ctx.Err()
-	case c.Shimmed():
-		es.log.Warn("a container cannot be attached; killing it, because its command waits for the network", "container", c.Name, "id", id, "err", err)
-		es.killed.set(id, err)
-		if err := e.client.Kill(ctx, id); err != nil && !errors.Is(err, runtime.ErrNoContainer) {
-			es.log.Warn("a container cannot be killed", "container", c.Name, "id", id, "err", err)
+	case c.Shimmed() && !w.isAttached(c):
+		w.Log.Warn("a container cannot be attached; killing it, because its command waits for the network", "container", c.Name, "id", id, "err", err)
+		w.killed.set(id, err)
+		if err := e.Client().Kill(ctx, id); err != nil && !errors.Is(err, runtime.ErrNoContainer) {
+			w.Log.Warn("a container cannot be killed", "container", c.Name, "id", id, "err", err)
 		}
 	default:
-		es.log.Warn("a container cannot be attached", "container", c.Name, "id", id, "err", err)
+		w.Log.Warn("a container cannot be attached", "container", c.Name, "id", id, "err", err)
 	}
 	return err
 }
 
+// isAttached reports whether an earlier Join of a running container has succeeded.
+func (w *Watcher) isAttached(c runtime.Container) bool {
+	r, _ := w.Records.Get(c.ID)
+	t, err := w.Ports.ResolvePID(c.PID)
+	p, _ := w.Ports.InDefault(w.Ports.OwnerIn(t))
+	return err == nil && len(r.Places) > 0 && slices.Contains(p.Addresses, r.Places[0].Got)
+}
+
 // hasExited reports whether a container that was reported as running has exited. Its process may also be hidden in another PID
 // namespace, so the engine must confirm the exit, unless weave has attached the container before.
-func (es *Engines) hasExited(ctx context.Context, e *Engine, c runtime.Container) bool {
-	_, err := es.cs.ResolvePID(c.PID)
-	_, seen := es.cs.recordOf(c.ID)
-	return errors.Is(err, netlink.ErrNoTarget) && (seen || stopped(ctx, e.client, c.ID))
+func (w *Watcher) hasExited(ctx context.Context, e *engines.Engine, c runtime.Container) bool {
+	_, err := w.Ports.ResolvePID(c.PID)
+	_, seen := w.Records.Get(c.ID)
+	return errors.Is(err, netlink.ErrNoTarget) && (seen || stopped(ctx, e.Client(), c.ID))
 }
 
 // stopped waits until the engine has noticed that a container's process is gone, or until ctx ends. It returns false if the engine has not
@@ -216,40 +234,45 @@ func stopped(ctx context.Context, engine runtime.Engine, id string) bool {
 	}
 }
 
-// resync processes the events that were missed while the engine was disconnected. It compares the running containers with the records.
-func (es *Engines) resync(ctx context.Context, e *Engine, running []runtime.Container) {
-	es.cs.quirksOf(e.Name).Listed(running)
+// Listed implements engines.Handler. It makes up for missed events by comparing the running containers with the records.
+func (w *Watcher) Listed(ctx context.Context, e *engines.Engine, running []runtime.Container) {
+	w.driverOf(e.Name).Listed(running)
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true
-		es.cs.noteHealth(ctx, c)
-		es.begin(c.ID, runtime.Started, func(ctx context.Context) error { return es.joinWithRetry(ctx, e, c) })
+		w.Health.Note(ctx, c)
+		w.begin(c.ID, runtime.Started, func(ctx context.Context) error { return w.joinWithRetry(ctx, e, c) })
 	}
-	for _, id := range append(es.cs.RecordedBy(e.Name), es.cs.stoppedInPlugin(e)...) {
+	recorded := w.Records.OfEngine(e.Name)
+	if e.RenamesPlugins {
+		recorded = append(recorded, w.Releaser.Unwatched()...)
+	}
+	for _, id := range recorded {
 		if alive[id] {
 			continue
 		}
-		es.begin(id, runtime.Died, func(ctx context.Context) error { return es.died(ctx, e, id) })
-		if _, err := e.client.Inspect(ctx, id); errors.Is(err, runtime.ErrNoContainer) {
-			es.begin(id, runtime.Removed, func(ctx context.Context) error { return es.removed(ctx, e, id) })
+		w.begin(id, runtime.Died, func(ctx context.Context) error { return w.died(ctx, e, id) })
+		if _, err := e.Client().Inspect(ctx, id); errors.Is(err, runtime.ErrNoContainer) {
+			w.begin(id, runtime.Removed, func(ctx context.Context) error { return w.removed(ctx, e, id) })
 		}
 	}
 }
 
 // joinWithRetry attaches a container that was found running. It retries for a while, because peers may not be connected yet.
-func (es *Engines) joinWithRetry(ctx context.Context, e *Engine, c runtime.Container) error {
-	pause, until := attachRetryMin, time.Now().Add(attachRetryTimeout)
+func (w *Watcher) joinWithRetry(ctx context.Context, e *engines.Engine, c runtime.Container) error {
+	pause := attachRetryMin
+	until := time.Now().Add(attachRetryTimeout)
 	for {
-		err := es.joinStarted(ctx, c)
+		err := w.joinStarted(ctx, c)
 		if err == nil || ctx.Err() != nil || time.Now().After(until) {
 			return err
 		}
-		es.log.Warn("a container cannot be attached; trying again", "container", c.Name, "id", c.ID, "in", pause, "err", err)
+		w.Log.Warn("a container cannot be attached; trying again", "container", c.Name, "id", c.ID, "in", pause, "err", err)
 		if !wait.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
 		pause = pause * 3 / 2
-		if now, err := e.client.Inspect(ctx, c.ID); err == nil {
+		if now, err := e.Client().Inspect(ctx, c.ID); err == nil {
 			c = now
 		}
 		if !c.Running {
@@ -260,31 +283,31 @@ func (es *Engines) joinWithRetry(ctx context.Context, e *Engine, c runtime.Conta
 
 // died unregisters a container's names, and releases its addresses once its namespace is gone. If the container has already restarted, died
 // attaches it again.
-func (es *Engines) died(ctx context.Context, e *Engine, id string) error {
-	es.cs.quirksOf(e.Name).Ended(id)
-	r, ok := es.cs.recordOf(id)
+func (w *Watcher) died(ctx context.Context, e *engines.Engine, id string) error {
+	w.driverOf(e.Name).Ended(id)
+	r, ok := w.Records.Get(id)
 	if !ok {
 		return nil
 	}
-	c, err := e.client.Inspect(ctx, id)
+	c, err := e.Client().Inspect(ctx, id)
 	if err == nil && c.Running {
-		return es.joinStarted(ctx, c)
+		return w.joinStarted(ctx, c)
 	}
-	es.cs.stopNames(ctx, id)
+	w.Naming.Stop(ctx, id)
 	if r.Owner != id {
 		return nil // the namespace belongs to another container
 	}
-	return es.awaitVanished(ctx, id)
+	return w.awaitVanished(ctx, id)
 }
 
 // awaitVanished waits briefly for a namespace to disappear. Engines clean up after they have sent the event.
-func (es *Engines) awaitVanished(ctx context.Context, owner string) error {
+func (w *Watcher) awaitVanished(ctx context.Context, owner string) error {
 	until := time.Now().Add(vanishTimeout)
-	for es.cs.Ports.Has(owner) {
-		if _, err := es.cs.Reap(ctx, owner); err != nil {
+	for w.Ports.Has(owner) {
+		if _, err := w.Releaser.Reap(ctx, owner); err != nil {
 			return err
 		}
-		if !es.cs.Ports.Has(owner) || time.Now().After(until) {
+		if !w.Ports.Has(owner) || time.Now().After(until) {
 			return nil
 		}
 		if !wait.Sleep(ctx, vanishPoll) {
@@ -295,22 +318,41 @@ func (es *Engines) awaitVanished(ctx context.Context, owner string) error {
 }
 
 // removed deletes a container's record and frees its addresses at once.
-func (es *Engines) removed(ctx context.Context, e *Engine, id string) error {
-	es.cs.quirksOf(e.Name).Ended(id)
-	r, ok := es.cs.recordOf(id)
+func (w *Watcher) removed(ctx context.Context, e *engines.Engine, id string) error {
+	w.driverOf(e.Name).Ended(id)
+	r, ok := w.Records.Get(id)
 	if !ok {
 		return nil
 	}
-	es.cs.Names.UnregisterAll(ctx, id)
-	es.cs.deleteRecord(id)
-	if r.Owner != id || es.cs.Addresses == nil {
+	w.Names.UnregisterAll(ctx, id)
+	w.Records.Delete(id)
+	if r.Owner != id || w.Addresses == nil {
 		return nil
 	}
-	if err := es.awaitVanished(ctx, id); err != nil || es.cs.Ports.Has(id) {
+	if err := w.awaitVanished(ctx, id); err != nil || w.Ports.Has(id) {
 		return err
 	}
-	_ = es.cs.Addresses.Release(ctx, id, false) // fails only when ctx ends
+	_ = w.Addresses.Release(ctx, id, false) // fails only when ctx ends
 	return nil
+}
+
+// followRename updates a container's DNS name to its current name in the engine.
+func (w *Watcher) followRename(ctx context.Context, e *engines.Engine, id, was string) {
+	// Serialize renames, or an older name could be applied last. Do not lock the container itself yet, because the engine's response may wait
+	// for its hook.
+	release, err := w.Records.Hold(ctx, "rename "+id)
+	if err != nil {
+		return
+	}
+	defer release()
+	c, err := e.Client().Inspect(ctx, id)
+	if err == nil {
+		w.driverOf(e.Name).Renamed(c)
+		err = w.Naming.Rename(ctx, e, c, was)
+	}
+	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {
+		w.Log.Warn("cannot register the new name of a renamed container", "id", id, "err", err)
+	}
 }
 
 // killReasonTTL is how long the reason for killing a container is kept.

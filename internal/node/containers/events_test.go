@@ -3,12 +3,18 @@ package containers
 import (
 	"context"
 	"errors"
-	"log/slog"
+	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weave.example/weave/internal/node/naming"
+	"weave.example/weave/internal/node/nodetest"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/singles"
+	"weave.example/weave/internal/node/targets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -47,7 +53,8 @@ func TestStopped(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx, began := t.Context(), time.Now()
+				ctx := t.Context()
+				began := time.Now()
 				if c.limit > 0 {
 					limited, cancel := context.WithTimeout(ctx, c.limit)
 					defer cancel()
@@ -64,7 +71,8 @@ func TestStopped(t *testing.T) {
 // An event may get a container killed before the proxy asks to attach it. The proxy's client still gets the reason, until the container
 // runs again.
 func TestRefusedContainerIsExplained(t *testing.T) {
-	es, e := &Engines{}, &Engine{client: &slowEngine{last: runtime.ErrNoContainer}}
+	es := &Watcher{}
+	e, _ := nodetest.Podman(t, &slowEngine{last: runtime.ErrNoContainer})
 	why := errors.New("there is no such subnet")
 	es.killed.set("id", why)
 	if err := es.started(t.Context(), e, "id"); !errors.Is(err, why) {
@@ -84,8 +92,9 @@ func TestRefusedContainerIsExplained(t *testing.T) {
 func TestExitBeforeTheEngineNotices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gone := func(string) (runtime.Target, error) { return runtime.Target{}, netlink.ErrNoTarget }
-		es := &Engines{cs: &Containers{Host: Host{Resolve: gone}, records: map[string]record{"attached": {}}}}
-		e := &Engine{client: &slowEngine{running: 1e9}}
+		es := newWatcher(t, gone)
+		es.Records.Put("attached", records.Record{})
+		e, _ := nodetest.Podman(t, &slowEngine{running: 1e9})
 		for id, want := range map[string]bool{"attached": true, "unseen": false} {
 			if got := es.hasExited(t.Context(), e, runtime.Container{ID: id, PID: 7}); got != want {
 				t.Errorf("%s has exited: %v, want %v", id, got, want)
@@ -112,13 +121,67 @@ func (e *shimmedEngine) Kill(context.Context, string) error {
 // A slow disk delays an attach. It must not get the container killed, because Docker then ignores its restart policy.
 func TestSlowDiskKillsNoContainer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tries, client := 0, &shimmedEngine{}
+		tries := 0
+		client := &shimmedEngine{}
 		slow := func(string) (runtime.Target, error) { tries++; return runtime.Target{}, store.ErrSlow }
-		es := NewEngines(&Containers{Host: Host{Resolve: slow, Ports: &ports.Ports{}, Log: slog.New(slog.DiscardHandler)}, holds: holds{held: map[string]*hold{}}})
+		es := newWatcher(t, slow)
+		e, _ := nodetest.Podman(t, client)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _ = es.started(ctx, &Engine{client: client}, "id"); client.killed || tries < 10 {
+		_ = es.started(ctx, e, "id")
+		if client.killed || tries < 10 {
 			t.Errorf("killed %v after %d tries", client.killed, tries)
 		}
 	})
+}
+
+// newWatcher returns a Watcher on a kernel that finds namespaces with find. It cannot attach anything.
+func newWatcher(t *testing.T, find func(string) (runtime.Target, error)) *Watcher {
+	b := nodetest.NewBase(t)
+	b.Kernel.Find = find
+	return NewWatcher(Parts{
+		Records: b.Records, Ports: b.Ports, Singles: singles.NewClaims(singles.Config{}), Naming: &naming.Registrar{Records: b.Records},
+		Targets: &targets.Finder{Ports: b.Ports}, Log: nodetest.Quiet,
+	}, nil, nil)
+}
+
+// refusing is a Driver that cannot complete its ports.
+type refusing struct{ noDriver }
+
+func (refusing) Started(context.Context, runtime.Container) error { return errors.New("refused") }
+
+// A container that waits for its network is killed after a failure. One that has it runs on.
+func TestOnlyWaitingContainersAreKilled(t *testing.T) {
+	for _, attached := range []bool{false, true} {
+		w := newWatcher(t, nil)
+		w.Drivers = map[string]Driver{"": refusing{}}
+		c := nodetest.Container(7, "")
+		if attached {
+			nodetest.Base{Records: w.Records, Ports: w.Ports}.Attach(t, c, 0, "10.32.0.1/12")
+			w.Records.Update(c.ID, func(r *records.Record) { r.Places = records.Places{{Got: netip.MustParsePrefix("10.32.0.1/12")}} })
+		}
+		client := &shimmedEngine{}
+		e, _ := nodetest.Podman(t, client)
+		if err := w.started(t.Context(), e, c.ID); err == nil || client.killed == attached {
+			t.Errorf("attached %v: killed %v, error %v", attached, client.killed, err)
+		}
+	}
+}
+
+// A leased port that has not got its container is a problem until it has.
+func TestUnassignedPortIsProblem(t *testing.T) {
+	w := newWatcher(t, nil)
+	w.Drivers = map[string]Driver{"": refusing{}}
+	c := nodetest.Container(7, "web")
+	e := ports.Endpoint{Driver: ports.Docker, ID: strings.Repeat("e", 64)}
+	c.Endpoints = []runtime.Endpoint{{ID: e.ID, Network: "shop"}}
+	w.Ports.Import(ports.Request{Owner: e.ID, Endpoint: e})
+	_ = w.joinStarted(t.Context(), c)
+	for _, want := range []int{1, 0} {
+		w.findCutOff()
+		if got := *w.cutOff.faults.Load(); len(got) != want {
+			t.Errorf("the problems are %v, want %d", got, want)
+		}
+		w.Ports.Assign(e.ID, c.ID)
+	}
 }

@@ -22,39 +22,40 @@ type Imported struct {
 }
 
 // Import records a container as if weave had attached it. Its ports must have the names that weave would have given them. Import must be
-// called before Adopt.
-func (cs *Containers) Import(ctx context.Context, in Imported) error {
+// called before inuse.Inspector.Adopt.
+func (w *Watcher) Import(ctx context.Context, in Imported) error {
 	c := in.Container
-	own := cs.namesOf(c)
+	own := w.Naming.Of(c)
 	if in.OwnNames {
 		in.Names = own
 	}
-	r := record{
+	r := records.Record{
 		Engine: c.Engine, Name: c.Name, Labels: c.Labels, Owner: c.ID, MAC: in.MAC, Places: in.Places, NoMulticastRoute: in.NoMulticastRoute,
-		Names: in.Names, Added: slices.DeleteFunc(slices.Clone(in.Names), func(name string) bool { return cs.hasName(own, name) }),
+		Names: in.Names, Added: slices.DeleteFunc(slices.Clone(in.Names), func(name string) bool { return w.Cfg.Names.Among(own, name) }),
 	}
-	if cs.saveRecord(c.ID, r); !c.Running {
+	w.Records.Put(c.ID, r)
+	if !c.Running {
 		return nil
 	}
 	var errs []error
 	if len(r.Places) > 0 {
-		errs = append(errs, cs.joinImported(ctx, c, r))
+		errs = append(errs, w.joinImported(ctx, c, r))
 	}
 	for _, l := range in.Leased {
-		l.Addresses = cs.Cfg.Addresses.Dual(l.Endpoint.Addresses)
-		cs.Ports.Import(l)
-		errs = append(errs, cs.Subnets.Import(ctx, l.Endpoint.Addresses))
+		l.Addresses = w.Cfg.Addresses.Dual(l.Endpoint.Addresses)
+		w.Ports.Import(l)
+		errs = append(errs, w.Subnets.Import(ctx, l.Endpoint.Addresses))
 	}
-	return errors.Join(append(errs, cs.quirksOf(c.Engine).Started(ctx, c))...)
+	return errors.Join(append(errs, w.driverOf(c.Engine).Started(ctx, c))...)
 }
 
-func (cs *Containers) joinImported(ctx context.Context, c runtime.Container, r record) error {
-	p, err := cs.locationOf(ctx, c)
-	for i := 0; err == nil && cs.Addresses != nil && i < len(r.Places); i++ { // join would wait for an owner that is out of reach
-		err = cs.Addresses.ClaimFor(ctx, c.ID, r.Places[i].Got, true, true)
+func (w *Watcher) joinImported(ctx context.Context, c runtime.Container, r records.Record) error {
+	p, err := w.Targets.Of(ctx, c)
+	for i := 0; err == nil && w.Addresses != nil && i < len(r.Places); i++ { // Join would wait for an owner that is out of reach
+		err = w.Addresses.ClaimFor(ctx, c.ID, r.Places[i].Got, true, true)
 	}
 	if err != nil {
 		return err
 	}
-	return cs.join(ctx, p, &r)
+	return w.Ways.Join(ctx, p, &r)
 }

@@ -72,7 +72,7 @@ func (d *Part) Audit(ctx context.Context) error {
 		case <-d.audit.due:
 		case <-tick.C:
 		}
-		if !d.connected() {
+		if !d.engine.Connected() {
 			d.audit.problems.Store(nil)
 			continue
 		}
@@ -140,14 +140,14 @@ func (d *Part) auditOne(c runtime.Container, networks []runtime.EngineNetwork) (
 	was := d.audit.saved[c.ID]
 	now := memberships{}
 	maps.Copy(now, was)
-	now.update(c, networks, d.Containers.Had(c.ID), d.major.Load() >= 29)
+	now.update(c, networks, d.Records.Had(c.ID), d.major.Load() >= 29)
 	for _, n := range networks {
 		switch e, listed := endpointIn(c, n.Name); {
 		case !listed && now.lost(n.Name):
 			problems = append(problems, notConnected(c.Name, n.Name, now[n.Name].Aliases, "Docker no longer lists for it"))
 		case listed && e.ID == "":
 			problems = append(problems, notConnected(c.Name, n.Name, e.Aliases, "Docker could not connect and will need for its next start"))
-		case listed && !d.handedOver(e.ID) && !d.Containers.Withdrawn(e.ID):
+		case listed && !d.handedOver(e.ID) && !d.Withdrawals.Withdrawn(e.ID):
 			problems = append(problems, fmt.Sprintf("the container %s has no interface in its network %s; run 'docker restart %[1]s'", c.Name, n.Name))
 		}
 	}

@@ -31,7 +31,7 @@ func (d *Part) FollowBridges(ctx context.Context) error {
 			return nil
 		case <-d.bridges:
 		case <-retry:
-			if !d.connected() { // Notice is called when it is back
+			if !d.engine.Connected() { // Notice is called when it is back
 				retry = nil
 				continue
 			}

@@ -2,7 +2,7 @@
 //
 // # Nouns
 //
-//   - Part connects the rest to package containers, as its Quirks.
+//   - Part connects the rest to package containers as its Driver, and to package resolver as its LocalNames.
 //   - Nets is the driver that dockerd calls (plugin.Driver), for `docker run --net=weave` and `networks:` in a compose file. It also keeps
 //     dockerd's networks and the Catalogue in sync. Swarm is the driver for a swarm's networks.
 //   - The Catalogue is what all hosts agree on: names, subnets, segments.

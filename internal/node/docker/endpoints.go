@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
@@ -101,20 +102,33 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 		return e.MAC, err
 	}
 	e.MAC = cmp.Or(e.MAC, ports.NewMAC())
-	if err := n.cfg.Subnets.Accept(ctx, e.Addresses, k.Ours); err != nil {
-		if why := n.misfit(k); why != "" {
-			err = fmt.Errorf("%w. %s", err, why)
-		} else if !k.Ours && api.KindOf(err) == api.KindUnavailable {
-			err = fmt.Errorf("%w; for that, create the network with --ipam-driver %s", err, n.cfg.Drivers[0])
-		}
-		return e.MAC, err
-	}
 	endpoint := ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours}
-	err = n.Lease(ctx, ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: k.Segment, Options: k.Options}, n.takeRequester(e.Addresses))
-	if n.cfg.Subnets.Unpin(e.Addresses...); err != nil {
-		err = errors.Join(err, n.cfg.Subnets.Free(ctx, e.Addresses...))
+	r := ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: k.Segment, Options: k.Options}
+	from := &chosen{FromSubnets: attach.FromSubnets{Subnets: n.cfg.Subnets}, nets: n, network: k, list: e.Addresses}
+	return e.MAC, n.Lease(ctx, r, from, n.takeRequester(e.Addresses))
+}
+
+// chosen is the attach.Source for the addresses that dockerd has chosen or was offered.
+type chosen struct {
+	attach.FromSubnets
+	nets    *Nets
+	network known
+	list    []netip.Prefix
+}
+
+func (s *chosen) Take(ctx context.Context) ([]netip.Prefix, error) {
+	err := s.nets.cfg.Subnets.Accept(ctx, s.list, s.network.Ours)
+	if err == nil {
+		s.Taken = s.list
+		return s.list, nil
 	}
-	return e.MAC, err
+	if why := s.nets.misfit(s.network); why != "" {
+		return nil, fmt.Errorf("%w. %s", err, why)
+	}
+	if !s.network.Ours && api.KindOf(err) == api.KindUnavailable {
+		return nil, fmt.Errorf("%w; for that, create the network with --ipam-driver %s", err, s.nets.cfg.Drivers[0])
+	}
+	return nil, err
 }
 
 // await waits until a network is in the catalogue. It may have been created a moment ago.

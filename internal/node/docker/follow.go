@@ -384,6 +384,7 @@ func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 	had, ok := n.known[net.ID]
 	k.Foreign, k.Imported = had.Foreign, had.Imported
 	n.known[net.ID] = k
+	n.Alias(net.ID, k.Listed)
 	for _, s := range net.Subnets {
 		delete(n.chosen, s.Prefix)
 	}
@@ -400,6 +401,7 @@ func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 func (n *Nets) forget(id string) {
 	n.mu.Lock()
 	delete(n.known, id)
+	n.Alias(id, "")
 	n.mu.Unlock()
 	n.cfg.Store.Keep(store.Save{Key: networkPrefix + id})
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/resolver"
 	"weave.example/weave/runtime"
 )
 
@@ -30,11 +30,11 @@ type localNames struct {
 	awaited time.Time                     // until when the list of running containers is expected
 }
 
-// Neighbours implements containers.Quirks.
-func (d *Part) Neighbours(id, name string) (list []containers.Neighbour, ok bool) {
+// Neighbours implements resolver.LocalNames.
+func (d *Part) Neighbours(id, name string) (list []resolver.Neighbour, ok bool) {
 	d.local.mu.RLock()
 	for network, holder := range d.local.of.Holders(id, name) {
-		list = append(list, containers.Neighbour{ID: holder, Network: network})
+		list = append(list, resolver.Neighbour{ID: holder, Network: network})
 	}
 	ok = d.local.of[id] != nil
 	d.local.mu.RUnlock()
@@ -44,14 +44,14 @@ func (d *Part) Neighbours(id, name string) (list []containers.Neighbour, ok bool
 	return list, ok
 }
 
-// SearchOrder implements containers.Quirks.
+// SearchOrder implements resolver.LocalNames.
 func (d *Part) SearchOrder(id string) []runtime.Endpoint {
 	d.local.mu.RLock()
 	defer d.local.mu.RUnlock()
 	return d.local.order[id]
 }
 
-// Unsure implements containers.Quirks.
+// Unsure implements resolver.LocalNames.
 func (d *Part) Unsure(p ports.Port, engine string) bool {
 	if d.engine == nil || p.Endpoint.Driver != ports.Docker && engine != config.EngineDocker {
 		return false
@@ -66,8 +66,7 @@ func (d *Part) Unsure(p ports.Port, engine string) bool {
 func (d *Part) searchOrder(list []runtime.Endpoint) []runtime.Endpoint {
 	gateways := func(e runtime.Endpoint) int {
 		if p, weaves := d.Ports.Endpoint(e.ID); weaves {
-			id, _ := d.Network(p.Endpoint)
-			n := d.Catalogue.List().Get(id)
+			n := d.Catalogue.List().Get(d.Networks.ID(p.Endpoint))
 			e.Gateway = n == nil || !n.Internal
 		}
 		switch {

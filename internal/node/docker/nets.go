@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
@@ -18,9 +19,9 @@ import (
 
 // Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
 type Wiring interface {
-	// Lease creates an endpoint's interface, and does all else that may refuse a container. After an error nothing is left. container is
-	// the name that dockerd has sent, or "".
-	Lease(ctx context.Context, r ports.Request, container string) error
+	// Lease creates an endpoint's interface, and does all else that may refuse a container. After an error nothing is left. from is nil if
+	// its addresses are allocated. container is the name that dockerd has sent, or "".
+	Lease(ctx context.Context, r ports.Request, from attach.Source, container string) error
 	// HandOver gives dockerd the interface for a namespace. It cannot fail, because Docker would forget the container's network. segment
 	// and options describe the network.
 	HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) plugin.Joined
@@ -28,6 +29,8 @@ type Wiring interface {
 	DeleteEndpoint(ctx context.Context, network, id string) error
 	// ReportUse tells the catalogue how many containers each network has on this host.
 	ReportUse()
+	// Alias says which network of the catalogue one of the engine's is; see ports.Networks.
+	Alias(engineID, id string)
 	// HadByStarting returns the earlier addresses of the container for which dockerd requests an address in a subnet, or nil if in doubt.
 	// container is as for Lease. It fails if the container will be started again and can be recognized then.
 	HadByStarting(ctx context.Context, container string, subnet netip.Prefix) ([]netip.Prefix, error)
@@ -87,6 +90,9 @@ func Open(cfg Config) *Nets {
 		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
 	}
 	load(cfg.Store, networkPrefix, n.known)
+	for id, k := range n.known {
+		n.Alias(id, k.Listed)
+	}
 	n.noteLow()
 	return n
 }
@@ -105,10 +111,4 @@ func (n *Nets) lookup(id string) (known, bool) {
 	defer n.mu.Unlock()
 	k, ok := n.known[id]
 	return k, ok
-}
-
-// CatalogueID returns the catalogue ID of one of the engine's networks, or "".
-func (n *Nets) CatalogueID(id string) string {
-	k, _ := n.lookup(id)
-	return k.Listed
 }

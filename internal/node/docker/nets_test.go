@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/node/subnets/subnetstest"
@@ -175,15 +176,22 @@ func (d *docker) network(name string) runtime.EngineNetwork {
 
 // wires stands for the registry of ports.
 type wires struct {
-	ports map[string]ports.Port
-	had   []netip.Prefix
+	ports    map[string]ports.Port
+	had      []netip.Prefix
+	networks *ports.Networks
 }
 
 func (w wires) HadByStarting(context.Context, string, netip.Prefix) ([]netip.Prefix, error) {
 	return w.had, nil
 }
 
-func (w wires) Lease(_ context.Context, r ports.Request, _ string) error {
+func (w wires) Lease(ctx context.Context, r ports.Request, from attach.Source, _ string) error {
+	if from != nil {
+		if _, err := from.Take(ctx); err != nil {
+			return err
+		}
+		defer from.Keep()
+	}
 	r.Addresses = r.Endpoint.Addresses
 	w.ports[r.Endpoint.ID] = r.Port()
 	return nil
@@ -194,6 +202,7 @@ func (w wires) HandOver(context.Context, string, string, uint16, runtime.Network
 }
 
 func (w wires) Leave(context.Context, string, string) error { return nil }
+func (w wires) Alias(engineID, id string)                   { w.networks.Alias(engineID, id) }
 func (w wires) ReportUse()                                  {}
 
 func (w wires) DeleteEndpoint(_ context.Context, _, id string) error {
@@ -218,7 +227,7 @@ func hosts(t *testing.T) (one, two host) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = st.Close() })
-		h := host{docker: &docker{}, wires: wires{ports: map[string]ports.Port{}}}
+		h := host{docker: &docker{}, wires: wires{ports: map[string]ports.Port{}, networks: &ports.Networks{}}}
 		h.cfg = Config{
 			Range: span, Default: standard, Subnets: &subnets.Subnets{Range: span, Addresses: mine, Reserved: func(netip.Addr) bool { return false }, Log: slog.New(slog.DiscardHandler)},
 			Wiring: h.wires, Catalogue: c, Engine: h.docker,
@@ -232,6 +241,11 @@ func hosts(t *testing.T) (one, two host) {
 	}
 	lower, upper := subnetstest.Rings()
 	return make(lower), make(upper)
+}
+
+// catalogueID returns what the driver has told its Wiring of one of the engine's networks.
+func (n *Nets) catalogueID(id string) string {
+	return n.Wiring.(wires).networks.ID(ports.Endpoint{Driver: ports.Docker, Network: id})
 }
 
 func (h host) sync(t *testing.T) {
@@ -290,7 +304,7 @@ func TestSameNetworks(t *testing.T) {
 	if _, err := two.start(t, "shop", "e1", ""); err != nil {
 		t.Fatal(err)
 	}
-	two.cfg.Catalogue.SetUse(two.CatalogueID(there.ID), 1)
+	two.cfg.Catalogue.SetUse(two.catalogueID(there.ID), 1)
 	if got := two.wires.ports["e1"].Segment; got != 1 {
 		t.Errorf("the wiring was told of segment %d", got)
 	}
@@ -301,7 +315,7 @@ func TestSameNetworks(t *testing.T) {
 	if n := one.docker.network("shop"); n.Name == "" {
 		t.Error("a network is gone that another host has containers in")
 	}
-	two.cfg.Catalogue.SetUse(two.CatalogueID(there.ID), 0)
+	two.cfg.Catalogue.SetUse(two.catalogueID(there.ID), 0)
 	if err := two.DeleteEndpoint(t.Context(), there.ID, "e1"); err != nil || len(two.wires.ports) > 0 {
 		t.Error(err, two.wires.ports)
 	}
@@ -404,8 +418,9 @@ func TestRestart(t *testing.T) {
 	}
 	was := one.cfg.Subnets
 	one.cfg.Subnets = &subnets.Subnets{Range: span, Addresses: was.Addresses, Reserved: was.Reserved, Endpoints: was.Endpoints, Log: was.Log}
+	one.cfg.Wiring = wires{ports: one.wires.ports, networks: &ports.Networks{}}
 	again := Open(one.cfg)
-	if got := again.CatalogueID(one.docker.network("shop").ID); got != "common-shop" {
+	if got := again.catalogueID(one.docker.network("shop").ID); got != "common-shop" {
 		t.Errorf("the network is %q", got)
 	}
 	if err := one.cfg.Subnets.FreeUnused(t.Context()); err != nil {

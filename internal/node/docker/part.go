@@ -7,45 +7,27 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/names"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/node/withdrawals"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
 	dockerd "weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/shim"
-	"weave.example/weave/stack/policy"
 )
-
-// Containers is what the Part needs of package containers.
-type Containers interface {
-	Engine(name string) *containers.Engine
-	AddQuirks(engine string, q containers.Quirks)
-	Recorded(id string) containers.Attachment
-	RecordedBy(engine string) []string
-	NameOf(id string) string
-	Had(id string) []netip.Prefix
-	NameServer() netip.Addr
-	Routes(multicast bool) []netip.Prefix
-	Contested() bool
-	ClaimService(ctx context.Context, c runtime.Container, segment uint16) error
-	EnterPort(ports.Port, runtime.Target)
-	AssignPort(context.Context, runtime.Container, runtime.Endpoint, ports.Port) error
-	ReleasePort(ctx context.Context, endpoint string) error
-	ReportUse()
-	Withdrawn(endpoint string) bool
-}
 
 // Host holds the dependencies of a Part.
 type Host struct {
@@ -59,24 +41,26 @@ type Host struct {
 	Catalogue *networkloop.Loop
 	Log       *slog.Logger
 
-	Containers Containers
-	Await      func(ctx context.Context, e *containers.Engine, ref string) error // see containers.Engines
-	Resolve    func(target string) (runtime.Target, error)
-	Admit      func(context.Context, policy.Endpoint) (done func(), err error) // see policies.Loop
-	Enforce    func(context.Context) error                                     // likewise
+	Engines     engines.Set
+	Records     *records.Records
+	Networks    *ports.Networks
+	Ways        *attach.Ways
+	Releaser    *attach.Releaser
+	Withdrawals *withdrawals.List
+	Contested   func() bool // see singles.Claims
+	NameServer  netip.Addr  // for containers; invalid if names are not served
 }
 
-// A Part is all that the daemon does for Docker alone. It implements containers.Quirks.
+// A Part is all that the daemon does for Docker alone. It implements containers.Driver and resolver.LocalNames.
 type Part struct {
 	Host
-	engine *containers.Engine // nil if Docker is not used
-	client *dockerd.Engine    // likewise
+	engine *engines.Engine // nil if Docker is not used
+	client *dockerd.Engine // likewise
 
 	nets     atomic.Pointer[Nets]         // nil if the network driver is off
 	pending  atomic.Pointer[shim.Pending] // nil if no container has a shim
 	major    atomic.Int32                 // of Docker's version; set before its containers are listed
 	silent   atomic.Pointer[time.Time]    // see restoring
-	previews sync.Map                     // a runtime.Container by the ID of Docker's endpoint; see preview
 	local    localNames
 	stranded *stranded
 	audit    audit
@@ -85,9 +69,9 @@ type Part struct {
 	bridges  chan struct{} // has a value after Docker's bridges may have changed
 }
 
-// New returns the Part, and subscribes it to the containers.
+// New returns the Part.
 func New(host Host) *Part {
-	d := &Part{Host: host, engine: host.Containers.Engine(config.EngineDocker), connects: make(chan struct{}, 1), bridges: make(chan struct{}, 1)}
+	d := &Part{Host: host, engine: host.Engines.Named(config.EngineDocker), connects: make(chan struct{}, 1), bridges: make(chan struct{}, 1)}
 	d.audit.due = make(chan struct{}, 1)
 	d.stranded = newStranded(d.Store, d.Cfg.Plugin.Drivers, d.Log)
 	if d.engine != nil {
@@ -95,16 +79,7 @@ func New(host Host) *Part {
 		d.local.awaited = time.Now().Add(listWait)
 		d.restoreBridges()
 	}
-	d.Containers.AddQuirks(config.EngineDocker, d)
 	return d
-}
-
-// connected reports whether Docker is used and answers.
-func (d *Part) connected() (ok bool) {
-	if d.engine != nil {
-		ok, _ = d.engine.Connected()
-	}
-	return ok
 }
 
 // Describe adds misfits, and the containers that Docker could not restart or that run without their networks, to the host's problems.
@@ -119,7 +94,7 @@ func (d *Part) Describe(_ context.Context, to *api.Description) {
 	}
 }
 
-// Notice implements containers.Quirks.
+// Notice implements containers.Driver.
 func (d *Part) Notice(ev runtime.Event) {
 	switch ev.Change {
 	case runtime.Watching:
@@ -142,7 +117,7 @@ func (d *Part) Notice(ev runtime.Event) {
 	}
 }
 
-// Listed implements containers.Quirks.
+// Listed implements containers.Driver.
 func (d *Part) Listed(running []runtime.Container) {
 	d.audit.stale.Store(true)
 	d.audit.running.Clear() // Started follows for each
@@ -155,7 +130,7 @@ func (d *Part) Listed(running []runtime.Container) {
 	queue.Wake(d.connects)
 }
 
-// Started implements containers.Quirks. It assigns the driver's ports to the container, which Docker does not reveal earlier.
+// Started implements containers.Driver. It assigns the driver's ports to the container, which Docker does not reveal earlier.
 func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 	d.audit.note(c)
 	for _, why := range runtime.IgnoredSettings(c, false) {
@@ -177,9 +152,10 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 		if d.imported(p) {
 			e.Aliases = slices.DeleteFunc(slices.Clone(e.Aliases), func(alias string) bool { return !strings.Contains(alias, ".") })
 		}
-		if err := d.Containers.AssignPort(ctx, c, e, p); err != nil {
+		if err := d.Ways.Assign(ctx, c, e, p, d.returns(c, p.Endpoint)); err != nil {
 			return err
 		}
+		d.Withdrawals.Rejoined(c.ID, e.Network)
 		if now, _ := d.Ports.Endpoint(e.ID); p.Unplaced() && !now.Unplaced() { // HandOver may not have seen it arrive
 			_ = d.Bridge.AnnounceIn(now.Target, now.MAC) // ARP repairs a loss
 		}
@@ -187,30 +163,11 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 	return nil
 }
 
-// Renamed implements containers.Quirks.
+// Renamed implements containers.Driver.
 func (d *Part) Renamed(c runtime.Container) { d.noteLocalNames(c) }
 
-// Ended implements containers.Quirks.
+// Ended implements containers.Driver.
 func (d *Part) Ended(id string) {
 	d.local.set(id, nil, nil)
 	d.audit.note(runtime.Container{ID: id})
-}
-
-// Domain implements containers.Quirks.
-func (d *Part) Domain() string { return "" }
-
-// Embeds implements containers.Quirks.
-func (d *Part) Embeds(server netip.Addr) bool { return server == runtime.DockerResolver() }
-
-// Network implements containers.Quirks. A swarm's network has its ID in the swarm as its name in the catalogue.
-func (d *Part) Network(e ports.Endpoint) (id string, ok bool) {
-	if nets := d.nets.Load(); e.Driver == ports.Docker && nets != nil {
-		return nets.CatalogueID(e.Network), true
-	}
-	if e.Driver == ports.Swarm {
-		if n := d.Catalogue.List().Find(e.Network); n != nil {
-			id = n.ID
-		}
-	}
-	return id, e.Driver == ports.Docker || e.Driver == ports.Swarm
 }

@@ -1,7 +1,6 @@
 package docker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,14 +10,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/plugin"
-	"weave.example/weave/stack/policy"
 )
 
 const (
@@ -36,13 +34,12 @@ type wiring struct {
 	g   *errgroup.Group
 }
 
-func (w wiring) ReportUse() { w.Containers.ReportUse() }
+func (w wiring) ReportUse() { w.Networks.ReportUse() }
+
+func (w wiring) Alias(engineID, id string) { w.Networks.Alias(engineID, id) }
 
 // Lease leaves the interface guarded and under the policy, as that of an unknown container. So it is safe even if this daemon misses Join.
-func (w wiring) Lease(ctx context.Context, r ports.Request, container string) error {
-	if err := w.refuseCopy(ctx, r, container); err != nil {
-		return err
-	}
+func (w wiring) Lease(ctx context.Context, r ports.Request, from attach.Source, container string) error {
 	v6 := slices.ContainsFunc(r.Endpoint.Addresses, func(p netip.Prefix) bool { return p.Addr().Is6() })
 	if mtu := r.FitMTU(w.Bridge.MTU()); v6 && mtu < runtime.MinIPv6MTU { // dockerd would fail after Join
 		return fmt.Errorf("IPv6 needs an MTU of %d, and this network has %d: launch weave with a larger --mtu, or use a network without --ipv6", runtime.MinIPv6MTU, mtu)
@@ -55,26 +52,17 @@ func (w wiring) Lease(ctx context.Context, r ports.Request, container string) er
 	if r.Endpoint.Driver == ports.Swarm && w.Cfg.Engines.NoMulticastRoute { // the managed plugin's WEAVE_MULTICAST=0
 		r.Options.NoMulticastRoute = true
 	}
-	defer w.Containers.ReportUse()
-	if err := w.Ports.Lease(ctx, r); err != nil {
-		return containers.UserError(err)
-	}
-	err := cmp.Or(w.Enforce(ctx), ctx.Err())
-	if err != nil { // dockerd does not delete an endpoint that it gave up on
-		_, undo := w.Ports.Release(w.ctx, r.Endpoint.ID)
-		return errors.Join(err, undo)
-	}
-	return nil
+	return w.Ways.Lease(ctx, r, from, w.recognize(ctx, r, container))
 }
 
 // HandOver may be called before the namespace exists. Part.Started makes up for whatever it cannot do.
 func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined) {
 	if p, _ := w.Ports.Endpoint(id); p.Unwired { // it joins again after Leave, or release 0.5.0 has created it
-		if err := w.Lease(ctx, ports.Request{Endpoint: p.Endpoint, MAC: p.MAC, Segment: segment, Options: options}, ""); err != nil {
+		if err := w.Lease(ctx, ports.Request{Endpoint: p.Endpoint, MAC: p.MAC, Segment: segment, Options: options}, nil, ""); err != nil {
 			w.Log.Warn("cannot create an interface; its container runs without it", "endpoint", id, "err", err)
 		}
 	}
-	t, _ := w.Resolve(sandbox)
+	t, _ := w.Ports.Resolve(sandbox)
 	first := w.Ports.OwnerIn(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox })
 	p, wired := w.Ports.SetSandbox(id, sandbox)
 	if !wired {
@@ -83,9 +71,12 @@ func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16
 	if first { // dockerd fails if a route already exists. Ports.Moved adds those of further interfaces
 		j.Routes = w.Bridge.LeaseRoutes(p.MulticastRoute)
 	}
-	w.introduce(ctx, p)
+	w.preview(p.Endpoint)
+	if err := w.Ways.Introduce(ctx, p); err != nil {
+		w.Log.Warn("cannot put the policy in force for a container; trying again when it runs", "endpoint", id, "err", err)
+	}
 	// Since Docker 28 the namespace exists by now, and dockerd waits. Earlier versions create it after Join.
-	w.Containers.EnterPort(p, t)
+	w.Ways.Enter(p, t)
 	to := ports.Placement{Routed: len(j.Routes) > 0, Later: w.overlappingSites()}
 	w.g.Go(func() error {
 		if placed, ok := w.awaitSandbox(w.ctx, p, to); ok {
@@ -107,19 +98,6 @@ func (w wiring) overlappingSites() (list []runtime.Site) {
 	return list
 }
 
-// introduce makes the container of a port known to all hosts before its program runs.
-func (w wiring) introduce(ctx context.Context, p ports.Port) {
-	w.preview(p.Endpoint)
-	if c, ok := w.previews.Load(p.Endpoint.ID); ok && p.Endpoint.Driver.HasNames() {
-		if err := w.Containers.ClaimService(ctx, c.(runtime.Container), p.Segment); err != nil {
-			w.Log.Warn("a container was recognized too late to refuse it; it starts without names", "why", err)
-		}
-	}
-	if done, err := w.Admit(ctx, policy.Endpoint{ID: p.Endpoint.ID}); err == nil { // the port has all that is known
-		done()
-	}
-}
-
 // Leave and DeleteEndpoint finish even if dockerd stops waiting, because dockerd does not retry them.
 func (w wiring) Leave(_ context.Context, _, id string) error {
 	p, err := w.Ports.Reclaim(w.ctx, id)
@@ -128,9 +106,9 @@ func (w wiring) Leave(_ context.Context, _, id string) error {
 }
 
 func (w wiring) DeleteEndpoint(_ context.Context, _, id string) error {
-	defer w.previews.Delete(id)
+	defer w.Records.DeletePreview(id)
 	defer queue.Wake(w.audit.due) // its container may be leaving on purpose
-	return w.Containers.ReleasePort(w.ctx, id)
+	return w.Releaser.Release(w.ctx, id)
 }
 
 // releaseAbandoned releases those of an earlier daemon's endpoints that are in no container, and that dockerd has deleted meanwhile. They
@@ -144,7 +122,7 @@ func (d *Part) releaseAbandoned(ctx context.Context, inherited []ports.Port) {
 		if _, err := d.client.Preview(ctx, e.Network, e.ID); !errors.Is(err, runtime.ErrNoContainer) {
 			continue
 		}
-		if err := errors.Join(d.Containers.ReleasePort(ctx, e.ID), d.Subnets.Free(ctx, e.Addresses...)); err != nil {
+		if err := errors.Join(d.Releaser.Release(ctx, e.ID), d.Subnets.Free(ctx, e.Addresses...)); err != nil {
 			d.Log.Info("cannot release the endpoint of a start that has failed; it will expire", "endpoint", e.ID, "err", err)
 		}
 	}
@@ -167,12 +145,12 @@ func (d *Part) awaitSandbox(ctx context.Context, p ports.Port, to ports.Placemen
 			return t, false
 		}
 		if to.Target.ID.IsZero() {
-			found, err := d.Resolve(p.Endpoint.Sandbox)
+			found, err := d.Ports.Resolve(p.Endpoint.Sandbox)
 			if err != nil {
 				continue
 			}
 			to.Target = found
-			d.Containers.EnterPort(p, found) // dockerd has yet to start its name server and to move the interfaces
+			d.Ways.Enter(p, found) // dockerd has yet to start its name server and to move the interfaces
 		}
 		if p.FreeEnd() != "" { // not moved yet; the steps below would delay dockerd
 			continue

@@ -6,8 +6,6 @@ import (
 
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/wait"
-	"weave.example/weave/runtime"
-	"weave.example/weave/stack/filter"
 )
 
 const (
@@ -20,32 +18,23 @@ const (
 // container only once its program runs. The policy would hold back its first packets until then, and a short job would stay nameless.
 // Docker lists the endpoint only after CreateEndpoint.
 func (w wiring) preview(e ports.Endpoint) {
-	if !w.connected() {
+	if !w.engine.Connected() {
 		return
 	}
 	ctx, done := context.WithTimeout(w.ctx, previewTimeout)
 	w.g.Go(func() error {
 		defer done()
 		if c, err := w.client.Preview(ctx, e.Network, e.ID); err == nil { // otherwise the container gets its name when it runs
-			w.previews.Store(e.ID, c)
-			w.Ports.Changed(e.ID)
+			w.Records.SetPreview(e.ID, c)
 		}
 		if _, known := w.Ports.Endpoint(e.ID); !known { // it was deleted meanwhile
-			w.previews.Delete(e.ID)
+			w.Records.DeletePreview(e.ID)
 		}
 		return nil
 	})
-	if w.Containers.Contested() { // without the preview, Docker would resolve a copy's names for a moment
+	if w.Contested() { // without the preview, Docker would resolve a copy's names for a moment
 		<-ctx.Done()
 		return
 	}
 	wait.Sleep(ctx, previewWait)
-}
-
-// Preview implements containers.Quirks.
-func (d *Part) Preview(p ports.Port) (name string, labels map[string]string, ok bool) {
-	if c, starting := d.previews.Load(p.OwnerID()); starting { // a preview lacks the host name and the aliases
-		return c.(runtime.Container).Name, filter.Doubted(c.(runtime.Container).Labels, filter.UnknownNames), true
-	}
-	return "", filter.Doubted(nil, filter.UnknownNames, filter.UnknownLabels), d.engine != nil && p.Endpoint.ID == p.OwnerID()
 }

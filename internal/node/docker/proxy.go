@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/runtime/plugin"
 	"weave.example/weave/runtime/proxy"
 	"weave.example/weave/runtime/shim"
@@ -21,7 +21,8 @@ import (
 
 // Proxy runs the Docker API proxy. If Docker is not running at launch, the proxy starts when Docker does.
 type Proxy struct {
-	d *Part
+	d     *Part
+	await Await
 
 	mu     sync.Mutex
 	off    string // why the proxy is disabled; "" if it runs or waits for Docker
@@ -30,8 +31,8 @@ type Proxy struct {
 }
 
 // OpenProxy returns the proxy. An enabled proxy listens at once if Docker is running or was named in --runtime.
-func (d *Part) OpenProxy() (*Proxy, error) {
-	s := &Proxy{d: d}
+func (d *Part) OpenProxy(await Await) (*Proxy, error) {
+	s := &Proxy{d: d, await: await}
 	switch {
 	case d.Cfg.Engines.Docker == "":
 		s.off = "weave was launched without Docker (--runtime, --docker-api)"
@@ -67,7 +68,7 @@ func ProbeProxy(cfg config.Config) error {
 
 // awaitsDocker reports whether the proxy must wait until Docker is available.
 func awaitsDocker(cfg config.Config) bool {
-	return cfg.Engines.Auto && !listens(cfg.Proxy.Endpoints.Like) || containers.CheckOwner(cfg.Engines.Docker, cfg.Rootless) != nil
+	return cfg.Engines.Auto && !listens(cfg.Proxy.Endpoints.Like) || engines.CheckOwner(cfg.Engines.Docker, cfg.Rootless) != nil
 }
 
 // listens reports whether a unix socket accepts connections. It returns true for "", which stands for an engine reached over TCP.
@@ -81,7 +82,7 @@ func (s *Proxy) open() error {
 		return err
 	}
 	p, err := proxy.New(proxy.Config{
-		Upstream: d.Cfg.Engines.Docker, Network: proxied{d}, Naming: d.Cfg.Engines.Naming, DNS: d.Containers.NameServer(), Unheard: d.Ports.Refused, ResolvConf: d.Cfg.Names.ResolvConf,
+		Upstream: d.Cfg.Engines.Docker, Network: proxied{d, s.await}, Naming: d.Cfg.Engines.Naming, DNS: d.NameServer, Unheard: d.Ports.Refused, ResolvConf: d.Cfg.Names.ResolvConf,
 		Shim: proxy.Shim{Dir: dirs.Wait, NoWait: dirs.NoWait, Relabel: selinux()}, Log: d.Log.With("part", "proxy"),
 		NoDefaultAllocation: cfg.NoDefaultAllocation || d.Addresses == nil, RewriteInspect: cfg.RewriteInspect,
 		UserNamespace: inUserNamespace(), CreateNetwork: d.createNetwork, Refuse: server.NewOwnNames("").RefuseBrowser,
@@ -157,14 +158,14 @@ func (s *Proxy) ProxyAddresses() ([]string, error) {
 	case s.off != "":
 		return nil, errors.New(s.off)
 	case s.opened == nil:
-		_, why := s.d.engine.Connected()
+		why := s.d.engine.Reason()
 		return nil, fmt.Errorf("weave has no Docker to work with yet: %s", why)
 	}
 	return s.opened.Addresses(), nil
 }
 
 func (s *Proxy) installShim() (shim.Dirs, error) {
-	dirs, err := shim.Install(s.d.Cfg.Paths.State, "/proc/self/exe", s.d.Containers.Routes(!s.d.Cfg.Engines.NoMulticastRoute))
+	dirs, err := shim.Install(s.d.Cfg.Paths.State, "/proc/self/exe", s.d.routes())
 	if err != nil {
 		return dirs, err
 	}

@@ -42,7 +42,7 @@ func (d *Part) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		Overlap: hostRoute, SetAside: d.Bridge.SetAside, Store: d.Store, Log: log,
 	})
 	d.nets.Store(nets)
-	d.Containers.ReportUse()
+	d.Networks.ReportUse()
 	inherited := d.Ports.Endpoints() // before the driver adds any
 	expected := d.dockerExpected()
 	if expected {
@@ -145,7 +145,7 @@ func (d *Part) AwaitNetworks(ctx context.Context) {
 
 // SyncNetworks implements api.SyncNetworks.
 func (d *Part) SyncNetworks(ctx context.Context) error {
-	if nets := d.nets.Load(); nets != nil && d.connected() {
+	if nets := d.nets.Load(); nets != nil && d.engine.Connected() {
 		return nets.Sync(ctx)
 	}
 	return nil

@@ -5,18 +5,25 @@ import (
 	"net"
 	"net/netip"
 
+	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/shim"
 )
 
 // proxied implements proxy.Network.
-type proxied struct{ *Part }
+type proxied struct {
+	*Part
+	await Await
+}
 
-func (d proxied) Attach(ctx context.Context, ref string) error { return d.Await(ctx, d.engine, ref) }
+// Await is containers.Watcher.Await.
+type Await func(ctx context.Context, e *engines.Engine, ref string) error
+
+func (d proxied) Attach(ctx context.Context, ref string) error { return d.await(ctx, d.engine, ref) }
 
 func (d proxied) Interface(id string) (net.HardwareAddr, []netip.Prefix) {
-	a := d.Containers.Recorded(id)
-	return a.MAC[:], a.Addresses
+	r, _ := d.Records.Get(id)
+	return r.MAC[:], r.Places.Addresses()
 }
 
 func (d proxied) Shortage(ctx context.Context) string {
@@ -26,8 +33,19 @@ func (d proxied) Shortage(ctx context.Context) string {
 	return d.Addresses.Shortage(ctx)
 }
 
-// Attaching implements containers.Quirks. A container's shim delays its program until done is called.
-func (d *Part) Attaching(c runtime.Container, t runtime.Target) (done func()) {
+// routes returns the routes that the shim waits for, besides those of the subnets.
+func (d *Part) routes() (routes []netip.Prefix) {
+	if !d.Cfg.Engines.NoMulticastRoute {
+		routes = append(routes, runtime.Multicast())
+	}
+	if runtime.ServiceRange().Contains(d.NameServer) {
+		routes = append(routes, runtime.ServiceRange())
+	}
+	return routes
+}
+
+// Delay makes a container's shim, if it has one, hold its program back until done is called.
+func (d *Part) Delay(c runtime.Container, t runtime.Target) (done func()) {
 	pending := d.pending.Load()
 	if pending == nil || !c.Shimmed() {
 		return func() {}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/node/resolver"
 	"weave.example/weave/runtime"
 )
 
@@ -31,14 +31,14 @@ func (d *Part) staleNames() map[string][]string {
 	return names
 }
 
-// Misleads implements containers.Quirks.
+// Misleads implements resolver.LocalNames.
 func (d *Part) Misleads(id, name string) bool {
 	stale := d.audit.staleNames.Load()
 	if stale == nil || len(*stale) == 0 {
 		return false
 	}
 	neighbours, _ := d.Neighbours(id, name)
-	if slices.ContainsFunc(neighbours, func(n containers.Neighbour) bool { return !slices.Contains((*stale)[name], n.Network) }) {
+	if slices.ContainsFunc(neighbours, func(n resolver.Neighbour) bool { return !slices.Contains((*stale)[name], n.Network) }) {
 		return false
 	}
 	return slices.ContainsFunc(d.SearchOrder(id), func(e runtime.Endpoint) bool {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/targets"
 	"weave.example/weave/runtime"
 )
 
@@ -31,8 +31,9 @@ const restoreTimeout = time.Second
 
 var errStartsAlone = errors.New("weave starts this container in a moment, with its earlier address")
 
-// Returns implements containers.Quirks.
-func (d *Part) Returns(c runtime.Container, e ports.Endpoint) bool {
+// returns reports whether a container can get the addresses of an endpoint again when it restarts. Others are not kept: they would be
+// allocated last, so even a container that restarts alone would lose them.
+func (d *Part) returns(c runtime.Container, e ports.Endpoint) bool {
 	return e.Driver == ports.Docker && !e.OwnsAddresses && showsStart(d.major.Load(), c.Runtime)
 }
 
@@ -60,7 +61,7 @@ func (d *Part) HadByStarting(ctx context.Context, container string, subnet netip
 	var meant [][]netip.Prefix
 	returning := false // one of them had an address that is free
 	for _, id := range startingContainers("/proc") {
-		had := d.Containers.Had(id)
+		had := d.Records.Had(id)
 		p := runtime.InSubnet(had, subnet)
 		user, used := d.endpointAt(p)
 		if len(had) > 0 && !p.IsValid() || used && user.ID == user.Endpoint.ID {
@@ -80,9 +81,9 @@ func (d *Part) HadByStarting(ctx context.Context, container string, subnet netip
 
 // hadByName returns the earlier addresses of Docker's container with a name.
 func (d *Part) hadByName(name string) []netip.Prefix {
-	for _, id := range d.Containers.RecordedBy(config.EngineDocker) {
-		if d.Containers.NameOf(id) == name {
-			return d.Containers.Had(id)
+	for _, id := range d.Records.OfEngine(config.EngineDocker) {
+		if d.Records.NameOf(id) == name {
+			return d.Records.Had(id)
 		}
 	}
 	return nil
@@ -92,7 +93,7 @@ func (d *Part) hadByName(name string) []netip.Prefix {
 // because the requests for a network's addresses come in turn.
 func (d *Part) restoring(ctx context.Context) bool {
 	if last := d.silent.Load(); last != nil && time.Since(*last) < restoreTimeout {
-		return !d.connected()
+		return !d.engine.Connected()
 	}
 	if d.engine.ConnectNow(ctx, restoreTimeout) {
 		return false
@@ -103,8 +104,8 @@ func (d *Part) restoring(ctx context.Context) bool {
 
 // anyReturns reports whether a stopped container of Docker had an address in a subnet.
 func (d *Part) anyReturns(subnet netip.Prefix) bool {
-	return slices.ContainsFunc(d.Containers.RecordedBy(config.EngineDocker), func(id string) bool {
-		return !d.Ports.Uses(id, ports.Docker) && runtime.InSubnet(d.Containers.Had(id), subnet).IsValid()
+	return slices.ContainsFunc(d.Records.OfEngine(config.EngineDocker), func(id string) bool {
+		return !d.Ports.Uses(id, ports.Docker) && runtime.InSubnet(d.Records.Had(id), subnet).IsValid()
 	})
 }
 
@@ -118,10 +119,10 @@ func (d *Part) endpointAt(p netip.Prefix) (ports.Port, bool) {
 	return ports.Port{}, false
 }
 
-// refuseCopy fails if the container that is about to get an interface is a copy of another host's service. container is its name, or "".
-// A copy that is not recognized here runs without names.
-func (d *Part) refuseCopy(ctx context.Context, r ports.Request, container string) error {
-	if !r.Endpoint.Driver.HasNames() || !d.Containers.Contested() || !d.connected() {
+// recognize returns the container that is about to get an interface, if it may be a copy of another host's service, or nil. container is its
+// name, or "". A copy that is not recognized here runs without names.
+func (d *Part) recognize(ctx context.Context, r ports.Request, container string) *runtime.Container {
+	if !r.Endpoint.Driver.HasNames() || !d.Contested() || !d.engine.Connected() {
 		return nil
 	}
 	meant := func(c runtime.Container) bool { return c.Name == container }
@@ -143,7 +144,7 @@ func (d *Part) refuseCopy(ctx context.Context, r ports.Request, container string
 	if len(all) != 1 {
 		return nil
 	}
-	return d.Containers.ClaimService(ctx, all[0], r.Segment)
+	return &all[0]
 }
 
 // startingContainers returns the IDs of the containers that runc has created but not started, by the pid of their first process. proc is the
@@ -160,7 +161,7 @@ func startingContainers(proc string) map[int]string {
 		if err != nil || string(read("comm")) != "runc:[2:INIT]\n" || bytes.Contains(read("environ"), []byte("_LIBCONTAINER_INITTYPE=setns")) {
 			continue // setns is for `docker exec` and health checks
 		}
-		found[pid] = containers.ContainerOf(proc + "/" + entry.Name())
+		found[pid] = targets.ContainerOf(proc + "/" + entry.Name())
 	}
 	return found
 }

@@ -236,7 +236,7 @@ func (s *Swarm) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.
 		e.MAC = ports.NewMAC()
 	}
 	endpoint := ports.Endpoint{Driver: ports.Swarm, ID: e.ID, Network: e.Network, Addresses: e.Addresses}
-	return e.MAC, s.Lease(ctx, ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: n.Segment, Options: n.Options}, "")
+	return e.MAC, s.Lease(ctx, ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: n.Segment, Options: n.Options}, nil, "")
 }
 
 // Join implements plugin.Driver.

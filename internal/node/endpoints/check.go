@@ -23,7 +23,7 @@ func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expect
 	if err != nil {
 		return fault(api.KindInvalid, "%v", err)
 	}
-	release, err := e.Wiring.Hold(ctx, ownerIDOf(id.Container))
+	release, err := e.Records.Hold(ctx, ownerIDOf(id.Container))
 	if err != nil {
 		return api.Endpoint{}, err
 	}
@@ -50,7 +50,7 @@ func (e *Endpoints) CheckEndpoint(ctx context.Context, id api.EndpointID, expect
 		}
 	}
 	if mac != p.MAC {
-		err = e.Wiring.AdoptMAC(ctx, p, mac)
+		err = e.Ways.AdoptMAC(ctx, p, mac)
 	}
 	reply := p.Endpoint.Reply
 	reply.MAC, reply.Addresses = mac.String(), runtime.Add(reply.Addresses, addresses)

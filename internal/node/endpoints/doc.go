@@ -11,5 +11,5 @@
 //
 // All methods may be called concurrently. Requests for one container are serialised.
 //
-// What does not belong here: the protocols (runtime/cni, runtime/netavark), interfaces and names (Wiring), the list of networks.
+// What does not belong here: the protocols (runtime/cni, runtime/netavark), interfaces and names (attach), the list of networks.
 package endpoints

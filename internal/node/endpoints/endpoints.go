@@ -12,7 +12,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/left"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
@@ -20,10 +22,15 @@ import (
 // Endpoints serves the requests of CNI and netavark plugins.
 type Endpoints struct {
 	Default  netip.Prefix // the default subnet on the default network; invalid if allocation is off
-	Subnets  Subnets
+	Subnets  attach.Subnets
 	Networks func() networks.List // lists the catalogue
 	Ports    Registry
-	Wiring   Wiring
+	Records  *records.Records
+	Ways     Ways
+	Releaser Releaser
+	// NameServers and Search are the name servers and search domains for containers.
+	NameServers []netip.Addr
+	Search      []string
 	// Gateway returns the host's addresses in a subnet of the default network. It exposes the host there if necessary.
 	Gateway func(ctx context.Context, subnet netip.Prefix) ([]netip.Addr, error)
 	// Dual adds the IPv6 addresses that correspond to IPv4 addresses on the default network.
@@ -31,14 +38,6 @@ type Endpoints struct {
 	MTU  func() int // of interfaces on this network
 	Run  string     // the run directory, where plugins note the containers that left while no daemon ran
 	Log  *slog.Logger
-}
-
-// Subnets allocates addresses: see subnets.Subnets.
-type Subnets interface {
-	Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error)
-	TakeAgain(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, had []netip.Prefix) (netip.Prefix, error)
-	Unpin(list ...netip.Prefix)
-	Free(ctx context.Context, list ...netip.Prefix) error
 }
 
 // Registry looks up ports: see ports.Ports.
@@ -50,22 +49,16 @@ type Registry interface {
 	Intercepts(t runtime.Target) (bool, error)
 }
 
-// Wiring creates ports and registers their containers' names and labels.
-type Wiring interface {
-	// Hold locks a container's attachments until release is called.
-	Hold(ctx context.Context, ownerID string) (release func(), err error)
-	// Namespace finds a container's namespace at a path.
-	Namespace(ctx context.Context, path, ownerID string) (runtime.Target, error)
-	// Had returns the addresses that a container had when it last ran.
-	Had(ownerID string) []netip.Prefix
-	// JoinPort creates a port. The port may exist after a failure.
-	JoinPort(ctx context.Context, r ports.Request, req api.EndpointRequest) error
-	// AdoptMAC lets a port use the MAC address that its interface has now.
+// Ways creates ports; see attach.Ways.
+type Ways interface {
+	Plug(context.Context, attach.Plug) error
 	AdoptMAC(ctx context.Context, p ports.Port, mac runtime.MAC) error
-	// ReleasePort removes an endpoint's port with its names and the addresses that it owns, if there is one.
-	ReleasePort(ctx context.Context, id string) error
-	// NameServers returns the name servers and search domains for containers.
-	NameServers() (servers []netip.Addr, search []string)
+}
+
+// Releaser removes ports; see attach.Releaser.
+type Releaser interface {
+	Namespace(ctx context.Context, path, ownerID string) (runtime.Target, error)
+	Release(ctx context.Context, endpoint string) error
 }
 
 // Operations returns the operations of the plugins.
@@ -107,12 +100,12 @@ func (e *Endpoints) CatchUp(ctx context.Context) {
 
 // LeaveEndpoint implements api.LeaveEndpoint.
 func (e *Endpoints) LeaveEndpoint(ctx context.Context, id api.EndpointID) error {
-	release, err := e.Wiring.Hold(ctx, ownerIDOf(id.Container))
+	release, err := e.Records.Hold(ctx, ownerIDOf(id.Container))
 	if err != nil {
 		return err
 	}
 	defer release()
-	return e.Wiring.ReleasePort(ctx, keyOf(id))
+	return e.Releaser.Release(ctx, keyOf(id))
 }
 
 // KeepEndpoints implements api.KeepEndpoints.

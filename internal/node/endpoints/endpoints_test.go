@@ -13,6 +13,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/left"
+	"weave.example/weave/internal/node/attach"
+	"weave.example/weave/internal/node/nodetest"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -28,8 +30,6 @@ type host struct {
 	ports  map[string]ports.Port     // by endpoint
 	fails  error
 }
-
-func (h *host) Had(string) []netip.Prefix { return nil }
 
 func (h *host) TakeAgain(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, _ []netip.Prefix) (netip.Prefix, error) {
 	return h.Take(ctx, d, subnet, part, netip.Addr{})
@@ -66,8 +66,6 @@ func (h *host) List() networks.List {
 	return networks.List{{ID: "id", Name: "shop", Segment: 7, Subnet: netip.MustParsePrefix("10.9.0.0/24")}, {ID: "bad", Name: "bad", Fault: "another counts"}}
 }
 
-func (h *host) Hold(context.Context, string) (func(), error) { return func() {}, nil }
-
 func (h *host) Namespace(_ context.Context, path, _ string) (runtime.Target, error) {
 	if t, ok := h.spaces[path]; ok {
 		return t, nil
@@ -75,20 +73,24 @@ func (h *host) Namespace(_ context.Context, path, _ string) (runtime.Target, err
 	return runtime.Target{}, api.Invalid("no namespace")
 }
 
-func (h *host) NameServers() ([]netip.Addr, []string) { return nil, nil }
-
-func (h *host) JoinPort(_ context.Context, r ports.Request, req api.EndpointRequest) error {
-	if h.fails == nil {
-		h.ports[r.Endpoint.ID] = ports.Port{Endpoint: r.Endpoint, Unwired: req.AddressOnly, Attachment: runtime.Attachment{
-			ID: r.Owner, Target: r.Target, Segment: r.Segment, Addresses: r.Addresses, MAC: r.MAC,
-		}}
+func (h *host) Plug(ctx context.Context, q attach.Plug) error {
+	p, err := new(attach.Sequence).Prepare(ctx, attach.Request{Request: q.Request, Source: q.Source, Unwired: true, NoNames: true})
+	if err != nil {
+		return err
 	}
-	return h.fails
+	return p.Commit(ctx, func(ctx context.Context) (attach.Undo, error) {
+		p.Endpoint, err = q.Complete(ctx, p.Addresses)
+		if err := errors.Join(err, h.fails); err != nil {
+			return nil, err
+		}
+		h.ports[p.Endpoint.ID] = p.Port()
+		return nil, nil
+	})
 }
 
 func (h *host) AdoptMAC(context.Context, ports.Port, runtime.MAC) error { return errors.ErrUnsupported }
 
-func (h *host) ReleasePort(ctx context.Context, id string) error {
+func (h *host) Release(ctx context.Context, id string) error {
 	defer delete(h.ports, id)
 	return h.Free(ctx, h.ports[id].Endpoint.Addresses...)
 }
@@ -116,7 +118,8 @@ func open(t *testing.T) (*Endpoints, *host) {
 		spaces: map[string]runtime.Target{"/a": {Path: "/a", ID: runtime.Identity{Inode: 1}}, "/b": {Path: "/b", ID: runtime.Identity{Inode: 2}}},
 	}
 	return &Endpoints{
-		Default: common, Subnets: h, Networks: h.List, Ports: h, Wiring: h, Dual: func(l []netip.Prefix) []netip.Prefix { return l },
+		Default: common, Subnets: h, Networks: h.List, Ports: h, Records: nodetest.NewBase(t).Records, Ways: h, Releaser: h,
+		Dual: func(l []netip.Prefix) []netip.Prefix { return l },
 		Gateway: func(context.Context, netip.Prefix) ([]netip.Addr, error) {
 			return []netip.Addr{netip.MustParseAddr("10.32.9.9")}, nil
 		},

@@ -5,23 +5,19 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/left"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
-
-// undoTimeout limits the cleanup after a failed join.
-const undoTimeout = 5 * time.Second
 
 // JoinEndpoint implements api.JoinEndpoint.
 func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (api.Endpoint, error) {
@@ -29,7 +25,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	if err != nil {
 		return api.Endpoint{}, err
 	}
-	release, err := e.Wiring.Hold(ctx, ownerIDOf(req.Container))
+	release, err := e.Records.Hold(ctx, ownerIDOf(req.Container))
 	if err != nil {
 		return api.Endpoint{}, err
 	}
@@ -46,7 +42,7 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 		},
 	}
 	if !req.AddressOnly {
-		if p.Target, err = e.Wiring.Namespace(ctx, req.Namespace, p.Owner); err != nil {
+		if p.Target, err = e.Releaser.Namespace(ctx, req.Namespace, p.Owner); err != nil {
 			return api.Endpoint{}, err
 		}
 		p.Target.Link, p.Target.Port = req.Interface, p.Target.HostPort()
@@ -54,40 +50,32 @@ func (e *Endpoints) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (
 	if was, _ := e.Ports.Endpoint(p.Endpoint.ID); was.Endpoint.Request == p.Endpoint.Request && was.Target.OwnerID() == p.Target.OwnerID() {
 		return e.replyFor(was.Endpoint, was.Target), nil // a retry: the plugin died before it got the reply
 	}
-	if err := e.Wiring.ReleasePort(ctx, p.Endpoint.ID); err != nil {
+	if err := e.Releaser.Release(ctx, p.Endpoint.ID); err != nil {
 		return api.Endpoint{}, err
 	}
-	if err = e.join(ctx, req, &p); p.Endpoint.OwnsAddresses {
-		e.Subnets.Unpin(p.Endpoint.Reply.Addresses...)
+	if err := e.join(ctx, req, &p); err != nil {
+		return api.Endpoint{}, err
 	}
-	if err == nil {
-		if req.ResultFile != "" {
-			go e.awaitChain(context.WithoutCancel(ctx), req.ResultFile, p)
-		}
-		return e.replyFor(p.Endpoint, p.Target), nil
+	if req.ResultFile != "" {
+		go e.awaitChain(context.WithoutCancel(ctx), req.ResultFile, p)
 	}
-	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
-	defer cancel()
-	if _, made := e.Ports.Endpoint(p.Endpoint.ID); !made && p.Endpoint.OwnsAddresses {
-		return api.Endpoint{}, errors.Join(err, e.Subnets.Free(undo, p.Endpoint.Reply.Addresses...))
-	}
-	return api.Endpoint{}, errors.Join(err, e.Wiring.ReleasePort(undo, p.Endpoint.ID))
+	return e.replyFor(p.Endpoint, p.Target), nil
 }
 
 // Import records an interface on the default network that another plugin has created, and leaves its addresses and routes as they are.
 // The endpoint owns req.Assigned, which the caller must have allocated. Its port must have the name that weave would have given it.
-func Import(ctx context.Context, w Wiring, req api.EndpointRequest) error {
+func (e *Endpoints) Import(ctx context.Context, req api.EndpointRequest) error {
 	mac, err := check(req)
 	if err != nil {
 		return err
 	}
 	owner := ownerIDOf(req.Container)
-	t, err := w.Namespace(ctx, req.Namespace, owner)
+	t, err := e.Releaser.Namespace(ctx, req.Namespace, owner)
 	if err != nil {
 		return err
 	}
 	t.Link, t.Port = req.Interface, t.HostPort()
-	return w.JoinPort(ctx, ports.Request{
+	r := ports.Request{
 		Owner: owner, Target: t, MAC: mac, Addresses: req.Assigned, Options: runtime.NetworkOptions{NoMulticastRoute: true},
 		Endpoint: ports.Endpoint{
 			Driver: ports.Plugin, ID: keyOf(req.EndpointID), Sandbox: req.Namespace, Addresses: req.Assigned, OwnsAddresses: true,
@@ -96,7 +84,10 @@ func Import(ctx context.Context, w Wiring, req api.EndpointRequest) error {
 				Addresses: req.Assigned, MAC: req.MAC, MTU: req.MTU, HostPort: t.Port,
 			},
 		},
-	}, req)
+	}
+	return e.Ways.Plug(ctx, attach.Plug{Request: r, Asked: req, Complete: func(context.Context, []netip.Prefix) (ports.Endpoint, error) {
+		return r.Endpoint, nil
+	}})
 }
 
 // replyFor returns the reply to the request for a port. It lists nothing of IPv6 if the MTU is too small for that. The port keeps those
@@ -136,7 +127,7 @@ func check(req api.EndpointRequest) (mac runtime.MAC, err error) {
 // maxID limits the length of a container's ID, in bytes.
 const maxID = 512
 
-// join allocates addresses and creates the port. After a failure, the reply in p lists the addresses that were allocated.
+// join creates the port, and completes p.
 func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.Request) error {
 	network, err := e.network(req)
 	if err != nil {
@@ -151,16 +142,10 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 		return api.Invalid(fmt.Sprintf("an interface on this network has an MTU of %d to %d bytes, not %d", runtime.MinMTU, e.MTU(), req.MTU))
 	}
 	reply := &p.Endpoint.Reply
-	if p.Endpoint.OwnsAddresses {
-		if err := e.take(ctx, req, network, reply); err != nil {
-			return err
-		}
-	}
-	if err := e.addRoutes(ctx, req, network, reply); err != nil {
-		return err
-	}
-	reply.NameServers, reply.Search = e.Wiring.NameServers()
-	reply.Network, p.Endpoint.Network, p.Endpoint.Addresses = network.Name, network.ID, reply.Addresses
+	reply.NameServers = e.NameServers
+	reply.Search = e.Search
+	reply.Network = network.Name
+	p.Endpoint.Network = network.ID
 	if !req.AddressOnly {
 		options, _ := runtime.ParseNetworkOptions(network.Options, len(network.Subnets()) > 1) // the previous release accepted any value
 		options.MTU = cmp.Or(req.MTU, options.MTU)
@@ -169,7 +154,20 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 			reply.HostPort = p.Target.Port
 		}
 	}
-	return e.Wiring.JoinPort(ctx, *p, req)
+	q := attach.Plug{Request: *p, Asked: req}
+	q.Complete = func(ctx context.Context, addresses []netip.Prefix) (ports.Endpoint, error) {
+		reply.Addresses = addresses
+		p.Endpoint.Addresses = addresses
+		err := e.addRoutes(ctx, req, network, reply)
+		return p.Endpoint, err
+	}
+	if p.Endpoint.OwnsAddresses {
+		q.Returns = req.Owner == api.OwnerPodman // CNI runtimes mostly make a new sandbox for each start
+		if q.Source, err = e.source(req, network); err != nil {
+			return err
+		}
+	}
+	return e.Ways.Plug(ctx, q)
 }
 
 // network returns the requested network.
@@ -191,67 +189,6 @@ func (e *Endpoints) network(req api.EndpointRequest) (networks.Network, error) {
 	}
 	subnets := []runtime.NetworkSubnet{{Prefix: cmp.Or(req.Subnet, e.Default)}}
 	return networks.Asked("", runtime.EngineNetwork{Name: networks.Default, Options: req.Options, Subnets: subnets}), nil
-}
-
-// take allocates the requested addresses, and at least one in each subnet of the network.
-func (e *Endpoints) take(ctx context.Context, req api.EndpointRequest, network networks.Network, reply *api.Endpoint) error {
-	if req.Wait > 0 {
-		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, req.Wait)
-		defer cancel()
-	}
-	wanted := slices.Clone(req.Addresses)
-	if !e.Default.IsValid() || len(network.Subnets()) == 0 {
-		return api.Invalid(api.NoAllocation)
-	}
-	for _, s := range network.Subnets() {
-		part := s.Range
-		if req.Range.IsValid() && req.Range.Addr().Is4() == s.Prefix.Addr().Is4() {
-			part = req.Range
-		}
-		if part.IsValid() && !s.Prefix.Contains(part.Addr()) {
-			return api.Invalid(fmt.Sprintf("%s is not within %s, the subnet of the network %s", part, s.Prefix, network.Name))
-		}
-		mine := slices.DeleteFunc(slices.Clone(wanted), func(a netip.Addr) bool { return !s.Prefix.Contains(a) })
-		wanted = slices.DeleteFunc(wanted, s.Prefix.Contains)
-		if len(mine) == 0 {
-			got, err := e.Subnets.TakeAgain(ctx, ports.Plugin, s.Prefix, part, e.Wiring.Had(ownerIDOf(req.Container)))
-			if err != nil {
-				return userError(err)
-			}
-			reply.Addresses = append(reply.Addresses, got)
-		}
-		for _, want := range mine {
-			got, err := e.Subnets.Take(ctx, ports.Plugin, s.Prefix, part, want)
-			if err != nil {
-				return userError(err)
-			}
-			reply.Addresses = append(reply.Addresses, got)
-		}
-	}
-	all := reply.Addresses
-	if network.Segment == 0 {
-		all = e.Dual(all)
-	}
-	for _, want := range wanted { // 'podman network reload' also asks for the IPv6 address that came with the IPv4 one
-		if !slices.ContainsFunc(all, func(p netip.Prefix) bool { return p.Addr() == want }) {
-			return api.Invalid(fmt.Sprintf("the address %s is outside the network %s, which has %s", want, network.Name, network.Subnets()[0].Prefix))
-		}
-	}
-	reply.Addresses = all
-	return nil
-}
-
-// userError gives an allocation error its kind: unavailable if no address is free yet, and a conflict if the user must act.
-func userError(err error) error {
-	if _, ok := errors.AsType[*api.Error](err); ok || errors.Is(err, context.Canceled) {
-		return err
-	}
-	kind := api.KindConflict
-	if errors.Is(err, context.DeadlineExceeded) {
-		kind = api.KindUnavailable
-	}
-	return &api.Error{Kind: kind, Text: err.Error()}
 }
 
 // addRoutes adds the gateways and routes of the interface to the reply.

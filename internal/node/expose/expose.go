@@ -20,12 +20,12 @@ import (
 	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/internal/wait"
@@ -33,7 +33,6 @@ import (
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
-	"weave.example/weave/stack/filter"
 	overlay "weave.example/weave/stack/host"
 	"weave.example/weave/stack/policy"
 )
@@ -97,16 +96,20 @@ type Exposure struct {
 
 // Host holds the dependencies of an Exposure.
 type Host struct {
-	Cfg        config.Config
-	MAC        net.HardwareAddr
-	Store      *store.Store
-	Bridge     *netlink.Host // carries the host's addresses; if nil, Presence does
-	Presence   *rootless.Presence
-	Wiring     *rootless.Wiring // nil with a bridge
-	Containers *containers.Containers
-	Addresses  *allocator.Loop // nil if addresses are not allocated
-	Names      *names.Loop     // nil if names are not served
-	Log        *slog.Logger
+	Cfg         config.Config
+	MAC         net.HardwareAddr
+	Store       *store.Store
+	Bridge      *netlink.Host // carries the host's addresses; if nil, Presence does
+	Presence    *rootless.Presence
+	Wiring      *rootless.Wiring // nil with a bridge
+	Records     *records.Records
+	Ports       *ports.Ports
+	Subnets     *subnets.Subnets
+	Admit       func(context.Context, policy.Endpoint) (func(), error)
+	AddressesOf func(context.Context, string) []netip.Addr
+	Addresses   *allocator.Loop // nil if addresses are not allocated
+	Names       *names.Loop     // nil if names are not served
+	Log         *slog.Logger
 
 	Catalogue Catalogue
 	Directory func() *directory.Directory
@@ -391,7 +394,7 @@ func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
 		return nil, err
 	}
 	queue.Wake(e.Services.kick) // imported services' names point to these addresses
-	e.Containers.Ports.Changed(OwnerID)
+	e.record()
 	if err := e.openHostProxy(ctx); err != nil {
 		return nil, err
 	}
@@ -446,27 +449,8 @@ func (e *Exposure) shownByDefault() []api.Container {
 	return []api.Container{{ID: OwnerID, MAC: e.Presence.MAC(), Addresses: addresses}}
 }
 
-// readdressTimeout bounds one change of address.
-const readdressTimeout = 30 * time.Second
-
-// Readdress gives a running container, or the host itself, a new address after a conflict.
-func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
-	ctx, cancel := context.WithTimeout(ctx, readdressTimeout)
-	defer cancel()
-	change := e.Containers.Readdress
-	if h.OwnerID == OwnerID {
-		change = e.readdress
-	}
-	got, err := change(ctx, h)
-	if err != nil {
-		e.Log.Warn("cannot give a container a new address; it still shares its address with another", "address", h.CIDR, "owner", h.OwnerID, "err", err)
-		return
-	}
-	e.Log.Info("changed a container's address, because an older container on another host has the same one", "owner", h.OwnerID, "was", h.CIDR, "is", got)
-}
-
-// readdress implements Readdress for an address of the host.
-func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
+// Readdress gives the host a new address after a conflict.
+func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
 	if err := e.sem.Acquire(ctx, 1); err != nil {
 		return netip.Prefix{}, err
 	}
@@ -492,46 +476,27 @@ func (e *Exposure) Exposed() []netip.Prefix {
 	return nil
 }
 
-// Count implements policies.Endpoints. It does not count the host itself.
-func (e *Exposure) Count() int { return e.Containers.Count() }
-
-// Endpoints implements policies.Endpoints. It includes the host if that has an address.
-func (e *Exposure) Endpoints() []policy.Endpoint {
-	out := e.Containers.Endpoints()
-	if host := e.Endpoint(OwnerID); len(host.Addrs) > 0 {
-		out = append(out, host)
+// record tells the records of the host's interfaces.
+func (e *Exposure) record() {
+	list := []records.HostInterface{{MAC: runtime.MAC(e.MAC), Addresses: e.Exposed(), Exposed: true}}
+	for _, j := range e.Networks.list() {
+		if mac, err := runtime.ParseMAC(j.MAC); err == nil && len(j.Addresses) > 0 {
+			list = append(list, records.HostInterface{Segment: j.Segment, MAC: mac, Addresses: j.Addresses, Exposed: j.exposed})
+		}
 	}
-	return out
-}
-
-// Endpoint implements policies.Endpoints.
-func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
-	if ownerID != OwnerID {
-		return e.Containers.Endpoint(ownerID)
-	}
-	out := policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Labels: map[string]string{filter.HostLabel: "true"}}
-	out = out.With(policy.Interface(0, runtime.LinkLocal(runtime.MAC(e.MAC)), e.Exposed()))
-	separate := e.Networks.interfaces()
-	for _, one := range separate {
-		mac, _ := net.ParseMAC(one.MAC) // formatted by publish
-		out = out.With(policy.Interface(one.Segment, runtime.LinkLocal(runtime.MAC(mac)), one.Addresses))
-	}
-	if len(separate) == 0 { // without links, the addresses count as reachable from every subnet of the default network
-		out.Links = nil
-	}
-	return out
+	e.Records.SetHost(list)
 }
 
 // admit puts an interface of the host and its names in force in the policy, before it is created. The caller calls done once Endpoint has
 // them.
 func (e *Exposure) admit(ctx context.Context, segment uint16, mac runtime.MAC, addresses []netip.Prefix, names []string) (done func(), err error) {
-	known := e.Endpoint(OwnerID)
-	if !slices.ContainsFunc(addresses, func(p netip.Prefix) bool { return !slices.Contains(known.Addrs, p.Addr()) }) {
+	known := e.Records.HostAddresses(func(records.HostInterface) bool { return true })
+	if !slices.ContainsFunc(addresses, func(p netip.Prefix) bool { return !slices.Contains(known, p) }) {
 		return func() {}, nil // also if ctx has ended, so that a failed change can be undone
 	}
 	coming := policy.Interface(segment, runtime.LinkLocal(mac), addresses)
 	coming.ID, coming.Names = OwnerID, e.Names.Spellings(e.Names.Qualify(names))
-	return e.Containers.Admit(ctx, coming)
+	return e.Admit(ctx, coming)
 }
 
 const (
@@ -562,7 +527,7 @@ func (e *Exposure) restoreDefault(ctx context.Context) error {
 	}
 	var err error
 	if e.Bridge != nil { // first, so that the rules are never written without the sites
-		err = e.Bridge.PassSites(e.Containers.Ports.Sites())
+		err = e.Bridge.PassSites(e.Ports.Sites())
 	}
 	return errors.Join(err, e.claimExposed(ctx), e.applyAndLog(ctx))
 }

@@ -178,7 +178,7 @@ func (e *Exposure) reachable(exposed []netip.Prefix, a netip.Addr) bool {
 		return true
 	}
 	has := func(s runtime.Site) bool { return s.Subnet.Contains(a) }
-	if e.Presence != nil && slices.ContainsFunc(runtime.SitesFor(exposed, e.Containers.Ports.Sites()), has) {
+	if e.Presence != nil && slices.ContainsFunc(runtime.SitesFor(exposed, e.Ports.Sites()), has) {
 		return true
 	}
 	return within(exposed, a)

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/rootless"
@@ -231,7 +232,7 @@ func (n *Networks) join(ctx context.Context, m *membership, net networks.Network
 }
 
 func (n *Networks) hold(m *membership) error {
-	segment, release, err := n.host.Containers.Ports.Hold(m.Segment)
+	segment, release, err := n.host.Ports.Hold(m.Segment)
 	if err != nil {
 		return err
 	}
@@ -243,7 +244,7 @@ func (n *Networks) hold(m *membership) error {
 
 // take allocates an address in each of the network's subnets, if possible the earlier one. The addresses stay pinned until leave.
 func (n *Networks) take(ctx context.Context, m *membership, net networks.Network) error {
-	subnets := n.host.Containers.Subnets
+	subnets := n.host.Subnets
 	if subnets == nil {
 		return api.Invalid("this host allocates no addresses, so it cannot join the network " + net.Name)
 	}
@@ -257,7 +258,7 @@ func (n *Networks) take(ctx context.Context, m *membership, net networks.Network
 	for _, s := range net.Subnets() {
 		var err error
 		p := runtime.InSubnet(m.Addresses, s.Prefix)
-		if held[p] == "" || p.Masked() != s.Prefix || len(n.host.Containers.Ports.At(p.Addr())) > 0 {
+		if held[p] == "" || p.Masked() != s.Prefix || len(n.host.Ports.At(p.Addr())) > 0 {
 			p, err = subnets.TakeAgain(limited, ports.Plugin, s.Prefix, s.Range, m.Addresses)
 		}
 		if err != nil {
@@ -265,7 +266,7 @@ func (n *Networks) take(ctx context.Context, m *membership, net networks.Network
 			return errors.Join(ports.UserError(err), subnets.Free(ctx, got...))
 		}
 		got = append(got, p)
-		n.host.Containers.NameHolders(ctx, map[netip.Prefix]string{p: OwnerID})
+		attach.NameHolders(ctx, n.host.Addresses, subnets, map[netip.Prefix]string{p: OwnerID})
 	}
 	n.host.Names.UnregisterNames(ctx, OwnerID, runtime.Remove(m.Addresses, got))
 	m.Addresses, m.taken = got, true
@@ -282,8 +283,8 @@ func (n *Networks) leave(ctx context.Context, m *membership) (err error) {
 	}
 	n.host.Names.UnregisterNames(ctx, OwnerID, m.Addresses)
 	if _, inherited := n.inherited.LoadAndDelete(m); inherited || m.taken {
-		n.host.Containers.Subnets.Unpin(m.Addresses...)
-		err = errors.Join(err, n.host.Containers.Subnets.Free(ctx, m.Addresses...))
+		n.host.Subnets.Unpin(m.Addresses...)
+		err = errors.Join(err, n.host.Subnets.Free(ctx, m.Addresses...))
 	}
 	if m.release != nil {
 		m.release()
@@ -346,9 +347,9 @@ func (n *Networks) publish() {
 	same := func(a, b joined) bool { return a.stack == b.stack && slices.Equal(a.Addresses, b.Addresses) }
 	changed := !slices.EqualFunc(n.list(), view, same)
 	if n.view.Store(&view); changed {
-		n.host.Containers.Ports.Changed(OwnerID)
 		queue.Wake(n.host.Services.kick)
 	}
+	n.host.record()
 	for _, done := range n.admitted {
 		done()
 	}

@@ -14,7 +14,6 @@ func (e *Exposure) Operations() []api.Handler {
 		api.Expose.By(e.Expose),
 		api.Hide.By(e.Hide),
 		api.Value(api.ListJoined, func() []api.Interface { return append([]api.Interface{}, e.Networks.interfaces()...) }),
-		api.ListContainers.By(e.listContainers),
 		api.SetHostProxy.By(e.HostProxy),
 		api.Dial.By(e.Dial),
 		api.LookupName.By(e.lookupName),
@@ -42,38 +41,4 @@ func (e *Exposure) Describe(_ context.Context, d *api.Description) {
 			d.AddProblems(api.ProblemService, j.problem)
 		}
 	}
-}
-
-// listContainers implements api.ListContainers.
-func (e *Exposure) listContainers(ctx context.Context, q api.ContainersRequest) (l api.ContainerList, _ error) {
-	if len(q.Names) == 0 {
-		l.Containers = append(e.Shown(), e.Containers.ShowAll()...)
-	}
-	for _, name := range q.Names {
-		if name == OwnerID {
-			l.Containers = append(l.Containers, slices.DeleteFunc(e.Shown(), func(c api.Container) bool { return len(c.Addresses) == 0 })...)
-			continue
-		}
-		switch found, err := e.Containers.Show(ctx, name); {
-		case err == nil:
-			l.Containers = append(l.Containers, found...)
-		case api.KindOf(err) == api.KindFailed:
-			return l, err
-		default:
-			l.Warnings = append(l.Warnings, err.Error())
-		}
-	}
-	if q.Form() != api.FormTable {
-		for i := range l.Containers {
-			l.Containers[i].Name = ""
-		}
-	}
-	if e.Addresses != nil { // as warnings, because scripts parse the list
-		var only []api.Container
-		if len(q.Names) > 0 {
-			only = append([]api.Container{}, l.Containers...)
-		}
-		l.Warnings = append(l.Warnings, e.Addresses.Report().Duplicates(only)...)
-	}
-	return l, nil
 }

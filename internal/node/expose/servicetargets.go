@@ -242,7 +242,7 @@ func (h *health) exported(ctx context.Context, host, network string) []netip.Add
 func (h *health) targetHolders(ctx context.Context) func(directory.Ref) []dns.Record {
 	return func(ref directory.Ref) (all []dns.Record) {
 		if ref.Host == "" && !ref.Addr.IsValid() && !strings.Contains(ref.Name, "/") {
-			for _, a := range h.host.Containers.AddressesOf(ctx, ref.Name) {
+			for _, a := range h.host.AddressesOf(ctx, ref.Name) {
 				all = append(all, dns.Record{Name: ref.Name, Addr: a})
 			}
 		}

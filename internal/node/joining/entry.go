@@ -19,6 +19,7 @@ import (
 	"weave.example/weave/internal/node/names"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/singles"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/peer"
@@ -41,7 +42,7 @@ type Host struct {
 	Secrets   *mesh.Secrets
 	Addresses *allocator.Loop // nil if addresses are not allocated
 	Names     *names.Loop     // nil if names are not served
-	Singles   *names.Singles  // likewise
+	Singles   *singles.Loop   // likewise
 	Catalogue *networkloop.Loop
 	Clients   *clientloop.Catalogue
 	Policy    *policies.Loop

@@ -14,8 +14,6 @@
 //
 //	daemon ── Bequeath ─► Keep ── Inherit ─► next daemon
 //
-// Singles drives a second core, dns/single, on a channel of its own.
-//
 // After Open returns, all methods are safe for concurrent use. A nil Loop serves no names.
 //
 // The package knows the holder of a name only by its owner ID. Package containers knows what that stands for.

@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/runtime/podman"
 )
 
-// Checks implements containers.Checks with the files that Podman writes for each container.
+// Checks implements health.Checks with the files that Podman writes for each container.
 type Checks struct {
 	Log *slog.Logger
 
@@ -19,7 +19,7 @@ type Checks struct {
 	running sync.WaitGroup
 }
 
-// Dir implements containers.Checks.
+// Dir implements health.Checks.
 func (*Checks) Dir(c runtime.Container) string {
 	if c.Engine != config.EnginePodman {
 		return ""
@@ -27,10 +27,10 @@ func (*Checks) Dir(c runtime.Container) string {
 	return podman.RunDir(c)
 }
 
-// Read implements containers.Checks.
+// Read implements health.Checks.
 func (*Checks) Read(dir string) runtime.Health { return podman.ReadHealth(dir) }
 
-// Watch implements containers.Checks.
+// Watch implements health.Checks.
 func (k *Checks) Watch(ctx context.Context, dir string, changed func(id string)) {
 	files, err := k.watcher(ctx, changed)
 	if err == nil {

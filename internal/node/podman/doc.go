@@ -1,6 +1,6 @@
 // Package podman is all that the daemon does for Podman alone.
 //
-//   - Hooks serves Podman's OCI hook, and is its containers.Quirks.
+//   - Hooks serves Podman's OCI hook. LocalNames knows the names in its own networks.
 //   - Checks reads the results of health checks from Podman's files, since its service need not run.
 //   - Networks registers Podman's networks with the driver weave in the catalogue that all hosts share.
 //

@@ -80,11 +80,11 @@ type Ports struct {
 	run         context.Context                   // nil until Run
 }
 
-// OnChange subscribes to changes of ports and their owners. f must not block. OnChange must be called before Run.
+// OnChange subscribes to changes of ports. f must not block. OnChange must be called before Run.
 func (ps *Ports) OnChange(f func(ownerID string)) { ps.onChange = append(ps.onChange, f) }
 
-// Changed notifies the subscribers that an owner has changed, or that one of its ports was added, changed or removed.
-func (ps *Ports) Changed(ownerID string) {
+// changed notifies the subscribers that one of an owner's ports was added, changed or removed.
+func (ps *Ports) changed(ownerID string) {
 	for _, f := range ps.onChange {
 		f(ownerID)
 	}
@@ -186,8 +186,8 @@ func (ps *Ports) publish(was, now Port) {
 	if ps.syncQueries(now.Namespace()); was.Namespace().ID != now.Namespace().ID {
 		ps.syncQueries(was.Namespace())
 	}
-	if ps.Changed(now.OwnerID()); was.ID != "" && was.OwnerID() != now.OwnerID() {
-		ps.Changed(was.OwnerID())
+	if ps.changed(now.OwnerID()); was.ID != "" && was.OwnerID() != now.OwnerID() {
+		ps.changed(was.OwnerID())
 	}
 }
 
@@ -215,7 +215,7 @@ func (ps *Ports) forget(p Port) {
 	ps.Store.Keep(ps.saves(p, Port{})...)
 	ps.drop(p.key())
 	ps.syncQueries(p.Namespace())
-	ps.Changed(p.OwnerID())
+	ps.changed(p.OwnerID())
 }
 
 // Detach removes addresses from a namespace's interface in a segment. It removes the interface with its last address, or if addresses is

@@ -30,3 +30,13 @@ func (rs *Records) Host() []HostInterface {
 	}
 	return nil
 }
+
+// HostAddresses returns the addresses of those of the host's interfaces that match.
+func (rs *Records) HostAddresses(match func(HostInterface) bool) (all []netip.Prefix) {
+	for _, i := range rs.Host() {
+		if match(i) {
+			all = append(all, i.Addresses...)
+		}
+	}
+	return all
+}

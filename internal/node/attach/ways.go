@@ -1,0 +1,203 @@
+package attach
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/naming"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/stack/filter"
+)
+
+// Parts holds what Ways and the Releaser work with.
+type Parts struct {
+	Cfg       config.Config
+	Records   *records.Records
+	Ports     *ports.Ports
+	Networks  *ports.Networks
+	Bridge    *netlink.Host    // nil without root
+	Addresses *allocator.Loop  // nil if addresses are not allocated
+	Subnets   *subnets.Subnets // likewise
+	Names     *names.Loop      // nil if names are not served
+	Naming    *naming.Registrar
+	Log       *slog.Logger
+}
+
+// Ways are the ways onto a network for containers and namespaces.
+type Ways struct {
+	Parts
+	Sequence *Sequence
+	onAttach []func(t runtime.Target, segment uint16)
+}
+
+// OnAttach subscribes to the namespaces in which weave has completed an interface. It must be called before any loop runs.
+func (w *Ways) OnAttach(f func(t runtime.Target, segment uint16)) { w.onAttach = append(w.onAttach, f) }
+
+// Join puts a container or namespace on the default network, as r describes. It completes r with the addresses and the MAC address.
+// `weave attach`, labels, hooks and the API proxy end here.
+func (w *Ways) Join(ctx context.Context, at targets.Location, r *records.Record) error {
+	c := at.Container
+	holder := w.Ports.OwnerIn(at.Target)
+	if holder == "" {
+		w.giveUpShared(ctx, at.Owner, r.Places)
+	}
+	had, _ := w.Ports.InDefault(holder)
+	r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
+	p, err := w.Sequence.Prepare(ctx, Request{
+		Request: ports.Request{
+			Owner: at.Owner, Target: at.Target, MAC: r.MAC, Queries: w.queriesFor(at, *r),
+			Options: runtime.NetworkOptions{MTU: r.MTU, NoMulticastRoute: r.NoMulticastRoute},
+		},
+		Container: c,
+		Source:    &FromRange{Allocator: w.Addresses, Owner: at.Owner, Port: at.Target.HostPort(), Places: r.Places, Dual: w.Cfg.Addresses.Dual},
+		Names:     r.Names,
+		Late:      holder != "" && c != nil && c.Dir == "", // a hook, which knows the directory, comes before the program
+	})
+	if err != nil {
+		return err
+	}
+	w.describe(ctx, at, *r)
+	if c == nil {
+		return w.commit(ctx, p)
+	}
+	r.Owner = at.Owner
+	r.Name = c.Name
+	r.Labels = c.Labels
+	return w.commit(ctx, p, w.record(c.ID, *r), w.writeFiles(*c, *r))
+}
+
+// JoinSegment puts a container or namespace in a network that has only a number, and so no allocator and no names.
+func (w *Ways) JoinSegment(ctx context.Context, c *runtime.Container, r ports.Request) error {
+	r.MAC = cmp.Or(r.MAC, ports.NewMAC())
+	p, err := w.Sequence.Prepare(ctx, Request{Request: r, Container: c, NoNames: true, Late: true})
+	if err != nil {
+		return err
+	}
+	if c == nil || c.ID != r.Owner {
+		return w.commit(ctx, p)
+	}
+	record, _ := w.Records.Get(c.ID)
+	record.Identify(*c)
+	return w.commit(ctx, p, w.record(c.ID, record))
+}
+
+// A Plug is the request of a network plugin that a runtime executes.
+type Plug struct {
+	ports.Request
+	Asked   api.EndpointRequest
+	Source  Source // nil if the Addresses are given
+	Returns bool   // the container can get its addresses again when it restarts
+	// Complete returns the Endpoint once its addresses are known.
+	Complete func(context.Context, []netip.Prefix) (ports.Endpoint, error)
+}
+
+// Plug gives a container the interface that a plugin asks for, or only addresses.
+func (w *Ways) Plug(ctx context.Context, q Plug) error {
+	defer w.Networks.ReportUse()
+	c := runtime.Container{ID: q.Owner, Name: q.Asked.Name, Aliases: q.Asked.Aliases, Labels: q.Asked.Labels}
+	if had, known := w.Records.Get(c.ID); known && c.Labels[filter.UnknownLabel] != "" { // labels never change
+		c.Labels = had.Labels
+	}
+	r := Request{Request: q.Request, Source: q.Source, NoNames: q.Asked.NoNames || q.Asked.AddressOnly, Unwired: q.Asked.AddressOnly}
+	if !r.Unwired {
+		r.Container = &c
+	}
+	if !r.NoNames {
+		_, pod := api.PodOf(q.Asked.Labels, nil) // a cluster has its own names
+		r.Names = w.Naming.Of(c)
+		r.Queries.Intercepted = !pod && w.Naming.Uses(c, records.Record{})
+		r.Queries.QueryRoute = r.Queries.Intercepted && w.Networks.Of(r.Segment, r.Endpoint).Internal
+	}
+	p, err := w.Sequence.Prepare(ctx, r)
+	if err != nil {
+		return err
+	}
+	if p.Endpoint, err = q.Complete(ctx, p.Addresses); err != nil {
+		return p.Abort(ctx, err)
+	}
+	if r.Unwired {
+		return p.Commit(ctx, func(context.Context) (Undo, error) { return nil, w.Ports.Reserve(p.Request.Request) })
+	}
+	record, _ := w.Records.Get(c.ID)
+	record.Identify(c)
+	record.SetFixed(r.Segment, len(q.Asked.Addresses) > 0)
+	if q.Returns {
+		record.Keep(p.Addresses, time.Now())
+	}
+	if err := w.commit(ctx, p, w.record(c.ID, record)); err != nil {
+		return err
+	}
+	w.DescribePorts(ctx, p.Port())
+	return nil
+}
+
+// An engine that moves the interface into the container itself reveals that container only once it runs. So the sequence is taken three times,
+// each with what is known by then: Lease, Introduce and Assign. Only the first can refuse. Until the last has succeeded, the policy denies
+// the port all that it would deny to any container that the port could belong to.
+
+// Lease creates the interface for an engine's endpoint. c is the container that is starting, if it was recognized.
+func (w *Ways) Lease(ctx context.Context, r ports.Request, from Source, c *runtime.Container) error {
+	defer w.Networks.ReportUse()
+	return w.Sequence.Do(ctx, Request{Request: r, Container: c, Source: from, NoNames: true}, func(ctx context.Context) (Undo, error) {
+		if err := w.Ports.Lease(ctx, r); err != nil {
+			return nil, err
+		}
+		return w.release(r.Endpoint.ID), ctx.Err() // the engine does not delete an endpoint that it gave up on
+	})
+}
+
+// Introduce makes the preview of a leased port's container known to all hosts, before its program runs.
+func (w *Ways) Introduce(ctx context.Context, p ports.Port) error {
+	r := Request{Request: requestOf(p, p.OwnerID()), NoNames: true, Late: true}
+	if p.Endpoint.Driver.HasNames() {
+		r.Container = w.Records.Preview(p.Endpoint.ID)
+	}
+	return w.Sequence.Do(ctx, r)
+}
+
+// Assign gives the leased port p of the endpoint e to its running container. returns is as in Plug.
+func (w *Ways) Assign(ctx context.Context, c runtime.Container, e runtime.Endpoint, p ports.Port, returns bool) error {
+	t, err := w.Ports.ResolvePID(c.PID)
+	if err != nil {
+		return err
+	}
+	w.Records.Update(c.ID, func(r *records.Record) { // it has the addresses, whatever follows
+		r.Identify(c)
+		r.SetFixed(p.Segment, e.Fixed)
+		if returns || e.Fixed {
+			r.Keep(p.Endpoint.Addresses, time.Now())
+		}
+	})
+	named := c
+	named.Aliases = w.Naming.EndpointAliases(c, e)
+	r := Request{Request: requestOf(p, c.ID), Container: &named, Names: w.Naming.Of(named), Late: true}
+	defer w.DescribePorts(ctx, r.Port())
+	if err := w.Sequence.Do(ctx, r, w.assign(e.ID, c.ID), w.place(p, c, t)); !errors.Is(err, errLeft) {
+		return err
+	}
+	return nil
+}
+
+// commit takes the first steps, and then creates the interface. The container's program may start as soon as that exists.
+func (w *Ways) commit(ctx context.Context, p *Pending, first ...Step) error {
+	if err := p.Commit(ctx, append(first, w.wire(p.Request.Request), w.route(p.Request.Request))...); err != nil {
+		return err
+	}
+	for _, f := range w.onAttach {
+		f(p.Target, p.Segment)
+	}
+	return nil
+}

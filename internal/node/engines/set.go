@@ -1,0 +1,79 @@
+package engines
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/config"
+)
+
+// A Set lists the engines that are in use.
+type Set []*Engine
+
+// Open creates the clients of the configured engines.
+func Open(cfg config.Config, log *slog.Logger) (all Set, _ error) {
+	for _, kind := range config.Engines {
+		endpoint := cfg.Engines.Endpoint(kind.Name)
+		if endpoint == "" {
+			continue
+		}
+		switch client, err := kind.Open(kind.Name, endpoint); {
+		case err == nil:
+			all = append(all, New(kind, endpoint, client, cfg, log))
+		case cfg.Engines.Auto:
+			log.Info("cannot use a container engine; continuing without it", "engine", kind.Name, "err", err)
+		default:
+			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
+		}
+	}
+	return all, nil
+}
+
+func (all Set) find(match func(*Engine) bool) *Engine {
+	if i := slices.IndexFunc(all, match); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+// Named returns the engine with this name, or nil if it is not in use.
+func (all Set) Named(name string) *Engine {
+	return all.find(func(e *Engine) bool { return e.Name == name })
+}
+
+// Of is like Named for the engine in a container's record. A network plugin does not reveal its engine, so that may be "".
+func (all Set) Of(name string) *Engine {
+	return all.find(func(e *Engine) bool { return e.Name == name || name == "" && e.RenamesPlugins })
+}
+
+// Leasing returns the engine that reveals its containers late, or nil.
+func (all Set) Leasing() *Engine { return all.find(func(e *Engine) bool { return e.Leases }) }
+
+// RestartCommand tells the user how to restart a container.
+func (all Set) RestartCommand(engine, name string) string {
+	if e := all.Of(engine); e != nil {
+		return "'" + e.Name + " restart " + name + "'"
+	}
+	return "its engine's command to restart it"
+}
+
+// Describe adds the engines and their problems to the host's description. An engine that was not requested by name is a problem only while
+// it has containers in the network.
+func (all Set) Describe(d *api.Description, containers func(engine string) []string) {
+	for _, e := range all {
+		s := e.state.Load()
+		if e.hidden(s) {
+			continue
+		}
+		d.Runtime = cmp.Or(d.Runtime, new(api.Runtime))
+		d.Runtime.Engines = append(d.Runtime.Engines, api.Engine{
+			Name: e.Name, Endpoint: e.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason, Optional: s.optional,
+		})
+		if !s.connected && !s.optional && (!e.auto || len(containers(e.Name)) > 0) {
+			d.AddProblems(api.ProblemEngine, fmt.Sprintf("%s is not reachable at %s: %s", e.Name, e.endpoint, s.reason))
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package ports
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+
+	"weave.example/weave/runtime/networks"
+)
+
+// Catalogue is the list of networks that all hosts agree on.
+type Catalogue interface {
+	List() networks.List
+	// SetUse sets the number of containers that this host has in a network.
+	SetUse(id string, containers int)
+}
+
+// Networks knows which network of the catalogue each port is in. It is safe for concurrent use.
+type Networks struct {
+	Catalogue
+	Ports *Ports
+
+	aliases sync.Map // the catalogue's ID of a network, by Docker's
+
+	reporting sync.Mutex     // guards reported
+	reported  map[string]int // containers per network, as last reported to the catalogue
+}
+
+// Alias sets the catalogue's ID for one of Docker's networks. "" removes it.
+func (ns *Networks) Alias(engineID, id string) {
+	if id == "" {
+		ns.aliases.Delete(engineID)
+		return
+	}
+	ns.aliases.Store(engineID, id)
+}
+
+// ID returns the catalogue's ID for the network of an endpoint, or "".
+func (ns *Networks) ID(e Endpoint) string {
+	switch e.Driver {
+	case Docker:
+		if id, known := ns.aliases.Load(e.Network); known {
+			return id.(string)
+		}
+	case Swarm: // its ID in the swarm is its name in the catalogue
+		if n := ns.List().Find(e.Network); n != nil {
+			return n.ID
+		}
+	default:
+		return e.Network
+	}
+	return ""
+}
+
+// Of returns the network of a port, or the zero value. On the default network only a driver's ports belong to one, which has a
+// subnet of its own or shares all.
+func (ns *Networks) Of(segment uint16, e Endpoint) networks.Network {
+	all := ns.List()
+	n := all.At(segment, netip.Addr{})
+	if segment == 0 && e.Network != "" {
+		n = all.Get(ns.ID(e))
+	}
+	if n == nil || n.Segment != segment {
+		return networks.Network{}
+	}
+	return *n
+}
+
+// NameOf returns the name of the network in a segment. All subnets of a segment see the same names.
+func (ns *Networks) NameOf(segment uint16) string {
+	if segment == 0 {
+		return networks.Default
+	}
+	return ns.List().NameAt(segment, netip.Addr{})
+}
+
+// Sealed reports whether all of the ports are in internal networks.
+func (ns *Networks) Sealed(list []Port) bool {
+	return !slices.ContainsFunc(list, func(p Port) bool { return !ns.Of(p.Segment, p.Endpoint).Internal })
+}
+
+// Forwards implements names.Host.Forwards.
+func (ns *Networks) Forwards(segment uint16, client netip.Addr) bool {
+	for _, p := range ns.Ports.At(client) {
+		if p.Segment == segment {
+			return !ns.Sealed(ns.Ports.Around(p.Namespace()))
+		}
+	}
+	return !ns.Of(segment, Endpoint{}).Internal
+}
+
+// ReportUse reports to the catalogue how many containers each network has on this host.
+func (ns *Networks) ReportUse() {
+	ns.reporting.Lock()
+	defer ns.reporting.Unlock()
+	use := map[string]int{}
+	for _, p := range ns.Ports.Endpoints() {
+		use[ns.ID(p.Endpoint)]++
+	}
+	for _, ids := range []map[string]int{ns.reported, use} {
+		for id := range ids {
+			if id != "" && use[id] != ns.reported[id] {
+				ns.SetUse(id, use[id])
+			}
+		}
+	}
+	ns.reported = use
+}

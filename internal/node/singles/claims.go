@@ -1,0 +1,187 @@
+package singles
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"weave.example/weave/dns/single"
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/engines"
+	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
+)
+
+const (
+	// claimsTimeout limits the wait for other hosts' claims before a new one is made.
+	claimsTimeout = 3 * time.Second
+	claimsPoll    = 10 * time.Millisecond
+	// unwatchedClaim limits the claim of a stopped container whose removal weave cannot detect.
+	unwatchedClaim = time.Minute
+)
+
+// Config holds the dependencies of Claims.
+type Config struct {
+	Loop     *Loop       // nil if names are not served; nothing is claimed then
+	Names    *names.Loop // likewise
+	Records  *records.Records
+	Ports    *ports.Ports
+	Networks *ports.Networks
+	Engines  engines.Set
+	Log      *slog.Logger
+}
+
+// Claims makes and ends the claims of this host's containers.
+type Claims struct {
+	Config
+	due chan struct{} // wakes Reap
+}
+
+// NewClaims returns the Claims of a host.
+func NewClaims(cfg Config) *Claims { return &Claims{Config: cfg, due: make(chan struct{}, 1)} }
+
+// Claim claims the service of a container that gets an interface in a segment. It fails if the container is a copy, unless it is too late
+// to refuse it. release takes a new claim back.
+func (cs *Claims) Claim(ctx context.Context, c runtime.Container, segment uint16, late bool) (release func(context.Context), err error) {
+	_, had := cs.Loop.Claims().Own[c.ID]
+	release = func(ctx context.Context) {
+		if _, has := cs.Loop.Claims().Own[c.ID]; has && !had && !late {
+			_, _ = cs.Loop.Call(ctx, single.Release{ID: c.ID}) // fails only when ctx ends
+		}
+	}
+	switch {
+	case cs.Loop == nil:
+	case !late:
+		err = cs.claimStarting(ctx, c, segment)
+	case c.PID != 0:
+		err = cs.claimAttached(ctx, c, segment)
+	default:
+		if why := cs.claimStarting(ctx, c, segment); why != nil {
+			cs.Log.Warn("a container was recognized too late to refuse it; it starts without names", "why", why)
+		}
+	}
+	return release, err
+}
+
+// claimStarting makes a claim, and fails for a copy. A copy is judged anew once in each run of its container.
+func (cs *Claims) claimStarting(ctx context.Context, c runtime.Container, segment uint16) error {
+	v := cs.Loop.Claims()
+	w := single.Want{Claim: cs.claimOf(c, cs.Networks.NameOf(segment))}
+	switch {
+	case c.PID != 0:
+		w.Starting = w.Started == 0 || w.Started != v.Own[c.ID].Started
+	case !cs.Ports.Has(c.ID): // a network driver knows no process, and is asked for each network
+		w.Starting = true
+	case !slices.Contains(v.Own[c.ID].Networks, w.Networks[0]) && v.Rival(w.Claim) != nil: // it keeps its names in its other networks
+		return api.Invalid(v.Refusal(w.Claim))
+	}
+	return cmp.Or(cs.claim(ctx, w), cs.Refusal(c.ID))
+}
+
+// claimAttached claims the service of a container in the networks of its ports, and in further segments.
+func (cs *Claims) claimAttached(ctx context.Context, c runtime.Container, segments ...uint16) error {
+	if cs.Loop == nil {
+		return nil
+	}
+	for _, p := range cs.Ports.Of(c.ID) {
+		segments = append(segments, p.Segment)
+	}
+	slices.Sort(segments)
+	var in []string
+	for _, segment := range slices.Compact(segments) {
+		in = append(in, cs.Networks.NameOf(segment))
+	}
+	return cs.claim(ctx, single.Want{Claim: cs.claimOf(c, in...)})
+}
+
+// claimOf returns a container's claim in some networks.
+func (cs *Claims) claimOf(c runtime.Container, in ...string) single.Claim {
+	had := cs.Loop.Claims().Own[c.ID] // not every caller knows the labels
+	on, given := c.Single()
+	one := single.Claim{
+		ID: c.ID, Name: c.Name, Service: cmp.Or(had.Service, c.Service()), Networks: in, Engine: c.Engine, Dir: c.Dir,
+		Single: on || had.Single, Volume: c.NamedVolume && c.Composed() && !given,
+	}
+	if _, pod := api.PodOf(c.Labels, nil); pod { // a cluster has its own names
+		one.Service = ""
+	}
+	if !c.Started.IsZero() {
+		one.Started = c.Started.UnixMilli()
+	}
+	for _, name := range append([]string{c.Name, cmp.Or(c.Hostname, c.Name)}, c.Aliases...) {
+		one.Aliases = append(one.Aliases, strings.ToLower(name))
+		for _, e := range c.Endpoints {
+			one.Aliases = append(one.Aliases, strings.ToLower(name+"."+e.Network))
+		}
+	}
+	return one
+}
+
+// claim records a claim, if it matters. It fails only if a container that may be a copy would go unnoticed.
+func (cs *Claims) claim(ctx context.Context, w single.Want) error {
+	v := cs.Loop.Claims()
+	had, known := v.Own[w.ID]
+	strict := w.Single || v.Rival(w.Claim) != nil
+	if cs.Loop == nil || w.Service == "" || len(w.Networks) == 0 || !known && !strict && !w.Volume {
+		return nil
+	}
+	for until := time.Now().Add(claimsTimeout); w.Single && w.Starting && !known && time.Now().Before(until); {
+		if cs.Names.Known() && cs.Loop.Claims().Complete || !wait.Sleep(ctx, claimsPoll) {
+			break
+		}
+	}
+	reply, err := cs.Loop.Call(ctx, w)
+	if err = cmp.Or(err, reply.Err); err != nil && strict && (!known || had.Copy) {
+		return fmt.Errorf("record the host of %s: %w", w.Service, err)
+	}
+	return nil
+}
+
+// Contested reports whether Claim may refuse any container.
+func (cs *Claims) Contested() bool { return cs.Loop.Claims().Contested() }
+
+// Hooked adds what a hook knows to a container's claim. The hook of an exit knows only the directory.
+func (cs *Claims) Hooked(ctx context.Context, c runtime.Container) error {
+	if c.Running {
+		return cs.claimAttached(ctx, c)
+	}
+	one := cs.Loop.Claims().Own[c.ID]
+	one.Dir = c.Dir
+	return cs.claim(ctx, single.Want{Claim: one})
+}
+
+// Renamed moves a container's claim to its new name.
+func (cs *Claims) Renamed(ctx context.Context, c runtime.Container) error {
+	one := cs.claimOf(c, cs.Loop.Claims().Own[c.ID].Networks...)
+	one.Service = c.Service()
+	one.Dir = cs.Loop.Claims().Own[c.ID].Dir
+	err := cmp.Or(cs.claim(ctx, single.Want{Claim: one}), cs.claimAttached(ctx, c))
+	cs.UnnameCopy(ctx, c.ID)
+	return err
+}
+
+// IsCopy reports whether a container's service belongs to another host.
+func (cs *Claims) IsCopy(id string) bool { return cs.Loop.Claims().Own[id].Copy }
+
+// Refusal returns an error for the user if a container is a copy.
+func (cs *Claims) Refusal(id string) error {
+	if v := cs.Loop.Claims(); v.Own[id].Copy {
+		return api.Invalid(v.Refusal(v.Own[id]))
+	}
+	return nil
+}
+
+// UnnameCopy unregisters a container's names if it is a copy.
+func (cs *Claims) UnnameCopy(ctx context.Context, id string) {
+	if why := cs.Refusal(id); why != nil && len(cs.Names.Registered(id)) > 0 {
+		cs.Log.Warn("a container loses its names", "id", id, "why", why)
+		cs.Names.UnregisterAll(ctx, id)
+	}
+}

@@ -1,0 +1,110 @@
+package singles
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"weave.example/weave/dns/single"
+	"weave.example/weave/internal/node/engines"
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/runtime"
+)
+
+// Check schedules a round of Reap.
+func (cs *Claims) Check() {
+	if len(cs.Loop.Claims().Own) > 0 {
+		queue.Wake(cs.due)
+	}
+}
+
+// Follow takes the names from containers that turn out to be copies, until ctx ends. It also makes the claims of containers that an
+// earlier release has attached, or that lack the label which their service has on another host.
+func (cs *Claims) Follow(ctx context.Context) error {
+	for {
+		cs.Check()
+		for _, id := range cs.Records.IDs() {
+			if _, known := cs.Loop.Claims().Own[id]; !known && cs.Ports.Has(id) {
+				c := cs.Records.Container(id)
+				c.Aliases = cs.Names.Of(id)
+				if err := cs.claimAttached(ctx, c); err != nil && ctx.Err() == nil {
+					cs.Log.Warn("cannot claim a container's service; it may run on another host too", "container", c.Name, "err", err)
+				}
+			}
+			cs.UnnameCopy(ctx, id)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-cs.Loop.changed:
+		}
+	}
+}
+
+// Reap notes which containers run, and ends the claims of those that are removed, until ctx ends.
+func (cs *Claims) Reap(ctx context.Context) error {
+	var stopped map[string]time.Time // since when, by ID
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-cs.due:
+		}
+		was := stopped
+		stopped = map[string]time.Time{}
+		for id, one := range cs.Loop.Claims().Own {
+			r, _ := cs.Records.Get(id)
+			running := cs.Ports.Has(cmp.Or(r.Owner, id))
+			if running != one.Running {
+				_, _ = cs.Loop.Call(ctx, single.Runs{ID: id, Running: running}) // fails only when ctx ends
+			}
+			if cs.Ports.Has(id) {
+				continue
+			}
+			stopped[id] = cmp.Or(was[id], time.Now())
+			if cs.claimEnds(ctx, one, time.Since(stopped[id])) {
+				_, _ = cs.Loop.Call(ctx, single.Release{ID: id})
+			}
+		}
+	}
+}
+
+// claimEnds reports whether the container of a claim is removed, and has passed the claim on to any heir. In doubt the claim stays.
+func (cs *Claims) claimEnds(ctx context.Context, one single.Claim, stopped time.Duration) bool {
+	if one.Dir != "" && !vanished(one.Dir) {
+		return false
+	}
+	if e := cs.Engines.Of(one.Engine); e.Connected() {
+		_, err := e.Recall(ctx, one.ID)
+		return errors.Is(err, runtime.ErrNoContainer) && (one.Copy || cs.bequeath(ctx, e, one) == nil)
+	}
+	return one.Dir != "" || one.Engine == "" && stopped >= unwatchedClaim
+}
+
+// vanished reports whether a directory is missing from its parent. Without the parent, its file system may just not be mounted yet.
+func vanished(dir string) bool {
+	_, err := os.Stat(dir)
+	_, parent := os.Stat(filepath.Dir(dir))
+	return errors.Is(err, fs.ErrNotExist) && parent == nil
+}
+
+// bequeath passes a claim on to the engine's other containers of its service. Compose creates a container before it removes the one that it
+// replaces, but starts it later.
+func (cs *Claims) bequeath(ctx context.Context, e *engines.Engine, one single.Claim) error {
+	inventory, ok := e.Client().(runtime.Inventory)
+	if !ok {
+		return nil
+	}
+	all, err := inventory.All(ctx)
+	for _, c := range all {
+		c.NamedVolume = one.Volume
+		if c.ID != one.ID && c.Service() == one.Service && !cs.Ports.Has(c.ID) {
+			err = errors.Join(err, cs.claim(ctx, single.Want{Claim: cs.claimOf(c, one.Networks...)}))
+		}
+	}
+	return err
+}

@@ -1,0 +1,240 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/attach"
+	"weave.example/weave/internal/node/nodetest"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/records"
+	"weave.example/weave/runtime"
+	"weave.example/weave/stack/policy"
+)
+
+// A breaker stands between the sequence and its parts, and fails one step.
+type breaker struct {
+	attach.Sequence
+	step string
+}
+
+var errBroken = errors.New("this step is broken")
+
+func (b *breaker) Claim(ctx context.Context, c runtime.Container, segment uint16, late bool) (func(context.Context), error) {
+	if b.step == "claim" {
+		return nil, errBroken
+	}
+	return b.Claims.Claim(ctx, c, segment, late)
+}
+
+func (b *breaker) Admit(ctx context.Context, e policy.Endpoint) (func(), error) {
+	if b.step == "admit" {
+		return nil, errBroken
+	}
+	return b.Policy.Admit(ctx, e)
+}
+
+func (b *breaker) Register(ctx context.Context, owner string, c *runtime.Container, names []string, list []netip.Prefix) error {
+	if b.step == "name" {
+		return errBroken
+	}
+	return b.Names.Register(ctx, owner, c, names, list)
+}
+
+// Each way asks for two addresses. The second is in use when the step "take" is to fail.
+var (
+	wayAddresses = []netip.Prefix{netip.MustParsePrefix("10.32.1.1/12"), netip.MustParsePrefix("10.32.1.2/12")}
+	waySpecs     = []api.AddressSpec{{Prefix: wayAddresses[0]}, {Prefix: wayAddresses[1]}}
+	wayEndpoint  = ports.Endpoint{Driver: ports.Docker, ID: strings.Repeat("e", 64), Addresses: wayAddresses}
+)
+
+func wayContainer() runtime.Container {
+	c := nodetest.Container(7, "db")
+	c.Labels = map[string]string{"weave.single": "true"}
+	c.Env = []string{"WEAVE_CIDR=10.32.1.1/12 10.32.1.2/12"}
+	return c
+}
+
+// A way puts something that is called db on a network.
+type way func(context.Context, *node) error
+
+func byAttach(specs ...api.AddressSpec) way {
+	return func(ctx context.Context, n *node) error {
+		_, err := n.verbs.Attach(ctx, api.AttachRequest{Target: "c7", Addresses: specs, Names: []string{"db"}})
+		return err
+	}
+}
+
+func byEngine(ctx context.Context, n *node) error { return n.watcher.Join(ctx, wayContainer(), true) }
+
+func byNumber(ctx context.Context, n *node) error {
+	c := nodetest.Container(7, "db")
+	return n.ways.JoinSegment(ctx, &c, ports.Request{Owner: c.ID, Target: nodetest.Namespace(c.PID), Segment: 5, Addresses: wayAddresses})
+}
+
+func byPlugin(owner string, addressOnly bool) way {
+	return func(ctx context.Context, n *node) error {
+		c := wayContainer()
+		_, err := n.endpoints.JoinEndpoint(ctx, api.EndpointRequest{
+			EndpointID: api.EndpointID{Container: c.ID, Interface: "eth0"}, Namespace: "7", Name: c.Name, Labels: c.Labels, Owner: owner,
+			Addresses: ports.Addrs(wayAddresses), AddressOnly: addressOnly,
+		})
+		if kept := len(n.records.Had(c.ID)) > 0; err == nil && kept != (owner == api.OwnerPodman) {
+			return fmt.Errorf("its addresses are kept: %v", kept)
+		}
+		return err
+	}
+}
+
+func byLease(ctx context.Context, n *node) error {
+	from := &attach.FromSubnets{Subnets: n.subnets}
+	for _, p := range wayAddresses {
+		from.Wants = append(from.Wants, attach.Want{Subnet: p.Masked(), Addr: p.Addr()})
+	}
+	r := ports.Request{Owner: wayEndpoint.ID, Endpoint: wayEndpoint, MAC: ports.NewMAC(), Addresses: wayAddresses}
+	return n.ways.Lease(ctx, r, from, new(wayContainer()))
+}
+
+// leased is byLease for a container that the daemon knows already.
+func leased(ctx context.Context, n *node) error {
+	c := wayContainer()
+	n.records.Update(c.ID, func(r *records.Record) { r.Identify(c) })
+	return byLease(ctx, n)
+}
+
+func byIntroduce(ctx context.Context, n *node) error {
+	p, _ := n.ports.Endpoint(wayEndpoint.ID)
+	return n.ways.Introduce(ctx, p)
+}
+
+func byAssign(ctx context.Context, n *node) error {
+	p, _ := n.ports.Endpoint(wayEndpoint.ID)
+	return n.ways.Assign(ctx, wayContainer(), runtime.Endpoint{ID: wayEndpoint.ID}, p, false)
+}
+
+// remains describes all that the daemon and its kernel have of containers.
+func (n *node) remains(t *testing.T) map[string]any {
+	n.policy.Sync(t.Context())
+	all := map[string]any{"kernel": n.host.(*nodetest.Kernel).Interfaces, "names": n.names.Hosted(), "endpoints": len(n.ports.Endpoints())}
+	holdings, _ := n.ipam.Holdings(t.Context())
+	for _, h := range holdings {
+		all["address "+h.CIDR.String()] = h.OwnerID
+	}
+	for id := range n.singles.Claims().Own {
+		all["claim "+id] = true
+	}
+	for _, id := range n.records.IDs() {
+		all["record "+id], _ = n.records.Get(id)
+	}
+	for _, p := range ports.SavedPorts(n.store, "") {
+		all["port "+p.OwnerID()] = p.Addresses
+	}
+	for key, e := range n.known.All() {
+		all["member "+key.ID] = e
+	}
+	for key, value := range all {
+		all[key] = fmt.Sprint(value)
+	}
+	return all
+}
+
+// Every way in is tried with a failure at each of its steps. Nothing stays behind, what was there before stays, and no address is ever in
+// use without the policy's denial. Package expose has the rows for the host.
+func TestWaysFailAtEveryStep(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, in way
+		steps      string
+	}{
+		"attach":                  {nil, byAttach(waySpecs...), "take admit wire name"},
+		"attach again":            {byAttach(api.AddressSpec{Allocate: true}), byAttach(waySpecs...), "take admit wire name"},
+		"network with a number":   {nil, byNumber, "claim admit wire"},
+		"label, hook or proxy":    {nil, byEngine, "claim take admit wire name"},
+		"restart of the daemon":   {byEngine, byEngine, "claim admit wire name"},
+		"netavark":                {nil, byPlugin(api.OwnerPodman, false), "claim take admit wire name"},
+		"CNI":                     {nil, byPlugin("cni", false), "claim take admit wire name"},
+		"CNI for addresses":       {nil, byPlugin("cni", true), "take"},
+		"Docker's CreateEndpoint": {nil, byLease, "claim take admit wire"},
+		"Docker's Join":           {leased, byIntroduce, "admit"},
+		"Docker's start":          {leased, byAssign, "claim admit wire name"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n, b := breakableNode(t)
+			if c.before != nil {
+				if err := c.before(t.Context(), n); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for b.step = range strings.FieldsSeq(c.steps) {
+				failAt(t, n, b.step, c.in)
+			}
+			b.step = ""
+			if err := c.in(t.Context(), n); err != nil {
+				t.Errorf("without a failure: %v", err)
+			}
+			checkKernelDenies(t, n)
+		})
+	}
+}
+
+// breakableNode returns a daemon whose policy denies all traffic to db.
+func breakableNode(t *testing.T) (*node, *breaker) {
+	n := newManyNode(t)
+	text := "default allow\ngroup db name db\ndeny any -> db\n"
+	if err := n.policy.Yield(t.Context(), policy.Document{Version: 1, Text: text}); err != nil {
+		t.Fatal(err)
+	}
+	if v, err := n.policy.TestPolicy(t.Context(), api.Flow{From: "10.32.9.9", To: "10.32.1.1"}); err != nil || !v.Allowed || v.NoPolicy {
+		t.Fatalf("an address without a container: %+v, %v; want it allowed", v, err)
+	}
+	b := &breaker{Sequence: *n.sequence}
+	*n.sequence = attach.Sequence{Claims: b, Roster: n.roster, Policy: b, Names: b}
+	n.host.(*nodetest.Kernel).Wire = func(list []netip.Prefix) error {
+		checkDenies(t, n, list)
+		if b.step == "wire" {
+			return errBroken
+		}
+		return nil
+	}
+	return n, b
+}
+
+func failAt(t *testing.T, n *node, step string, in way) {
+	want := errBroken.Error()
+	if step == "take" {
+		want = wayAddresses[1].Addr().String()
+		if err := n.ipam.Claim(t.Context(), "other", wayAddresses[1], false); err != nil {
+			t.Fatal(err)
+		}
+		defer n.ipam.GiveBack(t.Context(), "other", wayAddresses[1:])
+	}
+	before := n.remains(t)
+	if err := in(t.Context(), n); !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("%s: got the error %v, want %q", step, err, want)
+	}
+	if after := n.remains(t); !maps.Equal(before, after) {
+		t.Errorf("%s has left\n%v, want\n%v", step, after, before)
+	}
+	checkKernelDenies(t, n)
+}
+
+func checkKernelDenies(t *testing.T, n *node) {
+	n.policy.Sync(t.Context())
+	for _, list := range n.host.(*nodetest.Kernel).Interfaces {
+		checkDenies(t, n, list)
+	}
+}
+
+func checkDenies(t *testing.T, n *node, list []netip.Prefix) {
+	for _, p := range list {
+		v, err := n.policy.TestPolicy(t.Context(), api.Flow{From: p.Addr().Prev().String(), To: p.Addr().String()})
+		if err != nil || v.Allowed {
+			t.Errorf("%v is in use and not denied: %+v, %v", p, v, err)
+		}
+	}
+}
