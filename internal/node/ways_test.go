@@ -185,7 +185,7 @@ func TestWaysFailAtEveryStep(t *testing.T) {
 // breakableNode returns a daemon whose policy denies all traffic to db.
 func breakableNode(t *testing.T) (*node, *breaker) {
 	n := newManyNode(t)
-	text := "default allow\ngroup db name db\ndeny any -> db\n"
+	text := "default allow\ngroup db name db\ndeny * -> db\n"
 	if err := n.policy.Yield(t.Context(), policy.Document{Version: 1, Text: text}); err != nil {
 		t.Fatal(err)
 	}

@@ -164,7 +164,8 @@ func (w *Ways) queriesFor(p targets.Location, r records.Record) (q ports.Queries
 func ownRoutes(table string) (some, all bool) {
 	for line := range strings.Lines(table) {
 		if f := strings.Fields(line); len(f) > 7 && f[0] != "Iface" && !strings.HasPrefix(f[0], runtime.Inner) {
-			some, all = true, all || f[7] == "00000000" // the mask
+			some = true
+			all = all || f[7] == "00000000" // the mask
 		}
 	}
 	return some, all
