@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"net/netip"
 	"slices"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // MACOf derives a MAC address from a network and an IP address. It does not suit containers, which may keep their MAC address after
@@ -52,16 +54,7 @@ func neighbourAdvertisement(mac MAC, addr [16]byte) []byte {
 
 // icmpv6Sum returns the checksum of the pseudo-header and the message (RFC 8200, section 8.1).
 func icmpv6Sum(src, dst [16]byte, msg []byte) uint16 {
-	sum := uint32(len(msg)) + 58
-	for _, part := range [][]byte{src[:], dst[:], msg} {
-		for i := 0; i < len(part); i += 2 {
-			sum += uint32(binary.BigEndian.Uint16(part[i:]))
-		}
-	}
-	for sum>>16 != 0 {
-		sum = sum&0xffff + sum>>16
-	}
-	return ^uint16(sum)
+	return inetsum.Checksum(uint64(len(msg))+58, slices.Concat(src[:], dst[:], msg))
 }
 
 // LinkLocal returns the IPv6 link-local address that is derived from a MAC address (RFC 4291, appendix A).

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"testing"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // number returns a unicast MAC derived from n.
@@ -63,7 +65,7 @@ func ipFrame(dst groupAddr, src MAC, proto uint8, body []byte) []byte {
 		h := []byte{0x46, 0xc0, 0, 0, 0, 0, 0x40, 0, 1, proto, 0, 0, 10, 0, 0, 9, 0, 0, 0, 0, 0x94, 4, 0, 0}
 		binary.BigEndian.PutUint16(h[2:], uint16(len(h)+len(body)))
 		copy(h[16:], dst[12:])
-		binary.BigEndian.PutUint16(h[10:], checksum(0, h))
+		binary.BigEndian.PutUint16(h[10:], inetsum.Checksum(0, h))
 		return frameOf(groupMAC(dst), src, EtherTypeIPv4, append(h, body...)...)
 	}
 	h := make([]byte, 48)
@@ -79,11 +81,11 @@ func control(dst groupAddr, src MAC, body []byte) []byte {
 	body = append([]byte{}, body...)
 	body[2], body[3] = 0, 0
 	if dst.is4() {
-		binary.BigEndian.PutUint16(body[2:], checksum(0, body))
+		binary.BigEndian.PutUint16(body[2:], inetsum.Checksum(0, body))
 		return ipFrame(dst, src, protoIGMP, body)
 	}
 	p := packet{src: groupAddr{0: 0xfe, 1: 0x80, 15: 9}, dst: dst}
-	binary.BigEndian.PutUint16(body[2:], checksum(p.pseudoSum(len(body)), body))
+	binary.BigEndian.PutUint16(body[2:], inetsum.Checksum(p.pseudoSum(len(body)), body))
 	return ipFrame(dst, src, protoICMPv6, body)
 }
 
@@ -164,10 +166,10 @@ func fix(f []byte) []byte {
 		return f
 	}
 	p.body[2], p.body[3] = 0, 0
-	sum := uint32(0)
+	sum := uint64(0)
 	if !p.dst.is4() {
 		sum = p.pseudoSum(len(p.body))
 	}
-	binary.BigEndian.PutUint16(p.body[2:], checksum(sum, p.body))
+	binary.BigEndian.PutUint16(p.body[2:], inetsum.Checksum(sum, p.body))
 	return f
 }

@@ -1,6 +1,10 @@
 package stack
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
+)
 
 // messageKind classifies IGMP and MLD messages by their meaning for a switch.
 type messageKind uint8
@@ -39,7 +43,7 @@ const (
 //	        report: type (1) | - (1) | checksum (2) | - (2) | number of records (2) | records
 func parseIGMP(p *packet) (message, bool) {
 	b := p.body
-	if !p.whole || len(b) < 8 || checksum(0, b) != 0 {
+	if !p.whole || len(b) < 8 || inetsum.Checksum(0, b) != 0 {
 		return message{}, false
 	}
 	switch b[0] {
@@ -105,7 +109,7 @@ func isMLD(icmpType byte) bool {
 //	    report: type (1) | - (1) | checksum (2) | - (2) | number of records (2) | records
 func parseMLD(p *packet) (message, bool) {
 	b := p.body
-	if !p.whole || len(b) < 8 || checksum(p.pseudoSum(len(b)), b) != 0 {
+	if !p.whole || len(b) < 8 || inetsum.Checksum(p.pseudoSum(len(b)), b) != 0 {
 		return message{}, false
 	}
 	if b[0] == mldReportV2 {

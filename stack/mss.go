@@ -1,6 +1,10 @@
 package stack
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
+)
 
 // Offsets and values in the TCP header (RFC 9293, sections 3.1 and 3.2).
 const (
@@ -84,10 +88,6 @@ func lower(h []byte, at, to int) bool {
 	if at%2 == 1 { // the checksum adds 16-bit words at even offsets
 		old, fresh = old<<8|old>>8, fresh<<8|fresh>>8
 	}
-	sum := uint32(^binary.BigEndian.Uint16(h[tcpSum:])) + uint32(^old) + uint32(fresh)
-	for sum > 0xffff {
-		sum = sum>>16 + sum&0xffff
-	}
-	binary.BigEndian.PutUint16(h[tcpSum:], ^uint16(sum))
+	inetsum.Adjust(h[tcpSum:], uint64(^old)+uint64(fresh))
 	return true
 }

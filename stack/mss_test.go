@@ -3,6 +3,8 @@ package stack
 import (
 	"encoding/binary"
 	"testing"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // syn is a SYN with options, from one container to another, its checksum complete.
@@ -29,7 +31,7 @@ func tcpSumOf(f Frame, ip int) uint16 {
 	for i := 0; i < len(addresses); i += 2 {
 		sum += uint32(binary.BigEndian.Uint16(addresses[i:]))
 	}
-	return checksum(sum, p[ip:])
+	return inetsum.Checksum(uint64(sum), p[ip:])
 }
 
 func TestClampMSS(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"net/netip"
 	"slices"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // Resolution is a message of ARP (RFC 826) or of IPv6's neighbour discovery (RFC 4861): a question for a station's MAC, or the answer.
@@ -75,7 +77,7 @@ func (r Resolution) Append(b []byte, to MAC) []byte {
 		copy(p.dst[:], []byte{0: 0xff, 1: 2, 11: 1, 12: 0xff}) // the solicited-node group (RFC 4291, section 2.7.1)
 		to = MAC{0x33, 0x33, p.dst[12], p.dst[13], p.dst[14], p.dst[15]}
 	}
-	binary.BigEndian.PutUint16(icmp[2:], checksum(p.pseudoSum(len(icmp)), icmp))
+	binary.BigEndian.PutUint16(icmp[2:], inetsum.Checksum(p.pseudoSum(len(icmp)), icmp))
 	ip := []byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, byte(len(icmp)), protoICMPv6, ndHopLimit}
 	return append(b, slices.Concat(to[:], r.MAC[:], ip, p.src[:], p.dst[:], icmp)...)
 }

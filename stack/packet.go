@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net/netip"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // groupAddr is an IPv6 or IPv4-mapped multicast address.
@@ -159,25 +161,7 @@ func (p *packet) hopByHop() {
 	p.proto, p.body = b[0], b[8+8*int(b[1]):]
 }
 
-// checksum returns the Internet checksum (RFC 1071) of b, starting from sum. It is 0 for a message that includes its correct checksum.
-func checksum(sum uint32, b []byte) uint16 {
-	for ; len(b) >= 2; b = b[2:] {
-		sum += uint32(binary.BigEndian.Uint16(b))
-	}
-	if len(b) == 1 {
-		sum += uint32(b[0]) << 8
-	}
-	for sum > 0xffff {
-		sum = sum>>16 + sum&0xffff
-	}
-	return ^uint16(sum)
-}
-
 // pseudoSum returns the unfolded sum of the IPv6 pseudo-header (RFC 8200 section 8.1).
-func (p *packet) pseudoSum(length int) uint32 {
-	sum := uint32(length)>>16 + uint32(length)&0xffff + protoICMPv6
-	for i := 0; i < 16; i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(p.src[i:])) + uint32(binary.BigEndian.Uint16(p.dst[i:]))
-	}
-	return sum
+func (p *packet) pseudoSum(length int) uint64 {
+	return inetsum.Add(inetsum.Add(uint64(length)+protoICMPv6, p.src[:]), p.dst[:])
 }

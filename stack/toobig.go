@@ -1,6 +1,10 @@
 package stack
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
+)
 
 // Sizes and offsets of RFC 791, RFC 792, RFC 8200 and RFC 4443, in bytes.
 const (
@@ -105,10 +109,10 @@ func tooBig4(f Frame, mtu int) ([]byte, bool) {
 	binary.BigEndian.PutUint16(ip[2:], uint16(len(out)-at))
 	copy(ip[12:], p[16:20])
 	copy(ip[16:], p[12:16])
-	binary.BigEndian.PutUint16(ip[10:], checksum(0, ip))
+	binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip))
 	icmp[0], icmp[1] = icmpUnreachable, icmpTooBig
 	binary.BigEndian.PutUint16(icmp[6:], uint16(mtu))
-	binary.BigEndian.PutUint16(icmp[2:], checksum(0, icmp))
+	binary.BigEndian.PutUint16(icmp[2:], inetsum.Checksum(0, icmp))
 	return out, true
 }
 
@@ -131,11 +135,8 @@ func tooBig6(f Frame, mtu int) ([]byte, bool) {
 	copy(ip[24:], p[8:24])
 	icmp[0] = icmpv6TooBig
 	binary.BigEndian.PutUint32(icmp[4:], uint32(mtu))
-	sum := uint32(len(icmp)) + protoICMPv6
-	for i := 8; i < ipv6Len; i += 2 { // the pseudo-header (RFC 8200, section 8.1)
-		sum += uint32(binary.BigEndian.Uint16(ip[i:]))
-	}
-	binary.BigEndian.PutUint16(icmp[2:], checksum(sum, icmp))
+	sum := inetsum.Add(uint64(len(icmp))+protoICMPv6, ip[8:]) // the pseudo-header (RFC 8200, section 8.1)
+	binary.BigEndian.PutUint16(icmp[2:], inetsum.Checksum(sum, icmp))
 	return out, true
 }
 
@@ -164,7 +165,7 @@ func Fragment(f Frame, mtu int) [][]byte {
 		binary.BigEndian.PutUint16(ip[2:], uint16(ipv4Len+len(part)))
 		binary.BigEndian.PutUint16(ip[6:], place)
 		binary.BigEndian.PutUint16(ip[10:], 0)
-		binary.BigEndian.PutUint16(ip[10:], checksum(0, ip))
+		binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip))
 		out = append(out, frame)
 	}
 	return out

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"net/netip"
 	"testing"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // packetFrame builds a frame, tagged or not, with an IP packet of n bytes that starts with a transport header.
@@ -43,7 +45,7 @@ func TestTooBig4(t *testing.T) {
 		if got.Dst() != f.Src() || got.Src() != f.Dst() || got.VLAN() != f.VLAN() || got.EtherType() != EtherTypeIPv4 {
 			t.Errorf("%s: %x", what, r[:20])
 		}
-		if len(p) != ipv4Len+icmpLen+quotedIPv4 || int(binary.BigEndian.Uint16(p[2:])) != len(p) || checksum(0, p[:ipv4Len]) != 0 || checksum(0, p[ipv4Len:]) != 0 {
+		if len(p) != ipv4Len+icmpLen+quotedIPv4 || int(binary.BigEndian.Uint16(p[2:])) != len(p) || inetsum.Checksum(0, p[:ipv4Len]) != 0 || inetsum.Checksum(0, p[ipv4Len:]) != 0 {
 			t.Errorf("%s: lengths or sums: %x", what, p)
 		}
 		if string(p[12:16]) != "\x0a\x02\x01\x02" || string(p[16:20]) != "\x0a\x02\x01\x01" || p[20] != 3 || p[21] != 4 || binary.BigEndian.Uint16(p[26:]) != 1300 {
@@ -63,7 +65,7 @@ func TestTooBig6(t *testing.T) {
 	}
 	p := Frame(r).Payload()
 	in := packet{src: groupAddr(netip.MustParseAddr("fd00::2").As16()), dst: groupAddr(netip.MustParseAddr("fd00::1").As16())}
-	if len(p) != longestIPv6 || checksum(in.pseudoSum(len(p)-ipv6Len), p[ipv6Len:]) != 0 || int(binary.BigEndian.Uint16(p[4:])) != len(p)-ipv6Len {
+	if len(p) != longestIPv6 || inetsum.Checksum(in.pseudoSum(len(p)-ipv6Len), p[ipv6Len:]) != 0 || int(binary.BigEndian.Uint16(p[4:])) != len(p)-ipv6Len {
 		t.Errorf("%d bytes, or a wrong sum: %x", len(p), p[:60])
 	}
 	if p[40] != 2 || p[41] != 0 || binary.BigEndian.Uint32(p[44:]) != 1280 || string(p[48:]) != string(f.Payload()[:longestIPv6-48]) {
@@ -122,7 +124,7 @@ func TestCut(t *testing.T) {
 		for _, q := range all {
 			p := q.Payload()
 			flags := binary.BigEndian.Uint16(p[6:])
-			if len(p) > 333 || int(binary.BigEndian.Uint16(p[2:])) != len(p) || checksum(0, p[:ipv4Len]) != 0 || q.VLAN() != f.VLAN() || q.Dst() != f.Dst() {
+			if len(p) > 333 || int(binary.BigEndian.Uint16(p[2:])) != len(p) || inetsum.Checksum(0, p[:ipv4Len]) != 0 || q.VLAN() != f.VLAN() || q.Dst() != f.Dst() {
 				t.Fatalf("%s: piece %x", what, p[:ipv4Len])
 			}
 			at := int(flags&fragmentOffset) * fragmentUnit

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // header is a virtio-net header at the start of a packet.
@@ -50,7 +52,7 @@ func (s *segmenter) load(parts [][]byte) bool {
 		return ok
 	}
 	s.super, s.at = super{}, 0
-	binary.BigEndian.PutUint16(s.frame[sum:], ^fold(add(0, s.frame[l4:])))
+	binary.BigEndian.PutUint16(s.frame[sum:], inetsum.Checksum(0, s.frame[l4:]))
 	return true
 }
 
@@ -102,18 +104,18 @@ func newSuper(h header, frame []byte) (super, bool) {
 // finish adjusts the copied headers for segment i, whose payload starts skipped bytes into the super-frame's.
 func (g super) finish(out []byte, i, skipped int, last bool) {
 	ip, l4 := out[g.l3:], out[g.l4:]
-	var pseudo uint32
+	var addresses []byte
 	if g.v6 {
 		binary.BigEndian.PutUint16(ip[4:], uint16(len(ip)-40))
-		pseudo = add(pseudo, ip[8:40])
+		addresses = ip[8:40]
 	} else {
 		binary.BigEndian.PutUint16(ip[2:], uint16(len(ip)))
 		binary.BigEndian.PutUint16(ip[4:], binary.BigEndian.Uint16(ip[4:])+uint16(i))
 		binary.BigEndian.PutUint16(ip[10:], 0)
-		binary.BigEndian.PutUint16(ip[10:], ^fold(add(0, ip[:g.l4-g.l3])))
-		pseudo = add(pseudo, ip[12:20])
+		binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip[:g.l4-g.l3]))
+		addresses = ip[12:20]
 	}
-	pseudo += uint32(len(l4))
+	pseudo := uint64(len(l4))
 	sum := 6
 	if g.udp {
 		binary.BigEndian.PutUint16(l4[4:], uint16(len(l4)))
@@ -130,27 +132,9 @@ func (g super) finish(out []byte, i, skipped int, last bool) {
 		}
 	}
 	binary.BigEndian.PutUint16(l4[sum:], 0)
-	check := ^fold(add(pseudo, l4))
+	check := inetsum.Checksum(inetsum.Add(pseudo, addresses), l4)
 	if g.udp && check == 0 {
 		check = 0xffff
 	}
 	binary.BigEndian.PutUint16(l4[sum:], check)
-}
-
-// add sums b into a ones' complement sum (RFC 1071) whose carries are not folded yet; enough for 128 KiB.
-func add(sum uint32, b []byte) uint32 {
-	for ; len(b) >= 2; b = b[2:] {
-		sum += uint32(binary.BigEndian.Uint16(b))
-	}
-	if len(b) == 1 {
-		sum += uint32(b[0]) << 8
-	}
-	return sum
-}
-
-func fold(sum uint32) uint16 {
-	for sum>>16 != 0 {
-		sum = sum&0xffff + sum>>16
-	}
-	return uint16(sum)
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // superFrame returns a TCP super-frame from farAddr, with its virtio-net header.
@@ -79,7 +81,7 @@ func checkSegment(t *testing.T, f []byte, l4, i int, v6 bool) {
 	if got := int(binary.BigEndian.Uint16(f[18:])); got != len(f)-54 {
 		t.Errorf("segment %d: payload length %d", i, got)
 	}
-	if fold(add(add(unix.IPPROTO_TCP+uint32(len(f)-l4), f[22:54]), f[l4:])) != 0xffff {
+	if inetsum.Fold(inetsum.Add(inetsum.Add(unix.IPPROTO_TCP+uint64(len(f)-l4), f[22:54]), f[l4:])) != 0xffff {
 		t.Errorf("segment %d: checksum", i)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // reflect turns a frame read from a TAP into the same packet coming back: Ethernet and IP addresses swapped. TCP and UDP
@@ -88,7 +89,7 @@ func TestPing(t *testing.T) {
 			if p = reflect(p); p != nil && p[HeaderLen+12] == 0x08 && p[HeaderLen+13] == 0 && p[HeaderLen+34] == 8 {
 				p[HeaderLen+34] = 0 // echo reply: 8 less in the sum
 				sum := p[HeaderLen+36:]
-				binary.BigEndian.PutUint16(sum, ^fold(uint32(^binary.BigEndian.Uint16(sum))+uint32(^uint16(0x0800))))
+				binary.BigEndian.PutUint16(sum, ^inetsum.Fold(uint64(^binary.BigEndian.Uint16(sum))+uint64(^uint16(0x0800))))
 			}
 			return p
 		})
@@ -274,10 +275,10 @@ func TestUDPSuperFrame(t *testing.T) {
 // checkSums checks the sums of an IPv4 frame without options.
 func checkSums(t *testing.T, f []byte, protocol uint32) {
 	t.Helper()
-	if fold(add(0, f[14:34])) != 0xffff {
+	if inetsum.Fold(inetsum.Add(0, f[14:34])) != 0xffff {
 		t.Fatalf("IP checksum of %x", f)
 	}
-	if got := fold(add(add(protocol+uint32(len(f)-34), f[26:34]), f[34:])); got != 0xffff {
+	if got := inetsum.Fold(inetsum.Add(inetsum.Add(uint64(protocol)+uint64(len(f)-34), f[26:34]), f[34:])); got != 0xffff {
 		t.Fatalf("checksum of %x", f)
 	}
 	if got := int(binary.BigEndian.Uint16(f[16:])); got != len(f)-14 {

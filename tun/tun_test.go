@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // timeout bounds every wait for the kernel.
@@ -193,7 +194,7 @@ func udpFrame(payload []byte) []byte {
 	ip := []byte{0x45, 0, 0, 0, 0, 1, 0, 0, 64, 17, 0, 0}
 	ip = append(append(ip, farAddr.AsSlice()...), tapPrefix.Addr().AsSlice()...)
 	binary.BigEndian.PutUint16(ip[2:], uint16(20+8+len(payload)))
-	binary.BigEndian.PutUint16(ip[10:], ^fold(add(0, ip)))
+	binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip))
 	f = append(f, ip...)
 	f = append(f, 0x0f, 0xa1, 0x0f, 0xa0) // 4001 to 4000
 	f = binary.BigEndian.AppendUint16(f, uint16(8+len(payload)))

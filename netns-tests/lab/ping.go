@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // Ping sends one ICMP (or ICMPv6) echo request with `size` bytes of payload
@@ -73,23 +75,8 @@ func echoRequest(kind byte, size int) []byte {
 	for i := range size {
 		msg[8+i] = byte(i)
 	}
-	binary.BigEndian.PutUint16(msg[2:], internetChecksum(msg))
+	binary.BigEndian.PutUint16(msg[2:], inetsum.Checksum(0, msg))
 	return msg
-}
-
-// internetChecksum is the ones' complement sum of RFC 1071.
-func internetChecksum(b []byte) uint16 {
-	var sum uint32
-	for ; len(b) > 1; b = b[2:] {
-		sum += uint32(binary.BigEndian.Uint16(b))
-	}
-	if len(b) == 1 {
-		sum += uint32(b[0]) << 8
-	}
-	for sum > 0xffff {
-		sum = sum>>16 + sum&0xffff
-	}
-	return ^uint16(sum)
 }
 
 // dontFragment forbids fragmentation on an IPv4 or IPv6 socket.

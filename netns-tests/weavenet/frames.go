@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 const (
@@ -90,17 +92,7 @@ func tooBig(frame []byte) []byte {
 	}
 	icmp := slices.Concat([]byte{3, 4, 0, 0, 0, 0, sleeveMTU >> 8, sleeveMTU & 0xff}, packet[:packet[0]&0xf*4+8])
 	ip := slices.Concat([]byte{0x45, 0, 0, byte(20 + len(icmp)), 0, 0, 0, 0, 64, unix.IPPROTO_ICMP, 0, 0}, packet[16:20], packet[12:16])
-	binary.BigEndian.PutUint16(icmp[2:], checksum(icmp))
-	binary.BigEndian.PutUint16(ip[10:], checksum(ip))
+	binary.BigEndian.PutUint16(icmp[2:], inetsum.Checksum(0, icmp))
+	binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip))
 	return slices.Concat(frame[6:12], frame[:6], frame[12:14], ip, icmp)
-}
-
-// checksum returns the Internet checksum of an even number of bytes.
-func checksum(b []byte) uint16 {
-	var sum uint32
-	for word := range slices.Chunk(b, 2) {
-		sum += uint32(binary.BigEndian.Uint16(word))
-		sum = sum>>16 + sum&0xffff
-	}
-	return ^uint16(sum)
 }

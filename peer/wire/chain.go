@@ -1,6 +1,10 @@
 package wire
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
+)
 
 // The IPv4 length field limits a super-frame to 64 KB, and in a bulk transfer the next super-frame is often in the same batch. Linux
 // accepts longer TCP packets from a device if their length field is zero ("BIG TCP", since Linux 6.3: iph_totlen in include/linux/ip.h). If
@@ -58,7 +62,7 @@ func (h *headers) sameStream(x, y []byte) bool {
 		return false
 	}
 	partial := func(l4 []byte, length int) uint16 {
-		return fold(uint64(binary.BigEndian.Uint16(l4[tcpCsum:])) + uint64(^uint16(length)))
+		return inetsum.Fold(uint64(binary.BigEndian.Uint16(l4[tcpCsum:])) + uint64(^uint16(length)))
 	}
 	return partial(u, h.ipLength(x)) == partial(v, h.ipLength(y))
 }

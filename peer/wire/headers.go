@@ -1,6 +1,10 @@
 package wire
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
+)
 
 // headers holds the positions of a super-frame's headers, as byte offsets from the start of the frame.
 type headers struct {
@@ -170,7 +174,7 @@ func (h *headers) rewrite(b []byte, s stretch) {
 		binary.BigEndian.PutUint16(ip[2:], uint16(total))
 		binary.BigEndian.PutUint16(ip[4:], binary.BigEndian.Uint16(ip[4:])+uint16(s.first))
 		ip[10], ip[11] = 0, 0
-		binary.BigEndian.PutUint16(ip[10:], ^fold(sum(ip, 0)))
+		binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip))
 	}
 	l4, csum := b[h.l4:], udpCsum
 	if h.tcp {
@@ -187,5 +191,5 @@ func (h *headers) rewrite(b []byte, s stretch) {
 		binary.BigEndian.PutUint16(l4[udpLength:], uint16(size))
 	}
 	partial := uint64(binary.BigEndian.Uint16(l4[csum:])) + uint64(size) + uint64(^uint16(old))
-	binary.BigEndian.PutUint16(l4[csum:], fold(partial))
+	binary.BigEndian.PutUint16(l4[csum:], inetsum.Fold(partial))
 }

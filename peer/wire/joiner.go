@@ -2,6 +2,8 @@ package wire
 
 import (
 	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // Sink receives the packets that a Joiner assembles.
@@ -177,7 +179,7 @@ func (j *Joiner) frame(source uint32, v *vnet, frame []byte) Fault {
 		}
 		if j.plain {
 			l4 := frame[v.csumStart:]
-			binary.BigEndian.PutUint16(l4[v.csumOffset:], complete(sum(l4, 0)))
+			binary.BigEndian.PutUint16(l4[v.csumOffset:], inetsum.NonZero(0, l4))
 		}
 	}
 	if j.plain {
@@ -314,7 +316,7 @@ func (j *Joiner) plainSegment(source uint32, s *shape, head []byte, index int, p
 	if s.tcp {
 		csum = tcpCsum
 	}
-	binary.BigEndian.PutUint16(l4[csum:], complete(sum(payload, sum(l4, 0))))
+	binary.BigEndian.PutUint16(l4[csum:], inetsum.NonZero(inetsum.Add(0, l4), payload))
 	j.parts[0], j.parts[1] = j.room[:VnetLen+len(b)], payload
 	j.sink.Packet(source, j.parts[:])
 	j.parts = [2][]byte{}

@@ -3,6 +3,8 @@ package wire
 import (
 	"bytes"
 	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // Lengths and fields of IP and TCP headers without options (RFC 791, RFC 8200, RFC 9293).
@@ -90,9 +92,9 @@ func (m *Merger) Take() []byte {
 		} else {
 			binary.BigEndian.PutUint16(ip[2:], uint16(len(ip)))
 			binary.BigEndian.PutUint16(ip[10:], 0)
-			binary.BigEndian.PutUint16(ip[10:], ^fold(sum(ip[:ipv4Len], 0)))
+			binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip[:ipv4Len]))
 		}
-		binary.BigEndian.PutUint16(ip[m.l4+tcpCsum:], fold(pseudoTCP(ip, m.l4)))
+		binary.BigEndian.PutUint16(ip[m.l4+tcpCsum:], inetsum.Fold(pseudoTCP(ip, m.l4)))
 	}
 	v.put(m.buf)
 	binary.BigEndian.PutUint16(m.buf[minPacket-2:], ether)
@@ -140,7 +142,9 @@ func pseudoTCP(ip []byte, l4 int) uint64 {
 	if l4 == ipv6Len {
 		addresses = ip[8:ipv6Len]
 	}
-	return sum(addresses, protoTCP+uint64(len(ip)-l4))
+	return inetsum.Add(protoTCP+uint64(len(ip)-l4), addresses)
 }
 
-func validTCP(ip []byte, l4 int) bool { return fold(sum(ip[l4:], pseudoTCP(ip, l4))) == 0xffff }
+func validTCP(ip []byte, l4 int) bool {
+	return inetsum.Fold(inetsum.Add(pseudoTCP(ip, l4), ip[l4:])) == 0xffff
+}

@@ -1,6 +1,10 @@
 package wire
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
+)
 
 // Sizes in bytes.
 const (
@@ -85,7 +89,7 @@ func Complete(packet []byte) bool {
 	if at+2 > len(frame) {
 		return false
 	}
-	binary.BigEndian.PutUint16(frame[at:], complete(sum(frame[start:], 0)))
+	binary.BigEndian.PutUint16(frame[at:], inetsum.NonZero(0, frame[start:]))
 	v.flags, v.csumStart, v.csumOffset = 0, 0, 0
 	v.put(packet)
 	return true

@@ -1,6 +1,10 @@
 package wire
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"weave.example/weave/internal/util/inetsum"
+)
 
 // Split turns a packet into ordinary frames with complete checksums, for a receiver that knows no offloads. It cuts a TCP super-frame
 // smaller than the kernel asked if its IP packets would exceed mtu bytes. Split overwrites the packet, and each frame is valid only until
@@ -34,7 +38,7 @@ func Split(packet []byte, mtu int, yield func(frame []byte)) Fault {
 		b := frame[at-h.end : end]
 		copy(b, head[:h.end])
 		h.rewrite(b, stretch{first: i, last: end == len(frame), gsoSize: step, payload: end - at})
-		binary.BigEndian.PutUint16(b[h.l4+int(v.csumOffset):], complete(sum(b[h.l4:], 0)))
+		binary.BigEndian.PutUint16(b[h.l4+int(v.csumOffset):], inetsum.NonZero(0, b[h.l4:]))
 		yield(b)
 	}
 	return FaultNone

@@ -3,6 +3,8 @@ package gateway
 import (
 	"encoding/binary"
 	"net/netip"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // end selects one of the two addresses of an IP packet.
@@ -31,9 +33,9 @@ func translate(ip []byte, which end, to netip.Addr, partial bool) {
 		return
 	}
 	quoted := body[icmpLen:]
-	before := sum(quoted)
+	before := inetsum.Checksum(0, quoted)
 	replace(quoted, destination-which, to, false)
-	adjust(body[2:], uint32(^before)+uint32(sum(quoted)))
+	inetsum.Adjust(body[2:], uint64(before)+uint64(^inetsum.Checksum(0, quoted)))
 }
 
 // isError reports whether a protocol is ICMP and the type is that of an error.
@@ -55,21 +57,21 @@ func replace(ip []byte, which end, to netip.Addr, partial bool) (proto uint8, bo
 		return 0, nil
 	}
 	field := ip[at+int(which)*len(next):][:len(next)]
-	change := uint32(^sum(field)) + uint32(sum(next))
+	change := uint64(inetsum.Checksum(0, field)) + uint64(^inetsum.Checksum(0, next))
 	if copy(field, next); to.Is4() {
-		adjust(ip[10:], change)
+		inetsum.Adjust(ip[10:], change)
 	}
 	switch proto, body = transport(ip); {
 	case proto == protoTCP && len(body) >= 18 && partial:
-		binary.BigEndian.PutUint16(body[16:], fold(uint32(binary.BigEndian.Uint16(body[16:]))+change))
+		binary.BigEndian.PutUint16(body[16:], inetsum.Fold(uint64(binary.BigEndian.Uint16(body[16:]))+change))
 	case proto == protoTCP && len(body) >= 18:
-		adjust(body[16:], change)
+		inetsum.Adjust(body[16:], change)
 	case proto == protoICMPv6 && len(body) >= 4:
-		adjust(body[2:], change)
+		inetsum.Adjust(body[2:], change)
 	case proto == protoDCCP && len(body) >= 8:
-		adjust(body[6:], change)
+		inetsum.Adjust(body[6:], change)
 	case (proto == protoUDP || proto == protoUDPLite) && len(body) >= 8 && body[6]|body[7] != 0: // zero means that there is no checksum
-		if adjust(body[6:], change); body[6]|body[7] == 0 {
+		if inetsum.Adjust(body[6:], change); body[6]|body[7] == 0 {
 			body[6], body[7] = 0xff, 0xff
 		}
 	}
@@ -97,28 +99,4 @@ func transport(ip []byte) (proto uint8, body []byte) {
 		proto, body = body[0], body[size:]
 	}
 	return proto, body
-}
-
-// adjust adds a change of the covered bytes to the checksum at the start of field (RFC 1624).
-func adjust(field []byte, change uint32) {
-	binary.BigEndian.PutUint16(field, ^fold(uint32(^binary.BigEndian.Uint16(field))+change))
-}
-
-// sum returns the one's complement sum of at most 64 KiB (RFC 1071).
-func sum(b []byte) uint16 {
-	var s uint32
-	for ; len(b) >= 2; b = b[2:] {
-		s += uint32(binary.BigEndian.Uint16(b))
-	}
-	if len(b) == 1 {
-		s += uint32(b[0]) << 8
-	}
-	return fold(s)
-}
-
-func fold(s uint32) uint16 {
-	for s > 0xffff {
-		s = s>>16 + s&0xffff
-	}
-	return uint16(s)
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 // build returns an IP packet whose checksums are computed from scratch. An IPv6 packet has a header with destination options.
@@ -18,7 +20,7 @@ func build(src, dst netip.Addr, proto uint8, body []byte) []byte {
 	if clear(field); proto == protoICMP {
 		pseudo = nil
 	}
-	check := ^sum(append(pseudo, body...))
+	check := inetsum.Checksum(0, append(pseudo, body...))
 	if check == 0 && proto == protoUDP {
 		check = 0xffff
 	}
@@ -28,7 +30,7 @@ func build(src, dst netip.Addr, proto uint8, body []byte) []byte {
 	}
 	size := 20 + len(body)
 	ip := slices.Concat([]byte{0x45, 0, byte(size >> 8), byte(size), 0, 0, 0, 0, 64, proto, 0, 0}, src.AsSlice(), dst.AsSlice())
-	binary.BigEndian.PutUint16(ip[10:], ^sum(ip))
+	binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip))
 	return append(ip, body...)
 }
 

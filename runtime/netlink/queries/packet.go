@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/util/inetsum"
 )
 
 const ipv4Size, ipv6Size, udpSize = 20, 40, 8
@@ -47,10 +49,7 @@ func datagram(from, to netip.AddrPort, payload []byte) []byte {
 	binary.BigEndian.PutUint16(udp, from.Port())
 	binary.BigEndian.PutUint16(udp[2:], to.Port())
 	binary.BigEndian.PutUint16(udp[4:], size)
-	sum := unix.IPPROTO_UDP + uint32(size) // with the addresses, the pseudo-header of RFC 768 and 8200
-	for i, b := range p[len(header):] {
-		sum += uint32(b) << (8 - 8*(i%2))
-	}
-	binary.BigEndian.PutUint16(udp[6:], 0xffff-uint16(sum%0xffff)) // never 0, which means that there is no checksum
+	pseudo := unix.IPPROTO_UDP + uint64(size) // with the addresses, the pseudo-header of RFC 768 and 8200
+	binary.BigEndian.PutUint16(udp[6:], inetsum.NonZero(pseudo, p[len(header):]))
 	return p
 }
