@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer/wire"
 )
 
@@ -93,7 +94,7 @@ func (m *Mesh) meet(r *Record) *Contact {
 		c.Ephemeral = r.Ephemeral
 		c.absentAt = time.Time{}
 	}
-	if nickname := cmp.Or(printable(r.Nickname, maxNickname), c.Nickname); changed || c.Name != r.Name || c.Nickname != nickname {
+	if nickname := cmp.Or(spelling.Printable(r.Nickname, maxNickname, spelling.ControlsMarked), c.Nickname); changed || c.Name != r.Name || c.Nickname != nickname {
 		c.Name, c.Nickname = r.Name, strings.Clone(nickname)
 		m.saveContact(c)
 	}
@@ -195,7 +196,7 @@ func (m *Mesh) ruleReset(c *Contact, reset bool) {
 	if reset && c.Ephemeral > 0 || held.Refused || held.At >= maxRuledAt || (held.Exit == ExitReset) == reset {
 		return
 	}
-	next := Ruling{Name: c.Name, Nickname: printable(c.Nickname, maxRuledNickname), At: held.At + 1, Exit: ExitUndone}
+	next := Ruling{Name: c.Name, Nickname: spelling.Printable(c.Nickname, maxRuledNickname, spelling.ControlsMarked), At: held.At + 1, Exit: ExitUndone}
 	if reset {
 		next.Exit = ExitReset
 	}

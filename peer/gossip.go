@@ -3,9 +3,8 @@ package peer
 import (
 	"errors"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer/wire"
 )
 
@@ -158,7 +157,7 @@ func (m *Mesh) received(in Received) {
 	}
 	c.heardAt = m.now
 	if g, ok := in.Message.GetKind().(*wire.Control_Goodbye); ok {
-		reason := printable(g.Goodbye.GetReason(), maxReason)
+		reason := spelling.Printable(g.Goodbye.GetReason(), maxReason, spelling.ControlsMarked)
 		m.displacedBy(reason)
 		m.hangUp(c, reason)
 		return
@@ -265,19 +264,4 @@ func (m *Mesh) countBad(err error) {
 	default:
 		m.counters.BadRecords++
 	}
-}
-
-// printable makes text from the network safe for a terminal: valid UTF-8, no control characters, at most limit bytes.
-func printable(s string, limit int) string {
-	out := make([]byte, 0, min(len(s), limit))
-	for _, r := range s {
-		if unicode.IsControl(r) {
-			r = '?'
-		}
-		if len(out)+utf8.RuneLen(r) > limit {
-			break
-		}
-		out = utf8.AppendRune(out, r)
-	}
-	return string(out)
 }

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer/wire"
 )
 
@@ -77,7 +78,7 @@ func NewMesh(cfg Config) *Mesh {
 	if cfg.Identity.IsZero() || cfg.Name.IsZero() || cfg.Rand == nil {
 		panic("peer: NewMesh needs Identity, Name and Rand")
 	}
-	cfg.Nickname = printable(cfg.Nickname, maxNickname)
+	cfg.Nickname = spelling.Printable(cfg.Nickname, maxNickname, spelling.ControlsMarked)
 	cfg.Addresses = ownAddresses(cfg.Addresses)
 	cfg.Ephemeral = (min(max(cfg.Ephemeral, 0), math.MaxUint32*time.Second) + time.Second - 1).Truncate(time.Second)
 	m := &Mesh{cfg: cfg, rng: rand.New(cfg.Rand), stale: true}

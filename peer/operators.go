@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"weave.example/weave/internal/spelling"
 )
 
 // matchesPeer reports whether text is the given name or nickname.
@@ -25,7 +27,7 @@ func (m *Mesh) knownAs(text string) (found decision, fault string) {
 			nickname = s.Record.Nickname
 		}
 		if matchesPeer(text, n, nickname) {
-			all = append(all, decision{k, Ruling{Name: n, Nickname: printable(nickname, maxRuledNickname)}})
+			all = append(all, decision{k, Ruling{Name: n, Nickname: spelling.Printable(nickname, maxRuledNickname, spelling.ControlsMarked)}})
 		}
 	}
 	return only(text, all)
@@ -75,7 +77,7 @@ func (m *Mesh) expel(text string) RulingResult {
 
 // remove bans a key, which may be our own, and makes all peers forget its host.
 func (m *Mesh) remove(in Remove) RulingResult {
-	d := m.newRuling(decision{in.Key, Ruling{Name: in.Name, Nickname: printable(in.Nickname, maxRuledNickname)}}, true)
+	d := m.newRuling(decision{in.Key, Ruling{Name: in.Name, Nickname: spelling.Printable(in.Nickname, maxRuledNickname, spelling.ControlsMarked)}}, true)
 	d.Exit = ExitRemoved
 	if in.Key == m.cfg.Identity.PublicKey() {
 		d.Exit = ExitLeft
@@ -104,7 +106,7 @@ func (m *Mesh) admitAgain(text string) RulingResult {
 	var asked []decision
 	for n, t := range m.topo.rejected {
 		if matchesPeer(text, n, t.nickname) {
-			asked = append(asked, decision{t.key, Ruling{Name: n, Nickname: printable(t.nickname, maxRuledNickname)}})
+			asked = append(asked, decision{t.key, Ruling{Name: n, Nickname: spelling.Printable(t.nickname, maxRuledNickname, spelling.ControlsMarked)}})
 		}
 	}
 	refused := m.refused(text)

@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"weave.example/weave/internal/spelling"
 )
 
 // Records make up most of the control traffic: a peer republishes all its links whenever one changes. Package proto would allocate an
@@ -195,7 +198,8 @@ func (p *recordParser) check() error {
 	if p.port > math.MaxUint16 || len(r.Nickname) > maxNickname {
 		return fmt.Errorf("%w: port or nickname", ErrBadRecord)
 	}
-	r.Nickname, r.Port = printable(r.Nickname, maxNickname), uint16(p.port)
+	r.Nickname = strings.Clone(spelling.Printable(r.Nickname, maxNickname, spelling.ControlsMarked)) // it may outlive the record
+	r.Port = uint16(p.port)
 	if slices.ContainsFunc(r.Addresses, badAddress) {
 		return fmt.Errorf("%w: address", ErrBadRecord)
 	}

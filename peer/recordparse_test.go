@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer/wire"
 )
 
@@ -26,7 +27,7 @@ func plainRecord(raw []byte) (Record, error) {
 // recordFromWire converts a record that package proto decoded.
 func recordFromWire(m *wire.Record) (Record, error) {
 	r := Record{
-		Nickname: printable(m.GetNickname(), maxNickname), Incarnation: m.GetUid(), Version: m.GetVersion(),
+		Nickname: spelling.Printable(m.GetNickname(), maxNickname, spelling.ControlsMarked), Incarnation: m.GetUid(), Version: m.GetVersion(),
 		Addresses: m.GetAddresses(), Capabilities: Capability(m.GetCapabilities()),
 	}
 	var ok bool

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer/wire"
 )
 
@@ -87,7 +88,7 @@ func readRuling(w *wire.Ruling) (k PublicKey, r Ruling, ok bool) {
 	if len(w.GetKey()) != KeyLen || w.GetAt() > maxRuledAt {
 		return k, r, false
 	}
-	r = Ruling{Nickname: printable(w.GetNickname(), maxRuledNickname), Refused: w.GetRefused(), At: w.GetAt(), Exit: Exit(w.GetExit())}
+	r = Ruling{Nickname: spelling.Printable(w.GetNickname(), maxRuledNickname, spelling.ControlsMarked), Refused: w.GetRefused(), At: w.GetAt(), Exit: Exit(w.GetExit())}
 	for i, id := range w.GetSecrets()[:min(len(w.GetSecrets()), MaxSecrets)] {
 		r.secrets[i] = SecretID(id)
 	}

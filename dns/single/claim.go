@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/gossip"
@@ -47,16 +46,6 @@ func (c Claim) with(was Claim) Claim {
 
 func union(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
-}
-
-// printable replaces the characters of a text that a terminal would act on.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return '?'
-	}, text)
 }
 
 // statement holds all claims of a host. It is immutable. Its JSON form is sent and saved.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -44,21 +45,21 @@ func (v *View) Rival(c Claim) *Hosted {
 func (v *View) Refusal(c Claim) string {
 	r := v.Rival(c)
 	if r == nil && v.ephemeral && c.Single {
-		return printable(fmt.Sprintf("%s has the label weave.single, but this host is ephemeral and would take the service's data with it, so it gets no names. "+
-			"Run it on a host without --ephemeral, or remove the label", c.Name))
+		return messagef("%s has the label weave.single, but this host is ephemeral and would take the service's data with it, so it gets no names. "+
+			"Run it on a host without --ephemeral, or remove the label", c.Name)
 	}
 	if r == nil {
-		return printable(fmt.Sprintf("%s has no names, because another host had %s first (weave.single). No other host has it now: "+
-			"restart this container if it has the right data, or else remove it", c.Name, c.Service))
+		return messagef("%s has no names, because another host had %s first (weave.single). No other host has it now: "+
+			"restart this container if it has the right data, or else remove it", c.Name, c.Service)
 	}
 	text := fmt.Sprintf("%s belongs to %s (weave.single), so %s here is a copy and gets no names. Remove the copy", c.Service, r.Nickname, c.Name)
 	if strings.Contains(c.Service, "/") {
 		text += ", and give Compose's 'up' and 'run' the option --no-deps"
 	}
 	if r.Reachable {
-		return printable(fmt.Sprintf("%s. If the data is here, keep its volume, and remove %s on %s instead", text, r.Name, r.Nickname))
+		return messagef("%s. If the data is here, keep its volume, and remove %s on %s instead", text, r.Name, r.Nickname)
 	}
-	return printable(fmt.Sprintf("%s. %s is not reachable; if it is gone for good, run 'weave remove %[2]s'", text, r.Nickname))
+	return messagef("%s. %s is not reachable; if it is gone for good, run 'weave remove %[2]s'", text, r.Nickname)
 }
 
 // Problems describes this host's copies, the running copies of its services, and its services with a volume that run elsewhere too.
@@ -75,17 +76,22 @@ func (v *View) Problems() (texts []string) {
 			switch {
 			case !o.meets(c) || !o.Running || !o.Reachable:
 			case o.Copy:
-				texts = append(texts, printable(fmt.Sprintf("%s belongs to this host (weave.single), but the copy %s runs on %s and may have taken writes. "+
-					"Check its data, and remove it there", c.Service, o.Name, o.Nickname)))
+				texts = append(texts, messagef("%s belongs to this host (weave.single), but the copy %s runs on %s and may have taken writes. "+
+					"Check its data, and remove it there", c.Service, o.Name, o.Nickname))
 			case c.Running && c.Volume && o.Volume:
 				also = append(also, o.Nickname)
 			}
 		}
 		if len(also) > 0 {
-			texts = append(texts, printable(fmt.Sprintf("%s has a named volume and also runs on %s, so its name leads to different data. If it is one database, "+
+			texts = append(texts, messagef("%s has a named volume and also runs on %s, so its name leads to different data. If it is one database, "+
 				"remove the copies, label it weave.single=true and give Compose the option --no-deps. Otherwise label it weave.single=false",
-				c.Service, strings.Join(union(also, nil), ", "))))
+				c.Service, strings.Join(union(also, nil), ", ")))
 		}
 	}
 	return union(texts, nil)
+}
+
+// messagef formats a message that includes names from other hosts.
+func messagef(format string, args ...any) string {
+	return spelling.Printable(fmt.Sprintf(format, args...), spelling.NoLimit, spelling.Marked)
 }

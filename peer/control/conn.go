@@ -198,7 +198,7 @@ func (c *Conn) take(b []byte) (data bool, err error) {
 	}
 	c.tr.emit(Message{Conn: c, Message: m})
 	if bye := m.GetGoodbye(); bye != nil {
-		return false, &GoodbyeError{Reason: printable(bye.GetReason())}
+		return false, goodbyeError(bye.GetReason())
 	}
 	return false, nil
 }

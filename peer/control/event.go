@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/wire"
 )
@@ -96,18 +97,12 @@ func (e *DialError) Error() string {
 // Unwrap returns the individual errors.
 func (e *DialError) Unwrap() []error { return e.Errs }
 
-// printable turns text from the other end into one short line that is safe to print.
-func printable(s string) string {
+// goodbyeError returns the error for the other end's reason, as one short line.
+func goodbyeError(reason string) *GoodbyeError {
 	const limit = 256
-	s = strings.ToValidUTF8(s, "?")
-	s = strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 || r == '\u2028' || r == '\u2029' {
-			return ' '
-		}
-		return r
-	}, s)
-	if len(s) > limit {
-		s = strings.ToValidUTF8(s[:limit], "") + "…"
+	reason = spelling.Printable(strings.ToValidUTF8(reason, "?"), spelling.NoLimit, spelling.ControlsSpaced)
+	if len(reason) > limit {
+		reason = spelling.Printable(reason, limit, spelling.ControlsSpaced) + "…"
 	}
-	return s
+	return &GoodbyeError{Reason: reason}
 }

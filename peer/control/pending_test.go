@@ -296,11 +296,11 @@ func TestPrintable(t *testing.T) {
 	for in, want := range map[string]string{
 		"plain": "plain", "a\nb\x1b[2Jc": "a b [2Jc", "\xff\xfe": "?", "é": "é",
 	} {
-		if got := printable(in); got != want {
+		if got := goodbyeError(in).Reason; got != want {
 			t.Errorf("%q became %q", in, got)
 		}
 	}
-	if got := printable(string(bytes.Repeat([]byte("é"), 1000))); len(got) > 300 {
+	if got := goodbyeError(string(bytes.Repeat([]byte("é"), 1000))).Reason; len(got) > 300 {
 		t.Errorf("%d bytes", len(got))
 	}
 }

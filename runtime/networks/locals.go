@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"unicode"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -39,7 +39,7 @@ type HostLocals struct {
 func Reduce(all []Local) []Local {
 	all = slices.DeleteFunc(slices.Clone(all), func(l Local) bool { return !l.Subnet.IsValid() || l.Subnet.Addr().Is4In6() })
 	for i, l := range all {
-		all[i] = Local{l.Subnet.Masked(), strings.Map(printable, strings.ToValidUTF8(l.User[:min(len(l.User), maxUser)], ""))}
+		all[i] = Local{l.Subnet.Masked(), spelling.Printable(l.User, maxUser, spelling.Dropped)}
 	}
 	slices.SortStableFunc(all, func(a, b Local) int {
 		return cmp.Or(a.Subnet.Addr().Compare(b.Subnet.Addr()), cmp.Compare(a.Subnet.Bits(), b.Subnet.Bits()))
@@ -133,15 +133,7 @@ func readLocals(list []*WireLocal) (out []Local, ok bool) {
 		if err != nil || len(list) > maxLocals || len(w.User) > maxUser {
 			return nil, false
 		}
-		out = append(out, Local{p.Masked(), strings.Map(printable, w.User)})
+		out = append(out, Local{p.Masked(), spelling.Printable(w.User, spelling.NoLimit, spelling.Dropped)})
 	}
 	return out, true
-}
-
-// printable drops the characters that would control a terminal.
-func printable(r rune) rune {
-	if unicode.IsPrint(r) {
-		return r
-	}
-	return -1
 }
