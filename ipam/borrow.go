@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -49,7 +50,7 @@ func (c *Core) relist() {
 	list := func(p place, h Holding) {
 		if !c.left {
 			listed[p] = debt{h, c.judgeOf(p)}
-			loans[p] = loan{name: printable(c.localUser(h).title(), maxLoanName)}
+			loans[p] = loan{name: spelling.Printable(c.localUser(h).title(), maxLoanName, spelling.Marked)}
 		}
 	}
 	for p, h := range c.held.borrowed {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -153,7 +154,7 @@ func New(cfg Config) *Core {
 	if cfg.Name.IsZero() || cfg.Rand == nil || CheckSubnet(cfg.Range, cfg.Range) != nil {
 		panic("ipam: New needs Name, Range and Rand")
 	}
-	cfg.Nickname = printable(cfg.Nickname, maxNick)
+	cfg.Nickname = spelling.Printable(cfg.Nickname, maxNick, spelling.Marked)
 	slices.SortFunc(cfg.Init.Seeds, peer.Name.Compare)
 	cfg.Init.Seeds = slices.Compact(cfg.Init.Seeds)
 	if cfg.Ephemeral > 0 {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -71,7 +72,7 @@ func (c *Core) refuse(q inquiry, reason string, by *WireUser) {
 // address that is in use.
 func (c *Core) judge(q inquiry, p place) {
 	h, held := c.held.get(toAddr(p.number))
-	asks := user{ownerID: printable(q.Ask.GetIdent(), maxOwnerID), fixed: true} // release 0 never gives an address up
+	asks := user{ownerID: spelling.Printable(q.Ask.GetIdent(), maxOwnerID, spelling.Marked), fixed: true} // release 0 never gives an address up
 	if q.Ask.User != nil {
 		asks = userOf(q.from, q.Ask.User)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -132,7 +133,7 @@ func (w *WireLoans) parse(within netip.Prefix) (n peer.Name, loans map[place]loa
 		if !ok || !within.Contains(toAddr(p.number)) {
 			return n, nil, errMessage
 		}
-		loans[p] = loan{printable(one.GetName(), maxLoanName), min(one.GetAsked(), w.GetVersion()), one.GetSince()}
+		loans[p] = loan{spelling.Printable(one.GetName(), maxLoanName, spelling.Marked), min(one.GetAsked(), w.GetVersion()), one.GetSince()}
 	}
 	n, err = nameOf(w.GetBorrower())
 	return n, loans, err

@@ -5,12 +5,10 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -113,7 +111,7 @@ func (w *WireDelta) delta(r netip.Prefix) (Delta, map[peer.Name]string, error) {
 	nicks := map[peer.Name]string{}
 	for i, nick := range w.Nicknames {
 		if i < len(names) && nick != "" {
-			nicks[names[i]] = printable(nick, maxNick)
+			nicks[names[i]] = spelling.Printable(nick, maxNick, spelling.Marked)
 		}
 	}
 	return d, nicks, nil
@@ -121,22 +119,6 @@ func (w *WireDelta) delta(r netip.Prefix) (Delta, map[peer.Name]string, error) {
 
 // maxNick is the maximum length of a nickname in bytes.
 const maxNick = 255
-
-// printable truncates untrusted text to limit bytes and makes it safe for terminals and logs.
-func printable(s string, limit int) string {
-	s = s[:min(len(s), limit)]
-	if utf8.ValidString(s) && !strings.ContainsFunc(s, unprintable) {
-		return s
-	}
-	return strings.Map(func(r rune) rune {
-		if r == utf8.RuneError || unprintable(r) {
-			return '?'
-		}
-		return r
-	}, s)
-}
-
-func unprintable(r rune) bool { return !unicode.IsPrint(r) }
 
 // parseMessage decodes a message and returns it with the sender's range.
 func parseMessage(data []byte) (*WireMessage, netip.Prefix, error) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -113,7 +114,7 @@ func (c *Core) setReachable(in Reachable) {
 
 // learnNick records and saves a peer's nickname.
 func (c *Core) learnNick(n peer.Name, nick string) {
-	nick = printable(nick, maxNick)
+	nick = spelling.Printable(nick, maxNick, spelling.Marked)
 	if nick == "" || c.peers.nicks[n] == nick || len(c.peers.nicks) >= maxTombs {
 		return
 	}

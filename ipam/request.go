@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -71,7 +72,7 @@ func checkOwnerID(ownerID string) Fault {
 		return "no container given"
 	case len(ownerID) > maxOwnerID:
 		return Fault(fmt.Sprintf("a container's name has more than %d bytes", maxOwnerID))
-	case printable(ownerID, maxOwnerID) != ownerID:
+	case spelling.Printable(ownerID, maxOwnerID, spelling.Marked) != ownerID:
 		return "a container's name has unprintable characters"
 	}
 	return ""
@@ -213,7 +214,7 @@ func (c *Core) describeHolder(in Describe) {
 		return
 	}
 	it := c.holders[in.OwnerID]
-	name := printable(in.Name, maxNick)
+	name := spelling.Printable(in.Name, maxNick, spelling.Marked)
 	renamed := it.name != name
 	it.name = name
 	c.holders[in.OwnerID] = it

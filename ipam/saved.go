@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -89,7 +90,7 @@ func (s *Saved) Restore(key string, value []byte) error {
 	case nickPrefix:
 		var n peer.Name
 		if n, err = peer.ParseName(name); err == nil {
-			s.nicks[n] = printable(string(value), maxNick)
+			s.nicks[n] = spelling.Printable(string(value), maxNick, spelling.Marked)
 		}
 	}
 	if err != nil {
@@ -121,7 +122,7 @@ func (s *Saved) restoreHolding(list *[]Holding, name string, value []byte) error
 		return errSaved
 	}
 	if v.GetContainer() {
-		s.holders[v.GetIdent()] = holderInfo{printable(v.GetName(), maxNick), int64(min(v.GetSince(), 1<<50))}
+		s.holders[v.GetIdent()] = holderInfo{spelling.Printable(v.GetName(), maxNick, spelling.Marked), int64(min(v.GetSince(), 1<<50))}
 	}
 	*list = append(*list, Holding{OwnerID: v.GetIdent(), CIDR: p, Container: v.GetContainer(), Chosen: v.GetChosen()})
 	return nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -142,7 +143,7 @@ func (c *Core) endClaims(p place, owner peer.Name, reason string, by *WireUser, 
 
 // refused records that a peer refused a conflicting address, and which container uses it there.
 func (c *Core) refused(p place, owner peer.Name, a *WireAnswer) {
-	r, reason := c.work.conflicts[toAddr(p.number)], printable(a.GetReason(), maxNick)
+	r, reason := c.work.conflicts[toAddr(p.number)], spelling.Printable(a.GetReason(), maxNick, spelling.Marked)
 	if r == nil || placeOf(r.hold) != p {
 		return
 	}

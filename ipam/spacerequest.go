@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -326,7 +327,7 @@ func (c *Core) answered(from peer.Name, a *WireAnswer) {
 		if target.Bits() == 32 {
 			p := place{toUint(target.Addr()), q.standsFor}
 			if owner, known := ownerAt(c.segs, p.number); !known || owner.Owner.Name == from {
-				c.endClaims(p, from, printable(a.GetReason(), maxNick), a.GetUser(), false)
+				c.endClaims(p, from, spelling.Printable(a.GetReason(), maxNick, spelling.Marked), a.GetUser(), false)
 				h.next = c.now // for other addresses with this number
 			}
 			if h.slow {

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -57,7 +58,7 @@ func userOf(n peer.Name, w *WireUser) user {
 		n = p
 	}
 	return user{
-		peer: n, ownerID: printable(w.GetIdent(), maxOwnerID), name: printable(w.GetName(), maxNick),
+		peer: n, ownerID: spelling.Printable(w.GetIdent(), maxOwnerID, spelling.Marked), name: spelling.Printable(w.GetName(), maxNick, spelling.Marked),
 		since: int64(min(w.GetSince(), 1<<50)), fixed: w.GetFixed(),
 	}
 }
