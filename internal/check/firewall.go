@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 const topicFirewall = "firewall"
@@ -16,7 +18,12 @@ func firewall(ctx context.Context, asked Options) []Finding {
 	if !asked.Root {
 		return fine(topicFirewall, "only root can read its rules")
 	}
-	tables, err := readNftables()
+	var tables []table
+	conn, err := nft.Open(nil)
+	if err == nil {
+		defer conn.Close()
+		tables, err = readNftables(conn)
+	}
 	found := judge(append(tables, readLegacy(ctx)...), uint16(asked.Port))
 	if err != nil {
 		found = append(found, Finding{Warning, topicFirewall, fmt.Sprintf("its rules cannot be read: %v", err)})

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 // families names the table families that see packets between hosts.
@@ -19,17 +20,13 @@ var families = map[nftables.TableFamily]string{
 }
 
 // readNftables reads the nf_tables rules, including those created by iptables-nft. If a table is unreadable, it returns the others with the
-// error.
-func readNftables() ([]table, error) {
-	c, err := nftables.New()
+// error. The rules read their sets through c.
+func readNftables(c *nft.Conn) ([]table, error) {
+	all, err := c.Tables(nft.FamilyAny)
 	if err != nil {
 		return nil, err
 	}
-	all, err := c.ListTables()
-	if err != nil {
-		return nil, err
-	}
-	chains, err := c.ListChains()
+	chains, err := c.Chains(nft.FamilyAny)
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +36,7 @@ func readNftables() ([]table, error) {
 		if families[t.Family] == "" || ourTable(t.Name) || dormant(t) {
 			continue
 		}
-		one, err := readTable(c, t, chains)
+		one, err := readTable(c, nft.Table{Family: t.Family, Name: t.Name}, chains)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", one.name, err))
 			continue
@@ -60,7 +57,7 @@ func dormant(t *nftables.Table) bool {
 	return binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, t.Flags))&unix.NFT_TABLE_F_DORMANT != 0
 }
 
-func readTable(c *nftables.Conn, t *nftables.Table, chains []*nftables.Chain) (table, error) {
+func readTable(c *nft.Conn, t nft.Table, chains []*nftables.Chain) (table, error) {
 	out := table{
 		name: "table " + families[t.Family] + " " + t.Name, chains: map[string][]rule{},
 		ipv4: t.Family != nftables.TableFamilyIPv6, ipv6: t.Family != nftables.TableFamilyIPv4,
@@ -71,7 +68,7 @@ func readTable(c *nftables.Conn, t *nftables.Table, chains []*nftables.Chain) (t
 	}
 	sets := setsOf(c, t)
 	for _, ch := range chains {
-		rules, err := c.GetRules(t, ch)
+		rules, err := c.Rules(t, ch.Name)
 		if err != nil {
 			return out, err
 		}
@@ -89,12 +86,12 @@ func readTable(c *nftables.Conn, t *nftables.Table, chains []*nftables.Chain) (t
 }
 
 // setsOf returns a reader that loads each of a table's sets on first use.
-func setsOf(c *nftables.Conn, t *nftables.Table) setReader {
+func setsOf(c *nft.Conn, t nft.Table) setReader {
 	read := map[string][]nftables.SetElement{}
 	return func(name string) (elements []nftables.SetElement, err error) {
 		elements, ok := read[name]
 		if !ok {
-			if elements, err = c.GetSetElements(&nftables.Set{Table: t, Name: name}); err == nil {
+			if elements, err = c.Elements(t, name); err == nil {
 				read[name] = elements
 			}
 		}

@@ -14,6 +14,8 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // iptRule is a rule of either iptables backend, in enough detail to recognize those of Weave Net. A negated condition begins with "!".
@@ -157,7 +159,7 @@ func removeIPSets() error {
 	}
 	var sets []string
 	for _, m := range listed {
-		set := nftValue(m[nl.SizeofNfgenmsg:]).at(nl.IPSET_ATTR_SETNAME).text()
+		set := unix.ByteSliceToString(netns.Attribute(m[nl.SizeofNfgenmsg:], nl.IPSET_ATTR_SETNAME))
 		hash, ok := strings.CutPrefix(set, "weave-") // 160 bits in about 25 digits, without leading zeros
 		if ok && len(hash) >= 22 || set == "weaver-no-masq-local" {
 			sets = append(sets, set)

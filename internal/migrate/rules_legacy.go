@@ -5,27 +5,20 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/util/xtables"
 )
 
-// iptables-legacy reads and replaces a table as a whole. A table is a list of entries, and a jump is an offset in it. A built-in chain ends
-// with an entry for its policy. Other chains begin with an entry whose target ERROR holds their name, and one more of those ends the table.
+// iptables-legacy replaces a table as a whole; package xtables describes its layout.
 // The structures are those of include/uapi/linux/netfilter_ipv4/ip_tables.h.
 type (
-	legacyInfo struct { // ipt_getinfo
-		Name             [32]byte
-		Hooks            uint32
-		Starts, Policies [5]uint32
-		Entries, Size    uint32
-	}
 	legacyReplace struct { // ipt_replace
 		Name                 [32]byte
 		Hooks, Entries, Size uint32
@@ -33,7 +26,7 @@ type (
 		OldEntries           uint32
 		OldCounters          uint64 // a pointer
 	}
-	legacyList struct { // ipt_get_entries and xt_counters_info
+	legacyList struct { // xt_counters_info
 		Name      [32]byte
 		Length, _ uint32
 	}
@@ -49,12 +42,9 @@ type (
 )
 
 const (
-	iptGetInfo, iptGetEntries     = 64, 65
 	iptSetReplace, iptAddCounters = 64, 65
 
-	legacyHeadSize      = 112
-	legacyExtensionSize = 32 // size, name and revision of a match or target
-	legacyAccept        = ^uint32(1)
+	legacyAccept = ^uint32(1)
 )
 
 var legacyHooks = [5]string{"PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"}
@@ -62,47 +52,41 @@ var legacyHooks = [5]string{"PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROU
 // legacyTable is a parsed table. It has one rule for each entry.
 type legacyTable struct {
 	iptTable
-	info    legacyInfo
+	info    xtables.Info
 	entries []legacyEntry
 	drops   map[string]bool // the chains with the policy DROP
 }
 
 type legacyEntry struct {
-	head    legacyHead
-	offset  uint32
-	data    []byte // the whole entry
-	verdict []byte // within data; nil unless the target is the standard one
+	xtables.Entry
+	head   legacyHead
+	offset uint32
 }
 
 // jump returns the offset at which the entry continues, if it has one. An entry without a target jumps to the next.
 func (e legacyEntry) jump() (offset uint32, ok bool) {
-	if e.verdict == nil {
+	if e.Verdict() == nil {
 		return 0, false
 	}
-	offset = binary.NativeEndian.Uint32(e.verdict)
+	offset = binary.NativeEndian.Uint32(e.Verdict())
 	return offset, int32(offset) >= 0
 }
 
 // pruneLegacy implements pruneTables for one table of iptables-legacy.
 func pruneLegacy(table string, choose func(iptTable) iptRemoval) error {
-	inUse, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if inUse, err := xtables.IPv4.Tables(); !slices.Contains(inUse, table) { // a query would create it
 		return err
-	}
-	if !slices.Contains(strings.Fields(string(inUse)), table) { // a query would create it
-		return nil
 	}
 	lock, err := lockXtables()
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
+	info, err := xtables.IPv4.Info(table)
 	if err != nil {
-		return fmt.Errorf("raw socket: %w", err)
+		return fmt.Errorf("read: %w", err)
 	}
-	defer unix.Close(fd)
-	info, data, err := readLegacy(fd, table)
+	data, err := xtables.IPv4.Read(info)
 	if err != nil {
 		return fmt.Errorf("read: %w", err)
 	}
@@ -114,6 +98,11 @@ func pruneLegacy(table string, choose func(iptTable) iptRemoval) error {
 	if len(kept) == len(t.entries) {
 		return nil
 	}
+	fd, err := xtables.IPv4.Socket()
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
 	// The new table's counters start at zero. The kernel returns the old ones.
 	old := make([][16]byte, head.OldEntries)
 	var pin runtime.Pinner
@@ -159,26 +148,8 @@ func legacyBytes(structure any) []byte {
 	return b
 }
 
-// readLegacy returns the description and the entries of a table.
-func readLegacy(fd int, table string) (info legacyInfo, data []byte, err error) {
-	get := func(option uintptr, value unsafe.Pointer, size uint32) error {
-		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.IPPROTO_IP, option, uintptr(value), uintptr(unsafe.Pointer(&size)), 0)
-		if errno != 0 {
-			return errno
-		}
-		return nil
-	}
-	copy(info.Name[:], table)
-	if err := get(iptGetInfo, unsafe.Pointer(&info), uint32(unsafe.Sizeof(info))); err != nil {
-		return info, nil, err
-	}
-	head := legacyBytes(legacyList{Name: info.Name, Length: info.Size})
-	data = append(head, make([]byte, info.Size)...)
-	return info, data[len(head):], get(iptGetEntries, unsafe.Pointer(&data[0]), uint32(len(data)))
-}
-
 // parseLegacy parses the entries of a table. The result refers to data.
-func parseLegacy(info legacyInfo, data []byte) (*legacyTable, error) {
+func parseLegacy(info xtables.Info, data []byte) (*legacyTable, error) {
 	t := &legacyTable{info: info, drops: map[string]bool{}}
 	chain, starts := "", map[uint32]string{}
 	for at := uint32(0); int(at) < len(data); {
@@ -186,7 +157,7 @@ func parseLegacy(info legacyInfo, data []byte) (*legacyTable, error) {
 		if !ok {
 			return nil, fmt.Errorf("malformed entry at offset %d", at)
 		}
-		e.offset, at = at, at+uint32(len(e.data))
+		e.offset, at = at, at+uint32(len(e.Data))
 		if r.target == "ERROR" {
 			chain, starts[at], t.chains = r.chain, r.chain, append(t.chains, r.chain)
 		}
@@ -209,10 +180,10 @@ func parseLegacy(info legacyInfo, data []byte) (*legacyTable, error) {
 // parseLegacyEntry parses the first entry of data. The rule has a chain only if the entry begins one.
 func parseLegacyEntry(data []byte) (e legacyEntry, r iptRule, ok bool) {
 	h := &e.head
-	if _, err := binary.Decode(data, binary.NativeEndian, h); err != nil || h.Size < legacyHeadSize || int(h.Size) > len(data) {
+	e.Entry, ok = xtables.IPv4.Parse(data)
+	if _, err := binary.Decode(data, binary.NativeEndian, h); err != nil || !ok {
 		return e, r, false
 	}
-	e.data = data[:h.Size]
 	not := func(bit uint8) string { return iptNot(h.Negated&bit != 0) } // IPT_INV_*
 	r.in, r.out = not(0x01)+unix.ByteSliceToString(h.In[:]), not(0x02)+unix.ByteSliceToString(h.Out[:])
 	r.src, r.dst = not(0x08)+iptSubnet(h.Src[:], h.SrcMask[:]), not(0x10)+iptSubnet(h.Dst[:], h.DstMask[:])
@@ -222,23 +193,16 @@ func parseLegacyEntry(data []byte) (e legacyEntry, r iptRule, ok bool) {
 	if h.Flags&1 != 0 {
 		r.others = "fragment"
 	}
-	for at, size := legacyHeadSize, 0; at+legacyExtensionSize <= len(e.data); at += size {
-		if size = int(binary.NativeEndian.Uint16(data[at:])); size < legacyExtensionSize || at+size > len(e.data) {
-			break
-		}
-		kind, info := unix.ByteSliceToString(data[at+2:at+legacyExtensionSize-1]), data[at+legacyExtensionSize:at+size]
-		if at != int(h.Target) {
-			r.addMatch(kind, info)
-			continue
-		}
-		if r.setTarget(kind, info); kind == "ERROR" {
-			r.chain = unix.ByteSliceToString(info)
-		} else if kind == "" && len(info) >= 4 {
-			e.verdict, r.target = info, iptVerdicts[^binary.NativeEndian.Uint32(info)]
-		}
-		return e, r, true
+	for _, m := range e.Matches {
+		r.addMatch(m.Name, m.Info)
 	}
-	return e, r, false
+	r.setTarget(e.Target.Name, e.Target.Info)
+	if r.target == "ERROR" {
+		r.chain = unix.ByteSliceToString(e.Target.Info)
+	} else if e.Verdict() != nil {
+		r.target = iptVerdicts[^binary.NativeEndian.Uint32(e.Verdict())]
+	}
+	return e, r, true
 }
 
 // without returns the table that is left after a removal, and the old indexes of its entries. It invalidates t.
@@ -250,15 +214,15 @@ func (t *legacyTable) without(removal iptRemoval) (head legacyReplace, data []by
 		if !removal.covers(t.rules[i]) || t.keepOpen(e, t.rules[i]) {
 			kept = append(kept, i)
 			head.Entries++
-			head.Size += uint32(len(e.data))
+			head.Size += uint32(len(e.Data))
 		}
 	}
 	for _, i := range kept {
 		e := t.entries[i]
 		if to, ok := e.jump(); ok {
-			binary.NativeEndian.PutUint32(e.verdict, moved[to])
+			binary.NativeEndian.PutUint32(e.Verdict(), moved[to])
 		}
-		data = append(data, e.data...)
+		data = append(data, e.Data...)
 	}
 	for hook := range legacyHooks {
 		head.Starts[hook], head.Policies[hook] = moved[t.info.Starts[hook]], moved[t.info.Policies[hook]]
@@ -270,13 +234,13 @@ func (t *legacyTable) without(removal iptRemoval) (head legacyReplace, data []by
 // containers would be cut off. Under network policies only Weave Net's chains accept traffic across the bridge, so keepOpen turns their
 // final drop into "-i weave -o weave -j ACCEPT".
 func (t *legacyTable) keepOpen(e legacyEntry, r iptRule) bool {
-	if !t.drops[r.chain] || e.verdict == nil {
+	if !t.drops[r.chain] || e.Verdict() == nil {
 		return false
 	}
 	if r == iptPolicyDrop {
 		e.head.In, e.head.InMask = e.head.Out, e.head.OutMask
-		copy(e.data, legacyBytes(e.head))
-		binary.NativeEndian.PutUint32(e.verdict, legacyAccept)
+		copy(e.Data, legacyBytes(e.head))
+		binary.NativeEndian.PutUint32(e.Verdict(), legacyAccept)
 		return true
 	}
 	return r.target == "ACCEPT"

@@ -5,14 +5,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"math/big"
 	"slices"
 
 	"github.com/google/nftables/userdata"
-	mnl "github.com/mdlayher/netlink"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
 )
 
@@ -33,24 +31,17 @@ func pruneNFT(tableName string, choose func(iptTable) iptRemoval) error {
 		return err
 	}
 	// conn.Rules would omit the conditions that its library does not know, and so make different rules look alike.
-	listed, err := netns.Retry(func() ([][]byte, error) {
-		req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETRULE, unix.NLM_F_DUMP)
-		req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.NFPROTO_IPV4})
-		req.AddData(nl.NewRtAttr(unix.NFTA_RULE_TABLE, nl.ZeroTerminated(tableName)))
-		return req.Execute(unix.NETLINK_NETFILTER, 0)
-	})
+	listed, err := conn.TableRules(table)
 	if err != nil {
 		return fmt.Errorf("list rules: %w", err)
 	}
-	var handles []uint64
-	for _, m := range listed {
-		rule := nftValue(m[nl.SizeofNfgenmsg:])
-		t.rules, handles = append(t.rules, rule.rule()), append(handles, rule.at(unix.NFTA_RULE_HANDLE).number())
+	for _, rule := range listed {
+		t.rules = append(t.rules, decodeRule(rule))
 	}
 	removal, b := choose(t), table.Batch()
 	for i, r := range t.rules {
 		if removal.covers(r) && !slices.Contains(removal.chains, r.chain) {
-			b.DelRule(r.chain, handles[i])
+			b.DelRule(r.chain, listed[i].Handle)
 		}
 	}
 	for _, chain := range removal.chains {
@@ -62,70 +53,56 @@ func pruneNFT(tableName string, choose func(iptTable) iptRemoval) error {
 	return conn.Commit(b)
 }
 
-// nftValue is the value of a netlink attribute of nf_tables.
-type nftValue []byte
-
-func (v nftValue) at(kind uint16) nftValue { return netns.Attribute(v, kind) }
-func (v nftValue) text() string            { return unix.ByteSliceToString(v) }
-
-func (v nftValue) number() (n uint64) {
-	for _, b := range v {
-		n = n<<8 | uint64(b)
-	}
-	return n
-}
-
 // nftField is a field of a packet's header, or its metadata.
 type nftField struct{ base, offset uint64 }
 
 const nftMetadata = 1 << 32 // a base whose offsets are NFT_META_*
 
-// rule decodes a rule. Versions of iptables differ in which conditions they write as extensions.
-func (v nftValue) rule() iptRule {
-	r := iptRule{chain: v.at(unix.NFTA_RULE_CHAIN).text()}
-	r.comment, _ = userdata.GetString(v.at(unix.NFTA_RULE_USERDATA), userdata.TypeComment)
+// decodeRule decodes a rule. Versions of iptables differ in which conditions they write as extensions.
+func decodeRule(raw nft.RawRule) iptRule {
+	r := iptRule{chain: raw.Chain}
+	r.comment, _ = userdata.GetString(raw.UserData, userdata.TypeComment)
 	var field nftField
 	var mask []byte
-	list, _ := mnl.UnmarshalAttributes(v.at(unix.NFTA_RULE_EXPRESSIONS))
-	for _, item := range list {
-		switch kind, e := nftValue(item.Data).at(unix.NFTA_EXPR_NAME).text(), nftValue(item.Data).at(unix.NFTA_EXPR_DATA); kind {
+	for _, e := range raw.Exprs {
+		switch e.Name {
 		case "counter":
 		case "meta":
-			field, mask = nftField{nftMetadata, e.at(unix.NFTA_META_KEY).number()}, nil
+			field, mask = nftField{nftMetadata, e.Number(unix.NFTA_META_KEY)}, nil
 		case "payload":
-			field, mask = nftField{e.at(unix.NFTA_PAYLOAD_BASE).number(), e.at(unix.NFTA_PAYLOAD_OFFSET).number()}, nil
+			field, mask = nftField{e.Number(unix.NFTA_PAYLOAD_BASE), e.Number(unix.NFTA_PAYLOAD_OFFSET)}, nil
 		case "bitwise":
-			mask = e.at(unix.NFTA_BITWISE_MASK).at(unix.NFTA_DATA_VALUE)
+			mask = e.Value(unix.NFTA_BITWISE_MASK)
 		case "cmp":
-			r.addComparison(field, mask, e.at(unix.NFTA_CMP_OP).number(), e.at(unix.NFTA_CMP_DATA).at(unix.NFTA_DATA_VALUE))
+			r.addComparison(field, mask, e.Number(unix.NFTA_CMP_OP), e.Value(unix.NFTA_CMP_DATA))
 		case "match":
-			r.addMatch(e.at(unix.NFTA_MATCH_NAME).text(), e.at(unix.NFTA_MATCH_INFO))
+			r.addMatch(e.Text(unix.NFTA_MATCH_NAME), e.Bytes(unix.NFTA_MATCH_INFO))
 		case "target":
-			r.setTarget(e.at(unix.NFTA_TARGET_NAME).text(), e.at(unix.NFTA_TARGET_INFO))
+			r.setTarget(e.Text(unix.NFTA_TARGET_NAME), e.Bytes(unix.NFTA_TARGET_INFO))
 		case "masq":
 			r.target = "MASQUERADE"
 		case "log":
-			r.target = fmt.Sprint("NFLOG ", e.at(unix.NFTA_LOG_GROUP).number())
+			r.target = fmt.Sprint("NFLOG ", e.Number(unix.NFTA_LOG_GROUP))
 		case "immediate":
-			verdict := e.at(unix.NFTA_IMMEDIATE_DATA).at(unix.NFTA_DATA_VERDICT)
-			if verdict == nil || r.target != "" {
-				r.others += kind
+			code, ok := e.Verdict()
+			if !ok || r.target != "" {
+				r.others += e.Name
 			}
-			r.target = iptVerdicts[uint32(verdict.at(unix.NFTA_VERDICT_CODE).number())] + verdict.at(unix.NFTA_VERDICT_CHAIN).text()
+			r.target = iptVerdicts[code] + e.Chain()
 		default:
-			r.others += kind
+			r.others += e.Name
 		}
 	}
 	return r
 }
 
 // addComparison adds a condition on the bits of a field that mask selects. A nil mask selects all.
-func (r *iptRule) addComparison(field nftField, mask []byte, op uint64, value nftValue) {
+func (r *iptRule) addComparison(field nftField, mask []byte, op uint64, value []byte) {
 	if mask == nil {
 		mask = bytes.Repeat([]byte{0xff}, len(value))
 	}
-	to, text := &r.others, fmt.Sprint(value.number())
-	device := value.text()
+	to, text := &r.others, new(big.Int).SetBytes(value).String()
+	device := unix.ByteSliceToString(value)
 	if len(device) == len(value) {
 		device += "+"
 	}

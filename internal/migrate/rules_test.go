@@ -16,6 +16,7 @@ import (
 
 	"weave.example/weave/internal/nstest"
 	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/util/xtables"
 )
 
 // In these inputs of iptables-restore, a line begins with "i" if freeTunnel removes it, "-" if removeRules does, and "+" if that adds it.
@@ -231,6 +232,7 @@ func TestKernelWithoutWeaveNet(t *testing.T) {
 }
 
 func FuzzLegacyTable(f *testing.F) {
+	const legacyHeadSize, legacyExtensionSize = 112, 32
 	entry := func(target string, info []byte) []byte {
 		b := make([]byte, legacyExtensionSize+8)
 		binary.NativeEndian.PutUint16(b, uint16(len(b)))
@@ -241,12 +243,12 @@ func FuzzLegacyTable(f *testing.F) {
 	accept := entry("", legacyBytes(legacyAccept))
 	f.Add(slices.Concat(entry("", legacyBytes(uint32(3*len(accept)))), accept, entry("ERROR", []byte("WEAVE")), accept, entry("ERROR", []byte("ERROR"))))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		table, err := parseLegacy(legacyInfo{Hooks: 1 << 2}, slices.Clone(data))
+		table, err := parseLegacy(xtables.Info{Hooks: 1 << 2}, slices.Clone(data))
 		if err != nil {
 			return
 		}
 		head, data, kept := table.without(iptRemoval{chains: table.oldChains(""), rules: table.looseRules(6783)})
-		rest, err := parseLegacy(legacyInfo{Hooks: head.Hooks, Starts: head.Starts}, data)
+		rest, err := parseLegacy(xtables.Info{Hooks: head.Hooks, Starts: head.Starts}, data)
 		if err != nil || len(rest.entries) != len(kept) || int(head.Size) != len(data) {
 			t.Fatalf("%d entries in %d bytes are read as %+v, %v", len(kept), head.Size, rest, err)
 		}

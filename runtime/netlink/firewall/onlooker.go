@@ -7,6 +7,7 @@ import (
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/xtables"
 	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/nft"
 )
@@ -50,9 +51,9 @@ func (fw *Firewall) legacyInUse() (name string) {
 		}
 	}
 	_ = fw.ns.Do(func() error {
-		for _, l := range legacies {
-			if tables, _ := os.ReadFile(l.names); len(tables) > 0 {
-				name = l.command
+		for _, l := range xtables.Families {
+			if tables, _ := l.Tables(); len(tables) > 0 {
+				name = l.Command
 			}
 		}
 		return nil

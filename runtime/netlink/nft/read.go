@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -10,6 +11,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	mnl "github.com/mdlayher/netlink"
+	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/netlink/netns"
@@ -41,6 +43,7 @@ func (c *Conn) Chains(family Family) ([]*nftables.Chain, error) {
 
 // Rules lists the rules of a chain. A missing chain has none.
 func (c *Conn) Rules(t Table, chain string) ([]*nftables.Rule, error) {
+	_ = c.extend() // the request fails too
 	rules, err := c.lib.GetRules(&nftables.Table{Name: t.Name, Family: t.Family}, &nftables.Chain{Name: chain})
 	if err != nil && !errors.Is(err, unix.ENOENT) {
 		return nil, fmt.Errorf("list rules of %s %s: %w", t.Name, chain, err)
@@ -76,6 +79,11 @@ func (e RawExpr) Accepts() bool {
 	return e.verdict().number(unix.NFTA_VERDICT_CODE) == uint64(expr.VerdictAccept)
 }
 
+// Verdict returns the code of the expression's verdict, if it is one.
+func (e RawExpr) Verdict() (code uint32, ok bool) {
+	return uint32(e.verdict().number(unix.NFTA_VERDICT_CODE)), e.verdict() != nil
+}
+
 // Chain returns the chain that the expression jumps or goes to, or "".
 func (e RawExpr) Chain() string { return e.verdict().text(unix.NFTA_VERDICT_CHAIN) }
 
@@ -94,14 +102,63 @@ func (c *Conn) RawRules(t Table, chain string) (rules [][]RawExpr, err error) {
 		return nil, fmt.Errorf("list rules of %s %s: %w", t.Name, chain, err)
 	}
 	for _, m := range got {
-		list, _ := mnl.UnmarshalAttributes(netns.Attribute(objectOf(m), unix.NFTA_RULE_EXPRESSIONS))
-		var rule []RawExpr
-		for _, e := range list {
-			rule = append(rule, RawExpr{object(e.Data).text(unix.NFTA_EXPR_NAME), netns.Attribute(e.Data, unix.NFTA_EXPR_DATA)})
-		}
-		rules = append(rules, rule)
+		rules = append(rules, objectOf(m).rule().Exprs)
 	}
 	return rules, nil
+}
+
+// RawRule is a rule as the kernel lists it.
+type RawRule struct {
+	Chain    string
+	Handle   uint64
+	UserData []byte
+	Exprs    []RawExpr
+}
+
+func (o object) rule() RawRule {
+	r := RawRule{Chain: o.text(unix.NFTA_RULE_CHAIN), Handle: o.number(unix.NFTA_RULE_HANDLE), UserData: netns.Attribute(o, unix.NFTA_RULE_USERDATA)}
+	list, _ := mnl.UnmarshalAttributes(netns.Attribute(o, unix.NFTA_RULE_EXPRESSIONS))
+	for _, e := range list {
+		r.Exprs = append(r.Exprs, RawExpr{object(e.Data).text(unix.NFTA_EXPR_NAME), netns.Attribute(e.Data, unix.NFTA_EXPR_DATA)})
+	}
+	return r
+}
+
+// TableRules is like RawRules for all chains of a table. It starts again if another program changes the rule set meanwhile.
+func (c *Conn) TableRules(t Table) ([]RawRule, error) {
+	return netns.Retry(func() (rules []RawRule, err error) {
+		before, err := c.generation()
+		if err != nil {
+			return nil, err
+		}
+		list, err := c.dump(t, unix.NFT_MSG_GETRULE)
+		if err != nil {
+			return nil, err
+		}
+		if after, err := c.generation(); err != nil || after != before {
+			return nil, cmp.Or(err, error(vnl.ErrDumpInterrupted))
+		}
+		for _, o := range list {
+			rules = append(rules, o.rule())
+		}
+		return rules, nil
+	})
+}
+
+// generation returns a number that changes with every transaction.
+func (c *Conn) generation() (uint64, error) {
+	_ = c.extend() // the request fails too
+	got, err := c.sock.Execute(Table{}.message(unix.NFT_MSG_GETGEN, 0, nil))
+	if len(got) == 0 {
+		return 0, err
+	}
+	return objectOf(got[0]).number(unix.NFTA_GEN_ID), err
+}
+
+// Elements lists the elements of a set.
+func (c *Conn) Elements(t Table, set string) ([]nftables.SetElement, error) {
+	_ = c.extend() // the request fails too
+	return c.lib.GetSetElements(&nftables.Set{Table: &nftables.Table{Name: t.Name, Family: t.Family}, Name: set})
 }
 
 // Branch is an element of a verdict map that leads to a chain.
@@ -148,7 +205,7 @@ func BranchesIn(m mnl.Message) (list []Branch) {
 // Addrs returns the addresses in the sets that AddAddrSets created. After an error it returns those that it could read.
 func (c *Conn) Addrs(t Table, name string) (addrs []netip.Addr, err error) {
 	for _, ip := range IPs {
-		list, failed := c.lib.GetSetElements(&nftables.Set{Table: &nftables.Table{Name: t.Name, Family: t.Family}, Name: name + ip.Suffix})
+		list, failed := c.Elements(t, name+ip.Suffix)
 		err = errors.Join(err, failed)
 		for _, e := range list {
 			if a, ok := netip.AddrFromSlice(e.Key); ok {
