@@ -80,7 +80,7 @@ var rules = map[string]rule{
 	"runtime/netlink/netns":        {may: []string{"internal/thread", "runtime", "internal/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/ticker", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/ticker", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/flowcache":    {may: []string{"runtime", "stack/tally", "runtime/netlink/netns"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/encryption":           {pure: true, reason: coreReason},
@@ -244,7 +244,7 @@ var rules = map[string]rule{
 	},
 	"internal/top": {may: []string{"internal/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
 	"internal/check": {
-		may:    []string{"internal/resolvconf", "internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/sandbox"},
+		may:    []string{"internal/resolvconf", "internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
 	},
 	"internal/node/names": {
@@ -396,6 +396,9 @@ var rules = map[string]rule{
 	"packaging/ociimage": {reason: "packages are made of the built binary"},
 	"scripts/stylecheck": {reason: "it knows the code only as text"},
 	"scripts/testrun":    {may: []string{"internal/skip", "netns-tests/lab"}, reason: "it knows tests only by their output"},
+
+	"internal/util/inetsum": {pure: true, reason: "every package may import it"},
+	"internal/util/xtables": {reason: "reading a table is independent of what is sought in it"},
 }
 
 // bannedInCores lists the imports that a core must not have, with the reason.
@@ -483,7 +486,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
-	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && (ours != "internal/wait" || r.pure) && !allowed(r.may, ours) {
+	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && ours != "internal/util/inetsum" && (ours != "internal/wait" || r.pure) && !allowed(r.may, ours) {
 		if !test || ours != pkg && ours != "internal/skip" && ours != "internal/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
