@@ -183,10 +183,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		ctx, cancel := context.WithTimeout(r.Context(), Timeout)
 		defer cancel()
-		if status, reply, err := f.ask(ctx, c); err == nil {
-			w.Header().Set("Content-Type", contentType)
-			w.WriteHeader(status)
-			_, _ = w.Write(reply) // fails only if the client has gone
+		if c.forward(ctx, f.client, w) == nil {
 			return
 		}
 		if ctx.Err() != nil {
@@ -252,7 +249,7 @@ func runs(path string) bool {
 // runProbe waits until the driver has answered and has seen the missed removals, or is gone. A new driver finds out about them by itself.
 func (f *Front) runProbe(ctx context.Context, p *probe) {
 	for next := (call{method: "/Plugin.Activate"}); ; {
-		_, _, err := f.ask(ctx, next)
+		_, _, err := next.ask(ctx, f.client)
 		f.mu.Lock()
 		if err != nil || len(f.missed) == 0 {
 			p.err, f.probe, f.missed = err, nil, nil
@@ -263,19 +260,4 @@ func (f *Front) runProbe(ctx context.Context, p *probe) {
 		next, f.missed = f.missed[0], f.missed[1:]
 		f.mu.Unlock()
 	}
-}
-
-// ask makes a call of the driver.
-func (f *Front) ask(ctx context.Context, c call) (status int, reply []byte, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://weave"+c.method, bytes.NewReader(c.body))
-	if err != nil {
-		return 0, nil, err
-	}
-	got, err := f.client.Do(req)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer got.Body.Close()
-	reply, err = io.ReadAll(got.Body)
-	return got.StatusCode, reply, err
 }

@@ -89,22 +89,32 @@ func (r *Relay) dial(ctx context.Context) (net.Conn, error) {
 	}
 }
 
-// forward passes the call to the daemon and copies the response to w.
-func (c call) forward(ctx context.Context, client *http.Client, w http.ResponseWriter) error {
-	to, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://weave"+c.method, bytes.NewReader(c.body))
+// ask makes the call of another process.
+func (c call) ask(ctx context.Context, client *http.Client) (status int, reply []byte, err error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://weave"+c.method, bytes.NewReader(c.body))
 	if err != nil {
-		return err
+		return 0, nil, err
 	}
-	reply, err := client.Do(to)
+	got, err := client.Do(req)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer got.Body.Close()
+	reply, err = io.ReadAll(got.Body)
+	return got.StatusCode, reply, err
+}
+
+// forward passes the call to the daemon and copies the response to w. It writes nothing if it fails.
+func (c call) forward(ctx context.Context, client *http.Client, w http.ResponseWriter) error {
+	status, reply, err := c.ask(ctx, client)
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		return errNoDaemon
 	}
 	if err != nil {
 		return fmt.Errorf("weave does not answer: %w", err)
 	}
-	defer reply.Body.Close()
 	w.Header().Set("Content-Type", contentType)
-	w.WriteHeader(reply.StatusCode)
-	_, _ = io.Copy(w, reply.Body) // fails only if the client has gone
+	w.WriteHeader(status)
+	_, _ = w.Write(reply) // fails only if the client has gone
 	return nil
 }

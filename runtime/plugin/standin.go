@@ -50,16 +50,9 @@ func yields(path string) bool {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://plugin"+yieldPath, nil)
-	if err != nil {
-		return false
-	}
 	// A listener that is ending gives no answer, so only a refusal is final.
-	if reply, err := client.Do(req); err == nil {
-		_ = reply.Body.Close()
-		if reply.StatusCode != http.StatusAccepted {
-			return false
-		}
+	if status, _, _ := (call{method: yieldPath}).ask(ctx, &client); status != 0 && status != http.StatusAccepted {
+		return false
 	}
 	poll := time.NewTicker(yieldPoll)
 	defer poll.Stop()
