@@ -57,7 +57,7 @@ func replace(ip []byte, which end, to netip.Addr, partial bool) (proto uint8, bo
 		return 0, nil
 	}
 	field := ip[at+int(which)*len(next):][:len(next)]
-	change := uint64(inetsum.Checksum(0, field)) + uint64(^inetsum.Checksum(0, next))
+	change := inetsum.Change(field, next)
 	if copy(field, next); to.Is4() {
 		inetsum.Adjust(ip[10:], change)
 	}

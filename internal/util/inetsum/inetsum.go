@@ -40,11 +40,8 @@ func Add(s uint64, b []byte) uint64 {
 
 // Fold reduces a one's complement sum to 16 bits.
 func Fold(s uint64) uint16 {
-	s = s>>32 + s&0xffffffff
-	s = s>>32 + s&0xffffffff
-	s = s>>16 + s&0xffff
-	s = s>>16 + s&0xffff
-	return uint16(s>>16 + s&0xffff)
+	half := uint32((s + bits.RotateLeft64(s, 32)) >> 32) // the upper half gets both halves and their carry
+	return uint16((half + bits.RotateLeft32(half, 16)) >> 16)
 }
 
 // Checksum returns the checksum of b, starting from the sum s. It is 0 for a message that includes its correct checksum.
@@ -59,8 +56,16 @@ func NonZero(s uint64, b []byte) uint16 {
 	return 0xffff
 }
 
-// Adjust updates the checksum at the start of field (RFC 1624, equation 3). change is the folded sum of the new bytes plus the complement
-// of that of the old ones.
+// Adjust updates the checksum at the start of field (RFC 1624, equation 3). change is the sum of the new bytes and of the
+// complement of the old ones, below 1<<63.
 func Adjust(field []byte, change uint64) {
 	binary.BigEndian.PutUint16(field, ^Fold(uint64(^binary.BigEndian.Uint16(field))+change))
+}
+
+// Change returns the argument of Adjust for replacing an address by another of the same family.
+func Change(old, next []byte) (change uint64) {
+	for i := 0; i < len(old); i += 4 {
+		change += uint64(^binary.BigEndian.Uint32(old[i:])) + uint64(binary.BigEndian.Uint32(next[i:]))
+	}
+	return change
 }
