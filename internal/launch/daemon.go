@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
 )
@@ -100,7 +101,7 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 		fmt.Fprintln(last, err)
 		return &failure{err}
 	}
-	if left.Load() {
+	if left.Load() && !docker.Answered(cfg.Plugin) {
 		h.leaveStandIn(opts, log)
 	}
 	log.Info("weave stopped")

@@ -6,7 +6,8 @@
 //	Host         the operations on the daemon of one Dirs
 //	unit         systemd's weave.service, which runs the daemon wherever systemd manages the host
 //	supervisor   elsewhere, a process in its own session that restarts the daemon when it dies
-//	stand-in     a small process that answers Docker while no daemon runs
+//	front        weave-docker.service, which answers Docker while the daemon is missing or stalled
+//	stand-in     a small process that a stopping daemon leaves where there is no front; a reset leaves one too, which outlasts a purge
 //	role         what a process of a launch is: supervisor, daemon or stand-in
 //	instance     the ID of a launch, which stays the same when the daemon restarts
 //	saved launch the options of the last launch, for --resume and the boot

@@ -125,6 +125,11 @@ func Front(ctx context.Context, cfg config.PluginConfig, log *slog.Logger, while
 	return g.Wait()
 }
 
+// Answered reports whether a process, such as that of Front, listens at all of the driver's sockets.
+func Answered(cfg config.PluginConfig) bool {
+	return !slices.ContainsFunc(cfg.Sockets, func(path string) bool { return !plugin.Answers(path) })
+}
+
 // EndStandIn makes a StandIn exit, so that another program can be the driver.
 func EndStandIn(cfg config.PluginConfig) {
 	sockets, _ := listenAsDriver(cfg) // fails if a driver has them
