@@ -7,21 +7,20 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/runtime"
 )
 
 // denial implements api.GetDenial.
-func (e *Exposure) denial(ctx context.Context, q api.DenialRequest) (string, error) {
-	addrs, err := e.forPrograms(ctx, q.Destination)
+func (pr *Programs) denial(ctx context.Context, q api.DenialRequest) (string, error) {
+	addrs, err := pr.forPrograms(ctx, q.Destination)
 	if err != nil {
 		return "", err
 	}
 	for _, to := range addrs {
-		from := e.sourceFor(to)
+		from := pr.sourceFor(to)
 		if !from.IsValid() {
 			continue
 		}
-		v, err := e.TestPolicy(ctx, api.Flow{From: from.String(), To: to.String(), Service: q.Service})
+		v, err := pr.TestPolicy(ctx, api.Flow{From: from.String(), To: to.String(), Service: q.Service})
 		denies := fmt.Sprintf("the policy denies %s from this host (%s) to %s by", v.Service, from, to)
 		switch pod := slices.IndexFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed }); {
 		case err != nil:
@@ -39,16 +38,13 @@ func (e *Exposure) denial(ctx context.Context, q api.DenialRequest) (string, err
 }
 
 // sourceFor returns this host's source address for a destination, or the zero address.
-func (e *Exposure) sourceFor(to netip.Addr) netip.Addr {
-	own := slices.Concat(e.Networks.at(to).Addresses, e.Exposed())
+func (pr *Programs) sourceFor(to netip.Addr) netip.Addr {
+	own := slices.Concat(pr.Host.View().At(to).Addresses, pr.Host.Exposed())
 	if i := slices.IndexFunc(own, func(p netip.Prefix) bool { return p.Contains(to) }); i >= 0 {
 		return own[i].Addr()
 	}
-	if e.Wiring != nil && e.Wiring.Has(to) { // a user's own containers need no exposed address
-		if to.Is6() {
-			return e.Presence.LinkLocal()
-		}
-		return runtime.ServiceAddress()
+	if from := pr.Stack.Route(to).From; from.IsValid() {
+		return from
 	}
 	if i := slices.IndexFunc(own, func(p netip.Prefix) bool { return p.Addr().Is4() == to.Is4() }); i >= 0 { // by a route, as to a site
 		return own[i].Addr()

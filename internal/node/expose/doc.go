@@ -1,14 +1,18 @@
-// Package expose puts the host on its own network and forwards ports into and out of that network.
+// Package expose makes the host a member of networks, and leads its programs to containers.
 //
-//   - Exposure makes the host an endpoint. It manages the host's addresses, on the bridge or without root in a user-space stack (package
-//     rootless), its names, and its programs' access to containers (proxy, dial, ping).
-//   - Networks gives the host an address in each separate network that it needs: with root on a veth to the segment's bridge, without
-//     in the segment's stack. locate decides which network a word means. It asks the name server, and then the directory.
-//   - Services forwards ports of the host to containers, and ports of its exposed addresses to outside targets. It resolves and probes
-//     the targets every few seconds. The kernel forwards where it can; this process relays the rest.
+// An Exposure has one membership of the default network, and one of each separate network that the user, a service or a command needs.
+// A membership follows its network by name, so the host returns when that is created again. It keeps nobody from removing the network.
 //
-// The state survives a reboot. Restore must be called before Run. All methods are safe for concurrent use. Lock order: a change of Services
-// may wait for the Exposure's lock, but Exposure never waits for Services while it holds its own. The same holds for Networks.
+//   - join.go has the two ways in which a membership changes. join adds addresses and names through attach.Sequence, and may be refused.
+//     leave removes them, and never asks the policy.
+//   - expose.go and withdraw.go have the requests, and follow.go restores, repairs and ends memberships.
+//   - pools.go says where the addresses of each kind of network come from, and saved.go how memberships survive a reboot.
 //
-// Containers belong to package containers, and filtering to package policies.
+// A hostnet.Stack carries the addresses. Package records lists each of them from before it is wired until it has gone, and after Recall
+// also those of the previous run. The policy and the allocation of addresses rely on that.
+//
+// A Locator decides which network a word means. It asks the name server, and then the directory. Programs and Proxy use it to dial and ping.
+//
+// Restore must be called before Run. All methods but OnChange are safe for concurrent use. One lock serializes the changes of all
+// memberships, and a change may wait for other hosts. Readers use a published view, and never wait.
 package expose

@@ -3,115 +3,50 @@ package expose
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
+	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
-	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
-	"weave.example/weave/stack/filter"
-	overlay "weave.example/weave/stack/host"
-	"weave.example/weave/stack/policy"
 )
 
 // OwnerID is the owner ID of the host's own addresses.
 const OwnerID = api.HostOwner
 
-// keyExpose is the state file's key for exposed.
-const keyExpose = "expose"
+// Config holds the settings and dependencies of an Exposure.
+type Config struct {
+	Addresses   config.AddressConfig
+	KeepSources bool // see runtime.Exposure
+	OnDemand    bool // commands and services may expose the host in the default network
 
-// exposed is the host's desired state on the overlay. It is saved as JSON and survives a reboot.
-type exposed struct {
-	Places       records.Places
-	Plain        []netip.Prefix // the addresses in Places that are not masqueraded
-	Shown        []netip.Prefix // addresses that weave may have put on the bridge
-	Named        []named
-	Proxy        string // IP:port of the SOCKS5 and HTTP proxy; "" if there is none
-	ProxyNetwork string `json:",omitempty"` // see api.HostProxyRequest
-	ProxyOutside bool   `json:",omitempty"`
-
-	Withdrawn *withdrawal `json:",omitempty"`
-}
-
-// named binds a name of the host to one of its addresses, which containers in other subnets may be unable to reach.
-type named struct {
-	Name string
-	At   netip.Prefix
-}
-
-// readdress replaces the address of place i, also in Plain and Named.
-func (x *exposed) readdress(i int, got netip.Prefix) {
-	was := x.Places[i].Got
-	x.Places[i].Got = got
-	for k := range x.Plain {
-		if x.Plain[k] == was {
-			x.Plain[k] = got
-		}
-	}
-	for k := range x.Named {
-		if x.Named[k].At == was {
-			x.Named[k].At = got
-		}
-	}
-}
-
-// Exposure manages the host's addresses and names on the network, and its programs' access to containers. Changes run one at a time. A
-// change may wait for other peers, and blocks other changes meanwhile.
-type Exposure struct {
-	Host
-	Services *Services
-	Networks *Networks
-
-	sem     *semaphore.Weighted // guards state and proxy; unlike a mutex, waiting for it ends with a context
-	state   exposed
-	proxy   *overlay.Proxy
-	proxied atomic.Pointer[api.HostProxyRequest] // the proxy's settings, for its connections
-
-	addresses atomic.Pointer[[]netip.Prefix] // the host's addresses, for readers that must not block
-	withdrawn atomic.Pointer[withdrawal]     // likewise
-}
-
-// Host holds the dependencies of an Exposure.
-type Host struct {
-	Cfg        config.Config
-	MAC        net.HardwareAddr
-	Store      *store.Store
-	Bridge     *netlink.Host // carries the host's addresses; if nil, Presence does
-	Presence   *rootless.Presence
-	Wiring     *rootless.Wiring // nil with a bridge
-	Containers *containers.Containers
-	Addresses  *allocator.Loop // nil if addresses are not allocated
-	Names      *names.Loop     // nil if names are not served
-	Log        *slog.Logger
-
+	Store     *store.Store
+	Records   *records.Records
+	Sequence  *attach.Sequence
+	Stack     hostnet.Stack
+	Allocator *allocator.Loop  // nil if addresses are not allocated
+	Subnets   *subnets.Subnets // likewise
+	Names     *names.Loop      // nil if names are not served
 	Catalogue Catalogue
-	Directory func() *directory.Directory
-	// TestPolicy implements api.TestPolicy.
-	TestPolicy func(context.Context, api.Flow) (api.PolicyVerdict, error)
+	PortsAt   func(netip.Addr) []ports.Port // returns the containers' interfaces that have an address
+	Log       *slog.Logger
 }
 
 // Catalogue is the list of networks that all hosts agree on.
@@ -121,504 +56,265 @@ type Catalogue interface {
 	Watch() (changed <-chan struct{}, stop func())
 }
 
-// New returns an Exposure with nothing exposed. Call Restore to load the saved state.
-func New(host Host) *Exposure {
-	e := &Exposure{Host: host, sem: semaphore.NewWeighted(1)}
-	e.Services, e.Networks = newServices(e), openNetworks(e)
+// Exposure manages the host's memberships of networks.
+type Exposure struct {
+	cfg      Config
+	view     atomic.Pointer[View]
+	onChange []func()
+
+	lock     *semaphore.Weighted // guards the fields below; unlike a mutex, waiting for it ends with a context
+	saved    Saved
+	restored bool
+}
+
+// Open takes over the result of Recall. It holds the segments of the host's interfaces, so that those outlive a restart.
+func Open(cfg Config, saved Saved) *Exposure {
+	e := &Exposure{cfg: cfg, saved: saved, lock: semaphore.NewWeighted(1)}
+	e.view.Store(&View{})
+	all := saved.sorted()
+	all[0].pool = rangePool{&e.cfg}
+	all[0].wired = common(all[0].addresses(), all[0].wired)
+	for _, m := range all[1:] {
+		m.pool = subnetPool{&e.cfg}
+		if _, err := e.repair(m); err != nil {
+			cfg.Log.Warn("cannot take over the host's interfaces in separate networks; it joins them again", "err", err)
+		}
+	}
 	return e
 }
 
-// Run keeps services and the host's rules and routes up to date until ctx ends.
-func (e *Exposure) Run(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return e.Services.run(ctx) })
-	g.Go(func() error { return e.Networks.run(ctx) })
-	if e.Bridge != nil {
-		g.Go(func() error { return e.watchRules(ctx) })
-		g.Go(func() error { return e.watchUnderlay(ctx) })
+// locked makes a change under the lock, and publishes its result.
+func (e *Exposure) locked(ctx context.Context, change func() error) error {
+	if err := e.lock.Acquire(ctx, 1); err != nil {
+		return err
 	}
-	return g.Wait()
+	defer e.lock.Release(1)
+	defer e.publish()
+	return change()
 }
 
-// Expose implements api.Expose. If it fails, it removes the addresses that this call added.
-func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (reply api.AttachReply, err error) {
-	ports, err := req.Ports()
-	if err := cmp.Or(err, e.Names.Check(req.Names)); err != nil {
-		return reply, err
+// member returns the membership of a network, which it adds if necessary. "" is the default network.
+func (e *Exposure) member(network string) *membership {
+	if e.saved.members[network] == nil {
+		e.saved.members[network] = &membership{network: network, pool: subnetPool{&e.cfg}}
 	}
-	separate, err := e.splitNetworks(req.Networks, &req.Addresses, false)
-	if err != nil {
-		return reply, err
-	}
-	if len(req.Addresses) == 0 && (req.WithoutMasquerade || len(req.Import) > 0) {
-		return reply, api.Invalid("--without-masquerade and --import are for the default network; the host is no router for a separate one")
-	}
-	for i := 0; i < len(ports) && len(req.Networks) == 1 && len(req.Addresses) == 0; i++ {
-		ports[i].Network = req.Networks[0]
-	}
-	had, members := e.Exposed(), e.Networks.list()
-	if len(req.Addresses) > 0 {
-		if reply, err = e.exposeAddresses(ctx, req); err != nil {
-			return reply, err
-		}
-	}
-	added := runtime.Remove(reply.Addresses, had)
-	for i := 0; err == nil && i < len(separate); i++ {
-		var more api.AttachReply
-		more, err = e.Networks.expose(ctx, separate[i], req.Names)
-		reply.Addresses, reply.Warnings = append(reply.Addresses, more.Addresses...), append(reply.Warnings, more.Warnings...)
-	}
-	if err == nil {
-		var warnings []string
-		warnings, err = e.Services.publish(ctx, ports)
-		if reply.Warnings = slices.Concat(reply.Warnings, warnings, e.Names.Foreign(req.Names)); err == nil {
-			return reply, nil
-		}
-	}
-	ctx = context.WithoutCancel(ctx)
-	_, again := e.hide(ctx, added)
-	for _, name := range separate {
-		if !slices.ContainsFunc(members, func(j joined) bool { return j.Network == name && j.exposed }) {
-			_, failed := e.Networks.hide(ctx, name)
-			again = errors.Join(again, failed)
-		}
-	}
-	if again != nil {
-		e.Log.Warn("cannot restore the host's previous exposed addresses", "err", again)
-	}
-	return api.AttachReply{}, err
+	return e.saved.members[network]
 }
 
-// splitNetworks returns the separate networks among names. For each of the others, which are shared, it adds its subnet to
-// specs. With missing set, a network that does not exist counts as separate.
-func (e *Exposure) splitNetworks(names []string, specs *[]api.AddressSpec, missing bool) (separate []string, err error) {
+// Network returns the network with a name. That of the default network is the zero value.
+func (e *Exposure) Network(name string) (networks.Network, error) {
+	all := e.cfg.Catalogue.List()
+	switch found := all.Find(name); {
+	case name == "" || name == networks.Default:
+		return networks.Network{}, nil
+	case found == nil || found.Name != name: // services and memberships follow a network by its name
+		return networks.Network{}, api.NoNetwork(name, all.Names())
+	case found.Fault != "":
+		return networks.Network{}, api.Invalid(found.Fault)
+	default:
+		return *found, nil
+	}
+}
+
+// membershipsFor returns the memberships that a request concerns, beginning with that of the default network. For each shared network among
+// names, it adds the subnet to specs. A network that is unusable counts as separate, and causes the error.
+func (e *Exposure) membershipsFor(names []string, specs *[]api.AddressSpec) (list []string, err error) {
 	for _, name := range names {
-		switch net, err := e.network(name); {
-		case err != nil && !missing:
-			return nil, err
-		case err != nil || net.Segment != 0:
-			separate = append(separate, name)
+		switch net, unusable := e.Network(name); {
+		case unusable != nil || net.Segment != 0:
+			list = append(list, name)
+			err = cmp.Or(err, unusable)
 		case len(net.Subnets()) == 0:
 			*specs = append(*specs, api.AddressSpec{Allocate: true})
 		default:
 			*specs = append(*specs, api.AddressSpec{Allocate: true, Prefix: net.Subnet})
 		}
 	}
-	return separate, nil
+	if len(*specs) > 0 {
+		list = slices.Insert(list, 0, "")
+	}
+	return list, err
 }
 
-// exposeAddresses adds addresses and names to the host. It rolls back on failure.
-func (e *Exposure) exposeAddresses(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
-	if err := e.sem.Acquire(ctx, 1); err != nil {
-		return api.AttachReply{}, err
+// Expose implements api.Expose without its ports. If it fails, it removes what it has added.
+func (e *Exposure) Expose(ctx context.Context, req api.ExposeRequest) (api.AttachReply, error) {
+	return e.ExposeFor(ctx, req, func() ([]string, error) { return nil, nil })
+}
+
+// ExposeFor is like Expose with a last step, which runs without the lock.
+func (e *Exposure) ExposeFor(ctx context.Context, req api.ExposeRequest, last func() (warnings []string, err error)) (reply api.AttachReply, err error) {
+	list, err := e.membershipsFor(req.Networks, &req.Addresses)
+	if err := cmp.Or(e.cfg.Names.Check(req.Names), err); err != nil {
+		return reply, err
 	}
-	defer e.sem.Release(1)
-	before := e.state
-	places := slices.Clone(before.Places)
-	places.Ask(req.Addresses)
-	e.inherit(ctx, places)
-	fresh, err := e.Addresses.Fill(ctx, OwnerID, places)
-	var warnings []string
-	if err == nil {
-		got := places.Given(req.Addresses)
-		e.state.Withdrawn = nil
-		e.state.Places, e.state.Named, e.state.Plain = places, slices.Clone(before.Named), runtime.Remove(before.Plain, got)
-		if req.WithoutMasquerade {
-			e.state.Plain = append(e.state.Plain, got...)
-		}
-		for _, at := range got {
-			for _, name := range req.Names {
-				if one := (named{name, at}); !slices.Contains(e.state.Named, one) {
-					e.state.Named = append(e.state.Named, one)
-				}
+	if len(req.Addresses) == 0 && (req.WithoutMasquerade || len(req.Import) > 0) {
+		return reply, api.Invalid("--without-masquerade and --import are for the default network; the host is no router for a separate one")
+	}
+	var undo []func(context.Context) error
+	err = e.locked(ctx, func() error {
+		for _, network := range list {
+			m := e.member(network)
+			before := m.snapshot()
+			one, err := e.expose(ctx, m, req)
+			if err != nil {
+				return err
 			}
+			edit := retraction(before, m.snapshot())
+			undo = append(undo, func(ctx context.Context) error {
+				_, err := e.retract(ctx, e.member(network), edit)
+				return err
+			})
+			reply.Addresses = append(reply.Addresses, one.Addresses...)
+			reply.Warnings = append(reply.Warnings, one.Warnings...)
 		}
-		warnings, err = e.apply(ctx)
-		for _, at := range runtime.Remove(before.Plain, e.state.Plain) {
-			warnings = append(warnings, fmt.Sprintf("this host masquerades for %s again; repeat --without-masquerade to keep that off", at.Masked()))
+		return nil
+	})
+	if err == nil {
+		var warnings []string
+		warnings, err = last()
+		reply.Warnings = slices.Concat(reply.Warnings, warnings, e.cfg.Names.Foreign(req.Names))
+	}
+	if err == nil {
+		return reply, nil
+	}
+	ctx = context.WithoutCancel(ctx)
+	for _, step := range slices.Backward(undo) {
+		if err := e.locked(ctx, func() error { return step(ctx) }); err != nil {
+			e.cfg.Log.Warn("cannot restore the host's previous exposed addresses", "err", err)
 		}
 	}
-	if err != nil {
-		before.Shown = e.state.Shown
-		e.state = before
-		e.Addresses.GiveBack(ctx, OwnerID, fresh)
-		if _, again := e.apply(ctx); again != nil {
-			e.Log.Warn("cannot restore the host's previous exposed addresses", "err", again)
-		}
-		return api.AttachReply{}, ports.UserError(err)
-	}
-	return api.AttachReply{Addresses: places.Given(req.Addresses), Warnings: warnings}, nil
+	return api.AttachReply{}, err
 }
 
-// inherit takes over the addresses for places that are on the bridge without a record.
-func (e *Exposure) inherit(ctx context.Context, places records.Places) {
-	if e.Bridge != nil {
-		e.Addresses.Inherit(ctx, e.Bridge.Name(), OwnerID, places)
+// expose grants the share of a request that concerns one membership. It changes nothing if it fails.
+func (e *Exposure) expose(ctx context.Context, m *membership, req api.ExposeRequest) (reply api.AttachReply, err error) {
+	plain := slices.Clone(m.Plain)
+	net, err := e.follow(ctx, m)
+	if err == nil {
+		reply.Warnings, err = e.join(ctx, m, net, m.pool.asked(m, net, req))
+	}
+	if err != nil {
+		_ = e.endUnwanted(ctx, m) // Run tries again
+		return reply, err
+	}
+	if m.fault != nil {
+		_, _ = e.sync(ctx, m) // the cause may have gone for the rest of the membership too
+	} else {
+		m.joined = e.restored
+	}
+	for _, at := range runtime.Remove(plain, m.Plain) {
+		reply.Warnings = append(reply.Warnings,
+			fmt.Sprintf("this host masquerades for %s again; repeat --without-masquerade to keep that off", at.Masked()))
+	}
+	reply.Addresses = m.held()
+	if m.isDefault() {
+		reply.Addresses = m.Places.Given(req.Addresses)
+	}
+	return reply, nil
+}
+
+// retraction returns the edit that takes back the change between two snapshots, and leaves later changes alone.
+func retraction(before, after *membership) func(*state) {
+	return func(s *state) {
+		if before.isDefault() {
+			s.drop(runtime.Remove(after.held(), before.held()))
+		}
+		s.Exposed = s.Exposed && before.Exposed
+		s.Named = slices.DeleteFunc(s.Named, func(x named) bool { return slices.Contains(after.Named, x) && !slices.Contains(before.Named, x) })
+		s.Plain = runtime.Remove(s.Plain, runtime.Remove(after.Plain, before.Plain))
+		s.Plain = runtime.Add(s.Plain, common(runtime.Remove(before.Plain, after.Plain), s.Places.Addresses()))
 	}
 }
 
-// Hide implements api.Hide.
-func (e *Exposure) Hide(ctx context.Context, req api.HideRequest) (api.AttachReply, error) {
-	ports, err := req.Ports()
+// retract is leave for what the user has asked for. The host stays in a separate network while a service or an open connection needs it.
+func (e *Exposure) retract(ctx context.Context, m *membership, edit func(*state)) ([]string, error) {
+	m.visits.forget()
+	next := m.snapshot()
+	edit(&next.state)
+	stays := next.wanted() || m.visits.active()
+	warnings, err := e.leave(ctx, m, func(s *state) {
+		edit(s)
+		if !stays {
+			s.vacate()
+		}
+	})
+	return warnings, cmp.Or(err, e.endUnwanted(ctx, m))
+}
+
+// Hide implements api.Hide without its ports.
+func (e *Exposure) Hide(ctx context.Context, req api.HideRequest) (reply api.AttachReply, err error) {
+	list, _ := e.membershipsFor(req.Networks, &req.Addresses) // the host may wait for a network that has gone
+	asked, err := e.cfg.Allocator.Held(ctx, OwnerID, req.Addresses)
 	if err != nil {
-		return api.AttachReply{}, err
+		return reply, err
 	}
-	for _, p := range ports {
-		if err := e.Services.RemoveService(ctx, p.ServiceID); err != nil {
-			return api.AttachReply{}, err
+	err = e.locked(ctx, func() error {
+		for _, network := range list {
+			if _, err := e.Network(network); err != nil && e.saved.members[network] == nil {
+				return err
+			}
+			m := e.member(network)
+			hidden := m.held()
+			edit := func(s *state) {
+				s.Exposed = false
+				s.Named = nil
+			}
+			if m.isDefault() {
+				hidden = common(asked, hidden)
+				edit = func(s *state) {
+					s.Withdrawn = nil
+					s.drop(hidden)
+				}
+				reply.Warnings = allocator.Lacking("this host", req.Addresses, hidden, e.cfg.Addresses.DefaultSubnet)
+			} else if !m.Exposed {
+				reply.Warnings = append(reply.Warnings, "this host was not exposed in the network "+network)
+			}
+			warnings, err := e.hide(ctx, m, edit)
+			if err != nil {
+				return err
+			}
+			reply.Warnings = append(warnings, reply.Warnings...)
+			reply.Addresses = append(reply.Addresses, hidden...)
 		}
-	}
-	var reply api.AttachReply
-	separate, _ := e.splitNetworks(req.Networks, &req.Addresses, true) // it accepts every name
-	if len(req.Addresses) > 0 {
-		list, err := e.Addresses.Held(ctx, OwnerID, req.Addresses)
-		if err == nil {
-			reply, err = e.hide(ctx, list)
-		}
-		if err != nil {
-			return api.AttachReply{}, err
-		}
-		reply.Warnings = append(reply.Warnings, allocator.Lacking("this host", req.Addresses, reply.Addresses, e.Cfg.Addresses.DefaultSubnet)...)
-	}
-	for _, name := range separate {
-		exposed := slices.ContainsFunc(e.Networks.list(), func(j joined) bool { return j.Network == name && j.exposed })
-		addresses, err := e.Networks.hide(ctx, name)
-		if err != nil {
-			return api.AttachReply{}, err
-		}
-		if !exposed {
-			reply.Warnings = append(reply.Warnings, "this host was not exposed in the network "+name)
-		}
-		reply.Addresses = append(reply.Addresses, addresses...)
-	}
-	if len(req.Addresses)+len(separate) > 0 && len(e.Exposed()) == 0 && !slices.ContainsFunc(e.Networks.list(), func(j joined) bool { return j.exposed }) {
-		var removed []string
-		removed, err = e.Services.withdraw(ctx)
-		reply.Warnings = append(reply.Warnings, removed...)
-	}
-	for _, j := range e.Networks.interfaces() {
-		if slices.Contains(separate, j.Network) {
-			reply.Warnings = append(reply.Warnings, "this host keeps its address in the network "+j.Network+" while a service or a connection leads there; see 'weave service list'")
-		}
-	}
+		return nil
+	})
 	return reply, err
 }
 
-// hide removes those addresses in list that are exposed.
-func (e *Exposure) hide(ctx context.Context, list []netip.Prefix) (api.AttachReply, error) {
-	if err := e.sem.Acquire(ctx, 1); err != nil {
-		return api.AttachReply{}, err
-	}
-	defer e.sem.Release(1)
-	e.state.Withdrawn = nil
-	return e.hideLocked(ctx, list)
-}
-
-// hideLocked is hide for a caller that holds the lock.
-func (e *Exposure) hideLocked(ctx context.Context, list []netip.Prefix) (api.AttachReply, error) {
-	list = slices.DeleteFunc(list, func(p netip.Prefix) bool {
-		return !slices.ContainsFunc(e.state.Places, func(had records.Place) bool { return had.Got == p })
-	})
-	e.state.Places = slices.Clone(e.state.Places)
-	e.state.Places.Drop(list)
-	e.state.Plain = runtime.Remove(e.state.Plain, list)
-	e.state.Named = slices.DeleteFunc(slices.Clone(e.state.Named), func(x named) bool { return slices.Contains(list, x.At) })
-	warnings, err := e.apply(ctx)
+// hide is retract for a change that must survive a crash. It changes nothing if it cannot save that.
+func (e *Exposure) hide(ctx context.Context, m *membership, edit func(*state)) ([]string, error) {
+	before := m.clone()
+	edit(&m.state)
+	err := e.save(m)
+	m.state = before
 	if err != nil {
-		return api.AttachReply{}, err
+		e.keep(m)
+		return nil, err
 	}
-	e.Names.UnregisterNames(ctx, OwnerID, e.Cfg.Addresses.Dual(list)) // last, because a policy may deny by them
-	e.Addresses.GiveBack(ctx, OwnerID, list)
-	return api.AttachReply{Addresses: list, Warnings: warnings}, nil
+	return e.retract(ctx, m, edit)
 }
 
-func (e *Exposure) save() error {
-	return saveJSON(e.Store, keyExpose, e.state, len(e.state.Places) == 0 && len(e.state.Shown) == 0 && e.state.Proxy == "" && e.state.Withdrawn == nil)
-}
+// noAddress begins the errors of commands that need the host in the default network.
+const noAddress = "this host has no address on the network: "
 
-// loadJSON reads the record of saveJSON, if there is one. It deletes an unreadable record and logs the warning.
-func loadJSON[T any](h *Host, key string, v *T, warning string) error {
-	if text, ok := h.Store.Get(key); !ok || json.Unmarshal(text, v) == nil {
+// Demand gives the host an address in the default network if it has none, and Config.OnDemand allows that.
+func (e *Exposure) Demand(ctx context.Context) error {
+	switch {
+	case len(e.Exposed()) > 0 || !e.cfg.OnDemand:
 		return nil
+	case e.cfg.Allocator == nil:
+		return api.Invalid(noAddress + "'weave expose ADDRESS/LENGTH' first, with a free one (addresses are not allocated here)")
 	}
-	h.Log.Warn(warning)
-	*v = *new(T)
-	return h.Store.Delete(key)
-}
-
-// saveJSON stores v under key, or deletes the key if v is empty.
-func saveJSON(st *store.Store, key string, v any, empty bool) error {
-	if empty {
-		return st.Delete(key)
-	}
-	text, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return st.Update([]store.Save{{Key: key, Value: text}})
-}
-
-// apply makes the bridge or the user-space stack, and the name catalogue, match e.state. It saves the state first, so a crash leaves no
-// unrecorded address. The caller holds the lock.
-func (e *Exposure) apply(ctx context.Context) (warnings []string, err error) {
-	all := e.Cfg.Addresses.Dual(e.state.Places.Addresses())
-	had := e.state.Shown
-	e.state.Shown = runtime.Add(had, all)
-	if err := e.save(); err != nil {
-		return nil, err
-	}
-	var names []string
-	for _, x := range e.state.Named {
-		names = append(names, x.Name)
-	}
-	done, err := e.admit(ctx, 0, runtime.MAC(e.MAC), all, names)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	if e.Bridge != nil {
-		warnings, err = e.applyBridge(had)
-	} else {
-		err = e.Presence.SetAddresses(all)
-	}
-	if err != nil {
-		return nil, err
-	}
-	e.state.Shown = all
-	e.withdrawn.Store(e.state.Withdrawn)
-	e.addresses.Store(&all)
-	if err := e.save(); err != nil {
-		return nil, err
-	}
-	queue.Wake(e.Services.kick) // imported services' names point to these addresses
-	e.Containers.Ports.Changed(OwnerID)
-	if err := e.openHostProxy(ctx); err != nil {
-		return nil, err
-	}
-	return warnings, e.nameExposed(ctx)
-}
-
-// applyAndLog is apply for changes that no user waits for.
-func (e *Exposure) applyAndLog(ctx context.Context) error {
-	warnings, err := e.apply(ctx)
-	for _, w := range warnings {
-		e.Log.Warn(w, "part", "expose")
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	late := time.AfterFunc(exposeTimeout, func() { // not a deadline: there are reasons only while the request waits
+		reason := cmp.Or(strings.Join(e.cfg.Allocator.Reasons(OwnerID), "; "), "the other peers have not answered yet")
+		cancel(api.Invalid(noAddress + reason + "; 'weave expose' waits for that"))
+	})
+	defer late.Stop()
+	_, err := e.Expose(ctx, api.ExposeRequest{Addresses: []api.AddressSpec{{Allocate: true}}})
+	if timeout, ok := errors.AsType[*api.Error](context.Cause(ctx)); ok && err != nil {
+		return timeout
 	}
 	return err
-}
-
-// nameExposed registers the host's names.
-func (e *Exposure) nameExposed(ctx context.Context) error {
-	if e.Names == nil {
-		return nil
-	}
-	for _, x := range e.state.Named {
-		if err := e.Names.Register(ctx, OwnerID, e.Names.Qualify([]string{x.Name}), e.Cfg.Addresses.Dual([]netip.Prefix{x.At})); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Shown returns the host's lines of `weave ps`: that of the default network, and one for each separate network.
-func (e *Exposure) Shown() []api.Container {
-	lines := e.shownByDefault()
-	for _, j := range e.Networks.interfaces() {
-		mac, _ := net.ParseMAC(j.MAC) // formatted by publish
-		lines = append(lines, api.Container{ID: OwnerID, MAC: mac, Addresses: j.Addresses})
-	}
-	return lines
-}
-
-// shownByDefault returns the host's line for the default network. With a bridge there is one even if nothing is exposed.
-func (e *Exposure) shownByDefault() []api.Container {
-	if e.Bridge != nil {
-		mac, addresses, ok := e.Bridge.Exposed()
-		if !ok {
-			return nil
-		}
-		return []api.Container{{ID: OwnerID, MAC: mac[:], Addresses: addresses}}
-	}
-	addresses := e.Presence.Exposed()
-	if len(addresses) == 0 {
-		return nil
-	}
-	return []api.Container{{ID: OwnerID, MAC: e.Presence.MAC(), Addresses: addresses}}
-}
-
-// readdressTimeout bounds one change of address.
-const readdressTimeout = 30 * time.Second
-
-// Readdress gives a running container, or the host itself, a new address after a conflict.
-func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) {
-	ctx, cancel := context.WithTimeout(ctx, readdressTimeout)
-	defer cancel()
-	change := e.Containers.Readdress
-	if h.OwnerID == OwnerID {
-		change = e.readdress
-	}
-	got, err := change(ctx, h)
-	if err != nil {
-		e.Log.Warn("cannot give a container a new address; it still shares its address with another", "address", h.CIDR, "owner", h.OwnerID, "err", err)
-		return
-	}
-	e.Log.Info("changed a container's address, because an older container on another host has the same one", "owner", h.OwnerID, "was", h.CIDR, "is", got)
-}
-
-// readdress implements Readdress for an address of the host.
-func (e *Exposure) readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, error) {
-	if err := e.sem.Acquire(ctx, 1); err != nil {
-		return netip.Prefix{}, err
-	}
-	defer e.sem.Release(1)
-	i := slices.IndexFunc(e.state.Places, func(at records.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
-	if i < 0 || !e.Addresses.Yields(ctx, h.OwnerID, h.CIDR) {
-		return h.CIDR, nil
-	}
-	got, err := e.Addresses.AllocateFor(ctx, OwnerID, h.CIDR.Masked(), true)
-	if err != nil {
-		return netip.Prefix{}, err
-	}
-	e.Names.UnregisterNames(ctx, OwnerID, e.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR}))
-	e.state.readdress(i, got)
-	return got, e.applyAndLog(ctx)
-}
-
-// Exposed returns the host's IPv4 and IPv6 addresses on the network. It never blocks.
-func (e *Exposure) Exposed() []netip.Prefix {
-	if list := e.addresses.Load(); list != nil {
-		return *list
-	}
-	return nil
-}
-
-// Count implements policies.Endpoints. It does not count the host itself.
-func (e *Exposure) Count() int { return e.Containers.Count() }
-
-// Endpoints implements policies.Endpoints. It includes the host if that has an address.
-func (e *Exposure) Endpoints() []policy.Endpoint {
-	out := e.Containers.Endpoints()
-	if host := e.Endpoint(OwnerID); len(host.Addrs) > 0 {
-		out = append(out, host)
-	}
-	return out
-}
-
-// Endpoint implements policies.Endpoints.
-func (e *Exposure) Endpoint(ownerID string) policy.Endpoint {
-	if ownerID != OwnerID {
-		return e.Containers.Endpoint(ownerID)
-	}
-	out := policy.Endpoint{ID: ownerID, Names: e.Names.Of(ownerID), Labels: map[string]string{filter.HostLabel: "true"}}
-	out = out.With(policy.Interface(0, runtime.LinkLocal(runtime.MAC(e.MAC)), e.Exposed()))
-	separate := e.Networks.interfaces()
-	for _, one := range separate {
-		mac, _ := net.ParseMAC(one.MAC) // formatted by publish
-		out = out.With(policy.Interface(one.Segment, runtime.LinkLocal(runtime.MAC(mac)), one.Addresses))
-	}
-	if len(separate) == 0 { // without links, the addresses count as reachable from every subnet of the default network
-		out.Links = nil
-	}
-	return out
-}
-
-// admit puts an interface of the host and its names in force in the policy, before it is created. The caller calls done once Endpoint has
-// them.
-func (e *Exposure) admit(ctx context.Context, segment uint16, mac runtime.MAC, addresses []netip.Prefix, names []string) (done func(), err error) {
-	known := e.Endpoint(OwnerID)
-	if !slices.ContainsFunc(addresses, func(p netip.Prefix) bool { return !slices.Contains(known.Addrs, p.Addr()) }) {
-		return func() {}, nil // also if ctx has ended, so that a failed change can be undone
-	}
-	coming := policy.Interface(segment, runtime.LinkLocal(mac), addresses)
-	coming.ID, coming.Names = OwnerID, e.Names.Spellings(e.Names.Qualify(names))
-	return e.Containers.Admit(ctx, coming)
-}
-
-const (
-	// watchRetry is the delay before watching the rules again after an error.
-	watchRetry = time.Minute
-	// underlayInterval is how often the routes to sites are checked against the peers' addresses.
-	underlayInterval = 3 * time.Second
-	// claimTimeout bounds the wait for other peers when saved addresses are claimed at the start.
-	claimTimeout = 5 * time.Second
-)
-
-// Restore loads and applies the saved exposure. It also installs the rules that let the bridge's containers reach each other.
-func (e *Exposure) Restore(ctx context.Context) error {
-	err := e.restoreDefault(ctx)
-	e.Services.mu.Lock()
-	defer e.Services.mu.Unlock()
-	return errors.Join(err, e.Services.joinNetworks(ctx, nil), e.Networks.restore(ctx))
-}
-
-// restoreDefault is the part of Restore for the default network.
-func (e *Exposure) restoreDefault(ctx context.Context) error {
-	if err := e.sem.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer e.sem.Release(1)
-	if err := loadJSON(&e.Host, keyExpose, &e.state, "cannot read the saved exposed addresses; run 'weave expose' again"); err != nil {
-		return err
-	}
-	var err error
-	if e.Bridge != nil { // first, so that the rules are never written without the sites
-		err = e.Bridge.PassSites(e.Containers.Ports.Sites())
-	}
-	return errors.Join(err, e.claimExposed(ctx), e.applyAndLog(ctx))
-}
-
-// claimExposed claims the saved addresses from the allocator. An address that cannot be claimed now stays exposed and is reported in the
-// error.
-func (e *Exposure) claimExposed(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
-	defer cancel()
-	e.inherit(ctx, e.state.Places)
-	var errs []error
-	for i, p := range e.state.Places {
-		if e.Addresses != nil && e.Addresses.ClaimFor(ctx, OwnerID, p.Got, true, true) == nil {
-			continue
-		}
-		got, err := e.Addresses.FillOne(ctx, OwnerID, p)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("claim %s: %w", p.Got, err))
-			continue
-		}
-		e.state.readdress(i, got)
-	}
-	return errors.Join(errs...)
-}
-
-// applyBridge sets the bridge's addresses and rules. had lists the addresses that were set before.
-func (e *Exposure) applyBridge(had []netip.Prefix) ([]string, error) {
-	var want []runtime.Exposure
-	for _, p := range e.state.Places.Addresses() {
-		for _, one := range e.Cfg.Addresses.Dual([]netip.Prefix{p}) {
-			want = append(want, runtime.Exposure{Prefix: one, Masquerade: !slices.Contains(e.state.Plain, p), Beside: one != p, KeepSource: e.Cfg.KeepSources})
-		}
-	}
-	return e.Bridge.Expose(want, had)
-}
-
-// watchRules restores the host's rules whenever the kernel reports a change, until ctx ends.
-func (e *Exposure) watchRules(ctx context.Context) error {
-	for {
-		err := e.Bridge.WatchRules(ctx)
-		if ctx.Err() != nil {
-			return nil
-		}
-		e.Log.Warn("cannot watch the host's firewall rules; they will not be restored at once after a flush", "err", err)
-		if !wait.Sleep(ctx, watchRetry) {
-			return nil
-		}
-	}
-}
-
-// watchUnderlay removes the host's route to a site when a peer appears in its subnet, until ctx ends.
-func (e *Exposure) watchUnderlay(ctx context.Context) error {
-	for range ticker.Every(ctx, underlayInterval) {
-		if err := e.Bridge.CheckUnderlay(); err != nil {
-			e.Log.Warn("cannot remove the host's route to a site that contains a peer", "err", err)
-		}
-	}
-	return nil
 }

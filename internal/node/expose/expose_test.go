@@ -12,7 +12,7 @@ import (
 // Names and the masquerade setting follow an address to its replacement.
 func TestReaddress(t *testing.T) {
 	a, b, c := netip.MustParsePrefix("10.2.1.1/24"), netip.MustParsePrefix("10.2.2.1/24"), netip.MustParsePrefix("10.2.1.2/24")
-	x := exposed{
+	x := state{
 		Places: []records.Place{{AddressSpec: api.AddressSpec{Prefix: a}, Got: a}, {AddressSpec: api.AddressSpec{Prefix: b}, Got: b}},
 		Plain:  []netip.Prefix{a, b}, Named: []named{{"one", a}, {"two", b}},
 	}

@@ -8,6 +8,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/directory"
+	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -22,7 +23,7 @@ func (c listed) List() networks.List { return c.all }
 // exposureIn returns a host without names that knows the containers of this network, and is exposed in some of its networks.
 //
 //	weave: web@one web@two   front: api   back: api db@one   blog: db@two   #9: lone
-func exposureIn(exposedIn ...string) *Exposure {
+func exposureIn(exposedIn ...string) *Proxy {
 	p := netip.MustParsePrefix
 	all := networks.List{
 		{Name: "front", Segment: 1, Subnet: p("10.9.1.0/24"), Subnet6: p("fd09:1::/64"), Internal: true},
@@ -51,14 +52,15 @@ func exposureIn(exposedIn ...string) *Exposure {
 	add("db", "one", "10.9.2.2/24")
 	add("db", "two", "10.9.3.2/24")
 	add("lone", "one", "10.32.0.1/12")
-	e := &Exposure{Host: Host{Catalogue: listed{all: all}, Directory: func() *directory.Directory { return d }}, Networks: &Networks{}}
-	e.addresses.Store(&[]netip.Prefix{p("10.32.0.9/12")})
-	var view []joined
+	e := &Exposure{cfg: Config{Catalogue: listed{all: all}}}
+	var view View
+	view.Default.Addresses = []netip.Prefix{p("10.32.0.9/12")}
 	for _, name := range exposedIn {
-		view = append(view, joined{Interface: api.Interface{Network: name}, exposed: true})
+		view.Separate = append(view.Separate, Member{Interface: api.Interface{Network: name}, Exposed: true})
 	}
-	e.Networks.view.Store(&view)
-	return e
+	e.view.Store(&view)
+	l := &Locator{Host: e, Stack: &hostnet.Kernel{}, Catalogue: e.cfg.Catalogue, Directory: func() *directory.Directory { return d }}
+	return &Proxy{Programs: &Programs{Locator: l}}
 }
 
 // A word leads into one network. The host asks which only if the answer matters.
@@ -87,11 +89,11 @@ func TestLookup(t *testing.T) {
 		{"wbe", "", "", `no container is called "wbe"`},
 	} {
 		p, err := exposureIn(strings.Fields(c.exposed)...).lookup(api.Destination{Host: c.word, Network: c.network})
-		got := fmt.Sprint(p.Name, " ", p.addrs)
+		got := fmt.Sprint(p.Name, " ", p.Addrs)
 		if err != nil {
 			got = err.Error()
 		}
-		if !strings.HasPrefix(got, c.want) || isUnknown(err) != strings.HasPrefix(c.want, "no container") {
+		if !strings.HasPrefix(got, c.want) || IsUnknown(err) != strings.HasPrefix(c.want, "no container") {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}

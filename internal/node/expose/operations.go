@@ -2,78 +2,40 @@ package expose
 
 import (
 	"context"
-	"slices"
+	"net"
 
 	"weave.example/weave/internal/api"
 )
 
-// Operations returns the operations on the host's addresses and services, and those for its programs.
+// Operations returns the operations on the host's memberships. Package services has api.Expose and api.Hide, which may name ports.
 func (e *Exposure) Operations() []api.Handler {
-	s := e.Services
-	return []api.Handler{
-		api.Expose.By(e.Expose),
-		api.Hide.By(e.Hide),
-		api.Value(api.ListJoined, func() []api.Interface { return append([]api.Interface{}, e.Networks.interfaces()...) }),
-		api.ListContainers.By(e.listContainers),
-		api.SetHostProxy.By(e.HostProxy),
-		api.Dial.By(e.Dial),
-		api.LookupName.By(e.lookupName),
-		api.GetDenial.By(e.denial),
-		api.Ping.By(func(ctx context.Context, q api.Destination) (echo api.Echo, err error) {
-			echo.From, echo.RTT, err = e.Ping(ctx, q)
-			return echo, err
-		}),
-		api.AddService.By(s.AddService),
-		api.BindService.By(s.BindService),
-		api.Action(api.RemoveService, func(ctx context.Context, q api.ServiceRef) error { return s.RemoveService(ctx, q.ID) }),
-		api.Query(api.ListServices, func(ctx context.Context) (l api.ServiceList, _ error) {
-			l.Targets, l.Warnings = s.SurveyServices(ctx)
-			return l, nil
-		}),
-	}
+	return []api.Handler{api.Value(api.ListJoined, func() []api.Interface { return append([]api.Interface{}, e.View().Joined()...) })}
 }
 
-// Describe adds the host's addresses and services to its description.
+// Describe adds the host's addresses to its description.
 func (e *Exposure) Describe(_ context.Context, d *api.Description) {
-	d.Addresses, d.Joined, d.Services = e.Exposed(), e.Networks.interfaces(), e.Services.ListServices()
-	d.AddProblems(api.ProblemInterface, e.withdrawn.Load().problem())
-	for _, j := range e.Networks.list() {
-		if !slices.ContainsFunc(d.Services, func(t api.ServiceTarget) bool { return t.Reason == j.problem }) { // the service reports it
-			d.AddProblems(api.ProblemService, j.problem)
-		}
+	v := e.View()
+	d.Addresses = v.Default.Addresses
+	d.Joined = v.Joined()
+	d.AddProblems(api.ProblemInterface, v.Default.Problem)
+	for _, m := range v.Separate {
+		d.AddProblems(api.ProblemService, m.Problem)
 	}
 }
 
-// listContainers implements api.ListContainers.
-func (e *Exposure) listContainers(ctx context.Context, q api.ContainersRequest) (l api.ContainerList, _ error) {
-	if len(q.Names) == 0 {
-		l.Containers = append(e.Shown(), e.Containers.ShowAll()...)
+// Shown returns the host's lines of `weave ps`: that of the default network, and one for each separate network.
+func (e *Exposure) Shown() (lines []api.Container) {
+	if link := e.cfg.Stack.Link(0); link.Exists {
+		lines = append(lines, api.Container{ID: OwnerID, MAC: link.MAC[:], Addresses: link.Addresses})
 	}
-	for _, name := range q.Names {
-		if name == OwnerID {
-			l.Containers = append(l.Containers, slices.DeleteFunc(e.Shown(), func(c api.Container) bool { return len(c.Addresses) == 0 })...)
-			continue
-		}
-		switch found, err := e.Containers.Show(ctx, name); {
-		case err == nil:
-			l.Containers = append(l.Containers, found...)
-		case api.KindOf(err) == api.KindFailed:
-			return l, err
-		default:
-			l.Warnings = append(l.Warnings, err.Error())
-		}
+	for _, i := range e.View().Joined() {
+		mac, _ := net.ParseMAC(i.MAC) // formatted by publish
+		lines = append(lines, api.Container{ID: OwnerID, MAC: mac, Addresses: i.Addresses})
 	}
-	if q.Form() != api.FormTable {
-		for i := range l.Containers {
-			l.Containers[i].Name = ""
-		}
-	}
-	if e.Addresses != nil { // as warnings, because scripts parse the list
-		var only []api.Container
-		if len(q.Names) > 0 {
-			only = append([]api.Container{}, l.Containers...)
-		}
-		l.Warnings = append(l.Warnings, e.Addresses.Report().Duplicates(only)...)
-	}
-	return l, nil
+	return lines
+}
+
+// Operations returns the operations for the host's programs.
+func (pr *Programs) Operations() []api.Handler {
+	return []api.Handler{api.Dial.By(pr.dial), api.Ping.By(pr.ping), api.LookupName.By(pr.lookupName), api.GetDenial.By(pr.denial)}
 }

@@ -8,39 +8,49 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
 	overlay "weave.example/weave/stack/host"
 )
 
-// HostProxy implements api.SetHostProxy.
-func (e *Exposure) HostProxy(ctx context.Context, q api.HostProxyRequest) (reply api.HostProxy, _ error) {
-	if e.Presence == nil {
-		return reply, api.Invalid("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
-	}
+// A Proxy speaks SOCKS5 and HTTP to programs that have no route to containers.
+type Proxy struct {
+	*Programs
+	Domain dns.Domain
+	Listen func(ctx context.Context, at string, resolve overlay.Resolver) (*overlay.Proxy, error)
+
+	server   *overlay.Proxy                       // guarded by the Exposure's lock, like the saved settings
+	settings atomic.Pointer[api.HostProxyRequest] // for the connections
+}
+
+// Restore starts the proxy of the previous run.
+func (px *Proxy) Restore(ctx context.Context) error {
+	return px.Host.changeProxy(ctx, func(saved *api.HostProxyRequest) error { return px.open(ctx, *saved) })
+}
+
+// Set implements api.SetHostProxy.
+func (px *Proxy) Set(ctx context.Context, q api.HostProxyRequest) (reply api.HostProxy, _ error) {
 	if at, _ := netip.ParseAddrPort(q.At); q.Outside && !at.Addr().IsLoopback() {
 		return reply, api.Invalid("with --outside, anybody who reaches " + q.At + " could use this host as a relay; let the proxy listen on 127.0.0.1, and forward the port by ssh")
 	}
-	net, err := e.network(q.Network)
+	net, err := px.Host.Network(q.Network)
 	if err == nil && q.At != "" && net.Segment == 0 {
-		err = e.ensureExposed(ctx)
-	}
-	if err == nil {
-		err = e.sem.Acquire(ctx, 1)
+		err = px.ensureExposed(ctx)
 	}
 	if err != nil {
 		return reply, err
 	}
-	defer e.sem.Release(1)
-	before := e.state
-	e.state.Proxy, e.state.ProxyNetwork, e.state.ProxyOutside = q.At, q.Network, q.Outside
-	if err := e.openHostProxy(ctx); err != nil {
-		e.state = before
-		return reply, api.Invalid(errors.Join(err, e.openHostProxy(ctx)).Error())
-	}
-	was := api.HostProxyRequest{At: before.Proxy, Network: before.ProxyNetwork, Outside: before.ProxyOutside}
-	return api.HostProxy{At: q.At, Warnings: proxyWarnings(was, q)}, e.save()
+	err = px.Host.changeProxy(ctx, func(saved *api.HostProxyRequest) error {
+		if err := px.open(ctx, q); err != nil {
+			return api.Invalid(errors.Join(err, px.open(ctx, *saved)).Error())
+		}
+		reply = api.HostProxy{At: q.At, Warnings: proxyWarnings(*saved, q)}
+		*saved = q
+		return nil
+	})
+	return reply, err
 }
 
 // proxyWarnings says what a request does to the earlier proxy, unless that is what its words say.
@@ -61,31 +71,30 @@ func proxyWarnings(was, now api.HostProxyRequest) []string {
 	return []string{fmt.Sprintf("a host has one proxy, so this replaces that of '%s %s'", command, was.At)}
 }
 
-// openHostProxy starts, moves or stops the proxy for the host's programs, as e.state requires.
-func (e *Exposure) openHostProxy(ctx context.Context) error {
-	if e.proxy != nil && (e.state.Proxy == "" || e.proxy.Addr().String() != e.state.Proxy) {
-		err := e.proxy.Close()
-		if e.proxy = nil; err != nil {
+// open starts, moves or stops the proxy.
+func (px *Proxy) open(ctx context.Context, q api.HostProxyRequest) (err error) {
+	if px.server != nil && px.server.Addr().String() != q.At {
+		err := px.server.Close()
+		px.server = nil
+		if err != nil {
 			return err
 		}
 	}
-	e.proxied.Store(&api.HostProxyRequest{Network: e.state.ProxyNetwork, Outside: e.state.ProxyOutside})
-	if e.proxy != nil || e.state.Proxy == "" {
-		return nil
+	px.settings.Store(&q)
+	if px.server == nil && q.At != "" {
+		px.server, err = px.Listen(ctx, q.At, px.resolve)
 	}
-	var err error
-	e.proxy, err = e.Presence.ServeProxy(ctx, e.state.Proxy, e.forProxy)
 	return err
 }
 
-// forProxy is the proxy's overlay.Resolver.
-func (e *Exposure) forProxy(ctx context.Context, host string) ([]netip.Addr, overlay.Dialer, error) {
-	q := e.proxied.Load()
+// resolve is the proxy's overlay.Resolver.
+func (px *Proxy) resolve(ctx context.Context, host string) ([]netip.Addr, overlay.Dialer, error) {
+	q := px.settings.Load()
 	to := api.Destination{Host: host, Network: q.Network}
 	inside := func(ctx context.Context, _ string, at netip.AddrPort) (net.Conn, error) {
-		return e.connect(ctx, destination{at: at})
+		return px.Stack.Dial(ctx, at)
 	}
-	if q.Outside && e.isOutside(host) {
+	if q.Outside && px.isOutside(host) {
 		limited, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 		addrs, err := net.DefaultResolver.LookupNetIP(limited, "ip", host)
@@ -94,23 +103,23 @@ func (e *Exposure) forProxy(ctx context.Context, host string) ([]netip.Addr, ove
 		}
 		return addrs, overlay.DialOutside, err
 	}
-	p, err := e.lookup(to)
+	p, err := px.lookup(to)
 	if _, isName := netip.ParseAddr(host); isName == nil && err == nil && p.Segment == 0 { // a container may have any address
-		return p.addrs, inside, nil
+		return p.Addrs, inside, nil
 	}
-	addrs, err := e.forPrograms(ctx, to)
+	addrs, err := px.forPrograms(ctx, to)
 	return addrs, inside, err
 }
 
 // isOutside reports whether a name or an address belongs to none of the networks. Names in weave's domain never leave it.
-func (e *Exposure) isOutside(host string) bool {
+func (px *Proxy) isOutside(host string) bool {
 	a, err := netip.ParseAddr(host)
 	if err != nil {
-		name := e.parse(host).Name // a network may be called like a top-level domain, so its name alone says nothing
-		ours := e.Names != nil && strings.Contains(host, ".") && e.Cfg.Names.Domain.Holds(dns.Canonical(host))
-		return !ours && len(e.Names.Lookup(name)) == 0
+		name := px.parse(host).Name // a network may be called like a top-level domain, so its name alone says nothing
+		ours := px.Names != nil && strings.Contains(host, ".") && px.Domain.Holds(dns.Canonical(host))
+		return !ours && len(px.Names.Lookup(name)) == 0
 	}
 	a = a.Unmap()
-	all := slices.Concat(e.Exposed(), []netip.Prefix{e.Cfg.Addresses.Range, e.Cfg.Addresses.V6})
-	return !within(all, a) && !e.reachable(e.Exposed(), a) && e.homeOf(a).Segment == 0
+	all := slices.Concat(px.Host.Exposed(), []netip.Prefix{px.Addresses.Range, px.Addresses.V6})
+	return !within(all, a) && !px.Reachable(a) && px.homeOf(a).Segment == 0
 }

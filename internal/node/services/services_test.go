@@ -1,4 +1,4 @@
-package expose
+package services
 
 import (
 	"fmt"
@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/runtime"
 )
 
 func states(list ...string) []targetState {
@@ -73,7 +73,7 @@ func TestForwardingsOf(t *testing.T) {
 
 // A healthy target is down after two failures, not one, and up again after one success.
 func TestHealth(t *testing.T) {
-	h := newHealth(&Exposure{})
+	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
 	at := destination{at: netip.MustParseAddrPort("127.0.0.1:1")} // refused at once
 	h.probe(t.Context(), map[destination]bool{at: true})
 	if h.stateOf(at) != stateDown {
@@ -92,26 +92,6 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// The kernel cannot forward loopback addresses, so they are relayed, for clients of either family.
-func TestSplitLoopback(t *testing.T) {
-	at := netip.MustParseAddrPort
-	four, six := []netip.AddrPort{at("10.32.0.5:80")}, []netip.AddrPort{at("[fd00::5]:80")}
-	forwarded, relayed := splitLoopback([]runtime.Forwarding{
-		{Proto: "tcp", At: at("0.0.0.0:8080"), Targets: four},
-		{Proto: "tcp", At: at("[::]:8080"), Targets: six},
-		{Proto: "tcp", At: at("192.168.1.1:8081"), Targets: four},
-		{Proto: "tcp", At: at("127.0.0.1:8082"), Targets: four},
-		{Proto: "tcp", At: at("10.32.0.1:5432"), Targets: []netip.AddrPort{at("127.0.0.1:5432")}},
-	})
-	if got, want := fmt.Sprint(forwarded), "[{tcp 0.0.0.0:8080 [10.32.0.5:80]} {tcp [::]:8080 [[fd00::5]:80]} {tcp 192.168.1.1:8081 [10.32.0.5:80]}]"; got != want {
-		t.Errorf("the kernel forwards %s, want %s", got, want)
-	}
-	if got, want := fmt.Sprint(relayed), "[{tcp 127.0.0.1:8080 [10.32.0.5:80 [fd00::5]:80]} {tcp [::1]:8080 [10.32.0.5:80 [fd00::5]:80]}"+
-		" {tcp 127.0.0.1:8082 [10.32.0.5:80]} {tcp 10.32.0.1:5432 [127.0.0.1:5432]}]"; got != want {
-		t.Errorf("carried are %s, want %s", got, want)
-	}
-}
-
 // Ports that an earlier release saved with the exposed addresses become services. A second start adds nothing.
 func TestMigratePublished(t *testing.T) {
 	st, err := store.Open(filepath.Join(t.TempDir(), "weave.db"))
@@ -125,8 +105,8 @@ func TestMigratePublished(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		s := &Services{host: &Exposure{Host: Host{Store: st, Log: slog.New(slog.DiscardHandler)}}}
-		if err := s.Restore(); err != nil {
+		s := New(Config{Store: st, Host: &fakeHost{}, Log: slog.New(slog.DiscardHandler)})
+		if err := s.Restore(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		got := ""
@@ -145,7 +125,7 @@ func TestSurveyScope(t *testing.T) {
 		return api.PortService{ServiceID: api.ServiceID{Proto: "tcp", Name: name}, Targets: []string{target}}
 	}
 	list := []api.PortService{service("a", "127.0.0.1:1"), service("b", "127.0.0.2:1")}
-	h := newHealth(&Exposure{})
+	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
 	for _, step := range []struct {
 		sc   scope
 		want [2]int // tries after the first; each fails
@@ -189,7 +169,7 @@ func TestPublishedTargetRecovers(t *testing.T) {
 	defer l.Close()
 	at := l.Addr().String()
 	list := []api.PortService{{ServiceID: api.ServiceID{Proto: "tcp", Import: true}, Targets: []string{at}, Published: true}}
-	h := newHealth(&Exposure{})
+	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
 	h.failed[destination{netip.MustParseAddrPort(at), true}] = failuresToDown
 	for _, want := range []string{stateDown, stateUp} {
 		h.barred = map[string]bool{at: want == stateDown}

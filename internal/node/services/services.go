@@ -1,10 +1,12 @@
-package expose
+package services
 
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"net/netip"
@@ -17,13 +19,21 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/hostnet"
+	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/ticker"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 const (
 	// keyServices is the state file's key for savedServices.
 	keyServices = "services"
+	// keyExpose is the key under which an earlier release saved published ports, beside the host's addresses.
+	keyExpose = "expose"
 	// serviceOwner is the owner ID of the names of imported services.
 	serviceOwner = "weave:service"
 	// serviceInterval is how often targets are resolved and probed.
@@ -36,17 +46,46 @@ type savedServices struct {
 	Forwarded []runtime.Forwarding `json:"Led"` // last applied, so that a restart does not interrupt forwarding
 }
 
+// Config holds the settings and dependencies of Services.
+type Config struct {
+	Port        int // weave's own
+	Domain      dns.Domain
+	MixFamilies bool // a port may have targets of the other IP version
+
+	Store    *store.Store
+	Stack    hostnet.Stack
+	Host     Memberships
+	Locator  *expose.Locator
+	Names    *names.Loop // nil if names are not served
+	Networks func() networks.List
+	// AddressesOf returns the addresses of the container of this host that has a name or an ID as its own.
+	AddressesOf func(ctx context.Context, text string) []netip.Addr
+	// TestPolicy implements api.TestPolicy.
+	TestPolicy func(context.Context, api.Flow) (api.PolicyVerdict, error)
+	Log        *slog.Logger
+}
+
+// Memberships keeps the host in networks; see expose.Exposure.
+type Memberships interface {
+	View() *expose.View
+	Network(name string) (networks.Network, error)
+	Serve(ctx context.Context, names map[string]bool) error
+	Demand(context.Context) error
+	ExposeFor(context.Context, api.ExposeRequest, func() ([]string, error)) (api.AttachReply, error)
+	Hide(context.Context, api.HideRequest) (api.AttachReply, error)
+}
+
 // Services forwards ports of the host to containers (exports), and ports of its exposed addresses to outside targets (imports). Changes and
 // health checks run one at a time.
 type Services struct {
-	host    *Exposure
-	forward forwarder
-	kick    chan struct{} // signals that the exposed addresses have changed
-	shown   atomic.Pointer[[]api.ServiceTarget]
+	cfg   *Config
+	kick  chan struct{} // signals that the exposed addresses have changed
+	shown atomic.Pointer[[]api.ServiceTarget]
 
-	mu    sync.Mutex
-	saved savedServices
-	named []namedAddress // registered names
+	mu       sync.Mutex
+	saved    savedServices
+	previous []runtime.Forwarding // of the previous run
+	named    []namedAddress       // registered names
 	health
 }
 
@@ -55,44 +94,52 @@ type namedAddress struct {
 	addr netip.Addr
 }
 
-func newServices(host *Exposure) *Services {
-	var forward forwarder
-	if host.Bridge != nil {
-		forward = newBridgePorts(host.Bridge)
-	} else if host.Presence != nil {
-		forward = newStackPorts(host.Presence.Host, host.stackFor)
-	}
-	return &Services{host: host, forward: forward, kick: make(chan struct{}, 1), health: newHealth(host)}
+// New returns Services without any. Restore loads the saved ones.
+func New(cfg Config) *Services {
+	return &Services{cfg: &cfg, kick: make(chan struct{}, 1), health: newHealth(&cfg)}
 }
 
-// Restore loads the saved services. It must be called before Exposure.Restore, so that their rules stay in place.
-func (s *Services) Restore() error {
+// Wake asks for a refresh, because the host's addresses have changed. It never blocks.
+func (s *Services) Wake() { queue.Wake(s.kick) }
+
+// Restore loads the saved services, and asks for their networks.
+func (s *Services) Restore(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := loadJSON(&s.host.Host, keyServices, &s.saved, "cannot read this host's saved services; export or import them again"); err != nil {
-		return err
+	if text, ok := s.cfg.Store.Get(keyServices); ok && json.Unmarshal(text, &s.saved) != nil {
+		s.cfg.Log.Warn("cannot read this host's saved services; export or import them again")
+		s.saved = savedServices{}
+		s.cfg.Store.Keep(store.Save{Key: keyServices})
 	}
-	if err := s.migratePublished(); err != nil {
-		return err
+	err := s.migratePublished()
+	s.previous = s.saved.Forwarded
+	s.saved.Forwarded = nil
+	return errors.Join(err, s.joinNetworks(ctx, nil))
+}
+
+// Resume forwards the ports of the previous run to their last targets, so that rules which have outlived it stay in place. It follows
+// Restore. If it fails, because an address is not exposed yet, the first refresh tries again.
+func (s *Services) Resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.cfg.Stack.Forward(s.previous) == nil {
+		s.saved.Forwarded = s.previous
 	}
-	// Without a bridge, forwarding ended with the previous process. With one, an address may not be exposed yet. The first refresh retries.
-	if s.host.Bridge == nil || s.forward.Forward(s.saved.Forwarded) != nil {
-		s.saved.Forwarded = nil
-	}
-	return nil
 }
 
 // joinNetworks keeps the host in the separate networks into which services lead. It fails if the host is not in that of one of added.
 func (s *Services) joinNetworks(ctx context.Context, added []api.PortService) error {
 	names := map[string]bool{}
 	for _, one := range s.saved.List {
-		if net, err := s.host.network(one.Network); err != nil || net.Segment != 0 {
+		if net, err := s.cfg.Host.Network(one.Network); err != nil || net.Segment != 0 {
 			names[one.Network] = true
 		}
 	}
-	faults, err := s.host.Networks.serve(ctx, names)
+	err := s.cfg.Host.Serve(ctx, names)
 	for _, one := range added {
-		err = cmp.Or(err, faults[one.Network])
+		if names[one.Network] {
+			err = cmp.Or(err, s.cfg.Host.View().In(one.Network).Fault)
+		}
 	}
 	return err
 }
@@ -107,11 +154,11 @@ func (s *Services) place(ctx context.Context, one *api.PortService, was string) 
 	for _, text := range one.Targets {
 		host, _, _ := net.SplitHostPort(text) // checked with the request
 		holders := s.targetHolders(ctx)
-		p, err := s.host.locate(host, cmp.Or(one.Network, was), holders)
+		p, err := s.cfg.Locator.Locate(host, cmp.Or(one.Network, was), holders)
 		if err != nil && one.Network == "" && was != "" {
-			p, err = s.host.locate(host, "", holders)
+			p, err = s.cfg.Locator.Locate(host, "", holders)
 		}
-		if err != nil && !isUnknown(err) {
+		if err != nil && !expose.IsUnknown(err) {
 			return api.Invalid(err.Error())
 		}
 		if err == nil || p.Name != "" {
@@ -137,17 +184,14 @@ func (s *Services) place(ctx context.Context, one *api.PortService, was string) 
 func (s *Services) loadNames() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, r := range s.host.Names.Registered(serviceOwner) {
+	for _, r := range s.cfg.Names.Registered(serviceOwner) {
 		s.named = append(s.named, namedAddress{r.Name, r.Addr})
 	}
 }
 
-// run refreshes the services periodically until ctx ends.
-func (s *Services) run(ctx context.Context) error {
+// Run refreshes the services periodically until ctx ends.
+func (s *Services) Run(ctx context.Context) error {
 	s.loadNames()
-	if b, ok := s.forward.(*bridgePorts); ok {
-		defer b.Close()
-	}
 	tick := ticker.New(serviceInterval)
 	defer tick.Stop()
 	reported := ""
@@ -157,7 +201,7 @@ func (s *Services) run(ctx context.Context) error {
 			text = err.Error()
 		}
 		if text != "" && text != reported && ctx.Err() == nil {
-			s.host.Log.Warn("cannot update this host's services", "err", text)
+			s.cfg.Log.Warn("cannot update this host's services", "err", text)
 		}
 		reported = text
 		select {
@@ -295,11 +339,11 @@ func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.
 		}
 	}
 	switch {
-	case id.Name != "" && s.host.Names == nil:
+	case id.Name != "" && s.cfg.Names == nil:
 		return api.Invalid("names are switched off (--no-dns), and an imported service needs a name")
 	case id.Name != "":
-		return s.host.Names.Check([]string{id.Name})
-	case !id.Import && int(id.Port) == s.host.Cfg.Port:
+		return s.cfg.Names.Check([]string{id.Name})
+	case !id.Import && int(id.Port) == s.cfg.Port:
 		return api.Invalid(fmt.Sprintf("port %d is used by weave itself", id.Port))
 	case !id.Import && !slices.ContainsFunc(s.saved.Forwarded, func(f runtime.Forwarding) bool { return f.Proto == id.Proto && f.At.Port() == id.Port }):
 		return checkPortFree(ctx, id)
@@ -309,8 +353,8 @@ func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.
 
 // change replaces the list of services. It validates the targets of added, and rolls back if that or anything else fails.
 func (s *Services) change(ctx context.Context, list []api.PortService, added ...api.PortService) (api.Warnings, error) {
-	if s.host.Bridge == nil && slices.ContainsFunc(added, func(one api.PortService) bool { return !s.separate(one) }) {
-		if err := s.host.ensureExposed(ctx); err != nil {
+	if slices.ContainsFunc(added, func(one api.PortService) bool { return !s.separate(one.Network) }) {
+		if err := s.cfg.Host.Demand(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -331,24 +375,24 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 	}
 	s.saved.List = before
 	if again := s.save(); again != nil {
-		s.host.Log.Warn("cannot save the previous services after a failed change", "err", again)
+		s.cfg.Log.Warn("cannot save the previous services after a failed change", "err", again)
 	}
 	if again := s.reconcile(ctx, scope{}); again != nil {
-		s.host.Log.Warn("cannot restore the previous services after a failed change", "err", again)
+		s.cfg.Log.Warn("cannot restore the previous services after a failed change", "err", again)
 	}
 	return nil, err
 }
 
-// separate reports whether a service leads into a separate network.
-func (s *Services) separate(one api.PortService) bool {
-	net, _ := s.host.network(one.Network)
+// separate reports whether a name is that of a separate network.
+func (s *Services) separate(network string) bool {
+	net, _ := s.cfg.Host.Network(network)
 	return net.Segment != 0
 }
 
 // checkTargets returns an error if a new service can never reach a target, and warnings if it cannot do so now.
 func (s *Services) checkTargets(added api.PortService) (warnings []string, err error) {
-	exposed := s.host.Exposed()
-	if len(exposed) == 0 && !s.separate(added) {
+	exposed := s.cfg.Host.View().Default.Addresses
+	if len(exposed) == 0 && !s.separate(added.Network) {
 		return nil, api.Invalid("this host has no address on the network, which services need: 'weave expose' first")
 	}
 	shown := s.ListServices()
@@ -363,12 +407,12 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 		}
 		to, err := netip.ParseAddrPort(t.Address)
 		switch {
-		case err != nil && t.Kind == kindExport && t.Network == "" && len(s.host.Catalogue.List()) > 0:
+		case err != nil && t.Kind == kindExport && t.Network == "" && len(s.cfg.Networks()) > 0:
 			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name, and give --network if it will be in a separate network", t.Target))
 		case err != nil:
 			warnings = append(warnings, fmt.Sprintf("target %s has no address now; check its name", t.Target))
-		case t.Kind == kindExport && !s.separate(added) && !s.host.reachable(exposed, to.Addr()):
-			return nil, api.Invalid(fmt.Sprintf("target %s is in no subnet that this host is in: %s first", t.Target, s.host.exposeAdvice(to.Addr())))
+		case t.Kind == kindExport && !s.separate(added.Network) && !s.cfg.Locator.Reachable(to.Addr()):
+			return nil, api.Invalid(fmt.Sprintf("target %s is in no subnet that this host is in: %s first", t.Target, s.cfg.Locator.ExposeAdvice(to.Addr())))
 		case t.State == stateDown && !answers(t.Target) && t.Target != silent:
 			silent = t.Target
 			warnings = append(warnings, downWarning(t))
@@ -378,7 +422,14 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 }
 
 func (s *Services) save() error {
-	return saveJSON(s.host.Store, keyServices, s.saved, len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0)
+	if len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0 {
+		return s.cfg.Store.Delete(keyServices)
+	}
+	text, err := json.Marshal(s.saved)
+	if err != nil {
+		return err
+	}
+	return s.cfg.Store.Update([]store.Save{{Key: keyServices, Value: text}})
 }
 
 // reconcile probes the targets in scope, then updates the forwarded ports and registered names.
@@ -389,13 +440,13 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	states := s.survey(ctx, s.saved.List, sc)
 	room := 2 * len(s.saved.List) // two families
 	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]runtime.Forwarding, 0, room), make([]namedAddress, 0, room)
-	exposed := s.host.Exposed()
+	exposed := s.cfg.Host.View().Default.Addresses
 	for i, service := range s.saved.List {
-		shown = append(shown, showTargets(service, states[i], s.host.Bridge == nil)...)
-		ports, names := forwardingsOf(service, usable(states[i]), exposed, s.host.Bridge == nil)
+		shown = append(shown, showTargets(service, states[i], s.cfg.MixFamilies)...)
+		ports, names := forwardingsOf(service, usable(states[i]), exposed, s.cfg.MixFamilies)
 		forwarded, named = append(forwarded, ports...), append(named, names...)
 	}
-	s.host.explain(ctx, shown)
+	s.explain(ctx, shown)
 	s.shown.Store(&shown)
 	s.barred = map[string]bool{}
 	for _, t := range shown {
@@ -405,7 +456,7 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	}
 	var err error
 	if !slices.EqualFunc(forwarded, s.saved.Forwarded, sameForwarding) {
-		if err = s.forward.Forward(forwarded); err != nil {
+		if err = s.cfg.Stack.Forward(forwarded); err != nil {
 			forwarded = nil // the state is unknown now
 		}
 		s.saved.Forwarded = forwarded
@@ -420,19 +471,19 @@ func sameForwarding(a, b runtime.Forwarding) bool {
 
 // setNames registers exactly these names for imported services.
 func (s *Services) setNames(ctx context.Context, want []namedAddress) error {
-	if s.host.Names == nil {
+	if s.cfg.Names == nil {
 		return nil
 	}
 	wanted, had := make(map[namedAddress]bool, len(want)), make(map[namedAddress]bool, len(s.named))
 	for i := range want {
-		want[i].name = dns.Canonical(s.host.Cfg.Names.Domain.Qualify(want[i].name))
+		want[i].name = dns.Canonical(s.cfg.Domain.Qualify(want[i].name))
 		wanted[want[i]] = true
 	}
 	for _, one := range s.named {
 		if had[one] = true; wanted[one] {
 			continue
 		}
-		if err := s.host.Names.Unregister(ctx, serviceOwner, one.name, one.addr); err != nil {
+		if err := s.cfg.Names.Unregister(ctx, serviceOwner, one.name, one.addr); err != nil {
 			return err
 		}
 	}
@@ -443,7 +494,7 @@ func (s *Services) setNames(ctx context.Context, want []namedAddress) error {
 			added = append(added, dns.Record{Name: one.name, OwnerID: serviceOwner, Addr: one.addr})
 		}
 	}
-	if err := s.host.Names.Add(ctx, added); err != nil {
+	if err := s.cfg.Names.Add(ctx, added); err != nil {
 		return err
 	}
 	s.named = want
@@ -452,11 +503,11 @@ func (s *Services) setNames(ctx context.Context, want []namedAddress) error {
 
 // nameConflicts warns if an imported service's name also belongs to other owners. A lookup then returns any of them.
 func (s *Services) nameConflicts(name string) []string {
-	if name == "" || s.host.Names == nil {
+	if name == "" || s.cfg.Names == nil {
 		return nil
 	}
 	var v4, v6 []string
-	for _, r := range s.host.Names.Lookup(name) {
+	for _, r := range s.cfg.Names.Lookup(name) {
 		switch {
 		case r.OwnerID == serviceOwner:
 		case r.Addr.Is4():

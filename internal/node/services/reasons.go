@@ -1,4 +1,4 @@
-package expose
+package services
 
 import (
 	"context"
@@ -10,25 +10,26 @@ import (
 )
 
 // explain sets the reasons of the targets that are down.
-func (e *Exposure) explain(ctx context.Context, targets []api.ServiceTarget) {
+func (s *Services) explain(ctx context.Context, targets []api.ServiceTarget) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	for i, t := range targets {
 		if t.State == stateDown {
-			targets[i].Reason = e.whyDown(ctx, t)
+			targets[i].Reason = s.whyDown(ctx, t)
 		}
 	}
 }
 
 // whyDown returns why a target is down, with the remedy. It returns "" if the target merely does not answer.
-func (e *Exposure) whyDown(ctx context.Context, t api.ServiceTarget) string {
-	own := e.Exposed()
-	for _, j := range e.Networks.list() {
+func (s *Services) whyDown(ctx context.Context, t api.ServiceTarget) string {
+	view := s.cfg.Host.View()
+	own := view.Default.Addresses
+	for _, j := range view.Separate {
 		if j.Network != t.Network {
 			continue
 		}
-		if j.problem != "" {
-			return j.problem
+		if j.Problem != "" {
+			return j.Problem
 		}
 		own = j.Addresses
 	}
@@ -40,7 +41,7 @@ func (e *Exposure) whyDown(ctx context.Context, t api.ServiceTarget) string {
 	if from < 0 || t.Kind == kindImport {
 		return ""
 	}
-	v, err := e.TestPolicy(ctx, api.Flow{From: own[from].Addr().String(), To: to.Addr().String(), Service: fmt.Sprint(to.Port())})
+	v, err := s.cfg.TestPolicy(ctx, api.Flow{From: own[from].Addr().String(), To: to.Addr().String(), Service: fmt.Sprint(to.Port())})
 	if err != nil || v.Allowed || v.Apart {
 		return ""
 	}

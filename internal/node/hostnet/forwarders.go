@@ -1,4 +1,4 @@
-package expose
+package hostnet
 
 import (
 	"errors"
@@ -11,15 +11,9 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
-// forwarder forwards ports. It is implemented by bridgePorts and relayedPorts.
-type forwarder interface {
-	// Forward forwards exactly these ports. Established connections survive unless their port is removed.
-	Forward(list []runtime.Forwarding) error
-}
-
-// relayedPorts forwards ports in user space: this process listens and relays each connection. Services.mu guards it.
+// relayedPorts forwards ports in user space: this process listens and relays each connection.
 type relayedPorts struct {
-	listen func(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error)
+	listen listenFunc
 	open   map[relayKey]*overlay.Forward
 }
 
@@ -28,19 +22,15 @@ type relayKey struct {
 	at    netip.AddrPort
 }
 
-// newStackPorts returns the forwarder for a host without a bridge. via returns the stack that reaches a target.
-func newStackPorts(host *overlay.Host, via func(netip.Addr) *overlay.Host) *relayedPorts {
-	listen := func(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error) {
-		if slices.ContainsFunc(host.Addresses(), func(p netip.Prefix) bool { return p.Addr() == at.Addr() }) { // an overlay address
-			return host.Import(proto, at, targets)
-		}
-		return host.PublishVia(proto, at, targets, via)
-	}
+// A listenFunc begins to relay one port.
+type listenFunc func(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error)
+
+func newRelayedPorts(listen listenFunc) *relayedPorts {
 	return &relayedPorts{listen: listen, open: map[relayKey]*overlay.Forward{}}
 }
 
-// Forward implements forwarder. If a port fails on several addresses, only the first error is returned.
-func (u *relayedPorts) Forward(list []runtime.Forwarding) error {
+// forward relays exactly these ports. If a port fails on several addresses, only the first error is returned.
+func (u *relayedPorts) forward(list []runtime.Forwarding) error {
 	wanted, reported := make(map[relayKey]bool, len(list)), map[relayKey]bool{}
 	for _, f := range list {
 		wanted[relayKey{f.Proto, f.At}] = true
@@ -70,28 +60,6 @@ func (u *relayedPorts) Forward(list []runtime.Forwarding) error {
 func lacksIPv6(at netip.Addr, err error) bool {
 	return at.Is6() && (at.IsUnspecified() || at.IsLoopback()) && (errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL))
 }
-
-// bridgePorts forwards ports on a host with a bridge. The kernel cannot forward from or to loopback addresses, so this process relays
-// those. Its listeners also keep other programs from binding a forwarded port.
-type bridgePorts struct {
-	kernel  forwarder
-	relay   *overlay.Relay
-	relayed relayedPorts
-}
-
-func newBridgePorts(kernel forwarder) *bridgePorts {
-	relay := overlay.NewRelay()
-	return &bridgePorts{kernel: kernel, relay: relay, relayed: relayedPorts{listen: relay.Publish, open: map[relayKey]*overlay.Forward{}}}
-}
-
-// Forward implements forwarder.
-func (b *bridgePorts) Forward(list []runtime.Forwarding) error {
-	forwarded, relayed := splitLoopback(list)
-	return errors.Join(b.kernel.Forward(forwarded), b.relayed.Forward(relayed))
-}
-
-// Close stops the relayed ports. The kernel's forwarding stays.
-func (b *bridgePorts) Close() { b.relay.Close() }
 
 // splitLoopback separates the ports that the kernel forwards from those that this process relays. A wildcard port is in both lists.
 func splitLoopback(list []runtime.Forwarding) (forwarded, relayed []runtime.Forwarding) {

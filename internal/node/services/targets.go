@@ -1,4 +1,4 @@
-package expose
+package services
 
 import (
 	"cmp"
@@ -40,9 +40,15 @@ type targetState struct {
 	state string
 }
 
+// destination is an address to connect to, on the overlay or outside it.
+type destination struct {
+	at      netip.AddrPort
+	outside bool
+}
+
 // health holds the addresses and probe results of targets. Services.mu guards it.
 type health struct {
-	host   *Exposure
+	cfg    *Config
 	failed map[destination]int // consecutive failures; absent if never probed
 	hosts  map[string]hostLookup
 	found  map[targetText][]netip.AddrPort // addresses from the last survey
@@ -73,8 +79,8 @@ type hostLookup struct {
 	until time.Time
 }
 
-func newHealth(host *Exposure) health {
-	return health{host: host, failed: map[destination]int{}, hosts: map[string]hostLookup{}}
+func newHealth(cfg *Config) health {
+	return health{cfg: cfg, failed: map[destination]int{}, hosts: map[string]hostLookup{}}
 }
 
 // survey resolves the targets of the services in scope and probes TCP targets concurrently. It returns the targets of all services.
@@ -163,7 +169,7 @@ func (h *health) probe(ctx context.Context, tries map[destination]bool) {
 		all.Go(func() {
 			probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			c, err := h.host.connect(probeCtx, to)
+			c, err := h.connect(probeCtx, to)
 			if err == nil {
 				err = c.Close()
 			}
@@ -191,6 +197,14 @@ func (h *health) probe(ctx context.Context, tries map[destination]bool) {
 			h.failed[to] = failuresToDown
 		}
 	}
+}
+
+// connect opens a TCP connection from this host.
+func (h *health) connect(ctx context.Context, to destination) (net.Conn, error) {
+	if to.outside {
+		return overlay.DialKernel(ctx, "tcp", to.at)
+	}
+	return h.cfg.Stack.Dial(ctx, to.at)
 }
 
 func (h *health) stateOf(to destination) string {
@@ -223,31 +237,31 @@ func (h *health) resolve(ctx context.Context, t targetText) []netip.AddrPort {
 
 // exported returns the fit addresses of an export's target in the export's network.
 func (h *health) exported(ctx context.Context, host, network string) []netip.Addr {
-	p, err := h.host.locate(host, cmp.Or(network, api.DefaultNetwork), h.targetHolders(ctx))
+	p, err := h.cfg.Locator.Locate(host, cmp.Or(network, api.DefaultNetwork), h.targetHolders(ctx))
 	if err != nil {
 		return nil
 	}
-	far := func(a netip.Addr) bool { return !h.host.reachable(h.host.Exposed(), a) }
+	far := func(a netip.Addr) bool { return !h.cfg.Locator.Reachable(a) }
 	if p.Segment != 0 {
-		far = func(a netip.Addr) bool { return h.host.Networks.at(a).Network != p.Name }
+		far = func(a netip.Addr) bool { return h.cfg.Host.View().At(a).Network != p.Name }
 	}
 	// Addresses of the default network stay if all are far, so that the user learns which subnet the host lacks.
-	if near := slices.DeleteFunc(slices.Clone(p.addrs), far); len(near) > 0 || p.Segment != 0 {
-		p.addrs = near
+	if near := slices.DeleteFunc(slices.Clone(p.Addrs), far); len(near) > 0 || p.Segment != 0 {
+		p.Addrs = near
 	}
-	return h.host.fit(p)
+	return h.cfg.Locator.Fit(p)
 }
 
-// targetHolders returns Exposure.holders for the targets of exports. These prefer a container of this host that has the name as its own.
+// targetHolders returns Locator.Holders for the targets of exports. These prefer a container of this host that has the name as its own.
 func (h *health) targetHolders(ctx context.Context) func(directory.Ref) []dns.Record {
 	return func(ref directory.Ref) (all []dns.Record) {
 		if ref.Host == "" && !ref.Addr.IsValid() && !strings.Contains(ref.Name, "/") {
-			for _, a := range h.host.Containers.AddressesOf(ctx, ref.Name) {
+			for _, a := range h.cfg.AddressesOf(ctx, ref.Name) {
 				all = append(all, dns.Record{Name: ref.Name, Addr: a})
 			}
 		}
 		if all == nil {
-			return h.host.holders(ref)
+			return h.cfg.Locator.Holders(ref)
 		}
 		return all
 	}

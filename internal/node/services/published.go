@@ -1,4 +1,4 @@
-package expose
+package services
 
 import (
 	"context"
@@ -101,7 +101,7 @@ func (s *Services) withdraw(ctx context.Context) (warnings []string, err error) 
 
 // migratePublished imports ports that an earlier release saved under keyExpose.
 func (s *Services) migratePublished() error {
-	text, _ := s.host.Store.Get(keyExpose)
+	text, _ := s.cfg.Store.Get(keyExpose)
 	var kept struct {
 		Publish []struct {
 			Network string
@@ -111,7 +111,7 @@ func (s *Services) migratePublished() error {
 			Port    uint16
 		}
 	}
-	if json.Unmarshal(text, &kept) != nil || len(kept.Publish) == 0 { // Exposure.Restore reports an unreadable record
+	if json.Unmarshal(text, &kept) != nil || len(kept.Publish) == 0 { // expose.Recall reports an unreadable record
 		return nil
 	}
 	for _, p := range kept.Publish {
@@ -135,13 +135,13 @@ func checkPortFree(ctx context.Context, id api.ServiceID) error {
 	if !at.IsValid() {
 		at = netip.IPv4Unspecified()
 	}
-	var config net.ListenConfig
+	var lc net.ListenConfig
 	var l interface{ Close() error }
 	var err error
 	if where := netip.AddrPortFrom(at, id.Port).String(); id.Proto == "udp" {
-		l, err = config.ListenPacket(ctx, "udp", where)
+		l, err = lc.ListenPacket(ctx, "udp", where)
 	} else {
-		l, err = config.Listen(ctx, "tcp", where)
+		l, err = lc.Listen(ctx, "tcp", where)
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return api.Invalid(fmt.Sprintf("port %d is in use: another program of this host listens there", id.Port))

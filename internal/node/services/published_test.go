@@ -1,4 +1,4 @@
-package expose
+package services
 
 import (
 	"fmt"
@@ -31,18 +31,6 @@ func TestReplacing(t *testing.T) {
 		}
 		if got != c.left || strings.Join(warnings, "; ") != c.warnings {
 			t.Errorf("%s after %s: got %s, %q", c.port, c.had, got, warnings)
-		}
-	}
-}
-
-func TestProxyWarnings(t *testing.T) {
-	plain, wide := api.HostProxyRequest{At: "127.0.0.1:1080"}, api.HostProxyRequest{At: "127.0.0.1:1080", Network: "shop", Outside: true}
-	for change, want := range map[[2]api.HostProxyRequest]string{
-		{{}, plain}: "", {plain, plain}: "", {plain, {}}: "", {}: "no proxy was running",
-		{wide, plain}: "a host has one proxy, so this replaces that of 'weave proxy --network shop --outside 127.0.0.1:1080'",
-	} {
-		if got := strings.Join(proxyWarnings(change[0], change[1]), ""); got != want {
-			t.Errorf("%+v: got %q, want %q", change, got, want)
 		}
 	}
 }

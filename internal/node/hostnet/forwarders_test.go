@@ -1,0 +1,30 @@
+package hostnet
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+
+	"weave.example/weave/runtime"
+)
+
+// The kernel cannot forward loopback addresses, so they are relayed, for clients of either family.
+func TestSplitLoopback(t *testing.T) {
+	at := netip.MustParseAddrPort
+	four := []netip.AddrPort{at("10.32.0.5:80")}
+	six := []netip.AddrPort{at("[fd00::5]:80")}
+	forwarded, relayed := splitLoopback([]runtime.Forwarding{
+		{Proto: "tcp", At: at("0.0.0.0:8080"), Targets: four},
+		{Proto: "tcp", At: at("[::]:8080"), Targets: six},
+		{Proto: "tcp", At: at("192.168.1.1:8081"), Targets: four},
+		{Proto: "tcp", At: at("127.0.0.1:8082"), Targets: four},
+		{Proto: "tcp", At: at("10.32.0.1:5432"), Targets: []netip.AddrPort{at("127.0.0.1:5432")}},
+	})
+	if got, want := fmt.Sprint(forwarded), "[{tcp 0.0.0.0:8080 [10.32.0.5:80]} {tcp [::]:8080 [[fd00::5]:80]} {tcp 192.168.1.1:8081 [10.32.0.5:80]}]"; got != want {
+		t.Errorf("the kernel forwards %s, want %s", got, want)
+	}
+	if got, want := fmt.Sprint(relayed), "[{tcp 127.0.0.1:8080 [10.32.0.5:80 [fd00::5]:80]} {tcp [::1]:8080 [10.32.0.5:80 [fd00::5]:80]}"+
+		" {tcp 127.0.0.1:8082 [10.32.0.5:80]} {tcp 10.32.0.1:5432 [127.0.0.1:5432]}]"; got != want {
+		t.Errorf("carried are %s, want %s", got, want)
+	}
+}

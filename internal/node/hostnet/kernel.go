@@ -1,0 +1,195 @@
+package hostnet
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/net/icmp"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/wait"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+	overlay "weave.example/weave/stack/host"
+)
+
+const (
+	// watchRetry is the delay before watching the rules again after an error.
+	watchRetry = time.Minute
+	// underlayInterval is how often the routes to sites are checked against the peers' addresses.
+	underlayInterval = 3 * time.Second
+)
+
+// Kernel is the Stack of a host with a bridge. It writes no rules before the first Set for segment 0, so that those of the previous run
+// stay until their successors are complete.
+type Kernel struct {
+	bridge   *netlink.Host
+	mac      runtime.MAC
+	segments Segments
+	log      *slog.Logger
+	relay    *overlay.Relay
+	relayed  *relayedPorts
+	veths    map[uint16]*veth
+}
+
+// A veth is the host's interface in a segment other than 0.
+type veth struct {
+	link    runtime.HostLink
+	release func() // of the segment
+}
+
+// NewKernel returns the Stack of a bridge with a MAC address.
+func NewKernel(bridge *netlink.Host, mac runtime.MAC, segments Segments, log *slog.Logger) *Kernel {
+	relay := overlay.NewRelay()
+	return &Kernel{
+		bridge: bridge, mac: mac, segments: segments, log: log,
+		relay: relay, relayed: newRelayedPorts(relay.Publish), veths: map[uint16]*veth{},
+	}
+}
+
+// Close stops the relayed ports. The interfaces and the kernel's forwarding stay.
+func (k *Kernel) Close() { k.relay.Close() }
+
+// Link implements Stack.
+func (k *Kernel) Link(segment uint16) Link {
+	if segment == 0 {
+		mac, addresses, exists := k.bridge.Exposed()
+		return Link{Exists: exists, Name: k.bridge.Name(), MAC: cmp.Or(mac, k.mac), Addresses: addresses}
+	}
+	l := Link{Name: runtime.HostLink{Segment: segment}.Name(k.bridge.Name()), MAC: k.macIn(segment)}
+	device, err := net.InterfaceByName(l.Name)
+	if err != nil {
+		return l
+	}
+	l.Exists = true
+	addresses, _ := device.Addrs() // the device may have gone meanwhile
+	for _, a := range addresses {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			l.Addresses = append(l.Addresses, p)
+		}
+	}
+	return l
+}
+
+// macIn returns the MAC address of a veth. It differs from that of the segment's bridge, which has the host's.
+func (k *Kernel) macIn(segment uint16) runtime.MAC {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x/%d", net.HardwareAddr(k.mac[:]), segment))
+	sum[0] = sum[0]&^1 | 2 // unicast, locally administered
+	return runtime.MAC(sum[:6])
+}
+
+// Set implements Stack. For segment 0 it also installs the rules that let the bridge's containers reach each other.
+func (k *Kernel) Set(i Interface) ([]string, error) {
+	if i.Segment == 0 {
+		return k.bridge.Expose(i.Addresses, i.Had)
+	}
+	if len(i.Addresses) == 0 {
+		return nil, k.removeVeth(i.Segment)
+	}
+	v := k.veths[i.Segment]
+	if v == nil {
+		_, release, err := k.segments.Hold(i.Segment)
+		if err != nil {
+			return nil, err
+		}
+		v = &veth{release: release}
+		k.veths[i.Segment] = v
+	}
+	v.link = runtime.HostLink{Segment: i.Segment, MAC: k.macIn(i.Segment), Addresses: i.Prefixes(), Open: i.Open, Forwards: i.Forwards}
+	if err := k.passVeths(); err != nil {
+		return nil, err
+	}
+	return k.bridge.EnsureHostLink(v.link)
+}
+
+func (k *Kernel) removeVeth(segment uint16) error {
+	if err := k.bridge.RemoveHostLink(segment); err != nil {
+		return err
+	}
+	if v := k.veths[segment]; v != nil {
+		v.release()
+		delete(k.veths, segment)
+	}
+	return k.passVeths()
+}
+
+// passVeths writes the rules for all veths.
+func (k *Kernel) passVeths() error {
+	var links []runtime.HostLink
+	for _, segment := range slices.Sorted(maps.Keys(k.veths)) {
+		links = append(links, k.veths[segment].link)
+	}
+	return k.bridge.PassHostLinks(links)
+}
+
+// Route implements Stack.
+func (*Kernel) Route(netip.Addr) Route { return Route{Possible: true} }
+
+// Dial implements Stack.
+func (*Kernel) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+	return overlay.DialKernel(ctx, "tcp", to)
+}
+
+// Forward implements Stack. The kernel cannot forward from or to loopback addresses, so this process relays those. Its listeners also keep
+// other programs from binding a forwarded port.
+func (k *Kernel) Forward(list []runtime.Forwarding) error {
+	forwarded, relayed := splitLoopback(list)
+	return errors.Join(k.bridge.Forward(forwarded), k.relayed.forward(relayed))
+}
+
+// Ping implements Stack with a raw socket. That receives all replies to this host, so the request has random data.
+func (*Kernel) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
+	network := "ip4:icmp"
+	wildcard := "0.0.0.0"
+	if to.Is6() {
+		network = "ip6:ipv6-icmp"
+		wildcard = "::"
+	}
+	c, err := icmp.ListenPacket(network, wildcard)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	request := icmp.Echo{ID: rand.IntN(1 << 16), Seq: 1, Data: binary.BigEndian.AppendUint64(make([]byte, pingSize-8), rand.Uint64())}
+	took, err := overlay.Echo(ctx, c, &net.IPAddr{IP: to.AsSlice()}, to.Is6(), request)
+	if err != nil {
+		return 0, api.Invalid(err.Error())
+	}
+	return took, nil
+}
+
+// WatchRules restores the host's rules whenever the kernel reports a change, until ctx ends.
+func (k *Kernel) WatchRules(ctx context.Context) error {
+	for {
+		err := k.bridge.WatchRules(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		k.log.Warn("cannot watch the host's firewall rules; they will not be restored at once after a flush", "err", err)
+		if !wait.Sleep(ctx, watchRetry) {
+			return nil
+		}
+	}
+}
+
+// WatchUnderlay removes the host's route to a site when a peer appears in its subnet, until ctx ends.
+func (k *Kernel) WatchUnderlay(ctx context.Context) error {
+	for range ticker.Every(ctx, underlayInterval) {
+		if err := k.bridge.CheckUnderlay(); err != nil {
+			k.log.Warn("cannot remove the host's route to a site that contains a peer", "err", err)
+		}
+	}
+	return nil
+}
