@@ -20,11 +20,13 @@ func TestSplitLoopback(t *testing.T) {
 		{Proto: "tcp", At: at("127.0.0.1:8082"), Targets: four},
 		{Proto: "tcp", At: at("10.32.0.1:5432"), Targets: []netip.AddrPort{at("127.0.0.1:5432")}},
 	})
-	if got, want := fmt.Sprint(forwarded), "[{tcp 0.0.0.0:8080 [10.32.0.5:80]} {tcp [::]:8080 [[fd00::5]:80]} {tcp 192.168.1.1:8081 [10.32.0.5:80]}]"; got != want {
+	want := "[{tcp 0.0.0.0:8080 [10.32.0.5:80]} {tcp [::]:8080 [[fd00::5]:80]} {tcp 192.168.1.1:8081 [10.32.0.5:80]}]"
+	if got := fmt.Sprint(forwarded); got != want {
 		t.Errorf("the kernel forwards %s, want %s", got, want)
 	}
-	if got, want := fmt.Sprint(relayed), "[{tcp 127.0.0.1:8080 [10.32.0.5:80 [fd00::5]:80]} {tcp [::1]:8080 [10.32.0.5:80 [fd00::5]:80]}"+
-		" {tcp 127.0.0.1:8082 [10.32.0.5:80]} {tcp 10.32.0.1:5432 [127.0.0.1:5432]}]"; got != want {
+	want = "[{tcp 127.0.0.1:8080 [10.32.0.5:80 [fd00::5]:80]} {tcp [::1]:8080 [10.32.0.5:80 [fd00::5]:80]}" +
+		" {tcp 127.0.0.1:8082 [10.32.0.5:80]} {tcp 10.32.0.1:5432 [127.0.0.1:5432]}]"
+	if got := fmt.Sprint(relayed); got != want {
 		t.Errorf("carried are %s, want %s", got, want)
 	}
 }
