@@ -369,11 +369,25 @@ var rules = map[string]rule{
 	"internal/node/expose": {
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
-			"internal/node/names", "internal/node/ports", "internal/node/queue", "internal/node/records", "internal/node/rootless",
-			"internal/node/subnets", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/netlink", "runtime/networks",
-			"stack/host", "stack/policy",
+			"internal/node/hostnet", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/node/subnets",
+			"internal/store", "internal/ticker", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
 		},
-		reason: "the host is one more endpoint of the network, and leads to others",
+		tests:  []string{"internal/node/mesh", "peer", "stack/policy"},
+		reason: "the host joins networks on any stack, and knows neither containers nor services",
+	},
+	"internal/node/hostnet": {
+		may: []string{
+			"internal/api", "internal/node/ports", "internal/node/rootless", "internal/ticker", "internal/wait", "runtime",
+			"runtime/netlink", "stack/host",
+		},
+		reason: "it carries the addresses and ports that its callers choose",
+	},
+	"internal/node/services": {
+		may: []string{
+			"dns", "internal/api", "internal/directory", "internal/node/expose", "internal/node/hostnet", "internal/node/names",
+			"internal/node/queue", "internal/store", "internal/ticker", "runtime", "runtime/networks", "stack/host",
+		},
+		reason: "services use the host's memberships, on any stack",
 	},
 	"internal/node/rootless": {
 		may:    []string{"internal/node/datapath", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun"},

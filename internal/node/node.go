@@ -32,6 +32,7 @@ import (
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/health"
+	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/internal/node/joining"
 	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
@@ -44,6 +45,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/node/services"
 	"weave.example/weave/internal/node/singles"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/node/survey"
@@ -107,7 +109,10 @@ type node struct {
 	targets     *targets.Finder
 	withdrawals *withdrawals.List
 	docker      *docker.Part
+	hostStack   hostnet.Stack
+	memberships expose.Saved // for the exposure
 	exposure    *expose.Exposure
+	services    *services.Services
 	endpoints   *endpoints.Endpoints
 	verbs       *containers.Verbs
 	watcher     *containers.Watcher
@@ -154,6 +159,7 @@ func (n *node) networkParts() []entry {
 		{"open the kernel path", always, n.openFast},
 		{"load the containers", always, n.openRecords},
 		{"load containers' interfaces", always, n.openPorts},
+		{"load the host's addresses", always, n.openHostStack},
 		{"guard the bridge", root, n.openGuard},
 		{"open the control plane", always, n.openControl},
 		{"open the address allocator", n.cfg.Addresses.Range.IsValid(), n.openAddresses},
@@ -173,7 +179,9 @@ func (n *node) networkParts() []entry {
 		{"load the withdrawn interfaces", always, n.openWithdrawals},
 		{"open Docker's drivers", always, n.openDocker},
 		{"take containers' DNS queries", always, n.openResolver},
-		{"load the host's addresses", always, n.openExposure},
+		{"take over the host's interfaces", always, n.openExposure},
+		{"serve the host's programs", !n.cfg.SharesBridge, n.openPrograms},
+		{"open the services", always, n.openServices},
 		{"serve the plugins", always, n.openEndpoints},
 		{"follow the container engines", always, n.openContainers},
 		{"load Podman's networks", always, n.openPodman},
