@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -241,18 +240,7 @@ func TestProblemsAgree(t *testing.T) {
 	t.Parallel()
 	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
 	attached(t, h)
-	owner := exec.CommandContext(t.Context(), "nft", "-i")
-	owner.Env = []string{"HOME=/nonexistent"} // it would save its history
-	commands, err := owner.StdinPipe()
-	must(t, err, h.Start(owner))
-	_, err = io.WriteString(commands, "add table bridge weave-policy { flags owner; }\n")
-	must(t, err)
-	eventually(t, soon, func() error {
-		if tables := system(t, h.NS, "nft", "list", "tables"); !strings.Contains(tables, "weave-policy") {
-			return fmt.Errorf("nft has not made its table:\n%s", tables)
-		}
-		return nil
-	})
+	relent := refusePolicy(t, h.NS)
 	h.Policy("default deny\n")
 
 	shown := func(want int) func() error {
@@ -269,6 +257,6 @@ func TestProblemsAgree(t *testing.T) {
 		}
 	}
 	eventually(t, soon, shown(1))
-	must(t, commands.Close(), owner.Wait()) // the table goes with its owner
+	relent()
 	eventually(t, settle, shown(0))
 }

@@ -53,8 +53,12 @@ func (l *Loop) ownChanges(owners map[string]bool) policy.Input {
 
 // Admit adds names, labels and addresses to an endpoint of this host, until done is called. The caller creates the interface after Admit
 // has returned, and calls done once Endpoints knows the same, or the interface has failed. Under a policy, Admit returns when they are in
-// force on this host, and the other hosts have had their time to confirm them. It fails only if ctx ends.
+// force on this host, and the other hosts have had their time to confirm them. It fails if ctx ends, or if a policy that is no audit cannot
+// be enforced for the endpoint. A failure takes away nothing that Endpoints has.
 func (l *Loop) Admit(ctx context.Context, e policy.Endpoint) (done func(), err error) {
+	if err := l.require(ctx, l.checkAddresses, e); err != nil { // first, because the new addresses could displace those in use
+		return nil, err
+	}
 	t := &l.touched
 	t.mu.Lock()
 	t.coming = append(t.coming, &e)
@@ -66,7 +70,11 @@ func (l *Loop) Admit(ctx context.Context, e policy.Endpoint) (done func(), err e
 		t.mu.Unlock()
 		l.Touch(e.ID)
 	}
-	if err := l.spread(ctx); err != nil {
+	err = l.spread(ctx)
+	if err == nil {
+		err = l.require(ctx, l.checkInForce, e)
+	}
+	if err != nil {
 		done()
 		return nil, err
 	}

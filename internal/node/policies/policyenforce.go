@@ -120,7 +120,7 @@ func (l *Loop) changed(list []policy.Change) {
 			}
 		}
 	}
-	if len(all) > 0 {
+	if len(all) > 0 && l.fault == "" { // after a fault, the retry writes all members
 		l.noteResult(l.enforceChanges(all))
 	}
 }
