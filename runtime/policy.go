@@ -49,6 +49,16 @@ type PolicyChange struct {
 // PolicyCount is the value of a rule's counter.
 type PolicyCount struct{ Packets, Bytes uint64 }
 
+// A PolicyRefusal says that the kernel lacks a policy, although its table was rebuilt. The zero value means that it has the policy.
+//
+// While the kernel refuses any policy that is no audit, the bridge is closed: its ports are dormant. It opens with the next write that
+// succeeds, or when the policy is removed. Like the policy, that state outlasts the daemon.
+type PolicyRefusal struct {
+	Err     error
+	Closed  bool // the bridge passes no frames
+	Allowed bool // the user accepts that it stays open
+}
+
 // Allows reports whether the policy allows the first packet of a flow. member reports whether an address is a member of a side.
 func (p *Policy) Allows(from netip.Addr, to netip.AddrPort, proto uint8, member func(side int, a netip.Addr) bool) bool {
 	within := func(side int, a netip.Addr) bool {

@@ -280,7 +280,7 @@ func (h *Host) awaitForwarding(ctx context.Context, port string) error {
 		if err != nil {
 			return err
 		}
-		if link.Attrs().OperState == vnl.OperUp {
+		if state := link.Attrs().OperState; state == vnl.OperUp || state == vnl.OperDormant { // see runtime.PolicyRefusal
 			return nil
 		}
 		if !wait.Sleep(ctx, pause) {

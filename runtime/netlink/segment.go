@@ -104,7 +104,7 @@ func (h *Host) openSegment(number uint16) (*Host, error) {
 		h.log.Info("cannot write the host's rules in a segment", "segment", number, "err", err, "warnings", warnings)
 	}
 	if err := h.AddPolicySegment(number, s.Firewall); err != nil {
-		h.log.Warn("the policy is not enforced in a segment", "segment", number, "err", err)
+		h.log.Warn("cannot write the policy in a segment", "segment", number, "err", err)
 	}
 	return s, nil
 }

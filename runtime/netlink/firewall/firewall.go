@@ -43,6 +43,9 @@ type Firewall struct {
 	policy      *policyTable
 	pods        map[podTable]*policyTable
 	segments    map[uint16]*Firewall
+	gate        gate
+
+	unenforced atomic.Bool // see AllowUnenforced
 
 	// Shared with Watch:
 	monitor  atomic.Pointer[mnl.Conn]
@@ -71,7 +74,8 @@ func (fw *Firewall) AddPolicySegment(number uint16, s *Firewall) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	fw.segments[number] = s
-	if fw.policy.policy == nil {
+	s.unenforced.Store(fw.unenforced.Load())
+	if fw.policy.generation == 0 { // what an earlier daemon has left stays until the first SetPolicy
 		return nil
 	}
 	return s.SetPolicy(clonePolicy(fw.policy.policy))
@@ -92,7 +96,7 @@ func (fw *Firewall) RepairRules() error {
 	for _, w := range warnings {
 		fw.log.Debug(w)
 	}
-	return errors.Join(err, fw.writeRedirect(), fw.repairBridgeTables())
+	return errors.Join(err, fw.writeRedirect(), fw.repairBridgeTables(), fw.updateGate())
 }
 
 // repairBridgeTables rewrites the tables of policies and guards that are damaged.

@@ -22,6 +22,7 @@ type policyTable struct {
 	log      *slog.Logger
 	policy   *runtime.Policy // nil: none
 	written  *written        // what the kernel has; nil: unknown
+	refused  error           // why the last rewrite has failed; written is nil then
 	sides    sideNumbers
 	plain    bool // the kernel has no maps with ranges, so all rules are tried in order
 	byName   bool // the kernel cannot match a port's bridge, so ports are matched by name
@@ -44,7 +45,9 @@ func (t *policyTable) repair(tampered bool) error {
 	if intact, err := t.intact(); err != nil || intact && !tampered {
 		return err
 	}
-	t.log.Info("rewriting the policy's table")
+	if t.refused == nil {
+		t.log.Info("rewriting the policy's table")
+	}
 	return t.rewrite()
 }
 
@@ -80,7 +83,8 @@ func (t *policyTable) table() nft.Table {
 }
 
 // SetPolicy atomically replaces the policy for the bridge and its segments; nil removes it. Flows that are still allowed continue, and
-// unchanged rules keep their counters. The caller must not use p afterwards.
+// unchanged rules keep their counters. The caller must not use p afterwards. A failure closes the bridge, see
+// runtime.PolicyRefusal.
 func (fw *Firewall) SetPolicy(p *runtime.Policy) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -198,7 +202,8 @@ func (t *policyTable) set(policy *runtime.Policy) error {
 	t.generation++
 	switch t.policy = policy; {
 	case policy == nil:
-		return t.remove()
+		t.refused = nil
+		return errors.Join(t.remove(), t.fw.updateGate())
 	case t.written == nil:
 		return t.rewrite()
 	}
@@ -210,7 +215,7 @@ func (t *policyTable) set(policy *runtime.Policy) error {
 			t.log.Debug("cannot update the policy's table; rewriting it", "err", err)
 			return t.rewriteNow()
 		}
-		return nil
+		return t.fw.updateGate()
 	})
 }
 
@@ -237,7 +242,20 @@ func (t *policyTable) quietly(write func() error) error {
 // rewrite writes the whole table, whatever it contains. It keeps the tracked flows if it can.
 func (t *policyTable) rewrite() error { return t.quietly(t.rewriteNow) }
 
+// rewriteNow is the last resort of every write, so its result closes or opens the bridge. A single failure closes nothing.
 func (t *policyTable) rewriteNow() error {
+	err := t.rebuild()
+	if err != nil && t.refused == nil {
+		err = t.rebuild()
+	}
+	if err != nil {
+		t.written = nil
+	}
+	t.refused = err
+	return errors.Join(err, t.fw.updateGate())
+}
+
+func (t *policyTable) rebuild() error {
 	t.written = nil
 	seen, err := nft.Inspect(t.fw.ns, t.table())
 	if err != nil {
@@ -252,7 +270,9 @@ func (t *policyTable) rewriteNow() error {
 	if err = t.writeSupported(seen, false); err == nil || !seen.Exists {
 		return err
 	}
-	t.log.Warn("the policy's table was changed by another program; replacing it and forgetting its flows", "err", err)
+	if t.refused == nil {
+		t.log.Warn("the policy's table was changed by another program; replacing it and forgetting its flows", "err", err)
+	}
 	return t.writeSupported(nft.Contents{}, true)
 }
 

@@ -38,6 +38,9 @@ type NS struct {
 	countMu   sync.Mutex
 	countFile *os.File // see TracksConnections; guarded by countMu
 	tracks    bool     // see ExpectTracking; guarded by countMu
+
+	dormantMu sync.RWMutex
+	dormant   string // the bridge of SetDormant, or ""; guarded by dormantMu
 }
 
 // Open opens the namespace file at path.
