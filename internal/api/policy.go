@@ -47,6 +47,7 @@ type PolicyStatus struct {
 	Default   string    // "allow" or "deny"
 	Audit     bool      `json:",omitempty"` // it denies nothing, and hosts record what it would deny
 	Fault     string    // why it is not enforced on this host
+	Closed    bool      `json:",omitempty"` // because of the Fault, this host drops allowed traffic too
 	Endpoints int       // number of known endpoints in the network
 	Groups    []PolicyGroup
 	Rules     []PolicyRule
@@ -102,7 +103,19 @@ type PolicyVerdict struct {
 	Service  string
 	From, To PolicyEnd
 	Pods     []PodVerdict // verdicts of Kubernetes network policies, which must all allow it too
+
+	Lapse     *PolicyLapse `json:",omitempty"` // this host does not apply the verdict
+	Elsewhere []string     `json:",omitempty"` // a warning for each other host of the two ends that does not enforce the policy
 }
+
+// PolicyLapse says why a host does not enforce a policy, and what it does instead.
+type PolicyLapse struct {
+	Cause, Effect, Remedy string
+	Closed                bool // it drops allowed traffic too; otherwise denied traffic may pass
+}
+
+// String returns the cause, the effect and the remedy.
+func (l PolicyLapse) String() string { return l.Cause + ", so " + l.Effect + "; " + l.Remedy }
 
 // PolicyEnd is one end of a connection. Peer is empty for a client. Name is empty too if no known endpoint has the address.
 type PolicyEnd struct {

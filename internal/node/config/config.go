@@ -115,10 +115,12 @@ type Config struct {
 	AllowCapture bool
 
 	AllowSpoof bool // containers of engines may send from MAC and IP addresses that are not theirs
-	Rootless   bool // the daemon runs without root; see internal/node/rootless
-	Egress     bool // containers may reach the outside through this process; only if Rootless
-	Paths      Paths
-	Listeners  Listeners
+
+	AllowUnenforcedPolicy bool // traffic passes although the kernel refuses a policy
+	Rootless              bool // the daemon runs without root; see internal/node/rootless
+	Egress                bool // containers may reach the outside through this process; only if Rootless
+	Paths                 Paths
+	Listeners             Listeners
 
 	Log *slog.Logger `json:"-"`
 	// Program is the path of this program, for the process that keeps DNS queries during a restart. "" starts none.

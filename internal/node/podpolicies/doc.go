@@ -10,7 +10,8 @@
 // # A pod's first packet
 //
 // The cluster knows a pod's labels before the pod runs, but its addresses only later. The code that assigns the addresses therefore calls
-// AwaitPod, which returns once the kernel's rules cover them.
+// AwaitPod, which returns once the kernel's rules cover them. While the kernel refuses the rules, AwaitPod fails and the bridge is closed
+// (runtime.PolicyRefusal).
 //
 // All methods but Restore and Run are safe for concurrent use, even before Run.
 //

@@ -30,6 +30,7 @@ type Bridge interface {
 	SetPodPolicy(name string, p *runtime.Policy) error
 	ChangePodMembers(name string, list []runtime.PolicyChange) error
 	PodPolicyCounts(name string) (map[string]runtime.PolicyCount, error)
+	PodPolicyRefusal() runtime.PolicyRefusal
 }
 
 // Loop follows a cluster and enforces its network policies. mu guards the fields below it.
@@ -216,6 +217,28 @@ func (l *Loop) enforce(fx netpolicy.Effects) {
 	l.written = true
 }
 
+// lapse returns what follows from the kernel's refusal of the rules, or nil.
+func (l *Loop) lapse() *api.PolicyLapse {
+	r := l.bridge.PodPolicyRefusal()
+	if r.Err == nil {
+		return nil
+	}
+	return new(policies.KernelLapse(r, "delete the network policies that select this node's pods"))
+}
+
+// trouble returns why the kernel's rules are out of date, or "". l.mu must be held.
+func (l *Loop) trouble() string {
+	lapse := l.lapse()
+	if lapse == nil {
+		return l.fault
+	}
+	if l.fault == "" { // the firewall's own repair has failed; the retry wakes those that wait
+		l.fault = lapse.Cause
+		l.again.Reset(l.retry)
+	}
+	return lapse.String()
+}
+
 // synced reports whether all kinds have been listed.
 func (l *Loop) synced() bool { return len(l.listed) == len(kinds) }
 
@@ -266,7 +289,9 @@ func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 			l.enforce(l.core.Step(netpolicy.Input{Attached: map[kubernetes.Key][]netip.Addr{key: pod.Addresses}}))
 			given = true
 		}
-		done, progress, why := ready && l.fault == "", l.progress, l.fault
+		why := l.trouble()
+		done := ready && (why == "" || l.bridge.PodPolicyRefusal().Allowed)
+		progress := l.progress
 		if !ready {
 			why = "the API server has not reported this pod yet"
 			for _, t := range l.feedErrors {
@@ -289,7 +314,7 @@ func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 func (l *Loop) InForce() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.written && l.fault == ""
+	return l.written && l.trouble() == ""
 }
 
 // Addresses returns the addresses of a pod.
@@ -317,7 +342,7 @@ func (l *Loop) Explain(from, to netip.Addr, proto uint8, port uint16) []netpolic
 func (l *Loop) Status() api.PodPolicyStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := api.PodPolicyStatus{Server: l.api.Server(), Fault: l.fault, Waiting: !l.synced()}
+	s := api.PodPolicyStatus{Server: l.api.Server(), Fault: l.trouble(), Waiting: !l.synced()}
 	for _, t := range l.feedErrors {
 		s.Away = t
 	}

@@ -61,6 +61,8 @@ func (s *spy) ChangePodMembers(name string, list []runtime.PolicyChange) (err er
 
 func (s *spy) PodPolicyCounts(string) (map[string]runtime.PolicyCount, error) { return nil, nil }
 
+func (s *spy) PodPolicyRefusal() runtime.PolicyRefusal { return runtime.PolicyRefusal{} }
+
 func (s *spy) want(t *testing.T, list ...string) {
 	t.Helper()
 	for _, want := range list {

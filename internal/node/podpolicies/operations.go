@@ -19,8 +19,8 @@ func (l *Loop) Operations() []api.Handler { return []api.Handler{api.Action(api.
 func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.fault != "" {
-		d.AddProblems(api.ProblemPolicy, "the network policies of Kubernetes are not enforced: "+l.fault)
+	if why := l.trouble(); why != "" {
+		d.AddProblems(api.ProblemPolicy, "the network policies of Kubernetes are not enforced: "+why)
 	}
 }
 
@@ -58,6 +58,9 @@ func (b both) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, er
 	src, _ := netip.ParseAddr(v.From.Address) // valid: formatted by TestPolicy above
 	dst, _ := netip.ParseAddr(v.To.Address)
 	v.Pods = b.pods.verdicts(src, dst, proto, port)
+	if v.Lapse == nil {
+		v.Lapse = b.pods.lapse()
+	}
 	for _, one := range v.Pods {
 		v.Allowed = v.Allowed && one.Allowed
 	}

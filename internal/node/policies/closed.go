@@ -1,29 +1,20 @@
 package policies
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/members"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
 
-// The remedies for a policy that the kernel refuses, and for one that this release cannot read.
-const (
-	kernelRemedy = "see 'weave check', run 'weave policy clear', or launch with --allow-unenforced-policy to run unprotected"
-	unreadRemedy = "upgrade weave on this host, or run 'weave policy undo' where the policy was set"
-)
-
 // denies reports whether the network has a policy that is no audit.
-func (l *Loop) denies() bool {
-	if l.unread != "" {
-		_, audit := filter.Source(l.core.Document().Text)
-		return !audit
-	}
-	return l.doc != nil && !l.doc.Audit
-}
+func (l *Loop) denies() bool { return l.doc != nil && !l.doc.Audit }
 
 // require runs a check on the loop, if the policy denies anything.
 func (l *Loop) require(ctx context.Context, check func(policy.Endpoint) error, e policy.Endpoint) error {
@@ -57,18 +48,89 @@ func (l *Loop) checkAddresses(e policy.Endpoint) error {
 
 // checkInForce returns why the policy does not apply to an endpoint that the loop has read. It first retries what the kernel has refused.
 func (l *Loop) checkInForce(e policy.Endpoint) error {
-	if l.unread != "" {
-		return fmt.Errorf("%s; %s", l.unread, unreadRemedy)
+	if l.unread != nil {
+		return fmt.Errorf("%s; %s", l.unread.Cause, l.unread.Remedy)
 	}
-	if l.fault != "" {
-		l.applyDocument()
+	r := l.refusal()
+	if r.Err != nil && !r.Allowed {
+		l.retry()
+		r = l.refusal()
 	}
-	if l.fault != "" {
-		return fmt.Errorf("the kernel refuses it: %s; %s", l.fault, kernelRemedy)
+	if r.Err != nil && !r.Allowed {
+		return errors.New(KernelLapse(r, clearAdvice).String())
 	}
-	var full error
-	if len(e.Addrs) > 0 && len(l.Table.Get(members.Key{Origin: l.Name, ID: e.ID}).Addrs) == 0 {
-		full = fmt.Errorf("it covers %d containers of a host; detach some, or use another host", policy.MaxEndpoints)
+	if len(l.uncovered[e.ID]) > 0 {
+		return errors.New(l.uncoveredLapse(e.ID).String())
 	}
-	return cmp.Or(full, l.checkAddresses(e))
+	return nil
+}
+
+// noteUncovered records which addresses of this host's endpoints in an input the core has left out, and reports whether these have changed.
+func (l *Loop) noteUncovered(in policy.Input) (changed bool) {
+	var list []policy.Endpoint
+	switch in := in.(type) {
+	case policy.Changed:
+		list = in.Endpoints
+	case policy.Own:
+		list = slices.Clip(in.Endpoints)
+		for id := range l.uncovered {
+			if !slices.ContainsFunc(list, func(e policy.Endpoint) bool { return e.ID == id }) {
+				list = append(list, policy.Endpoint{ID: id})
+			}
+		}
+	}
+	for _, e := range list {
+		known := l.Table.Get(members.Key{Origin: l.Name, ID: e.ID})
+		left := slices.DeleteFunc(slices.Concat(e.Addrs, e.LinkLocal), func(a netip.Addr) bool {
+			return slices.Contains(known.Addrs, a) || slices.Contains(known.LinkLocal, a)
+		})
+		changed = changed || !slices.Equal(left, l.uncovered[e.ID])
+		l.uncovered[e.ID] = left
+		if len(left) == 0 {
+			delete(l.uncovered, e.ID)
+		}
+	}
+	return changed
+}
+
+// barUncovered adds rules that deny all traffic of the uncovered addresses. These are in no group, so they would escape its deny rules.
+func (l *Loop) barUncovered(doc *filter.Document) *filter.Document {
+	if doc.Audit {
+		return doc
+	}
+	var all []netip.Addr
+	for _, addrs := range l.uncovered {
+		all = append(all, addrs...)
+	}
+	return doc.WithBarred("(uncovered)", all)
+}
+
+// parse returns the rules to enforce for a document. If a later release has written it, the policy before stays in force, so that one
+// command does not cut off all hosts that await their upgrade. If that policy denied nothing or is unknown, everything is denied.
+func (l *Loop) parse(d policy.Document) *filter.Document {
+	doc, err := filter.Parse(d.Text)
+	if err == nil {
+		l.readable = d.Text
+		l.unread = nil
+		return doc
+	}
+	l.unread = &api.PolicyLapse{
+		Cause:  fmt.Sprintf("the host's version of weave cannot read it (%v)", err),
+		Effect: "the policy before stays in force, and nothing new is attached",
+		Remedy: "upgrade weave, or run 'weave policy undo' where the policy was set",
+	}
+	if l.readable == "" && d.Before != nil {
+		l.readable = *d.Before
+	}
+	doc, err = filter.Parse(l.readable)
+	if _, audit := filter.Source(d.Text); audit {
+		l.unread.Effect = "the audit records nothing"
+		doc, _ = filter.Parse(filter.Audited("default allow\n")) // cannot fail
+	} else if err != nil || doc.Audit {
+		l.unread.Effect = "everything is denied"
+		l.unread.Closed = true
+		doc, _ = filter.Parse("default deny\n") // cannot fail
+	}
+	l.log.Warn("the policy is not enforced on this host", "reason", l.unread)
+	return doc
 }

@@ -35,6 +35,9 @@ type confirmation struct {
 	Fault string // why the host does not enforce the policy
 }
 
+// errUnenforced stands for a confirmation with a Fault.
+var errUnenforced = errors.New("does not enforce the policy")
+
 // UseCalls lets the loop ask other hosts. It must be called once c reads their replies, and before an operation is served.
 func (l *Loop) UseCalls(c *calls.Calls) { l.calls.Store(c) }
 
@@ -86,7 +89,7 @@ func (l *Loop) askAll(ctx context.Context, hosts map[peer.Name]string, c change,
 		all.Go(func() {
 			reply, err := calls.Ask(ctx, l.calls.Load(), host, confirmChange, c)
 			if err == nil && reply.Fault != "" {
-				err = errors.New("does not enforce it: " + reply.Fault)
+				err = fmt.Errorf("%w: %s", errUnenforced, reply.Fault)
 			}
 			if err != nil {
 				mu.Lock()
@@ -145,6 +148,10 @@ func (l *Loop) unconfirmed(ctx context.Context, d policy.Document) (warnings []s
 	}
 	for host, err := range l.askAll(ctx, hosts, change{Policy: d.Version}, policyWait) {
 		name, why := cmp.Or(hosts[host], host.String()), err.Error()
+		if errors.Is(err, errUnenforced) {
+			warnings = append(warnings, name+" "+why)
+			continue
+		}
 		if errors.Is(err, context.DeadlineExceeded) {
 			why = fmt.Sprintf("has not answered within %v", policyWait)
 		}

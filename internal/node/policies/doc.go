@@ -34,6 +34,10 @@
 // A change of the policy or its members keeps the flow table, but each flow is evaluated again on its next packet; a reply is evaluated by
 // the rules for the opposite direction. This package's tests send the same frames through both enforcers and compare the verdicts.
 //
+// The policy fails closed (closed.go). Admit refuses an endpoint that it cannot cover. For what runs already, the firewall closes a bridge
+// whose table the kernel refuses (runtime.PolicyRefusal), and two added rules deny the addresses beyond the limits of endpoints. lapses.go
+// reports these states.
+//
 // Anti-spoofing is separate. It restricts the source addresses of one port, by a second nftables table that runs before the bridge learns,
 // or by filter.Guard. It applies to engines' containers, not to plain namespaces.
 //

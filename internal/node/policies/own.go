@@ -43,7 +43,7 @@ func (t *touched) take() map[string]bool {
 // ownChanges returns the changes of this host's endpoints. At policy.MaxEndpoints it reads all of them, because a removal makes room for
 // one that was not announced.
 func (l *Loop) ownChanges(owners map[string]bool) policy.Input {
-	if l.touched.all || l.Ends.Count() >= policy.MaxEndpoints {
+	if l.touched.all || l.Ends.Count()+len(l.touched.admitted()) >= policy.MaxEndpoints {
 		all := l.own(nil)
 		l.touched.all = len(all) > policy.MaxEndpoints
 		return policy.Own{Endpoints: all}
@@ -122,11 +122,14 @@ func (l *Loop) own(owners map[string]bool) (list []policy.Endpoint) {
 	return list
 }
 
-// fitted trims an endpoint to the size of a message, and marks it if anything is lost.
+// fitted trims an endpoint's names and labels to the size of a message, and marks it if anything is lost.
 func fitted(e policy.Endpoint) policy.Endpoint {
 	if e.Fits() {
 		return e
 	}
 	e.Labels = filter.Doubted(e.Labels, filter.UnknownNames, filter.UnknownLabels)
-	return e.Trimmed(filter.UnknownLabel)
+	short := e.Trimmed(filter.UnknownLabel)
+	e.Names = short.Names
+	e.Labels = short.Labels
+	return e
 }

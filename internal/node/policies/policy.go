@@ -39,25 +39,27 @@ const (
 // Loop owns policy.Core and the state derived from it: the members of each rule, and the filter in the kernel or the data plane.
 type Loop struct {
 	Host
-	loop     *loop
-	core     *policy.Core
-	log      *slog.Logger
-	Shown    atomic.Pointer[api.PolicyStatus]
-	current  atomic.Pointer[policy.Document] // the core's document, for other goroutines
-	touched  touched
-	doc      *filter.Document // nil if there is no policy
-	fault    string           // why the kernel has refused doc
-	unread   string           // why the network's policy is not doc
-	reported map[peer.Name]uint64
-	carried  peer.Carried
-	gone     []peer.Name
-	dirty    map[peer.Name]bool // peers whose endpoints are not saved yet
-	due      policyTimes
-	user     policyUser
-	members  *filter.Members
-	clients  map[string]bool           // by name
-	sites    map[string][]netip.Prefix // by the client's name
-	outdated chan struct{}
+	loop      *loop
+	core      *policy.Core
+	log       *slog.Logger
+	Shown     atomic.Pointer[api.PolicyStatus]
+	current   atomic.Pointer[policy.Document] // the core's document, for other goroutines
+	touched   touched
+	doc       *filter.Document        // nil if there is no policy
+	fault     string                  // the error of the last write to the kernel, until a retry succeeds
+	unread    *api.PolicyLapse        // why the network's policy is not doc, or nil
+	readable  string                  // the last text that this release could read
+	uncovered map[string][]netip.Addr // by owner ID: this host's addresses that are beyond the limits of endpoints
+	reported  map[peer.Name]uint64
+	carried   peer.Carried
+	gone      []peer.Name
+	dirty     map[peer.Name]bool // peers whose endpoints are not saved yet
+	due       policyTimes
+	user      policyUser
+	members   *filter.Members
+	clients   map[string]bool           // by name
+	sites     map[string][]netip.Prefix // by the client's name
+	outdated  chan struct{}
 	confirmations
 
 	untracked struct { // the counter's last value, and the earliest time for the next warning
@@ -209,7 +211,7 @@ func (l *Loop) runDue(now time.Time) {
 		l.save()
 	}
 	if !l.due.retry.IsZero() && now.After(l.due.retry) {
-		l.applyDocument()
+		l.retry()
 	}
 	if l.doc != nil && now.After(l.due.count) {
 		l.Show()
@@ -234,7 +236,12 @@ func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 				"overruled", l.command(c), "by", l.command(d.Command()))
 		}
 	}
-	l.changed(fx.Changes)
+	changes := l.record(fx.Changes)
+	if l.noteUncovered(in) && l.denies() {
+		l.applyDocument()
+	} else {
+		l.enforceChanges(changes)
+	}
 	return fx.Send
 }
 
@@ -290,10 +297,11 @@ func Open(host Host, log *slog.Logger) *Loop {
 	self := host.Mesh.View.Load().Self
 	l := &Loop{
 		Host: host, log: log,
-		core:     policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()}),
-		outdated: make(chan struct{}, 1),
-		dirty:    map[peer.Name]bool{},
-		user:     policyUser{counts: filter.NewCounts()},
+		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()}),
+		outdated:  make(chan struct{}, 1),
+		uncovered: map[string][]netip.Addr{},
+		dirty:     map[peer.Name]bool{},
+		user:      policyUser{counts: filter.NewCounts()},
 	}
 	l.touched.all, l.touched.owners = true, map[string]bool{}
 	was := l.load()

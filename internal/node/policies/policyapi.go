@@ -42,7 +42,13 @@ func (l *Loop) Operations(j Judge) []api.Handler {
 		}),
 		api.Query(api.GetOverruledPolicy, l.overruledPolicy),
 		api.Query(api.GetPolicyStatus, j.PolicyStatus),
-		api.TestPolicy.By(j.TestPolicy),
+		api.TestPolicy.By(func(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) {
+			v, err := j.TestPolicy(ctx, f)
+			if err == nil {
+				v.Elsewhere = l.lapsesElsewhere(ctx, v)
+			}
+			return v, err
+		}),
 	}
 }
 
@@ -52,7 +58,7 @@ func (l *Loop) Describe(ctx context.Context, d *api.Description) {
 	if d.Policy = l.Shown.Load(); d.Policy == nil {
 		return
 	}
-	if d.Wants(api.WithContainers) {
+	if d.Wants(api.WithContainers) || d.Policy.Fault != "" || len(l.refusals()) > 0 { // the firewall repairs its tables without the loop
 		if now, err := l.PolicyStatus(ctx); err == nil {
 			d.Policy = &now
 		}
@@ -165,6 +171,11 @@ func (l *Loop) Show() api.PolicyStatus {
 		return s
 	}
 	l.due.count = time.Now().Add(policyCounts)
+	refusal := l.refusal()
+	if refusal.Err != nil { // as in a new segment, whose rules nothing else retries
+		l.noteResult(refusal.Err)
+	}
+	s.Closed = refusal.Closed || l.unread != nil && l.unread.Closed || l.denies() && len(l.uncovered) > 0
 	s.Default = l.doc.Default.String()
 	for g, n := range l.members.Sizes() {
 		s.Groups = append(s.Groups, api.PolicyGroup{Name: l.doc.Groups[g].Name, Addresses: n})
@@ -268,6 +279,7 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 			v.Line, v.Rule = l.doc.Rules[verdict.Rule].Line, l.doc.RuleText(verdict.Rule)
 		}
 	}
+	v.Lapse = l.lapseBetween(a, b)
 	v.Apart, v.Routed = d == apart, d == routed
 	v.Allowed = v.Allowed && !v.Apart
 	return v, nil
@@ -302,7 +314,7 @@ func (l *Loop) emptyGroupWarnings(doc *filter.Document) []string {
 func (l *Loop) InForce(ctx context.Context) (*filter.Document, error) {
 	var doc *filter.Document
 	if _, err := l.ask(ctx, inspection(func() {
-		if l.trouble() == "" {
+		if l.unread == nil && l.refusal().Err == nil {
 			doc = l.doc
 		}
 	})); err != nil {

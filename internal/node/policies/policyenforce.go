@@ -1,8 +1,6 @@
 package policies
 
 import (
-	"cmp"
-	"fmt"
 	"hash/maphash"
 	"time"
 
@@ -19,21 +17,16 @@ func (l *Loop) applyDocument() {
 	l.due.retry = time.Time{}
 	d := l.core.Document()
 	if d.Text == "" {
-		l.doc, l.members, l.unread = nil, nil, ""
+		l.doc, l.members, l.unread = nil, nil, nil
+		l.readable = ""
 		l.due.count = time.Time{}
 		l.noteResult(l.enforce())
 		l.Shown.Store(nil)
 		return
 	}
-	doc, err := filter.Parse(d.Text)
-	if err != nil { // written by a newer version; the previous policy stays in force
-		l.unread = fmt.Sprintf("this host cannot read it: %v", err)
-		l.log.Warn("this version of weave cannot read the network's policy; the previous one stays in force", "err", err)
-		l.Show()
-		return
-	}
-	doc = doc.WithSites(l.sites)
-	l.doc, l.members, l.unread = doc, filter.NewMembers(doc), ""
+	doc := l.barUncovered(l.parse(d).WithSites(l.sites))
+	l.doc = doc
+	l.members = filter.NewMembers(doc)
 	for k, e := range l.Table.All() {
 		l.members.Put(l.Table.ForFilter(k, e))
 		if l.remote(k) {
@@ -69,19 +62,24 @@ func (l *Loop) enforce() error {
 }
 
 // enforceChanges installs changes of members.
-func (l *Loop) enforceChanges(list []filter.Change) error {
-	if l.Bridge != nil {
-		return l.Bridge.ChangeMembers(KernelChanges(list))
+func (l *Loop) enforceChanges(list []filter.Change) {
+	switch {
+	case len(list) == 0:
+	case l.Bridge == nil:
+		l.Data.Policy.Store(l.Data.Policy.Load().With(l.members, list))
+	default:
+		if err := l.Bridge.ChangeMembers(KernelChanges(list)); err != nil {
+			l.noteResult(err)
+		}
 	}
-	if f := l.Data.Policy.Load(); f != nil {
-		l.Data.Policy.Store(f.With(l.members, list))
-		return nil
-	}
-	return l.enforce()
 }
 
-// trouble returns why the network's policy is not enforced on this host, or "".
-func (l *Loop) trouble() string { return cmp.Or(l.unread, l.fault) }
+// retry installs the whole policy again after a failure.
+func (l *Loop) retry() {
+	l.due.retry = time.Time{}
+	l.noteResult(l.enforce())
+	l.Show()
+}
 
 // noteResult records the result of enforcement, and schedules a retry after a failure.
 func (l *Loop) noteResult(err error) {
@@ -93,11 +91,16 @@ func (l *Loop) noteResult(err error) {
 		l.log.Warn("the policy is not enforced on this host; retrying", "err", err)
 	}
 	l.fault = err.Error()
-	l.due.retry = time.Now().Add(policyRetry)
+	if l.due.retry.IsZero() {
+		l.due.retry = time.Now().Add(policyRetry)
+	}
 }
 
 // changed applies added, removed and modified endpoints.
-func (l *Loop) changed(list []policy.Change) {
+func (l *Loop) changed(list []policy.Change) { l.enforceChanges(l.record(list)) }
+
+// record puts changes of endpoints into the table, and returns the changes of members.
+func (l *Loop) record(list []policy.Change) []filter.Change {
 	var all []filter.Change
 	for _, c := range list {
 		k := members.Key{Origin: c.Origin, ID: c.ID}
@@ -120,9 +123,7 @@ func (l *Loop) changed(list []policy.Change) {
 			}
 		}
 	}
-	if len(all) > 0 && l.fault == "" { // after a fault, the retry writes all members
-		l.noteResult(l.enforceChanges(all))
-	}
+	return all
 }
 
 // KernelChanges converts changes for runtime/netlink. An addition and a removal of the same address cancel out, as when it moves.

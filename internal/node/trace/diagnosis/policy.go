@@ -42,6 +42,14 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 	denied := func(text, remedy string) {
 		t.fail("policy", api.Computed, finding{api.CausePolicy, onTheWay, text, remedy})
 	}
+	if l := v.Lapse; l != nil {
+		text := fmt.Sprintf("%s does not enforce the policy: %s, so %s", host, l.Cause, l.Effect)
+		if l.Closed {
+			t.fail("policy", api.Computed, finding{api.CausePolicy, arrived - 1, text, l.Remedy}) // ARP may fail too
+			return
+		}
+		t.add("policy", api.Computed, "%s", text)
+	}
 	pod := slices.IndexFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed })
 	if pod < 0 && len(v.Pods) > 0 {
 		t.add("policy", api.Computed, "Kubernetes on %s: %s", host, strings.Join(api.Texts(v.Pods), "; "))

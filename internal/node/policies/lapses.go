@@ -1,0 +1,130 @@
+package policies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/peer"
+	"weave.example/weave/runtime"
+	"weave.example/weave/stack/policy"
+)
+
+// KernelLapse describes a refusal. remove is the advice for removing the policy.
+func KernelLapse(r runtime.PolicyRefusal, remove string) api.PolicyLapse {
+	why, _, _ := strings.Cut(r.Err.Error(), "\n")
+	out := api.PolicyLapse{
+		Cause:  "the kernel refuses its rules (" + why + ")",
+		Effect: "traffic passes unchecked",
+		Remedy: "see 'weave check' for what the kernel lacks",
+		Closed: r.Closed,
+	}
+	if r.Allowed {
+		out.Effect = "denied traffic may pass, as --allow-unenforced-policy accepts"
+	}
+	if r.Closed {
+		out.Effect = "the host and its containers and clients get no traffic"
+		out.Remedy += ", " + remove + ", or launch with --allow-unenforced-policy to run unprotected"
+	}
+	return out
+}
+
+const clearAdvice = "run 'weave policy clear'"
+
+// refusals returns the segments in which the kernel lacks the policy. It is safe for concurrent use.
+func (l *Loop) refusals() map[uint16]runtime.PolicyRefusal {
+	if l.Bridge == nil {
+		return nil
+	}
+	return l.Bridge.PolicyRefusals()
+}
+
+// refusal returns the first of the refusals, or the zero value.
+func (l *Loop) refusal() runtime.PolicyRefusal {
+	all := l.refusals()
+	if len(all) == 0 {
+		return runtime.PolicyRefusal{}
+	}
+	return all[slices.Min(slices.Collect(maps.Keys(all)))]
+}
+
+// uncoveredLapse describes an endpoint with uncovered addresses.
+func (l *Loop) uncoveredLapse(id string) api.PolicyLapse {
+	addrs := l.uncovered[id]
+	which := addrs[0].String()
+	if len(addrs) > 1 {
+		which += fmt.Sprintf(" and %d more", len(addrs)-1)
+	}
+	return api.PolicyLapse{
+		Cause:  fmt.Sprintf("it covers %d addresses of a container and %d containers of a host", policy.MaxAddrs, policy.MaxEndpoints),
+		Effect: fmt.Sprintf("%s gets no traffic at %s", id, which),
+		Remedy: "detach addresses or containers",
+		Closed: true,
+	}
+}
+
+// trouble returns why the network's policy is not fully enforced on this host, or "".
+func (l *Loop) trouble() string {
+	switch r := l.refusal(); {
+	case r.Err != nil:
+		return KernelLapse(r, clearAdvice).String()
+	case l.unread != nil:
+		return l.unread.String()
+	case l.denies() && len(l.uncovered) > 0:
+		return l.uncoveredLapse(slices.Min(slices.Collect(maps.Keys(l.uncovered)))).String()
+	case l.doc == nil:
+		return l.fault // the table of the policy before could not be removed
+	}
+	return ""
+}
+
+// lapseBetween returns why this host does not apply the policy to a connection, or nil.
+func (l *Loop) lapseBetween(ends ...end) *api.PolicyLapse {
+	for _, e := range ends {
+		if l.remote(e.holder) {
+			continue
+		}
+		var segment uint16
+		if e.link != nil {
+			segment = e.link.Segment
+		}
+		if r, refused := l.refusals()[segment]; refused {
+			return new(KernelLapse(r, clearAdvice))
+		}
+		for id, addrs := range l.uncovered {
+			if l.denies() && slices.Contains(addrs, e.addr) {
+				return new(l.uncoveredLapse(id))
+			}
+		}
+	}
+	return l.unread
+}
+
+// lapsesElsewhere asks the other hosts of a connection whether they enforce the policy, and returns a warning for each that says no.
+func (l *Loop) lapsesElsewhere(ctx context.Context, v api.PolicyVerdict) (warnings []string) {
+	hosts := map[peer.Name]string{}
+	for _, e := range []api.PolicyEnd{v.From, v.To} {
+		if name, err := peer.ParseName(e.Origin); err == nil && name != l.Name && !v.NoPolicy {
+			hosts[name] = e.Peer
+		}
+	}
+	for host, err := range l.askAll(ctx, hosts, change{}, endpointWait) {
+		if errors.Is(err, errUnenforced) {
+			warnings = append(warnings, fmt.Sprintf("%s %v", hosts[host], err))
+		}
+	}
+	slices.Sort(warnings)
+	return warnings
+}
+
+// Warnings returns a warning for the launch if the policy is not enforced.
+func (l *Loop) Warnings(context.Context) []string {
+	if s := l.Shown.Load(); s != nil && s.Fault != "" {
+		return []string{"the policy is not enforced: " + s.Fault}
+	}
+	return nil
+}
