@@ -27,7 +27,8 @@ var (
 		{"kernel", (*netlink.Scratch).Queries, "Until that is fixed, create containers with the options that 'weave dns-args' prints"},
 		{"interfaces", (*netlink.Scratch).Attach, allModules},
 		{"guard", (*netlink.Scratch).Guard, "Containers can forge addresses until the kernel has nf_tables for bridges"},
-		{"bridge filter", (*netlink.Scratch).Policies, "This host enforces no policy until the kernel has nf_tables for bridges"},
+		{"bridge filter", (*netlink.Scratch).Policies, "This host enforces no policy until the kernel has nf_tables for bridges. " +
+			"Under one its containers get no traffic, unless you launch with --allow-unenforced-policy"},
 		{"bridge filter", (*netlink.Scratch).PolicyFallbacks, "Policies are enforced all the same"},
 		{"flow counts", (*netlink.Scratch).Flows, "'weave flows' misses the traffic of this host's containers"},
 		{"NAT", (*netlink.Scratch).NAT, "'weave expose' and services need nf_tables with the modules nft_nat, nft_masq and nft_numgen"},

@@ -52,6 +52,9 @@ func (n *node) openHost(_ context.Context, p *part) (err error) {
 	if err != nil {
 		return err
 	}
+	if n.cfg.AllowUnenforcedPolicy {
+		n.bridge.AllowUnenforced()
+	}
 	n.host = n.bridge
 	p.reset = func(context.Context) error { return n.bridge.Reset() }
 	if undo, err = n.bridge.Checkpoint(); err != nil {

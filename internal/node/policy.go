@@ -28,6 +28,7 @@ func (n *node) openPolicy(_ context.Context, p *part) error {
 		return n.clients.Follow(ctx, func([]clients.Status) { n.policy.Wake() })
 	})
 	p.do(answer, func(context.Context) { n.policy.UseCalls(n.calls) })
+	p.warnings = n.policy.Warnings
 	p.operations = n.policy.Operations(n.judge)
 	p.metrics = []prometheus.Collector{policies.Metrics{Loop: n.policy}}
 	p.describe = func(ctx context.Context, d *api.Description) {
@@ -58,6 +59,7 @@ func (n *node) openPods(_ context.Context, p *part) (err error) {
 	if n.pods, err = podpolicies.Open(n.bridge, n.cfg.Pods.API, n.cfg.Pods.Node, n.log.With("part", "network policies")); err != nil {
 		return err
 	}
+	n.bridge.ExpectPodPolicies()
 	if n.ipam != nil {
 		n.ipam.AvoidPods(n.pods.FollowAddresses, n.cfg.Pods.Only)
 	}
