@@ -51,6 +51,10 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 	if err := migrate.Obstacle(c.Context, inv.Dirs, dockerEndpoint()); err != nil && !(migrate.IsGateway(err) && asked.Running) {
 		report(check.Finding{Level: check.Problem, Topic: "Weave Net", Text: err.Error()})
 	}
+	if asked.Running {
+		daemon, _ := inv.Report(c.Context)
+		reportPolicy(daemon, report)
+	}
 	check.Run(c.Context, asked, report)
 	if c.Bool("json") {
 		if err := inv.Print(fileutil.IndentedJSON(found), nil); err != nil {
@@ -61,6 +65,19 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 		return console.Exit(console.CodeFailed, "")
 	}
 	return nil
+}
+
+// reportPolicy reports each policy that the running daemon does not enforce.
+func reportPolicy(daemon api.Report, report func(check.Finding)) {
+	level := check.Warning
+	if daemon.Policy != nil && daemon.Policy.Closed {
+		level = check.Problem
+	}
+	for _, p := range daemon.Problems {
+		if p.Kind == api.ProblemPolicy {
+			report(check.Finding{Level: level, Topic: "policy", Text: p.Text})
+		}
+	}
 }
 
 // asked returns what to check. If a daemon runs, its settings replace the flags, and its peers are the default hosts.

@@ -306,6 +306,10 @@ func containerOptions(cfg *config.Config) optionGroup {
 	}
 	return optionGroup{heading: "Containers", options: append(rows, []option{
 		{flag: &cli.BoolFlag{Name: "allow-spoof", Usage: "let containers send from addresses that are not theirs"}, read: into(&cfg.AllowSpoof)},
+		{
+			flag: &cli.BoolFlag{Name: "allow-unenforced-policy", Usage: "run unprotected if the kernel refuses a policy"},
+			read: into(&cfg.AllowUnenforcedPolicy),
+		},
 		{flag: &cli.BoolFlag{Name: "allow-capture", Usage: "let other hosts capture the packets of containers here"}, read: into(&cfg.AllowCapture)},
 		{flag: &cli.StringFlag{Name: "network-policies", Usage: "enforce the network policies of the cluster in this `kubeconfig`"}, path: true},
 		{flag: &cli.StringFlag{Name: "kubernetes-node", Usage: "`name` of this host in that cluster", DefaultText: "the host name"}},

@@ -77,6 +77,12 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if v.Lapse != nil {
+		inv.Warn("this host does not enforce the policy: %s", v.Lapse)
+	}
+	for _, warning := range v.Elsewhere {
+		inv.Warn("%s", warning)
+	}
 	for _, end := range []api.PolicyEnd{v.From, v.To} {
 		if end.Unknown {
 			inv.Warn("weave does not know all names and labels of %s, so every deny rule that may match it applies; "+
