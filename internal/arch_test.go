@@ -652,6 +652,9 @@ func misplaced(pkg string, n ast.Node) string {
 		if types.ExprString(n) == "unix.Setns" && pkg != "internal/thread" && !strings.HasPrefix(pkg, "netns-tests") {
 			return "enter a namespace through package thread"
 		}
+		if strings.HasSuffix(strings.ToLower(types.ExprString(n)), "policy.admit") && pkg != "internal/node/attach" {
+			return "only attach.Sequence admits to the policy"
+		}
 	case *ast.CompositeLit:
 		if n.Type == nil {
 			break
@@ -686,8 +689,9 @@ func TestMisplaced(t *testing.T) {
 		`ports.Port{Unwired: true}`:                                     "ports.Request",
 		`api.Op[api.None, string]{Route: "GET /x"}`:                     "package api",
 		`func() { was := n.p.Changed; n.p.Changed = func() { was() } }`: "subscribe",
-		`unix.Setns(fd, 0)`:                                             "package thread",
-		`api.Op[api.None, ports.Port]{Method: "x"}`:                     "",
+		`n.policy.Admit`:                            "attach.Sequence",
+		`unix.Setns(fd, 0)`:                         "package thread",
+		`api.Op[api.None, ports.Port]{Method: "x"}`: "",
 	} {
 		e, err := parser.ParseExpr(code)
 		if err != nil {

@@ -60,7 +60,13 @@ func reach(all map[string]*method, name string, set map[string]bool) {
 
 // A part uses only the parts that are opened before it, also in its closures.
 func TestPartsUseEarlierParts(t *testing.T) {
-	cycles := map[string]bool{}
+	cycles := map[string]bool{
+		// The path of frames is a circle: the mesh runs over the data plane, and steers it.
+		"openData uses bridge": true, "openData uses tap": true, "openData uses rootless": true, "openData uses mesh": true,
+		"openUserHost uses mesh": true,
+		// The mesh admits this host to a network only after comparing the state of all later parts, and reports on that.
+		"openControl uses ipam": true, "openControl uses withdrawals": true, "openControl uses entry": true,
+	}
 	all := daemonMethods(t)
 	order := slices.DeleteFunc(slices.Clone(all["networkParts"].uses), func(name string) bool { return all[name] == nil })
 	opened := map[string]int{} // by field

@@ -83,9 +83,9 @@ func foreignWrites(files []*ast.File, parts map[string]bool) (found []ast.Expr) 
 	return found
 }
 
-// No part assigns the fields of another. The parts are those that the daemon holds.
-func TestPartsKeepTheirFields(t *testing.T) {
-	fset, parts := token.NewFileSet(), map[string]bool{}
+// daemonParts returns the types of the parts that the daemon holds.
+func daemonParts(t *testing.T, fset *token.FileSet) map[string]bool {
+	parts := map[string]bool{}
 	for _, f := range parseDir(t, fset, "node") {
 		ast.Inspect(f, func(n ast.Node) bool {
 			if spec, is := n.(*ast.TypeSpec); is && spec.Name.Name == "node" {
@@ -94,6 +94,50 @@ func TestPartsKeepTheirFields(t *testing.T) {
 			return true
 		})
 	}
+	return parts
+}
+
+// No part reaches a part through another, as in e.Ways.Ports.Of(id).
+func TestPartsAreNoPaths(t *testing.T) {
+	fset := token.NewFileSet()
+	parts := daemonParts(t, fset)
+	dirs, _ := filepath.Glob("node/*") // the pattern is valid
+	files := map[string][]*ast.File{}  // by package
+	holds := map[[2]string]string{}    // the package of the part in a package's field or parameter
+	for _, dir := range append(dirs, "migrate", "node") {
+		pkg := path.Base(dir)
+		files[pkg] = parseDir(t, fset, dir)
+		for _, f := range files[pkg] {
+			declared(f, f, func(name, typ string) {
+				if parts[typ] {
+					holds[[2]string{pkg, name}], _, _ = strings.Cut(typ, ".")
+				}
+			})
+		}
+	}
+	detour := func(pkg, expr string) bool {
+		chain := strings.Split(expr, ".")
+		last := len(chain) - 2 // before the method
+		return last > 0 && holds[[2]string{holds[[2]string{pkg, chain[last-1]}], chain[last]}] != ""
+	}
+	if !detour("containers", "v.Ways.Ports.Of") {
+		t.Fatal("a way to the ports through package attach passes")
+	}
+	for pkg, list := range files {
+		for _, f := range list {
+			for n := range ast.Preorder(f) {
+				if s, is := n.(*ast.SelectorExpr); is && detour(pkg, types.ExprString(s)) {
+					t.Errorf("%s: %s goes through another part; pass it as an argument", fset.Position(n.Pos()), types.ExprString(s))
+				}
+			}
+		}
+	}
+}
+
+// No part assigns the fields of another.
+func TestPartsKeepTheirFields(t *testing.T) {
+	fset := token.NewFileSet()
+	parts := daemonParts(t, fset)
 	wrong, _ := parser.ParseFile(fset, "", `package p; import a "m/internal/node/allocator"; type T struct{ A *a.Loop }; func (t T) f() { t.A.Kept = nil }`, 0)
 	if len(foreignWrites([]*ast.File{wrong}, parts)) != 1 {
 		t.Fatalf("an assignment to the allocator passes; the parts are %v", parts)

@@ -23,20 +23,19 @@ import (
 // openClients loads the network's WireGuard clients.
 func (n *node) openClients(_ context.Context, p *part) error {
 	n.clients = clientloop.Open(clientloop.Host{
-		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Names: n.names, Networks: n.catalogue,
+		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Networks: n.catalogue,
 		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, HostsIn: n.hostsIn,
-		Secrets: n.secrets.ForClients, Comments: n.secrets.Comments, Log: n.log.With("part", "clients"),
+		Secrets: n.secrets.ForClients, Comments: n.secrets.Comments, Accepted: n.sessions.Secrets, Log: n.log.With("part", "clients"),
 	})
 	p.loop(decide, "manage clients", n.clients.Run)
 	p.loop(decide, "follow the networks of clients", n.clients.FollowNetworks)
-	p.do(restoreNames, n.clients.RestoreNames)
-	p.loop(announceNames, "register clients", n.clients.Register)
-	p.operations, p.describe, p.warnings = n.clients.Operations(), n.describeClients, n.clients.CommentWarnings
+	p.describe = n.describeClients
+	p.warnings = n.clients.CommentWarnings
 	n.secrets.OnRetire(n.clients.RetiredWarnings)
 	return nil
 }
 
-// openGateway creates the gateway for the clients.
+// openGateway creates the gateway for the clients, and serves the commands on them.
 func (n *node) openGateway(_ context.Context, p *part) error {
 	wiring := clientloop.Wiring{
 		Data: n.dp, MTU: func() int { return n.cfg.MTU }, Segment: n.holdBridge, Enforce: n.policy.Sync,
@@ -52,7 +51,11 @@ func (n *node) openGateway(_ context.Context, p *part) error {
 	if n.ipam != nil {
 		wiring.Take = n.takeSeat
 	}
-	n.tunnels = clientloop.NewGateway(n.clients, wiring)
+	n.tunnels = clientloop.NewGateway(n.clients, n.names, wiring)
+	manager := clientloop.NewManager(n.clients, n.names)
+	p.operations = manager.Operations()
+	p.do(restoreNames, manager.RestoreNames)
+	p.loop(announceNames, "register clients", manager.Register)
 	p.loop(decide, "serve clients", n.tunnels.Run)
 	p.loop(serveHost, "route to sites", n.routeSites)
 	return nil

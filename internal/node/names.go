@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/names"
@@ -14,9 +15,9 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/resolver"
+	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/node/singles"
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
 )
 
@@ -26,7 +27,7 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 		Name: n.memory.Name, Boot: ports.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
 		Joined:   len(n.memory.Mesh.Addresses) > 0,
 		Forwards: n.networks.Forwards,
-		Networks: func(client netip.Addr) map[string][]netip.Prefix { return n.clients.NetworksAt(client) },
+		Networks: n.clients.NetworksAt,
 		HealthOf: n.health.ForNames,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
@@ -98,7 +99,7 @@ func (n *node) openNaming(_ context.Context, p *part) error {
 	return nil
 }
 
-// openResolver takes the DNS queries of containers over from the previous daemon.
+// openResolver takes the DNS queries of containers over from the previous daemon, and serves names in each segment.
 func (n *node) openResolver(_ context.Context, p *part) error {
 	r := resolver.New(resolver.Config{
 		Cfg: n.cfg.Names, Records: n.records, Ports: n.ports, Networks: n.networks, Names: n.names, Claims: n.singles.Claims,
@@ -107,6 +108,7 @@ func (n *node) openResolver(_ context.Context, p *part) error {
 			{LocalNames: podman.LocalNames{Rootless: n.cfg.Rootless}, Domain: runtime.PodmanDomain},
 		},
 	})
+	p.loop(takeInterfaces, "serve names in networks", func(ctx context.Context) error { return n.ports.Run(ctx, n.serveSegment) })
 	p.do(takeQueries, func(context.Context) {
 		done := n.names.Inherit(n.cfg.Paths.Run)
 		defer done()
@@ -142,10 +144,19 @@ func (n *node) exposedAround(a netip.Addr) bool {
 	return slices.ContainsFunc(exposed, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// serveSegment runs a name server in a segment's network namespace.
-func (n *node) serveSegment(ctx context.Context, number uint16, segment *netlink.Host) error {
-	if n.names == nil {
-		return nil
+// serveSegment runs the name server of a segment until ctx ends, and without root the stack that carries it.
+func (n *node) serveSegment(ctx context.Context, number uint16, segment ports.Segment) error {
+	g, ctx := errgroup.WithContext(ctx)
+	switch s := segment.(type) {
+	case *ports.Bridged:
+		if n.names != nil {
+			g.Go(func() error { return n.names.ServeSegment(ctx, number, s.Host) })
+		}
+	case *rootless.Segment:
+		g.Go(func() error { return s.Presence.Run(ctx) })
+		if n.names != nil {
+			g.Go(func() error { return n.names.ServeStack(ctx, number, s.Presence) })
+		}
 	}
-	return n.names.ServeSegment(ctx, number, segment)
+	return g.Wait()
 }

@@ -20,7 +20,7 @@ func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 	if n.bridge != nil {
 		cfg.Persistent = true
 		cfg.Segments = &ports.Bridges{
-			Host: n.bridge, Data: n.dp, Names: n.serveSegment,
+			Host: n.bridge, Data: n.dp,
 			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend()},
 		}
 	}
@@ -28,7 +28,6 @@ func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 		return err
 	}
 	p.do(takeInterfaces, n.ports.TakeOver)
-	p.loop(takeInterfaces, "maintain containers' interfaces", n.ports.Run)
 	p.reset = func(context.Context) error {
 		if n.ports.StopIntercepting(); n.bridge == nil { // a bridge removes its segments itself
 			n.ports.RemoveSegments()
@@ -53,10 +52,5 @@ func (userSegments) Drop(uint16) error { return nil }
 func (n userSegments) Open(number uint16) (ports.Segment, error) {
 	cfg := n.rootlessConfig()
 	cfg.Log = cfg.Log.With("segment", number)
-	return rootless.OpenSegment(n.dp, number, cfg, func(ctx context.Context, at *rootless.Presence) error {
-		if n.names == nil {
-			return nil
-		}
-		return n.names.ServeStack(ctx, number, at)
-	})
+	return rootless.OpenSegment(n.dp, number, cfg)
 }

@@ -12,7 +12,6 @@ import (
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
@@ -28,7 +27,6 @@ type Host struct {
 	Store     *store.Store
 	Mesh      *mesh.Loop
 	Addresses *allocator.Loop // nil if addresses are not allocated
-	Names     *names.Loop     // nil if names are not served
 	Networks  Networks
 	Endpoint  func() string // returns the HOST:PORT at which clients most likely reach this host, or ""
 	// Subnets returns the subnets that containers may be in. A site must not overlap them.
@@ -37,7 +35,9 @@ type Host struct {
 	HostsIn func(site netip.Prefix) string
 	// Secrets returns the passwords under which clients may have been added, and Comments those of them that are comment lines.
 	Secrets, Comments func() []peer.Secret
-	Log               *slog.Logger
+	// Accepted returns the passwords that this host accepts from other hosts.
+	Accepted func() []peer.Secret
+	Log      *slog.Logger
 }
 
 // Networks is the catalogue of networks.
@@ -52,7 +52,6 @@ type Catalogue struct {
 	loop     *coreloop.Loop[clients.Input, clients.View, clients.Reply]
 	core     *clients.Core
 	reported map[peer.Name]uint64
-	named    map[string][]netip.Prefix // the addresses whose names are registered, by owner ID
 
 	live   atomic.Pointer[map[string]hosting] // the visits to this host, by client ID
 	joined atomic.Pointer[roster]             // the latest that was asked for
@@ -66,7 +65,6 @@ type Catalogue struct {
 func Open(host Host) *Catalogue {
 	self := host.Mesh.View.Load().Self
 	c := &Catalogue{Host: host, core: clients.New(clients.Config{Name: self.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()})}
-	c.named = map[string][]netip.Prefix{}
 	c.live.Store(&map[string]hosting{})
 	for _, s := range c.Store.List(savePrefix) {
 		if err := c.core.Restore(s.Value); err != nil {

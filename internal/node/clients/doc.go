@@ -1,7 +1,7 @@
 // Package clients lets stock WireGuard clients join the network through this host.
 //
-//   - Catalogue owns the clients.Core, which replicates the clients between hosts, and answers the API. It also keeps their names
-//     registered, and frees the addresses of removed ones.
+//   - Catalogue owns the clients.Core, which replicates the clients between hosts, and frees the addresses of removed ones.
+//   - Manager answers the API. It keeps their names registered.
 //   - Gateway owns the handshakes with clients, and publishes the datapath.Clients that workers read.
 //   - StandIn sends and receives in a client's place, for `weave trace`.
 //

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"
@@ -48,12 +49,12 @@ type identity struct {
 }
 
 // NewGateway returns the Gateway for the clients of a catalogue. The mesh must not be running yet.
-func NewGateway(c *Catalogue, w Wiring) *Gateway {
+func NewGateway(c *Catalogue, served *names.Loop, w Wiring) *Gateway {
 	g := &Gateway{
 		Catalogue: c, dp: w.Data, self: c.Mesh.View.Load().Self.Name, rekey: make(chan struct{}, 1), taken: make(chan taken),
 		identities: map[clients.Identity]*identity{}, stations: map[string]*gateway.Station{}, guests: map[string]*guest{}, keys: map[uint32]datapath.ClientKey{},
 	}
-	g.links = links{Wiring: w, names: c.Names, neighbours: &g.neighbours, log: c.Log, open: map[gateway.Link]*link{}, failed: map[gateway.Link]time.Time{}}
+	g.links = links{Wiring: w, names: served, neighbours: &g.neighbours, log: c.Log, open: map[gateway.Link]*link{}, failed: map[gateway.Link]time.Time{}}
 	var secrets []peer.Secret
 	c.Mesh.WatchView(func(*peer.View) { // a view follows each change of the passwords
 		if now := c.Secrets(); !slices.Equal(secrets, now) {

@@ -10,7 +10,7 @@ import (
 )
 
 // Operations returns the operations on clients.
-func (c *Catalogue) Operations() []api.Handler {
+func (c *Manager) Operations() []api.Handler {
 	return []api.Handler{
 		api.AddClient.By(c.AddClient),
 		api.Action(api.RemoveClient, func(ctx context.Context, q api.ClientName) error { return c.RemoveClient(ctx, q.Name) }),

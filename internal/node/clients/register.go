@@ -20,14 +20,14 @@ func OwnerID(id string) string { return ownerPrefix + id }
 func isForeign(r dns.Record) bool { return !strings.HasPrefix(r.OwnerID, ownerPrefix) }
 
 // RestoreNames registers the names of the saved clients. It must return before Register is called.
-func (c *Catalogue) RestoreNames(ctx context.Context) {
+func (c *Manager) RestoreNames(ctx context.Context) {
 	if c.Names != nil {
 		c.registerNames(ctx)
 	}
 }
 
 // Register keeps the names of clients registered and frees the addresses of removed ones, until ctx ends.
-func (c *Catalogue) Register(ctx context.Context) error {
+func (c *Manager) Register(ctx context.Context) error {
 	return c.Follow(ctx, func([]clients.Status) {
 		if c.Names != nil {
 			c.registerNames(ctx)
@@ -39,7 +39,7 @@ func (c *Catalogue) Register(ctx context.Context) error {
 }
 
 // registerNames registers the names of the admitted clients that this host speaks for, and removes the others.
-func (c *Catalogue) registerNames(ctx context.Context) {
+func (c *Manager) registerNames(ctx context.Context) {
 	r, gone := c.roster(), maps.Clone(c.named)
 	var records []dns.Record
 	named := map[string][]netip.Prefix{}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/names"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"
@@ -23,8 +24,21 @@ import (
 // addressTimeout limits the wait for an address. Unlike a container, a client does not wait until one becomes free.
 const addressTimeout = 5 * time.Second
 
+// A Manager adds and removes clients, and registers their names. The Catalogue cannot, because the name server reads it.
+type Manager struct {
+	*Catalogue
+	Names *names.Loop // nil if names are not served
+
+	named map[string][]netip.Prefix // the addresses whose names are registered, by owner ID
+}
+
+// NewManager returns the Manager of a catalogue.
+func NewManager(c *Catalogue, served *names.Loop) *Manager {
+	return &Manager{Catalogue: c, Names: served, named: map[string][]netip.Prefix{}}
+}
+
 // AddClient implements api.AddClient.
-func (c *Catalogue) AddClient(ctx context.Context, req api.ClientRequest) (api.ClientConfig, error) {
+func (c *Manager) AddClient(ctx context.Context, req api.ClientRequest) (api.ClientConfig, error) {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // crypto/rand never fails
 	client := clients.Client{
@@ -60,7 +74,7 @@ func (c *Catalogue) AddClient(ctx context.Context, req api.ClientRequest) (api.C
 }
 
 // check returns an error for the user if a client cannot be added.
-func (c *Catalogue) check(client *clients.Client) error {
+func (c *Manager) check(client *clients.Client) error {
 	if err := cmp.Or(clients.CheckName(client.Name), clients.CheckRoutes(client.Routes), client.CheckNetworks()); err != nil {
 		return err
 	}
@@ -85,7 +99,7 @@ func (c *Catalogue) check(client *clients.Client) error {
 }
 
 // allocate returns an address for a new client.
-func (c *Catalogue) allocate(ctx context.Context, owner, name string, subnet netip.Prefix) (netip.Prefix, error) {
+func (c *Manager) allocate(ctx context.Context, owner, name string, subnet netip.Prefix) (netip.Prefix, error) {
 	waiting, cancel := context.WithTimeout(ctx, addressTimeout)
 	defer cancel()
 	address, err := c.Addresses.Allocate(waiting, owner, subnet)
@@ -102,7 +116,7 @@ func (c *Catalogue) allocate(ctx context.Context, owner, name string, subnet net
 // commonSecret returns the first of the passwords that most hosts accept, or 0 if there is none.
 func (c *Catalogue) commonSecret() (best peer.SecretID) {
 	most := -1
-	for _, s := range c.Mesh.Sessions.Secrets() {
+	for _, s := range c.Accepted() {
 		hosts := 0
 		for _, p := range c.Mesh.View.Load().Peers {
 			if slices.Contains(p.Secrets, s.ID) {
@@ -117,7 +131,7 @@ func (c *Catalogue) commonSecret() (best peer.SecretID) {
 }
 
 // configOf returns the configuration of a client.
-func (c *Catalogue) configOf(client *clients.Client) (api.ClientConfig, error) {
+func (c *Manager) configOf(client *clients.Client) (api.ClientConfig, error) {
 	private, ok := c.privateKey(client.Identity())
 	if !ok {
 		return api.ClientConfig{}, errors.New("the password has just changed: try again")
@@ -144,7 +158,7 @@ func (c *Catalogue) configOf(client *clients.Client) (api.ClientConfig, error) {
 }
 
 // accessOf returns a client's networks, and what it sends through the tunnel: those, the sites in its subnet, and the name server.
-func (c *Catalogue) accessOf(client *clients.Client) (out api.ClientAccess) {
+func (c *Manager) accessOf(client *clients.Client) (out api.ClientAccess) {
 	add := func(p netip.Prefix) bool {
 		lacks := !covers(out.AllowedIPs, p) && (p.Addr().Is4() || len(client.Addrs) > 1)
 		if lacks {
@@ -177,25 +191,25 @@ func (c *Catalogue) accessOf(client *clients.Client) (out api.ClientAccess) {
 }
 
 // RemoveClient implements api.RemoveClient.
-func (c *Catalogue) RemoveClient(ctx context.Context, name string) error {
+func (c *Manager) RemoveClient(ctx context.Context, name string) error {
 	_, err := c.change(ctx, clients.Remove{Name: strings.ToLower(name)})
 	return err
 }
 
 // DisableClient implements api.DisableClient.
-func (c *Catalogue) DisableClient(ctx context.Context, name string) error {
+func (c *Manager) DisableClient(ctx context.Context, name string) error {
 	_, err := c.change(ctx, clients.Disable{Name: strings.ToLower(name)})
 	return err
 }
 
 // EnableClient implements api.EnableClient.
-func (c *Catalogue) EnableClient(ctx context.Context, name string, lifetime *api.Lifetime) error {
+func (c *Manager) EnableClient(ctx context.Context, name string, lifetime *api.Lifetime) error {
 	_, err := c.change(ctx, enabling(name, lifetime))
 	return err
 }
 
 // GrantNetworks implements api.GrantNetworks.
-func (c *Catalogue) GrantNetworks(ctx context.Context, req api.GrantRequest) (_ api.ClientGrant, err error) {
+func (c *Manager) GrantNetworks(ctx context.Context, req api.GrantRequest) (_ api.ClientGrant, err error) {
 	in, all := enabling(req.Name, req.Lifetime), c.All()
 	var was clients.Client
 	if i := slices.IndexFunc(all, func(s clients.Status) bool { return s.Name == in.Name }); i >= 0 {
@@ -221,7 +235,7 @@ func enabling(name string, lifetime *api.Lifetime) clients.Enable {
 }
 
 // change passes a request to the core and waits until its result is on disk. It returns the changed client.
-func (c *Catalogue) change(ctx context.Context, in clients.Input) (clients.Client, error) {
+func (c *Manager) change(ctx context.Context, in clients.Input) (clients.Client, error) {
 	r, err := c.loop.Call(ctx, in)
 	if err = refusal(r, err); err != nil {
 		return r.Client, err

@@ -64,7 +64,7 @@ func meshWith(secrets []peer.Secret, peers ...*peer.PeerView) *mesh.Loop {
 }
 
 // runCatalogue runs a Catalogue with its allocator and names, on a host without peers.
-func runCatalogue(t *testing.T) *Catalogue {
+func runCatalogue(t *testing.T) *Manager {
 	t.Helper()
 	st, err := store.Open(filepath.Join(t.TempDir(), "weave.db"))
 	must(t, err)
@@ -76,13 +76,13 @@ func runCatalogue(t *testing.T) *Catalogue {
 		Name: thisHost, Cfg: config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("127.0.0.1:0")}, Store: st, Mesh: m, Log: log,
 	})
 	must(t, err)
-	c := Open(Host{
-		Private: [32]byte{9}, Store: st, Mesh: m, Names: served, Networks: fixedNetworks{&networks.View{}}, Secrets: m.Sessions.Secrets, Log: log,
-		Addresses: allocator.Open(ranges, ipam.Config{Name: thisHost}, st, m, log),
+	c := NewManager(Open(Host{
+		Private: [32]byte{9}, Store: st, Mesh: m, Networks: fixedNetworks{&networks.View{}}, Secrets: m.Sessions.Secrets, Accepted: m.Sessions.Secrets, Log: log,
 		Endpoint:  func() string { return "" },
 		Subnets:   func() []netip.Prefix { return prefixes(config.DefaultRange) },
 		HostsIn:   func(netip.Prefix) string { return "" },
-	})
+		Addresses: allocator.Open(ranges, ipam.Config{Name: thisHost}, st, m, log),
+	}), served)
 	for _, run := range []func(context.Context) error{c.Run, c.Addresses.Run, served.Run} {
 		t.Cleanup(wait.Alongside(t.Context(), func(ctx context.Context) { _ = run(ctx) }))
 	}
@@ -96,7 +96,7 @@ func request(name, routes string) api.ClientRequest {
 	return req
 }
 
-func add(t *testing.T, c *Catalogue, req api.ClientRequest) api.ClientConfig {
+func add(t *testing.T, c *Manager, req api.ClientRequest) api.ClientConfig {
 	t.Helper()
 	out, err := c.AddClient(t.Context(), req)
 	must(t, err)
@@ -104,7 +104,7 @@ func add(t *testing.T, c *Catalogue, req api.ClientRequest) api.ClientConfig {
 }
 
 // held returns the number of allocated addresses, once those without a client are freed.
-func held(t *testing.T, c *Catalogue) int {
+func held(t *testing.T, c *Manager) int {
 	t.Helper()
 	c.freeAddresses(t.Context())
 	all, err := c.Addresses.Holdings(t.Context())
@@ -235,7 +235,7 @@ func TestCommonSecret(t *testing.T) {
 		"more hosts accept the second":  {[]peer.Secret{first, second}, []peer.SecretID{2}, 2},
 		"more hosts accept no password": {[]peer.Secret{none, first}, []peer.SecretID{none.ID}, 1},
 	} {
-		catalogue := &Catalogue{Host: Host{Mesh: meshWith(c.own, &peer.PeerView{Secrets: c.other})}}
+		catalogue := &Catalogue{Host: Host{Mesh: meshWith(c.own, &peer.PeerView{Secrets: c.other}), Accepted: func() []peer.Secret { return c.own }}}
 		if got := catalogue.commonSecret(); got != c.want {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}

@@ -39,7 +39,7 @@ func sameSeat(a, b gateway.Seat) bool { return a.Link == b.Link && slices.Equal(
 // release may have handed out meanwhile.
 func (g *Gateway) inherit(seats []clients.Seat) []clients.Seat {
 	return slices.DeleteFunc(slices.Clone(seats), func(s clients.Seat) bool {
-		return slices.ContainsFunc(g.Names.Holders(s.Addrs[0].Addr()), isForeign)
+		return slices.ContainsFunc(g.links.names.Holders(s.Addrs[0].Addr()), isForeign)
 	})
 }
 

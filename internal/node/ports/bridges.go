@@ -1,7 +1,6 @@
 package ports
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,14 +13,13 @@ import (
 
 // Bridges is the Opener for a daemon that runs as root. Each segment is a bridge in its own namespace.
 type Bridges struct {
-	Host  *netlink.Host
-	Data  *datapath.Dataplane
-	Tap   tun.Config                                                           // template for each segment's TAP
-	Names func(ctx context.Context, number uint16, within *netlink.Host) error // serves names until ctx ends
+	Host *netlink.Host
+	Data *datapath.Dataplane
+	Tap  tun.Config // template for each segment's TAP
 }
 
-// bridged is a segment with a bridge.
-type bridged struct {
+// Bridged is a segment with a bridge.
+type Bridged struct {
 	*netlink.Host
 	of     *Bridges
 	number uint16
@@ -45,7 +43,7 @@ func (b *Bridges) Open(number uint16) (Segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &bridged{Host: host, of: b, number: number}
+	s := &Bridged{Host: host, of: b, number: number}
 	if err := s.openUplink(); err != nil {
 		if s.tap != nil {
 			err = errors.Join(err, s.tap.Close())
@@ -60,7 +58,7 @@ func (b *Bridges) Open(number uint16) (Segment, error) {
 }
 
 // openUplink creates the TAP that carries the segment's frames to and from other hosts.
-func (s *bridged) openUplink() (err error) {
+func (s *Bridged) openUplink() (err error) {
 	cfg := s.of.Tap
 	cfg.Namespace, cfg.MTU, cfg.LeaveDown = s.Namespace(), s.MTU(), true
 	if s.tap, err = tun.Open(cfg); err != nil {
@@ -82,18 +80,15 @@ func (s *bridged) openUplink() (err error) {
 	return nil
 }
 
-// Run implements Segment.
-func (s *bridged) Run(ctx context.Context) error { return s.of.Names(ctx, s.number, s.Host) }
-
 // Close implements Segment. It closes the TAP and leaves the bridge.
-func (s *bridged) Close() {
+func (s *Bridged) Close() {
 	s.of.Data.RemoveLocal(s.port.Port)
 	_ = s.tap.Close()
 	s.of.Host.CloseSegment(s.number)
 }
 
 // Remove implements Segment.
-func (s *bridged) Remove() error {
+func (s *Bridged) Remove() error {
 	s.of.Data.RemoveLocal(s.port.Port)
 	return errors.Join(s.tap.Close(), s.of.Host.RemoveSegment(s.number))
 }

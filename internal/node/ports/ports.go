@@ -78,6 +78,7 @@ type Ports struct {
 	segments    map[uint16]*segment
 	intercepted map[runtime.Identity]interception // nil before StartIntercepting and after StopIntercepting
 	run         context.Context                   // nil until Run
+	server      Server                            // likewise
 }
 
 // OnChange subscribes to changes of ports. f must not block. OnChange must be called before Run.

@@ -126,9 +126,8 @@ func (w *wired) Intercept(_ context.Context, a runtime.Attachment, _ bool) ([]*o
 	return nil, nil
 }
 
-func (w *wired) Run(ctx context.Context) error { <-ctx.Done(); return nil }
-func (w *wired) Close()                        {}
-func (w *wired) Remove() error                 { return w.k.Drop(w.number) }
+func (w *wired) Close()        {}
+func (w *wired) Remove() error { return w.k.Drop(w.number) }
 
 func (w *wired) TakesLong(t runtime.Target, size int) (bool, uint64, error) {
 	err, ok := w.k.long[t.ID]

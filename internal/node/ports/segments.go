@@ -14,8 +14,6 @@ const linger = 15 * time.Second
 // Segment is the Wiring of a segment that is created on demand.
 type Segment interface {
 	Wiring
-	// Run serves names in the segment until ctx ends.
-	Run(ctx context.Context) error
 	// Close releases this process's resources and leaves the segment in the kernel. Remove removes it from the kernel too.
 	Close()
 	Remove() error
@@ -102,7 +100,7 @@ func (ps *Ports) serve(s *segment, number uint16) {
 	s.stop, s.stopped = stop, make(chan struct{})
 	go func() {
 		defer close(s.stopped)
-		if err := s.Run(ctx); err != nil && ctx.Err() == nil {
+		if err := ps.server(ctx, number, s.Segment); err != nil && ctx.Err() == nil {
 			ps.Log.Warn("the name server of a network failed; its containers cannot resolve names", "segment", number, "err", err)
 		}
 	}()
@@ -116,10 +114,14 @@ func (s *segment) end() {
 	}
 }
 
-// Run serves names in all segments until ctx ends.
-func (ps *Ports) Run(ctx context.Context) error {
+// A Server serves names in a segment until ctx ends.
+type Server func(ctx context.Context, number uint16, s Segment) error
+
+// Run runs a server in each open segment until ctx ends.
+func (ps *Ports) Run(ctx context.Context, server Server) error {
 	ps.mu.Lock()
 	ps.run = ctx
+	ps.server = server
 	for number, s := range ps.segments {
 		ps.serve(s, number)
 	}

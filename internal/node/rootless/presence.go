@@ -9,8 +9,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack"
@@ -111,17 +109,16 @@ type Segment struct {
 	*Wiring
 	Presence *Presence
 	port     *datapath.LocalPort
-	serve    func(context.Context, *Presence) error
 }
 
-// OpenSegment creates a segment. Run calls serve, which must serve names on the stack until its context ends.
-func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config, serve func(context.Context, *Presence) error) (*Segment, error) {
+// OpenSegment creates a segment. The caller runs its Presence.
+func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config) (*Segment, error) {
 	h, err := newWiring(dp, cfg)
 	if err != nil {
 		return nil, err
 	}
 	h.segment = number
-	s := &Segment{Wiring: h, serve: serve}
+	s := &Segment{Wiring: h}
 	if s.Presence, err = openPresence(cfg, nil); err != nil {
 		return nil, err
 	}
@@ -134,14 +131,6 @@ func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config, serve func(c
 		h.service = runtime.ServiceAddress()
 	}
 	return s, nil
-}
-
-// Run implements ports.Segment.
-func (s *Segment) Run(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return s.serve(ctx, s.Presence) })
-	g.Go(func() error { return s.Presence.Run(ctx) })
-	return g.Wait()
 }
 
 // Close implements ports.Segment.
