@@ -132,7 +132,7 @@ func (e *Exposure) hasName(m *membership, r dns.Record) bool {
 
 // interfaceOf returns the interface with the wired addresses of a membership.
 func (e *Exposure) interfaceOf(m *membership, segment uint16, had []netip.Prefix) hostnet.Interface {
-	i := hostnet.Interface{Segment: segment, Had: had, Open: m.Exposed, Forwards: m.served}
+	i := hostnet.Interface{Network: m.network, Segment: segment, Had: had, Open: m.Exposed, Forwards: m.served}
 	for _, at := range m.held() {
 		for _, p := range common(m.pool.dual([]netip.Prefix{at}), m.wired) {
 			i.Addresses = append(i.Addresses, runtime.Exposure{

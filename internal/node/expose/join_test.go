@@ -70,7 +70,7 @@ func newRig(t *testing.T) *rig {
 	others := openStore(t)
 	r.base = Config{
 		Addresses: addresses, Store: openStore(t), Stack: r, Log: quiet,
-		Allocator: allocator.Open(addresses, ipam.Config{Name: peer.Name{2, 1}}, others, alone, allocator.Callbacks{}, quiet),
+		Allocator: allocator.Open(addresses, ipam.Config{Name: peer.Name{2, 1}}, others, alone, quiet),
 		Catalogue: listed{all: networks.List{
 			{Name: "shop", Segment: 7, Subnet: netip.MustParsePrefix("10.9.1.0/24")},
 			{Name: "full", Segment: 8, Subnet: netip.MustParsePrefix("10.9.2.0/30")},

@@ -46,6 +46,7 @@ type Kernel struct {
 
 // A veth is the host's interface in a segment other than 0.
 type veth struct {
+	network string
 	link    runtime.HostLink
 	release func() // of the segment
 }
@@ -107,6 +108,7 @@ func (k *Kernel) Set(i Interface) ([]string, error) {
 		v = &veth{release: release}
 		k.veths[i.Segment] = v
 	}
+	v.network = i.Network
 	v.link = runtime.HostLink{Segment: i.Segment, MAC: k.macIn(i.Segment), Addresses: i.Prefixes(), Open: i.Open, Forwards: i.Forwards}
 	if err := k.passVeths(); err != nil {
 		return nil, err
@@ -128,8 +130,9 @@ func (k *Kernel) removeVeth(segment uint16) error {
 // passVeths writes the rules for all veths.
 func (k *Kernel) passVeths() error {
 	var links []runtime.HostLink
-	for _, segment := range slices.Sorted(maps.Keys(k.veths)) {
-		links = append(links, k.veths[segment].link)
+	byName := func(a, b *veth) int { return cmp.Compare(a.network, b.network) }
+	for _, v := range slices.SortedFunc(maps.Values(k.veths), byName) {
+		links = append(links, v.link)
 	}
 	return k.bridge.PassHostLinks(links)
 }

@@ -28,6 +28,7 @@ type Stack interface {
 
 // An Interface is the desired state of the host in a segment.
 type Interface struct {
+	Network   string // its name, which orders the rules
 	Segment   uint16
 	Addresses []runtime.Exposure // the host masquerades only in segment 0
 	Had       []netip.Prefix     // the addresses that earlier calls may have set, also in earlier runs
