@@ -326,7 +326,7 @@ func (s *stage) awaitNoProblem(t *testing.T, text string) {
 	})
 }
 
-var groupSizes = regexp.MustCompile(`(?m)^[ a-z]*\b(here|suspects):? +\d+`)
+var groupSizes = regexp.MustCompile(`(?m)^group +\w+ +\d+`)
 
 // holdings lists all that a request can leave behind on the host, and in a namespace unless that is nil.
 func (s *stage) holdings(t *testing.T, inside *lab.NS) []string {

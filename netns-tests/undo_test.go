@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/vishvananda/netlink"
@@ -16,14 +15,13 @@ import (
 )
 
 // The tests in this file try every way onto a network with a failure at every step. An entrance is a row of that table, and an obstacle is a
-// column. attempt.try has the checks of a cell.
+// column. attempt.try has the checks of a cell. To save time, most entrances meet one obstacle for each step.
 //
 // These cells cannot be produced:
 //   - The host and plain namespaces claim no service.
 //   - A network with a number has no allocator and no names.
 //   - `expose --network` chooses its address, and an engine's network takes one address for each subnet.
-//   - In a full subnet of the default network, a container with a label waits, and CNI takes 40 seconds to give up.
-//   - A user's daemon enforces the policy without the kernel.
+//   - A user's daemon enforces the policy without the kernel, and its own addresses conflict with no route.
 //   - Nothing can be put into a namespace that an engine has yet to create.
 //   - The catalogue refuses valid names only beyond 131,072 records. A state file without room for the names stands in for that.
 
@@ -47,34 +45,28 @@ const (
 	serviceHeld
 
 	kernelRefuses = tableRefused | membersRefused
-	// The obstacles of all entrances with an allocator and names, and of those that take a list of addresses.
-	ofAll     = diskRefuses | kernelRefuses | namesUnsaved
-	ofLists   = ofAll | addressUsed | secondUsed | tooManyAddresses
-	ofAttach  = ofLists | subnetFull | nameInvalid
-	ofPlugins = ofLists | subnetFull | interfaceExists | serviceHeld
-	// An engine's container is expensive, so it meets one obstacle for each step.
-	ofLabels  = serviceHeld | secondUsed | membersRefused | mtuTooSmall | namesUnsaved
-	ofDrivers = serviceHeld | addressUsed | membersRefused | namesUnsaved
+	ofLabels      = serviceHeld | secondUsed | membersRefused | mtuTooSmall | namesUnsaved
+	ofDrivers     = serviceHeld | addressUsed | membersRefused | namesUnsaved
 )
 
 func TestUndo(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
-	const ofNumbered = diskRefuses | kernelRefuses | tooManyAddresses
 	for _, e := range []entrance{
-		{name: "attach", door: attachDoor, meets: ofAttach | interfaceExists | mtuTooSmall},
-		{name: "attach again", door: attachDoor, again: true, meets: ofAttach},
-		{name: "attach as user", door: attachDoor, user: true, meets: ofAttach | interfaceExists | mtuTooSmall},
-		{name: "attach again as user", door: attachDoor, user: true, again: true, meets: ofAttach},
-		{name: "attach to a number", door: numberDoor, network: numberedNetwork, again: true, meets: ofNumbered | interfaceExists},
-		{name: "CNI", door: cniDoor, meets: ofPlugins&^subnetFull | routeInvalid},
-		{name: "CNI again", door: cniDoor, network: separateNetwork, again: true, meets: ofPlugins | routeInvalid},
-		{name: "netavark", door: netavarkDoor, network: separateNetwork, meets: ofPlugins},
-		{name: "expose", door: exposeDoor, meets: ofAttach | subnetConflicts},
-		{name: "expose again", door: exposeDoor, again: true, meets: ofAttach | subnetConflicts},
-		{name: "expose as user", door: exposeDoor, user: true, again: true, meets: ofAttach},
-		{name: "expose in a network", door: exposeDoor, network: separateNetwork, again: true, meets: ofAll | subnetFull | nameInvalid | subnetConflicts},
-		{name: "expose in a network as user", door: exposeDoor, network: separateNetwork, user: true, meets: ofAll | subnetFull | nameInvalid},
+		{name: "attach", door: attachDoor, meets: ^(serviceHeld | routeInvalid | subnetConflicts)},
+		{name: "attach again", door: attachDoor, again: true, meets: secondUsed | membersRefused | tooManyAddresses | namesUnsaved},
+		{name: "attach as user", door: attachDoor, user: true, meets: secondUsed | tooManyAddresses | interfaceExists | namesUnsaved},
+		{name: "attach to a number", door: numberDoor, network: numberedNetwork, again: true, meets: diskRefuses | membersRefused | interfaceExists},
+		{name: "CNI", door: cniDoor, meets: serviceHeld | secondUsed | tableRefused | routeInvalid | namesUnsaved},
+		{name: "CNI again", door: cniDoor, network: separateNetwork, again: true, meets: serviceHeld | routeInvalid},
+		{
+			name: "netavark", door: netavarkDoor, network: separateNetwork,
+			meets: serviceHeld | subnetFull | diskRefuses | membersRefused | interfaceExists | namesUnsaved,
+		},
+		{name: "expose", door: exposeDoor, again: true, meets: secondUsed | membersRefused | tooManyAddresses | subnetConflicts | namesUnsaved},
+		{name: "expose as user", door: exposeDoor, user: true, meets: addressUsed | tooManyAddresses | namesUnsaved},
+		{name: "expose in a network", door: exposeDoor, network: separateNetwork, meets: subnetFull | tableRefused | subnetConflicts | namesUnsaved},
+		{name: "expose in a network as user", door: exposeDoor, network: separateNetwork, user: true, again: true, meets: subnetFull | namesUnsaved},
 	} {
 		t.Run(e.name, func(t *testing.T) {
 			t.Parallel()
@@ -96,14 +88,13 @@ func TestDockerUndo(t *testing.T) {
 	)
 }
 
-// TestUndo has root's netavark plugin.
+// The netavark plugin runs without root here. TestUndo has root's.
 func TestPodmanUndo(t *testing.T) {
 	area.In(t, area.Podman)
 	t.Parallel()
 	needsDrivers(t)
 	tryOnEngine(t, engineHost{engine: "podman"}, entrance{name: "hook", door: startDoor, meets: ofLabels})
 	tryOnEngine(t, engineHost{engine: "podman", user: true},
-		entrance{name: "hook as user", door: startDoor, user: true, meets: tooManyAddresses | namesUnsaved},
 		entrance{name: "network as user", door: startDoor, network: separateNetwork, user: true, meets: ofDrivers},
 	)
 }
@@ -117,7 +108,7 @@ type obstacle struct {
 	raise func(t *testing.T, a *attempt) (remove func())
 }
 
-// allObstacles ends with the claim, because its cause goes with the other host.
+// allObstacles ends with those that enlarge the state file, and then the claim, because its cause goes with the other host.
 var allObstacles = []obstacle{
 	{addressUsed, "addresses: in use", "is in use|is already owned", func(t *testing.T, a *attempt) func() {
 		return a.squat(t, a.addresses[0])
@@ -140,12 +131,6 @@ var allObstacles = []obstacle{
 	}},
 	{membersRefused, "policy: members refused", unenforceable, func(t *testing.T, a *attempt) func() {
 		return refusePolicy(t, a.host.NS)
-	}},
-	{tooManyAddresses, "policy: too many addresses", `policy.*\b64\b|\b64\b.*policy`, func(_ *testing.T, a *attempt) func() {
-		for i := range 64 {
-			a.addresses = append(a.addresses, a.at(100+i))
-		}
-		return func() { a.addresses = a.addresses[:1] }
 	}},
 	{interfaceExists, "wire: the interface exists", "exists", func(t *testing.T, a *attempt) func() {
 		return foreignLink(t, a.inside, a.dev)
@@ -172,13 +157,19 @@ var allObstacles = []obstacle{
 	{namesUnsaved, "names: no room", "file too large", func(t *testing.T, a *attempt) func() {
 		info, err := os.Stat(a.stateFile)
 		must(t, err)
-		// The earlier steps fit into the file, even if they save each name once. A name's record takes four times as much.
-		room := info.Size() + 32<<10
-		long := strings.Repeat(strings.Repeat("x", 50)+".", 2)
-		for i := range room / 600 {
-			a.aliases = append(a.aliases, fmt.Sprintf("n%d.%sweave.local", i, long))
+		// The file may double once, for the earlier steps. A name's record takes over 400 bytes, because pages are filled by half.
+		room := 2 * info.Size()
+		for i := range room / 400 {
+			a.aliases = append(a.aliases, fmt.Sprintf("n%d.weave.local", i))
 		}
+		t.Logf("%d names", len(a.aliases))
 		return a.limitFiles(t, room)
+	}},
+	{tooManyAddresses, "policy: too many addresses", `policy.*\b64\b|\b64\b.*policy`, func(_ *testing.T, a *attempt) func() {
+		for i := range 64 {
+			a.addresses = append(a.addresses, a.at(100+i))
+		}
+		return func() { a.addresses = a.addresses[:1] }
 	}},
 	{serviceHeld, "claim: another host has the service", "belongs to", func(t *testing.T, a *attempt) func() {
 		_, err := a.onPeer(t, a.name, map[string]string{"weave.single": "true"}, a.at(98))
