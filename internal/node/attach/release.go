@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/targets"
 	"weave.example/weave/runtime"
 )
 
@@ -33,6 +35,22 @@ func OpenReleaser(parts Parts) *Releaser {
 
 // OnRelease subscribes to the endpoints that engines give up. It must be called before any loop runs.
 func (rl *Releaser) OnRelease(f func(endpoint string)) { rl.onRelease = append(rl.onRelease, f) }
+
+// Detach takes addresses of the default network from a container or namespace. Its interface goes with the last one.
+func (rl *Releaser) Detach(ctx context.Context, at targets.Location, list []netip.Prefix) error {
+	switch all := rl.Cfg.Addresses.Dual(list); {
+	case at.Target.ID.IsZero(): // its namespace is gone
+		rl.Ports.ForgetOwner(at.Owner)
+		rl.Names.UnregisterAll(ctx, at.NameOwner)
+	case len(all) > 0: // nil would mean all addresses
+		if err := rl.Ports.Detach(ctx, at.Target, 0, all); err != nil {
+			return ports.UserError(err)
+		}
+		rl.Names.UnregisterNames(ctx, at.NameOwner, all)
+	}
+	rl.Addresses.GiveBack(ctx, at.Owner, list)
+	return nil
+}
 
 // Release removes an endpoint's port, if there is one, with its names and the addresses that it owns.
 func (rl *Releaser) Release(ctx context.Context, endpoint string) error {

@@ -160,7 +160,7 @@ func (v *Verbs) Detach(ctx context.Context, req api.AttachRequest) (api.AttachRe
 	if err != nil {
 		return api.AttachReply{}, err
 	}
-	if err := v.detach(ctx, p, v.Cfg.Addresses.Dual(list)); err != nil {
+	if err := v.Releaser.Detach(ctx, p, list); err != nil {
 		return api.AttachReply{}, err
 	}
 	if r, ok := v.Records.Get(p.NameOwner); ok && p.Container != nil {
@@ -172,12 +172,6 @@ func (v *Verbs) Detach(ctx context.Context, req api.AttachRequest) (api.AttachRe
 			v.Records.Put(p.NameOwner, r)
 		}
 	}
-	if p.Target.ID.IsZero() { // its namespace is gone
-		v.Names.UnregisterAll(ctx, p.NameOwner)
-	} else {
-		v.Names.UnregisterNames(ctx, p.NameOwner, v.Cfg.Addresses.Dual(list))
-	}
-	v.Addresses.GiveBack(ctx, p.Owner, list)
 	removed := slices.DeleteFunc(slices.Clone(list), func(p netip.Prefix) bool { return !slices.Contains(had, p) })
 	return api.AttachReply{Addresses: list, Warnings: append(v.notDetached(p, req, removed), inDefault(p)...)}, nil
 }
@@ -193,18 +187,6 @@ func (v *Verbs) notDetached(p targets.Location, req api.AttachRequest, removed [
 		warnings = append(warnings, req.Target+" stays in its engine's networks; the engine's command 'network disconnect' takes it out")
 	}
 	return warnings
-}
-
-// detach removes addresses from p's interface on the default network.
-func (v *Verbs) detach(ctx context.Context, p targets.Location, list []netip.Prefix) error {
-	if p.Target.ID.IsZero() {
-		v.Ports.ForgetOwner(p.Owner)
-		return nil
-	}
-	if len(list) == 0 { // nil would mean all addresses
-		return nil
-	}
-	return ports.UserError(v.Ports.Detach(ctx, p.Target, 0, list))
 }
 
 // inDefault returns the warning of Unconfined for attach and detach.
@@ -247,7 +229,5 @@ func (v *Verbs) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, er
 	if err := v.Ways.Join(ctx, p, &r); err != nil {
 		return netip.Prefix{}, err
 	}
-	old := v.Cfg.Addresses.Dual([]netip.Prefix{h.CIDR})
-	v.Names.UnregisterNames(ctx, p.NameOwner, old)
-	return r.Places[i].Got, v.detach(ctx, p, old)
+	return r.Places[i].Got, v.Releaser.Detach(ctx, p, []netip.Prefix{h.CIDR})
 }

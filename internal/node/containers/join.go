@@ -73,7 +73,7 @@ func (w *Watcher) desiredRecord(c runtime.Container, all bool) (records.Record, 
 	r.MTU = request.MTU
 	specs, err := api.ParseAddresses(request.Addresses)
 	if err != nil {
-		return records.Record{}, false, fmt.Errorf("addresses of %s: %j", c.Name, err)
+		return records.Record{}, false, fmt.Errorf("addresses of %s: %w", c.Name, err)
 	}
 	r.Add(specs, append(w.Naming.Of(c), request.Names...))
 	return r, true, nil

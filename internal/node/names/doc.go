@@ -16,5 +16,5 @@
 //
 // After Open returns, all methods are safe for concurrent use. A nil Loop serves no names.
 //
-// The package knows the holder of a name only by its owner ID. Package containers knows what that stands for.
+// The package knows the holder of a name only by its owner ID. Package naming knows what that stands for.
 package names
