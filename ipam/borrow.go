@@ -32,7 +32,7 @@ type debts struct {
 // A debt is a local holding that its judge knows only from the list.
 type debt struct {
 	Holding
-	judge peer.Name
+	judge peer.Name // the owner of its number
 }
 
 // A waiter is a request that ends when the judges have answered.
@@ -48,7 +48,8 @@ func (c *Core) relist() {
 	loans := map[place]loan{}
 	list := func(p place, h Holding) {
 		if !c.left {
-			listed[p] = debt{h, c.judgeOf(p)}
+			s, _ := ownerAt(c.segs, p.number)
+			listed[p] = debt{h, s.Owner.Name}
 			loans[p] = loan{name: printable(c.localUser(h).title(), maxLoanName)}
 		}
 	}
@@ -74,22 +75,9 @@ func (c *Core) relist() {
 	maps.DeleteFunc(d.rivals, func(p place, _ user) bool { return listed[p].OwnerID == "" })
 	own := c.accountOf(c.cfg.Name)
 	d.listed = listed
+	c.reviewLeases()
 	d.changed = d.changed || !maps.Equal(own.loans, loans)
 	c.setLoans(c.cfg.Name, own, loans)
-}
-
-// judgeOf returns the peer that confirms a loan: the owner of its number. While that is away, an ephemeral peer asks a lasting one instead,
-// whose ledger shows whether the address was lent again.
-func (c *Core) judgeOf(p place) peer.Name {
-	s, _ := ownerAt(c.segs, p.number)
-	if c.role() == roleEphemeral && !c.isReachable(s.Owner.Name) {
-		for _, n := range c.owners {
-			if c.peers.reachable[n] && c.roleOf(n) == roleLasting {
-				return n
-			}
-		}
-	}
-	return s.Owner.Name
 }
 
 // owe sends the list to a reachable peer until it answers.
@@ -103,6 +91,7 @@ func (c *Core) owe(n peer.Name) {
 
 // reconfirm has all loans judged again.
 func (c *Core) reconfirm() {
+	c.leases.deputies = nil
 	for _, one := range c.debts.listed {
 		c.owe(one.judge)
 	}
@@ -114,10 +103,14 @@ func (c *Core) nextVersion() int64 {
 	return c.debts.version
 }
 
+// loanTime returns the milliseconds of absence after which this peer's loans end, or 0 if they never do.
+func (c *Core) loanTime() int64 {
+	return min((c.cfg.Ephemeral + c.cfg.Ephemeral/overtime).Milliseconds(), math.MaxUint32)
+}
+
 // terms returns this peer's list without the loans.
 func (c *Core) terms() *WireLoans {
-	timeout := min((c.cfg.Ephemeral + c.cfg.Ephemeral/overtime).Milliseconds(), math.MaxUint32)
-	return &WireLoans{Borrower: c.cfg.Name[:], Incarnation: c.self.Incarnation, Version: c.nextVersion(), Timeout: uint32(timeout)}
+	return &WireLoans{Borrower: c.cfg.Name[:], Incarnation: c.self.Incarnation, Version: c.nextVersion(), Timeout: uint32(c.loanTime())}
 }
 
 // ownLoans returns this peer's list.
@@ -197,14 +190,20 @@ func (c *Core) takeVerdict(from peer.Name, v *WireVerdict) {
 		p, _ := one.place()
 		rivals[p] = userOf(from, one.GetRival())
 	}
-	var expected uint32
+	asked := min(v.GetVersion()/1000, c.now.UnixMilli()) // the answer may have waited through a suspension
+	complete := true
 	for p, one := range d.listed {
-		if one.judge == from {
-			expected++
-			c.setRival(p, rivals[p])
+		unseen, judged := v.GetUnseen()[p.number]
+		switch {
+		case one.judge == from && judged && unseen == 0:
+			c.renewLease(p, asked, rivals[p])
+		case c.leases.orphans[p] && unseen > 0:
+			c.extendLease(p, asked, c.now.UnixMilli()-unseen, rivals[p])
+		case one.judge == from || c.leases.orphans[p]: // the rings or the reachable peers differ
+			complete = false
 		}
 	}
-	if v.GetJudged() >= expected || len(d.listed) > maxLoans { // otherwise the rings differ
+	if complete || len(d.listed) > maxLoans {
 		delete(d.owed, from)
 		c.retryAt(from)
 	}
@@ -220,7 +219,7 @@ func (c *Core) setRival(p place, u user) {
 	delete(d.rivals, p)
 	if one, listed := d.listed[p]; listed && !u.peer.IsZero() {
 		d.rivals[p] = u
-		c.event(LevelWarn, "a borrowed address has another holder", "address", p.address(), "here", c.localUser(one.Holding).title(), "there", c.userLabel(u))
+		c.event(LevelWarn, "a borrowed address may have another holder", "address", p.address(), "here", c.localUser(one.Holding).title(), "there", c.userLabel(u))
 	}
 }
 
@@ -246,6 +245,7 @@ func (c *Core) runDebts() {
 		c.reconfirm()
 	}
 	maps.DeleteFunc(d.owed, func(n peer.Name, _ int64) bool { return !c.peers.reachable[n] })
+	c.runLeases()
 	c.shed()
 	if d.changed {
 		d.changed = false
@@ -263,11 +263,15 @@ func (c *Core) runDebts() {
 	}
 	d.waiters = slices.DeleteFunc(d.waiters, func(w waiter) bool {
 		done := len(d.owed)+len(d.asks) == 0 && (len(d.listed) == 0 || !c.paused()) || !w.until.IsZero() && !c.now.Before(w.until)
+		if done && !c.leases.stranded { // there may have been no deputy to ask
+			c.extendOrphans(0)
+		}
 		if done {
 			c.reply(Reply{ID: w.id})
 		}
 		return done
 	})
+	c.saveLeases()
 }
 
 // remind sends the list to a judge. One that keeps no ledger is asked for the numbers themselves.
@@ -284,6 +288,9 @@ func (c *Core) remind(n peer.Name) {
 		return
 	}
 	delete(d.owed, n)
+	if c.isDeputy(n) { // it shows only that this peer is not cut off
+		c.extendOrphans(c.now.UnixMilli())
+	}
 	for _, p := range slices.SortedFunc(maps.Keys(d.listed), place.compare) {
 		if d.listed[p].judge == n {
 			a := c.newAsk(netip.PrefixFrom(toAddr(p.number), 32))
@@ -303,9 +310,9 @@ func (c *Core) reminded(from peer.Name, a *WireAnswer) {
 	case c.lends(from): // its role was not known
 		c.owe(from)
 	case used && standsFor(ownerID) == p.standsFor:
-		c.setRival(p, userOf(from, a.GetUser()))
+		c.setLease(p, lease{}, userOf(from, a.GetUser()))
 	default:
-		c.setRival(p, user{})
+		c.renewLease(p, c.now.UnixMilli(), user{})
 	}
 }
 

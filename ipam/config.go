@@ -115,6 +115,7 @@ type Core struct {
 	held         holdings
 	ledger       ledger
 	debts        debts
+	leases       leases
 	peers        peerTable
 	work         work
 	elections    map[Member]*election // by the member to be removed; the zero Member is the election of the first ring
@@ -165,6 +166,7 @@ func New(cfg Config) *Core {
 		users: map[uint32][]user{}, holders: map[string]holderInfo{},
 		ledger: ledger{accounts: map[peer.Name]*account{}, borrowers: map[uint32][]borrower{}, complete: map[peer.Name]int64{}},
 		debts:  debts{owed: map[peer.Name]int64{}, asks: map[uint64]place{}, rivals: map[place]user{}},
+		leases: leases{of: map[place]lease{}, ahead: map[peer.Name]int64{}, stranded: true},
 		gossip: gossip{stateSent: map[peer.Name]time.Time{}, reclaimed: map[Member]time.Time{}},
 	}
 	c.space.ranges = spanOf(cfg.Range)

@@ -99,7 +99,7 @@ func (c *Core) settle() {
 // Deadline returns the latest time for the next Step, or the zero time if none is needed.
 func (c *Core) Deadline() time.Time {
 	next := earliest(c.usersDue(), c.joinDue(), c.reportsDue(), c.repairsDue(), c.reclaimAt(), c.work.dueAt(), c.gossip.dueAt)
-	next = earliest(next, c.ledger.dueAt(), c.debts.dueAt())
+	next = earliest(next, c.ledger.dueAt(), c.debts.dueAt(), c.leases.due)
 	for _, t := range c.held.dying {
 		next = earliest(next, t)
 	}

@@ -33,6 +33,21 @@
 // is cut off. Each judge ends its loans after the timeout, without a vote. If it returns, its list renews those that are still free, and the
 // others become View.Revoked. An observer owns space like any peer, but its mark keeps it out of majorities (roles.go).
 //
+// # Loans whose judge is away
+//
+// A judge may have ended a loan and used the address before it became unreachable, and no ledger lists a judge's own containers. So an
+// ephemeral peer saves a lease for each loan, and asks for a verdict twelve times per timeout (lease.go). Without the judge, every reachable
+// peer that is not ephemeral answers as a deputy. The address is revoked if
+//
+//   - neither the judge nor a deputy has confirmed it for the timeout, or
+//   - a deputy has reached the judge a timeout after the judge's last verdict (sightings.go), or
+//   - a deputy's ledger has a reachable holder with a better right.
+//
+// Only the judge undoes that. Clocks need not agree: deputies report durations, and a jump between two clocks counts as an absence.
+//
+// A judge that is down looks like one behind a split. A peer that stays with a deputy therefore keeps its addresses, although the other
+// side may use them too. That ends when it meets the judge, or a deputy from that side.
+//
 // # Merging two networks
 //
 // Networks that started separately each have a ring that covers the whole range, so they use the same addresses. When they connect, the

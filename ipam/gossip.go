@@ -68,6 +68,9 @@ func (c *Core) send(to peer.Name, m *WireMessage) {
 	m.RangeStart, m.RangeBits = c.space.ranges.first, uint32(c.cfg.Range.Bits())
 	m.Release = release
 	m.Role = uint32(c.role())
+	if m.Verdict != nil || m.LoansWanted {
+		m.Clock = c.now.UnixMilli()
+	}
 	if m.Digest {
 		m.RolesSum = c.marksSum()
 	}
@@ -140,6 +143,7 @@ func (c *Core) receive(in Message) {
 	if m.GetLoansWanted() {
 		c.send(in.From, &WireMessage{Loans: c.ownLoans()})
 	}
+	c.compareClock(in.From, m)
 	if m.Verdict != nil {
 		c.takeVerdict(in.From, m.Verdict)
 	}

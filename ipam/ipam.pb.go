@@ -9,12 +9,11 @@
 package ipam
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -51,6 +50,7 @@ type WireMessage struct {
 	Verdict       *WireVerdict           `protobuf:"bytes,22,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	LoansWanted   bool                   `protobuf:"varint,23,opt,name=loans_wanted,json=loansWanted,proto3" json:"loans_wanted,omitempty"` // asks for the receiver's loans
 	Accounts      []*WireLoans           `protobuf:"bytes,24,rep,name=accounts,proto3" json:"accounts,omitempty"`                           // from the sender's ledger
+	Clock         int64                  `protobuf:"varint,25,opt,name=clock,proto3" json:"clock,omitempty"`                                // with verdict or loans_wanted: the sender's, in milliseconds since 1970
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +251,13 @@ func (x *WireMessage) GetAccounts() []*WireLoans {
 		return x.Accounts
 	}
 	return nil
+}
+
+func (x *WireMessage) GetClock() int64 {
+	if x != nil {
+		return x.Clock
+	}
+	return 0
 }
 
 // WireRole is the role of an owner.
@@ -497,8 +504,9 @@ type WireVerdict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       int64                  `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`   // the highest that the judge has seen
 	Complete      int64                  `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"` // of the list; 0 if that was out of date
-	Judged        uint32                 `protobuf:"varint,3,opt,name=judged,proto3" json:"judged,omitempty"`     // how many of the loans are in the sender's space
+	Judged        uint32                 `protobuf:"varint,3,opt,name=judged,proto3" json:"judged,omitempty"`     // how many of the loans the sender has judged
 	Refused       []*WireLoan            `protobuf:"bytes,4,rep,name=refused,proto3" json:"refused,omitempty"`
+	Unseen        map[uint32]int64       `protobuf:"bytes,5,rep,name=unseen,proto3" json:"unseen,omitempty" protobuf_key:"fixed32,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // for each judged number, the milliseconds since the sender reached its owner; 0 = it is the owner
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -557,6 +565,13 @@ func (x *WireVerdict) GetJudged() uint32 {
 func (x *WireVerdict) GetRefused() []*WireLoan {
 	if x != nil {
 		return x.Refused
+	}
+	return nil
+}
+
+func (x *WireVerdict) GetUnseen() map[uint32]int64 {
+	if x != nil {
+		return x.Unseen
 	}
 	return nil
 }
@@ -1353,6 +1368,157 @@ func (x *SavedHolding) GetName() string {
 	return ""
 }
 
+// SavedLeases lists the leases of an ephemeral peer.
+type SavedLeases struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Leases        []*SavedLease          `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedLeases) Reset() {
+	*x = SavedLeases{}
+	mi := &file_ipam_ipam_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedLeases) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedLeases) ProtoMessage() {}
+
+func (x *SavedLeases) ProtoReflect() protoreflect.Message {
+	mi := &file_ipam_ipam_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedLeases.ProtoReflect.Descriptor instead.
+func (*SavedLeases) Descriptor() ([]byte, []int) {
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *SavedLeases) GetLeases() []*SavedLease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+// SavedLease is a lease, with times in milliseconds since 1970.
+type SavedLease struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Loan          *WireLoan              `protobuf:"bytes,1,opt,name=loan,proto3" json:"loan,omitempty"`
+	Renewed       int64                  `protobuf:"varint,2,opt,name=renewed,proto3" json:"renewed,omitempty"`
+	Extended      int64                  `protobuf:"varint,3,opt,name=extended,proto3" json:"extended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedLease) Reset() {
+	*x = SavedLease{}
+	mi := &file_ipam_ipam_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedLease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedLease) ProtoMessage() {}
+
+func (x *SavedLease) ProtoReflect() protoreflect.Message {
+	mi := &file_ipam_ipam_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedLease.ProtoReflect.Descriptor instead.
+func (*SavedLease) Descriptor() ([]byte, []int) {
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *SavedLease) GetLoan() *WireLoan {
+	if x != nil {
+		return x.Loan
+	}
+	return nil
+}
+
+func (x *SavedLease) GetRenewed() int64 {
+	if x != nil {
+		return x.Renewed
+	}
+	return 0
+}
+
+func (x *SavedLease) GetExtended() int64 {
+	if x != nil {
+		return x.Extended
+	}
+	return 0
+}
+
+// SavedSightings says when owners were last reachable.
+type SavedSightings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	At            map[string]int64       `protobuf:"bytes,1,rep,name=at,proto3" json:"at,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // milliseconds since 1970, by peer name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedSightings) Reset() {
+	*x = SavedSightings{}
+	mi := &file_ipam_ipam_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedSightings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedSightings) ProtoMessage() {}
+
+func (x *SavedSightings) ProtoReflect() protoreflect.Message {
+	mi := &file_ipam_ipam_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedSightings.ProtoReflect.Descriptor instead.
+func (*SavedSightings) Descriptor() ([]byte, []int) {
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SavedSightings) GetAt() map[string]int64 {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
 // SavedUsers lists the remote users of a local address, keyed by that address.
 type SavedUsers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1363,7 +1529,7 @@ type SavedUsers struct {
 
 func (x *SavedUsers) Reset() {
 	*x = SavedUsers{}
-	mi := &file_ipam_ipam_proto_msgTypes[13]
+	mi := &file_ipam_ipam_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1375,7 +1541,7 @@ func (x *SavedUsers) String() string {
 func (*SavedUsers) ProtoMessage() {}
 
 func (x *SavedUsers) ProtoReflect() protoreflect.Message {
-	mi := &file_ipam_ipam_proto_msgTypes[13]
+	mi := &file_ipam_ipam_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1388,7 +1554,7 @@ func (x *SavedUsers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedUsers.ProtoReflect.Descriptor instead.
 func (*SavedUsers) Descriptor() ([]byte, []int) {
-	return file_ipam_ipam_proto_rawDescGZIP(), []int{13}
+	return file_ipam_ipam_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SavedUsers) GetUsers() []*WireUser {
@@ -1402,7 +1568,7 @@ var File_ipam_ipam_proto protoreflect.FileDescriptor
 
 const file_ipam_ipam_proto_rawDesc = "" +
 	"\n" +
-	"\x0fipam/ipam.proto\x12\rweave.ipam.v1\"\xc7\x06\n" +
+	"\x0fipam/ipam.proto\x12\rweave.ipam.v1\"\xdd\x06\n" +
 	"\vWireMessage\x12\x1f\n" +
 	"\vrange_start\x18\x01 \x01(\aR\n" +
 	"rangeStart\x12\x1d\n" +
@@ -1430,7 +1596,8 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\x05loans\x18\x15 \x01(\v2\x18.weave.ipam.v1.WireLoansR\x05loans\x124\n" +
 	"\averdict\x18\x16 \x01(\v2\x1a.weave.ipam.v1.WireVerdictR\averdict\x12!\n" +
 	"\floans_wanted\x18\x17 \x01(\bR\vloansWanted\x124\n" +
-	"\baccounts\x18\x18 \x03(\v2\x18.weave.ipam.v1.WireLoansR\baccounts\"L\n" +
+	"\baccounts\x18\x18 \x03(\v2\x18.weave.ipam.v1.WireLoansR\baccounts\x12\x14\n" +
+	"\x05clock\x18\x19 \x01(\x03R\x05clock\"L\n" +
 	"\bWireRole\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\fR\x04peer\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\rR\x04role\x12\x18\n" +
@@ -1450,12 +1617,16 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x14\n" +
 	"\x05asked\x18\x04 \x01(\x03R\x05asked\x12\x14\n" +
 	"\x05since\x18\x05 \x01(\x03R\x05since\x12-\n" +
-	"\x05rival\x18\x06 \x01(\v2\x17.weave.ipam.v1.WireUserR\x05rival\"\x8e\x01\n" +
+	"\x05rival\x18\x06 \x01(\v2\x17.weave.ipam.v1.WireUserR\x05rival\"\x89\x02\n" +
 	"\vWireVerdict\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x03R\aversion\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\x03R\bcomplete\x12\x16\n" +
 	"\x06judged\x18\x03 \x01(\rR\x06judged\x121\n" +
-	"\arefused\x18\x04 \x03(\v2\x17.weave.ipam.v1.WireLoanR\arefused\"\xd5\x01\n" +
+	"\arefused\x18\x04 \x03(\v2\x17.weave.ipam.v1.WireLoanR\arefused\x12>\n" +
+	"\x06unseen\x18\x05 \x03(\v2&.weave.ipam.v1.WireVerdict.UnseenEntryR\x06unseen\x1a9\n" +
+	"\vUnseenEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\aR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd5\x01\n" +
 	"\aWireUse\x12\x16\n" +
 	"\x06wanted\x18\x01 \x01(\bR\x06wanted\x12\x18\n" +
 	"\ajoining\x18\x02 \x01(\x06R\ajoining\x12\x14\n" +
@@ -1535,7 +1706,19 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\tcontainer\x18\x03 \x01(\bR\tcontainer\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x04R\x05since\x12\x16\n" +
 	"\x06chosen\x18\x05 \x01(\bR\x06chosen\x12\x12\n" +
-	"\x04name\x18\x06 \x01(\tR\x04name\";\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\"@\n" +
+	"\vSavedLeases\x121\n" +
+	"\x06leases\x18\x01 \x03(\v2\x19.weave.ipam.v1.SavedLeaseR\x06leases\"o\n" +
+	"\n" +
+	"SavedLease\x12+\n" +
+	"\x04loan\x18\x01 \x01(\v2\x17.weave.ipam.v1.WireLoanR\x04loan\x12\x18\n" +
+	"\arenewed\x18\x02 \x01(\x03R\arenewed\x12\x1a\n" +
+	"\bextended\x18\x03 \x01(\x03R\bextended\"~\n" +
+	"\x0eSavedSightings\x125\n" +
+	"\x02at\x18\x01 \x03(\v2%.weave.ipam.v1.SavedSightings.AtEntryR\x02at\x1a5\n" +
+	"\aAtEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\";\n" +
 	"\n" +
 	"SavedUsers\x12-\n" +
 	"\x05users\x18\x01 \x03(\v2\x17.weave.ipam.v1.WireUserR\x05usersB\fZ\n" +
@@ -1553,26 +1736,28 @@ func file_ipam_ipam_proto_rawDescGZIP() []byte {
 	return file_ipam_ipam_proto_rawDescData
 }
 
-var (
-	file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
-	file_ipam_ipam_proto_goTypes  = []any{
-		(*WireMessage)(nil),  // 0: weave.ipam.v1.WireMessage
-		(*WireRole)(nil),     // 1: weave.ipam.v1.WireRole
-		(*WireLoans)(nil),    // 2: weave.ipam.v1.WireLoans
-		(*WireLoan)(nil),     // 3: weave.ipam.v1.WireLoan
-		(*WireVerdict)(nil),  // 4: weave.ipam.v1.WireVerdict
-		(*WireUse)(nil),      // 5: weave.ipam.v1.WireUse
-		(*WireUser)(nil),     // 6: weave.ipam.v1.WireUser
-		(*WireDelta)(nil),    // 7: weave.ipam.v1.WireDelta
-		(*WireVote)(nil),     // 8: weave.ipam.v1.WireVote
-		(*WireAsk)(nil),      // 9: weave.ipam.v1.WireAsk
-		(*WireAnswer)(nil),   // 10: weave.ipam.v1.WireAnswer
-		(*SavedMeta)(nil),    // 11: weave.ipam.v1.SavedMeta
-		(*SavedHolding)(nil), // 12: weave.ipam.v1.SavedHolding
-		(*SavedUsers)(nil),   // 13: weave.ipam.v1.SavedUsers
-	}
-)
-
+var file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_ipam_ipam_proto_goTypes = []any{
+	(*WireMessage)(nil),    // 0: weave.ipam.v1.WireMessage
+	(*WireRole)(nil),       // 1: weave.ipam.v1.WireRole
+	(*WireLoans)(nil),      // 2: weave.ipam.v1.WireLoans
+	(*WireLoan)(nil),       // 3: weave.ipam.v1.WireLoan
+	(*WireVerdict)(nil),    // 4: weave.ipam.v1.WireVerdict
+	(*WireUse)(nil),        // 5: weave.ipam.v1.WireUse
+	(*WireUser)(nil),       // 6: weave.ipam.v1.WireUser
+	(*WireDelta)(nil),      // 7: weave.ipam.v1.WireDelta
+	(*WireVote)(nil),       // 8: weave.ipam.v1.WireVote
+	(*WireAsk)(nil),        // 9: weave.ipam.v1.WireAsk
+	(*WireAnswer)(nil),     // 10: weave.ipam.v1.WireAnswer
+	(*SavedMeta)(nil),      // 11: weave.ipam.v1.SavedMeta
+	(*SavedHolding)(nil),   // 12: weave.ipam.v1.SavedHolding
+	(*SavedLeases)(nil),    // 13: weave.ipam.v1.SavedLeases
+	(*SavedLease)(nil),     // 14: weave.ipam.v1.SavedLease
+	(*SavedSightings)(nil), // 15: weave.ipam.v1.SavedSightings
+	(*SavedUsers)(nil),     // 16: weave.ipam.v1.SavedUsers
+	nil,                    // 17: weave.ipam.v1.WireVerdict.UnseenEntry
+	nil,                    // 18: weave.ipam.v1.SavedSightings.AtEntry
+}
 var file_ipam_ipam_proto_depIdxs = []int32{
 	7,  // 0: weave.ipam.v1.WireMessage.delta:type_name -> weave.ipam.v1.WireDelta
 	8,  // 1: weave.ipam.v1.WireMessage.votes:type_name -> weave.ipam.v1.WireVote
@@ -1586,16 +1771,20 @@ var file_ipam_ipam_proto_depIdxs = []int32{
 	3,  // 9: weave.ipam.v1.WireLoans.loans:type_name -> weave.ipam.v1.WireLoan
 	6,  // 10: weave.ipam.v1.WireLoan.rival:type_name -> weave.ipam.v1.WireUser
 	3,  // 11: weave.ipam.v1.WireVerdict.refused:type_name -> weave.ipam.v1.WireLoan
-	7,  // 12: weave.ipam.v1.WireUse.reservations:type_name -> weave.ipam.v1.WireDelta
-	6,  // 13: weave.ipam.v1.WireAsk.user:type_name -> weave.ipam.v1.WireUser
-	2,  // 14: weave.ipam.v1.WireAsk.borrow:type_name -> weave.ipam.v1.WireLoans
-	6,  // 15: weave.ipam.v1.WireAnswer.user:type_name -> weave.ipam.v1.WireUser
-	6,  // 16: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	17, // 12: weave.ipam.v1.WireVerdict.unseen:type_name -> weave.ipam.v1.WireVerdict.UnseenEntry
+	7,  // 13: weave.ipam.v1.WireUse.reservations:type_name -> weave.ipam.v1.WireDelta
+	6,  // 14: weave.ipam.v1.WireAsk.user:type_name -> weave.ipam.v1.WireUser
+	2,  // 15: weave.ipam.v1.WireAsk.borrow:type_name -> weave.ipam.v1.WireLoans
+	6,  // 16: weave.ipam.v1.WireAnswer.user:type_name -> weave.ipam.v1.WireUser
+	14, // 17: weave.ipam.v1.SavedLeases.leases:type_name -> weave.ipam.v1.SavedLease
+	3,  // 18: weave.ipam.v1.SavedLease.loan:type_name -> weave.ipam.v1.WireLoan
+	18, // 19: weave.ipam.v1.SavedSightings.at:type_name -> weave.ipam.v1.SavedSightings.AtEntry
+	6,  // 20: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_ipam_ipam_proto_init() }
@@ -1610,7 +1799,7 @@ func file_ipam_ipam_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ipam_ipam_proto_rawDesc), len(file_ipam_ipam_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -225,20 +225,41 @@ func (c *Core) keepsTickets(subnet netip.Prefix) bool {
 // verdict judges the loans of a list that are in this peer's space, or in that of an absent owner. The list must be in the ledger.
 func (c *Core) verdict(n peer.Name, w *WireLoans) *WireVerdict {
 	const maxRefused = 256 // they fit in a message
-	v := &WireVerdict{Version: w.GetVersion(), Complete: w.GetComplete()}
+	v := &WireVerdict{Version: w.GetVersion(), Complete: w.GetComplete(), Unseen: map[uint32]int64{}}
+	audits := map[peer.Name]bool{}
 	for _, one := range w.GetLoans() {
 		p, _ := one.place()
 		owner, _ := ownerAt(c.segs, p.number)
 		if c.peers.reachable[owner.Owner.Name] {
 			continue
 		}
+		users := c.usersAt(p)
+		var unseen int64
+		if owner.Owner.Name != c.cfg.Name {
+			unseen = max(c.now.UnixMilli()-c.ledger.sightings[owner.Owner.Name], 1)
+			users = slices.DeleteFunc(users, func(u user) bool { return u.peer != n && !c.isReachable(u.peer) }) // their loans may have ended
+			if c.mayHaveFreed(users[0].peer, p, n) {
+				audits[users[0].peer] = true
+				continue
+			}
+		}
 		v.Judged++
-		first := c.usersAt(p)[0]
-		if first.peer != n && (owner.Owner == c.self || c.isReachable(first.peer)) && len(v.Refused) < maxRefused {
+		v.Unseen[p.number] = unseen
+		if first := users[0]; first.peer != n && len(v.Refused) < maxRefused {
 			refused := p.wire()
 			refused.Rival = first.wire()
 			v.Refused = append(v.Refused, refused)
 		}
 	}
+	for _, rival := range sortedNames(audits) {
+		c.send(rival, &WireMessage{LoansWanted: true})
+	}
 	return v
+}
+
+// mayHaveFreed reports whether a rival's last list is older than n's loan of the same place. A deputy may have missed the next.
+func (c *Core) mayHaveFreed(rival peer.Name, p place, n peer.Name) bool {
+	a := c.accountOf(rival)
+	_, lent := a.loans[p]
+	return lent && rival != n && rival != c.cfg.Name && a.listed < c.accountOf(n).loans[p].since
 }

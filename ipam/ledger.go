@@ -39,6 +39,7 @@ type account struct {
 	version     int64
 	timeout     time.Duration // 0 unless the borrower is ephemeral
 	unsaved     bool          // incarnation or timeout has changed
+	listed      int64         // when the borrower last sent its list, in milliseconds since 1970
 	away        bool
 	due         time.Time // when the loans end if the borrower is away, or else the next audit; zero = never
 }
@@ -48,6 +49,7 @@ type ledger struct {
 	accounts  map[peer.Name]*account
 	borrowers map[uint32][]borrower // by number
 	complete  map[peer.Name]int64   // of each peer's last list; it outlasts the account, so that no older list revives a loan
+	sightings map[peer.Name]int64   // see noteSightings
 }
 
 type borrower struct {
@@ -170,6 +172,7 @@ func (c *Core) replaceLoans(n peer.Name, w *WireLoans, loans map[place]loan) {
 		c.ledger.complete[n] = w.GetComplete()
 	}
 	a.renew(c.now, w)
+	a.listed = c.now.UnixMilli()
 	c.setLoans(n, a, loans)
 	if v := c.verdict(n, w); len(v.Refused) > 0 || w.GetConfirm() {
 		c.send(n, &WireMessage{Verdict: v})
@@ -249,6 +252,9 @@ func (c *Core) runLedger() {
 		default:
 			ended = append(ended, n)
 		}
+	}
+	if len(ended) > 0 {
+		c.noteSightings()
 	}
 	for _, n := range ended {
 		c.event(LevelDebug, "the loans of an absent peer have ended", "peer", c.label(n))

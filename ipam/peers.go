@@ -56,7 +56,15 @@ func newPeerTable() peerTable {
 // setReachable updates the set of reachable peers.
 func (c *Core) setReachable(in Reachable) {
 	w := &c.peers
-	alone := !slices.ContainsFunc(sortedNames(w.reachable), func(n peer.Name) bool { return !slices.Contains(in.Ephemeral, n) })
+	lasting := func(n peer.Name) bool { return !slices.Contains(in.Ephemeral, n) }
+	alone := !slices.ContainsFunc(sortedNames(w.reachable), lasting)
+	departs := func(n peer.Name) bool {
+		_, stays := in.Peers[n]
+		return w.reachable[n] && !stays
+	}
+	if slices.ContainsFunc(c.owners, departs) {
+		c.noteSightings()
+	}
 	var fresh []peer.Name
 	for n, nick := range in.Peers {
 		if n == c.cfg.Name {
@@ -103,6 +111,7 @@ func (c *Core) setReachable(in Reachable) {
 		c.awaitReports(fresh, in.Ephemeral, alone)
 		c.askSooner(slices.ContainsFunc(fresh, c.isOwner))
 	}
+	c.leases.stranded = !slices.ContainsFunc(sortedNames(w.reachable), lasting)
 	c.relist()
 	if slices.ContainsFunc(fresh, c.isOwner) {
 		c.reconfirm()

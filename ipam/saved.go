@@ -25,6 +25,8 @@ const (
 	accountPrefix   = "account/"  // followed by the borrower
 	rolePrefix      = "role/"
 	keyReservations = "estates"
+	keyLeases       = "leases"
+	keySightings    = "sightings"
 )
 
 var errSaved = errors.New("damaged")
@@ -37,6 +39,8 @@ type Saved struct {
 	holdings     []Holding
 	borrowed     []Holding
 	accounts     []*WireLoans
+	leases       map[place]lease
+	sightings    map[peer.Name]int64
 	marks        map[peer.Name]mark
 	votes        []*WireVote
 	nicks        map[peer.Name]string
@@ -73,6 +77,10 @@ func (s *Saved) Restore(key string, value []byte) error {
 		err = s.restoreHolding(&s.borrowed, number, value)
 	case accountPrefix:
 		err = s.restoreAccount(value)
+	case keyLeases + "/":
+		err = s.restoreLeases(value)
+	case keySightings + "/":
+		err = s.restoreSightings(value)
 	case rolePrefix:
 		err = s.restoreMark(value)
 	case usersPrefix:
@@ -175,6 +183,8 @@ func (c *Core) restore(s Saved) {
 	}
 	maps.Copy(c.peers.marks, s.marks)
 	c.restoreLedger(s.accounts)
+	c.ledger.sightings = s.sightings
+	maps.Copy(c.leases.of, s.leases)
 	c.relist()
 	for _, w := range s.votes {
 		if gone, voter, v, err := w.parse(); err == nil && voter == c.cfg.Name {

@@ -48,6 +48,7 @@ type simHost struct {
 	group     int
 	dead      bool // for good
 	removed   bool
+	behind    time.Duration // of its clock
 	replies   map[ReqID]Reply
 	waits     map[ReqID]Input
 	announced string                   // the reachable peers last reported to it
@@ -144,12 +145,12 @@ func (n *network) step(h *simHost, in Input) {
 	}
 	n.noteAssumed(h, in)
 	before := h.core.Counters()
-	fx := h.core.Step(n.now, in)
+	fx := h.core.Step(n.now.Add(-h.behind), in)
 	n.count(before, h.core.Counters())
 	if err := h.core.Check(); err != nil {
 		n.fail("%s after %s: %v", h.name, describe(in), err)
 	}
-	if at := h.core.Deadline(); !at.IsZero() && !at.After(n.now) {
+	if at := h.core.Deadline(); !at.IsZero() && !at.Add(h.behind).After(n.now) {
 		n.fail("%s after %s: deadline %v is not after now", h.name, describe(in), at)
 	}
 	n.perform(h, fx)
@@ -228,8 +229,8 @@ func (n *network) run(d time.Duration) {
 			if h.core == nil {
 				continue
 			}
-			if at := h.core.Deadline(); !at.IsZero() && at.Before(next) {
-				next, who = at, h
+			if at := h.core.Deadline(); !at.IsZero() && at.Add(h.behind).Before(next) {
+				next, who = at.Add(h.behind), h
 			}
 		}
 		if len(n.queue) > 0 && !n.queue[0].at.After(next) {
@@ -262,7 +263,7 @@ func (n *network) crash(h *simHost, in Input) {
 	}
 	n.steps++
 	n.noteAssumed(h, in)
-	fx := h.core.Step(n.now, in)
+	fx := h.core.Step(n.now.Add(-h.behind), in)
 	saved := n.rng.IntN(2) == 0
 	n.note("%s crashes in %s, saved %t", h.name, describe(in), saved)
 	if saved {

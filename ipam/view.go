@@ -24,7 +24,7 @@ type View struct {
 	Pending   []PendingView
 	Conflicts []ConflictView
 	Shared    []SharedView
-	Revoked   []SharedView    // an ephemeral peer's addresses that others have by now; the caller must free them
+	Revoked   []SharedView    // an ephemeral peer's addresses that others may have by now; the caller must free them
 	Borrowers []BorrowerView  // sorted
 	Faults    []string        // disagreements with other peers
 	Removed   []string        // peers whose space has a successor
@@ -74,12 +74,13 @@ type ConflictView struct {
 
 // SharedView is an address that is in use here and elsewhere.
 type SharedView struct {
-	Holding        // the local holding
-	Name    string // display name of the local holder
-	Other   string // the remote user and its peer
-	Yields  bool   // the local holder must get another address
-	Manual  bool   // Repair cannot change the address
-	Text    string // a full description, with the remedy
+	Holding         // the local holding
+	Name     string // display name of the local holder
+	Other    string // the remote user and its peer
+	Yields   bool   // the local holder must get another address
+	Manual   bool   // Repair cannot change the address
+	Presumed bool   // the other user is not known: the loan has lapsed while its judge is unreachable
+	Text     string // a full description, with the remedy
 }
 
 func (c *Core) view() *View {
@@ -145,7 +146,7 @@ func (c *Core) view() *View {
 func (c *Core) sharedView(s shared) SharedView {
 	return SharedView{
 		Holding: s.hold, Name: c.userLabel(c.localUser(s.hold)), Other: c.userLabel(s.other), Yields: s.yields.peer == c.cfg.Name, Text: c.describe(s),
-		Manual: s.yields.fixed,
+		Manual: s.yields.fixed, Presumed: s.other == user{peer: s.other.peer} && c.revoked(s.hold),
 	}
 }
 

@@ -145,6 +145,32 @@ func returnsAfter(t *testing.T, away absence, path string) {
 	}
 }
 
+// An ephemeral host returns while the daemon of its lender is down, and a container there has its address.
+func TestEphemeralHostReturnsWithoutLender(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 3}).Hosts
+	lender := h[0]
+	deputy := h[1]
+	runner := h[2]
+	launch(t, lender)
+	run(t, lender, "prime")
+	launch(t, runner, "--ephemeral", "--ephemeral-timeout=2s", lender.IP, deputy.IP)
+	web := attachNamed(t, runner, "web")
+	back := daemonKilled(t, runner)
+	inherits(t, lender, "heir", "", web.addr)
+	launch(t, deputy, lender.IP)
+	client := attachNamed(t, deputy, "client")
+	must(t, lender.KillAll())
+	back()
+	moved := prints(t, `^[\d.]+$`, deputy.Weave, "dns-lookup", "web")
+	if moved == web.addr {
+		t.Fatalf("web and heir both have %s", moved)
+	}
+	pings(t, client.Container, moved, settle)
+	prints(t, web.addr+" may have gone to a container on host1", runner.Weave, "log")
+}
+
 // attachNamed attaches a container with an allocated address.
 func attachNamed(t *testing.T, h *lab.Host, name string) *lodger {
 	t.Helper()

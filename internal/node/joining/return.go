@@ -110,7 +110,11 @@ func (r *Return) withdrawRevoked(ctx context.Context) (withdrawn []compare.Confl
 	reasons := map[netip.Addr]string{}
 	for _, s := range revoked {
 		a := s.Address().Addr()
-		reasons[a] = fmt.Sprintf("%v went to %s while this host was away", a, cmp.Or(s.Other, "another host"))
+		went := "went"
+		if s.Presumed {
+			went = "may have gone"
+		}
+		reasons[a] = fmt.Sprintf("%v %s to %s while this host was away", a, went, cmp.Or(s.Other, "another host"))
 	}
 	for _, i := range compare.InterfacesOf(r.List(ctx)) {
 		at := slices.IndexFunc(i.Addresses, func(p netip.Prefix) bool { return reasons[p.Addr()] != "" })

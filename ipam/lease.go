@@ -1,0 +1,212 @@
+package ipam
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"weave.example/weave/peer"
+)
+
+const (
+	// renewals is how often an ephemeral peer has its loans confirmed within its timeout. The interval is shorter than the overtime, so
+	// that no absence below the timeout costs a lease.
+	renewals = overtime + 2
+	// clockSlack is the change between two clocks that counts as the delay of a message.
+	clockSlack = time.Second
+	maxClocks  = 1 << 12
+)
+
+// A lease is an ephemeral peer's evidence that a loan has not ended. Its times are milliseconds since 1970, because the monotonic clock
+// counts neither a restart nor a suspension. The zero lease has lapsed.
+type lease struct {
+	renewed  int64 // when the judge last confirmed the loan
+	extended int64 // when the judge or a deputy did
+}
+
+// leases holds the leases of an ephemeral peer's listed loans. It is empty on other peers.
+type leases struct {
+	of       map[place]lease
+	orphans  map[place]bool      // the loans whose judge is unreachable
+	deputies map[peer.Name]bool  // the peers that were asked about the orphans
+	ahead    map[peer.Name]int64 // by how many milliseconds each peer's clock is ahead
+	due      time.Time           // of the next renewal
+	stranded bool                // all reachable peers are ephemeral
+	unsaved  bool
+}
+
+// reviewLeases brings the leases in line with the list. A loan that is restored without a lease has lapsed.
+func (c *Core) reviewLeases() {
+	l := &c.leases
+	all := map[place]lease{}
+	orphans := map[place]bool{}
+	now := max(c.now.UnixMilli(), 0)
+	for p, one := range c.debts.listed {
+		if c.role() != roleEphemeral {
+			break
+		}
+		had, known := l.of[p]
+		if !known || one.judge == c.cfg.Name {
+			had = lease{now, now}
+		}
+		all[p] = had
+		if !c.isReachable(one.judge) {
+			orphans[p] = true
+		}
+	}
+	if !maps.Equal(l.orphans, orphans) {
+		l.deputies = nil
+	}
+	l.unsaved = l.unsaved || !maps.Equal(l.of, all)
+	l.of = all
+	l.orphans = orphans
+}
+
+// runLeases starts a renewal if one is due, and asks each new deputy about the orphans.
+func (c *Core) runLeases() {
+	l := &c.leases
+	switch {
+	case len(l.of) == 0:
+		l.due = time.Time{}
+	case !c.now.Before(l.due):
+		if !l.due.IsZero() && len(c.debts.waiters) == 0 {
+			c.startRenewal()
+		}
+		l.due = c.now.Add(max(c.cfg.Ephemeral/renewals, confirmAgain))
+	}
+	if len(l.orphans) == 0 {
+		return
+	}
+	asked := l.deputies
+	l.deputies = map[peer.Name]bool{}
+	for _, n := range sortedNames(c.peers.reachable) {
+		if !c.isDeputy(n) {
+			continue
+		}
+		l.deputies[n] = true
+		if !asked[n] {
+			c.owe(n)
+		}
+	}
+}
+
+// startRenewal asks the judges and deputies that owe no answer. A new question would outdate a slow one.
+func (c *Core) startRenewal() {
+	ask := func(n peer.Name) {
+		if c.debts.owed[n] == 0 {
+			c.owe(n)
+		}
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(c.debts.listed), place.compare) {
+		ask(c.debts.listed[p].judge)
+	}
+	for _, n := range sortedNames(c.leases.deputies) {
+		ask(n)
+	}
+}
+
+// isDeputy reports whether a reachable peer is known to have an allocator that is not ephemeral.
+func (c *Core) isDeputy(n peer.Name) bool {
+	o := c.peers.heard[n]
+	return c.lends(n) || o != nil && o.role == roleUnknown && o.genesis != 0
+}
+
+// renewLease applies the judge's verdict on a list that was sent at the time asked. The zero rival stands for nobody.
+func (c *Core) renewLease(p place, asked int64, rival user) {
+	c.setLease(p, lease{asked, asked}, rival)
+}
+
+// extendLease applies the verdict of a deputy that last reached the judge at the time seen. Only the judge can undo a refusal.
+func (c *Core) extendLease(p place, asked, seen int64, rival user) {
+	had := c.leases.of[p]
+	judge := c.debts.listed[p].judge
+	rival = cmp.Or(rival, c.debts.rivals[p])
+	apart := max(c.now.UnixMilli()-had.extended, seen-had.renewed)
+	if apart >= c.loanTime() {
+		rival = cmp.Or(rival, user{peer: judge})
+	}
+	c.setLease(p, lease{had.renewed, max(had.extended, asked)}, rival)
+}
+
+// extendOrphans revokes the orphans whose leases have lapsed, and extends the others to a time, without a verdict.
+func (c *Core) extendOrphans(to int64) {
+	for _, p := range slices.SortedFunc(maps.Keys(c.leases.orphans), place.compare) {
+		c.extendLease(p, to, 0, user{})
+	}
+}
+
+// setLease records a verdict. A rival voids the lease.
+func (c *Core) setLease(p place, l lease, rival user) {
+	c.setRival(p, rival)
+	if !rival.peer.IsZero() {
+		l = lease{}
+	}
+	if had, leased := c.leases.of[p]; leased && had != l {
+		c.leases.of[p] = l
+		c.leases.unsaved = true
+	}
+}
+
+// compareClock ages the leases by the time that another peer's clock has gained. The clock of a paused virtual machine stands still.
+func (c *Core) compareClock(from peer.Name, m *WireMessage) {
+	l := &c.leases
+	clock := cmp.Or(m.GetClock(), int64(m.GetUse().GetAt()/1e6))
+	if c.role() != roleEphemeral || !c.isDeputy(from) || clock <= 0 || clock > maxLoanVersion {
+		return
+	}
+	ahead := clock - c.now.UnixMilli()
+	had, known := l.ahead[from]
+	gain := ahead - had
+	prompt := c.now.Sub(time.UnixMicro(m.GetVerdict().GetVersion())) < clockSlack
+	switch slack := clockSlack.Milliseconds(); {
+	case !known && len(l.ahead) >= maxClocks, known && gain < 0 && !prompt: // a late message only seems to lose time
+	case !known || max(gain, -gain) <= slack:
+		l.ahead[from] = ahead
+	default:
+		for n := range l.ahead { // so that a pause counts once
+			l.ahead[n] += gain
+		}
+		c.ageLeases(max(gain, 0))
+	}
+}
+
+func (c *Core) ageLeases(by int64) {
+	for p, one := range c.leases.of {
+		c.leases.of[p] = lease{max(one.renewed-by, 0), max(one.extended-by, 0)}
+		c.leases.unsaved = true
+	}
+}
+
+func (c *Core) saveLeases() {
+	l := &c.leases
+	if !l.unsaved {
+		return
+	}
+	l.unsaved = false
+	if len(l.of) == 0 {
+		c.save(keyLeases, nil)
+		return
+	}
+	saved := &SavedLeases{}
+	for _, p := range slices.SortedFunc(maps.Keys(l.of), place.compare) {
+		saved.Leases = append(saved.Leases, &SavedLease{Loan: p.wire(), Renewed: l.of[p].renewed, Extended: l.of[p].extended})
+	}
+	c.save(keyLeases, marshal(saved))
+}
+
+func (s *Saved) restoreLeases(value []byte) error {
+	saved := &SavedLeases{}
+	if err := proto.Unmarshal(value, saved); err != nil {
+		return err
+	}
+	s.leases = map[place]lease{}
+	for _, one := range saved.GetLeases() {
+		if p, ok := one.GetLoan().place(); ok {
+			s.leases[p] = lease{one.GetRenewed(), one.GetExtended()}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,42 @@
+package ipam
+
+import (
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"weave.example/weave/peer"
+)
+
+// noteSightings records when each owner was last reachable, in milliseconds since 1970. A deputy thus knows that a lender ran long enough
+// to end a loan. It is called before an owner departs and before loans end, and saves only while ephemeral peers have loans.
+func (c *Core) noteSightings() {
+	all := map[peer.Name]int64{}
+	saved := &SavedSightings{At: map[string]int64{}}
+	for _, n := range c.owners {
+		all[n] = c.ledger.sightings[n]
+		if c.peers.reachable[n] {
+			all[n] = c.now.UnixMilli()
+		}
+		saved.At[n.String()] = all[n]
+	}
+	c.ledger.sightings = all
+	if slices.ContainsFunc(slices.Collect(maps.Values(c.ledger.accounts)), func(a *account) bool { return a.timeout > 0 }) {
+		c.save(keySightings, marshal(saved))
+	}
+}
+
+func (s *Saved) restoreSightings(value []byte) error {
+	saved := &SavedSightings{}
+	if err := proto.Unmarshal(value, saved); err != nil {
+		return err
+	}
+	s.sightings = map[peer.Name]int64{}
+	for name, at := range saved.GetAt() {
+		if n, err := peer.ParseName(name); err == nil {
+			s.sightings[n] = at
+		}
+	}
+	return nil
+}
