@@ -39,6 +39,8 @@ func TestNeverTwice(t *testing.T) {
 			for range 3 {
 				w.storm(0.08 * float64(seed%3))
 				w.calm()
+				w.returnWithoutLender()
+				w.calm()
 			}
 			w.verifyNothingLost()
 		})
@@ -154,6 +156,54 @@ func (w *world) heal() {
 func (w *world) calm() {
 	w.loss = 0
 	w.heal()
+	w.confirmAll()
+}
+
+// returnWithoutLender cuts an ephemeral host off, perhaps with another host. One of its lenders takes what it can of its addresses, and
+// is down when the split ends.
+func (w *world) returnWithoutLender() {
+	w.run(takeTimeout)
+	h := w.anyHost()
+	for h.kind != ephemeral {
+		h = w.anyHost()
+	}
+	for _, subnet := range colliding {
+		_ = h.start(subnet, netip.Addr{}) // it may be full
+	}
+	at := slices.IndexFunc(w.hosts, func(o *host) bool { return o != h && slices.ContainsFunc(h.containers, o.judges) })
+	if at < 0 {
+		return
+	}
+	lender := w.hosts[at]
+	w.note("%s is cut off from %s", h.nick, lender.nick)
+	h.side = 1
+	w.anyHost().side = 1
+	lender.side = 0
+	w.announce()
+	w.run(w.upTo(3 * w.timeout))
+	for _, p := range h.containers {
+		if lender.judges(p) {
+			_ = lender.start(p.Masked(), p.Addr()) // it fails before the timeout
+		}
+	}
+	restarted := w.anyHost()
+	restarted.crash()
+	restarted.boot()
+	lender.crash()
+	for _, o := range w.hosts {
+		o.side = 0
+	}
+	w.announce()
+	w.confirmAll()
+}
+
+func (h *host) judges(p netip.Prefix) bool {
+	self, _ := h.Owner(ipam.Ticket(h.w.span, p, 0))
+	return self
+}
+
+// confirmAll takes the ephemeral hosts through their gates, and verifies that no address has two containers.
+func (w *world) confirmAll() {
 	w.run(10 * time.Millisecond)
 	for _, h := range w.hosts {
 		if h.kind == ephemeral {
@@ -188,6 +238,18 @@ func (h *host) confirm() {
 	h.lapsed = false
 }
 
+// renewals returns the number of messages that keep the ephemeral hosts' leases: twelve lists and verdicts for each judge and timeout.
+func (w *world) renewals(d time.Duration) (count int) {
+	for _, h := range w.hosts {
+		for _, o := range w.hosts {
+			if h.kind == ephemeral && slices.ContainsFunc(h.containers, o.judges) {
+				count += 2 * 12 * int(d/w.timeout)
+			}
+		}
+	}
+	return count
+}
+
 // verifyNothingLost verifies that the hosts come to rest, that each free address can be taken, and that all loans end.
 func (w *world) verifyNothingLost() {
 	w.run(5 * time.Minute)
@@ -204,7 +266,7 @@ func (w *world) verifyNothingLost() {
 	}
 	w.sent = 0
 	w.run(4 * time.Minute)
-	if w.sent > 4*20*len(w.hosts) {
+	if w.sent-w.renewals(4*time.Minute) > 4*20*len(w.hosts) {
 		w.fail("%d messages in four minutes at rest", w.sent)
 	}
 	for _, subnet := range colliding {

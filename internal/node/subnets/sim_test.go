@@ -17,6 +17,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/skip"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"
@@ -88,6 +89,7 @@ type call struct {
 }
 
 func newWorld(t *testing.T, seed uint64, span string, servers int) *world {
+	skip.UnderRace(t) // coroutines never run at the same time
 	cryptotest.SetGlobalRandom(t, seed)
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1e9, 0), span: netip.MustParsePrefix(span), timeout: 20 * time.Second}
 	for i := range servers {
