@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/area"
@@ -132,6 +133,29 @@ func pester(t *testing.T, n *lab.NS, next func(i uint32) []byte) (stop func() in
 	}
 }
 
+// floodAtOnce queues frames in a box's ethwe while its daemon is stalled, so that they arrive at once however slow the sender is.
+func floodAtOnce(t *testing.T, b *lab.Box, next func(i uint32) []byte) {
+	t.Helper()
+	const count = 30000 // the highest limit for three seconds
+	must(t, b.WithLink("ethwe", func(h *netlink.Handle, l netlink.Link) error { return h.LinkSetTxQLen(l, count) }))
+	tap, err := b.OpenTap("ethwe")
+	must(t, err)
+	defer tap.Close()
+	for _, pid := range b.User.Daemons() {
+		resume, err := lab.StallProcess(pid)
+		if errors.Is(err, unix.ESRCH) { // a child has ended
+			continue
+		}
+		must(t, err)
+		defer resume()
+	}
+	for i := range uint32(count) {
+		if err := tap.Send(next(i)); err != nil && !errors.Is(err, unix.ENOBUFS) {
+			t.Fatal(err)
+		}
+	}
+}
+
 // A container floods the switch with new source MACs, ARP requests or multicast groups. It is limited to its share of the MAC table and of
 // flooding. Other containers on all hosts keep working, and new ones can join.
 func TestRootlessFloods(t *testing.T) {
@@ -169,13 +193,17 @@ func TestRootlessFloods(t *testing.T) {
 			late, addr := box(t, one, fmt.Sprintf("10.2.1.%d/24", attached))
 			boxPings(t, late, "10.2.1.3")
 			boxPings(t, c, addr)
-			eventually(t, soon, func() error {
+			sent := stop()
+			refused := func() error {
 				if n, _ := metric(t, l.Hosts[0], storms); n <= before {
 					return fmt.Errorf("nothing of it was refused: %d, before %d", n, before)
 				}
 				return nil
-			})
-			sent := stop()
+			}
+			if refused() != nil { // on a busy machine the sender stays below the limit
+				floodAtOnce(t, bad, frame)
+				eventually(t, soon, refused)
+			}
 			if n, text := metric(t, l.Hosts[0], "weave_macs"); n > 1000 {
 				t.Errorf("the container took all there was: %s", strings.TrimSpace(text))
 			}
