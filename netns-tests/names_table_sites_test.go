@@ -2,6 +2,7 @@ package netnstests
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -196,7 +197,8 @@ func (s *runningSite) launch(t *testing.T) {
 	good(t, s.host.launch("--no-restart", s.far.ip))
 }
 
-// kill kills the daemon and waits until its process is gone.
+// kill kills the daemon and waits until its process and its files are gone. A child that it was just starting has copies of them, and the
+// kernel drops the queries in a queue that closes.
 func (s *runningSite) kill(t *testing.T) {
 	t.Helper()
 	run := "/run"
@@ -208,6 +210,14 @@ func (s *runningSite) kill(t *testing.T) {
 	eventually(t, soon, func() error {
 		if unix.Kill(pid, 0) == nil {
 			return fmt.Errorf("process %d still exists", pid)
+		}
+		return nil
+	})
+	eventually(t, queryLimit, func() error {
+		for _, c := range s.subjects {
+			if queues, _ := os.ReadFile(c.machine.Path(fmt.Sprintf("/proc/%d/net/netfilter/nfnetlink_queue", c.pid))); len(queues) > 0 {
+				return fmt.Errorf("the queue of %s outlasts the daemon: %s", c.name, queues)
+			}
 		}
 		return nil
 	})
