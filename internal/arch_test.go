@@ -80,7 +80,7 @@ var rules = map[string]rule{
 	"runtime/netlink/netns":        {may: []string{"internal/thread", "runtime", "internal/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/ticker", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/ticker", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/flowcache":    {may: []string{"runtime", "stack/tally", "runtime/netlink/netns"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/encryption":           {pure: true, reason: coreReason},
@@ -152,8 +152,8 @@ var rules = map[string]rule{
 		may: []string{
 			"dns/single", "internal/api", "internal/fileutil", "internal/node/allocator", "internal/node/calls", "internal/node/clients",
 			"internal/node/coreloop", "internal/node/joining/compare", "internal/node/mesh", "internal/node/names", "internal/node/networks",
-			"internal/node/policies", "internal/render", "internal/store", "internal/wait", "ipam", "peer", "peer/clients", "runtime/networks",
-			"stack/filter", "stack/policy",
+			"internal/node/policies", "internal/node/singles", "internal/render", "internal/store", "ipam", "peer", "peer/clients",
+			"runtime/networks", "stack/filter", "stack/policy",
 		},
 		reason: "it knows each kind of replicated state, and containers only by their descriptions",
 	},
@@ -193,21 +193,29 @@ var rules = map[string]rule{
 	"internal/suggest":   {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
 	"internal/directory": {pure: true, may: []string{"internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
 	"internal/node/allocator": {
-		may:    []string{"internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue", "internal/api", "internal/store", "ipam", "peer"},
+		may: []string{
+			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue",
+			"internal/node/records", "internal/store", "ipam", "peer",
+		},
 		reason: "the allocator knows holders only by their owner IDs",
 	},
 	"internal/node/docker": {
 		may: []string{
-			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/config", "internal/node/containers", "internal/node/names",
-			"internal/node/networks", "internal/node/ports", "internal/node/queue", "internal/node/subnets", "internal/store", "internal/ticker",
-			"peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin", "runtime/proxy", "runtime/shim", "stack/filter",
-			"stack/policy",
+			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/attach", "internal/node/config",
+			"internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports", "internal/node/queue",
+			"internal/node/records", "internal/node/resolver", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals",
+			"internal/store", "internal/ticker", "peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin",
+			"runtime/proxy", "runtime/shim",
 		},
 		tests:  []string{"internal/node/subnets/subnetstest", "ipam"},
 		reason: "only this part knows the peculiarities of Docker; it knows nothing of policies, clients and the data plane",
 	},
 	"internal/node/endpoints": {
-		may:    []string{"internal/api", "internal/api/left", "internal/node/ports", "runtime", "runtime/cni", "runtime/networks"},
+		may: []string{
+			"internal/api", "internal/api/left", "internal/node/attach", "internal/node/ports", "internal/node/records", "runtime",
+			"runtime/cni", "runtime/networks",
+		},
+		tests:  []string{"internal/node/nodetest"},
 		reason: "plugins request interfaces; other packages create and filter them",
 	},
 	"internal/addon/cniplugin": {
@@ -244,13 +252,13 @@ var rules = map[string]rule{
 	},
 	"internal/top": {may: []string{"internal/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
 	"internal/check": {
-		may:    []string{"internal/resolvconf", "internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/sandbox"},
+		may:    []string{"internal/resolvconf", "internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
 	},
 	"internal/node/names": {
 		may: []string{
-			"internal/peercred", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/api", "internal/store",
-			"dns", "dns/server", "dns/single", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
+			"dns", "dns/server", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/peercred",
+			"internal/store", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
 		},
 		reason: "names know their holders only by their owner IDs",
 	},
@@ -264,35 +272,133 @@ var rules = map[string]rule{
 	},
 	"internal/node/podman": {
 		may: []string{
-			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/networks", "internal/node/ports", "internal/podman/hook", "internal/store",
+			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/naming", "internal/node/networks",
+			"internal/node/ports", "internal/node/records", "internal/node/resolver", "internal/podman/hook", "internal/store",
 			"internal/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
 		},
 		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
 	},
+	"internal/node/records": {
+		may:    []string{"dns", "internal/api", "internal/store", "runtime"},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "the records are opened first, and depend on no part",
+	},
+	"internal/node/engines": {
+		may:    []string{"internal/api", "internal/node/config", "internal/ticker", "runtime", "runtime/plugin"},
+		reason: "a connection to an engine is independent of what its events cause",
+	},
+	"internal/node/health": {
+		may:    []string{"internal/node/engines", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/store", "runtime"},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "health is read from engines; its listeners subscribe",
+	},
+	"internal/node/singles": {
+		may: []string{
+			"dns/single", "internal/api", "internal/node/coreloop", "internal/node/engines", "internal/node/mesh", "internal/node/names",
+			"internal/node/ports", "internal/node/queue", "internal/node/records", "internal/store", "peer", "runtime",
+		},
+		tests:  []string{"internal/node/nodetest", "runtime/networks"},
+		reason: "a claim is made before a container has addresses or an interface",
+	},
+	"internal/node/resolver": {
+		may: []string{
+			"dns", "dns/server", "dns/single", "internal/node/config", "internal/node/names", "internal/node/ports", "internal/node/records",
+			"internal/resolvconf", "runtime", "runtime/networks", "runtime/process",
+		},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "the meaning of a name changes nothing",
+	},
+	"internal/node/targets": {
+		may: []string{
+			"dns", "internal/api", "internal/directory", "internal/node/engines", "internal/node/names", "internal/node/ports",
+			"internal/node/records", "runtime", "runtime/netlink", "stack/filter",
+		},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "finding a container is independent of what is done with it",
+	},
+	"internal/node/naming": {
+		may: []string{
+			"dns", "internal/api", "internal/node/config", "internal/node/engines", "internal/node/health", "internal/node/names",
+			"internal/node/ports", "internal/node/records", "internal/node/singles", "internal/node/targets", "runtime", "runtime/hostsfile",
+			"runtime/netlink",
+		},
+		reason: "a container's names are independent of its way in",
+	},
+	"internal/node/attach": {
+		may: []string{
+			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/names", "internal/node/naming",
+			"internal/node/ports", "internal/node/records", "internal/node/subnets", "internal/node/targets", "ipam", "runtime",
+			"runtime/netlink", "stack/filter", "stack/policy",
+		},
+		tests:  []string{"internal/node/nodetest"},
+		reason: "attaching is independent of the data plane and of any one engine",
+	},
+	"internal/node/inuse": {
+		may: []string{
+			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/ports", "internal/node/records",
+			"internal/node/subnets", "internal/ticker", "runtime/netlink",
+		},
+		reason: "it tells the allocator what the interfaces have",
+	},
+	"internal/node/withdrawals": {
+		may: []string{
+			"internal/api", "internal/directory", "internal/fileutil", "internal/node/allocator", "internal/node/attach",
+			"internal/node/config", "internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports",
+			"internal/node/records", "internal/node/subnets", "internal/node/targets", "internal/store", "ipam", "runtime", "runtime/netlink",
+			"runtime/networks",
+		},
+		reason: "it takes interfaces away and back through package attach",
+	},
+	"internal/node/nodetest": {
+		may: []string{
+			"internal/node/config", "internal/node/engines", "internal/node/mesh", "internal/node/names", "internal/node/ports",
+			"internal/node/records", "internal/store", "peer", "runtime", "runtime/netlink", "runtime/networks",
+		},
+		reason: "it stands in for the kernel and the engines",
+	},
 	"internal/node/containers": {
 		may: []string{
-			"dns", "dns/server", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/names",
-			"internal/node/ports", "internal/node/subnets", "internal/store", "internal/ticker", "ipam", "runtime", "runtime/hostsfile",
-			"runtime/netlink", "runtime/networks", "runtime/plugin", "stack/filter", "stack/policy", "dns/single", "internal/node/queue",
-			"internal/fileutil", "internal/node/networks",
-			"internal/resolvconf", "runtime/process",
+			"internal/api", "internal/node/allocator", "internal/node/attach", "internal/node/config", "internal/node/engines",
+			"internal/node/health", "internal/node/names", "internal/node/naming", "internal/node/ports", "internal/node/records",
+			"internal/node/singles", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals", "internal/store",
+			"internal/ticker", "ipam", "runtime", "runtime/netlink", "stack/filter",
 		},
-		reason: "attaching is independent of the data plane and of any one engine",
+		tests:  []string{"internal/node/nodetest"},
+		reason: "it decides when to attach, for any engine",
 	},
 	"internal/node/expose": {
 		may: []string{
-			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/config", "internal/node/containers",
-			"internal/node/names", "internal/node/ports", "internal/node/queue", "internal/node/rootless", "internal/store", "internal/ticker", "ipam",
-			"runtime", "runtime/netlink", "runtime/networks", "stack/filter", "stack/host", "stack/policy",
+			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
+			"internal/node/hostnet", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/node/subnets",
+			"internal/store", "internal/ticker", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
 		},
-		reason: "the host is one more endpoint of the network, and leads to others",
+		tests:  []string{"internal/node/mesh", "peer", "stack/policy"},
+		reason: "the host joins networks on any stack, and knows neither containers nor services",
+	},
+	"internal/node/hostnet": {
+		may: []string{
+			"internal/api", "internal/node/ports", "internal/node/rootless", "internal/ticker", "internal/wait", "runtime",
+			"runtime/netlink", "stack/host",
+		},
+		reason: "it carries the addresses and ports that its callers choose",
+	},
+	"internal/node/services": {
+		may: []string{
+			"dns", "internal/api", "internal/directory", "internal/node/expose", "internal/node/hostnet", "internal/node/names",
+			"internal/node/queue", "internal/store", "internal/ticker", "runtime", "runtime/networks", "stack/host",
+		},
+		reason: "services use the host's memberships, on any stack",
 	},
 	"internal/node/rootless": {
 		may:    []string{"internal/node/datapath", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun"},
 		reason: "it creates interfaces; its callers allocate addresses",
 	},
 	"internal/node/ports": {
-		may:    []string{"internal/api", "peer/wire", "internal/node/datapath", "internal/store", "runtime", "runtime/netlink", "stack", "tun"},
+		may: []string{
+			"internal/api", "internal/node/datapath", "internal/store", "peer/wire", "runtime", "runtime/netlink", "runtime/networks",
+			"stack", "tun",
+		},
+		tests:  []string{"internal/node/nodetest"},
 		reason: "its callers assign network numbers and addresses",
 	},
 	"internal/node/networks": {
@@ -396,6 +502,9 @@ var rules = map[string]rule{
 	"packaging/ociimage": {reason: "packages are made of the built binary"},
 	"scripts/stylecheck": {reason: "it knows the code only as text"},
 	"scripts/testrun":    {may: []string{"internal/skip", "netns-tests/lab"}, reason: "it knows tests only by their output"},
+
+	"internal/util/inetsum": {pure: true, reason: "every package may import it"},
+	"internal/util/xtables": {reason: "reading a table is independent of what is sought in it"},
 }
 
 // bannedInCores lists the imports that a core must not have, with the reason.
@@ -483,7 +592,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
-	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && (ours != "internal/wait" || r.pure) && !allowed(r.may, ours) {
+	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && ours != "internal/util/inetsum" && (ours != "internal/wait" || r.pure) && !allowed(r.may, ours) {
 		if !test || ours != pkg && ours != "internal/skip" && ours != "internal/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
@@ -543,6 +652,9 @@ func misplaced(pkg string, n ast.Node) string {
 		if types.ExprString(n) == "unix.Setns" && pkg != "internal/thread" && !strings.HasPrefix(pkg, "netns-tests") {
 			return "enter a namespace through package thread"
 		}
+		if strings.HasSuffix(strings.ToLower(types.ExprString(n)), "policy.admit") && pkg != "internal/node/attach" {
+			return "only attach.Sequence admits to the policy"
+		}
 	case *ast.CompositeLit:
 		if n.Type == nil {
 			break
@@ -577,8 +689,9 @@ func TestMisplaced(t *testing.T) {
 		`ports.Port{Unwired: true}`:                                     "ports.Request",
 		`api.Op[api.None, string]{Route: "GET /x"}`:                     "package api",
 		`func() { was := n.p.Changed; n.p.Changed = func() { was() } }`: "subscribe",
-		`unix.Setns(fd, 0)`:                                             "package thread",
-		`api.Op[api.None, ports.Port]{Method: "x"}`:                     "",
+		`n.policy.Admit`:                            "attach.Sequence",
+		`unix.Setns(fd, 0)`:                         "package thread",
+		`api.Op[api.None, ports.Port]{Method: "x"}`: "",
 	} {
 		e, err := parser.ParseExpr(code)
 		if err != nil {

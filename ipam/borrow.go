@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weave.example/weave/internal/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -50,7 +51,7 @@ func (c *Core) relist() {
 		if !c.left {
 			s, _ := ownerAt(c.segs, p.number)
 			listed[p] = debt{h, s.Owner.Name}
-			loans[p] = loan{name: printable(c.localUser(h).title(), maxLoanName)}
+			loans[p] = loan{name: spelling.Printable(c.localUser(h).title(), maxLoanName, spelling.Marked)}
 		}
 	}
 	for p, h := range c.held.borrowed {

@@ -52,6 +52,9 @@ func (n *node) openHost(_ context.Context, p *part) (err error) {
 	if err != nil {
 		return err
 	}
+	if n.cfg.AllowUnenforcedPolicy {
+		n.bridge.AllowUnenforced()
+	}
 	n.host = n.bridge
 	p.reset = func(context.Context) error { return n.bridge.Reset() }
 	if undo, err = n.bridge.Checkpoint(); err != nil {
@@ -121,8 +124,7 @@ func (n *node) chooseMTU(context.Context, *part) (err error) {
 
 // openMTU opens the adjustment of the MTU to the paths.
 func (n *node) openMTU(_ context.Context, p *part) error {
-	resize := func(ctx context.Context, mtu int) error { return n.containers.Resize(ctx, mtu) } // the containers are opened later
-	mtu := links.MTU{Bridge: n.bridge, Resize: resize, Mesh: n.mesh, Sessions: n.sessions, Expected: n.ipam.HasSpace, Store: n.store, Log: n.log}
+	mtu := links.MTU{Bridge: n.bridge, Resize: n.naming.Resize, Mesh: n.mesh, Sessions: n.sessions, Expected: n.ipam.HasSpace, Store: n.store, Log: n.log}
 	p.loop(takeInterfaces, "adjust the MTU", mtu.Run)
 	return nil
 }

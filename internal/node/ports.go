@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 
-	"weave.example/weave/internal/node/containers"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/rootless"
@@ -14,29 +13,21 @@ import (
 // openPorts opens the registry of containers' interfaces, with those that an earlier daemon recorded.
 func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 	cfg := ports.Config{
-		Default: n.host, Segments: userSegments{n}, Store: n.store, Boot: containers.BootID(),
+		Default: n.host, Segments: userSegments{n}, Store: n.store, Boot: ports.BootID(),
 		Guard: !n.cfg.AllowSpoof, Cache: !n.cfg.NoFlowCache, Names: n.cfg.Names.Domain != "",
 		Beside: func(list []netip.Prefix) []netip.Prefix { return n.cfg.Addresses.Beside(list) }, Log: n.log.With("part", "ports"),
 	}
 	if n.bridge != nil {
 		cfg.Persistent = true
 		cfg.Segments = &ports.Bridges{
-			Host: n.bridge, Data: n.dp, Names: n.serveSegment,
+			Host: n.bridge, Data: n.dp,
 			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend()},
 		}
 	}
 	if n.ports, err = ports.Open(ctx, cfg); err != nil {
 		return err
 	}
-	p.do(takeInterfaces, func(ctx context.Context) {
-		done := n.names.Inherit(n.cfg.Paths.Run)
-		if n.names != nil {
-			n.ports.StartIntercepting(n.containers.Intercept)
-		}
-		done()
-		n.ports.TakeOver(ctx)
-	})
-	p.loop(takeInterfaces, "maintain containers' interfaces", n.ports.Run)
+	p.do(takeInterfaces, n.ports.TakeOver)
 	p.reset = func(context.Context) error {
 		if n.ports.StopIntercepting(); n.bridge == nil { // a bridge removes its segments itself
 			n.ports.RemoveSegments()
@@ -61,10 +52,5 @@ func (userSegments) Drop(uint16) error { return nil }
 func (n userSegments) Open(number uint16) (ports.Segment, error) {
 	cfg := n.rootlessConfig()
 	cfg.Log = cfg.Log.With("segment", number)
-	return rootless.OpenSegment(n.dp, number, cfg, func(ctx context.Context, at *rootless.Presence) error {
-		if n.names == nil {
-			return nil
-		}
-		return n.names.ServeStack(ctx, number, at)
-	})
+	return rootless.OpenSegment(n.dp, number, cfg)
 }

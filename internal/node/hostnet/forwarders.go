@@ -1,0 +1,101 @@
+package hostnet
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"syscall"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime"
+	overlay "weave.example/weave/stack/host"
+)
+
+// relayedPorts forwards ports in user space: this process listens and relays each connection.
+type relayedPorts struct {
+	listen listenFunc
+	open   map[relayKey]*overlay.Forward
+}
+
+type relayKey struct {
+	proto string
+	at    netip.AddrPort
+}
+
+// A listenFunc begins to relay one port.
+type listenFunc func(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error)
+
+func newRelayedPorts(listen listenFunc) *relayedPorts {
+	return &relayedPorts{listen: listen, open: map[relayKey]*overlay.Forward{}}
+}
+
+// forward relays exactly these ports. If a port fails on several addresses, only the first error is returned.
+func (u *relayedPorts) forward(list []runtime.Forwarding) error {
+	wanted, reported := make(map[relayKey]bool, len(list)), map[relayKey]bool{}
+	for _, f := range list {
+		wanted[relayKey{f.Proto, f.At}] = true
+	}
+	var errs []error
+	for key, p := range u.open {
+		if !wanted[key] {
+			delete(u.open, key)
+			errs = append(errs, p.Close())
+		}
+	}
+	for _, f := range list {
+		key := relayKey{f.Proto, f.At}
+		if p := u.open[key]; p != nil {
+			p.Retarget(f.Targets)
+		} else if p, err := u.listen(f.Proto, f.At, f.Targets); err == nil {
+			u.open[key] = p
+		} else if !lacksIPv6(f.At.Addr(), err) && !reported[portKey(f)] {
+			reported[portKey(f)] = true
+			errs = append(errs, api.Invalid(err.Error()))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// lacksIPv6 reports whether listening failed because the host has no IPv6, on an address that weave adds by default.
+func lacksIPv6(at netip.Addr, err error) bool {
+	return at.Is6() && (at.IsUnspecified() || at.IsLoopback()) && (errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL))
+}
+
+// splitLoopback separates the ports that the kernel forwards from those that this process relays. A wildcard port is in both lists.
+func splitLoopback(list []runtime.Forwarding) (forwarded, relayed []runtime.Forwarding) {
+	forwarded, relayed = make([]runtime.Forwarding, 0, len(list)), make([]runtime.Forwarding, 0, len(list))
+	both := map[relayKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
+	for _, f := range list {
+		if f.At.Addr().IsUnspecified() {
+			both[portKey(f)] = append(both[portKey(f)], f.Targets...)
+		}
+	}
+	for _, f := range list {
+		at := f.At.Addr()
+		loop := at.IsLoopback() || slices.ContainsFunc(f.Targets, func(t netip.AddrPort) bool { return t.Addr().IsLoopback() })
+		if !loop {
+			forwarded = append(forwarded, f)
+		}
+		switch {
+		case loop:
+			relayed = append(relayed, f)
+		case at.IsUnspecified():
+			f.At = netip.AddrPortFrom(loopbackOf(at), f.At.Port())
+			f.Targets = both[portKey(f)]
+			relayed = append(relayed, f)
+		}
+	}
+	return forwarded, relayed
+}
+
+func loopbackOf(a netip.Addr) netip.Addr {
+	if a.Is4() {
+		return netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	}
+	return netip.IPv6Loopback()
+}
+
+// portKey returns a forwarding's protocol and port, without its address.
+func portKey(f runtime.Forwarding) relayKey {
+	return relayKey{f.Proto, netip.AddrPortFrom(netip.Addr{}, f.At.Port())}
+}
