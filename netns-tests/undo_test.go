@@ -159,10 +159,13 @@ var allObstacles = []obstacle{
 		must(t, err)
 		// The file may double once, for the earlier steps. A name's record takes over 400 bytes, because pages are filled by half.
 		room := 2 * info.Size()
-		for i := range room / 400 {
+		count := room / 400
+		if a.network == "" { // it has a second record for IPv6
+			count /= 2
+		}
+		for i := range count {
 			a.aliases = append(a.aliases, fmt.Sprintf("n%d.weave.local", i))
 		}
-		t.Logf("%d names", len(a.aliases))
 		return a.limitFiles(t, room)
 	}},
 	{tooManyAddresses, "policy: too many addresses", `policy.*\b64\b|\b64\b.*policy`, func(_ *testing.T, a *attempt) func() {
