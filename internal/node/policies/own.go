@@ -81,13 +81,6 @@ func (l *Loop) Admit(ctx context.Context, e policy.Endpoint) (done func(), err e
 	return done, nil
 }
 
-// Enforce returns when this host enforces the policy for all its endpoints. Unlike Admit, it does not wait for other hosts. It fails only if
-// ctx ends.
-func (l *Loop) Enforce(ctx context.Context) error {
-	_, err := l.ask(ctx, catchUp{})
-	return err
-}
-
 // admitted returns what Admit has added, by owner ID.
 func (t *touched) admitted() map[string]policy.Endpoint {
 	t.mu.Lock()
