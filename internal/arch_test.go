@@ -165,7 +165,7 @@ var rules = map[string]rule{
 		},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
-	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/suggest", "stack/filter"}, tests: []string{"internal/render"}, reason: coreReason},
+	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/tool/suggest", "stack/filter"}, tests: []string{"internal/render"}, reason: coreReason},
 	"internal/node/coreloop": {
 		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
 		reason: "it drives any core alike",
@@ -190,8 +190,8 @@ var rules = map[string]rule{
 		},
 		reason: "flows are counts with names, wherever the packets are counted",
 	},
-	"internal/suggest":   {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
-	"internal/directory": {pure: true, may: []string{"internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
+	"internal/tool/suggest": {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
+	"internal/directory":    {pure: true, may: []string{"internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
 	"internal/node/allocator": {
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue",
@@ -242,16 +242,16 @@ var rules = map[string]rule{
 		tests:  []string{"internal/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
 		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
-	"internal/lab": {
+	"internal/tool/lab": {
 		may:    []string{"internal/peercred", "internal/thread", "stack/faults", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
 		reason: "a lab needs no daemon; its hosts run the program as a user would",
 	},
-	"internal/run": {
+	"internal/tool/run": {
 		may:    []string{"internal/thread", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns"},
 		reason: "it runs beside the daemon; its caller attaches the namespace",
 	},
-	"internal/top": {may: []string{"internal/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
-	"internal/check": {
+	"internal/tool/top": {may: []string{"internal/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
+	"internal/tool/check": {
 		may:    []string{"internal/resolvconf", "internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
 	},
@@ -430,20 +430,20 @@ var rules = map[string]rule{
 		},
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
 	},
-	"internal/node":    {may: []string{"*"}, reason: "the one place that connects the parts"},
-	"internal/migrate": {may: []string{"*"}, reason: "it imports internal/node, so only cmd/weave and its cli can import it"},
+	"internal/node":         {may: []string{"*"}, reason: "the one place that connects the parts"},
+	"internal/tool/migrate": {may: []string{"*"}, reason: "it imports internal/node, so only cmd/weave and its cli can import it"},
 	"cmd/weave": {
 		may: []string{
-			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/lab", "internal/run", "internal/migrate",
+			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/tool/lab", "internal/tool/run", "internal/tool/migrate",
 			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
 		},
-		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/check", "internal/fileutil", "runtime/sandbox"},
+		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/tool/check", "internal/fileutil", "runtime/sandbox"},
 		reason: "it only chooses the program",
 	},
 	"cmd/weave/cli": {
 		may: []string{
-			"internal/directory", "internal/resolvconf", "internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/check", "internal/lab", "internal/run", "internal/suggest", "internal/top",
-			"internal/console", "internal/fileutil", "internal/textfile", "internal/pcapng", "internal/migrate",
+			"internal/directory", "internal/resolvconf", "internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/tool/check", "internal/tool/lab", "internal/tool/run", "internal/tool/suggest", "internal/tool/top",
+			"internal/console", "internal/fileutil", "internal/textfile", "internal/pcapng", "internal/tool/migrate",
 			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
 		},
 		tests:  []string{"cmd/weave/cli/clitest", "internal/console/consoletest"},
@@ -479,7 +479,7 @@ var rules = map[string]rule{
 	"netns-tests/vm":               {reason: "the harness of guests boots what it is given"},
 	"internal/addon": {
 		may: []string{
-			"internal/api/client", "internal/addon/cniplugin", "internal/api", "internal/launch", "internal/check", "internal/node/config", "internal/console", "internal/fileutil",
+			"internal/api/client", "internal/addon/cniplugin", "internal/api", "internal/launch", "internal/tool/check", "internal/node/config", "internal/console", "internal/fileutil",
 			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim",
 		},
 		tests:  []string{"runtime/kubernetes/fakeapi"},
@@ -603,7 +603,7 @@ func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool
 	if name == "net/http" && !test && strings.HasPrefix(pkg, "internal/node") {
 		t.Errorf("%s imports %s: a part returns handlers and error kinds; only internal/api/server knows HTTP", file, name)
 	}
-	if name == "text/tabwriter" && pkg != "internal/lab" { // a lab has no daemon
+	if name == "text/tabwriter" && pkg != "internal/tool/lab" { // a lab has no daemon
 		t.Errorf("%s imports %s: use the table of internal/render", file, name)
 	}
 	if why, banned := bannedInCores[name]; r.pure && !test && banned && !slices.Contains(r.knows, name) {

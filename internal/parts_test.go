@@ -104,7 +104,7 @@ func TestPartsAreNoPaths(t *testing.T) {
 	dirs, _ := filepath.Glob("node/*") // the pattern is valid
 	files := map[string][]*ast.File{}  // by package
 	holds := map[[2]string]string{}    // the package of the part in a package's field or parameter
-	for _, dir := range append(dirs, "migrate", "node") {
+	for _, dir := range append(dirs, "tool/migrate", "node") {
 		pkg := path.Base(dir)
 		files[pkg] = parseDir(t, fset, dir)
 		for _, f := range files[pkg] {
@@ -143,7 +143,7 @@ func TestPartsKeepTheirFields(t *testing.T) {
 		t.Fatalf("an assignment to the allocator passes; the parts are %v", parts)
 	}
 	dirs, _ := filepath.Glob("node/*") // the pattern is valid
-	for _, dir := range append(dirs, "migrate", "node") {
+	for _, dir := range append(dirs, "tool/migrate", "node") {
 		if dir == "node" { // it assembles the path of frames before any loop runs, so that a frame needs no lock
 			delete(parts, "datapath.Dataplane")
 			delete(parts, "paths.SessionLoop")

@@ -36,9 +36,9 @@ needsRoot() { [ "$(id -u)" -eq 0 ] || leftOut "$1 need root"; }
 
 # The race detector would make the tests of these packages ten times as slow, and find nothing: they start no goroutine.
 sequential='ipam|peer(/clients|/gossip|/wire)?|stack/(faults|filter|gateway|policy)|runtime/(encryption|networks|kubernetes(/netpolicy)?)'
-sequential+='|internal/(api|render|pcapfilter|pcapng|sim(/report)?|spelling|suggest|node/trace/diagnosis)'
+sequential+='|internal/(api|render|pcapfilter|pcapng|sim(/report)?|spelling|tool/suggest|node/trace/diagnosis)'
 sequential+='|internal|packaging|peer/session/gcm|runtime/(cni|netavark|netlink/nft)'
-sequential+='|internal/(api/wire|check|console|diskfault|fileutil|node/config|textfile|top|ui)'
+sequential+='|internal/(api/wire|tool/check|console|diskfault|fileutil|node/config|textfile|tool/top|ui)'
 # The gate runs the race detector on the most concurrent packages, and race-rest on the others.
 concurrent='internal/(node(/[^ ]*)?|api/server|fair|store|ticker)|dns/server|peer/(control|link|session)|runtime/(plugin|proxy)|stack(/host|/tally)?|tun'
 race=(-race -tags 'netgo,osusergo') # the same for units and daemons, so that they share the build cache
@@ -151,10 +151,10 @@ user)
   ;;
 kernel)
   needsRoot "guests"
-  "$GO" test -c -vet=off -tags vm -o "$TEST_DIR/" ./netns-tests/vm/guest ./internal/migrate || exit
+  "$GO" test -c -vet=off -tags vm -o "$TEST_DIR/" ./netns-tests/vm/guest ./internal/tool/migrate || exit
   (guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" -test.skip='^TestOffload$' && exit $code) &
   guest netns-tests "$NETNS_TESTS" "${flags[@]}"
-  guest internal/migrate "$TEST_DIR/migrate.test" "${flags[@]}"
+  guest internal/tool/migrate "$TEST_DIR/migrate.test" "${flags[@]}"
   if [[ TestOffload =~ $pattern ]]; then # on a kernel with modules, which the daemons may not load, as under their unit
     kernel=$(scripts/debian-kernel.sh stable) || exit
     events netns-tests/vm/guest "$TEST_DIR/vm" -kernel "$kernel" env WEAVE_BIN="$WEAVE_BIN" setpriv --bounding-set=-sys_module \

@@ -10,15 +10,15 @@ import (
 	"weave.example/weave/cmd/weave/cli"
 	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/lab"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/podman"
-	"weave.example/weave/internal/run"
+	"weave.example/weave/internal/tool/lab"
+	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/tool/run"
 	"weave.example/weave/runtime/shim"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"weave.example/weave/cmd/weave/cli"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/check"
-	"weave.example/weave/internal/lab"
+	"weave.example/weave/internal/tool/check"
+	"weave.example/weave/internal/tool/lab"
 )
 
 // testdata/promises.txt lists the interface of the releases 0.1.0 to 0.5.0, one item per line, in the format of the functions below.

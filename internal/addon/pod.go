@@ -15,10 +15,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/check"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/tool/check"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/kubernetes/client"
 	"weave.example/weave/runtime/sandbox"

@@ -12,9 +12,9 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/podman"
 	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/tool/migrate"
 )
 
 // An invocation is one run of the command line.

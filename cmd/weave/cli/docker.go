@@ -22,8 +22,8 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/tool/migrate"
 )
 
 // The variable that points the docker client at a daemon, and the one in which `weave env` saves its previous value.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/lab"
+	"weave.example/weave/internal/tool/lab"
 )
 
 // The help of every command has an example, and every example belongs to a command.

@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/render"
-	"weave.example/weave/internal/suggest"
+	"weave.example/weave/internal/tool/suggest"
 	"weave.example/weave/internal/wait"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/tool/migrate"
 )
 
 // kubeStatus is where a node serves metrics. As in Weave Net, it listens on all addresses.

@@ -17,8 +17,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/lab"
 	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/tool/lab"
 )
 
 const (

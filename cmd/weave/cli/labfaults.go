@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/lab"
+	"weave.example/weave/internal/tool/lab"
 )
 
 const shortestFlap = time.Millisecond

@@ -12,9 +12,9 @@ import (
 
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/tool/migrate"
 )
 
 func (inv *invocation) launchVerb() *cli.Command {

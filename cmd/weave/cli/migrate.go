@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/migrate"
+	"weave.example/weave/internal/tool/migrate"
 )
 
 func (inv *invocation) migrateVerb() *cli.Command {

@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/migrate"
+	"weave.example/weave/internal/tool/migrate"
 )
 
 func (inv *invocation) peerVerbs() []*cli.Command {

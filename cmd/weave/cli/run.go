@@ -20,7 +20,7 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/resolvconf"
-	"weave.example/weave/internal/run"
+	"weave.example/weave/internal/tool/run"
 	"weave.example/weave/internal/wait"
 )
 

@@ -15,9 +15,9 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/migrate"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/tool/migrate"
 )
 
 // keptByReset is part of the help of reset and leave.

@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/top"
+	"weave.example/weave/internal/tool/top"
 )
 
 func (inv *invocation) topVerb() *cli.Command {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/top"
+	"weave.example/weave/internal/tool/top"
 	"weave.example/weave/internal/wait"
 )
 

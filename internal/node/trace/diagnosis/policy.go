@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/suggest"
+	"weave.example/weave/internal/tool/suggest"
 	"weave.example/weave/stack/filter"
 )
 
