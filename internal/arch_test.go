@@ -97,28 +97,28 @@ var rules = map[string]rule{
 		tests:  []string{"internal/api/client", "internal/nstest"},
 		reason: "the server knows the parts by their handlers",
 	},
-	"internal/node/status": {may: []string{"internal/api", "internal/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
-	"internal/ui":          {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
-	"netns-tests/browser":  {may: []string{"internal/skip"}, reason: "a browser knows nothing of weave"},
-	"internal/store":       {may: []string{"internal/diskfault"}, reason: edgeReason},
-	"internal/diskfault":   {reason: "disk errors are independent of the stored data"},
-	"internal/fair":        {reason: "sharing connections is independent of their protocol"},
-	"internal/resident":    {reason: "releasing memory is independent of the program"},
-	"internal/pcapfilter":  {pure: true, reason: "a filter is independent of where it runs"},
-	"internal/pcapng":      {pure: true, reason: "a file format is independent of its writers"},
-	"internal/textfile":    {reason: "text encodings are independent of file formats"},
-	"internal/resolvconf":  {pure: true, reason: "a file format is independent of its readers"},
-	"internal/thread":      {reason: "entering a namespace is independent of the work there"},
-	"internal/peercred":    {reason: "a socket's credentials are independent of its protocol"},
-	"internal/spelling":    {pure: true, reason: "every package may import it"},
-	"internal/managed":     {may: []string{"internal/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
-	"internal/sim":         {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
-	"internal/sim/report":  {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
-	"runtime/netavark":     {may: []string{"runtime"}, reason: edgeReason},
-	"internal/nstest":      {may: []string{"internal/skip"}, reason: "test helpers are independent of the code under test"},
-	"internal/area":        {may: []string{"internal/skip"}, reason: "every test may import it"},
-	"internal/skip":        {reason: "every test may import it"},
-	"internal/ticker":      {reason: "timers are independent of their users"},
+	"internal/node/status":    {may: []string{"internal/api", "internal/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
+	"internal/ui":             {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
+	"netns-tests/browser":     {may: []string{"internal/skip"}, reason: "a browser knows nothing of weave"},
+	"internal/store":          {may: []string{"internal/diskfault"}, reason: edgeReason},
+	"internal/diskfault":      {reason: "disk errors are independent of the stored data"},
+	"internal/fair":           {reason: "sharing connections is independent of their protocol"},
+	"internal/resident":       {reason: "releasing memory is independent of the program"},
+	"internal/pcapfilter":     {pure: true, reason: "a filter is independent of where it runs"},
+	"internal/pcapng":         {pure: true, reason: "a file format is independent of its writers"},
+	"internal/textfile":       {reason: "text encodings are independent of file formats"},
+	"internal/resolvconf":     {pure: true, reason: "a file format is independent of its readers"},
+	"internal/thread":         {reason: "entering a namespace is independent of the work there"},
+	"internal/peercred":       {reason: "a socket's credentials are independent of its protocol"},
+	"internal/spelling":       {pure: true, reason: "every package may import it"},
+	"internal/platform/swarm": {may: []string{"internal/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
+	"internal/sim":            {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
+	"internal/sim/report":     {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
+	"runtime/netavark":        {may: []string{"runtime"}, reason: edgeReason},
+	"internal/nstest":         {may: []string{"internal/skip"}, reason: "test helpers are independent of the code under test"},
+	"internal/area":           {may: []string{"internal/skip"}, reason: "every test may import it"},
+	"internal/skip":           {reason: "every test may import it"},
+	"internal/ticker":         {reason: "timers are independent of their users"},
 	"internal/node/config": {
 		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
 		reason: "configuration is data of the parts that it is for",
@@ -218,7 +218,7 @@ var rules = map[string]rule{
 		tests:  []string{"internal/node/nodetest"},
 		reason: "plugins request interfaces; other packages create and filter them",
 	},
-	"internal/addon/cniplugin": {
+	"internal/platform/kubernetes/cniplugin": {
 		may:    []string{"internal/api/client", "internal/api/left", "internal/api", "runtime/cni", "runtime/netlink"},
 		reason: "it runs for a container's runtime, beside the daemon",
 	},
@@ -262,18 +262,18 @@ var rules = map[string]rule{
 		},
 		reason: "names know their holders only by their owner IDs",
 	},
-	"internal/podman/hook": {
+	"internal/platform/podman/hook": {
 		may:    []string{"runtime/hostsfile", "internal/api", "internal/textfile", "runtime"},
 		reason: "it runs in an engine's hook, beside the daemon",
 	},
-	"internal/podman/plugin": {
+	"internal/platform/podman/plugin": {
 		may:    []string{"internal/thread", "internal/api/client", "internal/api/left", "internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
 		reason: "it runs when Podman sets up a network, beside the daemon",
 	},
 	"internal/node/podman": {
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/naming", "internal/node/networks",
-			"internal/node/ports", "internal/node/records", "internal/node/resolver", "internal/podman/hook", "internal/store",
+			"internal/node/ports", "internal/node/records", "internal/node/resolver", "internal/platform/podman/hook", "internal/store",
 			"internal/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
 		},
 		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
@@ -434,7 +434,7 @@ var rules = map[string]rule{
 	"internal/tool/migrate": {may: []string{"*"}, reason: "it imports internal/node, so only cmd/weave and its cli can import it"},
 	"cmd/weave": {
 		may: []string{
-			"cmd/weave/cli", "internal/launch", "internal/podman", "internal/addon", "internal/console", "internal/tool/lab", "internal/tool/run", "internal/tool/migrate",
+			"cmd/weave/cli", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/console", "internal/tool/lab", "internal/tool/run", "internal/tool/migrate",
 			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
 		},
 		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/tool/check", "internal/fileutil", "runtime/sandbox"},
@@ -442,7 +442,7 @@ var rules = map[string]rule{
 	},
 	"cmd/weave/cli": {
 		may: []string{
-			"internal/directory", "internal/resolvconf", "internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/podman", "internal/addon", "internal/managed", "internal/tool/check", "internal/tool/lab", "internal/tool/run", "internal/tool/suggest", "internal/tool/top",
+			"internal/directory", "internal/resolvconf", "internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/platform/swarm", "internal/tool/check", "internal/tool/lab", "internal/tool/run", "internal/tool/suggest", "internal/tool/top",
 			"internal/console", "internal/fileutil", "internal/textfile", "internal/pcapng", "internal/tool/migrate",
 			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
 		},
@@ -458,9 +458,9 @@ var rules = map[string]rule{
 		tests:  []string{"internal/console/consoletest"},
 		reason: "it runs the node as a whole; options and Podman are given to it",
 	},
-	"internal/podman": {
+	"internal/platform/podman": {
 		may: []string{
-			"internal/api/client", "internal/podman/hook", "internal/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
+			"internal/api/client", "internal/platform/podman/hook", "internal/platform/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
 			"internal/console", "internal/fileutil", "internal/ticker", "runtime/sandbox", "stack/filter",
 		},
 		reason: "it finds the daemon by its directories, and knows it only by its API",
@@ -477,9 +477,9 @@ var rules = map[string]rule{
 	"netns-tests/demo":             {may: []string{"netns-tests/lab"}, reason: "the demo uses the built binary as a user does"},
 	"netns-tests/soak":             {may: []string{"netns-tests/lab"}, reason: "the soak uses the built binary as a user does"},
 	"netns-tests/vm":               {reason: "the harness of guests boots what it is given"},
-	"internal/addon": {
+	"internal/platform/kubernetes": {
 		may: []string{
-			"internal/api/client", "internal/addon/cniplugin", "internal/api", "internal/launch", "internal/tool/check", "internal/node/config", "internal/console", "internal/fileutil",
+			"internal/api/client", "internal/platform/kubernetes/cniplugin", "internal/api", "internal/launch", "internal/tool/check", "internal/node/config", "internal/console", "internal/fileutil",
 			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim",
 		},
 		tests:  []string{"runtime/kubernetes/fakeapi"},

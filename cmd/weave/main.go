@@ -8,14 +8,14 @@ import (
 	"runtime"
 
 	"weave.example/weave/cmd/weave/cli"
-	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/rootless"
-	"weave.example/weave/internal/podman"
+	"weave.example/weave/internal/platform/kubernetes"
+	"weave.example/weave/internal/platform/podman"
 	"weave.example/weave/internal/tool/lab"
 	"weave.example/weave/internal/tool/migrate"
 	"weave.example/weave/internal/tool/run"
@@ -48,8 +48,8 @@ func mainWith(host launch.Host) int {
 	switch {
 	case name == filepath.Base(config.ShimPath):
 		return shim.Main(os.Args, os.Environ(), os.Stderr)
-	case addon.IsCNIPlugin(name):
-		return addon.RunCNIPlugin(context.Background(), name, os.Stdin, os.Stdout, podman.LabelsFromEvents)
+	case kubernetes.IsCNIPlugin(name):
+		return kubernetes.RunCNIPlugin(context.Background(), name, os.Stdin, os.Stdout, podman.LabelsFromEvents)
 	case len(args) == 1 && children[verb] != nil:
 		return host.Finish(children[verb]())
 	}

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/podman"
+	"weave.example/weave/internal/platform/podman"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/internal/tool/migrate"
 )

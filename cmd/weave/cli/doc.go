@@ -6,7 +6,7 @@
 // Every command has a line in examples.go, and one that lists something is declared with listing.go.
 //
 // The qualifier cli in this package means github.com/urfave/cli/v2, which parses flags and runs actions. No package below this one
-// knows it: actions pass plain values to internal/launch, internal/podman and internal/addon.
+// knows it: actions pass plain values to internal/launch, internal/platform/podman and internal/platform/kubernetes.
 //
 // An invocation is one run of the command line, and belongs to one goroutine.
 package cli

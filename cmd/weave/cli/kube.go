@@ -8,9 +8,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/platform/kubernetes"
 	"weave.example/weave/internal/tool/migrate"
 )
 
@@ -35,17 +35,17 @@ func (inv *invocation) kubeVerb() *cli.Command {
 
 func (inv *invocation) kube(c *cli.Context) error {
 	if what := c.String("probe"); what != "" {
-		return addon.QueryProbe(addon.ProbeSocket(), what)
+		return kubernetes.QueryProbe(kubernetes.ProbeSocket(), what)
 	}
 	if err := launch.CheckLevel(c.String("log-level")); err != nil {
 		return err
 	}
 	node := cmp.Or(c.String("node"), os.Getenv("NODE_NAME"))
-	pod := addon.Pod{
+	pod := kubernetes.Pod{
 		Host: &inv.Host, Node: node, Name: cmp.Or(c.String("pod"), os.Getenv("POD_NAME")),
 		Kubeconfig: c.String("kubeconfig"), Secret: c.String("secret"), NoV6: c.IsSet("ipalloc-range-v6") || !c.Bool("ipv6"),
 		Log: launch.NewLogger(inv.Stderr, c.String("log-level")), Predecessor: &migrate.Addon{},
-		Options: func(plan addon.Plan, passwords []string) (launch.Options, error) {
+		Options: func(plan kubernetes.Plan, passwords []string) (launch.Options, error) {
 			return inv.kubeOptions(c, node, plan, passwords)
 		},
 	}
@@ -56,7 +56,7 @@ func (inv *invocation) kube(c *cli.Context) error {
 }
 
 // kubeOptions writes a plan and passwords into the options of launch, and reads those. It keeps the values that the user gave.
-func (inv *invocation) kubeOptions(c *cli.Context, node string, plan addon.Plan, passwords []string) (launch.Options, error) {
+func (inv *invocation) kubeOptions(c *cli.Context, node string, plan kubernetes.Plan, passwords []string) (launch.Options, error) {
 	given := map[string]string{
 		"nickname": node, "port": strconv.Itoa(config.DefaultPort), "runtime": "none", "plugin": "false", "proxy": "false", "no-dns": "true",
 		"status-addr": kubeStatus, "ipalloc-range": plan.Range.String(),

@@ -18,8 +18,8 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/managed"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/platform/swarm"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/docker"
@@ -32,7 +32,7 @@ func (inv *invocation) managedVerb() *cli.Command {
 
 // managedPlugin is the entry point of Docker's managed plugin.
 func (inv *invocation) managedPlugin(c *cli.Context) error {
-	l, err := managed.Listener()
+	l, err := swarm.Listener()
 	if err != nil {
 		return err
 	}
@@ -44,17 +44,17 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 	ctx, stop := wait.Interruptible(c.Context)
 	defer stop()
 	if l == nil {
-		l, err := managed.EnterHost()
+		l, err := swarm.EnterHost()
 		if l == nil {
 			return err
 		}
-		return managed.Refuse(ctx, l, err, log)
+		return swarm.Refuse(ctx, l, err, log)
 	}
 	engine, err := docker.Open(config.EngineDocker, dockerEndpoint())
 	if err != nil {
 		return err
 	}
-	p := managed.Plugin{
+	p := swarm.Plugin{
 		Socket: filepath.Join(inv.Dirs.Run, config.SwarmSocket), Managers: engine.SwarmManagers, Log: log,
 		Instance: func(ctx context.Context) string {
 			id, _ := client.Get(ctx, inv.Client(), api.GetInstance)

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/podman"
+	"weave.example/weave/internal/platform/podman"
 )
 
 func (inv *invocation) podmanVerb() *cli.Command {

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/internal/node/naming"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/podman/hook"
+	"weave.example/weave/internal/platform/podman/hook"
 	"weave.example/weave/runtime"
 )
 

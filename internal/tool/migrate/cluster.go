@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
+	addon "weave.example/weave/internal/platform/kubernetes"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
 )

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/api"
+	addon "weave.example/weave/internal/platform/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
 	"weave.example/weave/runtime/kubernetes/fakeapi"
 )

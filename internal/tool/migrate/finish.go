@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 
-	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
+	addon "weave.example/weave/internal/platform/kubernetes"
 )
 
 // finish removes what is left of Weave Net.

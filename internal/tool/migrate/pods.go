@@ -16,11 +16,11 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/addon"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
+	addon "weave.example/weave/internal/platform/kubernetes"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/cni"

@@ -19,7 +19,7 @@ import (
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/podman/hook"
+	"weave.example/weave/internal/platform/podman/hook"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
 	"weave.example/weave/stack/filter"

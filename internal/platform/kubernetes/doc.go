@@ -1,4 +1,4 @@
-// Package addon makes weave the network of a Kubernetes cluster. It is `weave kube`, which runs in each pod of a DaemonSet, and it
+// Package kubernetes makes weave the network of a Kubernetes cluster. It is `weave kube`, which runs in each pod of a DaemonSet, and it
 // installs and runs the CNI plugins (cni.go; sub-package cniplugin).
 //
 //   - A Pod runs the daemon, and the other parts beside it.
@@ -22,4 +22,4 @@
 //
 // Frames and addresses are handled by the daemon (reached through internal/api), pods' interfaces by the CNI plugin, and network policies
 // by package podpolicies.
-package addon
+package kubernetes

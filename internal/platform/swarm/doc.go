@@ -1,4 +1,4 @@
-// Package managed runs weave as a managed plugin of Docker, the only kind of plugin that a swarm accepts.
+// Package swarm runs weave as a managed plugin of Docker, the only kind of plugin that a swarm accepts.
 //
 //	dockerd starts the plugin in a container
 //	  EnterHost: listens on the plugin's socket and re-executes in the host's mount namespace
@@ -11,4 +11,4 @@
 // source of a mount is missing for a plugin that has a network.
 //
 // The daemon manages the networks (internal/node/docker). The protocol is in runtime/plugin.
-package managed
+package swarm

@@ -1,4 +1,4 @@
-package managed
+package swarm
 
 import (
 	"errors"

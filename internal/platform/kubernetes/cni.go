@@ -1,4 +1,4 @@
-package addon
+package kubernetes
 
 import (
 	"context"
@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/addon/cniplugin"
 	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/platform/kubernetes/cniplugin"
 	"weave.example/weave/runtime/cni"
 	"weave.example/weave/runtime/shim"
 )
