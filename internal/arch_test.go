@@ -88,17 +88,17 @@ var rules = map[string]rule{
 	"runtime/encryption/wireguard": {may: []string{"runtime/encryption", "runtime/netlink/netns"}, reason: edgeReason},
 	"runtime/encryption/manager":   {may: []string{"runtime/encryption", "peer", "peer/session"}, reason: "it turns the keys of sessions into plans, and reaches the kernel through interfaces"},
 	"internal/api":                 {pure: true, knows: []string{"context"}, reason: "it declares operations and their types; every part may import it"},
-	"internal/render":              {pure: true, knows: []string{"context"}, may: []string{"internal/api"}, reason: "text is made from replies alone"},
+	"internal/view/render":         {pure: true, knows: []string{"context"}, may: []string{"internal/api"}, reason: "text is made from replies alone"},
 	"internal/api/wire":            {may: []string{"internal/api"}, reason: "it is what the server and the client share"},
 	"internal/api/client":          {may: []string{"internal/peercred", "internal/api", "internal/api/wire"}, reason: "a client knows the daemon by its operations"},
 	"internal/api/left":            {may: []string{"internal/api"}, reason: "plugins and the daemon share only its files"},
 	"internal/api/server": {
-		may:    []string{"internal/peercred", "internal/api", "internal/api/wire", "internal/render", "internal/ui", "internal/diskfault", "internal/fair", "internal/ticker"},
+		may:    []string{"internal/peercred", "internal/api", "internal/api/wire", "internal/view/render", "internal/view/ui", "internal/diskfault", "internal/fair", "internal/ticker"},
 		tests:  []string{"internal/api/client", "internal/nstest"},
 		reason: "the server knows the parts by their handlers",
 	},
-	"internal/node/status":    {may: []string{"internal/api", "internal/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
-	"internal/ui":             {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
+	"internal/node/status":    {may: []string{"internal/api", "internal/view/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
+	"internal/view/ui":        {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
 	"netns-tests/browser":     {may: []string{"internal/skip"}, reason: "a browser knows nothing of weave"},
 	"internal/store":          {may: []string{"internal/diskfault"}, reason: edgeReason},
 	"internal/diskfault":      {reason: "disk errors are independent of the stored data"},
@@ -152,7 +152,7 @@ var rules = map[string]rule{
 		may: []string{
 			"dns/single", "internal/api", "internal/fileutil", "internal/node/allocator", "internal/node/calls", "internal/node/clients",
 			"internal/node/coreloop", "internal/node/joining/compare", "internal/node/mesh", "internal/node/names", "internal/node/networks",
-			"internal/node/policies", "internal/node/singles", "internal/render", "internal/store", "ipam", "peer", "peer/clients",
+			"internal/node/policies", "internal/node/singles", "internal/view/render", "internal/store", "ipam", "peer", "peer/clients",
 			"runtime/networks", "stack/filter", "stack/policy",
 		},
 		reason: "it knows each kind of replicated state, and containers only by their descriptions",
@@ -165,7 +165,7 @@ var rules = map[string]rule{
 		},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
-	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/tool/suggest", "stack/filter"}, tests: []string{"internal/render"}, reason: coreReason},
+	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/tool/suggest", "stack/filter"}, tests: []string{"internal/view/render"}, reason: coreReason},
 	"internal/node/coreloop": {
 		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
 		reason: "it drives any core alike",
@@ -190,7 +190,7 @@ var rules = map[string]rule{
 		},
 		reason: "flows are counts with names, wherever the packets are counted",
 	},
-	"internal/tool/suggest": {pure: true, may: []string{"internal/api", "internal/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
+	"internal/tool/suggest": {pure: true, may: []string{"internal/api", "internal/view/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
 	"internal/directory":    {pure: true, may: []string{"internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
 	"internal/node/allocator": {
 		may: []string{
@@ -250,7 +250,7 @@ var rules = map[string]rule{
 		may:    []string{"internal/thread", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns"},
 		reason: "it runs beside the daemon; its caller attaches the namespace",
 	},
-	"internal/tool/top": {may: []string{"internal/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
+	"internal/tool/top": {may: []string{"internal/view/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
 	"internal/tool/check": {
 		may:    []string{"internal/resolvconf", "internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
@@ -434,7 +434,7 @@ var rules = map[string]rule{
 	"internal/tool/migrate": {may: []string{"*"}, reason: "it imports internal/node, so only cmd/weave and its cli can import it"},
 	"cmd/weave": {
 		may: []string{
-			"cmd/weave/cli", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/console", "internal/tool/lab", "internal/tool/run", "internal/tool/migrate",
+			"cmd/weave/cli", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/view/console", "internal/tool/lab", "internal/tool/run", "internal/tool/migrate",
 			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
 		},
 		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/tool/check", "internal/fileutil", "runtime/sandbox"},
@@ -442,44 +442,44 @@ var rules = map[string]rule{
 	},
 	"cmd/weave/cli": {
 		may: []string{
-			"internal/directory", "internal/resolvconf", "internal/api/client", "internal/render", "internal/api", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/platform/swarm", "internal/tool/check", "internal/tool/lab", "internal/tool/run", "internal/tool/suggest", "internal/tool/top",
-			"internal/console", "internal/fileutil", "internal/textfile", "internal/pcapng", "internal/tool/migrate",
+			"internal/directory", "internal/resolvconf", "internal/api/client", "internal/view/render", "internal/api", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/platform/swarm", "internal/tool/check", "internal/tool/lab", "internal/tool/run", "internal/tool/suggest", "internal/tool/top",
+			"internal/view/console", "internal/fileutil", "internal/textfile", "internal/pcapng", "internal/tool/migrate",
 			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
 		},
-		tests:  []string{"cmd/weave/cli/clitest", "internal/console/consoletest"},
+		tests:  []string{"cmd/weave/cli/clitest", "internal/view/console/consoletest"},
 		reason: "a verb reads its options and makes one call: to the daemon, or to the package that does its work",
 	},
 	"cmd/weave/cli/clitest": {may: []string{"internal/api/server", "internal/api"}, reason: "a fake daemon has only an API"},
 	"internal/launch": {
 		may: []string{
-			"internal/node/docker", "internal/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/console", "internal/fileutil",
-			"internal/diskfault", "internal/render", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim", "packaging",
+			"internal/node/docker", "internal/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/view/console", "internal/fileutil",
+			"internal/diskfault", "internal/view/render", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim", "packaging",
 		},
-		tests:  []string{"internal/console/consoletest"},
+		tests:  []string{"internal/view/console/consoletest"},
 		reason: "it runs the node as a whole; options and Podman are given to it",
 	},
 	"internal/platform/podman": {
 		may: []string{
 			"internal/api/client", "internal/platform/podman/hook", "internal/platform/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
-			"internal/console", "internal/fileutil", "internal/ticker", "runtime/sandbox", "stack/filter",
+			"internal/view/console", "internal/fileutil", "internal/ticker", "runtime/sandbox", "stack/filter",
 		},
 		reason: "it finds the daemon by its directories, and knows it only by its API",
 	},
-	"internal/console":             {may: []string{"internal/render", "runtime/sandbox"}, tests: []string{"internal/console/consoletest"}, reason: "output is independent of the command that makes it"},
-	"internal/console/consoletest": {reason: "test helpers are independent of the code under test"},
-	"internal/fileutil":            {reason: "file operations are independent of the files' contents"},
-	"internal/wait":                {reason: "every package but a core may import it"},
-	"internal":                     {},
-	"netns-tests":                  {may: append([]string{"netns-tests/browser", "netns-tests/weavenet", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
-	"netns-tests/lab":              {reason: "the harness must build hosts without the code it tests"},
-	"netns-tests/weavenet":         {reason: "the stand-in for Weave Net knows nothing of weave"},
-	"netns-tests/weavenet/weaver":  {may: []string{"netns-tests/weavenet"}, reason: "it only runs the stand-in"},
-	"netns-tests/demo":             {may: []string{"netns-tests/lab"}, reason: "the demo uses the built binary as a user does"},
-	"netns-tests/soak":             {may: []string{"netns-tests/lab"}, reason: "the soak uses the built binary as a user does"},
-	"netns-tests/vm":               {reason: "the harness of guests boots what it is given"},
+	"internal/view/console":             {may: []string{"internal/view/render", "runtime/sandbox"}, tests: []string{"internal/view/console/consoletest"}, reason: "output is independent of the command that makes it"},
+	"internal/view/console/consoletest": {reason: "test helpers are independent of the code under test"},
+	"internal/fileutil":                 {reason: "file operations are independent of the files' contents"},
+	"internal/wait":                     {reason: "every package but a core may import it"},
+	"internal":                          {},
+	"netns-tests":                       {may: append([]string{"netns-tests/browser", "netns-tests/weavenet", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
+	"netns-tests/lab":                   {reason: "the harness must build hosts without the code it tests"},
+	"netns-tests/weavenet":              {reason: "the stand-in for Weave Net knows nothing of weave"},
+	"netns-tests/weavenet/weaver":       {may: []string{"netns-tests/weavenet"}, reason: "it only runs the stand-in"},
+	"netns-tests/demo":                  {may: []string{"netns-tests/lab"}, reason: "the demo uses the built binary as a user does"},
+	"netns-tests/soak":                  {may: []string{"netns-tests/lab"}, reason: "the soak uses the built binary as a user does"},
+	"netns-tests/vm":                    {reason: "the harness of guests boots what it is given"},
 	"internal/platform/kubernetes": {
 		may: []string{
-			"internal/api/client", "internal/platform/kubernetes/cniplugin", "internal/api", "internal/launch", "internal/tool/check", "internal/node/config", "internal/console", "internal/fileutil",
+			"internal/api/client", "internal/platform/kubernetes/cniplugin", "internal/api", "internal/launch", "internal/tool/check", "internal/node/config", "internal/view/console", "internal/fileutil",
 			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim",
 		},
 		tests:  []string{"runtime/kubernetes/fakeapi"},
@@ -604,7 +604,7 @@ func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool
 		t.Errorf("%s imports %s: a part returns handlers and error kinds; only internal/api/server knows HTTP", file, name)
 	}
 	if name == "text/tabwriter" && pkg != "internal/tool/lab" { // a lab has no daemon
-		t.Errorf("%s imports %s: use the table of internal/render", file, name)
+		t.Errorf("%s imports %s: use the table of internal/view/render", file, name)
 	}
 	if why, banned := bannedInCores[name]; r.pure && !test && banned && !slices.Contains(r.knows, name) {
 		t.Errorf("%s imports %s: a core does not know %s", file, name, why)

@@ -6,7 +6,7 @@ import { env } from 'node:process';
 const require = createRequire(`${env.ESLINT_DIR}/`);
 
 export default [
-  { ignores: ['internal/ui/page/{columns,details,dom,format,main,map,model,route,stream,table,views}.js'] }, // older than this check
+  { ignores: ['internal/view/ui/page/{columns,details,dom,format,main,map,model,route,stream,table,views}.js'] }, // older than this check
   require('@eslint/js').configs.recommended,
   { languageOptions: { globals: require('globals').browser } },
 ];

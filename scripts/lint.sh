@@ -46,5 +46,5 @@ step pyflakes pyflakes3 examples/redis
 older='/(vm/init|debian-root|gotool|kubernetes)\.sh$' # than this check
 mapfile -t files < <(find . -name '*.sh' -not -path './.*' -not -path './bin/*' -not -path './dist/*' | grep -Ev "$older")
 step shellcheck shellcheck .ci/run "${files[@]}"
-step eslint "$ESLINT_DIR/node_modules/.bin/eslint" --config scripts/eslint.config.mjs internal/ui/page scripts/eslint.config.mjs
+step eslint "$ESLINT_DIR/node_modules/.bin/eslint" --config scripts/eslint.config.mjs internal/view/ui/page scripts/eslint.config.mjs
 exit $bad

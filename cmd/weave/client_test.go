@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"weave.example/weave/cmd/weave/cli/clitest"
-	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/view/console"
 )
 
 // A client whose configuration is lost does not stay, and neither does its image. The test runs a process, which SIGPIPE could kill.

@@ -8,7 +8,6 @@ import (
 	"runtime"
 
 	"weave.example/weave/cmd/weave/cli"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
@@ -19,6 +18,7 @@ import (
 	"weave.example/weave/internal/tool/lab"
 	"weave.example/weave/internal/tool/migrate"
 	"weave.example/weave/internal/tool/run"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/shim"
 )
 

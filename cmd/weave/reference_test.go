@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"weave.example/weave/cmd/weave/cli"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/view/console"
 )
 
 var update = flag.Bool("update", false, "write the commands into docs/reference/commands.md")

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/peercred"
+	"weave.example/weave/internal/view/console"
 )
 
 // An absenceText says why no daemon answers. legacy is Weave Net's message, which scripts search for in standard error.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/console/consoletest"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/view/console"
+	"weave.example/weave/internal/view/console/consoletest"
 )
 
 // Some messages are for people only, and Weave Net's word "container" is for scripts only.

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
 )

@@ -13,9 +13,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/diskfault"
 	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/view/console"
 )
 
 // Dirs holds the absolute paths of a daemon's directories. Daemons with different directories are independent.

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/view/console"
 )
 
 // The lines that say how Docker's containers join.

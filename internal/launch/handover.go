@@ -15,10 +15,10 @@ import (
 	"time"
 	"unicode"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/peercred"
 	"weave.example/weave/internal/resident"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
 )

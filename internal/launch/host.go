@@ -8,8 +8,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/view/console"
 )
 
 // A Host starts, stops and finds the daemon of one pair of directories. It reports to the user on its Streams.

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/wait"
 )
 

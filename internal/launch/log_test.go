@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/view/console"
 )
 
 func TestLogIsBounded(t *testing.T) {

@@ -19,10 +19,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/console"
+	"weave.example/weave/internal/view/render"
 	"weave.example/weave/runtime/sandbox"
 )
 

@@ -15,9 +15,9 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/wait"
 )
 

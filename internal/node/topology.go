@@ -8,7 +8,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/paths"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 	"weave.example/weave/peer"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/view/console"
 )
 
 // testInvocation returns an invocation that writes to the given streams.

@@ -12,11 +12,11 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/console"
+	"weave.example/weave/internal/view/render"
 	"weave.example/weave/internal/wait"
 )
 

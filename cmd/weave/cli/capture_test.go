@@ -9,8 +9,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/console/consoletest"
+	"weave.example/weave/internal/view/console"
+	"weave.example/weave/internal/view/console/consoletest"
 )
 
 func TestCaptureRefusesATerminal(t *testing.T) {

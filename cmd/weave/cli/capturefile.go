@@ -12,7 +12,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/pcapng"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // A captureLimit is a limit that has ended a capture.

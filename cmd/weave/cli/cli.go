@@ -10,11 +10,11 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/platform/podman"
 	"weave.example/weave/internal/spelling"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/view/console"
 )
 
 // An invocation is one run of the command line.

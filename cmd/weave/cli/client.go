@@ -14,9 +14,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/console"
+	"weave.example/weave/internal/view/render"
 )
 
 // clientVerb returns the command that manages stock WireGuard clients.

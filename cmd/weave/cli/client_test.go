@@ -12,8 +12,8 @@ import (
 
 	"weave.example/weave/cmd/weave/cli/clitest"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/console/consoletest"
+	"weave.example/weave/internal/view/console"
+	"weave.example/weave/internal/view/console/consoletest"
 )
 
 // The file's private key belongs to the public key that the daemon got, both codes hold the file, and only its owner can read them.

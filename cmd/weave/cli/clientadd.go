@@ -18,7 +18,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/wait"
 )
 

@@ -19,11 +19,11 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/view/console"
 )
 
 // The variable that points the docker client at a daemon, and the one in which `weave env` saves its previous value.

@@ -13,8 +13,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/view/render"
 	"weave.example/weave/internal/wait"
 )
 

@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 	"weave.example/weave/internal/wait"
 )
 

@@ -16,9 +16,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/textfile"
 	"weave.example/weave/internal/tool/lab"
+	"weave.example/weave/internal/view/console"
 )
 
 const (

@@ -10,11 +10,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/view/console"
 )
 
 func (inv *invocation) launchVerb() *cli.Command {

@@ -16,8 +16,8 @@ import (
 
 	"weave.example/weave/cmd/weave/cli/clitest"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console/consoletest"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/console/consoletest"
+	"weave.example/weave/internal/view/render"
 )
 
 // succeed runs a command line that must succeed.

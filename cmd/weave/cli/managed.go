@@ -16,11 +16,11 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/platform/swarm"
 	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/sandbox"

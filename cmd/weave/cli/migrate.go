@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/view/console"
 )
 
 func (inv *invocation) migrateVerb() *cli.Command {

@@ -17,8 +17,8 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/view/render"
 )
 
 // lookupTimeout is longer than the daemon's timeout for upstream name servers.

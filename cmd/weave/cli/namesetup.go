@@ -15,10 +15,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/view/console"
 )
 
 // generatedMark is the first line of files that weave may overwrite.

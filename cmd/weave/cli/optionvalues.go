@@ -19,8 +19,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/kubernetes/client"
 )
 

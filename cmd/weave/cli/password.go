@@ -12,8 +12,8 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/view/render"
 )
 
 // firstPasswordNote says what the first password of a running network does.

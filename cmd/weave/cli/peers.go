@@ -9,9 +9,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/view/console"
 )
 
 func (inv *invocation) peerVerbs() []*cli.Command {

@@ -7,10 +7,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/view/console"
+	"weave.example/weave/internal/view/render"
 )
 
 // maxPolicyFile is the size in bytes of the longest policy in UTF-16, with a byte order mark.

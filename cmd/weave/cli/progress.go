@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/wait"
 )
 

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 	"rsc.io/qr"
 
-	"weave.example/weave/internal/console/consoletest"
+	"weave.example/weave/internal/view/console/consoletest"
 )
 
 // checkModules checks that rows, with # for black and . for white, are the code for text at level L, in its quiet zone.

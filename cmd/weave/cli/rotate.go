@@ -10,7 +10,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 func (inv *invocation) rotateVerb() *cli.Command {

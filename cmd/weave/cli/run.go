@@ -17,10 +17,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/tool/run"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/wait"
 )
 

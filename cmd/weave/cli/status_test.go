@@ -8,7 +8,7 @@ import (
 
 	"weave.example/weave/cmd/weave/cli/clitest"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // A container's health ends its line on a terminal, and not in a pipe.

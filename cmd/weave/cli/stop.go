@@ -16,8 +16,8 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/render"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/view/render"
 )
 
 // keptByReset is part of the help of reset and leave.

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/console"
+	"weave.example/weave/internal/view/console"
 )
 
 // systemdVerb returns the commands that the units and the packages' scripts run.

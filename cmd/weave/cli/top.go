@@ -12,9 +12,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/tool/top"
+	"weave.example/weave/internal/view/console"
 )
 
 func (inv *invocation) topVerb() *cli.Command {

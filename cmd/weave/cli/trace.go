@@ -7,8 +7,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/console"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/console"
+	"weave.example/weave/internal/view/render"
 )
 
 func (inv *invocation) traceVerb() *cli.Command {

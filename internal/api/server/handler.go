@@ -11,7 +11,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/wire"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // response is the answer to a request. The zero value is status 200 without a body.

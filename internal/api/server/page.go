@@ -9,7 +9,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/fair"
-	"weave.example/weave/internal/ui"
+	"weave.example/weave/internal/view/ui"
 )
 
 // maxWatchers limits the concurrent surveys, and the streams of flows, on the TCP listener, so that open pages leave connections for readers of the status.

@@ -10,7 +10,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/wire"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // addReleased adapts the routes that programs have used since Weave Net or an earlier release. A new operation needs no line here.

@@ -20,7 +20,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // serve runs a server with every listener until the test ends.

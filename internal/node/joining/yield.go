@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/names"
 	networkloop "weave.example/weave/internal/node/networks"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime/networks"

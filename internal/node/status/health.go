@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 var (

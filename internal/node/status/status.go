@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // Describe returns the host's description.

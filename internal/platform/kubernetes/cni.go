@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/platform/kubernetes/cniplugin"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/cni"
 	"weave.example/weave/runtime/shim"
 )

@@ -7,9 +7,9 @@ import (
 	"strconv"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/platform/podman/plugin"
+	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/sandbox"
 )
 

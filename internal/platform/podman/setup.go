@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/console"
 	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/view/console"
 )
 
 // A Setup manages weave's files and the default network in the current user's Podman.

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // An order sorts rows. Numbers descend and names ascend.

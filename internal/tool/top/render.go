@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // Parameters of "select graphic rendition". Only red is a colour, and "!" says the same.

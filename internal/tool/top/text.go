@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/text/width"
 
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // runeWidth returns the number of a terminal's cells that a printable character takes.

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 func sample() api.Survey {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 	"weave.example/weave/stack/filter"
 )
 

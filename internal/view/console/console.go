@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/render"
+	"weave.example/weave/internal/view/render"
 )
 
 // Streams holds the standard output and standard error of a command.

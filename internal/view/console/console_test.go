@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"weave.example/weave/internal/console/consoletest"
+	"weave.example/weave/internal/view/console/consoletest"
 )
 
 // print escapes control characters for a terminal, and leaves them unchanged for a pipe.
