@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/pcapng"
+	"weave.example/weave/internal/pcap/pcapng"
 	"weave.example/weave/internal/view/render"
 )
 

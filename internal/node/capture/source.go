@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/pcapfilter"
+	"weave.example/weave/internal/pcap/pcapfilter"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 )
