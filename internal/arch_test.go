@@ -52,35 +52,35 @@ var rules = map[string]rule{
 	"peer/gossip":                  {pure: true, may: []string{"peer"}, reason: coreReason + "; of peers it knows the name"},
 	"dns":                          {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
 	"dns/single":                   {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
-	"dns/server":                   {may: []string{"internal/resolvconf", "dns", "internal/fair", "internal/textfile"}, reason: edgeReason},
+	"dns/server":                   {may: []string{"internal/util/resolvconf", "dns", "internal/util/fair", "internal/util/textfile"}, reason: edgeReason},
 	"stack/policy":                 {pure: true, may: []string{"peer/gossip", "peer"}, reason: coreReason + "; of peers it knows the name"},
 	"runtime/networks":             {pure: true, may: []string{"peer/gossip", "peer", "runtime"}, reason: coreReason + "; of peers it knows the name, and of engines the options"},
 	"runtime/kubernetes":           {pure: true, reason: coreReason},
 	"runtime/kubernetes/netpolicy": {pure: true, may: []string{"runtime/kubernetes", "stack/filter"}, tests: []string{"runtime/kubernetes/netpolicy/policytest"}, reason: coreReason + "; it says what one means in terms of the other"},
 	"runtime/kubernetes/client":    {may: []string{"runtime/kubernetes"}, tests: []string{"runtime/kubernetes/fakeapi"}, reason: edgeReason},
 	"runtime/kubernetes/fakeapi":   {reason: "a fake API server is independent of its clients"},
-	"runtime":                      {pure: true, knows: []string{"context"}, may: []string{"internal/resolvconf"}, reason: coreReason + "; context stands in the signatures of Engine"},
-	"runtime/docker":               {may: []string{"runtime", "runtime/enginelist", "internal/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
+	"runtime":                      {pure: true, knows: []string{"context"}, may: []string{"internal/util/resolvconf"}, reason: coreReason + "; context stands in the signatures of Engine"},
+	"runtime/docker":               {may: []string{"runtime", "runtime/enginelist", "internal/util/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/enginelist":           {may: []string{"runtime"}, reason: "what edges to engines have in common"},
-	"runtime/proxy":                {may: []string{"internal/resolvconf", "runtime", "internal/textfile"}, tests: []string{"internal/nstest"}, reason: edgeReason},
-	"runtime/plugin":               {may: []string{"internal/peercred", "runtime"}, tests: []string{"internal/nstest", "netns-tests/lab"}, reason: edgeReason},
+	"runtime/proxy":                {may: []string{"internal/util/resolvconf", "runtime", "internal/util/textfile"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"runtime/plugin":               {may: []string{"internal/util/peercred", "runtime"}, tests: []string{"internal/nstest", "netns-tests/lab"}, reason: edgeReason},
 	"runtime/cni":                  {reason: edgeReason},
 	"runtime/process":              {may: []string{"runtime"}, reason: edgeReason},
-	"runtime/hostsfile":            {may: []string{"internal/resolvconf", "internal/textfile", "runtime"}, reason: edgeReason},
+	"runtime/hostsfile":            {may: []string{"internal/util/resolvconf", "internal/util/textfile", "runtime"}, reason: edgeReason},
 	"runtime/shim":                 {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/rootless":             {may: []string{"runtime"}, reason: edgeReason},
-	"runtime/sandbox":              {may: []string{"internal/thread"}, reason: edgeReason},
+	"runtime/sandbox":              {may: []string{"internal/util/thread"}, reason: edgeReason},
 	"runtime/enginetest":           {may: []string{"runtime"}, reason: "the tests that every engine passes"},
-	"tun":                          {tests: []string{"stack"}, may: []string{"internal/thread"}, reason: edgeReason},
+	"tun":                          {tests: []string{"stack"}, may: []string{"internal/util/thread"}, reason: edgeReason},
 	"tun/tuntest":                  {may: []string{"tun"}, reason: edgeReason},
 	"peer/link":                    {may: []string{"peer/wire"}, reason: edgeReason},
-	"peer/control":                 {may: []string{"peer", "peer/wire", "internal/ticker"}, reason: edgeReason},
-	"runtime/netlink":              {may: []string{"internal/thread", "runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
-	"runtime/netlink/netns":        {may: []string{"internal/thread", "runtime", "internal/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"peer/control":                 {may: []string{"peer", "peer/wire", "internal/util/ticker"}, reason: edgeReason},
+	"runtime/netlink":              {may: []string{"internal/util/thread", "runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
+	"runtime/netlink/netns":        {may: []string{"internal/util/thread", "runtime", "internal/util/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/ticker", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/util/ticker", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/flowcache":    {may: []string{"runtime", "stack/tally", "runtime/netlink/netns"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/encryption":           {pure: true, reason: coreReason},
@@ -90,35 +90,35 @@ var rules = map[string]rule{
 	"internal/api":                 {pure: true, knows: []string{"context"}, reason: "it declares operations and their types; every part may import it"},
 	"internal/view/render":         {pure: true, knows: []string{"context"}, may: []string{"internal/api"}, reason: "text is made from replies alone"},
 	"internal/api/wire":            {may: []string{"internal/api"}, reason: "it is what the server and the client share"},
-	"internal/api/client":          {may: []string{"internal/peercred", "internal/api", "internal/api/wire"}, reason: "a client knows the daemon by its operations"},
+	"internal/api/client":          {may: []string{"internal/util/peercred", "internal/api", "internal/api/wire"}, reason: "a client knows the daemon by its operations"},
 	"internal/api/left":            {may: []string{"internal/api"}, reason: "plugins and the daemon share only its files"},
 	"internal/api/server": {
-		may:    []string{"internal/peercred", "internal/api", "internal/api/wire", "internal/view/render", "internal/view/ui", "internal/diskfault", "internal/fair", "internal/ticker"},
+		may:    []string{"internal/util/peercred", "internal/api", "internal/api/wire", "internal/view/render", "internal/view/ui", "internal/util/diskfault", "internal/util/fair", "internal/util/ticker"},
 		tests:  []string{"internal/api/client", "internal/nstest"},
 		reason: "the server knows the parts by their handlers",
 	},
 	"internal/node/status":     {may: []string{"internal/api", "internal/view/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
 	"internal/view/ui":         {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
 	"netns-tests/browser":      {may: []string{"internal/skip"}, reason: "a browser knows nothing of weave"},
-	"internal/store":           {may: []string{"internal/diskfault"}, reason: edgeReason},
-	"internal/diskfault":       {reason: "disk errors are independent of the stored data"},
-	"internal/fair":            {reason: "sharing connections is independent of their protocol"},
-	"internal/resident":        {reason: "releasing memory is independent of the program"},
+	"internal/store":           {may: []string{"internal/util/diskfault"}, reason: edgeReason},
+	"internal/util/diskfault":  {reason: "disk errors are independent of the stored data"},
+	"internal/util/fair":       {reason: "sharing connections is independent of their protocol"},
+	"internal/util/resident":   {reason: "releasing memory is independent of the program"},
 	"internal/pcap/pcapfilter": {pure: true, reason: "a filter is independent of where it runs"},
 	"internal/pcap/pcapng":     {pure: true, reason: "a file format is independent of its writers"},
-	"internal/textfile":        {reason: "text encodings are independent of file formats"},
-	"internal/resolvconf":      {pure: true, reason: "a file format is independent of its readers"},
-	"internal/thread":          {reason: "entering a namespace is independent of the work there"},
-	"internal/peercred":        {reason: "a socket's credentials are independent of its protocol"},
-	"internal/spelling":        {pure: true, reason: "every package may import it"},
-	"internal/platform/swarm":  {may: []string{"internal/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
+	"internal/util/textfile":   {reason: "text encodings are independent of file formats"},
+	"internal/util/resolvconf": {pure: true, reason: "a file format is independent of its readers"},
+	"internal/util/thread":     {reason: "entering a namespace is independent of the work there"},
+	"internal/util/peercred":   {reason: "a socket's credentials are independent of its protocol"},
+	"internal/util/spelling":   {pure: true, reason: "every package may import it"},
+	"internal/platform/swarm":  {may: []string{"internal/util/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
 	"internal/sim":             {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
 	"internal/sim/report":      {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
 	"runtime/netavark":         {may: []string{"runtime"}, reason: edgeReason},
 	"internal/nstest":          {may: []string{"internal/skip"}, reason: "test helpers are independent of the code under test"},
 	"internal/area":            {may: []string{"internal/skip"}, reason: "every test may import it"},
 	"internal/skip":            {reason: "every test may import it"},
-	"internal/ticker":          {reason: "timers are independent of their users"},
+	"internal/util/ticker":     {reason: "timers are independent of their users"},
 	"internal/node/config": {
 		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
 		reason: "configuration is data of the parts that it is for",
@@ -131,7 +131,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/paths": {
 		may: []string{
-			"internal/ticker", "internal/node/config", "internal/node/datapath", "internal/node/queue", "internal/api", "internal/store",
+			"internal/util/ticker", "internal/node/config", "internal/node/datapath", "internal/node/queue", "internal/api", "internal/store",
 			"peer", "peer/wire", "peer/session", "stack", "runtime", "runtime/netlink", "runtime/encryption", "runtime/encryption/manager", "runtime/encryption/wireguard", "runtime/netlink/fastdp",
 		},
 		tests:  []string{"peer/link", "stack/filter", "stack/host", "tun/tuntest"},
@@ -139,18 +139,18 @@ var rules = map[string]rule{
 	},
 	"internal/node/mesh": {
 		may: []string{
-			"internal/ticker", "internal/wait", "internal/node/config", "internal/node/paths", "internal/node/queue", "internal/api", "internal/store", "peer", "peer/control", "runtime", "runtime/netlink", "runtime/netlink/netns",
+			"internal/util/ticker", "internal/util/wait", "internal/node/config", "internal/node/paths", "internal/node/queue", "internal/api", "internal/store", "peer", "peer/control", "runtime", "runtime/netlink", "runtime/netlink/netns",
 		},
 		reason: "membership is independent of containers and names",
 	},
 	"internal/node/calls/callstest": {may: []string{"internal/node/calls", "peer"}, reason: "it stands in for the mesh"},
 	"internal/node/calls":           {may: []string{"internal/api", "internal/node/queue", "peer"}, tests: []string{"internal/node/calls", "internal/node/calls/callstest"}, reason: "calls are independent of their methods"},
 	"internal/node/survey":          {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, tests: []string{"internal/node/calls/callstest"}, reason: "hosts describe themselves"},
-	"internal/node/hosts":           {may: []string{"internal/api", "internal/node/calls", "internal/node/mesh", "internal/wait", "peer"}, reason: "it asks the mesh and the other hosts"},
+	"internal/node/hosts":           {may: []string{"internal/api", "internal/node/calls", "internal/node/mesh", "internal/util/wait", "peer"}, reason: "it asks the mesh and the other hosts"},
 	"internal/node/queue":           {reason: "queues are independent of their contents"},
 	"internal/node/joining": {
 		may: []string{
-			"dns/single", "internal/api", "internal/fileutil", "internal/node/allocator", "internal/node/calls", "internal/node/clients",
+			"dns/single", "internal/api", "internal/util/fileutil", "internal/node/allocator", "internal/node/calls", "internal/node/clients",
 			"internal/node/coreloop", "internal/node/joining/compare", "internal/node/mesh", "internal/node/names", "internal/node/networks",
 			"internal/node/policies", "internal/node/singles", "internal/view/render", "internal/store", "ipam", "peer", "peer/clients",
 			"runtime/networks", "stack/filter", "stack/policy",
@@ -161,7 +161,7 @@ var rules = map[string]rule{
 	"internal/node/trace": {
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis",
-			"internal/resolvconf", "peer", "runtime", "runtime/netlink", "runtime/process", "stack/filter",
+			"internal/util/resolvconf", "peer", "runtime", "runtime/netlink", "runtime/process", "stack/filter",
 		},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
@@ -173,7 +173,7 @@ var rules = map[string]rule{
 	"internal/node/policies": {
 		may: []string{
 			"internal/api", "internal/directory", "internal/node/calls", "internal/node/coreloop", "internal/node/datapath", "internal/node/members",
-			"internal/node/mesh", "internal/node/queue", "internal/store", "internal/textfile", "peer", "peer/gossip", "runtime", "runtime/netlink",
+			"internal/node/mesh", "internal/node/queue", "internal/store", "internal/util/textfile", "peer", "peer/gossip", "runtime", "runtime/netlink",
 			"stack/filter", "stack/gateway", "stack/policy",
 		},
 		tests:  []string{"internal/nstest", "runtime/networks", "stack/tally"},
@@ -185,7 +185,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/flows": {
 		may: []string{
-			"internal/api", "internal/directory", "internal/node/members", "internal/node/queue", "internal/ticker", "peer", "runtime", "stack/filter",
+			"internal/api", "internal/directory", "internal/node/members", "internal/node/queue", "internal/util/ticker", "peer", "runtime", "stack/filter",
 			"stack/tally",
 		},
 		reason: "flows are counts with names, wherever the packets are counted",
@@ -204,7 +204,7 @@ var rules = map[string]rule{
 			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/attach", "internal/node/config",
 			"internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports", "internal/node/queue",
 			"internal/node/records", "internal/node/resolver", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals",
-			"internal/store", "internal/ticker", "peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin",
+			"internal/store", "internal/util/ticker", "peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin",
 			"runtime/proxy", "runtime/shim",
 		},
 		tests:  []string{"internal/node/subnets/subnetstest", "ipam"},
@@ -243,38 +243,38 @@ var rules = map[string]rule{
 		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
 	"internal/tool/lab": {
-		may:    []string{"internal/peercred", "internal/thread", "stack/faults", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
+		may:    []string{"internal/util/peercred", "internal/util/thread", "stack/faults", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
 		reason: "a lab needs no daemon; its hosts run the program as a user would",
 	},
 	"internal/tool/run": {
-		may:    []string{"internal/thread", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns"},
+		may:    []string{"internal/util/thread", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns"},
 		reason: "it runs beside the daemon; its caller attaches the namespace",
 	},
 	"internal/tool/top": {may: []string{"internal/view/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
 	"internal/tool/check": {
-		may:    []string{"internal/resolvconf", "internal/node/config", "internal/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox"},
+		may:    []string{"internal/util/resolvconf", "internal/node/config", "internal/util/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox"},
 		reason: "it looks at the host as a new daemon finds it, without one",
 	},
 	"internal/node/names": {
 		may: []string{
-			"dns", "dns/server", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/peercred",
+			"dns", "dns/server", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/util/peercred",
 			"internal/store", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
 		},
 		reason: "names know their holders only by their owner IDs",
 	},
 	"internal/platform/podman/hook": {
-		may:    []string{"runtime/hostsfile", "internal/api", "internal/textfile", "runtime"},
+		may:    []string{"runtime/hostsfile", "internal/api", "internal/util/textfile", "runtime"},
 		reason: "it runs in an engine's hook, beside the daemon",
 	},
 	"internal/platform/podman/plugin": {
-		may:    []string{"internal/thread", "internal/api/client", "internal/api/left", "internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
+		may:    []string{"internal/util/thread", "internal/api/client", "internal/api/left", "internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
 		reason: "it runs when Podman sets up a network, beside the daemon",
 	},
 	"internal/node/podman": {
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/naming", "internal/node/networks",
 			"internal/node/ports", "internal/node/records", "internal/node/resolver", "internal/platform/podman/hook", "internal/store",
-			"internal/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
+			"internal/util/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
 		},
 		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
 	},
@@ -284,7 +284,7 @@ var rules = map[string]rule{
 		reason: "the records are opened first, and depend on no part",
 	},
 	"internal/node/engines": {
-		may:    []string{"internal/api", "internal/node/config", "internal/ticker", "runtime", "runtime/plugin"},
+		may:    []string{"internal/api", "internal/node/config", "internal/util/ticker", "runtime", "runtime/plugin"},
 		reason: "a connection to an engine is independent of what its events cause",
 	},
 	"internal/node/health": {
@@ -303,7 +303,7 @@ var rules = map[string]rule{
 	"internal/node/resolver": {
 		may: []string{
 			"dns", "dns/server", "dns/single", "internal/node/config", "internal/node/names", "internal/node/ports", "internal/node/records",
-			"internal/resolvconf", "runtime", "runtime/networks", "runtime/process",
+			"internal/util/resolvconf", "runtime", "runtime/networks", "runtime/process",
 		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "the meaning of a name changes nothing",
@@ -336,13 +336,13 @@ var rules = map[string]rule{
 	"internal/node/inuse": {
 		may: []string{
 			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/ports", "internal/node/records",
-			"internal/node/subnets", "internal/ticker", "runtime/netlink",
+			"internal/node/subnets", "internal/util/ticker", "runtime/netlink",
 		},
 		reason: "it tells the allocator what the interfaces have",
 	},
 	"internal/node/withdrawals": {
 		may: []string{
-			"internal/api", "internal/directory", "internal/fileutil", "internal/node/allocator", "internal/node/attach",
+			"internal/api", "internal/directory", "internal/util/fileutil", "internal/node/allocator", "internal/node/attach",
 			"internal/node/config", "internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports",
 			"internal/node/records", "internal/node/subnets", "internal/node/targets", "internal/store", "ipam", "runtime", "runtime/netlink",
 			"runtime/networks",
@@ -361,7 +361,7 @@ var rules = map[string]rule{
 			"internal/api", "internal/node/allocator", "internal/node/attach", "internal/node/config", "internal/node/engines",
 			"internal/node/health", "internal/node/names", "internal/node/naming", "internal/node/ports", "internal/node/records",
 			"internal/node/singles", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals", "internal/store",
-			"internal/ticker", "ipam", "runtime", "runtime/netlink", "stack/filter",
+			"internal/util/ticker", "ipam", "runtime", "runtime/netlink", "stack/filter",
 		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "it decides when to attach, for any engine",
@@ -370,14 +370,14 @@ var rules = map[string]rule{
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
 			"internal/node/hostnet", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/node/subnets",
-			"internal/store", "internal/ticker", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
+			"internal/store", "internal/util/ticker", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
 		},
 		tests:  []string{"internal/node/mesh", "peer", "stack/policy"},
 		reason: "the host joins networks on any stack, and knows neither containers nor services",
 	},
 	"internal/node/hostnet": {
 		may: []string{
-			"internal/api", "internal/node/ports", "internal/node/rootless", "internal/ticker", "internal/wait", "runtime",
+			"internal/api", "internal/node/ports", "internal/node/rootless", "internal/util/ticker", "internal/util/wait", "runtime",
 			"runtime/netlink", "stack/host",
 		},
 		reason: "it carries the addresses and ports that its callers choose",
@@ -385,7 +385,7 @@ var rules = map[string]rule{
 	"internal/node/services": {
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/expose", "internal/node/hostnet", "internal/node/names",
-			"internal/node/queue", "internal/store", "internal/ticker", "runtime", "runtime/networks", "stack/host",
+			"internal/node/queue", "internal/store", "internal/util/ticker", "runtime", "runtime/networks", "stack/host",
 		},
 		reason: "services use the host's memberships, on any stack",
 	},
@@ -404,7 +404,7 @@ var rules = map[string]rule{
 	"internal/node/networks": {
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue", "internal/store",
-			"internal/ticker", "peer", "runtime", "runtime/netlink", "runtime/networks",
+			"internal/util/ticker", "peer", "runtime", "runtime/netlink", "runtime/networks",
 		},
 		reason: "which networks there are has nothing to do with how engines use them",
 	},
@@ -425,7 +425,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/links": {
 		may: []string{
-			"internal/ticker", "internal/node/config", "internal/node/ports", "internal/node/mesh", "internal/node/paths", "internal/node/queue",
+			"internal/util/ticker", "internal/node/config", "internal/node/ports", "internal/node/mesh", "internal/node/paths", "internal/node/queue",
 			"internal/store", "peer", "runtime", "runtime/netlink", "tun",
 		},
 		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
@@ -437,13 +437,13 @@ var rules = map[string]rule{
 			"cmd/weave/cli", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/view/console", "internal/tool/lab", "internal/tool/run", "internal/tool/migrate",
 			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
 		},
-		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/tool/check", "internal/fileutil", "runtime/sandbox"},
+		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/tool/check", "internal/util/fileutil", "runtime/sandbox"},
 		reason: "it only chooses the program",
 	},
 	"cmd/weave/cli": {
 		may: []string{
-			"internal/directory", "internal/resolvconf", "internal/api/client", "internal/view/render", "internal/api", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/platform/swarm", "internal/tool/check", "internal/tool/lab", "internal/tool/run", "internal/tool/suggest", "internal/tool/top",
-			"internal/view/console", "internal/fileutil", "internal/textfile", "internal/pcap/pcapng", "internal/tool/migrate",
+			"internal/directory", "internal/util/resolvconf", "internal/api/client", "internal/view/render", "internal/api", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/platform/swarm", "internal/tool/check", "internal/tool/lab", "internal/tool/run", "internal/tool/suggest", "internal/tool/top",
+			"internal/view/console", "internal/util/fileutil", "internal/util/textfile", "internal/pcap/pcapng", "internal/tool/migrate",
 			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
 		},
 		tests:  []string{"cmd/weave/cli/clitest", "internal/view/console/consoletest"},
@@ -452,8 +452,8 @@ var rules = map[string]rule{
 	"cmd/weave/cli/clitest": {may: []string{"internal/api/server", "internal/api"}, reason: "a fake daemon has only an API"},
 	"internal/launch": {
 		may: []string{
-			"internal/node/docker", "internal/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/view/console", "internal/fileutil",
-			"internal/diskfault", "internal/view/render", "internal/resident", "internal/ticker", "runtime/sandbox", "runtime/shim", "packaging",
+			"internal/node/docker", "internal/util/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/view/console", "internal/util/fileutil",
+			"internal/util/diskfault", "internal/view/render", "internal/util/resident", "internal/util/ticker", "runtime/sandbox", "runtime/shim", "packaging",
 		},
 		tests:  []string{"internal/view/console/consoletest"},
 		reason: "it runs the node as a whole; options and Podman are given to it",
@@ -461,14 +461,14 @@ var rules = map[string]rule{
 	"internal/platform/podman": {
 		may: []string{
 			"internal/api/client", "internal/platform/podman/hook", "internal/platform/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
-			"internal/view/console", "internal/fileutil", "internal/ticker", "runtime/sandbox", "stack/filter",
+			"internal/view/console", "internal/util/fileutil", "internal/util/ticker", "runtime/sandbox", "stack/filter",
 		},
 		reason: "it finds the daemon by its directories, and knows it only by its API",
 	},
 	"internal/view/console":             {may: []string{"internal/view/render", "runtime/sandbox"}, tests: []string{"internal/view/console/consoletest"}, reason: "output is independent of the command that makes it"},
 	"internal/view/console/consoletest": {reason: "test helpers are independent of the code under test"},
-	"internal/fileutil":                 {reason: "file operations are independent of the files' contents"},
-	"internal/wait":                     {reason: "every package but a core may import it"},
+	"internal/util/fileutil":            {reason: "file operations are independent of the files' contents"},
+	"internal/util/wait":                {reason: "every package but a core may import it"},
 	"internal":                          {},
 	"netns-tests":                       {may: append([]string{"netns-tests/browser", "netns-tests/weavenet", "runtime/kubernetes", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"}, engineSuite...), reason: "tests use the built binary as a user does; engines' edges are tested on the lab's engines"},
 	"netns-tests/lab":                   {reason: "the harness must build hosts without the code it tests"},
@@ -479,7 +479,7 @@ var rules = map[string]rule{
 	"netns-tests/vm":                    {reason: "the harness of guests boots what it is given"},
 	"internal/platform/kubernetes": {
 		may: []string{
-			"internal/api/client", "internal/platform/kubernetes/cniplugin", "internal/api", "internal/launch", "internal/tool/check", "internal/node/config", "internal/view/console", "internal/fileutil",
+			"internal/api/client", "internal/platform/kubernetes/cniplugin", "internal/api", "internal/launch", "internal/tool/check", "internal/node/config", "internal/view/console", "internal/util/fileutil",
 			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim",
 		},
 		tests:  []string{"runtime/kubernetes/fakeapi"},
@@ -592,7 +592,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
-	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/spelling" && ours != "internal/util/inetsum" && (ours != "internal/wait" || r.pure) && !allowed(r.may, ours) {
+	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/util/spelling" && ours != "internal/util/inetsum" && (ours != "internal/util/wait" || r.pure) && !allowed(r.may, ours) {
 		if !test || ours != pkg && ours != "internal/skip" && ours != "internal/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
@@ -649,7 +649,7 @@ func misplaced(pkg string, n ast.Node) string {
 			return "init functions hide what runs when; call it from where it is needed"
 		}
 	case *ast.SelectorExpr:
-		if types.ExprString(n) == "unix.Setns" && pkg != "internal/thread" && !strings.HasPrefix(pkg, "netns-tests") {
+		if types.ExprString(n) == "unix.Setns" && pkg != "internal/util/thread" && !strings.HasPrefix(pkg, "netns-tests") {
 			return "enter a namespace through package thread"
 		}
 		if strings.HasSuffix(strings.ToLower(types.ExprString(n)), "policy.admit") && pkg != "internal/node/attach" {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/peer"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/peer"
 )
 

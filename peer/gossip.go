@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/peer/wire"
 )
 

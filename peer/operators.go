@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // matchesPeer reports whether text is the given name or nickname.

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // Records make up most of the control traffic: a peer republishes all its links whenever one changes. Package proto would allocate an

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/resolvconf"
+	"weave.example/weave/internal/util/resolvconf"
 )
 
 // LabelDNS is "false" on containers whose DNS queries and resolv.conf weave leaves alone.

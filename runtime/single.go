@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // LabelSingle says whether a container's service must run on one host only.

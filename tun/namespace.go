@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"os"
 
-	"weave.example/weave/internal/thread"
+	"weave.example/weave/internal/util/thread"
 )
 
 // inNamespace runs fn on a thread in the network namespace at path, or in the caller's if path is empty.

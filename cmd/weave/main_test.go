@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/skip"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // TestMain lets test scripts and child processes run this binary under two names. weave is the program, and weave-fake is the program with

@@ -13,8 +13,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // The notifications of sd_notify(3).

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/dns"
-	"weave.example/weave/internal/fair"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fair"
+	"weave.example/weave/internal/util/wait"
 )
 
 // Config configures a Server.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"weave.example/weave/internal/resolvconf"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/textfile"
 )
 
 const (

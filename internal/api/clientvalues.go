@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // PublicKey is a WireGuard public key. Its text is base64, as in a configuration file.

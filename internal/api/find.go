@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // Label returns the name by which users know a host.

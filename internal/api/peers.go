@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // The operations on the hosts of the network.

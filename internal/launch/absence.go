@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/peercred"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/peercred"
 	"weave.example/weave/internal/view/console"
 )
 

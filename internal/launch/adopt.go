@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // Release 0.3.0 saved no options, but its supervisor has them in its environment, in checked form. The functions here turn them back into

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // At a shutdown, systemd stops the containers and weave at the same time. The containers keep their network for one of these times.

@@ -15,11 +15,11 @@ import (
 	"time"
 	"unicode"
 
-	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/peercred"
-	"weave.example/weave/internal/resident"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/peercred"
+	"weave.example/weave/internal/util/resident"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
-	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // A home is a user's default state directory. Machines may share it, as on a cluster, so each claims a directory at its first launch: the

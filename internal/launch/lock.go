@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/ticker"
+	"weave.example/weave/internal/util/wait"
 )
 
 // The lock file shows which processes of a daemon are alive. It is never stale: the kernel releases a POSIX lock (fcntl(2), F_SETLK) when

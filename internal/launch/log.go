@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
-	"weave.example/weave/internal/wait"
 )
 
 var logLevels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warning": slog.LevelWarn, "error": slog.LevelError}

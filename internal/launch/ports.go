@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // Another daemon on this machine may use the default ports. All ports of one daemon lie within config.PortStep of each other.

@@ -11,9 +11,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/shim"
 )

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // A launch that succeeds saves the options that it was given, by the names of their flags, so that any later release can read them.

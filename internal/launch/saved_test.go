@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // The options that an earlier release saved are written back unchanged, as it needs them after a downgrade.

@@ -10,11 +10,11 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/docker"
-	"weave.example/weave/internal/resident"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/resident"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/sandbox"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/resident"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/resident"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/sandbox"
 )
 

@@ -15,10 +15,10 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
-	"weave.example/weave/internal/wait"
 )
 
 // The packages install three units of systemd, or a launch writes them (unit.go). Only the first runs a daemon, and only it can be enabled.

@@ -16,8 +16,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/peercred"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/peercred"
 	"weave.example/weave/packaging"
 )
 

@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 )
 
 // openStore opens the state file.

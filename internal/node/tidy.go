@@ -6,8 +6,8 @@ import (
 	runtimemetrics "runtime/metrics"
 	"time"
 
-	"weave.example/weave/internal/resident"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/resident"
+	"weave.example/weave/internal/util/ticker"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/diskfault"
+	"weave.example/weave/internal/util/diskfault"
 )
 
 // Names inside the file. The first transaction creates both buckets.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/wire"
 )

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // acceptFrom accepts connections until l is closed. Only open handshakes and the rate of new handshakes per source are limited, so a

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 )
 
 // A goroutine that is blocked in a read needs an 8 KB stack, yet a connection may carry only two messages a minute. Idle connections are

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // OurNet is the type of weave's network plugin.

@@ -15,7 +15,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/runtime/enginelist"
 )
 

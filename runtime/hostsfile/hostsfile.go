@@ -3,7 +3,7 @@ package hostsfile
 import (
 	"os"
 
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/runtime"
 )
 

@@ -6,8 +6,8 @@ import (
 	"os"
 	"slices"
 
-	"weave.example/weave/internal/resolvconf"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/runtime"
 )
 

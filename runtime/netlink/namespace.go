@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/thread"
+	"weave.example/weave/internal/util/thread"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/peercred"
+	"weave.example/weave/internal/util/peercred"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"net/http"
 	"time"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // startPoll is how often a Relay tries to reach a daemon that is about to start.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"syscall"
 
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/textfile"
 )
 
 // TLS configures the encryption of TCP listeners. The files are in PEM format.

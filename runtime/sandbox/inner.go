@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/thread"
+	"weave.example/weave/internal/util/thread"
 )
 
 // Exit codes, as shells use them.

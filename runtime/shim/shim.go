@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/runtime"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // sessions holds the UDP clients of one Forward. Each has its own socket to the target, so that replies can be mapped back to it.

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // Dialer connects on one side of the Host.

@@ -14,7 +14,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/ports"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // Shortcuts provides sockets in the network namespaces of local containers, for connections that bypass the switch and the stack.

@@ -13,7 +13,7 @@ import (
 
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // TCP flags (RFC 9293, section 3.1).

@@ -12,12 +12,12 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/view/render"
-	"weave.example/weave/internal/wait"
 )
 
 const (

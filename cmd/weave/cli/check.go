@@ -12,11 +12,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/tool/check"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/console"
 )
 

@@ -12,8 +12,8 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/platform/podman"
-	"weave.example/weave/internal/spelling"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/internal/view/console"
 )
 

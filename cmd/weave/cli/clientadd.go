@@ -18,8 +18,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
-	"weave.example/weave/internal/wait"
 )
 
 // undoTimeout limits how long the daemon may take to remove a client whose configuration is lost.

@@ -15,8 +15,8 @@ import (
 
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/spelling"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/spelling"
+	"weave.example/weave/internal/util/textfile"
 )
 
 const maxConfigFile = 1 << 20 // bytes

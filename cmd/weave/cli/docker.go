@@ -19,10 +19,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/console"
 )
 

@@ -17,9 +17,9 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/tool/suggest"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/view/render"
-	"weave.example/weave/internal/wait"
 )
 
 func (inv *invocation) flowsVerb() *cli.Command {

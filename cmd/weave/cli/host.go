@@ -16,10 +16,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/view/render"
-	"weave.example/weave/internal/wait"
 )
 
 func (inv *invocation) hostVerbs() []*cli.Command {

@@ -14,8 +14,8 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/tool/migrate"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/render"
-	"weave.example/weave/internal/wait"
 )
 
 func (inv *invocation) memberVerbs() []*cli.Command {

@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // The functions here warn of options and variables that do not have the effect that they seem to have. They refuse nothing, because scripts

@@ -15,8 +15,8 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/render"
-	"weave.example/weave/internal/wait"
 )
 
 // joinTimeout limits the wait for the first connection, and that for the networks.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/textfile"
 	"weave.example/weave/internal/tool/lab"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/view/console"
 )
 

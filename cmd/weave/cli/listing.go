@@ -8,7 +8,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // listing gives a command that lists something the option --json. Its action prints with printList, unless it streams.

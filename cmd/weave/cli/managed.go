@@ -19,9 +19,9 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/platform/swarm"
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
-	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/sandbox"
 )

@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/internal/view/render"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/resolvconf"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/view/console"
 )
 

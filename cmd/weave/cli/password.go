@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/view/render"
 )
 

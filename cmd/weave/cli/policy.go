@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/view/render"
 )

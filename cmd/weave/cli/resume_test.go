@@ -10,10 +10,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // launched reads a command line as launch does, and saves the options as after a launch that succeeded.

@@ -18,10 +18,10 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/resolvconf"
 	"weave.example/weave/internal/tool/run"
+	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
-	"weave.example/weave/internal/wait"
 )
 
 func (inv *invocation) runVerb() *cli.Command {

@@ -11,10 +11,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/view/render"
-	"weave.example/weave/internal/wait"
 )
 
 func (inv *invocation) statusVerb() *cli.Command {

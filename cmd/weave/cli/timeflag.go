@@ -6,7 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // A timeFlag is a cli.DurationFlag with the syntax of spelling.ParseDuration.

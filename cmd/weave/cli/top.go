@@ -12,8 +12,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/tool/top"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/console"
 )
 

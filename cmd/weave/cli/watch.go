@@ -11,7 +11,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/tool/top"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 const reconnectInterval = 500 * time.Millisecond

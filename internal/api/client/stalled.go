@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weave.example/weave/internal/peercred"
+	"weave.example/weave/internal/util/peercred"
 )
 
 // ErrStalled means that a daemon exists but answers no request.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/peercred"
+	"weave.example/weave/internal/util/peercred"
 )
 
 type credentialsKey struct{}

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/diskfault"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/diskfault"
+	"weave.example/weave/internal/util/ticker"
 )
 
 // lastingInterval is how often a lasting socket checks that its file still exists.

@@ -8,7 +8,7 @@ import (
 	"net/url"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/fair"
+	"weave.example/weave/internal/util/fair"
 	"weave.example/weave/internal/view/ui"
 )
 

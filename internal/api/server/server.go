@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/diskfault"
-	"weave.example/weave/internal/fair"
+	"weave.example/weave/internal/util/diskfault"
+	"weave.example/weave/internal/util/fair"
 )
 
 const (

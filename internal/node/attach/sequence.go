@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/policy"
 )

@@ -21,7 +21,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 )
 

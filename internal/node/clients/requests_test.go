@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"

@@ -11,7 +11,7 @@ import (
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer/wire"
 	"weave.example/weave/stack"
 	"weave.example/weave/stack/gateway"

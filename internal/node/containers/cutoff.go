@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )

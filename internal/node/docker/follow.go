@@ -13,7 +13,7 @@ import (
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/plugin"

@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	dockerd "weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/plugin"
 )

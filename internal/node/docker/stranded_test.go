@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	dockerd "weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/plugin"
 )

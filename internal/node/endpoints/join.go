@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )

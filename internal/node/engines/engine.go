@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/ticker"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )

@@ -15,7 +15,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/directory"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/stack/filter"
 )

@@ -15,7 +15,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/members"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/tally"

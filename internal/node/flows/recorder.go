@@ -11,8 +11,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/members"
-	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/ticker"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/tally"

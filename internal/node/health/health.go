@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 )
 

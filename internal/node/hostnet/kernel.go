@@ -18,8 +18,8 @@ import (
 	"golang.org/x/net/icmp"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/ticker"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	overlay "weave.example/weave/stack/host"

@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 )
 

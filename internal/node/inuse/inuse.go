@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/subnets"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime/netlink"
 )
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/allocator"
 	clientloop "weave.example/weave/internal/node/clients"
 	"weave.example/weave/internal/node/mesh"
@@ -21,7 +20,8 @@ import (
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/singles"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 )
 

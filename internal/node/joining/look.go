@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/joining/compare"
 	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"

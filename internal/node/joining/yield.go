@@ -12,11 +12,11 @@ import (
 
 	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/joining/compare"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/names"
 	networkloop "weave.example/weave/internal/node/networks"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/render"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"

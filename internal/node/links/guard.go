@@ -14,8 +14,8 @@ import (
 
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/ticker"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/netlink"
 )
 

@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 	"weave.example/weave/runtime"

@@ -12,7 +12,7 @@ import (
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 )

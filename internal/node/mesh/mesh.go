@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 )
 

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/dns/server"
-	"weave.example/weave/internal/peercred"
+	"weave.example/weave/internal/util/peercred"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/queries"
 	"weave.example/weave/runtime/rootless"

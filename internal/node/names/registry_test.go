@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 )
 

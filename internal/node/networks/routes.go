@@ -9,8 +9,8 @@ import (
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/ticker"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"

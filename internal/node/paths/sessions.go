@@ -13,7 +13,7 @@ import (
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/peer/wire"

@@ -18,7 +18,7 @@ import (
 	"weave.example/weave/internal/api"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/fakeapi"
 )

@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/podpolicies/inventory"
 	"weave.example/weave/internal/node/policies"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"

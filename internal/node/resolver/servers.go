@@ -7,7 +7,7 @@ import (
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/resolvconf"
+	"weave.example/weave/internal/util/resolvconf"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/process"
 )

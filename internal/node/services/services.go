@@ -24,7 +24,7 @@ import (
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )

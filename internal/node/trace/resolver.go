@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/node/trace/diagnosis"
-	"weave.example/weave/internal/resolvconf"
+	"weave.example/weave/internal/util/resolvconf"
 )
 
 const (

@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/runtime/networks"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 )
 

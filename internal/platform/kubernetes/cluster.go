@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/spelling"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/spelling"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
 )

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/platform/kubernetes/cniplugin"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/cni"
 	"weave.example/weave/runtime/shim"

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 const (

@@ -15,11 +15,11 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/tool/check"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes/client"
 	"weave.example/weave/runtime/sandbox"
 )

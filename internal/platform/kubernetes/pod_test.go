@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // A pod without a daemon is ready only while it waits for the end of another pod's daemon.

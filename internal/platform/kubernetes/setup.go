@@ -12,7 +12,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes/client"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 const podmanTimeout = 30 * time.Second // for one command; a user's first one creates the storage

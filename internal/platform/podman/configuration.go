@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // A configuration names the directories from which a user's Podman reads its settings.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 func TestConfigurationFiles(t *testing.T) {

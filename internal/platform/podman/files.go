@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // hookFile is an oci-hooks(5) configuration, version 1.0.0.

@@ -16,11 +16,11 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/platform/podman/hook"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
-	"weave.example/weave/internal/wait"
 	"weave.example/weave/runtime/sandbox"
 	"weave.example/weave/stack/filter"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // launch sets Podman up with the files of setup-podman. Each file names the command that made it, and the hook and the drivers name their

@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/ticker"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/ticker"
+	"weave.example/weave/internal/util/wait"
 )
 
 // Podman keeps each network in one file, and `podman system prune` deletes those without containers. The daemon writes the file of the

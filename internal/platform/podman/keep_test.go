@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/fileutil"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 )
 
 // watchDir notices changes without its interval, also in a directory that appears later.

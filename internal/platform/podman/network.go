@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"time"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 const (

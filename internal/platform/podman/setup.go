@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/console"
 )
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/resolvconf"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/textfile"
 )
 
 // ports checks that the daemon's ports are free, unless it is running.

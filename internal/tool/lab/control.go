@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/peercred"
+	"weave.example/weave/internal/util/peercred"
 )
 
 // A connection carries one request and its reply, both as JSON. One byte precedes the reply, and carries its descriptors.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 )
 
 // A Topology is the content of a topology file.

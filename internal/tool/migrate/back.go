@@ -15,12 +15,12 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
 	dockerpart "weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/node/links"
-	"weave.example/weave/internal/resolvconf"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/shim"
 )

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/netlink/netns"

@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/netlink"
 )

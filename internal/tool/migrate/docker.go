@@ -18,10 +18,10 @@ import (
 	moby "github.com/moby/moby/client"
 	"github.com/moby/moby/client/pkg/versions"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/netlink"

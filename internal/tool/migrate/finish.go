@@ -10,9 +10,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
 	addon "weave.example/weave/internal/platform/kubernetes"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // finish removes what is left of Weave Net.

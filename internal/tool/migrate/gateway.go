@@ -19,7 +19,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/stack"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"weave.example/weave/internal/fileutil"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // A phase says which daemon serves the host's containers.

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // move takes the host over.

@@ -21,7 +21,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
 	addon "weave.example/weave/internal/platform/kubernetes"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/cni"
 	"weave.example/weave/runtime/kubernetes/client"

@@ -8,10 +8,10 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 )
 

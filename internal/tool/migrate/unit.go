@@ -10,8 +10,8 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
-	"weave.example/weave/internal/fileutil"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // Weave Net's manual runs it from a unit of systemd, which hides weave's own and would launch the router again. A migration therefore sets the

@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"time"
 
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes"
 )
 

@@ -14,8 +14,8 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/thread"
-	"weave.example/weave/internal/ticker"
+	"weave.example/weave/internal/util/thread"
+	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 )
 

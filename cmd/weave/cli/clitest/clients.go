@@ -14,7 +14,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 // Clients is the daemon's side of `weave client`. Some names select its behaviour; see AddClient and RemoveClient.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/runtime"
 )
 

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/textfile"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/hostsfile"
 )

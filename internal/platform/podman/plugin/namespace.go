@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/thread"
+	"weave.example/weave/internal/util/thread"
 )
 
 // holdPoll is the time between checks for the container's process.

@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/api/left"
-	"weave.example/weave/internal/spelling"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netavark"
 	"weave.example/weave/runtime/netlink"

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/skip"
-	"weave.example/weave/internal/wait"
+	"weave.example/weave/internal/util/wait"
 )
 
 func init() { runtime.LockOSThread() }
