@@ -64,7 +64,7 @@ bench-counted: build ## the encrypted kernel paths, by instructions in QEMU (KER
 	@GO=$(GO) WEAVE_BIN=$(BIN) scripts/bench-counted.sh $(or $(KERNEL),6.12)
 
 sim: ## 10 to 1,000 simulated peers, some ten minutes; writes docs/reference/benchmarks.md (SIM="-peers 3000": more than an hour)
-	$(GO) run ./internal/sim/report -write docs/reference/benchmarks.md $(SIM)
+	$(GO) run ./internal/testing/sim/report -write docs/reference/benchmarks.md $(SIM)
 
 soak: build ## ten minutes of trouble for six hosts (SOAK="-for 1h -hosts 8")
 	@scripts/tools.sh nft ip

@@ -6,7 +6,7 @@ import (
 	goruntime "runtime"
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/peer"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 // formed holds the cost of forming a network.

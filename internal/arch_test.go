@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // A rule lists what a package may import from this module, and whether it is a core.
@@ -63,8 +63,8 @@ var rules = map[string]rule{
 	"runtime/docker":               {may: []string{"runtime", "runtime/enginelist", "internal/util/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/enginelist":           {may: []string{"runtime"}, reason: "what edges to engines have in common"},
-	"runtime/proxy":                {may: []string{"internal/util/resolvconf", "runtime", "internal/util/textfile"}, tests: []string{"internal/nstest"}, reason: edgeReason},
-	"runtime/plugin":               {may: []string{"internal/util/peercred", "runtime"}, tests: []string{"internal/nstest", "netns-tests/lab"}, reason: edgeReason},
+	"runtime/proxy":                {may: []string{"internal/util/resolvconf", "runtime", "internal/util/textfile"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason},
+	"runtime/plugin":               {may: []string{"internal/util/peercred", "runtime"}, tests: []string{"internal/testing/nstest", "netns-tests/lab"}, reason: edgeReason},
 	"runtime/cni":                  {reason: edgeReason},
 	"runtime/process":              {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/hostsfile":            {may: []string{"internal/util/resolvconf", "internal/util/textfile", "runtime"}, reason: edgeReason},
@@ -76,15 +76,15 @@ var rules = map[string]rule{
 	"tun/tuntest":                  {may: []string{"tun"}, reason: edgeReason},
 	"peer/link":                    {may: []string{"peer/wire"}, reason: edgeReason},
 	"peer/control":                 {may: []string{"peer", "peer/wire", "internal/util/ticker"}, reason: edgeReason},
-	"runtime/netlink":              {may: []string{"internal/util/thread", "runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
+	"runtime/netlink":              {may: []string{"internal/util/thread", "runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/testing/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
 	"runtime/netlink/netns":        {may: []string{"internal/util/thread", "runtime", "internal/util/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/util/ticker", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/util/ticker", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/flowcache":    {may: []string{"runtime", "stack/tally", "runtime/netlink/netns"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/encryption":           {pure: true, reason: coreReason},
-	"runtime/encryption/xfrm":      {may: []string{"runtime/encryption", "runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/nstest"}, reason: edgeReason},
+	"runtime/encryption/xfrm":      {may: []string{"runtime/encryption", "runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason},
 	"runtime/encryption/wireguard": {may: []string{"runtime/encryption", "runtime/netlink/netns"}, reason: edgeReason},
 	"runtime/encryption/manager":   {may: []string{"runtime/encryption", "peer", "peer/session"}, reason: "it turns the keys of sessions into plans, and reaches the kernel through interfaces"},
 	"internal/api":                 {pure: true, knows: []string{"context"}, reason: "it declares operations and their types; every part may import it"},
@@ -94,31 +94,31 @@ var rules = map[string]rule{
 	"internal/api/left":            {may: []string{"internal/api"}, reason: "plugins and the daemon share only its files"},
 	"internal/api/server": {
 		may:    []string{"internal/util/peercred", "internal/api", "internal/api/wire", "internal/view/render", "internal/view/ui", "internal/util/diskfault", "internal/util/fair", "internal/util/ticker"},
-		tests:  []string{"internal/api/client", "internal/nstest"},
+		tests:  []string{"internal/api/client", "internal/testing/nstest"},
 		reason: "the server knows the parts by their handlers",
 	},
-	"internal/node/status":     {may: []string{"internal/api", "internal/view/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
-	"internal/view/ui":         {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
-	"netns-tests/browser":      {may: []string{"internal/skip"}, reason: "a browser knows nothing of weave"},
-	"internal/store":           {may: []string{"internal/util/diskfault"}, reason: edgeReason},
-	"internal/util/diskfault":  {reason: "disk errors are independent of the stored data"},
-	"internal/util/fair":       {reason: "sharing connections is independent of their protocol"},
-	"internal/util/resident":   {reason: "releasing memory is independent of the program"},
-	"internal/pcap/pcapfilter": {pure: true, reason: "a filter is independent of where it runs"},
-	"internal/pcap/pcapng":     {pure: true, reason: "a file format is independent of its writers"},
-	"internal/util/textfile":   {reason: "text encodings are independent of file formats"},
-	"internal/util/resolvconf": {pure: true, reason: "a file format is independent of its readers"},
-	"internal/util/thread":     {reason: "entering a namespace is independent of the work there"},
-	"internal/util/peercred":   {reason: "a socket's credentials are independent of its protocol"},
-	"internal/util/spelling":   {pure: true, reason: "every package may import it"},
-	"internal/platform/swarm":  {may: []string{"internal/util/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
-	"internal/sim":             {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
-	"internal/sim/report":      {may: []string{"internal/sim", "peer"}, reason: "it measures the simulation only"},
-	"runtime/netavark":         {may: []string{"runtime"}, reason: edgeReason},
-	"internal/nstest":          {may: []string{"internal/skip"}, reason: "test helpers are independent of the code under test"},
-	"internal/area":            {may: []string{"internal/skip"}, reason: "every test may import it"},
-	"internal/skip":            {reason: "every test may import it"},
-	"internal/util/ticker":     {reason: "timers are independent of their users"},
+	"internal/node/status":        {may: []string{"internal/api", "internal/view/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
+	"internal/view/ui":            {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
+	"netns-tests/browser":         {may: []string{"internal/testing/skip"}, reason: "a browser knows nothing of weave"},
+	"internal/store":              {may: []string{"internal/util/diskfault"}, reason: edgeReason},
+	"internal/util/diskfault":     {reason: "disk errors are independent of the stored data"},
+	"internal/util/fair":          {reason: "sharing connections is independent of their protocol"},
+	"internal/util/resident":      {reason: "releasing memory is independent of the program"},
+	"internal/pcap/pcapfilter":    {pure: true, reason: "a filter is independent of where it runs"},
+	"internal/pcap/pcapng":        {pure: true, reason: "a file format is independent of its writers"},
+	"internal/util/textfile":      {reason: "text encodings are independent of file formats"},
+	"internal/util/resolvconf":    {pure: true, reason: "a file format is independent of its readers"},
+	"internal/util/thread":        {reason: "entering a namespace is independent of the work there"},
+	"internal/util/peercred":      {reason: "a socket's credentials are independent of its protocol"},
+	"internal/util/spelling":      {pure: true, reason: "every package may import it"},
+	"internal/platform/swarm":     {may: []string{"internal/util/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
+	"internal/testing/sim":        {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
+	"internal/testing/sim/report": {may: []string{"internal/testing/sim", "peer"}, reason: "it measures the simulation only"},
+	"runtime/netavark":            {may: []string{"runtime"}, reason: edgeReason},
+	"internal/testing/nstest":     {may: []string{"internal/testing/skip"}, reason: "test helpers are independent of the code under test"},
+	"internal/testing/area":       {may: []string{"internal/testing/skip"}, reason: "every test may import it"},
+	"internal/testing/skip":       {reason: "every test may import it"},
+	"internal/util/ticker":        {reason: "timers are independent of their users"},
 	"internal/node/config": {
 		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
 		reason: "configuration is data of the parts that it is for",
@@ -176,7 +176,7 @@ var rules = map[string]rule{
 			"internal/node/mesh", "internal/node/queue", "internal/store", "internal/util/textfile", "peer", "peer/gossip", "runtime", "runtime/netlink",
 			"stack/filter", "stack/gateway", "stack/policy",
 		},
-		tests:  []string{"internal/nstest", "runtime/networks", "stack/tally"},
+		tests:  []string{"internal/testing/nstest", "runtime/networks", "stack/tally"},
 		reason: "policies are about endpoints, wherever these come from",
 	},
 	"internal/node/members": {
@@ -239,7 +239,7 @@ var rules = map[string]rule{
 			"runtime/netlink/firewall", "internal/node/policies", "internal/api", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/kubernetes/netpolicy", "runtime", "runtime/netlink", "stack/filter",
 			"internal/node/podpolicies/inventory",
 		},
-		tests:  []string{"internal/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
+		tests:  []string{"internal/testing/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
 		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
 	"internal/tool/lab": {
@@ -501,7 +501,7 @@ var rules = map[string]rule{
 	"packaging":          {reason: "packages are made of the built binary"},
 	"packaging/ociimage": {reason: "packages are made of the built binary"},
 	"scripts/stylecheck": {reason: "it knows the code only as text"},
-	"scripts/testrun":    {may: []string{"internal/skip", "netns-tests/lab"}, reason: "it knows tests only by their output"},
+	"scripts/testrun":    {may: []string{"internal/testing/skip", "netns-tests/lab"}, reason: "it knows tests only by their output"},
 
 	"internal/util/inetsum": {pure: true, reason: "every package may import it"},
 	"internal/util/xtables": {reason: "reading a table is independent of what is sought in it"},
@@ -593,7 +593,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
 	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/util/spelling" && ours != "internal/util/inetsum" && (ours != "internal/util/wait" || r.pure) && !allowed(r.may, ours) {
-		if !test || ours != pkg && ours != "internal/skip" && ours != "internal/area" && !allowed(r.tests, ours) { // an external test imports its own package
+		if !test || ours != pkg && ours != "internal/testing/skip" && ours != "internal/testing/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
 	}

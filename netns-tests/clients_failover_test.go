@@ -10,7 +10,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 // resumeLimit is how long traffic may pause when a client's host changes. After 15 seconds of silence the client would start a handshake

@@ -6,7 +6,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 // A client finds a name in one of its networks as NAME.NETWORK. All other such names are the upstream server's.

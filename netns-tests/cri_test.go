@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
 )
 

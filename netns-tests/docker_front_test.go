@@ -3,7 +3,7 @@ package netnstests
 import (
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 // A container whose hook has stopped waiting for an address still gets one when an address becomes free.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
 )
 

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/netns-tests/lab"
 	"weave.example/weave/netns-tests/weavenet"
 )

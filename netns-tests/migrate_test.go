@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"testing"
 
-	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 

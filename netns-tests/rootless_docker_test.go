@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 // A user's launch finds rootless Docker by its usual socket, and by the context that the docker command uses.

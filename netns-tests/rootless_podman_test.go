@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 // A start that fails leaves the user's other containers as they are. Podman counts the networks of running containers, and removes its

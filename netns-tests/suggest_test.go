@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 // passiveTransfer connects to FTP's port of server, and then to a new one.

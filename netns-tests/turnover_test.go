@@ -16,7 +16,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // alertCases holds, for each alert, the samples of a host on which it must fire and of one on which it must not. They are in promtool's

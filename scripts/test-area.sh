@@ -36,7 +36,7 @@ needsRoot() { [ "$(id -u)" -eq 0 ] || leftOut "$1 need root"; }
 
 # The race detector would make the tests of these packages ten times as slow, and find nothing: they start no goroutine.
 sequential='ipam|peer(/clients|/gossip|/wire)?|stack/(faults|filter|gateway|policy)|runtime/(encryption|networks|kubernetes(/netpolicy)?)'
-sequential+='|internal/(api|view/render|pcap/pcapfilter|pcap/pcapng|sim(/report)?|util/spelling|tool/suggest|node/trace/diagnosis)'
+sequential+='|internal/(api|view/render|pcap/pcapfilter|pcap/pcapng|testing/sim(/report)?|util/spelling|tool/suggest|node/trace/diagnosis)'
 sequential+='|internal|packaging|peer/session/gcm|runtime/(cni|netavark|netlink/nft)'
 sequential+='|internal/(api/wire|tool/check|view/console|util/diskfault|util/fileutil|node/config|util/textfile|tool/top|view/ui)'
 # The gate runs the race detector on the most concurrent packages, and race-rest on the others.
@@ -74,7 +74,7 @@ units() { # flag…
 # longUnits runs the unit tests whose first line names the area long. The flag -area alone would also run their packages' other tests.
 longUnits() {
   local dir names
-  for dir in $(packages | sed -n "s|^$module/\([^ ]*\) .*$module/internal/area[] ].*|\1|p"); do
+  for dir in $(packages | sed -n "s|^$module/\([^ ]*\) .*$module/internal/testing/area[] ].*|\1|p"); do
     names=$(grep -h -B1 'area.In(t, area.Long' "$dir"/*_test.go | sed -n 's/^func \(Test\w*\).*/\1/p' | grep -E -- "${pattern%%/*}" | paste -sd'|')
     if [ -n "$names" ] && wanted "$dir"; then pattern="^($names)\$" gotest -count=1 "./$dir" -area=long; fi
   done

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // command runs a program with additional environment variables and returns its output.

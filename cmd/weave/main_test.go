@@ -15,9 +15,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"weave.example/weave/cmd/weave/cli"
-	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/internal/util/wait"
 )
 

@@ -11,12 +11,12 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/area"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/nodetest"
 	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/policy"

@@ -17,7 +17,7 @@ import (
 
 	"github.com/go-rod/rod/lib/cdp"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // patience is the timeout for the browser and the page, allowing for a busy machine.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 func TestMain(m *testing.M) {

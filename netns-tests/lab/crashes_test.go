@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 

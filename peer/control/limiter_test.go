@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 func TestSourceLimiter(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // With any combination of offloads, the same datagrams arrive in the same order.

@@ -9,7 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // On a path of 1500 bytes, datagrams that fit are sent. Larger ones are not fragmented, but reported with the kernel's MTU, once per

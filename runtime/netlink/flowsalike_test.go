@@ -18,7 +18,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // sh runs a script in a namespace of the rig. PORT and SINK are the ports of its first and second container.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/nftables"
 
-	"weave.example/weave/internal/nstest"
+	"weave.example/weave/internal/testing/nstest"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"

@@ -12,7 +12,7 @@ import (
 
 	vnl "github.com/vishvananda/netlink"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/netns"

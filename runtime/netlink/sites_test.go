@@ -13,7 +13,7 @@ import (
 
 	vnl "github.com/vishvananda/netlink"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )

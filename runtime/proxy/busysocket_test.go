@@ -3,7 +3,7 @@ package proxy
 import (
 	"testing"
 
-	"weave.example/weave/internal/nstest"
+	"weave.example/weave/internal/testing/nstest"
 )
 
 func TestBusySocketIsNotStale(t *testing.T) {

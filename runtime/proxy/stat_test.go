@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // refuseOpenat2 makes openat2 fail on the calling goroutine's thread, which ends with the goroutine.

@@ -16,7 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/runtime"
 )
 

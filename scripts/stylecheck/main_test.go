@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // repository is a script that makes a repository in which every Go file has a fault in its second line.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // A sighting is a line of the ledger. It records that an area ran a test, or left it to another area.

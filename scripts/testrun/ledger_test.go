@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 func TestAudit(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/netns-tests/lab"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 var families = []struct {

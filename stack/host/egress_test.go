@@ -14,7 +14,7 @@ import (
 
 	"gvisor.dev/gvisor/pkg/tcpip"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 var (

@@ -15,7 +15,7 @@ import (
 
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // plainConfig has one option of every kind. plainSettings is its parsed form.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/nstest"
+	"weave.example/weave/internal/testing/nstest"
 )
 
 // The control socket is recreated after its directory is removed, uses the spare path while that fails, and leaves no file behind.

@@ -15,7 +15,7 @@ import (
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/link"
 	"weave.example/weave/peer/session"

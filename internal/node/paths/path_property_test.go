@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/peer/wire"
 )
 

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/nstest"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/nstest"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"

@@ -12,8 +12,8 @@ import (
 
 	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/nstest"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/testing/nstest"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"

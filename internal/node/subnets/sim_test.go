@@ -17,7 +17,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 const defaultRange = "10.32.0.0/12"

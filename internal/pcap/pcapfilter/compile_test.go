@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/bpf"
 	"pgregory.net/rapid"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 var primitives = []string{

@@ -12,7 +12,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 func TestTunnelAndDatapath(t *testing.T) {

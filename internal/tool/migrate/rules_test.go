@@ -14,8 +14,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	vns "github.com/vishvananda/netns"
 
-	"weave.example/weave/internal/nstest"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/nstest"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/internal/util/xtables"
 )
 

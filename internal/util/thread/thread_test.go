@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/internal/util/wait"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // Tickers whose periods are multiples of each other tick together. A stopped ticker is silent, and stopping the last closes the clock.

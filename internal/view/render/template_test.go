@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weave.example/weave/internal/area"
+	"weave.example/weave/internal/testing/area"
 )
 
 type sampleItem struct {

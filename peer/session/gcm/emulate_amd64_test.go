@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/cpu"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // emulatedVar is set in the environment of the binary that runEmulated builds.

@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // A way is the constructor of an implementation.

@@ -6,8 +6,8 @@ import (
 	"os/exec"
 	"testing"
 
-	"weave.example/weave/internal/nstest"
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/nstest"
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/runtime/netlink/netns"
 )
 

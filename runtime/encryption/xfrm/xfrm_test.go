@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/nstest"
+	"weave.example/weave/internal/testing/nstest"
 	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/netlink/netns"
 )

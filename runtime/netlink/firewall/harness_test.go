@@ -9,7 +9,7 @@ import (
 	"github.com/google/nftables"
 	vnl "github.com/vishvananda/netlink"
 
-	"weave.example/weave/internal/nstest"
+	"weave.example/weave/internal/testing/nstest"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // Without a notification, Any reports true only once a minute. If notifications are unavailable, it always does.

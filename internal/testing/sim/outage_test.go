@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/sim"
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/testing/sim"
 	"weave.example/weave/peer"
 )
 

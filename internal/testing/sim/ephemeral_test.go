@@ -7,8 +7,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weave.example/weave/internal/area"
-	"weave.example/weave/internal/sim"
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/testing/sim"
 	"weave.example/weave/peer"
 )
 

@@ -10,7 +10,7 @@ import (
 
 // Writing the manual's page replaces the one table under "Size", and leaves the other sections alone.
 func TestWritePage(t *testing.T) {
-	old, err := os.ReadFile("../../../docs/reference/benchmarks.md")
+	old, err := os.ReadFile("../../../../docs/reference/benchmarks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // An Area is a set of tests that run together.

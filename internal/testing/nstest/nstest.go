@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // New makes a network namespace, calls fn in it unless it is nil, and returns the namespace's path. The test is skipped without root.

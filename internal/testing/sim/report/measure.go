@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/sim"
+	"weave.example/weave/internal/testing/sim"
 	"weave.example/weave/peer"
 )
 

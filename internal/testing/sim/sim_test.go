@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weave.example/weave/internal/sim"
+	"weave.example/weave/internal/testing/sim"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/wire"
 )

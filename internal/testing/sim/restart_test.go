@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/sim"
+	"weave.example/weave/internal/testing/sim"
 )
 
 // A restarted host has its route through a relay after a few round trips, without waiting for changes to be batched.

@@ -15,7 +15,7 @@ const (
 
 // heading returns the line that says how the table was measured.
 func heading(sizes string, seed uint64) string {
-	return fmt.Sprintf("`make sim` (`go run ./internal/sim/report -peers %s -seed %d`), %s, %d processors.\n\n",
+	return fmt.Sprintf("`make sim` (`go run ./internal/testing/sim/report -peers %s -seed %d`), %s, %d processors.\n\n",
 		sizes, seed, goruntime.Version(), goruntime.NumCPU())
 }
 

@@ -7,10 +7,10 @@
 // shares equal records.
 //
 // TestBusyPairs runs peer.FastPaths on the same clock, over fixed connections. For a large network, run
-// go test ./internal/sim -run TestBusyPairs -v -hosts 1000.
+// go test ./internal/testing/sim -run TestBusyPairs -v -hosts 1000.
 //
 // Play runs a script. Each line is a verb with arguments, and "#" starts a comment. A command's expected output follows it, after "> ". To
-// write the actual output into testdata/*.txt, run go test ./internal/sim -run TestScripts -update.
+// write the actual output into testdata/*.txt, run go test ./internal/testing/sim -run TestScripts -update.
 //
 //	seed N · latency 2ms · isolated · limit N   network conditions; before any node
 //	nodes a b c                 hosts; the first has address 10.0.0.0

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/skip"
+	"weave.example/weave/internal/testing/skip"
 )
 
 // recorder notes the messages of a test, and lets the test go on.
@@ -50,7 +50,7 @@ func TestRepeatNamesItsOriginal(t *testing.T) {
 // The gate and the repeats run every area that a test can name.
 func TestAllAreasRun(t *testing.T) {
 	for group, areas := range map[string][]Area{"gate": gate, "repeats": repeats} {
-		out, err := exec.Command("../../scripts/test.sh", "--list", group).Output()
+		out, err := exec.Command("../../../scripts/test.sh", "--list", group).Output()
 		if err != nil {
 			t.Fatal(err)
 		}

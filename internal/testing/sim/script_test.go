@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weave.example/weave/internal/sim"
+	"weave.example/weave/internal/testing/sim"
 )
 
 var update = flag.Bool("update", false, "rewrite the scripts with what they print")
