@@ -15,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -132,7 +131,7 @@ func (a *attempt) try(t *testing.T, o obstacle) {
 
 // named reports whether the subject's name has an address in the subnet of its request.
 func (a *attempt) named(t *testing.T) bool {
-	return slices.ContainsFunc(a.report(t).DNS.Entries, func(e api.DNSEntry) bool {
+	return slices.ContainsFunc(a.report(t).DNS.Entries, func(e reportedName) bool {
 		return e.Tombstone == 0 && e.Hostname == a.name+".weave.local." && netip.MustParsePrefix(a.subnet()).Contains(netip.MustParseAddr(e.Address))
 	})
 }
@@ -299,7 +298,25 @@ func (s *stage) get(t *testing.T, route, accept string) []byte {
 	return text
 }
 
-func (s *stage) report(t *testing.T) (r api.Report) {
+// stageReport holds the fields of a host's report that the checks read.
+type stageReport struct {
+	Router struct{ Name string }
+	IPAM   struct {
+		ActiveIPs                       int
+		PendingAllocates, PendingClaims []any
+	}
+	DNS        struct{ Entries []reportedName }
+	Containers int
+	Policy     *struct{}
+	Problems   []struct{ Text string }
+}
+
+type reportedName struct {
+	Hostname, Origin, Address string
+	Tombstone                 int64
+}
+
+func (s *stage) report(t *testing.T) (r stageReport) {
 	t.Helper()
 	must(t, json.Unmarshal(s.get(t, "/report", "application/json"), &r))
 	return r
