@@ -195,6 +195,7 @@ type Reply struct {
 	ID       ReqID
 	Fault    Fault
 	CIDRs    []netip.Prefix // Allocate, Claim, Lookup
+	Granted  *Holding       // Allocate, Claim: the holding, if it is new and not in use yet
 	Holder   string         // Claim: the local holder, if the address is taken
 	Taken    bool           // Claim: the address is in use here, or its owner has refused it
 	User     string         // Claim: who uses the taken address on any host, if that is known

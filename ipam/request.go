@@ -159,7 +159,7 @@ func (c *Core) grantAddress(r *request, at uint32) {
 	}
 	c.hold(h, r.lent)
 	c.out.count.Allocated++
-	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{h.CIDR}})
+	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{h.CIDR}, Granted: &h})
 }
 
 // hold records and saves a holding. It becomes a loan if lent is set, or if it cannot have its number to itself.
@@ -335,9 +335,13 @@ func (c *Core) grantClaim(r *request) {
 		c.reply(Reply{ID: r.id})
 		return
 	}
+	reply := Reply{ID: r.id, CIDRs: []netip.Prefix{r.hold.CIDR}}
+	if _, had := c.held.like(r.hold); !had && !r.assume {
+		reply.Granted = new(r.hold)
+	}
 	c.hold(r.hold, r.lent)
 	c.out.count.Claimed++
-	c.reply(Reply{ID: r.id, CIDRs: []netip.Prefix{r.hold.CIDR}})
+	c.reply(reply)
 }
 
 // conflicting continues the granted claim r in the background, until the address's owner agrees.

@@ -137,7 +137,7 @@ func refuse(r reply, err error) reply {
 	if r.Fault != "" || r.Holdings != nil { // a listing does not depend on the write
 		return r
 	}
-	return reply{unsaved: err}
+	return reply{Reply: ipam.Reply{Granted: r.Granted}, unsaved: err}
 }
 
 // unsavedError is the error of a request whose changes could not be saved. It wraps the store's error and has api.KindInvalid.
@@ -189,6 +189,9 @@ func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (i
 	r, err := l.Ask(ctx, func(id uint64) ipam.Input { return input(ipam.ReqID(id)) })
 	if err == nil {
 		err = r.failure(ctx)
+	}
+	if h := r.Granted; h != nil && r.unsaved != nil { // the core has it, and the caller never learns of it
+		l.GiveBack(ctx, h.OwnerID, []netip.Prefix{h.CIDR})
 	}
 	return r.Reply, err
 }

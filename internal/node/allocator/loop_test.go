@@ -54,4 +54,7 @@ func TestRequestsWrapTheStoresError(t *testing.T) {
 			t.Errorf("%s: got %v of kind %d, want %v", name, err, api.KindOf(err), cause)
 		}
 	}
+	if left, _ := l.Holdings(t.Context()); len(left) > 0 {
+		t.Errorf("the failed requests have left %v", left)
+	}
 }
