@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -30,11 +29,14 @@ func (inv *invocation) callWithProgress(c *cli.Context, call func(context.Contex
 	if limit < 0 {
 		return "", fmt.Errorf("invalid --wait %v, should be 0 (for ever) or more", limit)
 	}
-	ctx, cancel := context.WithCancel(c.Context)
+	ctx, cancel := context.WithCancelCause(c.Context)
+	defer cancel(nil)
 	if limit > 0 {
-		ctx, cancel = context.WithTimeout(c.Context, limit)
+		giveUp := time.AfterFunc(limit, func() { // the daemon knows the reason only while the request waits
+			cancel(console.Exit(console.CodeFailed, fmt.Sprintf("gave up after %v%s", limit, inv.WaitReason(ctx))))
+		})
+		defer giveUp.Stop()
 	}
-	defer cancel()
 	stop := wait.Alongside(ctx, func(ctx context.Context) {
 		reason := ""
 		for pause := progressDelay; wait.Sleep(ctx, pause); pause = progressInterval {
@@ -46,8 +48,8 @@ func (inv *invocation) callWithProgress(c *cli.Context, call func(context.Contex
 	})
 	text, err := call(ctx)
 	stop()
-	if limit > 0 && ctx.Err() != nil && errors.Is(err, context.DeadlineExceeded) {
-		return "", console.Exit(console.CodeFailed, fmt.Sprintf("gave up after %v%s", limit, inv.WaitReason(c.Context)))
+	if err != nil && ctx.Err() != nil && c.Context.Err() == nil {
+		return "", context.Cause(ctx)
 	}
 	return text, err
 }
