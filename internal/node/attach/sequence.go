@@ -59,9 +59,10 @@ type Undo func(context.Context) error
 // A Pending request has its addresses, and is in force in the policy. Either Commit or Abort must end it.
 type Pending struct {
 	Request
-	names Registry
-	undo  []Undo
-	done  func() // ends the admission; by then the Roster knows the same, or the interface has gone
+	names   Registry
+	unclaim func(context.Context)
+	undo    []Undo
+	done    func() // ends the admission; by then the Roster knows the same, or the interface has gone
 }
 
 // Do is Prepare and Commit.
@@ -75,16 +76,13 @@ func (s *Sequence) Do(ctx context.Context, r Request, wire ...Step) error {
 
 // Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
 func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
-	p := &Pending{Request: r, names: s.Names, done: func() {}}
+	p := &Pending{Request: r, names: s.Names, unclaim: func(context.Context) {}, done: func() {}}
 	if r.Container != nil {
 		release, err := s.Claims.Claim(ctx, *r.Container, r.Segment, r.Late)
 		if err != nil {
 			return nil, err
 		}
-		p.undo = append(p.undo, func(ctx context.Context) error {
-			release(ctx)
-			return nil
-		})
+		p.unclaim = release
 	}
 	if r.Source != nil {
 		p.undo = append(p.undo, r.Source.Free)
@@ -154,6 +152,9 @@ func (p *Pending) Abort(ctx context.Context, cause error) error {
 			p.keep()
 			return fmt.Errorf("%w; undo the attempt: %v", cause, err)
 		}
+	}
+	if !p.Late {
+		p.unclaim(ctx)
 	}
 	return cause
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/netip"
+	"sync"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -40,6 +41,7 @@ type Parts struct {
 type Ways struct {
 	Parts
 	Sequence *Sequence
+	leased   sync.Map // a *Pending by the ID of its endpoint, until Return
 	onAttach []func(t runtime.Target, segment uint16)
 }
 
@@ -151,7 +153,7 @@ func (w *Ways) Plug(ctx context.Context, q Plug) error {
 // Lease creates the interface for an engine's endpoint. c is the container that is starting, if it was recognized.
 func (w *Ways) Lease(ctx context.Context, r ports.Request, from Source, c *runtime.Container) error {
 	defer w.Networks.ReportUse()
-	return w.Sequence.Do(ctx, Request{Request: r, Container: c, Source: from, NoNames: true}, func(ctx context.Context) (Undo, error) {
+	return w.lease(ctx, Request{Request: r, Container: c, Source: from, NoNames: true}, func(ctx context.Context) (Undo, error) {
 		if err := w.Ports.Lease(ctx, r); err != nil {
 			return nil, err
 		}
@@ -165,7 +167,27 @@ func (w *Ways) Introduce(ctx context.Context, p ports.Port) error {
 	if p.Endpoint.Driver.HasNames() {
 		r.Container = w.Records.Preview(p.Endpoint.ID)
 	}
-	return w.Sequence.Do(ctx, r)
+	return w.lease(ctx, r)
+}
+
+// lease is Sequence.Do for an interface that its engine may still fail to move.
+func (w *Ways) lease(ctx context.Context, r Request, wire ...Step) error {
+	p, err := w.Sequence.Prepare(ctx, r)
+	if err == nil {
+		err = p.Commit(ctx, wire...)
+	}
+	if err == nil && r.Container != nil {
+		w.leased.LoadOrStore(r.Endpoint.ID, p) // the first has made the claim
+	}
+	return err
+}
+
+// Return notes that an engine is giving a leased port back. If that never got into its container, a claim that was made for it ends.
+func (w *Ways) Return(ctx context.Context, endpoint string) {
+	port, _ := w.Ports.Endpoint(endpoint)
+	if p, claimed := w.leased.LoadAndDelete(endpoint); claimed && port.ID == endpoint && port.Unplaced() {
+		p.(*Pending).unclaim(ctx)
+	}
 }
 
 // Assign gives the leased port p of the endpoint e to its running container. returns is as in Plug.

@@ -100,6 +100,7 @@ func (w wiring) overlappingSites() (list []runtime.Site) {
 
 // Leave and DeleteEndpoint finish even if dockerd stops waiting, because dockerd does not retry them.
 func (w wiring) Leave(_ context.Context, _, id string) error {
+	w.Ways.Return(w.ctx, id)
 	p, err := w.Ports.Reclaim(w.ctx, id)
 	w.Names.UnregisterNames(w.ctx, p.OwnerID(), p.Addresses)
 	return err
@@ -108,6 +109,7 @@ func (w wiring) Leave(_ context.Context, _, id string) error {
 func (w wiring) DeleteEndpoint(_ context.Context, _, id string) error {
 	defer w.Records.DeletePreview(id)
 	defer queue.Wake(w.audit.due) // its container may be leaving on purpose
+	w.Ways.Return(w.ctx, id)
 	return w.Releaser.Release(w.ctx, id)
 }
 

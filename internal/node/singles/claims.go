@@ -52,7 +52,7 @@ func NewClaims(cfg Config) *Claims { return &Claims{Config: cfg, due: make(chan 
 func (cs *Claims) Claim(ctx context.Context, c runtime.Container, segment uint16, late bool) (release func(context.Context), err error) {
 	_, had := cs.Loop.Claims().Own[c.ID]
 	release = func(ctx context.Context) {
-		if _, has := cs.Loop.Claims().Own[c.ID]; has && !had && !late {
+		if _, has := cs.Loop.Claims().Own[c.ID]; has && !had {
 			_, _ = cs.Loop.Call(ctx, single.Release{ID: c.ID}) // fails only when ctx ends
 		}
 	}
@@ -66,6 +66,9 @@ func (cs *Claims) Claim(ctx context.Context, c runtime.Container, segment uint16
 		if why := cs.claimStarting(ctx, c, segment); why != nil {
 			cs.Log.Warn("a container was recognized too late to refuse it; it starts without names", "why", why)
 		}
+	}
+	if err != nil && !cs.IsCopy(c.ID) { // the core keeps a claim that could not be saved
+		release(ctx)
 	}
 	return release, err
 }
