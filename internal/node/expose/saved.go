@@ -29,7 +29,7 @@ type savedDefault struct {
 	Plain        []netip.Prefix
 	Shown        []netip.Prefix
 	Named        []named
-	Proxy        string      // IP:port; "" if there is none
+	Proxy        string      // IP:port; "" without a proxy
 	ProxyNetwork string      `json:",omitempty"`
 	ProxyOutside bool        `json:",omitempty"`
 	Withdrawn    *withdrawal `json:",omitempty"`

@@ -30,7 +30,7 @@ const (
 type Checks interface {
 	// Dir returns the directory with a container's results, or "".
 	Dir(runtime.Container) string
-	// Read returns the latest result in a directory, or "" if there is none.
+	// Read returns the latest result in a directory, or "" before the first check.
 	Read(dir string) runtime.Health
 	// Watch calls changed with a container's ID whenever Read may have a new result for its directory, until ctx ends. All calls pass the
 	// same ctx and changed.
@@ -296,7 +296,7 @@ func (m *Monitor) watchCheck(ctx context.Context, id string) {
 	}
 }
 
-// readCheck reads the status of a container's health check from its engine's file. That does not tell whether the container is paused.
+// readCheck reads the status of a container's health check from its engine's file. The file does not show a pause.
 func (m *Monitor) readCheck(ctx context.Context, id string) {
 	release, err := m.Records.Hold(ctx, "health "+id)
 	if err != nil {

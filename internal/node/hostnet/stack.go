@@ -56,7 +56,7 @@ type Link struct {
 type Route struct {
 	Certain  bool
 	Possible bool       // it depends on routes that weave does not manage
-	From     netip.Addr // the source address, if that is none of the exposed ones
+	From     netip.Addr // the source address, unless that is an exposed address
 }
 
 // Segments keeps segments open; see ports.Ports.

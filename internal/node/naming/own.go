@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Of returns a container's Own, unless containers are not to get names, and those from Add.
+// Of returns a container's names from Own and from Add. It leaves out the former if containers are not to get names.
 func (g *Registrar) Of(c runtime.Container) []string {
 	r, _ := g.Records.Get(c.ID)
 	if g.Cfg.Engines.WithoutDNS {
