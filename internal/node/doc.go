@@ -22,8 +22,8 @@
 // With root, containers are wired by a bridge and veth pairs (runtime/netlink). Without root, this process holds a TAP device for each
 // container (package rootless).
 //
-// A part gets its callbacks as arguments when it is opened. One that leads to a later part reads that part's field when it is called, which
-// is never before the loops run. Only the path of frames is assembled by assignments.
+// A part gets earlier parts as arguments when it is opened, and later parts subscribe to it. The data plane and the mesh also read the fields
+// of later parts, but never before the loops run. Only the path of frames is assembled by assignments.
 //
 // Besides connecting parts, this package answers what needs several of them: the descriptions of the mesh and its links, the metrics of
 // frames, which addresses a DNS client sees, where a client's exit may lead, and the routes to sites. What one part can answer belongs there.
