@@ -43,10 +43,12 @@
 //   - a deputy has reached the judge a timeout after the judge's last verdict (sightings.go), or
 //   - a deputy's ledger has a reachable holder with a better right.
 //
-// Only the judge undoes that. Clocks need not agree: deputies report durations, and a jump between two clocks counts as an absence.
+// Only the judge undoes that. Deputies report durations, and time that a deputy's clock gains counts as an absence. If no known clock is
+// reachable, a new one is measured against the last known, or after a restart against the local one.
 //
 // A judge that is down looks like one behind a split. A peer that stays with a deputy therefore keeps its addresses, although the other
-// side may use them too. That ends when it meets the judge, or a deputy from that side.
+// side may use them too. That ends when it meets the judge, or a deputy from that side. A judge with no deputy on its side keeps
+// the loans instead (lacksWitness).
 //
 // # Merging two networks
 //

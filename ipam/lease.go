@@ -33,6 +33,8 @@ type leases struct {
 	orphans  map[place]bool      // the loans whose judge is unreachable
 	deputies map[peer.Name]bool  // the peers that were asked about the orphans
 	ahead    map[peer.Name]int64 // by how many milliseconds each peer's clock is ahead
+	untried  map[peer.Name]int64 // the same for new peers, whose lead may hide a pause
+	latest   int64               // the last measurement in ahead
 	due      time.Time           // of the next renewal
 	stranded bool                // all reachable peers are ephemeral
 	unsaved  bool
@@ -68,6 +70,7 @@ func (c *Core) reviewLeases() {
 // runLeases starts a renewal if one is due, and asks each new deputy about the orphans.
 func (c *Core) runLeases() {
 	l := &c.leases
+	c.adoptClocks()
 	switch {
 	case len(l.of) == 0:
 		l.due = time.Time{}
@@ -161,22 +164,63 @@ func (c *Core) compareClock(from peer.Name, m *WireMessage) {
 	had, known := l.ahead[from]
 	gain := ahead - had
 	prompt := c.now.Sub(time.UnixMicro(m.GetVerdict().GetVersion())) < clockSlack
+	state := cmp.Or(c.peers.heard[from], &peerState{})
 	switch slack := clockSlack.Milliseconds(); {
-	case !known && len(l.ahead) >= maxClocks, known && gain < 0 && !prompt: // a late message only seems to lose time
-	case !known || max(gain, -gain) <= slack:
-		l.ahead[from] = ahead
-	default:
-		for n := range l.ahead { // so that a pause counts once
-			l.ahead[n] += gain
-		}
-		c.ageLeases(max(gain, 0))
+	case !known && len(l.ahead)+len(l.untried) >= maxClocks, known && gain < 0 && !prompt: // a late message only seems to lose time
+		return
+	case !known:
+		l.untried[from] = ahead
+		c.adoptClocks()
+		return
+	case gain > slack:
+		c.notePause(gain)
+	case gain < -slack && state.timed:
+		c.noteStep(-gain)
+	}
+	state.timed = true
+	l.ahead[from] = ahead
+	l.latest = ahead
+	if prompt { // any pause has been counted
+		maps.Copy(l.ahead, l.untried)
+		clear(l.untried)
 	}
 }
 
-func (c *Core) ageLeases(by int64) {
-	for p, one := range c.leases.of {
-		c.leases.of[p] = lease{max(one.renewed-by, 0), max(one.extended-by, 0)}
-		c.leases.unsaved = true
+// adoptClocks counts the lead of new clocks as a pause, unless a peer with a known clock is reachable and can measure it.
+func (c *Core) adoptClocks() {
+	l := &c.leases
+	if len(l.untried) == 0 || slices.ContainsFunc(sortedNames(l.ahead), c.isReachable) {
+		return
+	}
+	lead := slices.Max(slices.Collect(maps.Values(l.untried)))
+	if gain := lead - l.latest; gain > clockSlack.Milliseconds() {
+		c.notePause(gain)
+	}
+	l.latest = lead
+	maps.Copy(l.ahead, l.untried)
+	clear(l.untried)
+}
+
+// notePause ages the leases by milliseconds that the local clock has missed.
+func (c *Core) notePause(missed int64) {
+	l := &c.leases
+	for n := range l.ahead { // so that a pause counts once
+		l.ahead[n] += missed
+	}
+	for p, one := range l.of {
+		l.of[p] = lease{max(one.renewed-missed, 0), max(one.extended-missed, 0)}
+		l.unsaved = true
+	}
+}
+
+// noteStep moves the leases that are older than a forward step of the local clock along with it.
+func (c *Core) noteStep(by int64) {
+	l := &c.leases
+	for p, one := range l.of {
+		if one.extended > 0 && one.extended+by <= c.now.Add(clockSlack).UnixMilli() {
+			l.of[p] = lease{one.renewed + by, one.extended + by}
+			l.unsaved = true
+		}
 	}
 }
 

@@ -41,16 +41,60 @@ func (s loanStory) passOn(to int) {
 	s.stop(lender)
 }
 
+// addServer starts a lasting host that owns nothing.
+func (s loanStory) addServer(behind time.Duration) {
+	s.cfg.init = func(i int) Init { return map[int]Init{debtor: {Mode: InitObserver}}[i] }
+	late := &simHost{name: simName(len(s.hosts)), disk: map[string][]byte{}, group: s.hosts[deputy].group, behind: behind}
+	s.hosts = append(s.hosts, late)
+	s.restart(late)
+	s.run(time.Second)
+}
+
+// pauseAndReplaceServers resumes the debtor, whose clock stood still, when only a server that it never met is left.
+func (s loanStory) pauseAndReplaceServers() {
+	h := s.hosts[debtor]
+	paused := h.core
+	s.stop(debtor)
+	s.run(70 * time.Second)
+	s.addServer(0)
+	s.passOn(lender)
+	s.stop(deputy, witness)
+	h.core = paused
+	h.behind = s.now.Sub(paused.now)
+}
+
+// stepClock sets a host's clock forward while the lender is down.
+func (s loanStory) stepClock(host int, by time.Duration) {
+	s.stop(lender)
+	s.run(12 * time.Second)
+	s.hosts[host].behind -= by
+	s.run(3 * time.Minute)
+}
+
+// expectFree verifies whether the lender can use the address.
+func (s loanStory) expectFree(want bool) {
+	s.t.Helper()
+	r, done := s.do(lender, time.Second, claimOf(2, "new", lentAddress), 2)
+	if free := done && r.Fault == ""; free != want {
+		s.t.Fatalf("the address is free: %t (%s)", free, r.Fault)
+	}
+}
+
+func newLoanStory(t *testing.T) loanStory {
+	n := served(t, simConfig{hosts: 3, rng: narrow, timeout: time.Minute})
+	n.addUser()
+	n.addUser()
+	n.must(debtor, claimOf(2, "old", lentAddress), 2)
+	n.run(2 * time.Minute)
+	return loanStory{n}
+}
+
 // tellLoanStories runs each story, connects the debtor, and verifies whether it loses the address.
 func tellLoanStories(t *testing.T, loses bool, stories map[string]func(loanStory)) {
 	for name, story := range stories {
 		t.Run(name, func(t *testing.T) {
-			n := served(t, simConfig{hosts: 3, rng: narrow, timeout: time.Minute})
-			n.addUser()
-			n.addUser()
-			n.must(debtor, claimOf(2, "old", lentAddress), 2)
-			n.run(2 * time.Minute)
-			story(loanStory{n})
+			n := newLoanStory(t)
+			story(n)
 			n.isolate(-1)
 			for range 2 { // a restart changes nothing
 				n.restart(n.hosts[debtor])
@@ -85,6 +129,24 @@ func TestLoanThatMayHaveEndedIsRevoked(t *testing.T) {
 			h.core = paused
 			h.behind = s.now.Sub(paused.now)
 		},
+		"paused, meets only a new deputy": loanStory.pauseAndReplaceServers,
+		"paused and restarted, meets only a new deputy": func(s loanStory) {
+			s.pauseAndReplaceServers()
+			s.stop(debtor)
+		},
+		"paused, meets a new deputy before it misses the others": func(s loanStory) {
+			s.pauseAndReplaceServers()
+			stale := map[peer.Name]string{simName(lender): "", simName(deputy): "", simName(len(s.hosts) - 1): ""}
+			s.step(s.hosts[debtor], Reachable{Peers: stale})
+			s.run(time.Second)
+		},
+		"cut off while the deputies' clocks are set back": func(s loanStory) {
+			s.apart(70*time.Second, debtor)
+			s.passOn(lender)
+			s.stop(deputy, witness)
+			s.hosts[deputy].behind = time.Minute
+			s.restart(s.hosts[deputy])
+		},
 		"the rival is unreachable": func(s loanStory) {
 			s.apart(70*time.Second, debtor)
 			s.passOn(bystander)
@@ -92,6 +154,7 @@ func TestLoanThatMayHaveEndedIsRevoked(t *testing.T) {
 		},
 		"the deputy was down": func(s loanStory) {
 			s.stop(deputy, witness)
+			s.run(2 * time.Minute)
 			s.apart(70*time.Second, debtor)
 			s.passOn(lender)
 			s.restart(s.hosts[deputy])
@@ -154,6 +217,14 @@ func TestLoanOutlastsItsLender(t *testing.T) {
 			s.apart(59*time.Second, debtor)
 			s.stop(lender)
 		},
+		"its clock steps forward":        func(s loanStory) { s.stepClock(debtor, time.Hour) },
+		"a deputy's clock steps forward": func(s loanStory) { s.stepClock(deputy, 10*time.Second) },
+		"a new deputy's clock is wrong": func(s loanStory) {
+			s.stop(lender)
+			s.addServer(-time.Hour)
+			s.run(time.Minute)
+			s.stop(len(s.hosts) - 1)
+		},
 		"all others restart": func(s loanStory) {
 			s.stop(lender)
 			for _, i := range []int{deputy, witness, debtor} {
@@ -187,4 +258,28 @@ func TestLoanOutlastsItsLender(t *testing.T) {
 			s.stop(lender)
 		},
 	})
+}
+
+// If the lender went down, nobody could tell the debtor that its loan has ended.
+func TestLoanOutlastsSplitWithoutWitness(t *testing.T) {
+	s := newLoanStory(t)
+	for range 2 {
+		s.apart(3*time.Minute, lender, bystander)
+		s.expectFree(false)
+		s.reboot(lender)
+	}
+	s.apart(70*time.Second, debtor)
+	s.expectFree(true)
+}
+
+// A removed host may be admitted again while its lease lasts.
+func TestRemovalDoesNotShortenLoan(t *testing.T) {
+	s := newLoanStory(t)
+	s.apart(0, debtor)
+	s.step(s.hosts[lender], Reachable{Peers: map[peer.Name]string{simName(deputy): ""}, Gone: []peer.Name{simName(debtor)}})
+	s.must(lender, Remove{ID: 3, Peer: simName(debtor).String()}, 3)
+	s.run(50 * time.Second)
+	s.expectFree(false)
+	s.run(20 * time.Second)
+	s.expectFree(true)
 }

@@ -227,7 +227,8 @@ func (c *Core) sendWithLedger(to peer.Name, m *WireMessage) {
 	c.send(to, m)
 }
 
-// runLedger ends the loans of borrowers that are gone, and audits those of the others.
+// runLedger ends the loans of borrowers that are gone, and audits those of the others. An ephemeral borrower relies on its timeout, so a
+// removal does not shorten it.
 func (c *Core) runLedger() {
 	var ended, audited []peer.Name
 	for n, a := range c.ledger.accounts {
@@ -238,17 +239,14 @@ func (c *Core) runLedger() {
 			a.away = away
 			a.restart(c.now)
 		}
-		if a.away && a.timeout > 0 && c.peers.gone[n] { // others may forget it slightly later
-			a.due = earliest(a.due, c.now.Add(a.timeout/(overtime+1)))
-		}
 		switch {
-		case a.away && (c.peers.gone[n] && a.timeout == 0 || c.ring != nil && c.ring.Removed(Member{n, a.incarnation})):
+		case a.away && a.timeout == 0 && (c.peers.gone[n] || c.ring != nil && c.ring.Removed(Member{n, a.incarnation})):
 			ended = append(ended, n)
 		case a.due.IsZero() || c.now.Before(a.due):
 		case !a.away:
 			audited = append(audited, n)
 			a.restart(c.now)
-		case c.isolated(): // the borrower is probably with the others
+		case c.isolated() || c.lacksWitness(a): // the borrower is probably with the others
 			a.restart(c.now)
 		default:
 			ended = append(ended, n)

@@ -36,6 +36,7 @@ type peerState struct {
 	free         uint64
 	release      uint32
 	role         role
+	timed        bool      // its clock has been compared since it became reachable
 	switched     time.Time // when it switched rings
 
 	reported    bool // a usage report has arrived; the fields below come from it

@@ -27,6 +27,16 @@ func (c *Core) noteSightings() {
 	}
 }
 
+// lacksWitness reports whether an absent borrower vanished along with a voter, and no peer with a ledger is reachable. The voter may be
+// extending the leases, and only this peer could tell that the loans have ended. Borrowers that stayed a timeout longer do not count, so
+// that a dead voter blocks a bounded number of addresses.
+func (c *Core) lacksWitness(a *account) bool {
+	together := func(n peer.Name) bool {
+		return !c.isReachable(n) && a.listed <= c.ledger.sightings[n]+a.timeout.Milliseconds()
+	}
+	return slices.ContainsFunc(c.voters(), together) && !slices.ContainsFunc(sortedNames(c.peers.reachable), c.lends)
+}
+
 func (s *Saved) restoreSightings(value []byte) error {
 	saved := &SavedSightings{}
 	if err := proto.Unmarshal(value, saved); err != nil {
