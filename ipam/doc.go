@@ -46,9 +46,8 @@
 // Only the judge undoes that. Deputies report durations, and time that a deputy's clock gains counts as an absence. If no known clock is
 // reachable, a new one is measured against the last known, or after a restart against the local one.
 //
-// A judge that is down looks like one behind a split. A peer that stays with a deputy therefore keeps its addresses, although the other
-// side may use them too. That ends when it meets the judge, or a deputy from that side. A judge with no deputy on its side keeps
-// the loans instead (lacksWitness).
+// A judge that is down looks like one behind a split. So a deputy extends a lease only if it has reached the judge about as recently as the
+// borrower did, and the judge keeps the loan for as long as such a peer is absent and not removed (mayExtend).
 //
 // # Merging two networks
 //

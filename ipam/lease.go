@@ -131,13 +131,16 @@ func (c *Core) extendLease(p place, asked, seen int64, rival user) {
 	if apart >= c.loanTime() {
 		rival = cmp.Or(rival, user{peer: judge})
 	}
-	c.setLease(p, lease{had.renewed, max(had.extended, asked)}, rival)
+	if seen >= had.renewed-c.loanTime()/2 { // the judge waits only for such a deputy; the other half is for noticing a split
+		had.extended = max(had.extended, asked)
+	}
+	c.setLease(p, had, rival)
 }
 
 // extendOrphans revokes the orphans whose leases have lapsed, and extends the others to a time, without a verdict.
 func (c *Core) extendOrphans(to int64) {
 	for _, p := range slices.SortedFunc(maps.Keys(c.leases.orphans), place.compare) {
-		c.extendLease(p, to, 0, user{})
+		c.extendLease(p, to, c.leases.of[p].renewed, user{})
 	}
 }
 

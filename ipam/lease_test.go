@@ -41,6 +41,13 @@ func (s loanStory) passOn(to int) {
 	s.stop(lender)
 }
 
+// changeSidesLate leaves the debtor with a deputy that has long been cut off, and passes the address on.
+func (s loanStory) changeSidesLate() {
+	s.apart(2*time.Minute, deputy)
+	s.apart(70*time.Second, debtor, deputy)
+	s.passOn(lender)
+}
+
 // addServer starts a lasting host that owns nothing.
 func (s loanStory) addServer(behind time.Duration) {
 	s.cfg.init = func(i int) Init { return map[int]Init{debtor: {Mode: InitObserver}}[i] }
@@ -169,13 +176,18 @@ func TestLoanThatMayHaveEndedIsRevoked(t *testing.T) {
 			s.passOn(lender)
 			s.stop(deputy, witness)
 		},
-		"cut off with a deputy, meets the lender": func(s loanStory) {
-			s.apart(70*time.Second, debtor, deputy)
-			s.passOn(lender)
+		"changes sides late in a split": func(s loanStory) {
+			s.changeSidesLate()
+			s.stop(witness)
+		},
+		"changes sides, meets the lender": func(s loanStory) {
+			s.changeSidesLate()
 			s.restart(s.hosts[lender])
 		},
-		"cut off with a deputy, meets a restarted witness": func(s loanStory) {
-			s.apart(70*time.Second, debtor, deputy)
+		"cut off with a deputy that is removed, meets a restarted witness": func(s loanStory) {
+			s.apart(0, debtor, deputy)
+			s.step(s.hosts[lender], Reachable{Peers: map[peer.Name]string{simName(witness): ""}, Gone: []peer.Name{simName(deputy)}})
+			s.run(70 * time.Second)
 			s.passOn(lender)
 			s.reboot(witness)
 		},
@@ -260,23 +272,39 @@ func TestLoanOutlastsItsLender(t *testing.T) {
 	})
 }
 
-// If the lender went down, nobody could tell the debtor that its loan has ended.
-func TestLoanOutlastsSplitWithoutWitness(t *testing.T) {
-	s := newLoanStory(t)
-	for range 2 {
-		s.apart(3*time.Minute, lender, bystander)
-		s.expectFree(false)
-		s.reboot(lender)
+// The lender keeps a loan that a deputy may be extending, and the debtor keeps the address.
+func TestLoanOutlastsSplit(t *testing.T) {
+	const shareless = bystander + 1
+	for name, side := range map[string][]int{
+		"with all other servers":          {debtor, deputy, witness, shareless},
+		"with one server":                 {debtor, deputy},
+		"with a server that owns nothing": {debtor, shareless},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLoanStory(t)
+			s.addServer(0)
+			s.run(2 * time.Minute)
+			for range 2 {
+				s.apart(3*time.Minute, side...)
+				s.expectFree(false)
+				s.reboot(lender)
+			}
+			if revoked := s.hosts[debtor].core.view().Revoked; len(revoked) > 0 {
+				t.Errorf("revoked: %v", revoked)
+			}
+			s.apart(50*time.Second, debtor)
+			s.expectFree(false)
+			s.run(20 * time.Second)
+			s.expectFree(true)
+		})
 	}
-	s.apart(70*time.Second, debtor)
-	s.expectFree(true)
 }
 
 // A removed host may be admitted again while its lease lasts.
 func TestRemovalDoesNotShortenLoan(t *testing.T) {
 	s := newLoanStory(t)
 	s.apart(0, debtor)
-	s.step(s.hosts[lender], Reachable{Peers: map[peer.Name]string{simName(deputy): ""}, Gone: []peer.Name{simName(debtor)}})
+	s.step(s.hosts[lender], Reachable{Peers: map[peer.Name]string{simName(deputy): "", simName(witness): ""}, Gone: []peer.Name{simName(debtor)}})
 	s.must(lender, Remove{ID: 3, Peer: simName(debtor).String()}, 3)
 	s.run(50 * time.Second)
 	s.expectFree(false)

@@ -42,6 +42,7 @@ type account struct {
 	unsaved     bool          // incarnation or timeout has changed
 	listed      int64         // when the borrower last sent its list, in milliseconds since 1970
 	away        bool
+	extended    bool      // it is away, but a deputy may be extending its leases
 	due         time.Time // when the loans end if the borrower is away, or else the next audit; zero = never
 }
 
@@ -51,6 +52,7 @@ type ledger struct {
 	borrowers map[uint32][]borrower // by number
 	complete  map[peer.Name]int64   // of each peer's last list; it outlasts the account, so that no older list revives a loan
 	sightings map[peer.Name]int64   // see noteSightings
+	began     int64                 // the start of this run, in the same unit
 }
 
 type borrower struct {
@@ -175,6 +177,9 @@ func (c *Core) replaceLoans(n peer.Name, w *WireLoans, loans map[place]loan) {
 	a.renew(c.now, w)
 	a.listed = c.now.UnixMilli()
 	c.setLoans(n, a, loans)
+	if a.timeout > 0 && len(loans) > 0 {
+		c.noteDeputies()
+	}
 	if v := c.verdict(n, w); len(v.Refused) > 0 || w.GetConfirm() {
 		c.send(n, &WireMessage{Verdict: v})
 	}
@@ -230,13 +235,16 @@ func (c *Core) sendWithLedger(to peer.Name, m *WireMessage) {
 // runLedger ends the loans of borrowers that are gone, and audits those of the others. An ephemeral borrower relies on its timeout, so a
 // removal does not shorten it.
 func (c *Core) runLedger() {
+	c.ledger.began = cmp.Or(c.ledger.began, c.now.UnixMilli())
 	var ended, audited []peer.Name
 	for n, a := range c.ledger.accounts {
 		if n == c.cfg.Name {
 			continue
 		}
-		if away := !c.peers.reachable[n]; away != a.away {
+		away := !c.peers.reachable[n]
+		if extended := away && c.mayBeExtended(a); away != a.away || extended != a.extended {
 			a.away = away
+			a.extended = extended
 			a.restart(c.now)
 		}
 		switch {
@@ -246,7 +254,7 @@ func (c *Core) runLedger() {
 		case !a.away:
 			audited = append(audited, n)
 			a.restart(c.now)
-		case c.isolated() || c.lacksWitness(a): // the borrower is probably with the others
+		case c.isolated() || a.extended: // the borrower is probably with the others
 			a.restart(c.now)
 		default:
 			ended = append(ended, n)

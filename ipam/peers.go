@@ -64,7 +64,7 @@ func (c *Core) setReachable(in Reachable) {
 		_, stays := in.Peers[n]
 		return w.reachable[n] && !stays
 	}
-	if slices.ContainsFunc(c.owners, departs) {
+	if slices.ContainsFunc(c.owners, departs) || slices.ContainsFunc(sortedNames(c.ledger.sightings), departs) {
 		c.noteSightings()
 	}
 	var fresh []peer.Name
