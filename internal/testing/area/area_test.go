@@ -25,12 +25,14 @@ func TestFlagSelects(t *testing.T) {
 	for a, want := range map[Area][]any{Docker: nil, Older: nil, Hosts: {skip.Elsewhere, Docker}} {
 		*selected = string(a)
 		r := &recorder{TB: t}
-		if In(r, Docker, Older); !slices.Equal(r.skipped, want) {
+		In(r, Docker, Older)
+		if !slices.Equal(r.skipped, want) {
 			t.Errorf("with -area=%s the test is skipped with %v, want %v", a, r.skipped, want)
 		}
 	}
 	t.Run("subtest", func(t *testing.T) {
-		if got, want := Of(t), []Area{Docker, Older}; !slices.Equal(got, want) {
+		want := []Area{Docker, Older}
+		if got := Of(t); !slices.Equal(got, want) {
 			t.Errorf("Of = %v, want %v", got, want)
 		}
 	})
