@@ -39,6 +39,10 @@ func TestRepliesOnASlowDisk(t *testing.T) {
 
 func TestRequestsWrapTheStoresError(t *testing.T) {
 	l, st := newStoredLoop(t)
+	held := netip.MustParsePrefix("10.32.0.8/12")
+	if err := l.Claim(t.Context(), "d", held, false); err != nil {
+		t.Fatal(err)
+	}
 	st.Close()
 	cause, p := st.Put("key", nil), netip.MustParsePrefix("10.32.0.9/12")
 	fill := func(at records.Place) error {
@@ -48,7 +52,7 @@ func TestRequestsWrapTheStoresError(t *testing.T) {
 	var fresh records.Place
 	fresh.Allocate = true
 	for name, err := range map[string]error{
-		"Fill": fill(fresh), "Claim": l.Claim(t.Context(), "d", p, false), "Free": l.Free(t.Context(), "d", p.Addr()),
+		"Fill": fill(fresh), "Claim": l.Claim(t.Context(), "d", p, false), "Free": l.Free(t.Context(), "d", held.Addr()),
 	} {
 		if err == nil || !errors.Is(err, errors.Unwrap(cause)) || err.Error() != cause.Error() || api.KindOf(err) != api.KindInvalid {
 			t.Errorf("%s: got %v of kind %d, want %v", name, err, api.KindOf(err), cause)
