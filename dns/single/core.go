@@ -87,6 +87,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Release:
 		c.fx.Reply = &Reply{}
 		delete(c.own, in.ID)
+	case Retract:
+		c.fx.Reply = &Reply{}
+		c.retract(in)
 	case Yield:
 		c.fx.Reply = &Reply{}
 		c.giveWay(in)
@@ -125,6 +128,17 @@ func (c *Core) gossip(now time.Time, in gossip.Input[peer.Name, *statement]) boo
 		c.fx.Send = append(c.fx.Send, peer.SendMessage{To: s.To, Data: gossip.Marshal(s.Message, writeEntry)})
 	}
 	return len(did.Changes) > 0
+}
+
+// retract removes a network from a claim, and the claim with its last network.
+func (c *Core) retract(in Retract) {
+	one := c.own[in.ID]
+	one.Networks = slices.DeleteFunc(slices.Clone(one.Networks), func(n string) bool { return n == in.Network })
+	if len(one.Networks) == 0 {
+		delete(c.own, in.ID)
+		return
+	}
+	c.own[in.ID] = one
 }
 
 func (c *Core) want(now time.Time, in Want) error {

@@ -23,6 +23,9 @@ type Runs struct {
 // Release ends the claim of a local container.
 type Release struct{ ID string }
 
+// Retract takes a network out of the claim of a local container that has failed to enter it.
+type Retract struct{ ID, Network string }
+
 // Gone lists all hosts that have left for good. Their claims are dropped, and ignored while they are listed. If this host is listed, it
 // yields to every rival.
 type Gone struct{ Hosts []peer.Name }
@@ -40,6 +43,7 @@ func (Tick) input()      {}
 func (Want) input()      {}
 func (Runs) input()      {}
 func (Release) input()   {}
+func (Retract) input()   {}
 func (Gone) input()      {}
 func (Reachable) input() {}
 func (Message) input()   {}
@@ -49,7 +53,7 @@ type Effects struct {
 	Save    map[peer.Name][]byte // for Core.Restore; a nil value deletes
 	Publish *View                // nil = unchanged
 	Send    []peer.SendMessage   // the driver sets the Channel
-	Reply   *Reply               // to Want, Runs and Release
+	Reply   *Reply               // to Want, Runs, Release and Retract
 }
 
 // Reply answers a request. Err is set if the claim was not recorded. A copy is no error; the View marks it.

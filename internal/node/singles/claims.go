@@ -48,12 +48,14 @@ type Claims struct {
 func NewClaims(cfg Config) *Claims { return &Claims{Config: cfg, due: make(chan struct{}, 1)} }
 
 // Claim claims the service of a container that gets an interface in a segment. It fails if the container is a copy, unless it is too late
-// to refuse it. release takes a new claim back.
+// to refuse it. release takes the claim back if it is new in that segment.
 func (cs *Claims) Claim(ctx context.Context, c runtime.Container, segment uint16, late bool) (release func(context.Context), err error) {
-	_, had := cs.Loop.Claims().Own[c.ID]
+	network := cs.Networks.NameOf(segment)
+	claimed := func() bool { return slices.Contains(cs.Loop.Claims().Own[c.ID].Networks, network) }
+	had := claimed()
 	release = func(ctx context.Context) {
-		if _, has := cs.Loop.Claims().Own[c.ID]; has && !had {
-			_, _ = cs.Loop.Call(ctx, single.Release{ID: c.ID}) // fails only when ctx ends
+		if claimed() && !had {
+			_, _ = cs.Loop.Call(ctx, single.Retract{ID: c.ID, Network: network}) // fails only when ctx ends
 		}
 	}
 	switch {

@@ -2,6 +2,7 @@ package singles
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -61,6 +62,11 @@ func TestReleaseOnlyNewClaims(t *testing.T) {
 	web := labelled(1, "web")
 	first, _ := cs.Claim(t.Context(), web, 0, false)
 	second, _ := cs.Claim(t.Context(), web, 0, false)
+	further, _ := cs.Claim(t.Context(), web, 3, false)
+	further(t.Context())
+	if got := cs.Loop.Claims().Own[web.ID].Networks; !slices.Equal(got, []string{networks.Default}) {
+		t.Errorf("after the failure in a further network it claims %q", got)
+	}
 	for i, release := range []func(context.Context){second, first} {
 		release(t.Context())
 		if got := len(cs.Loop.Claims().Own); got != 1-i {
