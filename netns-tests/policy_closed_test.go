@@ -2,8 +2,6 @@ package netnstests
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -142,12 +140,19 @@ func TestRefusedPolicyInSegment(t *testing.T) {
 	ask := func() error { return web.AskUDP("10.2.5.2:90", []byte("question"), closedWait) }
 	eventually(t, soon, ask)
 
-	links := filepath.Join(t.TempDir(), "ns") // as in a process's folder
-	must(t, os.Mkdir(links, 0o700), os.Symlink(h.RunDir+"/segment-5.netns", links+"/net"), os.Symlink("/proc/self/ns/uts", links+"/uts"))
-	segment, err := lab.NSOf(filepath.Dir(links))
+	relent := refusePolicy(t, h.NS)
+	mentions(t, h.Policy("default allow\n"), "stop the program that owns")
+	other, err := h.NewContainer()
 	must(t, err)
-	defer segment.Close()
-	relent := refusePolicy(t, segment)
+	plug(t, h.RunDir, "POST", other.Path(), 5, "10.2.5.3/24") // the closed default network is no reason to refuse it
+	pings(t, other, "10.2.5.2", soon)
+	if r := h.Weave("policy", "clear"); r.RC != 0 || r.Stderr != "" {
+		t.Errorf("want no warning without a policy: %v", r)
+	}
+	relent()
+	eventually(t, soon, ask)
+
+	relent = refusePolicy(t, onlySegment(t, h.RunDir))
 	closed := make(chan error)
 	go func() {
 		var err error

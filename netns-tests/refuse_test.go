@@ -2,7 +2,9 @@ package netnstests
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -38,4 +40,19 @@ func refuseTable(t *testing.T, ns *lab.NS, table string) (relent func()) {
 		return nil
 	})
 	return relent
+}
+
+// onlySegment opens the namespace of a daemon's one separate network.
+func onlySegment(t *testing.T, runDir string) *lab.NS {
+	t.Helper()
+	all, _ := filepath.Glob(runDir + "/segment-*.netns") // the pattern is valid
+	if len(all) != 1 {
+		t.Fatalf("want one segment, got %q", all)
+	}
+	links := filepath.Join(t.TempDir(), "ns") // as in a process's folder
+	must(t, os.Mkdir(links, 0o700), os.Symlink(all[0], links+"/net"), os.Symlink("/proc/self/ns/uts", links+"/uts"))
+	segment, err := lab.NSOf(filepath.Dir(links))
+	must(t, err)
+	t.Cleanup(func() { _ = segment.Close() })
+	return segment
 }

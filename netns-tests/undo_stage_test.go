@@ -145,6 +145,14 @@ func namespaceOn(t *testing.T, m *lab.Machine, pid string) *lab.NS {
 
 func (s *stage) socket() string { return filepath.Join(s.runDir, "weave-api.sock") }
 
+// bridgeNS returns the namespace with the bridge of the network that requests are for.
+func (s *stage) bridgeNS(t *testing.T) *lab.NS {
+	if s.network == "" {
+		return s.host.NS
+	}
+	return onlySegment(t, s.runDir)
+}
+
 // at returns an address in the subnet that requests are for.
 func (s *stage) at(last int) string {
 	if s.network == "" {

@@ -125,12 +125,12 @@ var allObstacles = []obstacle{
 		return a.limitFiles(t, int64(2*os.Getpagesize())) // the state file's header
 	}},
 	{tableRefused, "policy: table refused", unenforceable, func(t *testing.T, a *attempt) func() {
-		relent := refusePolicy(t, a.host.NS)
+		relent := refusePolicy(t, a.bridgeNS(t))
 		good(t, a.peer.Policy(a.policy(t)+"deny suspects -> * sctp\n"))
 		return relent
 	}},
 	{membersRefused, "policy: members refused", unenforceable, func(t *testing.T, a *attempt) func() {
-		return refusePolicy(t, a.host.NS)
+		return refusePolicy(t, a.bridgeNS(t))
 	}},
 	{interfaceExists, "wire: the interface exists", "exists", func(t *testing.T, a *attempt) func() {
 		return foreignLink(t, a.inside, a.dev)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 	"time"
 )
@@ -116,6 +117,9 @@ type PolicyLapse struct {
 
 // String returns the cause, the effect and the remedy.
 func (l PolicyLapse) String() string { return l.Cause + ", so " + l.Effect + "; " + l.Remedy }
+
+// ErrUnenforced is the cause of a refused attachment that will succeed once the host enforces the policy again.
+var ErrUnenforced = errors.New("the policy cannot be enforced")
 
 // PolicyEnd is one end of a connection. Peer is empty for a client. Name is empty too if no known endpoint has the address.
 type PolicyEnd struct {

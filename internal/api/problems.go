@@ -123,7 +123,9 @@ func (s Survey) Findings() (list []Finding) {
 		for i, text := range h.ownProblems() {
 			id := fmt.Sprintf("host %s %06d", h.Name, i)
 			if at := slices.Index(h.Problems, text); at >= 0 && at < len(h.ProblemKinds) {
-				text += remedies[h.ProblemKinds[at]]
+				if kind := h.ProblemKinds[at]; kind != ProblemPolicy || !strings.Contains(text, "; ") { // since 0.6.0 that has its own remedy
+					text += remedies[kind]
+				}
 				if h.ProblemKinds[at] == ProblemDuplicate { // each host words it from its own side
 					address, _, _ := strings.Cut(text, " is used by ")
 					doubled[address]++

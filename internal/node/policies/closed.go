@@ -2,7 +2,6 @@ package policies
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -30,18 +29,15 @@ func (l *Loop) require(ctx context.Context, check func(policy.Endpoint) error, e
 	if err != nil {
 		return err
 	}
-	if refusal != nil {
-		return fmt.Errorf("the policy cannot be enforced: %w", refusal)
-	}
-	return nil
+	return refusal
 }
 
 // checkAddresses returns an error if an endpoint of this host would have too many addresses with those of e.
 func (l *Loop) checkAddresses(e policy.Endpoint) error {
 	e = e.With(l.touched.admitted()[e.ID]).With(l.Ends.Endpoint(e.ID))
 	if n := max(len(e.Addrs), len(e.LinkLocal)); n > policy.MaxAddrs {
-		return fmt.Errorf("it covers %d addresses of a container or host, IPv4 and IPv6 in all networks together, and this one needs %d; use fewer",
-			policy.MaxAddrs, n)
+		return fmt.Errorf("%v: it covers %d addresses of a container or host, IPv4 and IPv6 in all networks together, and this one needs %d; use fewer",
+			api.ErrUnenforced, policy.MaxAddrs, n) // not wrapped, because waiting does not help
 	}
 	return nil
 }
@@ -49,18 +45,18 @@ func (l *Loop) checkAddresses(e policy.Endpoint) error {
 // checkInForce returns why the policy does not apply to an endpoint that the loop has read. It first retries what the kernel has refused.
 func (l *Loop) checkInForce(e policy.Endpoint) error {
 	if l.unread != nil {
-		return fmt.Errorf("%s; %s", l.unread.Cause, l.unread.Remedy)
+		return fmt.Errorf("%w: %s; %s", api.ErrUnenforced, l.unread.Cause, l.unread.Remedy)
 	}
-	r := l.refusal()
+	r := l.refusalFor(e)
 	if r.Err != nil && !r.Allowed {
 		l.retry()
-		r = l.refusal()
+		r = l.refusalFor(e)
 	}
 	if r.Err != nil && !r.Allowed {
-		return errors.New(KernelLapse(r, clearAdvice).String())
+		return fmt.Errorf("%w: %v", api.ErrUnenforced, KernelLapse(r, clearAdvice))
 	}
 	if len(l.uncovered[e.ID]) > 0 {
-		return errors.New(l.uncoveredLapse(e.ID).String())
+		return fmt.Errorf("%w: %v", api.ErrUnenforced, l.uncoveredLapse(e.ID))
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/internal/api"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
@@ -23,17 +25,24 @@ func KernelLapse(r runtime.PolicyRefusal, remove string) api.PolicyLapse {
 		Remedy: "see 'weave check' for what the kernel lacks",
 		Closed: r.Closed,
 	}
+	if errors.Is(r.Err, unix.EPERM) {
+		out.Remedy = "stop the program that owns that table ('nft list ruleset' names it)"
+	}
 	if r.Allowed {
+		out.Remedy += "; " + fmt.Sprintf(relaunch, "=false") + " takes the option back"
 		out.Effect = "denied traffic may pass, as --allow-unenforced-policy accepts"
 	}
 	if r.Closed {
-		out.Effect = "the host and its containers and clients get no traffic"
-		out.Remedy += ", " + remove + ", or launch with --allow-unenforced-policy to run unprotected"
+		out.Effect = "the host and its containers and clients get no traffic in each network that lacks the rules"
+		out.Remedy += ", " + remove + ", or run unprotected with " + fmt.Sprintf(relaunch, "")
 	}
 	return out
 }
 
-const clearAdvice = "run 'weave policy clear'"
+const (
+	clearAdvice = "run 'weave policy clear'"
+	relaunch    = "'weave stop; weave launch --resume --allow-unenforced-policy%s'"
+)
 
 // refusals returns the segments in which the kernel lacks the policy. It is safe for concurrent use.
 func (l *Loop) refusals() map[uint16]runtime.PolicyRefusal {
@@ -50,6 +59,19 @@ func (l *Loop) refusal() runtime.PolicyRefusal {
 		return runtime.PolicyRefusal{}
 	}
 	return all[slices.Min(slices.Collect(maps.Keys(all)))]
+}
+
+// refusalFor is like refusal for the segments of an endpoint.
+func (l *Loop) refusalFor(e policy.Endpoint) runtime.PolicyRefusal {
+	if len(e.Links) == 0 || l.Bridge == nil {
+		return l.refusal()
+	}
+	for _, link := range e.Links {
+		if r := l.Bridge.PolicyRefusalIn(link.Segment); r.Err != nil {
+			return r
+		}
+	}
+	return runtime.PolicyRefusal{}
 }
 
 // uncoveredLapse describes an endpoint with uncovered addresses.

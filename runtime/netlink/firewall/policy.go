@@ -228,7 +228,10 @@ func (t *policyTable) remove() error {
 	}
 	b := t.table().Batch()
 	b.DelTable()
-	return t.fw.commit(b)
+	if err := t.fw.commit(b); !errors.Is(err, unix.EPERM) { // a table that another program owns has none of weave's rules
+		return err
+	}
+	return nil
 }
 
 // quietly suspends notifications while it writes the network's policy.

@@ -45,6 +45,16 @@ func (fw *Firewall) PolicyRefusals() map[uint16]runtime.PolicyRefusal {
 	return all
 }
 
+// PolicyRefusalIn returns the refusal in one segment, or the zero value. This bridge stands for a segment that is not open yet.
+func (fw *Firewall) PolicyRefusalIn(segment uint16) runtime.PolicyRefusal {
+	fw.mu.Lock()
+	if fw.segments[segment] == nil {
+		segment = 0
+	}
+	fw.mu.Unlock()
+	return fw.PolicyRefusals()[segment]
+}
+
 // PodPolicyRefusal returns the first refusal of one of the PodPolicies.
 func (fw *Firewall) PodPolicyRefusal() runtime.PolicyRefusal {
 	fw.mu.Lock()
