@@ -116,10 +116,13 @@ func (a *attempt) try(t *testing.T, o obstacle) {
 		good(t, a.start(t))
 	}
 	a.checkEarlier(t)
-	if !keepsPort && o.is != serviceHeld && a.network != numberedNetwork {
+	retried := a.late&o.is&kernelRefuses != 0 // weave attaches it by itself
+	if !keepsPort && !retried && o.is != serviceHeld && a.network != numberedNetwork {
 		a.checkReleased(t)
 	}
-	good(t, a.enter())
+	if !retried {
+		good(t, a.enter())
+	}
 	if a.network != numberedNetwork {
 		a.awaitName(t)
 	}

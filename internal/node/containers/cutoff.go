@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/util/ticker"
@@ -39,7 +40,34 @@ type cutOff struct {
 type fault struct {
 	namespace runtime.Target
 	text      string
-	endpoint  string // the leased port that lacks its container, if that is the fault
+	endpoint  string          // the leased port that lacks its container, if that is the fault
+	retry     *engines.Engine // the container's engine, if only the policy is in the way
+}
+
+// attachFault describes a container that is in a state because of an error.
+func (w *Watcher) attachFault(c runtime.Container, t runtime.Target, state string, why error) *fault {
+	f := &fault{namespace: t, text: fmt.Sprintf("the container %s %s: %v; ", c.Name, state, why)}
+	if e := w.Engines.Named(c.Engine); e.Connected() && errors.Is(why, api.ErrUnenforced) {
+		f.retry = e
+		f.text += "weave then attaches it"
+	} else {
+		f.text += "correct that, and run " + w.Engines.RestartCommand(c.Engine, c.Name)
+	}
+	return f
+}
+
+// retry attaches a running container again, unless an event is being handled. A failure renews its fault.
+func (w *Watcher) retry(e *engines.Engine, id string) {
+	if w.latest(id) != nil {
+		return
+	}
+	w.begin(id, runtime.Connected, func(ctx context.Context) error { // no later event shares such a job
+		c, err := e.Inspect(ctx, id)
+		if err != nil || !c.Running {
+			return err
+		}
+		return w.joinStarted(ctx, c)
+	})
 }
 
 // CleanUp periodically releases the resources of containers whose exit was not reported, and finds those that are cut off. It returns
@@ -82,8 +110,7 @@ func (w *Watcher) noteJoin(ctx context.Context, c runtime.Container, result erro
 		return
 	}
 	if t, err := w.Ports.ResolvePID(c.PID); err == nil {
-		text := fmt.Sprintf("the container %s runs without the default network: %v; correct that, and run %s", c.Name, result, w.Engines.RestartCommand(c.Engine, c.Name))
-		w.cutOff.unattached.Store(c.ID, &fault{namespace: t, text: text})
+		w.cutOff.unattached.Store(c.ID, w.attachFault(c, t, "runs without the default network", result))
 	}
 }
 
@@ -95,9 +122,9 @@ func (w *Watcher) noteUnassigned(ctx context.Context, c runtime.Container, why e
 	}
 	for _, e := range c.Endpoints {
 		if p, leased := w.Ports.Endpoint(e.ID); leased && p.ID != c.ID {
-			text := fmt.Sprintf("the container %s runs without names in the network %s, and a policy treats it as unknown: %v; correct that, and run %s",
-				c.Name, e.Network, why, w.Engines.RestartCommand(c.Engine, c.Name))
-			w.cutOff.unattached.Store(c.ID, &fault{namespace: t, text: text, endpoint: e.ID})
+			f := w.attachFault(c, t, "runs without names in the network "+e.Network+", and a policy treats it as unknown", why)
+			f.endpoint = e.ID
+			w.cutOff.unattached.Store(c.ID, f)
 		}
 	}
 }
@@ -122,6 +149,9 @@ func (w *Watcher) findCutOff() {
 			continue
 		}
 		problems = append(problems, *u)
+		if u.retry != nil {
+			w.retry(u.retry, id.(string))
+		}
 	}
 	w.cutOff.faults.Store(&problems)
 }

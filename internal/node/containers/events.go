@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/wait"
@@ -190,7 +191,7 @@ func (w *Watcher) started(ctx context.Context, e *engines.Engine, id string) err
 	case err == nil || ctx.Err() != nil:
 	case w.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since
 		return ctx.Err()
-	case c.Shimmed() && !w.isAttached(c):
+	case c.Shimmed() && !w.spared(c, err):
 		w.Log.Warn("a container cannot be attached; killing it, because its command waits for the network", "container", c.Name, "id", id, "err", err)
 		w.killed.set(id, err)
 		if err := e.Client().Kill(ctx, id); err != nil && !errors.Is(err, runtime.ErrNoContainer) {
@@ -202,12 +203,12 @@ func (w *Watcher) started(ctx context.Context, e *engines.Engine, id string) err
 	return err
 }
 
-// isAttached reports whether an earlier Join of a running container has succeeded.
-func (w *Watcher) isAttached(c runtime.Container) bool {
+// spared reports whether a container runs on after a failure: it is attached already, or it has restarted and only waits for the policy.
+func (w *Watcher) spared(c runtime.Container, failure error) bool {
 	r, _ := w.Records.Get(c.ID)
 	t, err := w.Ports.ResolvePID(c.PID)
 	p, _ := w.Ports.InDefault(w.Ports.OwnerIn(t))
-	return err == nil && len(r.Places) > 0 && slices.Contains(p.Addresses, r.Places[0].Got)
+	return err == nil && len(r.Places) > 0 && (slices.Contains(p.Addresses, r.Places[0].Got) || errors.Is(failure, api.ErrUnenforced))
 }
 
 // hasExited reports whether a container that was reported as running has exited. Its process may also be hidden in another PID
