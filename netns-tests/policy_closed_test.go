@@ -1,7 +1,9 @@
 package netnstests
 
 import (
+	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -88,7 +90,8 @@ func TestRefusedPolicyCloses(t *testing.T) {
 
 	refusePolicy(t, g.NS) // takes away the table in force
 	eventually(t, soon, func() error {
-		if r := g.weave("status"); !strings.Contains(r.Stdout, "get no traffic") {
+		// The exposure's problem quotes the earlier refusal until its next retry.
+		if r := g.weave("status"); !regexp.MustCompile("the policy is not enforced: .*get no traffic").MatchString(r.Stdout) {
 			return fmt.Errorf("the host is not closed: %v", r)
 		}
 		return nil
@@ -166,6 +169,16 @@ func TestRefusedPolicyInSegment(t *testing.T) {
 		t.Error("the segment stays open")
 	}
 	pings(t, web, "10.2.1.2", soon)
+	relent()
+	eventually(t, settle, ask)
+
+	relent = refusePolicy(t, onlySegment(t, h.RunDir)) // takes away the table in force, and nothing else changes
+	eventually(t, soon, func() error {
+		if ask() == nil {
+			return errors.New("the segment stays open without its table")
+		}
+		return nil
+	})
 	relent()
 	eventually(t, settle, ask)
 }

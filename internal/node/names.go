@@ -144,11 +144,18 @@ func (n *node) exposedAround(a netip.Addr) bool {
 	return slices.ContainsFunc(exposed, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// serveSegment runs the name server of a segment until ctx ends, and without root the stack that carries it.
+// serveSegment runs the name server of a segment until ctx ends. With root it also watches the policy's table there, and without it runs
+// the segment's stack.
 func (n *node) serveSegment(ctx context.Context, number uint16, segment ports.Segment) error {
 	g, ctx := errgroup.WithContext(ctx)
 	switch s := segment.(type) {
 	case *ports.Bridged:
+		g.Go(func() error {
+			if err := s.WatchPolicy(ctx); err != nil {
+				n.log.Info("cannot watch the policy's table in a network; it is restored only with the next change", "segment", number, "err", err)
+			}
+			return nil
+		})
 		if n.names != nil {
 			g.Go(func() error { return n.names.ServeSegment(ctx, number, s.Host) })
 		}

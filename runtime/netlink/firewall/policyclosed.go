@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"context"
 	"fmt"
 
 	"weave.example/weave/runtime"
@@ -53,6 +54,15 @@ func (fw *Firewall) PolicyRefusalIn(segment uint16) runtime.PolicyRefusal {
 	}
 	fw.mu.Unlock()
 	return fw.PolicyRefusals()[segment]
+}
+
+// WatchPolicy is like Watch for the table of the network's policy alone. A segment needs no more.
+func (fw *Firewall) WatchPolicy(ctx context.Context) error {
+	return fw.Watch(ctx, func() error {
+		fw.mu.Lock()
+		defer fw.mu.Unlock()
+		return fw.policy.repair(fw.tampered.Swap(false))
+	})
 }
 
 // PodPolicyRefusal returns the first refusal of one of the PodPolicies.
