@@ -12,8 +12,8 @@ type Asker interface {
 	Sees(a netip.Addr) bool
 	// Has reports whether an address is its own.
 	Has(a netip.Addr) bool
-	// Means returns what it means by NAME.SUFFIX: the visible addresses of TARGET.DOMAIN, of which there is at least one. visible is nil if
-	// it means none. The suffix may be "" or the domain.
+	// Means returns what it means by NAME.SUFFIX: the visible addresses of TARGET.DOMAIN. There is at least one, unless the name is
+	// kept for a holder that is down. visible is nil if it means no such name. The suffix may be "" or the domain.
 	Means(name, suffix string) (target string, visible func(netip.Addr) bool)
 	// Barred reports whether its other server must not be asked for a name, because it would give a wrong address.
 	Barred(name string) bool

@@ -69,6 +69,9 @@ type Set struct {
 	name    string
 }
 
+// Name returns the set's canonical name.
+func (s *Set) Name() string { return s.name }
+
 // Index holds all entries by name and by address. Only the Core writes it. Its exported methods are safe for concurrent use.
 type Index struct {
 	names     table[*Set]

@@ -44,6 +44,7 @@ type Answer struct {
 	Fit     *Addresses // with Addrs: as in Set
 	Pointer string     // TypePTR, without the trailing dot
 	Targets []Target
+	Holders *Set // from which Addrs or Targets are taken
 }
 
 // Target is one endpoint of a service.
@@ -154,9 +155,9 @@ func (x *Index) ours(name []byte, qtype uint16) Answer {
 	case len(s.Of(qtype)) == 0:
 		return Answer{Verdict: Nothing}
 	case all:
-		return Answer{Verdict: Answered, Addrs: s.Of(qtype)}
+		return Answer{Verdict: Answered, Addrs: s.Of(qtype), Holders: s}
 	}
-	return Answer{Verdict: Answered, Addrs: s.Of(qtype), Fit: s.Fit}
+	return Answer{Verdict: Answered, Addrs: s.Of(qtype), Fit: s.Fit, Holders: s}
 }
 
 // service resolves _service._proto.NAME (RFC 2782).
@@ -184,7 +185,7 @@ func (x *Index) service(name []byte, qtype uint16) Answer {
 	case qtype != TypeSRV:
 		return Answer{Verdict: Nothing}
 	}
-	return Answer{Verdict: Answered, Targets: targets}
+	return Answer{Verdict: Answered, Targets: targets, Holders: s}
 }
 
 // reverse resolves a reverse name. It forwards queries for addresses without a name in the index, and for all other names.

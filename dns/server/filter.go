@@ -36,13 +36,25 @@ func (w *worker) isUnfit(a dns.Answer, qtype uint16) bool {
 	return anyOf(a.Addrs, addrLen(qtype), isClient) && !anyOf(a.Fit.Of(qtype), addrLen(qtype), isClient)
 }
 
+// displace hides the displaced addresses of a name until the next call. holders may be nil.
+func (w *worker) displace(holders *dns.Set) {
+	w.displaced = nil
+	if holders == nil || w.fronted || w.s.cfg.Displaced == nil {
+		return
+	}
+	if w.seesFunc == nil {
+		w.seesFunc = w.sees
+	}
+	w.displaced = w.s.cfg.Displaced(w.client, holders, w.seesFunc)
+}
+
 // sees reports whether the client may see an address.
 func (w *worker) sees(a netip.Addr) bool {
 	visible := w.visible
 	if visible == nil {
 		visible = w.s.cfg.Visible
 	}
-	return visible == nil || visible(w.client, a)
+	return (visible == nil || visible(w.client, a)) && !slices.Contains(w.displaced, a)
 }
 
 // anyOf reports whether f holds for one of the concatenated addresses of size bytes.
@@ -57,7 +69,7 @@ func anyOf(addrs []byte, size int, f func(netip.Addr) bool) bool {
 
 // seen returns those of the concatenated addresses of size bytes that the client may see.
 func (w *worker) seen(addrs []byte, size int) []byte {
-	if w.visible == nil && w.s.cfg.Visible == nil {
+	if w.visible == nil && w.s.cfg.Visible == nil && w.displaced == nil {
 		return addrs
 	}
 	var kept []byte

@@ -48,7 +48,7 @@ type Front struct {
 }
 
 // Front returns a Front for a client.
-func (s *Server) Front(c Client) *Front { return &Front{s, c, c.Addr(), &worker{s: s}} }
+func (s *Server) Front(c Client) *Front { return &Front{s, c, c.Addr(), &worker{s: s, fronted: true}} }
 
 // A Verdict says what becomes of a query.
 type Verdict uint8
@@ -78,7 +78,7 @@ func (f *Front) handle(q Query, limit int) (answer []byte, v Verdict) {
 
 // Finish completes a UDP query that is Pending, and may be called concurrently. The query is still Pending if ctx ends first.
 func (f *Front) Finish(ctx context.Context, q Query) (answer []byte, v Verdict) {
-	return (&Front{f.s, f.c, f.addr, &worker{s: f.s}}).finish(ctx, q, 0)
+	return (&Front{f.s, f.c, f.addr, &worker{s: f.s, fronted: true}}).finish(ctx, q, 0)
 }
 
 func (f *Front) finish(ctx context.Context, q Query, limit int) (answer []byte, v Verdict) {

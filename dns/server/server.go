@@ -29,6 +29,9 @@ type Config struct {
 	Serves func(netip.Addr) bool
 	// Visible reports whether a client may see the address a in answers for the network's names. Nil allows all.
 	Visible func(client, a netip.Addr) bool
+	// Displaced returns those of a name's addresses that give way to other holders, for a client that sees some addresses. It may be nil.
+	// Behind a Front, the Client decides that.
+	Displaced func(client netip.Addr, holders *dns.Set, sees func(netip.Addr) bool) []netip.Addr
 	// Forwards reports whether upstream servers may be asked for a client. For other clients their names do not exist. Nil allows all.
 	Forwards func(client netip.Addr) bool
 	// Networks returns the subnets of a client's networks, by their names in lower case. The client finds a name in one of them as
@@ -121,6 +124,10 @@ type worker struct {
 	q       query
 	out     []byte
 	order   [maxAddresses]uint16
+
+	fronted   bool                  // it works for a Front
+	displaced []netip.Addr          // Config.Displaced, during resolve
+	seesFunc  func(netip.Addr) bool // the method sees, allocated once
 }
 
 // respond answers one message in at most limit bytes. A limit of 0 means the client's UDP size. If forward is true, the answer is not
@@ -154,6 +161,8 @@ func (w *worker) resolve(name []byte, limit int) (out []byte, forward bool) {
 		limit = w.q.size
 	}
 	all := cfg.Index.Resolve(cfg.Domain, name, w.q.qtype)
+	w.displace(all.Holders)
+	defer w.displace(nil)
 	a := w.filter(all, w.q.qtype)
 	if a.Verdict == dns.Unknown && all.Verdict != dns.Unknown { // hidden from the client, but other addresses or names below it may exist
 		if a.Verdict = dns.Nothing; !cfg.Index.Shows(cfg.Domain, string(name), w.sees) {

@@ -24,11 +24,12 @@ type Claim struct {
 	Copy    bool  `json:",omitempty"`
 	Running bool  `json:",omitempty"`
 
-	// These matter only to the container's host.
 	Aliases []string `json:",omitempty"` // the names that its engine resolves to it, in lower case
-	Engine  string   `json:",omitempty"`
-	Dir     string   `json:",omitempty"` // a directory that is removed with it
-	Started int64    `json:",omitempty"` // identifies its latest run, if its engine tells
+
+	// These matter only to the container's host.
+	Engine  string `json:",omitempty"`
+	Dir     string `json:",omitempty"` // a directory that is removed with it
+	Started int64  `json:",omitempty"` // identifies its latest run, if its engine tells
 }
 
 // meets reports whether two claims are to the same service.

@@ -3,6 +3,7 @@ package single
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"weave.example/weave/internal/util/spelling"
@@ -39,6 +40,29 @@ func (v *View) Rival(c Claim) *Hosted {
 		}
 	}
 	return nil
+}
+
+// Owner returns the ID of the container of any host, running or not, whose single service has a short name in a network, or "". The name
+// must be in lower case.
+func (v *View) Owner(name, network string) (id string) {
+	owns := func(c Claim) bool {
+		service := c.Service[strings.LastIndexByte(c.Service, '/')+1:]
+		named := strings.EqualFold(service, name) || slices.Contains(c.Aliases, name)
+		return named && c.Single && !c.Copy && slices.ContainsFunc(c.Networks, func(n string) bool { return strings.EqualFold(n, network) })
+	}
+	for _, c := range v.Own {
+		if owns(c) {
+			id = max(id, c.ID)
+		}
+	}
+	for _, list := range v.others {
+		for _, o := range list {
+			if owns(o.Claim) {
+				id = max(id, o.ID)
+			}
+		}
+	}
+	return id
 }
 
 // Refusal tells the user why a local container is a copy, and what to do.

@@ -109,7 +109,7 @@ func (l *Locator) Locate(word, network string, holders func(directory.Ref) []dns
 	if p.Network, err = l.Host.Network(ref.Network); err != nil {
 		return p, err
 	}
-	records, homes := holders(ref), map[string]networks.Network{}
+	records, homes := l.withoutDisplaced(ref.Name, holders(ref)), map[string]networks.Network{}
 	var all []netip.Addr
 	for _, r := range records {
 		net := l.homeOf(r.Addr)
@@ -142,6 +142,18 @@ func (l *Locator) Locate(word, network string, holders func(directory.Ref) []dns
 	p.Network = homes[names[0]]
 	p.Addrs = l.only(p.Network, all)
 	return p, nil
+}
+
+// withoutDisplaced drops the records that the containers of their own network would not get for a name.
+func (l *Locator) withoutDisplaced(name string, records []dns.Record) []dns.Record {
+	displaced := map[string][]netip.Addr{} // by network
+	return slices.DeleteFunc(records, func(r dns.Record) bool {
+		home := l.homeOf(r.Addr).Name
+		if _, known := displaced[home]; !known {
+			displaced[home] = l.Names.Displaced(name, func(a netip.Addr) bool { return l.homeOf(a).Name == home }, cmp.Or(home, networks.Default))
+		}
+		return slices.Contains(displaced[home], r.Addr)
+	})
 }
 
 // choose returns the one network to use for a name, or else those between which the user must decide. Of equivalent networks it prefers one

@@ -17,4 +17,5 @@
 // After Open returns, all methods are safe for concurrent use. A nil Loop serves no names.
 //
 // The package knows the holder of a name only by its owner ID. Package naming knows what that stands for.
+// A guest is a holder that is no container: an external address, an exposed host, a client or an imported service.
 package names

@@ -153,9 +153,10 @@ func (x *interception) conclude(m queries.Query, answer []byte, v server.Verdict
 func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.Server {
 	return server.New(server.Config{
 		Index: l.index, Domain: l.Cfg.Domain, TTL: l.Cfg.TTL, Upstreams: l.upstreams, Serves: serves, Known: l.Known, Log: l.Log,
-		Visible:  func(client, a netip.Addr) bool { return l.Shows(segment, client.Unmap(), a) },
-		Networks: l.Networks,
-		Forwards: func(client netip.Addr) bool { return l.Forwards == nil || l.Forwards(segment, client.Unmap()) },
+		Visible:   func(client, a netip.Addr) bool { return l.Shows(segment, client.Unmap(), a) },
+		Networks:  l.Networks,
+		Displaced: l.displacedIn(segment),
+		Forwards:  func(client netip.Addr) bool { return l.Forwards == nil || l.Forwards(segment, client.Unmap()) },
 	})
 }
 

@@ -70,6 +70,10 @@ type Host struct {
 	Forwards func(segment uint16, client netip.Addr) bool
 	// Networks returns the networks of a WireGuard client, as in server.Config.
 	Networks func(client netip.Addr) map[string][]netip.Prefix
+	// NetworkName returns the name of a segment's network. It may be nil.
+	NetworkName func(segment uint16) string
+	// Single is single.View.Owner. It may be nil.
+	Single func(name, network string) (id string)
 	// HealthOf returns the dns.Record.Health for an owner's records. Nil means that all are fit.
 	HealthOf func(ownerID string) string
 	Log      *slog.Logger

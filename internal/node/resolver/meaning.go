@@ -16,6 +16,7 @@ type scope struct {
 	network    string                // its name
 	neighbours []Neighbour           // the name's holders, in a network of the engine's own
 	sees       func(netip.Addr) bool // its addresses, in a network of weave
+	external   bool                  // the name has only addresses from `weave dns-add ADDRESS`
 	rank       [3]int                // the lowest is searched first
 }
 
@@ -67,7 +68,8 @@ func (rs *Resolver) searchOrder(list []ports.Port) []runtime.Endpoint {
 // scopes returns the networks of the ports that have a name, in the order of the search. If there are any, local adds those of the engine.
 //
 // The bridges of the container's Compose project come before the engine's order, so that no container on another host displaces the project's
-// own. Without an order, all of the project's networks come first, and the default network comes last.
+// own. Without an order, all of the project's networks come first, and the default network comes last. External addresses count as
+// part of every network, so they come after all others. A single service that is down keeps its network's place, without addresses.
 func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, local bool) (all []scope) {
 	const bridge, separate, common = 0, 1, 2
 	var id string
@@ -80,11 +82,26 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 		if c.Records.Container(id).OwnsNetwork(s.network) && (kind == bridge || i < 0) || slices.ContainsFunc(s.neighbours, isPrivate) {
 			s.rank[0] = 0
 		}
+		if s.external {
+			s.rank[0] = 2
+		}
 		all = append(all, s)
 	}
+	full := name + "." + string(c.Cfg.Domain)
+	if !c.Names.Has(full, c.through(list)) {
+		return nil
+	}
+	networks := make([]string, len(list))
 	for i, p := range list {
-		if sees := c.through(list[i : i+1]); c.Names.Has(name+"."+string(c.Cfg.Domain), sees) {
-			s := scope{network: c.Networks.Of(p.Segment, p.Endpoint).Name, sees: sees}
+		networks[i] = c.Networks.NameOf(p.Segment)
+	}
+	displaced := c.Names.Displaced(full, c.through(list), networks...)
+	for i, p := range list {
+		inNetwork := c.through(list[i : i+1])
+		sees := func(a netip.Addr) bool { return inNetwork(a) && !slices.Contains(displaced, a) }
+		isMember := func(a netip.Addr) bool { return sees(a) && len(c.Names.Holders(a)) > 0 }
+		if own := c.Names.Has(full, isMember) || c.Names.Vacant(full, networks[i]); own || c.Names.Has(full, sees) {
+			s := scope{network: c.Networks.Of(p.Segment, p.Endpoint).Name, sees: sees, external: !own}
 			kind := separate
 			if j := slices.IndexFunc(order, func(e runtime.Endpoint) bool { return e.ID != "" && e.ID == p.Endpoint.ID }); j >= 0 {
 				s.network = order[j].Network

@@ -35,7 +35,7 @@ const (
 	// keyExpose is the key under which an earlier release saved published ports, beside the host's addresses.
 	keyExpose = "expose"
 	// serviceOwner is the owner ID of the names of imported services.
-	serviceOwner = "weave:service"
+	serviceOwner = names.ServiceOwner
 	// serviceInterval is how often targets are resolved and probed.
 	serviceInterval = 3 * time.Second
 )
