@@ -25,10 +25,12 @@ import (
 func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	host := names.Host{
 		Name: n.memory.Name, Boot: ports.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
-		Joined:   len(n.memory.Mesh.Addresses) > 0,
-		Forwards: n.networks.Forwards,
-		Networks: n.clients.NetworksAt,
-		HealthOf: n.health.ForNames,
+		Joined:      len(n.memory.Mesh.Addresses) > 0,
+		Forwards:    n.networks.Forwards,
+		Networks:    n.clients.NetworksAt,
+		NetworkName: n.networks.NameOf,
+		Single:      func(name, network string) string { return n.singles.Claims().Owner(name, network) },
+		HealthOf:    n.health.ForNames,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
 			case q := <-n.dp.Questions:

@@ -7,11 +7,12 @@ import (
 	"strings"
 
 	"weave.example/weave/dns"
+	"weave.example/weave/internal/node/names"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime"
 )
 
-const ownerPrefix = "weave:client:"
+const ownerPrefix = names.ClientPrefix
 
 // OwnerID returns the owner ID of a client's address and name.
 func OwnerID(id string) string { return ownerPrefix + id }
