@@ -407,6 +407,14 @@ func TestTraceDocker(t *testing.T) {
 	succeeds(t, m.Docker, "exec", "web", "nc", "-w1", "db", "80")
 	prints(t, "Verdict: tcp/80 from web arrives at db", m.Weave, "trace", "web", "db", "80")
 
+	outlet := good(t, m.Docker("exec", "db", "sh", "-c", "set -- $(ip -o -4 address show dev eth0); echo ${4%/*}"))
+	traces(t, m.Weave, "web "+outlet+" 80", "outside", "is the way out of db on", address(t, m, "db"), "container_iface_prefix=eth")
+	traces(t, m.Weave, "db "+outlet+" 80", "outside", "is the way out of db on")
+	traces(t, m.Weave, "web "+outlet+"0 80", "outside", "the subnet of containers' ways out")
+	traces(t, m.Weave, "web 192.0.2.1 80", "outside", "is not in weave's network")
+	good(t, m.Docker("exec", "db", "httpd", "-p", outlet+":81"))
+	traces(t, m.Weave, "web db 81", "wrong-binding", "its way out", "container_iface_prefix=eth")
+
 	good(t, m.Docker("pause", "db"))
 	traces(t, m.Weave, "web db 80", "container-paused", "docker unpause db")
 	traces(t, m.Weave, "db web", "container-paused")

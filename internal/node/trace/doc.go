@@ -10,7 +10,8 @@
 //
 // Before that, the source's host resolves the destination's name as the container does (lookup.go). Each replica in the answer gets
 // these four calls (replicas.go). A name that the survey lacks is looked for in all hosts' engines (engines.go). If the source is a
-// WireGuard client, its host builds the probe's packets and passes them to the gateway (client.go).
+// WireGuard client, its host builds the probe's packets and passes them to the gateway (client.go). An address that nobody has in the
+// network is looked for on the outlets of the source's neighbours (outlets.go).
 //
 // The replicas of a Service of Kubernetes are its ready endpoints, each at its own port. If all are reached, one more probe goes to the
 // ClusterIP, which counts as an address in the network while it leads only to pods (services.go).

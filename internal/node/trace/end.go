@@ -229,6 +229,10 @@ func (e *end) inspect(p ports.Port, all []ports.Port) (in diagnosis.Inside, err 
 	if !e.Source && e.Service.Protocol != diagnosis.ICMP {
 		in.Listeners, err = listListeners(e.sockets, e.Service, e.link.index)
 		in.ListenersKnown = err == nil
+		outlets, _ := listOutlets(e.routes, unix.AF_INET, all)
+		outlets6, _ := listOutlets(e.routes, unix.AF_INET6, all)
+		in.Outlets = ports.Addrs(append(outlets, outlets6...))
+		in.Docker = ofDocker(p)
 	}
 	return in, nil
 }

@@ -2,7 +2,6 @@ package trace
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -28,14 +27,7 @@ func (t *Tracer) running(ctx context.Context, s view, text string) (ends []diagn
 	if hosts == nil {
 		hosts = s.Hosts
 	}
-	replies := make([]api.RunningContainers, len(hosts))
-	var asking sync.WaitGroup
-	for i, h := range hosts {
-		if h.Silent == "" {
-			asking.Go(func() { replies[i], _ = ask(ctx, t, h.Name, findRunning, name) }) // an earlier release finds none
-		}
-	}
-	asking.Wait()
+	replies := askAll(ctx, t, hosts, findRunning, name)
 	for i, h := range hosts {
 		for _, engine := range replies[i].Unasked {
 			unasked = append(unasked, engine+" on "+h.Label())

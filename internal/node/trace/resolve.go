@@ -59,6 +59,9 @@ func (t *Tracer) resolve(ctx context.Context, s view, flow api.Flow, port diagno
 		} else if len(pairs)+len(f.LeftOut) == 1 && f.Naming != diagnosis.Private {
 			f.To.Name = called(f.To, f.Asked)
 		}
+		if len(all) < maxOutletSearches {
+			f.To.Outlet = t.outletAt(ctx, s, sources, f.To)
+		}
 		all = append(all, f)
 	}
 	return all, nil

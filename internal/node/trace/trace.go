@@ -33,6 +33,7 @@ var (
 	openClient  = api.Op[openRequest, openReply]{Method: "trace.open-client"}
 	lookUpName  = api.Op[lookupRequest, diagnosis.Lookup]{Method: "trace.lookup"}
 	findRunning = api.Op[string, api.RunningContainers]{Method: "trace.find"}
+	findOutlets = api.Op[outletRequest, outletReply]{Method: "trace.outlets"}
 )
 
 // Host is what a Tracer needs of the daemon.
@@ -74,6 +75,7 @@ func New(h Host) *Tracer {
 func (t *Tracer) Operations() []api.Handler {
 	return []api.Handler{
 		api.TraceFlow.By(t.Trace), openEnd.By(t.open), openClient.By(t.openClient), finishEnd.By(t.finish), lookUpName.By(t.lookUp), findRunning.By(t.findRunning),
+		findOutlets.By(t.findOutlets),
 	}
 }
 

@@ -111,6 +111,7 @@ type End struct {
 	Client     *api.ClientStatus
 	Health     string                // see api.Interface
 	Unattached *api.RunningContainer // set if the container is in no network of weave
+	Outlet     *Outlet               // set if Address is that of an outlet
 
 	Inside   *Inside  // nil if it was not examined
 	Gateway  *Gateway // in place of Inside, if the source is a client or a site
@@ -134,7 +135,9 @@ type Inside struct {
 
 	Listeners      []Listener // on the service's port
 	ListenersKnown bool
-	Firewalls      []string // nftables tables with filter chains
+	Outlets        []netip.Addr // the addresses of the container's outlets; read with Listeners
+	Docker         bool         // as in Outlet
+	Firewalls      []string     // nftables tables with filter chains
 	Policy         *api.PolicyVerdict
 }
 

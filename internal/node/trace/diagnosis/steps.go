@@ -149,6 +149,9 @@ func (t *tracing) address(e, other End, stops stage) {
 		t.add("address", api.Computed, "%s belongs to the client %s, which is connected", a, e.Name)
 	case e.Kind == Host:
 		t.add("address", api.Computed, "the host %s is exposed at %s", e.Name, e.Address)
+	case e.Outlet != nil:
+		text, remedy := e.Outlet.explain(e)
+		fail(api.Computed, api.CauseOutside, text, remedy)
 	case e.Kind == Nobody && (!a.IsGlobalUnicast() || other.Inside != nil && other.Inside.Outside || other.Kind == Client && !other.Address.Contains(a)):
 		fail(api.Computed, api.CauseOutside, fmt.Sprintf("%s is not in weave's network, and trace sends no probe outside", a),
 			"give an address that 'weave ps --all-hosts' lists, or use ping inside "+t.From.Name+t.servicesHint())
@@ -382,6 +385,7 @@ func (t *tracing) listener() {
 		return
 	}
 	var bound []string
+	var hint string
 	for _, l := range in.Listeners {
 		at := netip.AddrPortFrom(l.Address, t.Service.Port).String()
 		switch {
@@ -399,6 +403,11 @@ func (t *tracing) listener() {
 		case l.serves(a):
 			t.add("listener", api.Measured, "a program in %s listens on %s", name, at)
 			return
+		case slices.Contains(in.Outlets, l.Address):
+			at += " (its way out, which no neighbour reaches through weave)"
+			if in.Docker {
+				hint = eth0Hint
+			}
 		case l.OtherDevice:
 			at += " of another interface"
 		case l.V6Only && a.Is4():
@@ -412,7 +421,7 @@ func (t *tracing) listener() {
 	}
 	if bound != nil {
 		f.cause, f.text = api.CauseWrongBinding, fmt.Sprintf("the program in %s listens only on %s", name, strings.Join(slices.Compact(bound), " and "))
-		f.remedy = fmt.Sprintf("make it listen on %s, or on all addresses", netip.AddrPortFrom(a, t.Service.Port))
+		f.remedy = fmt.Sprintf("make it listen on %s, or on all addresses%s", netip.AddrPortFrom(a, t.Service.Port), hint)
 	}
 	t.fail("listener", api.Measured, f)
 }
