@@ -64,6 +64,7 @@ type Part struct {
 	local    localNames
 	stranded *stranded
 	audit    audit
+	hosts    hostsFiles
 
 	connects chan struct{} // has a value after Docker has connected
 	bridges  chan struct{} // has a value after Docker's bridges may have changed
@@ -99,6 +100,7 @@ func (d *Part) Notice(ev runtime.Event) {
 	switch ev.Change {
 	case runtime.Watching:
 		d.major.Store(majorOf(ev.ID))
+		d.hosts.rootKnown.Store(false)
 		queue.Wake(d.bridges)
 	case runtime.Disconnected:
 		d.local.leave(ev.ID, ev.Network)
@@ -155,6 +157,7 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 		if err := d.Ways.Assign(ctx, c, e, p, d.returns(c, p.Endpoint)); err != nil {
 			return err
 		}
+		d.correctHosts(ctx, e.ID)
 		d.Withdrawals.Rejoined(c.ID, e.Network)
 		if now, _ := d.Ports.Endpoint(e.ID); p.Unplaced() && !now.Unplaced() { // HandOver may not have seen it arrive
 			_ = d.Bridge.AnnounceIn(now.Target, now.MAC) // ARP repairs a loss

@@ -100,6 +100,7 @@ func (w wiring) overlappingSites() (list []runtime.Site) {
 
 // Leave and DeleteEndpoint finish even if dockerd stops waiting, because dockerd does not retry them.
 func (w wiring) Leave(_ context.Context, _, id string) error {
+	w.leaveHosts(id)
 	w.Ways.Return(w.ctx, id)
 	p, err := w.Ports.Reclaim(w.ctx, id)
 	w.Names.UnregisterNames(w.ctx, p.OwnerID(), p.Addresses)
