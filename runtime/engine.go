@@ -32,7 +32,8 @@ type Container struct {
 	Dir         string // a directory that is removed with it; only a hook tells
 
 	// Only Inspect and List report the following.
-	Runtime     string // the name that Docker gives its OCI runtime, such as "runc"
+	Runtime     string          // the name that Docker gives its OCI runtime, such as "runc"
+	Ports       []PublishedPort // only Docker reports them
 	Health      Health
 	Started     time.Time     // of its first process
 	StopSignal  int           // by which the engine asks it to end; 0 if the engine does not report Signalled

@@ -62,6 +62,7 @@ type Rule struct {
 	In, Out              string // interfaces
 	NotIn, NotOut        string
 	InPrefix             string // the name of the incoming interface begins with it
+	OutPrefix            string // likewise, of the outgoing one
 	Mark                 uint32
 	Past                 MAC  // the frame is for a single station other than this one
 	Established          bool // ct state established,related
@@ -72,6 +73,8 @@ type Rule struct {
 	Port                 PortMatch
 	Reply                Reply
 	DNATed               bool           // the connection's destination has been translated
+	Uninvited            bool           // neither Established nor DNATed
+	DockerOnly           bool           // of the Foreign chains, only Docker's gets it
 	To                   netip.AddrPort // target of DNAT
 	Verdict              Verdict
 }

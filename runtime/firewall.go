@@ -26,6 +26,7 @@ type Chain struct {
 	Place  Place // Foreign or ForeignInput
 	Family Family
 	Closed bool     // it drops or rejects packets that no rule matches
+	Docker bool     // Docker keeps its rules in it
 	Ours   []string // labels of weave's rules in it
 }
 
@@ -66,7 +67,7 @@ func (c Chain) Wanted(rules []Rule) []Rule {
 	if !c.Closed {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(rules), func(r Rule) bool { return r.Place != c.Place || !c.Family.Carries(r) })
+	return slices.DeleteFunc(slices.Clone(rules), func(r Rule) bool { return r.Place != c.Place || !c.Family.Carries(r) || r.DockerOnly && !c.Docker })
 }
 
 func (c Chain) labels(rules []Rule) []string { return labels(c.Wanted(rules), c.Place, c.Family) }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/netip"
 	"path"
 	"regexp"
 	"slices"
@@ -206,6 +207,7 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 	if n := in.NetworkSettings; n != nil {
 		if c.Running {
 			c.Sandbox = n.SandboxKey
+			c.Ports = published(n.Ports, cmp.Or(in.HostConfig, &container.HostConfig{}).PortBindings)
 		}
 		for _, name := range slices.Sorted(maps.Keys(n.Networks)) {
 			if settings := n.Networks[name]; settings != nil {
@@ -224,6 +226,29 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 	slices.Sort(c.Aliases)
 	c.Aliases = slices.Compact(c.Aliases)
 	return c
+}
+
+// published lists the ports that Docker has bound, in order. Without its proxy, Docker binds no IPv6 address for a bridge that has only IPv4.
+// A port that was asked for at all addresses counts as such all the same.
+func published(bound, asked network.PortMap) (list []runtime.PublishedPort) {
+	at := func(a netip.Addr) func(network.PortBinding) bool {
+		return func(b network.PortBinding) bool { return b.HostIP == a }
+	}
+	for port, bindings := range bound {
+		exact := slices.ContainsFunc(bindings, at(netip.IPv6Unspecified())) || slices.ContainsFunc(asked[port], at(netip.IPv4Unspecified()))
+		for _, b := range bindings {
+			number, _ := strconv.ParseUint(b.HostPort, 10, 16)
+			p := runtime.PublishedPort{Proto: string(port.Proto()), Port: port.Num(), Host: b.HostIP, HostPort: uint16(number)}
+			if p.Host == netip.IPv4Unspecified() && !exact {
+				p.Host = netip.Addr{}
+			}
+			list = append(list, p)
+		}
+	}
+	slices.SortFunc(list, func(a, b runtime.PublishedPort) int {
+		return cmp.Or(cmp.Compare(a.HostPort, b.HostPort), cmp.Compare(a.Proto, b.Proto), a.Host.Compare(b.Host))
+	})
+	return list
 }
 
 // defaultStopTimeout is how long `docker stop` waits for a container without a timeout of its own.

@@ -161,12 +161,17 @@ func (h *Host) DeferForwarding() (resume func() []string) {
 	}
 }
 
-// enableForwarding turns on IP forwarding for the IP versions of these addresses. It is never turned off again, because other programs may
-// have come to rely on it.
+// enableForwarding calls startForwarding, unless that is deferred.
 func (h *Host) enableForwarding(want []netip.Prefix) []string {
 	if h.deferred {
 		return nil
 	}
+	return h.startForwarding(want)
+}
+
+// startForwarding turns on IP forwarding for the IP versions of these addresses. It is never turned off again, because other programs may
+// have come to rely on it.
+func (h *Host) startForwarding(want []netip.Prefix) []string {
 	var warnings []string
 	for _, f := range []struct {
 		key   string

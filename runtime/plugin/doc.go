@@ -9,7 +9,7 @@
 //
 // dockerd makes these calls for one container:
 //
-//	RequestAddress ─► CreateEndpoint ─► Join (its network namespace is there, its program does not run yet)
+//	RequestAddress ─► CreateEndpoint ─► Join (its network namespace is there, its program does not run yet) ─► Finish
 //	Leave ─► DeleteEndpoint ─► ReleaseAddress
 //
 // Since Docker 29, dockerd removes the network from the container's settings for good if anything fails after CreateEndpoint. Join is

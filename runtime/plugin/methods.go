@@ -76,8 +76,11 @@ func (s *Server) routes() http.Handler {
 	fixed(mux, "IpamDriver.GetCapabilities", none{})
 	fixed(mux, "IpamDriver.GetDefaultAddressSpaces", map[string]string{"LocalDefaultAddressSpace": addressSpace, "GlobalDefaultAddressSpace": addressSpace})
 	for _, path := range append([]string{"DiscoverNew", "DiscoverDelete"}, afterJoin...) {
-		fixed(mux, "NetworkDriver."+path, none{})
+		if path != finishMethod {
+			fixed(mux, "NetworkDriver."+path, none{})
+		}
 	}
+	mux.HandleFunc("POST /NetworkDriver."+finishMethod, s.finish)
 	if s.yield != nil {
 		mux.HandleFunc("POST "+yieldPath, func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusAccepted)
@@ -215,6 +218,9 @@ func (s *Server) deleteEndpoint(ctx context.Context, r endpointRequest) (none, e
 
 func (s *Server) join(ctx context.Context, r endpointRequest) (joinReply, error) {
 	j, err := s.driver.Join(ctx, r.NetworkID, r.EndpointID, r.SandboxKey)
+	if d, ok := s.driver.(Finisher); ok {
+		d.ExpectPorts(r.EndpointID, r.ports())
+	}
 	return j.reply(), err
 }
 

@@ -72,6 +72,7 @@ func (d *Part) Audit(ctx context.Context) error {
 		case <-d.audit.due:
 		case <-tick.C:
 		}
+		d.outlets.repair()
 		if !d.engine.Connected() {
 			d.audit.problems.Store(nil)
 			continue
@@ -91,6 +92,7 @@ func (d *Part) refreshAudit(ctx context.Context) error {
 		return err
 	}
 	d.audit.networks = networks
+	d.outlets.noteNetworks(networks)
 	if len(d.audit.saved) == 0 {
 		return nil
 	}

@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/runtime/plugin"
 )
 
-// Wiring keeps endpoints in the registry of ports. Its Leave and DeleteEndpoint are those of plugin.Driver.
+// Wiring keeps endpoints in the registry of ports. Its methods without a comment are those of plugin.Finisher.
 type Wiring interface {
 	// Lease creates an endpoint's interface, and does all else that may refuse a container. After an error nothing is left. from is nil if
 	// its addresses are allocated. container is the name that dockerd has sent, or "".
@@ -25,6 +25,8 @@ type Wiring interface {
 	// HandOver gives dockerd the interface for a namespace. It cannot fail, because Docker would forget the container's network. segment
 	// and options describe the network.
 	HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) plugin.Joined
+	ExpectPorts(endpoint string, ports []runtime.PublishedPort)
+	Finish(ctx context.Context, endpoint string)
 	Leave(ctx context.Context, network, id string) error
 	DeleteEndpoint(ctx context.Context, network, id string) error
 	// ReportUse tells the catalogue how many containers each network has on this host.
@@ -54,7 +56,7 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Nets implements plugin.NamedAllocator.
+// Nets implements plugin.NamedAllocator and plugin.Finisher.
 type Nets struct {
 	Wiring
 	Synced chan struct{} // closed after the first successful sync

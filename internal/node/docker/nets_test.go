@@ -201,6 +201,8 @@ func (w wires) HandOver(context.Context, string, string, uint16, runtime.Network
 	return plugin.Joined{Move: "veth"}
 }
 
+func (w wires) ExpectPorts(string, []runtime.PublishedPort) {}
+func (w wires) Finish(context.Context, string)              {}
 func (w wires) Leave(context.Context, string, string) error { return nil }
 func (w wires) Alias(engineID, id string)                   { w.networks.Alias(engineID, id) }
 func (w wires) ReportUse()                                  {}

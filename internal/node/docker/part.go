@@ -64,6 +64,7 @@ type Part struct {
 	local    localNames
 	stranded *stranded
 	audit    audit
+	outlets  *outlets
 
 	connects chan struct{} // has a value after Docker has connected
 	bridges  chan struct{} // has a value after Docker's bridges may have changed
@@ -74,6 +75,7 @@ func New(host Host) *Part {
 	d := &Part{Host: host, engine: host.Engines.Named(config.EngineDocker), connects: make(chan struct{}, 1), bridges: make(chan struct{}, 1)}
 	d.audit.due = make(chan struct{}, 1)
 	d.stranded = newStranded(d.Store, d.Cfg.Plugin.Drivers, d.Log)
+	d.outlets = openOutlets(d)
 	if d.engine != nil {
 		d.client = d.engine.Client().(*dockerd.Engine)
 		d.local.awaited = time.Now().Add(listWait)
@@ -88,6 +90,7 @@ func (d *Part) Describe(_ context.Context, to *api.Description) {
 	if nets := d.nets.Load(); nets != nil {
 		to.AddProblems(api.ProblemSubnet, nets.misfits()...)
 	}
+	to.AddProblems(api.ProblemInterface, d.outlets.incomplete()...)
 	lacks := d.Lacks()
 	for _, name := range slices.Sorted(maps.Keys(lacks)) {
 		to.AddProblems(api.ProblemInterface, lacks[name]...)
@@ -141,6 +144,7 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 			d.noteLocalNames(c)
 		}
 	}()
+	defer d.outlets.describe(c)
 	for _, e := range c.Endpoints {
 		p, ours := d.Ports.Endpoint(e.ID)
 		if !ours || !d.handedOver(e.ID) {

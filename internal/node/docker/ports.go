@@ -103,6 +103,7 @@ func (w wiring) Leave(_ context.Context, _, id string) error {
 	w.Ways.Return(w.ctx, id)
 	p, err := w.Ports.Reclaim(w.ctx, id)
 	w.Names.UnregisterNames(w.ctx, p.OwnerID(), p.Addresses)
+	w.outlets.update(p.Endpoint.Sandbox)
 	return err
 }
 

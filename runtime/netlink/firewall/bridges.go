@@ -47,7 +47,7 @@ func (fw *Firewall) listLinks() (changed bool) {
 func (fw *Firewall) followLinks() {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	if len(fw.exposed) > 0 && fw.listLinks() { // SetExposed lists them too
+	if (len(fw.exposed) > 0 || fw.gateway) && fw.listLinks() { // SetExposed lists them too
 		fw.checkSoon()
 	}
 }

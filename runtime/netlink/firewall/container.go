@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
@@ -54,9 +53,7 @@ func SetApart(bridge string, on bool) error {
 	if on {
 		b.AddTable()
 		b.AddBaseChain("forward", nft.Hook{Num: nft.Forward})
-		b.Rule("forward", nft.MetaIs(unix.NFT_META_OIFNAME, nft.IfName(bridge)...),
-			ctBits(unix.NFT_CMP_EQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED),
-			ctBits(unix.NFT_CMP_EQ, expr.CtKeySTATUS, ctStatusDNAT), nft.Count(), nft.Drop())
+		b.Rule("forward", nft.MetaIs(unix.NFT_META_OIFNAME, nft.IfName(bridge)...), uninvited(), nft.Count(), nft.Drop())
 	}
 	if err := nft.Commit(nil, b); err != nil {
 		return fmt.Errorf("keep the containers of %s apart: %w", bridge, err)

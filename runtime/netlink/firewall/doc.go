@@ -2,7 +2,7 @@
 //
 // A Firewall owns these tables in the namespace of a bridge, here "weave":
 //
-//	inet weave                          exposed subnets, forwarded ports, access to the host   hosttable.go, ports.go, bridges.go
+//	inet weave                          exposed subnets, forwarded ports, access to the host   hosttable.go, ports.go, bridges.go, gateway.go
 //	ip weave-service                    redirection of DNS to the name server                  redirect.go, dockernames.go
 //	bridge weave                        guards against spoofed addresses                       guard.go
 //	bridge weave-policy                 the network's policy                                   policy*.go
@@ -10,7 +10,8 @@
 //	bridge, inet weave-ingress, -egress policies of pods                                       podpolicy.go
 //
 // It also puts rules with its own comment at the head of other programs' chains that drop by default, because an accept in one table does
-// not undo a drop in another. In a container it writes the tables weave (multicast.go) and weave-virtual (container.go).
+// not undo a drop in another. In a container it writes the tables weave (multicast.go), weave-virtual (container.go) and
+// weave-outlet (outlet.go).
 //
 // Policies track flows in dynamic sets. Many kernels lack nf_conntrack_bridge, and it would send every frame through the host's connection
 // tracking.

@@ -57,13 +57,12 @@ func (fw *Firewall) dockerAddresses() (all []netip.Addr) {
 // if any socket would get the packet, and the priority puts the chain behind the translation of published ports. It names no address of the
 // bridge, so that may change. Without a daemon the queries are refused, as they would be without the chain.
 func dockerChain(b *nft.Batch, to netip.AddrPort) {
-	anySocket := nft.Seq(nft.Expr{&expr.Socket{Key: expr.SocketKeyTransparent, Register: nft.R0}}, nft.Compare(unix.NFT_CMP_LTE, nft.R0, 1))
 	toBridge := nft.Seq(nft.Expr{&expr.Fib{Register: nft.R0, FlagDADDR: true, FlagIIF: true, ResultADDRTYPE: true}},
 		nft.Is(nft.R0, nft.Native32(unix.RTN_LOCAL)...))
 	b.AddBaseChain("docker", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT + 10})
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
 		query := nft.Seq(nft.MetaIs(unix.NFT_META_IIFNAME, []byte(runtime.DockerBridge+"\x00")...), nft.Proto(proto), nft.DestPort(portDNS))
-		b.CommentedRule("docker", redirectComment(to), query, anySocket, nft.Accept())
+		b.CommentedRule("docker", redirectComment(to), query, nft.ToSocket(), nft.Accept())
 		b.CommentedRule("docker", redirectComment(to), query, toBridge, nft.DNAT(to))
 	}
 }

@@ -31,9 +31,11 @@ type Firewall struct {
 	sites       []runtime.Site
 	hostLinks   []runtime.HostLink
 	named       map[string][]string  // see CloseBridges; by engine
-	links       []string             // names of the host's interfaces; current only while it is exposed
+	links       []string             // names of the host's interfaces; current only while it is exposed or gateway is set
 	forwardings []runtime.Forwarding // desired
-	forwarded   []runtime.Forwarding // in the kernel
+	gateway     bool                 // see PassGateway
+	published   []runtime.Forwarding // likewise
+	forwarded   []runtime.Forwarding // those of both lists that are in the kernel
 	names       []runtime.NamePort   // see AnswerNames
 	servesNames bool                 // see AllowNames
 	redirected  redirection

@@ -125,9 +125,13 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 	var rules []runtime.Rule
 	var ports []runtime.PortChain
 	if fw.exposing {
-		ports = runtime.PortChains(fw.forwardings)
+		ports = runtime.PortChains(fw.ports())
+		if fw.gateway {
+			rules = runtime.GatewayRules(fw.bridges())
+		}
 		// The rules for forwarded ports come first, before another rule masquerades their packets.
-		rules = append(runtime.ForwardRules(fw.bridge, fw.exposed, fw.forwardings), runtime.SiteRules(fw.bridge, fw.exposed, fw.forwardings, fw.sites)...)
+		rules = append(rules, runtime.ForwardRules(fw.bridge, fw.exposed, fw.ports())...)
+		rules = append(rules, runtime.SiteRules(fw.bridge, fw.exposed, fw.forwardings, fw.sites)...)
 		rules = append(rules, runtime.HostLinkRules(fw.bridge, fw.hostLinks)...)
 		rules = append(rules, runtime.ExposeRules(fw.bridge, fw.exposed)...)
 		rules = append(rules, runtime.BridgeRules(fw.bridge, fw.exposed, fw.forwardings, fw.bridges())...)
@@ -161,7 +165,7 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 		}
 		fw.removeStaleFlows()
 	}
-	fw.forwarded = fw.forwardings
+	fw.forwarded = fw.ports()
 	for _, i := range repair.Others {
 		c := seen.chains[i]
 		err := fw.writeForeign(c, seen.ours[i], seen.behind[i], seen.Others[i].Wanted(rules))
@@ -224,7 +228,9 @@ func (fw *Firewall) readRules() (seen packetFilter, err error) {
 		}
 		watched[chainID{tableOf(c), c.Name}] = true
 		ours, theirs := fw.split(rules)
-		seen.Others = append(seen.Others, runtime.Chain{Place: place, Family: family, Closed: closed(c, theirs), Ours: fw.labels(ours)})
+		seen.Others = append(seen.Others, runtime.Chain{
+			Place: place, Family: family, Closed: closed(c, theirs), Docker: slices.ContainsFunc(theirs, jumpsToUsers), Ours: fw.labels(ours),
+		})
 		seen.chains, seen.ours = append(seen.chains, c), append(seen.ours, ours)
 		seen.behind = append(seen.behind, jumpToUsers(theirs))
 	}
@@ -235,11 +241,14 @@ func (fw *Firewall) readRules() (seen packetFilter, err error) {
 // jumpToUsers returns the handle of the first rule if it leads to the chain in which Docker's users filter, and otherwise 0. Docker moves
 // that rule to the head at every start.
 func jumpToUsers(rules []*nftables.Rule) uint64 {
-	jumps := func(e expr.Any) bool { v, ok := e.(*expr.Verdict); return ok && v.Chain == "DOCKER-USER" }
-	if len(rules) == 0 || !slices.ContainsFunc(rules[0].Exprs, jumps) {
+	if len(rules) == 0 || !jumpsToUsers(rules[0]) {
 		return 0
 	}
 	return rules[0].Handle
+}
+
+func jumpsToUsers(r *nftables.Rule) bool {
+	return slices.ContainsFunc(r.Exprs, func(e expr.Any) bool { v, ok := e.(*expr.Verdict); return ok && v.Chain == "DOCKER-USER" })
 }
 
 // foreignPlace returns Foreign for a forward filter chain, ForeignInput for an input filter chain, and otherwise 0.

@@ -72,7 +72,7 @@ func ForeignRules(ns *netns.NS) (string, error) {
 		return "", err
 	}
 	for _, t := range tables {
-		if t.Name != filterTable.Name && !strings.HasPrefix(t.Name, queries.TablePrefix) {
+		if t.Name != filterTable.Name && t.Name != outletTable.Name && !strings.HasPrefix(t.Name, queries.TablePrefix) {
 			return "nftables has a table " + t.Name, nil
 		}
 	}

@@ -30,8 +30,9 @@ var portsMap = nft.Set{Name: "ports", KeyType: nft.Concat(nft.TypeProto, nft.Typ
 func (fw *Firewall) Forward(list []runtime.Forwarding) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
+	goesOn := len(fw.forwardings) > 0 && len(list) > 0 // the first port and the last change other rules too
 	fw.forwardings = slices.Clone(list)
-	if !fw.exposing || fw.switchPorts() && fw.policy.updateReach() == nil {
+	if !fw.exposing || goesOn && fw.switchPorts() && fw.policy.updateReach() == nil {
 		return nil
 	}
 	if _, err := fw.assertRules(); err != nil {
@@ -39,6 +40,9 @@ func (fw *Firewall) Forward(list []runtime.Forwarding) error {
 	}
 	return nil
 }
+
+// ports returns all wanted forwardings.
+func (fw *Firewall) ports() []runtime.Forwarding { return slices.Concat(fw.forwardings, fw.published) }
 
 // portKey is a key of the map.
 type portKey struct {
@@ -117,24 +121,23 @@ func diffPorts(want []runtime.PortChain, seen map[string]int) (d portDiff, intac
 	return d, true
 }
 
-// switchPorts updates the port chains from the last written state, without reading the table, and reports whether it succeeded. It declines
-// to add the first port or remove the last, which changes other rules too.
+// switchPorts updates the port chains from the last written state, without reading the table, and reports whether it succeeded.
 func (fw *Firewall) switchPorts() bool {
-	if len(fw.forwarded) == 0 || len(fw.forwardings) == 0 {
+	if len(fw.forwarded) == 0 {
 		return false
 	}
 	written := make(map[string]int, len(fw.forwarded))
 	for _, c := range runtime.PortChains(fw.forwarded) {
 		written[c.Name()] = c.Len() + 1
 	}
-	diff, _ := diffPorts(runtime.PortChains(fw.forwardings), written)
+	diff, _ := diffPorts(runtime.PortChains(fw.ports()), written)
 	b := fw.table().Batch()
 	fw.writePorts(b, diff)
 	if fw.commit(b) != nil { // another program has changed the table
 		return false
 	}
 	fw.removeStaleFlows()
-	fw.forwarded = fw.forwardings
+	fw.forwarded = fw.ports()
 	return true
 }
 
@@ -168,20 +171,22 @@ func (fw *Firewall) writePorts(b *nft.Batch, d portDiff) {
 	}
 }
 
-// removeStaleFlows deletes the tracked UDP flows that the change from fw.forwarded to fw.forwardings has left with the wrong target, or
+// removeStaleFlows deletes the tracked UDP flows that the change from fw.forwarded to fw.ports has left with the wrong target, or
 // with none. The kernel translates a flow at its first packet, and a client that keeps sending keeps the flow alive.
 func (fw *Firewall) removeStaleFlows() {
+	want := fw.ports()
+	stale := func(flow netns.Flow) bool { return fw.isStale(flow, want) }
 	udp := func(f runtime.Forwarding) bool { return f.Proto == "udp" }
-	if !slices.ContainsFunc(fw.forwarded, udp) && !slices.ContainsFunc(fw.forwardings, udp) {
+	if !slices.ContainsFunc(fw.forwarded, udp) && !slices.ContainsFunc(want, udp) {
 		return
 	}
-	if err := errors.Join(fw.ns.DeleteFlows(unix.AF_INET, fw.isStale), fw.ns.DeleteFlows(unix.AF_INET6, fw.isStale)); err != nil {
+	if err := errors.Join(fw.ns.DeleteFlows(unix.AF_INET, stale), fw.ns.DeleteFlows(unix.AF_INET6, stale)); err != nil {
 		fw.log.Warn("cannot delete stale conntrack entries; UDP clients may keep reaching a port's former target", "err", err)
 	}
 }
 
 // isStale reports whether removeStaleFlows deletes a flow.
-func (fw *Firewall) isStale(flow netns.Flow) bool {
+func (fw *Firewall) isStale(flow netns.Flow, want []runtime.Forwarding) bool {
 	covers := func(f runtime.Forwarding) bool {
 		return f.Proto == "udp" && (f.At == flow.To || f.At.Addr().IsUnspecified() && f.At.Port() == flow.To.Port())
 	}
@@ -190,8 +195,8 @@ func (fw *Firewall) isStale(flow netns.Flow) bool {
 	case !flow.UDP:
 		return false
 	case flow.Target != flow.To:
-		return slices.ContainsFunc(fw.forwarded, leads) && !slices.ContainsFunc(fw.forwardings, leads)
-	case !slices.ContainsFunc(fw.forwardings, covers):
+		return slices.ContainsFunc(fw.forwarded, leads) && !slices.ContainsFunc(want, leads)
+	case !slices.ContainsFunc(want, covers):
 		return false
 	}
 	routes, _ := fw.ns.RouteGet(flow.To.Addr().AsSlice()) // flows to that port of other hosts stay

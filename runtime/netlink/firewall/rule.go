@@ -27,10 +27,12 @@ func ruleExpr(r runtime.Rule, inet bool) nft.Expr {
 	add(r.InPrefix != "", nft.MetaIs(unix.NFT_META_IIFNAME, []byte(r.InPrefix)...))
 	add(r.NotIn != "", nft.MetaIsNot(unix.NFT_META_IIFNAME, []byte(r.NotIn+"\x00")...))
 	add(r.Out != "", nft.MetaIs(unix.NFT_META_OIFNAME, []byte(r.Out+"\x00")...))
+	add(r.OutPrefix != "", nft.MetaIs(unix.NFT_META_OIFNAME, []byte(r.OutPrefix)...))
 	add(r.NotOut != "", nft.MetaIsNot(unix.NFT_META_OIFNAME, []byte(r.NotOut+"\x00")...))
 	add(r.Mark != 0, nft.MetaIs(unix.NFT_META_MARK, nft.Native32(r.Mark)...))
 	add(!r.Past.IsZero(), nft.Link(0, 6, nft.R0), nft.IsNot(nft.R0, r.Past[:]...), nft.Link(0, 1, nft.R0), nft.Mask(nft.R0, 1), nft.Is(nft.R0, 0))
 	add(r.Established, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED))
+	add(r.Uninvited, uninvited())
 	add(r.Routed, nft.MetaIsNot(unix.NFT_META_IIF, 0, 0, 0, 0))
 	add(r.FromHost, isLocal(true))
 	for i, p := range []netip.Prefix{r.Source, r.NotSource, r.Destination, r.NotDest} {
@@ -114,6 +116,12 @@ const ctStatusDNAT = 1 << 5
 func ctBits(op uint32, key expr.CtKey, bits uint32) nft.Expr {
 	return nft.Seq(nft.Expr{&expr.Ct{Key: key, Register: nft.R0}},
 		nft.Mask(nft.R0, nft.Native32(bits)...), nft.Compare(op, nft.R0, 0, 0, 0, 0))
+}
+
+// uninvited matches packets that are neither replies nor on their way to a published port.
+func uninvited() nft.Expr {
+	return nft.Seq(ctBits(unix.NFT_CMP_EQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED),
+		ctBits(unix.NFT_CMP_EQ, expr.CtKeySTATUS, ctStatusDNAT))
 }
 
 // isLocal matches if the source or the destination is an address of the host.

@@ -39,6 +39,7 @@ type Hook struct {
 	NAT      bool // the chain's type is nat, not filter
 	Num      uint32
 	Priority int32
+	Drop     bool // its policy is drop, not accept
 }
 
 // Values of Hook.Num. They are the same in all families that weave uses.
@@ -153,13 +154,17 @@ func (b *Batch) AddBaseChain(name string, hook Hook) {
 	if hook.NAT {
 		kind = nftables.ChainTypeNAT
 	}
+	policy := nftables.ChainPolicyAccept
+	if hook.Drop {
+		policy = nftables.ChainPolicyDrop
+	}
 	b.add(unix.NFT_MSG_NEWCHAIN, mnl.Create, func(a *attrs) {
 		a.text(unix.NFTA_CHAIN_NAME, name)
 		a.nest(unix.NFTA_CHAIN_HOOK, func() {
 			a.u32(unix.NFTA_HOOK_HOOKNUM, hook.Num)
 			a.u32(unix.NFTA_HOOK_PRIORITY, uint32(hook.Priority))
 		})
-		a.u32(unix.NFTA_CHAIN_POLICY, uint32(nftables.ChainPolicyAccept))
+		a.u32(unix.NFTA_CHAIN_POLICY, uint32(policy))
 		a.text(unix.NFTA_CHAIN_TYPE, string(kind))
 	})
 }

@@ -129,11 +129,19 @@ func From(p netip.Prefix) Expr { return Subnet(unix.NFT_CMP_EQ, IPOf(p.Addr()).S
 // To matches the destination address.
 func To(p netip.Prefix) Expr { return Subnet(unix.NFT_CMP_EQ, IPOf(p.Addr()).Dest, p) }
 
-// metaIifKind is NFT_META_IIFKIND (include/uapi/linux/netfilter/nf_tables.h).
-const metaIifKind = 26
+// NFT_META_IIFKIND and NFT_META_OIFKIND (include/uapi/linux/netfilter/nf_tables.h).
+const metaIifKind, metaOifKind = 26, 27
 
 // FromKind matches packets that came in by a kind of interface, such as "bridge".
 func FromKind(kind string) Expr { return MetaIs(metaIifKind, IfName(kind)...) }
+
+// ToKind matches packets that leave by a kind of interface.
+func ToKind(kind string) Expr { return MetaIs(metaOifKind, IfName(kind)...) }
+
+// ToSocket matches incoming packets that a socket of this namespace would get.
+func ToSocket() Expr {
+	return Seq(Expr{&expr.Socket{Key: expr.SocketKeyTransparent, Register: R0}}, Compare(unix.NFT_CMP_LTE, R0, 1))
+}
 
 // FromSocket matches packets that a program has sent by a socket of this namespace.
 func FromSocket() Expr {

@@ -1,0 +1,158 @@
+package netlink
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/runtime/netlink/netns"
+)
+
+// FitOutlet makes the outlet of the network namespace at path behave as an interface of the container's own network would:
+//
+//   - Published ports also reach servers that listen only on the container's address.
+//   - Connections from that address get answers.
+//   - Outbound traffic keeps to the network's MTU.
+//
+// The outlet's bridge is in the process's own namespace. FitOutlet is idempotent, and what it does lasts without a daemon.
+func FitOutlet(path string, o runtime.Outlet) error {
+	host, err := openNamespace("/proc/self/ns/net")
+	if err != nil {
+		return err
+	}
+	defer host.Close()
+	inside, err := openNamespace(path)
+	if err != nil {
+		return err
+	}
+	defer inside.Close()
+	found, err := findOutlet(host, inside, o)
+	if err != nil {
+		return err
+	}
+	found.forgetNeighbours()
+	return found.fit(o)
+}
+
+// An outlet is a container's way out, as the kernel has it.
+type outlet struct {
+	firewall.OutletLinks
+	host, inside *namespace
+	link         vnl.Link    // nil if the container has none
+	bridge       vnl.Link    // nil if the other end is on none
+	routes       []vnl.Route // the default routes through link
+}
+
+// findOutlet finds a container's outlet. A VPN may have replaced the default route, so any other veth with an address will do.
+func findOutlet(host, inside *namespace, o runtime.Outlet) (*outlet, error) {
+	links, err := netns.Retry(inside.LinkList)
+	if err != nil {
+		return nil, fmt.Errorf("list the container's interfaces: %w", err)
+	}
+	defaults, err := inside.defaultRoutes()
+	if err != nil {
+		return nil, err
+	}
+	found := &outlet{host: host, inside: inside}
+	ours := func(p netip.Prefix) bool {
+		return slices.Contains(o.Addresses, p.Addr()) || slices.Contains(o.Others, p.Addr())
+	}
+	for _, link := range links {
+		a := link.Attrs()
+		if link.Type() != "veth" {
+			continue
+		}
+		addresses, err := inside.addresses(link)
+		routes := slices.DeleteFunc(slices.Clone(defaults), func(r vnl.Route) bool { return r.LinkIndex != a.Index })
+		switch {
+		case err != nil:
+			return nil, err
+		case slices.ContainsFunc(addresses, ours) || strings.HasPrefix(a.Name, runtime.Inner):
+			found.Weave = append(found.Weave, a.Index)
+		case len(addresses) == 0 || a.Name != cmp.Or(o.Link, a.Name):
+		case found.link == nil || len(routes) > len(found.routes):
+			found.link = link
+			found.Index = a.Index
+			found.Addresses = addresses
+			found.routes = routes
+		}
+	}
+	if found.link == nil {
+		return found, nil
+	}
+	for _, p := range found.Addresses {
+		found.Gateways = append(found.Gateways, gatewayIn(p, found.routes))
+	}
+	if port, err := host.LinkByIndex(found.link.Attrs().ParentIndex); err == nil && port.Attrs().ParentIndex == found.Index {
+		found.bridge, _ = host.LinkByIndex(port.Attrs().MasterIndex)
+	}
+	return found, nil
+}
+
+// defaultRoutes lists the default routes of the main table.
+func (s *namespace) defaultRoutes() (all []vnl.Route, err error) {
+	for _, family := range []int{vnl.FAMILY_V4, vnl.FAMILY_V6} {
+		want := &vnl.Route{Dst: netns.Everything(family == vnl.FAMILY_V6)}
+		routes, err := netns.Retry(func() ([]vnl.Route, error) { return s.RouteListFiltered(family, want, vnl.RT_FILTER_DST) })
+		if err != nil && !noIPv6(err) {
+			return nil, fmt.Errorf("list the default routes: %w", err)
+		}
+		all = append(all, routes...)
+	}
+	return all, nil
+}
+
+// gatewayIn returns the routes' gateway in a subnet, or else the one that engines choose.
+func gatewayIn(subnet netip.Prefix, routes []vnl.Route) netip.Addr {
+	for _, r := range routes {
+		if a, _ := netip.AddrFromSlice(r.Gw); subnet.Contains(a.Unmap()) {
+			return a.Unmap()
+		}
+	}
+	return subnet.Masked().Addr().Next()
+}
+
+// fit writes the outlet's rules, and limits its routes.
+func (t *outlet) fit(o runtime.Outlet) error {
+	if t.link == nil {
+		o = runtime.Outlet{}
+	}
+	return errors.Join(t.limitRoutes(o.MTU), firewall.SetOutlet(t.inside.NS, o, t.OutletLinks))
+}
+
+// limitRoutes lowers the MTU of the default routes. A lower MTU of the interface would lose large incoming datagrams, and one of both its
+// ends would hold for the whole bridge.
+func (t *outlet) limitRoutes(mtu int) error {
+	for _, r := range t.routes {
+		if mtu == 0 || mtu >= cmp.Or(r.MTU, t.link.Attrs().MTU) {
+			continue
+		}
+		r.MTU = mtu
+		if r.Family == vnl.FAMILY_V6 {
+			r.MTU = max(mtu, runtime.MinIPv6MTU)
+		}
+		r.Flags &= unix.RTNH_F_ONLINK // the others are the kernel's
+		if err := t.inside.RouteReplace(&r); err != nil {
+			return fmt.Errorf("set the MTU of its default route: %w", err)
+		}
+	}
+	return nil
+}
+
+// forgetNeighbours makes the host forget the MAC addresses that earlier holders of the outlet's addresses had.
+func (t *outlet) forgetNeighbours() {
+	if t.bridge == nil {
+		return
+	}
+	for _, p := range t.Addresses {
+		_ = t.host.NeighDel(&vnl.Neigh{LinkIndex: t.bridge.Attrs().Index, IP: p.Addr().AsSlice()}) // there may be none
+	}
+}
