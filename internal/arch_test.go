@@ -305,7 +305,7 @@ var rules = map[string]rule{
 			"dns", "dns/server", "dns/single", "internal/node/config", "internal/node/names", "internal/node/ports", "internal/node/records",
 			"internal/util/resolvconf", "runtime", "runtime/networks", "runtime/process",
 		},
-		tests:  []string{"internal/node/nodetest"},
+		tests:  []string{"internal/api", "internal/node/nodetest"},
 		reason: "the meaning of a name changes nothing",
 	},
 	"internal/node/targets": {

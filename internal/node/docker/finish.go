@@ -22,6 +22,7 @@ func (w wiring) ExpectPorts(endpoint string, list []runtime.PublishedPort) {
 
 // Finish implements plugin.Finisher.
 func (w wiring) Finish(ctx context.Context, endpoint string) {
+	w.correctHosts(ctx, endpoint)
 	p, ok := w.joined(endpoint)
 	if !ok {
 		return

@@ -30,8 +30,11 @@ type hostsFiles struct {
 
 // correctHosts corrects the line for an endpoint's address in the hosts file of its container. If that is not known yet, it tries all files.
 func (d *Part) correctHosts(ctx context.Context, endpoint string) {
-	d.learnDataRoot(ctx)
 	p, _ := d.Ports.Endpoint(endpoint)
+	if p.Endpoint.Sandbox == "" {
+		return
+	}
+	d.learnDataRoot(ctx)
 	if id := d.containerAt(p); id != "" {
 		d.editHosts(id, p, hostsfile.Unmap)
 		return
