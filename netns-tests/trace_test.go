@@ -414,6 +414,10 @@ func TestTraceDocker(t *testing.T) {
 	traces(t, m.Weave, "web 192.0.2.1 80", "outside", "is not in weave's network")
 	good(t, m.Docker("exec", "db", "httpd", "-p", outlet+":81"))
 	traces(t, m.Weave, "web db 81", "wrong-binding", "its way out", "container_iface_prefix=eth")
+	good(t, m.Docker("network", "create", "-d", "weavemesh", "--ipv6", "--subnet", "fd00:9::/64", "six"))
+	good(t, m.Docker("run", "-d", "--name", "mail", "--net", "six", lab.ImageName))
+	outlet = prints(t, ":", m.Docker, "exec", "mail", "sh", "-c", "set -- $(ip -o -6 address show dev eth0 scope global); echo ${4%/*}")
+	traces(t, m.Weave, "mail "+outlet, "outside", "is the way out of mail on", "weave address, fd00:9::")
 
 	good(t, m.Docker("pause", "db"))
 	traces(t, m.Weave, "web db 80", "container-paused", "docker unpause db")

@@ -37,20 +37,27 @@ func (t *Tracer) outletAt(ctx context.Context, s view, sources []diagnosis.End, 
 	if exists(to) || !r.Address.IsValid() {
 		return nil
 	}
+	var alike []diagnosis.End // those of the address's family
 	for _, e := range sources {
 		if e.Address.Contains(r.Address) {
 			return nil
 		}
 		r.Segments = append(r.Segments, e.Segment)
+		if e.Address.Addr().BitLen() == r.Address.BitLen() {
+			alike = append(alike, e)
+		}
+	}
+	if alike == nil {
+		alike = sources
 	}
 	var o diagnosis.Outlet
-	found := false // SUBNET6
+	found := runtime.OutletSubnet6().Contains(r.Address)
 	for i, reply := range askAll(ctx, t, s.Hosts, findOutlets, r) {
 		found = found || reply.Subnet || len(reply.IDs) > 0
 		o.Docker = o.Docker || reply.Docker
 		for _, id := range reply.IDs {
 			for _, c := range s.containers(id + "@" + s.Hosts[i].Name) {
-				_, holder := closest(sources, endsOf(c, ""))
+				_, holder := closest(alike, endsOf(c, ""))
 				o.Holders = append(o.Holders, holder)
 			}
 		}
