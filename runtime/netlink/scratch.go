@@ -136,6 +136,9 @@ func (s *Scratch) NAT() error {
 // DockerNames writes the rules that redirect DNS queries from Docker's bridge.
 func (s *Scratch) DockerNames() error { return firewall.ProbeDockerNames(s.h.Firewall) }
 
+// Outlet writes the rules for a container's way out.
+func (s *Scratch) Outlet() error { return firewall.ProbeOutlet(s.h.Firewall, scratchContainer) }
+
 // FlowCache loads the flow cache, adds the container's port, and switches the cache on.
 func (s *Scratch) FlowCache() error {
 	return s.onBridge(func() error {

@@ -33,6 +33,7 @@ var (
 		{"flow counts", (*netlink.Scratch).Flows, "'weave flows' misses the traffic of this host's containers"},
 		{"NAT", (*netlink.Scratch).NAT, "'weave expose' and services need nf_tables with the modules nft_nat, nft_masq and nft_numgen"},
 		{"names on docker0", (*netlink.Scratch).DockerNames, "'--dns $(weave docker-bridge-ip)' needs the modules nft_socket and nft_fib_ipv4"},
+		{"way out", (*netlink.Scratch).Outlet, "Published ports reach a server at its container's own address only with the modules nft_socket and nft_reject_inet"},
 		{"flow cache", (*netlink.Scratch).FlowCache, "All frames cross the bridge, which is slower"},
 	}
 	// path is the kernel path. The features below count only if it opens.

@@ -21,8 +21,8 @@ import (
 //	table inet weave {
 //		chain postrouting { type nat hook postrouting priority srcnat; policy accept; ... }
 //		chain forward     { type filter hook forward priority filter; policy accept; ... }
-//		chain prerouting  { type nat hook prerouting priority dstnat; policy accept; ... }   with services
-//		chain output      { type nat hook output priority -100; policy accept; ... }
+//		chain prerouting  { type nat hook prerouting priority -99; policy accept; ... }   with services
+//		chain output      { type nat hook output priority -99; policy accept; ... }
 //		chain input       { type filter hook input priority filter; policy accept; ... }
 //		...                                                                                  see ports.go
 //	}
@@ -264,15 +264,15 @@ func foreignPlace(c *nftables.Chain) runtime.Place {
 	return 0
 }
 
-// hooks are the base chains of the host table.
+// hooks are the base chains of the host table. A port that an engine publishes comes first, because weave's may be stale while no daemon runs.
 var hooks = map[runtime.Place]struct {
 	name string
 	nft.Hook
 }{
 	runtime.Postrouting: {"postrouting", nft.Hook{NAT: true, Num: nft.Postrouting, Priority: nft.PrioritySNAT}},
 	runtime.Forward:     {"forward", nft.Hook{Num: nft.Forward}},
-	runtime.Prerouting:  {"prerouting", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT}},
-	runtime.Output:      {"output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT}},
+	runtime.Prerouting:  {"prerouting", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT + 1}},
+	runtime.Output:      {"output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT + 1}},
 	runtime.Input:       {"input", nft.Hook{Num: nft.Input}},
 	runtime.Raw:         {"raw", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityRaw}},
 }

@@ -66,3 +66,10 @@ func ProbeDockerNames(fw *Firewall) error {
 	dockerChain(b, netip.AddrPortFrom(runtime.ServiceAddress(), 53))
 	return fw.commit(b)
 }
+
+// ProbeOutlet writes the rules of SetOutlet for a container's address.
+func ProbeOutlet(fw *Firewall, at netip.Prefix) error {
+	own := []netip.Addr{at.Addr()}
+	o := runtime.Outlet{Addresses: own, Ports: []runtime.PublishedPort{{Proto: "udp", Port: portDNS}}}
+	return writeOutlet(fw.ns, o, OutletLinks{Addresses: []netip.Prefix{at}, Gateways: own})
+}

@@ -148,7 +148,7 @@ func (b *Batch) AddNewChain(name string) {
 	b.addNamed(unix.NFT_MSG_NEWCHAIN, mnl.Create|mnl.Excl, unix.NFTA_CHAIN_NAME, name)
 }
 
-// AddBaseChain creates a chain at a hook, with the policy accept.
+// AddBaseChain creates a chain at a hook, or sets the policy of one that exists.
 func (b *Batch) AddBaseChain(name string, hook Hook) {
 	kind := nftables.ChainTypeFilter
 	if hook.NAT {

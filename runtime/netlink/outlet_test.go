@@ -1,0 +1,173 @@
+package netlink
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	vnl "github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/testing/skip"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/firewall"
+)
+
+// An outletRig is a host with a container that is attached, and has an interface on Docker's gateway bridge.
+type outletRig struct {
+	*Host
+	target runtime.Target
+	in     *namespace
+	want   runtime.Outlet
+}
+
+func newOutletRig(t *testing.T) *outletRig {
+	if _, err := exec.LookPath("nft"); err != nil {
+		skip.Because(t, "nft is missing")
+	}
+	r := &outletRig{Host: host(t)}
+	r.target = resolved(t, r.Host, newNamespace(t))
+	r.in = inside(t, r.target.Path)
+	r.want = runtime.Outlet{Addresses: addrs("10.2.1.1", "fd00:1::1"), Ports: []runtime.PublishedPort{{Proto: "udp", Port: 7000, HostPort: 7001}}}
+	attach(t, r.Host, attachment(r.target, "10.2.1.1/24", "fd00:1::1/64"))
+	expose(t, r.Host, nil)
+	bridge := &vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: runtime.GatewayBridge}}
+	must(t, r.ns.LinkAdd(bridge))
+	port := &vnl.Veth{LinkAttrs: vnl.LinkAttrs{Name: "veth1", MasterIndex: bridge.Index}, PeerName: "eth0", PeerNamespace: vnl.NsFd(r.in.FD())}
+	must(t, r.ns.LinkAdd(port))
+	must(t, r.ns.LinkSetUp(port))
+	addAddress(t, r.ns, runtime.GatewayBridge, "10.63.240.1/20")
+	addAddress(t, r.in, "eth0", "10.63.240.2/20")
+	addRoute(t, r.in, "eth0", site("0.0.0.0/0", "10.63.240.1"))
+	must(t, r.ns.SetSysctl("net/ipv6/conf/all/forwarding", "0"))
+	return r
+}
+
+// fit fits the outlet, and returns its IPv6 address.
+func (r *outletRig) fit(t *testing.T) (got netip.Addr) {
+	t.Helper()
+	must(t, r.FitDockerOutlet(r.target, r.want, func(a netip.Addr) error {
+		got = a
+		if !a.IsValid() {
+			return r.PassGateway(false, nil)
+		}
+		return r.PassGateway(true, runtime.GatewayForwardings(a, r.want.Ports))
+	}))
+	return got
+}
+
+// runNft runs a script of nft in a namespace.
+func runNft(t *testing.T, s *namespace, script string) string {
+	t.Helper()
+	var out []byte
+	cmd := exec.Command("nft", "-a", "-f", "-")
+	cmd.Stdin = strings.NewReader(script)
+	err := s.Do(func() (err error) {
+		out, err = cmd.CombinedOutput()
+		return err
+	})
+	if err != nil {
+		t.Fatalf("%s: %v: %s", script, err, out)
+	}
+	return string(out)
+}
+
+// dockersChains are the chains that dockerd has before it has a network with IPv6.
+const dockersChains = `
+add table ip filter; add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }
+add table ip6 filter; add chain ip6 filter FORWARD { type filter hook forward priority 0; }
+add chain ip6 filter DOCKER; add chain ip6 filter DOCKER-USER; add rule ip6 filter FORWARD jump DOCKER-USER
+`
+
+// A UDP client that was refused reaches the server that starts later, wherever that listens.
+func TestOutletPorts(t *testing.T) {
+	r := newOutletRig(t)
+	runNft(t, r.ns, dockersChains)
+	v6 := r.fit(t).String()
+	for to, servers := range map[string][]string{"10.63.240.2": {"0.0.0.0", "10.2.1.1", "10.63.240.2"}, v6: {"::", "fd00:1::1", v6}} {
+		for _, at := range servers {
+			t.Run(at, func(t *testing.T) {
+				var client *net.UDPConn
+				must(t, r.ns.Do(func() (err error) {
+					client, err = net.DialUDP("udp", nil, &net.UDPAddr{IP: net.ParseIP(to), Port: 7000})
+					return err
+				}))
+				defer client.Close()
+				must(t, client.SetDeadline(time.Now().Add(timeout)))
+				_, err := client.Write([]byte("early"))
+				must(t, err)
+				if _, err := client.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNREFUSED) {
+					t.Fatalf("without a server: %v", err)
+				}
+				server := listenUDP(t, r.in, at)
+				_, err = client.Write([]byte("question"))
+				must(t, err)
+				_, from, err := server.ReadFromUDP(nil)
+				must(t, err)
+				_, err = server.WriteToUDP([]byte("answer"), from)
+				must(t, err)
+				receives(t, client, "answer")
+			})
+		}
+	}
+}
+
+// The container's table is written once, loads from a saved ruleset, costs no shortcuts, and goes with the last network.
+func TestOutletTable(t *testing.T) {
+	r := newOutletRig(t)
+	for port := range uint16(20000) {
+		r.want.Ports = append(r.want.Ports, runtime.PublishedPort{Proto: "udp", Port: 1 + port})
+	}
+	r.fit(t)
+	r.want.Ports = r.want.Ports[:1]
+	r.fit(t)
+	const list = "list table inet weave-outlet"
+	saved := runNft(t, r.in, list)
+	r.fit(t)
+	if now := runNft(t, r.in, list); now != saved {
+		t.Errorf("written again:\n%s\nwas:\n%s", now, saved)
+	}
+	runNft(t, r.in, "delete table inet weave-outlet\n"+saved)
+	if foreign, err := firewall.ForeignRules(r.in.NS); foreign != "" || err != nil {
+		t.Errorf("foreign rules: %q, %v", foreign, err)
+	}
+	r.want = runtime.Outlet{}
+	r.fit(t)
+	if left := runNft(t, r.in, "list tables"); strings.Contains(left, "outlet") {
+		t.Errorf("left: %s", left)
+	}
+}
+
+// IPv6 comes only where Docker filters it. It opens no chain but Docker's, and goes with the container's last IPv6 network.
+func TestOutletIPv6(t *testing.T) {
+	r := newOutletRig(t)
+	if got := r.fit(t); got.IsValid() || r.forwards()[1] != "0" {
+		t.Fatalf("without Docker's rules: address %v, forwarding %v", got, r.forwards())
+	}
+	runNft(t, r.ns, dockersChains+"add table inet own; add chain inet own fw { type filter hook forward priority 0; policy drop; }")
+	r.want.MTU = 1400
+	if got := r.fit(t); got.String() != "fd6b:19c4:e783::a3f:f002" || r.forwards()[1] != "1" {
+		t.Fatalf("address %v, forwarding %v", got, r.forwards())
+	}
+	if chain := runNft(t, r.ns, "list chain ip6 filter FORWARD"); !strings.Contains(chain, "policy drop") || !strings.Contains(chain, "to outlets") {
+		t.Errorf("Docker's chain: %s", chain)
+	}
+	if chain := runNft(t, r.ns, "list chain inet own fw"); strings.Contains(chain, "outlets") {
+		t.Errorf("the administrator's chain: %s", chain)
+	}
+	if routes, _ := r.in.defaultRoutes(); len(routes) != 2 || routes[0].MTU != 1400 || routes[1].MTU != 1400 {
+		t.Errorf("default routes: %+v", routes)
+	}
+	runNft(t, r.ns, "flush ruleset\n"+runNft(t, r.ns, "list ruleset"))
+
+	r.want.Addresses = r.want.Addresses[:1]
+	got := r.fit(t)
+	routes, _ := r.in.defaultRoutes()
+	if rules := runNft(t, r.ns, "list ruleset"); got.IsValid() || len(routes) != 1 || strings.Contains(rules, "fd6b:") {
+		t.Errorf("without IPv6: address %v, routes %v, rules %s", got, routes, rules)
+	}
+}
