@@ -1,0 +1,165 @@
+package netnstests
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// cellRule gives results for some cells. Its fields are regular expressions; cells matches a part of "ENGINE/STATE/CELL".
+type cellRule struct{ cells, woven, twin *regexp.Regexp }
+
+func forCells(cells, woven, twin string) cellRule {
+	return cellRule{regexp.MustCompile(cells), regexp.MustCompile("^(" + woven + ")$"), regexp.MustCompile("^(" + twin + ")$")}
+}
+
+func onBoth(cells, result string) cellRule { return forCells(cells, result, result) }
+
+// requiredResults keeps twins from passing that are broken in the same way.
+var requiredResults = []cellRule{
+	onBoth(`^(docker|podman)/.*/port: LAN to \w+ (range|fixed|random|all-IPv4) at (0.0.0.0|::|own4.*) by ...4`, "LAN4"),
+	onBoth(`^(docker|podman)/.*/port: LAN to \w+ (range|fixed|random|one-IPv6) at (::|.*own6) by ...6`, "LAN6"),
+	onBoth(`/port: (LAN|host|loopback) to \w+ (range|fixed) at (0.0.0.0|::) by tcp4`, `\w+[46]`),
+	onBoth(`/port: (LAN|office) to mail (loopback|unpublished)|/port: office to mail one-IPv6`, "nothing"),
+	onBoth(`/out: (mail|web|peer) .*4$`, "host4"),
+	onBoth(`/out: (mail|peer) .*6$`, "host6"),
+	onBoth(`/out: (vault|web .*6$)|/IPv6 address: web`, "nothing"),
+	onBoth(`/first: (mail|web) from ...4|/server on .*: web`, "answered"),
+	onBoth(`/hostname -i: `, "own4"),
+	onBoth(`/replaced/freed port: `, "LAN[46]"),
+	onBoth(`/listed ports: mail`, `.*84/udp -> 0.0.0.0:random.*85/tcp -> 127.0.0.1:8085.*`),
+	onBoth(`/direct: peer to mail (private|link-local)`, "arrives"),
+	forCells(`^(docker|podman)/started/steady: at ((0.0.0.0|::|own4) by udp4|(::|own6) by udp6)`, "answered", ".*"),
+	// Weave's networks are separate, although Podman's bridges are not.
+	forCells(`/direct: ((web|stranger|vault) to (peer|web|stranger|vault)|peer to (web|stranger|vault))`, "nothing", ".*"),
+}
+
+// acceptedDifferences lists all that may differ from the bridge.
+var acceptedDifferences = []cellRule{
+	// Weave may be more closed to traffic that bypasses published ports.
+	forCells(`/direct: `, "nothing", "arrives"),
+	// The engines' own bridges can lose a first packet to duplicate address detection, and a steady client to a stale conntrack entry.
+	forCells(`/(first: (mail|peer|stranger|heir|bridged)|steady:) `, "answered", "nothing"),
+	// docker-proxy serves ::1 and the containers on the same way out, and knows only the container's IPv4 address.
+	forCells(`^docker/.*/port: (loopback|mail|peer|stranger|heir) to \w+ (range|fixed|random|one-IPv6) at (0.0.0.0|::|own4.*) by ...6`, "gateway4", ".*"),
+	forCells(`^docker/.*/port: (loopback|mail|peer|stranger) to mail range at own6 by ...6`, "nothing", ".*"),
+}
+
+// A project on weave's driver reaches the outside, and is reached from there, like its twin on the bridges of a host without weave.
+//
+//	LAN ── MTU 1450 ── host ── office
+//	                    ├─ dual: mail, peer
+//	                    ├─ four: web          without IPv6
+//	                    ├─ other: stranger, heir
+//	                    ├─ safe: vault        internal
+//	                    └─ yard: bridged      a bridge on both hosts
+func TestEngineOutside(t *testing.T) {
+	area.In(t, area.Engines)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "nft", "pasta")
+	for name, h := range map[string]engineHost{
+		"docker":   {engine: "docker"},
+		"podman":   {engine: "podman"},
+		"rootless": {engine: "podman", user: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			outsideTwins{name, startOutsideSite(t, h, "weavemesh"), startOutsideSite(t, h, "bridge")}.live(t)
+		})
+	}
+}
+
+type outsideTwins struct {
+	engine      string
+	woven, twin *outsideSite
+}
+
+// live takes the twins through their states, and compares them in each.
+func (w outsideTwins) live(t *testing.T) {
+	step := func(state string, change func(s *outsideSite)) {
+		change(w.twin)
+		change(w.woven)
+		w.compare(t, state)
+	}
+	step("no-IPv6", func(s *outsideSite) { s.start(t, "web") })
+	step("started", func(s *outsideSite) { s.start(t, "mail", "peer") }) // before a bridge makes the engine set the host up for IPv6
+	step("neighbours", func(s *outsideSite) { s.start(t, "stranger", "vault", "bridged") })
+
+	good(t, w.woven.weave("stop"))
+	w.compare(t, "daemon-stopped")
+	good(t, w.woven.launch())
+	w.compare(t, "daemon-launched")
+
+	step("restarted", func(s *outsideSite) {
+		s.release("mail")
+		good(t, s.client("restart", "mail"))
+		s.open(t, "mail")
+	})
+	for _, verb := range []string{"connect", "disconnect"} {
+		step(verb+"ed", func(s *outsideSite) {
+			good(t, s.client("network", verb, "yard", "mail"))
+			s.readPorts(t, "mail")
+		})
+	}
+	if w.engine == "docker" {
+		step("dockerd-restarted", func(s *outsideSite) { s.restartEngine(t) })
+	}
+	step("replaced", func(s *outsideSite) { s.replaceMail(t) })
+}
+
+// compare measures all cells on both twins at once. It repeats the wrong ones with more patience, and reports those that stay wrong.
+func (w outsideTwins) compare(t *testing.T, state string) {
+	t.Run(state, func(t *testing.T) {
+		var open []string
+		limit := 400 * time.Millisecond
+		must(t, lab.Eventually(soon, func() error {
+			woven := w.woven.cells(t)
+			twin := w.twin.cells(t)
+			if open == nil {
+				open = slices.Sorted(maps.Keys(woven))
+			}
+			results := make([]struct{ woven, twin string }, len(open))
+			var all sync.WaitGroup
+			for i, cell := range open {
+				all.Go(func() { results[i].woven = woven[cell](limit) })
+				all.Go(func() { results[i].twin = twin[cell](limit) })
+			}
+			all.Wait()
+			var wrong, lines []string
+			for i, r := range results {
+				if fault := judgeCell(w.engine+"/"+state+"/"+open[i], r.woven, r.twin); fault != "" {
+					wrong = append(wrong, open[i])
+					lines = append(lines, fmt.Sprintf("%-58s weave: %-18s bridge: %-18s %s", open[i], r.woven, r.twin, fault))
+				}
+			}
+			if wrong == nil {
+				return nil
+			}
+			open = wrong
+			limit = queryLimit
+			return fmt.Errorf("%d of %d cells are wrong:\n%s", len(wrong), len(woven), strings.Join(lines, "\n"))
+		}))
+	})
+}
+
+// judgeCell returns what is wrong with a cell's results, or "".
+func judgeCell(cell, woven, twin string) string {
+	fits := func(r cellRule) bool { return r.woven.MatchString(woven) && r.twin.MatchString(twin) }
+	for _, r := range requiredResults {
+		if !fits(r) && r.cells.MatchString(cell) {
+			return "want " + r.woven.String()
+		}
+	}
+	if woven == twin || slices.ContainsFunc(acceptedDifferences, func(r cellRule) bool { return fits(r) && r.cells.MatchString(cell) }) {
+		return ""
+	}
+	return "differs"
+}
