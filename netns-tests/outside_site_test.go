@@ -101,6 +101,7 @@ sleep 1000000 & wait`
 type outsideSite struct {
 	engineHost
 	driver      string
+	labelled    bool // containers join by a label: rootless Docker cannot use the driver
 	lan, office *lab.NS
 	board       switchboard
 	networks    map[string]bool
@@ -117,11 +118,11 @@ type siteContainer struct {
 	sockets   []io.Closer
 }
 
-func startOutsideSite(t *testing.T, h engineHost, driver string) *outsideSite {
+func startOutsideSite(t *testing.T, h engineHost, woven bool) *outsideSite {
 	ms := machines(t, 2)
 	h.Machine = ms[0]
 	s := &outsideSite{
-		engineHost: h, driver: driver,
+		engineHost: h, driver: "bridge",
 		networks: map[string]bool{}, running: map[string]*siteContainer{}, steady: map[string]*steadyClient{},
 	}
 	s.surround(t, ms[1].Host)
@@ -129,11 +130,8 @@ func startOutsideSite(t *testing.T, h engineHost, driver string) *outsideSite {
 		h.startEngine(t)
 	}
 	h.importImage(t)
-	if driver != "bridge" {
-		good(t, h.launch())
-		if h.engine == "podman" {
-			good(t, h.weave("setup-podman"))
-		}
+	if woven {
+		s.launchWeave(t)
 	}
 	for _, server := range outsideProject["mail"].servers[:4] {
 		for v, addr := range atHost {
@@ -142,6 +140,17 @@ func startOutsideSite(t *testing.T, h engineHost, driver string) *outsideSite {
 		}
 	}
 	return s
+}
+
+func (s *outsideSite) launchWeave(t *testing.T) {
+	good(t, s.launch())
+	if s.engine == "podman" {
+		good(t, s.weave("setup-podman"))
+	}
+	s.labelled = s.user && s.engine == "docker"
+	if !s.labelled {
+		s.driver = "weavemesh"
+	}
 }
 
 // surround sets up the LAN and the office. Both route everything to the host, and the LAN silently drops packets above cloudMTU.
@@ -196,6 +205,9 @@ func (s *outsideSite) start(t *testing.T, names ...string) {
 		c := outsideProject[name]
 		s.create(t, c.network)
 		args := words("run -d --restart always --cap-add NET_RAW --name %s --network %s %s", name, c.network, c.flags)
+		if s.labelled {
+			args = append(args, "--label", "weave=true")
+		}
 		for _, server := range c.servers {
 			if server.publish != "" {
 				args = append(args, "-p", server.publish, "-p", server.publish+"/udp")

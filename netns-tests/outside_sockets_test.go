@@ -88,8 +88,9 @@ func (b *switchboard) reply(header []byte, from netip.AddrPort) []byte {
 	return reply
 }
 
-func (c socketCall) dial(limit time.Duration) (conn net.Conn, err error) {
-	dialer := net.Dialer{Timeout: limit}
+func (c socketCall) dial(limit time.Duration) (net.Conn, error) {
+	dialer := c.from.Dialer()
+	dialer.Timeout = limit
 	switch source := netip.AddrPortFrom(c.source, 0); {
 	case !c.source.IsValid():
 	case c.transport == "tcp":
@@ -97,11 +98,7 @@ func (c socketCall) dial(limit time.Duration) (conn net.Conn, err error) {
 	default:
 		dialer.LocalAddr = net.UDPAddrFromAddrPort(source)
 	}
-	err = c.from.Do(func() error {
-		conn, err = dialer.Dial(c.transport, c.to.String())
-		return err
-	})
-	return conn, err
+	return dialer.Dial(c.transport, c.to.String())
 }
 
 // call sends a request. It returns the client's address as the server saw it, which is invalid if nothing arrived.

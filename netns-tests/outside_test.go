@@ -64,15 +64,16 @@ var acceptedDifferences = []cellRule{
 func TestEngineOutside(t *testing.T) {
 	area.In(t, area.Engines)
 	t.Parallel()
-	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "nft", "pasta")
+	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "nft", "pasta", "rootlesskit", "slirp4netns")
 	for name, h := range map[string]engineHost{
 		"docker":   {engine: "docker"},
 		"podman":   {engine: "podman"},
 		"rootless": {engine: "podman", user: true},
+		"labelled": {engine: "docker", user: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			outsideTwins{name, startOutsideSite(t, h, "weavemesh"), startOutsideSite(t, h, "bridge")}.live(t)
+			outsideTwins{name, startOutsideSite(t, h, true), startOutsideSite(t, h, false)}.live(t)
 		})
 	}
 }
@@ -90,6 +91,11 @@ func (w outsideTwins) live(t *testing.T) {
 		w.compare(t, state)
 	}
 	step("no-IPv6", func(s *outsideSite) { s.start(t, "web") })
+	if w.woven.labelled { // its way out is the engine's own bridge
+		prints(t, `10\.32\.`, w.woven.weave, "ps", "web")
+		w.compare(t, "attached")
+		return
+	}
 	step("started", func(s *outsideSite) { s.start(t, "mail", "peer") }) // before a bridge makes the engine set the host up for IPv6
 	step("neighbours", func(s *outsideSite) { s.start(t, "stranger", "vault", "bridged") })
 
