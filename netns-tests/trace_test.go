@@ -396,7 +396,7 @@ func TestTraceBesideSecondRelease(t *testing.T) {
 func TestTraceDocker(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
-	m := dockers(t, 1)[0]
+	m := dockers(t, 1, "--bridge=none")[0] // a way out has IPv6 only with Docker's firewall
 	good(t, m.Docker("network", "create", "-d", "weavemesh", "back"))
 	good(t, m.Docker("run", "-d", "--name", "db", "--net", "back", lab.ImageName, "httpd", "-f"))
 	good(t, m.Docker("run", "-d", "--name", "web", "--net", "weave", lab.ImageName))
