@@ -19,7 +19,7 @@ func TestDockerOwnNames(t *testing.T) {
 	}
 	docker(t, "network create -d weavemesh --ipam-driver weavemesh --subnet 10.9.0.0/24 shop")
 	good(t, m.Docker(append(words("run -d --name web -h web --restart always --stop-timeout 0 --net shop --ip 10.9.0.9 %s sh -c", lab.ImageName),
-		"hostname -i; exec sleep 1000")...))
+		"grep web /etc/hosts | cut -f1; exec sleep 1000")...)) // BusyBox's hostname -i hides the fault
 
 	t.Run("containers come first", func(t *testing.T) {
 		gives := func(want string) {
