@@ -55,11 +55,14 @@ func (h *Host) uplinkMTU() int {
 	return 0
 }
 
+// gatewayMetric leaves the usual metric to Docker, which adds a bridge's default route before it removes the outlet.
+const gatewayMetric = 2048
+
 // setGateway6 adds IPv6 to an outlet on runtime.GatewayBridge, or removes it. It leaves Docker's own IPv6 alone.
 func (h *Host) setGateway6(t *outlet, on bool, pass func(netip.Addr) error) (err error) {
 	own := runtime.GatewayAddress6(t.Addresses[0].Addr())
 	gateway := runtime.GatewayAddress6(t.Gateways[0])
-	route := &vnl.Route{LinkIndex: t.Index, Dst: netns.Everything(true), Gw: gateway.Addr().AsSlice()}
+	route := &vnl.Route{LinkIndex: t.Index, Dst: netns.Everything(true), Gw: gateway.Addr().AsSlice(), Priority: gatewayMetric}
 	had := slices.Contains(t.Addresses, own)
 	if on && !had { // without a default route the bridge is internal, or the container routes by itself
 		on = len(t.routes) == 1 && len(t.Addresses) == 1
@@ -77,7 +80,7 @@ func (h *Host) setGateway6(t *outlet, on bool, pass func(netip.Addr) error) (err
 
 	if h.forwards()[1] == "0" {
 		if err := h.CloseForward6(); err != nil {
-			return fmt.Errorf("close the chain FORWARD of ip6tables: %w", err)
+			return err
 		}
 	}
 	if err := errors.Join(pass(own.Addr()), h.ns.filterBridged6(t.bridge)); err != nil {

@@ -78,7 +78,6 @@ func runNft(t *testing.T, s *namespace, script string) string {
 
 // dockersChains are the chains that dockerd has before it has a network with IPv6.
 const dockersChains = `
-add table ip filter; add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }
 add table ip6 filter; add chain ip6 filter FORWARD { type filter hook forward priority 0; }
 add chain ip6 filter DOCKER; add chain ip6 filter DOCKER-USER; add rule ip6 filter FORWARD jump DOCKER-USER
 `
@@ -149,12 +148,15 @@ func TestOutletIPv6(t *testing.T) {
 		t.Fatalf("without Docker's rules: address %v, forwarding %v", got, r.forwards())
 	}
 	runNft(t, r.ns, dockersChains+"add table inet own; add chain inet own fw { type filter hook forward priority 0; policy drop; }")
+	must(t, r.ns.LinkAdd(&vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: "br0"}}))
 	r.want.MTU = 1400
 	if got := r.fit(t); got.String() != "fd6b:19c4:e783::a3f:f002" || r.forwards()[1] != "1" {
 		t.Fatalf("address %v, forwarding %v", got, r.forwards())
 	}
-	if chain := runNft(t, r.ns, "list chain ip6 filter FORWARD"); !strings.Contains(chain, "policy drop") || !strings.Contains(chain, "to outlets") {
-		t.Errorf("Docker's chain: %s", chain)
+	for _, want := range []string{"policy drop", "to outlets", `iifname "br0" oifname "br0"`} {
+		if chain := runNft(t, r.ns, "list chain ip6 filter FORWARD"); !strings.Contains(chain, want) {
+			t.Errorf("Docker's chain lacks %s: %s", want, chain)
+		}
 	}
 	if chain := runNft(t, r.ns, "list chain inet own fw"); strings.Contains(chain, "outlets") {
 		t.Errorf("the administrator's chain: %s", chain)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/google/nftables/expr"
+	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
@@ -101,7 +102,30 @@ func writeOutlet(ns *netns.NS, o runtime.Outlet, links OutletLinks) error {
 	if slices.ContainsFunc(rules, func(r nft.RawRule) bool { return bytes.Contains(r.UserData, []byte(version)) }) {
 		return nil
 	}
-	return conn.Commit(b)
+	if err := conn.Commit(b); err != nil {
+		return err
+	}
+	forgetEarly(ns, o.Ports, links.Addresses)
+	return nil
+}
+
+// forgetEarly deletes the tracked UDP flows that came to published ports before the rules. Their clients could keep them alive.
+func forgetEarly(ns *netns.NS, ports []runtime.PublishedPort, addresses []netip.Prefix) {
+	udp := map[uint16]bool{}
+	for _, p := range ports {
+		if p.Proto == "udp" {
+			udp[p.Port] = true
+		}
+	}
+	if len(udp) == 0 {
+		return
+	}
+	for _, at := range addresses {
+		early := func(f netns.Flow) bool {
+			return f.UDP && f.Target == f.To && f.To.Addr() == at.Addr() && udp[f.To.Port()]
+		}
+		_ = ns.DeleteFlows(vnl.InetFamily(nft.IPOf(at.Addr()).Family), early) // the kernel may lack nf_conntrack_netlink
+	}
 }
 
 // addPublished adds the set and the chains for the published ports, if there are any.
