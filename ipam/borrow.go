@@ -199,7 +199,7 @@ func (c *Core) takeVerdict(from peer.Name, v *WireVerdict) {
 		case one.judge == from && judged && unseen == 0:
 			c.renewLease(p, asked, rivals[p])
 		case c.leases.orphans[p] && unseen > 0:
-			c.extendLease(p, asked, c.now.UnixMilli()-unseen, rivals[p])
+			c.extendLease(p, from, asked, c.now.UnixMilli()-unseen, rivals[p])
 		case one.judge == from || c.leases.orphans[p]: // the rings or the reachable peers differ
 			complete = false
 		}
@@ -264,8 +264,8 @@ func (c *Core) runDebts() {
 	}
 	d.waiters = slices.DeleteFunc(d.waiters, func(w waiter) bool {
 		done := len(d.owed)+len(d.asks) == 0 && (len(d.listed) == 0 || !c.paused()) || !w.until.IsZero() && !c.now.Before(w.until)
-		if done && !c.leases.stranded { // there may have been no deputy to ask
-			c.extendOrphans(0)
+		if done && !c.leases.stranded {
+			c.revokeLapsed()
 		}
 		if done {
 			c.reply(Reply{ID: w.id})
@@ -288,9 +288,10 @@ func (c *Core) remind(n peer.Name) {
 		}
 		return
 	}
-	delete(d.owed, n)
-	if c.isDeputy(n) { // it shows only that this peer is not cut off
-		c.extendOrphans(c.now.UnixMilli())
+	if c.role() == roleEphemeral && c.isDeputy(n) && c.peers.heard[n].release > 0 {
+		c.sendUsage([]peer.Name{n}, true) // see takeReport
+	} else {
+		delete(d.owed, n)
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(d.listed), place.compare) {
 		if d.listed[p].judge == n {

@@ -167,7 +167,7 @@ func New(cfg Config) *Core {
 		users: map[uint32][]user{}, holders: map[string]holderInfo{},
 		ledger: ledger{accounts: map[peer.Name]*account{}, borrowers: map[uint32][]borrower{}, complete: map[peer.Name]int64{}},
 		debts:  debts{owed: map[peer.Name]int64{}, asks: map[uint64]place{}, rivals: map[place]user{}},
-		leases: leases{of: map[place]lease{}, ahead: map[peer.Name]int64{}, untried: map[peer.Name]int64{}, stranded: true},
+		leases: leases{of: map[place]lease{}, clocks: map[peer.Name]clock{}, stranded: true},
 		gossip: gossip{stateSent: map[peer.Name]time.Time{}, reclaimed: map[Member]time.Time{}},
 	}
 	c.space.ranges = spanOf(cfg.Range)

@@ -41,10 +41,15 @@
 //
 //   - neither the judge nor a deputy has confirmed it for the timeout, or
 //   - a deputy has reached the judge a timeout after the judge's last verdict (sightings.go), or
-//   - a deputy's ledger has a reachable holder with a better right.
+//   - a deputy's ledger has a reachable holder with a better right, or
+//   - at a Confirm, no deputy with a known clock is reachable.
 //
-// Only the judge undoes that. Deputies report durations, and time that a deputy's clock gains counts as an absence. If no known clock is
-// reachable, a new one is measured against the last known, or after a restart against the local one.
+// Only the judge undoes that.
+//
+// Clocks need not agree, and the borrower's may stand still. Deputies report durations, and a deputy's clock is compared only with its own
+// last reading: what it has gained counts as an absence (clocks.go). A first reading shows nothing, so that deputy extends no lease until
+// the judges or a known clock have answered again. The readings are saved with the leases. A pause can go unnoticed only if a known clock
+// also stands still or is set back.
 //
 // A judge that is down looks like one behind a split. So a deputy extends a lease only if it has reached the judge about as recently as the
 // borrower did, and the judge keeps the loan for as long as such a peer is absent and not removed (mayExtend).

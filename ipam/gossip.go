@@ -143,7 +143,10 @@ func (c *Core) receive(in Message) {
 	if m.GetLoansWanted() {
 		c.send(in.From, &WireMessage{Loans: c.ownLoans()})
 	}
-	c.compareClock(in.From, m)
+	c.readClock(in.From, m)
+	if m.Use != nil {
+		c.takeReport(in.From)
+	}
 	if m.Verdict != nil {
 		c.takeVerdict(in.From, m.Verdict)
 	}

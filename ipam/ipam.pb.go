@@ -1372,6 +1372,7 @@ func (x *SavedHolding) GetName() string {
 type SavedLeases struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Leases        []*SavedLease          `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
+	Ahead         map[string]int64       `protobuf:"bytes,2,rep,name=ahead,proto3" json:"ahead,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by how many milliseconds each known clock is ahead, by peer name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1409,6 +1410,13 @@ func (*SavedLeases) Descriptor() ([]byte, []int) {
 func (x *SavedLeases) GetLeases() []*SavedLease {
 	if x != nil {
 		return x.Leases
+	}
+	return nil
+}
+
+func (x *SavedLeases) GetAhead() map[string]int64 {
+	if x != nil {
+		return x.Ahead
 	}
 	return nil
 }
@@ -1706,9 +1714,14 @@ const file_ipam_ipam_proto_rawDesc = "" +
 	"\tcontainer\x18\x03 \x01(\bR\tcontainer\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x04R\x05since\x12\x16\n" +
 	"\x06chosen\x18\x05 \x01(\bR\x06chosen\x12\x12\n" +
-	"\x04name\x18\x06 \x01(\tR\x04name\"@\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\"\xb7\x01\n" +
 	"\vSavedLeases\x121\n" +
-	"\x06leases\x18\x01 \x03(\v2\x19.weave.ipam.v1.SavedLeaseR\x06leases\"o\n" +
+	"\x06leases\x18\x01 \x03(\v2\x19.weave.ipam.v1.SavedLeaseR\x06leases\x12;\n" +
+	"\x05ahead\x18\x02 \x03(\v2%.weave.ipam.v1.SavedLeases.AheadEntryR\x05ahead\x1a8\n" +
+	"\n" +
+	"AheadEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"o\n" +
 	"\n" +
 	"SavedLease\x12+\n" +
 	"\x04loan\x18\x01 \x01(\v2\x17.weave.ipam.v1.WireLoanR\x04loan\x12\x18\n" +
@@ -1736,7 +1749,7 @@ func file_ipam_ipam_proto_rawDescGZIP() []byte {
 	return file_ipam_ipam_proto_rawDescData
 }
 
-var file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_ipam_ipam_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_ipam_ipam_proto_goTypes = []any{
 	(*WireMessage)(nil),    // 0: weave.ipam.v1.WireMessage
 	(*WireRole)(nil),       // 1: weave.ipam.v1.WireRole
@@ -1756,7 +1769,8 @@ var file_ipam_ipam_proto_goTypes = []any{
 	(*SavedSightings)(nil), // 15: weave.ipam.v1.SavedSightings
 	(*SavedUsers)(nil),     // 16: weave.ipam.v1.SavedUsers
 	nil,                    // 17: weave.ipam.v1.WireVerdict.UnseenEntry
-	nil,                    // 18: weave.ipam.v1.SavedSightings.AtEntry
+	nil,                    // 18: weave.ipam.v1.SavedLeases.AheadEntry
+	nil,                    // 19: weave.ipam.v1.SavedSightings.AtEntry
 }
 var file_ipam_ipam_proto_depIdxs = []int32{
 	7,  // 0: weave.ipam.v1.WireMessage.delta:type_name -> weave.ipam.v1.WireDelta
@@ -1777,14 +1791,15 @@ var file_ipam_ipam_proto_depIdxs = []int32{
 	2,  // 15: weave.ipam.v1.WireAsk.borrow:type_name -> weave.ipam.v1.WireLoans
 	6,  // 16: weave.ipam.v1.WireAnswer.user:type_name -> weave.ipam.v1.WireUser
 	14, // 17: weave.ipam.v1.SavedLeases.leases:type_name -> weave.ipam.v1.SavedLease
-	3,  // 18: weave.ipam.v1.SavedLease.loan:type_name -> weave.ipam.v1.WireLoan
-	18, // 19: weave.ipam.v1.SavedSightings.at:type_name -> weave.ipam.v1.SavedSightings.AtEntry
-	6,  // 20: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	18, // 18: weave.ipam.v1.SavedLeases.ahead:type_name -> weave.ipam.v1.SavedLeases.AheadEntry
+	3,  // 19: weave.ipam.v1.SavedLease.loan:type_name -> weave.ipam.v1.WireLoan
+	19, // 20: weave.ipam.v1.SavedSightings.at:type_name -> weave.ipam.v1.SavedSightings.AtEntry
+	6,  // 21: weave.ipam.v1.SavedUsers.users:type_name -> weave.ipam.v1.WireUser
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_ipam_ipam_proto_init() }
@@ -1799,7 +1814,7 @@ func file_ipam_ipam_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ipam_ipam_proto_rawDesc), len(file_ipam_ipam_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -11,14 +11,9 @@ import (
 	"weave.example/weave/peer"
 )
 
-const (
-	// renewals is how often an ephemeral peer has its loans confirmed within its timeout. The interval is shorter than the overtime, so
-	// that no absence below the timeout costs a lease.
-	renewals = overtime + 2
-	// clockSlack is the change between two clocks that counts as the delay of a message.
-	clockSlack = time.Second
-	maxClocks  = 1 << 12
-)
+// renewals is how often an ephemeral peer has its loans confirmed within its timeout. The interval is shorter than the overtime, so that no
+// absence below the timeout costs a lease.
+const renewals = overtime + 2
 
 // A lease is an ephemeral peer's evidence that a loan has not ended. Its times are milliseconds since 1970, because the monotonic clock
 // counts neither a restart nor a suspension. The zero lease has lapsed.
@@ -30,13 +25,11 @@ type lease struct {
 // leases holds the leases of an ephemeral peer's listed loans. It is empty on other peers.
 type leases struct {
 	of       map[place]lease
-	orphans  map[place]bool      // the loans whose judge is unreachable
-	deputies map[peer.Name]bool  // the peers that were asked about the orphans
-	ahead    map[peer.Name]int64 // by how many milliseconds each peer's clock is ahead
-	untried  map[peer.Name]int64 // the same for new peers, whose lead may hide a pause
-	latest   int64               // the last measurement in ahead
-	due      time.Time           // of the next renewal
-	stranded bool                // all reachable peers are ephemeral
+	orphans  map[place]bool     // the loans whose judge is unreachable
+	deputies map[peer.Name]bool // the peers that were asked about the orphans
+	clocks   map[peer.Name]clock
+	due      time.Time // of the next renewal
+	stranded bool      // all reachable peers are ephemeral
 	unsaved  bool
 }
 
@@ -67,10 +60,9 @@ func (c *Core) reviewLeases() {
 	l.orphans = orphans
 }
 
-// runLeases starts a renewal if one is due, and asks each new deputy about the orphans.
+// runLeases starts a renewal if one is due, and attends to new deputies.
 func (c *Core) runLeases() {
 	l := &c.leases
-	c.adoptClocks()
 	switch {
 	case len(l.of) == 0:
 		l.due = time.Time{}
@@ -78,8 +70,16 @@ func (c *Core) runLeases() {
 		if !l.due.IsZero() && len(c.debts.waiters) == 0 {
 			c.startRenewal()
 		}
+		c.askClocks()
 		l.due = c.now.Add(max(c.cfg.Ephemeral/renewals, confirmAgain))
 	}
+	c.askDeputies()
+	c.tryClocks()
+}
+
+// askDeputies asks each new deputy about the orphans.
+func (c *Core) askDeputies() {
+	l := &c.leases
 	if len(l.orphans) == 0 {
 		return
 	}
@@ -123,7 +123,7 @@ func (c *Core) renewLease(p place, asked int64, rival user) {
 }
 
 // extendLease applies the verdict of a deputy that last reached the judge at the time seen. Only the judge can undo a refusal.
-func (c *Core) extendLease(p place, asked, seen int64, rival user) {
+func (c *Core) extendLease(p place, by peer.Name, asked, seen int64, rival user) {
 	had := c.leases.of[p]
 	judge := c.debts.listed[p].judge
 	rival = cmp.Or(rival, c.debts.rivals[p])
@@ -131,16 +131,32 @@ func (c *Core) extendLease(p place, asked, seen int64, rival user) {
 	if apart >= c.loanTime() {
 		rival = cmp.Or(rival, user{peer: judge})
 	}
-	if seen >= had.renewed-c.loanTime()/2 { // the judge waits only for such a deputy; the other half is for noticing a split
+	awaited := seen >= had.renewed-c.loanTime()/2 // the judge waits only for such a deputy; the other half is for noticing a split
+	if awaited && c.knowsClock(by) {
 		had.extended = max(had.extended, asked)
 	}
 	c.setLease(p, had, rival)
 }
 
-// extendOrphans revokes the orphans whose leases have lapsed, and extends the others to a time, without a verdict.
-func (c *Core) extendOrphans(to int64) {
+// takeReport counts the usage report of a deputy without a ledger as its verdict. It shows only that this peer is not cut off.
+func (c *Core) takeReport(from peer.Name) {
+	reminded := c.debts.owed[from] != 0 && c.now.Before(c.debts.next)
+	if !reminded || c.lends(from) {
+		return
+	}
+	delete(c.debts.owed, from)
 	for _, p := range slices.SortedFunc(maps.Keys(c.leases.orphans), place.compare) {
-		c.extendLease(p, to, c.leases.of[p].renewed, user{})
+		c.extendLease(p, from, c.now.UnixMilli(), c.leases.of[p].renewed, user{})
+	}
+}
+
+// revokeLapsed revokes the orphans whose leases have lapsed, or all if no deputy can show their age.
+func (c *Core) revokeLapsed() {
+	measured := c.canMeasure()
+	for _, p := range slices.SortedFunc(maps.Keys(c.leases.orphans), place.compare) {
+		if !measured || c.now.UnixMilli()-c.leases.of[p].extended >= c.loanTime() {
+			c.setLease(p, lease{}, cmp.Or(c.debts.rivals[p], user{peer: c.debts.listed[p].judge}))
+		}
 	}
 }
 
@@ -156,60 +172,9 @@ func (c *Core) setLease(p place, l lease, rival user) {
 	}
 }
 
-// compareClock ages the leases by the time that another peer's clock has gained. The clock of a paused virtual machine stands still.
-func (c *Core) compareClock(from peer.Name, m *WireMessage) {
-	l := &c.leases
-	clock := cmp.Or(m.GetClock(), int64(m.GetUse().GetAt()/1e6))
-	if c.role() != roleEphemeral || !c.isDeputy(from) || clock <= 0 || clock > maxLoanVersion {
-		return
-	}
-	ahead := clock - c.now.UnixMilli()
-	had, known := l.ahead[from]
-	gain := ahead - had
-	prompt := c.now.Sub(time.UnixMicro(m.GetVerdict().GetVersion())) < clockSlack
-	state := cmp.Or(c.peers.heard[from], &peerState{})
-	switch slack := clockSlack.Milliseconds(); {
-	case !known && len(l.ahead)+len(l.untried) >= maxClocks, known && gain < 0 && !prompt: // a late message only seems to lose time
-		return
-	case !known:
-		l.untried[from] = ahead
-		c.adoptClocks()
-		return
-	case gain > slack:
-		c.notePause(gain)
-	case gain < -slack && state.timed:
-		c.noteStep(-gain)
-	}
-	state.timed = true
-	l.ahead[from] = ahead
-	l.latest = ahead
-	if prompt { // any pause has been counted
-		maps.Copy(l.ahead, l.untried)
-		clear(l.untried)
-	}
-}
-
-// adoptClocks counts the lead of new clocks as a pause, unless a peer with a known clock is reachable and can measure it.
-func (c *Core) adoptClocks() {
-	l := &c.leases
-	if len(l.untried) == 0 || slices.ContainsFunc(sortedNames(l.ahead), c.isReachable) {
-		return
-	}
-	lead := slices.Max(slices.Collect(maps.Values(l.untried)))
-	if gain := lead - l.latest; gain > clockSlack.Milliseconds() {
-		c.notePause(gain)
-	}
-	l.latest = lead
-	maps.Copy(l.ahead, l.untried)
-	clear(l.untried)
-}
-
 // notePause ages the leases by milliseconds that the local clock has missed.
 func (c *Core) notePause(missed int64) {
 	l := &c.leases
-	for n := range l.ahead { // so that a pause counts once
-		l.ahead[n] += missed
-	}
 	for p, one := range l.of {
 		l.of[p] = lease{max(one.renewed-missed, 0), max(one.extended-missed, 0)}
 		l.unsaved = true
@@ -237,7 +202,12 @@ func (c *Core) saveLeases() {
 		c.save(keyLeases, nil)
 		return
 	}
-	saved := &SavedLeases{}
+	saved := &SavedLeases{Ahead: map[string]int64{}}
+	for n, one := range l.clocks {
+		if one.state == clockKnown {
+			saved.Ahead[n.String()] = one.ahead
+		}
+	}
 	for _, p := range slices.SortedFunc(maps.Keys(l.of), place.compare) {
 		saved.Leases = append(saved.Leases, &SavedLease{Loan: p.wire(), Renewed: l.of[p].renewed, Extended: l.of[p].extended})
 	}
@@ -248,6 +218,12 @@ func (s *Saved) restoreLeases(value []byte) error {
 	saved := &SavedLeases{}
 	if err := proto.Unmarshal(value, saved); err != nil {
 		return err
+	}
+	s.clocks = map[peer.Name]clock{}
+	for name, ahead := range saved.GetAhead() {
+		if n, err := peer.ParseName(name); err == nil {
+			s.clocks[n] = clock{ahead, clockKnown}
+		}
 	}
 	s.leases = map[place]lease{}
 	for _, one := range saved.GetLeases() {

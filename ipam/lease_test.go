@@ -17,7 +17,10 @@ const (
 	bystander
 )
 
-const lentAddress = "10.32.0.9/24"
+const (
+	lentAddress = "10.32.0.9/24"
+	pauseTime   = 70 * time.Second
+)
 
 // A loanStory has three servers and two ephemeral hosts with a timeout of a minute. The debtor has lentAddress from the lender.
 type loanStory struct{ *network }
@@ -57,17 +60,24 @@ func (s loanStory) addServer(behind time.Duration) {
 	s.run(time.Second)
 }
 
-// pauseAndReplaceServers resumes the debtor, whose clock stood still, when only a server that it never met is left.
-func (s loanStory) pauseAndReplaceServers() {
+// pause stops the debtor and its clock for longer than the timeout, and resumes it after some last events.
+func (s loanStory) pause(last func()) {
 	h := s.hosts[debtor]
 	paused := h.core
 	s.stop(debtor)
-	s.run(70 * time.Second)
-	s.addServer(0)
-	s.passOn(lender)
-	s.stop(deputy, witness)
+	s.run(pauseTime)
+	last()
 	h.core = paused
 	h.behind = s.now.Sub(paused.now)
+}
+
+// pauseAndReplaceServers resumes the debtor when only a server that it never met is left.
+func (s loanStory) pauseAndReplaceServers(behind time.Duration) {
+	s.pause(func() {
+		s.addServer(behind)
+		s.passOn(lender)
+		s.stop(deputy, witness)
+	})
 }
 
 // stepClock sets a host's clock forward while the lender is down.
@@ -127,22 +137,53 @@ func TestLoanThatMayHaveEndedIsRevoked(t *testing.T) {
 			s.run(70 * time.Second)
 			s.passOn(lender)
 		},
-		"paused with its clock": func(s loanStory) {
-			h := s.hosts[debtor]
-			paused := h.core
-			s.stop(debtor)
-			s.run(70 * time.Second)
-			s.passOn(lender)
-			h.core = paused
-			h.behind = s.now.Sub(paused.now)
+		"paused with its clock":                                func(s loanStory) { s.pause(func() { s.passOn(lender) }) },
+		"paused, meets only a new deputy":                      func(s loanStory) { s.pauseAndReplaceServers(0) },
+		"paused, meets only a new deputy that is equally late": func(s loanStory) { s.pauseAndReplaceServers(pauseTime) },
+		"paused and restarted, meets only a deputy that was always late": func(s loanStory) {
+			s.addServer(pauseTime)
+			s.pause(func() { s.passOn(lender) })
+			s.stop(debtor, deputy, witness)
 		},
-		"paused, meets only a new deputy": loanStory.pauseAndReplaceServers,
+		"paused again after its clock was corrected": func(s loanStory) {
+			s.pause(func() {})
+			s.apart(10 * time.Second)
+			s.hosts[debtor].behind = 0
+			s.run(10 * time.Second)
+			s.pause(func() { s.passOn(lender) })
+		},
+		"paused after its clock has stepped forward beside a new lender": func(s loanStory) {
+			s.must(debtor, Free{ID: 2, OwnerID: "old"}, 2)
+			s.must(debtor, Free{ID: 2, OwnerID: "first"}, 2)
+			s.apart(0, debtor, deputy)
+			s.reboot(debtor)
+			s.run(time.Second)
+			s.hosts[debtor].behind = -pauseTime
+			s.apart(2*time.Minute, deputy)
+			s.must(debtor, claimOf(2, "old", lentAddress), 2)
+			s.run(time.Second)
+			s.pause(func() { s.passOn(lender) })
+			s.stop(witness)
+		},
+		"paused after the lender's clock has stepped forward": func(s loanStory) {
+			s.hosts[lender].behind = -pauseTime
+			s.run(10 * time.Second)
+			s.pause(func() { s.passOn(lender) })
+		},
+		"paused while one deputy's clock is set back": func(s loanStory) {
+			s.pause(func() {
+				s.passOn(lender)
+				s.stop(deputy)
+				s.hosts[deputy].behind = time.Hour
+				s.restart(s.hosts[deputy])
+			})
+		},
 		"paused and restarted, meets only a new deputy": func(s loanStory) {
-			s.pauseAndReplaceServers()
+			s.pauseAndReplaceServers(0)
 			s.stop(debtor)
 		},
 		"paused, meets a new deputy before it misses the others": func(s loanStory) {
-			s.pauseAndReplaceServers()
+			s.pauseAndReplaceServers(0)
 			stale := map[peer.Name]string{simName(lender): "", simName(deputy): "", simName(len(s.hosts) - 1): ""}
 			s.step(s.hosts[debtor], Reachable{Peers: stale})
 			s.run(time.Second)
@@ -209,6 +250,46 @@ func TestReturnWithoutDeputy(t *testing.T) {
 	}
 }
 
+// A host without an allocator cannot show how long a pause was.
+func TestPauseWithoutDeputy(t *testing.T) {
+	s := newLoanStory(t)
+	s.pause(func() {
+		s.passOn(lender)
+		s.stop(deputy, witness)
+	})
+	s.step(s.hosts[debtor], Reachable{Peers: map[peer.Name]string{simName(8): "relay"}})
+	s.must(debtor, Confirm{ID: 3}, 3)
+	if v := s.hosts[debtor].core.view(); len(v.Revoked) != v.Active {
+		t.Errorf("%d addresses, revoked: %v", v.Active, v.Revoked)
+	}
+}
+
+// The usage reports of a release without loans extend a lease, and show a pause.
+func TestDeputyWithoutLedger(t *testing.T) {
+	n := served(t, simConfig{hosts: 1, rng: narrow, timeout: time.Minute})
+	h := n.hosts[n.addUser()]
+	old := simName(8)
+	report := func(seconds int, ahead time.Duration) (revoked int) {
+		for range seconds {
+			m := inTestRange(&WireMessage{Use: &WireUse{At: uint64(n.now.Add(ahead).UnixNano())}})
+			m.Release = 1
+			m.Genesis = h.core.ring.genesis.ID()
+			n.step(h, Message{From: old, Data: marshal(m)})
+			n.run(time.Second)
+		}
+		return len(h.core.view().Revoked)
+	}
+	n.step(h, Reachable{Peers: map[peer.Name]string{simName(0): "", old: ""}})
+	report(3, time.Hour)
+	n.step(h, Reachable{Peers: map[peer.Name]string{old: ""}})
+	for want, ahead := range []time.Duration{time.Hour, time.Hour + pauseTime} {
+		n.step(h, Confirm{ID: 3})
+		if got := report(100, ahead); got != want {
+			t.Errorf("%d addresses are revoked beside a clock that is %v ahead", got, ahead)
+		}
+	}
+}
+
 // The judge confirms a loan that was saved without a lease.
 func TestLoanWithoutLease(t *testing.T) {
 	n := served(t, simConfig{hosts: 2, rng: narrow, timeout: time.Minute})
@@ -236,6 +317,30 @@ func TestLoanOutlastsItsLender(t *testing.T) {
 			s.addServer(-time.Hour)
 			s.run(time.Minute)
 			s.stop(len(s.hosts) - 1)
+		},
+		"only a deputy whose clock was always ahead is left": func(s loanStory) {
+			s.addServer(-time.Hour)
+			s.run(time.Second)
+			s.stop(lender, deputy, witness)
+			s.run(3 * time.Minute)
+		},
+		"its clock steps forward before the lender stops": func(s loanStory) {
+			s.hosts[debtor].behind = -time.Hour
+			s.run(10 * time.Second)
+			s.stop(lender)
+			s.run(3 * time.Minute)
+		},
+		"renewed after a pause": func(s loanStory) {
+			s.pause(func() {})
+			s.apart(10 * time.Second)
+			s.stop(lender)
+			s.run(3 * time.Minute)
+		},
+		"briefly away, meets a new deputy first": func(s loanStory) {
+			s.apart(0, debtor)
+			s.addServer(0)
+			s.stop(lender)
+			s.apart(time.Second, debtor, len(s.hosts)-1)
 		},
 		"all others restart": func(s loanStory) {
 			s.stop(lender)

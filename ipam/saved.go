@@ -41,6 +41,7 @@ type Saved struct {
 	borrowed     []Holding
 	accounts     []*WireLoans
 	leases       map[place]lease
+	clocks       map[peer.Name]clock
 	sightings    map[peer.Name]int64
 	marks        map[peer.Name]mark
 	votes        []*WireVote
@@ -186,6 +187,7 @@ func (c *Core) restore(s Saved) {
 	c.restoreLedger(s.accounts)
 	c.ledger.sightings = s.sightings
 	maps.Copy(c.leases.of, s.leases)
+	maps.Copy(c.leases.clocks, s.clocks)
 	c.relist()
 	for _, w := range s.votes {
 		if gone, voter, v, err := w.parse(); err == nil && voter == c.cfg.Name {
