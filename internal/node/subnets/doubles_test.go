@@ -41,6 +41,8 @@ func TestNeverTwice(t *testing.T) {
 				w.calm()
 				w.returnWithoutLender()
 				w.calm()
+				w.resumeWithoutLender()
+				w.calm()
 			}
 			w.verifyNothingLost()
 		})
@@ -159,11 +161,10 @@ func (w *world) calm() {
 	w.confirmAll()
 }
 
-// returnWithoutLender cuts an ephemeral host off, perhaps with another host. One of its lenders takes what it can of its addresses, and
-// is down when the split ends.
-func (w *world) returnWithoutLender() {
+// anyLoan starts containers on an ephemeral host, and returns it with one of its lenders, if any.
+func (w *world) anyLoan() (h, lender *host) {
 	w.run(takeTimeout)
-	h := w.anyHost()
+	h = w.anyHost()
 	for h.kind != ephemeral {
 		h = w.anyHost()
 	}
@@ -172,20 +173,34 @@ func (w *world) returnWithoutLender() {
 	}
 	at := slices.IndexFunc(w.hosts, func(o *host) bool { return o != h && slices.ContainsFunc(h.containers, o.judges) })
 	if at < 0 {
+		return h, nil
+	}
+	return h, w.hosts[at]
+}
+
+// takeBack starts containers with the addresses that the host has lent to another.
+func (h *host) takeBack(from *host) {
+	for _, p := range from.containers {
+		if h.judges(p) {
+			_ = h.start(p.Masked(), p.Addr()) // it fails before the timeout
+		}
+	}
+}
+
+// returnWithoutLender cuts an ephemeral host off, perhaps with another host. One of its lenders takes what it can of its addresses, and
+// is down when the split ends.
+func (w *world) returnWithoutLender() {
+	h, lender := w.anyLoan()
+	if lender == nil {
 		return
 	}
-	lender := w.hosts[at]
 	w.note("%s is cut off from %s", h.nick, lender.nick)
 	h.side = 1
 	w.anyHost().side = 1
 	lender.side = 0
 	w.announce()
 	w.run(w.upTo(3 * w.timeout))
-	for _, p := range h.containers {
-		if lender.judges(p) {
-			_ = lender.start(p.Masked(), p.Addr()) // it fails before the timeout
-		}
-	}
+	lender.takeBack(h)
 	restarted := w.anyHost()
 	restarted.crash()
 	restarted.boot()
@@ -195,6 +210,41 @@ func (w *world) returnWithoutLender() {
 	}
 	w.announce()
 	w.confirmAll()
+}
+
+// resumeWithoutLender pauses an ephemeral host. It resumes beside a new server with a wrong clock, while one of its lenders and perhaps all
+// other servers are down. Its own clock may be corrected afterwards.
+func (w *world) resumeWithoutLender() {
+	h, lender := w.anyLoan()
+	if lender == nil {
+		return
+	}
+	resume := h.pause()
+	length := w.upTo(3 * w.timeout)
+	w.run(length)
+	late := w.addLate(observer, h.behind+length*time.Duration(w.rng.IntN(4)-1))
+	w.run(time.Second)
+	lender.takeBack(h)
+	all := w.rng.IntN(2) == 0
+	for _, o := range w.hosts {
+		if o == lender || all && o != late && o.kind != ephemeral {
+			o.crash()
+		}
+	}
+	resume()
+	if w.rng.IntN(2) == 0 {
+		h.crash()
+		h.boot()
+	}
+	h.lapsed = h.lapsed || all // it cannot know that the pause was short
+	w.confirmAll()
+	w.calm()
+	w.await(late.leave())
+	w.gone = append(w.gone, late.name)
+	if w.rng.IntN(2) == 0 {
+		h.behind = 0
+		h.step(ipam.Tick{})
+	}
 }
 
 func (h *host) judges(p netip.Prefix) bool {

@@ -65,10 +65,11 @@ type host struct {
 	side       int // of a split
 	disk       map[string][]byte
 	containers []netip.Prefix
-	apart      time.Time // since when a judge may have missed it
-	lapsed     bool      // it was apart for the timeout, and its addresses are not confirmed yet
-	mute       bool      // it is down, but the others have not noticed
-	doomed     bool      // it crashes at its next save
+	behind     time.Duration // of its clock
+	apart      time.Time     // since when a judge may have missed it
+	lapsed     bool          // it was apart for the timeout, and its addresses are not confirmed yet
+	mute       bool          // it is down, but the others have not noticed
+	doomed     bool          // it crashes at its next save
 	leaving    bool
 	picking    bool // a second call would block on Subnets.picking
 
@@ -182,9 +183,13 @@ func (w *world) spawn(limit time.Duration, f func(context.Context)) *call {
 	return c
 }
 
-func (w *world) add(k kind) *host {
+func (w *world) add(k kind) *host { return w.addLate(k, 0) }
+
+// addLate starts a host whose clock is behind.
+func (w *world) addLate(k kind, behind time.Duration) *host {
 	w.named++
 	h := &host{w: w, name: hostName(w.named), nick: fmt.Sprint([]string{"lasting", "observer", "ephemeral"}[k], w.named), kind: k, disk: map[string][]byte{}}
+	h.behind = behind
 	w.hosts = append(w.hosts, h)
 	h.boot()
 	return h
@@ -272,6 +277,23 @@ func (h *host) crash() {
 	h.w.announce()
 }
 
+// pause stops a host and its clock, like a virtual machine.
+func (h *host) pause() (resume func()) {
+	w := h.w
+	w.note("%s is paused", h.nick)
+	core := h.core
+	since := w.now
+	h.core = nil
+	w.announce()
+	return func() {
+		w.note("%s resumes", h.nick)
+		h.core = core
+		h.behind += w.now.Sub(since)
+		h.step(ipam.Tick{})
+		w.announce()
+	}
+}
+
 // vanish ends a host for good.
 func (h *host) vanish() {
 	h.w.hosts = slices.DeleteFunc(slices.Clone(h.w.hosts), func(o *host) bool { return o == h })
@@ -295,8 +317,8 @@ func (h *host) step(in ipam.Input) {
 	if h.core == nil {
 		return
 	}
-	fx := h.core.Step(w.now, in)
-	h.due = h.core.Deadline()
+	fx := h.core.Step(w.now.Add(-h.behind), in)
+	h.due = h.core.Deadline().Add(h.behind)
 	if !h.due.After(w.now) || h.core.Counters().BadMessages > 0 {
 		w.fail("%s after %T: the next step is due in %v; %+v", h.nick, in, h.due.Sub(w.now), h.core.Counters())
 	}
