@@ -6,7 +6,9 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
+	"strings"
 )
 
 // An EngineNetwork is what an engine says about one of its networks, of any driver. Package networks has the type for those of weave.
@@ -43,10 +45,11 @@ type NetworkSubnet struct {
 type NetworkOptions struct {
 	MTU              int // bytes; 0: weave's
 	NoMulticastRoute bool
+	Prefix           string `json:",omitempty"` // of the names that Docker gives them; "": Inner
 }
 
-// ParseNetworkOptions parses Docker's and Podman's MTU options and Weave Net's multicast option. With an error it still returns the valid
-// options.
+// ParseNetworkOptions parses Docker's and Podman's MTU options, Docker's prefix of interfaces and Weave Net's multicast option. With an
+// error it still returns the valid options.
 func ParseNetworkOptions(options map[string]string, ipv6 bool) (o NetworkOptions, err error) {
 	key := optionDockerMTU
 	if options[key] == "" {
@@ -58,12 +61,40 @@ func ParseNetworkOptions(options map[string]string, ipv6 bool) (o NetworkOptions
 	if ipv6 && o.MTU != 0 && o.MTU < MinIPv6MTU {
 		o.MTU, err = 0, fmt.Errorf("a network with IPv6 needs an MTU of %d or more, not %d", MinIPv6MTU, o.MTU)
 	}
+	if prefix := options[optionPrefix]; usablePrefix(prefix) {
+		o.Prefix = prefix
+	} else if prefix != "" {
+		err = fmt.Errorf("the option %s cannot be %q: choose up to %d letters, digits, '-' and '_', such as eth, "+
+			"that name neither weave's devices nor the kernel's tunnels", optionPrefix, prefix, maxPrefix)
+	}
 	on, invalid := strconv.ParseBool(cmp.Or(options[optionMulticast], "true"))
 	if invalid != nil {
 		return o, fmt.Errorf("the option %s is true or false, not %q", optionMulticast, options[optionMulticast])
 	}
 	o.NoMulticastRoute = !on
 	return o, err
+}
+
+// maxPrefix leaves room for two digits in an interface's name, in bytes.
+const maxPrefix = 13
+
+// tunnelPrefixes name the devices that the kernel puts into every namespace once their module is loaded.
+var tunnelPrefixes = []string{"erspan", "gre", "gretap", "ip6_vti", "ip6gre", "ip6tnl", "ip_vti", "sit", "tunl"}
+
+// usablePrefix reports whether Docker can name an interface by appending a number to prefix. An interface with HostPrefix would count as
+// not yet named.
+func usablePrefix(prefix string) bool {
+	odd := strings.ContainsFunc(prefix, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`/:%*"\`, r) })
+	return prefix != "" && len(prefix) <= maxPrefix && !odd && !strings.HasPrefix(prefix, HostPrefix) && !slices.Contains(tunnelPrefixes, prefix)
+}
+
+// PrefixFor returns the prefix from which Docker makes an interface's name, or "" if there is none. Docker appends the lowest free number,
+// and connects networks in any order. An attempt at lan1 could therefore take lan0 from a bridge, and fail the container's start.
+func PrefixFor(name string) string {
+	if prefix, ok := strings.CutSuffix(name, "0"); ok && usablePrefix(prefix) {
+		return prefix
+	}
+	return ""
 }
 
 // The smallest MTUs of links that carry IPv4 (RFC 791) and IPv6 (RFC 8200), in bytes.
