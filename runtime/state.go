@@ -59,9 +59,12 @@ func (a Attachment) FitMTU(network int) int {
 	return min(a.MTU, network)
 }
 
-// MTUWarnings returns a warning if the attachment asks for a larger MTU than the network has.
+// MTUWarnings returns a warning if the attachment asks for a larger MTU than the network has. In an engine's network, an MTU up to
+// Ethernet's is meant for the outlet.
 func (a Attachment) MTUWarnings(network int) []string {
-	if a.MTU <= network {
+	const ethernet = 1500
+	byEngine := a.Target.Link != "" || a.Target.Port != ""
+	if a.MTU <= network || byEngine && a.MTU <= ethernet {
 		return nil
 	}
 	return []string{fmt.Sprintf("the MTU %d has no effect, because the network carries %d bytes: see --mtu of 'weave launch'", a.MTU, network)}

@@ -82,6 +82,7 @@ const (
 	ProblemService      ProblemKind = "service"      // a service's target is down, or the host is not in a network that it needs
 	ProblemClient       ProblemKind = "client"       // a client's file is out of date, or its site hides the host's LAN
 	ProblemSubnet       ProblemKind = "subnet"       // a host uses a network's subnet outside of weave
+	ProblemOption       ProblemKind = "option"       // an option of a network or of a container's connection does not hold
 	ProblemSingle       ProblemKind = "single"       // a service that must run once, or that has a volume, is on several hosts
 	ProblemProcessor    ProblemKind = "processor"    // the daemon is short of processor time
 )
@@ -90,7 +91,7 @@ const (
 var ProblemKinds = []ProblemKind{
 	ProblemClone, ProblemPassword, ProblemInterference, ProblemDisk, ProblemPolicy, ProblemAllocation, ProblemDuplicate, ProblemDisagreement,
 	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet, ProblemDenial, ProblemStart, ProblemSingle, ProblemProcessor,
-	ProblemInterface, ProblemOverruled,
+	ProblemInterface, ProblemOverruled, ProblemOption,
 }
 
 // String returns the problem's text, with a command that tells more if the text lacks one.

@@ -221,8 +221,7 @@ func (n *Network) same(o *Network) bool {
 		n.Range == o.Range && n.Gateway == o.Gateway && maps.Equal(n.Options, o.Options)
 }
 
-// differs lists the properties of n that do not match the request. It returns "" if all match. Foreign options have no
-// effect, and need not match.
+// differs lists the properties of n that do not match the request. It returns "" if all match.
 func (n *Network) differs(wanted *Network, ipv6 bool) string {
 	var out []string
 	note := func(different bool, what string, has any) {
@@ -242,7 +241,7 @@ func (n *Network) differs(wanted *Network, ipv6 bool) string {
 	note(wanted.Internal != n.Internal, "internal", n.Internal)
 	note(len(wanted.Reserved) > 0 && len(n.Reserved) > 0 && !maps.Equal(wanted.Reserved, n.Reserved), "the reserved addresses", n.Reserved)
 	for k, v := range wanted.Options {
-		note(n.Options[k] != v && !runtime.IsForeignOption(k), "the option "+k, fmt.Sprintf("%q", n.Options[k]))
+		note(n.Options[k] != v && !runtime.OptionMayDiffer(k), "the option "+k, fmt.Sprintf("%q", n.Options[k]))
 	}
 	slices.Sort(out)
 	return strings.Join(out, ", ")

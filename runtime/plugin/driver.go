@@ -61,10 +61,11 @@ type Pool struct {
 
 // Network is a network that dockerd creates. dockerd does not send its name.
 type Network struct {
-	ID      string
-	Subnets []netip.Prefix
-	Options map[string]string // driver options: --opt
-	IPv6    bool              // IPv6 was requested, with or without a subnet
+	ID       string
+	Subnets  []netip.Prefix
+	Options  map[string]string // driver options: --opt
+	IPv6     bool              // IPv6 was requested, with or without a subnet
+	Internal bool              // --internal; a swarm's manager is not told
 }
 
 // Endpoint is a container's membership in a network.
@@ -72,10 +73,12 @@ type Endpoint struct {
 	ID, Network string
 	Addresses   []netip.Prefix
 	MAC         runtime.MAC // zero: none yet
+	Interface   string      // the name that the user wants in the container, or ""
 }
 
 // Joined tells dockerd how an endpoint gets its interface.
 type Joined struct {
 	Move   string         // the host interface that dockerd moves into the sandbox; "": the container runs without one
 	Routes []netip.Prefix // through that interface
+	Prefix string         // of its name in the sandbox, to which dockerd appends a number; "": runtime.Inner
 }

@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"cmp"
 	"encoding/json"
 	"log/slog"
 	"net/http"
@@ -37,7 +38,7 @@ func (j Joined) reply() joinReply {
 	if j.Move == "" {
 		return joinReply{DisableGatewayService: true}
 	}
-	reply := joinReply{InterfaceName: interfaceName{SrcName: j.Move, DstPrefix: runtime.Inner}} // dockerd appends a number
+	reply := joinReply{InterfaceName: interfaceName{SrcName: j.Move, DstPrefix: cmp.Or(j.Prefix, runtime.Inner)}}
 	for _, p := range j.Routes {
 		reply.StaticRoutes = append(reply.StaticRoutes, staticRoute{Destination: p.String(), RouteType: routeConnected})
 	}
@@ -45,7 +46,7 @@ func (j Joined) reply() joinReply {
 }
 
 // joinUnaided joins an endpoint without its driver, which adds routes and names when it is back. It names the interface from CreateEndpoint
-// only if that exists, because dockerd would fail otherwise.
+// only if that exists, because dockerd would fail otherwise. The interface gets the usual prefix; the driver reports it if another was wanted.
 func joinUnaided(endpoint string) Joined {
 	for _, segment := range []uint16{0, 1} { // all separate networks use the same name
 		free, _ := runtime.Lease{ID: endpoint, Segment: segment}.Names()

@@ -19,11 +19,12 @@ const addressSpace = "weavemesh"
 
 // Option keys of libnetwork (moby/moby, libnetwork/netlabel).
 const (
-	labelGeneric = "com.docker.network.generic"
-	labelIPv6    = "com.docker.network.enable_ipv6"
-	labelGateway = "com.docker.network.gateway"
-	labelName    = "com.docker.network.endpoint.name"
-	requestType  = "RequestAddressType"
+	labelGeneric  = "com.docker.network.generic"
+	labelIPv6     = "com.docker.network.enable_ipv6"
+	labelInternal = "com.docker.network.internal"
+	labelGateway  = "com.docker.network.gateway"
+	labelName     = "com.docker.network.endpoint.name"
+	requestType   = "RequestAddressType"
 )
 
 type (
@@ -161,6 +162,7 @@ func (s *Server) releaseAddress(ctx context.Context, r addressRequest) (none, er
 func (s *Server) createNetwork(ctx context.Context, r networkRequest) (none, error) {
 	n := Network{ID: r.NetworkID, Options: map[string]string{}}
 	n.IPv6, _ = r.Options[labelIPv6].(bool)
+	n.Internal, _ = r.Options[labelInternal].(bool)
 	options, _ := r.Options[labelGeneric].(map[string]any)
 	for key, value := range options {
 		n.Options[key] = fmt.Sprint(value)
@@ -181,10 +183,11 @@ func (s *Server) createEndpoint(ctx context.Context, r endpointRequest) (endpoin
 		return endpointReply{}, errors.New("an endpoint without an interface")
 	}
 	if keys := usersKeys(r.Options); len(keys) > 0 { // a refusal would keep a container that has them from restarting
-		s.log.Warn("weave has no options for a container's connection to a network, and ignores --driver-opt",
+		s.log.Warn("weave has no such options for a container's connection to a network, and ignores --driver-opt",
 			"options", strings.Join(keys, ", "), "network", r.NetworkID, "address", r.Interface.Address)
 	}
 	e := Endpoint{ID: r.EndpointID, Network: r.NetworkID}
+	e.Interface, _ = r.Options[runtime.OptionInterface].(string)
 	for _, text := range []string{r.Interface.Address, r.Interface.AddressIPv6} {
 		if text == "" {
 			continue

@@ -153,7 +153,13 @@ func (w *Ways) queriesFor(p targets.Location, r records.Record) (q ports.Queries
 	q.Intercepted = p.Target.Kind == runtime.ByPID && w.Naming.Uses(c, r)
 	if q.Intercepted {
 		routes, _ := os.ReadFile("/proc/" + p.Target.Text + "/net/route")
-		some, all := ownRoutes(string(routes))
+		var named []string
+		for _, port := range w.Ports.In(p.Target) {
+			if port.Endpoint.Driver != ports.Plugin { // a pod's interface is also its way out
+				named = append(named, port.Name())
+			}
+		}
+		some, all := ownRoutes(string(routes), named...)
 		q.QueryRoute = !all
 		q.Alone = !some
 	}
@@ -161,9 +167,10 @@ func (w *Ways) queriesFor(p targets.Location, r records.Record) (q ports.Queries
 }
 
 // ownRoutes reports whether a table in the format of /proc/net/route has any route past weave's interfaces, and whether it has a default one.
-func ownRoutes(table string) (some, all bool) {
+// named lists those of weave's interfaces that may have any name.
+func ownRoutes(table string, named ...string) (some, all bool) {
 	for line := range strings.Lines(table) {
-		if f := strings.Fields(line); len(f) > 7 && f[0] != "Iface" && !strings.HasPrefix(f[0], runtime.Inner) {
+		if f := strings.Fields(line); len(f) > 7 && f[0] != "Iface" && !strings.HasPrefix(f[0], runtime.Inner) && !slices.Contains(named, f[0]) {
 			some = true
 			all = all || f[7] == "00000000" // the mask
 		}

@@ -49,6 +49,7 @@ type Endpoint struct {
 	Sandbox       string         // the path of the namespace, which need not exist yet
 	Addresses     []netip.Prefix // as known to the engine
 	OwnsAddresses bool           // the addresses are freed with the port; otherwise the engine frees them
+	Interface     string         // Docker and Swarm: the name that the user wants in the container, or ""
 
 	Request [32]byte     // Plugin: a hash of the request
 	Reply   api.Endpoint // Plugin: the reply, for repeated requests

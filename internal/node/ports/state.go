@@ -35,6 +35,7 @@ type savedDockerEndpoint struct {
 	Addresses                 []netip.Prefix
 	Claimed, NoMulticastRoute bool
 	Lease                     savedLease `json:",omitzero"`
+	Interface                 string     `json:",omitempty"`
 }
 
 // savedLease describes a leased interface until its namespace is known. In segment 0 it has no other record meanwhile.
@@ -80,7 +81,7 @@ func (ps *Ports) records(p Port) map[string]any {
 		if p.Unplaced() && !p.Unwired {
 			lease = savedLease{p.Addresses, p.MTU}
 		}
-		out[key] = savedDockerEndpoint{ps.Boot, e.Network, e.Sandbox, p.MAC, e.Addresses, e.OwnsAddresses, !p.MulticastRoute, lease}
+		out[key] = savedDockerEndpoint{ps.Boot, e.Network, e.Sandbox, p.MAC, e.Addresses, e.OwnsAddresses, !p.MulticastRoute, lease, e.Interface}
 	case Plugin:
 		port := savedPluginPort{p.ID, e.Reply.Interface, p.Target, p.Segment, p.MAC, e.Addresses}
 		out[key] = savedPluginEndpoint{ps.Boot, e.Reply, e.Network, port, !e.OwnsAddresses, p.Unwired, e.Request}
@@ -161,7 +162,7 @@ func (ps *Ports) load() {
 			if p.Unplaced() {
 				p.MulticastRoute = !v.NoMulticastRoute
 			}
-			p.Endpoint = Endpoint{Driver: d, ID: id, Network: v.Network, Sandbox: v.Sandbox, Addresses: v.Addresses, OwnsAddresses: v.Claimed}
+			p.Endpoint = Endpoint{Driver: d, ID: id, Network: v.Network, Sandbox: v.Sandbox, Addresses: v.Addresses, OwnsAddresses: v.Claimed, Interface: v.Interface}
 			ps.put(p)
 			return true
 		})
@@ -172,7 +173,7 @@ func (ps *Ports) load() {
 			return false
 		}
 		p.ID, p.Unwired = v.Port.Ident, v.AddressOnly
-		p.Endpoint = Endpoint{Plugin, id, v.NetworkID, v.Namespace, v.Addresses, !v.Assigned, v.Request, v.Endpoint}
+		p.Endpoint = Endpoint{Plugin, id, v.NetworkID, v.Namespace, v.Addresses, !v.Assigned, "", v.Request, v.Endpoint}
 		ps.put(p)
 		return true
 	})
