@@ -44,6 +44,14 @@ var commonOptions = []createOption{
 	{flags: "--subnet 10.32.0.0/11", refused: "overlaps"},
 	{flags: "-o com.example.owner=x -o mtu=1300", shows: `"com\.example\.owner": ?"x"`, gives: `mtu 1300`},
 	{flags: "-o mut=1300", refused: "did you mean mtu?"},
+	{flags: "-o com.docker.network.bridge.host_binding_ipv4=127.0.0.1", refused: "-p 127.0.0.1:8080:80"},
+	{flags: "-o com.docker.network.bridge.enable_icc=false --internal", refused: "weave policy"},
+	{flags: "-o no_default_route=1", refused: "use --internal"},
+	{flags: "-o com.docker.network.container_iface_prefix=a/b", refused: "such as eth"},
+	{
+		flags: "--internal -o com.docker.network.container_iface_prefix=eth -o com.docker.network.bridge.enable_ip_masquerade=false -o isolate=true",
+		gives: `^\d+: eth0`, lacks: "default",
+	},
 }
 
 // anySize are the rows for an engine that can ask for any subnet of a size.
@@ -144,6 +152,9 @@ func TestDockerNetworksOptions(t *testing.T) {
 			}
 			if got := good(t, two.Weave("status", "networks", "--json")); strings.Contains(got, `"Fault"`) || strings.Contains(got, `"Warning"`) {
 				t.Errorf("some networks have faults:\n%s", got)
+			}
+			if ipam == "default" && dockerSince(t, 28) {
+				t.Run("connections", func(t *testing.T) { connectionOptions(t, one) })
 			}
 		})
 	}

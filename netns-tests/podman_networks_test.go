@@ -357,7 +357,7 @@ func TestPodmanNetworksOfCompose(t *testing.T) {
 services:
   db: {image: localhost/`+lab.ImageName+`, command: nc -ll -p 5432 -e echo rows, networks: [default, back]}
 networks:
-  default: {driver: weave}
+  default: {driver: weave, driver_opts: {com.docker.network.container_iface_prefix: eth, com.docker.network.bridge.name: shop0}}
   back: {driver: weavemesh, internal: true, enable_ipv6: true}
 `)
 	compose := func(args ...string) lab.Result {

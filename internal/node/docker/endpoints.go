@@ -61,7 +61,7 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 
 // described returns what the driver is told about a network.
 func described(net plugin.Network) runtime.EngineNetwork {
-	out := runtime.EngineNetwork{Options: net.Options, IPv6: net.IPv6}
+	out := runtime.EngineNetwork{Options: net.Options, IPv6: net.IPv6, Internal: net.Internal}
 	for _, s := range net.Subnets {
 		out.Subnets = append(out.Subnets, runtime.NetworkSubnet{Prefix: s})
 	}
@@ -102,7 +102,7 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 		return e.MAC, err
 	}
 	e.MAC = cmp.Or(e.MAC, ports.NewMAC())
-	endpoint := ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours}
+	endpoint := ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours, Interface: e.Interface}
 	r := ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: k.Segment, Options: k.Options}
 	from := &chosen{FromSubnets: attach.FromSubnets{Subnets: n.cfg.Subnets}, nets: n, network: k, list: e.Addresses}
 	return e.MAC, n.Lease(ctx, r, from, n.takeRequester(e.Addresses))

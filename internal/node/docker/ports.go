@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,6 +86,7 @@ func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16
 		return nil
 	})
 	j.Move = p.FreeEnd()
+	j.Prefix = cmp.Or(w.prefixFor(ctx, p.Endpoint), options.Prefix)
 	return j
 }
 

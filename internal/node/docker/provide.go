@@ -40,6 +40,9 @@ func (n *Nets) AdoptExisting(ctx context.Context, name, driver string, subnets [
 // Provide creates a network on all hosts, or joins the one with the same name, and returns the engine's ID. It returns "" if a client has
 // already created a network of that name in this engine, so that the engine can report the conflict.
 func (n *Nets) Provide(ctx context.Context, net runtime.EngineNetwork) (id string, err error) {
+	if err := n.checkAdded(net); err != nil {
+		return "", err
+	}
 	n.syncing.Lock()
 	defer n.syncing.Unlock()
 	there, err := n.cfg.Engine.Networks(ctx, "")
@@ -68,6 +71,15 @@ func (n *Nets) Provide(ctx context.Context, net runtime.EngineNetwork) (id strin
 	}
 	n.adopt(net.Name)
 	return id, nil
+}
+
+// checkAdded refuses the closing options of a request, except those that the network of that name already has.
+func (n *Nets) checkAdded(net runtime.EngineNetwork) error {
+	if c := n.cfg.Catalogue.List().Find(net.Name); c != nil {
+		net.Options = runtime.AddedOptions(net.Options, c.Options)
+		net.Internal = c.Internal
+	}
+	return runtime.CheckClosingOptions(net)
 }
 
 // adopt marks a network that another host created as requested on this host. The ID is "" if the network was not foreign.

@@ -189,7 +189,10 @@ func (s *Swarm) FreeNetwork(_ context.Context, id string) error {
 // CreateEndpoint, because Docker hides the errors of CreateNetwork.
 func (s *Swarm) CreateNetwork(_ context.Context, n plugin.Network) error {
 	segment, _ := strconv.ParseUint(n.Options[optionSegment], 10, 16)
-	options, _ := runtime.ParseNetworkOptions(n.Options, n.IPv6) // the manager has checked them
+	options, _ := runtime.ParseNetworkOptions(n.Options, n.IPv6)      // the manager has checked them
+	if err := runtime.CheckClosingOptions(described(n)); err != nil { // managers do not see the options of --config-from
+		s.cfg.Log.Warn("a network of the swarm is more open than its options say", "network", n.ID, "err", err)
+	}
 	here := swarmNetwork{uint16(segment), options, n.Options[optionFault]}
 	for _, c := range s.cfg.Catalogue.List() {
 		if c.Swarm() && c.Name == n.ID {
@@ -235,7 +238,7 @@ func (s *Swarm) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.
 	if e.MAC.IsZero() {
 		e.MAC = ports.NewMAC()
 	}
-	endpoint := ports.Endpoint{Driver: ports.Swarm, ID: e.ID, Network: e.Network, Addresses: e.Addresses}
+	endpoint := ports.Endpoint{Driver: ports.Swarm, ID: e.ID, Network: e.Network, Addresses: e.Addresses, Interface: e.Interface}
 	return e.MAC, s.Lease(ctx, ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: n.Segment, Options: n.Options}, nil, "")
 }
 

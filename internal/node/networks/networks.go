@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -216,6 +217,9 @@ func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
 // Describe adds the networks to the host's description.
 func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	l.describeCollisions(d)
+	for _, n := range l.List() {
+		d.AddProblems(api.ProblemOption, runtime.OptionProblems(n.ForEngine())...)
+	}
 	if !d.Wants(api.WithCatalogue) {
 		return
 	}

@@ -1,6 +1,7 @@
 package podman
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -197,13 +198,26 @@ func (n *Networks) abandoned(net networks.Network) bool {
 // check refuses options that would have no effect in a new network. It only logs those of a network that exists, here or on other hosts.
 func (n *Networks) check(req api.NetworkRequest) error {
 	exists := slices.ContainsFunc(n.cfg.Catalogue.List(), func(s networks.Network) bool { return s.Name == req.Name && maps.Equal(s.Options, req.Options) })
-	if err := runtime.CheckNewNetwork(asked(req)); err != nil && req.New && !exists {
+	if err := runtime.CheckNewNetwork(n.added(req)); err != nil && req.New && !exists {
 		return err
 	}
-	if why := runtime.IgnoredOptions(req.Options, req.IPv6); len(why) > 0 {
+	if why := append(runtime.IgnoredOptions(req.Options, req.IPv6), runtime.OptionProblems(asked(req))...); len(why) > 0 {
 		n.cfg.Log.Warn("options of a network have no effect", "network", req.Name, "why", strings.Join(why, "; "))
 	}
 	return nil
+}
+
+// added returns the requested network without the options that it already has on other hosts. It sets the option for a shared network
+// where the name or the subnet implies that.
+func (n *Networks) added(req api.NetworkRequest) runtime.EngineNetwork {
+	net := asked(req)
+	existing := cmp.Or(n.cfg.Catalogue.List().Find(req.Name), &networks.Network{})
+	net.Options = runtime.AddedOptions(req.Options, existing.Options)
+	inDefault := slices.ContainsFunc(net.Subnets, func(s runtime.NetworkSubnet) bool { return s.Prefix.Overlaps(n.cfg.Default) })
+	if net.Options[runtime.OptionShared] == "" && (existing.Shared || inDefault || req.Name == networks.Default) {
+		net.Options[runtime.OptionShared] = "true"
+	}
+	return net
 }
 
 // track records which network a file belongs to. A request for a joining container names no file, so the file is found by the network's
