@@ -32,6 +32,7 @@ type audit struct {
 	problems atomic.Pointer[map[string][]string] // by container name
 
 	staleNames atomic.Pointer[map[string][]string] // see Part.staleNames
+	unmet      atomic.Pointer[[]string]            // see Part.unmetOptions
 
 	// Audit owns the following.
 	networks []runtime.EngineNetwork
@@ -74,11 +75,13 @@ func (d *Part) Audit(ctx context.Context) error {
 		}
 		if !d.engine.Connected() {
 			d.audit.problems.Store(nil)
+			d.audit.unmet.Store(nil)
 			continue
 		}
 		if d.audit.stale.Swap(false) && d.refreshAudit(ctx) != nil {
 			d.audit.stale.Store(true)
 		}
+		d.audit.unmet.Store(new(d.unmetOptions()))
 		d.audit.problems.Store(new(d.auditAll(ctx)))
 		d.audit.staleNames.Store(new(d.staleNames()))
 	}

@@ -88,6 +88,9 @@ func (d *Part) Describe(_ context.Context, to *api.Description) {
 	if nets := d.nets.Load(); nets != nil {
 		to.AddProblems(api.ProblemSubnet, nets.misfits()...)
 	}
+	if unmet := d.audit.unmet.Load(); unmet != nil {
+		to.AddProblems(api.ProblemOption, *unmet...)
+	}
 	lacks := d.Lacks()
 	for _, name := range slices.Sorted(maps.Keys(lacks)) {
 		to.AddProblems(api.ProblemInterface, lacks[name]...)

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -159,6 +160,10 @@ func (d *Part) createNetwork(ctx context.Context, n proxy.NewNetwork) (id string
 		return "", nil
 	case n.Compose && d.Cfg.Plugin.Compose:
 		return nets.Provide(ctx, n.EngineNetwork)
+	case slices.Contains(d.Cfg.Plugin.Drivers, n.Driver):
+		if err := nets.checkAdded(n.EngineNetwork); err != nil {
+			return "", err
+		}
 	}
 	var subnets []string
 	for _, s := range n.Subnets {
