@@ -39,6 +39,7 @@ type Hook struct {
 	NAT      bool // the chain's type is nat, not filter
 	Num      uint32
 	Priority int32
+	Drop     bool // its policy is drop, not accept
 }
 
 // Values of Hook.Num. They are the same in all families that weave uses.
@@ -147,11 +148,15 @@ func (b *Batch) AddNewChain(name string) {
 	b.addNamed(unix.NFT_MSG_NEWCHAIN, mnl.Create|mnl.Excl, unix.NFTA_CHAIN_NAME, name)
 }
 
-// AddBaseChain creates a chain at a hook, with the policy accept.
+// AddBaseChain creates a chain at a hook, or sets the policy of one that exists.
 func (b *Batch) AddBaseChain(name string, hook Hook) {
 	kind := nftables.ChainTypeFilter
 	if hook.NAT {
 		kind = nftables.ChainTypeNAT
+	}
+	policy := nftables.ChainPolicyAccept
+	if hook.Drop {
+		policy = nftables.ChainPolicyDrop
 	}
 	b.add(unix.NFT_MSG_NEWCHAIN, mnl.Create, func(a *attrs) {
 		a.text(unix.NFTA_CHAIN_NAME, name)
@@ -159,7 +164,7 @@ func (b *Batch) AddBaseChain(name string, hook Hook) {
 			a.u32(unix.NFTA_HOOK_HOOKNUM, hook.Num)
 			a.u32(unix.NFTA_HOOK_PRIORITY, uint32(hook.Priority))
 		})
-		a.u32(unix.NFTA_CHAIN_POLICY, uint32(nftables.ChainPolicyAccept))
+		a.u32(unix.NFTA_CHAIN_POLICY, uint32(policy))
 		a.text(unix.NFTA_CHAIN_TYPE, string(kind))
 	})
 }
