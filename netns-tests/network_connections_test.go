@@ -15,7 +15,7 @@ func connectionOptions(t *testing.T, m *lab.Machine) {
 	good(t, m.Docker(words("network create -d weavemesh --subnet 10.11.0.0/24 -o com.docker.network.container_iface_prefix=eth -o mtu=1450 prefixed")...))
 	good(t, m.Docker(words("network create --subnet 10.11.1.0/24 local")...))
 	for _, c := range []struct{ name, networks, has string }{
-		{"usual", "prefixed", `(?s)eth0 +inet 10\.11\.0\..*default via \S+ dev eth1`},
+		{"usual", "name=prefixed,link-local-ip=169.254.7.6", `(?s)eth0 +inet 10\.11\.0\..*default via \S+ dev eth1`},
 		{"first", "name=weave" + named + "eth0", `eth0 +inet 10\.[34]`},
 		{
 			"tuned", "name=prefixed" + named + "lan0,link-local-ip=169.254.7.7,driver-opt=com.docker.network.endpoint.sysctls=net.ipv4.conf.IFNAME.tag=77",
@@ -28,6 +28,7 @@ func connectionOptions(t *testing.T, m *lab.Machine) {
 		prints(t, c.has, m.Docker, "exec", c.name, "sh", "-c", "ip -o addr; ip route; grep . /proc/sys/net/ipv4/conf/*/tag")
 	}
 	findsByName(t, m, "usual", "tuned")
+	succeeds(t, m.Docker, words("exec usual ping -c1 -W1 169.254.7.7")...)
 	good(t, m.Weave("stop"))
 	good(t, m.Weave("launch", "--resume"))
 	status := prints(t, `(?s)mixed has the interface ethwe0.*odd has the interface ethwe0.*ends in 0`, m.Weave, "status")

@@ -262,6 +262,7 @@ func TestDockerSwarmPage(t *testing.T) {
 	if on := replicas(t, ms[0], "shop_web", 4); len(on) != 2 {
 		t.Errorf("its tasks are on %v", on)
 	}
+	prints(t, `224\.0\.0\.0/4 dev eth0`, ms[1].Run, "sh", "-c", "docker exec $(docker ps -q -l -f name=shop_web) ip route")
 }
 
 // The plugin uses the host's daemon if there is one, and reports problems to the client that starts a container.
