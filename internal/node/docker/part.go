@@ -90,6 +90,9 @@ func (d *Part) Describe(_ context.Context, to *api.Description) {
 	if nets := d.nets.Load(); nets != nil {
 		to.AddProblems(api.ProblemSubnet, nets.misfits()...)
 	}
+	if unmet := d.audit.unmet.Load(); unmet != nil {
+		to.AddProblems(api.ProblemOption, *unmet...)
+	}
 	to.AddProblems(api.ProblemInterface, d.outlets.incomplete()...)
 	lacks := d.Lacks()
 	for _, name := range slices.Sorted(maps.Keys(lacks)) {
