@@ -204,7 +204,8 @@ func TestAttachWarnsOfIdleOptions(t *testing.T) {
 	c, err := h.NewContainer()
 	must(t, err)
 	r := h.Weave("attach", "--mtu", "9000", "--add-host", "db:10.2.1.2", "10.2.1.1/24", c.Name)
-	if r.RC != 0 || !strings.Contains(h.Log(), "the MTU 9000 has no effect") || !strings.Contains(r.Stderr, "--add-host have no effect") {
+	if r.RC != 0 || !strings.Contains(r.Stderr, "--add-host have no effect") {
 		t.Error(r)
 	}
+	prints(t, "the MTU 9000 has no effect", h.Weave, "log")
 }
