@@ -29,19 +29,39 @@ func (h *Host) FitDockerOutlet(t runtime.Target, o runtime.Outlet, pass func(net
 	if err != nil {
 		return err
 	}
+	v6 := o.Own(netip.IPv6Unspecified()).IsValid()
 	if found.bridge == nil || found.bridge.Attrs().Name != runtime.GatewayBridge || !found.Addresses[0].Addr().Is4() {
-		return errors.Join(pass(netip.Addr{}), found.fit(o))
+		if v6 {
+			err = h.checkOther6(found)
+		}
+		return errors.Join(err, pass(netip.Addr{}), found.fit(o))
 	}
 	o.LimitMTU(h.uplinkMTU())
-	failed := h.setGateway6(found, o.Own(netip.IPv6Unspecified()).IsValid(), pass)
+	failed := h.setGateway6(found, v6, pass)
 	if failed != nil {
-		failed = errors.Join(fmt.Errorf("it has no IPv6 outwards, and sees IPv6 clients as %s: %w", found.Gateways[0], failed), h.setGateway6(found, false, pass))
+		failed = errors.Join(found.lacks6(failed), h.setGateway6(found, false, pass))
 	}
 	found, err = findOutlet(h.ns, inside, o)
 	if err != nil {
 		return err
 	}
 	return errors.Join(failed, found.fit(o))
+}
+
+// lacks6 adds the consequences to the reason why an outlet has no IPv6.
+func (t *outlet) lacks6(why error) error {
+	return fmt.Errorf("it has no IPv6 outwards, and sees IPv6 clients as %s: %w", t.Gateways[0], why)
+}
+
+// checkOther6 fails if a bridge without IPv6 has replaced runtime.GatewayBridge. Among bridges, Docker would prefer the network with IPv6.
+func (h *Host) checkOther6(t *outlet) error {
+	if all, _ := t.inside.defaultRoutes(); len(t.routes) == 0 || slices.ContainsFunc(all, func(r vnl.Route) bool { return r.Family == vnl.FAMILY_V6 }) {
+		return nil
+	}
+	if filters, err := h.DockerFilters6(); !filters && err == nil {
+		return nil
+	}
+	return t.lacks6(fmt.Errorf("its bridge network %s carries its outside traffic; recreate that with --ipv6, or with weave's driver", t.Addresses[0].Masked()))
 }
 
 // uplinkMTU returns the MTU of the interface of the host's default route, or 0.

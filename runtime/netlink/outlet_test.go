@@ -173,3 +173,18 @@ func TestOutletIPv6(t *testing.T) {
 		t.Errorf("without IPv6: address %v, routes %v, rules %s", got, routes, rules)
 	}
 }
+
+// A bridge without IPv6 that replaces the gateway bridge is reported.
+func TestOutletOnOtherBridge(t *testing.T) {
+	r := newOutletRig(t)
+	runNft(t, r.ns, dockersChains)
+	bridge, err := r.ns.LinkByName(runtime.GatewayBridge)
+	must(t, err)
+	must(t, errors.Join(r.ns.LinkSetDown(bridge), r.ns.LinkSetName(bridge, "proxy")))
+	err = r.FitDockerOutlet(r.target, r.want, func(netip.Addr) error { return nil })
+	if err == nil || !strings.Contains(err.Error(), "sees IPv6 clients as 10.63.240.1") {
+		t.Errorf("got %v", err)
+	}
+	r.want.Addresses = r.want.Addresses[:1]
+	r.fit(t)
+}
