@@ -2,7 +2,9 @@ package netnstests
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 	"testing"
 	"time"
@@ -37,6 +39,15 @@ func TestHeavyLoss(t *testing.T) {
 	p := newPair(t, lab.Config{Plain: true}, "--no-fastdp")
 	for _, h := range p.Hosts {
 		must(t, h.Loss(20))
+	}
+	// The containers' TCP must keep trying. After a lost SYN-ACK it measures a round trip of a second or more, and four or five losses in
+	// a row would double its timeout beyond the test's.
+	for _, ns := range []*lab.NS{p.c1.NS, p.c2.NS} {
+		err := ns.Sysctl("net/ipv4/tcp_rto_max_ms", "1000")
+		if errors.Is(err, fs.ErrNotExist) { // an older kernel
+			err = ns.Sysctl("net/ipv4/tcp_thin_linear_timeouts", "1")
+		}
+		must(t, err)
 	}
 	tcp := hold(t, p.c1.NS, p.c2.NS, "10.2.1.2:7")
 	for range 10 {
