@@ -36,7 +36,7 @@
 //     handshake succeeds, is repeated or is abandoned. Copies inside hash functions and big-integer code are out of reach in Go and the
 //     Noise library.
 //   - The paper allows forgetting our own initiation when the peer's arrives. Here both continue, so simultaneous handshakes succeed in one
-//     round trip instead of after a retry five seconds later.
+//     round trip instead of after a retry five seconds later. A late response may then give a keypair that the peer has dropped; see Rekey.
 //   - The timers of an active keypair are polled once a second (Limits.Poll), so they fire up to that much late.
 //   - Plaintexts are not padded to 16 bytes. Receivers do not require it (tested against wireguard-go). A caller that wants to hide lengths
 //     must pad.

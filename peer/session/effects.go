@@ -2,7 +2,7 @@ package session
 
 import "net/netip"
 
-// Input is an event for Machine.Step: AddPeer, RemovePeer, Datagram, Want or Tick.
+// Input is an event for Machine.Step: AddPeer, RemovePeer, Datagram, Want, Rekey or Tick.
 type Input interface{ input() }
 
 // AddPeer adds a peer, or changes the pre-shared key and suite of a known one. A change applies from the next handshake message; existing
@@ -35,6 +35,10 @@ type Datagram struct {
 // Want requests a handshake, typically because data is waiting and Keys.Sending is nil. It has no effect while one is in progress.
 type Want struct{ Key PublicKey }
 
+// Rekey starts a new handshake at once, because the driver has found that the peer lacks our current keypair. Unlike Want, it does not wait
+// for Limits.RekeyTimeout, so the driver must limit its rate.
+type Rekey struct{ Key PublicKey }
+
 // Tick advances time. Every other input does too, so a Tick is needed only when Deadline is reached.
 type Tick struct{}
 
@@ -42,6 +46,7 @@ func (AddPeer) input()    {}
 func (RemovePeer) input() {}
 func (Datagram) input()   {}
 func (Want) input()       {}
+func (Rekey) input()      {}
 func (Tick) input()       {}
 
 // Effects are the results of a Step. The driver performs Install, Send, Keepalive and Retire in this order; the other fields are

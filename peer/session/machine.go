@@ -183,6 +183,8 @@ func (m *Machine) Step(now time.Time, in Input) Effects {
 		} else {
 			e.drop(DropUnknownPeer)
 		}
+	case Rekey:
+		t.rekey(m.peers[in.Key])
 	case Tick:
 	}
 	return e

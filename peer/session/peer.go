@@ -56,6 +56,17 @@ func (t step) want(p *peer) {
 	t.service(p)
 }
 
+// rekey replaces any attempt by one that begins at once.
+func (t step) rekey(p *peer) {
+	if p == nil {
+		t.e.drop(DropUnknownPeer)
+		return
+	}
+	t.abandon(p)
+	p.lastSent = 0
+	t.want(p)
+}
+
 // timers services every peer whose timer is due.
 func (t step) timers() {
 	if t.m.next == 0 || t.now < t.m.next {

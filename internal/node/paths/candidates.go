@@ -65,6 +65,7 @@ func (l *SessionLoop) tickPeer(ctx context.Context, p *peerState, now time.Time)
 		l.heartbeat(p, w, now)
 	}
 	l.apply(p) // a round of MTU probes may have ended
+	l.judgeKey(p, now)
 	l.sweep(p, now)
 }
 

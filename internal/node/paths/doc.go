@@ -15,7 +15,8 @@
 //	at the peer          decrypt the outer message · decrypt the inner one in place · deliver as usual
 //
 // A peer keeps its last hop while it has no route, so that a relay carries frames again as soon as its links are back. A handshake that
-// found no route is repeated when one appears, and so is one whose control connection is replaced.
+// found no route is repeated when one appears, and so is one whose control connection is replaced. One that crossed the peer's is
+// repeated if its key gets no answer (keyTrial).
 //
 // # The kernel path
 //

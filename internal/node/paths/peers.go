@@ -48,6 +48,7 @@ type peerState struct {
 	roundTrip time.Time // when the latest heartbeat that the peer has answered was sent
 
 	handshakes sentHandshakes
+	trial      keyTrial
 	reportKey  *[32]byte // cache of Fastdp.key
 
 	frames    uint64            // frames sent and relayed up to the last tick
@@ -204,6 +205,9 @@ func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 func (l *SessionLoop) renew(p *peerState, n neighbour, now time.Time) {
 	if p.desired.clear != n.clear {
 		p.handshakes.initiation = sentHandshake{} // the machine gives it up
+	}
+	if p.desired.clear && !n.clear {
+		p.handshakes.response = sentHandshake{} // the machine retires the keys for clear text
 	}
 	p.added, p.yield = now, time.Time{}
 	p.paths = peer.Paths{}

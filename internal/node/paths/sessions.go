@@ -303,7 +303,7 @@ func (l *SessionLoop) install(i session.Install, from netip.AddrPort, now time.T
 		if w := datapath.CandidateOf(from); !l.leaks(p, w) {
 			p.paths.Proven(now, w)
 		}
-		p.handshakes.initiation = sentHandshake{} // a restarted peer would accept it, and refuse the next as too early
+		p.trial = p.handshakes.complete(now)
 	} else {
 		p.paths.Heard(datapath.CandidateOf(from), now)
 	}
