@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,6 +86,7 @@ func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16
 		return nil
 	})
 	j.Move = p.FreeEnd()
+	j.Prefix = cmp.Or(w.prefixFor(ctx, p.Endpoint), options.Prefix)
 	return j
 }
 
@@ -103,6 +105,7 @@ func (w wiring) Leave(_ context.Context, _, id string) error {
 	w.Ways.Return(w.ctx, id)
 	p, err := w.Ports.Reclaim(w.ctx, id)
 	w.Names.UnregisterNames(w.ctx, p.OwnerID(), p.Addresses)
+	w.outlets.update(p.Endpoint.Sandbox)
 	return err
 }
 
