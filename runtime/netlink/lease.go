@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 
@@ -208,7 +207,7 @@ func KeepApart(path, inner, bridge string) error {
 
 // ForgetApart removes the rule of KeepApart once the bridge is gone.
 func ForgetApart(bridge string) error {
-	if _, err := os.Stat("/sys/class/net/" + bridge); err == nil {
+	if HasLink(bridge) { // in rootless Podman's namespace, /sys shows the host's interfaces
 		return nil
 	}
 	return firewall.SetApart(bridge, false)
