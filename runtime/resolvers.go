@@ -74,7 +74,7 @@ func HostServiceAddress(slot int) netip.Addr {
 	return netip.AddrFrom4(a)
 }
 
-// OutletSubnet returns the subnet of the gateway bridge through which Podman's containers on a weave network reach the outside. It is
+// OutletSubnet returns the usual subnet of the gateway bridge through which Podman's containers on a weave network reach the outside. It is
 // adjacent to that of Docker's docker_gwbridge, and likewise outside the engines' own pools.
 func OutletSubnet() netip.Prefix { return outletSubnet }
 

@@ -46,8 +46,9 @@ func (s NetworkSubnet) check() error {
 
 // Allocator describes how an engine chooses subnets by itself.
 type Allocator struct {
-	Pools   []SubnetPool // for IPv4, in the order of use
-	AnySize bool         // the engine knows that 0.0.0.0/24 means any subnet of that size
+	Pools      []SubnetPool // for IPv4, in the order of use
+	AnySize    bool         // the engine knows that 0.0.0.0/24 means any subnet of that size
+	Configured bool         // the administrator has set Pools
 }
 
 // SubnetPool is a range that an engine splits into subnets with the prefix length Bits.
@@ -56,8 +57,8 @@ type SubnetPool struct {
 	Bits int
 }
 
-// GatewaySubnet returns the subnet for docker_gwbridge, which carries containers' outbound traffic. By default Docker would take one of its
-// pools, which another host may use for a separate network. It is the last subnet of the catalogue's default pool.
+// GatewaySubnet returns the usual subnet for docker_gwbridge, which carries containers' outbound traffic; see HostSubnets. Docker would take
+// the next one of its pools, which another host may use for a separate network. It is the last subnet of the catalogue's default pool.
 func GatewaySubnet() netip.Prefix { return netip.MustParsePrefix("10.63.240.0/20") }
 
 // InSubnet returns the first address of list that has the subnet of p, or the zero Prefix.

@@ -68,7 +68,8 @@ func (e *Engine) Allocator(ctx context.Context) (a runtime.Allocator, err error)
 				a.Pools = append(a.Pools, runtime.SubnetPool{Base: p.Base, Bits: p.Size})
 			}
 		}
-		if len(a.Pools) == 0 {
+		a.Configured = len(a.Pools) > 0
+		if !a.Configured {
 			a.Pools = defaultPools
 		}
 		text, _, _ := strings.Cut(got.Info.ServerVersion, ".")

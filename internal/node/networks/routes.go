@@ -3,6 +3,8 @@ package networks
 import (
 	"context"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -36,12 +38,12 @@ func (l *Loop) AnnounceRoutes(ctx context.Context) error {
 	defer tick.Stop()
 	for failed := false; ; {
 		began := time.Now()
-		routes, err := netlink.OtherRoutes(config.BridgeName, runtime.HostPrefix)
+		routes, err := netlink.OtherRoutes(runtime.HostPrefix)
 		if err != nil && !failed {
 			l.log.Info("cannot read the host's routes; a new subnet may overlap them", "err", err)
 		}
 		var list []networks.Local
-		for _, r := range routes {
+		for _, r := range slices.DeleteFunc(routes, needsNoAnnouncement) {
 			list = append(list, networks.Local{Subnet: r.Prefix, User: "a route through " + r.Device})
 		}
 		pause := max(routesPause, min(20*time.Since(began), routesPoll))
@@ -57,6 +59,17 @@ func (l *Loop) AnnounceRoutes(ctx context.Context) error {
 		}
 	}
 }
+
+// needsNoAnnouncement reports whether a route belongs to one of weave's bridges, and has a subnet that other hosts know.
+func needsNoAnnouncement(r runtime.Route) bool {
+	if r.Device == runtime.OutletBridge && r.Prefix.Addr().Is4() {
+		return runtime.OutletSubnet().Overlaps(r.Prefix)
+	}
+	return strings.HasPrefix(r.Device, config.BridgeName)
+}
+
+// RoutesBesideOutlet returns the destinations of the host's routes, without default routes and those of Podman's way out.
+func RoutesBesideOutlet() ([]netip.Prefix, error) { return netlink.RoutesBeside(runtime.OutletBridge) }
 
 // Avoided returns the parts of the pool that a new network must not have. It reads the host's routes afresh, because Docker keeps requesting
 // another subnet as long as the one it gets overlaps a route. With an error it returns what does not depend on them.
