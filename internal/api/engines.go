@@ -19,6 +19,8 @@ var (
 	// JoinNetwork creates a network on all hosts, or joins an existing one with the same name if that satisfies the request. Docker's
 	// driver does not use it.
 	JoinNetwork = Op[NetworkRequest, Network]{Route: "POST /network"}
+	// GetUsedSubnets returns the subnets that Podman's way out must avoid.
+	GetUsedSubnets = Op[None, UsedSubnets]{Route: "GET /networks/used"}
 )
 
 // ContainerRef selects a container.
@@ -99,6 +101,12 @@ type NetworkSubnet struct {
 type Network struct {
 	ID      string // the same on all hosts
 	Subnets []NetworkSubnet
+}
+
+// UsedSubnets is the result of GetUsedSubnets.
+type UsedSubnets struct {
+	Routes   []netip.Prefix // the host's, without default routes
+	Networks []netip.Prefix // weave's and Podman's
 }
 
 // NetworkStatus describes a network in a Report.

@@ -138,7 +138,7 @@ func (n *Networks) prune(ctx context.Context) {
 
 // Operations returns the operations of Podman's plugin on networks.
 func (n *Networks) Operations() []api.Handler {
-	return []api.Handler{api.JoinNetwork.By(n.JoinNetwork)}
+	return []api.Handler{api.JoinNetwork.By(n.JoinNetwork), api.GetUsedSubnets.By(n.UsedSubnets)}
 }
 
 // JoinNetwork implements api.JoinNetwork.
