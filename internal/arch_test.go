@@ -461,7 +461,7 @@ var rules = map[string]rule{
 	"internal/platform/podman": {
 		may: []string{
 			"internal/api/client", "internal/platform/podman/hook", "internal/platform/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
-			"internal/view/console", "internal/util/fileutil", "internal/util/ticker", "runtime/sandbox", "stack/filter",
+			"internal/view/console", "internal/util/fileutil", "internal/util/ticker", "runtime", "runtime/sandbox", "stack/filter",
 		},
 		reason: "it finds the daemon by its directories, and knows it only by its API",
 	},
