@@ -40,6 +40,24 @@ type Caller struct {
 type Outlets struct {
 	Bridge string       // on the host, or in rootless Podman's network namespace
 	Subnet netip.Prefix // the first address is the bridge's
+	IPv6   bool         // the container also gets an address in the subnet of Gateway6
+}
+
+// Gateway6 returns the bridge's IPv6 address. Root has the second /64 of runtime.OutletSubnet6, and users have the third.
+func (o Outlets) Gateway6() netip.Prefix {
+	a := runtime.OutletSubnet6().Addr().As16()
+	a[7] = 2
+	if o.Bridge == runtime.OutletBridge {
+		a[7] = 1
+	}
+	return netip.PrefixFrom(netip.AddrFrom16(a).Next(), 64)
+}
+
+// address6 returns a container's IPv6 address, which ends in its IPv4 address.
+func (o Outlets) address6(address netip.Addr) netip.Addr {
+	a := o.Gateway6().Addr().As16()
+	copy(a[12:], address.AsSlice())
+	return netip.AddrFrom16(a)
 }
 
 // outletsOf returns different bridges for root and for users. On a host without a default route, pasta may copy root's bridge into the
@@ -48,11 +66,11 @@ func outletsOf(rootless bool) Outlets {
 	all := runtime.OutletSubnet()
 	half := netip.PrefixFrom(all.Addr(), all.Bits()+1)
 	if !rootless {
-		return Outlets{runtime.OutletBridge, half}
+		return Outlets{Bridge: runtime.OutletBridge, Subnet: half}
 	}
 	a := half.Addr().As4()
 	a[2] += 1 << (24 - half.Bits())
-	return Outlets{"weaveuserout", netip.PrefixFrom(netip.AddrFrom4(a), half.Bits())}
+	return Outlets{Bridge: "weaveuserout", Subnet: netip.PrefixFrom(netip.AddrFrom4(a), half.Bits())}
 }
 
 // FindCaller returns the parent process, which must be netavark.
@@ -110,25 +128,37 @@ type (
 // request returns the input for netavark. Before version 2 it takes the networks as a map, from then on as a list.
 func (o Outlets) request(r Request, address netip.Addr, list bool) ([]byte, error) {
 	member := outletMember{Interface: OutletInterface, Addresses: []netip.Addr{address}}
+	subnets := []wireSubnet{{Subnet: o.Subnet, Gateway: o.Subnet.Addr().Next()}}
+	if o.IPv6 {
+		member.Addresses = append(member.Addresses, o.address6(address))
+		subnets = append(subnets, wireSubnet{Subnet: o.Gateway6().Masked(), Gateway: o.Gateway6().Addr()})
+	}
 	out := outletRequest{ContainerID: r.Container, ContainerName: r.Name, Ports: r.Ports, Networks: map[string]outletMember{outletNetwork: member}}
 	if list {
 		member.Name = outletNetwork
 		out.Networks = []outletMember{member}
 	}
 	out.Info = map[string]any{outletNetwork: map[string]any{
-		"name": outletNetwork, "id": outletID, "driver": "bridge", "network_interface": o.Bridge, "internal": false, "ipv6_enabled": false,
+		"name": outletNetwork, "id": outletID, "driver": "bridge", "network_interface": o.Bridge, "internal": false, "ipv6_enabled": o.IPv6,
 		"dns_enabled": false, "ipam_options": map[string]string{"driver": "host-local"}, "options": map[string]string{"metric": outletMetric, "isolate": "true"},
-		"subnets": []wireSubnet{{Subnet: o.Subnet, Gateway: o.Subnet.Addr().Next()}},
+		"subnets": subnets,
 	}}
 	return json.Marshal(out)
 }
 
-// Open connects a container to the outlet. The address must be in c.Outlets.Subnet and unused on this host.
+// Open connects a container to the outlet. The address must be in c.Outlets.Subnet and unused on this host. A bridge that exists
+// gets no further address.
 func (c Caller) Open(ctx context.Context, r Request, netns string, address netip.Addr) error {
 	return c.run(ctx, "setup", r, netns, address)
 }
 
-// Close undoes Open.
+// ForgetSubnets makes the next Open record the bridge's subnets anew. netavark restores its rules from that record after a reload of
+// firewalld, but writes it only if it is missing.
+func (c Caller) ForgetSubnets() {
+	_ = os.Remove(filepath.Join(c.StateDir(), "firewall", "networks", outletID)) // only root has it
+}
+
+// Close undoes Open. With the last container, netavark removes the bridge and the rules for the subnets of c.Outlets.
 func (c Caller) Close(ctx context.Context, r Request, netns string, address netip.Addr) error {
 	return c.run(ctx, "teardown", r, netns, address)
 }

@@ -33,6 +33,32 @@ type Request struct {
 	Ignored   []string        // keys of the options in --network NAME:KEY=VALUE that Podman leaves to the driver, which has none
 }
 
+// PublishedPorts returns Ports with one element for each port and protocol.
+func (r Request) PublishedPorts() (list []runtime.PublishedPort, err error) {
+	if r.Ports == nil {
+		return nil, nil
+	}
+	var mappings []struct {
+		Host      string `json:"host_ip"`
+		HostPort  uint16 `json:"host_port"`
+		Port      uint16 `json:"container_port"`
+		Range     uint16 `json:"range"`
+		Protocols string `json:"protocol"`
+	}
+	if err := json.Unmarshal(r.Ports, &mappings); err != nil {
+		return nil, fmt.Errorf("read the published ports: %w", err)
+	}
+	for _, m := range mappings {
+		host, _ := netip.ParseAddr(m.Host) // "" stands for all addresses
+		for proto := range strings.SplitSeq(m.Protocols, ",") {
+			for i := range max(m.Range, 1) {
+				list = append(list, runtime.PublishedPort{Proto: proto, Port: m.Port + i, Host: host, HostPort: m.HostPort + i})
+			}
+		}
+	}
+	return list, nil
+}
+
 type wireRequest struct {
 	ContainerID    string          `json:"container_id"`
 	ContainerName  string          `json:"container_name"`

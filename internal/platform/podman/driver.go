@@ -10,6 +10,7 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/platform/podman/plugin"
 	"weave.example/weave/internal/view/console"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -28,9 +29,12 @@ func RunPlugin(ctx context.Context, out console.Streams, d launch.Dirs, args []s
 		}
 	}
 	d = d.OnThisMachine()
+	conf := currentConfig()
+	conf.uid = uid
 	p := plugin.Plugin{
 		Client: d.NewClient(out), Version: api.Version, AwaitStart: d.AwaitStart, Rootless: uid != 0, Socket: filepath.Join(d.Run, api.SocketName),
 		Holder: []string{sandbox.Executable(), PluginVerb, "hold"}, Labels: LabelsFromEvents, Stderr: out.Stderr,
+		Configured: func() runtime.HostSubnets { return conf.subnets(os.Getenv) },
 	}
 	if code := p.Run(ctx, args, os.Stdin, os.Stdout); code != 0 {
 		return console.Exit(code, "")

@@ -44,6 +44,8 @@ type Plugin struct {
 	AwaitStart func(context.Context)
 	// Labels returns a container's labels. Podman does not pass them, and it keeps the container locked during the call.
 	Labels func(ctx context.Context, id string) map[string]string
+	// Configured returns the pools and subnets in Podman's configuration.
+	Configured func() runtime.HostSubnets
 }
 
 // Run executes the command in args, reading the request from in and writing the response to out. It returns the exit code.
@@ -173,7 +175,7 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		return notRunning(err)
 	})
 	if !req.Network.Internal {
-		both.Go(func() error { return openOutlet(ctx, req, netns) }) // not joint: cancelling would leave half of the firewall rules
+		both.Go(func() error { return p.openOutlet(ctx, req, netns) }) // not joint: cancelling would leave half of the firewall rules
 	}
 	if err = both.Wait(); err == nil {
 		err = outside.clear()
@@ -184,8 +186,9 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		if left := client.Do(undo, p.Client, api.LeaveEndpoint, api.EndpointRef{EndpointID: ask.EndpointID}); !errors.Is(left, client.ErrNotRunning) {
 			err = errors.Join(err, left)
 		}
-		return nil, errors.Join(err, closeOutlet(undo, req, netns))
+		return nil, errors.Join(err, p.closeOutlet(undo, req, netns))
 	}
+	p.fitOutlet(req, netns, got.Addresses)
 	return statusOf(req, got, ask.Labels), nil
 }
 
@@ -227,7 +230,7 @@ func (p Plugin) disconnect(ctx context.Context, req netavark.Request, netns stri
 	if errors.Is(err, client.ErrNotRunning) {
 		err = errors.Join(left.Record(p.Socket, endpointOf(req)), netlink.RemoveLink(netns, req.Interface))
 	}
-	rest, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout) // even if the daemon used up the timeout
+	rest, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*undoTimeout) // even if the daemon used up the timeout
 	defer cancel()
-	return errors.Join(err, closeOutlet(rest, req, netns))
+	return errors.Join(err, p.closeOutlet(rest, req, netns))
 }
