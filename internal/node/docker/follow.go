@@ -26,6 +26,8 @@ type Engine interface {
 	RemoveNetwork(ctx context.Context, id string) error
 	// NetworkUsed reports whether any container, running or stopped, is in a network.
 	NetworkUsed(ctx context.Context, id string) (bool, error)
+	// NetworkUsers returns the names of a network's containers.
+	NetworkUsers(ctx context.Context, id string) ([]string, error)
 	Allocator(ctx context.Context) (runtime.Allocator, error)
 }
 
@@ -60,6 +62,21 @@ const (
 
 // Poke triggers a sync.
 func (n *Nets) Poke() { queue.Wake(n.poke) }
+
+// notice triggers a sync if an event of the engine may call for one.
+func (n *Nets) notice(change runtime.Change) {
+	switch change {
+	case runtime.Watching:
+		n.restarted.Store(true)
+		n.Poke()
+	case runtime.NetworksChanged:
+		n.Poke()
+	case runtime.Died, runtime.Removed:
+		if len(n.misfits()) > 0 {
+			n.Poke()
+		}
+	}
+}
 
 // syncUntil triggers syncs until done returns true or ctx ends.
 func (n *Nets) syncUntil(ctx context.Context, done func() bool) error {
@@ -116,7 +133,7 @@ func (n *Nets) Sync(ctx context.Context) error {
 		return err
 	}
 	n.reportLocals(all)
-	if err := n.makeGateway(ctx, all); err != nil { // Docker's own choice usually works
+	if err := n.syncGateway(ctx, all); err != nil { // Docker's own choice usually works
 		n.cfg.Log.Info("cannot create Docker's gateway network; Docker will choose its subnet", "err", err)
 	}
 	var there []runtime.EngineNetwork
@@ -175,20 +192,6 @@ func (n *Nets) shadowed(name string, others map[string]string) bool {
 	}
 	n.shadows[name] = yes
 	return yes
-}
-
-// makeGateway creates docker_gwbridge as Docker would (moby/moby, libnetwork), but with the subnet runtime.GatewaySubnet.
-func (n *Nets) makeGateway(ctx context.Context, there []runtime.EngineNetwork) error {
-	const name = "docker_gwbridge"
-	const bridge = "com.docker.network.bridge."
-	if slices.ContainsFunc(there, func(net runtime.EngineNetwork) bool { return net.Name == name }) || n.cfg.Overlap(runtime.GatewaySubnet()) != "" {
-		return nil
-	}
-	_, err := n.cfg.Engine.CreateNetwork(ctx, runtime.EngineNetwork{
-		Name: name, Driver: "bridge", Subnets: []runtime.NetworkSubnet{{Prefix: runtime.GatewaySubnet()}},
-		Options: map[string]string{bridge + "name": name, bridge + "enable_icc": "false", bridge + "enable_ip_masquerade": "true"},
-	})
-	return err
 }
 
 // reconcile finds or creates the catalogue's counterpart of one of the engine's networks. It removes the engine's network if another host

@@ -18,6 +18,9 @@ import (
 func (n *Nets) misfits() (texts []string) {
 	n.mu.Lock()
 	all := maps.Clone(n.known)
+	if n.gatewayMisfit != "" {
+		texts = append(texts, n.gatewayMisfit)
+	}
 	n.mu.Unlock()
 	for _, k := range all {
 		if text := n.misfit(k); text != "" {

@@ -48,8 +48,8 @@ type Config struct {
 	Catalogue      Catalogue
 	Engine         Engine
 	Drivers        []string // the names of this driver in the engine, the usual one first
-	// Overlap returns a route of the host that overlaps a subnet, or "".
-	Overlap func(netip.Prefix) string
+	// Routes returns the destinations of the host's routes, without default routes and those of one interface.
+	Routes func(except string) ([]netip.Prefix, error)
 	// SetAside keeps the engine from choosing these subnets for networks.
 	SetAside func([]netip.Prefix) error
 	Store    *store.Store
@@ -65,6 +65,7 @@ type Nets struct {
 	poke chan struct{} // triggers a sync
 
 	stopping  atomic.Bool // Withdraw was called
+	restarted atomic.Bool // dockerd may have other pools than those last read
 	offeredTo sync.Map    // the container's name by netip.Prefix, from RequestAddressFor until CreateEndpoint or ReleaseAddress
 
 	syncing   sync.Mutex                              // serialises changes of the engine's networks
@@ -74,12 +75,15 @@ type Nets struct {
 	steered   bool                                    // Docker's next choices are free on all hosts; guarded by syncing
 	poolsRead time.Time                               // guarded by syncing
 	pools     []runtime.SubnetPool                    // Docker's; written under syncing and mu
+	poolsSet  bool                                    // the administrator has configured them; guarded by syncing
 
 	mu       sync.Mutex
 	chosen   map[netip.Prefix]bool // subnets from choose, until their network is in the catalogue
 	known    map[string]known      // by the engine's ID
 	removing map[string]bool       // networks that remove is removing from the engine
 	deleted  map[string]bool       // networks that the engine has deleted but may still list
+
+	gatewayMisfit string // see syncGateway; guarded by mu
 }
 
 // networkPrefix begins the keys of known networks in the state file.

@@ -234,7 +234,7 @@ func hosts(t *testing.T) (one, two host) {
 			Range: span, Default: standard, Subnets: &subnets.Subnets{Range: span, Addresses: mine, Reserved: func(netip.Addr) bool { return false }, Log: slog.New(slog.DiscardHandler)},
 			Wiring: h.wires, Catalogue: c, Engine: h.docker,
 			Drivers: []string{"weavemesh", "weave"},
-			Overlap: func(netip.Prefix) string { return "" }, SetAside: func([]netip.Prefix) error { return nil }, Store: st, Log: slog.New(slog.DiscardHandler),
+			Routes:  func(string) ([]netip.Prefix, error) { return nil, nil }, SetAside: func([]netip.Prefix) error { return nil }, Store: st, Log: slog.New(slog.DiscardHandler),
 		}
 		h.cfg.Subnets.Endpoints = func() []ports.Port { return slices.Collect(maps.Values(h.wires.ports)) }
 		h.Nets = Open(h.cfg)

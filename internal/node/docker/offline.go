@@ -79,11 +79,6 @@ func removeNetworks(ctx context.Context, engine *dockerd.Engine, drivers []strin
 	return kept, errors.Join(errs...)
 }
 
-// isOurGateway reports whether n is a docker_gwbridge that weave created. One with another subnet may be an administrator's.
-func isOurGateway(n runtime.EngineNetwork) bool {
-	return n.Name == "docker_gwbridge" && len(n.Subnets) == 1 && n.Subnets[0].Prefix == runtime.GatewaySubnet()
-}
-
 // standInInterval is how often StandIn checks whether Docker still has weave networks.
 const standInInterval = 10 * time.Second
 

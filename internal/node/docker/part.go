@@ -107,16 +107,13 @@ func (d *Part) Notice(ev runtime.Event) {
 		d.local.leave(ev.ID, ev.Network)
 	case runtime.Removed:
 		d.audit.stale.Store(true)
-		if nets := d.nets.Load(); nets != nil && len(nets.misfits()) > 0 {
-			nets.Poke()
-		}
 	case runtime.NetworksChanged:
 		d.audit.stale.Store(true)
 		queue.Wake(d.audit.due)
 		queue.Wake(d.bridges)
-		if nets := d.nets.Load(); nets != nil {
-			nets.Poke()
-		}
+	}
+	if nets := d.nets.Load(); nets != nil {
+		nets.notice(ev.Change)
 	}
 }
 

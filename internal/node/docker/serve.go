@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"time"
@@ -39,7 +38,7 @@ func (d *Part) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		Range: d.Cfg.Addresses.Range, Default: d.Cfg.Addresses.DefaultSubnet, Subnets: d.Subnets,
 		RangeTaken: d.Cfg.Addresses.Taken, Self: d.Catalogue.Self(),
 		Wiring: wiring{d, ctx, g}, Catalogue: catalogue{d.Catalogue, config.EngineDocker}, Engine: d.client, Drivers: d.Cfg.Plugin.Drivers,
-		Overlap: hostRoute, SetAside: d.Bridge.SetAside, Store: d.Store, Log: log,
+		Routes: netlink.RoutesBeside, SetAside: d.Bridge.SetAside, Store: d.Store, Log: log,
 	})
 	d.nets.Store(nets)
 	d.Networks.ReportUse()
@@ -119,15 +118,6 @@ func (d *Part) serveNetworks(ctx context.Context, g *errgroup.Group, nets *Nets,
 		}
 		return err
 	})
-}
-
-// hostRoute returns a route of the host that overlaps p, or "". Routes of weave's bridge count too.
-func hostRoute(p netip.Prefix) string {
-	r, found, err := netlink.Overlapping(p, "\x00")
-	if err != nil || !found {
-		return ""
-	}
-	return r.Prefix.String()
 }
 
 // AwaitNetworks waits until a running Docker has its networks, so that they can be used as soon as launch returns.

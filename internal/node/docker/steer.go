@@ -28,6 +28,9 @@ const (
 
 // readPools updates n.pools if they are old. The caller holds n.syncing.
 func (n *Nets) readPools(ctx context.Context) error {
+	if n.restarted.Swap(false) {
+		n.poolsRead = time.Time{}
+	}
 	if time.Since(n.poolsRead) < poolsAge {
 		return nil
 	}
@@ -36,6 +39,7 @@ func (n *Nets) readPools(ctx context.Context) error {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.pools, n.poolsRead = a.Pools, time.Now()
+		n.poolsSet = a.Configured
 	}
 	return err
 }
