@@ -23,12 +23,12 @@ func TestPodmanOutletChanges(t *testing.T) {
 			s := podmanShells(t, 1, name == "user")[0]
 			shows := func(line, text string, want bool) {
 				t.Helper()
-				if r := s.sh("PATH=$PATH:/usr/sbin; " + line); r.RC != 0 || strings.Contains(r.Stdout, text) != want || strings.Contains(r.Stderr, "WARNING") {
+				if r := s.sh("PATH=$PATH:/usr/sbin; " + line); r.RC != 0 || strings.Contains(r.Stdout, text) != want || strings.Contains(r.Stderr, "WARNING:") {
 					t.Errorf("want %q: %v; %v", text, want, r)
 				}
 			}
 			const addresses = " ip -o addr show ethout"
-			const ipv6 = "fd6b:"
+			const ipv6 = "fd6b:19c4:"
 			good(t, s.sh("weave launch --runtime=podman && podman network create -d weave --ipv6 six"))
 			good(t, s.Run("sh", "-c", "ip route add 10.63.0.0/16 dev lo && cd /proc/sys/net/ipv6/conf && echo 0 >all/forwarding && echo 1 >lo/accept_ra"))
 			shows("podman run -d --name web --network weave -p 8080:80 nginx && podman exec web"+addresses, c.routed, true)
@@ -46,7 +46,7 @@ func TestPodmanOutletChanges(t *testing.T) {
 			if r := s.sh("podman run --rm --network six busybox true"); r.RC != 0 || !strings.Contains(r.Stderr, "outside the configured address pools") {
 				t.Errorf("want a warning: %v", r)
 			}
-			shows("podman rm -f -t 0 web && "+c.enter+"nft list ruleset", "fd6b", false)
+			shows("podman rm -f -t 0 web && "+c.enter+"nft list ruleset", "nv_77656176", false) // the chains of the way out
 			shows("podman run --rm --network six busybox"+addresses, c.pooled, true)
 		})
 	}

@@ -266,7 +266,8 @@ func (p Plugin) changeOutlet(req netavark.Request, netns string, change func(out
 	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
 		return fmt.Errorf("lock %s: %w", dir.Name(), err)
 	}
-	path, all := filepath.Join(dir.Name(), outletsFile), outlets{}
+	path := filepath.Join(dir.Name(), outletsFile)
+	all := outlets{}
 	was, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
