@@ -219,8 +219,14 @@ func (c outletChange) connect(ctx context.Context, o outlet) error {
 // remove removes an outlet and its record. The last one takes the bridge's IPv6 rules along, even if another container caused them.
 func (c outletChange) remove(ctx context.Context, o outlet) error {
 	delete(c.all, c.req.Container)
-	o.IPv6 = o.IPv6 || len(c.all) == 0 && c.bridgeHasIPv6()
-	return errors.Join(c.callerFor(o).Close(ctx, c.req, c.netns, o.Address), netlink.ForgetApart(c.caller.Outlets.Bridge))
+	bridge := c.caller.Outlets.Bridge
+	forOthers := !o.IPv6 && len(c.all) == 0 && c.bridgeHasIPv6()
+	o.IPv6 = o.IPv6 || forOthers
+	err := c.callerFor(o).Close(ctx, c.req, c.netns, o.Address)
+	if forOthers && !netlink.HasLink(bridge) { // with iptables, netavark's last step fails if no container has published a port with IPv6
+		err = nil
+	}
+	return errors.Join(err, netlink.ForgetApart(bridge))
 }
 
 func (c outletChange) bridgeHasIPv6() bool {
