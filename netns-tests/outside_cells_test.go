@@ -181,6 +181,14 @@ func (s *outsideSite) addProgram(cells outsideCells, name string) {
 	cells["hostname -i: "+name] = func(time.Duration) string {
 		return cmp.Or(strings.ReplaceAll(strings.TrimSpace(c.read("/dev/hostname")), c.own[4].String(), "own4"), "nothing")
 	}
+	cells["hosts file: "+name] = func(time.Duration) string { // hostname -i of the image would hide a prefix ::ffff:
+		for line := range strings.Lines(c.read("/etc/hosts")) {
+			if fields := strings.Fields(line); slices.Contains(fields, strings.TrimSpace(c.read("/etc/hostname"))) {
+				return strings.ReplaceAll(fields[0], c.own[4].String(), "own4")
+			}
+		}
+		return "nothing"
+	}
 	cells["IPv6 address: "+name] = func(time.Duration) string {
 		for _, a := range c.addresses {
 			if a.IP.To4() == nil && a.IP.IsGlobalUnicast() {

@@ -85,15 +85,15 @@ var outsideProject = map[string]struct {
 	"heir":     {"other", "", []boundServer{{70, "::", "fixed", "8081:70"}}},
 }
 
-// outsideProgram is the program of all containers. Its first packets are sent only once.
+// outsideProgram is the program of all containers. Its first packets are sent only once. The static httpd resolves no names.
 const outsideProgram = `
 first() { file=/dev/$1; shift; ping -c 1 -W 5 "$@" >/dev/null && echo answered >$file; }
-first any4 10.99.0.2 &
-first any6 fd99::2 &
-[ -z "$OWN6" ] || first own6 -I $OWN6 fd99::2 &
+first any4 $TO4 &
+first any6 $TO6 &
+[ -z "$OWN6" ] || first own6 -I $OWN6 $TO6 &
 hostname -i >/dev/hostname
-first own4 -I $(cat /dev/hostname) 10.99.0.2 &
-httpd -p $HOSTNAME:90
+first own4 -I $(cat /dev/hostname) $TO4 &
+httpd -p $(cat /dev/hostname):90
 trap exit TERM
 sleep 1000000 & wait`
 
@@ -133,13 +133,21 @@ func startOutsideSite(t *testing.T, h engineHost, woven bool) *outsideSite {
 	if woven {
 		s.launchWeave(t)
 	}
+	s.keepSending(t, "before the start")
+	return s
+}
+
+// keepSending makes steady clients send to mail's range of ports, at once and from now on.
+func (s *outsideSite) keepSending(t *testing.T, since string) {
 	for _, server := range outsideProject["mail"].servers[:4] {
 		for v, addr := range atHost {
-			name := fmt.Sprintf("at %s by udp%d", server.binds, v)
-			s.steady[name] = startSteadyClient(t, s.lan, netip.AddrPortFrom(addr, 8000+server.port))
+			name := fmt.Sprintf("%s at %s by udp%d", since, server.binds, v)
+			if s.steady[name] == nil {
+				s.steady[name] = startSteadyClient(t, s.lan, netip.AddrPortFrom(addr, 8000+server.port))
+			}
+			s.steady[name].send()
 		}
 	}
-	return s
 }
 
 func (s *outsideSite) launchWeave(t *testing.T) {
@@ -193,6 +201,9 @@ func (s *outsideSite) create(t *testing.T, network string) {
 	switch {
 	case network == "yard":
 		driver = "bridge"
+		if s.engine == "podman" {
+			flags += " -o metric=50" // between equal default routes, chance decides
+		}
 	case network == "four" && s.engine == "docker" && driver != "bridge":
 		flags = "--ipam-driver " + driver // Docker writes other hosts files with it
 	}
@@ -201,10 +212,15 @@ func (s *outsideSite) create(t *testing.T, network string) {
 
 // start starts containers of outsideProject.
 func (s *outsideSite) start(t *testing.T, names ...string) {
+	pinged := atLAN
+	if s.user && s.engine == "podman" { // single pings through pasta get lost on the bridge too; this address answers before it
+		pinged = atHost
+	}
 	for _, name := range names {
 		c := outsideProject[name]
 		s.create(t, c.network)
 		args := words("run -d --restart always --cap-add NET_RAW --name %s --network %s %s", name, c.network, c.flags)
+		args = append(args, words("-e TO4=%v -e TO6=%v", pinged[4], pinged[6])...)
 		if s.labelled {
 			args = append(args, "--label", "weave=true")
 		}
@@ -225,8 +241,8 @@ func (s *outsideSite) open(t *testing.T, name string) {
 	own := dualOf(strings.Fields(prints(t, `^true \d`, s.client, "container", "inspect", "-f", format, name))...)
 	c := &siteContainer{asker: enter(t, s.engineHost, name)[0], own: own}
 	s.running[name] = c
-	for _, client := range s.steady { // before the servers bind
-		client.send()
+	if name == "mail" {
+		s.keepSending(t, "before the bind")
 	}
 	s.readPorts(t, name)
 	addresses := map[string]netip.Addr{"0.0.0.0": netip.IPv4Unspecified(), "::": netip.IPv6Unspecified(), "own4": own[4], "own6": own[6]}
@@ -274,9 +290,9 @@ func (c *siteContainer) readAddresses(t *testing.T) {
 func (c *siteContainer) hostPort(port uint16, transport string, version int) uint16 {
 	found := port
 	for _, line := range c.ports {
-		at, err := netip.ParseAddrPort(strings.TrimPrefix(line, fmt.Sprintf("%d/%s -> ", port, transport)))
-		if err == nil && (found == port || ipVersion(at.Addr()) == version) {
-			found = at.Port()
+		at, ok := strings.CutPrefix(line, fmt.Sprintf("%d/%s -> ", port, transport))
+		if ok && (found == port || strings.Contains(at, ".") == (version == 4)) {
+			_, _ = fmt.Sscan(at[strings.LastIndex(at, ":")+1:], &found) // Podman puts no brackets around IPv6 addresses
 		}
 	}
 	return found

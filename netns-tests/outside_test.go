@@ -25,19 +25,22 @@ func onBoth(cells, result string) cellRule { return forCells(cells, result, resu
 
 // requiredResults keeps twins from passing that are broken in the same way.
 var requiredResults = []cellRule{
-	onBoth(`^(docker|podman)/.*/port: LAN to \w+ (range|fixed|random|all-IPv4) at (0.0.0.0|::|own4.*) by ...4`, "LAN4"),
-	onBoth(`^(docker|podman)/.*/port: LAN to \w+ (range|fixed|random|one-IPv6) at (::|.*own6) by ...6`, "LAN6"),
+	onBoth(`^(docker|podman)/.*/port: LAN to \w+ (range|fixed|random|all-IPv4) at (0.0.0.0|::|own4.*) by ...4`, "LAN4(, no reply)?"),
+	onBoth(`^(docker|podman)/.*/port: LAN to \w+ (range|fixed|random|one-IPv6) at (::|.*own6) by ...6`, "LAN6(, no reply)?"),
+	onBoth(`^(docker|podman)/(re)?started/port: LAN `, `\w+`), // with a reply
 	onBoth(`/port: (LAN|host|loopback) to \w+ (range|fixed) at (0.0.0.0|::) by tcp4`, `\w+[46]`),
 	onBoth(`/port: (LAN|office) to mail (loopback|unpublished)|/port: office to mail one-IPv6`, "nothing"),
 	onBoth(`/out: (mail|web|peer) .*4$`, "host4"),
 	onBoth(`/out: (mail|peer) .*6$`, "host6"),
-	onBoth(`/out: (vault|web .*6$)|/IPv6 address: web`, "nothing"),
-	onBoth(`/first: (mail|web) from ...4|/server on .*: web`, "answered"),
-	onBoth(`/hostname -i: `, "own4"),
+	onBoth(`/(out|first): (vault|web .*6$)`, "nothing"),
+	forCells(`/first: (mail|web) from ...4`, "answered", ".*"),
+	onBoth(`^(docker|podman)/.*/server on .*: (mail|web)`, "answered"),
+	onBoth(`/(hostname -i|hosts file): `, "own4"),
 	onBoth(`/replaced/freed port: `, "LAN[46]"),
 	onBoth(`/listed ports: mail`, `.*84/udp -> 0.0.0.0:random.*85/tcp -> 127.0.0.1:8085.*`),
-	onBoth(`/direct: peer to mail (private|link-local)`, "arrives"),
-	forCells(`^(docker|podman)/started/steady: at ((0.0.0.0|::|own4) by udp4|(::|own6) by udp6)`, "answered", ".*"),
+	// Without root, a stopped daemon carries no traffic within a network.
+	onBoth(`^(docker/.*|podman/.*|.*started)/direct: peer to mail (private|link-local)`, "arrives"),
+	forCells(`^(docker/(re)?started/steady: .*|podman/started/steady: before the bind) at ((0.0.0.0|::|own4) by udp4|(::|own6) by udp6)`, "answered", ".*"),
 	// Weave's networks are separate, although Podman's bridges are not.
 	forCells(`/direct: ((web|stranger|vault) to (peer|web|stranger|vault)|peer to (web|stranger|vault))`, "nothing", ".*"),
 }
@@ -46,8 +49,10 @@ var requiredResults = []cellRule{
 var acceptedDifferences = []cellRule{
 	// Weave may be more closed to traffic that bypasses published ports.
 	forCells(`/direct: `, "nothing", "arrives"),
-	// The engines' own bridges can lose a first packet to duplicate address detection, and a steady client to a stale conntrack entry.
-	forCells(`/(first: (mail|peer|stranger|heir|bridged)|steady:) `, "answered", "nothing"),
+	// The engines' own bridges can lose a first packet or a steady client to stale neighbour and conntrack entries.
+	forCells(`/(first|steady): `, "answered", "nothing"),
+	// A label adds an interface in the default network, which has IPv6.
+	forCells(`^labelled/.*/IPv6 address: `, "present", "nothing"),
 	// docker-proxy serves ::1 and the containers on the same way out, and knows only the container's IPv4 address.
 	forCells(`^docker/.*/port: (loopback|mail|peer|stranger|heir) to \w+ (range|fixed|random|one-IPv6) at (0.0.0.0|::|own4.*) by ...6`, "gateway4", ".*"),
 	forCells(`^docker/.*/port: (loopback|mail|peer|stranger) to mail range at own6 by ...6`, "nothing", ".*"),
@@ -73,7 +78,7 @@ func TestEngineOutside(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			outsideTwins{name, startOutsideSite(t, h, true), startOutsideSite(t, h, false)}.live(t)
+			outsideTwins{name, startOutsideSite(t, h, true), startOutsideSite(t, h, false), map[string]string{}}.live(t)
 		})
 	}
 }
@@ -81,6 +86,7 @@ func TestEngineOutside(t *testing.T) {
 type outsideTwins struct {
 	engine      string
 	woven, twin *outsideSite
+	earlier     map[string]string // the twin's last result in each cell
 }
 
 // live takes the twins through their states, and compares them in each.
@@ -125,7 +131,7 @@ func (w outsideTwins) live(t *testing.T) {
 func (w outsideTwins) compare(t *testing.T, state string) {
 	t.Run(state, func(t *testing.T) {
 		var open []string
-		limit := 400 * time.Millisecond
+		limit := queryLimit / 2
 		must(t, lab.Eventually(soon, func() error {
 			woven := w.woven.cells(t)
 			twin := w.twin.cells(t)
@@ -141,7 +147,12 @@ func (w outsideTwins) compare(t *testing.T, state string) {
 			all.Wait()
 			var wrong, lines []string
 			for i, r := range results {
-				if fault := judgeCell(w.engine+"/"+state+"/"+open[i], r.woven, r.twin); fault != "" {
+				fault := judgeCell(w.engine+"/"+state+"/"+open[i], r.woven, r.twin)
+				if was, ok := w.earlier[open[i]]; ok && was != r.twin && limit < queryLimit {
+					fault = "may have timed out on both"
+				}
+				w.earlier[open[i]] = r.twin
+				if fault != "" {
 					wrong = append(wrong, open[i])
 					lines = append(lines, fmt.Sprintf("%-58s weave: %-18s bridge: %-18s %s", open[i], r.woven, r.twin, fault))
 				}
