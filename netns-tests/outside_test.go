@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
