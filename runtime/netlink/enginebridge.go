@@ -2,11 +2,9 @@ package netlink
 
 import (
 	"errors"
-	"fmt"
 	"net/netip"
 
 	vnl "github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -48,32 +46,22 @@ func AllowsIPv6(path string) bool {
 // RouteIPv6 makes the process's namespace forward IPv6, without losing the routes of router advertisements. If an engine's bridge exists
 // already, it gets the address gateway.
 func RouteIPv6(bridge string, gateway netip.Prefix) error {
-	s, err := netns.Open(threadNamespace)
+	h, err := Open(Config{Namespace: threadNamespace}, nil)
 	if err != nil {
 		return err
 	}
-	defer s.Close()
-	const forwarding = "net/ipv6/conf/all/forwarding"
-	if on, _ := s.Sysctl(forwarding); on != "1" {
-		if err := keepAcceptingRA(s); err != nil {
-			return fmt.Errorf("keep accepting router advertisements: %w", err)
-		}
-		if err := s.SetSysctl(forwarding, "1"); err != nil {
-			return fmt.Errorf("enable IPv6 forwarding: %w", err)
-		}
+	defer h.Close()
+	if warnings := h.startForwarding([]netip.Prefix{gateway}); len(warnings) > 0 {
+		return errors.New(warnings[0])
 	}
-	link, err := s.LinkByName(bridge)
+	link, err := h.ns.LinkByName(bridge)
 	if netns.IsGone(err) {
 		return nil
 	}
-	if err == nil {
-		address := &vnl.Addr{IPNet: netns.IPNet(gateway), Flags: unix.IFA_F_NODAD}
-		err = errors.Join(s.SetSysctl("net/ipv6/conf/"+bridge+"/accept_ra", "0"), s.AddrReplace(link, address))
-	}
 	if err != nil {
-		return fmt.Errorf("give %s the address %s: %w", bridge, gateway, err)
+		return err
 	}
-	return nil
+	return h.ns.addIPv6(link, gateway)
 }
 
 // RoutesBeside returns the destinations of OtherRoutes, without those of one interface.

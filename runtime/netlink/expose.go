@@ -179,7 +179,7 @@ func (h *Host) startForwarding(want []netip.Prefix) []string {
 		first func() error
 	}{
 		{"net/ipv4/ip_forward", netip.Addr.Is4, func() error { return nil }},
-		{"net/ipv6/conf/all/forwarding", netip.Addr.Is6, func() error { return keepAcceptingRA(h.ns.NS) }},
+		{"net/ipv6/conf/all/forwarding", netip.Addr.Is6, h.keepAcceptingRA},
 	} {
 		if !slices.ContainsFunc(want, func(p netip.Prefix) bool { return f.is(p.Addr()) }) {
 			continue
@@ -202,8 +202,8 @@ func (h *Host) startForwarding(want []netip.Prefix) []string {
 
 // keepAcceptingRA makes the interfaces that accept router advertisements keep doing so once the host forwards. Otherwise the host would
 // lose its routes (accept_ra in Documentation/networking/ip-sysctl.rst).
-func keepAcceptingRA(s *netns.NS) error {
-	return s.Do(func() error {
+func (h *Host) keepAcceptingRA() error {
+	return h.ns.Do(func() error {
 		keys, _ := filepath.Glob("/proc/sys/net/ipv6/conf/*/accept_ra") // Glob fails only for a bad pattern
 		for _, key := range keys {
 			if value, err := os.ReadFile(key); err != nil || strings.TrimSpace(string(value)) != "1" || filepath.Base(filepath.Dir(key)) == "all" {

@@ -22,9 +22,10 @@ import (
 //   - Connections from that address get answers.
 //   - Outbound traffic keeps to the network's MTU.
 //
-// The outlet's bridge is in the process's own namespace. FitOutlet is idempotent, and what it does lasts without a daemon.
+// The outlet's bridge is in the process's own namespace, and KeepApart has isolated its port. FitOutlet is idempotent, and what it does
+// lasts without a daemon.
 func FitOutlet(path string, o runtime.Outlet) error {
-	host, err := openNamespace("/proc/self/ns/net")
+	host, err := openNamespace(threadNamespace)
 	if err != nil {
 		return err
 	}
@@ -39,7 +40,23 @@ func FitOutlet(path string, o runtime.Outlet) error {
 		return err
 	}
 	found.forgetNeighbours()
-	return found.fit(o)
+	found.Apart = true
+	if err := found.fit(o); err != nil || found.bridge == nil || len(o.Addresses) == 0 || !slices.ContainsFunc(o.Ports, runtime.PublishedPort.Translatable) {
+		return err
+	}
+	return found.allowHairpin()
+}
+
+// allowHairpin lets the other containers on the bridge reach published ports through the host. It replaces the isolation of KeepApart by
+// rules, if the kernel takes them.
+func (t *outlet) allowHairpin() error {
+	if firewall.SetApartGroup(t.host.NS, t.bridge.Attrs().Name) != nil {
+		return nil
+	}
+	if err := t.host.LinkSetGroup(t.port, firewall.ApartGroup); err != nil {
+		return err
+	}
+	return t.host.LinkSetIsolated(t.port, false)
 }
 
 // An outlet is a container's way out, as the kernel has it.
@@ -47,7 +64,7 @@ type outlet struct {
 	firewall.OutletLinks
 	host, inside *namespace
 	link         vnl.Link    // nil if the container has none
-	bridge       vnl.Link    // nil if the other end is on none
+	port, bridge vnl.Link    // the other end; nil if that is on no bridge of the host
 	routes       []vnl.Route // the default routes through link
 }
 
@@ -92,6 +109,7 @@ func findOutlet(host, inside *namespace, o runtime.Outlet) (*outlet, error) {
 		found.Gateways = append(found.Gateways, gatewayIn(p, found.routes))
 	}
 	if port, err := host.LinkByIndex(found.link.Attrs().ParentIndex); err == nil && port.Attrs().ParentIndex == found.Index {
+		found.port = port
 		found.bridge, _ = host.LinkByIndex(port.Attrs().MasterIndex)
 	}
 	return found, nil

@@ -188,3 +188,34 @@ func TestOutletOnOtherBridge(t *testing.T) {
 	r.want.Addresses = r.want.Addresses[:1]
 	r.fit(t)
 }
+
+// The rules on the host and those in the container each keep a neighbour from a container with published ports.
+func TestOutletStaysApart(t *testing.T) {
+	r := newOutletRig(t)
+	bridge, err := r.ns.LinkByName(runtime.GatewayBridge)
+	must(t, err)
+	other := inside(t, newNamespace(t))
+	port := &vnl.Veth{LinkAttrs: vnl.LinkAttrs{Name: "veth2", MasterIndex: bridge.Attrs().Index}, PeerName: "eth0", PeerNamespace: vnl.NsFd(other.FD())}
+	must(t, r.ns.LinkAdd(port))
+	must(t, r.ns.LinkSetUp(port))
+	addAddress(t, other, "eth0", "10.63.240.3/20")
+	server := listenUDP(t, r.in, "0.0.0.0")
+	client := listenUDP(t, other, "0.0.0.0")
+	arrives := func(wait time.Duration) bool {
+		_, err := client.WriteToUDPAddrPort([]byte{1}, netip.MustParseAddrPort("10.63.240.2:7000"))
+		must(t, errors.Join(err, server.SetDeadline(time.Now().Add(wait))))
+		_, err = server.Read(make([]byte, 1))
+		return err == nil
+	}
+	if !arrives(timeout) {
+		t.Fatal("nothing arrives without the rules")
+	}
+	for name, flushed := range map[string]*namespace{"host": r.ns, "container": r.in} {
+		must(t, r.ns.Do(func() error { return FitOutlet(r.target.Path, r.want) }))
+		runNft(t, flushed, "flush ruleset\n"+runNft(t, flushed, "list ruleset"))
+		runNft(t, flushed, "flush ruleset")
+		if arrives(100 * time.Millisecond) {
+			t.Errorf("a packet arrives without the rules of the %s", name)
+		}
+	}
+}

@@ -46,7 +46,7 @@ func SetVirtual(ns *netns.NS, services []runtime.VirtualService) error {
 }
 
 // SetApart makes the calling thread's namespace drop the packets that it would route to a bridge, unless they are replies or go
-// to a published port. The rule is in a table named after the bridge. With on false, SetApart removes the table.
+// to a published port. The rule is in a table named after the bridge. With on false, SetApart removes it, and that of SetApartGroup.
 func SetApart(bridge string, on bool) error {
 	b := nft.Table{Family: nft.FamilyInet, Name: bridge}.Batch()
 	b.DropTable()
@@ -54,9 +54,27 @@ func SetApart(bridge string, on bool) error {
 		b.AddTable()
 		b.AddBaseChain("forward", nft.Hook{Num: nft.Forward})
 		b.Rule("forward", nft.MetaIs(unix.NFT_META_OIFNAME, nft.IfName(bridge)...), uninvited(), nft.Count(), nft.Drop())
+	} else {
+		_ = nft.Remove(nil, nft.Table{Family: nft.FamilyBridge, Name: bridge}) // the kernel may lack that family
 	}
 	if err := nft.Commit(nil, b); err != nil {
 		return fmt.Errorf("keep the containers of %s apart: %w", bridge, err)
 	}
 	return nil
+}
+
+// ApartGroup is the device group of the bridge ports that SetApartGroup isolates.
+const ApartGroup = 6783
+
+// SetApartGroup drops the frames between the ports of ApartGroup and any others, unless they were sent to the host. br_netfilter bridges
+// those if the host translates their destination, and a port's flag for isolation would drop them too.
+func SetApartGroup(ns *netns.NS, bridge string) error {
+	b := nft.Table{Family: nft.FamilyBridge, Name: bridge}.Batch()
+	b.DropTable()
+	b.AddTable()
+	b.AddBaseChain("forward", nft.Hook{Num: nft.Forward, Priority: nft.PriorityFirst})
+	for _, side := range []uint32{unix.NFT_META_IIFGROUP, unix.NFT_META_OIFGROUP} {
+		b.Rule("forward", nft.MetaIs(side, nft.Native32(ApartGroup)...), nft.MetaIsNot(unix.NFT_META_PKTTYPE, unix.PACKET_HOST), nft.Count(), nft.Drop())
+	}
+	return nft.Commit(ns, b)
 }

@@ -58,6 +58,14 @@ type OutletLinks struct {
 	Index     int   // of the outlet
 	Addresses []netip.Prefix
 	Gateways  []netip.Addr // parallel to Addresses
+	// Apart makes a container with published ports drop the packets of the outlet's neighbours, in case the host's rules are flushed.
+	Apart bool
+}
+
+// fromNeighbour matches packets from the other containers in the subnet of an address.
+func (l OutletLinks) fromNeighbour(i int) nft.Expr {
+	ip := nft.IPOf(l.Gateways[i])
+	return nft.Seq(ip.Match(), nft.From(l.Addresses[i]), nft.Subnet(unix.NFT_CMP_NEQ, ip.Source, netns.Single(l.Gateways[i])))
 }
 
 // SetOutlet writes the rules for a container's outlet, unless they are there. It removes them if o has no addresses. If the kernel
@@ -155,6 +163,13 @@ func addPublished(b *nft.Batch, o runtime.Outlet, links OutletLinks) {
 	b.Rule("prerouting", nft.ToSocket(), nft.Accept())
 	b.AddBaseChain("input", nft.Hook{Num: nft.Input, Priority: afterOwn})
 	b.Rule("input", elsewhere, nft.Accept())
+	if links.Apart {
+		for i := range links.Addresses {
+			b.Rule("input", links.fromNeighbour(i), nft.Drop())
+		}
+		linkLocal := nft.From(netip.MustParsePrefix("fe80::/10"))
+		b.Rule("input", nft.IPv6.Match(), linkLocal, nft.MetaIsNot(unix.NFT_META_L4PROTO, unix.IPPROTO_ICMPV6), nft.Drop())
+	}
 	b.Rule("input", nft.MetaIsNot(unix.NFT_META_L4PROTO, unix.IPPROTO_UDP), nft.Accept())
 	b.Rule("input", nft.ToSocket(), nft.Accept())
 	for i, at := range links.Addresses {
@@ -163,8 +178,7 @@ func addPublished(b *nft.Batch, o runtime.Outlet, links OutletLinks) {
 			continue
 		}
 		ip := nft.IPOf(own)
-		neighbour := nft.Seq(nft.From(at), nft.Subnet(unix.NFT_CMP_NEQ, ip.Source, netns.Single(links.Gateways[i])))
-		b.Rule("prerouting", ip.Match(), neighbour, nft.Accept())
+		b.Rule("prerouting", links.fromNeighbour(i), nft.Accept())
 		b.Rule("prerouting", ip.Match(), nft.To(netns.Single(at.Addr())), published, nft.DNAT(netip.AddrPortFrom(own, 0)))
 		b.Rule("input", ip.Match(), nft.To(netns.Single(own)), published, refuse)
 	}
