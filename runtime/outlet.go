@@ -85,11 +85,15 @@ func GatewayForwardings(to netip.Addr, ports []PublishedPort) (list []Forwarding
 //
 // Docker's own IPv6 on that bridge would reach the containers of all networks, and take IPv6 clients from their servers at 0.0.0.0.
 func GatewayRules(b Bridges) []Rule {
+	any6 := netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	rules := []Rule{
+		// The kernel may begin to track IPv6 only now, and would take the connections of Docker's proxy for new ones.
+		{Place: Prerouting, Label: "open connections", Source: any6, Reply: ReplyTCP, Verdict: Return},
+		{Place: Output, Label: "open connections", Source: any6, Reply: ReplyTCP, Verdict: Return},
 		{Place: Postrouting, Label: "from outlets", NotOut: GatewayBridge, Source: gatewaySubnet6, Verdict: Masquerade},
 		{Place: Foreign, Label: "from outlets", DockerOnly: true, In: GatewayBridge, Source: gatewaySubnet6, Verdict: Accept},
 		{Place: Foreign, Label: "to outlets", DockerOnly: true, Out: GatewayBridge, Destination: gatewaySubnet6, Verdict: Accept},
-		{Place: Forward, Label: "not among outlets", In: GatewayBridge, Out: GatewayBridge, Source: netip.PrefixFrom(netip.IPv6Unspecified(), 0), Verdict: Drop},
+		{Place: Forward, Label: "not among outlets", In: GatewayBridge, Out: GatewayBridge, Source: any6, Verdict: Drop},
 		{Place: Forward, Label: "not to outlets", Destination: gatewaySubnet6, Uninvited: true, Verdict: Drop},
 	}
 	// The accept above comes before the rules by which engines protect their bridges.

@@ -219,3 +219,33 @@ func TestOutletStaysApart(t *testing.T) {
 		}
 	}
 }
+
+// A connection that Docker's proxy has accepted stays with it.
+func TestOutletKeepsConnections(t *testing.T) {
+	r := newOutletRig(t)
+	runNft(t, r.ns, dockersChains)
+	addAddress(t, r.ns, "lo", "fd99::1/128")
+	var proxy net.Listener
+	var client net.Conn
+	until(t, "a listener", func() bool {
+		return r.ns.Do(func() (err error) {
+			proxy, err = net.Listen("tcp6", "[fd99::1]:7001")
+			return err
+		}) == nil
+	})
+	defer proxy.Close()
+	must(t, r.ns.Do(func() (err error) {
+		client, err = net.DialTimeout("tcp6", proxy.Addr().String(), timeout)
+		return err
+	}))
+	defer client.Close()
+	accepted, err := proxy.Accept()
+	must(t, err)
+	defer accepted.Close()
+	r.want.Ports[0].Proto = "tcp"
+	r.fit(t)
+	_, err = client.Write([]byte{1})
+	must(t, errors.Join(err, accepted.SetDeadline(time.Now().Add(timeout))))
+	_, err = accepted.Read(make([]byte, 1))
+	must(t, err)
+}
