@@ -189,3 +189,10 @@ func FuzzRequest(f *testing.F) {
 		_, _ = ReadRequest(strings.NewReader(text))
 	})
 }
+
+func TestRepeatedAddress(t *testing.T) {
+	r, err := ReadRequest(strings.NewReader(`{"container_id":"c","network_options":{"interface_name":"eth0","static_ips":["172.22.1.254","fd00::1","172.22.1.254"]}}`))
+	if err != nil || len(r.Addresses) != 2 {
+		t.Errorf("got %v, %v", r.Addresses, err)
+	}
+}

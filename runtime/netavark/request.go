@@ -92,7 +92,9 @@ func ReadRequest(r io.Reader) (Request, error) {
 		return req, errors.New("a container without an id or without a name for its interface")
 	}
 	for _, a := range o.StaticIPs {
-		req.Addresses = append(req.Addresses, a.Unmap())
+		if !slices.Contains(req.Addresses, a.Unmap()) { // Podman's Docker API repeats the address that Compose asks for
+			req.Addresses = append(req.Addresses, a.Unmap())
+		}
 	}
 	if o.StaticMAC != "" {
 		mac, err := net.ParseMAC(o.StaticMAC)
