@@ -12,10 +12,6 @@ type Forwarding struct {
 	Proto   string         // "tcp" or "udp"
 	At      netip.AddrPort // an unspecified address stands for all of the host's addresses of that IP version
 	Targets []netip.AddrPort
-
-	// Connections from this interface and from this subnet stay with the host.
-	NotIn     string
-	NotSource netip.Prefix
 }
 
 // ForwardRules returns the rules that all forwarded ports share, in order; PortChains returns those of each port. Service addresses are
@@ -102,7 +98,7 @@ var loopback4 = netip.MustParsePrefix("127.0.0.0/8")
 // one in n-1 of the rest, and so on, so that all targets get the same share.
 func (c PortChain) Rules() (rules []Rule) {
 	for _, f := range c.Forwardings {
-		r := Rule{Place: PerPort, NotIn: f.NotIn, NotSource: f.NotSource, Port: PortMatch{Proto: f.Proto, Port: f.At.Port()}, Verdict: DNAT}
+		r := Rule{Place: PerPort, Port: PortMatch{Proto: f.Proto, Port: f.At.Port()}, Verdict: DNAT}
 		switch at := f.At.Addr(); {
 		case !at.IsUnspecified():
 			r.Destination = netip.PrefixFrom(at, at.BitLen())
@@ -114,7 +110,7 @@ func (c PortChain) Rules() (rules []Rule) {
 		for i, t := range f.Targets {
 			r.To, r.Port.OneIn = t, len(f.Targets)-i
 			r.Label = fmt.Sprintf("%s %v to %v (1 in %d)", f.Proto, f.At, t, r.Port.OneIn)
-			rules = append(rules, r)
+			rules = append(rules, sparingProxy(r))
 		}
 	}
 	return rules

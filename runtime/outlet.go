@@ -64,7 +64,7 @@ func GatewayAddress6(v4 netip.Addr) netip.Prefix {
 }
 
 // GatewayForwardings returns the forwardings that lead IPv6 clients to the published ports of the container at an address on
-// GatewayBridge. As on Docker's own bridges, Docker's proxy goes on serving those clients that cannot be routed there.
+// GatewayBridge.
 func GatewayForwardings(to netip.Addr, ports []PublishedPort) (list []Forwarding) {
 	for _, p := range ports {
 		if !p.Host.IsValid() {
@@ -75,10 +75,19 @@ func GatewayForwardings(to netip.Addr, ports []PublishedPort) (list []Forwarding
 		}
 		list = append(list, Forwarding{
 			Proto: p.Proto, At: netip.AddrPortFrom(p.Host, p.HostPort), Targets: []netip.AddrPort{netip.AddrPortFrom(to, p.Port)},
-			NotIn: GatewayBridge, NotSource: linkLocal6,
 		})
 	}
 	return list
+}
+
+// sparingProxy narrows a rule of GatewayForwardings, and returns any other as it is. As on Docker's own bridges, Docker's proxy serves the
+// clients that cannot be routed to the container.
+func sparingProxy(r Rule) Rule {
+	if gatewaySubnet6.Contains(r.To.Addr()) {
+		r.NotIn = GatewayBridge
+		r.NotSource = linkLocal6
+	}
+	return r
 }
 
 // GatewayRules returns the rules that Docker would write if GatewayBridge had IPv6. They must precede the rules that accept packets.
