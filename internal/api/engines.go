@@ -101,6 +101,7 @@ type NetworkSubnet struct {
 type Network struct {
 	ID      string // the same on all hosts
 	Subnets []NetworkSubnet
+	MTU     int `json:",omitempty"` // its option, in bytes
 }
 
 // UsedSubnets is the result of GetUsedSubnets.

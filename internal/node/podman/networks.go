@@ -175,7 +175,8 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 		return api.Network{}, err
 	}
 	n.track(req, made.ID)
-	out := api.Network{ID: made.ID}
+	options, _ := runtime.ParseNetworkOptions(made.Options, made.Subnet6.IsValid()) // the log has the error
+	out := api.Network{ID: made.ID, MTU: options.MTU}
 	for _, s := range made.Subnets() {
 		out.Subnets = append(out.Subnets, api.NetworkSubnet(s))
 	}

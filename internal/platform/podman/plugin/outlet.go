@@ -107,15 +107,15 @@ func (p Plugin) openOutlet(ctx context.Context, req netavark.Request, netns stri
 	})
 }
 
-// fitOutlet records a container's addresses in a network, and adapts its outlet to them.
-func (p Plugin) fitOutlet(req netavark.Request, netns string, addresses []netip.Prefix) {
+// fitOutlet records what a container has in a network, and adapts its outlet to that.
+func (p Plugin) fitOutlet(req netavark.Request, netns string, m member) {
 	p.warnUnfit(p.changeOutlet(req, netns, func(c outletChange) error {
 		o, known := c.all[req.Container]
 		if !known {
 			return nil
 		}
 		if !req.Network.Internal {
-			o.Members = append(o.Members, memberOf(req.Network, addresses))
+			o.Members = append(o.Members, m)
 			c.all[req.Container] = o
 		}
 		return c.fit(o)

@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -153,7 +154,8 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 			s.Gateway = netip.Addr{}
 		}
 	}
-	if _, err := p.join(ctx, net); err != nil {
+	joined, err := p.join(ctx, net)
+	if err != nil {
 		return nil, err
 	}
 	ask := api.EndpointRequest{
@@ -188,7 +190,9 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		}
 		return nil, errors.Join(err, p.closeOutlet(undo, req, netns))
 	}
-	p.fitOutlet(req, netns, got.Addresses)
+	m := memberOf(req.Network, got.Addresses)
+	m.MTU = cmp.Or(m.MTU, joined.MTU) // another host may have set the option
+	p.fitOutlet(req, netns, m)
 	return statusOf(req, got, ask.Labels), nil
 }
 
