@@ -235,11 +235,11 @@ func published(bound, asked network.PortMap) (list []runtime.PublishedPort) {
 		return func(b network.PortBinding) bool { return b.HostIP == a }
 	}
 	for port, bindings := range bound {
-		exact := slices.ContainsFunc(bindings, at(netip.IPv6Unspecified())) || slices.ContainsFunc(asked[port], at(netip.IPv4Unspecified()))
 		for _, b := range bindings {
 			number, _ := strconv.ParseUint(b.HostPort, 10, 16)
 			p := runtime.PublishedPort{Proto: string(port.Proto()), Port: port.Num(), Host: b.HostIP, HostPort: uint16(number)}
-			if p.Host == netip.IPv4Unspecified() && !exact {
+			askedAll := slices.Contains(asked[port], network.PortBinding{HostPort: b.HostPort}) || !slices.ContainsFunc(asked[port], at(p.Host))
+			if p.Host == netip.IPv4Unspecified() && askedAll && !slices.ContainsFunc(bindings, at(netip.IPv6Unspecified())) {
 				p.Host = netip.Addr{}
 			}
 			list = append(list, p)

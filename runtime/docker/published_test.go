@@ -18,6 +18,7 @@ func TestPublishedForIPv6(t *testing.T) {
 	for name, c := range map[string]struct{ asked, bound, want string }{
 		"all addresses":          {`{}`, v4 + "," + v6, "[[::]:82]"},
 		"without Docker's proxy": {`{}`, v4, "[[::]:81]"},
+		"beside one for IPv4":    {v4 + `,{"HostPort":"83"}`, v4 + `,{"HostIp":"0.0.0.0","HostPort":"83"}`, "[[::]:83]"},
 		"all of IPv4":            {v4, v4, "[]"},
 		"the bridge's default":   {`{}`, `{"HostIp":"127.0.0.1","HostPort":"81"}`, "[]"},
 		"loopback":               {`{"HostIp":"::1"}`, `{"HostIp":"::1","HostPort":"81"}`, "[]"},

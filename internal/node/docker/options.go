@@ -79,7 +79,7 @@ func misnamed(container, network string, p ports.Port, prefix string) string {
 	case wanted == "":
 		return fmt.Sprintf("%s, whose prefix is %s; run 'docker restart %s'", has, prefix, container)
 	case runtime.PrefixFor(wanted) == "":
-		return fmt.Sprintf("%s, not %q, because Docker numbers a plugin's interfaces itself; choose an interface_name that ends in 0, such as lan0", has, wanted)
+		return fmt.Sprintf("%s, not %q, because Docker numbers a plugin's interfaces itself; choose a short, plain interface_name that ends in 0, such as lan0", has, wanted)
 	}
 	return fmt.Sprintf("%s, not %q; if it has further networks, choose an interface_name whose prefix none of them uses, and not eth0. "+
 		"Otherwise run 'docker restart %s'", has, wanted, container)

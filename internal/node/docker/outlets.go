@@ -138,6 +138,15 @@ func (s *outlets) repair() {
 	}
 }
 
+// abandon takes weave's rules and IPv6 from all outlets.
+func (s *outlets) abandon() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for sandbox := range s.all {
+		s.fit(sandbox, nil)
+	}
+}
+
 // members returns the driver's ports by the path of their namespace.
 func (s *outlets) members() map[string][]ports.Port {
 	all := map[string][]ports.Port{}

@@ -56,8 +56,10 @@ func (d *Part) Delay(c runtime.Container, t runtime.Target) (done func()) {
 	return func() { _ = pending.End(t.ID.Inode) }
 }
 
-// Abandon lets the proxy's containers start without weave, which is being removed from this host. No container may be attached any more.
+// Abandon lets the proxy's containers start without weave, which is being removed from this host, and leaves the outlets to Docker.
+// No container may be attached any more.
 func (d *Part) Abandon() {
+	d.outlets.abandon()
 	if err := shim.Release(d.Cfg.Paths.State); err != nil {
 		d.Log.Warn("cannot release the wait shim; containers created through the proxy will start only after a timeout", "err", err)
 	}
