@@ -36,6 +36,12 @@ type PacketFilter struct {
 	Others []Chain
 }
 
+// A Refusal is a rule of iptables that drops or rejects packets from or to some addresses.
+type Refusal struct {
+	Chain     string
+	Addresses netip.Prefix
+}
+
 // Repair says which parts of a PacketFilter must be rewritten.
 type Repair struct {
 	Own    bool  // weave's table

@@ -82,7 +82,7 @@ const (
 	ProblemService      ProblemKind = "service"      // a service's target is down, or the host is not in a network that it needs
 	ProblemClient       ProblemKind = "client"       // a client's file is out of date, or its site hides the host's LAN
 	ProblemSubnet       ProblemKind = "subnet"       // a host uses a network's subnet outside of weave
-	ProblemOption       ProblemKind = "option"       // an option of a network or of a container's connection does not hold
+	ProblemOption       ProblemKind = "option"       // an option of a network or a connection, or a firewall's rule for a network, does not hold
 	ProblemSingle       ProblemKind = "single"       // a service that must run once, or that has a volume, is on several hosts
 	ProblemProcessor    ProblemKind = "processor"    // the daemon is short of processor time
 )

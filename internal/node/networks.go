@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/members"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/ports"
@@ -20,7 +21,13 @@ func (n *node) openCatalogue(_ context.Context, p *part) error {
 	p.do(takeAddresses, func(context.Context) { n.networks.ReportUse() })
 	p.loop(decide, "manage networks", n.catalogue.Run)
 	p.loop(decide, "announce the host's subnets", n.catalogue.AnnounceRoutes)
-	p.describe, n.known = n.catalogue.Describe, members.New(n.catalogue.View)
+	p.describe = func(ctx context.Context, d *api.Description) {
+		n.catalogue.Describe(ctx, d)
+		if n.bridge != nil {
+			n.catalogue.DescribeBypassed(d, n.bridge.Refusals)
+		}
+	}
+	n.known = members.New(n.catalogue.View)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package netlink
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"os/exec"
@@ -248,4 +249,20 @@ func TestOutletKeepsConnections(t *testing.T) {
 	must(t, errors.Join(err, accepted.SetDeadline(time.Now().Add(timeout))))
 	_, err = accepted.Read(make([]byte, 1))
 	must(t, err)
+}
+
+func TestRefusalsOfFirewall(t *testing.T) {
+	r := newOutletRig(t)
+	runNft(t, r.ns, dockersChains+`add rule ip6 filter DOCKER-USER ip6 saddr fd00:42::/60 counter drop
+table ip filter {
+	chain DOCKER-USER {
+		ip saddr 10.99.0.2 ip daddr 172.22.1.0/24 tcp dport 25 counter reject
+		ip saddr != 172.22.2.0/24 drop
+		ip saddr 172.22.3.0/24 accept
+	}
+}`)
+	const want = "[{DOCKER-USER 10.99.0.2/32} {DOCKER-USER 172.22.1.0/24} {DOCKER-USER fd00:42::/60}]"
+	if got := fmt.Sprint(r.Refusals()); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }

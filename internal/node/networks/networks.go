@@ -16,7 +16,6 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
-	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -218,7 +217,7 @@ func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
 func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	l.describeCollisions(d)
 	for _, n := range l.List() {
-		d.AddProblems(api.ProblemOption, runtime.OptionProblems(n.ForEngine())...)
+		d.AddProblems(api.ProblemOption, moreOpen(n)...)
 	}
 	if !d.Wants(api.WithCatalogue) {
 		return

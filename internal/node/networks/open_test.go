@@ -1,0 +1,35 @@
+package networks
+
+import (
+	"net/netip"
+	"testing"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
+)
+
+func TestProjectSharedByAccident(t *testing.T) {
+	project := map[string]string{"com.docker.compose.project": "vpn"}
+	for _, c := range []struct {
+		networks.Network
+		problems int
+	}{
+		{networks.Network{Shared: true, Labels: project}, 1},
+		{networks.Network{Shared: true, Labels: project, Options: map[string]string{runtime.OptionShared: "true"}}, 0},
+		{networks.Network{Shared: true}, 0},
+		{networks.Network{Labels: project}, 0},
+	} {
+		if got := moreOpen(c.Network); len(got) != c.problems {
+			t.Errorf("%+v: %q", c.Network, got)
+		}
+	}
+}
+
+func TestBypassed(t *testing.T) {
+	n := networks.Network{Subnet: netip.MustParsePrefix("172.22.1.0/24")}
+	for addresses, want := range map[string]bool{"172.22.1.253/32": true, "172.22.1.0/24": true, "172.16.0.0/12": false, "10.99.0.2/32": false} {
+		if got := bypassed(n, []runtime.Refusal{{Addresses: netip.MustParsePrefix(addresses)}}); (got != "") != want {
+			t.Errorf("%s: %q", addresses, got)
+		}
+	}
+}
