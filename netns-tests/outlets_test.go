@@ -29,12 +29,15 @@ func TestPodmanOutletChanges(t *testing.T) {
 			}
 			const addresses = " ip -o addr show ethout"
 			const ipv6 = "fd6b:19c4:"
-			good(t, s.sh("weave launch --runtime=podman && podman network create -d weave --ipv6 six"))
+			good(t, s.sh("weave launch --runtime=podman && podman network create -d weave --ipv6 -o mtu=1400 six"))
+			// A host that joins the network need not repeat the option.
+			good(t, s.sh(`sed -i '/"mtu"/d' $(find $CONFIG $(podman info -f '{{.Store.GraphRoot}}') -maxdepth 2 -name six.json)`))
 			good(t, s.Run("sh", "-c", "ip route add 10.63.0.0/16 dev lo && cd /proc/sys/net/ipv6/conf && echo 0 >all/forwarding && echo 1 >lo/accept_ra"))
 			shows("podman run -d --name web --network weave -p 8080:80 nginx && podman exec web"+addresses, c.routed, true)
 			shows("cat /proc/sys/net/ipv6/conf/all/forwarding", "0", true)
 
 			shows("podman network connect six web && podman exec web"+addresses, ipv6, true)
+			shows(c.enter+"nsenter -n -t $(podman inspect -f {{.State.Pid}} web) ip route", "mtu 1400", true)
 			shows("curl -sS -m 5 http://["+s.Host.IP6+"]:8080", "hello", true)
 			shows("cat /proc/sys/net/ipv6/conf/lo/accept_ra", "2", !s.user)
 			shows("podman run --rm --network weave busybox"+addresses, ipv6, false)

@@ -124,6 +124,20 @@ func (w outsideTwins) live(t *testing.T) {
 		step("dockerd-restarted", func(s *outsideSite) { s.restartEngine(t) })
 	}
 	step("replaced", func(s *outsideSite) { s.replaceMail(t) })
+	if w.engine == "docker" {
+		w.woven.reportsRuleAndResets(t)
+	}
+}
+
+// reportsRuleAndResets checks that status names a rule that only a bridge would keep, and that a reset leaves no dead route.
+func (s *outsideSite) reportsRuleAndResets(t *testing.T) {
+	good(t, s.Run(words("iptables -I DOCKER-USER -s 10.9.1.0/25 -p tcp --dport 25 -j REJECT")...))
+	prints(t, `the rule for 10\.9\.1\.0/25 in the firewall's chain DOCKER-USER`, s.weave, "status")
+	prints(t, "default via fd6b:", s.in("peer"), "ip", "-6", "route")
+	good(t, s.weave("reset", "--force"))
+	if routes := good(t, s.in("peer")("ip", "-6", "route")); strings.Contains(routes, "fd6b:") {
+		t.Errorf("after a reset the container has the routes\n%s", routes)
+	}
 }
 
 // compare measures all cells on both twins at once. It repeats the wrong ones with more patience, and reports those that stay wrong.
