@@ -88,7 +88,7 @@ func usablePrefix(prefix string) bool {
 	return prefix != "" && len(prefix) <= maxPrefix && !odd && !strings.HasPrefix(prefix, HostPrefix) && !slices.Contains(tunnelPrefixes, prefix)
 }
 
-// PrefixFor returns the prefix from which Docker makes an interface's name, or "" if there is none. Docker appends the lowest free number,
+// PrefixFor returns the prefix that gives an interface this name, or "". Docker appends the lowest free number,
 // and connects networks in any order. An attempt at lan1 could therefore take lan0 from a bridge, and fail the container's start.
 func PrefixFor(name string) string {
 	if prefix, ok := strings.CutSuffix(name, "0"); ok && usablePrefix(prefix) {

@@ -17,7 +17,7 @@ import (
 // FitDockerOutlet is FitOutlet for a container of Docker. On runtime.GatewayBridge it also does what netavark does for Podman: it keeps to
 // the MTU of the host's default route, and adds IPv6 if the container has that in one of its networks.
 //
-// It calls pass with the outlet's IPv6 address from weave, or the zero Addr, before it adds or removes that address. pass must update
+// It calls pass with the outlet's IPv6 address from weave before it adds that, and with the zero Addr once there is none. pass must update
 // PassGateway.
 func (h *Host) FitDockerOutlet(t runtime.Target, o runtime.Outlet, pass func(netip.Addr) error) error {
 	inside, err := h.enter(t)
@@ -93,9 +93,10 @@ func (h *Host) setGateway6(t *outlet, on bool, pass func(netip.Addr) error) (err
 		}
 	}
 	if !on {
-		_ = t.inside.RouteDel(route) // there may be neither
-		_ = t.inside.address(runtime.Step{Op: runtime.RemoveAddress, Prefix: own}, t.link)
-		return pass(netip.Addr{})
+		if had { // the link-local address must not outlast the rules either
+			err = t.inside.SetSysctl("net/ipv6/conf/"+t.link.Attrs().Name+"/disable_ipv6", "1")
+		}
+		return errors.Join(err, pass(netip.Addr{}))
 	}
 
 	if h.forwards()[1] == "0" {

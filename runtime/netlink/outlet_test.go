@@ -173,6 +173,9 @@ func TestOutletIPv6(t *testing.T) {
 	if rules := runNft(t, r.ns, "list ruleset"); got.IsValid() || len(routes) != 1 || strings.Contains(rules, "fd6b:") {
 		t.Errorf("without IPv6: address %v, routes %v, rules %s", got, routes, rules)
 	}
+	if readSysctl(t, r.in, "net/ipv6/conf/eth0/disable_ipv6") != "1" {
+		t.Error("the outlet keeps a link-local address")
+	}
 }
 
 // A bridge without IPv6 that replaces the gateway bridge is reported.
