@@ -353,14 +353,14 @@ func (w way) try(t *testing.T) {
 				good(t, h.client("stop", "web"))
 			}
 			good(t, h.client("rename", "web", web))
-			succeeds(t, h.client, "start", web)
+			succeeds(t, inGoodOrder(h.client), "start", web)
 			peer.resolves(t, "guest", web, seen...)
 			peer.resolves(t, "guest", "web")
 		}},
 		{"restart of the container", func(t *testing.T) {
 			if w.name == "swarm" { // Docker may remove the node's last use of a network while the container is starting again
 				good(t, h.client("stop", "-t", "1", web))
-				succeeds(t, h.client, "start", web)
+				succeeds(t, inGoodOrder(h.client), "start", web)
 			} else {
 				good(t, h.client("restart", "-t", "1", web))
 			}
@@ -375,14 +375,14 @@ func (w way) try(t *testing.T) {
 		{"restart of the engine", func(t *testing.T) {
 			h.stopEngine(t)
 			h.startEngine(t)
-			succeeds(t, h.client, "start", web)
+			succeeds(t, inGoodOrder(h.client), "start", web)
 			intact(t)
 		}},
 		{"restart of the machine", func(t *testing.T) {
 			must(t, h.Crash(), h.Boot())
 			launch(t, h)
 			h.startEngine(t)
-			succeeds(t, h.client, "start", web)
+			succeeds(t, inGoodOrder(h.client), "start", web)
 			intact(t)
 		}},
 		{"removal", func(t *testing.T) {
@@ -401,5 +401,19 @@ func (w way) try(t *testing.T) {
 		if !t.Run(feature.name, feature.try) {
 			return
 		}
+	}
+}
+
+// inGoodOrder repeats a start that has failed by Docker's own chance. Docker connects a container's networks in random order, and fails on
+// a swarm's worker unless the first network comes first.
+func inGoodOrder(client func(...string) lab.Result) func(...string) lab.Result {
+	return func(args ...string) (r lab.Result) {
+		for range 50 {
+			r = client(args...)
+			if !strings.Contains(r.Stderr, "could not find a network matching network mode") {
+				break
+			}
+		}
+		return r
 	}
 }
