@@ -18,9 +18,9 @@ scripts/debian-root.sh "$suite" "$dir/$suite" \
   docker.io docker-cli docker-compose rootlesskit containernetworking-plugins \
   podman runc netavark aardvark-dns uidmap slirp4netns passt fuse-overlayfs \
   systemd systemd-sysv dbus-user-session libpam-systemd udev apparmor rpm \
-  busybox-static iproute2 iptables nftables iputils-ping procps curl jq tcpdump iperf3 ufw firewalld dnsmasq-base >&2
-# Tests start the firewalls themselves.
-find "$dir/$suite/etc/systemd/system" \( -lname '*/firewalld.service' -o -lname '*/ufw.service' \) -delete
+  busybox-static iproute2 iptables nftables iputils-ping procps curl jq tcpdump iperf3 ufw firewalld dnsmasq-base keepalived avahi-daemon avahi-utils >&2
+# Tests start the firewalls and servers themselves.
+find "$dir/$suite/etc/systemd/system" \( -lname '*/firewalld.service' -o -lname '*/ufw.service' -o -lname '*/keepalived.service' -o -lname '*/avahi-daemon.*' \) -delete
 
 # Debian's build of Docker's client needs four times as long to start as conda-forge's, and the tests start it thousands of times.
 client=$dir/$suite/usr/local/bin/docker
