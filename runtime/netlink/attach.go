@@ -17,9 +17,9 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Attach creates the namespace's interface if necessary and adds the missing addresses. Existing addresses stay. If it fails, it undoes its
-// changes. The warnings report an address that overlaps a route of the host, IPv6 addresses that were refused while IPv4 ones work, or
-// missing nftables rules.
+// Attach creates the namespace's interface if necessary and adds the missing addresses. Existing addresses and routes stay. If it fails, it
+// undoes its changes. The warnings report an address that overlaps a route of the host, IPv6 addresses that were refused while IPv4 ones
+// work, or missing nftables rules.
 func (h *Host) Attach(ctx context.Context, a runtime.Attachment) ([]string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,6 +63,7 @@ func (h *Host) attach(ctx context.Context, a runtime.Attachment) ([]string, erro
 	a.Target.ID = inside.ID
 	unguarded, restore := h.GuardAttached(a, seen) // first, so that no frame passes unguarded
 	a.Addresses = runtime.Add(seen.Addresses, a.Addresses)
+	a.MulticastRoute = a.MulticastRoute || seen.MulticastRoute
 	warnings, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, tolerance(a))
 	if err != nil {
 		restore()

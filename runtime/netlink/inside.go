@@ -16,10 +16,24 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// Inside applies an attachment in the namespace at path, to an existing TAP that is not on a bridge. It removes addresses that a does
-// not list. Without addresses it leaves the interface alone and removes only the state that would outlive it. It adds a default route
-// through each gateway, if the namespace has an address of that IP version and no such route.
+// UpdateInside applies an attachment in the namespace at path, to an existing TAP that is not on a bridge. It removes the addresses in
+// drop. Addresses and routes that other programs added stay. If a has no addresses, it leaves the interface alone and removes only the
+// state that would outlive it. It adds a default route through each gateway, if a has an address of that IP version and the namespace has
+// no such route.
+func UpdateInside(ctx context.Context, path string, a runtime.Attachment, drop []netip.Prefix, gateways []netip.Addr) ([]string, error) {
+	keep := func(there []netip.Prefix) []netip.Prefix { return runtime.Remove(there, drop) }
+	return applyInside(ctx, path, a, keep, gateways, nil)
+}
+
+// Inside is like UpdateInside, but removes all addresses that a does not list.
 func Inside(ctx context.Context, path string, a runtime.Attachment, gateways []netip.Addr, log *slog.Logger) ([]string, error) {
+	return applyInside(ctx, path, a, func([]netip.Prefix) []netip.Prefix { return nil }, gateways, log)
+}
+
+// applyInside implements UpdateInside. keep selects those of the interface's addresses that stay even if a does not list them.
+func applyInside(
+	ctx context.Context, path string, a runtime.Attachment, keep func([]netip.Prefix) []netip.Prefix, gateways []netip.Addr, log *slog.Logger,
+) ([]string, error) {
 	h, err := Open(Config{MTU: a.MTU, Namespace: path}, log)
 	if err != nil {
 		return nil, err
@@ -34,6 +48,7 @@ func Inside(ctx context.Context, path string, a runtime.Attachment, gateways []n
 		a.MTU = seen.MTU
 	}
 	a.Target.ID = h.ns.ID
+	want := a
 	if len(a.Addresses) == 0 {
 		if a.Segment == 0 { // only the default network has shortcuts
 			if err := h.ns.forgetShortcuts(); err != nil {
@@ -43,8 +58,12 @@ func Inside(ctx context.Context, path string, a runtime.Attachment, gateways []n
 		seen = runtime.Seen{Filter: seen.Filter, QueryRoute: seen.QueryRoute}
 	} else if !seen.Present {
 		return nil, fmt.Errorf("there is no interface %s", a.Name())
+	} else {
+		want.Addresses = runtime.Add(keep(seen.Addresses), a.Addresses)
+		want.MulticastRoute = a.MulticastRoute || seen.MulticastRoute
+		_ = h.ns.SetSysctl("net/ipv4/conf/"+a.Name()+"/promote_secondaries", "1") // or a subnet's first address takes its others along
 	}
-	warnings, err := h.perform(ctx, runtime.Plan(a, "", seen), h.ns, tolerance(a))
+	warnings, err := h.perform(ctx, runtime.Plan(want, "", seen), h.ns, tolerance(a))
 	if err == nil && len(a.Addresses) > 0 {
 		h.fitSuperFrames(h.ns, a.Name(), a.MTU)
 		for _, of := range []string{"ipv4/conf/all", "ipv4/conf/" + a.Name(), "ipv6/conf/" + a.Name()} { // the routes must hold without a daemon

@@ -29,6 +29,8 @@ type insideRequest struct {
 	MakeTap    bool
 	Service    netip.Addr
 	Gateways   []netip.Addr
+	Update     bool           // only the addresses in Drop are removed; earlier releases expect that of all which Attachment lacks
+	Drop       []netip.Prefix // addresses that weave has added
 
 	Sockets int  // if positive, only create this many sockets
 	IPv6    bool // the sockets' family
@@ -54,10 +56,14 @@ func newRequest(a runtime.Attachment) insideRequest {
 	return insideRequest{Attachment: a, Beside: a.Beside, Sites: a.Sites}
 }
 
-// wireRequest returns a request to configure an attachment's interface.
+// wireRequest returns a request to configure an attachment's interface. h.mu must be held.
 func (h *Wiring) wireRequest(a runtime.Attachment) insideRequest {
 	req := newRequest(a)
 	req.Service, req.Gateways = h.service, h.egress
+	req.Update = true
+	if tap := h.taps[a.Target.ID]; tap != nil {
+		req.Drop = runtime.Remove(tap.at.Addresses, a.Addresses)
+	}
 	return req
 }
 
@@ -154,7 +160,12 @@ func serve(path string, req insideRequest) (warnings []string, files []*os.File,
 		defer device.Close()
 	}
 	a.Service, a.Beside, a.Sites = req.Service.IsValid(), req.Beside, req.Sites
-	if warnings, err = netlink.Inside(context.Background(), path, a, req.Gateways, nil); err != nil || device == nil {
+	if req.Update {
+		warnings, err = netlink.UpdateInside(context.Background(), path, a, req.Drop, req.Gateways)
+	} else {
+		warnings, err = netlink.Inside(context.Background(), path, a, req.Gateways, nil)
+	}
+	if err != nil || device == nil {
 		return warnings, nil, err
 	}
 	closed := device.Queues()[0].Control(func(fd uintptr) {

@@ -135,7 +135,7 @@ func (h *Wiring) attach(ctx context.Context, a runtime.Attachment) ([]string, er
 	return warnings, h.add(tap)
 }
 
-// makeTap runs a child that creates the interface in a namespace. It needs no lock.
+// makeTap runs a child that creates the interface in a namespace. Calls may run in parallel while h.mu is held.
 func (h *Wiring) makeTap(ctx context.Context, a runtime.Attachment) (*containerTap, []string, error) {
 	pid, err := pidOf(a.Target)
 	if err != nil {
