@@ -140,18 +140,23 @@ func (inv *invocation) expose(c *cli.Context) error {
 		return err
 	}
 	if os.Geteuid() != 0 && !c.IsSet("publish") && !c.IsSet("import") {
-		inv.Say(exposedWithoutRoot(q.Networks))
+		inv.Say(exposedWithoutRoot(q))
 	}
 	return nil
 }
 
 // exposedWithoutRoot says from where a user's exposed address answers. It belongs to the daemon's own TCP/IP stack, not to the kernel's.
-func exposedWithoutRoot(networks []string) string {
+func exposedWithoutRoot(q api.ExposeRequest) string {
 	run := "weave run "
-	for _, name := range networks {
+	for _, name := range q.Networks {
 		run += "--network " + name + " "
 	}
+	containers := "Containers"
+	if len(q.Networks) > 0 {
+		containers = "Containers in the default network"
+	}
 	return "Without root, this address answers in the network's containers, but not on this host.\n" +
+		containers + " reach a server on this host only through an import, such as 'weave service import myserver:8000 127.0.0.1:8000'.\n" +
 		"Programs here reach containers through 'weave expose --publish 8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'.\n" +
 		"A program such as psql joins the network itself: '" + run + "-- psql -h NAME'."
 }

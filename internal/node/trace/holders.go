@@ -96,6 +96,7 @@ func (t *Tracer) holders(s view, a netip.Addr) (ends []diagnosis.End) {
 			if i := slices.IndexFunc(c.Addresses, func(p netip.Prefix) bool { return p.Addr() == a }); i >= 0 {
 				e.Kind, e.Name, e.Host, e.Peer, e.Address = diagnosis.Host, h.Label(), h.Label(), h.Name, c.Addresses[i]
 				e.Network, e.Segment, e.Hidden = c.Network, c.Segment, "weave does not look into a host's own sockets"
+				e.Rootless = h.Rootless
 				return []diagnosis.End{e}
 			}
 		}

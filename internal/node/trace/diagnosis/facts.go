@@ -112,6 +112,7 @@ type End struct {
 	Health     string                // see api.Interface
 	Unattached *api.RunningContainer // set if the container is in no network of weave
 	Outlet     *Outlet               // set if Address is that of an outlet
+	Rootless   bool                  // it is a host whose daemon has the address in its own TCP/IP stack
 
 	Inside   *Inside  // nil if it was not examined
 	Gateway  *Gateway // in place of Inside, if the source is a client or a site

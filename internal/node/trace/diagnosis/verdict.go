@@ -168,10 +168,31 @@ func (t *tracing) locate(s stage) finding {
 
 // refusal explains a refusal by an end whose sockets cannot be read.
 func (t *tracing) refusal() finding {
+	if t.To.Rootless {
+		return t.notImported()
+	}
 	return finding{
 		cause: api.CauseNotListening, text: fmt.Sprintf("%s refuses %s: no program listens there, or a firewall rejects it", t.To.Name, t.Service),
 		remedy: "start the program on " + t.To.Name + ", and make it listen on " + t.To.Address.Addr().String(),
 	}
+}
+
+// notImported explains a refusal by a host without root, on whose address no program can listen.
+func (t *tracing) notImported() finding {
+	service := fmt.Sprintf("port%d:%[1]d", t.Service.Port)
+	if t.Service.Protocol == UDP {
+		service += "/udp"
+	}
+	command := fmt.Sprintf("'weave service import %s 127.0.0.1:%d'", service, t.Service.Port)
+	f := finding{
+		cause:  api.CauseNotListening,
+		text:   fmt.Sprintf("%s refuses %s: weave runs there without root, so only imported servers answer at %s", t.To.Name, t.Service, t.To.Address.Addr()),
+		remedy: fmt.Sprintf("run %s on %s; if the port is imported already, see 'weave service list' there", command, t.To.Name),
+	}
+	if t.To.Segment != 0 {
+		f.remedy = fmt.Sprintf("start the server with 'weave run --network %s'; %s on %s serves only the default network", t.To.Network, command, t.To.Name)
+	}
+	return f
 }
 
 func firewallIn(e End, cause api.Cause, does string) finding {
