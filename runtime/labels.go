@@ -12,7 +12,7 @@ import (
 // EnvWait is the variable with which a container says how long it waits for the network.
 const EnvWait = "WEAVE_WAIT"
 
-var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, LabelMTU, LabelDNS, LabelSingle}
+var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, LabelMTU, LabelDNS, LabelSingle, LabelAllow}
 
 // KeepsResolvers reports whether the labels of a container forbid changing its name servers.
 func KeepsResolvers(labels map[string]string) bool {
@@ -27,7 +27,8 @@ func IgnoredSettings(c Container, all bool) (why []string) {
 	dotted := strings.NewReplacer("-", ".", "_", ".", "/", ".")
 	for _, key := range slices.Sorted(maps.Keys(c.Labels)) {
 		plain := strings.ToLower(strings.TrimSpace(spelling.Plain(key)))
-		if !slices.Contains(ownLabels, key) && (strings.HasPrefix(plain, LabelAttach+".") || slices.Contains(ownLabels, dotted.Replace(plain))) {
+		resembles := func(label string) bool { return dotted.Replace(label) == dotted.Replace(plain) }
+		if !slices.Contains(ownLabels, key) && (strings.HasPrefix(plain, LabelAttach+".") || slices.ContainsFunc(ownLabels, resembles)) {
 			ignored("label %q: %s", key, labelAdvice(key))
 		}
 	}

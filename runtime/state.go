@@ -35,6 +35,7 @@ type Attachment struct {
 	Service        bool           `json:"-"` // route the service addresses through the interface
 	MTU            int            // bytes; 0 is DefaultMTU
 	Guarded        bool           `json:"-"`          // it may use only its own MAC address and addresses
+	Allowed        []netip.Prefix `json:",omitempty"` // further addresses that its guard lets pass; see LabelAllow
 	Cached         bool           `json:"-"`          // its busy flows may skip the bridge
 	Intercepted    bool           `json:",omitempty"` // weave gets the namespace's DNS queries first
 	QueryRoute     bool           `json:",omitempty"` // also those for servers to which the namespace has no route

@@ -9,8 +9,9 @@ import (
 // Guard prevents a port from spoofing addresses. It is immutable. A frame must have the container's MAC as its source. The source in ARP,
 // neighbour discovery, IPv4 and IPv6 must be one of the container's addresses, unspecified, or the link-local address derived from the MAC.
 type Guard struct {
-	mac   [6]byte
-	addrs []netip.Addr
+	mac     [6]byte
+	addrs   []netip.Addr
+	allowed []netip.Prefix
 }
 
 // NewGuard returns a guard for a port with this MAC and these addresses.
@@ -18,6 +19,37 @@ func NewGuard(mac [6]byte, addrs []netip.Addr) *Guard {
 	g := &Guard{mac: mac, addrs: slices.Clone(addrs)}
 	g.addrs = append(g.addrs, LinkLocal(mac), netip.IPv4Unspecified(), netip.IPv6Unspecified())
 	return g
+}
+
+// Allowing returns a guard that also treats the addresses of some subnets as the port's own. It replaces those of an earlier call.
+func (g *Guard) Allowing(subnets []netip.Prefix) *Guard {
+	return &Guard{mac: g.mac, addrs: g.addrs, allowed: slices.Clone(subnets)}
+}
+
+// SourceOf returns a frame's source MAC, and its source address in ARP, IPv4 or IPv6. What the frame lacks is zero.
+func SourceOf(frame []byte) (mac [6]byte, addr netip.Addr) {
+	if len(frame) < etherLen {
+		return mac, addr
+	}
+	switch body, kind := untagged(frame); {
+	case kind == etherARP && len(body) >= 18:
+		addr = netip.AddrFrom4([4]byte(body[14:]))
+	case kind == etherIPv4 && len(body) >= 16:
+		addr = netip.AddrFrom4([4]byte(body[12:]))
+	case kind == etherIPv6 && len(body) >= 24:
+		addr = netip.AddrFrom16([16]byte(body[8:]))
+	}
+	return [6]byte(frame[6:]), addr
+}
+
+// untagged returns a frame's payload and its type. It skips one complete VLAN tag, as the kernel's bridge does.
+func untagged(frame []byte) (body []byte, kind uint16) {
+	body = frame[etherLen:]
+	kind = binary.BigEndian.Uint16(frame[12:])
+	if (kind == etherVLAN || kind == etherQinQ) && len(body) >= 4 {
+		return body[4:], binary.BigEndian.Uint16(body[2:])
+	}
+	return body, kind
 }
 
 // LinkLocal returns the IPv6 link-local address derived from a MAC (RFC 4291, appendix A).
@@ -32,14 +64,7 @@ func (g *Guard) Check(frame []byte) bool {
 	if len(frame) < etherLen || [6]byte(frame[6:12]) != g.mac {
 		return false
 	}
-	body, kind := frame[etherLen:], binary.BigEndian.Uint16(frame[12:])
-	if kind == etherVLAN || kind == etherQinQ { // skip one tag, as the kernel's bridge does
-		if len(body) < 4 {
-			return false
-		}
-		body, kind = body[4:], binary.BigEndian.Uint16(body[2:])
-	}
-	switch kind {
+	switch body, kind := untagged(frame); kind {
 	case etherVLAN, etherQinQ:
 		return false // the payload behind a second tag is not inspected
 	case etherARP:
@@ -58,7 +83,7 @@ func (g *Guard) owns(a netip.Addr) bool {
 			return true
 		}
 	}
-	return false
+	return contains(g.allowed, a)
 }
 
 // arp checks the sender's addresses (RFC 826): the MAC at offset 8 and the IPv4 address at 14.

@@ -39,6 +39,7 @@ type LocalPort struct {
 
 	sw      *stack.Switch // the segment's; set by AddLocal
 	backlog backlog
+	forgery forgery
 }
 
 // localPorts holds the local ports by number, with nil for unused numbers. It is immutable.

@@ -114,6 +114,7 @@ func (u *Transmitter) Forward(n int, from *LocalPort) {
 	frame := buf[wire.Headroom+wire.VnetLen:]
 	if g := from.Guard.Load(); g != nil && !g.Check(frame) {
 		u.dp.Counters.Add(DropSpoofed, 1)
+		from.forgery.note(u.dp.now(), frame)
 		return
 	}
 	if !u.dp.Permits(from.Segment, frame, len(frame)) {

@@ -133,7 +133,7 @@ func (in *Inspector) inspect(ctx context.Context, onlyKnown bool) {
 	}
 	in.failed = err != nil
 
-	all = in.withoutDerived(all)
+	all = in.withoutAllowed(in.withoutDerived(all))
 	found := map[netlink.InUse]bool{}
 	for _, u := range all {
 		if recorded[bare(u)] || in.found != nil && !in.found[u] && !in.allocatable(u) {
@@ -176,6 +176,18 @@ func (in *Inspector) withoutDerived(all []netlink.InUse) []netlink.InUse {
 		}
 	}
 	return slices.DeleteFunc(all, func(u netlink.InUse) bool { return derived[bare(u)] })
+}
+
+// withoutAllowed removes the addresses that a label lets a port use. They are reserved already, and may move between hosts.
+func (in *Inspector) withoutAllowed(all []netlink.InUse) []netlink.InUse {
+	for _, p := range in.Ports.All() {
+		if len(p.Allowed) > 0 {
+			all = slices.DeleteFunc(all, func(u netlink.InUse) bool {
+				return u.Segment == p.Segment && u.Port == p.Target.HostPort() && p.Allows(u.Address.Addr())
+			})
+		}
+	}
+	return all
 }
 
 // allocatable reports whether the allocator could give an address to a container of this host.

@@ -194,7 +194,7 @@ func (h *Wiring) syncAddresses(t *containerTap) {
 		t.port.Guard.Store(nil)
 		return
 	}
-	t.port.Guard.Store(filter.NewGuard(t.at.MAC, addrs))
+	t.port.Guard.Store(filter.NewGuard(t.at.MAC, addrs).Allowing(t.at.Allowed))
 }
 
 // adopt creates a device from the descriptor that a child sent, and closes files.

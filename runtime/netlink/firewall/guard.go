@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 
@@ -21,6 +22,8 @@ import (
 //	          ├► sender  the sender of ARP must be in "macs" and "arp4"
 //	          ├► from4   the source must be in "arp4"
 //	          └► from6   the source must be in "addrs6"; no router advertisements or redirects
+//	              └► further  an address that those sets lack must be accepted by the port's chain in "allowed"
+//	                  └► forged  notes the port and the source, and drops the frame
 //
 // A key is a port's name with a MAC or IP address. The unspecified addresses are included, for DHCP and address probes. Lookups by name are
 // the expensive part, so an ordinary frame needs only one, followed by comparisons.
@@ -30,8 +33,9 @@ func (fw *Firewall) guardTable() nft.Table {
 
 // guard holds the source addresses that a port may use.
 type guard struct {
-	mac   runtime.MAC
-	addrs []netip.Addr
+	mac     runtime.MAC
+	addrs   []netip.Addr
+	allowed []netip.Prefix // see runtime.Attachment
 }
 
 func guardOf(mac runtime.MAC, list []netip.Prefix) *guard {
@@ -45,6 +49,7 @@ func guardOf(mac runtime.MAC, list []netip.Prefix) *guard {
 // guardSets are the sets of the guard table.
 var guardSets = []nft.Set{
 	{Name: "ports", KeyType: nft.TypeIfName, KeyLen: unix.IFNAMSIZ, Flags: unix.NFT_SET_MAP},
+	{Name: "allowed", KeyType: nft.TypeIfName, KeyLen: unix.IFNAMSIZ, Flags: unix.NFT_SET_MAP},
 	{Name: "macs", KeyType: nft.Concat(nft.TypeIfName, nft.TypeEther), KeyLen: unix.IFNAMSIZ + 8},
 	{Name: "arp4", KeyType: nft.Concat(nft.TypeIfName, nft.TypeIPv4), KeyLen: unix.IFNAMSIZ + 4},
 	{Name: "addrs6", KeyType: nft.Concat(nft.TypeIfName, nft.TypeIPv6), KeyLen: unix.IFNAMSIZ + 16},
@@ -58,6 +63,11 @@ func (g *guard) elements(port, set string) []nft.Element {
 	switch set {
 	case "ports":
 		return []nft.Element{{Key: name, Chain: portChain(port)}}
+	case "allowed":
+		if len(g.allowed) == 0 {
+			return nil
+		}
+		return []nft.Element{{Key: name, Chain: allowChain(port)}}
 	case "macs":
 		return []nft.Element{with(append(g.mac[:], 0, 0))}
 	}
@@ -87,12 +97,23 @@ func guardFastPath(b *nft.Batch, port string, g *guard) {
 	}
 	guardNeighbours(b, chain, g)
 	b.Rule(chain, nft.Goto("guard"))
+	guardAllowed(b, port, g)
+}
+
+// equal reports whether two guards let the same frames pass.
+func (g *guard) equal(other *guard) bool {
+	return g.mac == other.mac && slices.Equal(g.addrs, other.addrs) && slices.Equal(g.allowed, other.allowed)
+}
+
+// known returns those of an interface's addresses that the guard has as the port's own. The container may have added the others.
+func (g *guard) known(list []netip.Prefix) []netip.Prefix {
+	return slices.DeleteFunc(slices.Clone(list), func(p netip.Prefix) bool { return !slices.Contains(g.addrs, p.Addr()) })
 }
 
 // guardPort sets the guard of a port, or removes it if want is nil.
 func (fw *Firewall) guardPort(port string, want *guard) error {
 	had := fw.guards[port]
-	if want == had || want != nil && had != nil && want.mac == had.mac && slices.Equal(want.addrs, had.addrs) {
+	if want == had || want != nil && had != nil && want.equal(had) {
 		return nil
 	}
 	first, last := len(fw.guards) == 0, want == nil && len(fw.guards) == 1
@@ -109,6 +130,9 @@ func (fw *Firewall) guardPort(port string, want *guard) error {
 			b.DelElements(s.Name, had.elements(port, s.Name)...)
 		}
 		b.DelChain(portChain(port))
+		if len(had.allowed) > 0 {
+			b.DelChain(allowChain(port))
+		}
 	}
 	if want != nil {
 		guardFastPath(b, port, want)
@@ -123,7 +147,7 @@ func (fw *Firewall) guardPort(port string, want *guard) error {
 }
 
 // GuardAttached sets the guard of an attachment's port if a.Guarded, and otherwise removes it. A failure is only a warning. restore reverts
-// the change.
+// the change. The addresses that the interface has already count as its own only if it had no guard.
 func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warnings []string, restore func()) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -131,7 +155,10 @@ func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warn
 	before := fw.guards[port]
 	var want *guard
 	if mac := cmp.Or(a.MAC, seen.MAC); a.Guarded && !mac.IsZero() {
-		want = guardOf(mac, runtime.Add(seen.Addresses, a.Addresses))
+		if before != nil {
+			seen.Addresses = before.known(seen.Addresses)
+		}
+		want = guardOf(mac, runtime.Add(seen.Addresses, a.Addresses)).withAllowed(a.Allowed)
 	}
 	if err := fw.guardPort(port, want); err != nil {
 		warnings = append(warnings, fmt.Sprintf("%s can forge addresses: preventing that needs nf_tables in the kernel (%v)", a.Target, err))
@@ -145,7 +172,7 @@ func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warn
 	}
 }
 
-// GuardDetached restricts a guarded port to the addresses in left. If there are none, it removes the guard.
+// GuardDetached restricts a guarded port to its own addresses in left. If left is empty, it removes the guard.
 func (fw *Firewall) GuardDetached(t runtime.Target, left []netip.Prefix) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -155,8 +182,10 @@ func (fw *Firewall) GuardDetached(t runtime.Target, left []netip.Prefix) {
 		return
 	}
 	var want *guard
-	if len(left) > 0 {
-		want = guardOf(had.mac, left)
+	if own := had.known(left); len(own) > 0 {
+		want = guardOf(had.mac, own).withAllowed(had.allowed)
+	} else if len(left) > 0 {
+		want = guardOf(had.mac, nil)
 	}
 	if err := fw.guardPort(port, want); err != nil {
 		fw.log.Warn("cannot update a port's guard against forged addresses", "port", port, "err", err)
@@ -171,7 +200,7 @@ func (fw *Firewall) GuardAll(wanted []runtime.Attachment) error {
 	fw.guarding = true
 	for _, a := range wanted {
 		if a.Guarded && !a.MAC.IsZero() {
-			fw.guards[a.Target.HostPort()] = guardOf(a.MAC, a.Addresses)
+			fw.guards[a.Target.HostPort()] = guardOf(a.MAC, a.Addresses).withAllowed(a.Allowed)
 		}
 	}
 	return fw.writeGuards()
@@ -202,7 +231,7 @@ func (fw *Firewall) writeGuards() error {
 func (fw *Firewall) guardBatch(b *nft.Batch) {
 	b.AddTable()
 	b.AddCounter("spoofed")
-	for _, c := range []string{"guard", "sender", "from4", "from6", "forged"} {
+	for _, c := range []string{"guard", "sender", "from4", "from6", "further", "forged"} {
 		b.AddChain(c)
 	}
 	for port, g := range fw.guards {
@@ -223,26 +252,26 @@ func (fw *Firewall) guardBatch(b *nft.Batch) {
 	b.AddBaseChain("prerouting", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityFirst})
 	name := nft.Meta(unix.NFT_META_IIFNAME, nft.R0)
 	b.Rule("prerouting", name, nft.JumpBy("ports"))
-	own := func(set string, load nft.Expr) nft.Expr {
-		return nft.Seq(name, load, nft.NotInSet(set, nft.R0), nft.Goto("forged"))
+	own := func(set string, load nft.Expr, otherwise string) nft.Expr {
+		return nft.Seq(name, load, nft.NotInSet(set, nft.R0), nft.Goto(otherwise))
 	}
-	b.Rule("guard", own("macs", nft.Link(6, 6, nft.Reg(4))))
+	b.Rule("guard", own("macs", nft.Link(6, 6, nft.Reg(4)), "forged"))
 	guardTags(b)
-	// This is the type after one VLAN tag, which the kernel has removed.
-	kind := func(etherType uint16) nft.Expr { return nft.MetaIs(unix.NFT_META_PROTOCOL, nft.U16(etherType)...) }
-	b.Rule("guard", kind(unix.ETH_P_ARP), nft.Goto("sender"))
-	b.Rule("guard", kind(unix.ETH_P_IP), nft.Goto("from4"))
-	b.Rule("guard", kind(unix.ETH_P_IPV6), nft.Goto("from6"))
+	b.Rule("guard", carries(unix.ETH_P_ARP), nft.Goto("sender"))
+	b.Rule("guard", carries(unix.ETH_P_IP), nft.Goto("from4"))
+	b.Rule("guard", carries(unix.ETH_P_IPV6), nft.Goto("from6"))
 	// RFC 826: types and lengths, then the sender's MAC at 8 and address at 14.
 	b.Rule("sender", nft.Network(0, 6, nft.R0), nft.IsNot(nft.R0, 0, 1, 8, 0, 6, 4), nft.Goto("forged"))
-	b.Rule("sender", kind(unix.ETH_P_ARP), own("macs", nft.Network(8, 6, nft.Reg(4))))
-	b.Rule("sender", kind(unix.ETH_P_ARP), own("arp4", nft.Network(14, 4, nft.Reg(4))))
-	b.Rule("from4", kind(unix.ETH_P_IP), own("arp4", nft.Network(nft.IPv4.Source, 4, nft.Reg(4))))
-	b.Rule("from6", kind(unix.ETH_P_IPV6), own("addrs6", nft.Network(nft.IPv6.Source, 16, nft.Reg(4))))
+	b.Rule("sender", carries(unix.ETH_P_ARP), own("macs", nft.Network(8, 6, nft.Reg(4)), "forged"))
+	b.Rule("sender", carries(unix.ETH_P_ARP), own("arp4", nft.Network(arpSender, 4, nft.Reg(4)), "further"))
+	b.Rule("from4", carries(unix.ETH_P_IP), own("arp4", nft.Network(nft.IPv4.Source, 4, nft.Reg(4)), "further"))
 	for _, kind := range []byte{routerAdvert, routerRedirect} {
 		b.Rule("from6", families[1].icmpIs(kind), nft.Goto("forged"))
 	}
-	b.Rule("forged", nft.CountIn("spoofed"), nft.Drop())
+	b.Rule("from6", carries(unix.ETH_P_IPV6), own("addrs6", nft.Network(nft.IPv6.Source, 16, nft.Reg(4)), "further"))
+	b.Rule("further", name, nft.JumpBy("allowed"))
+	b.Rule("further", nft.Goto("forged"))
+	guardForged(b)
 }
 
 // vlanTags are the EtherTypes of tagged frames.
@@ -273,6 +302,11 @@ func guardNeighbours(b *nft.Batch, chain string, g *guard) {
 	for _, a := range g.addrs {
 		if a.Is6() && !a.IsUnspecified() {
 			b.Rule(chain, target, nft.Is(nft.R0, a.AsSlice()...), nft.Goto("guard"))
+		}
+	}
+	for _, p := range g.allowed {
+		if p.Addr().Is6() {
+			b.Rule(chain, target, nft.Mask(nft.R0, net.CIDRMask(p.Bits(), 128)...), nft.Is(nft.R0, p.Addr().AsSlice()...), nft.Goto("guard"))
 		}
 	}
 	b.Rule(chain, target, nft.IsNot(nft.R0, netip.IPv6Unspecified().AsSlice()...), nft.Goto("forged"))

@@ -268,6 +268,9 @@ var (
 
 // isDynamic reports whether a set is one of the dynamicSets. Another program that deletes their elements only makes weave forget flows.
 func isDynamic(set string) bool {
+	if slices.ContainsFunc(forgedSets, func(s nft.Set) bool { return s.Name == set }) {
+		return true
+	}
 	return slices.ContainsFunc(slices.Concat(dynamicKinds, denialKinds), func(kind string) bool { return set == kind+"4" || set == kind+"6" })
 }
 

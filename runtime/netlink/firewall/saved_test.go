@@ -49,6 +49,7 @@ func TestSavedTables(t *testing.T) {
 		Rules: []runtime.PolicyRule{{Text: "deny", Protos: []uint8{1, 47, 132}}},
 	}
 	guarded := runtime.Attachment{Guarded: true, MAC: runtime.MAC{2, 0, 0, 0, 0, 1}, Addresses: []netip.Prefix{v4, v6}}
+	guarded.Allowed, _ = runtime.AllowedBy(map[string]string{runtime.LabelAllow: "10.47.0.100 192.168.7.0/24 128.0.0.0/2 fd00:7::100 2001:db8::/35"})
 	must(t, errors.Join(err, ProbePolicies(fw), fw.SetPodPolicy("egress", audit), fw.GuardAll([]runtime.Attachment{guarded}),
 		fw.Forward([]runtime.Forwarding{{Proto: "tcp", At: long, Targets: []netip.AddrPort{long, long}}}),
 		ProbeDockerNames(fw),
