@@ -381,6 +381,9 @@ func (p *parser) protocols(r *Rule, text string) bool {
 			n = protoICMP
 		}
 		switch {
+		case name == "vrrp": // a name for it would make the policy unreadable to 0.5.0
+			p.fault("unknown protocol %q; write its number, as in 'allow GROUP -> 224.0.0.18,ff02::12 112'", name)
+			return false
 		case !known:
 			p.fault("unknown protocol %q, should be tcp, udp, sctp, icmp or a number up to 255%s", name, p.portHint())
 			return false
