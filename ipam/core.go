@@ -63,6 +63,9 @@ func (c *Core) handle(in Input) {
 	case Avoid:
 		c.space.avoided = runsOf(in.Addrs)
 		c.work.woken = true
+	case Reserve:
+		c.space.reserved = runsOfSubnets(in.Prefixes)
+		c.work.woken = true
 	case Keep:
 		c.space.kept = in.Addrs
 	case Reachable:

@@ -122,6 +122,9 @@ type Exclude struct{ Prefixes []netip.Prefix }
 // Avoid replaces the list of addresses that are in use even without a holding. They are not allocated, but can still be claimed.
 type Avoid struct{ Addrs []netip.Addr }
 
+// Reserve replaces the list of subnets whose addresses are kept for a use without a holding. They are treated like those of Avoid.
+type Reserve struct{ Prefixes []netip.Prefix }
+
 // Keep replaces the set of addresses and tickets that local containers will need. Other peers get them only by a claim that is not Spare,
 // or within a share. The caller must not change the set afterwards.
 type Keep struct{ Addrs map[netip.Addr]bool }
@@ -161,6 +164,7 @@ func (HandOver) input()  {}
 func (Commit) input()    {}
 func (Exclude) input()   {}
 func (Avoid) input()     {}
+func (Reserve) input()   {}
 func (Keep) input()      {}
 func (Repair) input()    {}
 func (Reachable) input() {}

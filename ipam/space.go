@@ -18,6 +18,7 @@ type space struct {
 	excluded []netip.Prefix
 	kept     map[netip.Addr]bool // see Keep
 	avoided  []span              // sorted and disjoint
+	reserved []span              // likewise
 }
 
 // runsOf returns the IPv4 addresses of a list as sorted runs.
@@ -26,6 +27,17 @@ func runsOf(list []netip.Addr) []span {
 	for _, a := range list {
 		if a.Is4() {
 			all = append(all, span{toUint(a), toUint(a)})
+		}
+	}
+	return disjoint(all)
+}
+
+// runsOfSubnets returns the IPv4 subnets of a list as sorted runs.
+func runsOfSubnets(list []netip.Prefix) []span {
+	var all []span
+	for _, p := range list {
+		if p.IsValid() && p.Addr().Is4() {
+			all = append(all, spanOf(p))
 		}
 	}
 	return disjoint(all)
@@ -86,14 +98,14 @@ func (s *space) lowest(subnet netip.Prefix, last map[netip.Addr]bool) (uint32, b
 	return 0, false
 }
 
-// usable returns spans without the excluded parts of a subnet and the avoided addresses.
+// usable returns spans without the excluded parts of a subnet and the avoided and reserved addresses.
 func (s *space) usable(spans []span, subnet netip.Prefix) []span {
 	for _, p := range s.excluded {
 		if p.Bits() > subnet.Bits() && subnet.Contains(p.Addr()) {
 			spans = without(spans, spanOf(p))
 		}
 	}
-	return without(spans, s.avoided...)
+	return without(without(spans, s.avoided...), s.reserved...)
 }
 
 // gaps returns the free runs of owned addresses in within.

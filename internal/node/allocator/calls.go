@@ -79,11 +79,32 @@ func (l *Loop) claim(ctx context.Context, in ipam.Claim) (holder string, err err
 			return "", err
 		}
 	}
+	if err := l.refuseReserved(ctx, in); err != nil {
+		return "", err
+	}
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input {
 		in.ID, in.Anonymous = req, in.OwnerID == api.Anonymous
 		return in
 	})
 	return r.Holder, err
+}
+
+// refuseReserved returns the refusal of a subscriber to OnClaim. It spares tickets, and the addresses that are in use already.
+func (l *Loop) refuseReserved(ctx context.Context, in ipam.Claim) error {
+	if in.Assume || (ipam.Holding{OwnerID: in.OwnerID, CIDR: in.CIDR}).Address() != in.CIDR {
+		return nil
+	}
+	for _, check := range l.onClaim {
+		refusal := check(in.CIDR.Addr())
+		if refusal == nil {
+			continue
+		}
+		held, err := l.Lookup(ctx, in.OwnerID, netip.PrefixFrom(in.CIDR.Addr(), in.CIDR.Addr().BitLen()))
+		if len(held) == 0 {
+			return cmp.Or(err, refusal)
+		}
+	}
+	return nil
 }
 
 // Acquire makes this host the owner of a free address in p, without allocating it.

@@ -10,6 +10,7 @@ import (
 // listeners are the parts that hold addresses. They subscribe before any loop runs.
 type listeners struct {
 	onChoose  []func(last map[netip.Addr]bool)
+	onClaim   []func(netip.Addr) error
 	onRefresh []func(context.Context)
 	onTaken   []func(context.Context) (freed bool)
 	onYield   []func(context.Context, ipam.Holding)
@@ -17,6 +18,9 @@ type listeners struct {
 
 // OnChoose subscribes to the choice of addresses. f adds those that are to be allocated last.
 func (l *listeners) OnChoose(f func(last map[netip.Addr]bool)) { l.onChoose = append(l.onChoose, f) }
+
+// OnClaim subscribes to the claims of addresses that their holder does not have yet. f refuses one by returning an error.
+func (l *listeners) OnClaim(f func(netip.Addr) error) { l.onClaim = append(l.onClaim, f) }
 
 // OnRefresh subscribes to Refresh. f calls KeepFound with the addresses on this host's interfaces.
 func (l *listeners) OnRefresh(f func(context.Context)) { l.onRefresh = append(l.onRefresh, f) }

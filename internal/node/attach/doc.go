@@ -5,7 +5,7 @@
 //	Prepare  1. claim the service   a copy of another host's single service is refused
 //	         2. take addresses      from a Source
 //	         3. admit to the policy nothing else does; a policy that this host cannot enforce refuses
-//	Commit   4. record and wire     from here on frames flow
+//	Commit   4. record and wire     from here on frames flow, soon also from the addresses in its label
 //	         5. register names
 //
 // A failure undoes the earlier steps in reverse. Each step removes only what it has added, so the sequence may be repeated for a running

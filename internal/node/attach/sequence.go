@@ -22,6 +22,7 @@ type Sequence struct {
 	Roster *Roster
 	Policy Policy
 	Names  Registry
+	Grants Grants // may be nil
 }
 
 // Claims is the first step; see singles.Claims.
@@ -32,6 +33,12 @@ type Claims interface {
 // Policy is the third step; see policies.Loop.
 type Policy interface {
 	Admit(context.Context, policy.Endpoint) (done func(), err error)
+}
+
+// Grants lets a container use the addresses in its label; see grants.Keeper.
+type Grants interface {
+	Expect(context.Context, runtime.Container) (done func(), err error)
+	Settle(context.Context, runtime.Container)
 }
 
 // Registry is the last step; see naming.Registrar. It adds no name if it fails.
@@ -60,6 +67,7 @@ type Undo func(context.Context) error
 type Pending struct {
 	Request
 	names   Registry
+	grants  Grants
 	unclaim func(context.Context)
 	undo    []Undo
 	done    func() // ends the admission; by then the Roster knows the same, or the interface has gone
@@ -76,7 +84,14 @@ func (s *Sequence) Do(ctx context.Context, r Request, wire ...Step) error {
 
 // Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
 func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
-	p := &Pending{Request: r, names: s.Names, unclaim: func(context.Context) {}, done: func() {}}
+	p := &Pending{Request: r, names: s.Names, grants: s.Grants, unclaim: func(context.Context) {}, done: func() {}}
+	if r.Container != nil && s.Grants != nil {
+		done, err := s.Grants.Expect(ctx, *r.Container)
+		defer done()
+		if err != nil && !r.Late {
+			return nil, err
+		}
+	}
 	if r.Container != nil {
 		release, err := s.Claims.Claim(ctx, *r.Container, r.Segment, r.Late)
 		if err != nil {
@@ -113,6 +128,9 @@ func (p *Pending) Commit(ctx context.Context, wire ...Step) error {
 		if err != nil {
 			return p.Abort(ctx, ports.UserError(err))
 		}
+	}
+	if p.Container != nil && p.grants != nil {
+		p.grants.Settle(ctx, *p.Container)
 	}
 	if err := p.register(ctx); err != nil {
 		return p.Abort(ctx, err)

@@ -73,6 +73,8 @@ type Subnets struct {
 	Unjudged func(netip.Prefix) string
 	Log      *slog.Logger
 
+	onTake []func(netip.Addr) error
+
 	picking sync.Mutex // one choice of a ticket at a time
 	freeing sync.Mutex // one release at a time
 	stock   stock
@@ -80,6 +82,19 @@ type Subnets struct {
 	mu    sync.Mutex
 	pins  map[string]pin  // by holder
 	found map[string]bool // keys from KeepFound; true once the ticket is held or needless
+}
+
+// OnTake subscribes to the addresses that are about to be taken. f refuses one by returning an error. OnTake must be called before Take.
+func (s *Subnets) OnTake(f func(netip.Addr) error) { s.onTake = append(s.onTake, f) }
+
+// refusal returns the first error of a subscriber to OnTake.
+func (s *Subnets) refusal(a netip.Addr) error {
+	for _, check := range s.onTake {
+		if err := check(a); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // newHolder returns a new owner ID for the allocator. The holder of a ticket contains the address, which tells hosts of all releases that
@@ -138,8 +153,9 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		s.Refresh(ctx)
 	}
 	var got netip.Addr
-	var err error
+	err := s.refusal(want)
 	switch {
+	case err != nil:
 	case s.Reserved(want):
 		err = fmt.Errorf("the address %s is reserved in its network (--aux-address), or a WireGuard client has it: choose another one", want)
 	case want.IsValid():
@@ -233,7 +249,7 @@ func randomIn(p netip.Prefix) netip.Addr {
 
 // withheld reports whether an address must not be chosen for a container that asks for any.
 func (s *Subnets) withheld(a netip.Addr) bool {
-	return s.Reserved(a) || s.Gateway != nil && s.Gateway(a)
+	return s.Reserved(a) || s.Gateway != nil && s.Gateway(a) || s.refusal(a) != nil
 }
 
 // allocate lets the allocator choose an address of a subnet within its range.
