@@ -85,13 +85,14 @@ const (
 	ProblemOption       ProblemKind = "option"       // an option of a network or a connection, or a firewall's rule for a network, does not hold
 	ProblemSingle       ProblemKind = "single"       // a service that must run once, or that has a volume, is on several hosts
 	ProblemProcessor    ProblemKind = "processor"    // the daemon is short of processor time
+	ProblemGuard        ProblemKind = "guard"        // a container keeps sending from an address that it may not use, or its label for that does not hold
 )
 
 // ProblemKinds lists all kinds.
 var ProblemKinds = []ProblemKind{
 	ProblemClone, ProblemPassword, ProblemInterference, ProblemDisk, ProblemPolicy, ProblemAllocation, ProblemDuplicate, ProblemDisagreement,
 	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet, ProblemDenial, ProblemStart, ProblemSingle, ProblemProcessor,
-	ProblemInterface, ProblemOverruled, ProblemOption,
+	ProblemInterface, ProblemOverruled, ProblemOption, ProblemGuard,
 }
 
 // String returns the problem's text, with a command that tells more if the text lacks one.

@@ -85,6 +85,7 @@ const (
 	CauseInterfaceDown       Cause = "interface-down"
 	CauseAddressMissing      Cause = "address-missing"
 	CauseDuplicateAddress    Cause = "duplicate-address"
+	CauseForbiddenAddress    Cause = "forbidden-address"
 	CauseOtherNetwork        Cause = "other-network"
 	CauseOtherSubnet         Cause = "other-subnet"
 	CauseOutside             Cause = "outside"

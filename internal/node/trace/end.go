@@ -104,6 +104,7 @@ func (t *Tracer) open(ctx context.Context, r openRequest) (reply openReply, err 
 		return reply, fmt.Errorf("inspect the container: %w", err)
 	}
 	in := &reply.Inside
+	t.guard(e, all, in)
 	in.Frozen = process.Main(all[i].Target).Frozen(process.Cgroups)
 	if t.judge(ctx, e, in); !in.Up || r.Source && !in.CanSend() || !r.Source && r.Mark == 0 {
 		return reply, nil

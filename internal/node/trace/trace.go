@@ -75,7 +75,7 @@ func New(h Host) *Tracer {
 func (t *Tracer) Operations() []api.Handler {
 	return []api.Handler{
 		api.TraceFlow.By(t.Trace), openEnd.By(t.open), openClient.By(t.openClient), finishEnd.By(t.finish), lookUpName.By(t.lookUp), findRunning.By(t.findRunning),
-		findOutlets.By(t.findOutlets),
+		findOutlets.By(t.findOutlets), findUsers.By(t.findUsers),
 	}
 }
 
@@ -92,7 +92,8 @@ func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
 	if err != nil {
 		return api.Trace{}, err
 	}
-	all, err := t.resolve(ctx, view{survey, directory.FromSurvey(survey)}, flow, s)
+	network := view{survey, directory.FromSurvey(survey)}
+	all, err := t.resolve(ctx, network, flow, s)
 	if err != nil {
 		return api.Trace{}, err
 	}
@@ -102,7 +103,11 @@ func (t *Tracer) Trace(ctx context.Context, flow api.Flow) (api.Trace, error) {
 	for i := range all {
 		all[i].Doubles = doubles
 		replicas.Go(func() error {
-			if f := &all[i]; f.From.Address.IsValid() && f.To.Address.IsValid() {
+			switch f := &all[i]; {
+			case !f.From.Address.IsValid() || !f.To.Address.IsValid():
+			case !exists(f.To) && f.To.Outlet == nil && i < maxOutletSearches:
+				t.gatherUsed(ctx, network, f)
+			default:
 				t.gather(ctx, f)
 			}
 			return ctx.Err()

@@ -112,6 +112,7 @@ type End struct {
 	Health     string                // see api.Interface
 	Unattached *api.RunningContainer // set if the container is in no network of weave
 	Outlet     *Outlet               // set if Address is that of an outlet
+	Idle       []string              // containers whose labels list Address, which nobody has now
 	Rootless   bool                  // it is a host whose daemon has the address in its own TCP/IP stack
 
 	Inside   *Inside  // nil if it was not examined
@@ -133,6 +134,9 @@ type Inside struct {
 	Route       Route          // to the other end
 	Outside     bool           // the destination is not in the network
 	Frozen      bool           // the container's cgroup is frozen
+
+	Forbidden    netip.Addr `json:",omitzero"`  // the end's address, if the guard drops what it sends from it
+	ForbiddenMAC string     `json:",omitempty"` // likewise
 
 	Listeners      []Listener // on the service's port
 	ListenersKnown bool

@@ -155,6 +155,9 @@ func (t *tracing) address(e, other End, stops stage) {
 	case e.Kind == Nobody && (!a.IsGlobalUnicast() || other.Inside != nil && other.Inside.Outside || other.Kind == Client && !other.Address.Contains(a)):
 		fail(api.Computed, api.CauseOutside, fmt.Sprintf("%s is not in weave's network, and trace sends no probe outside", a),
 			"give an address that 'weave ps --all-hosts' lists, or use ping inside "+t.From.Name+t.servicesHint())
+	case len(e.Idle) > 0 && !t.claimed():
+		fail(api.Measured, api.CauseAddressMissing, fmt.Sprintf("no container has %s now; a label allows it to %s", a, strings.Join(e.Idle, ", ")),
+			"see the log of the program that adds it there, such as keepalived")
 	case e.Kind == Nobody && !e.HostDown && !t.claimed():
 		fail(api.Computed, api.CauseUnusedAddress, fmt.Sprintf("no running container, host or client has %s", a),
 			"start the container that had it, or look up the current address in 'weave ps --all-hosts'")
@@ -167,6 +170,14 @@ func (t *tracing) address(e, other End, stops stage) {
 	case !in.Carrier:
 		fail(api.Measured, api.CauseInterfaceDown, fmt.Sprintf("%s in %s has no carrier: its other end on %s is down", in.Device, e.Name, e.Host),
 			"run 'weave check' on "+e.Host+", and keep other programs from managing weave's interfaces")
+	case in.ForbiddenMAC != "":
+		stops |= onTheWayBack
+		fail(api.Measured, api.CauseForbiddenAddress,
+			fmt.Sprintf("weave drops what %s sends from the MAC address %s, which is not the one that weave gave it", e.Name, in.ForbiddenMAC), api.OwnMACRemedy)
+	case in.Forbidden.IsValid():
+		stops |= onTheWayBack
+		fail(api.Measured, api.CauseForbiddenAddress, fmt.Sprintf("weave drops what %s sends from %s, which it has not given to it", e.Name, in.Forbidden),
+			api.AllowRemedy(in.Forbidden)+"; if it has that label, see 'weave status' on "+e.Host)
 	case !e.has():
 		fail(api.Measured, api.CauseAddressMissing, fmt.Sprintf("%s in %s lacks its address %s", in.Device, e.Name, e.Address),
 			fmt.Sprintf("run 'ip address add %s dev %s' in %s, or restart it", e.Address, in.Device, e.Name))
