@@ -64,6 +64,16 @@ func (n *Networks) readLocals() (list []networks.Local) {
 	return list
 }
 
+// labelsOf returns the labels in the file of one of weave's networks. n.mu must be held.
+func (n *Networks) labelsOf(name string) map[string]string {
+	for _, dir := range slices.Sorted(maps.Keys(n.dirs)) {
+		if net, other := readLocal(filepath.Join(dir, filepath.Base(name)+".json")); !other && net.Name == name {
+			return net.Labels
+		}
+	}
+	return nil
+}
+
 // watch adds a directory of Podman's networks to those that reportLocals reads. n.mu must be held.
 func (n *Networks) watch(dir string) {
 	if _, known := n.dirs[dir]; !known && filepath.IsAbs(dir) {
@@ -77,6 +87,7 @@ type local struct {
 	Interface    string `json:"network_interface"`
 	Subnets      []struct{ Subnet netip.Prefix }
 	Options      struct{ Mode string }
+	Labels       map[string]string
 }
 
 // readLocal reads a network's file. It returns false if the network is weave's or the file is invalid.

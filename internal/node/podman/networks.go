@@ -167,8 +167,12 @@ func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api
 	} else if n.abandoned(create.Network) {
 		return api.Network{}, api.Invalid(networkloop.AbandonedFault(engine, req.Name))
 	}
-	made, _, err := n.cfg.Catalogue.Create(ctx, create)
-	if err != nil && req.New && n.removeStale(ctx, req.Name) {
+	labelled := create
+	if !req.New { // the request may restore the network, and netavark leaves out its labels
+		labelled.Network.Labels = n.labelsOf(req.Name)
+	}
+	made, _, err := n.cfg.Catalogue.Create(ctx, labelled)
+	if err != nil && (!req.New || n.removeStale(ctx, req.Name)) { // labels beyond the catalogue's limits must not stop a container
 		made, _, err = n.cfg.Catalogue.Create(ctx, create)
 	}
 	if err != nil {

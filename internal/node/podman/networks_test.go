@@ -232,3 +232,24 @@ func TestUnknownOptions(t *testing.T) {
 		}
 	}
 }
+
+// A container restores a network that another host has removed, with the labels that Compose expects. netavark does not pass them on.
+func TestRestoredLabels(t *testing.T) {
+	for text, want := range map[string]string{
+		`{"com.docker.compose.network":"default"}`:                  "default",
+		`{"long":"` + strings.Repeat("x", networks.MaxBytes) + `"}`: "",
+	} {
+		r := newRig(t)
+		made, err := r.create(t, "shop", "")
+		file := []byte(`{"name":"shop","driver":"weave","labels":` + text + `}`)
+		if err := errors.Join(err, os.WriteFile(filepath.Join(r.dir, "shop.json"), file, 0o600), r.catalogue.Remove(t.Context(), made.ID)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := r.JoinNetwork(t.Context(), api.NetworkRequest{Name: "shop", Subnets: made.Subnets}); err != nil {
+			t.Fatal(err)
+		}
+		if labels := r.catalogue.List().Find("shop").Labels; labels["com.docker.compose.network"] != want {
+			t.Errorf("the labels are %v, want the network %q", labels, want)
+		}
+	}
+}
