@@ -269,3 +269,26 @@ table ip filter {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+// The host reaches an outlet at once, although it remembers the MAC address of an earlier one with the same addresses.
+func TestOutletReplacesAnother(t *testing.T) {
+	r := newOutletRig(t)
+	addAddress(t, r.ns, runtime.GatewayBridge, "fd00:9::1/64")
+	addAddress(t, r.in, "eth0", "fd00:9::2/64")
+	bridge, err := r.ns.LinkByName(runtime.GatewayBridge)
+	must(t, err)
+	outlet := addrs("10.63.240.2", "fd00:9::2")
+	for _, a := range outlet { // permanent, so that neither time nor an announcement corrects it
+		must(t, r.ns.NeighSet(&vnl.Neigh{LinkIndex: bridge.Attrs().Index, IP: a.AsSlice(), HardwareAddr: bridgeMAC, State: vnl.NUD_PERMANENT}))
+	}
+	must(t, r.ns.Do(func() error { return FitOutlet(r.target.Path, r.want) }))
+	client := listenUDP(t, r.ns, "::")
+	for _, a := range outlet {
+		server := listenUDP(t, r.in, a.String())
+		_, err := client.WriteToUDPAddrPort([]byte{1}, netip.AddrPortFrom(a, 7000))
+		must(t, errors.Join(err, server.SetDeadline(time.Now().Add(timeout))))
+		if _, err := server.Read(make([]byte, 1)); err != nil {
+			t.Errorf("nothing arrives at %s: %v", a, err)
+		}
+	}
+}
