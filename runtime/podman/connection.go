@@ -27,13 +27,17 @@ type Engine struct {
 	network, addr  string                              // for net.Dial, unless ssh is set
 	ssh            *sshDialer                          // set for an ssh:// endpoint
 	conn           atomic.Pointer[bindings.Connection] // nil until the service has answered a ping
+
+	own       string      // the endpoint of the Podman that the command podman stands for
+	refused   chan error  // holds the error of a call that found no socket
+	noCommand atomic.Bool // `podman events` has just failed, so the next Watch asks the service
 }
 
 // Open returns a client of the service at unix:///path, tcp://host:port or ssh://user@host[:port]/path. The default is RootEndpoint.
 // name appears in errors and in Container.Engine. Open does not connect, so it succeeds while the service is down.
 func Open(name, endpoint string) (e *Engine, err error) {
 	logrus.SetLevel(logrus.PanicLevel) // the bindings log to stderr through this global logger
-	e = &Engine{name: name, endpoint: cmp.Or(endpoint, RootEndpoint)}
+	e = &Engine{name: name, endpoint: cmp.Or(endpoint, RootEndpoint), own: DefaultEndpoint(), refused: make(chan error, 1)}
 	if strings.HasPrefix(e.endpoint, "ssh://") {
 		e.ssh, err = newSSHDialer(e.endpoint)
 	} else {
@@ -84,7 +88,7 @@ var errNotPodman = errors.New("not Podman")
 // bindings.NewConnection retries a failed ping for 600 ms, even after its context has ended. To report an absent service at once,
 // connectSocket dials first. To return as soon as ctx ends, it runs NewConnection in a goroutine.
 func (e *Engine) connectSocket(ctx context.Context) (*bindings.Connection, error) {
-	probe, err := (&net.Dialer{Timeout: enginelist.DialTimeout}).DialContext(ctx, e.network, e.addr)
+	probe, err := e.dial(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +122,11 @@ func (e *Engine) connectSocket(ctx context.Context) (*bindings.Connection, error
 	if err != nil {
 		return nil, err
 	}
-	return newConnection(conn.URI, conn.Client.Transport.(*http.Transport).DialContext), nil
+	conn = newConnection(conn.URI, e.dial)
+	if e.network == "unix" {
+		conn.Client.Transport.(noRetry).IdleConnTimeout = keepIdle
+	}
+	return conn, nil
 }
 
 // connectSSH connects through ssh. It does not use bindings.NewConnection, whose ssh connection cannot be cancelled or closed: each

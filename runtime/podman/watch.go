@@ -49,30 +49,43 @@ func (last checks) event(m message) (runtime.Event, bool) {
 //
 // Podman answers a request for events before it starts to read them from its event file or the journal. The request therefore sets "since"
 // to the current time, so that no event in between is lost. Podman polls the file, which can delay an event by 250 ms.
+//
+// A request for events would keep a service that is started on demand from exiting. Its events come from the command `podman events`.
 func (e *Engine) Watch(ctx context.Context, out chan<- runtime.Event) error {
 	defer e.Close() // the service may have been replaced
 	return enginelist.Source[message]{Subscribe: e.subscribe, Event: checks{}.event, Timeout: errTimeout}.Watch(ctx, e.name, out)
 }
 
 func (e *Engine) subscribe(ctx context.Context) (none runtime.Stream[message], err error) {
+	select {
+	case <-e.refused: // of an earlier attempt
+	default:
+	}
 	var engine struct{ Version string }
 	if err := e.get(ctx, &engine, "/version", nil); err != nil {
 		return none, err
 	}
+	since := time.Now().Format(time.RFC3339Nano)
+	messages, ended := make(chan message), make(chan error, 1)
+	stream := runtime.Stream[message]{Version: engine.Version, Messages: messages, Ended: ended}
+	if !e.noCommand.Swap(false) && e.onDemand(ctx) {
+		go func() {
+			defer close(ended)
+			ended <- e.followCommand(ctx, since, messages)
+		}()
+		return stream, nil
+	}
 	const filters = `{"type":["container"],"event":["start","died","remove","rename","health_status","pause","unpause"]}`
-	body, err := e.open(ctx, http.MethodGet, "/events", url.Values{
-		"stream": {"true"}, "since": {time.Now().Format(time.RFC3339Nano)}, "filters": {filters},
-	})
+	body, err := e.open(ctx, http.MethodGet, "/events", url.Values{"stream": {"true"}, "since": {since}, "filters": {filters}})
 	if err != nil {
 		return none, err
 	}
-	messages, ended := make(chan message), make(chan error, 1)
 	go func() {
 		defer close(ended)
 		defer body.Close()
 		ended <- read(ctx, body, messages)
 	}()
-	return runtime.Stream[message]{Version: engine.Version, Messages: messages, Ended: ended}, nil
+	return stream, nil
 }
 
 // read forwards messages until the stream ends, and returns the reason.

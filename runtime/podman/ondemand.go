@@ -1,0 +1,139 @@
+package podman
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	goruntime "runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime/enginelist"
+)
+
+const (
+	// keepIdle is how long an unused connection to a unix socket stays open. The service does not exit while it has one.
+	keepIdle = 200 * time.Millisecond
+	// commandStart is the time within which a failure of `podman events` means that it cannot run here.
+	commandStart = 10 * time.Second
+)
+
+// dial connects to the service's socket, and reports a failure to followCommand.
+func (e *Engine) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	conn, err := (&net.Dialer{Timeout: enginelist.DialTimeout}).DialContext(ctx, e.network, e.addr)
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT) {
+		select {
+		case e.refused <- err:
+		default:
+		}
+	}
+	return conn, err
+}
+
+// onDemand reports whether the endpoint is that of this user's Podman, and another program than the service has created its socket. Such
+// a program, as systemd is, starts the service again after it has exited.
+func (e *Engine) onDemand(ctx context.Context) bool {
+	if e.endpoint != e.own {
+		return false
+	}
+	conn, err := e.dial(ctx, "", "")
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	raw, err := conn.(*net.UnixConn).SyscallConn()
+	if err != nil {
+		return false
+	}
+	var creator *unix.Ucred
+	if raw.Control(func(fd uintptr) { creator, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }) != nil || err != nil {
+		return false
+	}
+	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", creator.Pid)) // fails if that is in another PID namespace
+	return err == nil && !bytes.Contains(line, []byte("\x00service\x00"))
+}
+
+// followCommand forwards the events that `podman events` prints, until ctx ends, the command ends or the socket refuses a call. It
+// returns the reason.
+func (e *Engine) followCommand(ctx context.Context, since string, to chan<- message) error {
+	goruntime.LockOSThread() // the signal for the parent's death comes when this thread ends
+	defer goruntime.UnlockOSThread()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		select {
+		case err := <-e.refused:
+			cancel(err)
+		case <-ctx.Done():
+		}
+	}()
+
+	args := []string{"--remote=false", "events", "--format=json", "--since=" + since, "--filter=type=container"}
+	for action := range changes {
+		args = append(args, "--filter=event="+action)
+	}
+	cmd := exec.CommandContext(ctx, "podman", args...)
+	cmd.Dir = "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // a user's Podman may have forked
+	cmd.WaitDelay = time.Second
+	complaint := &lastLine{}
+	cmd.Stderr = complaint
+	out, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	began := time.Now()
+	if err == nil {
+		defer context.AfterFunc(ctx, func() { _ = out.Close() })()
+		err = readPrinted(ctx, json.NewDecoder(out), to)
+		_ = cmd.Cancel()
+		_ = cmd.Wait() // err and the complaint say more
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	e.noCommand.Store(time.Since(began) < commandStart)
+	if complaint.text != "" {
+		err = errors.New(complaint.text)
+	}
+	return fmt.Errorf("'podman events' has ended: %v", err)
+}
+
+// readPrinted is like read for the format of podman-events(1).
+func readPrinted(ctx context.Context, from *json.Decoder, to chan<- message) error {
+	for {
+		var printed struct {
+			Type, Status, ID string
+			Health           string `json:"health_status"`
+		}
+		if err := from.Decode(&printed); err != nil {
+			return err
+		}
+		m := message{Type: printed.Type, Action: printed.Status, HealthStatus: printed.Health}
+		m.Actor.ID = printed.ID
+		select {
+		case to <- m:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// lastLine keeps the last line that is written to it.
+type lastLine struct{ text string }
+
+func (l *lastLine) Write(p []byte) (int, error) {
+	if text := strings.TrimSpace(string(p)); text != "" {
+		l.text = text[strings.LastIndexByte(text, '\n')+1:]
+	}
+	return len(p), nil
+}
