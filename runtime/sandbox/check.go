@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -65,15 +66,22 @@ func explainNamespaces(err error, proc fs.FS, program string) error {
 	case strings.HasPrefix(setting(proc, "self/attr/current"), "docker-default"):
 		return errors.New("the seccomp and AppArmor profiles of Docker forbid namespaces in this container. Start it with:\n  " + dockerOptions)
 	case setting(proc, appArmorSwitch) == "1" && !filtered(proc):
-		line := strings.NewReplacer("\n  ", " ", "\n\n", " ", "\n", " ").Replace(profile("weave-local", program))
+		name := localProfile(program)
+		line := strings.NewReplacer("\n  ", " ", "\n\n", " ", "\n", " ").Replace(profile(name, program))
 		return fmt.Errorf("%w. The packages of weave bring a profile that allows it. For this copy, an administrator runs:\n"+
-			"  echo '%s' >/etc/apparmor.d/weave-local && apparmor_parser -r /etc/apparmor.d/weave-local\n"+
+			"  echo '%s' >/etc/apparmor.d/%s && apparmor_parser -r /etc/apparmor.d/%[3]s\n"+
 			"On a disposable machine, such as a CI runner, this is enough:\n  sysctl -w kernel.apparmor_restrict_unprivileged_userns=0",
-			errAppArmor, strings.ReplaceAll(line, "'", `'\''`))
+			errAppArmor, strings.ReplaceAll(line, "'", `'\''`), name)
 	case filtered(proc):
 		return errors.New("a seccomp profile, such as Docker's, forbids namespaces here. Start the container with:\n  " + dockerOptions)
 	}
 	return fmt.Errorf("create namespaces: %w: a chroot or a security module forbids them; run weave outside of it, or as root", err)
+}
+
+// localProfile returns the name of the profile for one copy of weave, and of its file. AppArmor replaces a profile by any other of that name.
+func localProfile(program string) string {
+	sum := sha256.Sum256([]byte(program))
+	return fmt.Sprintf("weave-local-%x", sum[:6])
 }
 
 // filtered reports whether a seccomp filter applies to this process.
