@@ -73,8 +73,22 @@ func outletsOf(rootless bool) Outlets {
 	return Outlets{Bridge: "weaveuserout", Subnet: netip.PrefixFrom(netip.AddrFrom4(a), half.Bits())}
 }
 
-// FindCaller returns the parent process, which must be netavark.
+// envCaller holds netavark's command line, in JSON.
+const envCaller = "WEAVE_NETAVARK_CALL"
+
+// CallerVariable returns the entry of a plugin's environment that makes FindCaller return this call of netavark. It is for a program that
+// runs the plugin in netavark's place.
+func CallerVariable(program string, args []string) string {
+	line, _ := json.Marshal(append([]string{program}, args...)) // cannot fail
+	return envCaller + "=" + string(line)
+}
+
+// FindCaller returns the call that CallerVariable names, or else the parent process, which must be netavark.
 func FindCaller() (Caller, error) {
+	var named []string
+	if json.Unmarshal([]byte(os.Getenv(envCaller)), &named) == nil && len(named) > 0 {
+		return callerOf(named[0], named)
+	}
 	at := "/proc/" + strconv.Itoa(os.Getppid())
 	program, err := os.Readlink(at + "/exe")
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/platform/podman"
 	"weave.example/weave/internal/tool/check"
 	"weave.example/weave/internal/tool/migrate"
 	"weave.example/weave/internal/util/fileutil"
@@ -54,6 +55,12 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 	if asked.Running {
 		daemon, _ := inv.Report(c.Context)
 		reportPolicy(daemon, report)
+	}
+	setup := podman.Setup{Streams: inv.Streams, Dirs: &inv.Dirs}
+	if text, err := setup.Check(c.Context); err != nil {
+		report(check.Finding{Level: check.Warning, Topic: "Podman's networks", Text: err.Error()})
+	} else if text != "" {
+		report(check.Finding{Level: check.Fine, Topic: "Podman's networks", Text: text})
 	}
 	check.Run(c.Context, asked, report)
 	if c.Bool("json") {

@@ -35,7 +35,7 @@ func (inv *invocation) podmanCallbacks() []*cli.Command {
 			Flags: []cli.Flag{allFlag(), &cli.StringFlag{Name: "stage", Usage: "`when` it runs"}},
 		},
 		{
-			Name: podman.PluginVerb, Hidden: true, Usage: "what Podman runs for networks", ArgsUsage: "<command> [<namespace>]",
+			Name: podman.PluginVerb, Hidden: true, Usage: "what Podman runs for networks", ArgsUsage: "<command> [<argument> ...]",
 			Action: func(c *cli.Context) error {
 				return podman.RunPlugin(c.Context, inv.Streams, inv.Dirs, c.Args().Slice())
 			},

@@ -22,6 +22,12 @@ func RunPlugin(ctx context.Context, out console.Streams, d launch.Dirs, args []s
 	if len(args) == 2 && args[0] == "hold" {
 		return plugin.Hold(args[1], os.Stdout)
 	}
+	if len(args) >= 2 && args[0] == adaptCommand {
+		if code := plugin.Adapt(ctx, args[1], args[2:], os.Stdin, os.Stdout, os.Stderr); code != 0 {
+			return console.Exit(code, "")
+		}
+		return nil
+	}
 	uid, _ := strconv.Atoi(os.Getenv(envRootlessUID)) // 0 for root's Podman
 	if uid != 0 && os.Getenv("WEAVE_RUN_DIR") == "" { // root installed the driver for all users, and each has a separate daemon
 		if d, err = launch.DirsOf(uid); err != nil {

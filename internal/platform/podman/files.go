@@ -36,6 +36,12 @@ const (
 	byLaunch = "Made by weave launch"
 )
 
+// madeByWeave reports whether a file has one of the marks.
+func madeByWeave(path string) bool {
+	text := fileutil.Text(path)
+	return strings.Contains(text, byLaunch) || strings.Contains(text, bySetup)
+}
+
 type generatedFile struct {
 	path, text string
 	mode       fs.FileMode
@@ -74,7 +80,12 @@ func (p *Setup) hooksDirFiles(base, dir, mark string) []generatedFile {
 	if os.Geteuid() != 0 {
 		return []generatedFile{file}
 	}
-	return []generatedFile{forUsers(file, "# "+mark+": hides root's file of this name from other users.\n"), file}
+	return []generatedFile{hiddenFromUsers(file, mark), file}
+}
+
+// hiddenFromUsers returns the empty file that takes the place of one of root's drop-ins.
+func hiddenFromUsers(roots generatedFile, mark string) generatedFile {
+	return forUsers(roots, "# "+mark+": hides root's file of this name from other users.\n")
 }
 
 // forUsers returns the file that takes the place of one of root's drop-ins for all other users. From version 6 on, Podman reads root's
@@ -176,6 +187,15 @@ func (f generatedFile) write() error {
 		return err
 	}
 	return fileutil.Replace(f.path, f.text, f.mode)
+}
+
+func removeFiles(files []generatedFile) error {
+	for _, f := range files {
+		if err := fileutil.Remove(f.path); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func makePublicDir(dir string) error {

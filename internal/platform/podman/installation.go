@@ -93,8 +93,7 @@ var listSetting = regexp.MustCompile(`(?m)^\s*(hooks_dir|netavark_plugin_dirs)\s
 // overriddenSetting returns the one of some files of Podman's configuration that sets one of weave's keys, or "". Podman does not merge lists.
 func overriddenSetting(files []string) (file, key string) {
 	for _, file := range files {
-		text := fileutil.Text(file)
-		if m := listSetting.FindStringSubmatch(text); m != nil && !strings.Contains(text, byLaunch) && !strings.Contains(text, bySetup) {
+		if m := listSetting.FindStringSubmatch(fileutil.Text(file)); m != nil && !madeByWeave(file) {
 			return file, m[1]
 		}
 	}

@@ -138,10 +138,10 @@ func removeDefaultNetwork(ctx context.Context) error {
 // removeLaunchNetwork removes the network that launch created in Podman, unless it has containers. It returns the names of the remaining
 // networks that need weave's driver.
 func removeLaunchNetwork(ctx context.Context) (kept []string, err error) {
-	if v, err := installedPodman(ctx); errors.Is(err, exec.ErrNotFound) || err == nil && v.before(podmanWithDrivers) {
+	all, err := listNetworks(ctx)
+	if errors.Is(err, exec.ErrNotFound) {
 		return nil, nil
 	}
-	all, err := listNetworks(ctx)
 	for _, n := range all {
 		if n.usesWeave() && (!n.madeByLaunch() || removeDefaultNetwork(ctx) != nil) {
 			kept = append(kept, n.Name)

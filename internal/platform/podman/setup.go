@@ -33,7 +33,8 @@ const (
 // Prepare returns how Podman's containers join, or "". It sets Podman up only if --runtime names it, or if it is set up for this daemon
 // already. Otherwise it changes nothing, and returns a hint if hint is set and a user is watching.
 //
-// subnet is that of the default network; "" skips that network. unit is true under a service manager.
+// subnet is that of the default network; "" skips that network. unit is true under a service manager. Podman is then asked only for
+// its version, because any other command would initialize its state under the unit's restrictions.
 func (p *Setup) Prepare(ctx context.Context, engines config.EngineConfig, subnet string, unit, hint bool) string {
 	if engines.Endpoint(config.EnginePodman) == "" {
 		return ""
@@ -57,6 +58,7 @@ func (p *Setup) Prepare(ctx context.Context, engines config.EngineConfig, subnet
 // prepare sets Podman up for the running daemon, and returns the line that says how containers join. If they cannot, it warns and
 // returns "". subnet is the subnet of the default network; "" skips that network. unit is set under a systemd unit.
 func (p *Setup) prepare(ctx context.Context, s installation, subnet string, unit bool) string {
+	var e engine
 	version, err := installedPodman(ctx)
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
@@ -66,15 +68,28 @@ func (p *Setup) prepare(ctx context.Context, s installation, subnet string, unit
 		err = fmt.Errorf("version %v is too old. Install %v or later, then run 'weave setup-podman'", version, podmanWithHooks)
 	case s.exists && !s.ours:
 		err = fmt.Errorf("its files in %s belong to a weave with another state directory. 'weave setup-podman' takes them over", s.base)
-	case !s.byHand:
-		err = p.reloading(ctx, s.base, unit, func() error { return s.install(version) })
+	case s.byHand:
+		e = askEngine(ctx, version, unit)
+	default:
+		err = p.reloading(ctx, s.base, unit, func() error {
+			if err := s.install(version); err != nil {
+				return err
+			}
+			e = askEngine(ctx, version, unit)
+			_, err := p.adapt(ctx, e, s.base, byLaunch)
+			return err
+		})
 	}
 	if err != nil {
 		p.Warn("Podman is not set up for this weave: %v", err)
 		return ""
 	}
-	if version.before(podmanWithDrivers) {
-		return fmt.Sprintf("%s (--network weave needs Podman %v; this is %v)", joinByLabel, podmanWithDrivers, version)
+	switch err := e.obstacle(ctx, s.base); {
+	case errors.Is(err, errNoDrivers):
+		return fmt.Sprintf("%s (%v)", joinByLabel, err)
+	case err != nil:
+		p.Warn("%v", err)
+		return joinByLabel
 	}
 	if subnet == "" {
 		return joinByLabel
@@ -95,10 +110,26 @@ func (p *Setup) Install(ctx context.Context, hooksDir string, all bool) error {
 		return err
 	}
 	version, _ := installedPodman(ctx) // without Podman, write what suits all versions
-	if err := p.reloading(ctx, base, false, func() error { return p.installByHand(files, version) }); err != nil {
+	var e engine
+	err = p.reloading(ctx, base, false, func() error {
+		if err := p.installByHand(files, version); err != nil {
+			return err
+		}
+		e = askEngine(ctx, version, false)
+		written, err := p.adapt(ctx, e, base, bySetup)
+		for _, f := range written {
+			err = p.Print(f.path+"\n", err)
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	if !version.before(podmanWithDrivers) && !fileutil.Exists(defaultNetworkPath()) {
+	switch err := e.obstacle(ctx, base); {
+	case errors.Is(err, errNoDrivers):
+	case err != nil:
+		p.Warn("%v", err)
+	case !fileutil.Exists(defaultNetworkPath()):
 		p.Say(joinByLabel + "\n" + createNetwork)
 	}
 	return nil
@@ -131,12 +162,7 @@ func (p *Setup) Remove(ctx context.Context, hooksDir string) error {
 		// Remove the network last: a running daemon restores it while the driver exists.
 		defer func() { _, _ = removeLaunchNetwork(ctx) }() // the files are gone even if Podman fails
 	}
-	for _, f := range files {
-		if err := fileutil.Remove(f.path); err != nil {
-			return err
-		}
-	}
-	return nil
+	return removeFiles(append(files, adapterSettings(base, bySetup, nil)...))
 }
 
 // setupFiles returns the directory of Podman's configuration and the files of Install, the hook first.
@@ -181,7 +207,7 @@ func (p *Setup) Reset(ctx context.Context) {
 	case err != nil:
 		p.Warn("cannot remove weave's network and driver from Podman: %v. When Podman works, repeat 'weave reset'", err)
 	case len(kept) == 0:
-		files = slices.Concat(s.hook, s.drivers)
+		files = slices.Concat(s.hook, s.drivers, adapterSettings(s.base, byLaunch, nil))
 	case !s.byHand || slices.Contains(kept, defaultNetwork):
 		p.Warn("Podman keeps weave's driver for these networks: %s. To remove them with their containers: podman network rm -f %[1]s && weave reset",
 			strings.Join(kept, " "))
