@@ -8,6 +8,7 @@ GO=${GO:-go}
 cd "$(dirname "$0")/.."
 cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave
 root=$(scripts/current-root.sh)
+netavark=$(scripts/old-netavark.sh) || echo "Going on without netavark 1.4; what needs it is skipped." >&2
 
 mkdir -p "$cache/releases"
 tmp=$(mktemp -d "$cache/run.XXXXXX") # on a disk, as the engines' storage requires
@@ -23,8 +24,8 @@ fi
 # The tests see only that root file system. Their writes to it go to an overlay in memory.
 # shellcheck disable=SC2016 # for the inner shell
 unshare --mount --propagation private bash -ec '
-  lower=$1 tmp=$2 tree=$3 tests=$4 weave=$5 root=$2/root
-  shift 5
+  lower=$1 tmp=$2 tree=$3 tests=$4 weave=$5 netavark=$6 root=$2/root
+  shift 6
   mount -t tmpfs tmpfs "$root"
   mkdir "$root/upper" "$root/work" "$root/all"
   mount -t overlay -o "lowerdir=$lower,upperdir=$root/upper,workdir=$root/work" overlay "$root/all"
@@ -42,10 +43,14 @@ unshare --mount --propagation private bash -ec '
   rm -f usr/bin/dpkg-query usr/bin/rpm # podman info would start them for versions that no test reads
   cp "$tests" opt/tests
   cp "$weave" opt/weave
+  if [ -n "$netavark" ]; then
+    mkdir -p opt/old-netavark
+    mount --bind -o ro "$netavark" opt/old-netavark
+  fi
   pivot_root . old
   cd /weave/netns-tests
   umount -l /old
   unset XDG_CACHE_HOME
   export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/tmp WEAVE_BIN=/opt/weave
   echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)"
-  exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$@"
+  exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$netavark" "$@"
