@@ -41,6 +41,7 @@ func RunPlugin(ctx context.Context, out console.Streams, d launch.Dirs, args []s
 		Client: d.NewClient(out), Version: api.Version, AwaitStart: d.AwaitStart, Rootless: uid != 0, Socket: filepath.Join(d.Run, api.SocketName),
 		Holder: []string{sandbox.Executable(), PluginVerb, "hold"}, Labels: LabelsFromEvents, Stderr: out.Stderr,
 		Configured: func() runtime.HostSubnets { return conf.subnets(os.Getenv) },
+		Pasta:      func() bool { return conf.forwardsByPasta(os.Getenv) },
 	}
 	if code := p.Run(ctx, args, os.Stdin, os.Stdout); code != 0 {
 		return console.Exit(code, "")

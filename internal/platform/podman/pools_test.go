@@ -25,3 +25,26 @@ func TestConfiguredPools(t *testing.T) {
 		}
 	}
 }
+
+// The last file that names a forwarder decides.
+func TestConfiguredForwarder(t *testing.T) {
+	dir := t.TempDir()
+	c := configuration{1000, dir + "/usr", dir + "/etc", dir + "/home"}
+	for _, step := range []struct {
+		file, text string
+		want       bool
+	}{
+		{"usr/containers.conf", `#rootless_port_forwarder = "pasta"`, false},
+		{"etc/containers.conf.d/a.conf", `rootless_port_forwarder = "pasta"`, true},
+		{"etc/containers.conf.d/b.conf", `default_subnet = "172.21.0.0/24"`, true},
+		{"home/containers.conf.d/c.conf", `rootless_port_forwarder = "rootlessport"`, false},
+	} {
+		file := generatedFile{dir + "/" + step.file, "[network]\n" + step.text, 0o644}
+		if err := file.write(); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.forwardsByPasta(func(string) string { return "" }); got != step.want {
+			t.Errorf("with %s: got %t", step.file, got)
+		}
+	}
+}

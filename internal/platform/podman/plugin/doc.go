@@ -12,6 +12,9 @@
 // All outlets share one bridge, but only the requests for containers in an IPv6 network name its IPv6 subnet. netavark adds that subnet's
 // rules with any such request. The plugin gives a bridge that exists its address, and names the subnet again in the last teardown.
 //
+// A user's Podman may let pasta forward published ports to the container's address in weave's network. A detour in Podman's namespace leads
+// from there to the outlet (netlink.SetDetours).
+//
 // A teardown succeeds only once for each successful setup, because rootless Podman counts both.
 //
 // Without root, the container's namespace file is visible only in Podman's mounts. The plugin therefore starts a holder, a process that

@@ -27,6 +27,8 @@ type outlet struct {
 	Namespace string
 	Networks  []string // empty if the plugin was interrupted while creating the outlet
 	Members   []member `json:",omitempty"` // in the order of their setup; earlier releases recorded none
+
+	Detours []netlink.Detour `json:",omitempty"` // without root, if the container publishes ports
 }
 
 // member is what a container has in one of its outlet's networks.
@@ -107,8 +109,9 @@ func (p Plugin) openOutlet(ctx context.Context, req netavark.Request, netns stri
 	})
 }
 
-// fitOutlet records what a container has in a network, and adapts its outlet to that.
-func (p Plugin) fitOutlet(req netavark.Request, netns string, m member) {
+// fitOutlet records what a container has in a network, and adapts its outlet to that. It reports whether the outlet has IPv6 for as
+// long as the container is in the network.
+func (p Plugin) fitOutlet(req netavark.Request, netns string, m member) (ipv6 bool) {
 	p.warnUnfit(p.changeOutlet(req, netns, func(c outletChange) error {
 		o, known := c.all[req.Container]
 		if !known {
@@ -117,9 +120,12 @@ func (p Plugin) fitOutlet(req netavark.Request, netns string, m member) {
 		if !req.Network.Internal {
 			o.Members = append(o.Members, m)
 			c.all[req.Container] = o
+			ipv6 = o.IPv6 && m.IPv6
 		}
+		c.detour()
 		return c.fit(o)
 	}))
+	return ipv6
 }
 
 // closeOutlet takes a network from a container's outlet, and removes the outlet with the last one.
@@ -129,6 +135,7 @@ func (p Plugin) closeOutlet(ctx context.Context, req netavark.Request, netns str
 		if !known {
 			return nil
 		}
+		defer c.detour()
 		o = o.without(req.Network.Name)
 		if len(o.Networks) == 0 {
 			_ = c.fit(o) // removes the rules in the container, whose namespace may have gone
@@ -149,6 +156,22 @@ func (p Plugin) closeOutlet(ctx context.Context, req netavark.Request, netns str
 func (c outletChange) fit(o outlet) error {
 	ports, err := c.req.PublishedPorts()
 	return errors.Join(err, netlink.FitOutlet(c.netns, o.settings(ports)))
+}
+
+// detour lets pasta reach the published ports of a user's container. It warns if that fails, since Podman's other forwarder needs no help.
+func (c outletChange) detour() {
+	if !c.Rootless || c.req.Ports == nil {
+		return
+	}
+	var own []netlink.Detour
+	var err error
+	if _, known := c.all[c.req.Container]; known {
+		own, err = netlink.FindDetours(c.netns, netavark.OutletInterface)
+	}
+	if err := errors.Join(err, netlink.SetDetours(c.all.setDetours(c.req.Container, own))); err != nil {
+		fmt.Fprintf(c.Stderr, "WARNING: weave cannot lead pasta to the container's published ports; "+
+			"if containers.conf has rootless_port_forwarder=\"pasta\", change it to \"rootlessport\": %v\n", err)
+	}
 }
 
 func (p Plugin) warnUnfit(err error) {
@@ -256,6 +279,23 @@ func (all outlets) free(subnet netip.Prefix) (netip.Addr, error) {
 		}
 	}
 	return netip.Addr{}, fmt.Errorf("all addresses of %s are in use; each container needs one to reach the outside", subnet)
+}
+
+// setDetours records the detours of a container, if it has an outlet, and returns those of all. It takes their addresses from other
+// outlets, whose teardown never ran.
+func (all outlets) setDetours(container string, own []netlink.Detour) (list []netlink.Detour) {
+	taken := func(d netlink.Detour) bool {
+		return slices.ContainsFunc(own, func(o netlink.Detour) bool { return o.From == d.From })
+	}
+	for id, o := range all {
+		o.Detours = slices.DeleteFunc(o.Detours, taken)
+		if id == container {
+			o.Detours = own
+		}
+		all[id] = o
+		list = append(list, o.Detours...)
+	}
+	return list
 }
 
 // changeOutlet calls change while it holds a lock against other processes. It saves the outlets afterwards; change may call save earlier.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weave.example/weave/runtime/netavark"
+	"weave.example/weave/runtime/netlink"
 )
 
 // An outlet is torn down with the subnet that it had. An earlier release recorded none.
@@ -37,5 +38,20 @@ func TestOutletSettings(t *testing.T) {
 		if got := fmt.Sprint(s.Addresses, s.MTU); got != want {
 			t.Errorf("without %s: got %s, want %s", left, got, want)
 		}
+	}
+}
+
+// An address leads to the outlet of the container that has it now, even if the teardown of its last holder never ran.
+func TestDetoursFollowAddresses(t *testing.T) {
+	detour := func(from, to string) []netlink.Detour {
+		return []netlink.Detour{{From: netip.MustParseAddr(from), To: netip.MustParseAddr(to)}}
+	}
+	all := outlets{"stale": {Detours: detour("10.32.0.1", "10.63.232.2")}, "new": {}}
+	if got := fmt.Sprint(all.setDetours("new", detour("10.32.0.1", "10.63.232.3"))); got != "[{10.32.0.1 10.63.232.3}]" {
+		t.Errorf("the detours are %s", got)
+	}
+	delete(all, "new")
+	if got := all.setDetours("new", nil); len(got) > 0 || len(all) != 1 {
+		t.Errorf("after the teardown there are the detours %v of %v", got, all)
 	}
 }

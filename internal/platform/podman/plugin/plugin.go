@@ -47,6 +47,8 @@ type Plugin struct {
 	Labels func(ctx context.Context, id string) map[string]string
 	// Configured returns the pools and subnets in Podman's configuration.
 	Configured func() runtime.HostSubnets
+	// Pasta reports whether Podman's configuration lets pasta forward published ports.
+	Pasta func() bool
 }
 
 // Run executes the command in args, reading the request from in and writing the response to out. It returns the exit code.
@@ -192,7 +194,11 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 	}
 	m := memberOf(req.Network, got.Addresses)
 	m.MTU = cmp.Or(m.MTU, joined.MTU) // another host may have set the option
-	p.fitOutlet(req, netns, m)
+	ipv6 := p.fitOutlet(req, netns, m)
+	if !ipv6 && p.Rootless && req.Ports != nil && p.Pasta() {
+		// pasta would accept IPv6 clients for the address and lose them. A refusal lets those of localhost try IPv4.
+		got.Addresses = slices.DeleteFunc(got.Addresses, func(a netip.Prefix) bool { return a.Addr().Is6() })
+	}
 	return statusOf(req, got, ask.Labels), nil
 }
 
