@@ -6,6 +6,9 @@
 // is a policy compiled for packets. Flows remembers allowed flows, so that replies pass. A Guard restricts one port to its own MAC and IP
 // addresses.
 //
+// Containers that share a namespace are one Endpoint, with the names and labels of all. If an allow rule matches one of them and a later deny
+// rule another, the deny holds; see Dispute.
+//
 // Filter.Judge evaluates a packet once on each host that it passes, in this order:
 //
 //	tagged (VLAN)                       drop

@@ -19,6 +19,9 @@ type Endpoint struct {
 	Host     bool   // the endpoint is the host itself
 	Client   string // the name of a WireGuard client, in lower case; "" for containers and hosts
 	Workload string // of a pod, as NAMESPACE/NAME; no criterion matches it
+	// Containers describes those that share the endpoint's namespace, if there are several. Names has all their names, and Labels one value
+	// for each of their keys. A criterion matches the other values too.
+	Containers []Container
 }
 
 // UnknownLabel marks an endpoint of which weave does not know all names, or all labels, yet. Its value contains UnknownNames, UnknownLabels
@@ -49,6 +52,8 @@ type Members struct {
 	byAddr map[netip.Addr]*holders
 	index  map[string][]termOf // terms by a property that they require; see termKeys
 	others []termOf            // terms without such a property
+
+	disputes map[string]Dispute // the first of each endpoint, by ID
 }
 
 // termOf is a term with the side that it belongs to.
@@ -76,7 +81,7 @@ func (b bits) has(i int) bool { return i/64 < len(b) && b[i/64]>>(i%64)&1 == 1 }
 
 // NewMembers returns the members of a policy, with no endpoints yet.
 func NewMembers(d *Document) *Members {
-	m := &Members{doc: d, byID: map[string]*member{}, byAddr: map[netip.Addr]*holders{}, index: map[string][]termOf{}}
+	m := &Members{doc: d, byID: map[string]*member{}, byAddr: map[netip.Addr]*holders{}, index: map[string][]termOf{}, disputes: map[string]Dispute{}}
 	for i := range d.Operands {
 		m.enter(i, d.Operands[i].Terms)
 	}
@@ -152,6 +157,11 @@ func (m *Members) candidates(e *Endpoint) []termOf {
 	for k, v := range e.Labels {
 		out = append(out, m.index["label "+k+"="+v]...)
 	}
+	for _, c := range e.Containers {
+		for k, v := range c.Labels {
+			out = append(out, m.index["label "+k+"="+v]...)
+		}
+	}
 	return append(append(out, m.index["peer "+e.Peer]...), m.index["peer "+e.Nickname]...)
 }
 
@@ -168,7 +178,7 @@ func (m *Members) doubtful(e *Endpoint, unknown string) (out []termOf) {
 			if strings.Contains(unknown, UnknownLabels) {
 				t.Labels = slices.DeleteFunc(slices.Clone(t.Labels), func(l Label) bool {
 					_, known := e.Labels[l.Key]
-					return !known && l.Key != HostLabel
+					return (!known || len(e.Containers) > 0) && l.Key != HostLabel // another container may have another value
 				})
 			}
 			out = append(out, termOf{i, &t})
@@ -184,6 +194,7 @@ func (m *Members) Put(e Endpoint) []Change {
 	for _, a := range e.Addrs {
 		n.in = append(n.in, m.within(&n.Endpoint, candidates, a))
 	}
+	m.settle(n)
 	was := m.byID[e.ID]
 	m.byID[e.ID] = n
 	return m.replace(was, n)
@@ -193,6 +204,7 @@ func (m *Members) Put(e Endpoint) []Change {
 func (m *Members) Remove(id string) []Change {
 	was := m.byID[id]
 	delete(m.byID, id)
+	delete(m.disputes, id)
 	return m.replace(was, nil)
 }
 
@@ -305,9 +317,13 @@ func (t *Term) Matches(e *Endpoint, a netip.Addr) bool {
 	return len(t.Subnets) == 0 || contains(t.Subnets, a)
 }
 
-// of reports whether an endpoint has the label.
+// of reports whether an endpoint, or one of its containers, has the label.
 func (l Label) of(e *Endpoint) bool {
-	v, there := e.Labels[l.Key]
+	return l.in(e.Labels) || slices.ContainsFunc(e.Containers, func(c Container) bool { return l.in(c.Labels) })
+}
+
+func (l Label) in(labels map[string]string) bool {
+	v, there := labels[l.Key]
 	return there && glob(l.Value, v)
 }
 

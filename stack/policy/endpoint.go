@@ -38,9 +38,15 @@ func macOf(linkLocal netip.Addr) [6]byte {
 	return [6]byte{b[8] ^ 2, b[9], b[10], b[13], b[14], b[15]}
 }
 
-// With returns e with the names, labels and addresses that only other has. It has no links if one is missing, or an address is in two segments.
+// With returns e with the names, labels, containers and addresses that only other has. It has no links if one is missing, or an address is
+// in two segments.
 func (e Endpoint) With(other Endpoint) Endpoint {
-	out := Endpoint{ID: e.ID, Names: slices.Clone(e.Names), Labels: map[string]string{}}
+	out := Endpoint{ID: e.ID, Names: slices.Clone(e.Names), Labels: map[string]string{}, Containers: slices.Clone(e.Containers)}
+	for _, c := range other.Containers {
+		if !slices.ContainsFunc(out.Containers, c.equal) {
+			out.Containers = append(out.Containers, c)
+		}
+	}
 	for _, n := range other.Names {
 		if !slices.Contains(out.Names, n) {
 			out.Names = append(out.Names, n)
@@ -68,11 +74,27 @@ func (e Endpoint) With(other Endpoint) Endpoint {
 
 // Fits reports whether a message has room for all of the endpoint's names and labels.
 func (e *Endpoint) Fits() bool {
-	return len(e.Names) <= MaxNames && len(e.Labels) <= MaxLabels && e.bytes() <= MaxBytes
+	return len(e.Names) <= MaxNames && len(e.Labels) <= MaxLabels && e.fields() <= maxFields && e.bytes() <= MaxBytes
 }
 
-// Trimmed truncates an endpoint to the limits of a message. It prefers the label with a key.
+// Trimmed truncates an endpoint to the limits of a message. It prefers the label with a key. If its containers must go, so do the labels on
+// which they disagree.
 func (e Endpoint) Trimmed(key string) Endpoint {
+	if !e.Fits() {
+		e.Labels = maps.Clone(e.Labels)
+		maps.DeleteFunc(e.Labels, func(k, v string) bool {
+			return k != key && slices.ContainsFunc(e.Containers, func(c Container) bool {
+				own, has := c.Labels[k]
+				return has && own != v
+			})
+		})
+		e.Containers = nil
+	}
+	e.Containers = slices.Clone(e.Containers)
+	for i, c := range e.Containers {
+		one := Endpoint{Names: c.Names, Labels: c.Labels}
+		e.Containers[i].Names, e.Containers[i].Labels = one.within(maxFields, maxFields, MaxBytes, "")
+	}
 	e.Addrs, e.Links, e.LinkLocal = atMost(e.Addrs, MaxAddrs), atMost(e.Links, MaxAddrs), atMost(e.LinkLocal, MaxAddrs)
 	e.Names, e.Labels = e.within(MaxNames, MaxLabels, MaxBytes, key)
 	return e
@@ -105,7 +127,20 @@ func atMost[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 
 func same(a, b Endpoint) bool {
 	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs) &&
-		slices.Equal(a.Links, b.Links) && slices.Equal(a.LinkLocal, b.LinkLocal)
+		slices.Equal(a.Links, b.Links) && slices.Equal(a.LinkLocal, b.LinkLocal) && slices.EqualFunc(a.Containers, b.Containers, Container.equal)
+}
+
+func (c Container) equal(other Container) bool {
+	return slices.Equal(c.Names, other.Names) && maps.Equal(c.Labels, other.Labels)
+}
+
+// fields returns how many fields of a message the endpoint's containers take.
+func (e *Endpoint) fields() int {
+	count := 0
+	for _, c := range e.Containers {
+		count += 1 + len(c.Names) + 2*len(c.Labels)
+	}
+	return count
 }
 
 // bytes returns the total length of the ID, names and labels.
@@ -116,6 +151,9 @@ func (e *Endpoint) bytes() int {
 	}
 	for k, v := range e.Labels {
 		size += len(k) + len(v)
+	}
+	for _, c := range e.Containers {
+		size += (&Endpoint{Names: c.Names, Labels: c.Labels}).bytes()
 	}
 	return size
 }

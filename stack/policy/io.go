@@ -57,6 +57,14 @@ type Endpoint struct {
 	Links  []Link `json:",omitempty"` // one per address; empty if unknown, as from earlier releases
 	// LinkLocal holds the addresses that its interfaces derive from their MAC addresses. Earlier releases do not announce them.
 	LinkLocal []netip.Addr `json:",omitempty"`
+	// Containers describes those that share its namespace, if there are several. Names and Labels sum them up for earlier releases.
+	Containers []Container `json:",omitempty"`
+}
+
+// Container is one of several containers of an Endpoint.
+type Container struct {
+	Names  []string
+	Labels map[string]string
 }
 
 // Link is the segment, subnet and interface of an address.
@@ -70,12 +78,13 @@ type Link struct {
 const (
 	MaxNames     = 1024
 	MaxLabels    = 1024
-	MaxBytes     = 64 << 10 // of an endpoint's names and labels together
+	MaxBytes     = 64 << 10 // of an endpoint's names and labels together, with those of its containers
 	MaxAddrs     = 64
 	MaxEndpoints = 20000
 	MaxText      = 192 << 10
 
-	maxKnown     = 64 // entries of Document.Knew
+	maxFields    = 4096 // of an endpoint's containers
+	maxKnown     = 64   // entries of Document.Knew
 	maxOverruled = 8
 )
 

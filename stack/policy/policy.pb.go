@@ -335,6 +335,7 @@ type WireEndpoint struct {
 	// Earlier releases refuse an endpoint with more than 32 names, 64 labels or 16 KiB of both. They skip these fields, which hold the rest.
 	MoreNames     []string          `protobuf:"bytes,8,rep,name=more_names,json=moreNames,proto3" json:"more_names,omitempty"`
 	MoreLabels    map[string]string `protobuf:"bytes,9,rep,name=more_labels,json=moreLabels,proto3" json:"more_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Containers    []*WireContainer  `protobuf:"bytes,10,rep,name=containers,proto3" json:"containers,omitempty"` // if several share the endpoint's namespace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -432,6 +433,66 @@ func (x *WireEndpoint) GetMoreLabels() map[string]string {
 	return nil
 }
 
+func (x *WireEndpoint) GetContainers() []*WireContainer {
+	if x != nil {
+		return x.Containers
+	}
+	return nil
+}
+
+// WireContainer is one of several containers of an endpoint.
+type WireContainer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireContainer) Reset() {
+	*x = WireContainer{}
+	mi := &file_stack_policy_policy_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireContainer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireContainer) ProtoMessage() {}
+
+func (x *WireContainer) ProtoReflect() protoreflect.Message {
+	mi := &file_stack_policy_policy_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireContainer.ProtoReflect.Descriptor instead.
+func (*WireContainer) Descriptor() ([]byte, []int) {
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *WireContainer) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *WireContainer) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 // WireLink is the segment, subnet and interface of an address.
 type WireLink struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -444,7 +505,7 @@ type WireLink struct {
 
 func (x *WireLink) Reset() {
 	*x = WireLink{}
-	mi := &file_stack_policy_policy_proto_msgTypes[5]
+	mi := &file_stack_policy_policy_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -456,7 +517,7 @@ func (x *WireLink) String() string {
 func (*WireLink) ProtoMessage() {}
 
 func (x *WireLink) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[5]
+	mi := &file_stack_policy_policy_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -469,7 +530,7 @@ func (x *WireLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireLink.ProtoReflect.Descriptor instead.
 func (*WireLink) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{5}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WireLink) GetSegment() uint32 {
@@ -507,7 +568,7 @@ type WireAsk struct {
 
 func (x *WireAsk) Reset() {
 	*x = WireAsk{}
-	mi := &file_stack_policy_policy_proto_msgTypes[6]
+	mi := &file_stack_policy_policy_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -519,7 +580,7 @@ func (x *WireAsk) String() string {
 func (*WireAsk) ProtoMessage() {}
 
 func (x *WireAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[6]
+	mi := &file_stack_policy_policy_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -532,7 +593,7 @@ func (x *WireAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireAsk.ProtoReflect.Descriptor instead.
 func (*WireAsk) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{6}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WireAsk) GetIncarnation() uint64 {
@@ -583,7 +644,7 @@ type WireDigest struct {
 
 func (x *WireDigest) Reset() {
 	*x = WireDigest{}
-	mi := &file_stack_policy_policy_proto_msgTypes[7]
+	mi := &file_stack_policy_policy_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +656,7 @@ func (x *WireDigest) String() string {
 func (*WireDigest) ProtoMessage() {}
 
 func (x *WireDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[7]
+	mi := &file_stack_policy_policy_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +669,7 @@ func (x *WireDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireDigest.ProtoReflect.Descriptor instead.
 func (*WireDigest) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{7}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WireDigest) GetSum() uint64 {
@@ -650,7 +711,7 @@ type WireHeld struct {
 
 func (x *WireHeld) Reset() {
 	*x = WireHeld{}
-	mi := &file_stack_policy_policy_proto_msgTypes[8]
+	mi := &file_stack_policy_policy_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +723,7 @@ func (x *WireHeld) String() string {
 func (*WireHeld) ProtoMessage() {}
 
 func (x *WireHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[8]
+	mi := &file_stack_policy_policy_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +736,7 @@ func (x *WireHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireHeld.ProtoReflect.Descriptor instead.
 func (*WireHeld) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{8}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WireHeld) GetOrigin() []byte {
@@ -726,7 +787,7 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\tendpoints\x18\x04 \x03(\v2\x1d.weave.policy.v1.WireEndpointR\tendpoints\x12\x14\n" +
 	"\x05whole\x18\x05 \x01(\bR\x05whole\x12\x12\n" +
 	"\x04head\x18\x06 \x01(\x04R\x04head\x12\x14\n" +
-	"\x05floor\x18\a \x01(\x04R\x05floor\"\xe2\x03\n" +
+	"\x05floor\x18\a \x01(\x04R\x05floor\"\xa2\x04\n" +
 	"\fWireEndpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -739,11 +800,21 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\n" +
 	"more_names\x18\b \x03(\tR\tmoreNames\x12N\n" +
 	"\vmore_labels\x18\t \x03(\v2-.weave.policy.v1.WireEndpoint.MoreLabelsEntryR\n" +
-	"moreLabels\x1a9\n" +
+	"moreLabels\x12>\n" +
+	"\n" +
+	"containers\x18\n" +
+	" \x03(\v2\x1e.weave.policy.v1.WireContainerR\n" +
+	"containers\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
 	"\x0fMoreLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
+	"\rWireContainer\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12B\n" +
+	"\x06labels\x18\x02 \x03(\v2*.weave.policy.v1.WireContainer.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
 	"\bWireLink\x12\x18\n" +
@@ -779,36 +850,40 @@ func file_stack_policy_policy_proto_rawDescGZIP() []byte {
 	return file_stack_policy_policy_proto_rawDescData
 }
 
-var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_stack_policy_policy_proto_goTypes = []any{
-	(*WireMessage)(nil),  // 0: weave.policy.v1.WireMessage
-	(*WireDocument)(nil), // 1: weave.policy.v1.WireDocument
-	(*WireKnown)(nil),    // 2: weave.policy.v1.WireKnown
-	(*WireDelta)(nil),    // 3: weave.policy.v1.WireDelta
-	(*WireEndpoint)(nil), // 4: weave.policy.v1.WireEndpoint
-	(*WireLink)(nil),     // 5: weave.policy.v1.WireLink
-	(*WireAsk)(nil),      // 6: weave.policy.v1.WireAsk
-	(*WireDigest)(nil),   // 7: weave.policy.v1.WireDigest
-	(*WireHeld)(nil),     // 8: weave.policy.v1.WireHeld
-	nil,                  // 9: weave.policy.v1.WireEndpoint.LabelsEntry
-	nil,                  // 10: weave.policy.v1.WireEndpoint.MoreLabelsEntry
+	(*WireMessage)(nil),   // 0: weave.policy.v1.WireMessage
+	(*WireDocument)(nil),  // 1: weave.policy.v1.WireDocument
+	(*WireKnown)(nil),     // 2: weave.policy.v1.WireKnown
+	(*WireDelta)(nil),     // 3: weave.policy.v1.WireDelta
+	(*WireEndpoint)(nil),  // 4: weave.policy.v1.WireEndpoint
+	(*WireContainer)(nil), // 5: weave.policy.v1.WireContainer
+	(*WireLink)(nil),      // 6: weave.policy.v1.WireLink
+	(*WireAsk)(nil),       // 7: weave.policy.v1.WireAsk
+	(*WireDigest)(nil),    // 8: weave.policy.v1.WireDigest
+	(*WireHeld)(nil),      // 9: weave.policy.v1.WireHeld
+	nil,                   // 10: weave.policy.v1.WireEndpoint.LabelsEntry
+	nil,                   // 11: weave.policy.v1.WireEndpoint.MoreLabelsEntry
+	nil,                   // 12: weave.policy.v1.WireContainer.LabelsEntry
 }
 var file_stack_policy_policy_proto_depIdxs = []int32{
 	1,  // 0: weave.policy.v1.WireMessage.document:type_name -> weave.policy.v1.WireDocument
 	3,  // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta
-	6,  // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
-	7,  // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
+	7,  // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
+	8,  // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
 	2,  // 4: weave.policy.v1.WireDocument.knew:type_name -> weave.policy.v1.WireKnown
 	4,  // 5: weave.policy.v1.WireDelta.endpoints:type_name -> weave.policy.v1.WireEndpoint
-	9,  // 6: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
-	5,  // 7: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
-	10, // 8: weave.policy.v1.WireEndpoint.more_labels:type_name -> weave.policy.v1.WireEndpoint.MoreLabelsEntry
-	8,  // 9: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	10, // 6: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
+	6,  // 7: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
+	11, // 8: weave.policy.v1.WireEndpoint.more_labels:type_name -> weave.policy.v1.WireEndpoint.MoreLabelsEntry
+	5,  // 9: weave.policy.v1.WireEndpoint.containers:type_name -> weave.policy.v1.WireContainer
+	12, // 10: weave.policy.v1.WireContainer.labels:type_name -> weave.policy.v1.WireContainer.LabelsEntry
+	9,  // 11: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_stack_policy_policy_proto_init() }
@@ -822,7 +897,7 @@ func file_stack_policy_policy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_stack_policy_policy_proto_rawDesc), len(file_stack_policy_policy_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -144,6 +144,9 @@ func wireEndpoint(e entry) *WireEndpoint {
 	for k := range w.Labels {
 		delete(w.MoreLabels, k)
 	}
+	for _, c := range e.Value.Containers {
+		w.Containers = append(w.Containers, &WireContainer{Names: c.Names, Labels: c.Labels})
+	}
 	for _, a := range e.Value.Addrs {
 		w.Addresses = append(w.Addresses, a.AsSlice())
 	}
@@ -165,6 +168,9 @@ func (w *WireEndpoint) entry() (entry, error) {
 	e := Endpoint{ID: w.Id, Names: append(w.Names, w.MoreNames...), Labels: map[string]string{}}
 	maps.Copy(e.Labels, w.MoreLabels)
 	maps.Copy(e.Labels, w.Labels)
+	for _, c := range w.Containers {
+		e.Containers = append(e.Containers, Container{Names: c.Names, Labels: c.Labels})
+	}
 	bad := e.ID == "" || !e.Fits() || len(w.Addresses) > MaxAddrs
 	for _, b := range w.Addresses {
 		a, ok := netip.AddrFromSlice(b)

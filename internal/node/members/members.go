@@ -126,8 +126,12 @@ func (t *Table) forFilter(k Key, e policy.Endpoint) filter.Endpoint {
 	if k.Origin.IsZero() {
 		return filter.Endpoint{ID: "client/" + k.ID, Client: k.ID, Names: e.Names, Addrs: e.Addrs}
 	}
+	var containers []filter.Container
+	for _, c := range e.Containers {
+		containers = append(containers, filter.Container(c))
+	}
 	return filter.Endpoint{
-		ID: k.Origin.String() + "/" + k.ID, Peer: k.Origin.String(), Nickname: t.nicknames[k.Origin],
+		ID: k.Origin.String() + "/" + k.ID, Peer: k.Origin.String(), Nickname: t.nicknames[k.Origin], Containers: containers,
 		Names: e.Names, Labels: e.Labels, Addrs: slices.Concat(e.Addrs, e.LinkLocal), Host: k.ID == api.HostOwner,
 	}
 }

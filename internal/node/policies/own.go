@@ -124,5 +124,6 @@ func fitted(e policy.Endpoint) policy.Endpoint {
 	short := e.Trimmed(filter.UnknownLabel)
 	e.Names = short.Names
 	e.Labels = short.Labels
+	e.Containers = short.Containers
 	return e
 }

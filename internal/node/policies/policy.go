@@ -44,6 +44,7 @@ type Loop struct {
 	log       *slog.Logger
 	Shown     atomic.Pointer[api.PolicyStatus]
 	current   atomic.Pointer[policy.Document] // the core's document, for other goroutines
+	disputes  atomic.Pointer[[]string]        // see noteDisputes
 	touched   touched
 	doc       *filter.Document        // nil if there is no policy
 	fault     string                  // the error of the last write to the kernel, until a retry succeeds

@@ -55,6 +55,9 @@ func (l *Loop) Operations(j Judge) []api.Handler {
 // Describe adds the policy to the host's description.
 func (l *Loop) Describe(ctx context.Context, d *api.Description) {
 	d.AddProblems(api.ProblemOverruled, l.overruledProblem())
+	if texts := l.disputes.Load(); texts != nil {
+		d.AddProblems(api.ProblemDenial, *texts...)
+	}
 	if d.Policy = l.Shown.Load(); d.Policy == nil {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 // applyDocument parses the core's document and enforces it.
 func (l *Loop) applyDocument() {
 	defer queue.Wake(l.outdated)
+	defer l.noteDisputes()
 	l.due.retry = time.Time{}
 	d := l.core.Document()
 	if d.Text == "" {
@@ -101,6 +102,7 @@ func (l *Loop) changed(list []policy.Change) { l.enforceChanges(l.record(list)) 
 
 // record puts changes of endpoints into the table, and returns the changes of members.
 func (l *Loop) record(list []policy.Change) []filter.Change {
+	defer l.noteDisputes()
 	var all []filter.Change
 	for _, c := range list {
 		k := members.Key{Origin: c.Origin, ID: c.ID}

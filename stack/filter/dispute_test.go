@@ -1,0 +1,70 @@
+package filter
+
+import (
+	"net/netip"
+	"testing"
+)
+
+// An endpoint is in the groups of all its containers. Where the rules for them disagree, the deny holds in either order.
+func TestContainersOfOneEndpoint(t *testing.T) {
+	const groups = "group web label role=web\ngroup logs label role=logs\ngroup shop label app=shop\ngroup db name db\ngroup side name sidecar\n" +
+		"group both label role=logs,tier=front\n"
+	pod := netip.MustParseAddr("10.32.0.1")
+	db := netip.MustParseAddr("10.32.0.2")
+	for _, c := range []struct {
+		rules    string
+		out, in  Action // for tcp 80 from the pod, and to it
+		disputed bool
+	}{
+		{"allow web -> db\ndefault deny", Allow, Deny, false},
+		{"allow logs -> db\nallow db -> side\ndefault deny", Allow, Allow, false},
+		{"allow both -> db\ndeny * -> *\ndefault deny", Allow, Deny, false},
+		{"deny logs -> db\nallow web -> db\ndefault allow", Deny, Allow, false},
+		{"allow web -> db\ndeny logs -> db\ndefault allow", Deny, Allow, true},
+		{"allow web -> db\ndeny side -> *\ndefault allow", Deny, Allow, true},
+		{"allow db -> web\ndeny * -> logs tcp 70-90\ndefault allow", Allow, Deny, true},
+		{"allow db -> web tcp 80\ndeny * -> logs tcp 81\ndeny * -> logs udp\ndefault deny", Deny, Allow, false},
+		{"allow web -> db\ndeny * -> logs\ndefault deny", Allow, Deny, false},
+		{"allow web -> db\ndeny * -> db\ndefault allow", Allow, Allow, false},
+		{"allow web -> db\ndeny shop -> db\ndefault allow", Allow, Allow, false},
+		{"allow web -> db\ndeny web,logs -> db\ndefault allow", Allow, Allow, false},
+		{"allow shop -> db\ndeny logs -> db\ndefault allow", Allow, Allow, false},
+	} {
+		doc, err := Parse(groups + c.rules)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := NewMembers(doc)
+		m.Put(Endpoint{ID: "db", Names: []string{"db"}, Addrs: []netip.Addr{db}})
+		front := map[string]string{"app": "shop", "role": "web", "tier": "front"}
+		m.Put(Endpoint{ID: "pod", Names: []string{"front", "sidecar"}, Labels: front, Addrs: []netip.Addr{pod}, Containers: []Container{
+			{Names: []string{"front"}, Labels: front}, {Names: []string{"sidecar"}, Labels: map[string]string{"app": "shop", "role": "logs"}},
+		}})
+		out := m.Decide(pod, db, protoTCP, 80).Action
+		in := m.Decide(db, pod, protoTCP, 80).Action
+		if _, disputed := m.Disputes()["pod"]; out != c.out || in != c.in || disputed != c.disputed {
+			t.Errorf("%q: %v out, %v in, disputed: %v; want %v, %v, %v", c.rules, out, in, disputed, c.out, c.in, c.disputed)
+		}
+		m.Remove("pod")
+		if len(m.Disputes()) > 0 {
+			t.Errorf("%q: the dispute outlasts its endpoint", c.rules)
+		}
+	}
+}
+
+// A container whose labels are unknown may have any value for a key that another has.
+func TestUnknownContainerOfAnEndpoint(t *testing.T) {
+	doc, err := Parse("group logs label role=logs\ndeny logs -> *\ndefault allow")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := NewMembers(doc)
+	pod := netip.MustParseAddr("10.32.0.1")
+	web := map[string]string{"role": "web"}
+	m.Put(Endpoint{ID: "pod", Labels: Doubted(web, UnknownLabels), Addrs: []netip.Addr{pod}, Containers: []Container{
+		{Labels: web}, {Labels: Doubted(nil, UnknownLabels)},
+	}})
+	if got := m.Decide(pod, pod.Next(), protoTCP, 80); got.Action != Deny {
+		t.Errorf("got %+v, want a denial", got)
+	}
+}
