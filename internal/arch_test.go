@@ -91,7 +91,7 @@ var rules = map[string]rule{
 	"internal/view/render":         {pure: true, knows: []string{"context"}, may: []string{"internal/api"}, reason: "text is made from replies alone"},
 	"internal/api/wire":            {may: []string{"internal/api"}, reason: "it is what the server and the client share"},
 	"internal/api/client":          {may: []string{"internal/util/peercred", "internal/api", "internal/api/wire"}, reason: "a client knows the daemon by its operations"},
-	"internal/api/left":            {may: []string{"internal/api"}, reason: "plugins and the daemon share only its files"},
+	"internal/api/left":            {may: []string{"internal/api", "runtime"}, reason: "plugins, hooks and the daemon share only its files"},
 	"internal/api/server": {
 		may:    []string{"internal/util/peercred", "internal/api", "internal/api/wire", "internal/view/render", "internal/view/ui", "internal/util/diskfault", "internal/util/fair", "internal/util/ticker"},
 		tests:  []string{"internal/api/client", "internal/testing/nstest"},
@@ -283,12 +283,20 @@ var rules = map[string]rule{
 		tests:  []string{"internal/node/nodetest"},
 		reason: "the records are opened first, and depend on no part",
 	},
+	"internal/node/residents": {
+		may:    []string{"internal/api/left", "internal/node/ports", "runtime", "stack/filter"},
+		tests:  []string{"internal/node/nodetest", "runtime/netlink"},
+		reason: "which containers share a namespace is independent of what follows from it",
+	},
 	"internal/node/engines": {
 		may:    []string{"internal/api", "internal/node/config", "internal/util/ticker", "runtime", "runtime/plugin"},
 		reason: "a connection to an engine is independent of what its events cause",
 	},
 	"internal/node/health": {
-		may:    []string{"internal/node/engines", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/store", "runtime"},
+		may: []string{
+			"internal/api/left", "internal/node/engines", "internal/node/names", "internal/node/ports", "internal/node/records",
+			"internal/node/residents", "internal/store", "runtime",
+		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "health is read from engines; its listeners subscribe",
 	},
@@ -296,6 +304,7 @@ var rules = map[string]rule{
 		may: []string{
 			"dns/single", "internal/api", "internal/node/coreloop", "internal/node/engines", "internal/node/mesh", "internal/node/names",
 			"internal/node/ports", "internal/node/queue", "internal/node/records", "internal/store", "peer", "runtime",
+			"internal/node/residents",
 		},
 		tests:  []string{"internal/node/nodetest", "runtime/networks"},
 		reason: "a claim is made before a container has addresses or an interface",
@@ -321,6 +330,7 @@ var rules = map[string]rule{
 			"dns", "internal/api", "internal/node/config", "internal/node/engines", "internal/node/health", "internal/node/names",
 			"internal/node/ports", "internal/node/records", "internal/node/singles", "internal/node/targets", "runtime", "runtime/hostsfile",
 			"runtime/netlink",
+			"internal/node/residents",
 		},
 		reason: "a container's names are independent of its way in",
 	},
@@ -329,6 +339,7 @@ var rules = map[string]rule{
 			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/names", "internal/node/naming",
 			"internal/node/ports", "internal/node/records", "internal/node/subnets", "internal/node/targets", "ipam", "runtime",
 			"runtime/netlink", "stack/filter", "stack/policy",
+			"internal/api/left", "internal/node/residents",
 		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "attaching is independent of the data plane and of any one engine",
@@ -362,6 +373,7 @@ var rules = map[string]rule{
 			"internal/node/health", "internal/node/names", "internal/node/naming", "internal/node/ports", "internal/node/records",
 			"internal/node/singles", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals", "internal/store",
 			"internal/util/ticker", "ipam", "runtime", "runtime/netlink", "stack/filter",
+			"internal/api/left", "internal/node/queue", "internal/node/residents",
 		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "it decides when to attach, for any engine",
@@ -462,6 +474,7 @@ var rules = map[string]rule{
 		may: []string{
 			"internal/api/client", "internal/platform/podman/hook", "internal/platform/podman/plugin", "internal/api", "internal/launch", "internal/node/config",
 			"internal/view/console", "internal/util/fileutil", "internal/util/ticker", "runtime", "runtime/sandbox", "stack/filter",
+			"internal/api/left", "runtime/netlink",
 		},
 		reason: "it finds the daemon by its directories, and knows it only by its API",
 	},

@@ -15,6 +15,8 @@ type Container struct {
 	Name        string // without the leading slash of Docker's API
 	Engine      string // the engine's name
 	Infra       bool   // it holds the namespaces of a pod, and has the pod's name
+	InfraID     string // of its pod; only a hook tells
+	Joins       bool   // it has joined another container's network namespace; only a hook tells, and otherwise Shares does
 	Running     bool
 	PID         int // of its first process, in the daemon's PID namespace; 0 unless it runs
 	Hostname    string

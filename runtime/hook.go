@@ -12,7 +12,7 @@ import (
 // AnnotationAutoRemove is set by Podman on containers that are removed when they exit (podman-run(1), --rm).
 const AnnotationAutoRemove = "io.podman.annotations.autoremove"
 
-// annotationPod is set by Podman on the members of a pod.
+// annotationPod is set by Podman on the members of a pod. It names the infra container, if there is one.
 const annotationPod = "io.kubernetes.cri-o.SandboxID"
 
 // Hook is the input of an OCI hook (runtime-spec, "State" and "POSIX-platform Hooks").
@@ -72,7 +72,9 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 			h.Joins = strings.HasPrefix(ns.Path, "/proc/") // a namespace that the engine created itself has a path outside /proc
 		}
 	}
-	if h.Joins && st.Annotations[annotationPod] != "" { // `kube play` labels a pod's members, not its infra container
+	c.Joins = h.Joins
+	c.InfraID = st.Annotations[annotationPod]
+	if c.Joins && c.InfraID != "" { // `kube play` labels a pod's members, not its infra container
 		if env, _ := c.Getenv("HOSTNAME"); c.Hostname == "" {
 			c.Hostname = env
 		}

@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/node/podman"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/residents"
 	"weave.example/weave/internal/node/targets"
 	"weave.example/weave/internal/node/withdrawals"
 	"weave.example/weave/runtime"
@@ -31,10 +32,19 @@ func (n *node) openRecords(context.Context, *part) (err error) {
 	return err
 }
 
+// openResidents loads the containers that run in each namespace.
+func (n *node) openResidents(_ context.Context, p *part) error {
+	n.residents = residents.Open(n.ports, n.cfg.Paths.Run, n.log)
+	p.reset = func(context.Context) error { return n.residents.Reset() }
+	return nil
+}
+
 // openHealth restores the health of containers.
 func (n *node) openHealth(_ context.Context, p *part) error {
 	checks := &podman.Checks{Log: n.log}
-	n.health = health.Open(health.Config{Store: n.store, Records: n.records, Ports: n.ports, Engines: n.engines, Checks: checks})
+	n.health = health.Open(health.Config{
+		Store: n.store, Records: n.records, Residents: n.residents, Ports: n.ports, Engines: n.engines, Checks: checks,
+	})
 	p.loop(followEngines, "follow the containers' health", n.health.Run)
 	p.close = checks.Wait
 	return nil
@@ -75,7 +85,7 @@ func (n *node) openContainers(_ context.Context, p *part) error {
 	parts := containers.Parts{
 		Cfg: n.cfg, Engines: n.engines, Records: n.records, Ports: n.ports, Networks: n.networks, Addresses: n.ipam, Subnets: n.subnets,
 		Names: n.names, Health: n.health, Singles: n.claims, Naming: n.naming, Ways: n.ways, Releaser: n.releaser, Targets: n.targets,
-		Withdrawals: n.withdrawals, Log: n.log.With("part", "containers"),
+		Residents: n.residents, Withdrawals: n.withdrawals, Log: n.log.With("part", "containers"),
 	}
 	n.verbs = &containers.Verbs{Parts: parts, HasPolicy: func() bool { return n.policy.Shown.Load() != nil }, HostLines: n.exposure.Shown}
 	n.watcher = containers.NewWatcher(parts, map[string]containers.Driver{config.EngineDocker: n.docker}, n.docker.Delay)
@@ -84,6 +94,13 @@ func (n *node) openContainers(_ context.Context, p *part) error {
 	}
 	p.loop(takeInterfaces, "clean up after containers", n.watcher.CleanUp)
 	p.loop(followEngines, "follow the container engines", n.watcher.Run)
+	n.onChange(func(...string) { n.watcher.ReviewMembers() })
+	p.loop(followEngines, "follow the containers that share namespaces", func(ctx context.Context) error {
+		return n.watcher.FollowMembers(ctx, func() bool {
+			policy := n.policy.Shown.Load()
+			return policy != nil && !policy.Audit
+		})
+	})
 	p.operations = n.verbs.Operations()
 	p.describe = n.watcher.Describe
 	return nil

@@ -81,12 +81,14 @@ func (n *node) openSingles(_ context.Context, p *part) error {
 // openNaming opens the parts that decide which names a container has, and the roster that lists them for the policy.
 func (n *node) openNaming(_ context.Context, p *part) error {
 	n.claims = singles.NewClaims(singles.Config{
-		Loop: n.singles, Names: n.names, Records: n.records, Ports: n.ports, Networks: n.networks, Engines: n.engines, Log: n.log,
+		Loop: n.singles, Names: n.names, Records: n.records, Residents: n.residents, Ports: n.ports, Networks: n.networks,
+		Engines: n.engines, Log: n.log,
 	})
 	n.naming = &naming.Registrar{
-		Cfg: n.cfg, Records: n.records, Ports: n.ports, Bridge: n.bridge, Names: n.names, Health: n.health, Singles: n.claims, Log: n.log,
+		Cfg: n.cfg, Records: n.records, Residents: n.residents, Ports: n.ports, Bridge: n.bridge, Names: n.names, Health: n.health,
+		Singles: n.claims, Log: n.log,
 	}
-	n.roster = &attach.Roster{Ports: n.ports, Records: n.records, Names: n.names}
+	n.roster = &attach.Roster{Ports: n.ports, Records: n.records, Residents: n.residents, Names: n.names}
 	if n.names == nil {
 		return nil
 	}

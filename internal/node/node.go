@@ -44,6 +44,7 @@ import (
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/residents"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/node/services"
 	"weave.example/weave/internal/node/singles"
@@ -85,6 +86,7 @@ type node struct {
 	entry     *joining.Entry
 
 	records   *records.Records
+	residents *residents.Table
 	engines   engines.Set
 	ports     *ports.Ports
 	ipam      *allocator.Loop // nil if addresses are not allocated
@@ -159,6 +161,7 @@ func (n *node) networkParts() []entry {
 		{"open the kernel path", always, n.openFast},
 		{"load the containers", always, n.openRecords},
 		{"load containers' interfaces", always, n.openPorts},
+		{"load the running containers", always, n.openResidents},
 		{"load the host's addresses", always, n.openHostStack},
 		{"guard the bridge", root, n.openGuard},
 		{"open the control plane", always, n.openControl},

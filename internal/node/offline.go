@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/mesh"
@@ -24,19 +25,19 @@ import (
 func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	state := config.Paths{State: stateDir}.Store()
 	withdrawals.NoteOfflineReset(state, runDir)
-	var left error // a container that refuses must not keep the user from a reset
+	var kept error // a container that refuses must not keep the user from a reset
 	if rootless {
-		left = removeTaps(ctx, state)
+		kept = removeTaps(ctx, state)
 	} else if err := resetHost(links.NamesOf(stateDir), config.Paths{Run: runDir}); err != nil {
 		return err
 	}
-	if err := store.Remove(state); err != nil {
+	if err := errors.Join(store.Remove(state), left.ForgetResidents(runDir)); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(runDir, api.SocketName)); !os.IsNotExist(err) {
-		return errors.Join(left, err)
+		return errors.Join(kept, err)
 	}
-	return left
+	return kept
 }
 
 func resetHost(names links.Names, paths config.Paths) error {

@@ -37,12 +37,20 @@ func (n *node) openPolicy(_ context.Context, p *part) error {
 	return nil
 }
 
-// onChange subscribes to the changes of owners' ports, records and names.
+// onChange subscribes to the changes of owners' ports, records, members and names.
 func (n *node) onChange(f func(ownerIDs ...string)) {
 	n.ports.OnChange(func(ownerID string) { f(ownerID) })
 	n.records.OnChange(func(ownerID string) { f(ownerID) })
+	n.residents.OnChange(f)
 	if n.names != nil {
-		n.names.OnChange(f)
+		n.names.OnChange(func(ids ...string) {
+			f(ids...)
+			for _, id := range ids {
+				if owner := n.residents.OwnerOf(id); owner != "" && owner != id {
+					f(owner)
+				}
+			}
+		})
 	}
 }
 

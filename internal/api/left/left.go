@@ -1,6 +1,7 @@
-// Package left records the endpoints that containers left while no daemon ran, so that the next daemon releases their addresses.
+// Package left leaves notes for the next daemon. They name the endpoints that containers left while no daemon ran, so that it releases their
+// addresses, and the containers that run.
 //
-// Each endpoint has a file of its own, so plugins and the daemon may use the package at the same time.
+// Each note is a file of its own, so plugins, hooks and the daemon may use the package at the same time.
 package left
 
 import (

@@ -5,9 +5,11 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/residents"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
@@ -15,9 +17,10 @@ import (
 
 // A Roster describes all that this host has on networks, as endpoints of the policy. It implements policies.Endpoints.
 type Roster struct {
-	Ports   *ports.Ports
-	Records *records.Records
-	Names   *names.Loop // nil if names are not served
+	Ports     *ports.Ports
+	Records   *records.Records
+	Residents *residents.Table
+	Names     *names.Loop // nil if names are not served
 }
 
 // Count returns how many containers and namespaces are attached.
@@ -51,7 +54,59 @@ func (r *Roster) Endpoint(id string) policy.Endpoint {
 	for _, p := range list {
 		e = e.With(policy.Interface(p.Segment, runtime.LinkLocal(p.MAC), p.Addresses))
 	}
-	return called(e, r.containerOf(list[0]), r.Names.Of(id))
+	return r.withMembers(called(e, r.containerOf(list[0]), r.Names.Of(id)), r.beside(list[0]), nil)
+}
+
+// Members returns an owner's container, and the others that run in its namespace. Only their IDs, names and labels are certain to be set.
+func (r *Roster) Members(ownerID string) (all []runtime.Container) {
+	list := r.Ports.Of(ownerID)
+	if len(list) == 0 {
+		return nil
+	}
+	all = append(all, r.containerOf(list[0]))
+	for _, m := range r.beside(list[0]) {
+		all = append(all, m.Container)
+	}
+	return all
+}
+
+// beside returns the containers that run beside a port's owner.
+func (r *Roster) beside(p ports.Port) []left.Resident {
+	if p.Endpoint.ID == p.OwnerID() { // one of them is about to become the owner
+		return nil
+	}
+	return r.Residents.Beside(p.OwnerID())
+}
+
+// withMembers returns an owner's endpoint with the names and labels of the other containers in its namespace. coming has further names by
+// their IDs. Where labels disagree, the endpoint's own are those of the owner. A pod's members inherit what its infra container has.
+func (r *Roster) withMembers(e policy.Endpoint, others []left.Resident, coming map[string][]string) policy.Endpoint {
+	if len(others) == 0 {
+		return e
+	}
+	all := []policy.Endpoint{{Names: e.Names, Labels: e.Labels}}
+	var pod policy.Endpoint
+	if owner, _ := r.Residents.Get(e.ID); owner.Infra {
+		pod = all[0]
+	}
+	for _, m := range others {
+		one := called(policy.Endpoint{}, m.Container, append(r.Names.Of(m.ID), coming[m.ID]...))
+		all = append(all, one)
+		if m.Infra {
+			pod = one
+		}
+	}
+	unknown := ""
+	for _, one := range all {
+		e = e.With(one)
+		one = one.With(pod)
+		e.Containers = append(e.Containers, policy.Container{Names: one.Names, Labels: one.Labels})
+		unknown += " " + one.Labels[filter.UnknownLabel]
+	}
+	if doubts := strings.Fields(unknown); len(doubts) > 0 {
+		e.Labels = filter.Doubted(e.Labels, doubts...)
+	}
+	return e
 }
 
 func (r *Roster) host() policy.Endpoint {
@@ -73,9 +128,11 @@ func (r *Roster) coming(req Request) policy.Endpoint {
 	e.ID = req.Owner
 	c := r.containerOf(req.Port())
 	names := slices.Clone(req.Names)
+	ofMember := map[string][]string{}
 	switch {
 	case req.Container == nil:
-	case req.Container.ID != req.Owner: // the policy goes by the owner of the namespace or the endpoint
+	case req.Container.ID != req.Owner:
+		ofMember[req.Container.ID] = r.Names.Spellings(r.Names.Qualify(names))
 		names = nil
 	default:
 		c = *req.Container
@@ -84,7 +141,11 @@ func (r *Roster) coming(req Request) policy.Endpoint {
 			names = append(names, x.Name)
 		}
 	}
-	return called(e, c, r.Names.Spellings(r.Names.Qualify(names)))
+	others := r.beside(req.Port())
+	if !req.Target.ID.IsZero() { // it may have no port yet
+		others = slices.DeleteFunc(r.Residents.In(req.Target), func(m left.Resident) bool { return m.ID == req.Owner })
+	}
+	return r.withMembers(called(e, c, r.Names.Spellings(r.Names.Qualify(names))), others, ofMember)
 }
 
 // containerOf returns the name and labels of a port's owner. The labels say what its engine has yet to reveal.

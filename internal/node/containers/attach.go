@@ -68,7 +68,8 @@ func (v *Verbs) Attach(ctx context.Context, req api.AttachRequest) (api.AttachRe
 	if p.Container == nil && (req.RewriteHosts || len(req.AddHosts) > 0) {
 		reply.Warnings = append(reply.Warnings, "--rewrite-hosts and --add-host have no effect: weave rewrites /etc/hosts only in an engine's container")
 	}
-	if p.Container == nil && v.Records.NameOf(p.Owner) == "" && p.Target.Kind == runtime.ByPID && v.HasPolicy() && targets.ContainerOf("/proc/"+p.Target.Text) != targets.ContainerOf("/proc/self") {
+	if p.Container == nil && v.Records.NameOf(p.Owner) == "" && len(v.Residents.In(p.Target)) == 0 && p.Target.Kind == runtime.ByPID && v.HasPolicy() &&
+		targets.ContainerOf("/proc/"+p.Target.Text) != targets.ContainerOf("/proc/self") {
 		reply.Warnings = append(reply.Warnings, "the policy does not see the name and labels of a container that is attached by its process ID; attach it by name")
 	}
 	if req.WithoutDNS {

@@ -79,8 +79,11 @@ func (w *Watcher) CleanUp(ctx context.Context) error {
 		w.Singles.Check()
 		w.Withdrawals.Review(ctx)
 		w.findCutOff()
+		w.Residents.Load()
+		w.ReviewMembers()
 		if time.Since(settled) >= settleInterval {
 			settled = time.Now()
+			w.forgetEnded(ctx)
 			err = errors.Join(err, w.Releaser.Settle(ctx))
 		}
 		if err != nil && ctx.Err() == nil {

@@ -31,6 +31,7 @@ type Watcher struct {
 	Delay func(runtime.Container, runtime.Target) (done func())
 
 	cutOff  cutOff
+	members members
 	running sync.WaitGroup // counts jobs
 	base    context.Context
 
@@ -50,7 +51,10 @@ type job struct {
 
 // NewWatcher returns a Watcher.
 func NewWatcher(parts Parts, drivers map[string]Driver, delay func(runtime.Container, runtime.Target) func()) *Watcher {
-	return &Watcher{Parts: parts, Drivers: drivers, Delay: delay, base: context.Background(), jobs: map[string]*job{}}
+	return &Watcher{
+		Parts: parts, Drivers: drivers, Delay: delay, base: context.Background(), jobs: map[string]*job{},
+		members: members{due: make(chan struct{}, 1)},
+	}
 }
 
 // Run follows all engines until ctx ends, and then waits for running jobs.
@@ -241,6 +245,7 @@ func (w *Watcher) Listed(ctx context.Context, e *engines.Engine, running []runti
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true
+		w.Residents.Put(c)
 		w.Health.Note(ctx, c)
 		w.begin(c.ID, runtime.Started, func(ctx context.Context) error { return w.joinWithRetry(ctx, e, c) })
 	}
@@ -286,6 +291,7 @@ func (w *Watcher) joinWithRetry(ctx context.Context, e *engines.Engine, c runtim
 // attaches it again.
 func (w *Watcher) died(ctx context.Context, e *engines.Engine, id string) error {
 	w.driverOf(e.Name).Ended(id)
+	_ = w.review(ctx, id) // FollowMembers repeats it
 	r, ok := w.Records.Get(id)
 	if !ok {
 		return nil
@@ -321,6 +327,7 @@ func (w *Watcher) awaitVanished(ctx context.Context, owner string) error {
 // removed deletes a container's record and frees its addresses at once.
 func (w *Watcher) removed(ctx context.Context, e *engines.Engine, id string) error {
 	w.driverOf(e.Name).Ended(id)
+	_ = w.review(ctx, id) // FollowMembers repeats it
 	r, ok := w.Records.Get(id)
 	if !ok {
 		return nil
@@ -349,6 +356,7 @@ func (w *Watcher) followRename(ctx context.Context, e *engines.Engine, id, was s
 	c, err := e.Client().Inspect(ctx, id)
 	if err == nil {
 		w.driverOf(e.Name).Renamed(c)
+		w.Residents.Put(c)
 		err = w.Naming.Rename(ctx, e, c, was)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {

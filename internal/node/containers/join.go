@@ -102,6 +102,7 @@ func (w *Watcher) joinStarted(ctx context.Context, c runtime.Container) error {
 		r.Labels = c.Labels
 		w.Records.Put(c.ID, r)
 	}
+	w.Residents.Put(c)
 	if err := w.driverOf(c.Engine).Started(ctx, c); err != nil {
 		w.noteUnassigned(ctx, c, err)
 		return err
@@ -145,6 +146,9 @@ func (w *Watcher) joinLater(c runtime.Container) {
 // Ended does the work of died and removed when a hook reports the exit. It does not ask the engine, which may not be watched and which
 // locks the container while the hook runs.
 func (w *Watcher) Ended(ctx context.Context, id string, removed bool) error {
+	if err := w.review(ctx, id); err != nil {
+		return err
+	}
 	r, ok := w.Records.Get(id)
 	if !ok {
 		return nil

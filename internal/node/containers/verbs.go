@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/internal/node/naming"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/residents"
 	"weave.example/weave/internal/node/singles"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/node/targets"
@@ -28,6 +29,7 @@ type Parts struct {
 	Cfg         config.Config
 	Engines     engines.Set
 	Records     *records.Records
+	Residents   *residents.Table
 	Ports       *ports.Ports
 	Networks    *ports.Networks
 	Addresses   *allocator.Loop  // nil if addresses are not allocated

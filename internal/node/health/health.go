@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/residents"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
@@ -81,14 +83,15 @@ func (k *condition) see(c runtime.Container, checks Checks) {
 
 // Config holds the dependencies of a Monitor.
 type Config struct {
-	Store   *store.Store
-	Records *records.Records
-	Ports   *ports.Ports
-	Engines engines.Set
-	Checks  Checks
+	Store     *store.Store
+	Records   *records.Records
+	Residents *residents.Table
+	Ports     *ports.Ports
+	Engines   engines.Set
+	Checks    Checks
 }
 
-// A Monitor holds the conditions of the containers that have a record.
+// A Monitor holds the conditions of the containers that have a record, or run in an attached namespace.
 type Monitor struct {
 	Config
 	onChange []func(ctx context.Context, id string) error
@@ -104,7 +107,7 @@ type Monitor struct {
 func Open(cfg Config) *Monitor {
 	m := &Monitor{Config: cfg, of: map[string]condition{}}
 	store.Load(m.Store, healthPrefix, func(id string, k condition) bool {
-		if r, known := m.Records.Get(id); !known || !m.Ports.Has(r.Owner) {
+		if r, _ := m.Records.Get(id); !m.Ports.Has(r.Owner) && m.Residents.OwnerOf(id) == "" {
 			return false
 		}
 		if k.Dir != "" {
@@ -117,10 +120,13 @@ func Open(cfg Config) *Monitor {
 		return true
 	})
 	m.Records.OnChange(func(id string) {
-		if _, known := m.Records.Get(id); !known {
+		if !m.attached(id) {
 			m.Forget(id)
 		}
 	})
+	if m.Residents != nil {
+		m.Residents.OnChange(func(ids ...string) { m.later(func(ctx context.Context) { m.announce(ctx, ids...) }) })
+	}
 	return m
 }
 
@@ -158,15 +164,14 @@ func (m *Monitor) later(do func(context.Context)) {
 }
 
 // ForNames implements names.Host.HealthOf.
-func (m *Monitor) ForNames(id string) string { return m.conditionOf(id).health() }
+func (m *Monitor) ForNames(id string) string { return m.combined(id) }
 
 // Of returns the api.Interface.Health of a container.
-func (m *Monitor) Of(id string) string { return names.Shown(m.conditionOf(id).health()) }
+func (m *Monitor) Of(id string) string { return names.Shown(m.combined(id)) }
 
 // Healthy returns the api.Interface.Healthy of a container.
 func (m *Monitor) Healthy(id string) bool {
-	k := m.conditionOf(id)
-	return k.passed && k.health() == ""
+	return m.combined(id) == "" && slices.ContainsFunc(m.household(id), func(id string) bool { return m.conditionOf(id).passed })
 }
 
 func (m *Monitor) conditionOf(id string) condition {
@@ -175,12 +180,12 @@ func (m *Monitor) conditionOf(id string) condition {
 	return m.of[id]
 }
 
-// setCondition changes and saves a container's condition, and returns it as it was and as it is. A container without a record has none.
+// setCondition changes and saves a container's condition, and returns it as it was and as it is. Only an attached container has one.
 func (m *Monitor) setCondition(id string, change func(*condition)) (was, now condition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	was = m.of[id]
-	if _, known := m.Records.Get(id); known {
+	if m.attached(id) {
 		now = was
 		change(&now)
 	}
@@ -206,9 +211,7 @@ func (m *Monitor) change(ctx context.Context, id string, change func(*condition)
 		m.later(func(ctx context.Context) { m.watchCheck(ctx, id) })
 	}
 	if now.health() != was.health() {
-		for _, f := range m.onChange {
-			_ = f(ctx, id)
-		}
+		m.announce(ctx, m.household(id)...)
 	}
 }
 
@@ -242,6 +245,7 @@ func (m *Monitor) Begin(c runtime.Container, started func(ctx context.Context, i
 	return func() {
 		m.later(func(ctx context.Context) {
 			m.watchCheck(ctx, c.ID)
+			m.announce(ctx, m.household(c.ID)[1:]...)
 			inspected := e.Connected() && m.inspect(ctx, e, c.ID).Running
 			if c.Health != "" || !inspected && !wait.Sleep(ctx, startTimeout) {
 				return
@@ -255,7 +259,7 @@ func (m *Monitor) Begin(c runtime.Container, started func(ctx context.Context, i
 // Check reads a container's health after an event. A container that has got its stop signal is Stopping until it ends, or until it
 // is clear that the engine does not kill it.
 func (m *Monitor) Check(e *engines.Engine, ev runtime.Event) {
-	if _, known := m.Records.Get(ev.ID); !known {
+	if !m.attached(ev.ID) {
 		return
 	}
 	m.later(func(ctx context.Context) {
@@ -315,7 +319,13 @@ func (m *Monitor) readCheck(ctx context.Context, id string) {
 
 // ForgetPauses ends the pauses of an engine's containers. Without its service they could be resumed unnoticed.
 func (m *Monitor) ForgetPauses(ctx context.Context, e *engines.Engine) {
-	for _, id := range m.Records.OfEngine(e.Name) {
+	ids := m.Records.OfEngine(e.Name)
+	for _, r := range m.Residents.All() {
+		if r.Engine == e.Name {
+			ids = append(ids, r.ID)
+		}
+	}
+	for _, id := range ids {
 		if k := m.conditionOf(id); k.Health == runtime.Paused {
 			m.change(ctx, id, func(k *condition) { k.read(runtime.Unchecked) })
 			m.readCheck(ctx, id)

@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/residents"
 	"weave.example/weave/internal/node/singles"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -20,14 +21,15 @@ import (
 
 // A Registrar registers the names of containers, namespaces and the host.
 type Registrar struct {
-	Cfg     config.Config
-	Records *records.Records
-	Ports   *ports.Ports
-	Bridge  *netlink.Host // nil without root
-	Names   *names.Loop   // nil if names are not served
-	Health  *health.Monitor
-	Singles *singles.Claims
-	Log     *slog.Logger
+	Cfg       config.Config
+	Records   *records.Records
+	Residents *residents.Table
+	Ports     *ports.Ports
+	Bridge    *netlink.Host // nil without root
+	Names     *names.Loop   // nil if names are not served
+	Health    *health.Monitor
+	Singles   *singles.Claims
+	Log       *slog.Logger
 }
 
 // Register registers an owner's names for its addresses. c is nil for a plain namespace or the host. A copy gets none. After an
@@ -124,7 +126,7 @@ func (g *Registrar) Alive(owner string) bool {
 	if r, recorded := g.Records.Get(owner); recorded {
 		owner = r.Owner
 	}
-	return g.Ports.Has(owner)
+	return g.Ports.Has(owner) || g.Residents.OwnerOf(owner) != ""
 }
 
 // Uses reports whether a container with the record r is to get its answers from weave.

@@ -58,6 +58,9 @@ func (s *Hooks) hook(ctx context.Context, req api.HookRequest) (reply api.HookRe
 	if !c.Running {
 		return reply, s.Watcher.Ended(ctx, c.ID, h.AutoRemove)
 	}
+	if err := s.Watcher.Arrive(ctx, c); err != nil {
+		return reply, err
+	}
 	if t, err := s.Ports.ResolvePID(c.PID); err == nil && s.Cfg.Rootless && s.Ports.Uses(c.ID, ports.Plugin) {
 		s.Ports.Follow(t) // without root, a namespace is tracked through one of its processes, so far the plugin's
 	}

@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/residents"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 )
@@ -29,13 +30,14 @@ const (
 
 // Config holds the dependencies of Claims.
 type Config struct {
-	Loop     *Loop       // nil if names are not served; nothing is claimed then
-	Names    *names.Loop // likewise
-	Records  *records.Records
-	Ports    *ports.Ports
-	Networks *ports.Networks
-	Engines  engines.Set
-	Log      *slog.Logger
+	Loop      *Loop       // nil if names are not served; nothing is claimed then
+	Names     *names.Loop // likewise
+	Records   *records.Records
+	Residents *residents.Table
+	Ports     *ports.Ports
+	Networks  *ports.Networks
+	Engines   engines.Set
+	Log       *slog.Logger
 }
 
 // Claims makes and ends the claims of this host's containers.
@@ -69,10 +71,34 @@ func (cs *Claims) Claim(ctx context.Context, c runtime.Container, segment uint16
 			cs.Log.Warn("a container was recognized too late to refuse it; it starts without names", "why", why)
 		}
 	}
+	if pod := cs.claimPod(ctx, c); err == nil && !late {
+		err = pod
+	}
 	if err != nil && !cs.IsCopy(c.ID) { // the core keeps a claim that could not be saved
 		release(ctx)
 	}
 	return release, err
+}
+
+// claimPod claims the pod of a labelled container too, and fails if that pod is a copy. An engine may give a pod's labels only to its
+// members.
+func (cs *Claims) claimPod(ctx context.Context, member runtime.Container) error {
+	infra, _ := cs.Residents.Get(cs.Residents.OwnerOf(member.ID))
+	if !infra.Infra || infra.ID == member.ID {
+		return nil
+	}
+	if on, _ := member.Single(); on {
+		pod := cs.Records.Container(infra.ID)
+		pod.Engine = infra.Engine
+		pod.Dir = infra.Dir
+		pod.Aliases = cs.Names.Of(infra.ID)
+		pod.Labels = member.Labels
+		if err := cs.claimAttached(ctx, pod); err != nil {
+			return err
+		}
+		cs.UnnameCopy(ctx, infra.ID)
+	}
+	return cs.Refusal(infra.ID)
 }
 
 // claimStarting makes a claim, and fails for a copy. A copy is judged anew once in each run of its container.

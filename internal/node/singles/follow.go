@@ -35,6 +35,8 @@ func (cs *Claims) Follow(ctx context.Context) error {
 					cs.Log.Warn("cannot claim a container's service; it may run on another host too", "container", c.Name, "err", err)
 				}
 			}
+		}
+		for id := range cs.Loop.Claims().Own {
 			cs.UnnameCopy(ctx, id)
 		}
 		select {
@@ -58,7 +60,7 @@ func (cs *Claims) Reap(ctx context.Context) error {
 		stopped = map[string]time.Time{}
 		for id, one := range cs.Loop.Claims().Own {
 			r, _ := cs.Records.Get(id)
-			running := cs.Ports.Has(cmp.Or(r.Owner, id))
+			running := cs.Ports.Has(cmp.Or(r.Owner, id)) || cs.Residents.OwnerOf(id) != ""
 			if running != one.Running {
 				_, _ = cs.Loop.Call(ctx, single.Runs{ID: id, Running: running}) // fails only when ctx ends
 			}

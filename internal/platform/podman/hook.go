@@ -16,6 +16,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/platform/podman/hook"
 	"weave.example/weave/internal/util/fileutil"
@@ -67,6 +68,7 @@ func RunHook(ctx context.Context, out console.Streams, d launch.Dirs, stage stri
 	}
 	if h.Status == "stopped" || h.PID == 0 { // the container has ended
 		if _, err = client.Call(ctx, r.Client(), api.Hook, h.request); errors.Is(err, client.ErrNotRunning) {
+			left.ForgetResident(r.Dirs.Run, h.ID)
 			return nil
 		}
 		return err
@@ -83,7 +85,7 @@ func RunHook(ctx context.Context, out console.Streams, d launch.Dirs, stage stri
 	return nil
 }
 
-// hookStart attaches a container that asks for the network or was attached before. It leaves other containers alone.
+// hookStart attaches a container that asks for the network or was attached before. It only announces other containers.
 func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookReply, error) {
 	var none api.HookReply
 	known, unseen := r.findLabels(ctx, h)
@@ -99,12 +101,19 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 	case err != nil:
 		return none, err
 	case !wanted && unseen != nil:
-		return none, r.startLater(laterTask{State: h.request, Unseen: unseen.Error()})
+		reply, err := r.announce(ctx, h)
+		if err != nil {
+			return none, err
+		}
+		return reply, r.startLater(laterTask{State: h.request, Unseen: unseen.Error()})
 	case !wanted && !known.Known:
-		return r.sharedNetworkReply(ctx, h), nil
+		return r.announce(ctx, h)
 	}
 	all := h.request.All
 	reply, why, err := r.attach(ctx, h.request, wanted && !all)
+	if err != nil && (!wanted || all) { // it starts all the same
+		r.leaveNote(h)
+	}
 	switch {
 	case err == nil:
 		return reply, nil
@@ -123,18 +132,6 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 		err = errors.New("the container asks for weave's network, but weave is not running: start it with 'weave launch --resume'")
 	}
 	return none, err
-}
-
-// sharedNetworkReply returns the name settings for a container that shares the network namespace of another, possibly attached, container.
-func (r *hookRunner) sharedNetworkReply(ctx context.Context, h *hookContainer) (reply api.HookReply) {
-	if !hook.Joins(h.request) {
-		return reply
-	}
-	reply, err := client.Call(ctx, r.Client(), api.Hook, h.request)
-	if err != nil && !errors.Is(err, client.ErrNotRunning) {
-		r.reportTrouble(h, "its resolv.conf lacks weave's domain: "+err.Error())
-	}
-	return reply
 }
 
 // writeNames writes the container's name files according to the daemon's reply. If Podman has yet to write its own, a detached process
@@ -306,6 +303,11 @@ func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, unseen s
 	wanted, err := hook.Wanted(h.request)
 	if err != nil {
 		return failed + err.Error()
+	}
+	if !wanted {
+		if _, err := r.announce(ctx, h); err != nil {
+			return "weave has not taken over its name and labels: " + err.Error()
+		}
 	}
 	for first := true; wanted && (first || h.alive()); first = false {
 		reply, _, err := r.attach(ctx, h.request, false)

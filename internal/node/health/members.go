@@ -1,0 +1,59 @@
+package health
+
+import (
+	"context"
+	"slices"
+
+	"weave.example/weave/internal/api/left"
+	"weave.example/weave/internal/node/names"
+	"weave.example/weave/runtime"
+)
+
+// spreading lists the states in which one container makes its whole namespace unfit, the worst first. Others may stop at any time.
+var spreading = []runtime.Health{runtime.Unhealthy, runtime.Paused, runtime.Starting}
+
+// combined returns the health of a container or owner together with the other containers of its namespace. A pod in which only the infra
+// container runs serves nothing, so it counts as starting.
+func (m *Monitor) combined(id string) string {
+	own := m.conditionOf(id).health()
+	if own != "" && own != names.New {
+		return own
+	}
+	others := m.Residents.Beside(id)
+	if r, _ := m.Residents.Get(id); r.Infra && len(others) == 0 {
+		return string(runtime.Starting)
+	}
+	for _, state := range spreading {
+		if slices.ContainsFunc(others, func(r left.Resident) bool { return m.conditionOf(r.ID).Health == state }) {
+			return string(state)
+		}
+	}
+	return own
+}
+
+// announce tells the subscribers that the health of containers or owners may have changed.
+func (m *Monitor) announce(ctx context.Context, ids ...string) {
+	for _, id := range ids {
+		for _, f := range m.onChange {
+			_ = f(ctx, id)
+		}
+	}
+}
+
+// household returns the ID of a container, those of the others in its namespace, and that of their owner.
+func (m *Monitor) household(id string) []string {
+	ids := []string{id}
+	for _, r := range m.Residents.Beside(id) {
+		ids = append(ids, r.ID)
+	}
+	if owner := m.Residents.OwnerOf(id); owner != "" && !slices.Contains(ids, owner) {
+		ids = append(ids, owner)
+	}
+	return ids
+}
+
+// attached reports whether a container has a record, or runs in an attached namespace.
+func (m *Monitor) attached(id string) bool {
+	_, recorded := m.Records.Get(id)
+	return recorded || m.Residents.OwnerOf(id) != ""
+}

@@ -1,0 +1,247 @@
+package residents
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+
+	"weave.example/weave/internal/api/left"
+	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
+	"weave.example/weave/stack/filter"
+)
+
+// A Table holds the running containers of this host.
+type Table struct {
+	ports    *ports.Ports
+	run      string
+	log      *slog.Logger
+	onChange []func(ids ...string)
+
+	mu    sync.Mutex
+	reset bool // no more files are written
+	byID  map[string]left.Resident
+	space map[runtime.Identity][]string // IDs
+}
+
+// Open loads the containers that are recorded in the socket's directory run.
+func Open(ps *ports.Ports, run string, log *slog.Logger) *Table {
+	t := &Table{ports: ps, run: run, log: log, byID: map[string]left.Resident{}, space: map[runtime.Identity][]string{}}
+	t.Load()
+	return t
+}
+
+// OnChange subscribes to the changes in shared namespaces. f gets the IDs of the owner and of all containers there. OnChange must be called
+// before any loop runs.
+func (t *Table) OnChange(f func(ids ...string)) { t.onChange = append(t.onChange, f) }
+
+// changed announces that r has come, gone or changed.
+func (t *Table) changed(r left.Resident) {
+	ids := []string{r.ID}
+	for _, other := range t.In(r.Namespace) {
+		ids = append(ids, other.ID)
+	}
+	if owner := t.ports.OwnerIn(r.Namespace); owner != "" {
+		ids = append(ids, owner)
+	}
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	if len(ids) == 1 {
+		return
+	}
+	for _, f := range t.onChange {
+		f(ids...)
+	}
+}
+
+// Load adds the containers that only a file has reported.
+func (t *Table) Load() {
+	for _, r := range left.Residents(t.run, func(id string) bool { return !t.Has(id) }) {
+		now, err := t.ports.ResolvePID(r.PID)
+		reused, certain := r.Namespace.Reused(now)
+		if err != nil || now.ID != r.Namespace.ID || reused && certain {
+			left.ForgetResident(t.run, r.ID)
+			continue
+		}
+		r.Namespace = now
+		t.put(r)
+	}
+}
+
+// Put adds a running container, unless it is in the host's namespace. For a known one it takes over the name, and labels that were unknown.
+func (t *Table) Put(c runtime.Container) {
+	if t == nil {
+		return
+	}
+	if namespace, err := t.ports.ResolvePID(c.PID); err == nil {
+		t.put(left.ResidentOf(c, namespace))
+	}
+}
+
+func (t *Table) put(r left.Resident) {
+	t.mu.Lock()
+	was, known := t.byID[r.ID]
+	if known && was.Namespace == r.Namespace {
+		r = updated(was, r)
+	}
+	if infra, has := t.byID[r.InfraID]; has && r.Joins { // its own hook does not reveal that
+		infra.Infra = true
+		t.set(infra)
+	}
+	r.Infra = r.Infra || slices.ContainsFunc(t.space[r.Namespace.ID], func(id string) bool { return t.byID[id].InfraID == r.ID })
+	changed := t.set(r)
+	t.mu.Unlock()
+	if known && was.Namespace.ID != r.Namespace.ID {
+		t.changed(was)
+	}
+	if changed {
+		t.changed(r)
+	}
+}
+
+// updated returns was with the news in a later report of the same run. Only a hook knows the annotations, and the name of an infra
+// container's pod.
+func updated(was, now left.Resident) left.Resident {
+	if was.Labels[filter.UnknownLabel] != "" {
+		was.Labels = now.Labels
+	}
+	if !now.Infra || was.Name == was.ID {
+		was.Name = now.Name
+	}
+	was.Infra = was.Infra || now.Infra
+	was.Dir = cmp.Or(was.Dir, now.Dir)
+	return was
+}
+
+// set stores r, and reports whether that is a change. t.mu must be held.
+func (t *Table) set(r left.Resident) bool {
+	if reflect.DeepEqual(t.byID[r.ID], r) {
+		return false
+	}
+	t.unlist(r.ID)
+	t.byID[r.ID] = r
+	t.space[r.Namespace.ID] = append(t.space[r.Namespace.ID], r.ID)
+	if t.reset {
+		return true
+	}
+	if err := r.Save(t.run); err != nil {
+		t.log.Warn("cannot record a running container; after a restart, weave knows it only once its engine answers", "container", r.Name, "err", err)
+	}
+	return true
+}
+
+// unlist takes a container out of the maps. t.mu must be held.
+func (t *Table) unlist(id string) {
+	at := t.byID[id].Namespace.ID
+	delete(t.byID, id)
+	t.space[at] = slices.DeleteFunc(t.space[at], func(other string) bool { return other == id })
+	if len(t.space[at]) == 0 {
+		delete(t.space, at)
+	}
+}
+
+// Delete removes a container, unless it has restarted since r was read.
+func (t *Table) Delete(r left.Resident) {
+	t.mu.Lock()
+	same := t.byID[r.ID].Namespace == r.Namespace
+	if same {
+		t.unlist(r.ID)
+		left.ForgetResident(t.run, r.ID)
+	}
+	t.mu.Unlock()
+	if same {
+		t.changed(r)
+	}
+}
+
+// Reset deletes the files for good.
+func (t *Table) Reset() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.reset = true
+	return left.ForgetResidents(t.run)
+}
+
+// SetPoliced notes for the hook whether a policy holds in a container's namespace.
+func (t *Table) SetPoliced(id string, policed bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if r, known := t.byID[id]; known && r.Policed != policed {
+		r.Policed = policed
+		t.set(r)
+	}
+}
+
+// Get returns a container, which may have ended.
+func (t *Table) Get(id string) (r left.Resident, known bool) {
+	if t == nil {
+		return r, false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r, known = t.byID[id]
+	return r, known
+}
+
+// Has reports whether Get knows a container.
+func (t *Table) Has(id string) bool {
+	_, known := t.Get(id)
+	return known
+}
+
+// All returns what Get does for all containers.
+func (t *Table) All() []left.Resident {
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Values(t.byID))
+}
+
+// In returns the containers that run in a namespace, by name.
+func (t *Table) In(namespace runtime.Target) []left.Resident { return t.others(namespace, "") }
+
+// others is like In without the container that has an ID.
+func (t *Table) others(namespace runtime.Target, id string) (all []left.Resident) {
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	for _, other := range t.space[namespace.ID] {
+		if other != id {
+			all = append(all, t.byID[other])
+		}
+	}
+	t.mu.Unlock()
+	all = slices.DeleteFunc(all, func(r left.Resident) bool { return !t.ports.StillRunning(r.Namespace) })
+	slices.SortFunc(all, func(a, b left.Resident) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return all
+}
+
+// Beside returns the other containers that run in the namespace of a container or an owner, by name.
+func (t *Table) Beside(id string) []left.Resident {
+	if t == nil {
+		return nil
+	}
+	for _, p := range t.ports.Of(id) {
+		if !p.Unplaced() {
+			return t.others(p.Target, id)
+		}
+	}
+	if r, known := t.Get(id); known {
+		return t.others(r.Namespace, id)
+	}
+	return nil
+}
+
+// OwnerOf returns the owner ID of the interfaces in a container's namespace, or "".
+func (t *Table) OwnerOf(id string) string {
+	if r, known := t.Get(id); known {
+		return t.ports.OwnerIn(r.Namespace)
+	}
+	return ""
+}

@@ -1,0 +1,106 @@
+package residents
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+
+	"weave.example/weave/internal/api/left"
+	"weave.example/weave/internal/node/nodetest"
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/stack/filter"
+)
+
+// A pod has an attached infra container with the process 1, and a member with the process 2.
+type pod struct {
+	*Table
+	infra, member runtime.Container
+	running       map[string]bool // by process ID; all are in one namespace
+}
+
+func newPod(t *testing.T) *pod {
+	b := nodetest.NewBase(t)
+	p := &pod{infra: nodetest.Container(1, "shop"), member: nodetest.Container(2, "web"), running: map[string]bool{"1": true, "2": true, "3": true}}
+	p.member.Joins = true
+	p.member.InfraID = p.infra.ID
+	b.Attach(t, p.infra, 0, "10.32.0.1/12")
+	b.Kernel.Find = func(pid string) (runtime.Target, error) {
+		if !p.running[pid] {
+			return runtime.Target{}, netlink.ErrNoTarget
+		}
+		namespace := nodetest.Namespace(1)
+		namespace.Text = pid
+		return namespace, nil
+	}
+	p.Table = Open(b.Ports, t.TempDir(), nodetest.Quiet)
+	return p
+}
+
+func (p *pod) wantBeside(t *testing.T, want ...string) {
+	t.Helper()
+	var got []string
+	for _, r := range p.Beside(p.infra.ID) {
+		got = append(got, r.Name)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the pod has the members %q, want %q", got, want)
+	}
+}
+
+// The next daemon knows the members, also one that only the hook has seen. None counts after its process has ended.
+func TestMembersOutlastTheDaemon(t *testing.T) {
+	p := newPod(t)
+	p.Put(p.member)
+	p.Put(p.infra)
+	unheard := nodetest.Container(3, "logs")
+	unheard.Env = []string{"PASSWORD=secret"}
+	if err := left.ResidentOf(unheard, nodetest.Namespace(1)).Save(p.run); err != nil {
+		t.Fatal(err)
+	}
+	p.Table = Open(p.ports, p.run, p.log)
+	p.wantBeside(t, "logs", "web")
+	if r, _ := p.Get(p.infra.ID); !r.Infra || p.OwnerOf(unheard.ID) != p.infra.ID {
+		t.Errorf("the infra container is %+v, and the owner %q", r, p.OwnerOf(unheard.ID))
+	}
+	if r, _ := p.Get(unheard.ID); r.Env != nil {
+		t.Errorf("the file holds the environment %q", r.Env)
+	}
+	p.running["2"] = false
+	p.wantBeside(t, "logs")
+	p.Table = Open(p.ports, p.run, p.log)
+	if files := left.Residents(p.run, func(string) bool { return true }); len(files) != 2 {
+		t.Errorf("want two files, got %+v", files)
+	}
+}
+
+// A late report of an exit does not remove the container's next run.
+func TestDeleteAfterRestart(t *testing.T) {
+	p := newPod(t)
+	p.Put(p.member)
+	first, _ := p.Get(p.member.ID)
+	p.running[strconv.Itoa(p.member.PID)] = false
+	p.member.PID = 3
+	p.Put(p.member)
+	p.Delete(first)
+	p.wantBeside(t, "web")
+}
+
+// The owner hears of labels that become known, and of nothing that it knew.
+func TestChanges(t *testing.T) {
+	p := newPod(t)
+	var heard []string
+	p.OnChange(func(ids ...string) {
+		r, _ := p.Get(p.member.ID)
+		heard = append(heard, fmt.Sprint(slices.Contains(ids, p.infra.ID), r.Labels))
+	})
+	p.Put(p.infra)
+	for _, labels := range []map[string]string{filter.Doubted(nil, filter.UnknownLabels), {"app": "api"}, {"app": "api"}} {
+		p.member.Labels = labels
+		p.Put(p.member)
+	}
+	if want := []string{"true map[weave.unknown:labels]", "true map[app:api]"}; !slices.Equal(heard, want) {
+		t.Errorf("heard %q, want %q", heard, want)
+	}
+}
