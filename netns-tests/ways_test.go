@@ -204,15 +204,18 @@ func (w way) firstPackets(t *testing.T, h engineHost) {
 		w.start(t, h, c)
 	}
 	if w.name == "attach" {
-		wanted{name: "loose"}.create(t, h)
+		wanted{name: "loose", flags: "-l trust=no"}.create(t, h)
 		good(t, h.client("start", "loose"))
 		r := h.weave("attach", good(t, h.client("inspect", "-f", "{{.State.Pid}}", "loose")))
-		if r.RC != 0 || !strings.Contains(r.Stderr, "the policy does not see the name and labels") {
-			t.Errorf("attached by its process ID: %v", r)
-		}
+		eventually(t, settle, func() error {
+			if verdict := h.weave("policy", "test", good(t, r), "guest", "80"); verdict.RC != 2 || !strings.Contains(verdict.Stdout, "strangers") {
+				return fmt.Errorf("want a denial for the label of a container that is attached by its process ID: %v", verdict)
+			}
+			return nil
+		})
 		good(t, h.client("rm", "-f", "loose"))
 	}
-	remove := []string{"rm", "-f"}
+	var remove []string
 	for _, c := range all {
 		if got := prints(t, "got:", h.in(c.name), "cat", "/got"); (got == "got: hello") != (c.name == "friend") {
 			t.Errorf("the first connection of %s %s", c.name, got)
@@ -223,7 +226,7 @@ func (w way) firstPackets(t *testing.T, h engineHost) {
 	if denied := good(t, h.weave("flows", "--denied")); strings.Contains(denied, "friend") || !strings.Contains(denied, "stranger") {
 		t.Errorf("want the denials of stranger, and none of friend:\n%s", denied)
 	}
-	good(t, h.client(remove...))
+	h.remove(t, remove...)
 	good(t, h.weave("policy", "clear"))
 }
 
@@ -386,7 +389,7 @@ func (w way) try(t *testing.T) {
 			intact(t)
 		}},
 		{"removal", func(t *testing.T) {
-			good(t, h.client("rm", "-f", web))
+			h.remove(t, web)
 			prints(t, "^0$", h.weave, "report", "-f", "{{.Containers}}")
 			peer.resolves(t, "guest", web)
 			peer.resolves(t, "guest", "www")

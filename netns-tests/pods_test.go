@@ -1,0 +1,181 @@
+package netnstests
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// play starts a pod whose container main answers by HTTP. It is healthy while it has its page.
+func (h engineHost) play(t *testing.T, name, labels string, flags ...string) lab.Result {
+	t.Helper()
+	writeOn(t, h.Machine, "/run/pod.yaml", fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s, labels: {%s}}, spec: {restartPolicy: Never,
+		containers: [{name: main, image: "localhost/%s", imagePullPolicy: Never}]}}`, name, labels, lab.ImageName))
+	return h.client(append([]string{"kube", "play", "/run/pod.yaml"}, flags...)...)
+}
+
+// isDenied waits until a container cannot fetch a page, and the policy gives that verdict on its host.
+func (h engineHost) isDenied(t *testing.T, from, to string) {
+	t.Helper()
+	eventually(t, settle, func() error {
+		if r := h.weave("policy", "test", from, to, "80"); r.RC != 2 {
+			return fmt.Errorf("want a denial: %v", r)
+		}
+		return nil
+	})
+	if r := h.in(from)("timeout", "1", "wget", "-qO-", "http://"+to); r.RC == 0 {
+		t.Errorf("%s reaches %s: %v", from, to, r)
+	}
+}
+
+// A pod is one endpoint with the labels, names and health of its members. Podman's service does not run.
+func TestPodmanPods(t *testing.T) {
+	area.In(t, area.Podman)
+	t.Parallel()
+	needsDrivers(t)
+	ms := machines(t, 2)
+	root := engineHost{Machine: ms[0], engine: "podman"}
+	user := engineHost{Machine: ms[1], engine: "podman", user: true}
+	both := []engineHost{root, user}
+	run := func(t *testing.T, h engineHost, format string, args ...any) {
+		t.Helper()
+		good(t, h.client(append(words("run -d "+format, args...), lab.ImageName)...))
+	}
+	sidecar := func(h engineHost, flags string) lab.Result {
+		return h.client(append(words("run -d %s", flags), lab.ImageName, "sleep", "1000")...)
+	}
+	set := func(t *testing.T, policy string) {
+		t.Helper()
+		good(t, root.Policy(policy))
+	}
+	step := func(name string, try func(*testing.T)) { // each builds on those before
+		if !t.Run(name, try) {
+			t.FailNow()
+		}
+	}
+	for _, h := range both {
+		h.importImage(t)
+		h.useInfraImage(t)
+		good(t, h.launch("--runtime=podman", root.Host.IP))
+	}
+	run(t, root, "--name guest --network weave")
+	run(t, user, "--name visitor --network weave")
+
+	step("labels of kube play", func(t *testing.T) {
+		set(t, "group api label app=api\ndeny * -> api\ndefault allow\n")
+		good(t, user.play(t, "api", "app: api", "--network", "weave"))
+		good(t, root.play(t, "labelled", `app: api, weave: "true"`))
+		for _, pod := range []string{"api", "api-main", "labelled"} {
+			root.isDenied(t, "guest", pod)
+		}
+		set(t, "group api label app=api\nallow * -> api\ndefault deny\n")
+		root.reaches(t, "guest", "api")
+		root.reaches(t, "guest", "api-main")
+		user.reaches(t, "visitor", "labelled")
+	})
+	step("a deny holds", func(t *testing.T) {
+		set(t, "group api label app=api\ngroup logs label app=logs\nallow * -> api\ndeny * -> logs\ndefault allow\n")
+		good(t, sidecar(user, "--pod api --name logs -l app=logs"))
+		root.isDenied(t, "guest", "api")
+		prints(t, "line 3 of the policy allows one of them and line 4 denies", user.weave, "status")
+		good(t, user.client("rm", "-f", "-t", "0", "logs"))
+		root.reaches(t, "guest", "api")
+		root.resolves(t, "guest", "logs")
+		prints(t, "^0$", user.weave, "report", "-f", "{{len .Problems}}")
+	})
+	step("members from before the interface", func(t *testing.T) {
+		good(t, root.client(words("pod create --name late --network none")...))
+		good(t, sidecar(root, "--pod late --name early -l app=logs"))
+		run(t, root, "--pod late --name joiner -l weave=true")
+		user.isDenied(t, "visitor", "joiner")
+		user.isDenied(t, "visitor", "early")
+	})
+	step("restart of weave", func(t *testing.T) {
+		good(t, root.weave("stop"))
+		bad(t, sidecar(root, "--pod labelled --name unheard -l app=logs"), "weave is not running")
+		good(t, root.client(words("pod create --name plain --network none")...))
+		run(t, root, "--pod plain --name unattached -l app=logs")
+		good(t, root.weave("launch", "--resume"))
+		user.isDenied(t, "visitor", "joiner")
+		address := good(t, root.weave("attach", good(t, root.client("inspect", "-f", "{{.State.Pid}}", "unattached"))))
+		user.isDenied(t, "visitor", address)
+		good(t, root.weave("policy", "clear"))
+		user.reaches(t, "visitor", "early")
+		user.reaches(t, "visitor", address)
+	})
+	step("health", func(t *testing.T) {
+		var addresses []string
+		for i, h := range both {
+			good(t, h.client(words("pod create --name shop --network weave:ip=10.32.7.%d", i+1)...))
+			good(t, h.client("run", "-d", "--pod", "shop", "--name", "front", "--health-cmd", "cat /index.html", "--health-interval", "disable",
+				"--health-retries", "1", lab.ImageName))
+			good(t, sidecar(h, "--pod shop --name side"))
+			succeeds(t, h.client, "healthcheck", "run", "front")
+			addresses = append(addresses, fmt.Sprint("10.32.7.", i+1))
+		}
+		root.resolves(t, "guest", "shop", addresses...)
+		good(t, user.in("front")("rm", "/index.html"))
+		user.client("healthcheck", "run", "front")
+		for _, name := range []string{"shop", "front", "side"} {
+			root.resolves(t, "guest", name, addresses[0])
+		}
+		prints(t, "unhealthy", user.weave, "ps", "--json")
+		good(t, user.in("front")("touch", "/index.html"))
+		good(t, user.client("healthcheck", "run", "front"))
+		root.resolves(t, "guest", "shop", addresses...)
+		good(t, root.client("stop", "-t", "0", "front", "side"))
+		root.resolves(t, "guest", "shop", addresses[1])
+	})
+	step("single", func(t *testing.T) {
+		const labels = `weave.single: "true"`
+		good(t, user.play(t, "db", labels, "--network", "weave"))
+		first := prints(t, `^10\.`, root.weave, "dns-lookup", "db")
+		if r := root.play(t, "db", labels, "--network", "weave"); r.RC == 0 || !strings.Contains(r.Stdout+r.Stderr, "host2") {
+			t.Errorf("want a refusal that names the first host: %v", r)
+		}
+		root.resolves(t, "guest", "db", first)
+		good(t, user.client(words("pod rm -f -t 0 db")...))
+		eventually(t, settle, func() error {
+			good(t, root.client(words("pod rm -i -f -t 0 db")...))
+			if r := root.play(t, "db", labels, "--network", "weave"); r.RC != 0 {
+				return fmt.Errorf("after the removal of the first pod: %v", r)
+			}
+			return nil
+		})
+		user.reaches(t, "visitor", "db")
+	})
+}
+
+// Docker's --network container:NAME shares an endpoint as a pod does.
+func TestDockerSharedNamespace(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox")
+	h := engineHost{Machine: machines(t, 1)[0], engine: "docker"}
+	h.startEngine(t)
+	h.importImage(t)
+	good(t, h.launch())
+	good(t, h.client(words("run -d --name guest --net weave %s", lab.ImageName)...))
+	good(t, h.client(words("run -d --name vpn --net weave -l role=vpn %s sleep 1000", lab.ImageName)...))
+	good(t, h.client(words("run -d --name app --net container:vpn -l role=app %s", lab.ImageName)...))
+	for _, role := range []string{"vpn", "app"} {
+		good(t, h.Policy("group open label role="+role+"\nallow * -> open\ndefault deny\n"))
+		h.reaches(t, "guest", role)
+	}
+	good(t, h.Policy("group closed label role=app\ndeny * -> closed\ndefault allow\n"))
+	h.isDenied(t, "guest", "vpn")
+	must(t, h.PauseDocker(true))
+	good(t, h.weave("stop"))
+	good(t, h.launch())
+	r := h.weave("policy", "test", "guest", "vpn", "80")
+	must(t, h.PauseDocker(false))
+	if r.RC != 2 {
+		t.Errorf("want a denial before the engine has answered: %v", r)
+	}
+	good(t, h.client("rm", "-f", "app"))
+	succeeds(t, h.weave, "policy", "test", "guest", "vpn", "80")
+	h.resolves(t, "guest", "app")
+}
