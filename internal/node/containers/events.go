@@ -296,9 +296,12 @@ func (w *Watcher) died(ctx context.Context, e *engines.Engine, id string) error 
 	if !ok {
 		return nil
 	}
-	c, err := e.Client().Inspect(ctx, id)
-	if err == nil && c.Running {
-		return w.joinStarted(ctx, c)
+	// A question could start the engine's service in the midst of `podman system migrate`. It is needed only if news of the restart has
+	// overtaken this event. Otherwise the restart's own event follows.
+	if e.NoService == nil || w.Residents.Has(id) {
+		if c, err := e.Client().Inspect(ctx, id); err == nil && c.Running {
+			return w.joinStarted(ctx, c)
+		}
 	}
 	w.Naming.Stop(ctx, id)
 	if r.Owner != id {
