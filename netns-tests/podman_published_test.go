@@ -20,7 +20,8 @@ func TestRootlessPodmanPastaForwarder(t *testing.T) {
 	needsDrivers(t)
 	needs(t, "pasta", "nft")
 	ms := machines(t, 2)
-	s, far := newPodmanShell(t, ms[0], true), ms[1]
+	s := newPodmanShell(t, ms[0], true)
+	far := ms[1]
 	s.importImages(t)
 	good(t, s.Run("ip", "route", "add", "default", "via", far.Host.IP))
 	good(t, s.Run("ip", "route", "add", "default", "via", far.Host.IP6))
@@ -69,7 +70,8 @@ func TestPodmanPublishedAfterRestart(t *testing.T) {
 	t.Parallel()
 	needsDrivers(t)
 	ms := machines(t, 2)
-	s, far := newPodmanShell(t, ms[0], false), ms[1]
+	s := newPodmanShell(t, ms[0], false)
+	far := ms[1]
 	s.importImages(t)
 	good(t, s.sh("weave launch --runtime=podman && podman network create -d weave --ipv6 front"))
 	good(t, s.sh("podman run -d --name guest --network front nginx && podman run -d --name web --network front -p 8080:80 nginx"))

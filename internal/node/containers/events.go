@@ -296,7 +296,7 @@ func (w *Watcher) died(ctx context.Context, e *engines.Engine, id string) error 
 	if !ok {
 		return nil
 	}
-	// A question could start the engine's service in the midst of `podman system migrate`. It is needed only if news of the restart has
+	// A question could start the engine's service while the engine replaces its user namespace. It is needed only if news of a restart has
 	// overtaken this event. Otherwise the restart's own event follows.
 	if e.NoService == nil || w.Residents.Has(id) {
 		if c, err := e.Client().Inspect(ctx, id); err == nil && c.Running {
