@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -65,12 +66,7 @@ func TestPodmanOldNetavark(t *testing.T) {
 		good(t, s.sh(`podman import -q --change 'CMD ["sleep","1000"]' /run/image.tar pause`))
 		s.launches(t, "weave launch --runtime=podman "+root.Host.IP, joins)
 	}
-	says := func(t *testing.T, s podmanShell, want, line string) {
-		t.Helper()
-		prints(t, want, func(...string) lab.Result { return s.sh(line) })
-	}
 	const setting, check = "$CONFIG/containers.conf.d/50-weave-helpers.conf", "weave check | grep \"Podman's networks\""
-	const fetch = " timeout 2 wget -qO- "
 	for _, step := range []struct {
 		name string
 		try  func(t *testing.T)
@@ -78,56 +74,48 @@ func TestPodmanOldNetavark(t *testing.T) {
 		{"an earlier set-up", func(t *testing.T) {
 			good(t, user.sh("rm "+setting+" && podman create --name web --network weave -p 8080:80 nginx"))
 			bad(t, user.sh("podman start web"), "--plugin-directory")
-			says(t, user, "^warning .* cannot run plugins.*'weave setup-podman'$", check)
+			user.says(t, "^warning .* cannot run plugins.*'weave stop && weave launch --resume'$", check)
 			good(t, user.sh("podman network create own && podman run --rm --network own busybox ip link show eth0"))
 			user.launches(t, "weave stop && weave launch --resume", joins)
-			says(t, user, "^ok .*weave-helpers/netavark$", check)
+			user.says(t, "^ok .*weave-helpers/netavark$", check)
 			good(t, user.sh("podman start web"))
-			says(t, root, "^hello$", "podman run --rm --network weave busybox"+fetch+"web")
-			says(t, root, "^hello$", "curl -sm2 "+user.Host.IP+":8080")
+			root.says(t, "^hello$", "podman run --rm --network weave busybox"+fetchPage+"web")
+			root.says(t, "^hello$", "curl -sm2 "+user.Host.IP+":8080")
 		}},
 		{"beside a bridge", func(t *testing.T) {
 			good(t, user.sh("podman run -d --name near --network own nginx && podman run -d --name both --network weave --network own nginx"))
-			says(t, user, "^hello$", "podman exec both"+fetch+"near")
-			says(t, user, "^hello$", "podman exec both"+fetch+"web")
-			says(t, user, "dev eth[01] ", "podman exec both ip route get 192.0.2.1")
+			user.says(t, "^hello$", "podman exec both"+fetchPage+"near")
+			user.says(t, "^hello$", "podman exec both"+fetchPage+"web")
+			user.says(t, "dev eth[01] ", "podman exec both ip route get 192.0.2.1")
 			bad(t, user.sh("podman run --rm --network own --network weave:ip=192.0.2.9 busybox true"), "192.0.2.9")
-			says(t, user, "^hello$", "podman exec both"+fetch+"near")
+			user.says(t, "^hello$", "podman exec both"+fetchPage+"near")
 			good(t, user.sh("podman rm -f -t0 both near"))
 		}},
 		{"no way round on one host", func(t *testing.T) {
 			good(t, root.sh("podman network create -d weave apart && podman run -d --name vault --network apart nginx"))
 			good(t, root.sh("podman run -d --name db --network weave nginx && podman run -d --name guest --network weave nginx"))
-			says(t, root, "^hello$", "podman exec guest"+fetch+"db")
+			root.says(t, "^hello$", "podman exec guest"+fetchPage+"db")
 			good(t, root.Policy("default allow\ngroup guests name guest\ngroup dbs name db\ndeny guests -> dbs\n"))
 			addresses := strings.Fields(good(t, root.sh(`for c in db vault; do podman exec $c ip -o -4 addr; done | awk -F'[ /]+' '$2 != "lo" { print $4 }'`)))
 			if len(addresses) != 4 {
 				t.Fatalf("want an address in the network and one on the way out for each, got %q", addresses)
 			}
-			says(t, root, "^$", "podman exec guest sh -c 'for a in db vault "+strings.Join(addresses, " ")+"; do timeout 1 wget -qO- $a & done; wait'")
+			root.says(t, "^$", "podman exec guest sh -c 'for a in db vault "+strings.Join(addresses, " ")+"; do timeout 1 wget -qO- $a & done; wait'")
 			good(t, root.sh("weave policy clear && podman rm -f -t0 vault db guest && podman network rm apart"))
 		}},
 		{"pods", func(t *testing.T) {
 			writeOn(t, user.Machine, "/run/pod.yaml", "{apiVersion: v1, kind: Pod, metadata: {name: played}, spec: {containers: [{name: a, image: localhost/nginx}]}}")
 			good(t, user.sh("podman kube play --network weave /run/pod.yaml"))
 			good(t, root.sh("podman pod create --name made --network weave && podman run -d --pod made --name member nginx"))
-			says(t, root, "^hello$", "podman exec member"+fetch+"played")
-			says(t, user, "^hello$", "podman exec played-a"+fetch+"made")
+			root.says(t, "^hello$", "podman exec member"+fetchPage+"played")
+			user.says(t, "^hello$", "podman exec played-a"+fetchPage+"made")
 			good(t, user.sh("podman pod rm -f -t0 played"))
 			good(t, root.sh("podman pod rm -f -t0 made"))
 		}},
 		{"Compose", func(t *testing.T) {
-			const project = "services: {db: {image: localhost/nginx}, office: {image: localhost/nginx}}\nnetworks: {default: {driver: weavemesh}}\n"
 			must(t, root.StartPodman(), user.StartUserEngine("podman"))
-			const compose = "DOCKER_HOST=unix://${XDG_RUNTIME_DIR:-/run}/podman/podman.sock docker-compose -f /run/shop/compose.yaml "
-			for service, s := range map[string]podmanShell{"db": root, "office": user} {
-				writeOn(t, s.Machine, "/run/shop/compose.yaml", project)
-				good(t, s.sh(compose+"up -d "+service))
-			}
-			says(t, user, "^hello$", "podman exec shop-office-1"+fetch+"db")
-			says(t, root, "^hello$", "podman exec shop-db-1"+fetch+"office")
-			good(t, user.sh(compose+"down -t0"))
-			good(t, root.sh(compose+"down -t0"))
+			composeAcross(t, root, user, "", "networks: {default: {driver: weavemesh}}")
+			composeAcross(t, root, user, composeLabel, "")
 		}},
 		{"a setting that overrides weave's", func(t *testing.T) {
 			const later = "$CONFIG/containers.conf.d/90-own.conf"
@@ -155,11 +143,62 @@ func TestPodmanOldNetavark(t *testing.T) {
 			}
 			user.launches(t, "weave stop && weave launch --resume", joins)
 			good(t, user.sh("test ! -e "+setting))
-			says(t, user, "^hello$", "podman run --rm --network weave busybox"+fetch+"web")
+			user.says(t, "^hello$", "podman run --rm --network weave busybox"+fetchPage+"web")
 		}},
 	} {
 		if !t.Run(step.name, step.try) {
 			return
 		}
 	}
+}
+
+// fetchPage is the command by which a container asks another for its page.
+const fetchPage = " timeout 2 wget -qO- "
+
+// says waits until a line prints what the pattern want matches.
+func (s podmanShell) says(t *testing.T, want, line string) {
+	t.Helper()
+	prints(t, want, func(...string) lab.Result { return s.sh(line) })
+}
+
+// composeLabel attaches a service of Compose without a driver.
+const composeLabel = `labels: {weave: "true"}`
+
+// composeAcross starts a service of one project on each of two hosts, through Podman's service. They must reach each other by the services'
+// names. each is a setting of both services, and rest is the end of the file.
+func composeAcross(t *testing.T, one, two podmanShell, each, rest string) {
+	t.Helper()
+	const compose = "DOCKER_HOST=unix://${XDG_RUNTIME_DIR:-/run}/podman/podman.sock docker-compose -f /run/shop/compose.yaml "
+	project := fmt.Sprintf("services:\n  db: {image: localhost/nginx, container_name: first, %s}\n"+
+		"  office: {image: localhost/nginx, container_name: second, %[1]s}\n%s\n", each, rest)
+	for service, s := range map[string]podmanShell{"db": one, "office": two} {
+		writeOn(t, s.Machine, "/run/shop/compose.yaml", project)
+		good(t, s.sh(compose+"up -d "+service))
+	}
+	two.says(t, "^hello$", "podman exec second"+fetchPage+"db")
+	one.says(t, "^hello$", "podman exec first"+fetchPage+"office")
+	good(t, one.sh("podman restart -t0 first"))
+	two.says(t, "^hello$", "podman exec second"+fetchPage+"db")
+	good(t, one.sh(compose+"down -t0"))
+	good(t, two.sh(compose+"down -t0"))
+}
+
+// A Podman without plugins has only labels. launch and check say so, and Compose's names resolve across hosts by them.
+func TestPodmanComposeByLabel(t *testing.T) {
+	area.In(t, area.Older)
+	t.Parallel()
+	needs(t, "podman", "runc", "busybox", "newuidmap", "slirp4netns", "docker-compose")
+	all := machines(t, 2)
+	root := newPodmanShell(t, all[0], false)
+	user := newPodmanShell(t, all[1], true)
+	for _, s := range []podmanShell{root, user} {
+		s.importImages(t)
+		s.launches(t, "weave launch --runtime=podman "+root.Host.IP, forThisPodman(t, "podman run --network weave ..."))
+	}
+	if !hasDrivers(t) {
+		user.says(t, "^ok .* --label weave=true", `weave check | grep "Podman's networks"`)
+		good(t, user.sh("test ! -e $CONFIG/weave-helpers"))
+	}
+	must(t, root.StartPodman(), user.StartUserEngine("podman"))
+	composeAcross(t, root, user, composeLabel, "")
 }

@@ -46,6 +46,25 @@ func TestParseHookOfAPod(t *testing.T) {
 	}
 }
 
+func TestParseHookOfCompose(t *testing.T) {
+	const key = "com.docker.compose."
+	for _, c := range []struct {
+		name, number, oneOff string
+		want                 []string
+	}{
+		{"compose up", "1", "False", []string{"db"}},
+		{"podman-compose", "1", "", []string{"db"}},
+		{"compose run", "1", "True", nil},
+		{"only the image's labels", "", "", nil},
+	} {
+		labels := map[string]string{key + "project": "shop", key + "service": "db", key + "container-number": c.number, key + "oneoff": c.oneOff}
+		h, err := runtime.ParseHook([]byte(hookState), []byte(hookConfig), "shop-db-1", labels)
+		if err != nil || !cmp.Equal(h.Container.Aliases, c.want) {
+			t.Errorf("%s: got the aliases %q, %v; want %q", c.name, h.Container.Aliases, err, c.want)
+		}
+	}
+}
+
 func FuzzParseHook(f *testing.F) {
 	f.Add([]byte(hookState), []byte(hookConfig))
 	f.Add([]byte(`{}`), []byte(`{}`))

@@ -16,6 +16,7 @@ const (
 	labelProject = "com.docker.compose.project"
 	labelService = "com.docker.compose.service"
 	labelOneOff  = "com.docker.compose.oneoff"
+	labelNumber  = "com.docker.compose.container-number"
 )
 
 // Single returns the value of LabelSingle, and whether the container has that label. A mistyped value counts as true, which is the safe one.
@@ -28,6 +29,12 @@ func (c Container) Single() (single, given bool) {
 // Composed reports whether the container belongs to a service of Compose.
 func (c Container) Composed() bool {
 	return c.Labels[labelProject] != "" && c.Labels[labelService] != ""
+}
+
+// isReplica reports whether `compose up` made the container. Any other inherits the project and the service from an image that Compose built.
+func (c Container) isReplica() bool {
+	oneOff, _ := spelling.Switch(c.Labels[labelOneOff])
+	return c.Composed() && c.Labels[labelNumber] != "" && !oneOff
 }
 
 // OwnsNetwork reports whether a network has a name that Compose gives to those of the container's project.
