@@ -64,8 +64,9 @@ func (e engine) netavark() string { return cmp.Or(e.unlisted, findNetavark(helpe
 // errNoDrivers is wrapped by the obstacle of a Podman that predates plugins. Nothing in its set-up is wrong.
 var errNoDrivers = fmt.Errorf("--network weave needs Podman %v", podmanWithDrivers)
 
-// obstacle returns why no container would start in weave's networks, or nil. base is the directory of Podman's configuration.
-func (e engine) obstacle(ctx context.Context, base string) error {
+// obstacle returns why no container would start in weave's networks, or nil. base is the directory of Podman's configuration. byHand
+// is true if setup-podman made the set-up.
+func (e engine) obstacle(ctx context.Context, base string, byHand bool) error {
 	const unusable = "--network weave does not work: "
 	switch {
 	case !e.drivers && e.version.before(podmanWithDrivers):
@@ -79,9 +80,12 @@ func (e engine) obstacle(ctx context.Context, base string) error {
 	if netavark == "" || runsPlugins(ctx, netavark) {
 		return nil
 	}
-	remedy := "run 'weave setup-podman'"
+	remedy := "run 'weave stop && weave launch --resume'"
+	if byHand {
+		remedy = "repeat 'weave setup-podman'"
+	}
 	if e.unlisted != "" {
-		remedy = fmt.Sprintf("name %s in helper_binaries_dir of containers.conf and run 'weave setup-podman'", filepath.Dir(netavark))
+		remedy = fmt.Sprintf("name %s in helper_binaries_dir of containers.conf and %s", filepath.Dir(netavark), remedy)
 	} else if dir := filepath.Join(base, adapterDir); dir != filepath.Dir(netavark) && fileutil.Exists(adapterSettings(base, "", nil)[0].path) {
 		remedy = fmt.Sprintf("put %s first in your helper_binaries_dir, which overrides weave's", dir)
 	}
@@ -100,7 +104,7 @@ func (p *Setup) Check(ctx context.Context) (string, error) {
 		return "", err
 	}
 	e := askEngine(ctx, version, false)
-	switch err := e.obstacle(ctx, s.base); {
+	switch err := e.obstacle(ctx, s.base, s.byHand); {
 	case errors.Is(err, errNoDrivers):
 		return fmt.Sprintf("containers join with --label weave=true (%v)", err), nil
 	case err != nil:

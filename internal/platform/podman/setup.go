@@ -84,7 +84,7 @@ func (p *Setup) prepare(ctx context.Context, s installation, subnet string, unit
 		p.Warn("Podman is not set up for this weave: %v", err)
 		return ""
 	}
-	switch err := e.obstacle(ctx, s.base); {
+	switch err := e.obstacle(ctx, s.base, s.byHand); {
 	case errors.Is(err, errNoDrivers):
 		return fmt.Sprintf("%s (%v)", joinByLabel, err)
 	case err != nil:
@@ -125,7 +125,7 @@ func (p *Setup) Install(ctx context.Context, hooksDir string, all bool) error {
 	if err != nil {
 		return err
 	}
-	switch err := e.obstacle(ctx, base); {
+	switch err := e.obstacle(ctx, base, true); {
 	case errors.Is(err, errNoDrivers):
 	case err != nil:
 		p.Warn("%v", err)

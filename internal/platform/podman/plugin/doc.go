@@ -20,5 +20,7 @@
 // Without root, the container's namespace file is visible only in Podman's mounts. The plugin therefore starts a holder, a process that
 // stays in the namespace until the container's own process runs, and gives the daemon the holder's /proc path.
 //
+// A netavark before 1.6 cannot run plugins. Adapt then takes its place for the containers that need one.
+//
 // The protocol is in runtime/netavark. The daemon's side is in internal/node/endpoints and internal/node/podman.
 package plugin
