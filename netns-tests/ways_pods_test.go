@@ -26,7 +26,7 @@ func TestPodmanPodsWaysIn(t *testing.T) {
 // A wantedPod describes a pod with one member.
 type wantedPod struct {
 	name, member string
-	networks     []string // values of --network
+	network      string // the value of --network
 	ports        []string
 	labels       []string // KEY=VALUE
 	script       string
@@ -40,10 +40,7 @@ func inPods(start func(*testing.T, engineHost, wantedPod)) func(*testing.T, engi
 			return
 		}
 		front := "front:ip=" + c.front + strings.TrimSpace(opt(",alias=", c.alias)) + strings.TrimSpace(opt(",mac=", c.mac))
-		p := wantedPod{name: "pod-of-" + c.name, member: c.name, networks: []string{front}, script: c.script}
-		if c.back != "" {
-			p.networks = append(p.networks, "back:ip="+c.back)
-		}
+		p := wantedPod{name: "pod-of-" + c.name, member: c.name, network: front, script: c.script}
 		if p.script == "" {
 			p.script = "echo hello >/index.html; trap exit TERM; httpd -f -h / & wait"
 		}
@@ -56,6 +53,9 @@ func inPods(start func(*testing.T, engineHost, wantedPod)) func(*testing.T, engi
 		}
 		h.useInfraImage(t)
 		start(t, h, p)
+		if c.back != "" {
+			good(t, h.client("network", "connect", "--ip", c.back, "back", good(t, h.client("pod", "inspect", "-f", "{{.InfraContainerID}}", p.name))))
+		}
 	}
 }
 
@@ -79,7 +79,7 @@ func each(prefix string, values []string) (all []string) {
 
 // byPodCreate labels only the member.
 func byPodCreate(t *testing.T, h engineHost, p wantedPod) {
-	good(t, h.client(slices.Concat(words("pod create --name %s", p.name), each("--network=", p.networks), each("--publish=", p.ports))...))
+	good(t, h.client(slices.Concat(words("pod create --name %s --network %s", p.name, p.network), each("--publish=", p.ports))...))
 	run := words("run -d --pod %s --name %s --cap-add NET_RAW", p.name, p.member)
 	good(t, h.client(slices.Concat(run, each("--label=", p.labels), []string{lab.ImageName, "sh", "-c", p.script})...))
 }
@@ -95,7 +95,7 @@ func byKubePlay(t *testing.T, h engineHost, p wantedPod) {
 	writeOn(t, h.Machine, "/run/pod.yaml", fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s, labels: %s}, spec: {restartPolicy: Never,
 		containers: [{name: main, image: "localhost/%s", imagePullPolicy: Never, command: [/bin/sh, -c, %q],
 		securityContext: {capabilities: {add: [NET_RAW]}}}]}}`, p.name, labelled, lab.ImageName, p.script))
-	good(t, h.client(slices.Concat(words("kube play --start=false /run/pod.yaml"), each("--network=", p.networks), each("--publish=", p.ports))...))
+	good(t, h.client(slices.Concat(words("kube play --start=false --network %s /run/pod.yaml", p.network), each("--publish=", p.ports))...))
 	good(t, h.client("rename", p.name+"-main", p.member))
 	good(t, h.client("pod", "start", p.name))
 }
@@ -103,7 +103,7 @@ func byKubePlay(t *testing.T, h engineHost, p wantedPod) {
 // byQuadlet labels the pod. It runs the generated commands without systemd, so the container must outlast a stop.
 func byQuadlet(t *testing.T, h engineHost, p wantedPod) {
 	dir := "/run/quadlets/" + p.name
-	pod := slices.Concat([]string{"[Pod]", "ExitPolicy=continue", "PodName=" + p.name}, each("Network=", p.networks), each("PublishPort=", p.ports),
+	pod := slices.Concat([]string{"[Pod]", "ExitPolicy=continue", "PodName=" + p.name, "Network=" + p.network}, each("PublishPort=", p.ports),
 		each("Label=", p.labels))
 	writeOn(t, h.Machine, dir+"/the.pod", strings.Join(pod, "\n")+"\n")
 	writeOn(t, h.Machine, dir+"/the.container", fmt.Sprintf("[Container]\nImage=%s\nContainerName=%s\nPod=the.pod\nAddCapability=NET_RAW\nExec=sh -c '%s'\n",
