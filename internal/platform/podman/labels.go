@@ -1,7 +1,6 @@
 package podman
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -12,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -52,9 +52,9 @@ type createEvent struct {
 	Attributes       map[string]string // the container's labels
 }
 
-// podmanLabels returns a container's name and labels from its create event. `podman inspect` would block forever, because Podman locks a
-// container while it starts. `podman events` is the last resort: it reads all events of the host, and health checks alone add thousands a
-// day.
+// podmanLabels returns a container's labels from its create event, and its name from that or its last rename event. `podman inspect` would
+// block forever, because Podman locks a container while it starts. `podman events` is the last resort: it reads all events of the host, and
+// health checks alone add thousands a day.
 func podmanLabels(ctx context.Context, id string, made time.Time) (name string, labels map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
@@ -92,17 +92,10 @@ func eventInJournal(ctx context.Context, id string) (ev createEvent, found bool,
 	ask := func(args ...string) ([]byte, error) {
 		return exec.CommandContext(ctx, "journalctl", append([]string{"--quiet", "--lines=1", "--all", "SYSLOG_IDENTIFIER=podman"}, args...)...).Output()
 	}
-	text, err := ask("--output=json", "--output-fields=PODMAN_NAME,PODMAN_LABELS", "PODMAN_ID="+id, "PODMAN_EVENT=create")
-	var entry struct {
-		Name   string `json:"PODMAN_NAME"`
-		Labels string `json:"PODMAN_LABELS"`
-	}
+	text, err := ask("--lines=all", "--output=json", "--output-fields=PODMAN_EVENT,PODMAN_NAME,PODMAN_LABELS", "PODMAN_ID="+id,
+		"PODMAN_EVENT=create", "PODMAN_EVENT=rename")
 	if err == nil && len(text) > 0 {
-		if err = json.Unmarshal(text, &entry); err == nil && entry.Labels != "" {
-			err = json.Unmarshal([]byte(entry.Labels), &ev.Attributes)
-		}
-		ev.Name = entry.Name
-		return ev, err == nil, err
+		return journalEvent(text)
 	}
 	if err == nil {
 		text, err = ask("--output=cat", "PODMAN_TYPE=container")
@@ -113,12 +106,38 @@ func eventInJournal(ctx context.Context, id string) (ev createEvent, found bool,
 	return ev, false, err
 }
 
+// journalEvent decodes the journal's entries for a container's creation and renames.
+func journalEvent(text []byte) (ev createEvent, found bool, err error) {
+	for line := range bytes.Lines(text) {
+		var entry struct {
+			Event  string `json:"PODMAN_EVENT"`
+			Name   string `json:"PODMAN_NAME"`
+			Labels string `json:"PODMAN_LABELS"`
+		}
+		err = json.Unmarshal(line, &entry)
+		if err == nil && entry.Event != "rename" && entry.Labels != "" {
+			err = json.Unmarshal([]byte(entry.Labels), &ev.Attributes)
+		}
+		if err != nil {
+			return createEvent{}, false, err
+		}
+		found = found || entry.Event != "rename"
+		if found {
+			ev.Name = entry.Name
+		}
+	}
+	return ev, found, nil
+}
+
+// renamesTimeout bounds the search for renames in the events that follow a container's creation.
+const renamesTimeout = 300 * time.Millisecond
+
 // eventOfPodman reads the create event from `podman events`, which knows where Podman logs. The event is empty if there is none.
 func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEvent, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "podman", "events", "--stream=false", "--format", "json",
-		"--filter", "container="+id, "--filter", "event=create", "--since", since.Format(time.RFC3339))
+		"--filter", "container="+id, "--filter", "event=create", "--filter", "event=rename", "--since", since.Format(time.RFC3339))
 	var says bytes.Buffer
 	cmd.Stderr = &says
 	out, err := cmd.StdoutPipe()
@@ -128,9 +147,12 @@ func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEv
 	if err != nil {
 		return ev, fmt.Errorf("podman events: %w", err)
 	}
-	line, _ := bufio.NewReader(out).ReadBytes('\n')
-	if json.Unmarshal(line, &ev) == nil && ev.Name != "" {
-		cancel() // it would go on reading
+	events := json.NewDecoder(out)
+	if events.Decode(&ev) == nil && ev.Status == "create" && ev.Name != "" {
+		defer time.AfterFunc(renamesTimeout, cancel).Stop()
+		for renamed := (createEvent{}); events.Decode(&renamed) == nil; {
+			ev.Name = renamed.Name
+		}
 		_ = cmd.Wait()
 		return ev, nil
 	}
@@ -163,6 +185,7 @@ func eventInFile(path, id string, since time.Time) (ev createEvent, found bool) 
 	if err != nil {
 		return ev, false
 	}
+	var renamed string
 	var rest []byte // the end of a line that starts in the previous part
 	for end > 0 {
 		part := make([]byte, min(end, 256<<10))
@@ -176,11 +199,18 @@ func eventInFile(path, id string, since time.Time) (ev createEvent, found bool) 
 			whole = bytes.IndexByte(part, '\n') + 1
 		}
 		rest = part[:whole]
-		for line := range bytes.Lines(part[whole:]) {
-			if bytes.Contains(line, []byte(id)) && json.Unmarshal(line, &ev) == nil && ev.ID == id && ev.Status == "create" {
+		for _, line := range slices.Backward(slices.Collect(bytes.Lines(part[whole:]))) {
+			ev = createEvent{}
+			if !bytes.Contains(line, []byte(id)) || json.Unmarshal(line, &ev) != nil || ev.ID != id {
+				continue
+			}
+			if ev.Status == "rename" {
+				renamed = cmp.Or(renamed, ev.Name)
+			}
+			if ev.Status == "create" {
+				ev.Name = cmp.Or(renamed, ev.Name)
 				return ev, true
 			}
-			ev = createEvent{}
 		}
 		line, _, _ := bytes.Cut(part[whole:], []byte("\n"))
 		if json.Unmarshal(line, &ev) == nil && ev.Time.Before(since) {

@@ -22,7 +22,11 @@ func TestEventInFile(t *testing.T) {
 	for n := range 10000 { // more than is read at once
 		switch n {
 		case 5000:
-			text.WriteString(event(n, id, "create"))
+			text.WriteString(strings.Replace(event(n, id, "create"), "web", "first", 1))
+		case 5002:
+			text.WriteString(strings.Replace(event(n, id, "rename"), "web", "second", 1))
+		case 5003:
+			text.WriteString(event(n, id, "rename"))
 		case 5001:
 			text.WriteString("null\n\n{\n" + strings.Replace(event(n, other, "create"), "web", id, 1))
 		default:
@@ -65,9 +69,12 @@ func TestPodmanLabels(t *testing.T) {
 		journalctl, podman string
 		problem            string
 	}{
-		"in the journal":                   {journalctl: found, podman: "exit 1"},
-		"not in the journal any more":      {journalctl: others, podman: events, problem: "do not reach back"},
-		"a journal without Podman's":       {journalctl: "exit 0", podman: events},
+		"in the journal":              {journalctl: found, podman: "exit 1"},
+		"not in the journal any more": {journalctl: others, podman: events, problem: "do not reach back"},
+		"a journal without Podman's":  {journalctl: "exit 0", podman: events},
+		"renamed in the journal": {journalctl: `echo '{"PODMAN_NAME":"old","PODMAN_LABELS":"{\"weave\":\"true\"}"}'
+			echo '{"PODMAN_EVENT":"rename","PODMAN_NAME":"web"}'`, podman: "exit 1"},
+		"renamed in the events":            {podman: `echo '{"Name":"old","Status":"create","Attributes":{"weave":"true"}} {"Name":"web","Status":"rename"}'`},
 		"no journal":                       {podman: events},
 		"neither":                          {podman: "exit 0", problem: "do not reach back"},
 		"Podman has a problem":             {podman: "echo broken >&2; exit 125", problem: "broken"},
