@@ -109,7 +109,7 @@ func byQuadlet(t *testing.T, h engineHost, p wantedPod) {
 	writeOn(t, h.Machine, dir+"/the.container", fmt.Sprintf("[Container]\nImage=%s\nContainerName=%s\nPod=the.pod\nAddCapability=NET_RAW\nExec=sh -c '%s'\n",
 		lab.ImageName, p.member, p.script))
 	generated := good(t, h.RunEnv([]string{"QUADLET_UNIT_DIRS=" + dir}, "", "/usr/libexec/podman/quadlet", "--dryrun"))
-	plain := strings.NewReplacer("%t", dir, "%N", p.name, "%n", p.name, "--sdnotify=conmon", "", "--cgroups=split", "", " --rm ", " ",
+	plain := strings.NewReplacer("%t", "/run", "%N", p.name, "%n", p.name, "--sdnotify=conmon", "", "--cgroups=split", "", " --rm ", " ",
 		"systemd-the", p.name, `\x20`, " ", "$", `\$`)
 	for _, verb := range []string{"podman pod create", "podman pod start", "podman run"} {
 		for line := range strings.Lines(generated) {
