@@ -66,6 +66,7 @@ func (e Endpoint) With(other Endpoint) Endpoint {
 	}
 	out.Addrs = slices.SortedFunc(maps.Keys(links), netip.Addr.Compare)
 	out.LinkLocal = slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(e.LinkLocal, other.LinkLocal)), netip.Addr.Compare))
+	out.Allowed = slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(e.Allowed, other.Allowed)), netip.Prefix.Compare))
 	for i := 0; certain && i < len(out.Addrs); i++ {
 		out.Links = append(out.Links, links[out.Addrs[i]])
 	}
@@ -96,6 +97,7 @@ func (e Endpoint) Trimmed(key string) Endpoint {
 		e.Containers[i].Names, e.Containers[i].Labels = one.within(maxFields, maxFields, MaxBytes, "")
 	}
 	e.Addrs, e.Links, e.LinkLocal = atMost(e.Addrs, MaxAddrs), atMost(e.Links, MaxAddrs), atMost(e.LinkLocal, MaxAddrs)
+	e.Allowed = atMost(e.Allowed, 2*MaxAllowed) // the present and the next
 	e.Names, e.Labels = e.within(MaxNames, MaxLabels, MaxBytes, key)
 	return e
 }
@@ -127,7 +129,8 @@ func atMost[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 
 func same(a, b Endpoint) bool {
 	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs) &&
-		slices.Equal(a.Links, b.Links) && slices.Equal(a.LinkLocal, b.LinkLocal) && slices.EqualFunc(a.Containers, b.Containers, Container.equal)
+		slices.Equal(a.Links, b.Links) && slices.Equal(a.LinkLocal, b.LinkLocal) && slices.Equal(a.Allowed, b.Allowed) &&
+		slices.EqualFunc(a.Containers, b.Containers, Container.equal)
 }
 
 func (c Container) equal(other Container) bool {

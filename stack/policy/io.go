@@ -57,6 +57,8 @@ type Endpoint struct {
 	Links  []Link `json:",omitempty"` // one per address; empty if unknown, as from earlier releases
 	// LinkLocal holds the addresses that its interfaces derive from their MAC addresses. Earlier releases do not announce them.
 	LinkLocal []netip.Addr `json:",omitempty"`
+	// Allowed holds further addresses that it may use. Several endpoints may have the same.
+	Allowed []netip.Prefix `json:",omitempty"`
 	// Containers describes those that share its namespace, if there are several. Names and Labels sum them up for earlier releases.
 	Containers []Container `json:",omitempty"`
 }
@@ -80,6 +82,7 @@ const (
 	MaxLabels    = 1024
 	MaxBytes     = 64 << 10 // of an endpoint's names and labels together, with those of its containers
 	MaxAddrs     = 64
+	MaxAllowed   = 512
 	MaxEndpoints = 20000
 	MaxText      = 192 << 10
 

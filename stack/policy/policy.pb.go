@@ -9,11 +9,12 @@
 package policy
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -333,11 +334,14 @@ type WireEndpoint struct {
 	Links     []*WireLink            `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`                          // one for each address, or none
 	LinkLocal [][]byte               `protobuf:"bytes,7,rep,name=link_local,json=linkLocal,proto3" json:"link_local,omitempty"` // 16 bytes each
 	// Earlier releases refuse an endpoint with more than 32 names, 64 labels or 16 KiB of both. They skip these fields, which hold the rest.
-	MoreNames     []string          `protobuf:"bytes,8,rep,name=more_names,json=moreNames,proto3" json:"more_names,omitempty"`
-	MoreLabels    map[string]string `protobuf:"bytes,9,rep,name=more_labels,json=moreLabels,proto3" json:"more_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Containers    []*WireContainer  `protobuf:"bytes,10,rep,name=containers,proto3" json:"containers,omitempty"` // if several share the endpoint's namespace
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MoreNames  []string          `protobuf:"bytes,8,rep,name=more_names,json=moreNames,proto3" json:"more_names,omitempty"`
+	MoreLabels map[string]string `protobuf:"bytes,9,rep,name=more_labels,json=moreLabels,proto3" json:"more_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Containers []*WireContainer  `protobuf:"bytes,10,rep,name=containers,proto3" json:"containers,omitempty"` // if several share the endpoint's namespace
+	Allowed    []string          `protobuf:"bytes,11,rep,name=allowed,proto3" json:"allowed,omitempty"`       // further subnets that it may use
+	// How many of the last addresses and links only repeat single ones of those. Release 0.5.0 takes them for the endpoint's own.
+	RepeatedAddresses uint32 `protobuf:"varint,12,opt,name=repeated_addresses,json=repeatedAddresses,proto3" json:"repeated_addresses,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *WireEndpoint) Reset() {
@@ -438,6 +442,20 @@ func (x *WireEndpoint) GetContainers() []*WireContainer {
 		return x.Containers
 	}
 	return nil
+}
+
+func (x *WireEndpoint) GetAllowed() []string {
+	if x != nil {
+		return x.Allowed
+	}
+	return nil
+}
+
+func (x *WireEndpoint) GetRepeatedAddresses() uint32 {
+	if x != nil {
+		return x.RepeatedAddresses
+	}
+	return 0
 }
 
 // WireContainer is one of several containers of an endpoint.
@@ -787,7 +805,7 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\tendpoints\x18\x04 \x03(\v2\x1d.weave.policy.v1.WireEndpointR\tendpoints\x12\x14\n" +
 	"\x05whole\x18\x05 \x01(\bR\x05whole\x12\x12\n" +
 	"\x04head\x18\x06 \x01(\x04R\x04head\x12\x14\n" +
-	"\x05floor\x18\a \x01(\x04R\x05floor\"\xa2\x04\n" +
+	"\x05floor\x18\a \x01(\x04R\x05floor\"\xeb\x04\n" +
 	"\fWireEndpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -804,7 +822,9 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\n" +
 	"containers\x18\n" +
 	" \x03(\v2\x1e.weave.policy.v1.WireContainerR\n" +
-	"containers\x1a9\n" +
+	"containers\x12\x18\n" +
+	"\aallowed\x18\v \x03(\tR\aallowed\x12-\n" +
+	"\x12repeated_addresses\x18\f \x01(\rR\x11repeatedAddresses\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
@@ -850,22 +870,25 @@ func file_stack_policy_policy_proto_rawDescGZIP() []byte {
 	return file_stack_policy_policy_proto_rawDescData
 }
 
-var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
-var file_stack_policy_policy_proto_goTypes = []any{
-	(*WireMessage)(nil),   // 0: weave.policy.v1.WireMessage
-	(*WireDocument)(nil),  // 1: weave.policy.v1.WireDocument
-	(*WireKnown)(nil),     // 2: weave.policy.v1.WireKnown
-	(*WireDelta)(nil),     // 3: weave.policy.v1.WireDelta
-	(*WireEndpoint)(nil),  // 4: weave.policy.v1.WireEndpoint
-	(*WireContainer)(nil), // 5: weave.policy.v1.WireContainer
-	(*WireLink)(nil),      // 6: weave.policy.v1.WireLink
-	(*WireAsk)(nil),       // 7: weave.policy.v1.WireAsk
-	(*WireDigest)(nil),    // 8: weave.policy.v1.WireDigest
-	(*WireHeld)(nil),      // 9: weave.policy.v1.WireHeld
-	nil,                   // 10: weave.policy.v1.WireEndpoint.LabelsEntry
-	nil,                   // 11: weave.policy.v1.WireEndpoint.MoreLabelsEntry
-	nil,                   // 12: weave.policy.v1.WireContainer.LabelsEntry
-}
+var (
+	file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+	file_stack_policy_policy_proto_goTypes  = []any{
+		(*WireMessage)(nil),   // 0: weave.policy.v1.WireMessage
+		(*WireDocument)(nil),  // 1: weave.policy.v1.WireDocument
+		(*WireKnown)(nil),     // 2: weave.policy.v1.WireKnown
+		(*WireDelta)(nil),     // 3: weave.policy.v1.WireDelta
+		(*WireEndpoint)(nil),  // 4: weave.policy.v1.WireEndpoint
+		(*WireContainer)(nil), // 5: weave.policy.v1.WireContainer
+		(*WireLink)(nil),      // 6: weave.policy.v1.WireLink
+		(*WireAsk)(nil),       // 7: weave.policy.v1.WireAsk
+		(*WireDigest)(nil),    // 8: weave.policy.v1.WireDigest
+		(*WireHeld)(nil),      // 9: weave.policy.v1.WireHeld
+		nil,                   // 10: weave.policy.v1.WireEndpoint.LabelsEntry
+		nil,                   // 11: weave.policy.v1.WireEndpoint.MoreLabelsEntry
+		nil,                   // 12: weave.policy.v1.WireContainer.LabelsEntry
+	}
+)
+
 var file_stack_policy_policy_proto_depIdxs = []int32{
 	1,  // 0: weave.policy.v1.WireMessage.document:type_name -> weave.policy.v1.WireDocument
 	3,  // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta

@@ -147,6 +147,12 @@ func wireEndpoint(e entry) *WireEndpoint {
 	for _, c := range e.Value.Containers {
 		w.Containers = append(w.Containers, &WireContainer{Names: c.Names, Labels: c.Labels})
 	}
+	for _, p := range e.Value.Allowed {
+		w.Allowed = append(w.Allowed, p.String())
+	}
+	own := len(e.Value.Addrs)
+	e.Value = e.Value.withSingles()
+	w.RepeatedAddresses = uint32(len(e.Value.Addrs) - own)
 	for _, a := range e.Value.Addrs {
 		w.Addresses = append(w.Addresses, a.AsSlice())
 	}
@@ -189,6 +195,7 @@ func (w *WireEndpoint) entry() (entry, error) {
 		e.Links = append(e.Links, link)
 		bad = bad || l.Segment > math.MaxUint16 || l.Bits > 128 || len(l.Mac) != 0 && len(l.Mac) != len(link.MAC)
 	}
+	bad = bad || !e.readAllowed(w)
 	if bad || w.Dead != (len(e.Addrs) == 0) {
 		return entry{}, fmt.Errorf("%w: endpoint %.64q", gossip.ErrMessage, e.ID)
 	}

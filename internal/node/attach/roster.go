@@ -52,7 +52,9 @@ func (r *Roster) Endpoint(id string) policy.Endpoint {
 		return e
 	}
 	for _, p := range list {
-		e = e.With(policy.Interface(p.Segment, runtime.LinkLocal(p.MAC), p.Addresses))
+		one := policy.Interface(p.Segment, runtime.LinkLocal(p.MAC), p.Addresses)
+		one.Allowed = p.Allowed
+		e = e.With(one)
 	}
 	return r.withMembers(called(e, r.containerOf(list[0]), r.Names.Of(id)), r.beside(list[0]), nil)
 }

@@ -58,6 +58,7 @@ type Loop struct {
 	due       policyTimes
 	user      policyUser
 	members   *filter.Members
+	allowed   allowed
 	clients   map[string]bool           // by name
 	sites     map[string][]netip.Prefix // by the client's name
 	outdated  chan struct{}

@@ -25,7 +25,7 @@ func (l *Loop) applyDocument() {
 		l.Shown.Store(nil)
 		return
 	}
-	doc := l.barUncovered(l.parse(d).WithSites(l.sites))
+	doc := l.barUncovered(l.withAllowed(l.parse(d).WithSites(l.sites)))
 	l.doc = doc
 	l.members = filter.NewMembers(doc)
 	for k, e := range l.Table.All() {
@@ -100,15 +100,18 @@ func (l *Loop) noteResult(err error) {
 // changed applies added, removed and modified endpoints.
 func (l *Loop) changed(list []policy.Change) { l.enforceChanges(l.record(list)) }
 
-// record puts changes of endpoints into the table, and returns the changes of members.
+// record puts changes of endpoints into the table, and returns the changes of members. If allowed addresses change sides, it
+// enforces the whole policy instead.
 func (l *Loop) record(list []policy.Change) []filter.Change {
 	defer l.noteDisputes()
 	var all []filter.Change
+	holders := false
 	for _, c := range list {
 		k := members.Key{Origin: c.Origin, ID: c.ID}
 		if l.Table.Put(k, c.Endpoint) {
 			queue.Wake(l.outdated)
 		}
+		holders = l.allowed.note(k, c.Endpoint) || holders
 		if l.members == nil {
 			continue
 		}
@@ -124,6 +127,10 @@ func (l *Loop) record(list []policy.Change) []filter.Change {
 				l.due.save = time.Now().Add(policySaving)
 			}
 		}
+	}
+	if holders && l.doc != nil && !l.allowed.sides.Equal(l.allowedSides()) {
+		l.applyDocument()
+		return nil
 	}
 	return all
 }
