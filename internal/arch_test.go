@@ -179,6 +179,13 @@ var rules = map[string]rule{
 		tests:  []string{"internal/testing/nstest", "runtime/networks", "stack/tally"},
 		reason: "policies are about endpoints, wherever these come from",
 	},
+	"internal/node/grants": {
+		may: []string{
+			"internal/api", "internal/node/calls", "internal/node/members", "internal/node/ports", "internal/node/queue", "internal/node/records",
+			"internal/store", "internal/util/wait", "ipam", "peer", "runtime", "stack/policy",
+		},
+		reason: "a label's addresses are independent of the container's way in",
+	},
 	"internal/node/members": {
 		may:    []string{"internal/api", "internal/directory", "peer", "runtime/networks", "stack/filter", "stack/policy"},
 		reason: "who is in the network is independent of what the policy allows",

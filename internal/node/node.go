@@ -31,6 +31,7 @@ import (
 	"weave.example/weave/internal/node/endpoints"
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/grants"
 	"weave.example/weave/internal/node/health"
 	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/internal/node/joining"
@@ -104,6 +105,7 @@ type node struct {
 	pods      *podpolicies.Loop // nil unless Kubernetes network policies are enforced
 	policy    *policies.Loop
 	judge     policies.Judge
+	grants    *grants.Keeper
 
 	sequence    *attach.Sequence
 	ways        *attach.Ways
@@ -178,6 +180,7 @@ func (n *node) networkParts() []entry {
 		{"remove Kubernetes network policies", root && !cluster, n.removePodRules},
 		{"open calls between hosts", always, n.openCalls},
 		{"load the policy", always, n.openPolicy},
+		{"load the reserved addresses", always, n.openGrants},
 		{"open the ways onto networks", always, n.openAttach},
 		{"find the addresses in use", n.cfg.Addresses.Range.IsValid(), n.openInUse},
 		{"load the withdrawn interfaces", always, n.openWithdrawals},

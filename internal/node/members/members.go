@@ -32,6 +32,7 @@ func KeyOf(e directory.Entry) Key {
 // Table holds the endpoints of all hosts.
 type Table struct {
 	networks func() *networks.View
+	onChange []func()
 
 	mu        sync.Mutex
 	known     map[Key]policy.Endpoint
@@ -48,8 +49,14 @@ func New(view func() *networks.View) *Table {
 	return &Table{networks: view, known: map[Key]policy.Endpoint{}, nicknames: map[peer.Name]string{}, check: doubleCheck{changed: map[Key]time.Time{}}}
 }
 
+// OnChange subscribes to the changes of endpoints. f must not block. OnChange must be called before any loop runs.
+func (t *Table) OnChange(f func()) { t.onChange = append(t.onChange, f) }
+
 // Put adds or replaces an endpoint, or removes one without addresses. It reports whether an address has lost its owner.
 func (t *Table) Put(k Key, e policy.Endpoint) (departed bool) {
+	for _, f := range t.onChange {
+		defer f()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	departed = t.noteDeparture(k, e)

@@ -73,7 +73,8 @@ type Subnets struct {
 	Unjudged func(netip.Prefix) string
 	Log      *slog.Logger
 
-	onTake []func(netip.Addr) error
+	onTake   []func(netip.Addr) error
+	onChoose []func(netip.Addr) bool
 
 	picking sync.Mutex // one choice of a ticket at a time
 	freeing sync.Mutex // one release at a time
@@ -84,7 +85,10 @@ type Subnets struct {
 	found map[string]bool // keys from KeepFound; true once the ticket is held or needless
 }
 
-// OnTake subscribes to the addresses that are about to be taken. f refuses one by returning an error. OnTake must be called before Take.
+// OnChoose subscribes to the choice of addresses. f reports whether one is to be skipped. OnChoose must be called before Take.
+func (s *Subnets) OnChoose(f func(netip.Addr) bool) { s.onChoose = append(s.onChoose, f) }
+
+// OnTake subscribes to the requests for specific addresses. f refuses one by returning an error. OnTake must be called before Take.
 func (s *Subnets) OnTake(f func(netip.Addr) error) { s.onTake = append(s.onTake, f) }
 
 // refusal returns the first error of a subscriber to OnTake.
@@ -249,7 +253,8 @@ func randomIn(p netip.Prefix) netip.Addr {
 
 // withheld reports whether an address must not be chosen for a container that asks for any.
 func (s *Subnets) withheld(a netip.Addr) bool {
-	return s.Reserved(a) || s.Gateway != nil && s.Gateway(a) || s.refusal(a) != nil
+	skips := func(f func(netip.Addr) bool) bool { return f(a) }
+	return s.Reserved(a) || s.Gateway != nil && s.Gateway(a) || slices.ContainsFunc(s.onChoose, skips)
 }
 
 // allocate lets the allocator choose an address of a subnet within its range.
