@@ -22,6 +22,9 @@ type way struct {
 	start    func(t *testing.T, h engineHost, c wanted)
 }
 
+// furtherAddress is in the label weave.allow-addresses of the container web.
+const furtherAddress = "10.9.1.100"
+
 // wanted describes a container.
 type wanted struct {
 	name, alias, mac string
@@ -68,6 +71,7 @@ func byNetwork(t *testing.T, h engineHost, c wanted) {
 		c.create(t, h, "--network", "back", "--ip", c.back)
 	case h.engine == "docker" && c.mac != "": // newer clients send the MAC in a field that Docker 20.10 does not know
 		tellDocker(t, h.Machine, "/v1.41/containers/create?name="+c.name, fmt.Sprintf(`{"Image":%q,"MacAddress":%q,"ExposedPorts":{"80/tcp":{}},
+			"Labels":{"weave.allow-addresses":"`+furtherAddress+`"},
 			"HostConfig":{"NetworkMode":"front","PortBindings":{"80/tcp":[{"HostPort":"8080"}]}},
 			"NetworkingConfig":{"EndpointsConfig":{"front":{"Aliases":[%q],"IPAMConfig":{"IPv4Address":%q}}}}}`, lab.ImageName, c.mac, c.alias, c.front))
 	default:
@@ -256,7 +260,7 @@ func (w way) try(t *testing.T) {
 	peer, h, web := hosts[0], hosts[1], "web"
 	w.start(t, peer, wanted{name: "guest", front: "10.9.1.88", flags: "--sysctl net.ipv4.icmp_echo_ignore_broadcasts=0"})
 	w.start(t, peer, wanted{name: "db", back: "10.9.2.88"})
-	w.start(t, h, wanted{name: web, alias: "www", mac: mac, front: front, back: back, flags: "-p 8080:80"})
+	w.start(t, h, wanted{name: web, alias: "www", mac: mac, front: front, back: back, flags: "-p 8080:80 -l weave.allow-addresses=" + furtherAddress})
 	seen := []string{front} // the addresses of web that guest resolves
 	if w.networks == nil {
 		seen = append(seen, back)
@@ -284,6 +288,14 @@ func (w way) try(t *testing.T) {
 		{"names in several networks", intact},
 		{"multicast", func(t *testing.T) {
 			prints(t, "from 10.9.1.88", h.in(web), "ping", "-c1", "-W1", "224.0.0.1")
+		}},
+		{"further address", func(t *testing.T) {
+			pid := good(t, h.client("inspect", "-f", "{{.State.Pid}}", web))
+			const change = "for a in " + furtherAddress + " 10.9.1.101; do ip addr $0 $a/32 dev lo; done"
+			good(t, h.Run("nsenter", "-t", pid, "-n", "sh", "-ec", change, "add"))
+			peer.reaches(t, "guest", furtherAddress)
+			good(t, peer.in("guest")("sh", "-c", "! ping -c1 -W1 10.9.1.101"))
+			good(t, h.Run("nsenter", "-t", pid, "-n", "sh", "-ec", change, "del"))
 		}},
 		{"published port", func(t *testing.T) {
 			prints(t, "^hello$", peer.Run, "timeout", "2", "busybox", "wget", "-qO-", "http://"+h.Host.IP+":8080")

@@ -129,7 +129,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A container on {{ $labels.instance }} keeps sending with addresses that are not its own."
-          remedy: "Weave drops these frames. Compare the containers' addresses with 'weave ps' there. If one must route, launch with --allow-spoof."
+          remedy: "Weave drops these frames. 'weave status' there names the container. If it routes or shares an address, give it the label weave.allow-addresses."
 
       - alert: WeaveLastingDenial
         expr: weave_problems{kind="denial"} > 0
