@@ -13,12 +13,13 @@ import (
 func (n *node) openGrants(_ context.Context, p *part) error {
 	cfg := grants.Config{
 		Store: n.store, Records: n.records, Ports: n.ports, Table: n.known, Calls: n.calls, View: n.mesh.View.Load, Zones: n.zones,
-		Members: n.roster.Members, Admit: n.policy.Admit, V6: n.cfg.Addresses.V6, Log: n.log.With("part", "grants"),
+		Members: n.roster.Members, Allow: n.sequence.Allow, V6: n.cfg.Addresses.V6, Log: n.log.With("part", "grants"),
 	}
 	if n.ipam != nil {
 		cfg.Allocator = n.ipam
 	}
 	n.grants = grants.Open(cfg)
+	n.sequence.UseGrants(n.grants)
 	if n.ipam != nil {
 		n.ipam.OnClaim(n.grants.Refusal)
 		n.subnets.OnTake(n.grants.Refusal)

@@ -45,8 +45,8 @@ func newManyNode(tb testing.TB) *node {
 	n.mesh = nodetest.Mesh()
 	n.secrets = &mesh.Secrets{}
 	for _, open := range []func(context.Context, *part) error{
-		n.openAddresses, n.openCatalogue, n.openHealth, n.openClients, n.openNames, n.openSingles, n.openNaming, n.openSubnets, n.openPolicy,
-		n.openAttach, n.openWithdrawals, n.openDocker, n.openEndpoints, n.openContainers,
+		n.openResidents, n.openAddresses, n.openCatalogue, n.openHealth, n.openClients, n.openNames, n.openSingles, n.openNaming, n.openSubnets,
+		n.openPolicy, n.openAttach, n.openWithdrawals, n.openDocker, n.openEndpoints, n.openContainers,
 	} {
 		if err := open(tb.Context(), &part{}); err != nil {
 			tb.Fatal(err)

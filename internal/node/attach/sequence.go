@@ -22,7 +22,8 @@ type Sequence struct {
 	Roster *Roster
 	Policy Policy
 	Names  Registry
-	Grants Grants // may be nil
+
+	grants Grants // nil until UseGrants
 }
 
 // Claims is the first step; see singles.Claims.
@@ -39,6 +40,20 @@ type Policy interface {
 type Grants interface {
 	Expect(context.Context, runtime.Container) (done func(), err error)
 	Settle(context.Context, runtime.Container)
+}
+
+// UseGrants makes the sequence check and apply the label of each container. It must be called before any loop runs.
+func (s *Sequence) UseGrants(g Grants) { s.grants = g }
+
+// Allow admits further addresses of an attached owner to the policy, and then calls open, which must make them known to the Roster.
+func (s *Sequence) Allow(ctx context.Context, owner string, allowed []netip.Prefix, open func()) error {
+	done, err := s.Policy.Admit(ctx, policy.Endpoint{ID: owner, Allowed: allowed})
+	if err != nil {
+		return err
+	}
+	defer done()
+	open()
+	return nil
 }
 
 // Registry is the last step; see naming.Registrar. It adds no name if it fails.
@@ -84,9 +99,9 @@ func (s *Sequence) Do(ctx context.Context, r Request, wire ...Step) error {
 
 // Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
 func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
-	p := &Pending{Request: r, names: s.Names, grants: s.Grants, unclaim: func(context.Context) {}, done: func() {}}
-	if r.Container != nil && s.Grants != nil {
-		done, err := s.Grants.Expect(ctx, *r.Container)
+	p := &Pending{Request: r, names: s.Names, grants: s.grants, unclaim: func(context.Context) {}, done: func() {}}
+	if r.Container != nil && s.grants != nil {
+		done, err := s.grants.Expect(ctx, *r.Container)
 		defer done()
 		if err != nil && !r.Late {
 			return nil, err

@@ -22,7 +22,6 @@ import (
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
-	"weave.example/weave/stack/policy"
 )
 
 const (
@@ -47,9 +46,9 @@ type Config struct {
 	View      func() *peer.View
 	Members   func(ownerID string) []runtime.Container // see attach.Roster
 	Zones     func() []Zone
-	Admit     func(context.Context, policy.Endpoint) (done func(), err error) // see policies.Loop
-	Allocator Allocator                                                       // nil if addresses are not allocated
-	V6        netip.Prefix                                                    // see config.AddressConfig
+	Allow     func(ctx context.Context, ownerID string, allowed []netip.Prefix, open func()) error // see attach.Sequence
+	Allocator Allocator                                                                            // nil if addresses are not allocated
+	V6        netip.Prefix                                                                         // see config.AddressConfig
 	Log       *slog.Logger
 }
 
@@ -167,7 +166,7 @@ func (k *Keeper) pass(ctx context.Context) (settled bool) {
 	problems := k.reserveOwn(ctx, labels, zones)
 	for _, h := range holders {
 		h.withhold(k.given, member{Host: k.View().Self.Name, ID: h.owner}, zones)
-		k.allow(h, func(p ports.Port) []netip.Prefix { return common(p.Allowed, h.grants[p.Segment]) })
+		k.guard(h, func(p ports.Port) []netip.Prefix { return common(p.Allowed, h.grants[p.Segment]) })
 	}
 	settled = len(k.given.missed) == 0
 	for _, h := range holders {
@@ -187,16 +186,11 @@ func (k *Keeper) grant(ctx context.Context, h *holder) error {
 	if !slices.ContainsFunc(k.Ports.Of(h.owner), func(p ports.Port) bool { return !slices.Equal(p.Allowed, granted(p)) }) {
 		return nil
 	}
-	done, err := k.Admit(ctx, policy.Endpoint{ID: h.owner, Allowed: h.all()})
-	if err != nil {
-		return err
-	}
-	defer done()
-	k.allow(h, granted)
-	return nil
+	return k.Allow(ctx, h.owner, h.all(), func() { k.guard(h, granted) })
 }
 
-func (k *Keeper) allow(h *holder, allowed func(ports.Port) []netip.Prefix) {
+// guard replaces what the guards of a holder's ports let pass.
+func (k *Keeper) guard(h *holder, allowed func(ports.Port) []netip.Prefix) {
 	if err := k.Ports.Allow(h.owner, allowed); err != nil {
 		k.Log.Warn("cannot update a port's guard against forged addresses", "container", h.name, "err", err)
 	}
