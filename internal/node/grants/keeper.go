@@ -221,10 +221,10 @@ func (k *Keeper) Describe(_ context.Context, d *api.Description) {
 
 // explain returns the rest of a forger's problem.
 func (k *Keeper) explain(f ports.Forger) string {
-	switch macs, addrs := f.Forgery.MACs, f.Forgery.Addrs; {
+	switch macs := f.Forgery.MACs; {
 	case len(macs) > 0:
 		return fmt.Sprintf(", which sends from the MAC address %s in place of %s: %s", macs[0], f.Port.MAC, api.OwnMACRemedy)
-	case len(addrs) == 0:
+	case len(f.Forgery.Addrs) == 0:
 		return ", which sends from addresses that are not its own: list them in its label " + runtime.LabelAllow
 	}
 	a := f.Forgery.Addrs[0]

@@ -57,10 +57,20 @@ type Forger struct {
 	Forgery runtime.Forgery
 }
 
-// Forgers lists the ports whose guards have dropped frames of late. It omits those that may use all sources by now.
-func (ps *Ports) Forgers() (list []Forger) {
-	ps.mu.Lock() // keeps the segments open
-	defer ps.mu.Unlock()
+// Forgers lists the ports whose guards have dropped frames of late. It omits those that may use all sources by now. While ports are
+// changing it returns the last list, so that the status does not wait for the disk or a namespace. The caller must not change the list.
+func (ps *Ports) Forgers() []Forger {
+	if ps.mu.TryLock() { // keeps the segments open
+		ps.forgers.Store(new(ps.readForgers()))
+		ps.mu.Unlock()
+	}
+	if list := ps.forgers.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
+func (ps *Ports) readForgers() (list []Forger) {
 	for _, segment := range slices.Sorted(maps.Keys(ps.count)) {
 		g, ok := ps.wiring(segment).(Guards)
 		if !ok {

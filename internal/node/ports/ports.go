@@ -71,6 +71,7 @@ type Ports struct {
 	intercept Interceptor // set by StartIntercepting
 
 	refused atomic.Bool                    // see Refused
+	forgers atomic.Pointer[[]Forger]       // see Forgers
 	sites   atomic.Pointer[[]runtime.Site] // changed under mu
 
 	mu sync.Mutex // serialises changes and guards the fields below
