@@ -13,6 +13,7 @@ if [ ! -d "$dir" ]; then
   trap 'rm -rf "$tmp"' EXIT
   cd "$tmp"
   mkdir -p lists/partial
+  # shellcheck disable=SC2016 # apt's own variables
   mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE)' 'Origin: Debian' 'Created-By: Packages' 2>/dev/null |
     awk '$2 !~ /-/ && !found++ { print $1 }')
   echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} bookworm main" >sources.list
