@@ -311,7 +311,7 @@ var rules = map[string]rule{
 		may: []string{
 			"dns/single", "internal/api", "internal/node/coreloop", "internal/node/engines", "internal/node/mesh", "internal/node/names",
 			"internal/node/ports", "internal/node/queue", "internal/node/records", "internal/store", "peer", "runtime",
-			"internal/node/residents",
+			"internal/node/residents", "internal/util/fileutil",
 		},
 		tests:  []string{"internal/node/nodetest", "runtime/networks"},
 		reason: "a claim is made before a container has addresses or an interface",
@@ -380,7 +380,7 @@ var rules = map[string]rule{
 			"internal/node/health", "internal/node/names", "internal/node/naming", "internal/node/ports", "internal/node/records",
 			"internal/node/singles", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals", "internal/store",
 			"internal/util/ticker", "ipam", "runtime", "runtime/netlink", "stack/filter",
-			"internal/api/left", "internal/node/queue", "internal/node/residents",
+			"internal/api/left", "internal/node/queue", "internal/node/residents", "internal/util/fileutil",
 		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "it decides when to attach, for any engine",

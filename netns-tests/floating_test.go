@@ -100,6 +100,9 @@ func TestEthernetGuide(t *testing.T) {
 			staysReserved(t, one, two)
 			floatsBack(t, one, two)
 			prints(t, `^\[\]$`, two.problems)
+			if kind.engine == "podman" { // nothing reports this removal
+				two.stopEngine(t)
+			}
 			good(t, two.client("rm", "lb2"))
 			good(t, one.client("kill", "lb1"))
 			good(t, one.client("rm", "lb1"))

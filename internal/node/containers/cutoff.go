@@ -79,6 +79,7 @@ func (w *Watcher) CleanUp(ctx context.Context) error {
 		w.Singles.Check()
 		w.Withdrawals.Review(ctx)
 		w.findCutOff()
+		w.forgetRemoved(ctx)
 		w.Residents.Load()
 		w.ReviewMembers()
 		if time.Since(settled) >= settleInterval {

@@ -8,6 +8,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/ipam"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
@@ -170,4 +171,17 @@ func (w *Watcher) Ended(ctx context.Context, id string, removed bool) error {
 func (w *Watcher) Hooked(ctx context.Context, c runtime.Container) {
 	_ = w.Singles.Hooked(ctx, c) // a claim that must not fail was made before the attach
 	w.Health.Hooked(c)
+	if r, known := w.Records.Get(c.ID); known && c.Running && r.Dir != c.Dir {
+		w.Records.Update(c.ID, func(r *records.Record) { r.Dir = c.Dir })
+	}
+}
+
+// forgetRemoved deletes the records of containers whose directory has gone. Their engine may have no service to report the removal, and
+// a record keeps the addresses of its label reserved.
+func (w *Watcher) forgetRemoved(ctx context.Context) {
+	for id, dir := range w.Records.Dirs() {
+		if !w.Ports.Has(id) && fileutil.Vanished(dir) {
+			_ = w.Ended(ctx, id, true) // fails only when ctx ends
+		}
+	}
 }

@@ -138,6 +138,19 @@ func (rs *Records) Sharing(owner string) []string {
 	return rs.matching(func(r Record) bool { return r.Owner == owner })
 }
 
+// Dirs returns the directories of the containers that have one, by ID.
+func (rs *Records) Dirs() map[string]string {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	all := map[string]string{}
+	for id, r := range rs.byID {
+		if r.Dir != "" {
+			all[id] = r.Dir
+		}
+	}
+	return all
+}
+
 // Kept returns the addresses of all recorded containers, running or not.
 func (rs *Records) Kept() map[netip.Addr]bool {
 	rs.mu.Lock()

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"time"
 
 	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/runtime"
 )
 
@@ -77,7 +75,7 @@ func (cs *Claims) Reap(ctx context.Context) error {
 
 // claimEnds reports whether the container of a claim is removed, and has passed the claim on to any heir. In doubt the claim stays.
 func (cs *Claims) claimEnds(ctx context.Context, one single.Claim, stopped time.Duration) bool {
-	if one.Dir != "" && !vanished(one.Dir) {
+	if one.Dir != "" && !fileutil.Vanished(one.Dir) {
 		return false
 	}
 	if e := cs.Engines.Of(one.Engine); e.Connected() {
@@ -85,13 +83,6 @@ func (cs *Claims) claimEnds(ctx context.Context, one single.Claim, stopped time.
 		return errors.Is(err, runtime.ErrNoContainer) && (one.Copy || cs.bequeath(ctx, e, one) == nil)
 	}
 	return one.Dir != "" || one.Engine == "" && stopped >= unwatchedClaim
-}
-
-// vanished reports whether a directory is missing from its parent. Without the parent, its file system may just not be mounted yet.
-func vanished(dir string) bool {
-	_, err := os.Stat(dir)
-	_, parent := os.Stat(filepath.Dir(dir))
-	return errors.Is(err, fs.ErrNotExist) && parent == nil
 }
 
 // bequeath passes a claim on to the engine's other containers of its service. Compose creates a container before it removes the one that it

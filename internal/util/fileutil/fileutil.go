@@ -27,6 +27,13 @@ func IsDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
+// Vanished reports whether a directory is missing from its parent. Without the parent, its file system may just not be mounted yet.
+func Vanished(dir string) bool {
+	_, err := os.Stat(dir)
+	_, parent := os.Stat(filepath.Dir(dir))
+	return errors.Is(err, fs.ErrNotExist) && parent == nil
+}
+
 // Text returns the contents of a file, or "" if it cannot be read.
 func Text(path string) string {
 	text, _ := os.ReadFile(path)
