@@ -10,6 +10,7 @@ import (
 type Container struct {
 	Names  []string
 	Labels map[string]string
+	Pod    bool // it stands for the pod, so a deny rule that matches it matches all
 }
 
 // A Dispute is an allow rule that matches one of an endpoint's containers, and a later deny rule that matches another. Their packets cannot
@@ -44,9 +45,13 @@ func (m *Members) settle(n *member) {
 // disputesAt returns the disputes over an endpoint's address a, which is in some sides.
 func (m *Members) disputesAt(n *member, a netip.Addr, in bits) (all []Dispute) {
 	var each []bits
+	var pod bits
 	for _, c := range n.Containers {
 		alone := Endpoint{Peer: n.Peer, Nickname: n.Nickname, Names: c.Names, Labels: c.Labels}
 		each = append(each, m.within(&alone, m.candidates(&alone), a))
+		if c.Pod {
+			pod = each[len(each)-1]
+		}
 	}
 	selects := func(operand int) bool { // by the endpoint's names and labels, and not by its address
 		return in.has(operand) && !contains(m.doc.Operands[operand].Nets(), a)
@@ -59,7 +64,7 @@ func (m *Members) disputesAt(n *member, a netip.Addr, in bits) (all []Dispute) {
 			case !selects(operand):
 			case r.Action == Allow:
 				allows = append(allows, j)
-			case slices.ContainsFunc(each, func(b bits) bool { return !b.has(operand) }):
+			case !pod.has(operand) && slices.ContainsFunc(each, func(b bits) bool { return !b.has(operand) }):
 				for _, i := range allows {
 					allowed := side(&m.doc.Rules[i])
 					both := slices.ContainsFunc(each, func(b bits) bool { return b.has(allowed) && b.has(operand) })

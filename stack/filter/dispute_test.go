@@ -52,6 +52,24 @@ func TestContainersOfOneEndpoint(t *testing.T) {
 	}
 }
 
+// What a pod is allowed does not lift the denial of a member. What it is denied, a member may be allowed first.
+func TestLabelsOfAPod(t *testing.T) {
+	pod := netip.MustParseAddr("10.32.0.1")
+	for rules, want := range map[string]Action{"allow api -> *\ndeny web -> *": Deny, "allow web -> *\ndeny api -> *": Allow} {
+		doc, err := Parse("group api label app=api\ngroup web label role=web\ndefault deny\n" + rules)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := NewMembers(doc)
+		m.Put(Endpoint{ID: "pod", Addrs: []netip.Addr{pod}, Containers: []Container{
+			{Labels: map[string]string{"app": "api"}, Pod: true}, {Labels: map[string]string{"role": "web"}},
+		}})
+		if got := m.Decide(pod, pod.Next(), protoTCP, 80).Action; got != want {
+			t.Errorf("%q: got %v, want %v", rules, got, want)
+		}
+	}
+}
+
 // A container whose labels are unknown may have any value for a key that another has.
 func TestUnknownContainerOfAnEndpoint(t *testing.T) {
 	doc, err := Parse("group logs label role=logs\ndeny logs -> *\ndefault allow")

@@ -9,7 +9,7 @@ import (
 func podOf(note string) Endpoint {
 	web := map[string]string{"app": "shop", "role": "web"}
 	return Endpoint{ID: "pod", Names: []string{"web", "logs"}, Labels: web, Addrs: []netip.Addr{netip.MustParseAddr("10.32.0.1")}, Containers: []Container{
-		{Names: []string{"web"}, Labels: web}, {Names: []string{"logs"}, Labels: map[string]string{"role": "logs", "note": note}},
+		{Names: []string{"web"}, Labels: web, Pod: true}, {Names: []string{"logs"}, Labels: map[string]string{"role": "logs", "note": note}},
 	}}
 }
 

@@ -134,7 +134,7 @@ func same(a, b Endpoint) bool {
 }
 
 func (c Container) equal(other Container) bool {
-	return slices.Equal(c.Names, other.Names) && maps.Equal(c.Labels, other.Labels)
+	return slices.Equal(c.Names, other.Names) && maps.Equal(c.Labels, other.Labels) && c.Pod == other.Pod
 }
 
 // fields returns how many fields of a message the endpoint's containers take.

@@ -67,6 +67,7 @@ type Endpoint struct {
 type Container struct {
 	Names  []string
 	Labels map[string]string
+	Pod    bool `json:",omitempty"` // it stands for the pod of the others
 }
 
 // Link is the segment, subnet and interface of an address.

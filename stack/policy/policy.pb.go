@@ -9,12 +9,11 @@
 package policy
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -463,6 +462,7 @@ type WireContainer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Pod           bool                   `protobuf:"varint,3,opt,name=pod,proto3" json:"pod,omitempty"` // it stands for the pod of the others
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +509,13 @@ func (x *WireContainer) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *WireContainer) GetPod() bool {
+	if x != nil {
+		return x.Pod
+	}
+	return false
 }
 
 // WireLink is the segment, subnet and interface of an address.
@@ -830,10 +837,11 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
 	"\x0fMoreLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb6\x01\n" +
 	"\rWireContainer\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12B\n" +
-	"\x06labels\x18\x02 \x03(\v2*.weave.policy.v1.WireContainer.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\x02 \x03(\v2*.weave.policy.v1.WireContainer.LabelsEntryR\x06labels\x12\x10\n" +
+	"\x03pod\x18\x03 \x01(\bR\x03pod\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
@@ -870,25 +878,22 @@ func file_stack_policy_policy_proto_rawDescGZIP() []byte {
 	return file_stack_policy_policy_proto_rawDescData
 }
 
-var (
-	file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
-	file_stack_policy_policy_proto_goTypes  = []any{
-		(*WireMessage)(nil),   // 0: weave.policy.v1.WireMessage
-		(*WireDocument)(nil),  // 1: weave.policy.v1.WireDocument
-		(*WireKnown)(nil),     // 2: weave.policy.v1.WireKnown
-		(*WireDelta)(nil),     // 3: weave.policy.v1.WireDelta
-		(*WireEndpoint)(nil),  // 4: weave.policy.v1.WireEndpoint
-		(*WireContainer)(nil), // 5: weave.policy.v1.WireContainer
-		(*WireLink)(nil),      // 6: weave.policy.v1.WireLink
-		(*WireAsk)(nil),       // 7: weave.policy.v1.WireAsk
-		(*WireDigest)(nil),    // 8: weave.policy.v1.WireDigest
-		(*WireHeld)(nil),      // 9: weave.policy.v1.WireHeld
-		nil,                   // 10: weave.policy.v1.WireEndpoint.LabelsEntry
-		nil,                   // 11: weave.policy.v1.WireEndpoint.MoreLabelsEntry
-		nil,                   // 12: weave.policy.v1.WireContainer.LabelsEntry
-	}
-)
-
+var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_stack_policy_policy_proto_goTypes = []any{
+	(*WireMessage)(nil),   // 0: weave.policy.v1.WireMessage
+	(*WireDocument)(nil),  // 1: weave.policy.v1.WireDocument
+	(*WireKnown)(nil),     // 2: weave.policy.v1.WireKnown
+	(*WireDelta)(nil),     // 3: weave.policy.v1.WireDelta
+	(*WireEndpoint)(nil),  // 4: weave.policy.v1.WireEndpoint
+	(*WireContainer)(nil), // 5: weave.policy.v1.WireContainer
+	(*WireLink)(nil),      // 6: weave.policy.v1.WireLink
+	(*WireAsk)(nil),       // 7: weave.policy.v1.WireAsk
+	(*WireDigest)(nil),    // 8: weave.policy.v1.WireDigest
+	(*WireHeld)(nil),      // 9: weave.policy.v1.WireHeld
+	nil,                   // 10: weave.policy.v1.WireEndpoint.LabelsEntry
+	nil,                   // 11: weave.policy.v1.WireEndpoint.MoreLabelsEntry
+	nil,                   // 12: weave.policy.v1.WireContainer.LabelsEntry
+}
 var file_stack_policy_policy_proto_depIdxs = []int32{
 	1,  // 0: weave.policy.v1.WireMessage.document:type_name -> weave.policy.v1.WireDocument
 	3,  // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta

@@ -145,7 +145,7 @@ func wireEndpoint(e entry) *WireEndpoint {
 		delete(w.MoreLabels, k)
 	}
 	for _, c := range e.Value.Containers {
-		w.Containers = append(w.Containers, &WireContainer{Names: c.Names, Labels: c.Labels})
+		w.Containers = append(w.Containers, &WireContainer{Names: c.Names, Labels: c.Labels, Pod: c.Pod})
 	}
 	for _, p := range e.Value.Allowed {
 		w.Allowed = append(w.Allowed, p.String())
@@ -175,7 +175,7 @@ func (w *WireEndpoint) entry() (entry, error) {
 	maps.Copy(e.Labels, w.MoreLabels)
 	maps.Copy(e.Labels, w.Labels)
 	for _, c := range w.Containers {
-		e.Containers = append(e.Containers, Container{Names: c.Names, Labels: c.Labels})
+		e.Containers = append(e.Containers, Container{Names: c.Names, Labels: c.Labels, Pod: c.Pod})
 	}
 	bad := e.ID == "" || !e.Fits() || len(w.Addresses) > MaxAddrs
 	for _, b := range w.Addresses {

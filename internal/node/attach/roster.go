@@ -81,28 +81,18 @@ func (r *Roster) beside(p ports.Port) []left.Resident {
 }
 
 // withMembers returns an owner's endpoint with the names and labels of the other containers in its namespace. coming has further names by
-// their IDs. Where labels disagree, the endpoint's own are those of the owner. A pod's members inherit what its infra container has.
+// their IDs. Where labels disagree, the endpoint's own are those of the owner.
 func (r *Roster) withMembers(e policy.Endpoint, others []left.Resident, coming map[string][]string) policy.Endpoint {
 	if len(others) == 0 {
 		return e
 	}
-	all := []policy.Endpoint{{Names: e.Names, Labels: e.Labels}}
-	var pod policy.Endpoint
-	if owner, _ := r.Residents.Get(e.ID); owner.Infra {
-		pod = all[0]
-	}
+	owner, _ := r.Residents.Get(e.ID)
+	e.Containers = []policy.Container{{Names: e.Names, Labels: e.Labels, Pod: owner.Infra}}
+	unknown := e.Labels[filter.UnknownLabel]
 	for _, m := range others {
 		one := called(policy.Endpoint{}, m.Container, append(r.Names.Of(m.ID), coming[m.ID]...))
-		all = append(all, one)
-		if m.Infra {
-			pod = one
-		}
-	}
-	unknown := ""
-	for _, one := range all {
 		e = e.With(one)
-		one = one.With(pod)
-		e.Containers = append(e.Containers, policy.Container{Names: one.Names, Labels: one.Labels})
+		e.Containers = append(e.Containers, policy.Container{Names: one.Names, Labels: one.Labels, Pod: m.Infra})
 		unknown += " " + one.Labels[filter.UnknownLabel]
 	}
 	if doubts := strings.Fields(unknown); len(doubts) > 0 {
