@@ -15,6 +15,7 @@ const residentsDir = "residents"
 type Resident struct {
 	runtime.Container
 	Namespace runtime.Target // by the container's first process
+	Down      bool           // it has ended, and its pod is unfit without it
 	Policed   bool           // a policy holds in that namespace, so a daemon must learn of a further container before it starts
 }
 

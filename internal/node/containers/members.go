@@ -8,6 +8,7 @@ import (
 
 	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/runtime"
 )
 
@@ -60,10 +61,24 @@ func (w *Watcher) share(ctx context.Context, r left.Resident, late bool) error {
 // leave forgets a member that has ended, or must not start. The caller must hold it.
 func (w *Watcher) leave(ctx context.Context, r left.Resident) {
 	w.members.shared.Delete(r.ID)
-	w.Residents.Delete(r)
+	if w.missed(r) {
+		w.Residents.Retire(r)
+	} else {
+		w.Residents.Delete(r)
+	}
 	if _, recorded := w.Records.Get(r.ID); !recorded {
 		w.Naming.Stop(ctx, r.ID)
 	}
+}
+
+// missed reports whether a running pod is unfit without a member that has ended: that has a health check, and is not removed. Members
+// without a check may end, as init containers do.
+func (w *Watcher) missed(r left.Resident) bool {
+	infra, known := w.Residents.Get(r.InfraID)
+	if !known || !w.Ports.StillRunning(infra.Namespace) || r.Dir == "" || fileutil.Vanished(r.Dir) {
+		return false
+	}
+	return r.Down || w.Health.HasCheck(r.Container)
 }
 
 // review forgets a container that has ended, and otherwise calls share.
@@ -82,7 +97,8 @@ func (w *Watcher) review(ctx context.Context, id string) error {
 	r, known := w.Residents.Get(id)
 	switch {
 	case !known:
-	case !w.Ports.StillRunning(r.Namespace):
+	case r.Down && w.missed(r):
+	case r.Down, !w.Ports.StillRunning(r.Namespace):
 		w.leave(ctx, r)
 	default:
 		return w.share(ctx, r, true)

@@ -19,6 +19,9 @@ func (m *Monitor) combined(id string) string {
 	if own != "" && own != names.New {
 		return own
 	}
+	if m.Residents.Incomplete(id) {
+		return string(runtime.Unhealthy)
+	}
 	others := m.Residents.Beside(id)
 	if r, _ := m.Residents.Get(id); r.Infra && len(others) == 0 {
 		return string(runtime.Starting)
@@ -29,6 +32,12 @@ func (m *Monitor) combined(id string) string {
 		}
 	}
 	return own
+}
+
+// HasCheck reports whether a container's files show that it has a health check.
+func (m *Monitor) HasCheck(c runtime.Container) bool {
+	dir := m.Checks.Dir(c)
+	return dir != "" && m.Checks.Read(dir) != ""
 }
 
 // announce tells the subscribers that the health of containers or owners may have changed.

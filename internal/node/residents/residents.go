@@ -60,6 +60,10 @@ func (t *Table) changed(r left.Resident) {
 // Load adds the containers that only a file has reported.
 func (t *Table) Load() {
 	for _, r := range left.Residents(t.run, func(id string) bool { return !t.Has(id) }) {
+		if r.Down {
+			t.put(r)
+			continue
+		}
 		now, err := t.ports.ResolvePID(r.PID)
 		reused, certain := r.Namespace.Reused(now)
 		if err != nil || now.ID != r.Namespace.ID || reused && certain {
@@ -84,6 +88,9 @@ func (t *Table) Put(c runtime.Container) {
 func (t *Table) put(r left.Resident) {
 	t.mu.Lock()
 	was, known := t.byID[r.ID]
+	if known && r.Down { // an outdated file
+		r = was
+	}
 	if known && was.Namespace == r.Namespace {
 		r = updated(was, r)
 	}
@@ -157,6 +164,17 @@ func (t *Table) Delete(r left.Resident) {
 	}
 }
 
+// Retire is like Delete, but keeps the container as Down until it runs again.
+func (t *Table) Retire(r left.Resident) {
+	t.mu.Lock()
+	r.Down = true
+	changed := t.byID[r.ID].Namespace == r.Namespace && t.set(r)
+	t.mu.Unlock()
+	if changed {
+		t.changed(r)
+	}
+}
+
 // Reset deletes the files for good.
 func (t *Table) Reset() error {
 	t.mu.Lock()
@@ -186,10 +204,10 @@ func (t *Table) Get(id string) (r left.Resident, known bool) {
 	return r, known
 }
 
-// Has reports whether Get knows a container.
+// Has reports whether Get knows a container that is not Down.
 func (t *Table) Has(id string) bool {
-	_, known := t.Get(id)
-	return known
+	r, known := t.Get(id)
+	return known && !r.Down
 }
 
 // All returns what Get does for all containers.
@@ -212,7 +230,7 @@ func (t *Table) others(namespace runtime.Target, id string) (all []left.Resident
 	}
 	t.mu.Lock()
 	for _, other := range t.space[namespace.ID] {
-		if other != id {
+		if other != id && !t.byID[other].Down {
 			all = append(all, t.byID[other])
 		}
 	}
@@ -240,8 +258,21 @@ func (t *Table) Beside(id string) []left.Resident {
 
 // OwnerOf returns the owner ID of the interfaces in a container's namespace, or "".
 func (t *Table) OwnerOf(id string) string {
-	if r, known := t.Get(id); known {
+	if r, known := t.Get(id); known && !r.Down {
 		return t.ports.OwnerIn(r.Namespace)
 	}
 	return ""
+}
+
+// Incomplete reports whether a container of a pod is Down. id is that of the pod's infra container, or of a member.
+func (t *Table) Incomplete(id string) bool {
+	r, known := t.Get(id)
+	if !known {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.space[r.Namespace.ID], func(other string) bool {
+		return t.byID[other].Down && t.byID[other].InfraID == cmp.Or(r.InfraID, r.ID)
+	})
 }
