@@ -156,7 +156,7 @@ func exposedWithoutRoot(q api.ExposeRequest) string {
 		containers = "Containers in the default network"
 	}
 	return "Without root, this address answers in the network's containers, but not on this host.\n" +
-		containers + " reach a server on this host only through an import, such as 'weave service import myserver:8000 127.0.0.1:8000'.\n" +
+		containers + " reach a server on this host through an import, such as 'weave service import myserver:8000 127.0.0.1:8000'.\n" +
 		"Programs here reach containers through 'weave expose --publish 8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'.\n" +
 		"A program such as psql joins the network itself: '" + run + "-- psql -h NAME'."
 }

@@ -80,6 +80,9 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 	if v.Lapse != nil {
 		inv.Warn("this host does not enforce the policy: %s", v.Lapse)
 	}
+	if v.Dispute != "" {
+		inv.Warn("%s", v.Dispute)
+	}
 	for _, warning := range v.Elsewhere {
 		inv.Warn("%s", warning)
 	}

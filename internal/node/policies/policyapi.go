@@ -275,6 +275,9 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 	if l.doc != nil {
 		verdict := l.members.Explain(a.addr, b.addr, proto, port)
 		v.Allowed, v.From.Groups, v.To.Groups = verdict.Action == filter.Allow, verdict.From, verdict.To
+		if !v.Allowed {
+			v.Dispute = l.disputeAt(a, b)
+		}
 		if l.doc.Audit {
 			v.Allowed, v.Audited = true, !v.Allowed
 		}

@@ -70,6 +70,8 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 		t.add("policy", api.Computed, "%s allows it by default", host)
 	case v.Allowed:
 		t.add("policy", api.Computed, "%s allows it by line %d: %s", host, v.Line, v.Rule)
+	case v.Dispute != "":
+		denied(fmt.Sprintf("the policy on %s denies %s", host, t.Service), v.Dispute)
 	case v.Rule == "":
 		denied(fmt.Sprintf("the policy on %s denies %s by default, since no rule matches", host, t.Service),
 			"add "+t.allow(v)+" to the policy, and run 'weave policy set':")
