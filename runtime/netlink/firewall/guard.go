@@ -105,9 +105,17 @@ func (g *guard) equal(other *guard) bool {
 	return g.mac == other.mac && slices.Equal(g.addrs, other.addrs) && slices.Equal(g.allowed, other.allowed)
 }
 
-// known returns those of an interface's addresses that the guard has as the port's own. The container may have added the others.
+// known returns those of an interface's addresses that count as the port's own. The container may have added the others.
 func (g *guard) known(list []netip.Prefix) []netip.Prefix {
-	return slices.DeleteFunc(slices.Clone(list), func(p netip.Prefix) bool { return !slices.Contains(g.addrs, p.Addr()) })
+	return slices.DeleteFunc(slices.Clone(list), func(p netip.Prefix) bool { return !slices.Contains(g.addrs, p.Addr()) && !unclaimed(p.Addr()) })
+}
+
+// unclaimed reports whether an address is link-local, and of a form that no member has from weave. Docker's --link-local-ip adds such
+// addresses without telling the driver.
+func unclaimed(a netip.Addr) bool {
+	b := a.As16()
+	fromMAC := a.Is6() && b[11] == 0xff && b[12] == 0xfe // RFC 4291, appendix A
+	return a.IsLinkLocalUnicast() && !fromMAC && !runtime.ServiceRange().Contains(a)
 }
 
 // guardPort sets the guard of a port, or removes it if want is nil.
