@@ -1,7 +1,7 @@
 package filter
 
 import (
-	"maps"
+	"cmp"
 	"net/netip"
 	"slices"
 )
@@ -21,34 +21,85 @@ type Dispute struct {
 	Name        string // of the endpoint
 	Allow, Deny int    // indexes into Document.Rules
 	Operand     int    // which the endpoint is left out of
+	Stopped     string // the name of the container that the deny rule matches, if that is stopped
 }
 
 // Disputes returns the first dispute of each endpoint that has one, by the endpoint's ID.
-func (m *Members) Disputes() map[string]Dispute { return maps.Clone(m.disputes) }
+func (m *Members) Disputes() map[string]Dispute {
+	first := map[string]Dispute{}
+	for id, all := range m.disputes {
+		first[id] = all[0]
+	}
+	return first
+}
 
-// settle takes an endpoint out of the operands that are in dispute.
+// DisputeOver returns a dispute without which an allow rule would decide a flow.
+func (m *Members) DisputeOver(from, to netip.Addr, proto uint8, port uint16) (Dispute, bool) {
+	for i := range m.doc.Rules {
+		r := &m.doc.Rules[i]
+		if !r.Has(proto) || !r.HasPort(port) {
+			continue
+		}
+		source, lostSource := m.lost(r.From, from)
+		destination, lostDestination := m.lost(r.To, to)
+		if (lostSource || m.inside(r.From, from)) && (lostDestination || m.inside(r.To, to)) {
+			return cmp.Or(source, destination), lostSource || lostDestination
+		}
+	}
+	return Dispute{}, false
+}
+
+// lost returns the dispute that keeps an address out of an operand.
+func (m *Members) lost(operand int, a netip.Addr) (Dispute, bool) {
+	h := m.byAddr[a]
+	if h == nil || m.inside(operand, a) {
+		return Dispute{}, false
+	}
+	for _, n := range h.list {
+		for _, d := range m.disputes[n.ID] {
+			if d.Operand == operand {
+				return d, true
+			}
+		}
+	}
+	return Dispute{}, false
+}
+
+// settle takes an endpoint out of the operands that are in dispute, and adds the denials of its stopped containers.
 func (m *Members) settle(n *member) {
 	delete(m.disputes, n.ID)
-	if len(n.Containers) < 2 {
-		return
-	}
 	for i, a := range n.Addrs {
-		for _, d := range m.disputesAt(n, a, n.in[i]) {
-			n.in[i][d.Operand/64] &^= 1 << (d.Operand % 64)
-			if _, noted := m.disputes[n.ID]; !noted {
-				m.disputes[n.ID] = d
-			}
+		if len(n.Containers) > 1 {
+			m.concede(n, n.in[i], m.disputesAt(n, n.Containers, a, n.in[i]))
+		}
+		if len(n.Stopped) > 0 {
+			n.in[i] = m.withStopped(n, a, n.in[i])
 		}
 	}
 }
 
-// disputesAt returns the disputes over an endpoint's address a, which is in some sides.
-func (m *Members) disputesAt(n *member, a netip.Addr, in bits) (all []Dispute) {
+// concede removes the operands of an endpoint's disputes from the sides of one of its addresses.
+func (m *Members) concede(n *member, in bits, disputes []Dispute) {
+	for _, d := range disputes {
+		if in.has(d.Operand) {
+			in[d.Operand/64] &^= 1 << (d.Operand % 64)
+			m.disputes[n.ID] = append(m.disputes[n.ID], d)
+		}
+	}
+}
+
+// sidesOf returns the sides that would contain one container of an endpoint, if it had the address a to itself.
+func (m *Members) sidesOf(n *member, c Container, a netip.Addr) bits {
+	alone := Endpoint{Peer: n.Peer, Nickname: n.Nickname, Names: c.Names, Labels: c.Labels}
+	return m.within(&alone, m.candidates(&alone), a)
+}
+
+// disputesAt returns the disputes among some containers over an endpoint's address a, which is in some sides.
+func (m *Members) disputesAt(n *member, containers []Container, a netip.Addr, in bits) (all []Dispute) {
 	var each []bits
 	var pod bits
-	for _, c := range n.Containers {
-		alone := Endpoint{Peer: n.Peer, Nickname: n.Nickname, Names: c.Names, Labels: c.Labels}
-		each = append(each, m.within(&alone, m.candidates(&alone), a))
+	for _, c := range containers {
+		each = append(each, m.sidesOf(n, c, a))
 		if c.Pod {
 			pod = each[len(each)-1]
 		}

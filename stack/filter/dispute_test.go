@@ -45,6 +45,12 @@ func TestContainersOfOneEndpoint(t *testing.T) {
 		if _, disputed := m.Disputes()["pod"]; out != c.out || in != c.in || disputed != c.disputed {
 			t.Errorf("%q: %v out, %v in, disputed: %v; want %v, %v, %v", c.rules, out, in, disputed, c.out, c.in, c.disputed)
 		}
+		_, overOut := m.DisputeOver(pod, db, protoTCP, 80)
+		_, overIn := m.DisputeOver(db, pod, protoTCP, 80)
+		_, overOther := m.DisputeOver(pod, db.Next(), protoTCP, 80)
+		if overOut != (c.disputed && out == Deny) || overIn != (c.disputed && in == Deny) || overOther {
+			t.Errorf("%q: the dispute explains the flow out: %v, in: %v, to another address: %v", c.rules, overOut, overIn, overOther)
+		}
 		m.Remove("pod")
 		if len(m.Disputes()) > 0 {
 			t.Errorf("%q: the dispute outlasts its endpoint", c.rules)

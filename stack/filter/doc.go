@@ -7,7 +7,7 @@
 // addresses.
 //
 // Containers that share a namespace are one Endpoint, with the names and labels of all. If an allow rule matches one of them and a later deny
-// rule another, the deny holds; see Dispute.
+// rule another, the deny holds; see Dispute. A stopped container that may start there without notice counts for deny rules alone.
 //
 // Filter.Judge evaluates a packet once on each host that it passes, in this order:
 //

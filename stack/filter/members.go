@@ -22,6 +22,8 @@ type Endpoint struct {
 	// Containers describes those that share the endpoint's namespace, if there are several. Names has all their names, and Labels one value
 	// for each of their keys. A criterion matches the other values too.
 	Containers []Container
+	// Stopped describes the containers that may start in the namespace without notice. Only deny rules match them.
+	Stopped []Container
 }
 
 // UnknownLabel marks an endpoint of which weave does not know all names, or all labels, yet. Its value contains UnknownNames, UnknownLabels
@@ -53,7 +55,7 @@ type Members struct {
 	index  map[string][]termOf // terms by a property that they require; see termKeys
 	others []termOf            // terms without such a property
 
-	disputes map[string]Dispute // the first of each endpoint, by ID
+	disputes map[string][]Dispute // by the endpoint's ID
 }
 
 // termOf is a term with the side that it belongs to.
@@ -65,7 +67,8 @@ type termOf struct {
 // member is an endpoint with the sides that each of its addresses is in.
 type member struct {
 	Endpoint
-	in []bits // by index of Addrs
+	in      []bits         // by index of Addrs
+	stopped map[int]string // by operand: the name of a stopped container that alone puts the endpoint there
 }
 
 // holders lists the endpoints with one address. There are several while the address moves.
@@ -81,7 +84,7 @@ func (b bits) has(i int) bool { return i/64 < len(b) && b[i/64]>>(i%64)&1 == 1 }
 
 // NewMembers returns the members of a policy, with no endpoints yet.
 func NewMembers(d *Document) *Members {
-	m := &Members{doc: d, byID: map[string]*member{}, byAddr: map[netip.Addr]*holders{}, index: map[string][]termOf{}, disputes: map[string]Dispute{}}
+	m := &Members{doc: d, byID: map[string]*member{}, byAddr: map[netip.Addr]*holders{}, index: map[string][]termOf{}, disputes: map[string][]Dispute{}}
 	for i := range d.Operands {
 		m.enter(i, d.Operands[i].Terms)
 	}
@@ -216,7 +219,7 @@ func (m *Members) within(e *Endpoint, candidates []termOf, a netip.Addr) bits {
 			if b == nil {
 				b = make(bits, (m.sides()+63)/64)
 			}
-			b[t.side/64] |= 1 << (t.side % 64)
+			b.set(t.side)
 		}
 	}
 	return b
