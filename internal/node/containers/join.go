@@ -3,6 +3,7 @@ package containers
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"weave.example/weave/internal/api"
@@ -98,11 +99,7 @@ func (w *Watcher) joinStarted(ctx context.Context, c runtime.Container) error {
 	if r, known := w.Records.Get(c.ID); known && r.Name != c.Name { // it may have been renamed while no daemon ran
 		w.followRename(ctx, w.Engines.Named(c.Engine), c.ID, r.Name)
 	}
-	if r, _ := w.Records.Get(c.ID); r.Labels[filter.UnknownLabel] != "" { // a hook or a plugin could not read them
-		r.Name = c.Name
-		r.Labels = c.Labels
-		w.Records.Put(c.ID, r)
-	}
+	w.identify(ctx, c)
 	w.Residents.Put(c)
 	if err := w.driverOf(c.Engine).Started(ctx, c); err != nil {
 		w.noteUnassigned(ctx, c, err)
@@ -112,6 +109,23 @@ func (w *Watcher) joinStarted(ctx context.Context, c runtime.Container) error {
 		return err
 	}
 	return w.Naming.RegisterExtras(ctx, c.ID) // it need not be attached
+}
+
+// identify completes the record of a container whose name or labels a hook or a plugin could not read. The next Join registers its names.
+func (w *Watcher) identify(ctx context.Context, c runtime.Container) {
+	r, _ := w.Records.Get(c.ID)
+	if r.Labels[filter.UnknownLabel] == "" || c.Labels[filter.UnknownLabel] != "" {
+		return
+	}
+	if len(r.Places) > 0 && !r.WithoutDNS {
+		guessed := w.Naming.Own(runtime.Container{Name: r.Name, Labels: r.Labels})
+		r.Names = slices.DeleteFunc(r.Names, func(name string) bool { return slices.Contains(guessed, name) })
+		r.Add(nil, w.Naming.Of(c))
+		w.Naming.Confine(ctx, c.ID, r.Names, r.Places.Addresses())
+	}
+	r.Name = c.Name
+	r.Labels = c.Labels
+	w.Records.Put(c.ID, r)
 }
 
 // joinLater attaches a container once an address is available, if it is still running then. It runs outside begin, because the

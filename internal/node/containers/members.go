@@ -26,6 +26,7 @@ func (w *Watcher) Arrive(ctx context.Context, c runtime.Container) error {
 		return err
 	}
 	defer release()
+	w.identify(ctx, c)
 	w.Residents.Put(c)
 	r, known := w.Residents.Get(c.ID)
 	if !known {

@@ -115,6 +115,8 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 		r.leaveNote(h)
 	}
 	switch {
+	case err == nil && unseen != nil:
+		return reply, r.startLater(laterTask{State: h.request, Unseen: unseen.Error(), Attached: true})
 	case err == nil:
 		return reply, nil
 	case !wanted: // it was attached with `weave attach`
@@ -231,7 +233,9 @@ const (
 type laterTask struct {
 	State  api.HookRequest
 	Reply  api.HookReply // what to write to the container's resolv.conf
-	Unseen string        // why the labels could not be read; "" if the container is attached
+	Unseen string        // why the name or the labels could not be read; "" if the task is to write Reply
+
+	Attached bool // it has the network all the same
 }
 
 // startLater runs the task in a detached process. That process must not inherit the hook's output: the runtime waits until it is closed.
@@ -276,7 +280,7 @@ func (r *hookRunner) hookLater(ctx context.Context, stdin io.Reader) error {
 	if task.Unseen != "" {
 		ctx, cancel := context.WithTimeout(ctx, laterLabelsTimeout)
 		defer cancel()
-		if trouble := r.attachLater(ctx, h, task.Unseen); trouble != "" {
+		if trouble := r.attachLater(ctx, h, task); trouble != "" {
 			r.reportTrouble(h, trouble)
 		}
 		return nil
@@ -294,22 +298,28 @@ func (h *hookContainer) alive() bool { return fileutil.Exists("/proc/" + strconv
 
 // attachLater reads the labels that the hook could not read, and attaches the running container if they ask for the network. It returns
 // the text for the log, or "" if there is nothing to report.
-func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, unseen string) string {
+func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, task laterTask) string {
+	unseen := task.Unseen
 	const failed = "it runs without the network that its labels ask for: "
 	var err error
-	if h.request.Name, h.request.Labels, err = podmanInspect(ctx, h.ID); err != nil {
+	h.request.Name, h.request.Labels, err = podmanInspect(ctx, h.ID)
+	if err != nil && task.Attached {
+		return fmt.Sprintf("cannot read its name and labels, so every deny rule that may match it applies: %s; %v", unseen, err)
+	}
+	if err != nil {
 		return fmt.Sprintf("cannot read its labels, so it runs without the network even if they ask for it: %s; %v. Use an annotation instead", unseen, err)
 	}
 	wanted, err := hook.Wanted(h.request)
 	if err != nil {
 		return failed + err.Error()
 	}
-	if !wanted {
+	if !wanted || task.Attached {
 		if _, err := r.announce(ctx, h); err != nil {
 			return "weave has not taken over its name and labels: " + err.Error()
 		}
+		return ""
 	}
-	for first := true; wanted && (first || h.alive()); first = false {
+	for first := true; first || h.alive(); first = false {
 		reply, _, err := r.attach(ctx, h.request, false)
 		if err == nil {
 			_, err = hook.WriteFiles(h.request, reply)

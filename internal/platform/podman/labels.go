@@ -22,18 +22,24 @@ import (
 )
 
 // findLabels asks the daemon, which remembers containers that were attached before, and then looks in Podman's events. The error says why
-// the labels are not known.
+// the name or the labels are marked as unknown.
 func (r *hookRunner) findLabels(ctx context.Context, h *hookContainer) (found api.HookMemory, err error) {
 	limited, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
 	found, _ = client.Call(limited, r.Client(), api.GetHookMemory, api.ContainerRef{ID: h.ID}) // the attach request reports the same error, if it matters
-	if !found.Known {
-		found.Name, found.Labels, err = podmanLabels(ctx, h.ID, createdAt(h.Bundle))
-		if err != nil {
-			found.Labels = filter.Doubted(nil, filter.UnknownNames, filter.UnknownLabels)
-		}
+	if found.Known && found.Labels[filter.UnknownLabel] == "" {
+		return found, nil
 	}
-	return found, err
+	name, labels, err := podmanLabels(ctx, h.ID, createdAt(h.Bundle))
+	switch {
+	case errors.Is(err, errRenames):
+		labels = filter.Doubted(labels, filter.UnknownNames)
+	case err != nil && found.Known:
+		return found, err
+	case err != nil:
+		labels = filter.Doubted(nil, filter.UnknownNames, filter.UnknownLabels)
+	}
+	return api.HookMemory{Known: found.Known, Name: name, Labels: labels}, err
 }
 
 // createdAt returns the birth time of a container's bundle directory, or a time long ago if the file system does not record it.
@@ -130,9 +136,13 @@ func journalEvent(text []byte) (ev createEvent, found bool, err error) {
 }
 
 // renamesTimeout bounds the search for renames in the events that follow a container's creation.
-const renamesTimeout = 300 * time.Millisecond
+// Tests raise it.
+var renamesTimeout = 300 * time.Millisecond
 
-// eventOfPodman reads the create event from `podman events`, which knows where Podman logs. The event is empty if there is none.
+var errRenames = errors.New("podman events: too many events to find the container's present name")
+
+// eventOfPodman reads the create event from `podman events`, which knows where Podman logs. The event is empty if there is none. With
+// errRenames, only its name may be outdated.
 func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEvent, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -153,7 +163,9 @@ func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEv
 		for renamed := (createEvent{}); events.Decode(&renamed) == nil; {
 			ev.Name = renamed.Name
 		}
-		_ = cmd.Wait()
+		if cmd.Wait() != nil {
+			return ev, errRenames
+		}
 		return ev, nil
 	}
 	err = cmd.Wait()

@@ -1,6 +1,7 @@
 package podman
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -59,11 +60,12 @@ func TestEventInFile(t *testing.T) {
 // Shell scripts replace journalctl and podman.
 func TestPodmanLabels(t *testing.T) {
 	defer func(usual time.Duration) { labelsTimeout = usual }(labelsTimeout)
+	defer func(usual time.Duration) { renamesTimeout = usual }(renamesTimeout)
 	labelsTimeout = time.Minute // the machine may be busy
 	const (
 		found  = `case "$*" in *PODMAN_EVENT=create*) echo '{"PODMAN_NAME":"web","PODMAN_LABELS":"{\"weave\":\"true\"}"}';; esac`
 		others = `case "$*" in *PODMAN_TYPE=container*) echo health;; esac`
-		events = `echo '{"Name":"web","Status":"create","Attributes":{"weave":"true"}}'; exec sleep 100`
+		events = `echo '{"Name":"web","Status":"create","Attributes":{"weave":"true"}}'`
 	)
 	for name, c := range map[string]struct {
 		journalctl, podman string
@@ -76,6 +78,7 @@ func TestPodmanLabels(t *testing.T) {
 			echo '{"PODMAN_EVENT":"rename","PODMAN_NAME":"web"}'`, podman: "exit 1"},
 		"renamed in the events":            {podman: `echo '{"Name":"old","Status":"create","Attributes":{"weave":"true"}} {"Name":"web","Status":"rename"}'`},
 		"no journal":                       {podman: events},
+		"a long log":                       {podman: events + "; exec sleep 100"},
 		"neither":                          {podman: "exit 0", problem: "do not reach back"},
 		"Podman has a problem":             {podman: "echo broken >&2; exit 125", problem: "broken"},
 		"a journal entry that is none":     {journalctl: "echo '{'", podman: events},
@@ -92,8 +95,16 @@ func TestPodmanLabels(t *testing.T) {
 				}
 			}
 			t.Setenv("PATH", dir)
+			renamesTimeout = time.Minute
+			if name == "a long log" {
+				renamesTimeout = time.Millisecond
+			}
 			got, labels, err := podmanLabels(t.Context(), strings.Repeat("ef", 32), time.Unix(1, 0))
 			switch {
+			case name == "a long log":
+				if got != "web" || labels["weave"] != "true" || !errors.Is(err, errRenames) {
+					t.Errorf("%q, %v, %v", got, labels, err)
+				}
 			case c.problem == "-":
 				if got != "web" || len(labels) > 0 || err != nil {
 					t.Errorf("%q, %v, %v", got, labels, err)
