@@ -212,7 +212,7 @@ var rules = map[string]rule{
 			"internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports", "internal/node/queue",
 			"internal/node/records", "internal/node/resolver", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals",
 			"internal/store", "internal/util/ticker", "peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin",
-			"runtime/hostsfile", "runtime/proxy", "runtime/shim",
+			"internal/node/residents", "runtime/hostsfile", "runtime/proxy", "runtime/shim",
 		},
 		tests:  []string{"internal/node/subnets/subnetstest", "ipam"},
 		reason: "only this part knows the peculiarities of Docker; it knows nothing of policies, clients and the data plane",

@@ -64,6 +64,8 @@ func TestPodmanPods(t *testing.T) {
 	run(t, root, "--name guest --network weave")
 	run(t, user, "--name visitor --network weave")
 
+	const sides = "group api label app=api\ngroup logs label app=logs\nallow * -> api\ndeny * -> logs\ndefault allow\n"
+
 	step("labels of kube play", func(t *testing.T) {
 		set(t, "group api label app=api\ndeny * -> api\ndefault allow\n")
 		good(t, user.play(t, "api", "app: api", "--network", "weave"))
@@ -77,7 +79,7 @@ func TestPodmanPods(t *testing.T) {
 		user.reaches(t, "visitor", "labelled")
 	})
 	step("a deny holds", func(t *testing.T) {
-		set(t, "group api label app=api\ngroup logs label app=logs\nallow * -> api\ndeny * -> logs\ndefault allow\n")
+		set(t, sides)
 		good(t, sidecar(user, "--pod api --name logs -l app=logs"))
 		root.isDenied(t, "guest", "api")
 		prints(t, "line 3 of the policy allows one of them and line 4 denies", user.weave, "status")
@@ -86,6 +88,14 @@ func TestPodmanPods(t *testing.T) {
 		root.reaches(t, "guest", "api")
 		root.resolves(t, "guest", "logs")
 		prints(t, "^0$", user.weave, "report", "-f", "{{len .Problems}}")
+	})
+	step("labels that the events lack", func(t *testing.T) {
+		set(t, "group api label app=api\nallow * -> api\ndefault deny\n")
+		for name, way := range map[string]string{"annotated": "--annotation weave=true", "plugged": "--network weave"} {
+			good(t, user.client(words("--events-backend none run -d --name %s %s -l app=api %s", name, way, lab.ImageName)...))
+			root.reaches(t, "guest", name)
+		}
+		set(t, sides)
 	})
 	step("members from before the interface", func(t *testing.T) {
 		good(t, root.client(words("pod create --name late --network none -l app=api")...))
@@ -154,15 +164,19 @@ func TestPodmanPods(t *testing.T) {
 	})
 }
 
-// Docker's --network container:NAME shares an endpoint as a pod does.
+// Docker's --network container:NAME shares an endpoint as a pod does. Docker starts such a container without notice, so it is denied from its
+// creation to its removal.
 func TestDockerSharedNamespace(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox")
-	h := engineHost{Machine: machines(t, 1)[0], engine: "docker"}
+	ms := machines(t, 2)
+	h := engineHost{Machine: ms[0], engine: "docker"}
+	other := ms[1]
 	h.startEngine(t)
 	h.importImage(t)
 	good(t, h.launch())
+	good(t, other.Weave("launch", "--runtime=none", h.Host.IP))
 	good(t, h.client(words("run -d --name guest --net weave %s", lab.ImageName)...))
 	good(t, h.client(words("run -d --name vpn --net weave -l role=vpn %s sleep 1000", lab.ImageName)...))
 	good(t, h.client(words("run -d --name app --net container:vpn -l role=app %s", lab.ImageName)...))
@@ -172,15 +186,63 @@ func TestDockerSharedNamespace(t *testing.T) {
 	}
 	good(t, h.Policy("group closed label role=app\ndeny * -> closed\ndefault allow\n"))
 	h.isDenied(t, "guest", "vpn")
+
+	guest := prints(t, `^10\.`, h.weave, "dns-lookup", "guest")
+	good(t, h.client("rm", "-f", "app"))
+	h.resolves(t, "guest", "app")
+	const groups = "group vpn label role=vpn\ngroup jobs label role=job\ngroup jobs name named\n"
+	job := func(verb, flags string) lab.Result {
+		fetch := "timeout 1 wget -qO- http://" + guest + " || echo nothing"
+		return h.client(append(words("%s --net container:vpn %s %s sh -c", verb, flags, lab.ImageName), fetch)...)
+	}
+	isCutOff := func(r lab.Result) {
+		t.Helper()
+		if good(t, r) != "nothing" {
+			t.Errorf("want a timeout of the first connection: %v", r)
+		}
+	}
+	says := func(weave func(...string) lab.Result, want string) {
+		t.Helper()
+		eventually(t, settle, func() error {
+			if r := weave("policy", "test", "vpn", "guest", "80"); r.RC != 2 || !strings.Contains(r.Stderr, want) {
+				return fmt.Errorf("want a denial with %q: %v", want, r)
+			}
+			return nil
+		})
+	}
+	for _, rules := range []string{"deny jobs -> *\ndefault allow\n", "allow vpn -> *\ndeny jobs -> *\ndefault deny\n"} {
+		good(t, h.Policy(groups+rules))
+		prints(t, "^hello$", func(...string) lab.Result { return job("run", "--rm") })
+		isCutOff(job("run", "--name once -l role=job"))
+		says(h.weave, "the container once can start")
+		says(other.Weave, "the container once can start")
+		traces(t, other.Weave, "vpn guest 80", "policy", "remove that container")
+		isCutOff(h.client("start", "-a", "once"))
+		good(t, h.client("rm", "once"))
+		h.reaches(t, "vpn", guest)
+	}
+
+	good(t, job("create", "--name unnamed"))
+	good(t, h.client("rename", "unnamed", "named"))
+	says(h.weave, "the container named can start")
+	prints(t, "the container named can start", h.problems)
+	good(t, h.weave("stop"))
+	isCutOff(h.client("start", "-a", "named"))
+	good(t, h.client(words("run -d --name app --net container:vpn -l role=app %s", lab.ImageName)...))
+	good(t, job("create", "--name unheard -l role=job"))
+	good(t, h.client("rm", "named"))
+	good(t, h.launch())
+	says(h.weave, "the container unheard can start")
+
+	good(t, h.Policy(groups+"group closed label role=app\ndeny * -> closed tcp 81\ndeny jobs -> *\ndefault allow\n"))
 	must(t, h.PauseDocker(true))
 	good(t, h.weave("stop"))
 	good(t, h.launch())
-	r := h.weave("policy", "test", "guest", "vpn", "80")
+	verdicts := []lab.Result{h.weave("policy", "test", "guest", "vpn", "81"), h.weave("policy", "test", "vpn", "guest", "80")}
 	must(t, h.PauseDocker(false))
-	if r.RC != 2 {
-		t.Errorf("want a denial before the engine has answered: %v", r)
+	for _, r := range verdicts {
+		if r.RC != 2 {
+			t.Errorf("want a denial before the engine has answered: %v", r)
+		}
 	}
-	good(t, h.client("rm", "-f", "app"))
-	succeeds(t, h.weave, "policy", "test", "guest", "vpn", "80")
-	h.resolves(t, "guest", "app")
 }

@@ -93,6 +93,14 @@ func (c Container) Shares() bool {
 	return strings.HasPrefix(c.NetworkMode, "container:") || strings.HasPrefix(c.NetworkMode, "ns:")
 }
 
+// Joined returns the ID or the name of the container whose network namespace c uses, or "".
+func (c Container) Joined() string {
+	if other, joins := strings.CutPrefix(c.NetworkMode, "container:"); joins {
+		return other
+	}
+	return ""
+}
+
 // Shimmed reports whether the container's program is started by the wait shim that the proxy inserts.
 func (c Container) Shimmed() bool {
 	program := c.Entrypoint
@@ -143,6 +151,8 @@ const (
 	HealthChanged
 	// Signalled means that the engine has sent the container a signal that it can catch.
 	Signalled
+	// Created means that the container exists, and may start. Only Docker reports it.
+	Created
 )
 
 // Event is a change of one container.

@@ -101,7 +101,7 @@ type PolicyVerdict struct {
 	Audited  bool   `json:",omitempty"` // the rule denies it, but the policy is only audited
 	Apart    bool   `json:",omitempty"` // the ends are in separate networks, so nothing is allowed
 	Routed   bool   `json:",omitempty"` // the ends are in different subnets of one network
-	Dispute  string `json:",omitempty"` // why an allow rule does not apply to an end that has several containers
+	Dispute  string `json:",omitempty"` // how another container of an end causes the denial
 	Service  string
 	From, To PolicyEnd
 	Pods     []PodVerdict // verdicts of Kubernetes network policies, which must all allow it too

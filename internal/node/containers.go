@@ -95,12 +95,7 @@ func (n *node) openContainers(_ context.Context, p *part) error {
 	p.loop(takeInterfaces, "clean up after containers", n.watcher.CleanUp)
 	p.loop(followEngines, "follow the container engines", n.watcher.Run)
 	n.onChange(func(...string) { n.watcher.ReviewMembers() })
-	p.loop(followEngines, "follow the containers that share namespaces", func(ctx context.Context) error {
-		return n.watcher.FollowMembers(ctx, func() bool {
-			policy := n.policy.Shown.Load()
-			return policy != nil && !policy.Audit
-		})
-	})
+	p.loop(followEngines, "follow the containers that share namespaces", n.watcher.FollowMembers)
 	p.operations = n.verbs.Operations()
 	p.describe = n.watcher.Describe
 	return nil

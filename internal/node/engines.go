@@ -18,13 +18,14 @@ func (n *node) openDocker(_ context.Context, p *part) error {
 	n.docker = docker.New(docker.Host{
 		Cfg: n.cfg, Store: n.store, Ports: n.ports, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets, Names: n.names, Catalogue: n.catalogue,
 		Engines: n.engines, Records: n.records, Networks: n.networks, Ways: n.ways, Releaser: n.releaser, Withdrawals: n.withdrawals,
-		Contested: n.claims.Contested, NameServer: n.naming.NameServer(), Log: n.log,
+		Residents: n.residents, Contested: n.claims.Contested, NameServer: n.naming.NameServer(), Log: n.log,
 	})
 	p.start(takeInterfaces, n.docker.ForwardFirst)
 	p.start(followEngines, n.docker.StartNetworks)
 	p.start(followEngines, n.docker.StartSwarm)
 	p.loop(followEngines, "close Docker's bridges", n.docker.FollowBridges)
 	p.loop(followEngines, "find containers without their networks", n.docker.Audit)
+	p.loop(followEngines, "follow the containers that join namespaces", n.docker.FollowJoiners)
 	p.do(awaitEngines, n.docker.AwaitNetworks)
 	p.describe = n.docker.Describe
 	p.operations = []api.Handler{api.Action(api.SyncNetworks, func(ctx context.Context, _ api.None) error { return n.docker.SyncNetworks(ctx) })}

@@ -88,7 +88,7 @@ func (n *node) openNaming(_ context.Context, p *part) error {
 		Cfg: n.cfg, Records: n.records, Residents: n.residents, Ports: n.ports, Bridge: n.bridge, Names: n.names, Health: n.health,
 		Singles: n.claims, Log: n.log,
 	}
-	n.roster = &attach.Roster{Ports: n.ports, Records: n.records, Residents: n.residents, Names: n.names}
+	n.roster = &attach.Roster{Ports: n.ports, Records: n.records, Residents: n.residents, Names: n.names, NamesOf: n.naming.Of}
 	if n.names == nil {
 		return nil
 	}

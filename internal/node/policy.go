@@ -16,7 +16,7 @@ import (
 func (n *node) openPolicy(_ context.Context, p *part) error {
 	n.policy = policies.Open(policies.Host{
 		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.roster, Table: n.known,
-		Clients: n.policyClients, Hosts: n.hosts,
+		Clients: n.policyClients, Hosts: n.hosts, Policed: n.residents.SetPoliced,
 	}, n.log.With("part", "policy"))
 	n.onChange(n.policy.Touch)
 	if n.judge = n.policy; n.pods != nil {

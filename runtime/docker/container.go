@@ -61,8 +61,8 @@ func (e *Engine) inspect(ctx context.Context, api *client.Client, ref string) (r
 	if c.ID == "" {
 		return runtime.Container{}, errors.New("the engine's answer names no container")
 	}
-	target, shares := strings.CutPrefix(c.NetworkMode, "container:")
-	if !shares || runtime.IsEngineID(target) {
+	target := c.Joined()
+	if target == "" || runtime.IsEngineID(target) {
 		return c, nil
 	}
 	// Engines report the full ID here, but the API's documentation does not promise it.
@@ -104,6 +104,28 @@ func (e *Engine) All(ctx context.Context) (all []runtime.Container, err error) {
 				}
 			}
 			all = append(all, c)
+		}
+		return err
+	})
+	return all, err
+}
+
+// Joiners returns the containers that use another's network namespace, running or not: all, or those among some IDs. They have only their
+// IDs, names, engine, labels and network modes. Unlike Inspect, Joiners does not wait for the end of a start.
+func (e *Engine) Joiners(ctx context.Context, ids ...string) (all []runtime.Container, err error) {
+	options := client.ContainerListOptions{All: true}
+	if len(ids) > 0 {
+		options.Filters = client.Filters{}.Add("id", ids...)
+	}
+	err = e.Call(ctx, "list the containers that share namespaces", func(ctx context.Context, api *client.Client) error {
+		found, err := api.ContainerList(ctx, options)
+		for _, item := range found.Items {
+			c := runtime.Container{
+				ID: item.ID, Name: ownName(item.ID, item.Names), Engine: e.name, Labels: item.Labels, NetworkMode: item.HostConfig.NetworkMode,
+			}
+			if c.Joined() != "" {
+				all = append(all, c)
+			}
 		}
 		return err
 	})

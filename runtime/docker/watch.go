@@ -24,6 +24,7 @@ var errTimeout = errors.New("the engine does not answer")
 // changes maps the container events of Docker and of Podman's compatible API.
 // See https://docs.docker.com/reference/cli/docker/system/events/.
 var changes = map[events.Action]runtime.Change{
+	events.ActionCreate:  runtime.Created,
 	events.ActionStart:   runtime.Started,
 	events.ActionDie:     runtime.Died,
 	"died":               runtime.Died,

@@ -48,11 +48,11 @@ func (w *watcher) next() runtime.Event {
 	return runtime.Event{}
 }
 
-// of waits for an event of one container. It skips signals, which not every engine reports.
+// of waits for an event of one container. It skips signals and creations, which not every engine reports.
 func (w *watcher) of(id string) runtime.Change {
 	w.Helper()
 	for {
-		if e := w.next(); e.ID == id && e.Change != runtime.Signalled {
+		if e := w.next(); e.ID == id && e.Change != runtime.Signalled && e.Change != runtime.Created {
 			return e.Change
 		}
 	}

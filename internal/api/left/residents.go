@@ -8,8 +8,12 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// residentsDir is a directory beside the socket, with one file for each running container.
-const residentsDir = "residents"
+const (
+	// residentsDir is a directory beside the socket, with one file for each running container.
+	residentsDir = "residents"
+	// joinersFile is a file in that directory.
+	joinersFile = "joiners"
+)
 
 // A Resident is a running container in its network namespace.
 type Resident struct {
@@ -28,17 +32,32 @@ func ResidentOf(c runtime.Container, namespace runtime.Target) Resident {
 }
 
 // Save records r in the socket's directory run.
-func (r Resident) Save(run string) error {
+func (r Resident) Save(run string) error { return save(run, r.ID, r) }
+
+// SaveJoiners records the containers that enter another's namespace whenever they start.
+func SaveJoiners(run string, all []runtime.Container) error { return save(run, joinersFile, all) }
+
+// Joiners returns what SaveJoiners has recorded.
+func Joiners(run string) (all []runtime.Container) {
+	text, err := os.ReadFile(filepath.Join(run, residentsDir, joinersFile))
+	if err != nil || json.Unmarshal(text, &all) != nil {
+		return nil
+	}
+	return all
+}
+
+// save replaces a file in residentsDir at once.
+func save(run, name string, value any) error {
 	dir := filepath.Join(run, residentsDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	text, _ := json.Marshal(r) // plain data
-	partial := filepath.Join(dir, r.ID+".new")
+	text, _ := json.Marshal(value) // plain data
+	partial := filepath.Join(dir, name+".new")
 	if err := os.WriteFile(partial, text, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(partial, filepath.Join(dir, r.ID))
+	return os.Rename(partial, filepath.Join(dir, name))
 }
 
 // Residents returns the recorded residents that are wanted. They may have ended since.

@@ -21,6 +21,8 @@ type Roster struct {
 	Records   *records.Records
 	Residents *residents.Table
 	Names     *names.Loop // nil if names are not served
+	// NamesOf returns the DNS names that a container gets when it starts.
+	NamesOf func(runtime.Container) []string
 }
 
 // Count returns how many containers and namespaces are attached.
@@ -68,6 +70,19 @@ func (r *Roster) Members(ownerID string) (all []runtime.Container) {
 	all = append(all, r.containerOf(list[0]))
 	for _, m := range r.beside(list[0]) {
 		all = append(all, m.Container)
+	}
+	return all
+}
+
+// Stopped returns the containers that may start in an owner's namespace without notice. Some may run already.
+func (r *Roster) Stopped(ownerID string) (all []filter.Container) {
+	owner := runtime.Container{ID: ownerID, Name: r.Records.NameOf(ownerID)}
+	if c := r.Records.Preview(ownerID); c != nil {
+		owner = *c
+	}
+	for _, c := range r.Residents.Joiners(owner) {
+		one := called(policy.Endpoint{}, c, r.Names.Spellings(r.Names.Qualify(r.NamesOf(c))))
+		all = append(all, filter.Container{Names: one.Names, Labels: one.Labels})
 	}
 	return all
 }

@@ -11,7 +11,7 @@ type Driver interface {
 	// Notice is called with each of the engine's events before it is handled. It must not block.
 	Notice(runtime.Event)
 	// Listed is called with the engine's running containers whenever it has connected, before they are attached.
-	Listed([]runtime.Container)
+	Listed(context.Context, []runtime.Container)
 	// Started is called when one of its containers runs or has joined a network, before it is attached as its record says.
 	Started(context.Context, runtime.Container) error
 	// Renamed is called when one of its containers has a new name.
@@ -24,7 +24,7 @@ type Driver interface {
 type noDriver struct{}
 
 func (noDriver) Notice(runtime.Event)                             {}
-func (noDriver) Listed([]runtime.Container)                       {}
+func (noDriver) Listed(context.Context, []runtime.Container)      {}
 func (noDriver) Started(context.Context, runtime.Container) error { return nil }
 func (noDriver) Renamed(runtime.Container)                        {}
 func (noDriver) Ended(string)                                     {}

@@ -241,7 +241,7 @@ func stopped(ctx context.Context, engine runtime.Engine, id string) bool {
 
 // Listed implements engines.Handler. It makes up for missed events by comparing the running containers with the records.
 func (w *Watcher) Listed(ctx context.Context, e *engines.Engine, running []runtime.Container) {
-	w.driverOf(e.Name).Listed(running)
+	w.driverOf(e.Name).Listed(ctx, running)
 	alive := map[string]bool{}
 	for _, c := range running {
 		alive[c.ID] = true

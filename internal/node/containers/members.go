@@ -110,9 +110,8 @@ func (w *Watcher) review(ctx context.Context, id string) error {
 // ReviewMembers schedules a round of FollowMembers.
 func (w *Watcher) ReviewMembers() { queue.Wake(w.members.due) }
 
-// FollowMembers keeps members in step with the interfaces and names of their owners, until ctx ends. policed reports whether a policy is
-// enforced.
-func (w *Watcher) FollowMembers(ctx context.Context, policed func() bool) error {
+// FollowMembers keeps members in step with the interfaces and names of their owners, until ctx ends.
+func (w *Watcher) FollowMembers(ctx context.Context) error {
 	failed := map[string]bool{}
 	for ctx.Err() == nil {
 		select {
@@ -121,8 +120,8 @@ func (w *Watcher) FollowMembers(ctx context.Context, policed func() bool) error 
 		}
 		was := maps.Clone(failed)
 		clear(failed)
+		w.Residents.NotePoliced()
 		for _, r := range w.Residents.All() {
-			w.Residents.SetPoliced(r.ID, policed() && w.Ports.OwnerIn(r.Namespace) != "")
 			if !r.Joins || ctx.Err() != nil {
 				continue
 			}

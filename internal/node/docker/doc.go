@@ -9,6 +9,7 @@
 //   - A pool is the subnet of a network. Its ID describes it completely, so the daemon keeps no state for it.
 //   - An endpoint is a container's membership in one network, from CreateEndpoint to DeleteEndpoint. The registry of ports stores it.
 //   - An outlet is a container's way out: its interface on docker_gwbridge, or on another of Docker's bridges.
+//   - A joiner is a container with --network container:NAME.
 //   - Proxy serves the Docker API and attaches the containers created through it.
 //
 // # How a network reaches all hosts

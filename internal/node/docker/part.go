@@ -20,6 +20,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/residents"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/node/withdrawals"
 	"weave.example/weave/internal/store"
@@ -43,6 +44,7 @@ type Host struct {
 
 	Engines     engines.Set
 	Records     *records.Records
+	Residents   *residents.Table
 	Networks    *ports.Networks
 	Ways        *attach.Ways
 	Releaser    *attach.Releaser
@@ -66,6 +68,7 @@ type Part struct {
 	audit    audit
 	hosts    hostsFiles
 	outlets  *outlets
+	joiners  joiners
 
 	connects chan struct{} // has a value after Docker has connected
 	bridges  chan struct{} // has a value after Docker's bridges may have changed
@@ -79,6 +82,7 @@ func New(host Host) *Part {
 	d.outlets = openOutlets(d)
 	if d.engine != nil {
 		d.client = d.engine.Client().(*dockerd.Engine)
+		d.joiners = joiners{list: d.client.Joiners, set: d.Residents.SetJoiners, due: make(chan struct{}, 1), exists: map[string]bool{}}
 		d.local.awaited = time.Now().Add(listWait)
 		d.restoreBridges()
 	}
@@ -95,6 +99,9 @@ func (d *Part) Describe(_ context.Context, to *api.Description) {
 		to.AddProblems(api.ProblemOption, *unmet...)
 	}
 	to.AddProblems(api.ProblemInterface, d.outlets.incomplete()...)
+	if fault := d.joiners.fault.Load(); fault != nil {
+		to.AddProblems(api.ProblemEngine, *fault)
+	}
 	lacks := d.Lacks()
 	for _, name := range slices.Sorted(maps.Keys(lacks)) {
 		to.AddProblems(api.ProblemInterface, lacks[name]...)
@@ -103,6 +110,7 @@ func (d *Part) Describe(_ context.Context, to *api.Description) {
 
 // Notice implements containers.Driver.
 func (d *Part) Notice(ev runtime.Event) {
+	d.joiners.notice(ev)
 	switch ev.Change {
 	case runtime.Watching:
 		d.major.Store(majorOf(ev.ID))
@@ -123,7 +131,10 @@ func (d *Part) Notice(ev runtime.Event) {
 }
 
 // Listed implements containers.Driver.
-func (d *Part) Listed(running []runtime.Container) {
+func (d *Part) Listed(ctx context.Context, running []runtime.Container) {
+	if d.joiners.refresh(ctx) != nil { // now, before the policy knows their owners
+		queue.Wake(d.joiners.due)
+	}
 	d.audit.stale.Store(true)
 	d.audit.running.Clear() // Started follows for each
 	alive := map[string]bool{}

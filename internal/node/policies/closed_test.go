@@ -16,11 +16,21 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
+type noEndpoints struct{}
+
+func (noEndpoints) Endpoints() []policy.Endpoint       { return nil }
+func (noEndpoints) Endpoint(id string) policy.Endpoint { return policy.Endpoint{ID: id} }
+func (noEndpoints) Stopped(string) []filter.Container  { return nil }
+func (noEndpoints) Count() int                         { return 0 }
+
 // userLoop returns a loop without root or a mesh, which has received some policies.
 func userLoop(texts ...string) *Loop {
 	name := peer.Name{2, 0, 0, 0, 0, 1}
 	l := &Loop{
-		Host:      Host{Name: name, Data: &datapath.Dataplane{Started: time.Now()}, Table: members.New(func() *networks.View { return &networks.View{} })},
+		Host: Host{
+			Name: name, Data: &datapath.Dataplane{Started: time.Now()}, Table: members.New(func() *networks.View { return &networks.View{} }),
+			Ends: noEndpoints{}, Policed: func(bool) {},
+		},
 		core:      policy.New(policy.Config{Name: name, Incarnation: 1, Rand: coreloop.NewRand()}),
 		log:       slog.New(slog.DiscardHandler),
 		user:      policyUser{counts: filter.NewCounts()},

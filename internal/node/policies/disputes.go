@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"weave.example/weave/stack/filter"
-	"weave.example/weave/stack/policy"
 )
 
 // noteDisputes publishes a problem for each endpoint of this host that has lost an allow rule to a filter.Dispute.
@@ -24,18 +23,11 @@ func (l *Loop) noteDisputes() {
 	slices.Sort(texts)
 }
 
-// disputeAt describes a dispute that may have cost one of some ends its allow rule, or returns "".
-func (l *Loop) disputeAt(ends ...end) string {
-	all := l.members.Disputes()
-	for _, e := range ends {
-		if d, disputed := all[l.Table.ForFilter(e.holder, policy.Endpoint{}).ID]; disputed {
-			return l.describeDispute(d)
-		}
-	}
-	return ""
-}
-
 func (l *Loop) describeDispute(d filter.Dispute) string {
+	if d.Stopped != "" {
+		return fmt.Sprintf("%s, so no allow rule for %q applies to %s; %s", describeStopped(d.Stopped, d.Name, l.doc.Rules[d.Deny].Line),
+			l.doc.Operands[d.Operand].Text, d.Name, removeStopped)
+	}
 	return fmt.Sprintf("the containers of %s share one address, but line %d of the policy allows one of them and line %d denies another, so no "+
 		"allow rule for %q applies to it; separate them, or move line %[3]d above line %[2]d to lose only what it denies",
 		d.Name, l.doc.Rules[d.Allow].Line, l.doc.Rules[d.Deny].Line, l.doc.Operands[d.Operand].Text)

@@ -16,6 +16,8 @@
 // Another host confirms a change through a call, which it answers once the change is in force there (confirm.go). Commands on the policy
 // wait for that, and so does Admit, which precedes every new interface (own.go). What is not known by then carries filter.UnknownLabel.
 //
+// The stopped containers that may start in an endpoint's namespace stay on their host (stopped.go).
+//
 // # Enforcement
 //
 // With a bridge, runtime/netlink writes an nftables table of the bridge family. A new text takes effect in one transaction that holds only

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/policy"
 )
@@ -128,12 +127,7 @@ func (l *Loop) lapseBetween(ends ...end) *api.PolicyLapse {
 
 // lapsesElsewhere asks the other hosts of a connection whether they enforce the policy, and returns a warning for each that says no.
 func (l *Loop) lapsesElsewhere(ctx context.Context, v api.PolicyVerdict) (warnings []string) {
-	hosts := map[peer.Name]string{}
-	for _, e := range []api.PolicyEnd{v.From, v.To} {
-		if name, err := peer.ParseName(e.Origin); err == nil && name != l.Name && !v.NoPolicy {
-			hosts[name] = e.Peer
-		}
-	}
+	hosts := l.hostsOf(v)
 	for host, err := range l.askAll(ctx, hosts, change{}, endpointWait) {
 		if errors.Is(err, errUnenforced) {
 			warnings = append(warnings, fmt.Sprintf("%s %v", hosts[host], err))

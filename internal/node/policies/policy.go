@@ -81,6 +81,7 @@ type Host struct {
 	Table   *members.Table              // the loop keeps it up to date
 	Clients func() []Client             // may be nil; call Wake when the result changes
 	Hosts   func() map[peer.Name]string // returns the nicknames of all hosts, reachable or not
+	Policed func(bool)                  // learns whether there is a policy that is no audit, before a command on it returns
 }
 
 // Endpoints provides this host's endpoints.
@@ -88,6 +89,8 @@ type Endpoints interface {
 	Endpoints() []policy.Endpoint
 	// Endpoint returns the endpoint with an owner ID. It has no addresses if nothing is attached under that ID.
 	Endpoint(ownerID string) policy.Endpoint
+	// Stopped returns the containers that may start in an owner's namespace without notice. It may include some that run.
+	Stopped(ownerID string) []filter.Container
 	Count() int
 }
 
@@ -338,6 +341,7 @@ func (l *Loop) poll() []any {
 		l.gone, all = gone, append(all, policy.Gone{Peers: gone})
 	}
 	if owners := l.touched.take(); len(owners) > 0 {
+		l.applyStopped(owners)
 		all = append(all, l.ownChanges(owners))
 	}
 	return all

@@ -36,6 +36,7 @@ func (l *Loop) Operations(j Judge) []api.Handler {
 		api.Query(api.ClearPolicy, l.ClearPolicy),
 		api.Query(api.UndoPolicy, l.undoPolicy),
 		confirmChange.By(l.confirm),
+		testThere.By(l.TestPolicy),
 		api.Query(api.GetPolicy, func(ctx context.Context) (string, error) {
 			s, err := l.PolicyStatus(ctx)
 			return s.Text, err
@@ -45,6 +46,7 @@ func (l *Loop) Operations(j Judge) []api.Handler {
 		api.TestPolicy.By(func(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) {
 			v, err := j.TestPolicy(ctx, f)
 			if err == nil {
+				v = l.withOtherHosts(ctx, v)
 				v.Elsewhere = l.lapsesElsewhere(ctx, v)
 			}
 			return v, err
@@ -275,8 +277,10 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 	if l.doc != nil {
 		verdict := l.members.Explain(a.addr, b.addr, proto, port)
 		v.Allowed, v.From.Groups, v.To.Groups = verdict.Action == filter.Allow, verdict.From, verdict.To
-		if !v.Allowed {
-			v.Dispute = l.disputeAt(a, b)
+		if d, disputed := l.members.DisputeOver(a.addr, b.addr, proto, port); disputed && !v.Allowed {
+			v.Dispute = l.describeDispute(d)
+		} else {
+			v.Dispute = l.stoppedAt(verdict.Rule, a, b)
 		}
 		if l.doc.Audit {
 			v.Allowed, v.Audited = true, !v.Allowed

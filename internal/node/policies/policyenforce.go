@@ -15,6 +15,7 @@ import (
 func (l *Loop) applyDocument() {
 	defer queue.Wake(l.outdated)
 	defer l.noteDisputes()
+	defer func() { l.Policed(l.denies()) }()
 	l.due.retry = time.Time{}
 	d := l.core.Document()
 	if d.Text == "" {
@@ -29,7 +30,7 @@ func (l *Loop) applyDocument() {
 	l.doc = doc
 	l.members = filter.NewMembers(doc)
 	for k, e := range l.Table.All() {
-		l.members.Put(l.Table.ForFilter(k, e))
+		l.members.Put(l.forFilter(k, e))
 		if l.remote(k) {
 			l.dirty[k.Origin] = true
 		}
@@ -115,7 +116,7 @@ func (l *Loop) record(list []policy.Change) []filter.Change {
 		if l.members == nil {
 			continue
 		}
-		e := l.Table.ForFilter(k, c.Endpoint)
+		e := l.forFilter(k, c.Endpoint)
 		if len(c.Addrs) == 0 {
 			all = append(all, l.members.Remove(e.ID)...)
 		} else {

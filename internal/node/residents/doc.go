@@ -7,5 +7,8 @@
 // file beside the daemon's socket (package left). The files outlast the daemon, but not the machine, and a hook adds one while no daemon
 // runs. A report of an exit may be late or lost, so a container counts only while its process is in the namespace.
 //
+// An engine without a hook reports a start when the program runs already. The Table therefore also has such an engine's joiners: the
+// containers, running or not, that enter another's namespace whenever they start.
+//
 // All methods but OnChange are safe for concurrent use. A nil Table is empty.
 package residents

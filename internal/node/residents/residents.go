@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/ports"
@@ -20,16 +21,19 @@ type Table struct {
 	run      string
 	log      *slog.Logger
 	onChange []func(ids ...string)
+	policed  atomic.Bool
 
-	mu    sync.Mutex
-	reset bool // no more files are written
-	byID  map[string]left.Resident
-	space map[runtime.Identity][]string // IDs
+	mu      sync.Mutex
+	reset   bool // no more files are written
+	byID    map[string]left.Resident
+	space   map[runtime.Identity][]string // IDs
+	joiners []runtime.Container           // by ID; replaced as a whole
 }
 
 // Open loads the containers that are recorded in the socket's directory run.
 func Open(ps *ports.Ports, run string, log *slog.Logger) *Table {
 	t := &Table{ports: ps, run: run, log: log, byID: map[string]left.Resident{}, space: map[runtime.Identity][]string{}}
+	t.joiners = left.Joiners(run)
 	t.Load()
 	return t
 }
@@ -183,13 +187,24 @@ func (t *Table) Reset() error {
 	return left.ForgetResidents(t.run)
 }
 
-// SetPoliced notes for the hook whether a policy holds in a container's namespace.
-func (t *Table) SetPoliced(id string, policed bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if r, known := t.byID[id]; known && r.Policed != policed {
-		r.Policed = policed
-		t.set(r)
+// SetPoliced says whether the network has a policy that denies. The files have that when SetPoliced returns.
+func (t *Table) SetPoliced(policed bool) {
+	if t.policed.Swap(policed) != policed {
+		t.NotePoliced()
+	}
+}
+
+// NotePoliced notes for the hook in which namespaces a policy holds.
+func (t *Table) NotePoliced() {
+	for _, was := range t.All() {
+		attached := t.ports.OwnerIn(was.Namespace) != ""
+		t.mu.Lock()
+		r, known := t.byID[was.ID]
+		if policed := attached && t.policed.Load(); known && r.Policed != policed {
+			r.Policed = policed
+			t.set(r)
+		}
+		t.mu.Unlock()
 	}
 }
 

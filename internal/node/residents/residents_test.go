@@ -104,3 +104,50 @@ func TestChanges(t *testing.T) {
 		t.Errorf("heard %q, want %q", heard, want)
 	}
 }
+
+// The hook finds a policy in the files as soon as there is one, and no longer.
+func TestPoliced(t *testing.T) {
+	p := newPod(t)
+	p.Put(p.infra)
+	for _, policed := range []bool{true, false} {
+		p.SetPoliced(policed)
+		if files := left.Residents(p.run, func(string) bool { return true }); len(files) != 1 || files[0].Policed != policed {
+			t.Errorf("with a policy: %v; got the files %+v", policed, files)
+		}
+	}
+}
+
+// Joiners count by ID and by name, by way of members and of each other, and for the next daemon too.
+func TestJoiners(t *testing.T) {
+	p := newPod(t)
+	p.Put(p.infra)
+	p.Put(p.member)
+	var heard []string
+	p.OnChange(func(ids ...string) { heard = ids })
+	joiner := func(name, target string) runtime.Container {
+		return runtime.Container{ID: "id-" + name, Name: name, NetworkMode: "container:" + target}
+	}
+	want := func(names ...string) {
+		t.Helper()
+		var got []string
+		for _, c := range p.Joiners(p.infra) {
+			got = append(got, c.Name)
+		}
+		if slices.Sort(got); !slices.Equal(got, names) {
+			t.Errorf("the joiners are %q, want %q", got, names)
+		}
+	}
+	everything := func(string) bool { return true }
+	for _, target := range []string{p.infra.ID, "shop", p.member.ID} {
+		heard = nil
+		p.SetJoiners(everything, []runtime.Container{joiner("a", "id-b"), joiner("b", target), joiner("loop", "loop"), joiner("other", "db")})
+		want("a", "b")
+		if !slices.Contains(heard, p.infra.ID) {
+			t.Errorf("the owner has not heard of a joiner of %s", target)
+		}
+	}
+	p.Table = Open(p.ports, p.run, p.log)
+	want("a", "b")
+	p.SetJoiners(func(id string) bool { return id == "id-a" }, nil)
+	want("b")
+}

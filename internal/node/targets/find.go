@@ -255,10 +255,7 @@ func (f *Finder) locateNamespace(ctx context.Context, text string) (Location, er
 
 // Of returns the location of a container.
 func (f *Finder) Of(ctx context.Context, c runtime.Container) (Location, error) {
-	p := Location{Container: &c, Owner: c.ID, NameOwner: c.ID}
-	if other, ok := strings.CutPrefix(c.NetworkMode, "container:"); ok && other != "" {
-		p.Owner = other
-	}
+	p := Location{Container: &c, Owner: cmp.Or(c.Joined(), c.ID), NameOwner: c.ID}
 	if c.OnHost() {
 		return p, netlink.ErrHostNamespace
 	}
