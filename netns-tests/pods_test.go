@@ -179,10 +179,11 @@ func TestDockerSharedNamespace(t *testing.T) {
 	good(t, other.Weave("launch", "--runtime=none", h.Host.IP))
 	good(t, h.client(words("run -d --name guest --net weave %s", lab.ImageName)...))
 	good(t, h.client(words("run -d --name vpn --net weave -l role=vpn %s sleep 1000", lab.ImageName)...))
-	good(t, h.client(words("run -d --name app --net container:vpn -l role=app %s", lab.ImageName)...))
-	for _, role := range []string{"vpn", "app"} {
-		good(t, h.Policy("group open label role="+role+"\nallow * -> open\ndefault deny\n"))
-		h.reaches(t, "guest", role)
+	const service = "-l com.docker.compose.project=shop -l com.docker.compose.container-number=1 -l com.docker.compose.service="
+	good(t, h.client(words("run -d --name app --net container:vpn -l role=app %sfront %s", service, lab.ImageName)...))
+	for criterion, name := range map[string]string{"label role=vpn": "vpn", "label role=app": "app", "name front": "app"} {
+		good(t, h.Policy("group open "+criterion+"\nallow * -> open\ndefault deny\n"))
+		h.reaches(t, "guest", name)
 	}
 	good(t, h.Policy("group closed label role=app\ndeny * -> closed\ndefault allow\n"))
 	h.isDenied(t, "guest", "vpn")
@@ -190,7 +191,7 @@ func TestDockerSharedNamespace(t *testing.T) {
 	guest := prints(t, `^10\.`, h.weave, "dns-lookup", "guest")
 	good(t, h.client("rm", "-f", "app"))
 	h.resolves(t, "guest", "app")
-	const groups = "group vpn label role=vpn\ngroup jobs label role=job\ngroup jobs name named\n"
+	const groups = "group vpn label role=vpn\ngroup jobs label role=job\ngroup jobs name named,worker\n"
 	job := func(verb, flags string) lab.Result {
 		fetch := "timeout 1 wget -qO- http://" + guest + " || echo nothing"
 		return h.client(append(words("%s --net container:vpn %s %s sh -c", verb, flags, lab.ImageName), fetch)...)
@@ -210,13 +211,16 @@ func TestDockerSharedNamespace(t *testing.T) {
 			return nil
 		})
 	}
-	for _, rules := range []string{"deny jobs -> *\ndefault allow\n", "allow vpn -> *\ndeny jobs -> *\ndefault deny\n"} {
-		good(t, h.Policy(groups+rules))
+	for _, c := range []struct{ flags, rules string }{
+		{"-l role=job", "deny jobs -> *\ndefault allow\n"},
+		{service + "worker", "allow vpn -> *\ndeny jobs -> *\ndefault deny\n"},
+	} {
+		good(t, h.Policy(groups+c.rules))
 		prints(t, "^hello$", func(...string) lab.Result { return job("run", "--rm") })
-		isCutOff(job("run", "--name once -l role=job"))
+		isCutOff(job("run", "--name once "+c.flags))
 		says(h.weave, "the container once can start")
 		says(other.Weave, "the container once can start")
-		traces(t, other.Weave, "vpn guest 80", "policy", "remove that container")
+		prints(t, "the container once can start", h.problems)
 		isCutOff(h.client("start", "-a", "once"))
 		good(t, h.client("rm", "once"))
 		h.reaches(t, "vpn", guest)
@@ -225,7 +229,9 @@ func TestDockerSharedNamespace(t *testing.T) {
 	good(t, job("create", "--name unnamed"))
 	good(t, h.client("rename", "unnamed", "named"))
 	says(h.weave, "the container named can start")
-	prints(t, "the container named can start", h.problems)
+	traces(t, other.Weave, "vpn guest 80", "policy", "remove that container")
+	h.in("vpn")("timeout", "1", "nc", guest, "81")
+	prints(t, "tcp/81 .*deny jobs", h.weave, "flows", "--denied")
 	good(t, h.weave("stop"))
 	isCutOff(h.client("start", "-a", "named"))
 	good(t, h.client(words("run -d --name app --net container:vpn -l role=app %s", lab.ImageName)...))

@@ -68,6 +68,7 @@ func (m *Members) lost(operand int, a netip.Addr) (Dispute, bool) {
 // settle takes an endpoint out of the operands that are in dispute, and adds the denials of its stopped containers.
 func (m *Members) settle(n *member) {
 	delete(m.disputes, n.ID)
+	delete(m.stopped, n.ID)
 	for i, a := range n.Addrs {
 		if len(n.Containers) > 1 {
 			m.concede(n, n.in[i], m.disputesAt(n, n.Containers, a, n.in[i]))

@@ -92,3 +92,28 @@ func TestUnknownContainerOfAnEndpoint(t *testing.T) {
 		t.Errorf("got %+v, want a denial", got)
 	}
 }
+
+// A name matches the containers that Compose has made for that service, even if they lack it as an alias.
+func TestNameOfComposeService(t *testing.T) {
+	const compose = "com.docker.compose."
+	a := netip.MustParseAddr("10.32.0.1")
+	for _, name := range []string{"backup", "back*"} {
+		doc, err := Parse("group backup name " + name + "\ndeny backup -> *\ndefault allow")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for mark, want := range map[string]Action{"container-number": Deny, "oneoff": Deny, "version": Allow} {
+			one := Container{Names: []string{"shop-1"}, Labels: map[string]string{compose + "service": "backup", compose + mark: "1"}}
+			for role, e := range map[string]Endpoint{
+				"alone": {Names: one.Names, Labels: one.Labels}, "member": {Containers: []Container{{}, one}}, "stopped": {Stopped: []Container{one}},
+			} {
+				e.Addrs = []netip.Addr{a}
+				m := NewMembers(doc)
+				m.Put(e)
+				if got := m.Decide(a, a.Next(), protoTCP, 80).Action; got != want {
+					t.Errorf("name %s, %s with the label %s: got %v, want %v", name, role, mark, got, want)
+				}
+			}
+		}
+	}
+}

@@ -56,6 +56,7 @@ type Members struct {
 	others []termOf            // terms without such a property
 
 	disputes map[string][]Dispute // by the endpoint's ID
+	stopped  map[string][]Dispute // likewise; see Stopped
 }
 
 // termOf is a term with the side that it belongs to.
@@ -67,8 +68,7 @@ type termOf struct {
 // member is an endpoint with the sides that each of its addresses is in.
 type member struct {
 	Endpoint
-	in      []bits         // by index of Addrs
-	stopped map[int]string // by operand: the name of a stopped container that alone puts the endpoint there
+	in []bits // by index of Addrs
 }
 
 // holders lists the endpoints with one address. There are several while the address moves.
@@ -84,7 +84,10 @@ func (b bits) has(i int) bool { return i/64 < len(b) && b[i/64]>>(i%64)&1 == 1 }
 
 // NewMembers returns the members of a policy, with no endpoints yet.
 func NewMembers(d *Document) *Members {
-	m := &Members{doc: d, byID: map[string]*member{}, byAddr: map[netip.Addr]*holders{}, index: map[string][]termOf{}, disputes: map[string][]Dispute{}}
+	m := &Members{
+		doc: d, byID: map[string]*member{}, byAddr: map[netip.Addr]*holders{}, index: map[string][]termOf{},
+		disputes: map[string][]Dispute{}, stopped: map[string][]Dispute{},
+	}
 	for i := range d.Operands {
 		m.enter(i, d.Operands[i].Terms)
 	}
@@ -151,7 +154,7 @@ func (m *Members) candidates(e *Endpoint) []termOf {
 	if unknown := e.Labels[UnknownLabel]; unknown != "" {
 		out = append(out, m.doubtful(e, unknown)...)
 	}
-	for _, n := range e.Names {
+	for _, n := range slices.Concat(e.Names, e.composeServices()) {
 		out = append(out, m.index["name "+n]...)
 	}
 	if e.Client != "" {
@@ -208,6 +211,7 @@ func (m *Members) Remove(id string) []Change {
 	was := m.byID[id]
 	delete(m.byID, id)
 	delete(m.disputes, id)
+	delete(m.stopped, id)
 	return m.replace(was, nil)
 }
 
@@ -292,7 +296,7 @@ func (t *Term) Matches(e *Endpoint, a netip.Addr) bool {
 	if t.hosts && !e.Host {
 		return false
 	}
-	if len(t.Names) > 0 && !anyGlob(t.Names, e.Names...) {
+	if len(t.Names) > 0 && !anyGlob(t.Names, e.Names...) && !anyGlob(t.Names, e.composeServices()...) {
 		return false
 	}
 	if len(t.Clients) > 0 && !anyGlob(t.Clients, e.Client) {

@@ -81,3 +81,22 @@ func GroupName(text string) string {
 	}
 	return name[:min(len(name), maxNameSize-8)]
 }
+
+// composeServices returns the services for which Compose made the endpoint's containers. They are not always among its names: a service with
+// a network_mode has no alias, nor has a container of `compose run`.
+func (e *Endpoint) composeServices() (services []string) {
+	add := func(labels map[string]string) {
+		const prefix = "com.docker.compose."
+		made := labels[prefix+"oneoff"] != "" || labels[prefix+"container-number"] != "" // others inherit the service from their image
+		if service := labels[prefix+"service"]; made && service != "" {
+			services = append(services, strings.ToLower(service))
+		}
+	}
+	if len(e.Containers) == 0 { // otherwise these labels are a mixture
+		add(e.Labels)
+	}
+	for _, c := range e.Containers {
+		add(c.Labels)
+	}
+	return services
+}

@@ -14,9 +14,6 @@ func (m *Members) withStopped(n *member, a netip.Addr, running bits) bits {
 	}
 	in := make(bits, (m.sides()+63)/64)
 	in.add(running)
-	if n.stopped == nil {
-		n.stopped = map[int]string{}
-	}
 	for _, c := range n.Stopped {
 		own := m.sidesOf(n, c, a)
 		var added []int
@@ -32,9 +29,12 @@ func (m *Members) withStopped(n *member, a netip.Addr, running bits) bits {
 		started := make(bits, len(in))
 		started.add(running)
 		for _, i := range added {
+			if !in.has(i) {
+				first := slices.IndexFunc(m.doc.Rules, func(r Rule) bool { return r.From == i || r.To == i })
+				m.stopped[n.ID] = append(m.stopped[n.ID], Dispute{Name: n.name(), Allow: -1, Deny: first, Operand: i, Stopped: name})
+			}
 			in.set(i)
 			started.set(i)
-			n.stopped[i] = name
 		}
 		disputes := m.disputesAt(n, append(containers, c), a, started)
 		for i := range disputes {
@@ -45,10 +45,6 @@ func (m *Members) withStopped(n *member, a netip.Addr, running bits) bits {
 	return in
 }
 
-// Stopped returns the name of a stopped container if an endpoint is in an operand only for such containers, and otherwise "".
-func (m *Members) Stopped(id string, operand int) string {
-	if n := m.byID[id]; n != nil {
-		return n.stopped[operand]
-	}
-	return ""
-}
+// Stopped returns the operands of deny rules that endpoints are in only for their stopped containers, by the endpoint's ID. Each is a Dispute
+// without an allow rule. The caller must not change the result, which is valid until the next Put or Remove.
+func (m *Members) Stopped() map[string][]Dispute { return m.stopped }

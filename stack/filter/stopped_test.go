@@ -2,6 +2,7 @@ package filter
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 )
 
@@ -40,13 +41,14 @@ func TestStoppedContainers(t *testing.T) {
 		m.Put(e)
 		out := m.Decide(web, db, protoTCP, 80).Action
 		in := m.Decide(db, web, protoTCP, 80).Action
-		named := false
-		for operand := range doc.Operands {
-			named = named || m.Stopped("web", operand) == "sidecar"
-		}
+		named := slices.ContainsFunc(m.Stopped()["web"], func(d Dispute) bool { return d.Stopped == "sidecar" })
 		disputed := m.Disputes()["web"].Stopped == "sidecar"
 		if out != c.out || in != c.in || named != c.named || disputed != c.disputed {
 			t.Errorf("%q: %v out, %v in, named: %v, disputed: %v; want %+v", c.rules, out, in, named, disputed, c)
+		}
+		e.Stopped = nil
+		if m.Put(e); len(m.Stopped())+len(m.Disputes()) > 0 {
+			t.Errorf("%q: a denial outlasts its container", c.rules)
 		}
 	}
 }

@@ -83,6 +83,9 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 	if v.Dispute != "" {
 		inv.Warn("%s", v.Dispute)
 	}
+	if !v.Allowed && v.From.Address == v.To.Address {
+		inv.Warn("both ends have one address, so their packets do not enter the network, and no policy stops them")
+	}
 	for _, warning := range v.Elsewhere {
 		inv.Warn("%s", warning)
 	}

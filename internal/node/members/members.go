@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -36,6 +37,7 @@ type Table struct {
 
 	mu        sync.Mutex
 	known     map[Key]policy.Endpoint
+	stopped   map[Key][]filter.Container // of this host's endpoints
 	nicknames map[peer.Name]string
 	sites     map[string][]netip.Prefix // by the client's name
 	departed  []departure               // the latest last
@@ -46,7 +48,10 @@ type Table struct {
 
 // New returns an empty Table. It names the networks of addresses as view does.
 func New(view func() *networks.View) *Table {
-	return &Table{networks: view, known: map[Key]policy.Endpoint{}, nicknames: map[peer.Name]string{}, check: doubleCheck{changed: map[Key]time.Time{}}}
+	return &Table{
+		networks: view, known: map[Key]policy.Endpoint{}, stopped: map[Key][]filter.Container{}, nicknames: map[peer.Name]string{},
+		check: doubleCheck{changed: map[Key]time.Time{}},
+	}
 }
 
 // OnChange subscribes to the changes of endpoints. f must not block. OnChange must be called before any loop runs.
@@ -63,8 +68,20 @@ func (t *Table) Put(k Key, e policy.Endpoint) (departed bool) {
 	t.check.note(k, t.known[k], e)
 	if t.known[k], t.snapshot = e, nil; len(e.Addrs) == 0 {
 		delete(t.known, k)
+		delete(t.stopped, k)
 	}
 	return departed
+}
+
+// SetStopped replaces the filter.Endpoint.Stopped of a known endpoint, and reports whether that is a change.
+func (t *Table) SetStopped(k Key, list []filter.Container) (changed bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, known := t.known[k]; !known || reflect.DeepEqual(t.stopped[k], list) {
+		return false
+	}
+	t.stopped[k] = list
+	return true
 }
 
 // Get returns an endpoint. It has no addresses if it is not known.
@@ -139,7 +156,7 @@ func (t *Table) forFilter(k Key, e policy.Endpoint) filter.Endpoint {
 	}
 	return filter.Endpoint{
 		ID: k.Origin.String() + "/" + k.ID, Peer: k.Origin.String(), Nickname: t.nicknames[k.Origin], Containers: containers,
-		Names: e.Names, Labels: e.Labels, Addrs: slices.Concat(e.Addrs, e.LinkLocal), Host: k.ID == api.HostOwner,
+		Names: e.Names, Labels: e.Labels, Addrs: slices.Concat(e.Addrs, e.LinkLocal), Host: k.ID == api.HostOwner, Stopped: t.stopped[k],
 	}
 }
 

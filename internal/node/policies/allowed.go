@@ -39,7 +39,7 @@ func (l *Loop) allowedSides() filter.AllowedSides {
 	var holders []filter.Holder
 	for k := range l.allowed.holders {
 		e := l.Table.Get(k)
-		holders = append(holders, filter.Holder{Endpoint: l.forFilter(k, e), Allowed: e.Allowed})
+		holders = append(holders, filter.Holder{Endpoint: l.Table.ForFilter(k, e), Allowed: e.Allowed})
 	}
 	return l.allowed.base.Allowed(holders)
 }

@@ -8,14 +8,21 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// noteDisputes publishes a problem for each endpoint of this host that has lost an allow rule to a filter.Dispute.
+// noteDisputes publishes a problem for each endpoint of this host that has lost an allow rule to a filter.Dispute, or is denied for a
+// stopped container.
 func (l *Loop) noteDisputes() {
 	var texts []string
 	defer l.disputes.Store(&texts)
 	if l.members == nil {
 		return
 	}
-	for id, d := range l.members.Disputes() {
+	all := l.members.Disputes()
+	for id, denials := range l.members.Stopped() {
+		if _, disputed := all[id]; !disputed {
+			all[id] = denials[0]
+		}
+	}
+	for id, d := range all {
 		if strings.HasPrefix(id, l.Name.String()+"/") {
 			texts = append(texts, l.describeDispute(d))
 		}
@@ -25,8 +32,7 @@ func (l *Loop) noteDisputes() {
 
 func (l *Loop) describeDispute(d filter.Dispute) string {
 	if d.Stopped != "" {
-		return fmt.Sprintf("%s, so no allow rule for %q applies to %s; %s", describeStopped(d.Stopped, d.Name, l.doc.Rules[d.Deny].Line),
-			l.doc.Operands[d.Operand].Text, d.Name, removeStopped)
+		return l.describeStopped(d)
 	}
 	return fmt.Sprintf("the containers of %s share one address, but line %d of the policy allows one of them and line %d denies another, so no "+
 		"allow rule for %q applies to it; separate them, or move line %[3]d above line %[2]d to lose only what it denies",

@@ -97,7 +97,7 @@ func (l *Loop) setPolicy(ctx context.Context, text string, audit bool) (warnings
 	if _, warnings, err = l.change(ctx, policy.Set{Text: text}); err != nil {
 		return nil, err
 	}
-	return slices.Concat(doubts, warnings, l.emptyGroupWarnings(doc)), nil
+	return slices.Concat(doubts, warnings, *l.disputes.Load(), l.emptyGroupWarnings(doc)), nil
 }
 
 // ClearPolicy implements api.ClearPolicy.

@@ -30,7 +30,7 @@ func (l *Loop) applyDocument() {
 	l.doc = doc
 	l.members = filter.NewMembers(doc)
 	for k, e := range l.Table.All() {
-		l.members.Put(l.forFilter(k, e))
+		l.members.Put(l.Table.ForFilter(k, e))
 		if l.remote(k) {
 			l.dirty[k.Origin] = true
 		}
@@ -112,11 +112,14 @@ func (l *Loop) record(list []policy.Change) []filter.Change {
 		if l.Table.Put(k, c.Endpoint) {
 			queue.Wake(l.outdated)
 		}
+		if c.Origin == l.Name {
+			l.Table.SetStopped(k, l.Ends.Stopped(c.ID))
+		}
 		holders = l.allowed.note(k, c.Endpoint) || holders
 		if l.members == nil {
 			continue
 		}
-		e := l.forFilter(k, c.Endpoint)
+		e := l.Table.ForFilter(k, c.Endpoint)
 		if len(c.Addrs) == 0 {
 			all = append(all, l.members.Remove(e.ID)...)
 		} else {

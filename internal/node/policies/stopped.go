@@ -18,24 +18,13 @@ import (
 // testThere returns another host's verdict on a flow between two addresses.
 var testThere = api.Op[api.Flow, api.PolicyVerdict]{Method: "policy.test"}
 
-// forFilter converts an endpoint, and adds its stopped containers.
-func (l *Loop) forFilter(k members.Key, e policy.Endpoint) filter.Endpoint {
-	out := l.Table.ForFilter(k, e)
-	if k.Origin == l.Name {
-		out.Stopped = l.Ends.Stopped(k.ID)
-	}
-	return out
-}
-
 // applyStopped puts the stopped containers of some owners in force. The core does not report their changes.
 func (l *Loop) applyStopped(owners map[string]bool) {
-	if l.members == nil {
-		return
-	}
 	var list []policy.Change
 	for id := range owners {
-		if e := l.Table.Get(members.Key{Origin: l.Name, ID: id}); len(e.Addrs) > 0 {
-			list = append(list, policy.Change{Origin: l.Name, Endpoint: e})
+		k := members.Key{Origin: l.Name, ID: id}
+		if l.Table.SetStopped(k, l.Ends.Stopped(id)) {
+			list = append(list, policy.Change{Origin: l.Name, Endpoint: l.Table.Get(k)})
 		}
 	}
 	l.changed(list)
@@ -43,22 +32,26 @@ func (l *Loop) applyStopped(owners map[string]bool) {
 
 // stoppedAt describes the stopped container for which a rule denies a flow, or returns "".
 func (l *Loop) stoppedAt(rule int, from, to end) string {
-	if rule < 0 {
-		return ""
-	}
-	r := &l.doc.Rules[rule]
+	all := l.members.Stopped()
 	for i, e := range []end{from, to} {
-		if name := l.members.Stopped(l.Table.ForFilter(e.holder, policy.Endpoint{}).ID, []int{r.From, r.To}[i]); name != "" {
-			return describeStopped(name, l.describe(e).Name, r.Line) + "; " + removeStopped
+		for _, d := range all[l.Table.ForFilter(e.holder, policy.Endpoint{}).ID] {
+			if rule >= 0 && d.Operand == []int{l.doc.Rules[rule].From, l.doc.Rules[rule].To}[i] {
+				d.Deny = rule
+				return l.describeStopped(d)
+			}
 		}
 	}
 	return ""
 }
 
-const removeStopped = "remove that container if it is not needed"
-
-func describeStopped(name, owner string, line int) string {
-	return fmt.Sprintf("the container %s can start at the address of %s at any time, and line %d of the policy denies it", name, owner, line)
+// describeStopped describes a result of filter.Members.Stopped, or a dispute with a stopped container.
+func (l *Loop) describeStopped(d filter.Dispute) string {
+	effect := "that rule applies to " + d.Name + " too"
+	if lost := l.doc.Operands[d.Operand]; !lost.Denies {
+		effect = fmt.Sprintf("no allow rule for %q applies to %s", lost.Text, d.Name)
+	}
+	return fmt.Sprintf("the container %s can start at the address of %s at any time, and line %d of the policy denies it, so %s; "+
+		"remove that container if it is not needed", d.Stopped, d.Name, l.doc.Rules[d.Deny].Line, effect)
 }
 
 // withOtherHosts returns a verdict that allows a flow, unless the host of an end denies the flow for a container that only it knows.
