@@ -113,19 +113,24 @@ func (w *Watcher) joinStarted(ctx context.Context, c runtime.Container) error {
 
 // identify completes the record of a container whose name or labels a hook or a plugin could not read. The next Join registers its names.
 func (w *Watcher) identify(ctx context.Context, c runtime.Container) {
-	r, _ := w.Records.Get(c.ID)
-	if r.Labels[filter.UnknownLabel] == "" || c.Labels[filter.UnknownLabel] != "" {
+	was, _ := w.Records.Get(c.ID)
+	if was.Labels[filter.UnknownLabel] == "" || c.Labels[filter.UnknownLabel] != "" {
 		return
 	}
-	if len(r.Places) > 0 && !r.WithoutDNS {
-		guessed := w.Naming.Own(runtime.Container{Name: r.Name, Labels: r.Labels})
-		r.Names = slices.DeleteFunc(r.Names, func(name string) bool { return slices.Contains(guessed, name) })
-		r.Add(nil, w.Naming.Of(c))
-		w.Naming.Confine(ctx, c.ID, r.Names, r.Places.Addresses())
+	named := len(was.Places) > 0 && !was.WithoutDNS
+	guessed := w.Naming.Own(runtime.Container{Name: was.Name, Labels: was.Labels})
+	names := w.Naming.Of(c)
+	w.Records.Update(c.ID, func(r *records.Record) {
+		r.Name = c.Name
+		r.Labels = c.Labels
+		if named {
+			r.Names = slices.DeleteFunc(r.Names, func(name string) bool { return slices.Contains(guessed, name) })
+			r.Add(nil, names)
+		}
+	})
+	if now, _ := w.Records.Get(c.ID); named {
+		w.Naming.Confine(ctx, c.ID, now.Names, now.Places.Addresses())
 	}
-	r.Name = c.Name
-	r.Labels = c.Labels
-	w.Records.Put(c.ID, r)
 }
 
 // joinLater attaches a container once an address is available, if it is still running then. It runs outside begin, because the

@@ -296,18 +296,17 @@ func (r *hookRunner) hookLater(ctx context.Context, stdin io.Reader) error {
 // alive reports whether the container's first process still exists.
 func (h *hookContainer) alive() bool { return fileutil.Exists("/proc/" + strconv.Itoa(h.PID)) }
 
-// attachLater reads the labels that the hook could not read, and attaches the running container if they ask for the network. It returns
+// attachLater tells the daemon the labels that the hook could not read. That attaches the running container if they ask for it. It returns
 // the text for the log, or "" if there is nothing to report.
 func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, task laterTask) string {
-	unseen := task.Unseen
 	const failed = "it runs without the network that its labels ask for: "
 	var err error
 	h.request.Name, h.request.Labels, err = podmanInspect(ctx, h.ID)
 	if err != nil && task.Attached {
-		return fmt.Sprintf("cannot read its name and labels, so every deny rule that may match it applies: %s; %v", unseen, err)
+		return fmt.Sprintf("cannot read its name and labels, so every deny rule that may match it applies: %s; %v", task.Unseen, err)
 	}
 	if err != nil {
-		return fmt.Sprintf("cannot read its labels, so it runs without the network even if they ask for it: %s; %v. Use an annotation instead", unseen, err)
+		return fmt.Sprintf("cannot read its labels, so it runs without the network even if they ask for it: %s; %v. Use an annotation instead", task.Unseen, err)
 	}
 	wanted, err := hook.Wanted(h.request)
 	if err != nil {
@@ -326,7 +325,7 @@ func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, task lat
 		}
 		switch {
 		case err == nil:
-			return "it got the network after it had started, as its labels could not be read before: " + unseen
+			return "it got the network after it had started, as its labels could not be read before: " + task.Unseen
 		case !errors.Is(err, client.ErrNotRunning) && !errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil:
 			return failed + err.Error()
 		case first:

@@ -135,8 +135,7 @@ func journalEvent(text []byte) (ev createEvent, found bool, err error) {
 	return ev, found, nil
 }
 
-// renamesTimeout bounds the search for renames in the events that follow a container's creation.
-// Tests raise it.
+// renamesTimeout bounds the search for renames in the events that follow a container's creation. Tests raise it.
 var renamesTimeout = 300 * time.Millisecond
 
 var errRenames = errors.New("podman events: too many events to find the container's present name")
