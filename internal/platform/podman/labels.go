@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -96,7 +97,10 @@ func LabelsFromEvents(ctx context.Context, id string) map[string]string {
 // at all.
 func eventInJournal(ctx context.Context, id string) (ev createEvent, found bool, err error) {
 	ask := func(args ...string) ([]byte, error) {
-		return exec.CommandContext(ctx, "journalctl", append([]string{"--quiet", "--lines=1", "--all", "SYSLOG_IDENTIFIER=podman"}, args...)...).Output()
+		cmd := exec.CommandContext(ctx, "journalctl", append([]string{"--quiet", "--lines=1", "--all", "SYSLOG_IDENTIFIER=podman"}, args...)...)
+		// The socket is that of the container's unit. journalctl would report it ready before the container runs.
+		cmd.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "NOTIFY_SOCKET=") })
+		return cmd.Output()
 	}
 	text, err := ask("--lines=all", "--output=json", "--output-fields=PODMAN_EVENT,PODMAN_NAME,PODMAN_LABELS", "PODMAN_ID="+id,
 		"PODMAN_EVENT=create", "PODMAN_EVENT=rename")

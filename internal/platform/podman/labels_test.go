@@ -72,6 +72,7 @@ func TestPodmanLabels(t *testing.T) {
 		problem            string
 	}{
 		"in the journal":              {journalctl: found, podman: "exit 1"},
+		"in a unit":                   {journalctl: `[ -z "${NOTIFY_SOCKET+set}" ] || exit 1; ` + found, podman: "exit 1"},
 		"not in the journal any more": {journalctl: others, podman: events, problem: "do not reach back"},
 		"a journal without Podman's":  {journalctl: "exit 0", podman: events},
 		"renamed in the journal": {journalctl: `echo '{"PODMAN_NAME":"old","PODMAN_LABELS":"{\"weave\":\"true\"}"}'
@@ -95,6 +96,7 @@ func TestPodmanLabels(t *testing.T) {
 				}
 			}
 			t.Setenv("PATH", dir)
+			t.Setenv("NOTIFY_SOCKET", "@unit")
 			renamesTimeout = time.Minute
 			if name == "a long log" {
 				renamesTimeout = time.Millisecond
