@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -14,16 +13,20 @@ import (
 // crashLines is how many lines of a report Crashes returns: enough for both stacks of a race.
 const crashLines = 40
 
-// crashMark matches the first line of a report. A refused Join counts on every version of Docker, because Docker 29 forgets the
-// container's network after it. scripts/systemd-hosts.sh has the same pattern.
-var crashMark = regexp.MustCompile(`DATA RACE|panic:|fatal error:|refused a request of dockerd.*NetworkDriver\.Join`)
+// beginsCrash reports whether a line is the first of a report. A refused Join counts on every version of Docker, because Docker 29 forgets
+// the container's network after it. scripts/systemd-hosts.sh has the same marks. A regular expression would take minutes for large logs.
+func beginsCrash(line string) bool {
+	_, refused, _ := strings.Cut(line, "refused a request of dockerd")
+	return strings.Contains(refused, "NetworkDriver.Join") ||
+		slices.ContainsFunc([]string{"DATA RACE", "panic:", "fatal error:"}, func(mark string) bool { return strings.Contains(line, mark) })
+}
 
 // Crashes returns the beginning of each report of a data race, a panic, a fatal error or a refused Join in a Go program's output.
 func Crashes(output string) []string {
 	var reports []string
 	lines := strings.Split(output, "\n")
 	for i := 0; i < len(lines); i++ {
-		if crashMark.MatchString(lines[i]) {
+		if beginsCrash(lines[i]) {
 			reports = append(reports, strings.Join(lines[i:min(i+crashLines, len(lines))], "\n"))
 			i += crashLines - 1
 		}

@@ -68,3 +68,12 @@ func TestCloseReportsCrashes(t *testing.T) {
 		})
 	}
 }
+
+func TestRefusedJoinIsACrash(t *testing.T) {
+	const refused = `msg="refused a request of dockerd" what=`
+	for line, want := range map[string]int{refused + "/NetworkDriver.Join": 1, refused + "/IpamDriver.RequestAddress": 0, "/NetworkDriver.Join": 0} {
+		if got := lab.Crashes(line); len(got) != want {
+			t.Errorf("Crashes(%q) = %q, want %d reports", line, got, want)
+		}
+	}
+}
