@@ -47,7 +47,8 @@ func TestStoppedContainers(t *testing.T) {
 			t.Errorf("%q: %v out, %v in, named: %v, disputed: %v; want %+v", c.rules, out, in, named, disputed, c)
 		}
 		e.Stopped = nil
-		if m.Put(e); len(m.Stopped())+len(m.Disputes()) > 0 {
+		m.Put(e)
+		if len(m.Stopped())+len(m.Disputes()) > 0 {
 			t.Errorf("%q: a denial outlasts its container", c.rules)
 		}
 	}

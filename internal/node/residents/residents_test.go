@@ -133,7 +133,8 @@ func TestJoiners(t *testing.T) {
 		for _, c := range p.Joiners(p.infra) {
 			got = append(got, c.Name)
 		}
-		if slices.Sort(got); !slices.Equal(got, names) {
+		slices.Sort(got)
+		if !slices.Equal(got, names) {
 			t.Errorf("the joiners are %q, want %q", got, names)
 		}
 	}
