@@ -144,8 +144,8 @@ var renamesTimeout = 300 * time.Millisecond
 
 var errRenames = errors.New("podman events: too many events to find the container's present name")
 
-// eventOfPodman reads the create event from `podman events`, which knows where Podman logs. The event is empty if there is none. With
-// errRenames, only its name may be outdated.
+// eventOfPodman reads the create event from `podman events`, which knows where Podman logs. It returns the zero createEvent if the log lacks
+// that event. It returns the event and errRenames if the container may have a newer name.
 func eventOfPodman(ctx context.Context, id string, since time.Time) (ev createEvent, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
