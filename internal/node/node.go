@@ -328,7 +328,7 @@ func (n *node) openAPI(_ context.Context, p *part) error {
 		Spare:    filepath.Join(n.cfg.Paths.State, "run", api.SocketName),
 		HTTPAddr: n.cfg.Listeners.HTTP, StatusAddr: n.cfg.Listeners.Status,
 		Instance: n.cfg.Instance, Metrics: promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}), Log: n.log.With("part", "api"),
-	}, n.parts.operations())
+	}, n.docker.AfterCreations(n.parts.operations()))
 	if err != nil {
 		return err
 	}

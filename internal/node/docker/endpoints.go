@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/attach"
@@ -55,8 +56,22 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 			}
 		}
 	}
+	n.mu.Lock()
+	n.created[net.ID] = time.Now()
+	n.mu.Unlock()
 	n.Poke()
 	return nil
+}
+
+// awaitCreated waits until the networks that clients have just created are in the catalogue, but no longer than networksTimeout after
+// each creation.
+func (n *Nets) awaitCreated(ctx context.Context) {
+	_ = n.syncUntil(ctx, func() bool { // the caller notices the end of ctx
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		maps.DeleteFunc(n.created, func(_ string, at time.Time) bool { return time.Since(at) >= networksTimeout })
+		return len(n.created) == 0
+	})
 }
 
 // described returns what the driver is told about a network.
@@ -80,6 +95,7 @@ func (n *Nets) DeleteNetwork(ctx context.Context, id string) error {
 	n.mu.Lock()
 	k, ours := n.known[id], n.removing[id]
 	n.deleted[id] = true
+	delete(n.created, id)
 	n.mu.Unlock()
 	if k.Listed == "" || ours {
 		return nil

@@ -387,6 +387,7 @@ func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 	had, ok := n.known[net.ID]
 	k.Foreign, k.Imported = had.Foreign, had.Imported
 	n.known[net.ID] = k
+	delete(n.created, net.ID)
 	n.Alias(net.ID, k.Listed)
 	for _, s := range net.Subnets {
 		delete(n.chosen, s.Prefix)

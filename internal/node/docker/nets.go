@@ -80,6 +80,7 @@ type Nets struct {
 	mu       sync.Mutex
 	chosen   map[netip.Prefix]bool // subnets from choose, until their network is in the catalogue
 	known    map[string]known      // by the engine's ID
+	created  map[string]time.Time  // when clients created the networks that are not known yet
 	removing map[string]bool       // networks that remove is removing from the engine
 	deleted  map[string]bool       // networks that the engine has deleted but may still list
 
@@ -93,7 +94,8 @@ const networkPrefix = "engine/network/"
 func Open(cfg Config) *Nets {
 	n := &Nets{
 		Wiring: cfg.Wiring, Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
-		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
+		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, created: map[string]time.Time{},
+		removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
 	}
 	load(cfg.Store, networkPrefix, n.known)
 	for id, k := range n.known {

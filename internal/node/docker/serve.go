@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
@@ -23,7 +24,7 @@ import (
 )
 
 const (
-	// networksTimeout is how long a launch waits for Docker's networks to be created.
+	// networksTimeout is how long a launch or a request waits for Docker and the catalogue to have the same networks.
 	networksTimeout = 5 * time.Second
 	// withdrawTimeout is how long a stop waits for Docker to remove unused networks.
 	withdrawTimeout = 3 * time.Second
@@ -132,6 +133,22 @@ func (d *Part) AwaitNetworks(ctx context.Context) {
 	case <-ctx.Done():
 	case <-time.After(networksTimeout):
 	}
+}
+
+// AfterCreations returns handlers that first wait for the networks that Docker has just created. `docker network create` returns before the
+// driver can learn a network's name, and the next command may use that name.
+func (d *Part) AfterCreations(handlers []api.Handler) (waiting []api.Handler) {
+	for _, h := range handlers {
+		serve := h.Serve
+		h.Serve = func(ctx context.Context, decode func(any) error) (any, error) {
+			if nets := d.nets.Load(); nets != nil {
+				nets.awaitCreated(ctx)
+			}
+			return serve(ctx, decode)
+		}
+		waiting = append(waiting, h)
+	}
+	return waiting
 }
 
 // SyncNetworks implements api.SyncNetworks.
