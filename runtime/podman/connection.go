@@ -28,9 +28,8 @@ type Engine struct {
 	ssh            *sshDialer                          // set for an ssh:// endpoint
 	conn           atomic.Pointer[bindings.Connection] // nil until the service has answered a ping
 
-	own       string      // the endpoint of the Podman that the command podman stands for
-	refused   chan error  // holds the error of a call that found no socket
-	noCommand atomic.Bool // `podman events` has just failed, so the next Watch asks the service
+	own     string     // the endpoint of the Podman that the command podman stands for
+	refused chan error // holds the error of a call that found no socket
 }
 
 // Open returns a client of the service at unix:///path, tcp://host:port or ssh://user@host[:port]/path. The default is RootEndpoint.

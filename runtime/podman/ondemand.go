@@ -26,6 +26,9 @@ const (
 	commandStart = 10 * time.Second
 )
 
+// errNoCommand means that `podman events` has failed at its start, before any event.
+var errNoCommand = errors.New("'podman events' cannot run")
+
 // dial connects to the service's socket, and reports a failure to followCommand.
 func (e *Engine) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	conn, err := (&net.Dialer{Timeout: enginelist.DialTimeout}).DialContext(ctx, e.network, e.addr)
@@ -61,6 +64,18 @@ func (e *Engine) onDemand(ctx context.Context) bool {
 	return err == nil && !bytes.Contains(line, []byte("\x00service\x00"))
 }
 
+// followOnDemand forwards the events of the command. If that cannot run, as in weave's image, it forwards those of the service.
+func (e *Engine) followOnDemand(ctx context.Context, since string, to chan<- message) error {
+	if err := e.followCommand(ctx, since, to); !errors.Is(err, errNoCommand) {
+		return err
+	}
+	body, err := e.openEvents(ctx, since)
+	if err != nil {
+		return err
+	}
+	return read(ctx, body, to)
+}
+
 // followCommand forwards the events that `podman events` prints, until ctx ends, the command ends or the socket refuses a call. It
 // returns the reason.
 func (e *Engine) followCommand(ctx context.Context, since string, to chan<- message) error {
@@ -92,38 +107,41 @@ func (e *Engine) followCommand(ctx context.Context, since string, to chan<- mess
 		err = cmd.Start()
 	}
 	began := time.Now()
+	forwarded := 0
 	if err == nil {
 		defer context.AfterFunc(ctx, func() { _ = out.Close() })()
-		err = readPrinted(ctx, json.NewDecoder(out), to)
+		forwarded, err = readPrinted(ctx, json.NewDecoder(out), to)
 		_ = cmd.Cancel()
 		_ = cmd.Wait() // err and the complaint say more
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	e.noCommand.Store(time.Since(began) < commandStart)
+	if forwarded == 0 && time.Since(began) < commandStart {
+		return errNoCommand
+	}
 	if complaint.text != "" {
 		err = errors.New(complaint.text)
 	}
 	return fmt.Errorf("'podman events' has ended: %v", err)
 }
 
-// readPrinted is like read for the format of podman-events(1).
-func readPrinted(ctx context.Context, from *json.Decoder, to chan<- message) error {
-	for {
+// readPrinted is like read for the format of podman-events(1). It also returns the number of messages.
+func readPrinted(ctx context.Context, from *json.Decoder, to chan<- message) (int, error) {
+	for n := 0; ; n++ {
 		var printed struct {
 			Type, Status, ID string
 			Health           string `json:"health_status"`
 		}
 		if err := from.Decode(&printed); err != nil {
-			return err
+			return n, err
 		}
 		m := message{Type: printed.Type, Action: printed.Status, HealthStatus: printed.Health}
 		m.Actor.ID = printed.ID
 		select {
 		case to <- m:
 		case <-ctx.Done():
-			return ctx.Err()
+			return n, ctx.Err()
 		}
 	}
 }

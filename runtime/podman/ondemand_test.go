@@ -69,18 +69,29 @@ func TestEventsOfCommand(t *testing.T) {
 	}
 }
 
-// The service stands in for a command that fails, and serves any endpoint but the user's own.
+// The service stands in for a command that cannot run, within the same Watch. It also serves any endpoint but the user's own.
 func TestEventsOfService(t *testing.T) {
-	e := startedOnDemand(t, "echo 'Error: not here' >&2; exit 125")
-	ignore := func(runtime.Event) {}
-	if _, err := watchAll(t, e, ignore); err == nil || !strings.Contains(err.Error(), "'podman events' has ended: Error: not here") {
-		t.Errorf("the first watch ends with %v", err)
-	}
-	if ids, _ := watchAll(t, e, ignore); ids != "4.3.1 served" {
-		t.Errorf("after the failure the events are of %q", ids)
-	}
-	e.own = RootEndpoint
-	if ids, _ := watchAll(t, e, ignore); ids != "4.3.1 served" {
-		t.Errorf("at another endpoint the events are of %q", ids)
+	const prints = `echo '{"Type":"container","Status":"start","ID":"printed"}'; `
+	const fails = "echo 'Error: not here' >&2; exit 125"
+	for _, c := range []struct {
+		name, script string
+		change       func(*testing.T, *Engine)
+		ids, end     string
+	}{
+		{name: "failing command", script: fails, ids: "4.3.1 served"},
+		{name: "missing command", script: prints, change: func(t *testing.T, _ *Engine) { t.Setenv("PATH", t.TempDir()) }, ids: "4.3.1 served"},
+		{name: "other endpoint", script: prints, change: func(_ *testing.T, e *Engine) { e.own = RootEndpoint }, ids: "4.3.1 served"},
+		{name: "command that has worked", script: prints + fails, ids: "4.3.1 printed", end: "'podman events' has ended: Error: not here"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			e := startedOnDemand(t, c.script)
+			if c.change != nil {
+				c.change(t, e)
+			}
+			ids, err := watchAll(t, e, func(runtime.Event) {})
+			if ids != c.ids || err == nil || !strings.Contains(err.Error(), c.end) {
+				t.Errorf("the events of %q end with %v, want %q and %q", ids, err, c.ids, c.end)
+			}
+		})
 	}
 }

@@ -68,28 +68,33 @@ func (e *Engine) subscribe(ctx context.Context) (none runtime.Stream[message], e
 	since := time.Now().Format(time.RFC3339Nano)
 	messages, ended := make(chan message), make(chan error, 1)
 	stream := runtime.Stream[message]{Version: engine.Version, Messages: messages, Ended: ended}
-	if !e.noCommand.Swap(false) && e.onDemand(ctx) {
+	if e.onDemand(ctx) {
 		go func() {
 			defer close(ended)
-			ended <- e.followCommand(ctx, since, messages)
+			ended <- e.followOnDemand(ctx, since, messages)
 		}()
 		return stream, nil
 	}
-	const filters = `{"type":["container"],"event":["start","died","remove","rename","health_status","pause","unpause"]}`
-	body, err := e.open(ctx, http.MethodGet, "/events", url.Values{"stream": {"true"}, "since": {since}, "filters": {filters}})
+	body, err := e.openEvents(ctx, since)
 	if err != nil {
 		return none, err
 	}
 	go func() {
 		defer close(ended)
-		defer body.Close()
 		ended <- read(ctx, body, messages)
 	}()
 	return stream, nil
 }
 
-// read forwards messages until the stream ends, and returns the reason.
-func read(ctx context.Context, from io.Reader, to chan<- message) error {
+// openEvents requests the service's stream of events.
+func (e *Engine) openEvents(ctx context.Context, since string) (io.ReadCloser, error) {
+	const filters = `{"type":["container"],"event":["start","died","remove","rename","health_status","pause","unpause"]}`
+	return e.open(ctx, http.MethodGet, "/events", url.Values{"stream": {"true"}, "since": {since}, "filters": {filters}})
+}
+
+// read forwards messages until the stream ends, closes it, and returns the reason.
+func read(ctx context.Context, from io.ReadCloser, to chan<- message) error {
+	defer from.Close()
 	for dec := json.NewDecoder(from); ; {
 		var m message
 		if err := dec.Decode(&m); err != nil {
