@@ -365,6 +365,7 @@ var rules = map[string]rule{
 			"internal/node/records", "internal/node/subnets", "internal/node/targets", "internal/store", "ipam", "runtime", "runtime/netlink",
 			"runtime/networks",
 		},
+		tests:  []string{"internal/node/naming", "internal/node/nodetest", "internal/node/residents", "stack/policy"},
 		reason: "it takes interfaces away and back through package attach",
 	},
 	"internal/node/nodetest": {

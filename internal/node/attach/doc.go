@@ -15,4 +15,5 @@
 // the way out. The Roster tells the policy what is attached.
 //
 // All methods but the subscriptions are safe for concurrent use. Callers serialize the changes to one container with records.Records.Hold.
+// A caller that cannot wait for that uses Ways.HoldWiring.
 package attach

@@ -20,6 +20,17 @@ var (
 	errOlder = errors.New("the interface was there before, and stays")
 )
 
+// stillAttached fails if a namespace has lost its interface in the default network. The addresses that a request has found on it may
+// belong to others by now.
+func (w *Ways) stillAttached(t runtime.Target) Step {
+	return func(context.Context) (Undo, error) {
+		if _, attached := w.Ports.InDefault(w.Ports.OwnerIn(t)); !attached {
+			return nil, api.Invalid("its interface has just been removed: see 'weave status', and try again")
+		}
+		return nil, nil
+	}
+}
+
 // record saves a container's record. It comes before the interface, which a crash must not leave without its container's labels.
 func (w *Ways) record(id string, r records.Record) Step {
 	return func(context.Context) (Undo, error) {

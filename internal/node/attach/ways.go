@@ -56,7 +56,7 @@ func (w *Ways) Join(ctx context.Context, at targets.Location, r *records.Record)
 	if holder == "" {
 		w.giveUpShared(ctx, at.Owner, r.Places)
 	}
-	had, _ := w.Ports.InDefault(holder)
+	had, attached := w.Ports.InDefault(holder)
 	r.MAC = cmp.Or(had.MAC, r.MAC, ports.NewMAC())
 	p, err := w.Sequence.Prepare(ctx, Request{
 		Request: ports.Request{
@@ -72,13 +72,17 @@ func (w *Ways) Join(ctx context.Context, at targets.Location, r *records.Record)
 		return err
 	}
 	w.describe(ctx, at, *r)
+	var steps []Step
+	if attached {
+		steps = append(steps, w.stillAttached(at.Target))
+	}
 	if c == nil {
-		return w.commit(ctx, p)
+		return w.commit(ctx, p, steps...)
 	}
 	r.Owner = at.Owner
 	r.Name = c.Name
 	r.Labels = c.Labels
-	return w.commit(ctx, p, w.record(c.ID, *r), w.writeFiles(*c, *r))
+	return w.commit(ctx, p, append(steps, w.record(c.ID, *r), w.writeFiles(*c, *r))...)
 }
 
 // JoinSegment puts a container or namespace in a network that has only a number, and so no allocator and no names.
@@ -213,8 +217,19 @@ func (w *Ways) Assign(ctx context.Context, c runtime.Container, e runtime.Endpoi
 	return nil
 }
 
+// HoldWiring keeps all ways from changing an owner's interfaces until release is called. Unlike records.Records.Hold, it does not wait for
+// a request that lacks its addresses.
+func (w *Ways) HoldWiring(ctx context.Context, owner string) (release func(), err error) {
+	return w.Records.Hold(ctx, "wiring "+owner)
+}
+
 // commit takes the first steps, and then creates the interface. The container's program may start as soon as that exists.
 func (w *Ways) commit(ctx context.Context, p *Pending, first ...Step) error {
+	release, err := w.HoldWiring(ctx, p.Owner)
+	if err != nil {
+		return p.Abort(ctx, err)
+	}
+	defer release()
 	if err := p.Commit(ctx, append(first, w.wire(p.Request.Request), w.route(p.Request.Request))...); err != nil {
 		return err
 	}

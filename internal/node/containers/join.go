@@ -50,7 +50,10 @@ func (w *Watcher) joinNow(ctx context.Context, c runtime.Container, all bool) (e
 		return nil
 	}
 	defer w.Delay(c, p.Target)()
-	return w.Ways.Join(ctx, p, &r)
+	if err := w.Ways.Join(ctx, p, &r); err != nil && !w.Withdrawals.KeptOff(p.Target) { // a withdrawal has its own problem
+		return err
+	}
+	return nil
 }
 
 // desiredRecord returns how to attach a running container: as recorded, or else as its settings request. It returns false if the container

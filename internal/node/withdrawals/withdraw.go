@@ -39,6 +39,11 @@ func (l *List) Withdraw(ctx context.Context, owner string, segment uint16, reaso
 	if release, held := l.holdBriefly(ctx, owner); held {
 		defer release()
 	}
+	release, err := l.Ways.HoldWiring(ctx, owner)
+	if err != nil {
+		return err
+	}
+	defer release()
 	for _, p := range l.Ports.Of(owner) {
 		if p.Segment == segment {
 			err = errors.Join(err, l.withdraw(ctx, p, reason))
