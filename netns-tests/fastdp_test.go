@@ -317,6 +317,7 @@ func TestFastdpFlapping(t *testing.T) {
 	for i := range c {
 		counts = append(counts, count(t, c[i]))
 		talk = append(talk, chat(t, c[i], fmt.Sprint(i)))
+		defer talk[i].end()
 	}
 	type span struct{ from, to [3]int } // frame numbers sent while the paths changed without a fault
 	here := func() (at [3]int) {
@@ -337,18 +338,15 @@ func TestFastdpFlapping(t *testing.T) {
 	from := here()
 	fast("fastdp")
 	calm = append(calm, span{from, here()})
-	sent := [3]int{}
-	for i := range talk {
-		sent[i] = talk[i].end()
-	}
+	sent := here()
 	for i := range c {
 		for j := range talk {
 			if i == j {
 				continue
 			}
-			eventually(t, soon, func() error {
-				if counts[i].of(talk[j].text(sent[j]-1)) == 0 {
-					return fmt.Errorf("the last of c%d has not come to c%d", j+1, i+1)
+			eventually(t, soon, func() error { // by then the earlier ones have come, or are lost
+				if now := talk[j].at(); counts[i].lost(talk[j], sent[j], now) == now-sent[j] {
+					return fmt.Errorf("since the last change, nothing of c%d has come to c%d", j+1, i+1)
 				}
 				return nil
 			})

@@ -78,7 +78,7 @@ func traceCases(n *clientNet) []traceCase {
 		{name: "duplicate address", cause: "duplicate-address", hosts: "13", plant: func(p *tracePair) {
 			twin := newTraceEnd(p.T, p.from.gate)
 			p.sh(twin.NS, "ip address add $TO/12 dev ethwe")
-			p.sh(p.from.NS, "ip neighbour replace $TO dev ethwe nud reachable lladdr "+stationOn(p.T, twin.NS, 1, 0, twin.ip).mac.String())
+			p.sh(p.from.NS, "ip neighbour replace $TO dev ethwe nud permanent lladdr "+stationOn(p.T, twin.NS, 1, 0, twin.ip).mac.String())
 		}},
 		{name: "small MTU in the destination", cause: "mtu", port: "udp/90", says: "has 1000", hosts: "12", plant: inDestination("ip link set ethwe mtu 1000")},
 		{name: "small MTU on the underlay", cause: "mtu", says: "--mtu 1000", hosts: "12", plant: underlay("meta length gt 1150")},

@@ -142,8 +142,9 @@ func (r Result) String() string {
 		strings.Join(r.Args, " "), r.RC, r.Err, r.Held, r.Took.Round(time.Millisecond), r.Stdout, r.Stderr)
 }
 
-// outputGrace is how long a command's output may stay open after it exits.
-const outputGrace = time.Second
+// outputGrace is how long a command's output may stay open after it exits. The child of a parallel test has it open until it executes its
+// program, which takes seconds on a busy machine.
+const outputGrace = 3 * time.Second
 
 // Run runs a command inside the namespace and waits for it. env is added to the environment, and stdin is the command's input.
 func (n *NS) Run(ctx context.Context, env []string, stdin, name string, args ...string) Result {
