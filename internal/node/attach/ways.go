@@ -217,8 +217,8 @@ func (w *Ways) Assign(ctx context.Context, c runtime.Container, e runtime.Endpoi
 	return nil
 }
 
-// HoldWiring keeps all ways from changing an owner's interfaces until release is called. Unlike records.Records.Hold, it does not wait for
-// a request that lacks its addresses.
+// HoldWiring keeps Join, JoinSegment and Plug from changing an owner's interfaces until release is called. Unlike records.Records.Hold,
+// it does not wait for a request that lacks its addresses.
 func (w *Ways) HoldWiring(ctx context.Context, owner string) (release func(), err error) {
 	return w.Records.Hold(ctx, "wiring "+owner)
 }
