@@ -152,8 +152,8 @@ var rules = map[string]rule{
 		may: []string{
 			"dns/single", "internal/api", "internal/util/fileutil", "internal/node/allocator", "internal/node/calls", "internal/node/clients",
 			"internal/node/coreloop", "internal/node/joining/compare", "internal/node/mesh", "internal/node/names", "internal/node/networks",
-			"internal/node/policies", "internal/node/singles", "internal/view/render", "internal/store", "ipam", "peer", "peer/clients",
-			"runtime/networks", "stack/filter", "stack/policy",
+			"internal/node/policies", "internal/node/singles", "internal/node/subnets", "internal/view/render", "internal/store", "ipam", "peer",
+			"peer/clients", "runtime/networks", "stack/filter", "stack/policy",
 		},
 		reason: "it knows each kind of replicated state, and containers only by their descriptions",
 	},
@@ -362,8 +362,8 @@ var rules = map[string]rule{
 		may: []string{
 			"internal/api", "internal/directory", "internal/util/fileutil", "internal/node/allocator", "internal/node/attach",
 			"internal/node/config", "internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports",
-			"internal/node/records", "internal/node/subnets", "internal/node/targets", "internal/store", "ipam", "runtime", "runtime/netlink",
-			"runtime/networks",
+			"internal/node/queue", "internal/node/records", "internal/node/subnets", "internal/node/targets", "internal/store", "ipam", "runtime",
+			"runtime/netlink", "runtime/networks",
 		},
 		tests:  []string{"internal/node/naming", "internal/node/nodetest", "internal/node/residents", "stack/policy"},
 		reason: "it takes interfaces away and back through package attach",

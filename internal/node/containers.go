@@ -56,8 +56,8 @@ func (n *node) openAttach(_ context.Context, p *part) error {
 		Cfg: n.cfg, Records: n.records, Ports: n.ports, Networks: n.networks, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets,
 		Names: n.names, Naming: n.naming, Log: n.log,
 	}
-	n.sequence = &attach.Sequence{Claims: n.claims, Roster: n.roster, Policy: n.policy, Names: n.naming}
-	n.ways = &attach.Ways{Parts: parts, Sequence: n.sequence}
+	n.sequence = &attach.Sequence{Claims: n.claims, Allocator: n.ipam, Roster: n.roster, Policy: n.policy, Names: n.naming}
+	n.ways = attach.NewWays(parts, n.sequence)
 	n.releaser = attach.OpenReleaser(parts)
 	n.targets = &targets.Finder{
 		Self: n.memory.Name.String(), Engines: n.engines, Records: n.records, Ports: n.ports, Names: n.names, Directory: n.known.Directory,

@@ -138,7 +138,7 @@ func (n *node) hasPast() bool {
 // openEntry lets this host compare itself with a network, and enter it.
 func (n *node) openEntry(_ context.Context, p *part) error {
 	n.entry = &joining.Entry{Door: n.door, Host: joining.Host{
-		Identity: n.memory.Identity, Dir: n.cfg.Paths.State, Store: n.store, Mesh: n.mesh, Secrets: n.secrets, Addresses: n.ipam,
+		Identity: n.memory.Identity, Dir: n.cfg.Paths.State, Store: n.store, Mesh: n.mesh, Secrets: n.secrets, Addresses: n.ipam, Subnets: n.subnets,
 		Names: n.names, Singles: n.singles, Catalogue: n.catalogue, Clients: n.clients, Policy: n.policy, Log: n.log.With("part", "join"),
 		Interfaces: joining.Interfaces{
 			List: func(ctx context.Context) api.Host {

@@ -8,12 +8,14 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/nodetest"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/policy"
 )
@@ -193,7 +195,7 @@ func breakableNode(t *testing.T) (*node, *breaker) {
 		t.Fatalf("an address without a container: %+v, %v; want it allowed", v, err)
 	}
 	b := &breaker{Sequence: *n.sequence}
-	*n.sequence = attach.Sequence{Claims: b, Roster: n.roster, Policy: b, Names: b}
+	*n.sequence = attach.Sequence{Claims: b, Allocator: n.ipam, Roster: n.roster, Policy: b, Names: b}
 	n.host.(*nodetest.Kernel).Wire = func(list []netip.Prefix) error {
 		checkDenies(t, n, list)
 		if b.step == "wire" {
@@ -236,5 +238,47 @@ func checkDenies(t *testing.T, n *node, list []netip.Prefix) {
 		if err != nil || v.Allowed {
 			t.Errorf("%v is in use and not denied: %+v, %v", p, v, err)
 		}
+	}
+}
+
+// Whatever the way in, Flush waits for an interface whose addresses are taken.
+func TestFlushWaitsForEveryWay(t *testing.T) {
+	for name, in := range map[string]way{"attach": byAttach(waySpecs...), "engine": byEngine, "plugin": byPlugin("cni", false), "Docker": byLease} {
+		t.Run(name, func(t *testing.T) {
+			n := newManyNode(t)
+			ended, cancel := context.WithCancel(t.Context())
+			cancel()
+			var during error
+			n.host.(*nodetest.Kernel).Wire = func([]netip.Prefix) error {
+				during = n.ipam.Flush(ended)
+				return nil
+			}
+			if err := in(t.Context(), n); err != nil {
+				t.Fatal(err)
+			}
+			if after := n.ipam.Flush(ended); during == nil || after != nil {
+				t.Errorf("Flush returns %v during the wiring and %v after it, want it to wait only for that", during, after)
+			}
+		})
+	}
+}
+
+// An attach whose request for an address is cancelled has failed. The HTTP API would answer a cancelled request with success.
+func TestCancelledAttachFails(t *testing.T) {
+	n := newManyNode(t)
+	small := netip.MustParsePrefix("10.33.0.0/30")
+	for _, holder := range []string{"one", "two"} {
+		if _, err := n.ipam.Allocate(t.Context(), holder, small); err != nil {
+			t.Fatal(err)
+		}
+	}
+	result := make(chan error)
+	go func() { result <- byAttach(api.AddressSpec{Allocate: true, Prefix: small})(t.Context(), n) }()
+	wait.Until(t.Context(), time.Millisecond, func() bool { return len(n.ipam.View().Pending) > 0 })
+	if err := n.ipam.Release(t.Context(), n.ipam.View().Pending[0].OwnerID, false); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-result; err == nil || api.KindOf(err) == api.KindCancelled {
+		t.Errorf("got %v, want a failure", err)
 	}
 }

@@ -22,6 +22,9 @@
 // The state file may be older than the interfaces, for example after a restore. An address that is found on an interface without a record
 // is held for the interface's port until it disappears, or until its container is attached again: see KeepFound and Inherit.
 //
+// An address is on no interface for a while after it is taken. Callers that will use one therefore take it through Obtain. Whoever takes
+// addresses out of use calls Flush before listing the interfaces.
+//
 // On a node of a Kubernetes cluster, the allocator skips all addresses that the cluster lists for pods: see AvoidPods.
 //
 // The package does not know what an address is for. It knows a holder only by its owner ID.

@@ -45,6 +45,7 @@ type Loop struct {
 	background sync.WaitGroup // followPods and calls of Readdress
 	pods       podAddresses
 	found      foundAddresses
+	transit    transit
 
 	keeping sync.Mutex
 	kept    map[netip.Addr]bool // as the core has it

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
@@ -18,10 +20,11 @@ const grace = 2 * time.Second
 
 // A Sequence puts containers, namespaces and the host on networks.
 type Sequence struct {
-	Claims Claims
-	Roster *Roster
-	Policy Policy
-	Names  Registry
+	Claims    Claims
+	Allocator *allocator.Loop // nil if addresses are not allocated
+	Roster    *Roster
+	Policy    Policy
+	Names     Registry
 
 	grants Grants // nil until UseGrants
 }
@@ -85,21 +88,12 @@ type Pending struct {
 	grants  Grants
 	unclaim func(context.Context)
 	undo    []Undo
-	done    func() // ends the admission; by then the Roster knows the same, or the interface has gone
-}
-
-// Do is Prepare and Commit.
-func (s *Sequence) Do(ctx context.Context, r Request, wire ...Step) error {
-	p, err := s.Prepare(ctx, r)
-	if err != nil {
-		return err
-	}
-	return p.Commit(ctx, wire...)
+	ends    []func() // of the admission and of Obtain; by then the Roster knows the same, or the interface has gone
 }
 
 // Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
 func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
-	p := &Pending{Request: r, names: s.Names, grants: s.grants, unclaim: func(context.Context) {}, done: func() {}}
+	p := &Pending{Request: r, names: s.Names, grants: s.grants, unclaim: func(context.Context) {}}
 	if r.Container != nil && s.grants != nil {
 		done, err := s.grants.Expect(ctx, *r.Container)
 		defer done()
@@ -116,18 +110,26 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 	}
 	if r.Source != nil {
 		p.undo = append(p.undo, r.Source.Free)
-		addresses, err := r.Source.Take(ctx)
+		take := func(ctx context.Context) error {
+			addresses, err := r.Source.Take(ctx)
+			p.Addresses = runtime.Add(r.Addresses, addresses)
+			return err
+		}
+		done, err := s.Allocator.Obtain(ctx, take, r.Source.Free)
+		if api.KindOf(err) == api.KindCancelled { // the API answers that kind with success
+			err = errCancelled
+		}
 		if err != nil {
 			return nil, p.Abort(ctx, err)
 		}
-		p.Addresses = runtime.Add(r.Addresses, addresses)
+		p.ends = append(p.ends, done)
 	}
 	if !r.Unwired {
 		done, err := s.Policy.Admit(ctx, s.Roster.coming(p.Request))
 		if err != nil {
 			return nil, p.Abort(ctx, err)
 		}
-		p.done = done
+		p.ends = append(p.ends, done)
 	}
 	return p, nil
 }
@@ -166,6 +168,12 @@ func (p *Pending) register(ctx context.Context) error {
 		owner = p.Container.ID
 	}
 	return p.names.Register(ctx, owner, p.Container, p.Names, p.Addresses)
+}
+
+func (p *Pending) done() {
+	for _, end := range p.ends {
+		end()
+	}
 }
 
 func (p *Pending) keep() {

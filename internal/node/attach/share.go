@@ -24,7 +24,7 @@ func (w *Ways) Share(ctx context.Context, c runtime.Container, owner string, nam
 		r := Request{Request: requestOf(p, owner), Container: &c, Names: names, Late: late}
 		r.Addresses = runtime.Remove(p.Addresses, runtime.Remove(p.Addresses, named))
 		r.NoNames = attached || len(r.Addresses) == 0
-		if err := w.Sequence.Do(ctx, r); err != nil {
+		if err := w.complete(ctx, r, w.stillThere(p)); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ type Source interface {
 	Take(context.Context) ([]netip.Prefix, error)
 	// Keep passes the addresses on to the interface, which is recorded by now.
 	Keep()
-	// Free releases the addresses that the owner did not have before Take.
+	// Free releases the addresses that the owner did not have before Take. Take may then be called again.
 	Free(context.Context) error
 }
 
@@ -50,6 +50,7 @@ func (s *FromRange) Keep() {}
 // Free implements Source.
 func (s *FromRange) Free(ctx context.Context) error {
 	s.Allocator.GiveBack(ctx, s.Owner, s.fresh)
+	s.fresh = nil
 	return nil
 }
 
@@ -107,8 +108,10 @@ func (s *FromSubnets) Keep() { s.Subnets.Unpin(s.Taken...) }
 
 // Free implements Source.
 func (s *FromSubnets) Free(ctx context.Context) error {
-	s.Subnets.Unpin(s.Taken...)
-	return s.Subnets.Free(ctx, s.Taken...)
+	taken := s.Taken
+	s.Taken = nil
+	s.Subnets.Unpin(taken...)
+	return s.Subnets.Free(ctx, taken...)
 }
 
 // NameHolders passes the display names for addresses of networks to the allocator, which does not save them.

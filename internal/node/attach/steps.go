@@ -16,8 +16,9 @@ import (
 )
 
 var (
-	errLeft  = errors.New("the container has left the network")
-	errOlder = errors.New("the interface was there before, and stays")
+	errLeft      = errors.New("the container has left the network")
+	errCancelled = errors.New("the wait for an address was cancelled, because the container or the daemon has stopped")
+	errOlder     = errors.New("the interface was there before, and stays")
 )
 
 // stillAttached fails if a namespace has lost its interface in the default network. The addresses that a request has found on it may
@@ -26,6 +27,16 @@ func (w *Ways) stillAttached(t runtime.Target) Step {
 	return func(context.Context) (Undo, error) {
 		if _, attached := w.Ports.InDefault(w.Ports.OwnerIn(t)); !attached {
 			return nil, api.Invalid("its interface has just been removed: see 'weave status', and try again")
+		}
+		return nil, nil
+	}
+}
+
+// stillThere fails with errLeft if a port has been removed.
+func (w *Ways) stillThere(p ports.Port) Step {
+	return func(context.Context) (Undo, error) {
+		if !slices.ContainsFunc(w.Ports.Of(p.OwnerID()), func(now ports.Port) bool { return now.Segment == p.Segment && now.MAC == p.MAC }) {
+			return nil, errLeft
 		}
 		return nil, nil
 	}

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"net/netip"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
@@ -41,8 +44,14 @@ type Parts struct {
 type Ways struct {
 	Parts
 	Sequence *Sequence
-	leased   sync.Map // a *Pending by the ID of its endpoint, until Return
+	wiring   *semaphore.Weighted // a request takes one part, and HoldWiring all
+	leased   sync.Map            // a *Pending by the ID of its endpoint, until Return
 	onAttach []func(t runtime.Target, segment uint16)
+}
+
+// NewWays returns the ways that take a sequence.
+func NewWays(parts Parts, s *Sequence) *Ways {
+	return &Ways{Parts: parts, Sequence: s, wiring: semaphore.NewWeighted(math.MaxInt64)}
 }
 
 // OnAttach subscribes to the namespaces in which weave has completed an interface. It must be called before any loop runs.
@@ -174,7 +183,7 @@ func (w *Ways) Introduce(ctx context.Context, p ports.Port) error {
 	return w.lease(ctx, r)
 }
 
-// lease is Sequence.Do for an interface that its engine may still fail to move.
+// lease takes the sequence for an interface that its engine may still fail to move.
 func (w *Ways) lease(ctx context.Context, r Request, wire ...Step) error {
 	p, err := w.Sequence.Prepare(ctx, r)
 	if err == nil {
@@ -211,30 +220,48 @@ func (w *Ways) Assign(ctx context.Context, c runtime.Container, e runtime.Endpoi
 	named.Aliases = w.Naming.EndpointAliases(c, e)
 	r := Request{Request: requestOf(p, c.ID), Container: &named, Names: w.Naming.Of(named), Late: true}
 	defer w.DescribePorts(ctx, r.Port())
-	if err := w.Sequence.Do(ctx, r, w.assign(e.ID, c.ID), w.place(p, c, t)); !errors.Is(err, errLeft) {
+	return w.complete(ctx, r, w.assign(e.ID, c.ID), w.place(p, c, t))
+}
+
+// complete takes the sequence for an interface that exists already. It does nothing if a step finds that gone.
+func (w *Ways) complete(ctx context.Context, r Request, steps ...Step) error {
+	p, err := w.Sequence.Prepare(ctx, r)
+	if err != nil {
+		return err
+	}
+	if err := w.finish(ctx, p, steps, func() {}); !errors.Is(err, errLeft) {
 		return err
 	}
 	return nil
-}
-
-// HoldWiring keeps Join, JoinSegment and Plug from changing an owner's interfaces until release is called. Unlike records.Records.Hold,
-// it does not wait for a request that lacks its addresses.
-func (w *Ways) HoldWiring(ctx context.Context, owner string) (release func(), err error) {
-	return w.Records.Hold(ctx, "wiring "+owner)
 }
 
 // commit takes the first steps, and then creates the interface. The container's program may start as soon as that exists.
 func (w *Ways) commit(ctx context.Context, p *Pending, first ...Step) error {
-	release, err := w.HoldWiring(ctx, p.Owner)
-	if err != nil {
+	return w.finish(ctx, p, append(first, w.wire(p.Request.Request), w.route(p.Request.Request)), func() {
+		for _, f := range w.onAttach {
+			f(p.Target, p.Segment)
+		}
+	})
+}
+
+// finish commits a request, and then calls last. HoldWiring excludes both.
+func (w *Ways) finish(ctx context.Context, p *Pending, steps []Step, last func()) error {
+	if err := w.wiring.Acquire(ctx, 1); err != nil {
 		return p.Abort(ctx, err)
 	}
-	defer release()
-	if err := p.Commit(ctx, append(first, w.wire(p.Request.Request), w.route(p.Request.Request))...); err != nil {
+	defer w.wiring.Release(1)
+	if err := p.Commit(ctx, steps...); err != nil {
 		return err
 	}
-	for _, f := range w.onAttach {
-		f(p.Target, p.Segment)
-	}
+	last()
 	return nil
+}
+
+// HoldWiring keeps all requests from changing the interfaces that exist, their owners and their names, until release is called. Unlike
+// records.Records.Hold, it does not wait for a request that lacks its addresses.
+func (w *Ways) HoldWiring(ctx context.Context) (release func(), err error) {
+	if err := w.wiring.Acquire(ctx, math.MaxInt64); err != nil {
+		return nil, err
+	}
+	return func() { w.wiring.Release(math.MaxInt64) }, nil
 }

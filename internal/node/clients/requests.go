@@ -56,10 +56,20 @@ func (c *Manager) AddClient(ctx context.Context, req api.ClientRequest) (api.Cli
 	c.adding.Store(owner, true)
 	defer c.wake(ctx) // frees the address if the client was not added
 	defer c.adding.Delete(owner)
-	address, err := c.allocate(ctx, owner, client.Name, req.Subnet)
+	var address netip.Prefix
+	take := func(ctx context.Context) (err error) {
+		address, err = c.allocate(ctx, owner, client.Name, req.Subnet)
+		return err
+	}
+	free := func(ctx context.Context) error {
+		c.Addresses.GiveBack(ctx, owner, []netip.Prefix{address})
+		return nil
+	}
+	done, err := c.Addresses.Obtain(ctx, take, free)
 	if err != nil {
 		return api.ClientConfig{}, err
 	}
+	defer done()
 	client.Addrs, client.Resolver = c.Addresses.Cfg.PodDual([]netip.Prefix{address}), c.Addresses.Cfg.Range.Masked().Addr()
 	r, err := c.loop.Call(context.WithoutCancel(ctx), clients.Add{Client: client})
 	if err = refusal(r, err); err != nil {

@@ -38,13 +38,15 @@ func (v *Verbs) Attach(ctx context.Context, req api.AttachRequest) (api.AttachRe
 	if err != nil {
 		return api.AttachReply{}, err
 	}
+	holder := p.Owner // a plain namespace is held too, or a join would take it for idle
 	if p.Container != nil {
-		release, err := v.Records.Hold(ctx, p.Container.ID)
-		if err != nil {
-			return api.AttachReply{}, err
-		}
-		defer release()
+		holder = p.Container.ID
 	}
+	release, err := v.Records.Hold(ctx, holder)
+	if err != nil {
+		return api.AttachReply{}, err
+	}
+	defer release()
 	if req.Network != 0 { // such a network has no allocator, names or multicast route
 		r := ports.Request{Owner: p.Owner, Target: p.Target, Segment: req.Network, MAC: mac, Options: runtime.NetworkOptions{MTU: mtu, NoMulticastRoute: true}}
 		if r.Addresses, err = given(req.Addresses); err != nil {

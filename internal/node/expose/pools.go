@@ -147,6 +147,7 @@ func (s *perSubnet) Take(ctx context.Context) (all []netip.Prefix, _ error) {
 		holders := s.cfg.Subnets.Holders(ctx, s.held)
 		s.held = slices.DeleteFunc(s.held, func(p netip.Prefix) bool { return holders[p] == "" || len(s.cfg.PortsAt(p.Addr())) > 0 })
 	}
+	s.Wants = nil
 	for _, subnet := range s.net.Subnets() {
 		if !runtime.InSubnet(s.held, subnet.Prefix).IsValid() {
 			s.Wants = append(s.Wants, attach.Want{Subnet: subnet.Prefix, Part: subnet.Range})

@@ -5,7 +5,8 @@
 //  1. Look reads the network's state with blank cores, over a mesh.Link. It sends nothing of this host, and needs nothing new of the others.
 //  2. Package compare finds the conflicts. With an invitation, Check refuses here if containers have some. The host is not connected yet.
 //  3. The host connects behind its mesh.Door, and looks again. Each core takes the network's state through its input Yield, and containers
-//     that conflict lose their interfaces.
+//     that conflict lose their interfaces. A request that has an address and no interface yet is compared once it has both, or takes its
+//     addresses anew.
 //  4. The door opens. Containers that only need another address get one.
 //
 // A host is a newcomer if it uses an invitation, or if it never had a peer. Without an invitation it skips steps 1 and 2, and it merges

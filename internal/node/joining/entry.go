@@ -19,6 +19,7 @@ import (
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/node/singles"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
@@ -40,9 +41,10 @@ type Host struct {
 	Store     *store.Store
 	Mesh      *mesh.Loop
 	Secrets   *mesh.Secrets
-	Addresses *allocator.Loop // nil if addresses are not allocated
-	Names     *names.Loop     // nil if names are not served
-	Singles   *singles.Loop   // likewise
+	Addresses *allocator.Loop  // nil if addresses are not allocated
+	Subnets   *subnets.Subnets // likewise
+	Names     *names.Loop      // nil if names are not served
+	Singles   *singles.Loop    // likewise
 	Catalogue *networkloop.Loop
 	Clients   *clientloop.Catalogue
 	Policy    *policies.Loop

@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/node/joining/compare"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/util/wait"
+	"weave.example/weave/ipam"
 )
 
 const (
@@ -116,6 +117,9 @@ func (r *Return) withdrawRevoked(ctx context.Context) (withdrawn []compare.Confl
 		}
 		reasons[a] = fmt.Sprintf("%v %s to %s while this host was away", a, went, cmp.Or(s.Other, "another host"))
 	}
+	if err := r.endRequests(ctx, revoked); err != nil {
+		return nil, err
+	}
 	for _, i := range compare.InterfacesOf(r.List(ctx)) {
 		at := slices.IndexFunc(i.Addresses, func(p netip.Prefix) bool { return reasons[p.Addr()] != "" })
 		if at < 0 {
@@ -128,6 +132,16 @@ func (r *Return) withdrawRevoked(ctx context.Context) (withdrawn []compare.Confl
 		withdrawn = append(withdrawn, c)
 	}
 	return withdrawn, r.release(ctx, reasons)
+}
+
+// endRequests returns once no revoked address is on its way to an interface. The allocator does not give one out again.
+func (r *Return) endRequests(ctx context.Context, revoked []ipam.SharedView) error {
+	for _, s := range revoked {
+		if err := r.Subnets.Revoke(ctx, s.Address()); err != nil {
+			return err
+		}
+	}
+	return r.Addresses.Flush(ctx)
 }
 
 // release removes the remaining names and holdings of addresses that are on no interface of weave.

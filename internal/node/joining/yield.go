@@ -114,16 +114,22 @@ func (e *Entry) yield(ctx context.Context, s *Sight, terms Terms) ([]compare.Con
 			return nil, fmt.Errorf("take the network's ring: %w", err)
 		}
 	}
-	plan := e.plan(ctx, s, terms)
-	for _, step := range []func(context.Context, *Sight, compare.Plan) error{
-		e.yieldNames, e.yieldInterfaces, e.yieldClients, e.yieldHoldings, e.yieldNetworks, e.barNames, e.yieldPolicy,
+	var withdrawn []compare.Conflict
+	for _, steps := range [][]func(context.Context, *Sight, compare.Plan) error{
+		{e.yieldNames, e.yieldInterfaces, e.yieldClients, e.yieldHoldings},
+		// The second plan has what was being attached or added meanwhile, with an address that is free by now.
+		{e.yieldInterfaces, e.yieldClients, e.yieldNetworks, e.barNames, e.yieldPolicy},
 	} {
-		if err := step(ctx, s, plan); err != nil {
-			return nil, err
+		plan := e.plan(ctx, s, terms)
+		for _, step := range steps {
+			if err := step(ctx, s, plan); err != nil {
+				return nil, err
+			}
 		}
+		withdrawn = append(withdrawn, plan.Interfaces...)
 	}
 	_, err := e.Secrets.CancelInvitations(ctx) // they were not meant for this network
-	return plan.Interfaces, err
+	return withdrawn, err
 }
 
 func (e *Entry) yieldNames(ctx context.Context, s *Sight, plan compare.Plan) error {
@@ -166,7 +172,8 @@ func (e *Entry) yieldClients(ctx context.Context, s *Sight, plan compare.Plan) e
 	return e.Clients.Yield(ctx, in)
 }
 
-// yieldHoldings frees the remaining addresses that the network uses too. Scripts have allocated them, and they are on no interface of weave.
+// yieldHoldings frees the remaining addresses that the network uses too. They are on no interface of weave: scripts have
+// allocated them, or requests that are under way. It returns once those requests have their interfaces, or must take addresses anew.
 func (e *Entry) yieldHoldings(ctx context.Context, s *Sight, _ compare.Plan) error {
 	if e.Addresses == nil {
 		return nil
@@ -184,7 +191,7 @@ func (e *Entry) yieldHoldings(ctx context.Context, s *Sight, _ compare.Plan) err
 		}
 		e.note(fmt.Sprintf("%s no longer holds %v, because the network uses that address", h.OwnerID, h.CIDR.Addr()))
 	}
-	return nil
+	return e.Addresses.Flush(ctx)
 }
 
 func (e *Entry) yieldNetworks(ctx context.Context, s *Sight, plan compare.Plan) error {

@@ -11,6 +11,7 @@
 // # Ownership of addresses
 //
 // A release names only the address, and may come late or twice. An address is therefore freed only if no port has it and it is not pinned.
+// Revoke overrides the pin of an offer, so that Accept asks for that address anew.
 // Releases are lost while no daemon runs, so the next daemon calls FreeUnused.
 //
 // A host acquires tickets before it needs them, so that it can start containers alone: see Stock. A container that starts again claims its

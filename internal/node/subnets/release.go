@@ -61,18 +61,20 @@ func (s *Subnets) Offer(ctx context.Context, subnet, part netip.Prefix, want net
 		got, err = s.TakeAgain(ctx, ports.Docker, subnet, part, had)
 	}
 	if err == nil {
+		s.revoked.Delete(s.key(got))
 		s.repin(got, false, time.Now().Add(offerTimeout))
 	}
 	return got, err
 }
 
 // Accept pins the addresses of a port that an engine is about to create, as Take does. offered says whether they came from Offer. It
-// allocates those that lack an offer, because the engine has chosen them or an earlier daemon granted them. After an error none is pinned.
+// allocates those that lack an offer, because the engine has chosen them, an earlier daemon granted them or Revoke has ended the offer.
+// After an error none is pinned.
 func (s *Subnets) Accept(ctx context.Context, list []netip.Prefix, offered bool) error {
 	ctx, cancel := s.limitWait(ctx, takeTimeout)
 	defer cancel()
 	for i, p := range list {
-		if offered && !s.Reserved(p.Addr()) && (s.accept(p) || p.Addr().Is6()) { // an IPv6 address need not have a ticket
+		if offered && !s.Reserved(p.Addr()) && (s.accept(p) || s.unticketed(p)) {
 			continue
 		}
 		if _, err := s.Take(ctx, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
@@ -83,11 +85,29 @@ func (s *Subnets) Accept(ctx context.Context, list []netip.Prefix, offered bool)
 	return nil
 }
 
+// unticketed reports whether an address without an offer may be a random one, which needs no ticket.
+func (s *Subnets) unticketed(p netip.Prefix) bool {
+	_, revoked := s.revoked.LoadAndDelete(s.key(p))
+	return p.Addr().Is6() && !revoked
+}
+
 // Release is like Free, but also ends an offer of the address.
 func (s *Subnets) Release(ctx context.Context, p netip.Prefix) error {
+	s.revoked.Delete(s.key(p))
 	if s.accept(p) {
 		s.Unpin(p)
 	}
+	return s.Free(ctx, p)
+}
+
+// Revoke ends the offer of an address that another host may have, if there is one, and frees the address.
+func (s *Subnets) Revoke(ctx context.Context, p netip.Prefix) error {
+	s.revoked.Store(s.key(p), true) // first, or Accept could find neither this nor the offer
+	if !s.accept(p) {
+		s.revoked.Delete(s.key(p))
+		return nil
+	}
+	s.Unpin(p)
 	return s.Free(ctx, p)
 }
 

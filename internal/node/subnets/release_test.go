@@ -2,6 +2,7 @@ package subnets
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -151,5 +152,31 @@ func TestSecondTicket(t *testing.T) {
 	}
 	if _, err := s.Take(ctx, ports.Plugin, subnet, subnet, a); err == nil {
 		t.Errorf("%s was given out twice", a)
+	}
+}
+
+// dockerd does not get an address that it was offered before another host got it.
+func TestRevokedOffer(t *testing.T) {
+	for _, text := range []string{"10.32.0.5/17", "172.18.0.2/24", "fd00::5/120"} {
+		one, two := subnetstest.Rings()
+		ctx := t.Context()
+		p := netip.MustParsePrefix(text)
+		first := tickets{p.Masked(), span}.of(p.Addr())
+		if self, _ := two.Owner(first); self { // a Ring lists only the holdings in its own half
+			one, two = two, one
+		}
+		s := open(one)
+		if _, err := s.Offer(ctx, p.Masked(), netip.Prefix{}, p.Addr(), nil); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Revoke(ctx, p); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := open(two).Take(ctx, ports.Plugin, p.Masked(), netip.Prefix{}, p.Addr()); err != nil {
+			t.Fatalf("the other host does not get %s: %v", p, err)
+		}
+		if err := s.Accept(ctx, []netip.Prefix{p}, true); !errors.Is(err, errInUse) {
+			t.Errorf("Accept(%s) = %v, want it in use", p, err)
+		}
 	}
 }

@@ -79,6 +79,7 @@ type Subnets struct {
 	picking sync.Mutex // one choice of a ticket at a time
 	freeing sync.Mutex // one release at a time
 	stock   stock
+	revoked sync.Map // the keys of the addresses whose offers Revoke has ended, until dockerd names them again
 
 	mu    sync.Mutex
 	pins  map[string]pin  // by holder

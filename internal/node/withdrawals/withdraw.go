@@ -33,23 +33,28 @@ func (l *List) holdBriefly(ctx context.Context, id string) (release func(), held
 
 // Withdraw removes an owner's interface in a segment with its names and addresses, and reports that as a problem.
 func (l *List) Withdraw(ctx context.Context, owner string, segment uint16, reason string) (err error) {
-	if p, found := l.Ports.Endpoint(owner); found { // its container may have become known since the caller listed it
-		owner = p.OwnerID()
-	}
-	if release, held := l.holdBriefly(ctx, owner); held {
+	if release, held := l.holdBriefly(ctx, l.currentOwner(owner)); held {
 		defer release()
 	}
-	release, err := l.Ways.HoldWiring(ctx, owner)
+	release, err := l.Ways.HoldWiring(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	for _, p := range l.Ports.Of(owner) {
+	for _, p := range l.Ports.Of(l.currentOwner(owner)) {
 		if p.Segment == segment {
 			err = errors.Join(err, l.withdraw(ctx, p, reason))
 		}
 	}
 	return err
+}
+
+// currentOwner returns the container's ID for that of an endpoint whose container has become known, and any other owner ID as it is.
+func (l *List) currentOwner(id string) string {
+	if p, found := l.Ports.Endpoint(id); found {
+		return p.OwnerID()
+	}
+	return id
 }
 
 func (l *List) withdraw(ctx context.Context, p ports.Port, reason string) error {
@@ -167,7 +172,8 @@ func (l *List) containerOf(ctx context.Context, id string, r records.Record) *ru
 	return &runtime.Container{ID: id, Name: r.Name, Engine: r.Engine, Labels: r.Labels, Running: true}
 }
 
-// ReleaseIdle frees the addresses and tickets that no interface uses. Stopped containers will not return to those that are taken.
+// ReleaseIdle frees the addresses and tickets that no interface uses. Stopped containers will not return to those that are taken. A
+// container that is starting loses only those.
 func (l *List) ReleaseIdle(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error {
 	if _, err := l.Releaser.Reap(ctx, ""); err != nil {
 		return err
@@ -188,6 +194,13 @@ func (l *List) ReleaseIdle(ctx context.Context, taken func(segment uint16, a net
 	for _, h := range held {
 		if h.Container && (runtime.IsEngineID(h.OwnerID) || strings.HasPrefix(h.OwnerID, "net:[")) {
 			owners = append(owners, h.OwnerID)
+			if lost(h.CIDR) {
+				l.Addresses.GiveBack(ctx, h.OwnerID, []netip.Prefix{h.CIDR})
+			}
+		} else if lost(h.Address()) {
+			if err := l.Subnets.Revoke(ctx, h.Address()); err != nil {
+				return err
+			}
 		}
 	}
 	for _, id := range owners {

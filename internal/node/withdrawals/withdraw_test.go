@@ -41,7 +41,7 @@ func TestWithdrawDuringAttach(t *testing.T) {
 				parts := attach.Parts{Records: b.Records, Ports: b.Ports, Networks: b.Networks, Naming: &naming.Registrar{}, Log: nodetest.Quiet}
 				roster := &attach.Roster{Records: b.Records, Ports: b.Ports, Residents: residents.Open(b.Ports, t.TempDir(), nodetest.Quiet)}
 				var steps slowSteps
-				ways := &attach.Ways{Parts: parts, Sequence: &attach.Sequence{Roster: roster, Policy: &steps, Names: &steps}}
+				ways := attach.NewWays(parts, &attach.Sequence{Roster: roster, Policy: &steps, Names: &steps})
 				l := Open(Config{
 					Store: b.Store, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Ways: ways, Releaser: attach.OpenReleaser(parts),
 					Log: nodetest.Quiet,

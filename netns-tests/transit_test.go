@@ -1,0 +1,88 @@
+package netnstests
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// attachWaits starts an attach, and returns once that waits for an address. wait returns its result.
+func attachWaits(t *testing.T, h *lab.Host, c *lab.Container, addrs ...string) (wait func() lab.Result) {
+	t.Helper()
+	result := make(chan lab.Result, 1)
+	go func() { result <- h.Weave(append(append([]string{"attach"}, addrs...), c.Name)...) }()
+	prints(t, "waiting for an address", h.Weave, "status")
+	return func() lab.Result { return <-result }
+}
+
+// calls sends a request that must succeed to the HTTP API.
+func calls(t *testing.T, h *lab.Host, method, path string) {
+	t.Helper()
+	if code, text := plugin(t, h, method, path, nil, nil); code >= http.StatusMultipleChoices {
+		t.Fatalf("%s %s: %d %s", method, path, code, text)
+	}
+}
+
+// smallSubnet has two addresses.
+const smallSubnet = "10.33.0.0/30"
+
+func fillSmallSubnet(t *testing.T, h *lab.Host) {
+	calls(t, h, http.MethodPost, "/ip/one/"+smallSubnet)
+	calls(t, h, http.MethodPost, "/ip/two/"+smallSubnet)
+}
+
+// lacks fails if a container has an address.
+func lacks(t *testing.T, c *lab.Container, addr string) {
+	t.Helper()
+	if got := good(t, c.Run(t.Context(), nil, "", "ip", "-o", "addr")); strings.Contains(got, " "+addr+"/") {
+		t.Errorf("another host's container has %s too:\n%s", addr, got)
+	}
+}
+
+// A host joins a network while an attach has one of the network's addresses, and no interface yet. The container gets another.
+func TestJoinDuringAttach(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 3}).Hosts
+	launch(t, h[0])
+	_, addr := attached(t, h[0])
+	launch(t, h[1], h[0].IP)
+	waitMesh(t, h[:2]...)
+	launch(t, h[2])
+	fillSmallSubnet(t, h[2])
+	c, err := h[2].NewContainer()
+	must(t, err)
+	wait := attachWaits(t, h[2], c, "net:10.32.0.0/16", "net:"+smallSubnet)
+	good(t, h[2].Weave("connect", h[0].IP))
+	waitMesh(t, h...)
+	calls(t, h[2], http.MethodDelete, "/ip/one")
+	good(t, wait())
+	lacks(t, c, addr)
+	pings(t, c, addr, settle)
+	allPrint(t, h, "No disagreement", "ipam", "check")
+}
+
+// An ephemeral host returns while an attach has an address that has gone to another host, and no interface yet. The attach fails.
+func TestReturnDuringAttach(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 2}).Hosts
+	launch(t, h[0])
+	run(t, h[0], "prime")
+	launch(t, h[1], "--ephemeral", "--ephemeral-timeout=2s", h[0].IP)
+	fillSmallSubnet(t, h[0])
+	c, err := h[1].NewContainer()
+	must(t, err)
+	const addr = "10.32.7.7"
+	wait := attachWaits(t, h[1], c, addr+"/16", "net:"+smallSubnet)
+	back := linkCut(t, h[1])
+	inherits(t, h[0], "heir", "", addr)
+	back()
+	waitMesh(t, h...)
+	calls(t, h[0], http.MethodDelete, "/ip/one")
+	bad(t, wait(), "Unable to claim")
+	lacks(t, c, addr)
+}
