@@ -33,7 +33,13 @@ func clientOf(socket string) *http.Client {
 // plugin sends a request to a host's daemon, as engines' plugins do.
 func plugin(t *testing.T, h *lab.Host, method, path string, body, reply any) (code int, text string) {
 	t.Helper()
-	client := clientOf(filepath.Join(h.RunDir, "weave-api.sock"))
+	return pluginAt(t, h.RunDir, method, path, body, reply)
+}
+
+// pluginAt is plugin for the daemon with a run directory.
+func pluginAt(t *testing.T, runDir, method, path string, body, reply any) (code int, text string) {
+	t.Helper()
+	client := clientOf(filepath.Join(runDir, "weave-api.sock"))
 	sent, err := json.Marshal(body)
 	must(t, err)
 	req, err := http.NewRequestWithContext(t.Context(), method, "http://weave"+path, bytes.NewReader(sent))

@@ -77,6 +77,11 @@ func (n *node) openWithdrawals(_ context.Context, p *part) error {
 		n.withdrawals.NoteReset(ctx)
 		return nil
 	}
+	p.loop(takeAddresses, "follow renumbered networks", func(ctx context.Context) error {
+		changed, stop := n.catalogue.Watch()
+		defer stop()
+		return n.withdrawals.Run(ctx, changed)
+	})
 	return nil
 }
 

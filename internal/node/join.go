@@ -147,7 +147,7 @@ func (n *node) openEntry(_ context.Context, p *part) error {
 				return n.describe(ctx, api.WithContainers).Host()
 			},
 			Withdraw: n.withdraw, Renew: n.renew, ReleaseIdle: n.withdrawals.ReleaseIdle, StopCommand: n.withdrawals.StopCommand,
-			DropName: n.dropHostName, Known: n.withdrawals.Known,
+			Follow: n.withdrawals.FollowNetworks, DropName: n.dropHostName, Known: n.withdrawals.Known,
 			Running: func(id string) (string, bool) { return n.records.NameOf(id), n.ports.Has(id) },
 		},
 	}}

@@ -116,6 +116,29 @@ func (h *Host) segmentPath(number uint16) string {
 	return strings.Replace(h.cfg.Segments, numberHere, strconv.Itoa(int(number)), 1)
 }
 
+// PassPort moves a port from a segment to another. The port is down and on no bridge until Attach. Its other end stays in the container.
+func (h *Host) PassPort(port string, to uint16) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.parent == nil {
+		return fmt.Errorf("move %s: it is on the default network", port)
+	}
+	other, err := netns.Open(h.parent.segmentPath(to))
+	if err != nil {
+		return fmt.Errorf("open segment %d: %w", to, err)
+	}
+	defer other.Close()
+	link, err := h.ns.LinkByName(port)
+	if err == nil {
+		err = h.ns.LinkSetNsFd(link, other.FD())
+	}
+	if err != nil {
+		return fmt.Errorf("move %s to segment %d: %w", port, to, err)
+	}
+	h.GuardDetached(runtime.Target{Port: port}, nil)
+	return nil
+}
+
 // Within calls f on a thread in the Host's network namespace, so that the sockets that f creates belong there.
 func (h *Host) Within(f func() error) error { return h.ns.Do(f) }
 

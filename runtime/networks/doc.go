@@ -21,7 +21,7 @@
 // the conflict:
 //
 //   - If it has the name or subnet of a different network, a user must remove it.
-//   - If it has the segment of another network, it gets a free one. Its containers keep their addresses.
+//   - If it has the segment of another network, it gets a free one. The caller must move its containers there.
 //   - If it was removed while unreachable hosts had containers in it, it stays until the last of them has gone.
 //
 // A subnet or segment that the user did not choose is derived from the network's name, if it is free. Two hosts that create the same

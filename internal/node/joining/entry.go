@@ -58,6 +58,7 @@ type Interfaces struct {
 	Withdraw    func(ctx context.Context, ownerID string, segment uint16, reason string) error
 	Renew       func(ctx context.Context, ownerID string, segment uint16) (netip.Prefix, error)
 	ReleaseIdle func(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error
+	Follow      func(context.Context) error // moves interfaces to the new segments of their networks
 	DropName    func(context.Context, api.HostedName) error
 	Known       func() (ownerIDs []string) // of running and stopped containers
 	Running     func(ownerID string) (name string, attached bool)

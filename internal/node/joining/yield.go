@@ -205,8 +205,10 @@ func (e *Entry) yieldNetworks(ctx context.Context, s *Sight, plan compare.Plan) 
 			return err
 		}
 	}
-	_, err := e.Catalogue.Call(ctx, in)
-	return err
+	if _, err := e.Catalogue.Call(ctx, in); err != nil {
+		return err
+	}
+	return e.Follow(ctx)
 }
 
 // barNames keeps the network's names from all containers of this host's past, since stopped ones do not tell theirs.

@@ -84,4 +84,5 @@ func (k *Kernel) Broken(t runtime.Target) bool       { return !k.Lives(t) }
 func (k *Kernel) Open(uint16) (ports.Segment, error) { return k, nil }
 func (k *Kernel) Left() ([]uint16, error)            { return nil, nil }
 func (k *Kernel) Drop(uint16) error                  { return nil }
+func (k *Kernel) Pass(runtime.Target, uint16) error  { return nil }
 func (k *Kernel) Remove() error                      { return nil }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
 	"weave.example/weave/tun"
@@ -79,6 +80,9 @@ func (s *Bridged) openUplink() (err error) {
 	}
 	return nil
 }
+
+// Pass implements Segment.
+func (s *Bridged) Pass(t runtime.Target, to uint16) error { return s.PassPort(t.HostPort(), to) }
 
 // Close implements Segment. It closes the TAP and leaves the bridge.
 func (s *Bridged) Close() {

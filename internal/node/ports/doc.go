@@ -15,6 +15,8 @@
 //	Attach, Reserve ──────────────────────────────────► Detach, Release
 //	Lease ─► SetSandbox ─► Enter ─► Moved ─► Reclaim ─► Release
 //
+// Transfer moves a port to another segment at any point after Attach or Moved.
+//
 // A port is saved before its interface is created, and outlives the daemon. It ends with its namespace, or with the last process of its
 // container; Lost finds the ports whose end was not reported. A segment stays a few seconds longer than its last port, so that restarting a
 // container does not rebuild it.

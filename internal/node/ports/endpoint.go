@@ -3,6 +3,7 @@ package ports
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"weave.example/weave/runtime"
@@ -116,6 +117,32 @@ func (ps *Ports) Moved(ctx context.Context, endpoint string, to Placement) (done
 	}
 	ps.replace(was, now)
 	return true, nil
+}
+
+// Transfer puts an endpoint's interface from a segment other than 0 into another such segment. The container keeps the interface, with its
+// addresses and connections. After an error the port may be in either segment.
+func (ps *Ports) Transfer(ctx context.Context, endpoint string, segment uint16) error {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	was, known := ps.Endpoint(endpoint)
+	if !known || was.Segment == 0 || was.Segment == segment {
+		return nil
+	}
+	if slices.ContainsFunc(ps.In(was.Target), func(p Port) bool { return p.Segment == segment }) {
+		return fmt.Errorf("the container has an interface in segment %d already", segment)
+	}
+	for _, number := range []uint16{was.Segment, segment} {
+		if _, err := ps.openSegment(number); err != nil {
+			return err
+		}
+	}
+	if err := ps.segments[was.Segment].Pass(was.Target, segment); err != nil {
+		return err
+	}
+	now := was
+	now.Segment = segment
+	ps.replace(was, now)
+	return ps.rewire(ctx, now)
 }
 
 // Assign records the container of a leased port.

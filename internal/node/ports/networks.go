@@ -66,6 +66,22 @@ func (ns *Networks) Of(segment uint16, e Endpoint) networks.Network {
 	return *n
 }
 
+// Strays returns the segments of the ports whose networks have got other numbers, by the ID of the endpoint. It leaves out a leased
+// port until Docker has moved it.
+func (ns *Networks) Strays() map[string]uint16 {
+	all := ns.List()
+	strays := map[string]uint16{}
+	for _, p := range ns.Ports.Endpoints() {
+		if p.Segment == 0 || p.Unplaced() {
+			continue
+		}
+		if n := all.Get(ns.ID(p.Endpoint)); n != nil && n.Segment != 0 && n.Segment != p.Segment {
+			strays[p.Endpoint.ID] = n.Segment
+		}
+	}
+	return strays
+}
+
 // NameOf returns the name of the network in a segment. All subnets of a segment see the same names.
 func (ns *Networks) NameOf(segment uint16) string {
 	if segment == 0 {

@@ -126,6 +126,12 @@ func (w *wired) Intercept(_ context.Context, a runtime.Attachment, _ bool) ([]*o
 	return nil, nil
 }
 
+func (w *wired) Pass(t runtime.Target, to uint16) error {
+	w.k.made[to][t.HostPort()] = w.all()[t.HostPort()]
+	delete(w.all(), t.HostPort())
+	return nil
+}
+
 func (w *wired) Close()        {}
 func (w *wired) Remove() error { return w.k.Drop(w.number) }
 

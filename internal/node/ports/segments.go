@@ -14,6 +14,8 @@ const linger = 15 * time.Second
 // Segment is the Wiring of a segment that is created on demand.
 type Segment interface {
 	Wiring
+	// Pass gives an interface to another open segment. The interface is cut off until that segment's Attach.
+	Pass(t runtime.Target, to uint16) error
 	// Close releases this process's resources and leaves the segment in the kernel. Remove removes it from the kernel too.
 	Close()
 	Remove() error

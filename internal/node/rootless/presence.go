@@ -11,6 +11,7 @@ import (
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
 	overlay "weave.example/weave/stack/host"
 )
@@ -131,6 +132,17 @@ func OpenSegment(dp *datapath.Dataplane, number uint16, cfg Config) (*Segment, e
 		h.service = runtime.ServiceAddress()
 	}
 	return s, nil
+}
+
+// Pass implements ports.Segment. It closes the device, which stays in the container for the other segment to open.
+func (s *Segment) Pass(t runtime.Target, _ uint16) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.living(t.ID) == nil {
+		return netlink.ErrNoTarget
+	}
+	s.release(t.ID, true)
+	return nil
 }
 
 // Close implements ports.Segment.

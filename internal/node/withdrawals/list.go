@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
@@ -43,15 +44,17 @@ type Config struct {
 // A List holds the withdrawals of this boot.
 type List struct {
 	Config
-	byKey sync.Map // of *withdrawal
+	byKey        sync.Map // of *withdrawal
+	portsChanged chan struct{}
 }
 
 // Open loads the withdrawals, with those of the last reset.
 func Open(cfg Config) *List {
-	l := &List{Config: cfg}
+	l := &List{Config: cfg, portsChanged: make(chan struct{}, 1)}
 	l.load()
 	l.readResetNote()
 	l.Ways.OnAttach(func(t runtime.Target, segment uint16) { l.End(t, segment) })
+	l.Ports.OnChange(func(string) { queue.Wake(l.portsChanged) })
 	l.Releaser.OnRelease(func(endpoint string) { l.end(ofEndpoint(endpoint)) })
 	return l
 }

@@ -1,0 +1,188 @@
+package netnstests
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	mdns "github.com/miekg/dns"
+
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// The segments of these two networks have the same number, which follows from the name.
+const (
+	olderNetwork   = "mail"
+	youngerNetwork = "home"
+)
+
+// A daemonAt is a daemon of root or of a user, with the ways to give it containers.
+type daemonAt struct {
+	runDir string
+	weave  func(...string) lab.Result
+	space  func() (ns *lab.NS, path string)
+}
+
+func rootDaemon(t *testing.T, h *lab.Host) daemonAt {
+	launch(t, h)
+	return daemonAt{h.RunDir, h.Weave, func() (*lab.NS, string) {
+		c, err := h.NewContainer()
+		must(t, err)
+		return c.NS, c.Path()
+	}}
+}
+
+func userDaemon(t *testing.T, h *lab.Host) daemonAt {
+	u := user(t, h)
+	return daemonAt{u.RunDir(), u.Weave, func() (*lab.NS, string) {
+		b, err := u.NewBox()
+		must(t, err)
+		return b.NS, fmt.Sprintf("/proc/%d/ns/net", b.PID)
+	}}
+}
+
+func (d daemonAt) post(t *testing.T, path string, request map[string]any) {
+	t.Helper()
+	if code, text := pluginAt(t, d.runDir, http.MethodPost, path, request, nil); code != http.StatusOK {
+		t.Fatalf("%v: %d %s", request, code, text)
+	}
+}
+
+func (d daemonAt) create(t *testing.T, network, subnet string) {
+	t.Helper()
+	file := filepath.Join(d.runDir, network+".json")
+	must(t, os.WriteFile(file, nil, 0o644))
+	d.post(t, "/network", map[string]any{"Name": network, "File": file, "New": true, "Subnets": []map[string]string{{"Prefix": subnet}}})
+}
+
+func (d daemonAt) start(t *testing.T, name, network, addr string) *lab.NS {
+	t.Helper()
+	ns, path := d.space()
+	d.post(t, "/endpoint", map[string]any{
+		"Container": name, "Interface": "eth0", "Namespace": path, "Name": name, "Network": network, "Addresses": []string{addr}, "Wait": settle,
+	})
+	return ns
+}
+
+// echoConnection returns a connection to an echo server that it starts.
+func echoConnection(t *testing.T, from, to *lab.NS, addr string) (c net.Conn) {
+	t.Helper()
+	server, err := to.EchoTCP(addr)
+	must(t, err)
+	t.Cleanup(func() { server.Close() })
+	must(t, from.Do(func() error {
+		c, err = net.DialTimeout("tcp", addr, settle)
+		return err
+	}))
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// segment returns the number of a network.
+func (d daemonAt) segment(t *testing.T, network string) uint16 {
+	t.Helper()
+	var survey struct {
+		Networks []struct {
+			Name    string
+			Segment uint16
+		}
+	}
+	pluginAt(t, d.runDir, http.MethodGet, "/survey", nil, &survey)
+	for _, n := range survey.Networks {
+		if n.Name == network {
+			return n.Segment
+		}
+	}
+	t.Fatalf("there is no network %s in %v", network, survey)
+	return 0
+}
+
+// Two networks that were created apart have the same segment. When their hosts meet, the running containers of the younger one move to
+// another. They keep their connections, reach the containers that start later, and share no frames with the older network.
+func TestRenumberedNetwork(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	for name, c := range map[string]struct {
+		daemon  func(*testing.T, *lab.Host) daemonAt
+		invited bool
+	}{"join": {rootDaemon, true}, "merge": {rootDaemon, false}, "user": {userDaemon, false}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := newLab(t, lab.Config{Hosts: 2}).Hosts
+			one := rootDaemon(t, h[0])
+			two := c.daemon(t, h[1])
+			one.create(t, olderNetwork, "10.9.1.0/24")
+			stranger := one.start(t, "stranger", olderNetwork, "10.9.1.5")
+			two.create(t, youngerNetwork, "10.9.2.0/24")
+			server := two.start(t, "server", youngerNetwork, "10.9.2.5")
+			client := two.start(t, "client", youngerNetwork, "10.9.2.6")
+			open := echoConnection(t, client, server, "10.9.2.5:7")
+			older := one.segment(t, olderNetwork)
+			if younger := two.segment(t, youngerNetwork); older != younger {
+				t.Fatalf("got the segments %d and %d, but the test needs two networks with one number", older, younger)
+			}
+
+			if c.invited {
+				good(t, two.weave("join", invitationOf(t, h[0])))
+			} else {
+				good(t, two.weave("connect", h[0].IP))
+			}
+			prints(t, youngerNetwork, one.weave, "status", "networks")
+			late := one.start(t, "late", youngerNetwork, "10.9.2.7")
+			neighbour := two.start(t, "neighbour", olderNetwork, "10.9.1.6")
+			pingsFrom(t, late, "10.9.2.5", settle)
+			findsAt(t, client, "169.254.64.53", "late.weave.local.", mdns.TypeA, "10.9.2.7")
+			pingsFrom(t, neighbour, "10.9.1.5", settle)
+			must(t, open.SetDeadline(time.Now().Add(settle)), stillEchoes(open))
+			const marker = "for the younger network"
+			var sniffers []*lab.Sniffer
+			for _, ns := range []*lab.NS{stranger, neighbour} {
+				s, err := ns.Sniff("eth0", marker)
+				must(t, err)
+				sniffers = append(sniffers, s)
+			}
+			must(t, sendAs(client, "10.9.2.6", "10.9.2.255:9", marker))
+			prints(t, `"Problems": ?\[\]`, two.weave, "status", "--json")
+
+			good(t, two.weave("stop"))
+			good(t, two.weave("launch", "--resume"))
+			pingsFrom(t, late, "10.9.2.6", settle)
+			must(t, open.SetDeadline(time.Now().Add(settle)), stillEchoes(open))
+			for _, s := range sniffers {
+				if seen := s.Stop(); seen.Marked > 0 {
+					t.Errorf("the older network got a frame of the younger: %x", seen.Sample)
+				}
+			}
+		})
+	}
+}
+
+// The same with the interfaces that Docker has moved into its containers.
+func TestDockerRenumberedNetwork(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox")
+	ms := machines(t, 2)
+	for i, network := range []string{olderNetwork, youngerNetwork} {
+		m := ms[i]
+		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
+		good(t, m.Weave("launch"))
+		good(t, m.Docker(words("network create -d weavemesh --subnet 10.9.%d.0/24 %s", i, network)...))
+		good(t, m.Docker("run", "-d", "--name", network+"-app", "--net", network, lab.ImageName))
+		shown(t, m, network+"-app")
+	}
+	good(t, ms[1].Weave("connect", ms[0].Host.IP))
+	for i, network := range []string{youngerNetwork, olderNetwork} {
+		succeeds(t, ms[i].Docker, "network", "inspect", network)
+		good(t, ms[i].Docker("run", "-d", "--name", network+"-late", "--net", network, lab.ImageName))
+		succeeds(t, ms[1-i].Docker, "exec", network+"-app", "ping", "-c1", "-w2", network+"-late")
+	}
+	good(t, ms[1].Docker("restart", "-t0", youngerNetwork+"-app"))
+	succeeds(t, ms[0].Docker, "exec", youngerNetwork+"-late", "ping", "-c1", "-w2", youngerNetwork+"-app")
+	prints(t, `"Problems": ?\[\]`, ms[1].Weave, "status", "--json")
+}
