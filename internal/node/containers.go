@@ -77,6 +77,7 @@ func (n *node) openWithdrawals(_ context.Context, p *part) error {
 		n.withdrawals.NoteReset(ctx)
 		return nil
 	}
+	p.do(takeAddresses, func(ctx context.Context) { _ = n.withdrawals.FollowNetworks(ctx) }) // before the engines' lists; Run tries again
 	p.loop(takeAddresses, "follow renumbered networks", func(ctx context.Context) error {
 		changed, stop := n.catalogue.Watch()
 		defer stop()
