@@ -1,8 +1,11 @@
 package netnstests
 
 import (
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"weave.example/weave/internal/testing/area"
@@ -63,6 +66,53 @@ func TestJoinDuringAttach(t *testing.T) {
 	lacks(t, c, addr)
 	pings(t, c, addr, settle)
 	allPrint(t, h, "No disagreement", "ipam", "check")
+}
+
+// Namespaces are attached without a pause while their host joins. Each ends with an address of its own.
+func TestJoinAmidAttaches(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	const (
+		workers = 4
+		each    = 8
+	)
+	h := newLab(t, lab.Config{Hosts: 3}).Hosts
+	launch(t, h[0])
+	for i := range workers * each {
+		calls(t, h[0], http.MethodPost, fmt.Sprint("/ip/taken", i))
+	}
+	launch(t, h[1], h[0].IP)
+	waitMesh(t, h[:2]...)
+	launch(t, h[2])
+	all := make([]*lab.Container, workers*each)
+	for i := range all {
+		var err error
+		all[i], err = h[2].NewContainer()
+		must(t, err)
+	}
+	var attaching sync.WaitGroup
+	for part := range slices.Chunk(all, each) {
+		attaching.Go(func() {
+			for _, c := range part {
+				if r := h[2].Weave("attach", c.Name); r.RC != 0 {
+					t.Error(r)
+				}
+			}
+		})
+	}
+	r := h[2].Weave("connect", h[0].IP)
+	attaching.Wait()
+	good(t, r)
+	consistsOf(t, h...)
+	_, theirs := plugin(t, h[0], http.MethodGet, "/ip", nil, nil)
+	for _, c := range all {
+		eventually(t, settle, func() error {
+			if now, _ := look(t, c.NS, "ethwe"); len(now.Addrs) != 1 || strings.Contains(theirs, `"`+now.Addrs[0]+`"`) {
+				return fmt.Errorf("%s has %v after %v", c.Name, now.Addrs, r)
+			}
+			return nil
+		})
+	}
 }
 
 // An ephemeral host returns while an attach has an address that has gone to another host, and no interface yet. The attach fails.

@@ -113,11 +113,14 @@ func (e *Entry) yield(ctx context.Context, s *Sight, terms Terms) ([]compare.Con
 		if err := e.Addresses.Yield(ctx, s.ring.Ring(), s.members); err != nil {
 			return nil, fmt.Errorf("take the network's ring: %w", err)
 		}
+		if err := e.Addresses.Flush(ctx); err != nil { // a withdrawal needs the holding, which says whether the user chose the address
+			return nil, err
+		}
 	}
 	var withdrawn []compare.Conflict
 	for _, steps := range [][]func(context.Context, *Sight, compare.Plan) error{
 		{e.yieldNames, e.yieldInterfaces, e.yieldClients, e.yieldHoldings},
-		// The second plan has what was being attached or added meanwhile, with an address that is free by now.
+		// The second plan has the containers that have started meanwhile with an address that they held already.
 		{e.yieldInterfaces, e.yieldClients, e.yieldNetworks, e.barNames, e.yieldPolicy},
 	} {
 		plan := e.plan(ctx, s, terms)
