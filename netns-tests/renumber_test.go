@@ -162,7 +162,32 @@ func TestRenumberedNetwork(t *testing.T) {
 	}
 }
 
-// The same with the interfaces that Docker has moved into its containers.
+// Two lone hosts meet, and have different networks of one name. Each host stays exposed in its own, also after a restart.
+func TestNetworksOfOneName(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 2}).Hosts
+	var residents []*lab.NS
+	var exposed []string
+	for i, host := range h {
+		d := rootDaemon(t, host)
+		d.create(t, "shop", fmt.Sprintf("10.9.%d.0/24", i))
+		residents = append(residents, d.start(t, fmt.Sprint("web", i), "shop", fmt.Sprintf("10.9.%d.5", i)))
+		exposed = append(exposed, good(t, host.Weave("expose", "--network=shop")))
+	}
+	good(t, h[1].Weave("connect", h[0].IP))
+	for range 2 {
+		prints(t, "there is another network", h[1].Weave, "status", "networks")
+		for i, host := range h {
+			prints(t, onlyText(exposed[i]), host.Weave, "expose", "--network=shop")
+			pingsFrom(t, residents[i], exposed[i], settle)
+		}
+		run(t, h[1], "stop")
+		run(t, h[1], "launch", "--resume")
+	}
+}
+
+// The same as TestRenumberedNetwork, with the interfaces that Docker has moved into its containers.
 func TestDockerRenumberedNetwork(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()

@@ -134,9 +134,13 @@ func (e *Exposure) repair(m *membership) (warnings []string, err error) {
 	return warnings, err
 }
 
-// follow returns a membership's network. It leaves the segment of a network that has been removed or replaced.
+// follow returns a membership's network. It leaves the segment of a network that has been removed or replaced. It stays with a network
+// that has lost its name to an older one, as that network's containers do.
 func (e *Exposure) follow(ctx context.Context, m *membership) (networks.Network, error) {
 	net, err := e.Network(m.network)
+	if own := e.cfg.Catalogue.List().Get(m.NetworkID); own != nil && own.Winner != "" && own.Winner == net.ID {
+		net = *own
+	}
 	if err == nil && net.Segment == 0 && !m.isDefault() {
 		err = api.Invalid(fmt.Sprintf("the network %s is now part of the default network", m.network))
 	}

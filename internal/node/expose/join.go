@@ -35,6 +35,7 @@ func (e *Exposure) join(ctx context.Context, m *membership, net networks.Network
 	}
 	before := m.snapshot()
 	record := func(context.Context) (attach.Undo, error) { // first, so that a crash leaves no unrecorded address
+		m.NetworkID = net.ID
 		m.Segment = net.Segment
 		add.edit(&m.state, pending.Addresses)
 		m.wired = common(m.addresses(), runtime.Add(m.wired, pending.Addresses))

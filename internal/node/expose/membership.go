@@ -33,6 +33,7 @@ type membership struct {
 
 // state is the desired state of a membership. It survives a reboot.
 type state struct {
+	NetworkID string         // of the separate network that the host was last in
 	Segment   uint16         // 0 also while the host is outside a separate network; Places then has the addresses to return to
 	Exposed   bool           // `weave expose --network` has asked for the membership
 	Places    records.Places // in a separate network one for each subnet, without a request

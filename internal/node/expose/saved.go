@@ -41,6 +41,7 @@ type savedSeparate struct {
 	Names     []string
 	Segment   uint16
 	Addresses []netip.Prefix
+	NetworkID string      `json:",omitempty"`
 	Withdrawn *withdrawal `json:",omitempty"`
 }
 
@@ -66,7 +67,7 @@ func Recall(st *store.Store, stack hostnet.Stack, rs *records.Records, log *slog
 			continue
 		}
 		m := &membership{network: name}
-		m.state = state{Segment: one.Segment, Exposed: one.Exposed, Places: placesOf(one.Addresses), Withdrawn: one.Withdrawn}
+		m.state = state{NetworkID: one.NetworkID, Segment: one.Segment, Exposed: one.Exposed, Places: placesOf(one.Addresses), Withdrawn: one.Withdrawn}
 		m.bind(one.Names, everywhere)
 		s.members[name] = m
 	}
@@ -126,7 +127,7 @@ func (s *Saved) recordOf(m *membership) store.Save {
 	for _, m := range s.sorted()[1:] {
 		all[m.network] = savedSeparate{
 			Exposed: m.Exposed, Names: slices.Sorted(slices.Values(m.namesAt(everywhere))),
-			Segment: m.Segment, Addresses: m.Places.Addresses(), Withdrawn: m.Withdrawn,
+			Segment: m.Segment, Addresses: m.Places.Addresses(), NetworkID: m.NetworkID, Withdrawn: m.Withdrawn,
 		}
 	}
 	return encode(keyNetworks, all, len(all) == 0)

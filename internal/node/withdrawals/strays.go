@@ -58,6 +58,9 @@ func (l *List) transfer(ctx context.Context, endpoint string, segment uint16) er
 			r.SetFixed(now.Segment, true)
 		})
 	}
+	if failure == nil && wired {
+		l.Log.Info("a container has followed its network to another segment", "owner", now.OwnerID(), "was", was.Segment, "is", segment)
+	}
 	if failure == nil || !wired || ctx.Err() != nil {
 		return failure
 	}
