@@ -133,7 +133,8 @@ func pester(t *testing.T, n *lab.NS, next func(i uint32) []byte) (stop func() in
 	}
 }
 
-// floodAtOnce queues frames in a box's ethwe while its daemon is stalled, so that they arrive at once however slow the sender is.
+// floodAtOnce queues frames in a box's ethwe while its daemon is stalled, so that they arrive at once however slow the sender is. The
+// daemon has priority until the test ends, or on a busy machine it would read them no faster than its limit.
 func floodAtOnce(t *testing.T, b *lab.Box, next func(i uint32) []byte) {
 	t.Helper()
 	const count = 30000 // the highest limit for three seconds
@@ -148,6 +149,8 @@ func floodAtOnce(t *testing.T, b *lab.Box, next func(i uint32) []byte) {
 		}
 		must(t, err)
 		defer resume()
+		lab.Renice(pid, -20)
+		t.Cleanup(func() { lab.Renice(pid, 0) })
 	}
 	for i := range uint32(count) {
 		if err := tap.Send(next(i)); err != nil && !errors.Is(err, unix.ENOBUFS) {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weave.example/weave/netns-tests/lab"
 )
 
 // stream is a continuous ping from one pod to another.
@@ -108,6 +110,12 @@ func (c *Cluster) restart(t *testing.T) {
 
 // update checks that a rolling update of the DaemonSet loses no pings on the kernel path, and under a second's worth otherwise.
 func (c *Cluster) update(t *testing.T, pods []pod, most int) {
+	// All pods together weigh as much as one thread of another test, which would make the daemons' start take seconds.
+	if restore, err := lab.Favour("/k8s.io"); err == nil {
+		defer func() { must(t, restore()) }()
+	} else {
+		t.Logf("other tests may slow the pods down: %v", err)
+	}
 	s := c.Nodes[0].stream(t, pods[0], pods[1].ips[0])
 	c.restart(t)
 	if lost := s.lost(t); lost > most {

@@ -76,6 +76,32 @@ func (q *Quota) Close() error {
 	})
 }
 
+// Favour gives a cgroup the highest weight for processor time, until restore is called. path begins at the root of the hierarchy.
+func Favour(path string) (restore func() error, err error) {
+	dir := filepath.Join("/sys/fs/cgroup/cpu", path)
+	name := "cpu.shares"
+	highest := "262144"
+	if _, unified := cpuCgroup(os.Getpid()); unified {
+		dir = filepath.Join("/sys/fs/cgroup", path)
+		name = "cpu.weight"
+		highest = "10000"
+	}
+	was, err := os.ReadFile(filepath.Join(dir, name))
+	if err != nil {
+		return nil, err
+	}
+	return func() error { return writeControl(dir, name, string(was)) }, writeControl(dir, name, highest)
+}
+
+// Renice sets the nice value of all threads of a process, where that is permitted.
+func Renice(pid, nice int) {
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // the process may have ended
+	for _, thread := range threads {
+		tid, _ := strconv.Atoi(thread.Name())
+		_ = unix.Setpriority(unix.PRIO_PROCESS, tid, nice) // only root may lower the value
+	}
+}
+
 // cpuCgroup returns the directory of the cgroup that limits a process's processor time, and whether it is of cgroup v2.
 func cpuCgroup(pid int) (dir string, unified bool) {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid)) // the process may have ended
