@@ -282,3 +282,27 @@ func TestCancelledAttachFails(t *testing.T) {
 		t.Errorf("got %v, want a failure", err)
 	}
 }
+
+// A plugin's request may wait for the gateway's address, which a joining host gets only after Flush.
+func TestFlushDoesNotWaitForTheGateway(t *testing.T) {
+	n := newManyNode(t)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	var flushes []error
+	n.endpoints.Gateway = func(context.Context, netip.Prefix) ([]netip.Addr, error) {
+		if len(flushes) == 0 {
+			flushes = append(flushes, n.ipam.Flush(ended))
+		}
+		return nil, nil
+	}
+	route := api.EndpointRoute{To: netip.MustParsePrefix("192.0.2.0/24")}
+	got, err := n.endpoints.JoinEndpoint(t.Context(), api.EndpointRequest{
+		EndpointID: api.EndpointID{Container: "pod", Interface: "eth0"}, AddressOnly: true, Gateway: true, Routes: []api.EndpointRoute{route},
+	})
+	if err != nil || len(flushes) != 1 || flushes[0] != nil || len(got.Routes) != 1 {
+		t.Errorf("got %+v, %v, and from Flush %v; want one route and no wait", got, err, flushes)
+	}
+	if held, _ := n.ipam.Holdings(t.Context()); len(held) != 1 {
+		t.Errorf("the holdings are %v, want one", held)
+	}
+}

@@ -73,6 +73,8 @@ type Request struct {
 	NoNames   bool // not even those from dns-add are registered
 	Late      bool // the container runs whatever happens, so a copy of a single service only loses its names
 	Unwired   bool // another program creates the interface, outside the policy
+	// Taken is called with the addresses, and again if they are taken anew. It may wait for the host's own address. It may be nil.
+	Taken func(context.Context, []netip.Prefix) error
 }
 
 // A Step changes something, and returns how to undo that, or nil. It may return both an Undo and an error.
@@ -108,21 +110,8 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 		}
 		p.unclaim = release
 	}
-	if r.Source != nil {
-		p.undo = append(p.undo, r.Source.Free)
-		take := func(ctx context.Context) error {
-			addresses, err := r.Source.Take(ctx)
-			p.Addresses = runtime.Add(r.Addresses, addresses)
-			return err
-		}
-		done, err := s.Allocator.Obtain(ctx, take, r.Source.Free)
-		if api.KindOf(err) == api.KindCancelled { // the API answers that kind with success
-			err = errCancelled
-		}
-		if err != nil {
-			return nil, p.Abort(ctx, err)
-		}
-		p.ends = append(p.ends, done)
+	if err := p.take(ctx, s.Allocator); err != nil {
+		return nil, p.Abort(ctx, err)
 	}
 	if !r.Unwired {
 		done, err := s.Policy.Admit(ctx, s.Roster.coming(p.Request))
@@ -132,6 +121,38 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 		p.ends = append(p.ends, done)
 	}
 	return p, nil
+}
+
+// take is the second step. No later one may wait for an address, because a join waits for them before its host gets any.
+func (p *Pending) take(ctx context.Context, from *allocator.Loop) error {
+	if p.Source == nil {
+		return p.taken(ctx)
+	}
+	p.undo = append(p.undo, p.Source.Free)
+	given := p.Addresses
+	take := func(ctx context.Context) error {
+		addresses, err := p.Source.Take(ctx)
+		if err != nil {
+			return err
+		}
+		p.Addresses = runtime.Add(given, addresses)
+		return p.taken(ctx)
+	}
+	done, err := from.Obtain(ctx, take, p.Source.Free)
+	if api.KindOf(err) == api.KindCancelled { // the API answers that kind with success
+		return errCancelled
+	}
+	if err == nil {
+		p.ends = append(p.ends, done)
+	}
+	return err
+}
+
+func (p *Pending) taken(ctx context.Context) error {
+	if p.Taken == nil {
+		return nil
+	}
+	return p.Taken(ctx, p.Addresses)
 }
 
 // Commit takes the steps that wire the interface, and registers the names. The steps must make the interface known to the Roster. After an

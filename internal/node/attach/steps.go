@@ -32,10 +32,10 @@ func (w *Ways) stillAttached(t runtime.Target) Step {
 	}
 }
 
-// stillThere fails with errLeft if a port has been removed.
+// stillThere fails with errLeft if a port's owner has lost its addresses.
 func (w *Ways) stillThere(p ports.Port) Step {
 	return func(context.Context) (Undo, error) {
-		if !slices.ContainsFunc(w.Ports.Of(p.OwnerID()), func(now ports.Port) bool { return now.Segment == p.Segment && now.MAC == p.MAC }) {
+		if len(runtime.Remove(p.Addresses, ports.AddressesOf(w.Ports.Of(p.OwnerID())))) > 0 {
 			return nil, errLeft
 		}
 		return nil, nil

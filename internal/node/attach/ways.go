@@ -115,7 +115,7 @@ type Plug struct {
 	Asked   api.EndpointRequest
 	Source  Source // nil if the Addresses are given
 	Returns bool   // the container can get its addresses again when it restarts
-	// Complete returns the Endpoint once its addresses are known.
+	// Complete returns the Endpoint once its addresses are known. It may be called again with others.
 	Complete func(context.Context, []netip.Prefix) (ports.Endpoint, error)
 }
 
@@ -136,13 +136,16 @@ func (w *Ways) Plug(ctx context.Context, q Plug) error {
 		r.Queries.Intercepted = !pod && w.Naming.Uses(c, records.Record{})
 		r.Queries.QueryRoute = r.Queries.Intercepted && w.Networks.Of(r.Segment, r.Endpoint).Internal
 	}
+	var endpoint ports.Endpoint
+	r.Taken = func(ctx context.Context, addresses []netip.Prefix) (err error) {
+		endpoint, err = q.Complete(ctx, addresses)
+		return err
+	}
 	p, err := w.Sequence.Prepare(ctx, r)
 	if err != nil {
 		return err
 	}
-	if p.Endpoint, err = q.Complete(ctx, p.Addresses); err != nil {
-		return p.Abort(ctx, err)
-	}
+	p.Endpoint = endpoint
 	if r.Unwired {
 		return p.Commit(ctx, func(context.Context) (Undo, error) { return nil, w.Ports.Reserve(p.Request.Request) })
 	}

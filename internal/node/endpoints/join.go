@@ -158,7 +158,7 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 	q.Complete = func(ctx context.Context, addresses []netip.Prefix) (ports.Endpoint, error) {
 		reply.Addresses = addresses
 		p.Endpoint.Addresses = addresses
-		err := e.addRoutes(ctx, req, network, reply)
+		err := e.setRoutes(ctx, req, network, reply)
 		return p.Endpoint, err
 	}
 	if p.Endpoint.OwnsAddresses {
@@ -191,8 +191,10 @@ func (e *Endpoints) network(req api.EndpointRequest) (networks.Network, error) {
 	return networks.Asked("", runtime.EngineNetwork{Name: networks.Default, Options: req.Options, Subnets: subnets}), nil
 }
 
-// addRoutes adds the gateways and routes of the interface to the reply.
-func (e *Endpoints) addRoutes(ctx context.Context, req api.EndpointRequest, network networks.Network, reply *api.Endpoint) error {
+// setRoutes sets the gateways and routes of the interface in the reply.
+func (e *Endpoints) setRoutes(ctx context.Context, req api.EndpointRequest, network networks.Network, reply *api.Endpoint) error {
+	reply.Gateways = nil
+	reply.Routes = nil
 	if req.Gateway && network.Segment == 0 && e.Gateway != nil {
 		for _, s := range network.Subnets() {
 			list, err := e.Gateway(ctx, s.Prefix)
