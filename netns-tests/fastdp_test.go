@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
 )
@@ -223,6 +225,7 @@ func (k *copies) twice(by *chatter, sent int) (n int) {
 // chatter sends numbered frames from a container, one a millisecond, until stopped: broadcast and multicast in turn.
 type chatter struct {
 	stop, done chan struct{}
+	stopping   sync.Once
 	mu         sync.Mutex
 	next       int
 	name       string
@@ -235,6 +238,7 @@ func chat(t *testing.T, c *lab.Container, name string) *chatter {
 	mac, err := net.ParseMAC(ethwe(t, c).MAC)
 	must(t, err)
 	ch := &chatter{stop: make(chan struct{}), done: make(chan struct{}), name: name}
+	t.Cleanup(func() { ch.end() })
 	go func() {
 		defer close(ch.done)
 		defer tap.Close()
@@ -255,7 +259,9 @@ func chat(t *testing.T, c *lab.Container, name string) *chatter {
 			if n%2 == 1 {
 				to = net.HardwareAddr{0x01, 0, 0x5e, 1, 2, 3}
 			}
-			if err := tap.Send(lab.Frame(to, mac, countedType, payload)); err != nil {
+			err := tap.Send(lab.Frame(to, mac, countedType, payload))
+			if err != nil && !errors.Is(err, unix.ENOBUFS) { // a full queue loses only this frame
+				t.Errorf("%s stops sending: %v", c.Name, err)
 				return
 			}
 		}
@@ -273,7 +279,7 @@ func (c *chatter) at() int {
 }
 
 func (c *chatter) end() int {
-	close(c.stop)
+	c.stopping.Do(func() { close(c.stop) })
 	<-c.done
 	return c.at()
 }

@@ -256,7 +256,7 @@ docker network rm mine`},
 	{name: "published port", lines: `
 docker run -d --name published -p 8098:80 localhost/bare nc -ll -p 80 -e echo answer
 docker port published 80
-until busybox nc 127.0.0.1 8098 | grep answer; do sleep 0.1; done
+until busybox nc 127.0.0.1 8098 2>/dev/null | grep answer; do sleep 0.1; done
 docker rm -f published`},
 	{name: "volumes", lines: `
 docker volume create kept
