@@ -12,11 +12,11 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// attachWaits starts an attach, and returns once that waits for an address. wait returns its result.
-func attachWaits(t *testing.T, h *lab.Host, c *lab.Container, addrs ...string) (wait func() lab.Result) {
+// commandWaits starts a command, and returns once that waits for an address. wait returns its result.
+func commandWaits(t *testing.T, h *lab.Host, args ...string) (wait func() lab.Result) {
 	t.Helper()
 	result := make(chan lab.Result, 1)
-	go func() { result <- h.Weave(append(append([]string{"attach"}, addrs...), c.Name)...) }()
+	go func() { result <- h.Weave(args...) }()
 	prints(t, "waiting for an address", h.Weave, "status")
 	return func() lab.Result { return <-result }
 }
@@ -58,13 +58,38 @@ func TestJoinDuringAttach(t *testing.T) {
 	fillSmallSubnet(t, h[2])
 	c, err := h[2].NewContainer()
 	must(t, err)
-	wait := attachWaits(t, h[2], c, "net:10.32.0.0/16", "net:"+smallSubnet)
+	wait := commandWaits(t, h[2], "attach", "net:10.32.0.0/16", "net:"+smallSubnet, c.Name)
 	good(t, h[2].Weave("connect", h[0].IP))
 	waitMesh(t, h...)
 	calls(t, h[2], http.MethodDelete, "/ip/one")
 	good(t, wait())
 	lacks(t, c, addr)
 	pings(t, c, addr, settle)
+	allPrint(t, h, "No disagreement", "ipam", "check")
+}
+
+// A host joins a network that has its exposed address, while another expose waits. The host gets a new address, and that expose goes on.
+func TestJoinDuringExpose(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 3}).Hosts
+	launch(t, h[0])
+	c, addr := attached(t, h[0])
+	launch(t, h[1], h[0].IP)
+	waitMesh(t, h[:2]...)
+	launch(t, h[2])
+	prints(t, addr, h[2].Weave, "expose", "net:10.32.0.0/16")
+	fillSmallSubnet(t, h[2])
+	wait := commandWaits(t, h[2], "expose", "net:"+smallSubnet)
+	good(t, h[2].Weave("connect", h[0].IP))
+	waitMesh(t, h...)
+	calls(t, h[2], http.MethodDelete, "/ip/one")
+	good(t, wait())
+	renewed := strings.TrimSpace(good(t, h[2].Weave("expose", "net:10.32.0.0/16")))
+	if renewed == addr {
+		t.Fatalf("another host's container has %s too", addr)
+	}
+	pings(t, c, renewed, settle)
 	allPrint(t, h, "No disagreement", "ipam", "check")
 }
 
@@ -127,7 +152,7 @@ func TestReturnDuringAttach(t *testing.T) {
 	c, err := h[1].NewContainer()
 	must(t, err)
 	const addr = "10.32.7.7"
-	wait := attachWaits(t, h[1], c, addr+"/16", "net:"+smallSubnet)
+	wait := commandWaits(t, h[1], "attach", addr+"/16", "net:"+smallSubnet, c.Name)
 	back := linkCut(t, h[1])
 	inherits(t, h[0], "heir", "", addr)
 	back()

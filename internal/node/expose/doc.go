@@ -14,5 +14,5 @@
 // A Locator decides which network a word means. It asks the name server, and then the directory. Programs and Proxy use it to dial and ping.
 //
 // Restore must be called before Run. All methods but OnChange are safe for concurrent use. One lock serializes the changes of all
-// memberships, and a change may wait for other hosts. Readers use a published view, and never wait.
+// memberships, and a change may wait for other hosts: see lock.go. Readers use a published view, and never wait.
 package expose

@@ -61,6 +61,7 @@ type Exposure struct {
 	cfg      Config
 	view     atomic.Pointer[View]
 	onChange []func()
+	urgent   urgency
 
 	lock     *semaphore.Weighted // guards the fields below; unlike a mutex, waiting for it ends with a context
 	saved    Saved
@@ -81,16 +82,6 @@ func Open(cfg Config, saved Saved) *Exposure {
 		}
 	}
 	return e
-}
-
-// locked makes a change under the lock, and publishes its result.
-func (e *Exposure) locked(ctx context.Context, change func() error) error {
-	if err := e.lock.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer e.lock.Release(1)
-	defer e.publish()
-	return change()
 }
 
 // member returns the membership of a network, which it adds if necessary. "" is the default network.
@@ -151,11 +142,12 @@ func (e *Exposure) ExposeFor(ctx context.Context, req api.ExposeRequest, last fu
 		return reply, api.Invalid("--without-masquerade and --import are for the default network; the host is no router for a separate one")
 	}
 	var undo []func(context.Context) error
-	err = e.locked(ctx, func() error {
+	err = e.patiently(ctx, func() error {
+		reply.Addresses = nil
 		for _, network := range list {
 			m := e.member(network)
 			before := m.snapshot()
-			one, err := e.expose(ctx, m, req)
+			one, err := e.expose(ctx, m, req, true)
 			if err != nil {
 				return err
 			}
@@ -186,12 +178,17 @@ func (e *Exposure) ExposeFor(ctx context.Context, req api.ExposeRequest, last fu
 	return api.AttachReply{}, err
 }
 
-// expose grants the share of a request that concerns one membership. It changes nothing if it fails.
-func (e *Exposure) expose(ctx context.Context, m *membership, req api.ExposeRequest) (reply api.AttachReply, err error) {
+// expose grants the share of a request that concerns one membership. It changes nothing if it fails. patient makes its
+// source yielding.
+func (e *Exposure) expose(ctx context.Context, m *membership, req api.ExposeRequest, patient bool) (reply api.AttachReply, err error) {
 	plain := slices.Clone(m.Plain)
 	net, err := e.follow(ctx, m)
 	if err == nil {
-		reply.Warnings, err = e.join(ctx, m, net, m.pool.asked(m, net, req))
+		add := m.pool.asked(m, net, req)
+		if patient {
+			add.source = yielding{add.source, &e.urgent}
+		}
+		reply.Warnings, err = e.join(ctx, m, net, add)
 	}
 	if err != nil {
 		_ = e.endUnwanted(ctx, m) // Run tries again
@@ -248,7 +245,7 @@ func (e *Exposure) Hide(ctx context.Context, req api.HideRequest) (reply api.Att
 	if err != nil {
 		return reply, err
 	}
-	err = e.locked(ctx, func() error {
+	err = e.urgently(ctx, func() error {
 		for _, network := range list {
 			if _, err := e.Network(network); err != nil && e.saved.members[network] == nil {
 				return err

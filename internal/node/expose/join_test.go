@@ -26,6 +26,7 @@ import (
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
@@ -313,6 +314,60 @@ func TestUseDoesNotWaitForChanges(t *testing.T) {
 	defer cancel()
 	must(t, r.locked(ctx, func() error { return errors.Join(r.Serve(ctx, served), r.visit(ctx, "shop")) }))
 }
+
+// Requests that wait for an address delay no change that removes or replaces one, and are granted afterwards.
+func TestWaitingExposeGivesWay(t *testing.T) {
+	forEachNetwork(t, "exposed", func(t *testing.T, r *rig, network string, req api.ExposeRequest) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		r.grant(req)
+		was := r.View().In(network)
+		small := api.ExposeRequest{Addresses: []api.AddressSpec{inSubnet("10.36.0.0/30")}}
+		var taken []netip.Prefix
+		for _, owner := range []string{"one", "two"} {
+			got, err := r.base.Allocator.Fill(ctx, owner, records.Places{{AddressSpec: small.Addresses[0]}})
+			must(t, err)
+			taken = got
+		}
+		var requests errgroup.Group
+		for range 3 {
+			requests.Go(func() error {
+				reply, err := r.Expose(ctx, small)
+				if err == nil && !slices.Equal(reply.Addresses, taken) {
+					return fmt.Errorf("got %v, want %v", reply.Addresses, taken)
+				}
+				return err
+			})
+		}
+		for _, change := range []func() error{
+			func() error { return r.DropName(ctx, api.HostedName{Owner: OwnerID}) },
+			func() error { return r.Withdraw(ctx, was.Segment, "of a conflict") },
+			func() error { return errorOf(r.Renew(ctx, was.Segment)) },
+			func() error { return errorOf(r.Readdress(ctx, ipam.Holding{})) },
+			func() error {
+				return errorOf(r.Hide(ctx, api.HideRequest{Addresses: req.Addresses, Networks: req.Networks}))
+			},
+		} {
+			wait.Until(ctx, time.Millisecond, r.isLocked)
+			must(t, change())
+		}
+		r.base.Allocator.GiveBack(ctx, "two", taken)
+		must(t, requests.Wait())
+		if got, want := r.recorded(), r.base.Addresses.Dual(taken); !slices.Equal(got, want) {
+			t.Errorf("the host has %v, want %v", got, want)
+		}
+	})
+}
+
+func (r *rig) isLocked() bool {
+	if !r.lock.TryAcquire(1) {
+		return true
+	}
+	r.lock.Release(1)
+	return false
+}
+
+func errorOf[T any](_ T, err error) error { return err }
 
 // The records are those of 0.5.0.
 func TestSavedJSON(t *testing.T) {

@@ -26,7 +26,7 @@ var errNotWithdrawn = errors.New("this host has been exposed or hidden meanwhile
 
 // Withdraw removes the host's addresses and names in a segment, and reports that as a problem.
 func (e *Exposure) Withdraw(ctx context.Context, segment uint16, reason string) error {
-	return e.locked(ctx, func() error {
+	return e.urgently(ctx, func() error {
 		for _, m := range e.saved.members {
 			if m.Segment != segment || len(m.held()) == 0 {
 				continue
@@ -57,7 +57,7 @@ func (s *state) requests() (all []api.ExposeRequest) {
 
 // Renew undoes Withdraw with new addresses, and returns one of them. It does not replace an address that the user has chosen.
 func (e *Exposure) Renew(ctx context.Context, segment uint16) (got netip.Prefix, err error) {
-	err = e.locked(ctx, func() error {
+	err = e.urgently(ctx, func() error {
 		for _, m := range e.saved.members {
 			if m.Withdrawn != nil && m.Withdrawn.Segment == segment {
 				err := e.renew(ctx, m)
@@ -76,7 +76,7 @@ func (e *Exposure) renew(ctx context.Context, m *membership) error {
 		return api.Invalid("run 'weave expose ADDRESS/LENGTH' with a free address")
 	}
 	for _, req := range requests {
-		if _, err := e.expose(ctx, m, req); err != nil {
+		if _, err := e.expose(ctx, m, req, false); err != nil {
 			return fmt.Errorf("%w; correct that, and run 'weave expose'", err)
 		}
 	}
@@ -88,7 +88,7 @@ func (e *Exposure) renew(ctx context.Context, m *membership) error {
 // Readdress gives the host a new address in the default network after a conflict, and returns the address that it has then.
 func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) (got netip.Prefix, err error) {
 	got = h.CIDR
-	err = e.locked(ctx, func() error {
+	err = e.urgently(ctx, func() error {
 		m := e.member("")
 		i := slices.IndexFunc(m.Places, func(at records.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
 		if i < 0 || !e.restored || !e.cfg.Allocator.Yields(ctx, h.OwnerID, h.CIDR) {
@@ -118,7 +118,7 @@ func (e *Exposure) DropName(ctx context.Context, n api.HostedName) error {
 	dropped := func(x named) bool {
 		return dns.Canonical(cmp.Or(e.cfg.Names.Qualify([]string{x.Name})...)) == n.Name && (x.At == everywhere || x.At.Addr() == n.Address)
 	}
-	return e.locked(ctx, func() (err error) {
+	return e.urgently(ctx, func() (err error) {
 		for _, m := range e.saved.members {
 			if slices.ContainsFunc(m.Places, func(at records.Place) bool { return at.Got.Addr() == n.Address }) {
 				m.Named = slices.DeleteFunc(m.Named, dropped)
