@@ -148,6 +148,7 @@ func (n *node) openEntry(_ context.Context, p *part) error {
 			},
 			Withdraw: n.withdraw, Renew: n.renew, ReleaseIdle: n.withdrawals.ReleaseIdle, StopCommand: n.withdrawals.StopCommand,
 			Follow: n.withdrawals.FollowNetworks, DropName: n.dropHostName, Known: n.withdrawals.Known,
+			CloseNetwork: n.networks.Close, Lowest: n.docker.ChosenByDocker,
 			Running: func(id string) (string, bool) { return n.records.NameOf(id), n.ports.Has(id) },
 		},
 	}}

@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/policy"
 )
 
@@ -258,6 +259,26 @@ func TestFlushWaitsForEveryWay(t *testing.T) {
 			}
 			if after := n.ipam.Flush(ended); during == nil || after != nil {
 				t.Errorf("Flush returns %v during the wiring and %v after it, want it to wait only for that", during, after)
+			}
+		})
+	}
+}
+
+// No container gets into a network that its host is giving up, even if the network closes while the request has its addresses.
+func TestClosedNetworkRefuses(t *testing.T) {
+	for name, in := range map[string]way{"plugin": byPlugin("cni", false), "Docker": byLease} {
+		t.Run(name, func(t *testing.T) {
+			n := newManyNode(t)
+			before := n.remains(t)
+			n.subnets.OnTake(func(netip.Addr) error {
+				n.networks.Close(networks.Network{}, errBroken)
+				return nil
+			})
+			if err := in(t.Context(), n); !errors.Is(err, errBroken) {
+				t.Errorf("got %v, want the refusal", err)
+			}
+			if after := n.remains(t); !maps.Equal(after, before) {
+				t.Errorf("got %v, want %v", after, before)
 			}
 		})
 	}

@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -73,7 +74,7 @@ type Request struct {
 	NoNames   bool // not even those from dns-add are registered
 	Late      bool // the container runs whatever happens, so a copy of a single service only loses its names
 	Unwired   bool // another program creates the interface, outside the policy
-	// Taken is called with the addresses, and again if they are taken anew. It may wait for the host's own address. It may be nil.
+	// Taken is called with the addresses, and again if they are taken anew. It may refuse, or wait for the host's own address. It may be nil.
 	Taken func(context.Context, []netip.Prefix) error
 }
 
@@ -125,20 +126,21 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 
 // take is the second step. No later one may wait for an address, because a join waits for them before its host gets any.
 func (p *Pending) take(ctx context.Context, from *allocator.Loop) error {
-	if p.Source == nil {
-		return p.taken(ctx)
+	if p.Source == nil && p.Taken == nil {
+		return nil
 	}
-	p.undo = append(p.undo, p.Source.Free)
+	source := cmp.Or[Source](p.Source, noSource{})
+	p.undo = append(p.undo, source.Free)
 	given := p.Addresses
 	take := func(ctx context.Context) error {
-		addresses, err := p.Source.Take(ctx)
-		if err != nil {
+		addresses, err := source.Take(ctx)
+		p.Addresses = runtime.Add(given, addresses)
+		if err != nil || p.Taken == nil {
 			return err
 		}
-		p.Addresses = runtime.Add(given, addresses)
-		return p.taken(ctx)
+		return p.Taken(ctx, p.Addresses)
 	}
-	done, err := from.Obtain(ctx, take, p.Source.Free)
+	done, err := from.Obtain(ctx, take, source.Free)
 	if api.KindOf(err) == api.KindCancelled { // the API answers that kind with success
 		return errCancelled
 	}
@@ -146,13 +148,6 @@ func (p *Pending) take(ctx context.Context, from *allocator.Loop) error {
 		p.ends = append(p.ends, done)
 	}
 	return err
-}
-
-func (p *Pending) taken(ctx context.Context) error {
-	if p.Taken == nil {
-		return nil
-	}
-	return p.Taken(ctx, p.Addresses)
 }
 
 // Commit takes the steps that wire the interface, and registers the names. The steps must make the interface known to the Roster. After an

@@ -24,6 +24,13 @@ type Source interface {
 	Free(context.Context) error
 }
 
+// noSource is the Source of a request whose addresses are given.
+type noSource struct{}
+
+func (noSource) Take(context.Context) ([]netip.Prefix, error) { return nil, nil }
+func (noSource) Keep()                                        {}
+func (noSource) Free(context.Context) error                   { return nil }
+
 // FromRange takes addresses of the default network in the name of their owner. Take fills the Places.
 type FromRange struct {
 	Allocator *allocator.Loop // nil if addresses are not allocated

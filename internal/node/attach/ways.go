@@ -139,7 +139,7 @@ func (w *Ways) Plug(ctx context.Context, q Plug) error {
 	var endpoint ports.Endpoint
 	r.Taken = func(ctx context.Context, addresses []netip.Prefix) (err error) {
 		endpoint, err = q.Complete(ctx, addresses)
-		return err
+		return cmp.Or(err, w.Networks.Refusal(endpoint))
 	}
 	p, err := w.Sequence.Prepare(ctx, r)
 	if err != nil {
@@ -169,7 +169,8 @@ func (w *Ways) Plug(ctx context.Context, q Plug) error {
 // Lease creates the interface for an engine's endpoint. c is the container that is starting, if it was recognized.
 func (w *Ways) Lease(ctx context.Context, r ports.Request, from Source, c *runtime.Container) error {
 	defer w.Networks.ReportUse()
-	return w.lease(ctx, Request{Request: r, Container: c, Source: from, NoNames: true}, func(ctx context.Context) (Undo, error) {
+	open := func(context.Context, []netip.Prefix) error { return w.Networks.Refusal(r.Endpoint) }
+	return w.lease(ctx, Request{Request: r, Container: c, Source: from, NoNames: true, Taken: open}, func(ctx context.Context) (Undo, error) {
 		if err := w.Ports.Lease(ctx, r); err != nil {
 			return nil, err
 		}

@@ -60,9 +60,11 @@ func (n *Nets) ReleaseAddress(ctx context.Context, id string, a netip.Addr) erro
 	return n.cfg.Subnets.Release(ctx, released)
 }
 
-// noteLow tells Subnets in which networks Docker's own allocator chooses addresses on this host.
+// noteLow tells Subnets in which networks Docker's own allocator chooses addresses on this host. It leaves those of another host's network
+// to that host.
 func (n *Nets) noteLow() {
-	n.cfg.Subnets.StockLow(slices.DeleteFunc(slices.Clone(n.cfg.Catalogue.List()), func(c networks.Network) bool { return n.chosenByDocker(c) == "" }))
+	others := func(c networks.Network) bool { return n.chosenByDocker(c) == "" || n.createdElsewhere(c) }
+	n.cfg.Subnets.StockLow(slices.DeleteFunc(slices.Clone(n.cfg.Catalogue.List()), others))
 }
 
 // chosenByDocker returns the engine's ID of a network if weave does not choose its addresses on this host, and otherwise "".

@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/plugin"
 )
@@ -133,19 +134,30 @@ type chosen struct {
 }
 
 func (s *chosen) Take(ctx context.Context) ([]netip.Prefix, error) {
-	err := s.nets.cfg.Subnets.Accept(ctx, s.list, s.network.Ours)
-	if err == nil {
+	misfit := s.nets.misfit(s.network)
+	origin := subnets.Chosen
+	if s.network.Ours {
+		origin = subnets.Offered
+	} else if misfit != "" {
+		origin = subnets.ChosenTwice
+	}
+	switch err := s.nets.cfg.Subnets.Accept(ctx, s.list, origin); {
+	case err == nil:
 		s.Taken = s.list
 		return s.list, nil
-	}
-	if why := s.nets.misfit(s.network); why != "" {
-		return nil, fmt.Errorf("%w. %s", err, why)
-	}
-	if !s.network.Ours && api.KindOf(err) == api.KindUnavailable {
+	case misfit != "":
+		return nil, fmt.Errorf("%w. %s", err, misfit)
+	case !s.network.Ours && api.KindOf(err) == api.KindUnavailable:
 		return nil, fmt.Errorf("%w; for that, create the network with --ipam-driver %s", err, s.nets.cfg.Drivers[0])
+	case !s.network.Ours && errors.Is(err, subnets.ErrInUse):
+		return nil, fmt.Errorf("%w. %s: free it, or create the network again with --ipam-driver %s", err, textRepeats, s.nets.cfg.Drivers[0])
+	default:
+		return nil, err
 	}
-	return nil, err
 }
+
+// textRepeats is part of the error for an address that is in use, in a network with Docker's own allocator.
+const textRepeats = "If Docker has chosen that address, it will choose it again"
 
 // await waits until a network is in the catalogue. It may have been created a moment ago.
 func (n *Nets) await(ctx context.Context, id string) (k known, err error) {
@@ -153,11 +165,11 @@ func (n *Nets) await(ctx context.Context, id string) (k known, err error) {
 		k, ok = n.lookup(id)
 		return ok
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return k, fmt.Errorf("the hosts have not agreed on this network yet: %w", err)
-	case k.Fault != "":
-		return k, errors.New(k.Fault)
+	}
+	if fault := cmp.Or(k.Fault, n.abandonment(k)); fault != "" {
+		return k, errors.New(fault)
 	}
 	return k, nil
 }

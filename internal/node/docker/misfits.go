@@ -36,10 +36,10 @@ func (n *Nets) misfit(k known) string {
 	if k.Listed == "" {
 		return k.outOfRange
 	}
-	c := n.cfg.Catalogue.List().Get(k.Listed)
-	if c == nil && networkloop.Abandoned(n.cfg.Store, k.Listed) {
-		return k.Fault
+	if fault := n.abandonment(k); fault != "" {
+		return fault
 	}
+	c := n.cfg.Catalogue.List().Get(k.Listed)
 	if c == nil || k.Ours || !n.createdElsewhere(*c) {
 		return ""
 	}
@@ -51,6 +51,15 @@ func (n *Nets) misfit(k known) string {
 		}
 	}
 	return ""
+}
+
+// abandonment returns the fault of a network that this host has given up, or "". It needs no Sync, which fails while dockerd restarts its
+// containers.
+func (n *Nets) abandonment(k known) string {
+	if n.cfg.Catalogue.List().Get(k.Listed) != nil || !networkloop.Abandoned(n.cfg.Store, k.Listed) {
+		return ""
+	}
+	return networkloop.AbandonedFault("docker", k.Name)
 }
 
 // createdElsewhere reports whether another host has created a network. Only that host may leave its addresses to Docker's allocator.

@@ -113,10 +113,14 @@ func load[T any](from *store.Store, prefix string, into map[string]T) {
 	})
 }
 
-// lookup returns a network by the engine's ID.
+// lookup returns a network by the engine's ID. It takes the segment from the catalogue, because another network may have got the saved one
+// since the last Sync.
 func (n *Nets) lookup(id string) (known, bool) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
 	k, ok := n.known[id]
+	n.mu.Unlock()
+	if c := n.cfg.Catalogue.List().Get(k.Listed); c != nil {
+		k.Segment = c.Segment
+	}
 	return k, ok
 }

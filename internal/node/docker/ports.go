@@ -90,6 +90,17 @@ func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16
 	return j
 }
 
+// ChosenByDocker returns the containers' addresses that neither weave nor the user has chosen.
+func (d *Part) ChosenByDocker() (list []netip.Prefix) {
+	for _, p := range d.Ports.Endpoints() {
+		r, _ := d.Records.Get(p.OwnerID())
+		if e := p.Endpoint; e.Driver == ports.Docker && e.OwnsAddresses && !slices.Contains(r.Fixed, p.Segment) {
+			list = append(list, e.Addresses...)
+		}
+	}
+	return list
+}
+
 // overlappingSites returns the sites that overlap a route of the host, and so possibly one of Docker's bridges.
 func (w wiring) overlappingSites() (list []runtime.Site) {
 	for _, s := range w.Ports.Sites() {

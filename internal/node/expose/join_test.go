@@ -353,7 +353,8 @@ func TestWaitingExposeGivesWay(t *testing.T) {
 		}
 		r.base.Allocator.GiveBack(ctx, "two", taken)
 		must(t, requests.Wait())
-		if got, want := r.recorded(), r.base.Addresses.Dual(taken); !slices.Equal(got, want) {
+		want := r.base.Addresses.Dual(taken)
+		if got := r.recorded(); !slices.Equal(got, want) {
 			t.Errorf("the host has %v, want %v", got, want)
 		}
 	})

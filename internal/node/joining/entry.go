@@ -24,6 +24,7 @@ import (
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime/networks"
 )
 
 const (
@@ -54,15 +55,17 @@ type Host struct {
 
 // Interfaces reads and changes the interfaces of this host and its containers.
 type Interfaces struct {
-	List        func(context.Context) api.Host
-	Withdraw    func(ctx context.Context, ownerID string, segment uint16, reason string) error
-	Renew       func(ctx context.Context, ownerID string, segment uint16) (netip.Prefix, error)
-	ReleaseIdle func(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error
-	Follow      func(context.Context) error // moves interfaces to the new segments of their networks
-	DropName    func(context.Context, api.HostedName) error
-	Known       func() (ownerIDs []string) // of running and stopped containers
-	Running     func(ownerID string) (name string, attached bool)
-	StopCommand func(api.Interface) string
+	List         func(context.Context) api.Host
+	Withdraw     func(ctx context.Context, ownerID string, segment uint16, reason string) error
+	Renew        func(ctx context.Context, ownerID string, segment uint16) (netip.Prefix, error)
+	ReleaseIdle  func(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error
+	Follow       func(context.Context) error // moves interfaces to the new segments of their networks
+	DropName     func(context.Context, api.HostedName) error
+	CloseNetwork func(n networks.Network, refusal error) (wasOpen bool)
+	Lowest       func() []netip.Prefix      // see compare.Newcomer
+	Known        func() (ownerIDs []string) // of running and stopped containers
+	Running      func(ownerID string) (name string, attached bool)
+	StopCommand  func(api.Interface) string
 }
 
 // Terms describe how a host comes to a network. The zero value stands for a connection without an invitation.

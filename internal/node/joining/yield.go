@@ -34,6 +34,7 @@ func (e *Entry) plan(ctx context.Context, s *Sight, terms Terms) compare.Plan {
 	own := compare.Newcomer{
 		Host: e.List(ctx), Self: e.Mesh.View.Load().Self.Name, Networks: e.Catalogue.List(), Clients: e.Clients.All(),
 		Claims: e.Singles.Claims().Own, Secrets: peer.IDsOf(e.Secrets.ForClients()), OldRange: terms.OldRange, Returns: terms.Returns,
+		Lowest: e.Lowest(),
 	}
 	if e.Addresses != nil {
 		held, _ := e.Addresses.Holdings(ctx) // fails only when ctx ends
@@ -123,7 +124,10 @@ func (e *Entry) yield(ctx context.Context, s *Sight, terms Terms) ([]compare.Con
 		// The second plan has the containers that have started meanwhile with an address that they held already.
 		{e.yieldInterfaces, e.yieldClients, e.yieldNetworks, e.barNames, e.yieldPolicy},
 	} {
-		plan := e.plan(ctx, s, terms)
+		plan, err := e.closedPlan(ctx, s, terms)
+		if err != nil {
+			return nil, err
+		}
 		for _, step := range steps {
 			if err := step(ctx, s, plan); err != nil {
 				return nil, err
@@ -133,6 +137,26 @@ func (e *Entry) yield(ctx context.Context, s *Sight, terms Terms) ([]compare.Con
 	}
 	_, err := e.Secrets.CancelInvitations(ctx) // they were not meant for this network
 	return withdrawn, err
+}
+
+// closedPlan returns a plan that has all containers of the networks that it drops. No other can start in those.
+func (e *Entry) closedPlan(ctx context.Context, s *Sight, terms Terms) (compare.Plan, error) {
+	for {
+		plan := e.plan(ctx, s, terms)
+		complete := true
+		for _, n := range plan.Networks {
+			refusal := fmt.Sprintf("this host gave up its network %s when it joined other hosts, because %s; see 'weave status'", n.What.Name, n.Reason)
+			if e.CloseNetwork(n.What, api.Invalid(refusal)) {
+				complete = false
+			}
+		}
+		if complete || e.Addresses == nil {
+			return plan, nil
+		}
+		if err := e.Addresses.Flush(ctx); err != nil {
+			return plan, err
+		}
+	}
 }
 
 func (e *Entry) yieldNames(ctx context.Context, s *Sight, plan compare.Plan) error {

@@ -21,6 +21,7 @@ type Networks struct {
 	Ports *Ports
 
 	aliases sync.Map // the catalogue's ID of a network, by Docker's
+	closed  sync.Map // the error of Refusal, by the catalogue's ID
 
 	reporting sync.Mutex     // guards reported
 	reported  map[string]int // containers per network, as last reported to the catalogue
@@ -64,6 +65,22 @@ func (ns *Networks) Of(segment uint16, e Endpoint) networks.Network {
 		return networks.Network{}
 	}
 	return *n
+}
+
+// Close makes Refusal return an error for a network that this host is giving up. It reports whether the network was open.
+func (ns *Networks) Close(n networks.Network, refusal error) (wasOpen bool) {
+	for _, id := range n.Aliases {
+		ns.closed.Store(id, refusal)
+	}
+	_, had := ns.closed.Swap(n.ID, refusal)
+	return !had
+}
+
+// Refusal returns why the network of an endpoint takes no further ports, or nil.
+func (ns *Networks) Refusal(e Endpoint) error {
+	refusal, _ := ns.closed.Load(ns.ID(e))
+	err, _ := refusal.(error)
+	return err
 }
 
 // Strays returns the segments of the ports whose networks have got other numbers, by the ID of the endpoint. It leaves out a leased

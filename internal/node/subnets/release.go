@@ -67,17 +67,26 @@ func (s *Subnets) Offer(ctx context.Context, subnet, part netip.Prefix, want net
 	return got, err
 }
 
-// Accept pins the addresses of a port that an engine is about to create, as Take does. offered says whether they came from Offer. It
-// allocates those that lack an offer, because the engine has chosen them, an earlier daemon granted them or Revoke has ended the offer.
-// After an error none is pinned.
-func (s *Subnets) Accept(ctx context.Context, list []netip.Prefix, offered bool) error {
+// An Origin says who has chosen the addresses of an engine's port.
+type Origin int
+
+const (
+	Offered     Origin = iota // Offer has
+	Chosen                    // the engine or its user has
+	ChosenTwice               // like Chosen, but another host's engine chooses the same addresses, and keeps those that it needs
+)
+
+// Accept pins the addresses of a port that an engine is about to create, as Take does. It allocates those that lack an offer, because
+// the engine has chosen them, an earlier daemon granted them or Revoke has ended the offer. After an error none is pinned.
+func (s *Subnets) Accept(ctx context.Context, list []netip.Prefix, from Origin) error {
 	ctx, cancel := s.limitWait(ctx, takeTimeout)
 	defer cancel()
 	for i, p := range list {
-		if offered && !s.Reserved(p.Addr()) && (s.accept(p) || s.unticketed(p)) {
+		if from == Offered && !s.Reserved(p.Addr()) && (s.accept(p) || s.unticketed(p)) {
 			continue
 		}
-		if _, err := s.Take(ctx, ports.Docker, p, netip.Prefix{}, p.Addr()); err != nil {
+		t := request{tickets: tickets{p.Masked(), s.Range}, driver: ports.Docker, part: p.Masked(), spare: from == ChosenTwice}
+		if _, err := s.take(ctx, t, p.Addr()); err != nil {
 			s.Unpin(list[:i]...)
 			return errors.Join(err, s.Free(ctx, list[:i]...))
 		}

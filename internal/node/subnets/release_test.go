@@ -99,7 +99,7 @@ func TestReleasesInAnyOrder(t *testing.T) {
 				given, offered = append(given, p), append(offered, p)
 			},
 			"create": func(*rapid.T) { // fails if the address was released and given out again
-				if p := pop(&offered); s.Accept(ctx, []netip.Prefix{p}, true) == nil {
+				if p := pop(&offered); s.Accept(ctx, []netip.Prefix{p}, Offered) == nil {
 					join(p)
 				}
 			},
@@ -175,7 +175,7 @@ func TestRevokedOffer(t *testing.T) {
 		if _, err := open(two).Take(ctx, ports.Plugin, p.Masked(), netip.Prefix{}, p.Addr()); err != nil {
 			t.Fatalf("the other host does not get %s: %v", p, err)
 		}
-		if err := s.Accept(ctx, []netip.Prefix{p}, true); !errors.Is(err, errInUse) {
+		if err := s.Accept(ctx, []netip.Prefix{p}, Offered); !errors.Is(err, ErrInUse) {
 			t.Errorf("Accept(%s) = %v, want it in use", p, err)
 		}
 	}

@@ -153,7 +153,10 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 	if want.IsValid() && !subnet.Contains(want) {
 		return netip.Prefix{}, fmt.Errorf("the address %s is not within the network's subnet %s", want, subnet)
 	}
-	t := request{tickets: tickets{subnet, s.Range}, driver: d, part: part, spare: s.Ephemeral && !want.IsValid()}
+	return s.take(ctx, request{tickets: tickets{subnet, s.Range}, driver: d, part: part, spare: s.Ephemeral && !want.IsValid()}, want)
+}
+
+func (s *Subnets) take(ctx context.Context, t request, want netip.Addr) (netip.Prefix, error) {
 	if s.Refresh != nil {
 		s.Refresh(ctx)
 	}
@@ -165,7 +168,7 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		err = fmt.Errorf("the address %s is reserved in its network (--aux-address), or a WireGuard client has it: choose another one", want)
 	case want.IsValid():
 		got, err = want, s.claim(ctx, t, want)
-	case subnet.Addr().Is6():
+	case t.subnet.Addr().Is6():
 		got, err = s.pick6(ctx, t)
 	case t.own():
 		got, err = s.allocate(ctx, t)
@@ -182,9 +185,9 @@ func (s *Subnets) Take(ctx context.Context, d ports.Driver, subnet, part netip.P
 		}
 		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; see 'weave status ipam': %s", what, err, remedy)}
 	}
-	s.stock.taken.Store(subnet, true)
+	s.stock.taken.Store(t.subnet, true)
 	queue.Wake(s.stock.changed())
-	return netip.PrefixFrom(got, subnet.Bits()), err
+	return netip.PrefixFrom(got, t.subnet.Bits()), err
 }
 
 // TakeAgain is like Take for any address, but prefers one that the container had before.
@@ -269,12 +272,13 @@ func (s *Subnets) allocate(ctx context.Context, t request) (netip.Addr, error) {
 // tries is the number of tickets for one address. Only a judge of a release without loans refuses one that stands for another address.
 const tries = 8
 
-var errInUse = errors.New("in use")
+// ErrInUse is wrapped by the errors for an address that another has, or that its owner keeps.
+var ErrInUse = errors.New("in use")
 
 // claim allocates a specific address.
 func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	key, holder := t.key(a), t.newHolder("")
-	taken := fmt.Errorf("the address %s is %w, by another container of the network", a, errInUse)
+	taken := fmt.Errorf("the address %s is %w, by another container of the network", a, ErrInUse)
 	if !t.found && s.isFound(key) {
 		return taken
 	}
@@ -305,7 +309,7 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 			}
 			return taken
 		case t.own() || held.User == "" || after == tries-1:
-			return fmt.Errorf("the address %s is %w (%w)", a, errInUse, err)
+			return fmt.Errorf("the address %s is %w (%w)", a, ErrInUse, err)
 		}
 	}
 	return nil
@@ -355,7 +359,7 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 		case held[t.of(a)].IsValid():
 			colliding = append(colliding, a)
 		case !s.withheld(a):
-			if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
+			if err := s.claim(ctx, t, a); !errors.Is(err, ErrInUse) {
 				return a, err
 			}
 		}
@@ -375,7 +379,7 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 			continue
 		}
 		err := s.claim(ctx, polite, a)
-		if !errors.Is(err, errInUse) {
+		if !errors.Is(err, ErrInUse) {
 			return a, err
 		}
 		if refusal, is := errors.AsType[*api.TakenError](err); is && refusal.User == "" {
@@ -386,7 +390,7 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 		if s.withheld(a) {
 			continue
 		}
-		if err := s.claim(ctx, t, a); !errors.Is(err, errInUse) {
+		if err := s.claim(ctx, t, a); !errors.Is(err, ErrInUse) {
 			return a, err
 		}
 	}

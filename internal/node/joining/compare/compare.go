@@ -38,6 +38,7 @@ type Newcomer struct {
 	Clients  []clients.Status
 	Claims   map[string]single.Claim
 	Tickets  map[netip.Addr]netip.Addr // the address of the range that stands for each address in a separate network
+	Lowest   []netip.Prefix            // the addresses that its Docker has chosen, as the lowest that are free on this host
 	Secrets  []peer.SecretID           // of the network's passwords
 	OldRange netip.Prefix              // the range that it gives up; invalid if it keeps its own
 	Returns  bool                      // it comes back with an invitation, so holders of a retired password may have reached it

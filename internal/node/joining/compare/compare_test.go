@@ -35,7 +35,7 @@ func run(h *api.Host, name string, in networks.Network, address string) {
 
 func TestCompare(t *testing.T) {
 	common := networks.Network{Name: networks.Default}
-	shop := networks.Network{ID: "1", Name: "shop", Segment: 1, Subnet: prefix("172.18.0.0/16")}
+	shop := networks.Network{ID: "1", Name: "shop", Segment: 1, Subnet: prefix("172.18.0.0/16"), Host: "host1", Creator: peer.Name{2}}
 	host := api.Host{Name: peer.Name{2}.String(), NickName: "host1"}
 	run(&host, "web", common, "10.32.0.1/12")
 	run(&host, "cache", shop, "172.18.0.2/16")
@@ -79,6 +79,8 @@ func TestCompare(t *testing.T) {
 		{container("a", twin, "172.18.200.1/16"), "host2 is down, and may use the address 172.18.200.1", ""},
 		{container("cache", wiki, "172.19.0.2/16"), "", ""},
 		{container("cache", twin, "172.18.0.3/16"), "cache on host1 has the name cache", ""},
+		{container("a", twin, "172.18.0.4/16"), "Docker on host1 needs the address 172.18.0.4 for a later container", ""},
+		{container("a", twin, "172.18.0.5/16"), "", ""},
 		{container("a", twin, "172.18.0.2/16"), "cache on host1 has the address 172.18.0.2", same},
 		{
 			container("a", networks.Network{ID: "4", Name: "lan", Segment: 2, Subnet: prefix("192.168.0.0/16")}, "192.168.0.2/16"),
@@ -97,7 +99,7 @@ func TestCompare(t *testing.T) {
 		},
 	} {
 		for stranger, want := range map[bool]string{true: c.stranger, false: strings.Replace(c.member, same, c.stranger, 1)} {
-			own := Newcomer{Domain: "weave.local", Stranger: stranger}
+			own := Newcomer{Domain: "weave.local", Stranger: stranger, Lowest: []netip.Prefix{prefix("172.18.0.4/16"), prefix("172.19.0.2/16")}}
 			own.Tickets = map[netip.Addr]netip.Addr{netip.MustParseAddr("172.18.200.1"): netip.MustParseAddr("10.44.128.25")}
 			c.past(&own)
 			plan := Compare(own, theirs)

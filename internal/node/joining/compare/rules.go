@@ -120,7 +120,21 @@ func (c *comparison) againstAddresses(i api.Interface) string {
 	if holder := c.holder(i.Segment, mac(i.MAC)); holder != "" && i.MAC != "" {
 		return fmt.Sprintf("%s has the MAC address %s", holder, i.MAC)
 	}
-	return ""
+	return c.againstLowest(i)
+}
+
+// againstLowest protects the host that has created a network. Its Docker chooses the same addresses, and cannot skip one that is in use.
+func (c *comparison) againstLowest(i api.Interface) string {
+	at := slices.IndexFunc(i.Addresses, func(p netip.Prefix) bool { return slices.Contains(c.own.Lowest, p) })
+	own := c.own.Networks.Find(i.Network)
+	if at < 0 || own == nil || !c.own.Stranger {
+		return ""
+	}
+	twin := c.theirs.Catalogue.Networks.Twin(own)
+	if twin == nil || twin.Engine != own.Engine || twin.Creator == c.own.Self {
+		return ""
+	}
+	return fmt.Sprintf("Docker on %s needs the address %v for a later container", twin.Host, i.Addresses[at].Addr())
 }
 
 func (c *comparison) againstAddress(segment uint16, a netip.Addr) string {
