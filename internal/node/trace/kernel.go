@@ -58,13 +58,14 @@ func query(f *os.File, kind, flags uint16, request []byte, headerLen int, each f
 	native.PutUint32(message, uint32(cap(message)))
 	native.PutUint16(message[4:], kind)
 	native.PutUint16(message[6:], unix.NLM_F_REQUEST|flags)
-	if err := f.SetDeadline(time.Now().Add(queryTimeout)); err != nil {
-		return err
-	}
 	if _, err := f.Write(append(message, request...)); err != nil {
 		return err
 	}
 	for buf := make([]byte, 32<<10); ; {
+		// The kernel does its work within the write and each read, and may wait there for a lock. That time must not count against the next read.
+		if err := f.SetReadDeadline(time.Now().Add(queryTimeout)); err != nil {
+			return err
+		}
 		n, err := f.Read(buf)
 		if err != nil {
 			return err
