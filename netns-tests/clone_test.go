@@ -52,7 +52,7 @@ func TestClonedHostKeepsOut(t *testing.T) {
 	pings(t, c2, ip1, soon)
 	for _, x := range h[:2] { // wait out the switch to the kernel path, which is tested elsewhere
 		eventually(t, settle, func() error {
-			if r := x.Weave("status", "connections"); !strings.Contains(r.Stdout, "fastdp") {
+			if r := x.Weave("status", "connections"); !strings.Contains(r.Stdout, " fastdp ") {
 				return fmt.Errorf("%v", r)
 			}
 			return nil

@@ -130,7 +130,7 @@ func TestDockerNetworksThroughput(t *testing.T) {
 	t.Run("kernel path", func(t *testing.T) {
 		ms := besideBridge(t, 2)
 		eventually(t, soon, func() error {
-			if s := ms[0].Weave("status", "connections").Stdout; !strings.Contains(s, "fastdp") {
+			if s := ms[0].Weave("status", "connections").Stdout; !strings.Contains(s, " fastdp ") {
 				return fmt.Errorf("not on the kernel path: %s", s)
 			}
 			return nil

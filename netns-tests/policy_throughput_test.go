@@ -82,7 +82,7 @@ func policyEnds(t *testing.T, kind string) ends {
 	}
 	if kind == "kernel path" {
 		eventually(t, soon, func() error {
-			if s := l.Hosts[0].Weave("status", "connections").Stdout; !strings.Contains(s, "fastdp") {
+			if s := l.Hosts[0].Weave("status", "connections").Stdout; !strings.Contains(s, " fastdp ") {
 				return fmt.Errorf("not on the kernel path: %s", s)
 			}
 			return nil

@@ -57,7 +57,7 @@ func TestStalledDaemon(t *testing.T) {
 	answers("example.com.", theirs)
 	refused(t, two, 1, "kill -CONT", "status")
 	eventually(t, settle, func() error {
-		if out := run(t, one, "status", "connections"); !strings.Contains(out, "fastdp") || !strings.Contains(out, "its daemon does not answer") {
+		if out := run(t, one, "status", "connections"); !strings.Contains(out, " fastdp ") || !strings.Contains(out, "its daemon does not answer") {
 			return fmt.Errorf("host1 shows %s", out)
 		}
 		return nil

@@ -253,7 +253,7 @@ func traceAwaitKernelPath(t *testing.T, gates ...*gate) {
 	t.Helper()
 	for _, g := range gates {
 		eventually(t, settle, func() error {
-			if r := g.weave("status", "connections"); !strings.Contains(r.Stdout, "fastdp") {
+			if r := g.weave("status", "connections"); !strings.Contains(r.Stdout, " fastdp ") {
 				return fmt.Errorf("host%d: %v", g.Index, r)
 			}
 			return nil
