@@ -15,8 +15,9 @@ func TestQueryReadsLateReply(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket, kernel := os.NewFile(uintptr(fds[0]), "socket"), os.NewFile(uintptr(fds[1]), "kernel")
+	socket := os.NewFile(uintptr(fds[0]), "socket")
 	defer socket.Close()
+	kernel := os.NewFile(uintptr(fds[1]), "kernel")
 	defer kernel.Close()
 	for _, kind := range []uint16{unix.RTM_NEWLINK, unix.NLMSG_DONE} {
 		message := make([]byte, unix.SizeofNlMsghdr)
