@@ -249,12 +249,14 @@ func TestTrace(t *testing.T) {
 	})
 }
 
-func traceAwaitKernelPath(t *testing.T, gates ...*gate) {
+// traceAwaitKernelPath waits until a trace finds the kernel path in both directions. Its reports may be a second behind the overlay that
+// 'status connections' shows.
+func traceAwaitKernelPath(t *testing.T, a, b *gate) {
 	t.Helper()
-	for _, g := range gates {
+	for from, to := range map[*gate]*gate{a: b, b: a} {
 		eventually(t, settle, func() error {
-			if r := g.weave("status", "connections"); !strings.Contains(r.Stdout, " fastdp ") {
-				return fmt.Errorf("host%d: %v", g.Index, r)
+			if r := from.weave("trace", from.web, to.web); !strings.Contains(r.Stdout, ": kernel") {
+				return fmt.Errorf("host%d: %v", from.Index, r)
 			}
 			return nil
 		})
