@@ -35,7 +35,9 @@ type Core struct {
 	records map[string]*record // by ID
 	peers   map[peer.Name]Peer
 
-	hostLocals map[peer.Name][]Local // the entries with localsKey
+	hostLocals map[peer.Name][]Local    // the entries with localsKey
+	occupants  map[peer.Name][]Occupant // the entries with occupantsKey
+	recalled   map[peer.Name]bool       // the hosts of Recall, until they have listed their entries
 
 	now     time.Time
 	sweepAt time.Time // zero: nothing has changed
@@ -50,22 +52,24 @@ type key struct {
 	use bool
 }
 
-// item is the value of a log entry: a record, the number of containers that a host has in a network, or a host's local subnets.
+// item is the value of a log entry: a record, the number of containers that a host has in a network, or a host's local subnets or occupants.
 type item struct {
 	*record
 	containers int
 	locals     []Local
+	occupants  []Occupant
 }
 
 type entry = gossip.Entry[key, *item]
 
 func (i *item) equal(o *item) bool {
-	return i.containers == o.containers && slices.Equal(i.locals, o.locals) && (i.record == nil || i.data == o.data)
+	return i.containers == o.containers && slices.Equal(i.locals, o.locals) && slices.Equal(i.occupants, o.occupants) &&
+		(i.record == nil || i.data == o.data)
 }
 
 func (i *item) size() int {
 	if i.record == nil {
-		return 80 + len(i.locals)*(50+maxUser)
+		return 80 + len(i.locals)*(50+maxUser) + len(i.occupants)*40
 	}
 	return 80 + len(i.data)
 }
@@ -75,9 +79,9 @@ func New(cfg Config) *Core {
 	cfg.Nickname = strings.ToValidUTF8(cfg.Nickname[:min(len(cfg.Nickname), MaxName)], "")
 	r := rand.New(cfg.Rand)
 	return &Core{
-		cfg: cfg, rand: r, records: map[string]*record{}, hostLocals: map[peer.Name][]Local{}, changed: true,
+		cfg: cfg, rand: r, records: map[string]*record{}, hostLocals: map[peer.Name][]Local{}, occupants: map[peer.Name][]Occupant{}, changed: true,
 		log: gossip.New[key](gossip.Config[*item]{
-			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 31, Linger: linger,
+			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 31, Linger: linger, Hurry: true,
 			Size: (*item).size, Equal: (*item).equal, MaxEntries: maxKnown, MaxBytes: maxRecords * MaxBytes,
 		}),
 	}
@@ -111,6 +115,10 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Locals:
 		list := Reduce(in.List)
 		c.own = append(c.own, entry{Key: localsKey, Value: &item{containers: min(len(list), 1), locals: list}, Removed: len(list) == 0})
+	case Occupy:
+		c.own = append(c.own, entry{Key: occupantsKey, Value: occupantsItem(in.List)})
+	case Recall:
+		c.recall(in)
 	case Reachable:
 		for n := range c.hostLocals { // the view has their nicknames
 			c.changed = c.changed || c.peers[n].Nickname != in.Peers[n].Nickname
@@ -136,6 +144,10 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		panic(fmt.Sprintf("networks: unknown input %T", in))
 	}
 	c.step(update)
+	if c.recalled[update.From] && c.log.Listed(update.From) {
+		delete(c.recalled, update.From)
+		c.changed = true
+	}
 	c.resolveSegments()
 	c.sweep()
 	if len(c.own) > 0 {
@@ -160,6 +172,11 @@ func (c *Core) step(update gossip.Input[key, *item]) {
 		if ch.Key == localsKey {
 			if c.hostLocals[ch.Origin] = ch.Value.locals; ch.Removed {
 				delete(c.hostLocals, ch.Origin)
+			}
+		}
+		if ch.Key == occupantsKey {
+			if c.occupants[ch.Origin] = ch.Value.occupants; ch.Removed {
+				delete(c.occupants, ch.Origin)
 			}
 		}
 		if ch.Key.use {
@@ -238,7 +255,7 @@ func (c *Core) uses() map[string]map[peer.Name]int {
 	out := map[string]map[peer.Name]int{}
 	for n := range c.log.Origins() {
 		for k, v := range c.log.Entries(n) {
-			if k.use && k != localsKey {
+			if k.use && k != localsKey && k != occupantsKey {
 				if out[k.id] == nil {
 					out[k.id] = map[peer.Name]int{}
 				}
@@ -351,6 +368,7 @@ func (c *Core) view() *View {
 		}
 		v.Networks = append(v.Networks, s)
 	}
+	c.compareOccupants(v)
 	return v
 }
 

@@ -8,6 +8,7 @@
 //   - Record: the latest revision of a network, or its removal. Every host saves all records.
 //   - Use: the number of containers that a host has in a network.
 //   - Local subnet: one that a host uses outside of weave, for a route or for a network of another driver.
+//   - Occupant: a network that has interfaces in a segment of a host. It is a stray if the catalogue does not give it that segment.
 //
 // # How hosts agree
 //
@@ -28,6 +29,13 @@
 // network at once therefore choose the same, and two different networks rarely collide. A subnet is free if it overlaps
 // no network and no local subnet of any host. Each host keeps all its local subnets in one entry of its log; they are not saved. A network
 // that overlaps one stays usable, and View.Collision gives the warning.
+//
+// # Who gets a segment's frames
+//
+// A frame carries only the number of its segment, and hosts that meet exchange frames before they have each other's records. Each host
+// therefore lists its occupants in its log. A host exchanges a segment's frames only with the hosts that occupy it, and only while neither
+// has a stray there (View.Agreed). An occupant whose record has not arrived counts as a stray. The rule needs no third host and no timeout,
+// and a dispute about one segment leaves the others alone.
 //
 // Core is not safe for concurrent use. Step takes an Input and returns Effects, which must be performed in order. Deadline says when the
 // next Tick is due, and Check verifies the invariants. A View is immutable and may be read by any goroutine.

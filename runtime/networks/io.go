@@ -112,4 +112,10 @@ type Reply struct {
 type View struct {
 	Networks List
 	Hosts    []HostLocals // the hosts that have announced local subnets
+
+	Occupants map[peer.Name][]Occupant // of the other hosts that have announced theirs
+	Strays    []Stray                  // of all hosts, in any order
+	// Agreed lists for each of those hosts the segments whose frames may be exchanged with it, in ascending order. That host has an
+	// occupant there, and neither host has a stray. It omits the hosts whose occupants were only recalled.
+	Agreed map[peer.Name][]uint16
 }

@@ -230,7 +230,7 @@ func (x *WireNetwork) GetGateway6() string {
 }
 
 // WireEntry is a log entry: a record, the number of containers that its host
-// has in a network, or that host's local subnets.
+// has in a network, that host's local subnets, or its occupants.
 type WireEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -239,6 +239,7 @@ type WireEntry struct {
 	Network       *WireNetwork           `protobuf:"bytes,4,opt,name=network,proto3" json:"network,omitempty"`
 	Containers    uint32                 `protobuf:"varint,5,opt,name=containers,proto3" json:"containers,omitempty"` // only if network is unset
 	Locals        []*WireLocal           `protobuf:"bytes,6,rep,name=locals,proto3" json:"locals,omitempty"`          // only if id is all zeros
+	Occupants     []*WireOccupant        `protobuf:"bytes,7,rep,name=occupants,proto3" json:"occupants,omitempty"`    // only if id is all f
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -315,6 +316,66 @@ func (x *WireEntry) GetLocals() []*WireLocal {
 	return nil
 }
 
+func (x *WireEntry) GetOccupants() []*WireOccupant {
+	if x != nil {
+		return x.Occupants
+	}
+	return nil
+}
+
+// WireOccupant is a network that has interfaces in a segment of a host.
+type WireOccupant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Segment       uint32                 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"`
+	Network       []byte                 `protobuf:"bytes,2,opt,name=network,proto3" json:"network,omitempty"` // its id, decoded; empty if there is none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireOccupant) Reset() {
+	*x = WireOccupant{}
+	mi := &file_runtime_networks_networks_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireOccupant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireOccupant) ProtoMessage() {}
+
+func (x *WireOccupant) ProtoReflect() protoreflect.Message {
+	mi := &file_runtime_networks_networks_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireOccupant.ProtoReflect.Descriptor instead.
+func (*WireOccupant) Descriptor() ([]byte, []int) {
+	return file_runtime_networks_networks_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *WireOccupant) GetSegment() uint32 {
+	if x != nil {
+		return x.Segment
+	}
+	return 0
+}
+
+func (x *WireOccupant) GetNetwork() []byte {
+	if x != nil {
+		return x.Network
+	}
+	return nil
+}
+
 // WireLocal is a subnet that a host uses outside of weave.
 type WireLocal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -326,7 +387,7 @@ type WireLocal struct {
 
 func (x *WireLocal) Reset() {
 	*x = WireLocal{}
-	mi := &file_runtime_networks_networks_proto_msgTypes[2]
+	mi := &file_runtime_networks_networks_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +399,7 @@ func (x *WireLocal) String() string {
 func (*WireLocal) ProtoMessage() {}
 
 func (x *WireLocal) ProtoReflect() protoreflect.Message {
-	mi := &file_runtime_networks_networks_proto_msgTypes[2]
+	mi := &file_runtime_networks_networks_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +412,7 @@ func (x *WireLocal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireLocal.ProtoReflect.Descriptor instead.
 func (*WireLocal) Descriptor() ([]byte, []int) {
-	return file_runtime_networks_networks_proto_rawDescGZIP(), []int{2}
+	return file_runtime_networks_networks_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WireLocal) GetSubnet() string {
@@ -404,7 +465,7 @@ const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rReservedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9e\x02\n" +
 	"\tWireEntry\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\bR\aremoved\x12\x0e\n" +
@@ -413,7 +474,11 @@ const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\n" +
 	"containers\x18\x05 \x01(\rR\n" +
 	"containers\x124\n" +
-	"\x06locals\x18\x06 \x03(\v2\x1c.weave.networks.v1.WireLocalR\x06locals\"7\n" +
+	"\x06locals\x18\x06 \x03(\v2\x1c.weave.networks.v1.WireLocalR\x06locals\x12=\n" +
+	"\toccupants\x18\a \x03(\v2\x1f.weave.networks.v1.WireOccupantR\toccupants\"B\n" +
+	"\fWireOccupant\x12\x18\n" +
+	"\asegment\x18\x01 \x01(\rR\asegment\x12\x18\n" +
+	"\anetwork\x18\x02 \x01(\fR\anetwork\"7\n" +
 	"\tWireLocal\x12\x16\n" +
 	"\x06subnet\x18\x01 \x01(\tR\x06subnet\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04userB\x18Z\x16weave/runtime/networksb\x06proto3"
@@ -430,26 +495,28 @@ func file_runtime_networks_networks_proto_rawDescGZIP() []byte {
 	return file_runtime_networks_networks_proto_rawDescData
 }
 
-var file_runtime_networks_networks_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_runtime_networks_networks_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_runtime_networks_networks_proto_goTypes = []any{
-	(*WireNetwork)(nil), // 0: weave.networks.v1.WireNetwork
-	(*WireEntry)(nil),   // 1: weave.networks.v1.WireEntry
-	(*WireLocal)(nil),   // 2: weave.networks.v1.WireLocal
-	nil,                 // 3: weave.networks.v1.WireNetwork.OptionsEntry
-	nil,                 // 4: weave.networks.v1.WireNetwork.LabelsEntry
-	nil,                 // 5: weave.networks.v1.WireNetwork.ReservedEntry
+	(*WireNetwork)(nil),  // 0: weave.networks.v1.WireNetwork
+	(*WireEntry)(nil),    // 1: weave.networks.v1.WireEntry
+	(*WireOccupant)(nil), // 2: weave.networks.v1.WireOccupant
+	(*WireLocal)(nil),    // 3: weave.networks.v1.WireLocal
+	nil,                  // 4: weave.networks.v1.WireNetwork.OptionsEntry
+	nil,                  // 5: weave.networks.v1.WireNetwork.LabelsEntry
+	nil,                  // 6: weave.networks.v1.WireNetwork.ReservedEntry
 }
 var file_runtime_networks_networks_proto_depIdxs = []int32{
-	3, // 0: weave.networks.v1.WireNetwork.options:type_name -> weave.networks.v1.WireNetwork.OptionsEntry
-	4, // 1: weave.networks.v1.WireNetwork.labels:type_name -> weave.networks.v1.WireNetwork.LabelsEntry
-	5, // 2: weave.networks.v1.WireNetwork.reserved:type_name -> weave.networks.v1.WireNetwork.ReservedEntry
+	4, // 0: weave.networks.v1.WireNetwork.options:type_name -> weave.networks.v1.WireNetwork.OptionsEntry
+	5, // 1: weave.networks.v1.WireNetwork.labels:type_name -> weave.networks.v1.WireNetwork.LabelsEntry
+	6, // 2: weave.networks.v1.WireNetwork.reserved:type_name -> weave.networks.v1.WireNetwork.ReservedEntry
 	0, // 3: weave.networks.v1.WireEntry.network:type_name -> weave.networks.v1.WireNetwork
-	2, // 4: weave.networks.v1.WireEntry.locals:type_name -> weave.networks.v1.WireLocal
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	3, // 4: weave.networks.v1.WireEntry.locals:type_name -> weave.networks.v1.WireLocal
+	2, // 5: weave.networks.v1.WireEntry.occupants:type_name -> weave.networks.v1.WireOccupant
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_runtime_networks_networks_proto_init() }
@@ -463,7 +530,7 @@ func file_runtime_networks_networks_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_runtime_networks_networks_proto_rawDesc), len(file_runtime_networks_networks_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

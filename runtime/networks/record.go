@@ -260,6 +260,7 @@ func writeEntry(e entry) []byte {
 	switch {
 	case e.Key.use:
 		w.Locals = writeLocals(e.Value.locals)
+		w.Occupants = writeOccupants(e.Value.occupants)
 	case e.Removed:
 		w.Network = &WireNetwork{} // distinguishes it from a use
 	default:
@@ -277,8 +278,11 @@ func readEntry(data []byte) (entry, error) {
 		e.Value.record, err = w.Network.record()
 	}
 	valid := idText.MatchString(w.Id)
-	if e.Key == localsKey {
+	switch e.Key {
+	case localsKey:
 		e.Value.locals, valid = readLocals(w.Locals)
+	case occupantsKey:
+		e.Value.occupants, valid = readOccupants(w.Occupants)
 	}
 	if err == nil && (!valid || e.Value.record != nil && e.Value.ID != w.Id || e.Key.use && w.Containers == 0 != w.Removed) {
 		err = fmt.Errorf("%w: entry of network %.64q", gossip.ErrMessage, w.Id)
