@@ -42,9 +42,9 @@ type Path struct {
 	beating sync.Mutex           // guards the tunnels' out and targets; never held while the kernel is changed
 
 	// Guarded by the mutex of Devices:
-	shared []netip.Addr // flood list of the segments, see Share
-	quiet  bool         // see Broadcast
-	inside []netip.Addr // allowed tunnel addresses
+	shared map[netip.Addr]func(segment uint16) bool // flood lists of the segments, see ShareIn
+	quiet  bool                                     // see Broadcast
+	inside []netip.Addr                             // allowed tunnel addresses
 }
 
 // Tunnel identifies a VXLAN device by its underlay.

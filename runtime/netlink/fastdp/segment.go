@@ -9,8 +9,8 @@ import (
 )
 
 // A segment has its own VXLAN devices in its network namespace. They have their own VNI but share the host's UDP sockets, in the host's or
-// in WireGuard's namespace. Allowed senders and encryption are therefore the same for all segments. Only peers that support segments are in
-// their flood lists.
+// in WireGuard's namespace. Allowed senders and encryption are therefore the same for all segments. Each has its own flood lists, see
+// ShareIn.
 
 // segmentVNI returns the VNI of a segment.
 func segmentVNI(number uint16) int { return 0x577000 | int(number) }
@@ -72,17 +72,19 @@ func (d *Devices) openShared(s *Devices) error {
 	return errors.Join(own.follow(), own.forgetDisallowed(), own.broadcast(!p.quiet), own.updateLinkState())
 }
 
-// follow makes a segment's flood lists match the host's shared list. The caller holds the mutex.
+// follow makes a segment's flood lists match the calls of ShareIn. The caller holds the mutex.
 func (p *Path) follow() error {
 	flooded, err := p.Flooded()
 	errs := []error{err}
 	for _, a := range flooded {
-		if !slices.Contains(p.main.shared, a) && !p.main.adopted(a) {
+		if p.main.shared[a] == nil && !p.main.adopted(a) {
 			errs = append(errs, p.member(anyMAC, a, false))
 		}
 	}
-	for _, a := range p.main.shared {
-		errs = append(errs, p.member(anyMAC, a, true))
+	for a, in := range p.main.shared {
+		if on := in(p.d.segment); on != slices.Contains(flooded, a) {
+			errs = append(errs, p.member(anyMAC, a, on))
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -105,22 +107,40 @@ func (p *Path) forgetDisallowed() error {
 	return errors.Join(errs...)
 }
 
-// adopted reports whether the host floods to an address. After a restart such an entry stays in the segments until it is known whether the
-// peer supports them.
+// adopted reports whether the host floods to an address. After a restart such an entry stays in the segments until it is known which of
+// them the peer has.
 func (p *Path) adopted(a netip.Addr) bool {
 	list, err := p.flooded(TunnelTo(a))
 	return err == nil && slices.Contains(list, a)
 }
 
-// Share adds an address to the flood lists of all segments, or removes it. SetFlood does so for the default network.
-func (p *Path) Share(to netip.Addr, on bool) error {
+// ShareIn puts an address into the flood lists of the segments that in accepts, and removes it from the others. in must always give the same
+// answers. SetFlood changes the list of the default network.
+func (p *Path) ShareIn(to netip.Addr, in func(segment uint16) bool) error {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
-	p.shared = slices.DeleteFunc(p.shared, func(a netip.Addr) bool { return a == to })
-	if on {
-		p.shared = append(p.shared, to)
+	if p.shared == nil {
+		p.shared = map[netip.Addr]func(uint16) bool{}
 	}
-	return p.each(func(s *Path) error { return s.member(anyMAC, to, on) })
+	had := p.shared[to]
+	p.shared[to] = in
+	return p.each(func(s *Path) error {
+		if on := in(s.d.segment); had == nil || had(s.d.segment) != on {
+			return s.member(anyMAC, to, on)
+		}
+		return nil
+	})
+}
+
+// Share adds an address to the flood lists of all segments, or removes it.
+func (p *Path) Share(to netip.Addr, on bool) error {
+	if on {
+		return p.ShareIn(to, func(uint16) bool { return true })
+	}
+	p.d.mu.Lock()
+	defer p.d.mu.Unlock()
+	delete(p.shared, to)
+	return p.each(func(s *Path) error { return s.member(anyMAC, to, false) })
 }
 
 // each calls do for the path of every segment. The caller holds the mutex.
