@@ -345,7 +345,7 @@ var rules = map[string]rule{
 		may: []string{
 			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/names", "internal/node/naming",
 			"internal/node/ports", "internal/node/records", "internal/node/subnets", "internal/node/targets", "ipam", "runtime",
-			"runtime/netlink", "stack/filter", "stack/policy",
+			"runtime/netlink", "runtime/networks", "stack/filter", "stack/policy",
 			"internal/api/left", "internal/node/residents",
 		},
 		tests:  []string{"internal/node/nodetest"},
@@ -424,7 +424,7 @@ var rules = map[string]rule{
 	"internal/node/networks": {
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue", "internal/store",
-			"internal/util/ticker", "peer", "runtime", "runtime/netlink", "runtime/networks",
+			"internal/util/ticker", "internal/util/wait", "peer", "runtime", "runtime/netlink", "runtime/networks",
 		},
 		reason: "which networks there are has nothing to do with how engines use them",
 	},

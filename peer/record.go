@@ -49,6 +49,8 @@ const (
 	// CapReturning means that the peer is ephemeral and may have been forgotten, so others may have its addresses by now. Hosts that have
 	// lost it take no state and no frames from it until it drops the bit.
 	CapReturning
+	// CapOccupants means that the peer announces which networks it has in its segments. A peer without it gets the frames of all.
+	CapOccupants
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.

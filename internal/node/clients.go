@@ -39,6 +39,7 @@ func (n *node) openClients(_ context.Context, p *part) error {
 func (n *node) openGateway(_ context.Context, p *part) error {
 	wiring := clientloop.Wiring{
 		Data: n.dp, MTU: func() int { return n.cfg.MTU }, Segment: n.holdBridge, Enforce: n.policy.Sync,
+		Contested: n.catalogue.Contested, Occupied: n.catalogue.Wake,
 		Exit: overlay.EgressConfig{DeniedPorts: []uint16{uint16(n.cfg.Port)}, Allow: func(_, network string, to netip.AddrPort) bool {
 			return n.outside(to.Addr()) && !isTunnel(n.mesh.View.Load(), network, to)
 		}},
@@ -52,6 +53,7 @@ func (n *node) openGateway(_ context.Context, p *part) error {
 		wiring.Take = n.takeSeat
 	}
 	n.tunnels = clientloop.NewGateway(n.clients, n.names, wiring)
+	n.catalogue.AddOccupants(n.tunnels.Occupants)
 	manager := clientloop.NewManager(n.clients, n.names)
 	p.operations = manager.Operations()
 	p.do(restoreNames, manager.RestoreNames)

@@ -56,7 +56,7 @@ func (n *node) openAttach(_ context.Context, p *part) error {
 		Cfg: n.cfg, Records: n.records, Ports: n.ports, Networks: n.networks, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets,
 		Names: n.names, Naming: n.naming, Log: n.log,
 	}
-	n.sequence = &attach.Sequence{Claims: n.claims, Allocator: n.ipam, Roster: n.roster, Policy: n.policy, Names: n.naming}
+	n.sequence = &attach.Sequence{Claims: n.claims, Allocator: n.ipam, Segments: n.catalogue, Roster: n.roster, Policy: n.policy, Names: n.naming}
 	n.ways = attach.NewWays(parts, n.sequence)
 	n.releaser = attach.OpenReleaser(parts)
 	n.targets = &targets.Finder{

@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/nodetest"
+	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/peer"
@@ -44,6 +45,7 @@ func newManyNode(tb testing.TB) *node {
 	n.cfg.Names.Domain, n.cfg.Names.Listen = "weave.local", netip.MustParseAddrPort("127.0.0.1:0")
 	n.mesh = nodetest.Mesh()
 	n.secrets = &mesh.Secrets{}
+	n.sessions = &paths.SessionLoop{DP: n.dp}
 	for _, open := range []func(context.Context, *part) error{
 		n.openResidents, n.openAddresses, n.openCatalogue, n.openHealth, n.openClients, n.openNames, n.openSingles, n.openNaming, n.openSubnets,
 		n.openPolicy, n.openAttach, n.openWithdrawals, n.openDocker, n.openEndpoints, n.openContainers,

@@ -62,7 +62,7 @@ func (n *node) openControl(_ context.Context, p *part) error {
 
 func (n *node) meshConfig() peer.Config {
 	cfg := peer.Config{
-		Capabilities: peer.CapNewPassword | peer.CapSegments | peer.CapLight | peer.CapCalls | peer.CapHosts | peer.CapLoans,
+		Capabilities: peer.CapNewPassword | peer.CapSegments | peer.CapLight | peer.CapCalls | peer.CapHosts | peer.CapLoans | peer.CapOccupants,
 		Identity:     n.memory.Identity, Name: n.memory.Name, Nickname: n.cfg.Nickname,
 		Incarnation: mathrand.Uint64(), Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, Addresses: n.addresses().Candidates(),
 		NoDiscovery: n.cfg.NoDiscovery, ConnLimit: n.cfg.ConnLimit, Password: n.memory.Password(),

@@ -16,10 +16,20 @@ import (
 
 // openCatalogue opens the catalogue of networks, which all hosts share, and the table of their members.
 func (n *node) openCatalogue(_ context.Context, p *part) error {
-	n.catalogue = networkloop.Open(networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}, n.store, n.mesh, n.log.With("part", "networks"))
+	cfg := networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}
+	n.catalogue = networkloop.Open(cfg, n.store, n.mesh, n.sessions, n.log.With("part", "networks"))
 	n.networks = &ports.Networks{Catalogue: n.catalogue, Ports: n.ports}
+	n.catalogue.AddOccupants(n.networks.Occupants)
+	n.catalogue.AddOccupants(n.hostOccupants)
+	n.ports.OnChange(func(string) { n.catalogue.Wake() })
+	n.records.OnChange(func(owner string) {
+		if owner == api.HostOwner {
+			n.catalogue.Wake()
+		}
+	})
 	p.do(takeAddresses, func(context.Context) { n.networks.ReportUse() })
 	p.loop(decide, "manage networks", n.catalogue.Run)
+	p.loop(decide, "store the occupants of other hosts", n.catalogue.KeepOccupants)
 	p.loop(decide, "announce the host's subnets", n.catalogue.AnnounceRoutes)
 	p.describe = func(ctx context.Context, d *api.Description) {
 		n.catalogue.Describe(ctx, d)
@@ -29,6 +39,14 @@ func (n *node) openCatalogue(_ context.Context, p *part) error {
 	}
 	n.known = members.New(n.catalogue.View)
 	return nil
+}
+
+// hostOccupants returns the networks that the host itself is in.
+func (n *node) hostOccupants() (all []networks.Occupant) {
+	for _, i := range n.records.Host() {
+		all = append(all, networks.Occupant{Segment: i.Segment, Network: i.Network})
+	}
+	return all
 }
 
 // openSubnets opens the allocation of addresses in networks.

@@ -196,7 +196,7 @@ func breakableNode(t *testing.T) (*node, *breaker) {
 		t.Fatalf("an address without a container: %+v, %v; want it allowed", v, err)
 	}
 	b := &breaker{Sequence: *n.sequence}
-	*n.sequence = attach.Sequence{Claims: b, Allocator: n.ipam, Roster: n.roster, Policy: b, Names: b}
+	*n.sequence = attach.Sequence{Claims: b, Allocator: n.ipam, Segments: n.catalogue, Roster: n.roster, Policy: b, Names: b}
 	n.host.(*nodetest.Kernel).Wire = func(list []netip.Prefix) error {
 		checkDenies(t, n, list)
 		if b.step == "wire" {

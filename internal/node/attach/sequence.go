@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/policy"
 )
 
@@ -23,6 +24,7 @@ const grace = 2 * time.Second
 type Sequence struct {
 	Claims    Claims
 	Allocator *allocator.Loop // nil if addresses are not allocated
+	Segments  Segments        // nil if no request has a Network
 	Roster    *Roster
 	Policy    Policy
 	Names     Registry
@@ -33,6 +35,11 @@ type Sequence struct {
 // Claims is the first step; see singles.Claims.
 type Claims interface {
 	Claim(ctx context.Context, c runtime.Container, segment uint16, late bool) (release func(context.Context), err error)
+}
+
+// Segments admits a new interface to its segment, between the second step and the third; see networks.Loop.
+type Segments interface {
+	Occupy(context.Context, networks.Occupant) (segment uint16, done func(), err error)
 }
 
 // Policy is the third step; see policies.Loop.
@@ -69,6 +76,7 @@ type Registry interface {
 type Request struct {
 	ports.Request
 	Container *runtime.Container // nil for a plain namespace, the host and an unknown container; it may share the Owner's namespace
+	Network   string             // the catalogue's ID, if the interface is new and its network is known
 	Source    Source             // adds to the Addresses; may be nil
 	Names     []string
 	NoNames   bool // not even those from dns-add are registered
@@ -84,14 +92,15 @@ type Step func(context.Context) (Undo, error)
 // An Undo removes what a Step has added, and nothing that was there before.
 type Undo func(context.Context) error
 
-// A Pending request has its addresses, and is in force in the policy. Either Commit or Abort must end it.
+// A Pending request has its addresses, and is in force in the policy. Its Segment may differ from the one that was asked for.
+// Either Commit or Abort must end it.
 type Pending struct {
 	Request
 	names   Registry
 	grants  Grants
 	unclaim func(context.Context)
 	undo    []Undo
-	ends    []func() // of the admission and of Obtain; by then the Roster knows the same, or the interface has gone
+	ends    []func() // of Obtain, Occupy and Admit; by then the Roster knows the same, or the interface has gone
 }
 
 // Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
@@ -113,6 +122,14 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 	}
 	if err := p.take(ctx, s.Allocator); err != nil {
 		return nil, p.Abort(ctx, err)
+	}
+	if r.Network != "" && r.Segment != 0 {
+		segment, done, err := s.Segments.Occupy(ctx, networks.Occupant{Segment: r.Segment, Network: r.Network})
+		if err != nil {
+			return nil, p.Abort(ctx, err)
+		}
+		p.Segment = segment
+		p.ends = append(p.ends, done)
 	}
 	if !r.Unwired {
 		done, err := s.Policy.Admit(ctx, s.Roster.coming(p.Request))

@@ -129,6 +129,7 @@ func (w *Ways) Plug(ctx context.Context, q Plug) error {
 	r := Request{Request: q.Request, Source: q.Source, NoNames: q.Asked.NoNames || q.Asked.AddressOnly, Unwired: q.Asked.AddressOnly}
 	if !r.Unwired {
 		r.Container = &c
+		r.Network = w.Networks.ID(q.Endpoint)
 	}
 	if !r.NoNames {
 		_, pod := api.PodOf(q.Asked.Labels, nil) // a cluster has its own names
@@ -151,7 +152,7 @@ func (w *Ways) Plug(ctx context.Context, q Plug) error {
 	}
 	record, _ := w.Records.Get(c.ID)
 	record.Identify(c)
-	record.SetFixed(r.Segment, len(q.Asked.Addresses) > 0)
+	record.SetFixed(p.Segment, len(q.Asked.Addresses) > 0)
 	if q.Returns {
 		record.Keep(p.Addresses, time.Now())
 	}
@@ -170,7 +171,12 @@ func (w *Ways) Plug(ctx context.Context, q Plug) error {
 func (w *Ways) Lease(ctx context.Context, r ports.Request, from Source, c *runtime.Container) error {
 	defer w.Networks.ReportUse()
 	open := func(context.Context, []netip.Prefix) error { return w.Networks.Refusal(r.Endpoint) }
-	return w.lease(ctx, Request{Request: r, Container: c, Source: from, NoNames: true, Taken: open}, func(ctx context.Context) (Undo, error) {
+	p, err := w.Sequence.Prepare(ctx, Request{Request: r, Network: w.Networks.ID(r.Endpoint), Container: c, Source: from, NoNames: true, Taken: open})
+	if err != nil {
+		return err
+	}
+	r.Segment = p.Segment
+	return w.lease(ctx, p, func(ctx context.Context) (Undo, error) {
 		if err := w.Ports.Lease(ctx, r); err != nil {
 			return nil, err
 		}
@@ -184,17 +190,18 @@ func (w *Ways) Introduce(ctx context.Context, p ports.Port) error {
 	if p.Endpoint.Driver.HasNames() {
 		r.Container = w.Records.Preview(p.Endpoint.ID)
 	}
-	return w.lease(ctx, r)
+	pending, err := w.Sequence.Prepare(ctx, r)
+	if err != nil {
+		return err
+	}
+	return w.lease(ctx, pending)
 }
 
-// lease takes the sequence for an interface that its engine may still fail to move.
-func (w *Ways) lease(ctx context.Context, r Request, wire ...Step) error {
-	p, err := w.Sequence.Prepare(ctx, r)
-	if err == nil {
-		err = p.Commit(ctx, wire...)
-	}
-	if err == nil && r.Container != nil {
-		w.leased.LoadOrStore(r.Endpoint.ID, p) // the first has made the claim
+// lease commits the request for an interface that its engine may still fail to move.
+func (w *Ways) lease(ctx context.Context, p *Pending, wire ...Step) error {
+	err := p.Commit(ctx, wire...)
+	if err == nil && p.Container != nil {
+		w.leased.LoadOrStore(p.Endpoint.ID, p) // the first has made the claim
 	}
 	return err
 }

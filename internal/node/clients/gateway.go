@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/node/datapath"
@@ -15,6 +16,7 @@ import (
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/peer/session"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/gateway"
 )
 
@@ -26,6 +28,8 @@ type Gateway struct {
 	self  peer.Name
 	rekey chan struct{} // the passwords may have changed
 	links links
+
+	occupants atomic.Pointer[[]networks.Occupant]
 
 	identities map[clients.Identity]*identity
 	stations   map[string]*gateway.Station // of all admitted clients, by ID
@@ -215,6 +219,7 @@ func (g *Gateway) dismiss(id string, now time.Time) {
 func (g *Gateway) flush() {
 	if g.stale {
 		g.stale = false
+		g.occupy()
 		g.wire(time.Now())
 		g.dp.Clients.Store(g.snapshot())
 	}

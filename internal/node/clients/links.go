@@ -33,6 +33,9 @@ type Wiring struct {
 
 	// Segment opens the bridge of a separate network, and keeps it until release is called. It is used only with root.
 	Segment func(number uint16) (_ Bridge, release func(), err error)
+	// Contested returns why a separate network's link must wait, or nil. Occupied is called after each change of Gateway.Occupants.
+	Contested func(segment uint16) error
+	Occupied  func()
 	// Take allocates a seat's addresses in a network, in IPv6 too if v6 is set. The caller must call done once Catalogue.Taken lists them,
 	// or never will. Take is nil if this host allocates no addresses.
 	Take func(ctx context.Context, in *networks.Network, v6 bool) (addrs []netip.Prefix, done func(), err error)
@@ -103,6 +106,9 @@ func (l *links) keep(wanted map[gateway.Link]bool, now time.Time) {
 
 // openNetwork creates a TAP on a network's bridge, or else a pipe to the switch.
 func (l *links) openNetwork(id gateway.Link, k *link) error {
+	if err := l.Contested(id.Segment()); err != nil {
+		return err
+	}
 	if l.Bridge == nil {
 		ours, theirs, err := datapath.NewPipe()
 		if err != nil {

@@ -3,11 +3,13 @@ package clients
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
 
 	"weave.example/weave/peer/clients"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/gateway"
 )
 
@@ -87,6 +89,42 @@ func (g *Gateway) place(ctx context.Context, t taken, now time.Time) {
 		c.retake[t.network] = now.Add(retakeAfter)
 	}
 	g.visit(ctx, now)
+}
+
+// Occupants returns the separate networks of the clients that may connect to this host. It is safe for concurrent use.
+func (g *Gateway) Occupants() []networks.Occupant {
+	if list := g.occupants.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
+// occupy updates Occupants. It does not wait for a handshake, because a client's first packet follows that at once. It closes the link of
+// a former occupant, because another network may have the segment now.
+func (g *Gateway) occupy() {
+	now := map[networks.Occupant]bool{}
+	for id := range g.guests {
+		for _, m := range g.seen.of[id] {
+			if m.Segment != 0 {
+				now[networks.Occupant{Segment: m.Segment, Network: m.Network.ID}] = true
+			}
+		}
+	}
+	was := g.Occupants()
+	changed := len(was) != len(now)
+	for _, o := range was {
+		if now[o] {
+			continue
+		}
+		changed = true
+		if id := gateway.LinkTo(o.Segment); g.links.open[id] != nil {
+			g.links.close(id)
+		}
+	}
+	if changed {
+		g.occupants.Store(new(slices.Collect(maps.Keys(now))))
+		g.links.Occupied()
+	}
 }
 
 // wire opens the links to the networks of the guests that have had a handshake, and closes the others.

@@ -33,6 +33,8 @@ type Driver[In, View, Reply any] struct {
 	Look func() []In
 	// Refuse returns the reply to send instead of r when the save failed. It may be nil if the core saves nothing.
 	Refuse func(r Reply, err error) Reply
+	// SendsUnsaved is set if peers may learn state that this host then loses. A failed save then drops only the messages of requests.
+	SendsUnsaved bool
 	// Cancel returns the input that cancels a request. It may be nil if the core always replies at once.
 	Cancel func(id uint64) In
 }
@@ -187,11 +189,13 @@ func (l *Loop[In, View, Reply]) step(fx *Effects[View, Reply], in In, id uint64)
 }
 
 // perform carries out effects, the save first. While saves fail, the core keeps running but its decisions stay on this host: requests fail
-// and messages are dropped. The peers repair the loss later.
+// and messages are dropped, except as SendsUnsaved says. The peers repair the loss later.
 func (l *Loop[In, View, Reply]) perform(ctx context.Context, fx Effects[View, Reply]) {
 	if err := l.save(fx.Save); err != nil {
-		l.dropped.Add(uint64(len(fx.Send)))
-		fx.Send = nil
+		if !l.core.SendsUnsaved || len(fx.Replies) > 0 {
+			l.dropped.Add(uint64(len(fx.Send)))
+			fx.Send = nil
+		}
 		for i := range fx.Replies {
 			fx.Replies[i].Reply = l.core.Refuse(fx.Replies[i].Reply, err)
 		}

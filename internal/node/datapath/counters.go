@@ -32,7 +32,7 @@ const (
 	DropSpoofed                       // a container used a source address that is not its own
 	dropPolicy                        // the policy forbids it
 	dropStranger                      // --no-discovery forbids a reply to the source
-	dropSegment                       // the segment has no local port, or the peer does not support segments
+	dropSegment                       // the segment has no local port, or the peer has not agreed on it
 	dropOutdated                      // a later TCP acknowledgement in the same batch supersedes it
 	dropQueue                         // the fair queue dropped it to slow its flow down
 	dropClientDestination             // a client may not reach the destination

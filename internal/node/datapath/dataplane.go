@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,8 +43,34 @@ type Remote struct {
 
 	Calm atomic.Bool // its heartbeat replies are not urgent and go to LaterReplies
 
-	Segments atomic.Bool // it supports segments above 0
-	Light    atomic.Bool // it supports light messages (wire.LightBit)
+	Segments atomic.Bool                // it supports segments above 0, and so passes on their floods
+	Agreed   atomic.Pointer[SegmentSet] // those whose frames are exchanged with it
+	Light    atomic.Bool                // it supports light messages (wire.LightBit)
+}
+
+// shares reports whether the frames of a segment are exchanged with the peer.
+func (r *Remote) shares(segment stack.SegmentID) bool {
+	return segment == 0 || r.Agreed.Load().Has(uint16(segment))
+}
+
+// A SegmentSet is an immutable set of segments above 0. A nil set is empty.
+type SegmentSet struct {
+	All  bool
+	Some []uint16 // in ascending order
+}
+
+// Has reports whether a segment is in the set.
+func (s *SegmentSet) Has(segment uint16) bool {
+	if s == nil {
+		return false
+	}
+	_, found := slices.BinarySearch(s.Some, segment)
+	return found || s.All
+}
+
+// Equal reports whether o is not nil and has the same fields.
+func (s *SegmentSet) Equal(o *SegmentSet) bool {
+	return o != nil && s.All == o.All && slices.Equal(s.Some, o.Some)
 }
 
 // Exit selects how frames that reach user space leave for a peer.
@@ -138,8 +165,10 @@ func (p *SocketPair) Of(v6 bool) *link.Socket {
 type Dataplane struct {
 	Switch   *stack.Switch
 	Segments *stack.Segments // the switches of segments above 0
-	flows    maphash.Seed    // seeds the hash that spreads flows over the TAP's queues
-	OwnStack bool            // the process runs a TCP/IP stack for a rootless host; see internal/node/rootless
+	// Disputed has the segments that some host uses for another network. It may not know that yet, so they are not flooded.
+	Disputed atomic.Pointer[SegmentSet]
+	flows    maphash.Seed // seeds the hash that spreads flows over the TAP's queues
+	OwnStack bool         // the process runs a TCP/IP stack for a rootless host; see internal/node/rootless
 	Table    atomic.Pointer[Table]
 	Clients  atomic.Pointer[Clients] // nil while this host serves none
 	Clock    *session.Clock

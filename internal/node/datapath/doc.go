@@ -53,7 +53,8 @@
 // # Segments
 //
 // Each local port belongs to one segment, and only that segment's switch sees its frames. Frames of segments above 0 carry the segment's
-// number, and go only to peers that support segments (Remote.Segments).
+// number, and are exchanged only with the peers that mean the same network by it (Remote.Agreed). A flood passes through other peers
+// too, so its receiver checks the source.
 //
 // # Clients
 //

@@ -255,7 +255,7 @@ func (d *receiver) Packet(source uint32, parts [][]byte) {
 	}
 	sw, segment := d.dp.Switch, stack.SegmentID(network)
 	if segment != 0 {
-		if sw = d.dp.Segments.Of(segment); sw == nil {
+		if sw = d.dp.Segments.Of(segment); sw == nil || !from.shares(segment) {
 			d.dp.Counters.Add(dropSegment, 1)
 			return
 		}

@@ -170,13 +170,13 @@ func (u *Transmitter) replicate(t *Table, ports *stack.PortSet, buf []byte) {
 			}
 		}
 	}
-	if t.Sparse && t.everybody(ports) && u.flood(t, buf[wire.Headroom:]) {
+	if t.Sparse && t.everybody(ports) && !u.dp.Disputed.Load().Has(uint16(u.from.Segment)) && u.flood(t, buf[wire.Headroom:]) {
 		return
 	}
 	var tunnelled [exitKinds]bool // one copy is for all that the kernel floods to
 	for _, p := range ports.Remote() {
 		to := t.Remote(p)
-		if to == nil {
+		if to == nil || !to.shares(u.from.Segment) {
 			continue
 		}
 		if by := u.exit(to); by != ExitSession {
@@ -234,7 +234,7 @@ func (u *Transmitter) put(by Exit, packet []byte) {
 // send passes one packet to one peer; buf may be overwritten.
 func (u *Transmitter) send(to *Remote, buf []byte) {
 	packet := buf[wire.Headroom:]
-	if u.from.Segment != 0 && !to.Segments.Load() {
+	if !to.shares(u.from.Segment) {
 		u.dp.Counters.Add(dropSegment, 1)
 		return
 	}

@@ -28,10 +28,13 @@ type addition struct {
 func (e *Exposure) join(ctx context.Context, m *membership, net networks.Network, add addition) (warnings []string, err error) {
 	m.mac = e.cfg.Stack.Link(net.Segment).MAC
 	pending, err := e.cfg.Sequence.Prepare(ctx, attach.Request{
-		Request: ports.Request{Owner: OwnerID, Segment: net.Segment, MAC: m.mac}, Source: add.source, Names: add.names,
+		Request: ports.Request{Owner: OwnerID, Segment: net.Segment, MAC: m.mac}, Network: net.ID, Source: add.source, Names: add.names,
 	})
 	if err != nil {
 		return nil, ports.UserError(err)
+	}
+	if pending.Segment != net.Segment {
+		return nil, pending.Abort(ctx, &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("the network %s has just got another number; try again", net.Name)})
 	}
 	before := m.snapshot()
 	record := func(context.Context) (attach.Undo, error) { // first, so that a crash leaves no unrecorded address

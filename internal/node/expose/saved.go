@@ -108,7 +108,7 @@ func (s *Saved) sorted() []*membership {
 func (s *Saved) interfaces() (list []records.HostInterface) {
 	for _, m := range s.sorted() {
 		if all := runtime.Add(m.held(), m.shown); len(all) > 0 {
-			list = append(list, records.HostInterface{Segment: m.Segment, MAC: m.mac, Addresses: all, Exposed: m.exposed()})
+			list = append(list, records.HostInterface{Segment: m.Segment, Network: m.NetworkID, MAC: m.mac, Addresses: all, Exposed: m.exposed()})
 		}
 	}
 	return list

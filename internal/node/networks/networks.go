@@ -27,19 +27,23 @@ type Loop struct {
 	core     *networks.Core
 	self     peer.Name
 	mesh     *mesh.Loop
+	store    *store.Store
 	log      *slog.Logger
 	reported map[peer.Name]networks.Peer
 	carried  peer.Carried
 	gone     []peer.Name
-	faults   map[string]string // already logged, by network ID
-	warned   []string          // the collisions that are already logged
-	undo     []string          // IDs of new networks that could not be saved
+	faults   map[string]string            // already logged, by network ID
+	warned   []string                     // the collisions that are already logged
+	undo     []string                     // IDs of new networks that could not be saved
+	sources  []func() []networks.Occupant // see AddOccupants
+	frames   Frames
 
 	mu        sync.Mutex
 	uses      map[string]int // not yet passed to the core
 	watchers  map[chan struct{}]bool
 	locals    map[string][]networks.Local // by source
 	newLocals bool                        // not yet passed to the core
+	coming    map[*networks.Occupant]bool // see Occupy
 }
 
 type (
@@ -55,12 +59,12 @@ type reply struct {
 }
 
 // Open loads the saved networks and returns the Loop. It takes the host's identity from the mesh, and only the ranges from cfg.
-func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) *Loop {
+func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, frames Frames, log *slog.Logger) *Loop {
 	self := m.View.Load().Self
 	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, coreloop.NewRand()
 	l := &Loop{
-		core: networks.New(cfg), self: self.Name, mesh: m, log: log, locals: map[string][]networks.Local{},
-		faults: map[string]string{}, uses: map[string]int{}, watchers: map[chan struct{}]bool{},
+		core: networks.New(cfg), self: self.Name, mesh: m, store: st, frames: frames, log: log, locals: map[string][]networks.Local{},
+		faults: map[string]string{}, uses: map[string]int{}, watchers: map[chan struct{}]bool{}, coming: map[*networks.Occupant]bool{},
 	}
 	for _, s := range st.List(savePrefix) {
 		if err := l.core.Restore(s.Value); err != nil {
@@ -69,10 +73,11 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) 
 	}
 	l.loop = coreloop.New(driver{
 		Step: l.step, Deadline: l.core.Deadline, Look: l.poll, Tick: networks.Tick{}, Refuse: l.refuse,
-		Message: func(from peer.Name, data []byte) networks.Input { return networks.Message{From: from, Data: data} },
-		Cancel:  func(uint64) networks.Input { return networks.Tick{} }, // the core has replied by then; Create undoes the request
+		SendsUnsaved: true, // other hosts exchange no frames with one whose occupants they lack
+		Message:      func(from peer.Name, data []byte) networks.Input { return networks.Message{From: from, Data: data} },
+		Cancel:       func(uint64) networks.Input { return networks.Tick{} }, // the core has replied by then; Create undoes the request
 	}, m, peer.ChannelNetworks, st)
-	l.Feed(networks.Tick{}) // publishes the first view
+	l.Feed(networks.Recall{Occupants: l.loadOccupants()}) // publishes the first view
 	return l
 }
 
@@ -102,8 +107,9 @@ func (l *Loop) refuse(r reply, err error) reply {
 	return reply{Reply: networks.Reply{Fault: fmt.Sprint("the network was not created: ", err)}}
 }
 
-// poll returns inputs for what has changed: peers, the kernel path, networks to remove, numbers of containers and local subnets.
+// poll returns inputs for what has changed: occupants, peers, the kernel path, networks to remove, numbers of containers and local subnets.
 func (l *Loop) poll() (out []networks.Input) {
+	out = append(out, l.pollOccupants()) // the log ignores an equal list
 	v, now := l.mesh.View.Load(), map[peer.Name]networks.Peer{}
 	for _, p := range v.Peers {
 		now[p.Name] = networks.Peer{Incarnation: p.Incarnation, Nickname: p.Nickname}
@@ -134,8 +140,9 @@ func (l *Loop) poll() (out []networks.Input) {
 	return out
 }
 
-// published logs new faults and collisions, and wakes the watchers.
+// published passes on the agreed segments, logs new faults and collisions, and wakes the watchers.
 func (l *Loop) published(v *networks.View) {
+	l.frames.Agree(v.Agreed, v.Disputed())
 	faults := map[string]string{}
 	for _, s := range v.Networks {
 		if s.Fault == "" {

@@ -23,7 +23,11 @@ type host struct {
 	stop func()
 }
 
-func newHost(t *testing.T, self int, dir string) *host {
+type noFrames struct{}
+
+func (noFrames) Agree(map[peer.Name][]uint16, []uint16) {}
+
+func newHost(t *testing.T, self int, dir string, occupants ...func() []networks.Occupant) *host {
 	t.Helper()
 	st, err := store.Open(filepath.Join(dir, "weave.db"))
 	if err != nil {
@@ -38,7 +42,10 @@ func newHost(t *testing.T, self int, dir string) *host {
 		}
 	}
 	m.View.Store(v)
-	l := Open(networks.Config{Range: netip.MustParsePrefix("10.32.0.0/12")}, st, m, slog.New(slog.DiscardHandler))
+	l := Open(networks.Config{Range: netip.MustParsePrefix("10.32.0.0/12")}, st, m, noFrames{}, slog.New(slog.DiscardHandler))
+	for _, list := range occupants {
+		l.AddOccupants(list)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {

@@ -226,6 +226,9 @@ func (f *Fastdp) do(j *fastJob) {
 	for _, m := range j.moves {
 		f.move(m)
 	}
+	if j.share != nil {
+		f.warn(f.Kernel.ShareIn(j.share.at, j.share.segments.Has))
+	}
 	if j.heartbeat != nil {
 		f.beat(j.heartbeat)
 	}
@@ -350,14 +353,14 @@ func (f *Fastdp) move(m fastMove) {
 		f.take(m.p, m.At, true)
 		f.DP.Drain()
 		f.bypass(m.p, true)
-		if err := errors.Join(f.Kernel.SetFlood(m.At, true), f.share(m.p, m.At, true)); err != nil {
+		if err := errors.Join(f.Kernel.SetFlood(m.At, true), f.share(m.p, m.At)); err != nil {
 			f.warn(err)
 			f.bypass(m.p, false) // user space keeps flooding
 		}
 		f.Log.Info("on the kernel path", "peer", m.Name, "at", m.At)
 		return
 	}
-	f.warn(errors.Join(f.Kernel.SetFlood(m.At, false), f.share(m.p, m.At, false)))
+	f.warn(errors.Join(f.Kernel.SetFlood(m.At, false), f.Kernel.Share(m.At, false)))
 	f.DP.Drain()
 	f.bypass(m.p, false)
 	f.take(m.p, m.At, false)
@@ -367,9 +370,12 @@ func (f *Fastdp) move(m fastMove) {
 	f.Log.Info("off the kernel path", "peer", m.Name, "at", m.At, "why", m.Why)
 }
 
-// share sets whether the kernel floods the frames of segments to a peer. bypass makes the matching change in the switch.
-func (f *Fastdp) share(p *peerState, at netip.Addr, on bool) error {
-	return f.Kernel.Share(at, on && p != nil && p.Segments.Load())
+// share makes the kernel flood the frames of a peer's segments to it. bypass makes the matching change in the switch.
+func (f *Fastdp) share(p *peerState, at netip.Addr) error {
+	if p == nil {
+		return f.Kernel.Share(at, false)
+	}
+	return f.Kernel.ShareIn(at, p.Agreed.Load().Has)
 }
 
 // take sets whether user space puts unicast frames for a peer into the kernel's tunnel.

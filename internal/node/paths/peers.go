@@ -120,12 +120,12 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		p.gone, p.desired = time.Time{}, n
 		p.MTU.Store(uint32(n.mtu))
 		p.Light.Store(n.light)
-		l.joinSegments(p, n.segments)
 	}
 	for key, p := range l.Book.peers {
 		if !seen[key] && p.gone.IsZero() {
 			p.gone, p.desired.conn, p.desired.via = now, 0, peer.Name{}
 		}
+		l.syncSegments(p)
 		// The messages of a cloned host would be mistaken for the original's.
 		if w.view != nil && (slices.Contains(w.view.Expelled, key) || w.view.CloneOf != "") {
 			l.remove(p, now)
@@ -268,26 +268,6 @@ func (l *SessionLoop) remove(p *peerState, now time.Time) {
 	l.DP.Switch.RemovePort(p.Port)
 	l.DP.Segments.RemovePeer(p.Port)
 	l.publish()
-}
-
-// joinSegments makes a peer a port of all segments if it supports segments, and removes it otherwise.
-func (l *SessionLoop) joinSegments(p *peerState, known bool) {
-	if p.Segments.Swap(known) == known {
-		return
-	}
-	on := false
-	if f := l.Fast; f.active() {
-		f.queue.settle() // pending moves read p.Segments
-		if on, _ = f.state(p.Name); on {
-			f.warn(f.share(p, f.Core.At(p.Name), true))
-		}
-		on = on && !f.sparse
-	}
-	if known {
-		l.DP.Segments.AddPeer(p.Port, on)
-	} else {
-		l.DP.Segments.RemovePeer(p.Port)
-	}
 }
 
 // freePort allocates switch ports in rotation, so that a number is reused as late as possible.

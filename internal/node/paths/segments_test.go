@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/peer"
 	"weave.example/weave/peer/wire"
 	"weave.example/weave/stack"
 	"weave.example/weave/tun/tuntest"
@@ -42,16 +43,17 @@ func (s *station) frameFrom(to byte, head []byte, text string) []byte {
 }
 
 // Segments stay separate between hosts, whatever their stations send, and a peer without segment support receives none of their frames.
-// This holds in a full mesh and in a sparse one.
+// A segment on which two hosts have not agreed is closed in both directions, even if only one of them knows. This holds in a full mesh and in
+// a sparse one.
 func TestSegmentsStayApartBetweenHosts(t *testing.T) {
 	for _, sparse := range []bool{false, true} {
-		for _, old := range []bool{false, true} {
-			t.Run(fmt.Sprintf("sparse=%v,old=%v", sparse, old), func(t *testing.T) { segmentsStayApart(t, sparse, old) })
+		for _, last := range []string{"alike", "old", "disputing"} {
+			t.Run(fmt.Sprintf("sparse=%v,%s", sparse, last), func(t *testing.T) { segmentsStayApart(t, sparse, last == "old", last == "disputing") })
 		}
 	}
 }
 
-func segmentsStayApart(t *testing.T, sparse, old bool) {
+func segmentsStayApart(t *testing.T, sparse, old, disputing bool) {
 	c := newCrew(t, 3)
 	knows := func(i int) bool { return i < 2 || !old }
 	var all []*station
@@ -68,13 +70,22 @@ func segmentsStayApart(t *testing.T, sparse, old bool) {
 	var views []desired
 	for i := range c.sides {
 		var peers []neighbour
+		var disputed []uint16
+		agreed := map[peer.Name][]uint16{}
 		for k := range c.sides {
 			if i != k {
 				n := c.linked(k)
 				n.segments = knows(i) && knows(k)
+				n.occupants = disputing
+				agreed[n.name] = []uint16{1, 2}
+				if i == 2 && disputing {
+					agreed[n.name] = []uint16{1}
+					disputed = []uint16{2}
+				}
 				peers = append(peers, n)
 			}
 		}
+		c.sides[i].sessions.Agree(agreed, disputed)
 		w := desiredFor(peers...)
 		w.sparse = sparse
 		views = append(views, w)
@@ -82,6 +93,9 @@ func segmentsStayApart(t *testing.T, sparse, old bool) {
 	c.wants(views...)
 
 	hears := func(to, from *station) bool {
+		if disputing && to.segment == 2 && (to.side == 2 || from.side == 2) {
+			return false
+		}
 		return to != from && to.segment == from.segment && (to.segment == 0 || to.side == from.side || knows(to.side) && knows(from.side))
 	}
 	want := map[*station]int{}

@@ -48,7 +48,8 @@ type SessionLoop struct {
 	Report  chan<- peer.Input // path changes, to the mesh loop
 
 	Desired atomic.Pointer[desired]
-	secrets atomic.Pointer[[]peer.Secret] // of data sessions
+	secrets atomic.Pointer[[]peer.Secret]          // of data sessions
+	agreed  atomic.Pointer[map[peer.Name][]uint16] // see Agree
 	Wake    chan struct{}
 	roused  atomic.Bool // all candidates should be probed at once
 	Reports shownPaths  // for users

@@ -23,7 +23,7 @@ func DesiredSessions(v *peer.View, before *desired) desired {
 		w.add(&neighbour{
 			name: n.Name, uid: n.Incarnation, key: n.X25519, aes: both(v, n.Capabilities, peer.CapAES), fast: both(v, n.Capabilities, peer.CapFast),
 			segments: both(v, n.Capabilities, peer.CapSegments), light: both(v, n.Capabilities, peer.CapLight), clear: n.Clear, conn: uint64(n.Conn), dialled: n.Dialled,
-			esp: n.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6), undecided: n.Undecided,
+			esp: n.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6), undecided: n.Undecided, occupants: both(v, n.Capabilities, peer.CapOccupants),
 			secrets: n.Secrets, via: routes[n.Name].Via, candidates: n.Candidates, mtu: mtus[n.Name], tunnel: n.TunnelKey,
 		}, before)
 	}
@@ -35,6 +35,7 @@ func DesiredSessions(v *peer.View, before *desired) desired {
 			name: p.Name, uid: p.Incarnation, key: p.X25519, aes: both(v, p.Capabilities, peer.CapAES), fast: both(v, p.Capabilities, peer.CapFast),
 			segments: both(v, p.Capabilities, peer.CapSegments), light: both(v, p.Capabilities, peer.CapLight), distant: v.Sparse, onDemand: both(v, p.Capabilities, peer.CapFastOnDemand),
 			secrets: p.Secrets, via: routes[p.Name].Via, mtu: int(p.MTU), esp: p.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6), tunnel: p.TunnelKey,
+			occupants: both(v, p.Capabilities, peer.CapOccupants),
 		}
 		if !n.distant {
 			n.candidates = v.Candidates(p.Name)
@@ -74,7 +75,7 @@ func (w *desired) add(n *neighbour, before *desired) {
 
 func (n *neighbour) same(o *neighbour) bool {
 	return n.name == o.name && n.uid == o.uid && n.key == o.key && n.aes == o.aes && n.fast == o.fast && n.onDemand == o.onDemand &&
-		n.segments == o.segments && n.light == o.light && n.esp == o.esp && n.tunnel == o.tunnel && n.mtu == o.mtu &&
+		n.segments == o.segments && n.occupants == o.occupants && n.light == o.light && n.esp == o.esp && n.tunnel == o.tunnel && n.mtu == o.mtu &&
 		n.clear == o.clear && n.undecided == o.undecided && n.conn == o.conn && n.dialled == o.dialled && n.distant == o.distant && n.via == o.via &&
 		slices.Equal(n.secrets, o.secrets) && slices.Equal(n.candidates, o.candidates)
 }
@@ -86,6 +87,7 @@ type neighbour struct {
 	key        session.PublicKey
 	aes        bool
 	segments   bool             // both ends support segments
+	occupants  bool             // both ends announce their occupants
 	light      bool             // both ends support light messages
 	fast       bool             // both ends have the kernel path
 	esp        peer.Capability  // CapESP4 and CapESP6, where both ends have them

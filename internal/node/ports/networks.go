@@ -99,6 +99,14 @@ func (ns *Networks) Strays() map[string]uint16 {
 	return strays
 }
 
+// Occupants returns the network of each port outside segment 0.
+func (ns *Networks) Occupants() (all []networks.Occupant) {
+	for _, p := range ns.Ports.filter(func(p Port) bool { return p.Segment != 0 }) {
+		all = append(all, networks.Occupant{Segment: p.Segment, Network: ns.ID(p.Endpoint)})
+	}
+	return all
+}
+
 // NameOf returns the name of the network in a segment. All subnets of a segment see the same names.
 func (ns *Networks) NameOf(segment uint16) string {
 	if segment == 0 {

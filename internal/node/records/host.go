@@ -11,6 +11,7 @@ import (
 // A HostInterface is the host's own interface in a segment.
 type HostInterface struct {
 	Segment   uint16
+	Network   string // the ID of a separate network, if it is known
 	MAC       runtime.MAC
 	Addresses []netip.Prefix
 	Exposed   bool // the user has asked for it; otherwise a service or a command needs it

@@ -1,0 +1,167 @@
+package networks
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/wait"
+	"weave.example/weave/peer"
+	"weave.example/weave/runtime/networks"
+)
+
+// occupantsPrefix begins the keys of other hosts' occupants in the state file. The kernel path outlives the daemons at both of its ends, so
+// the next daemon cannot always ask for them.
+const occupantsPrefix = "occupants/"
+
+const (
+	// strayTimeout is how long Occupy waits for strays. A record whose host has left takes up to six seconds to be announced again.
+	strayTimeout = 10 * time.Second
+	strayPoll    = 20 * time.Millisecond
+)
+
+// Frames learns from each view which hosts get the frames of a segment; see paths.SessionLoop.
+type Frames interface {
+	Agree(agreed map[peer.Name][]uint16, disputed []uint16)
+}
+
+// AddOccupants adds a source of this host's occupants. Wake must be called after each change of its list. AddOccupants must be called
+// before Run.
+func (l *Loop) AddOccupants(list func() []networks.Occupant) { l.sources = append(l.sources, list) }
+
+// wired returns the occupants of all sources.
+func (l *Loop) wired() (all []networks.Occupant) {
+	for _, list := range l.sources {
+		all = append(all, list()...)
+	}
+	return all
+}
+
+// pollOccupants returns this host's occupants. It reads those that are coming first, so that none is missed on its way to a source.
+func (l *Loop) pollOccupants() networks.Occupy {
+	var all []networks.Occupant
+	l.mu.Lock()
+	for o := range l.coming {
+		all = append(all, *o)
+	}
+	l.mu.Unlock()
+	return networks.Occupy{List: append(all, l.wired()...)}
+}
+
+// Occupy announces an interface that is about to be created, and waits until its segment has no strays. It returns the segment, which may
+// have changed since the caller read it. The caller must call done once a source lists the occupant, or never will.
+func (l *Loop) Occupy(ctx context.Context, o networks.Occupant) (segment uint16, done func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
+	defer cancel()
+	coming := new(networks.Occupant)
+	done = func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.coming, coming)
+		l.Wake()
+	}
+	wait.Until(ctx, strayPoll, func() bool {
+		if n := l.Get(o.Network); n != nil {
+			o.Segment = n.Segment
+		}
+		l.mu.Lock()
+		*coming = o
+		l.coming[coming] = true
+		l.mu.Unlock()
+		l.Wake()
+		err = l.Contested(o.Segment)
+		if err != nil && slices.Contains(l.wired(), o) { // one more interface changes nothing
+			err = nil
+		}
+		return err == nil
+	})
+	if err != nil {
+		done()
+		return 0, nil, err
+	}
+	return o.Segment, done, nil
+}
+
+// Contested returns an error if a new interface in a segment could receive the frames of another network. The data plane drops those of
+// other hosts' strays, but the kernel path carries whatever its other end sends.
+func (l *Loop) Contested(segment uint16) error {
+	v := l.View()
+	for _, s := range v.Strays {
+		_, carried := l.mesh.Carried()[s.Host]
+		if s.Segment != segment || s.Host != l.self && !carried {
+			continue
+		}
+		host := "this host"
+		remedy := "try again, or stop its containers"
+		if s.Host != l.self {
+			host = cmp.Or(nickname(l.mesh.View.Load(), s.Host), s.Host.String())
+			remedy = fmt.Sprintf("launch weave there, or run 'weave remove %s' if that host is gone", host)
+		}
+		return &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("the network %s would share its Ethernet with the network %s, which still has the same number on %s; %s",
+			v.Networks.NameAt(segment, netip.Addr{}), cmp.Or(s.Name, "(unknown)"), host, remedy)}
+	}
+	return nil
+}
+
+// nickname returns the nickname of a host that may be unreachable, or "".
+func nickname(v *peer.View, host peer.Name) string {
+	if p := v.Peer(host); p != nil {
+		return p.Nickname
+	}
+	if i := slices.IndexFunc(v.Absent, func(c peer.Contact) bool { return c.Name == host }); i >= 0 {
+		return v.Absent[i].Nickname
+	}
+	return ""
+}
+
+// loadOccupants returns the occupants in the state file.
+func (l *Loop) loadOccupants() map[peer.Name][]networks.Occupant {
+	all := map[peer.Name][]networks.Occupant{}
+	store.Load(l.store, occupantsPrefix, func(text string, list []networks.Occupant) bool {
+		host, err := peer.ParseName(text)
+		if err == nil {
+			all[host] = list
+		}
+		return err == nil
+	})
+	return all
+}
+
+// KeepOccupants stores the occupants of other hosts until ctx ends. It is a loop of its own, so that a slow disk delays no frames.
+func (l *Loop) KeepOccupants(ctx context.Context) error {
+	changed, stop := l.Watch()
+	defer stop()
+	kept := l.loadOccupants()
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
+		now := l.View().Occupants
+		l.store.Keep(occupantSaves(kept, now)...)
+		kept = now
+	}
+	return nil
+}
+
+// occupantSaves returns the changes of the state file from one set of occupants to another.
+func occupantSaves(was, now map[peer.Name][]networks.Occupant) (saves []store.Save) {
+	for host := range was {
+		if _, stays := now[host]; !stays {
+			saves = append(saves, store.Save{Key: occupantsPrefix + host.String()})
+		}
+	}
+	for host, list := range now {
+		if had, known := was[host]; !known || !slices.Equal(had, list) {
+			value, _ := json.Marshal(list) // this type cannot fail
+			saves = append(saves, store.Save{Key: occupantsPrefix + host.String(), Value: value})
+		}
+	}
+	return saves
+}
