@@ -1,11 +1,14 @@
 package netnstests
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -63,10 +66,63 @@ func (d daemonAt) create(t *testing.T, network, subnet string) {
 func (d daemonAt) start(t *testing.T, name, network, addr string) *lab.NS {
 	t.Helper()
 	ns, path := d.space()
-	d.post(t, "/endpoint", map[string]any{
-		"Container": name, "Interface": "eth0", "Namespace": path, "Name": name, "Network": network, "Addresses": []string{addr}, "Wait": settle,
-	})
+	d.post(t, "/endpoint", endpointIn(name, path, network, addr))
 	return ns
+}
+
+// startAssigned is like start with an address from another allocator, for which the host needs no other.
+func (d daemonAt) startAssigned(t *testing.T, name, network, cidr string) *lab.NS {
+	t.Helper()
+	ns, path := d.space()
+	d.post(t, "/endpoint", map[string]any{"Container": name, "Interface": "eth0", "Namespace": path, "Network": network, "Assigned": []string{cidr}})
+	return ns
+}
+
+func endpointIn(name, path, network, addr string) map[string]any {
+	return map[string]any{"Container": name, "Interface": "eth0", "Namespace": path, "Name": name, "Network": network, "Addresses": []string{addr}, "Wait": settle}
+}
+
+// A station is a container with the broadcast address of its network.
+type station struct {
+	*lab.NS
+	broadcast string
+}
+
+// keptApart lets two stations broadcast each millisecond. check ends that, and fails if one has heard the other's network.
+func keptApart(t *testing.T, a, b station) (check func()) {
+	t.Helper()
+	ctx, stop := context.WithCancel(t.Context())
+	var senders sync.WaitGroup
+	t.Cleanup(senders.Wait)
+	sniffers := map[string]*lab.Sniffer{}
+	for from, to := range map[station]station{a: b, b: a} {
+		marker := "for " + from.broadcast
+		s, err := to.Sniff("eth0", marker)
+		must(t, err)
+		sniffers[marker] = s
+		var c net.Conn
+		must(t, from.Do(func() (err error) {
+			c, err = net.Dial("udp", from.broadcast+":9")
+			return err
+		}))
+		_, err = c.Write([]byte(marker))
+		must(t, err)
+		senders.Go(func() {
+			defer c.Close()
+			for tick := time.Tick(time.Millisecond); ctx.Err() == nil; <-tick {
+				_, _ = c.Write([]byte(marker)) // fails while the interface moves
+			}
+		})
+	}
+	return func() {
+		t.Helper()
+		stop()
+		for marker, s := range sniffers {
+			if seen := s.Stop(); seen.Marked > 0 {
+				t.Errorf("another network got %d frames %s, such as %x", seen.Marked, marker, seen.Sample)
+			}
+		}
+	}
 }
 
 // echoConnection returns a connection to an echo server that it starts.
@@ -103,7 +159,7 @@ func (d daemonAt) segment(t *testing.T, network string) uint16 {
 }
 
 // Two networks that were created apart have the same segment. When their hosts meet, the running containers of the younger one move to
-// another. They keep their connections, reach the containers that start later, and share no frames with the older network.
+// another. They keep their connections, reach the containers that start later, and share no frames with the older network at any time.
 func TestRenumberedNetwork(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
@@ -126,6 +182,7 @@ func TestRenumberedNetwork(t *testing.T) {
 			if younger := two.segment(t, youngerNetwork); older != younger {
 				t.Fatalf("got the segments %d and %d, but the test needs two networks with one number", older, younger)
 			}
+			apart := keptApart(t, station{stranger, "10.9.1.255"}, station{client, "10.9.2.255"})
 
 			if c.invited {
 				good(t, two.weave("join", invitationOf(t, h[0])))
@@ -139,27 +196,86 @@ func TestRenumberedNetwork(t *testing.T) {
 			findsAt(t, client, "169.254.64.53", "late.weave.local.", mdns.TypeA, "10.9.2.7")
 			pingsFrom(t, neighbour, "10.9.1.5", settle)
 			must(t, open.SetDeadline(time.Now().Add(settle)), stillEchoes(open))
-			const marker = "for the younger network"
-			var sniffers []*lab.Sniffer
-			for _, ns := range []*lab.NS{stranger, neighbour} {
-				s, err := ns.Sniff("eth0", marker)
-				must(t, err)
-				sniffers = append(sniffers, s)
-			}
-			must(t, sendAs(client, "10.9.2.6", "10.9.2.255:9", marker))
+			laterApart := keptApart(t, station{neighbour, "10.9.1.255"}, station{late, "10.9.2.255"})
 			prints(t, `"Problems": ?\[\]`, two.weave, "status", "--json")
 
 			good(t, two.weave("stop"))
 			good(t, two.weave("launch", "--resume"))
 			pingsFrom(t, late, "10.9.2.6", settle)
 			must(t, open.SetDeadline(time.Now().Add(settle)), stillEchoes(open))
-			for _, s := range sniffers {
-				if seen := s.Stop(); seen.Marked > 0 {
-					t.Errorf("the older network got a frame of the younger: %x", seen.Sample)
-				}
-			}
+			apart()
+			laterApart()
 		})
 	}
+}
+
+// A partition heals. Meanwhile each side has created a network with the same number, and started containers in it.
+func TestRenumberedAfterPartition(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 2})
+	h := l.Hosts
+	one := rootDaemon(t, h[0])
+	two := rootDaemon(t, h[1])
+	good(t, two.weave("connect", h[0].IP))
+	container(t, h[0]) // the hosts divide the addresses
+	onFast(t, h...)
+	must(t, l.Partition(h[:1], h[1:]))
+	one.create(t, olderNetwork, "10.9.1.0/24")
+	two.create(t, youngerNetwork, "10.9.2.0/24")
+	stranger := one.startAssigned(t, "stranger", olderNetwork, "10.9.1.5/24")
+	client := two.startAssigned(t, "client", youngerNetwork, "10.9.2.6/24")
+	apart := keptApart(t, station{stranger, "10.9.1.255"}, station{client, "10.9.2.255"})
+
+	must(t, l.Partition())
+	prints(t, youngerNetwork, one.weave, "status", "networks")
+	prints(t, olderNetwork, two.weave, "status", "networks")
+	pingsFrom(t, one.start(t, "late", youngerNetwork, "10.9.2.7"), "10.9.2.6", settle)
+	pingsFrom(t, two.start(t, "neighbour", olderNetwork, "10.9.1.6"), "10.9.1.5", settle)
+	apart()
+}
+
+// A host's daemon is down while its network gets another number. Its kernel goes on flooding with the old one, so its peer refuses
+// containers of the older network, even after a restart of its own.
+func TestRenumberedWhileHostIsDown(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 4}).Hosts
+	one := rootDaemon(t, h[0])
+	two := rootDaemon(t, h[1])
+	three := rootDaemon(t, h[2])
+	creator := rootDaemon(t, h[3])
+	good(t, one.weave("connect", h[3].IP)) // a lone host would give way
+	creator.create(t, olderNetwork, "10.9.1.0/24")
+	prints(t, olderNetwork, one.weave, "status", "networks")
+	stranger := one.start(t, "stranger", olderNetwork, "10.9.1.5")
+	two.create(t, youngerNetwork, "10.9.2.0/24")
+	two.start(t, "server", youngerNetwork, "10.9.2.5")
+	good(t, three.weave("connect", h[1].IP))
+	prints(t, youngerNetwork, three.weave, "status", "networks")
+	client := three.start(t, "client", youngerNetwork, "10.9.2.6")
+	onFast(t, h[1], h[2])
+	pingsFrom(t, client, "10.9.2.5", settle)
+	apart := keptApart(t, station{stranger, "10.9.1.255"}, station{client, "10.9.2.255"})
+	good(t, three.weave("stop"))
+	good(t, two.weave("connect", h[0].IP))
+	prints(t, olderNetwork, two.weave, "status", "networks")
+	good(t, two.weave("stop"))
+	good(t, two.weave("launch", "--resume"))
+
+	_, path := two.space()
+	code, text := pluginAt(t, two.runDir, http.MethodPost, "/endpoint", endpointIn("early", path, olderNetwork, "10.9.1.7"), nil)
+	if want := "with the network " + youngerNetwork + ", which still has the same number on host3;"; code == http.StatusOK || !strings.Contains(text, want) {
+		t.Fatalf("got %d %s, want an error with %q", code, text, want)
+	}
+
+	good(t, three.weave("launch", "--resume"))
+	neighbour := two.start(t, "neighbour", olderNetwork, "10.9.1.6")
+	laterApart := keptApart(t, station{neighbour, "10.9.1.255"}, station{client, "10.9.2.255"})
+	pingsFrom(t, neighbour, "10.9.1.5", settle)
+	pingsFrom(t, client, "10.9.2.5", settle)
+	apart()
+	laterApart()
 }
 
 // Two lone hosts meet, and have different networks of one name. Each host stays exposed in its own, also after a restart.
