@@ -23,7 +23,9 @@ func newPatientCrew(t *testing.T) *crew {
 // renew replaces side i by one with the same identity that knows nothing and is not running.
 func (c *crew) renew(i int) {
 	user, tap := tuntest.Pipe(4096)
-	c.sides[i], c.taps[i] = newSideWith(c.t, tap, [32]byte{1: byte(i + 1)}, session.Limits{RekeyTimeout: time.Hour}), user
+	limits := session.Limits{RekeyTimeout: time.Hour, InitiationGap: time.Nanosecond} // no daemon restarts within the usual gap
+	c.sides[i] = newSideWith(c.t, tap, [32]byte{1: byte(i + 1)}, limits)
+	c.taps[i] = user
 	c.sides[i].dp.Self = crewName(i)
 }
 
