@@ -149,6 +149,10 @@ func (e *Exposure) follow(ctx context.Context, m *membership) (networks.Network,
 		_, failed := e.leave(ctx, m, (*state).vacate)
 		err = errors.Join(err, failed)
 	}
+	if err == nil && m.Segment != 0 && m.NetworkID != net.ID { // an equal network has replaced it, and hosts forget the old ID in time
+		m.NetworkID = net.ID
+		e.keep(m)
+	}
 	return net, err
 }
 

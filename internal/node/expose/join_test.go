@@ -254,6 +254,17 @@ func TestRepairAndHideNeedNoAdmission(t *testing.T) {
 	})
 }
 
+// The host occupies its segment for the network that has replaced an equal one. Other hosts would take it for a stray otherwise.
+func TestHostFollowsReplacedNetwork(t *testing.T) {
+	r := newRig(t)
+	r.grant(api.ExposeRequest{Networks: []string{"shop"}})
+	r.base.Catalogue.List()[0].ID = "successor"
+	r.syncAll(t.Context(), time.Now())
+	if got := r.base.Records.Host(); len(got) != 1 || got[0].Network != "successor" {
+		t.Errorf("got the interfaces %+v, want one in the successor", got)
+	}
+}
+
 func TestFailedRestoreIsRetried(t *testing.T) {
 	for _, step := range []string{"admit", "wire", "name"} {
 		for _, after := range []string{"restart", "reboot"} {

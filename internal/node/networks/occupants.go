@@ -97,10 +97,10 @@ func (l *Loop) Contested(segment uint16) error {
 		if s.Segment != segment || s.Host != l.self && !carried {
 			continue
 		}
-		host := "this host"
-		remedy := "try again, or stop its containers"
-		if s.Host != l.self {
-			host = cmp.Or(nickname(l.mesh.View.Load(), s.Host), s.Host.String())
+		hosts := l.mesh.View.Load()
+		host := cmp.Or(nickname(hosts, s.Host), s.Host.String())
+		remedy := "try again, or stop its containers there"
+		if hosts.Peer(s.Host) == nil {
 			remedy = fmt.Sprintf("launch weave there, or run 'weave remove %s' if that host is gone", host)
 		}
 		return &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("the network %s would share its Ethernet with the network %s, which still has the same number on %s; %s",

@@ -56,7 +56,7 @@ func TestOccupyWaitsForStrays(t *testing.T) {
 	until(t, l, "", func(*networks.Network) bool { return len(l.View().Strays) > 0 })
 	impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	const want = "the network web would share its Ethernet with the network db, which still has the same number on this host"
+	const want = "the network web would share its Ethernet with the network db, which still has the same number on one; try again"
 	if _, _, err := l.Occupy(impatient, web); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("beside a stray: got %v, want %q", err, want)
 	}
