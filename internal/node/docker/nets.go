@@ -98,11 +98,17 @@ func Open(cfg Config) *Nets {
 		removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
 	}
 	load(cfg.Store, networkPrefix, n.known)
-	for id, k := range n.known {
-		n.Alias(id, k.Listed)
-	}
 	n.noteLow()
 	return n
+}
+
+// recallAliases says which networks of the catalogue the saved ones are. It must be called before any loop runs, because other hosts
+// exchange any network's frames with a port whose network is not known.
+func recallAliases(from *store.Store, to *ports.Networks) {
+	store.Load(from, networkPrefix, func(id string, k known) bool {
+		to.Alias(id, k.Listed)
+		return true
+	})
 }
 
 // load reads the records under a prefix into a map.

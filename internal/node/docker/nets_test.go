@@ -420,7 +420,11 @@ func TestRestart(t *testing.T) {
 	}
 	was := one.cfg.Subnets
 	one.cfg.Subnets = &subnets.Subnets{Range: span, Addresses: was.Addresses, Reserved: was.Reserved, Endpoints: was.Endpoints, Log: was.Log}
-	one.cfg.Wiring = wires{ports: one.wires.ports, networks: &ports.Networks{}}
+	early := New(Host{Store: one.cfg.Store, Networks: &ports.Networks{}, Log: was.Log}).Networks
+	if got := early.ID(ports.Endpoint{Driver: ports.Docker, Network: one.docker.network("shop").ID}); got != "common-shop" {
+		t.Errorf("before the driver starts, the ports are in the network %q", got)
+	}
+	one.cfg.Wiring = wires{ports: one.wires.ports, networks: early}
 	again := Open(one.cfg)
 	if got := again.catalogueID(one.docker.network("shop").ID); got != "common-shop" {
 		t.Errorf("the network is %q", got)

@@ -77,6 +77,7 @@ type Part struct {
 // New returns the Part.
 func New(host Host) *Part {
 	d := &Part{Host: host, engine: host.Engines.Named(config.EngineDocker), connects: make(chan struct{}, 1), bridges: make(chan struct{}, 1)}
+	recallAliases(d.Store, d.Networks)
 	d.audit.due = make(chan struct{}, 1)
 	d.stranded = newStranded(d.Store, d.Cfg.Plugin.Drivers, d.Log)
 	d.outlets = openOutlets(d)

@@ -43,7 +43,6 @@ func (d *Part) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		Routes: netlink.RoutesBeside, SetAside: d.Bridge.SetAside, Store: d.Store, Log: log,
 	})
 	d.nets.Store(nets)
-	d.Networks.ReportUse()
 	inherited := d.Ports.Endpoints() // before the driver adds any
 	expected := d.dockerExpected()
 	if expected {
