@@ -262,6 +262,7 @@ func TestRenumberedWhileHostIsDown(t *testing.T) {
 	prints(t, olderNetwork, two.weave, "status", "networks")
 	good(t, two.weave("stop"))
 	good(t, two.weave("launch", "--resume"))
+	prints(t, "the network "+youngerNetwork+" on host3 are cut off", two.weave, "status", "--json")
 
 	_, path := two.space()
 	code, text := pluginAt(t, two.runDir, http.MethodPost, "/endpoint", endpointIn("early", path, olderNetwork, "10.9.1.7"), nil)
@@ -276,6 +277,24 @@ func TestRenumberedWhileHostIsDown(t *testing.T) {
 	pingsFrom(t, client, "10.9.2.5", settle)
 	apart()
 	laterApart()
+}
+
+// A host's first container in a network reaches a host whose daemon is down, even if its own daemon has restarted since.
+func TestFirstContainerReachesAbsentHost(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 2}).Hosts
+	one := rootDaemon(t, h[0])
+	two := rootDaemon(t, h[1])
+	good(t, two.weave("connect", h[0].IP))
+	one.create(t, "shop", "10.9.1.0/24")
+	one.start(t, "server", "shop", "10.9.1.5")
+	onFast(t, h...)
+	prints(t, `shop.*host1\(1\)`, two.weave, "status", "networks")
+	good(t, one.weave("stop"))
+	good(t, two.weave("stop"))
+	good(t, two.weave("launch", "--resume"))
+	pingsFrom(t, two.startAssigned(t, "client", "shop", "10.9.1.6/24"), "10.9.1.5", settle)
 }
 
 // Two lone hosts meet, and have different networks of one name. Each host stays exposed in its own, also after a restart.

@@ -34,6 +34,7 @@ type Core struct {
 	log     *gossip.Log[key, *item]
 	records map[string]*record // by ID
 	peers   map[peer.Name]Peer
+	carried peer.Carried
 
 	hostLocals map[peer.Name][]Local    // the entries with localsKey
 	occupants  map[peer.Name][]Occupant // the entries with occupantsKey
@@ -132,6 +133,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Carried:
 		update.Kept = map[peer.Name]bool{}
 		maps.Copy(update.Kept, in.Peers)
+		c.carried = in.Peers
+		c.changed = c.changed || len(c.recalled) > 0
 	case Gone:
 		update.Gone = in.Peers
 	case Message:
@@ -177,6 +180,7 @@ func (c *Core) step(update gossip.Input[key, *item]) {
 		if ch.Key == occupantsKey {
 			if c.occupants[ch.Origin] = ch.Value.occupants; ch.Removed {
 				delete(c.occupants, ch.Origin)
+				delete(c.recalled, ch.Origin)
 			}
 		}
 		if ch.Key.use {

@@ -116,6 +116,6 @@ type View struct {
 	Occupants map[peer.Name][]Occupant // of the other hosts that have announced theirs
 	Strays    []Stray                  // of all hosts, in any order
 	// Agreed lists for each of those hosts the segments whose frames may be exchanged with it, in ascending order. That host has an
-	// occupant there, and neither host has a stray. It omits the hosts whose occupants were only recalled.
+	// occupant there, and neither host has a stray. It omits the hosts whose occupants may be outdated, see Recall.
 	Agreed map[peer.Name][]uint16
 }

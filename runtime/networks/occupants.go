@@ -22,8 +22,8 @@ type Occupant struct {
 // Occupy sets this host's occupants. It ignores those of segment 0.
 type Occupy struct{ List []Occupant }
 
-// Recall restores what an earlier daemon knew about the occupants of other hosts. They may be outdated, so they count only as strays.
-// Recall must precede Reachable.
+// Recall restores what an earlier daemon knew about the occupants of other hosts. They may be outdated, so they count only as strays,
+// unless the kernel path to their host has lasted. Recall must precede Reachable.
 type Recall struct{ Occupants map[peer.Name][]Occupant }
 
 func (Occupy) input() {}
@@ -76,7 +76,7 @@ func (c *Core) compareOccupants(v *View) {
 	}
 	v.Agreed = make(map[peer.Name][]uint16, len(v.Occupants))
 	for host, list := range v.Occupants {
-		if c.recalled[host] {
+		if _, carried := c.carried[host]; c.recalled[host] && !carried {
 			continue
 		}
 		var agreed []uint16

@@ -118,7 +118,8 @@ func TestStrays(t *testing.T) {
 	}
 }
 
-// A restarted host remembers the strays of a peer. It exchanges frames with that peer only after hearing from it.
+// A restarted host remembers the strays of a peer. It exchanges frames with that peer only over a lasting kernel path, or after hearing
+// from it.
 func TestRecalledOccupants(t *testing.T) {
 	w := newWorld(t, 2, 1)
 	list := []Occupant{{7, ""}, {8, strings.Repeat("1", 64)}}
@@ -127,6 +128,11 @@ func TestRecalledOccupants(t *testing.T) {
 	if v := w.hosts[0].view; len(v.Agreed) > 0 || !slices.Equal(v.Disputed(), []uint16{8}) {
 		t.Errorf("after the restart: got the segments %v and the strays %v, want only a stray in 8", v.Agreed, v.Strays)
 	}
+	w.step(0, Carried{Peers: peer.Carried{hostName(1): true}})
+	if !w.exchanges(0, 1, 7) || w.exchanges(0, 1, 8) {
+		t.Errorf("on the kernel path: got %v, want only segment 7", w.hosts[0].view.Agreed)
+	}
+	w.step(0, Carried{})
 	w.step(1, Occupy{List: list})
 	w.meet()
 	w.pass(time.Second)

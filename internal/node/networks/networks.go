@@ -223,6 +223,7 @@ func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
 // Describe adds the networks to the host's description.
 func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	l.describeCollisions(d)
+	l.describeStrays(d)
 	for _, n := range l.List() {
 		d.AddProblems(api.ProblemOption, moreOpen(n)...)
 	}

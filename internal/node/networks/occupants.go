@@ -98,7 +98,7 @@ func (l *Loop) Contested(segment uint16) error {
 			continue
 		}
 		hosts := l.mesh.View.Load()
-		host := cmp.Or(nickname(hosts, s.Host), s.Host.String())
+		host := nickname(hosts, s.Host)
 		remedy := "try again, or stop its containers there"
 		if hosts.Peer(s.Host) == nil {
 			remedy = fmt.Sprintf("launch weave there, or run 'weave remove %s' if that host is gone", host)
@@ -109,15 +109,29 @@ func (l *Loop) Contested(segment uint16) error {
 	return nil
 }
 
-// nickname returns the nickname of a host that may be unreachable, or "".
+// describeStrays reports the hosts whose daemons have missed the renumbering of a network.
+func (l *Loop) describeStrays(d *api.Description) {
+	hosts := l.mesh.View.Load()
+	var texts []string
+	for _, s := range l.View().Strays {
+		if _, carried := l.mesh.Carried()[s.Host]; carried && s.Name != "" && hosts.Peer(s.Host) == nil {
+			texts = append(texts, fmt.Sprintf("the containers of the network %s on %s are cut off, because that network got another number while "+
+				"weave was not running there; launch weave on that host", s.Name, nickname(hosts, s.Host)))
+		}
+	}
+	slices.Sort(texts)
+	d.AddProblems(api.ProblemInterface, slices.Compact(texts)...)
+}
+
+// nickname returns the nickname of a host that may be unreachable, or else its name.
 func nickname(v *peer.View, host peer.Name) string {
 	if p := v.Peer(host); p != nil {
 		return p.Nickname
 	}
 	if i := slices.IndexFunc(v.Absent, func(c peer.Contact) bool { return c.Name == host }); i >= 0 {
-		return v.Absent[i].Nickname
+		return cmp.Or(v.Absent[i].Nickname, host.String())
 	}
-	return ""
+	return host.String()
 }
 
 // loadOccupants returns the occupants in the state file.

@@ -131,6 +131,7 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 			l.remove(p, now)
 		}
 	}
+	l.shareWithAbsent()
 	l.route(w)
 	l.Fast.spread(l, w.sparse)
 	l.publish()

@@ -54,6 +54,19 @@ func (l *SessionLoop) syncSegments(p *peerState) {
 	}
 }
 
+// shareWithAbsent updates the segments of the peers that are on the kernel path although their daemons are gone.
+func (l *SessionLoop) shareWithAbsent() {
+	agreed := l.agreed.Load()
+	if agreed == nil {
+		return
+	}
+	for name, list := range *agreed {
+		if on, _ := l.Fast.state(name); on && l.named(name) == nil {
+			l.Fast.enqueue(l, fastJob{share: &fastShare{l.Fast.Core.At(name), &datapath.SegmentSet{Some: list}}})
+		}
+	}
+}
+
 // fastShare lists the segments that the kernel floods to a peer's address.
 type fastShare struct {
 	at       netip.Addr
