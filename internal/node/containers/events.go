@@ -333,6 +333,7 @@ func (w *Watcher) removed(ctx context.Context, e *engines.Engine, id string) err
 	_ = w.review(ctx, id) // FollowMembers repeats it
 	r, ok := w.Records.Get(id)
 	if !ok {
+		w.Naming.Stop(ctx, id) // this event may have cancelled died after it had forgotten a member
 		return nil
 	}
 	w.Names.UnregisterAll(ctx, id)
