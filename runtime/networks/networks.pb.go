@@ -327,7 +327,7 @@ func (x *WireEntry) GetOccupants() []*WireOccupant {
 type WireOccupant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Segment       uint32                 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"`
-	Network       []byte                 `protobuf:"bytes,2,opt,name=network,proto3" json:"network,omitempty"` // its id, decoded; empty if there is none
+	Network       []byte                 `protobuf:"bytes,2,opt,name=network,proto3" json:"network,omitempty"` // the network's id as bytes; empty for a bare number
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

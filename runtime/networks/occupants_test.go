@@ -18,8 +18,8 @@ func (w *world) exchanges(i, j int, segment uint16) bool {
 	return slices.Contains(w.hosts[i].view.Agreed[hostName(j)], segment)
 }
 
-// Hosts create networks whose numbers collide, while partitions come and go and messages are lost. Their interfaces follow late. No two
-// hosts ever exchange the frames of a segment in which they have different networks, and in the end all that have the same one do.
+// Hosts create networks whose numbers collide, while partitions come and go and messages are lost. Their interfaces follow late.
+// Hosts never exchange frames between different networks. In the end, the hosts of each network exchange its frames.
 func TestSegmentsAreAgreedOn(t *testing.T) {
 	drawn, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // none: 0
 	collisions := 0
