@@ -9,6 +9,7 @@
 //     except tombstones. An entry that a complete listing lacks has been removed.
 //   - Ask: a request to an origin for missing versions.
 //   - Digest: a summary with which two peers compare the versions that they hold of all origins.
+//   - Receipt: a peer's word that it holds an origin's log up to a version. It is sent only on request, see Input.Confirm.
 //
 // Each change is broadcast once. A peer applies deltas only without gaps and in the order in which the origin made them. It asks for
 // missing versions, with exponential back-off. If the last message is lost, no gap shows; digests find such losses, as each peer

@@ -31,6 +31,7 @@ type WireMessage struct {
 	Ask           *WireAsk               `protobuf:"bytes,2,opt,name=ask,proto3" json:"ask,omitempty"`
 	Digest        *WireDigest            `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Gone          []byte                 `protobuf:"bytes,4,opt,name=gone,proto3" json:"gone,omitempty"` // name of a peer that leaves, or has left, for good
+	Receipt       *WireReceipt           `protobuf:"bytes,5,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -89,6 +90,13 @@ func (x *WireMessage) GetDigest() *WireDigest {
 func (x *WireMessage) GetGone() []byte {
 	if x != nil {
 		return x.Gone
+	}
+	return nil
+}
+
+func (x *WireMessage) GetReceipt() *WireReceipt {
+	if x != nil {
+		return x.Receipt
 	}
 	return nil
 }
@@ -300,6 +308,67 @@ func (x *WireDigest) GetHeld() []*WireHeld {
 	return nil
 }
 
+// WireReceipt has the versions that the sender holds of its own log and of the receiver's.
+type WireReceipt struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sender        *WireHeld              `protobuf:"bytes,1,opt,name=sender,proto3" json:"sender,omitempty"`
+	Receiver      *WireHeld              `protobuf:"bytes,2,opt,name=receiver,proto3" json:"receiver,omitempty"`
+	Answer        bool                   `protobuf:"varint,3,opt,name=answer,proto3" json:"answer,omitempty"` // the receiver must not reply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireReceipt) Reset() {
+	*x = WireReceipt{}
+	mi := &file_peer_gossip_gossip_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireReceipt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireReceipt) ProtoMessage() {}
+
+func (x *WireReceipt) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_gossip_gossip_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireReceipt.ProtoReflect.Descriptor instead.
+func (*WireReceipt) Descriptor() ([]byte, []int) {
+	return file_peer_gossip_gossip_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WireReceipt) GetSender() *WireHeld {
+	if x != nil {
+		return x.Sender
+	}
+	return nil
+}
+
+func (x *WireReceipt) GetReceiver() *WireHeld {
+	if x != nil {
+		return x.Receiver
+	}
+	return nil
+}
+
+func (x *WireReceipt) GetAnswer() bool {
+	if x != nil {
+		return x.Answer
+	}
+	return false
+}
+
 type WireHeld struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Origin        []byte                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`             // name of a peer
@@ -311,7 +380,7 @@ type WireHeld struct {
 
 func (x *WireHeld) Reset() {
 	*x = WireHeld{}
-	mi := &file_peer_gossip_gossip_proto_msgTypes[4]
+	mi := &file_peer_gossip_gossip_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -323,7 +392,7 @@ func (x *WireHeld) String() string {
 func (*WireHeld) ProtoMessage() {}
 
 func (x *WireHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_gossip_gossip_proto_msgTypes[4]
+	mi := &file_peer_gossip_gossip_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -336,7 +405,7 @@ func (x *WireHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireHeld.ProtoReflect.Descriptor instead.
 func (*WireHeld) Descriptor() ([]byte, []int) {
-	return file_peer_gossip_gossip_proto_rawDescGZIP(), []int{4}
+	return file_peer_gossip_gossip_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WireHeld) GetOrigin() []byte {
@@ -364,12 +433,13 @@ var File_peer_gossip_gossip_proto protoreflect.FileDescriptor
 
 const file_peer_gossip_gossip_proto_rawDesc = "" +
 	"\n" +
-	"\x18peer/gossip/gossip.proto\x12\x0fweave.gossip.v1\"\xb4\x01\n" +
+	"\x18peer/gossip/gossip.proto\x12\x0fweave.gossip.v1\"\xec\x01\n" +
 	"\vWireMessage\x120\n" +
 	"\x05delta\x18\x01 \x01(\v2\x1a.weave.gossip.v1.WireDeltaR\x05delta\x12*\n" +
 	"\x03ask\x18\x02 \x01(\v2\x18.weave.gossip.v1.WireAskR\x03ask\x123\n" +
 	"\x06digest\x18\x03 \x01(\v2\x1b.weave.gossip.v1.WireDigestR\x06digest\x12\x12\n" +
-	"\x04gone\x18\x04 \x01(\fR\x04gone\"\xa1\x01\n" +
+	"\x04gone\x18\x04 \x01(\fR\x04gone\x126\n" +
+	"\areceipt\x18\x05 \x01(\v2\x1c.weave.gossip.v1.WireReceiptR\areceipt\"\xa1\x01\n" +
 	"\tWireDelta\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x18\n" +
@@ -385,7 +455,11 @@ const file_peer_gossip_gossip_proto_rawDesc = "" +
 	"WireDigest\x12\x10\n" +
 	"\x03sum\x18\x01 \x01(\x06R\x03sum\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\bR\x06answer\x12-\n" +
-	"\x04held\x18\x03 \x03(\v2\x19.weave.gossip.v1.WireHeldR\x04held\"^\n" +
+	"\x04held\x18\x03 \x03(\v2\x19.weave.gossip.v1.WireHeldR\x04held\"\x8f\x01\n" +
+	"\vWireReceipt\x121\n" +
+	"\x06sender\x18\x01 \x01(\v2\x19.weave.gossip.v1.WireHeldR\x06sender\x125\n" +
+	"\breceiver\x18\x02 \x01(\v2\x19.weave.gossip.v1.WireHeldR\breceiver\x12\x16\n" +
+	"\x06answer\x18\x03 \x01(\bR\x06answer\"^\n" +
 	"\bWireHeld\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\fR\x06origin\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x06R\vincarnation\x12\x18\n" +
@@ -403,24 +477,28 @@ func file_peer_gossip_gossip_proto_rawDescGZIP() []byte {
 	return file_peer_gossip_gossip_proto_rawDescData
 }
 
-var file_peer_gossip_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_peer_gossip_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_peer_gossip_gossip_proto_goTypes = []any{
 	(*WireMessage)(nil), // 0: weave.gossip.v1.WireMessage
 	(*WireDelta)(nil),   // 1: weave.gossip.v1.WireDelta
 	(*WireAsk)(nil),     // 2: weave.gossip.v1.WireAsk
 	(*WireDigest)(nil),  // 3: weave.gossip.v1.WireDigest
-	(*WireHeld)(nil),    // 4: weave.gossip.v1.WireHeld
+	(*WireReceipt)(nil), // 4: weave.gossip.v1.WireReceipt
+	(*WireHeld)(nil),    // 5: weave.gossip.v1.WireHeld
 }
 var file_peer_gossip_gossip_proto_depIdxs = []int32{
 	1, // 0: weave.gossip.v1.WireMessage.delta:type_name -> weave.gossip.v1.WireDelta
 	2, // 1: weave.gossip.v1.WireMessage.ask:type_name -> weave.gossip.v1.WireAsk
 	3, // 2: weave.gossip.v1.WireMessage.digest:type_name -> weave.gossip.v1.WireDigest
-	4, // 3: weave.gossip.v1.WireDigest.held:type_name -> weave.gossip.v1.WireHeld
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	4, // 3: weave.gossip.v1.WireMessage.receipt:type_name -> weave.gossip.v1.WireReceipt
+	5, // 4: weave.gossip.v1.WireDigest.held:type_name -> weave.gossip.v1.WireHeld
+	5, // 5: weave.gossip.v1.WireReceipt.sender:type_name -> weave.gossip.v1.WireHeld
+	5, // 6: weave.gossip.v1.WireReceipt.receiver:type_name -> weave.gossip.v1.WireHeld
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_peer_gossip_gossip_proto_init() }
@@ -434,7 +512,7 @@ func file_peer_gossip_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_gossip_gossip_proto_rawDesc), len(file_peer_gossip_gossip_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -45,14 +45,22 @@ type Input[K comparable, V any] struct {
 	Kept      map[peer.Name]bool   // the origins whose entries outlast Config.Linger; nil if unchanged
 	Gone      []peer.Name          // the origins whose entries end now, unless they are reachable
 	Release   bool                 // ends Config.Hold
+	Confirm   []peer.Name          // the peers to ask for a receipt, once
 	From      peer.Name            // the sender of Message
 	Message   *Message[K, V]
 }
 
 // Effects are the results of a Step.
 type Effects[K comparable, V any] struct {
-	Changes []Change[K, V] // including changes to this peer's entries
-	Send    []Send[K, V]
+	Changes   []Change[K, V] // including changes to this peer's entries
+	Send      []Send[K, V]
+	Confirmed []Confirmation
+}
+
+// Confirmation says that a peer holds this peer's log up to a version. This peer holds all changes that the other had made by then.
+type Confirmation struct {
+	By      peer.Name
+	Version uint64
 }
 
 // Change is an entry that has changed. A removal has version 0 if the entry was dropped locally rather than removed by its origin.
@@ -69,10 +77,11 @@ type Send[K comparable, V any] struct {
 
 // Message has exactly one field set.
 type Message[K comparable, V any] struct {
-	Delta  *Delta[K, V]
-	Ask    *Ask
-	Digest *Digest
-	Gone   peer.Name // a peer that leaves for good; a Log ignores it, the embedding core may not
+	Delta   *Delta[K, V]
+	Ask     *Ask
+	Digest  *Digest
+	Receipt *Receipt
+	Gone    peer.Name // a peer that leaves for good; a Log ignores it, the embedding core may not
 }
 
 // Delta holds every entry of the sender whose last change is in the versions (Since, Version].
@@ -96,6 +105,12 @@ type Digest struct {
 	Sum    uint64
 	Answer bool // ends the exchange
 	Held   []Held
+}
+
+// Receipt has the versions that its sender holds of its own log and of the receiver's. Peers of earlier releases ignore it.
+type Receipt struct {
+	Sender, Receiver Held
+	Answer           bool // ends the exchange
 }
 
 // Held is the version up to which a peer has all changes of an origin.

@@ -68,6 +68,9 @@ func (l *Log[K, V]) Step(now time.Time, in Input[K, V]) Effects[K, V] {
 		l.release()
 	}
 	l.announce()
+	for _, n := range in.Confirm {
+		l.sendReceipt(n, false)
+	}
 	l.ask()
 	l.compare()
 	fx := l.fx

@@ -28,6 +28,7 @@ type world struct {
 	loss        float64
 	late        time.Duration // at most
 	mail        []mail
+	confirmed   []Confirmation // of all logs
 }
 
 type sightings map[int]string
@@ -91,6 +92,7 @@ func (w *world) step(i int, in Input[int, string]) {
 			delete(w.seen[i][c.Origin], c.Key)
 		}
 	}
+	w.confirmed = append(w.confirmed, fx.Confirmed...)
 	for _, s := range fx.Send {
 		data := Marshal(s.Message, writeEntry)
 		for j := range w.logs {
@@ -247,6 +249,9 @@ func TestGoldenMessages(t *testing.T) {
 		"1a20" + "090100000000000000" + "1001" + "1a13" + "0a06020000000001" + "110200000000000000" + "1803": {
 			Digest: &Digest{Sum: 1, Answer: true, Held: []Held{{name(0), 2, 3}}},
 		},
+		"2a2c" + "0a13" + "0a06020000000001" + "110200000000000000" + "1803" + "1213" + "0a06020000000002" + "110400000000000000" + "1805" + "1801": {
+			Receipt: &Receipt{Sender: Held{name(0), 2, 3}, Receiver: Held{name(1), 4, 5}, Answer: true},
+		},
 	} {
 		got := hex.EncodeToString(Marshal(m, writeEntry))
 		if got != want {
@@ -260,6 +265,7 @@ func FuzzReceive(f *testing.F) {
 	f.Add(Marshal(Message[int, string]{Delta: &Delta[int, string]{Incarnation: 1, Version: 1, Head: 1 << 63}}, writeEntry), []byte{})
 	f.Add(Marshal(Message[int, string]{Ask: &Ask{Incarnation: 1, Since: 1 << 60}}, writeEntry), []byte{0xff})
 	f.Add(Marshal(Message[int, string]{Digest: &Digest{Held: []Held{{name(0), 1, 1 << 63}}}}, writeEntry), []byte{1})
+	f.Add(Marshal(Message[int, string]{Receipt: &Receipt{Sender: Held{name(1), 1, 1 << 63}, Receiver: Held{name(0), 1, 1}}}, writeEntry), []byte{0x2a, 0})
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		w := newWorld(t, 2, 1, 0)
 		w.step(0, Input[int, string]{Own: []Entry[int, string]{{Key: 1, Value: "ours"}}})

@@ -18,6 +18,8 @@ func (l *Log[K, V]) receive(from peer.Name, m *Message[K, V]) {
 		l.answer(from, o, m.Ask)
 	case m.Digest != nil:
 		l.digest(from, o, m.Digest)
+	case m.Receipt != nil:
+		l.receipt(from, o, m.Receipt)
 	}
 }
 

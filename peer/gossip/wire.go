@@ -39,8 +39,11 @@ func Marshal[K comparable, V any](m Message[K, V], entry func(Entry[K, V]) []byt
 	if d := m.Digest; d != nil {
 		w.Digest = &WireDigest{Sum: d.Sum, Answer: d.Answer}
 		for _, h := range d.Held {
-			w.Digest.Held = append(w.Digest.Held, &WireHeld{Origin: h.Origin[:], Incarnation: h.Incarnation, Version: h.Version})
+			w.Digest.Held = append(w.Digest.Held, writeHeld(h))
 		}
+	}
+	if r := m.Receipt; r != nil {
+		w.Receipt = &WireReceipt{Sender: writeHeld(r.Sender), Receiver: writeHeld(r.Receiver), Answer: r.Answer}
 	}
 	return MarshalProto(w)
 }
@@ -74,14 +77,34 @@ func Unmarshal[K comparable, V any](data []byte, entry func([]byte) (Entry[K, V]
 	if d := w.Digest; d != nil {
 		m.Digest = &Digest{Sum: d.Sum, Answer: d.Answer}
 		for _, h := range d.Held {
-			n, err := ReadName(h.Origin)
+			held, err := readHeld(h)
 			if err != nil {
 				return nil, err
 			}
-			m.Digest.Held = append(m.Digest.Held, Held{Origin: n, Incarnation: h.Incarnation, Version: h.Version})
+			m.Digest.Held = append(m.Digest.Held, held)
 		}
 	}
+	if r := w.Receipt; r != nil {
+		sender, err := readHeld(r.Sender)
+		if err != nil {
+			return nil, err
+		}
+		receiver, err := readHeld(r.Receiver)
+		if err != nil {
+			return nil, err
+		}
+		m.Receipt = &Receipt{Sender: sender, Receiver: receiver, Answer: r.Answer}
+	}
 	return m, nil
+}
+
+func writeHeld(h Held) *WireHeld {
+	return &WireHeld{Origin: h.Origin[:], Incarnation: h.Incarnation, Version: h.Version}
+}
+
+func readHeld(w *WireHeld) (Held, error) {
+	n, err := ReadName(w.GetOrigin())
+	return Held{Origin: n, Incarnation: w.GetIncarnation(), Version: w.GetVersion()}, err
 }
 
 // ReadName decodes the name of a peer.
