@@ -279,22 +279,38 @@ func TestRenumberedWhileHostIsDown(t *testing.T) {
 	laterApart()
 }
 
-// A host's first container in a network reaches a host whose daemon is down, even if its own daemon has restarted since.
+// A host's first container in a network and the containers of a host whose daemon is down find each other, whoever sends first. The
+// daemons stop and start in the given order before that.
 func TestFirstContainerReachesAbsentHost(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
-	h := newLab(t, lab.Config{Hosts: 2}).Hosts
-	one := rootDaemon(t, h[0])
-	two := rootDaemon(t, h[1])
-	good(t, two.weave("connect", h[0].IP))
-	one.create(t, "shop", "10.9.1.0/24")
-	one.start(t, "server", "shop", "10.9.1.5")
-	onFast(t, h...)
-	prints(t, `shop.*host1\(1\)`, two.weave, "status", "networks")
-	good(t, one.weave("stop"))
-	good(t, two.weave("stop"))
-	good(t, two.weave("launch", "--resume"))
-	pingsFrom(t, two.startAssigned(t, "client", "shop", "10.9.1.6/24"), "10.9.1.5", settle)
+	for name, steps := range map[string][]string{
+		"down":                 {"1 stop"},
+		"restarted":            {"1 stop", "2 stop", "2 launch --resume"},
+		"restarted in absence": {"2 stop", "1 stop", "1 launch --resume", "1 stop", "2 launch --resume"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := newLab(t, lab.Config{Hosts: 2}).Hosts
+			one := rootDaemon(t, h[0])
+			two := rootDaemon(t, h[1])
+			good(t, two.weave("connect", h[0].IP))
+			one.create(t, "shop", "10.9.1.0/24")
+			server := one.start(t, "server", "shop", "10.9.1.5")
+			onFast(t, h...)
+			prints(t, `shop.*host1\(1\)`, two.weave, "status", "networks")
+			segment := filepath.Join(one.runDir, fmt.Sprintf("segment-%d.netns", one.segment(t, "shop")))
+			prints(t, "00:00:00:00:00:00", func(args ...string) lab.Result {
+				return h[0].Run(t.Context(), nil, "", "nsenter", args...)
+			}, "--net="+segment, "bridge", "fdb", "show")
+			for _, step := range steps {
+				run(t, h[step[0]-'1'], strings.Fields(step)[1:]...)
+			}
+			two.startAssigned(t, "listener", "shop", "10.9.1.6/24")
+			pingsFrom(t, server, "10.9.1.6", settle)
+			pingsFrom(t, two.startAssigned(t, "client", "shop", "10.9.1.7/24"), "10.9.1.5", settle)
+		})
+	}
 }
 
 // Two lone hosts meet, and have different networks of one name. Each host stays exposed in its own, also after a restart.

@@ -39,6 +39,7 @@ type Core struct {
 	hostLocals map[peer.Name][]Local    // the entries with localsKey
 	occupants  map[peer.Name][]Occupant // the entries with occupantsKey
 	recalled   map[peer.Name]bool       // the hosts of Recall, until they have listed their entries
+	receipts   receipts
 
 	now     time.Time
 	sweepAt time.Time // zero: nothing has changed
@@ -81,6 +82,7 @@ func New(cfg Config) *Core {
 	r := rand.New(cfg.Rand)
 	return &Core{
 		cfg: cfg, rand: r, records: map[string]*record{}, hostLocals: map[peer.Name][]Local{}, occupants: map[peer.Name][]Occupant{}, changed: true,
+		receipts: receipts{confirmed: map[peer.Name][]Occupant{}},
 		log: gossip.New[key](gossip.Config[*item]{
 			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: r, HashFactor: 31, Linger: linger, Hurry: true,
 			Size: (*item).size, Equal: (*item).equal, MaxEntries: maxKnown, MaxBytes: maxRecords * MaxBytes,
@@ -124,6 +126,11 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		for n := range c.hostLocals { // the view has their nicknames
 			c.changed = c.changed || c.peers[n].Nickname != in.Peers[n].Nickname
 		}
+		for n, p := range in.Peers {
+			if was, reachable := c.peers[n]; !reachable || was.Incarnation != p.Incarnation { // it may have forgotten this host
+				c.forgetReceipt(n)
+			}
+		}
 		c.peers = in.Peers
 		update.Reachable = make(map[peer.Name]uint64, len(in.Peers))
 		for n, p := range in.Peers {
@@ -134,7 +141,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		update.Kept = map[peer.Name]bool{}
 		maps.Copy(update.Kept, in.Peers)
 		c.carried = in.Peers
-		c.changed = c.changed || len(c.recalled) > 0
+		c.changed = c.changed || len(c.recalled)+len(c.receipts.confirmed) > 0
+		c.receipts.askSoon(now)
 	case Gone:
 		update.Gone = in.Peers
 	case Message:
@@ -156,6 +164,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	if len(c.own) > 0 {
 		c.step(gossip.Input[key, *item]{})
 	}
+	c.askForReceipts()
 	if c.changed {
 		c.changed, c.fx.Publish = false, c.view()
 	}
@@ -178,10 +187,7 @@ func (c *Core) step(update gossip.Input[key, *item]) {
 			}
 		}
 		if ch.Key == occupantsKey {
-			if c.occupants[ch.Origin] = ch.Value.occupants; ch.Removed {
-				delete(c.occupants, ch.Origin)
-				delete(c.recalled, ch.Origin)
-			}
+			c.setOccupants(ch)
 		}
 		if ch.Key.use {
 			c.changed = true
@@ -192,13 +198,18 @@ func (c *Core) step(update gossip.Input[key, *item]) {
 			c.sweepSoon()
 		}
 	}
+	for _, r := range out.Confirmed {
+		c.confirm(r)
+	}
 }
 
 // Deadline returns the time by which the core needs a Tick, or zero if it needs none.
 func (c *Core) Deadline() time.Time {
 	at := c.log.Deadline()
-	if at.IsZero() || !c.sweepAt.IsZero() && c.sweepAt.Before(at) {
-		return c.sweepAt
+	for _, t := range []time.Time{c.sweepAt, c.receipts.askAt} {
+		if at.IsZero() || !t.IsZero() && t.Before(at) {
+			at = t
+		}
 	}
 	return at
 }

@@ -37,6 +37,11 @@
 // has a stray there (View.Agreed). An occupant whose record has not arrived counts as a stray. The rule needs no third host and no timeout,
 // and a dispute about one segment leaves the others alone.
 //
+// The kernel's flood lists cannot change while the daemon is down, and a peer may enter a network meanwhile. A peer on the kernel path
+// therefore gets a segment's frames in advance, once its receipt shows that it knows this host's occupant there (View.Confirmed). The
+// caller must put no interface into a segment in which such a peer has a stray. Without a receipt, the peer might use the number for
+// another network.
+//
 // Core is not safe for concurrent use. Step takes an Input and returns Effects, which must be performed in order. Deadline says when the
 // next Tick is due, and Check verifies the invariants. A View is immutable and may be read by any goroutine.
 //

@@ -114,8 +114,10 @@ type View struct {
 	Hosts    []HostLocals // the hosts that have announced local subnets
 
 	Occupants map[peer.Name][]Occupant // of the other hosts that have announced theirs
+	Confirmed map[peer.Name][]Occupant // this host's, as far as each of those hosts is known to have them
 	Strays    []Stray                  // of all hosts, in any order
-	// Agreed lists for each of those hosts the segments whose frames may be exchanged with it, in ascending order. That host has an
-	// occupant there, and neither host has a stray. It omits the hosts whose occupants may be outdated, see Recall.
+	// Agreed lists for each of those hosts the segments whose frames may be exchanged with it, in ascending order. Neither host has a
+	// stray there. That host has an occupant there, or is on the kernel path and has confirmed one of this host. Agreed omits the hosts
+	// whose occupants may be outdated, see Recall.
 	Agreed map[peer.Name][]uint16
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/gossip"
 )
 
 // occupantsKey is the key of a host's occupants in its log. Earlier releases ignore it, like localsKey.
@@ -24,7 +25,7 @@ type Occupy struct{ List []Occupant }
 
 // Recall restores what an earlier daemon knew about the occupants of other hosts. They may be outdated, so they count only as strays,
 // unless the kernel path to their host has lasted. Recall must precede Reachable.
-type Recall struct{ Occupants map[peer.Name][]Occupant }
+type Recall struct{ Occupants, Confirmed map[peer.Name][]Occupant } // as in View
 
 func (Occupy) input() {}
 func (Recall) input() {}
@@ -58,13 +59,32 @@ func (c *Core) recall(in Recall) {
 	for host, list := range in.Occupants {
 		c.recalled[host] = true
 		c.log.Recall(c.now, host, map[key]*item{occupantsKey: occupantsItem(list)})
+		if confirmed := in.Confirmed[host]; len(confirmed) > 0 {
+			c.receipts.confirmed[host] = occupantsItem(confirmed).occupants
+		}
 	}
 }
 
-// compareOccupants fills in the view's Occupants, Strays and Agreed.
+// setOccupants applies a change of a host's entry with occupantsKey.
+func (c *Core) setOccupants(ch gossip.Change[key, *item]) {
+	if ch.Removed {
+		delete(c.occupants, ch.Origin)
+		delete(c.recalled, ch.Origin)
+		delete(c.receipts.confirmed, ch.Origin)
+		return
+	}
+	c.occupants[ch.Origin] = ch.Value.occupants
+	if ch.Origin == c.cfg.Name {
+		c.receipts.replace(ch.Value.occupants, ch.Version)
+	}
+	c.receipts.askSoon(c.now)
+}
+
+// compareOccupants fills in the view's Occupants, Confirmed, Strays and Agreed.
 func (c *Core) compareOccupants(v *View) {
 	v.Occupants = maps.Clone(c.occupants)
 	delete(v.Occupants, c.cfg.Name)
+	v.Confirmed = maps.Clone(c.receipts.confirmed)
 	v.Strays = c.strays(v.Networks)
 	type place struct {
 		host    peer.Name
@@ -76,7 +96,9 @@ func (c *Core) compareOccupants(v *View) {
 	}
 	v.Agreed = make(map[peer.Name][]uint16, len(v.Occupants))
 	for host, list := range v.Occupants {
-		if _, carried := c.carried[host]; c.recalled[host] && !carried {
+		if _, carried := c.carried[host]; carried {
+			list = slices.Concat(list, v.Confirmed[host])
+		} else if c.recalled[host] {
 			continue
 		}
 		var agreed []uint16
@@ -85,6 +107,7 @@ func (c *Core) compareOccupants(v *View) {
 				agreed = append(agreed, o.Segment)
 			}
 		}
+		slices.Sort(agreed)
 		v.Agreed[host] = slices.Compact(agreed)
 	}
 }

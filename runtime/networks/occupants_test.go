@@ -18,14 +18,35 @@ func (w *world) exchanges(i, j int, segment uint16) bool {
 	return slices.Contains(w.hosts[i].view.Agreed[hostName(j)], segment)
 }
 
+// carry puts all hosts on the kernel path.
+func (w *world) carry() {
+	for i := range w.hosts {
+		others := peer.Carried{}
+		for j := range w.hosts {
+			if j != i {
+				others[hostName(j)] = true
+			}
+		}
+		w.step(i, Carried{Peers: others})
+	}
+}
+
 // Hosts create networks whose numbers collide, while partitions come and go and messages are lost. Their interfaces follow late.
 // Hosts never exchange frames between different networks. In the end, the hosts of each network exchange its frames.
+// With odd seeds they are on the kernel path, where a receipt alone lets the sender's frames in.
 func TestSegmentsAreAgreedOn(t *testing.T) {
 	drawn, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // none: 0
 	collisions := 0
-	for seed := range uint64(25) {
+	for seed := range uint64(50) {
 		w := newWorld(t, 4, drawn+seed)
 		w.loss = 0.2
+		kernel := seed%2 == 1
+		if kernel {
+			w.carry()
+		}
+		inAdvance := func(i, j int, o Occupant) bool {
+			return w.exchanges(i, j, o.Segment) && slices.Contains(w.hosts[i].view.Confirmed[hostName(j)], o)
+		}
 		wired := make([][]Occupant, len(w.hosts))
 		follow := func(i int) {
 			for k, o := range wired[i] {
@@ -41,6 +62,7 @@ func TestSegmentsAreAgreedOn(t *testing.T) {
 							open := w.exchanges(i, j, a.Segment) && w.exchanges(j, i, a.Segment)
 							if a.Segment == b.Segment && a != b {
 								collisions++
+								open = open || inAdvance(i, j, a) || inAdvance(j, i, b)
 							}
 							if a.Segment == b.Segment && open && a != b || settled && a.Network == b.Network && (a != b || !open) {
 								t.Fatalf("seed %d: host%d has %v and host%d has %v; they exchange frames: %v", drawn+seed, i, a, j, b, open)
@@ -65,6 +87,9 @@ func TestSegmentsAreAgreedOn(t *testing.T) {
 			default:
 				if list := h.view.Networks; len(list) > 0 {
 					n := list[w.rand.IntN(len(list))]
+					if kernel && slices.Contains(h.view.Disputed(), n.Segment) {
+						break // the caller's duty
+					}
 					wired[i] = append(wired[i], Occupant{n.Segment, n.ID})
 					w.step(i, Occupy{List: wired[i]})
 				}
@@ -87,6 +112,13 @@ func TestSegmentsAreAgreedOn(t *testing.T) {
 		}
 		w.pass(time.Second)
 		check(true)
+		for i, list := range wired {
+			for _, o := range list {
+				if j := (i + 1) % len(wired); inAdvance(i, j, o) != kernel {
+					t.Fatalf("seed %d: host%d sends %v to host%d in advance: %v", drawn+seed, i, o, j, !kernel)
+				}
+			}
+		}
 	}
 	if collisions == 0 {
 		t.Error("no numbers have collided")

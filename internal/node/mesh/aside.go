@@ -34,7 +34,10 @@ const (
 var (
 	// networkState lists the key prefixes of all that other hosts can influence, and of the passwords. The remaining keys describe this
 	// host and its containers.
-	networkState = []string{keySecrets, keyLaunchSecrets, keyInvitations, keyJoined, meshPrefix, ownPrefix, "ipam/", "policy/", "network/", "occupants/", "client/", "dns/"}
+	networkState = []string{
+		keySecrets, keyLaunchSecrets, keyInvitations, keyJoined, meshPrefix, ownPrefix,
+		"ipam/", "policy/", "network/", "occupants/", "confirmed/", "client/", "dns/",
+	}
 	// hostState lists the exceptions: the version of this host's record must not go back, and its containers keep their addresses.
 	hostState = []string{keyVersion, "ipam/holding/"}
 )
