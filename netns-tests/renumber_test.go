@@ -279,6 +279,24 @@ func TestRenumberedWhileHostIsDown(t *testing.T) {
 	laterApart()
 }
 
+// shopOnFirstHost connects two hosts, and starts a server at 10.9.1.5 in the network shop of the first. It waits until that host's kernel
+// floods the network to the second.
+func shopOnFirstHost(t *testing.T, h []*lab.Host) (two daemonAt, server *lab.NS) {
+	t.Helper()
+	one := rootDaemon(t, h[0])
+	two = rootDaemon(t, h[1])
+	good(t, two.weave("connect", h[0].IP))
+	one.create(t, "shop", "10.9.1.0/24")
+	server = one.start(t, "server", "shop", "10.9.1.5")
+	onFast(t, h...)
+	prints(t, `shop.*host1\(1\)`, two.weave, "status", "networks")
+	segment := filepath.Join(one.runDir, fmt.Sprintf("segment-%d.netns", one.segment(t, "shop")))
+	prints(t, "00:00:00:00:00:00", func(args ...string) lab.Result {
+		return h[0].Run(t.Context(), nil, "", "nsenter", args...)
+	}, "--net="+segment, "bridge", "fdb", "show")
+	return two, server
+}
+
 // A host's first container in a network and the containers of a host whose daemon is down find each other, whoever sends first. The
 // daemons stop and start in the given order before that.
 func TestFirstContainerReachesAbsentHost(t *testing.T) {
@@ -292,22 +310,36 @@ func TestFirstContainerReachesAbsentHost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			h := newLab(t, lab.Config{Hosts: 2}).Hosts
-			one := rootDaemon(t, h[0])
-			two := rootDaemon(t, h[1])
-			good(t, two.weave("connect", h[0].IP))
-			one.create(t, "shop", "10.9.1.0/24")
-			server := one.start(t, "server", "shop", "10.9.1.5")
-			onFast(t, h...)
-			prints(t, `shop.*host1\(1\)`, two.weave, "status", "networks")
-			segment := filepath.Join(one.runDir, fmt.Sprintf("segment-%d.netns", one.segment(t, "shop")))
-			prints(t, "00:00:00:00:00:00", func(args ...string) lab.Result {
-				return h[0].Run(t.Context(), nil, "", "nsenter", args...)
-			}, "--net="+segment, "bridge", "fdb", "show")
+			two, server := shopOnFirstHost(t, h)
 			for _, step := range steps {
 				run(t, h[step[0]-'1'], strings.Fields(step)[1:]...)
 			}
+			prints(t, `shop.*\(1\)`, two.weave, "status", "networks") // which keeps host2 from removing the network
 			two.startAssigned(t, "listener", "shop", "10.9.1.6/24")
 			pingsFrom(t, server, "10.9.1.6", settle)
+			pingsFrom(t, two.startAssigned(t, "client", "shop", "10.9.1.7/24"), "10.9.1.5", settle)
+		})
+	}
+}
+
+// A host's first container after its upgrade reaches a host whose daemon has been down since before that.
+func TestUpgradeBesideAbsentHost(t *testing.T) {
+	area.In(t, area.Releases)
+	t.Parallel()
+	now, err := lab.Binary()
+	must(t, err)
+	earlier := releaseBinary(t, previousRelease)
+	for name, absent := range map[string]string{"earlier": earlier, "now": now} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := newLab(t, lab.Config{Hosts: 2}).Hosts
+			h[0].Bin = absent
+			h[1].Bin = earlier
+			two, _ := shopOnFirstHost(t, h)
+			good(t, h[0].Weave("stop"))
+			good(t, two.weave("stop"))
+			h[1].Bin = now
+			good(t, two.weave("launch", "--resume"))
 			pingsFrom(t, two.startAssigned(t, "client", "shop", "10.9.1.7/24"), "10.9.1.5", settle)
 		})
 	}

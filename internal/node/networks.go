@@ -29,7 +29,7 @@ func (n *node) openCatalogue(_ context.Context, p *part) error {
 	})
 	p.do(takeAddresses, func(context.Context) { n.networks.ReportUse() })
 	p.loop(decide, "manage networks", n.catalogue.Run)
-	p.loop(decide, "store the occupants of other hosts", n.catalogue.KeepOccupants)
+	p.loop(decide, "store the networks that other hosts are in", n.catalogue.Remember)
 	p.loop(decide, "announce the host's subnets", n.catalogue.AnnounceRoutes)
 	p.describe = func(ctx context.Context, d *api.Description) {
 		n.catalogue.Describe(ctx, d)

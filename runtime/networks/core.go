@@ -60,13 +60,14 @@ type item struct {
 	containers int
 	locals     []Local
 	occupants  []Occupant
+	recalled   bool // the number of containers is from Recall
 }
 
 type entry = gossip.Entry[key, *item]
 
 func (i *item) equal(o *item) bool {
 	return i.containers == o.containers && slices.Equal(i.locals, o.locals) && slices.Equal(i.occupants, o.occupants) &&
-		(i.record == nil || i.data == o.data)
+		i.recalled == o.recalled && (i.record == nil || i.data == o.data)
 }
 
 func (i *item) size() int {
@@ -128,10 +129,11 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		}
 		for n, p := range in.Peers {
 			if was, reachable := c.peers[n]; !reachable || was.Incarnation != p.Incarnation { // it may have forgotten this host
-				c.forgetReceipt(n)
+				delete(c.receipts.confirmed, n)
 			}
 		}
 		c.peers = in.Peers
+		c.pathsChanged()
 		update.Reachable = make(map[peer.Name]uint64, len(in.Peers))
 		for n, p := range in.Peers {
 			update.Reachable[n] = p.Incarnation
@@ -141,8 +143,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		update.Kept = map[peer.Name]bool{}
 		maps.Copy(update.Kept, in.Peers)
 		c.carried = in.Peers
-		c.changed = c.changed || len(c.recalled)+len(c.receipts.confirmed) > 0
-		c.receipts.askSoon(now)
+		c.pathsChanged()
 	case Gone:
 		update.Gone = in.Peers
 	case Message:
@@ -265,11 +266,15 @@ func (c *Core) sweep() {
 	c.own = append(c.own, c.log.Adopt(kept, func(k key) bool { return k.use })...)
 }
 
-// uses returns the number of containers by network ID and host.
+// uses returns the number of containers by network ID and host. A recalled number does not count in a removed network: its containers
+// have probably gone since, and the network would take its segment and subnet back from its successor.
 func (c *Core) uses() map[string]map[peer.Name]int {
 	out := map[string]map[peer.Name]int{}
 	for n := range c.log.Origins() {
 		for k, v := range c.log.Entries(n) {
+			if v.recalled && (c.records[k.id] == nil || !c.records[k.id].removed.IsZero()) {
+				continue
+			}
 			if k.use && k != localsKey && k != occupantsKey {
 				if out[k.id] == nil {
 					out[k.id] = map[peer.Name]int{}

@@ -116,8 +116,7 @@ type View struct {
 	Occupants map[peer.Name][]Occupant // of the other hosts that have announced theirs
 	Confirmed map[peer.Name][]Occupant // this host's, as far as each of those hosts is known to have them
 	Strays    []Stray                  // of all hosts, in any order
-	// Agreed lists for each of those hosts the segments whose frames may be exchanged with it, in ascending order. Neither host has a
-	// stray there. That host has an occupant there, or is on the kernel path and has confirmed one of this host. Agreed omits the hosts
-	// whose occupants may be outdated, see Recall.
+	// Agreed lists for other hosts the segments whose frames may be exchanged with them, in ascending order. It omits the hosts whose
+	// occupants may be outdated, and the reachable ones that have announced none. The package's documentation has the rule.
 	Agreed map[peer.Name][]uint16
 }

@@ -23,12 +23,7 @@ type Occupant struct {
 // Occupy sets this host's occupants. It ignores those of segment 0.
 type Occupy struct{ List []Occupant }
 
-// Recall restores what an earlier daemon knew about the occupants of other hosts. They may be outdated, so they count only as strays,
-// unless the kernel path to their host has lasted. Recall must precede Reachable.
-type Recall struct{ Occupants, Confirmed map[peer.Name][]Occupant } // as in View
-
 func (Occupy) input() {}
-func (Recall) input() {}
 
 // A Stray is an occupant of a segment that the catalogue does not give to its network.
 type Stray struct {
@@ -54,17 +49,6 @@ func occupantsItem(list []Occupant) *item {
 	return &item{containers: 1, occupants: slices.Compact(valid)}
 }
 
-func (c *Core) recall(in Recall) {
-	c.recalled = map[peer.Name]bool{}
-	for host, list := range in.Occupants {
-		c.recalled[host] = true
-		c.log.Recall(c.now, host, map[key]*item{occupantsKey: occupantsItem(list)})
-		if confirmed := in.Confirmed[host]; len(confirmed) > 0 {
-			c.receipts.confirmed[host] = occupantsItem(confirmed).occupants
-		}
-	}
-}
-
 // setOccupants applies a change of a host's entry with occupantsKey.
 func (c *Core) setOccupants(ch gossip.Change[key, *item]) {
 	if ch.Removed {
@@ -77,6 +61,12 @@ func (c *Core) setOccupants(ch gossip.Change[key, *item]) {
 	if ch.Origin == c.cfg.Name {
 		c.receipts.replace(ch.Value.occupants, ch.Version)
 	}
+	c.receipts.askSoon(c.now)
+}
+
+// pathsChanged notes that other hosts are reachable or on the kernel path, on which Agreed and the receipts depend.
+func (c *Core) pathsChanged() {
+	c.changed = c.changed || len(c.recalled) > 0 || len(c.occupants[c.cfg.Name]) > 0
 	c.receipts.askSoon(c.now)
 }
 
@@ -95,12 +85,7 @@ func (c *Core) compareOccupants(v *View) {
 		disputed[place{s.Host, s.Segment}] = true
 	}
 	v.Agreed = make(map[peer.Name][]uint16, len(v.Occupants))
-	for host, list := range v.Occupants {
-		if _, carried := c.carried[host]; carried {
-			list = slices.Concat(list, v.Confirmed[host])
-		} else if c.recalled[host] {
-			continue
-		}
+	agree := func(host peer.Name, list []Occupant) {
 		var agreed []uint16
 		for _, o := range list {
 			if !disputed[place{host, o.Segment}] && !disputed[place{c.cfg.Name, o.Segment}] {
@@ -109,6 +94,19 @@ func (c *Core) compareOccupants(v *View) {
 		}
 		slices.Sort(agreed)
 		v.Agreed[host] = slices.Compact(agreed)
+	}
+	for host, list := range v.Occupants {
+		if !c.recalled[host] {
+			agree(host, list)
+		}
+	}
+	for host := range c.carried {
+		list, announces := v.Occupants[host]
+		if announces {
+			agree(host, slices.Concat(list, v.Confirmed[host]))
+		} else if _, reachable := c.peers[host]; !reachable { // one of the two ran an earlier release, so they shared all segments
+			agree(host, c.occupants[c.cfg.Name])
+		}
 	}
 }
 

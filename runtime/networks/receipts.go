@@ -54,13 +54,6 @@ func (c *Core) confirm(r gossip.Confirmation) {
 	}
 }
 
-// forgetReceipt drops a peer's receipt, and schedules a request for a new one.
-func (c *Core) forgetReceipt(host peer.Name) {
-	c.changed = c.changed || len(c.receipts.confirmed[host]) > 0
-	delete(c.receipts.confirmed, host)
-	c.receipts.askSoon(c.now)
-}
-
 // askForReceipts sends the requests that are due. It asks only peers on the kernel path, since no other path outlives the daemon.
 func (c *Core) askForReceipts() {
 	r := &c.receipts

@@ -48,7 +48,7 @@ func TestFramesInAdvance(t *testing.T) {
 	check("while the peer's daemon is down", true)
 	was := w.hosts[0].view
 	w.start(0)
-	w.step(0, Recall{Occupants: was.Occupants, Confirmed: was.Confirmed})
+	w.step(0, was.Recall(hostName(0)))
 	w.step(0, occupy)
 	w.carry()
 	after("after an own restart meanwhile", true)
@@ -56,13 +56,18 @@ func TestFramesInAdvance(t *testing.T) {
 	check("off the kernel path", false)
 }
 
-// A peer of an earlier release sends no receipts, and is asked for none.
-func TestNoReceiptsFromEarlierReleases(t *testing.T) {
+// A peer of an earlier release is asked for no receipt. While its daemon is down, its kernel gets all segments.
+func TestPeerOfEarlierRelease(t *testing.T) {
 	w := newWorld(t, 2, 1)
 	w.step(0, Occupy{List: []Occupant{{Segment: 7}}})
 	w.carry()
 	w.pass(time.Second)
 	if r := w.hosts[0].core.receipts; !r.askAt.IsZero() || len(r.confirmed) > 0 {
 		t.Errorf("got %+v, want no request and no receipt", r)
+	}
+	w.hosts[1].part = 1
+	w.meet()
+	if !w.exchanges(0, 1, 7) {
+		t.Errorf("while its daemon is down: got the segments %v, want 7", w.hosts[0].view.Agreed)
 	}
 }

@@ -36,7 +36,7 @@ var (
 	// host and its containers.
 	networkState = []string{
 		keySecrets, keyLaunchSecrets, keyInvitations, keyJoined, meshPrefix, ownPrefix,
-		"ipam/", "policy/", "network/", "occupants/", "confirmed/", "client/", "dns/",
+		"ipam/", "policy/", "network/", "occupants/", "confirmed/", "uses/", "client/", "dns/",
 	}
 	// hostState lists the exceptions: the version of this host's record must not go back, and its containers keep their addresses.
 	hostState = []string{keyVersion, "ipam/holding/"}

@@ -77,7 +77,7 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, frames Frames, log
 		Message:      func(from peer.Name, data []byte) networks.Input { return networks.Message{From: from, Data: data} },
 		Cancel:       func(uint64) networks.Input { return networks.Tick{} }, // the core has replied by then; Create undoes the request
 	}, m, peer.ChannelNetworks, st)
-	l.Feed(networks.Recall{Occupants: l.loadOccupants(occupantsPrefix), Confirmed: l.loadOccupants(confirmedPrefix)}) // publishes the first view
+	l.Feed(l.recall()) // publishes the first view
 	return l
 }
 

@@ -48,11 +48,13 @@ func newHost(t *testing.T, self int, dir string, occupants ...func() []networks.
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() {
-		if err := l.Run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
+	for _, run := range []func(context.Context) error{l.Run, l.Remember} {
+		running.Go(func() {
+			if err := run(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+	}
 	stop := sync.OnceFunc(func() {
 		cancel()
 		running.Wait()
@@ -114,9 +116,15 @@ func TestTwoHosts(t *testing.T) {
 	if err := a.Remove(t.Context(), web.ID); err == nil || !strings.Contains(err.Error(), "3 on two") {
 		t.Errorf("removed with containers: %v", err)
 	}
+	b.SetUse(web.ID, 4)
+	until(t, a, "web", func(s *networks.Network) bool { return s.Use[b.self] == 4 })
 	a.stop()
-	if again := newHost(t, 0, dir).List(); len(again) != 1 || again[0].ID != web.ID || again[0].Segment != web.Segment {
+	a = newHost(t, 0, dir)
+	if again := a.List(); len(again) != 1 || again[0].ID != web.ID || again[0].Segment != web.Segment {
 		t.Errorf("after a restart there are %+v", again)
+	}
+	if err := a.Remove(t.Context(), web.ID); err == nil || !strings.Contains(err.Error(), "4 on two") {
+		t.Errorf("removed after a restart, before the other host has listed its containers: %v", err)
 	}
 }
 

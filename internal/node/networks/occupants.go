@@ -3,24 +3,15 @@ package networks
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/netip"
 	"slices"
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"
-)
-
-// Prefixes of the keys in the state file, each followed by a host's name. The kernel path outlives the daemons at both of its ends, so the
-// next daemon cannot always ask that host.
-const (
-	occupantsPrefix = "occupants/" // its occupants
-	confirmedPrefix = "confirmed/" // those of this host that it has confirmed
 )
 
 const (
@@ -135,51 +126,4 @@ func nickname(v *peer.View, host peer.Name) string {
 		return cmp.Or(v.Absent[i].Nickname, host.String())
 	}
 	return host.String()
-}
-
-// loadOccupants returns the occupants that the state file has under a prefix.
-func (l *Loop) loadOccupants(prefix string) map[peer.Name][]networks.Occupant {
-	all := map[peer.Name][]networks.Occupant{}
-	store.Load(l.store, prefix, func(text string, list []networks.Occupant) bool {
-		host, err := peer.ParseName(text)
-		if err == nil {
-			all[host] = list
-		}
-		return err == nil
-	})
-	return all
-}
-
-// KeepOccupants stores what networks.Recall needs until ctx ends. It is a loop of its own, so that a slow disk delays no frames.
-func (l *Loop) KeepOccupants(ctx context.Context) error {
-	changed, stop := l.Watch()
-	defer stop()
-	kept := &networks.View{Occupants: l.loadOccupants(occupantsPrefix), Confirmed: l.loadOccupants(confirmedPrefix)}
-	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		}
-		now := l.View()
-		saves := occupantSaves(occupantsPrefix, kept.Occupants, now.Occupants)
-		l.store.Keep(append(saves, occupantSaves(confirmedPrefix, kept.Confirmed, now.Confirmed)...)...)
-		kept = now
-	}
-	return nil
-}
-
-// occupantSaves returns the changes of the state file from one set of occupants to another.
-func occupantSaves(prefix string, was, now map[peer.Name][]networks.Occupant) (saves []store.Save) {
-	for host := range was {
-		if _, stays := now[host]; !stays {
-			saves = append(saves, store.Save{Key: prefix + host.String()})
-		}
-	}
-	for host, list := range now {
-		if had, known := was[host]; !known || !slices.Equal(had, list) {
-			value, _ := json.Marshal(list) // this type cannot fail
-			saves = append(saves, store.Save{Key: prefix + host.String(), Value: value})
-		}
-	}
-	return saves
 }
