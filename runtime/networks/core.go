@@ -128,8 +128,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 			c.changed = c.changed || c.peers[n].Nickname != in.Peers[n].Nickname
 		}
 		for n, p := range in.Peers {
-			if was, reachable := c.peers[n]; !reachable || was.Incarnation != p.Incarnation { // it may have forgotten this host
-				delete(c.receipts.confirmed, n)
+			if was, reachable := c.peers[n]; !reachable || was.Incarnation != p.Incarnation {
+				c.meet(n)
 			}
 		}
 		c.peers = in.Peers

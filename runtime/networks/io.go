@@ -117,6 +117,6 @@ type View struct {
 	Confirmed map[peer.Name][]Occupant // this host's, as far as each of those hosts is known to have them
 	Strays    []Stray                  // of all hosts, in any order
 	// Agreed lists for other hosts the segments whose frames may be exchanged with them, in ascending order. It omits the hosts whose
-	// occupants may be outdated, and the reachable ones that have announced none. The package's documentation has the rule.
+	// occupants may be outdated, and the reachable ones that announce none. The package's documentation has the rule.
 	Agreed map[peer.Name][]uint16
 }

@@ -20,7 +20,8 @@ type Occupant struct {
 	Network string // its ID; "" for interfaces that were given only the number
 }
 
-// Occupy sets this host's occupants. It ignores those of segment 0.
+// Occupy sets this host's occupants. It ignores those of segment 0. It must precede the first Message, even with an empty list: a host
+// that announces none counts as one of an earlier release.
 type Occupy struct{ List []Occupant }
 
 func (Occupy) input() {}
@@ -62,6 +63,16 @@ func (c *Core) setOccupants(ch gossip.Change[key, *item]) {
 		c.receipts.replace(ch.Value.occupants, ch.Version)
 	}
 	c.receipts.askSoon(c.now)
+}
+
+// meet prepares for a host that has become reachable, or has restarted. It may have forgotten this host, so its receipt ends. An unknown
+// host has an empty list of occupants until its listing shows whether it announces any. Otherwise a partition could make it look like one
+// of an earlier release.
+func (c *Core) meet(host peer.Name) {
+	delete(c.receipts.confirmed, host)
+	if _, carried := c.carried[host]; !carried {
+		c.log.Recall(c.now, host, map[key]*item{occupantsKey: occupantsItem(nil)})
+	}
 }
 
 // pathsChanged notes that other hosts are reachable or on the kernel path, on which Agreed and the receipts depend.

@@ -40,6 +40,9 @@ func TestSegmentsAreAgreedOn(t *testing.T) {
 	for seed := range uint64(50) {
 		w := newWorld(t, 4, drawn+seed)
 		w.loss = 0.2
+		for i := range w.hosts {
+			w.step(i, Occupy{}) // or it would be a host of an earlier release
+		}
 		kernel := seed%2 == 1
 		if kernel {
 			w.carry()

@@ -56,6 +56,19 @@ func TestFramesInAdvance(t *testing.T) {
 	check("off the kernel path", false)
 }
 
+// A peer whose listing has not arrived gets no segment, even if only its kernel path remains.
+func TestPeerWithoutListing(t *testing.T) {
+	w := newWorld(t, 2, 1)
+	w.step(0, Occupy{List: []Occupant{{Segment: 7}}})
+	w.carry()
+	w.hosts[1].part = 1
+	w.meet()
+	w.pass(2 * linger)
+	if w.exchanges(0, 1, 7) {
+		t.Errorf("got the segments %v, want none", w.hosts[0].view.Agreed)
+	}
+}
+
 // A peer of an earlier release is asked for no receipt. While its daemon is down, its kernel gets all segments.
 func TestPeerOfEarlierRelease(t *testing.T) {
 	w := newWorld(t, 2, 1)

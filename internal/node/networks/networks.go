@@ -109,7 +109,7 @@ func (l *Loop) refuse(r reply, err error) reply {
 
 // poll returns inputs for what has changed: occupants, peers, the kernel path, networks to remove, numbers of containers and local subnets.
 func (l *Loop) poll() (out []networks.Input) {
-	out = append(out, l.pollOccupants()) // the log ignores an equal list
+	out = append(out, l.pollOccupants()) // first, see networks.Occupy; the log ignores an equal list
 	v, now := l.mesh.View.Load(), map[peer.Name]networks.Peer{}
 	for _, p := range v.Peers {
 		now[p.Name] = networks.Peer{Incarnation: p.Incarnation, Nickname: p.Nickname}
