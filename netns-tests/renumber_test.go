@@ -297,8 +297,8 @@ func shopOnFirstHost(t *testing.T, h []*lab.Host) (two daemonAt, server *lab.NS)
 	return two, server
 }
 
-// A host's first container in a network and the containers of a host whose daemon is down find each other, whoever sends first. The
-// daemons stop and start in the given order before that.
+// Host2 starts its first containers in a network while host1's daemon is down. Pings pass in both directions. Each case stops and starts
+// the daemons in another order.
 func TestFirstContainerReachesAbsentHost(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
