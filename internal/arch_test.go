@@ -110,6 +110,7 @@ var rules = map[string]rule{
 	"internal/util/resolvconf":    {pure: true, reason: "a file format is independent of its readers"},
 	"internal/util/thread":        {reason: "entering a namespace is independent of the work there"},
 	"internal/util/peercred":      {reason: "a socket's credentials are independent of its protocol"},
+	"internal/util/failure":       {reason: "every package with a logger may import it"},
 	"internal/util/spelling":      {pure: true, reason: "every package may import it"},
 	"internal/platform/swarm":     {may: []string{"internal/util/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
 	"internal/testing/sim":        {may: []string{"peer", "peer/wire", "peer/session"}, reason: "the simulation drives cores only"},
@@ -613,7 +614,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
-	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/util/spelling" && ours != "internal/util/inetsum" && (ours != "internal/util/wait" || r.pure) && !allowed(r.may, ours) {
+	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/util/spelling" && ours != "internal/util/inetsum" && (ours != "internal/util/wait" && ours != "internal/util/failure" || r.pure) && !allowed(r.may, ours) {
 		if !test || ours != pkg && ours != "internal/testing/skip" && ours != "internal/testing/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}

@@ -86,13 +86,14 @@ const (
 	ProblemSingle       ProblemKind = "single"       // a service that must run once, or that has a volume, is on several hosts
 	ProblemProcessor    ProblemKind = "processor"    // the daemon is short of processor time
 	ProblemGuard        ProblemKind = "guard"        // a container keeps sending from an address that it may not use, or its label for that does not hold
+	ProblemFailure      ProblemKind = "failure"      // something else that was asked for does not work
 )
 
 // ProblemKinds lists all kinds.
 var ProblemKinds = []ProblemKind{
 	ProblemClone, ProblemPassword, ProblemInterference, ProblemDisk, ProblemPolicy, ProblemAllocation, ProblemDuplicate, ProblemDisagreement,
 	ProblemEngine, ProblemLink, ProblemService, ProblemClient, ProblemSubnet, ProblemDenial, ProblemStart, ProblemSingle, ProblemProcessor,
-	ProblemInterface, ProblemOverruled, ProblemOption, ProblemGuard,
+	ProblemInterface, ProblemOverruled, ProblemOption, ProblemGuard, ProblemFailure,
 }
 
 // String returns the problem's text, with a command that tells more if the text lacks one.

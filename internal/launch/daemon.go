@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/sandbox"
@@ -77,7 +78,8 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 		defer file.Close()
 		out = file
 	}
-	log := NewLogger(out, opts.Level)
+	failures, log := failure.NewBoard(NewLogger(out, opts.Level))
+	defer failures.Close()
 	cfg := opts.Node
 	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable()
 	var left atomic.Bool
@@ -99,7 +101,7 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 	if err := h.Dirs.Explain(h.runWithRestores(ctx, cfg, opts.StandingInvitation)); err != nil {
 		log.Error("weave failed", "err", err)
 		fmt.Fprintln(last, err)
-		return &failure{err}
+		return &loggedError{err}
 	}
 	if left.Load() && !docker.Answered(cfg.Plugin) {
 		h.leaveStandIn(opts, log)
@@ -169,12 +171,12 @@ func resume(cfg *config.Config) {
 	cfg.Invitation = ""
 }
 
-// A failure is an error that the daemon has already logged. It unwraps to an ExitError without text, so it is not printed twice.
-type failure struct{ cause error }
+// A loggedError is an error that the daemon has already logged. It unwraps to an ExitError without text, so it is not printed twice.
+type loggedError struct{ cause error }
 
-func (f *failure) Error() string { return f.cause.Error() }
+func (f *loggedError) Error() string { return f.cause.Error() }
 
-func (f *failure) Unwrap() error { return console.Exit(console.CodeFailed, "") }
+func (f *loggedError) Unwrap() error { return console.Exit(console.CodeFailed, "") }
 
 // A service manager such as systemd (Type=notify, WatchdogSec=) expects notifications when the daemon is ready, while it is alive, and when
 // it stops. They are datagrams to the socket in NOTIFY_SOCKET; see sd_notify(3).

@@ -54,6 +54,7 @@ import (
 	"weave.example/weave/internal/node/targets"
 	"weave.example/weave/internal/node/withdrawals"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/resident"
 	"weave.example/weave/peer/control"
 	"weave.example/weave/runtime/netlink"
@@ -66,6 +67,8 @@ type node struct {
 	log   *slog.Logger
 	parts parts
 	guest Guest // may be nil
+
+	failures *failure.Board // of log
 
 	store  *store.Store
 	memory mesh.Memory
@@ -219,10 +222,14 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	if err != nil {
 		return err
 	}
-	n := &node{cfg: cfg, log: cfg.Log, guest: guest}
+	n := &node{guest: guest}
+	n.failures, cfg.Log = failure.NewBoard(cfg.Log)
+	n.cfg = cfg
+	n.log = cfg.Log
 	ctx, n.stop = n.lifetime(ctx)
 	defer n.stop()
 	defer func() { n.parts.close() }()
+	defer n.failures.Close()
 	if err := n.open(ctx, n.stateParts()); err != nil {
 		return err
 	}
@@ -285,6 +292,7 @@ func (n *node) run(ctx context.Context) error {
 	n.parts.run(ctx, g, answer, answer)
 
 	err := g.Wait()
+	n.failures.Close()
 	if errors.Is(err, errDeparts) {
 		err = nil
 		n.depart(deciding)
@@ -314,6 +322,7 @@ func (n *node) openAPI(_ context.Context, p *part) error {
 		api.Action(api.Reset, func(ctx context.Context, q api.ResetRequest) error {
 			n.leaving.Store(q.Leave)
 			n.resetting.Store(true) // the state file is removed as the daemon exits
+			n.failures.Close()      // an attempt would bring back what the reset removes
 			err := n.parts.reset(ctx)
 			if err == nil {
 				n.stop()

@@ -30,6 +30,7 @@ func (n *node) openCalls(_ context.Context, p *part) error {
 func (n *node) describe(ctx context.Context, scope api.Scope) *api.Description {
 	d := &api.Description{Scope: scope, Ready: n.ready.Load(), Version: api.Version, Rootless: n.cfg.Rootless}
 	n.parts.describe(ctx, d)
+	d.AddProblems(api.ProblemFailure, n.failures.Texts()...)
 	return d
 }
 
