@@ -210,9 +210,10 @@ func (f *FastPaths) probe(now time.Time, p *fastPeer) {
 		p.since = now
 	case now.Sub(p.since) <= fastTrial+p.Patience:
 	case p.denials >= fastDenials, p.theirs == wire.FastOff && p.acked.After(p.since) && p.received.Before(p.since):
-		f.fail(now, p, p.unreached())
+		f.block(now, p, p.unreached())
 	case p.theirs == wire.FastOff:
 		f.fail(now, p, "the other end does not try it")
+		p.trial = FastTrial{}
 	}
 }
 
@@ -243,7 +244,7 @@ func (f *FastPaths) watch(now time.Time, p *fastPeer, passed time.Duration) {
 	case p.at != p.At && !slices.Contains(p.Froms, p.at):
 		f.fail(now, p, "its address has changed")
 	case p.broken():
-		f.fail(now, p, textBroken)
+		f.block(now, p, textBroken)
 	}
 }
 
@@ -269,6 +270,7 @@ func (f *FastPaths) open(now time.Time, p *fastPeer) {
 	}
 	if f.taken(p, p.At) || slices.ContainsFunc(p.Froms, func(a netip.Addr) bool { return f.taken(p, a) }) {
 		p.failed = fmt.Sprintf("another peer is at %s", p.At)
+		p.trial = FastTrial{}
 		p.retry = now.Add(fastRetryMax)
 		return
 	}
@@ -289,9 +291,17 @@ func (f *FastPaths) fail(now time.Time, p *fastPeer, why string) {
 		p.fails = 0
 	}
 	p.failed = why
+	p.trial = FastTrial{Untried: true}
 	p.retry = now.Add(min(fastRetry<<min(p.fails, 8), fastRetryMax))
 	p.fails++
 	f.leave(now, p, why)
+}
+
+// block is fail for a path whose packets do not pass.
+func (f *FastPaths) block(now time.Time, p *fastPeer, why string) {
+	trial := FastTrial{Blocked: p.at, Encrypted: p.encrypted}
+	f.fail(now, p, why)
+	p.trial = trial
 }
 
 // leave takes a peer off the kernel path or stops probing it. It does nothing if the peer is off.
@@ -349,7 +359,7 @@ func (f *FastPaths) reported(now time.Time, p *fastPeer, r wire.FastReport, roun
 	case p.state == wire.FastOn && r.State == wire.FastOff:
 		f.fail(now, p, "the other end has left the path")
 	case p.state == wire.FastOn && p.broken():
-		f.fail(now, p, textBroken)
+		f.block(now, p, textBroken)
 	case p.state == wire.FastProbing && proven:
 		if p.proofs++; p.proofs >= fastProofs {
 			f.enter(now, p)

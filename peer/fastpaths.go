@@ -85,6 +85,7 @@ type fastPeer struct {
 	fails     int
 	retry     time.Time // not probed before
 	failed    string    // why the path was last left or its probe failed
+	trial     FastTrial
 	gone      time.Time // when the driver forgot the peer; zero while it knows it
 
 	// The following fields decide whether the peer may use the path without a control connection.
@@ -325,6 +326,27 @@ func (f *FastPaths) State(n Name) (state wire.FastState, why string) {
 		return p.state, p.failed
 	}
 	return p.state, "it is being tried"
+}
+
+// FastTrial says what is known about the packets of a path that is not on. The zero value means that they are not why it is off.
+type FastTrial struct {
+	Untried   bool       // no probe has given an answer yet
+	Blocked   netip.Addr // the address with which packets did not pass in the last probe or use
+	Encrypted bool       // those packets were encrypted
+}
+
+// Trial describes the path to a peer.
+func (f *FastPaths) Trial(n Name) FastTrial {
+	p := f.peers[n]
+	switch {
+	case p == nil:
+		return FastTrial{Untried: true}
+	case p.state == wire.FastOn, p.Why != "", p.excluded(), !p.needed():
+		return FastTrial{}
+	case p.failed == "":
+		return FastTrial{Untried: true}
+	}
+	return p.trial
 }
 
 // Carried maps each peer on the kernel path to whether its host is known to run.

@@ -136,7 +136,16 @@ type Path struct {
 	Cipher   string  // of the data that the daemon sends to the peer
 	Shield   string  `json:",omitempty"` // encryption in the kernel: "ipsec", "wireguard", or "" for none
 	Reason   string  // why there is no better path
+	Blocked  string  `json:",omitempty"` // which packets of the kernel path do not pass, or BlockedUntried; otherwise ""
 }
+
+// Values of Path.Blocked. The first three stay while the kernel path is tried again.
+const (
+	BlockedVXLAN     = "vxlan"
+	BlockedIPsec     = "ipsec"
+	BlockedWireGuard = "wireguard"
+	BlockedUntried   = "untried" // the first probe is under way
+)
 
 // MAC is an entry of the switch's table.
 type MAC struct {

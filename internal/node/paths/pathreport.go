@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/peer/session"
 	"weave.example/weave/peer/wire"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/encryption"
 )
 
 const (
@@ -45,6 +46,8 @@ type pathReport struct {
 	Kernel netip.Addr    // the peer's address on the kernel path, while it is on it
 	froms  []netip.Addr  // the addresses that it may send from on that path
 	why    string        // why no better kind of path is in use, or ""
+
+	blocked string // see api.Path
 }
 
 // KernelTraffic adds up the peer's traffic at all its addresses. The two ends may have chosen different IP versions, and the kernel sends
@@ -115,6 +118,7 @@ func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
 		return
 	}
 	on, why := l.Fast.carries(p.Name)
+	r.blocked = l.Fast.blocked(p.Name)
 	if at := p.Path.Load(); r.Fit != 0 && at != nil && l.Fast.Core != nil {
 		r.Fit = min(r.Fit, l.Fast.Encryption.Fit(l.Fast.Core.At(p.Name), at.MTU, at.V6))
 	}
@@ -125,6 +129,25 @@ func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
 	case r.Kind == peer.CandidateDirect && r.why == "" && why != "":
 		r.why = "no " + OverlayFast + ": " + why
 	}
+}
+
+// blocked returns the value of api.Path.Blocked for a peer.
+func (f *Fastdp) blocked(n peer.Name) string {
+	if !f.active() {
+		return ""
+	}
+	trial := f.Core.Trial(n)
+	switch {
+	case trial.Untried:
+		return api.BlockedUntried
+	case !trial.Blocked.IsValid():
+		return ""
+	case encryption.IsTunnel(trial.Blocked):
+		return api.BlockedWireGuard
+	case trial.Encrypted:
+		return api.BlockedIPsec
+	}
+	return api.BlockedVXLAN
 }
 
 func (p *peerState) report(now time.Time) pathReport {
@@ -163,7 +186,7 @@ func (p *peerState) fit(at *datapath.Path) int {
 func (r pathReport) Show(name peer.Name, nicks map[peer.Name]string) api.Path {
 	out := api.Path{
 		Name: name.String(), NickName: nicks[name], Kind: r.Kind.String(), Reason: r.why, Shield: r.seal, Cipher: r.suite.String(),
-		RTT: float64(r.rtt.Microseconds()) / 1000, Loss: math.Round(1e4*r.loss) / 100, MTU: r.mtu,
+		RTT: float64(r.rtt.Microseconds()) / 1000, Loss: math.Round(1e4*r.loss) / 100, MTU: r.mtu, Blocked: r.blocked,
 	}
 	if r.addr.IsValid() {
 		out.Address = r.addr.String()
