@@ -11,6 +11,7 @@ require (
 	github.com/containers/podman/v4 v4.9.5
 	github.com/flynn/noise v1.1.0
 	github.com/go-rod/rod v0.116.2
+	github.com/godbus/dbus/v5 v5.2.4
 	github.com/google/btree v1.1.3
 	github.com/google/go-cmp v0.7.0
 	github.com/google/nftables v0.3.0

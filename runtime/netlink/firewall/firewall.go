@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -57,6 +58,12 @@ type Firewall struct {
 	afterNAT atomic.Bool                      // see ObserveAfterNAT
 	tampered atomic.Bool                      // another program has changed elements of weave's sets
 	wrote    senders
+
+	// Shared with KeepPassage:
+	locked     atomic.Pointer[map[nft.Table]string] // see lockedTables
+	stirred    atomic.Bool                          // an obstacle may have changed since the last check of the rules
+	obstructed chan struct{}                        // requests a trial of the obstacles
+	trusted    atomic.Bool                          // firewalld accepts all packets from the bridge
 }
 
 // New returns the Firewall of a bridge. It changes nothing. flowLimit is the number of flows of each IP version that a policy remembers;
@@ -67,6 +74,8 @@ func New(ns *netns.NS, bridge string, flowLimit uint32, log *slog.Logger) *Firew
 		guards: map[string]*guard{}, pods: map[podTable]*policyTable{}, segments: map[uint16]*Firewall{}, named: map[string][]string{},
 	}
 	fw.policy = &policyTable{fw: fw, log: log}
+	fw.obstructed = make(chan struct{}, 1)
+	fw.stirred.Store(true)
 	return fw
 }
 
@@ -125,6 +134,11 @@ func (fw *Firewall) ResetRules() {
 	fw.exposing, fw.exposed, fw.forwardings, fw.hostLinks = false, nil, nil, nil
 	if warnings, err := fw.assertRules(); err != nil || len(warnings) > 0 {
 		fw.log.Warn("cannot remove the host's firewall rules; they may be left behind", "err", err, "warnings", warnings)
+	}
+	if seen, _ := nft.Inspect(fw.ns, firewalldTable); seen.Exists {
+		if err := fw.leaveZone(context.Background()); err != nil {
+			fw.log.Debug("cannot take the bridge out of firewalld's zone", "err", err)
+		}
 	}
 	_ = nft.Remove(fw.ns, fw.observerTable()) // it outlasts a crash before Linux 5.12; while it has an owner, Close removes it
 	clear(fw.guards)

@@ -88,7 +88,7 @@ func (fw *Firewall) SetExposed(exposed []runtime.Exposure) (warnings []string, e
 	if warnings, err = fw.assertRules(); err != nil {
 		return nil, err
 	}
-	return append(warnings, fw.legacyWarnings()...), nil
+	return slices.Concat(warnings, fw.lockedWarnings(), fw.legacyWarnings()), nil
 }
 
 // PassSites lets packets from these sites cross the bridge unchanged, see runtime.SiteRules. It writes nothing before the host table is
@@ -119,8 +119,7 @@ func (fw *Firewall) PassHostLinks(links []runtime.HostLink) (err error) {
 	return err
 }
 
-// assertRules adds missing rules and removes unwanted ones, in the host table first. The warnings name foreign chains that cannot be read
-// or changed.
+// assertRules adds missing rules and removes unwanted ones, in the host table first. The warnings name foreign chains that cannot be read.
 func (fw *Firewall) assertRules() (warnings []string, err error) {
 	var rules []runtime.Rule
 	var ports []runtime.PortChain
@@ -166,20 +165,23 @@ func (fw *Firewall) changeRules(rules []runtime.Rule, ports []runtime.PortChain,
 		fw.removeStaleFlows()
 	}
 	fw.forwarded = fw.ports()
+	locked := map[nft.Table]string{}
+	wrote := 0
 	for _, i := range repair.Others {
 		c := seen.chains[i]
 		err := fw.writeForeign(c, seen.ours[i], seen.behind[i], seen.Others[i].Wanted(rules))
 		if errors.Is(err, unix.EPERM) { // the table has the owner flag, so only its creator may change it
-			warnings = append(warnings, fmt.Sprintf("chain %s of the nftables table %s drops forwarded or incoming packets, and the table belongs to "+
-				"another program; configure it to accept traffic from and to interface %s", c.Name, c.Table.Name, fw.bridge))
+			locked[tableOf(c)] = fw.lockedAdvice(tableOf(c), c.Name)
 			continue
 		}
 		if err != nil {
 			return nil, fmt.Errorf("change chain %s of the nftables table %s: %w", c.Name, c.Table.Name, err)
 		}
+		wrote++
 	}
-	if !repair.None() {
-		fw.log.Info("wrote the host's firewall rules", "own table", repair.Own, "chains of others", len(repair.Others))
+	fw.noteLocked(locked)
+	if repair.Own || wrote > 0 {
+		fw.log.Info("wrote the host's firewall rules", "own table", repair.Own, "chains of others", wrote)
 	}
 	return warnings, nil
 }

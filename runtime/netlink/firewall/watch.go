@@ -11,6 +11,7 @@ import (
 	mnl "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
@@ -69,9 +70,9 @@ func (fw *Firewall) quietly(write func() error) error {
 	}
 	err := write()
 	if again := monitor.JoinGroup(unix.NFNLGRP_NFTABLES); again != nil {
-		fw.log.Warn("cannot resume watching the host's rules", "err", again)
+		monitor.Close() // Watch then fails, and its caller starts another
 	}
-	fw.checkSoon()
+	fw.checkAllSoon()
 	return err
 }
 
@@ -83,11 +84,13 @@ func (fw *Firewall) readChanges(conn *mnl.Conn) error {
 		if err != nil && !lost {
 			return err
 		}
-		for _, m := range messages {
-			lost = lost || fw.concerns(m)
-		}
 		if lost {
-			fw.checkSoon()
+			fw.checkAllSoon()
+		}
+		for _, m := range messages {
+			if fw.concerns(m) {
+				fw.checkSoon()
+			}
 		}
 	}
 }
@@ -100,6 +103,12 @@ func (fw *Firewall) checkSoon() {
 	}
 }
 
+// checkAllSoon is like checkSoon, but also requests a trial of the obstacles.
+func (fw *Firewall) checkAllSoon() {
+	fw.stirred.Store(true)
+	fw.checkSoon()
+}
+
 // repairLoop calls repair settleDelay after a change, however many more follow. It retries after failures.
 func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 	around := ticker.New(pollInterval)
@@ -110,7 +119,7 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 	fw.followLinks()
 	wait := time.NewTimer(0) // at once: something may have changed before the watch began
 	defer wait.Stop()
-	waiting, failing := true, false
+	waiting := true
 	for {
 		select {
 		case <-ctx.Done():
@@ -135,14 +144,10 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 		case <-wait.C:
 		}
 		err := repair()
-		waiting = err != nil
-		if err != nil {
-			if !failing {
-				fw.log.Warn("cannot repair the host's rules; retrying", "err", err)
-			}
+		failure.Note(fw.log, err, "cannot repair the host's rules; retrying")
+		if waiting = err != nil; waiting {
 			wait.Reset(retryDelay)
 		}
-		failing = err != nil
 	}
 }
 
@@ -182,6 +187,10 @@ func (fw *Firewall) concerns(m mnl.Message) bool {
 		case unix.NFTA_CHAIN_HOOK:
 			hooked = kind == unix.NFT_MSG_NEWCHAIN
 		}
+	}
+	if _, locked := fw.lockedTables()[id.table]; locked {
+		fw.stirred.Store(true)
+		return true
 	}
 	if fw.watchAll.Load() && !fw.owns(id.table) && (ofRule || kind == unix.NFT_MSG_DELTABLE || ofElement && len(nft.BranchesIn(m)) > 0) {
 		return true
