@@ -38,7 +38,7 @@ func TestCheck(t *testing.T) {
 	launch(t, h2)
 	checked(t, h1, 0, []string{h2.IP},
 		"ok kernel: bridges, veth pairs and VXLAN work", "ok TUN:", "ok ports: TCP and UDP 6783 and UDP 6784 are free", "ok addresses: 10.32.0.0/12",
-		"ok firewall:", "ok 10.99.0.2: TCP 10.99.0.2:6783 answers", "ok 10.99.0.2: UDP 10.99.0.2:6783 answers", "ok 10.99.0.2: packets of 1500 bytes arrive whole")
+		"untried firewall: no rule", "ok 10.99.0.2: TCP 10.99.0.2:6783 answers", "ok 10.99.0.2: UDP 10.99.0.2:6783 answers", "ok 10.99.0.2: packets of 1500 bytes arrive whole")
 	drop := "table inet f { chain in { type filter hook input priority 0; udp dport 6783 drop;\n}; }\n"
 	if r := h2.Run(t.Context(), nil, drop, "nft", "-f", "-"); r.RC != 0 {
 		t.Fatal(r)
@@ -70,7 +70,7 @@ func TestCheck(t *testing.T) {
 	system(t, h3.NS, "nft", "flush", "ruleset")
 	launch(t, h3, h2.IP)
 	waitMesh(t, h2, h3)
-	checked(t, h3, 0, nil, "ok ports: weave runs, and has port 6783", "ok firewall:")
+	checked(t, h3, 0, nil, "ok ports: weave runs, and has port 6783", "ok firewall: packets between containers")
 	eventually(t, settle, func() error { // it takes the daemon a moment to measure the path
 		if r := h3.Weave("check"); r.RC != 0 || !strings.Contains(r.Stdout, "10.99.0.2: connected: frames go by UDP") {
 			return fmt.Errorf("%v", r)
@@ -199,17 +199,17 @@ func TestCheckFirewall(t *testing.T) {
 		{input + "meta nfproto ipv6 tcp dport 6783 drop", "warning drops TCP 6783 by IPv6:"},
 		{"type filter hook output priority 0; tcp dport 6783 drop", "problem drops TCP 6783:"},
 		{"type filter hook prerouting priority -300; tcp dport 6783 drop", "problem drops TCP 6783:"},
-		{"type filter hook forward priority 0; tcp dport 6783 drop", "ok "},
-		{input + "tcp dport 6783 accept; tcp dport 6783 drop", "ok "},
-		{input + "tcp dport { 22, 6700-6782 } drop; ip saddr 192.0.2.1 drop; ct state invalid drop; iifname lo tcp dport 6783 drop", "ok "},
-		{input + "meta l4proto tcp socket transparent 0 drop", "ok "},
+		{"type filter hook forward priority 0; tcp dport 6783 drop", "untried "},
+		{input + "tcp dport 6783 accept; tcp dport 6783 drop", "untried "},
+		{input + "tcp dport { 22, 6700-6782 } drop; ip saddr 192.0.2.1 drop; ct state invalid drop; iifname lo tcp dport 6783 drop", "untried "},
+		{input + "meta l4proto tcp socket transparent 0 drop", "untried "},
 		{input + "goto deny", "warning chain deny: the firewall drops by default"},
 		{shut + "tcp dport 6783 accept", "warning no rule allows UDP 6783 and UDP 6784:"},
-		{shut + "ip saddr 10.0.0.0/8 meta l4proto { tcp, udp } th dport { 6783, 6784 } accept; meta nfproto ipv6 accept", "ok "},
+		{shut + "ip saddr 10.0.0.0/8 meta l4proto { tcp, udp } th dport { 6783, 6784 } accept; meta nfproto ipv6 accept", "untried "},
 	} {
 		try("nft -f -", "flush ruleset\ntable inet f {\nchain deny { drop; }\nchain c { "+c[0]+"\n}\n}\n", c[1])
 	}
-	try("nft -f -", "flush ruleset\ntable inet f { flags dormant\nchain c { "+input+"tcp dport 6783 drop\n}\n}\n", "ok ")
+	try("nft -f -", "flush ruleset\ntable inet f { flags dormant\nchain c { "+input+"tcp dport 6783 drop\n}\n}\n", "untried ")
 	for _, program := range []string{"iptables-nft-restore", "iptables-legacy-restore"} {
 		system(t, h.NS, "nft", "flush", "ruleset")
 		for _, c := range [][3]string{
@@ -218,9 +218,9 @@ func TestCheckFirewall(t *testing.T) {
 				"-A own -p tcp --syn -m multiport --dports 22,6780:6790 -j REJECT", "problem chain own, rule 1"},
 			{"ACCEPT", "-A OUTPUT -p udp --dport 6783:6784 -j DROP", "warning drops UDP 6783 and UDP 6784:"},
 			{"ACCEPT", "-A INPUT -s 192.0.2.1 -p tcp --dport 6783 -j DROP", "warning drops TCP 6783 of some hosts"},
-			{"ACCEPT", "-A INPUT -p tcp ! --dport 6783 -j DROP\n-A INPUT -p udp --dport 6783 -j LOG\n-A own -p udp --dport 6783 -j DROP", "ok "},
+			{"ACCEPT", "-A INPUT -p tcp ! --dport 6783 -j DROP\n-A INPUT -p udp --dport 6783 -j LOG\n-A own -p udp --dport 6783 -j DROP", "untried "},
 			{"DROP", "-A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT\n-A INPUT -p tcp --dport 16783 -j ACCEPT", "warning no rule allows TCP 6783"},
-			{"DROP", "-A INPUT -p tcp --dport 6783 -m conntrack --ctstate NEW -j ACCEPT\n-A INPUT -p udp -m multiport --dports 6783,6784 -j ACCEPT", "ok "},
+			{"DROP", "-A INPUT -p tcp --dport 6783 -m conntrack --ctstate NEW -j ACCEPT\n-A INPUT -p udp -m multiport --dports 6783,6784 -j ACCEPT", "untried "},
 		} {
 			try(program, "*filter\n:INPUT "+c[0]+" [0:0]\n:own - [0:0]\n"+c[1]+"\nCOMMIT\n", c[2])
 		}

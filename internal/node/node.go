@@ -190,6 +190,8 @@ func (n *node) networkParts() []entry {
 		{"open Docker's drivers", always, n.openDocker},
 		{"take containers' DNS queries", always, n.openResolver},
 		{"take over the host's interfaces", always, n.openExposure},
+		{"watch the host's firewall", root && !n.cfg.SharesBridge, n.openPassage},
+		{"compare the range with the host's subnets", n.cfg.Addresses.Range.IsValid(), n.openOverlaps},
 		{"serve the host's programs", !n.cfg.SharesBridge, n.openPrograms},
 		{"open the services", always, n.openServices},
 		{"serve the plugins", always, n.openEndpoints},

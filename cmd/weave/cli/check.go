@@ -2,22 +2,26 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/netip"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/launch"
+	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/platform/podman"
 	"weave.example/weave/internal/tool/check"
 	"weave.example/weave/internal/tool/migrate"
 	"weave.example/weave/internal/util/fileutil"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
 )
 
@@ -31,7 +35,7 @@ func (inv *invocation) checkVerb() *cli.Command {
 			&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` to try with the peers", DefaultText: "$WEAVE_PASSWORD"},
 			&cli.StringFlag{Name: "password-file", Usage: "`file` with such passwords; - is standard input"},
 		},
-		Description: "It works before or after launch, and changes nothing. It contacts only <peer>, or else this host's peers.",
+		Description: "It works before or after launch, and changes nothing. It contacts only the name servers, and <peer> or else this host's peers.",
 		Action:      inv.hostCheck,
 	}
 }
@@ -54,7 +58,7 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 	}
 	if asked.Running {
 		daemon, _ := inv.Report(c.Context)
-		reportPolicy(daemon, report)
+		reportDaemon(daemon, report)
 	}
 	setup := podman.Setup{Streams: inv.Streams, Dirs: &inv.Dirs}
 	if text, err := setup.Check(c.Context); err != nil {
@@ -74,15 +78,18 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 	return nil
 }
 
-// reportPolicy reports each policy that the running daemon does not enforce.
-func reportPolicy(daemon api.Report, report func(check.Finding)) {
+// reportDaemon reports each policy that the running daemon does not enforce, and its lasting failures.
+func reportDaemon(daemon api.Report, report func(check.Finding)) {
 	level := check.Warning
 	if daemon.Policy != nil && daemon.Policy.Closed {
 		level = check.Problem
 	}
 	for _, p := range daemon.Problems {
-		if p.Kind == api.ProblemPolicy {
+		switch p.Kind {
+		case api.ProblemPolicy:
 			report(check.Finding{Level: level, Topic: "policy", Text: p.Text})
+		case api.ProblemFailure:
+			report(check.Finding{Level: check.Warning, Topic: "daemon", Text: p.Text})
 		}
 	}
 }
@@ -106,8 +113,10 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 		}
 	}
 	subnet := c.String("ipalloc-range")
-	report, running := inv.Report(c.Context)
+	asked.Fresh = !inv.Dirs.Launched()
+	report, running := inv.settledReport(c.Context)
 	if running {
+		inv.askAboutDaemon(report, &asked)
 		asked.Running, asked.Port, asked.Encrypted = true, report.Router.Port, report.Router.Encryption
 		if report.IPAM != nil {
 			subnet = report.IPAM.Range
@@ -151,6 +160,46 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 	return asked, nil
 }
 
+// probeWait is how long check waits for the daemon's first probe of a kernel path, which fails after 5 s.
+const probeWait = 10 * time.Second
+
+// settledReport returns the daemon's report, after the probes that are under way.
+func (inv *invocation) settledReport(ctx context.Context) (report api.Report, running bool) {
+	waiting, cancel := context.WithTimeout(ctx, probeWait)
+	defer cancel()
+	wait.Until(waiting, 5*launch.PollInterval, func() bool {
+		report, running = inv.Report(ctx)
+		return !slices.ContainsFunc(report.Router.Connections, func(c api.Connection) bool { return c.Path != nil && c.Path.Blocked == api.BlockedUntried })
+	})
+	return report, running
+}
+
+// askAboutDaemon adds the running daemon's bridge and name servers to what is checked.
+func (inv *invocation) askAboutDaemon(report api.Report, asked *check.Options) {
+	if report.IPAM != nil && (report.Policy == nil || !report.Policy.Closed) {
+		asked.Bridge = node.BridgeOf(inv.Dirs.State)
+		for _, text := range []string{report.IPAM.Range, report.IPAM.RangeIPv6} {
+			if subnet, err := netip.ParsePrefix(text); err == nil {
+				asked.Subnets = append(asked.Subnets, subnet)
+			}
+		}
+	}
+	if report.DNS == nil {
+		return
+	}
+	asked.Domain = report.DNS.Domain
+	if at, err := netip.ParseAddrPort(report.DNS.Address); err == nil && launch.HasAddress(at.Addr()) {
+		asked.NameServer = at
+	}
+	for _, text := range report.DNS.Upstream {
+		at, _ := netip.ParseAddrPort(text)
+		if a, err := netip.ParseAddr(text); err == nil {
+			at = netip.AddrPortFrom(a, config.PortDNS)
+		}
+		asked.Upstreams = append(asked.Upstreams, at)
+	}
+}
+
 // peersOf returns the daemon's targets, and the discovered hosts that it cannot reach or that refuse its password.
 func peersOf(report api.Report) []string {
 	names := slices.Clone(report.Router.Targets)
@@ -178,8 +227,8 @@ func failedAttempt(report api.Report, host string, port int) api.Connection {
 	return api.Connection{}
 }
 
-// pathTo describes the path of frames to a host, or returns "" if the daemon is not connected to it. port may be "".
-func pathTo(report api.Report, host, port string) string {
+// pathTo returns the path of frames to a host, or nil if the daemon is not connected to it. port may be "".
+func pathTo(report api.Report, host, port string) *api.Path {
 	for _, conn := range report.Router.Connections {
 		at, _, _ := api.ParseTarget(conn.Address)
 		if conn.State != api.StateEstablished || conn.Path == nil || at != host && conn.Path.NickName != host && conn.Path.Name != host {
@@ -189,14 +238,7 @@ func pathTo(report api.Report, host, port string) string {
 		if port != "" && !strings.HasSuffix(conn.Address, ":"+port) && !strings.HasSuffix(p.Address, ":"+port) {
 			continue // another daemon, or none, has that port
 		}
-		text := fmt.Sprintf("frames go %s, %d bytes whole, %.3g ms there and back", map[string]string{"direct": "by UDP", "tcp": "by TCP"}[p.Kind], p.MTU, p.RTT)
-		if p.Kind == "relayed" {
-			text = "frames go by way of " + p.Via
-		}
-		if p.Reason != "" {
-			text += " (" + p.Reason + ")"
-		}
-		return text
+		return p
 	}
-	return ""
+	return nil
 }

@@ -10,9 +10,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/tool/check"
 	"weave.example/weave/internal/tool/migrate"
 	"weave.example/weave/internal/view/console"
 )
@@ -140,12 +142,15 @@ func (inv *invocation) checkNameServer(c *cli.Context, cfg config.NameConfig) er
 	return inv.file.locate(config.CausedBy(fmt.Errorf("--%s %v is not an address of this host", option, cfg.Listen.Addr()), option))
 }
 
-// checkRange checks that the range overlaps no route of the host, which could not reach both. An overlap is an error for the default range,
-// and a warning for a range that the user chose. A join checks the network's range itself.
+// checkRange checks that the range overlaps no route of the host, which could not reach both. An overlap is an error only for the first
+// launch with the default range: later, containers depend on it. A join checks the network's range itself.
 func (inv *invocation) checkRange(c *cli.Context, all config.Config) error {
 	cfg := all.Addresses
 	if !cfg.Range.IsValid() || cfg.Unchosen && all.Invitation != "" {
 		return nil
+	}
+	if !inv.Dirs.Launched() {
+		inv.warnNeeded(c, all)
 	}
 	route, err := config.OverlappingRoute(cfg.Range)
 	switch {
@@ -156,12 +161,35 @@ func (inv *invocation) checkRange(c *cli.Context, all config.Config) error {
 		inv.Warn("Specified --ipalloc-range %s overlaps with existing route on host.\n"+
 			"Unless this is deliberate, you must pick another range and set it on all hosts.", cfg.Range)
 	case node.TakenRange(inv.Dirs.State).IsValid():
+	case inv.hadDefaultRange():
+		inv.Warn("the range %s overlaps this host's route to %s; weave starts, and 'weave status' says what to do", cfg.Range, route)
 	default:
 		return console.Exit(console.CodeFailed, fmt.Sprintf("Network %s overlaps with existing route %s on host.\n"+
 			"ERROR: Default --ipalloc-range %s overlaps with existing route on host.\n"+
 			"You must pick another range and set it on all hosts.", cfg.Range, route, cfg.Range))
 	}
 	return nil
+}
+
+// hadDefaultRange reports whether weave has run here, and its last launch named no range.
+func (inv *invocation) hadDefaultRange() bool {
+	last, _ := inv.Dirs.LastLaunch() // early releases saved none
+	if last == nil {
+		return inv.Dirs.Launched()
+	}
+	return !slices.ContainsFunc(slices.Concat(last.Options, last.File), func(o launch.SavedOption) bool { return o.Name == "ipalloc-range" })
+}
+
+// warnNeeded warns of the addresses in the range that this host uses without a route of their own.
+func (inv *invocation) warnNeeded(c *cli.Context, cfg config.Config) {
+	asked := check.Options{Range: cfg.Addresses.Range, Resolv: cfg.Names.ResolvConf, Upstreams: cfg.Names.Upstreams}
+	for _, peer := range cfg.Peers {
+		host, _, _ := api.ParseTarget(peer) // the options are checked
+		asked.Hosts = append(asked.Hosts, check.Host{Name: peer, Host: host})
+	}
+	if text := check.Needed(c.Context, asked); text != "" {
+		inv.Warn("%s", text)
+	}
 }
 
 // chooseListeners moves a read-only listener next to the daemon's port if it has its default address and that is taken.

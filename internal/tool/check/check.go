@@ -3,11 +3,14 @@ package check
 import (
 	"context"
 	"net/netip"
+
+	"weave.example/weave/internal/api"
 )
 
 // Levels of a Finding.
 const (
 	Fine    = "ok"
+	Untried = "untried" // no fault was found, but no packet has shown that it works
 	Warning = "warning" // weave works, but is degraded or may fail
 	Problem = "problem" // weave does not work, or not with that host
 )
@@ -21,17 +24,25 @@ type Finding struct {
 
 // Options describes what to check.
 type Options struct {
-	Root     bool
-	Running  bool // a daemon is running and holds the ports
-	Port     int
-	Loopback []string // IP:port of the status listeners
-	Range    netip.Prefix
-	Resolv   string            // path of resolv.conf
-	Engines  map[string]string // socket path by engine name
-	Hosts    []Host
+	Root      bool
+	Running   bool // a daemon is running and holds the ports
+	Port      int
+	Loopback  []string // IP:port of the status listeners
+	Range     netip.Prefix
+	Fresh     bool              // no daemon has run here, so no container has an address in Range
+	Resolv    string            // path of resolv.conf
+	Upstreams []netip.AddrPort  // the name servers that replace those of Resolv
+	Engines   map[string]string // socket path by engine name
+	Hosts     []Host
 
 	Passwords []string // passwords to try with Hosts
 	Encrypted bool     // the running daemon has a password
+
+	// Of the running daemon:
+	Bridge     string         // "" if it has none, or keeps it closed
+	Subnets    []netip.Prefix // of its containers
+	NameServer netip.AddrPort // invalid if this host's programs cannot ask it
+	Domain     string
 }
 
 // Host is a remote host to check.
@@ -39,7 +50,7 @@ type Host struct {
 	Name string // as the user wrote it
 	Host string
 	Port int
-	Path string // the running daemon's path to it; "" if there is none
+	Path *api.Path // the running daemon's path to it; nil if there is none
 
 	Target  bool   // it is a target of the running daemon
 	Refusal string // the peer.Cause of the daemon's last attempt, if the host refused its password
@@ -61,5 +72,6 @@ func Run(ctx context.Context, asked Options, report func(Finding)) {
 }
 
 func fine(topic, text string) []Finding    { return []Finding{{Fine, topic, text}} }
+func untried(topic, text string) []Finding { return []Finding{{Untried, topic, text}} }
 func warning(topic, text string) []Finding { return []Finding{{Warning, topic, text}} }
 func problem(topic, text string) []Finding { return []Finding{{Problem, topic, text}} }

@@ -8,15 +8,18 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	rules "weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
 )
 
 const topicFirewall = "firewall"
 
-// firewall finds rules and policies of nftables and iptables that drop packets to weave's ports, incoming or outgoing.
+// firewall finds rules and policies of nftables and iptables that drop packets to weave's ports, incoming or outgoing. It also sends
+// packets across the bridge.
 func firewall(ctx context.Context, asked Options) []Finding {
 	if !asked.Root {
-		return fine(topicFirewall, "only root can read its rules")
+		return untried(topicFirewall, "only root can read its rules; "+fromOutside)
 	}
 	var tables []table
 	conn, err := nft.Open(nil)
@@ -29,9 +32,32 @@ func firewall(ctx context.Context, asked Options) []Finding {
 		found = append(found, Finding{Warning, topicFirewall, fmt.Sprintf("its rules cannot be read: %v", err)})
 	}
 	if found == nil {
-		return fine(topicFirewall, fmt.Sprintf("no rule of this host drops TCP or UDP %d or UDP %d", asked.Port, asked.Port+1))
+		found = untried(topicFirewall, fmt.Sprintf("no rule of this host drops TCP or UDP %d or UDP %d; %s", asked.Port, asked.Port+1, fromOutside))
 	}
-	return found
+	return append(found, bridged(ctx, asked)...)
+}
+
+const fromOutside = "'weave check THIS-HOST' on another host tries weave's ports"
+
+// bridged checks that the host's firewall lets packets between containers pass.
+func bridged(ctx context.Context, asked Options) []Finding {
+	if asked.Bridge == "" || len(asked.Subnets) == 0 {
+		return nil
+	}
+	ns, err := netns.Open("/proc/self/ns/net")
+	var dropped []string
+	if err == nil {
+		defer ns.Close()
+		dropped, err = rules.Dropped(ctx, ns, asked.Bridge, asked.Subnets)
+	}
+	switch {
+	case err != nil:
+		return untried(topicFirewall, fmt.Sprintf("cannot send packets between containers: %v", err))
+	case len(dropped) > 0:
+		return problem(topicFirewall, fmt.Sprintf("packets between containers in %s do not cross the bridge: accept those that are forwarded from and to the interface %s",
+			strings.Join(dropped, " and "), asked.Bridge))
+	}
+	return fine(topicFirewall, "packets between containers cross the bridge")
 }
 
 // judge returns a finding for each rule or policy that drops any of weave's packets.

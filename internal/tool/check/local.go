@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/util/resolvconf"
-	"weave.example/weave/internal/util/textfile"
 )
 
 // ports checks that the daemon's ports are free, unless it is running.
@@ -60,7 +58,7 @@ func ports(ctx context.Context, asked Options) []Finding {
 }
 
 // overlaps checks the address range against the host's routes.
-func overlaps(_ context.Context, asked Options) []Finding {
+func overlaps(ctx context.Context, asked Options) []Finding {
 	const topic = "addresses"
 	if !asked.Range.IsValid() {
 		return fine(topic, "none are allocated")
@@ -71,6 +69,11 @@ func overlaps(_ context.Context, asked Options) []Finding {
 		return warning(topic, fmt.Sprintf("cannot read the host's routes; the range may overlap them: %v", err))
 	case route != "":
 		return problem(topic, fmt.Sprintf("this host's route to %s overlaps the range %s: launch all hosts with another --ipalloc-range", route, asked.Range))
+	}
+	if asked.Fresh {
+		if text := Needed(ctx, asked); text != "" {
+			return warning(topic, text)
+		}
 	}
 	return fine(topic, fmt.Sprintf("%s overlaps no route of this host", asked.Range))
 }
@@ -131,22 +134,4 @@ func older(version string, than [2]int) bool {
 	var major, minor int
 	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
 	return err == nil && slices.Compare([]int{major, minor}, than[:]) < 0
-}
-
-// names checks that resolv.conf lists a name server. It sends no query, since Run contacts only the hosts in Options.
-func names(_ context.Context, asked Options) []Finding {
-	const topic = "DNS"
-	raw, err := os.ReadFile(asked.Resolv)
-	if err != nil {
-		return warning(topic, fmt.Sprintf("%v: containers can resolve only weave's names. Name servers can be given by --dns-upstream", err))
-	}
-	text, _ := textfile.Decode(raw)
-	var servers []string
-	for _, a := range resolvconf.Parse(text).Servers {
-		servers = append(servers, a.String())
-	}
-	if len(servers) == 0 {
-		return warning(topic, asked.Resolv+" names no server: containers can resolve only weave's names. Servers can be given by --dns-upstream")
-	}
-	return fine(topic, "other names are forwarded to "+strings.Join(servers, ", "))
 }

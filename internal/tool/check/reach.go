@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -32,11 +33,11 @@ const (
 
 // reach checks TCP, the password, UDP and full-size packets with one host.
 func reach(ctx context.Context, asked Options, h Host) []Finding {
-	if h.Path != "" && len(asked.Passwords) == 0 {
-		return fine("", "connected: "+h.Path)
-	}
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
+	if h.Path != nil && len(asked.Passwords) == 0 {
+		return append(connected(ctx, h), blockedPath(asked, h)...)
+	}
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", h.Host)
 	if err != nil || len(addrs) == 0 {
 		return problem("", "its name has no address: check the spelling, or write its address")
@@ -57,7 +58,7 @@ func reach(ctx context.Context, asked Options, h Host) []Finding {
 	default:
 		found = problem("", "no answer from TCP "+at.String()+": is the host up? Else allow TCP and UDP "+strconv.Itoa(h.Port)+" there and on the way")
 	}
-	return append(found, packets(ctx, at)...)
+	return slices.Concat(found, packets(ctx, at), blockedPath(asked, h))
 }
 
 // packets checks UDP and the path MTU. It tests sizes with probes, or with echo requests if probes are not answered.
@@ -87,7 +88,7 @@ func packets(ctx context.Context, at netip.AddrPort) []Finding {
 	case small && !whole && !try(mtu): // retry, since one packet may get lost
 		return append(found, Finding{Warning, "", fmt.Sprintf("packets of %d bytes get lost on the way, small ones do not: launch all hosts with --mtu auto", mtu)})
 	case !small:
-		return append(found, Finding{Fine, "", fmt.Sprintf("packets of %d bytes are not refused; echo requests are not answered", mtu)})
+		return append(found, Finding{Untried, "", fmt.Sprintf("packets of %d bytes are not refused; echo requests are not answered", mtu)})
 	}
 	return append(found, Finding{Fine, "", fmt.Sprintf("packets of %d bytes arrive whole", mtu)})
 }
