@@ -70,6 +70,7 @@ as=      # runs a script as the network's owner: shell or anna
 engine=  # docker or podman
 servers= # the hosts whose replicas must answer
 sick=    # a host of which status may complain
+expected= # a regular expression for the problems that any host may have
 older=   # the hosts that run 0.3.0
 members= # how many hosts the network has
 given=   # the laptop's networks
@@ -165,9 +166,9 @@ unique_addresses() {
 only_real_problems() { # The checks keep trying denied connections.
   $as host1 'weave status --all-hosts --json' >"$tmp/status"
   jq -c '.[] | [.NickName, .Problems]' "$tmp/status"
-  jq -e --argjson members "$members" --arg sick "${sick:-none}" --arg address "10.99.0.${sick#host}:" '
+  jq -e --argjson members "$members" --arg sick "${sick:-none}" --arg expected "${expected:-none}" --arg address "10.99.0.${sick#host}:" '
     map(select(.NickName | contains($sick) | not)) | length == $members - (if $sick == "none" then 0 else 1 end)
-    and (map(.Problems[]) | all(contains($sick) or contains($address) or test("^the policy (has been|keeps) denying")))' "$tmp/status"
+    and (map(.Problems[]) | all(contains($sick) or test($expected) or contains($address) or test("^the policy (has been|keeps) denying")))' "$tmp/status"
 }
 
 holds_now() {
@@ -291,6 +292,34 @@ reboot_all() {
   each "host1 host2 host3" "$as" "$engine rm -f $visitors"
 }
 
+# add_surroundings gives a host what others install later: a project's bridge and a VPN in the range, and firewalld with its defaults.
+add_surroundings() { # host
+  shell "$1" 'printf "%s\n" "[Unit]" "Before=weave.service weave-boot.service systemd-user-sessions.service systemd-logind.service" \
+      "[Service]" "Type=oneshot" "ExecStart=ip link add project up type bridge" "ExecStart=ip address add 10.40.42.1/24 dev project" \
+      "ExecStart=ip route add 10.0.0.0/8 via 10.99.0.254" "[Install]" "WantedBy=multi-user.target" >/etc/systemd/system/surroundings.service
+    firewall-offline-cmd --quiet --add-port=6783/tcp --add-port=6783-6785/udp
+    firewall-offline-cmd --quiet --add-protocol=esp
+    systemctl enable --quiet --now surroundings firewalld'
+}
+
+remove_surroundings() { # host
+  shell "$1" 'systemctl disable --quiet --now surroundings firewalld; ip link del project; ip route del 10.0.0.0/8'
+}
+
+# reboot_among_others reboots all hosts after they have gained other software. Each reports the overlap until it ends.
+reboot_among_others() {
+  local host
+  each "host1 host2 host3" add_surroundings
+  expected="this host also uses 10.40.42.0/24|overlaps 10.0.0.0/8"
+  reboot_all
+  for host in host1 host2 host3; do
+    shell $host 'firewall-cmd --state; grep -x 1 /proc/sys/net/bridge/bridge-nf-call-iptables'
+    await says "this host also uses 10.40.42.0/24" "$as" $host 'weave status'
+  done
+  each "host1 host2 host3" remove_surroundings
+  expected=
+}
+
 downgrade() { # host, release, options of launch
   $as "$1" 'weave stop'
   shell "$1" "apt-get install -y --allow-downgrades /packages/$2.deb"
@@ -399,6 +428,7 @@ story() { # shell or anna
   given=shop_front
   step "a laptop opens the project by name" connect_laptop
   step "all hosts reboot" reboot_all
+  step "they gain an overlapping route and firewalld, and reboot again" reboot_among_others
   given="shop_front weave"
   step "the laptop also gets the default network" widen_laptop
   if [ "$as" = shell ]; then # the running daemons have created their devices; later ones adopt them
