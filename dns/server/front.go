@@ -193,7 +193,7 @@ func (s *Server) ServeStream(ctx context.Context, client Client, c, own net.Conn
 		}
 	}
 	from := bufio.NewReader(c)
-	if own != nil && !beginsWithQuery(from) {
+	if own != nil && !beginsWithQuery(c, from) {
 		_, _ = io.Copy(own, from)
 		return
 	}
@@ -222,9 +222,35 @@ func (s *Server) ServeStream(ctx context.Context, client Client, c, own net.Conn
 	}
 }
 
-// beginsWithQuery reports whether the first bytes of a connection are the length and the header of a message with one question.
-func beginsWithQuery(r *bufio.Reader) bool {
-	_, _ = r.Peek(3) // some clients send the length first
-	b, _ := r.Peek(r.Buffered())
-	return len(b) >= 2+headerLen && binary.BigEndian.Uint16(b[2+4:]) == 1
+// beginsWithQuery reports whether the first bytes of a connection are the length and the header of a message with one question. r reads
+// from c. A client of another protocol may send less and then wait, so beginsWithQuery decides at the first byte that rules a query out, and
+// waits at most headerTimeout for the rest.
+func beginsWithQuery(c net.Conn, r *bufio.Reader) bool {
+	b, err := r.Peek(1)
+	_ = c.SetReadDeadline(time.Now().Add(headerTimeout))
+	defer c.SetReadDeadline(time.Time{})
+	for err == nil && mayBeginQuery(b) {
+		if len(b) == 2+headerLen {
+			return true
+		}
+		b, err = r.Peek(len(b) + 1)
+	}
+	return false
+}
+
+const (
+	headerTimeout = 3 * time.Second // allows for segments that are sent again
+	maxFirstQuery = 8 << 10         // bytes; no printable character begins a smaller length
+)
+
+// mayBeginQuery reports whether b, which is not empty, can be the start of such a connection.
+func mayBeginQuery(b []byte) bool {
+	const questions = 2 + 4 // the offset of their number
+	switch {
+	case int(b[0])<<8 >= maxFirstQuery:
+		return false
+	case len(b) >= 2 && binary.BigEndian.Uint16(b) < headerLen:
+		return false
+	}
+	return len(b) < questions+2 || binary.BigEndian.Uint16(b[questions:]) == 1
 }
