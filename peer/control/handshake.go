@@ -81,6 +81,9 @@ func (h *handshake) dial() (session, error) {
 		return session{}, err
 	}
 	theirs, err := readPreface(h.rw)
+	if foreign, ok := errors.AsType[*ForeignError](err); ok {
+		foreign.readOn(h.rw)
+	}
 	if err != nil {
 		return session{}, err
 	}

@@ -1,9 +1,11 @@
 package control
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"time"
 )
 
 // The range of protocol versions that this package supports.
@@ -59,10 +61,36 @@ func (e *ForeignError) Error() string {
 	switch {
 	case len(e.Got) == 0:
 		return "peer closed the connection without a word: is this a weave port?"
-	case len(e.Got) > 5 && string(e.Got[:5]) == magic[:5]:
+	case isWeaveNet(e.Got):
 		return "peer speaks the protocol of Weave Net, which this program cannot join"
 	}
 	return fmt.Sprintf("not a weave port: it said %q", e.Got)
+}
+
+// isWeaveNet reports whether a foreign greeting is that of Weave Net.
+func isWeaveNet(got []byte) bool { return len(got) > 5 && string(got[:5]) == magic[:5] }
+
+// greetingTimeout is how long a dialler waits for the rest of a foreign greeting.
+const greetingTimeout = time.Second
+
+// readOn completes the greeting that the error quotes, up to the end of its first line or the length of a preface.
+func (e *ForeignError) readOn(r io.Reader) {
+	if len(e.Got) == 0 || isWeaveNet(e.Got) {
+		return
+	}
+	if conn, ok := r.(interface{ SetReadDeadline(time.Time) error }); ok {
+		_ = conn.SetReadDeadline(time.Now().Add(greetingTimeout))
+	}
+	var next [1]byte
+	for len(e.Got) < prefaceLen && !bytes.ContainsRune(e.Got, '\n') {
+		if _, err := io.ReadFull(r, next[:]); err != nil {
+			break
+		}
+		e.Got = append(e.Got, next[0])
+	}
+	if end := bytes.IndexByte(e.Got, '\n'); end >= 0 {
+		e.Got = e.Got[:end+1]
+	}
 }
 
 func (p preface) append(b []byte) []byte {
