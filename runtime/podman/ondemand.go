@@ -2,6 +2,7 @@ package podman
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -120,8 +121,8 @@ func (e *Engine) followCommand(ctx context.Context, since string, to chan<- mess
 	if forwarded == 0 && time.Since(began) < commandStart {
 		return errNoCommand
 	}
-	if complaint.text != "" {
-		err = errors.New(complaint.text)
+	if text := complaint.String(); text != "" {
+		err = errors.New(text)
 	}
 	return fmt.Errorf("'podman events' has ended: %v", err)
 }
@@ -146,12 +147,24 @@ func readPrinted(ctx context.Context, from *json.Decoder, to chan<- message) (in
 	}
 }
 
-// lastLine keeps the last line that is written to it.
-type lastLine struct{ text string }
+// maxComplaint limits the bytes of a line that lastLine keeps.
+const maxComplaint = 4 << 10
+
+// lastLine keeps the last line that is written to it and is not blank.
+type lastLine struct {
+	ended   string
+	current []byte // without its end so far
+}
 
 func (l *lastLine) Write(p []byte) (int, error) {
-	if text := strings.TrimSpace(string(p)); text != "" {
-		l.text = text[strings.LastIndexByte(text, '\n')+1:]
+	for line := range bytes.Lines(p) {
+		l.current = append(l.current, line[:min(len(line), maxComplaint-len(l.current))]...)
+		if bytes.HasSuffix(line, []byte("\n")) {
+			l.ended = l.String()
+			l.current = l.current[:0]
+		}
 	}
 	return len(p), nil
 }
+
+func (l *lastLine) String() string { return cmp.Or(strings.TrimSpace(string(l.current)), l.ended) }
