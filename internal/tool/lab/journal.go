@@ -138,13 +138,26 @@ func (j *journal) read(o *output) {
 	j.write(o.file, text)
 	o.tail = append(o.tail, text...)
 	o.tail = o.tail[max(0, len(o.tail)-tailSize):]
-	o.partial = append(o.partial, text...)
-	whole := bytes.LastIndexByte(o.partial, '\n') + 1
-	if len(o.partial)-whole >= maxLine {
-		whole = len(o.partial)
+	j.write(j.all, stamped(o.name, o.lines(text)))
+}
+
+// lines returns the lines that text completes. It breaks them after maxLine bytes.
+func (o *output) lines(text []byte) (whole []byte) {
+	for line := range bytes.Lines(text) {
+		line, ended := bytes.CutSuffix(line, []byte("\n"))
+		o.partial = append(o.partial, line...)
+		for len(o.partial) > maxLine {
+			whole = append(whole, o.partial[:maxLine]...)
+			whole = append(whole, '\n')
+			o.partial = o.partial[maxLine:]
+		}
+		if ended {
+			whole = append(whole, o.partial...)
+			whole = append(whole, '\n')
+			o.partial = o.partial[:0]
+		}
 	}
-	j.write(j.all, stamped(o.name, o.partial[:whole]))
-	o.partial = o.partial[whole:]
+	return whole
 }
 
 // stamped returns text as lines of the journal.

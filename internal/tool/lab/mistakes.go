@@ -3,6 +3,7 @@ package lab
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -69,7 +70,7 @@ func isScript(text string) bool {
 	}
 	defer f.Close()
 	var head [2]byte
-	_, _ = f.Read(head[:]) // a file that cannot be read is no script
+	_, _ = io.ReadFull(f, head[:]) // a file that cannot be read is no script
 	return string(head[:]) == "#!"
 }
 
