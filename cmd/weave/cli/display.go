@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/term"
 )
@@ -78,19 +79,43 @@ func (d *display) draw(lines []string) error {
 	return err
 }
 
-// typed returns the terminal's input, and closes the channel at its end. A read of a terminal cannot be interrupted, so the goroutine lasts
-// as long as the process.
-func (d *display) typed() <-chan string {
-	input := make(chan string)
+// escapeDelay is how long an ESC waits for the rest of a key's sequence, before it counts as the Escape key.
+const escapeDelay = 100 * time.Millisecond
+
+// typed returns the terminal's input, and closes the channel at its end. A piece ends with ESC only if that is the Escape key.
+func (d *display) typed() <-chan string { return joinSequences(readPieces(d.in)) }
+
+// readPieces returns what each read gets. A read of a terminal cannot be interrupted, so the goroutine lasts as long as the process.
+func readPieces(in io.Reader) <-chan string {
+	pieces := make(chan string)
 	go func() {
-		defer close(input)
+		defer close(pieces)
 		for buf := make([]byte, 4096); ; {
-			n, err := d.in.Read(buf)
+			n, err := in.Read(buf)
 			if err != nil {
 				return
 			}
-			input <- string(buf[:n])
+			pieces <- string(buf[:n])
 		}
 	}()
-	return input
+	return pieces
+}
+
+// joinSequences passes pieces on. It joins one that ends with ESC to the next, if that comes within escapeDelay.
+func joinSequences(pieces <-chan string) <-chan string {
+	joined := make(chan string)
+	go func() {
+		defer close(joined)
+		for text := range pieces {
+			for more := text; strings.HasSuffix(more, "\x1b"); text += more {
+				select {
+				case more = <-pieces:
+				case <-time.After(escapeDelay):
+					more = ""
+				}
+			}
+			joined <- text
+		}
+	}()
+	return joined
 }

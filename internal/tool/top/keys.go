@@ -43,9 +43,10 @@ var sequences = map[string]key{
 const maxSequence = 16 // bytes
 
 // nextKey returns the first key of a terminal's input and its length. The length is 0 if the key is incomplete. ESC is the Escape key
-// unless a sequence follows at once: terminals send a sequence in one write.
+// unless a sequence follows, so the caller must not split the input after an ESC that may begin one.
 func nextKey(input string) (k key, length int) {
 	if strings.HasPrefix(input, "\x1b[") || strings.HasPrefix(input, "\x1bO") {
+		input = input[:min(len(input), maxSequence)]
 		end := 2 + strings.IndexFunc(input[2:], func(r rune) bool { return r < ' ' || r > '?' }) // the first byte that is no parameter
 		switch {
 		case end < 2 && len(input) < maxSequence:
