@@ -118,6 +118,39 @@ fails_cleanly() {
     test "$(systemctl is-active weave)" = inactive; cmp /tmp/options /var/lib/weave/weave.options; weave restart'
 }
 
+# falls_back forbids the unit to execute the program. The daemon then runs under a supervisor, until a restart finds the unit working.
+falls_back() { # host
+  login "$1" 'dropin=${XDG_RUNTIME_DIR:?}/systemd/user/weave.service.d; [ $engine = podman ] || dropin=/run/systemd/system/weave.service.d
+    printf "[Service]\nNoExecPaths=%s\n" "$(command -v weave)" | install -Dm 644 /dev/stdin $dropin/deny.conf; systemctl daemon-reload
+    outside() {
+      "$@" 2>~/said || { cat ~/said; exit 1; }
+      test "$(grep -c "will not start at boot" ~/said)" = 1; weave status | grep "TTL: 8"; test "$(systemctl is-active weave)" = inactive
+    }
+    outside weave restart; outside weave restart; weave stop; outside weave launch --resume
+    rm -r $dropin; systemctl daemon-reload; weave restart'
+  in_unit "$1"
+}
+
+# pauses_without_program kills a daemon whose program is gone. Only the first restart comes at once.
+pauses_without_program() { # host
+  login "$1" 'program=$(command -v weave); restarts() { systemctl show -P NRestarts weave; }
+    before=$(restarts); mv $program $program.away; began=$SECONDS; kill -KILL $(systemctl show -P MainPID weave)
+    until [ $(restarts) -ge $((before + 3)) ]; do sleep 0.1; done
+    mv $program.away $program; echo "three restarts in $((SECONDS - began)) s"; test $((SECONDS - began)) -ge 3'
+  await in_unit "$1"
+}
+
+# continues_unsaved drops an option while the saved launch cannot be changed, and kills the daemon.
+continues_unsaved() {
+  shell host1 'options=/var/lib/weave/weave.options; weave stop; weave launch --resume --trusted-subnets 10.99.0.0/24; weave stop
+    mount --bind -o ro $options $options; weave launch --resume --trusted-subnets ""
+    daemon=$(systemctl show -P MainPID weave); kill -KILL $daemon; while kill -0 $daemon 2>/dev/null; do sleep 0.05; done'
+  await says "cannot save this launch" on host1 weave status
+  says "TrustedSubnets: none" on host1 weave status
+  shell host1 'umount /var/lib/weave/weave.options'
+  await shell host1 'test -e /var/lib/weave/weave.boot && ! grep 10.99.0.0 /var/lib/weave/weave.options'
+}
+
 # reboot_loaded reboots all hosts beside busy processes. The user's daemon also starts later than Podman waits for an answer.
 reboot_loaded() {
   local n
@@ -244,6 +277,9 @@ test_starts() {
   check "starts: weave restart refuses a mistake in the file" each "$hosts" refuses_mistake
   check "starts: weave restart warns as a launch does" warns_of_opening
   check "starts: a launch that fails changes nothing" fails_cleanly
+  check "starts: a unit that may not execute the program gives way to the supervisor" each "host1 host3" falls_back
+  check "starts: a unit without its program pauses, and starts it when it is back" each "host1 host3" pauses_without_program
+  check "starts: a crash continues a launch that could not be saved" continues_unsaved
   check "starts: weave and systemctl agree" each "host1 host3" stops_agree
   check "starts: Quadlets wait for a daemon that restarts" then_all_back quadlet_waits_for_restart
   check "starts: all containers come back after a reboot under load" reboot_loaded

@@ -38,7 +38,7 @@ func (h *Host) AdoptLaunch() {
 		h.Warn("the options of this daemon cannot be saved, because it has --network-policies: give them all to the next launch")
 		return
 	}
-	h.saveLaunch(Saved{Options: o.Flags()}, env[envInstance], !o.NoRestart && isReplaced(pid))
+	h.saveLaunch(Saved{Instance: env[envInstance], Options: o.Flags()}, !o.NoRestart && isReplaced(pid))
 }
 
 // supervisorPID returns the PID of the running daemon's supervisor, or 0.

@@ -79,6 +79,7 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 		out = file
 	}
 	failures, log := failure.NewBoard(NewLogger(out, opts.Level))
+	defer h.Dirs.saveAtExit()
 	defer failures.Close()
 	cfg := opts.Node
 	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable()
@@ -86,6 +87,14 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 	cfg.LeavesNetworks = func() { left.Store(true) }
 	defer wait.Alongside(ctx, func(ctx context.Context) { h.Podman.KeepNetwork(ctx, h.inUse(ctx, opts.Node), log) })()
 	log.Info("weave starts", "version", api.Version, "pid", os.Getpid(), "instance", instance)
+	if opts.Record != nil {
+		defer wait.Alongside(ctx, func(ctx context.Context) {
+			if wait.Until(ctx, PollInterval, func() bool { return h.answers(ctx, instance) }) {
+				h.keepPort(ctx, opts.Node, log)
+				h.followLaunch(ctx, *opts.Record, log)
+			}
+		})()
+	}
 	if !supervised {
 		manager, watchdog := findServiceManager(log)
 		cfg.Service = manager != nil && !cfg.Restarted && opts.instance == ""
@@ -128,15 +137,14 @@ func (h *Host) inUse(ctx context.Context, cfg config.Config) config.Config {
 
 // concludeForeground is like conclude, but runs in the daemon. service is true under a service manager.
 func (h *Host) concludeForeground(ctx context.Context, opts Options, instance string, service bool, log *slog.Logger) {
-	if opts.Node.PortFound {
-		if err := h.keepPort(opts.Node.Port); err != nil {
-			log.Warn("cannot save the port; the next launch may choose another", "err", err)
-		}
-	}
+	h.notePort(opts.Node)
+	h.keepPort(ctx, opts.Node, log)
 	if opts.Given != nil {
 		// A launch that the unit takes up again comes back at boot, as with --resume. An enabled unit leaves that to systemd.
 		mark := opts.Inherited && (h.Dirs.Marked() || !opts.NoRestart && h.Dirs.unitRuns() && !isEnabled(ctx))
-		h.saveLaunch(*opts.Given, instance, mark)
+		launch := *opts.Given
+		launch.Instance = instance
+		h.keepSaving(ctx, record{launch, mark}, log)
 	}
 	h.startFront(ctx, opts.Node)
 	if report, ok := h.Report(ctx); ok {

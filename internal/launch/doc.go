@@ -10,15 +10,15 @@
 //	stand-in     a small process that a stopping daemon leaves where there is no front; a reset leaves one too, which outlasts a purge
 //	role         what a process of a launch is: supervisor, daemon or stand-in
 //	instance     the ID of a launch, which stays the same when the daemon restarts
-//	saved launch the options of the last launch, for --resume and the boot
+//	saved launch the options of the last launch, for --resume and the boot; the run directory has it while the disk refuses it
 //	mark         a file that makes the saved launch start again at boot
 //	home         a user's default state directory, which several machines may share
 //
 // A launch in the background starts the unit, and hands its Options to the daemon there (handover.go). After a crash, a restart or a boot,
 // that daemon reads the saved launch and weave.conf itself.
 //
-// Without a unit, the launch starts the supervisor, which starts the daemon. Both run this program, and get their role and Options from the
-// environment.
+// Without a unit that can run this program, the launch starts the supervisor, which starts the daemon. Both run this program, and get their
+// role and Options from the environment.
 //
 // A signal makes an ephemeral host leave its network, unless the signal may be part of a restart (departure.go).
 //

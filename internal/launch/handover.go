@@ -1,10 +1,12 @@
 package launch
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -36,6 +38,15 @@ func (d Dirs) handoverPath() string { return filepath.Join(d.Run, "launch.sock")
 
 // handoverLockPath returns the file that a launch command locks while it listens.
 func (d Dirs) handoverLockPath() string { return filepath.Join(d.Run, "launch.lock") }
+
+// ErrUnitFails means that the unit has failed before it ran this program, as when a policy forbids systemd to execute it.
+var ErrUnitFails = errors.New(daemonUnit + " cannot run this program")
+
+// warnUnitFails says what follows for a launch that has got a supervisor instead.
+func (h *Host) warnUnitFails() {
+	h.Warn("%v, so weave runs outside it and will not start at boot. '%s' says why. Install the program where systemd may execute it, "+
+		"and run 'weave restart'; or run 'weave launch --resume' after each boot", ErrUnitFails, journalCommand())
+}
 
 // startUnit starts the unit, waits until the daemon answers, and calls save. A daemon that restarts meanwhile waits at the socket, and
 // so cannot go back to the launch before.
@@ -91,7 +102,10 @@ func (h *Host) handOver(ctx context.Context, listener net.Listener, launch hando
 		if err == nil { // something else has started the unit first
 			return errRunning
 		}
-		return fmt.Errorf("cannot start %s: %w", daemonUnit, err)
+		if ctx.Err() != nil {
+			return errInterrupted
+		}
+		return ErrUnitFails
 	case link := <-links:
 		if link == nil {
 			return errors.New("cannot accept the daemon's connection")
@@ -127,14 +141,14 @@ func (h *Host) TakeLaunch(ctx context.Context) (taken bool, err error) {
 		return false, nil
 	}
 	defer link.Close()
-	var launch handover
-	if json.NewDecoder(link).Decode(&launch) != nil { // that launch has ended, and served an earlier process
+	launch, rest, err := receiveHandover(link)
+	if err != nil { // that launch has ended, and served an earlier process
 		return false, nil
 	}
 	ctx, stop := wait.Interruptible(ctx)
 	defer stop()
 	ready := make(chan struct{})
-	go listen(link, ready, stop)
+	go listen(rest, ready, stop)
 	launch.Options.instance = launch.Instance
 	launch.Options.Node.Departs = h.departure(false)
 	h.Dirs.Own()
@@ -144,6 +158,19 @@ func (h *Host) TakeLaunch(ctx context.Context) (taken bool, err error) {
 	}
 	h.tellEnd(link, err)
 	return true, console.Exit(console.CodeRunning, "the launch has failed or was interrupted") // systemd does not restart after this code
+}
+
+// receiveHandover reads the first line of a link, and returns the link with what follows.
+func receiveHandover(link io.ReadWriter) (launch handover, rest io.ReadWriter, err error) {
+	lines := bufio.NewReader(link)
+	line, err := lines.ReadBytes('\n')
+	if err == nil {
+		err = json.Unmarshal(line, &launch)
+	}
+	return launch, struct {
+		io.Reader
+		io.Writer
+	}{lines, link}, err
 }
 
 // environmentPath returns the unit's EnvironmentFile. It lasts until `weave stop` or a reboot.

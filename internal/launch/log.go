@@ -13,6 +13,7 @@ import (
 	"slices"
 	"syscall"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
@@ -170,7 +171,12 @@ func (h *Host) PrintLog(ctx context.Context, lines int, follow bool) error {
 		lines = followedLines
 	}
 	text, err := readLog(file, path+".1")
-	if err := h.Print(string(fileutil.LastLines(text, lines)), err); err != nil || !follow {
+	text = fileutil.LastLines(text, lines)
+	if !follow {
+		return h.Print(string(text), err)
+	}
+	var whole wholeRunes
+	if err := h.Print(whole.next(text), err); err != nil {
 		return err
 	}
 	for wait.Sleep(ctx, followEvery) {
@@ -180,7 +186,7 @@ func (h *Host) PrintLog(ctx context.Context, lines int, follow bool) error {
 			next = nil
 		}
 		text, err := io.ReadAll(file)
-		if err := h.Print(string(text), err); err != nil {
+		if err := h.Print(whole.next(text), err); err != nil {
 			return err
 		}
 		if next != nil {
@@ -189,6 +195,20 @@ func (h *Host) PrintLog(ctx context.Context, lines int, follow bool) error {
 		}
 	}
 	return nil
+}
+
+// wholeRunes holds back the beginning of a character until its end arrives. Print would show the halves as invalid bytes.
+type wholeRunes struct{ held []byte }
+
+// next returns the complete characters, after text has arrived.
+func (w *wholeRunes) next(text []byte) string {
+	text = append(w.held, text...)
+	end := max(0, len(text)-utf8.UTFMax)
+	for end < len(text) && utf8.FullRune(text[end:]) {
+		end++
+	}
+	w.held = bytes.Clone(text[end:])
+	return string(text[:end])
 }
 
 // noLog explains why the log file is missing, and where it would be.

@@ -25,7 +25,8 @@ type Options struct {
 	StandingInvitation bool
 
 	// For a daemon in the background:
-	Unit *Unit `json:"-"` // where it runs; nil for a supervisor
+	Unit   *Unit   `json:"-"`          // where it runs; nil for a supervisor
+	Record *record `json:",omitempty"` // what the launch command saves; Background sets it
 
 	// For a daemon in the foreground:
 	Given     *Saved `json:"-"` // what it saves once it answers; nil for nothing

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"os"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
 )
 
@@ -72,13 +75,29 @@ func PortFree(ctx context.Context, host netip.Addr, port int) bool {
 	return true // another port would not avoid any other error
 }
 
-// keepPort saves a port other than the default for the next launch without --port, and tells the user.
-func (h *Host) keepPort(port int) error {
-	if port == config.DefaultPort {
+const textPortUnsaved = "cannot save the port, so the next launch may choose another"
+
+// hasMoved reports whether the launch had to choose a port other than the default.
+func hasMoved(cfg config.Config) bool { return cfg.PortFound && cfg.Port != config.DefaultPort }
+
+// notePort tells the user of such a port.
+func (h *Host) notePort(cfg config.Config) {
+	if hasMoved(cfg) {
+		fmt.Fprintf(h.Stderr, "this weave has port %d, as another has or had port %d here: others connect to HOST:%[1]d\n", cfg.Port, config.DefaultPort)
+	}
+}
+
+// savePort saves such a port for the next launch without --port.
+func (d Dirs) savePort(cfg config.Config) error {
+	if !hasMoved(cfg) {
 		return nil
 	}
-	fmt.Fprintf(h.Stderr, "this weave has port %d, as another has or had port %d here: others connect to HOST:%[1]d\n", port, config.DefaultPort)
-	return os.WriteFile(h.Dirs.portPath(), []byte(strconv.Itoa(port)+"\n"), 0o600)
+	return d.Explain(fileutil.Replace(d.portPath(), strconv.Itoa(cfg.Port)+"\n", 0o600))
+}
+
+// keepPort is savePort for the daemon. After a failure it tries again in the background, until ctx ends.
+func (h *Host) keepPort(ctx context.Context, cfg config.Config, log *slog.Logger) {
+	_ = failure.Try(ctx, log, func() error { return h.Dirs.savePort(cfg) }, textPortUnsaved)
 }
 
 func (d Dirs) portPath() string { return filepath.Join(d.State, "weave.port") }

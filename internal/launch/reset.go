@@ -57,7 +57,7 @@ func (h *Host) resetUnits(ctx context.Context) (err error) {
 	}
 	if len(h.Dirs.Others()) == 0 && !fileutil.Exists(config.Paths{State: h.Dirs.State}.DockerNote()) {
 		err = removeUnits(ctx)
-		_ = os.Remove(h.Dirs.unitDir()) // a unit that is slow to stop no longer knows it, and KeepSession would go on
+		_ = os.RemoveAll(h.Dirs.unitDir()) // a unit that is slow to stop no longer knows it, and KeepSession would go on
 	}
 	if isEnabled(ctx) && !isForeign(unitProperties(ctx)) {
 		disable := strings.Join(systemctl(ctx, "disable", "weave").Args, " ")
@@ -69,13 +69,16 @@ func (h *Host) resetUnits(ctx context.Context) (err error) {
 // resetRunning asks the running daemon to hand over its addresses and reset, and waits for it to exit.
 func (h *Host) resetRunning(ctx context.Context, q api.ResetRequest) error {
 	daemon := h.Client()
+	supervisor := h.supervisorPID()
 	if err := client.Do(ctx, daemon, api.HandOver, api.None{}); err != nil && !IsAbsent(err) {
 		return err
 	}
 	if err := client.Do(ctx, daemon, api.Reset, q); err != nil {
 		return err
 	}
-	h.waitGone(ctx, stopTimeout)
+	if h.waitGone(ctx, stopTimeout) {
+		awaitExit(ctx, supervisor)
+	}
 	return nil
 }
 
@@ -91,7 +94,7 @@ func (h *Host) RemoveFiles() error {
 	// A current daemon releases the shim during its reset, but an older one does not.
 	released := shim.Release(h.Dirs.State)
 	d, own := h.Dirs, Dirs{Run: h.Dirs.ownRun()} // own is used by a launch without a login session
-	removed := fileutil.Remove(d.logPath(), d.logPath()+".1", d.portPath(), d.optionsPath(), d.markPath(), d.failedPath(),
+	removed := fileutil.Remove(d.logPath(), d.logPath()+".1", d.portPath(), d.optionsPath(), d.markPath(), d.unsavedPath(), d.failedPath(),
 		d.handoverLockPath(), d.lockPath(), d.stateLockPath(), own.lockPath())
 	_ = os.Remove(own.Run) // fails if it holds other files
 	return errors.Join(released, removed)

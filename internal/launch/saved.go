@@ -1,12 +1,14 @@
 package launch
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"weave.example/weave/internal/util/fileutil"
 )
@@ -39,10 +41,21 @@ func (d Dirs) optionsPath() string { return filepath.Join(d.State, "weave.option
 func (d Dirs) markPath() string { return filepath.Join(d.State, "weave.boot") }
 
 // Marked reports whether the saved launch is to start again at boot.
-func (d Dirs) Marked() bool { return fileutil.Exists(d.markPath()) && d.Launched() }
+func (d Dirs) Marked() bool {
+	if u := d.readUnsaved(); u != nil {
+		return u.Mark && d.Launched()
+	}
+	return fileutil.Exists(d.markPath()) && d.Launched()
+}
 
 // LastLaunch returns the saved options, or nil if there are none.
 func (d Dirs) LastLaunch() (*Saved, error) {
+	if u := d.readUnsaved(); u != nil {
+		return &u.Launch, nil
+	}
+	if d.isEmptied() {
+		return nil, errors.New("the options of the last launch could not be saved: give them to 'weave launch' again, without --resume")
+	}
 	text, err := os.ReadFile(d.optionsPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -57,29 +70,83 @@ func (d Dirs) LastLaunch() (*Saved, error) {
 	return last, nil
 }
 
-// Save writes the options, and sets or removes the mark.
+// Save writes the options, and sets or removes the mark. If that fails, it keeps both in the run directory.
 func (d Dirs) Save(launch Saved, mark bool) error {
-	if !mark {
-		if err := d.unmark(); err != nil {
-			return err
-		}
+	if err := d.saveInState(launch, mark); err != nil {
+		_ = d.writeUnsaved(launch, mark) // the first error says more
+		return d.Explain(err)
 	}
-	text, _ := json.MarshalIndent(launch, "", "\t") // plain data, cannot fail
-	if err := fileutil.Replace(d.optionsPath(), string(text)+"\n", 0o600); err != nil {
-		return err
-	}
-	if err := fileutil.Sync(d.optionsPath()); err != nil {
-		return err
-	}
-	if mark {
-		if err := fileutil.Replace(d.markPath(), "", 0o600); err != nil {
-			return err
-		}
-	}
-	return fileutil.Sync(d.State)
+	return fileutil.Remove(d.unsavedPath())
 }
 
+func (d Dirs) saveInState(launch Saved, mark bool) error {
+	var unmarked error
+	if !mark {
+		unmarked = d.removeMark()
+	}
+	written := d.writeOptions(launch)
+	var marked error
+	if mark && (d.hasOptionsOf(launch) || d.isEmptied()) { // never the options of another launch
+		marked = fileutil.Replace(d.markPath(), "", 0o600)
+	}
+	return cmp.Or(unmarked, written, marked, fileutil.Sync(d.State))
+}
+
+// writeOptions replaces the saved options. A full disk has no room for a second file, so those of another launch are then overwritten, or
+// else emptied. Only a read-only disk keeps them.
+func (d Dirs) writeOptions(launch Saved) error {
+	text, _ := json.MarshalIndent(launch, "", "\t") // plain data, cannot fail
+	text = append(text, '\n')
+	err := fileutil.Replace(d.optionsPath(), string(text), 0o600)
+	if err != nil && !d.hasOptionsOf(launch) && overwrite(d.optionsPath(), text) == nil {
+		return nil
+	}
+	return cmp.Or(err, fileutil.Sync(d.optionsPath()))
+}
+
+// hasOptionsOf reports whether the state directory has the options of launch, possibly from an earlier one.
+func (d Dirs) hasOptionsOf(launch Saved) bool {
+	var old Saved
+	if json.Unmarshal([]byte(fileutil.Text(d.optionsPath())), &old) != nil {
+		return false
+	}
+	return slices.Equal(old.Options, launch.Options) && slices.Equal(old.Chosen, launch.Chosen) &&
+		old.Config == launch.Config && old.Implied == launch.Implied
+}
+
+// isEmptied reports whether writeOptions has emptied the file.
+func (d Dirs) isEmptied() bool {
+	info, err := os.Stat(d.optionsPath())
+	return err == nil && info.Size() == 0
+}
+
+// overwrite writes text into the blocks that a file has. If that fails, it empties the file.
+func overwrite(path string, text []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = f.Write(text)
+	if err == nil {
+		err = cmp.Or(f.Truncate(int64(len(text))), f.Sync())
+	}
+	if err != nil {
+		return errors.Join(err, f.Truncate(0), f.Sync())
+	}
+	return nil
+}
+
+// unmark keeps the last launch from starting at boot.
 func (d Dirs) unmark() error {
+	var err error
+	if u := d.readUnsaved(); u != nil {
+		err = d.writeUnsaved(u.Launch, false)
+	}
+	return errors.Join(d.removeMark(), err)
+}
+
+func (d Dirs) removeMark() error {
 	if !fileutil.Exists(d.markPath()) { // on a read-only disk, removing fails even then
 		return nil
 	}
@@ -87,11 +154,10 @@ func (d Dirs) unmark() error {
 }
 
 // saveLaunch saves the options of a launch whose daemon answers. A failure is a warning, because the daemon works without them.
-func (h *Host) saveLaunch(launch Saved, instance string, mark bool) bool {
-	launch.Instance = instance
+func (h *Host) saveLaunch(launch Saved, mark bool) bool {
 	err := h.Dirs.Save(launch, mark)
 	if err != nil {
-		h.Warn("cannot save this launch for --resume and the next boot: %v", h.Dirs.Explain(err))
+		h.Warn("%s: %v", textUnsaved, err)
 	}
 	return err == nil
 }

@@ -78,12 +78,20 @@ func (h *Host) Background(ctx context.Context, opts Options, given Saved, check 
 	var held bytes.Buffer
 	early := *h
 	early.Stderr = &held
-	instance, mark := NewID(), !opts.NoRestart && os.Getenv(EnvUnmarked) == ""
-	save := func() { mark = early.saveLaunch(given, instance, mark) && mark }
+	instance := NewID()
+	given.Instance = instance
+	opts.Record = &record{given, !opts.NoRestart && os.Getenv(EnvUnmarked) == ""}
+	var marked, unitFails bool
+	save := func() { marked = early.saveLaunch(given, opts.Record.Mark) && opts.Record.Mark }
 	switch err = check(early.Streams); {
 	case err != nil:
-	case opts.Unit != nil && mark && early.install(ctx, opts.Unit):
+	case opts.Unit != nil && opts.Record.Mark && early.install(ctx, opts.Unit):
 		err = h.startUnit(ctx, opts, instance, save)
+		unitFails = errors.Is(err, ErrUnitFails)
+		if unitFails {
+			opts.Record.Mark = false // at boot the unit would fail again and again
+			err = h.startSupervised(ctx, opts, instance, save)
+		}
 	default:
 		err = h.startSupervised(ctx, opts, instance, save)
 	}
@@ -97,15 +105,18 @@ func (h *Host) Background(ctx context.Context, opts Options, given Saved, check 
 	if opts.StandingInvitation && node.RestoredWithout(h.Dirs.State, opts.Node.Invitation) {
 		h.Warn(textNotJoined)
 	}
-	if mark {
+	if marked {
 		h.noteBoot(ctx)
 	}
-	return h.conclude(ctx, opts.Node, instance)
+	if unitFails {
+		h.warnUnitFails()
+	}
+	return h.conclude(ctx, opts.Node, instance, !unitFails)
 }
 
 // conclude ends a launch whose daemon runs in the background. It prints the ID or a sentence, saves a port that launch had to choose, and prepares the
-// engines.
-func (h *Host) conclude(ctx context.Context, cfg config.Config, instance string) error {
+// engines. It starts the front only if units work.
+func (h *Host) conclude(ctx context.Context, cfg config.Config, instance string, unitsWork bool) error {
 	report, running := h.Report(ctx)
 	if report.Router.CloneOf != "" {
 		h.Warn("%s", report.Router.CloneOf)
@@ -118,12 +129,13 @@ func (h *Host) conclude(ctx context.Context, cfg config.Config, instance string)
 	if err := h.Print(text, nil); err != nil || !running { // the launch succeeded, even if the daemon has stopped since
 		return err
 	}
-	if cfg.PortFound {
-		if err := h.keepPort(cfg.Port); err != nil {
-			return err
-		}
+	h.notePort(cfg)
+	if err := h.Dirs.savePort(cfg); err != nil {
+		h.Warn("%s: %v", textPortUnsaved, err)
 	}
-	h.startFront(ctx, cfg)
+	if unitsWork {
+		h.startFront(ctx, cfg)
+	}
 	h.prepareEngines(ctx, cfg, report, false)
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -49,12 +51,14 @@ func (h *Host) StopUntilBoot(ctx context.Context) (bool, error) {
 	return h.stopWith(ctx, func() {})
 }
 
-// stopWith stops the unit and the daemon. It calls then once systemd will not restart the daemon.
+// stopWith stops the unit and the daemon. It calls then once systemd will not restart the daemon, and again after the daemon, which may
+// have saved its launch meanwhile.
 func (h *Host) stopWith(ctx context.Context, then func()) (bool, error) {
 	h.AdoptLaunch()
 	unit := h.stopUnit(ctx)
 	then()
 	running, err := h.EnsureStopped(ctx)
+	then()
 	if unit {
 		_, _ = Systemctl(ctx, "stop", Alone, daemonUnit) // wait until systemd agrees
 	}
@@ -71,6 +75,26 @@ func (h *Host) printOtherDaemon() {
 
 // EnsureStopped stops the daemon by a request, then by SIGTERM, then by SIGKILL. It reports whether a daemon was running.
 func (h *Host) EnsureStopped(ctx context.Context) (bool, error) {
+	supervisor := h.supervisorPID()
+	running, err := h.releaseLocks(ctx)
+	if err == nil {
+		awaitExit(ctx, supervisor)
+	}
+	return running, err
+}
+
+// awaitExit waits for the end of a supervisor that has released its locks. pid may be 0.
+func awaitExit(ctx context.Context, pid int) {
+	ctx, cancel := context.WithTimeout(ctx, killTimeout)
+	defer cancel()
+	wait.Until(ctx, exitPollInterval, func() bool {
+		_, err := os.Readlink(filepath.Join("/proc", strconv.Itoa(pid), "exe")) // a zombie has none
+		return err != nil
+	})
+}
+
+// releaseLocks is like EnsureStopped, but returns as soon as no process holds a lock.
+func (h *Host) releaseLocks(ctx context.Context) (bool, error) {
 	ask, cancel := context.WithTimeout(ctx, stopRequestTimeout)
 	defer cancel()
 	err := client.Do(ask, h.Client(), api.Stop, api.None{})

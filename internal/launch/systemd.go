@@ -89,7 +89,7 @@ func (h *Host) DueAfterUpgrade() bool {
 	return h.Dirs.Marked() && isReplaced(h.supervisorPID())
 }
 
-// BackOff delays the unit's restart if the last failure was recent. systemd's own back-off needs version 254, and never shrinks again.
+// BackOff delays the restart of a unit of release 0.5.0 if the last failure was recent. Later units do that without this program.
 func (h *Host) BackOff(ctx context.Context) error {
 	if os.Getenv("SERVICE_RESULT") == "success" {
 		return nil
@@ -150,7 +150,7 @@ func fields(text string) map[string]string {
 
 // unitProperties returns what systemd knows of the daemon's unit, by name. It returns none if the service manager does not answer.
 func unitProperties(ctx context.Context) map[string]string {
-	out, _ := Systemctl(ctx, "show", "--property=LoadState,FragmentPath,NeedDaemonReload,Type,ExecStart,Environment,SubState,MainPID", daemonUnit)
+	out, _ := Systemctl(ctx, "show", "--property=LoadState,FragmentPath,NeedDaemonReload,Type,ExecStart,Environment,SubState,MainPID,ExecMainStatus", daemonUnit)
 	return fields(out)
 }
 

@@ -18,6 +18,7 @@ import (
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/peercred"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/packaging"
 )
 
@@ -243,16 +244,33 @@ func (h *Host) InUnit(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// RestartUnit restarts the daemon in its unit, waits until it works, and prints the warnings of a launch. u may be nil.
+// RestartUnit restarts the daemon in its unit, waits until it works, and prints the warnings of a launch. u may be nil. If it returns
+// ErrUnitFails, the unit is stopped.
 func (h *Host) RestartUnit(ctx context.Context, u *Unit) error {
 	if u != nil {
 		h.install(ctx, u) // after an upgrade; the unit's earlier files work too
 	}
 	if RunJob(ctx, "restart", Alone, daemonUnit) != nil {
+		if cannotExecute(ctx) && RunJob(ctx, "stop", Alone, daemonUnit) == nil {
+			return ErrUnitFails
+		}
 		return fmt.Errorf("weave did not start again. '%s' says why", journalCommand())
 	}
 	_ = client.Do(ctx, h.Client(), api.GetLaunchWarnings, api.None{}) // a failure here does not fail the restart
 	return nil
+}
+
+// cannotExecute reports whether the unit has failed before it ran its program.
+func cannotExecute(ctx context.Context) bool {
+	const firstOwnStatus = 200 // systemd.exec(5) lists those that systemd exits with in the program's place
+	ctx, cancel := context.WithTimeout(ctx, failurePause)
+	defer cancel()
+	status := 0
+	wait.Until(ctx, PollInterval, func() bool { // each attempt clears the status for a moment
+		status, _ = strconv.Atoi(unitProperties(ctx)["ExecMainStatus"])
+		return status != 0
+	})
+	return status >= firstOwnStatus
 }
 
 // journalCommand returns the command that shows the journal of the daemon's unit.

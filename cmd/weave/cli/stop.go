@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -46,6 +47,7 @@ func (inv *invocation) stop(c *cli.Context) error {
 }
 
 // restart checks the options that the daemon will get, and restarts it. A daemon outside the unit is launched anew, and so moves into it.
+// So is one whose unit cannot run it any more.
 func (inv *invocation) restart(c *cli.Context) error {
 	if !inv.Dirs.Launched() {
 		return client.ErrNotRunning
@@ -63,13 +65,15 @@ func (inv *invocation) restart(c *cli.Context) error {
 		return fmt.Errorf("%w\nweave was not restarted", err)
 	}
 	if inUnit {
-		return inv.RestartUnit(c.Context, checker.unit)
+		if err := inv.RestartUnit(c.Context, checker.unit); !errors.Is(err, launch.ErrUnitFails) {
+			return err
+		}
 	}
 	wasRunning, err := inv.EnsureStopped(c.Context)
 	if err != nil {
 		return err
 	}
-	inv.Stdout, inv.file.continued = io.Discard, wasRunning
+	inv.Stdout, inv.file.continued = io.Discard, wasRunning || inUnit
 	return inv.resume(c.Context, inv.launch)
 }
 
