@@ -23,15 +23,23 @@ func trusting(t *testing.T) (h *lab.Host, fill func()) {
 	return h, fill
 }
 
+// despiteDisk is like run, but allows warnings.
+func despiteDisk(t *testing.T, h *lab.Host, args ...string) {
+	t.Helper()
+	if r := h.Weave(args...); r.RC != 0 {
+		t.Fatal(r)
+	}
+}
+
 // resumesWithoutTrust stops the daemon and resumes it. A reboot in between empties the run directory.
 func resumesWithoutTrust(t *testing.T, h *lab.Host, reboot bool) {
 	t.Helper()
-	run(t, h, "stop")
+	despiteDisk(t, h, "stop")
 	must(t, gone(h))
 	if reboot {
 		must(t, os.RemoveAll(h.RunDir))
 	}
-	launch(t, h, "--resume")
+	despiteDisk(t, h, "launch", "--resume")
 	if text := run(t, h, "status"); strings.Contains(text, "10.48.0.0") {
 		t.Fatalf("the dropped option is back: %s", text)
 	}
@@ -51,7 +59,7 @@ func TestLaunchOnReadOnlyDiskIsContinued(t *testing.T) {
 		})
 	}
 	must(t, syscall.Mount("", h.StateDir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
-	launch(t, h)
+	despiteDisk(t, h, "launch")
 	resumesWithoutTrust(t, h, false)
 	complains(true)
 	must(t, syscall.Mount("", h.StateDir, "", syscall.MS_REMOUNT, ""))
@@ -66,6 +74,6 @@ func TestLaunchOnFullDiskOutlastsReboot(t *testing.T) {
 	t.Parallel()
 	h, fill := trusting(t)
 	fill()
-	launch(t, h)
+	despiteDisk(t, h, "launch")
 	resumesWithoutTrust(t, h, true)
 }

@@ -16,7 +16,7 @@ import (
 // A launch that the state directory cannot take waits in the run directory. There it takes the place of the saved launch, so that a restart
 // and --resume continue it. The daemon saves it as soon as it can.
 
-const textUnsaved = "cannot save this launch, so a reboot would lose its options"
+const textUnsaved = "cannot save this launch, so a reboot may lose its options"
 
 // saveTimeout is how long a daemon leaves the saving to the launch command.
 const saveTimeout = 5 * time.Second
