@@ -26,3 +26,18 @@ func TestGreetingHoweverSplit(t *testing.T) {
 		}
 	}
 }
+
+func TestFramesHoweverSplit(t *testing.T) {
+	out := half{cs: cipher(1), rekey: 2}
+	first, _ := out.seal(nil, []byte("one"))
+	both, _ := out.seal(first, []byte("two"))
+	text := string(both)
+	for name, r := range map[string]io.Reader{"at once": strings.NewReader(text), "by bytes": iotest.OneByteReader(strings.NewReader(text))} {
+		in := half{cs: cipher(1), rekey: 2}
+		for _, want := range []string{"one", "two"} {
+			if got, _, err := in.open(r); err != nil || string(got) != want {
+				t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
+			}
+		}
+	}
+}
