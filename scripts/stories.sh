@@ -310,7 +310,7 @@ remove_surroundings() { # host
 reboot_among_others() {
   local host
   each "host1 host2 host3" add_surroundings
-  expected="this host also uses 10.40.42.0/24|overlaps 10.0.0.0/8"
+  expected="10.40.42.0/24|10.0.0.0/8"
   reboot_all
   for host in host1 host2 host3; do
     shell $host 'firewall-cmd --state; grep -x 1 /proc/sys/net/bridge/bridge-nf-call-iptables'
