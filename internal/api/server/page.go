@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -71,11 +72,12 @@ func atMost(n int, next http.Handler) http.Handler {
 // pageAddress implements api.GetPage.
 func (s *Server) pageAddress(context.Context) (string, error) {
 	const remedy = "launch weave with a free address, such as --http-addr 127.0.0.1:6784"
+	l, err := s.http.state()
 	switch {
-	case s.page != nil:
-		return pageURL(s.page.AddrPort()), nil
-	case s.httpErr != nil:
-		return "", api.Invalid(fmt.Sprintf("there is no page: %v; %s", s.httpErr, remedy))
+	case l != nil && s.hasPage(s.http, l):
+		return pageURL(l.Addr().(*net.TCPAddr).AddrPort()), nil
+	case err != nil:
+		return "", api.Invalid(fmt.Sprintf("there is no page: %v; %s", err, remedy))
 	case s.cfg.HTTPAddr == "":
 		return "", api.Invalid("there is no page, because --http-addr is empty; " + remedy)
 	}

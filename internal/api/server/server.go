@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -18,7 +19,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/util/diskfault"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/fair"
+	"weave.example/weave/internal/util/wait"
 )
 
 const (
@@ -31,6 +34,7 @@ const (
 	replyTimeout   = 30 * time.Second // TCP listeners only; other requests may wait for slow work
 	idleTimeout    = time.Minute
 	shutdownGrace  = 5 * time.Second // for requests in flight when the server ends
+	listenAgain    = 2 * time.Second // after an optional listener has failed
 )
 
 // Config says where a Server listens.
@@ -50,23 +54,35 @@ type Config struct {
 
 // Server serves the daemon's API.
 type Server struct {
-	cfg       Config
-	routes    routes
-	frontends []frontend      // the control socket first
-	turn      chan struct{}   // semaphore for reports on TCP listeners
-	stopping  context.Context // ends when Run starts to shut down
-	page      *net.TCPAddr    // where the page is served; nil = nowhere
-	httpErr   error           // why the listener at HTTPAddr could not be opened
+	cfg      Config
+	routes   routes
+	control  *frontend
+	http     *frontend
+	status   *frontend
+	turn     chan struct{}   // semaphore for reports on TCP listeners
+	stopping context.Context // ends when Run starts to shut down
 }
 
-// frontend is a listener and its HTTP server.
+// frontend is an address at which the Server listens.
 type frontend struct {
-	listener net.Listener
-	server   *http.Server
+	flag string // that sets addr
+	addr string // as configured; "" for none
+	full bool   // a unix socket serves all routes, and a TCP listener serves the page besides the read-only routes
+
+	mu       sync.Mutex
+	listener net.Listener // nil unless it listens
+	err      error        // why it does not
 }
 
-// Listen opens the sockets of cfg, to serve handlers. It fails if the control socket cannot be opened. Other listeners are logged and skipped on failure, so
-// that two daemons on one machine can both start. The caller must call Run, which closes the sockets.
+// state returns the listener, or why there is none. Both are nil without an address.
+func (f *frontend) state() (net.Listener, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.listener, f.err
+}
+
+// Listen opens the sockets of cfg, to serve handlers. It fails if the control socket cannot be opened. Run keeps trying the other
+// addresses, so that two daemons on one machine can both start. The caller must call Run, which closes the sockets.
 func Listen(cfg Config, handlers []api.Handler) (*Server, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -78,9 +94,11 @@ func Listen(cfg Config, handlers []api.Handler) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("api: %w", diskfault.Explain(err, cfg.Socket, "WEAVE_RUN_DIR"))
 	}
-	s.add(control, cfg.Socket, true)
-	s.httpErr = s.listenExtra("http-addr", cfg.HTTPAddr, true)
-	_ = s.listenExtra("status-addr", cfg.StatusAddr, false)
+	s.control = &frontend{addr: cfg.Socket, full: true, listener: control}
+	s.http = &frontend{flag: "--http-addr", addr: cfg.HTTPAddr, full: true}
+	s.status = &frontend{flag: "--status-addr", addr: cfg.StatusAddr}
+	s.listenExtra(s.http)
+	s.listenExtra(s.status)
 	return s, nil
 }
 
@@ -92,29 +110,43 @@ func Probe(socket string) error {
 	return nil
 }
 
-// listenExtra opens an optional listener, and logs the error that it returns.
-func (s *Server) listenExtra(flag, addr string, full bool) error {
+// listenExtra opens an optional listener.
+func (s *Server) listenExtra(f *frontend) {
 	var l net.Listener
 	var err error
 	switch {
-	case addr == "":
-		return nil
-	case strings.HasPrefix(addr, "/"):
-		l, err = listenUnix(addr)
+	case f.addr == "":
+		return
+	case strings.HasPrefix(f.addr, "/"):
+		l, err = listenUnix(f.addr)
 	default:
-		l, err = net.Listen("tcp", addr)
+		l, err = net.Listen("tcp", f.addr)
 	}
 	if err != nil {
-		s.cfg.Log.Warn("cannot listen; weave runs without this address", "flag", flag, "addr", addr, "err", err)
-		return err
+		l = nil
 	}
-	s.add(l, addr, full)
-	return nil
+	s.setExtra(f, l, err)
 }
 
-// add creates the frontend for a listener. addr is the configured address. With full set, a unix socket serves all routes, and a TCP
-// listener serves the page besides the read-only routes.
-func (s *Server) add(l net.Listener, addr string, full bool) {
+// setExtra records the state of an optional listener.
+func (s *Server) setExtra(f *frontend, l net.Listener, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.listener = l
+	f.err = err
+	if err != nil {
+		err = fmt.Errorf("%w; make that address available, or launch weave with another %s", err, f.flag)
+	}
+	failure.Note(s.cfg.Log, err, "nothing is served at "+f.flag+" "+f.addr)
+}
+
+// hasPage reports whether a listener of f serves the page.
+func (s *Server) hasPage(f *frontend, l net.Listener) bool {
+	return f.full && l.Addr().Network() != "unix" && s.routes[api.GetSurvey.Route] != nil
+}
+
+// newServer returns the HTTP server for a listener of f.
+func (s *Server) newServer(f *frontend, l net.Listener) *http.Server {
 	srv := &http.Server{
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       requestTimeout,
@@ -125,16 +157,15 @@ func (s *Server) add(l net.Listener, addr string, full bool) {
 	switch {
 	case l.Addr().Network() != "unix":
 		routes := s.mux(false)
-		if full && s.routes[api.GetSurvey.Route] != nil {
+		if s.hasPage(f, l) {
 			s.addPage(routes)
-			s.page = l.Addr().(*net.TCPAddr)
 		}
 		srv.ConnContext, srv.ConnState, srv.WriteTimeout = withConn, limitReaders(), replyTimeout
-		srv.Handler = onlyOwnNames(addr, s.oneReport(s.guard(routes)))
+		srv.Handler = onlyOwnNames(f.addr, s.oneReport(s.guard(routes)))
 	default:
-		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.mux(full)))
+		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.mux(f.full)))
 	}
-	s.frontends = append(s.frontends, frontend{listener: l, server: srv})
+	return srv
 }
 
 // limitReaders returns the ConnState hook that shares maxReaders connections among a listener's clients.
@@ -182,9 +213,11 @@ func (s *Server) oneReport(next http.Handler) http.Handler {
 
 // Addrs returns the listeners' addresses, the control socket first.
 func (s *Server) Addrs() []net.Addr {
-	addrs := make([]net.Addr, len(s.frontends))
-	for i, f := range s.frontends {
-		addrs[i] = f.listener.Addr()
+	var addrs []net.Addr
+	for _, f := range []*frontend{s.control, s.http, s.status} {
+		if l, _ := f.state(); l != nil {
+			addrs = append(addrs, l.Addr())
+		}
 	}
 	return addrs
 }
@@ -192,34 +225,55 @@ func (s *Server) Addrs() []net.Addr {
 // Run serves until ctx ends, then waits a few seconds for requests in flight. It returns an error only when the
 // control socket failed.
 func (s *Server) Run(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	s.stopping = ctx
+	g.Go(func() error { return s.serveOn(ctx, s.control, s.control.listener) })
+	for _, f := range []*frontend{s.http, s.status} {
+		g.Go(func() error {
+			s.serveExtra(ctx, f)
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+// serveExtra serves at an optional address whenever that is possible, until ctx ends.
+func (s *Server) serveExtra(ctx context.Context, f *frontend) {
+	for f.addr != "" {
+		if l, _ := f.state(); l != nil {
+			err := s.serveOn(ctx, f, l)
+			if err == nil {
+				return
+			}
+			s.setExtra(f, nil, err)
+		}
+		if !wait.Sleep(ctx, listenAgain) {
+			return
+		}
+		s.listenExtra(f)
+	}
+}
+
+// serveOn serves a listener of f until it fails or ctx ends, and closes it.
+func (s *Server) serveOn(ctx context.Context, f *frontend, l net.Listener) error {
 	// Requests outlive ctx by the grace period, so that a stop is still answered.
 	base, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
+	srv := s.newServer(f, l)
+	srv.BaseContext = func(net.Listener) context.Context { return base }
 	g, ctx := errgroup.WithContext(ctx)
-	s.stopping = ctx
-	for i, f := range s.frontends {
-		f.server.BaseContext = func(net.Listener) context.Context { return base }
-		g.Go(func() error {
-			err := f.server.Serve(f.listener)
-			if errors.Is(err, http.ErrServerClosed) {
-				return nil
-			}
-			s.cfg.Log.Error("listener failed", "addr", f.listener.Addr().String(), "err", err)
-			if i > 0 { // the daemon can run without all but the control socket
-				return nil
-			}
-			return fmt.Errorf("api: serve %s: %w", f.listener.Addr(), err)
-		})
-		g.Go(func() error {
-			<-ctx.Done()
-			grace, done := context.WithTimeout(context.Background(), shutdownGrace)
-			defer done()
-			if f.server.Shutdown(grace) != nil {
-				abandon()
-				f.server.Close()
-			}
-			return nil
-		})
+	g.Go(func() error {
+		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			return fmt.Errorf("api: serve %s: %w", l.Addr(), err)
+		}
+		return nil
+	})
+	<-ctx.Done()
+	grace, done := context.WithTimeout(context.Background(), shutdownGrace)
+	defer done()
+	if srv.Shutdown(grace) != nil {
+		abandon()
+		srv.Close()
 	}
 	return g.Wait()
 }
