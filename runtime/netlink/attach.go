@@ -206,9 +206,7 @@ func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment)
 	if err := flowcache.RemoveFilters(h.ns.NS); err != nil {
 		h.log.Info("cannot remove the flow cache of an earlier release", "err", err)
 	}
-	if err := h.GuardAll(wanted); err != nil {
-		h.log.Warn("cannot guard containers' ports; containers can forge addresses", "err", err)
-	}
+	_ = h.GuardAll(wanted) // it reports its failure
 	return h.ensureBridge(ctx)
 }
 

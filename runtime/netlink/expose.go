@@ -13,6 +13,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -37,9 +38,7 @@ func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string,
 	if err != nil {
 		return nil, fmt.Errorf("expose: %w", err)
 	}
-	if err := h.restoreSites(); err != nil {
-		more = append(more, err.Error())
-	}
+	h.restoreSites()
 	return slices.Concat(warnings, more, h.enableForwarding(want)), nil
 }
 
@@ -76,7 +75,8 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 		}
 	}
 	var warnings []string
-	for _, p := range want {
+	var unexposed error
+	for i, p := range want {
 		// Existing addresses are added again: without promote_secondaries, removing a subnet's first address has removed its others.
 		step := runtime.Step{Op: runtime.AddAddress, Prefix: p}
 		if slices.Contains(last, p) {
@@ -85,6 +85,9 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 		err := h.ns.address(step, link)
 		if lacksIPv6(link.Attrs().MTU, p.Addr(), err) {
 			warnings = append(warnings, fmt.Sprintf("address %s was not exposed: the host has no IPv6 on %s (%v)", p, h.cfg.Bridge, err))
+			if !exposed[i].Beside {
+				unexposed = errors.Join(unexposed, fmt.Errorf("%s: %w", p, err))
+			}
 			continue
 		}
 		if err != nil {
@@ -94,7 +97,13 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 			h.log.Debug("cannot announce an address", "address", p, "err", err)
 		}
 	}
+	h.noteUnexposed(unexposed)
 	return append(warnings, h.overlaps(fresh)...), nil
+}
+
+// noteUnexposed records why the bridge lacks IPv6 addresses that the user has asked for, or nil. Restore tries again.
+func (h *Host) noteUnexposed(err error) {
+	failure.Note(h.log, err, "this host lacks an exposed address, because its bridge has no IPv6; turn that on, or hide the address")
 }
 
 func (h *Host) isBridge(device string) bool {
@@ -181,23 +190,33 @@ func (h *Host) startForwarding(want []netip.Prefix) []string {
 		{"net/ipv4/ip_forward", netip.Addr.Is4, func() error { return nil }},
 		{"net/ipv6/conf/all/forwarding", netip.Addr.Is6, h.keepAcceptingRA},
 	} {
-		if !slices.ContainsFunc(want, func(p netip.Prefix) bool { return f.is(p.Addr()) }) {
-			continue
+		var err error
+		if slices.ContainsFunc(want, func(p netip.Prefix) bool { return f.is(p.Addr()) }) {
+			err = h.turnOn(f.key, f.first)
 		}
-		on, err := h.ns.Sysctl(f.key)
-		if errors.Is(err, fs.ErrNotExist) || on == "1" {
-			continue
-		}
-		if err == nil {
-			err = errors.Join(f.first(), h.ns.SetSysctl(f.key, "1"))
-		}
+		const text = "cannot enable IP forwarding, so containers reach nothing beyond this host"
 		if err != nil {
-			warnings = append(warnings, fmt.Sprintf("cannot enable IP forwarding, so containers reach nothing beyond this host: %v; set %s=1", err, f.key))
-			continue
+			err = fmt.Errorf("%w; set %s=1", err, f.key)
+			warnings = append(warnings, fmt.Sprintf("%s: %v", text, err))
 		}
-		h.log.Info("the host now forwards packets", "sysctl", f.key)
+		failure.Note(h.log, err, text, "sysctl", f.key) // Restore tries again
 	}
 	return warnings
+}
+
+// turnOn sets a sysctl for forwarding, after calling first. It does nothing if the sysctl is set or missing.
+func (h *Host) turnOn(key string, first func() error) error {
+	on, err := h.ns.Sysctl(key)
+	if errors.Is(err, fs.ErrNotExist) || on == "1" {
+		return nil
+	}
+	if err == nil {
+		err = errors.Join(first(), h.ns.SetSysctl(key, "1"))
+	}
+	if err == nil {
+		h.log.Info("the host now forwards packets", "sysctl", key)
+	}
+	return err
 }
 
 // keepAcceptingRA makes the interfaces that accept router advertisements keep doing so once the host forwards. Otherwise the host would

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	vnl "github.com/vishvananda/netlink"
 
@@ -73,6 +74,7 @@ type Host struct {
 	exposed     []runtime.Exposure
 	deferred    bool // see DeferForwarding
 	sites       []hostSite
+	sitesFail   bool                // a route to a site is not as wanted
 	underlay    func() []netip.Addr // see RouteSites
 	segments    map[uint16]*Host
 	flows       flows
@@ -108,6 +110,7 @@ func (h *Host) Close() {
 	h.observation.stop()
 	h.flows.close()
 	h.Retrack()
+	h.ForgetGuards()
 	h.ns.Close()
 }
 
@@ -253,6 +256,14 @@ func (h *Host) addUplink(ctx context.Context) error {
 
 // WatchRules repairs the rules of the packet filter and of the kernel path whenever another program changes them, see Firewall.Watch.
 func (h *Host) WatchRules(ctx context.Context) error { return h.Watch(ctx, h.repairAllRules) }
+
+// UnlessUnfiltered returns the error of a watch of rules, or nil if the kernel has no packet filter and so no rules to watch.
+func UnlessUnfiltered(err error) error {
+	if errors.Is(err, syscall.EPROTONOSUPPORT) {
+		return nil
+	}
+	return err
+}
 
 func (h *Host) repairAllRules() error {
 	err := errors.Join(h.RepairRules(), h.RepairFastRules())

@@ -63,7 +63,8 @@ func (h *Host) regainIPv6(ports []string) error {
 		return nil
 	}
 	_, err := h.exposeAddresses(h.exposed, nil)
-	return errors.Join(err, h.restoreSites())
+	h.restoreSites()
+	return err
 }
 
 // Resize sets the MTU of both ends of an attachment's veth. TCP in the container adapts at once. If IPv6 comes back, so do the

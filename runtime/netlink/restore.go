@@ -43,7 +43,8 @@ func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]stri
 		did, errs = append(did, more...), append(errs, err)
 	}
 	h.updateFlows()
-	return did, errors.Join(append(errs, h.restoreSites())...)
+	h.restoreSites()
+	return did, errors.Join(errs...)
 }
 
 // performAll executes steps and continues after failures. It undoes nothing.
@@ -194,6 +195,8 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 			}
 		}
 		before = after
+	} else {
+		h.noteUnexposed(nil)
 	}
 	routes, err := h.ns.routes()
 	if err != nil {

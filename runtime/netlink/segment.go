@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -40,6 +41,7 @@ func (h *Host) closeSegment(number uint16) {
 		h.DropPolicySegment(number)
 		h.DropFastSegment(number)
 		s.Close()
+		failure.Drop(s.log)
 	}
 }
 

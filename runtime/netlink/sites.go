@@ -10,6 +10,7 @@ import (
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -76,11 +77,12 @@ func (h *Host) RouteSites(sites []runtime.Site, underlay func() []netip.Addr) er
 	return h.routeSites()
 }
 
-// CheckUnderlay removes the routes to the sites in which the underlay has an address by now. It is cheap if there are none.
+// CheckUnderlay removes the routes to the sites in which the underlay has an address by now, and retries the routes that have failed. It is
+// cheap if there are none.
 func (h *Host) CheckUnderlay() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.findPeers() {
+	if !h.findPeers() && !h.sitesFail {
 		return nil
 	}
 	return h.routeSites()
@@ -101,40 +103,70 @@ func (h *Host) findPeers() (found bool) {
 }
 
 // restoreSites repairs the host's routes to sites. Those of an earlier daemon stay until RouteSites.
-func (h *Host) restoreSites() error {
-	if len(h.sites) == 0 {
-		return nil
+func (h *Host) restoreSites() {
+	if len(h.sites) > 0 {
+		_ = h.routeSites() // it reports its failure
 	}
-	return h.routeSites()
 }
 
+// routeSites sets the host's routes to sites, and reports those that are not as wanted. The error leaves out the failures of single routes.
 func (h *Host) routeSites() error {
+	missing, err := h.setSiteRoutes()
+	all := errors.Join(append(missing, err)...)
+	h.sitesFail = all != nil
+	failure.Note(h.log, all, "this host's own routes to the sites behind clients are incomplete; its programs do not reach them all")
+	return err
+}
+
+func (h *Host) setSiteRoutes() (missing []error, err error) {
 	bridge, err := h.ns.LinkByName(h.cfg.Bridge)
 	if err != nil {
-		return fmt.Errorf("route to sites: %w", err)
+		return nil, fmt.Errorf("route to sites: %w", err)
 	}
 	_, seen, err := h.ns.routesBy(bridge)
 	if err != nil {
-		return fmt.Errorf("route to sites: %w", err)
+		return nil, fmt.Errorf("route to sites: %w", err)
 	}
-	want, err := h.safeSites(bridge, seen)
+	want, missing, err := h.safeSites(bridge, seen)
 	warnings, failed := h.perform(context.Background(), runtime.PlanSites(runtime.Identity{}, h.cfg.Bridge, want, seen), nil, nil)
 	for _, w := range warnings {
-		h.log.Warn(w)
+		missing = append(missing, errors.New(w))
 	}
-	return errors.Join(err, failed)
+	return missing, errors.Join(err, failed)
 }
 
-// safeSites returns the sites that the host should have routes to, and logs why it leaves one out. seen are those that it has routes to.
-func (h *Host) safeSites(bridge vnl.Link, seen []runtime.Site) ([]runtime.Site, error) {
+// CheckSites returns an error if an attachment lacks a route to one of its sites. A site in whose network it has no address needs none.
+func (h *Host) CheckSites(a runtime.Attachment) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	inside, err := h.enter(a.Target)
+	if err != nil {
+		return err
+	}
+	defer inside.Close()
+	seen, err := h.observe(inside)
+	if err != nil {
+		return err
+	}
+	for _, s := range runtime.SitesFor(seen.Addresses, a.Sites) {
+		if !slices.Contains(seen.Sites, s) {
+			return fmt.Errorf("its routes do not allow one to the site %s via %s", s.Subnet, s.Via)
+		}
+	}
+	return nil
+}
+
+// safeSites returns the sites that the host should have routes to, and why it cannot have others. seen are those that it has routes to.
+// It only logs a site that the host may be part of: one that is the subnet of another of its routes, or that contains a peer.
+func (h *Host) safeSites(bridge vnl.Link, seen []runtime.Site) (safe []runtime.Site, missing []error, err error) {
 	h.findPeers()
 	if len(h.sites) == 0 || len(h.exposed) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	there, err := h.ns.addresses(bridge)
 	routes, routesErr := h.ns.routes()
 	if err := errors.Join(err, routesErr); err != nil {
-		return nil, fmt.Errorf("route to sites: %w", err)
+		return nil, nil, fmt.Errorf("route to sites: %w", err)
 	}
 	for _, s := range seen { // only one each: another program may have added the same route
 		if i := slices.Index(routes, runtime.Route{Prefix: s.Subnet, Device: h.cfg.Bridge}); i >= 0 {
@@ -143,12 +175,13 @@ func (h *Host) safeSites(bridge vnl.Link, seen []runtime.Site) ([]runtime.Site, 
 	}
 	exposed, _ := prefixesOf(h.exposed)
 	exposed = runtime.Remove(exposed, runtime.Remove(exposed, there)) // a host without IPv6 lacks some
-	var safe []runtime.Site
 	for i, s := range h.sites {
 		r, overlaps := runtime.Overlap(s.Subnet, routes, func(string) bool { return false })
 		why := ""
 		switch {
 		case runtime.SitesFor(exposed, []runtime.Site{s.Site}) == nil:
+		case overlaps && r.Prefix != s.Subnet:
+			missing = append(missing, fmt.Errorf("the site %s overlaps with the host's route %s via %s; change one of them", s.Subnet, r.Prefix, r.Device))
 		case overlaps:
 			why = fmt.Sprintf("it overlaps with the host's route %s via %s", r.Prefix, r.Device)
 		case s.peer.IsValid():
@@ -161,5 +194,5 @@ func (h *Host) safeSites(bridge vnl.Link, seen []runtime.Site) ([]runtime.Site, 
 		}
 		h.sites[i].refused = why != ""
 	}
-	return runtime.SitesFor(exposed, safe), nil
+	return runtime.SitesFor(exposed, safe), missing, nil
 }

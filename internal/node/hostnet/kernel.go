@@ -18,19 +18,15 @@ import (
 	"golang.org/x/net/icmp"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
-	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	overlay "weave.example/weave/stack/host"
 )
 
-const (
-	// watchRetry is the delay before watching the rules again after an error.
-	watchRetry = time.Minute
-	// underlayInterval is how often the routes to sites are checked against the peers' addresses.
-	underlayInterval = 3 * time.Second
-)
+// underlayInterval is how often the routes to sites are checked against the peers' addresses.
+const underlayInterval = 3 * time.Second
 
 // Kernel is the Stack of a host with a bridge. It writes no rules before the first Set for segment 0, so that those of the previous run
 // stay until their successors are complete.
@@ -175,24 +171,15 @@ func (*Kernel) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
 
 // WatchRules restores the host's rules whenever the kernel reports a change, until ctx ends.
 func (k *Kernel) WatchRules(ctx context.Context) error {
-	for {
-		err := k.bridge.WatchRules(ctx)
-		if ctx.Err() != nil {
-			return nil
-		}
-		k.log.Warn("cannot watch the host's firewall rules; they will not be restored at once after a flush", "err", err)
-		if !wait.Sleep(ctx, watchRetry) {
-			return nil
-		}
-	}
+	failure.Supervise(ctx, k.log, func(ctx context.Context) error { return netlink.UnlessUnfiltered(k.bridge.WatchRules(ctx)) },
+		"cannot watch the host's firewall rules; they are not restored after a flush")
+	return nil
 }
 
-// WatchUnderlay removes the host's route to a site when a peer appears in its subnet, until ctx ends.
+// WatchUnderlay removes the host's route to a site when a peer appears in its subnet, and retries the routes that failed, until ctx ends.
 func (k *Kernel) WatchUnderlay(ctx context.Context) error {
 	for range ticker.Every(ctx, underlayInterval) {
-		if err := k.bridge.CheckUnderlay(); err != nil {
-			k.log.Warn("cannot remove the host's route to a site that contains a peer", "err", err)
-		}
+		_ = k.bridge.CheckUnderlay() // it reports its failure
 	}
 	return nil
 }

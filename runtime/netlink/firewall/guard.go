@@ -3,6 +3,7 @@ package firewall
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -10,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/nft"
 )
@@ -174,9 +176,7 @@ func (fw *Firewall) GuardAttached(a runtime.Attachment, seen runtime.Seen) (warn
 	return warnings, func() {
 		fw.mu.Lock()
 		defer fw.mu.Unlock()
-		if err := fw.guardPort(port, before); err != nil {
-			fw.log.Debug("cannot restore a port's guard against forged addresses", "port", port, "err", err)
-		}
+		_ = fw.guardPort(port, before) // it reports its failure
 	}
 }
 
@@ -195,9 +195,7 @@ func (fw *Firewall) GuardDetached(t runtime.Target, left []netip.Prefix) {
 	} else if len(left) > 0 {
 		want = guardOf(had.mac, nil)
 	}
-	if err := fw.guardPort(port, want); err != nil {
-		fw.log.Warn("cannot update a port's guard against forged addresses", "port", port, "err", err)
-	}
+	_ = fw.guardPort(port, want) // it reports its failure
 }
 
 // GuardAll replaces all guards with those of the wanted attachments.
@@ -214,8 +212,37 @@ func (fw *Firewall) GuardAll(wanted []runtime.Attachment) error {
 	return fw.writeGuards()
 }
 
-// writeGuards replaces the table, or removes it if there are no guards.
+// ForgetGuards ends the attempts to write the guards, before the namespace is closed. The table stays as it is.
+func (fw *Firewall) ForgetGuards() {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	clear(fw.guards)
+	fw.guarding = false
+	failure.Note(fw.log, nil, textUnguarded)
+}
+
+const textUnguarded = "cannot guard containers' ports, so they can forge addresses; that needs nf_tables for bridges, or launch with --allow-spoof"
+
+// writeGuards calls replaceGuards. If that leaves ports unguarded, it reports the failure and keeps trying.
 func (fw *Firewall) writeGuards() error {
+	err := fw.replaceGuards()
+	if len(fw.guards) == 0 {
+		failure.Note(fw.log, nil, textUnguarded)
+		return err
+	}
+	failure.Resume(context.Background(), fw.log, err, func() error {
+		fw.mu.Lock()
+		defer fw.mu.Unlock()
+		if len(fw.guards) == 0 {
+			return nil
+		}
+		return fw.replaceGuards()
+	}, textUnguarded)
+	return err
+}
+
+// replaceGuards replaces the table, or removes it if there are no guards.
+func (fw *Firewall) replaceGuards() error {
 	seen, err := nft.Inspect(fw.ns, fw.guardTable())
 	if len(fw.guards) == 0 && (err != nil || !seen.Exists) {
 		return nil
@@ -352,5 +379,6 @@ func (fw *Firewall) repairGuards(tampered bool) error {
 		return err
 	}
 	fw.log.Info("rewriting the table that guards container ports")
-	return fw.writeGuards()
+	_ = fw.writeGuards() // it reports its failure, and keeps trying
+	return nil
 }
