@@ -9,8 +9,8 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Open loads the saved ports, forgets those that have gone, and restores forwarding for the others. It logs the ports that it cannot
-// restore.
+// Open loads the saved ports, forgets those that have gone, and restores forwarding for the others. It reports the ports that it cannot
+// restore, and keeps trying.
 func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	ps := &Ports{Config: cfg, table: newTable(), segments: map[uint16]*segment{}}
 	ps.load()
@@ -95,6 +95,11 @@ func (ps *Ports) reconcile(ctx context.Context) error {
 		}
 		for _, a := range lost {
 			ps.gone(a)
+		}
+		if err != nil {
+			for _, a := range list { // finds those that have failed
+				_ = ps.mend(ctx, Port{Attachment: a}.key())
+			}
 		}
 	}
 	return errors.Join(append(errs, ps.dropOthers(wanted))...)

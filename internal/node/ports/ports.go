@@ -216,6 +216,7 @@ func inherit(t, was runtime.Target) runtime.Target {
 func (ps *Ports) forget(p Port) {
 	ps.Store.Keep(ps.saves(p, Port{})...)
 	ps.drop(p.key())
+	ps.noteWiring(p, nil)
 	ps.syncQueries(p.Namespace())
 	ps.changed(p.OwnerID())
 }

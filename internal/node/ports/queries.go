@@ -91,11 +91,12 @@ func (ps *Ports) syncQueries(spaces ...runtime.Target) {
 	_ = starting.Wait()
 	for _, x := range started {
 		had := ps.intercepted[x.target.ID]
-		if ps.intercepted[x.target.ID] = *x; errors.Is(x.err, netlink.ErrNoTarget) {
-			continue
+		ps.intercepted[x.target.ID] = *x
+		if !errors.Is(x.err, netlink.ErrNoTarget) {
+			ps.refused.Store(x.err != nil)
 		}
-		if ps.refused.Store(x.err != nil); x.err != nil && had.err == nil {
-			ps.Log.Warn("cannot intercept a container's DNS queries", "target", x.target.Text, "err", x.err)
+		if had.err == nil || x.err == nil {
+			ps.noteQueries(x.target, x.err)
 		}
 	}
 }
@@ -114,6 +115,9 @@ func (ps *Ports) reviewQueries(t runtime.Target) (a runtime.Attachment, start bo
 	if len(list) == 0 {
 		if delete(ps.intercepted, t.ID); had.stop != nil {
 			had.stop()
+		}
+		if had.err != nil {
+			ps.noteQueries(had.target, nil)
 		}
 		return a, false
 	}
@@ -253,9 +257,7 @@ func (ps *Ports) rewire(ctx context.Context, p Port) error {
 // restoreQueryRoute restores the route for queries in a namespace that has lost one of its ports.
 func (ps *Ports) restoreQueryRoute(ctx context.Context, t runtime.Target) {
 	if left := ps.In(t); len(left) > 0 && ps.routesQueries(left[0]) {
-		if err := ps.rewire(context.WithoutCancel(ctx), left[0]); err != nil && !errors.Is(err, netlink.ErrNoTarget) {
-			ps.Log.Info("cannot restore a container's route for DNS queries", "target", t.Text, "err", err)
-		}
+		_ = ps.mend(context.WithoutCancel(ctx), left[0].key()) // it reports its failure
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 )
 
@@ -102,8 +103,11 @@ func (ps *Ports) serve(s *segment, number uint16) {
 	s.stop, s.stopped = stop, make(chan struct{})
 	go func() {
 		defer close(s.stopped)
+		const text = "weave no longer serves a network; its containers may not resolve names until you restart weave"
 		if err := ps.server(ctx, number, s.Segment); err != nil && ctx.Err() == nil {
-			ps.Log.Warn("the name server of a network failed; its containers cannot resolve names", "segment", number, "err", err)
+			failure.Note(ps.Log, err, text, "segment", number)
+			<-ctx.Done()
+			failure.Note(ps.Log, nil, text, "segment", number)
 		}
 	}()
 }

@@ -38,7 +38,8 @@ func (ps *Ports) Sites() []runtime.Site {
 }
 
 // SetSites replaces the sites that present and future ports on the default network have routes to. It enters only the namespaces whose
-// routes change, and lets other changes run in between. If ctx ends first, the next daemon does the rest.
+// routes change, and lets other changes run in between. If ctx ends first, the next daemon does the rest. It reports the ports that
+// fail, and keeps trying.
 func (ps *Ports) SetSites(ctx context.Context, sites []runtime.Site) error {
 	ps.mu.Lock()
 	had, sites := ps.Sites(), slices.Clone(sites)
@@ -60,13 +61,9 @@ func (ps *Ports) SetSites(ctx context.Context, sites []runtime.Site) error {
 	return errors.Join(errs...)
 }
 
-// reroute applies the desired state of a port on the default network, unless the port has gone.
+// reroute calls mend with the lock held.
 func (ps *Ports) reroute(ctx context.Context, k key) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	p := ps.list[k]
-	if p.Unplaced() || !ps.Default.Lives(p.Target) {
-		return nil
-	}
-	return ps.rewire(ctx, p)
+	return ps.mend(ctx, k)
 }
