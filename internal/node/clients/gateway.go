@@ -211,6 +211,7 @@ func (g *Gateway) dismiss(id string, now time.Time) {
 		g.step(guest.identity, now, session.RemovePeer{Key: guest.Key}, nil)
 		delete(guest.identity.guests, guest.Key)
 		delete(g.guests, id)
+		g.forgetSeats(guest)
 	}
 	delete(g.stations, id)
 }

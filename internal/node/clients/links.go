@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer/wire"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -66,8 +67,9 @@ type links struct {
 // link is an open link.
 type link struct {
 	datapath.ClientLink
-	bridge Bridge   // nil without root, and for the Service link
-	undo   []func() // closes it, in reverse order
+	bridge Bridge      // nil without root, and for the Service link
+	undo   []func()    // closes it, in reverse order
+	broken atomic.Bool // its name server has failed
 }
 
 // maxSleep is how long an idle connection through the exit waits for a client that does not answer. A NAT should keep one for two hours
@@ -77,17 +79,21 @@ const maxSleep = 12 * time.Hour
 // reopenAfter is the delay before a link is opened again after a failure.
 const reopenAfter = time.Second
 
-// keep opens the wanted links and closes the others. It logs a failure, and a later call tries again.
+// keep opens the wanted links and closes the others. It reports a failure, and a later call tries again.
 func (l *links) keep(wanted map[gateway.Link]bool, now time.Time) {
-	maps.DeleteFunc(l.failed, func(id gateway.Link, _ time.Time) bool { return !wanted[id] })
+	for id := range l.failed {
+		if !wanted[id] {
+			delete(l.failed, id)
+			l.note(id, nil)
+		}
+	}
 	for id := range l.open {
 		if !wanted[id] {
 			l.close(id)
 		}
 	}
 	for id := range wanted {
-		last, failed := l.failed[id]
-		if l.open[id] != nil || now.Sub(last) < reopenAfter {
+		if l.open[id] != nil || now.Sub(l.failed[id]) < reopenAfter {
 			continue
 		}
 		k, open := &link{}, l.openNetwork
@@ -95,12 +101,21 @@ func (l *links) keep(wanted map[gateway.Link]bool, now time.Time) {
 			open = l.openService
 		}
 		delete(l.failed, id)
-		if err := open(id, k); err != nil {
-			if l.failed[id] = now; !failed {
-				l.log.Warn("cannot connect clients to the switch; they cannot reach a network through this host", "segment", id.Segment(), "err", err)
-			}
+		err := open(id, k)
+		l.note(id, err)
+		if err != nil {
+			l.failed[id] = now
 			l.close(id)
 		}
+	}
+}
+
+// note records why a link cannot be opened, or nil.
+func (l *links) note(id gateway.Link, err error) {
+	if id == gateway.Service {
+		failure.Note(l.log, err, "cannot connect clients to the name server and the exit of this host")
+	} else {
+		failure.Note(l.log, err, "cannot connect clients to the switch; they cannot reach a network through this host", "segment", id.Segment())
 	}
 }
 
@@ -157,13 +172,19 @@ func (l *links) add(k *link, port *datapath.LocalPort, q datapath.TapQueue) erro
 	return nil
 }
 
-// resolveAt serves names at an address, unless it does so already or the Service link is closed. After a failure it closes that link.
-func (l *links) resolveAt(at netip.Addr, now time.Time) {
-	if l.stack == nil || slices.Contains(l.resolvers, at) {
+// resolveAt serves names at these addresses, unless the Service link is closed. After a failure it closes that link.
+func (l *links) resolveAt(wanted map[netip.Addr]bool, now time.Time) {
+	if l.stack == nil && len(wanted) > 0 {
 		return
 	}
-	if err := l.serveNames(at); err != nil {
-		l.log.Warn("cannot start the name server for clients; they cannot resolve names", "err", err)
+	var err error
+	for at := range wanted {
+		if err == nil && !slices.Contains(l.resolvers, at) {
+			err = l.serveNames(at)
+		}
+	}
+	failure.Note(l.log, err, "cannot start the name server for clients; they cannot resolve names")
+	if err != nil {
 		l.close(gateway.Service)
 		l.failed[gateway.Service] = now
 	}
@@ -182,21 +203,23 @@ func (l *links) serveNames(at netip.Addr) error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
+	k := l.open[gateway.Service]
 	var server sync.WaitGroup
 	server.Go(func() {
 		if err := serve(ctx); err != nil && ctx.Err() == nil {
-			l.log.Warn("the name server for clients failed; they cannot resolve names", "err", err)
+			l.log.Warn("the name server for clients failed; it starts again", "err", err)
+			k.broken.Store(true)
 		}
 	})
-	k := l.open[gateway.Service]
 	k.undo = append(k.undo, func() { cancel(); server.Wait() })
 	return nil
 }
 
-// check closes the links whose TAP another program has removed, so that keep opens them again. It puts other TAPs back on their bridges.
+// check closes the links that are broken or whose TAP another program has removed, so that keep opens them again. It puts other TAPs back
+// on their bridges.
 func (l *links) check() {
 	for id, k := range l.open {
-		if k.bridge != nil && k.bridge.AddStations(l.Tap.Name) != nil {
+		if k.broken.Load() || k.bridge != nil && k.bridge.AddStations(l.Tap.Name) != nil {
 			l.close(id)
 		}
 	}

@@ -2,13 +2,15 @@ package clients
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/netip"
 	"strings"
+	"time"
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/node/names"
-	"weave.example/weave/peer/clients"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 )
 
@@ -29,19 +31,36 @@ func (c *Manager) RestoreNames(ctx context.Context) {
 
 // Register keeps the names of clients registered and frees the addresses of removed ones, until ctx ends.
 func (c *Manager) Register(ctx context.Context) error {
-	return c.Follow(ctx, func([]clients.Status) {
-		if c.Names != nil {
-			c.registerNames(ctx)
+	news := c.Watch()
+	var retry <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-news:
+		case <-retry:
+		}
+		retry = nil
+		if c.Names != nil && !c.registerNames(ctx) {
+			retry = time.After(registerAgain)
 		}
 		if c.Addresses != nil {
 			c.freeAddresses(ctx)
 		}
-	})
+	}
 }
 
-// registerNames registers the names of the admitted clients that this host speaks for, and removes the others.
-func (c *Manager) registerNames(ctx context.Context) {
+// registerAgain is the pause after names were refused.
+const registerAgain = 5 * time.Second
+
+// registerNames registers the names of the admitted clients that this host speaks for, and removes the others. It reports
+// whether all are registered.
+func (c *Manager) registerNames(ctx context.Context) bool {
 	r, gone := c.roster(), maps.Clone(c.named)
+	registered := c.named
+	if c.refused {
+		registered = nil
+	}
 	var records []dns.Record
 	named := map[string][]netip.Prefix{}
 	for _, s := range r.clients.Clients {
@@ -51,7 +70,7 @@ func (c *Manager) registerNames(ctx context.Context) {
 		owner := OwnerID(s.ID)
 		named[owner] = r.addrs(s.ID)
 		gone[owner] = runtime.Remove(c.named[owner], named[owner])
-		for _, p := range runtime.Remove(named[owner], c.named[owner]) {
+		for _, p := range runtime.Remove(named[owner], registered[owner]) {
 			records = append(records, dns.Record{Name: c.Names.Cfg.Domain.Qualify(s.Name), OwnerID: owner, Addr: p.Addr()})
 		}
 	}
@@ -59,13 +78,15 @@ func (c *Manager) registerNames(ctx context.Context) {
 	for owner, list := range gone {
 		c.Names.UnregisterNames(ctx, owner, list)
 	}
-	if len(records) == 0 {
-		return
+	var fault error
+	if len(records) > 0 { // these names are not saved: after a restart, the catalogue says which are still wanted
+		if r, err := c.Names.Call(ctx, dns.Add{Records: records}); err == nil && r.Fault != "" {
+			fault = errors.New(r.Fault)
+		}
 	}
-	// These names are not saved. After a restart, the catalogue says which are still wanted.
-	if r, err := c.Names.Call(ctx, dns.Add{Records: records}); err == nil && r.Fault != "" {
-		c.Log.Warn("cannot register the names of clients", "err", r.Fault)
-	}
+	failure.Note(c.Log, fault, "cannot register the names of clients; they do not resolve")
+	c.refused = fault != nil
+	return !c.refused
 }
 
 // freeAddresses frees the addresses that this host holds for clients that do not exist.

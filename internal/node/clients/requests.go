@@ -29,7 +29,8 @@ type Manager struct {
 	*Catalogue
 	Names *names.Loop // nil if names are not served
 
-	named map[string][]netip.Prefix // the addresses whose names are registered, by owner ID
+	named   map[string][]netip.Prefix // the addresses whose names are registered, by owner ID
+	refused bool                      // some of named are not
 }
 
 // NewManager returns the Manager of a catalogue.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/gateway"
@@ -83,12 +84,30 @@ func (g *Gateway) place(ctx context.Context, t taken, now time.Time) {
 			c.own.Seats = append(slices.Clip(c.own.Seats), t.seat)
 		}
 	} else {
-		if c.retake[t.network].IsZero() {
-			g.Log.Warn("cannot give a client an address in a network; it does not reach that until one is free", "name", c.Name, "network", t.network, "err", t.err)
-		}
 		c.retake[t.network] = now.Add(retakeAfter)
 	}
+	if g.guests[c.ID] == c {
+		g.noteSeat(c, t.network, t.err)
+	}
 	g.visit(ctx, now)
+}
+
+// noteSeat records why a guest has no seat in a network, or nil.
+func (g *Gateway) noteSeat(c *guest, network string, err error) {
+	failure.Note(g.Log, err, "cannot give a client an address in a network; it does not reach that until one is free", "client", c.Name, "network", network)
+}
+
+// forgetSeats ends the failures of a guest's seats, except in the networks where it still waits for one.
+func (g *Gateway) forgetSeats(c *guest) {
+	for network := range c.retake {
+		lacks := func(m Membership) bool {
+			return m.Name == network && m.Network != nil && !m.own(c.record) && !slices.ContainsFunc(c.own.Seats, m.fits)
+		}
+		if g.guests[c.ID] != c || c.using == nil || !slices.ContainsFunc(g.seen.of[c.ID], lacks) {
+			delete(c.retake, network)
+			g.noteSeat(c, network, nil)
+		}
+	}
 }
 
 // Occupants returns the separate networks of the clients that may connect to this host. It is safe for concurrent use.
@@ -147,9 +166,7 @@ func (g *Gateway) wire(now time.Time) {
 		}
 	}
 	g.links.keep(wanted, now)
-	for at := range resolvers {
-		g.links.resolveAt(at, now)
-	}
+	g.links.resolveAt(resolvers, now)
 }
 
 // announcements is how often a seat is announced, a second apart. Other hosts may not listen to a network's new member at once.

@@ -147,7 +147,9 @@ func (g *Gateway) visit(ctx context.Context, now time.Time) {
 			}
 			g.step(c.identity, now, session.Want{Key: c.Key}, nil)
 		}
-		if g.follow(c); c.using == nil {
+		g.follow(c)
+		g.forgetSeats(c)
+		if c.using == nil {
 			continue
 		}
 		g.seat(ctx, c, now)
