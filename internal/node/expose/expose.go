@@ -24,6 +24,7 @@ import (
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
@@ -167,6 +168,7 @@ func (e *Exposure) ExposeFor(ctx context.Context, req api.ExposeRequest, last fu
 		reply.Warnings = slices.Concat(reply.Warnings, warnings, e.cfg.Names.Foreign(req.Names))
 	}
 	if err == nil {
+		failure.Note(e.cfg.Log, nil, textUnreadable)
 		return reply, nil
 	}
 	ctx = context.WithoutCancel(ctx)
@@ -273,6 +275,7 @@ func (e *Exposure) Hide(ctx context.Context, req api.HideRequest) (reply api.Att
 			reply.Warnings = append(warnings, reply.Warnings...)
 			reply.Addresses = append(reply.Addresses, hidden...)
 		}
+		failure.Note(e.cfg.Log, nil, textUnreadable)
 		return nil
 	})
 	return reply, err

@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/util/failure"
 	overlay "weave.example/weave/stack/host"
 )
 
@@ -25,9 +26,16 @@ type Proxy struct {
 	settings atomic.Pointer[api.HostProxyRequest] // for the connections
 }
 
-// Restore starts the proxy of the previous run.
-func (px *Proxy) Restore(ctx context.Context) error {
-	return px.Host.changeProxy(ctx, func(saved *api.HostProxyRequest) error { return px.open(ctx, *saved) })
+// Restore starts the saved proxy unless it runs. It tries until that works or ctx ends.
+func (px *Proxy) Restore(ctx context.Context) {
+	start := func() error {
+		if px.server != nil {
+			return nil
+		}
+		return px.open(ctx, px.Host.saved.proxy)
+	}
+	_ = failure.Try(ctx, px.Host.cfg.Log, func() error { return px.Host.locked(ctx, start) },
+		"the proxy for this host's programs does not run; free its address, or give 'weave proxy' another")
 }
 
 // Set implements api.SetHostProxy.
@@ -50,6 +58,7 @@ func (px *Proxy) Set(ctx context.Context, q api.HostProxyRequest) (reply api.Hos
 		*saved = q
 		return nil
 	})
+	px.Restore(context.WithoutCancel(ctx)) // the request may have replaced a proxy that failed, or lost one that ran
 	return reply, err
 }
 

@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 )
 
@@ -54,15 +55,14 @@ type Saved struct {
 // Recall loads the memberships, and lists their interfaces in the records. It must be called before the policy opens, because the
 // interfaces of the previous run still carry traffic.
 func Recall(st *store.Store, stack hostnet.Stack, rs *records.Records, log *slog.Logger) Saved {
-	d := load[savedDefault](st, keyExpose, log, "cannot read the saved exposed addresses; run 'weave expose' again")
+	d := load[savedDefault](st, keyExpose, log)
 	s := Saved{
 		members: map[string]*membership{
 			"": {state: state{Places: d.Places, Plain: d.Plain, Named: d.Named, Withdrawn: d.Withdrawn}, shown: d.Shown},
 		},
 		proxy: api.HostProxyRequest{At: d.Proxy, Network: d.ProxyNetwork, Outside: d.ProxyOutside},
 	}
-	const unreadable = "cannot read which networks this host was in; run 'weave expose --network' again"
-	for name, one := range load[map[string]*savedSeparate](st, keyNetworks, log, unreadable) {
+	for name, one := range load[map[string]*savedSeparate](st, keyNetworks, log) {
 		if one == nil || name == "" {
 			continue
 		}
@@ -82,12 +82,20 @@ func Recall(st *store.Store, stack hostnet.Stack, rs *records.Records, log *slog
 	return s
 }
 
-// load reads a record, if there is one. It deletes an unreadable record and logs the warning.
-func load[T any](st *store.Store, key string, log *slog.Logger, warning string) (v T) {
-	if text, ok := st.Get(key); !ok || json.Unmarshal(text, &v) == nil {
+// textUnreadable is the failure of a damaged record. The user's next expose or hide ends it.
+const textUnreadable = "cannot read where this host was exposed; run 'weave expose' again, or 'weave hide'"
+
+// load reads a record, if there is one. It deletes an unreadable record and reports that.
+func load[T any](st *store.Store, key string, log *slog.Logger) (v T) {
+	text, ok := st.Get(key)
+	if !ok {
 		return v
 	}
-	log.Warn(warning)
+	err := json.Unmarshal(text, &v)
+	if err == nil {
+		return v
+	}
+	failure.Note(log, err, textUnreadable)
 	st.Keep(store.Save{Key: key})
 	return *new(T)
 }

@@ -24,6 +24,7 @@ import (
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -38,6 +39,8 @@ const (
 	serviceOwner = names.ServiceOwner
 	// serviceInterval is how often targets are resolved and probed.
 	serviceInterval = 3 * time.Second
+	// textUnreadable is the failure of a damaged record. The next change of the services ends it.
+	textUnreadable = "cannot read this host's saved services; export or import them again, or restart weave to do without them"
 )
 
 // savedServices is the state of Services. It is saved as JSON and survives a reboot.
@@ -86,6 +89,7 @@ type Services struct {
 	saved    savedServices
 	previous []runtime.Forwarding // of the previous run
 	named    []namedAddress       // registered names
+	unsure   bool                 // the last change of the forwarded ports has failed, possibly midway
 	health
 }
 
@@ -106,10 +110,12 @@ func (s *Services) Wake() { queue.Wake(s.kick) }
 func (s *Services) Restore(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if text, ok := s.cfg.Store.Get(keyServices); ok && json.Unmarshal(text, &s.saved) != nil {
-		s.cfg.Log.Warn("cannot read this host's saved services; export or import them again")
-		s.saved = savedServices{}
-		s.cfg.Store.Keep(store.Save{Key: keyServices})
+	if text, ok := s.cfg.Store.Get(keyServices); ok {
+		if err := json.Unmarshal(text, &s.saved); err != nil {
+			failure.Note(s.cfg.Log, err, textUnreadable)
+			s.saved = savedServices{}
+			s.cfg.Store.Keep(store.Save{Key: keyServices})
+		}
 	}
 	err := s.migratePublished()
 	s.previous = s.saved.Forwarded
@@ -194,16 +200,10 @@ func (s *Services) Run(ctx context.Context) error {
 	s.loadNames()
 	tick := ticker.New(serviceInterval)
 	defer tick.Stop()
-	reported := ""
 	for {
-		text := ""
-		if err := s.refresh(ctx); err != nil {
-			text = err.Error()
+		if err := s.refresh(ctx); ctx.Err() == nil {
+			failure.Note(s.cfg.Log, err, "some of this host's services or published ports do not work")
 		}
-		if text != "" && text != reported && ctx.Err() == nil {
-			s.cfg.Log.Warn("cannot update this host's services", "err", text)
-		}
-		reported = text
 		select {
 		case <-ctx.Done():
 			return nil
@@ -216,7 +216,7 @@ func (s *Services) Run(ctx context.Context) error {
 func (s *Services) refresh(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0 && len(s.named) == 0 {
+	if len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0 && len(s.named) == 0 && !s.unsure {
 		return nil
 	}
 	return s.reconcile(ctx, scope{every: true})
@@ -371,6 +371,7 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 		warnings = append(warnings, more...)
 	}
 	if err == nil {
+		failure.Note(s.cfg.Log, nil, textUnreadable)
 		return warnings, nil
 	}
 	s.saved.List = before
@@ -455,10 +456,11 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 		}
 	}
 	var err error
-	if !slices.EqualFunc(forwarded, s.saved.Forwarded, sameForwarding) {
+	if s.unsure || !slices.EqualFunc(forwarded, s.saved.Forwarded, sameForwarding) {
 		if err = s.cfg.Stack.Forward(forwarded); err != nil {
 			forwarded = nil // the state is unknown now
 		}
+		s.unsure = err != nil
 		s.saved.Forwarded = forwarded
 		err = errors.Join(err, s.save())
 	}
