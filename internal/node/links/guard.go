@@ -14,6 +14,7 @@ import (
 
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/netlink"
@@ -24,6 +25,8 @@ const (
 	settleLinks = 200 * time.Millisecond
 	// linkCheckInterval is how often the interfaces are checked without a notification. The kernel sends none for most sysctls.
 	linkCheckInterval = time.Minute
+	// repairAgain is the pause after a repair that has failed.
+	repairAgain = 5 * time.Second
 
 	// More than contestLimit repairs within contestSpan mean that another program keeps undoing them. Repairs then back off.
 	contestLimit = 5
@@ -69,6 +72,7 @@ type Guard struct {
 	Log    *slog.Logger
 
 	interference atomic.Pointer[string]
+	retry        <-chan time.Time // nil unless the last repair has failed
 }
 
 // Interference describes an ongoing conflict with another program. It returns "" if there is none.
@@ -85,12 +89,10 @@ func (g *Guard) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	changes := disturbances{pending: make(chan struct{}, 1)}
-	go func() {
-		if err := g.Bridge.WatchLinks(ctx, changes.add); err != nil && ctx.Err() == nil {
-			g.Log.Warn("cannot watch the host's interfaces; changes will be repaired later than usual", "err", err)
-			changes.add(netlink.Disturbed{All: true})
-		}
-	}()
+	go failure.Supervise(ctx, g.Log, func(ctx context.Context) error {
+		defer changes.add(netlink.Disturbed{All: true}) // notifications are lost until the next call
+		return g.Bridge.WatchLinks(ctx, changes.add)
+	}, "cannot watch the host's interfaces; changes are repaired later than usual")
 	var c contest
 	check := ticker.New(linkCheckInterval)
 	defer check.Stop()
@@ -101,6 +103,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		case <-check.C:
 			changes.add(netlink.Disturbed{All: true})
 		case <-changes.pending:
+		case <-g.retry:
 		}
 		if !wait.Sleep(ctx, max(settleLinks, c.backoff)) {
 			return nil
@@ -162,9 +165,12 @@ func (g *Guard) restore(ctx context.Context, c *contest, changes *disturbances) 
 	case errors.Is(err, netlink.ErrTorn):
 		return err
 	case err != nil:
-		g.Log.Warn("cannot repair weave's interfaces on this host", "err", err)
 		changes.checkAll()
+		g.retry = time.After(repairAgain)
+	default:
+		g.retry = nil
 	}
+	failure.Note(g.Log, err, "cannot repair weave's interfaces on this host; containers may be cut off")
 	if len(did) == 0 {
 		if c.calm(time.Now()) {
 			g.interference.Store(nil)

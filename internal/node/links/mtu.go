@@ -13,13 +13,15 @@ import (
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 )
 
 const (
-	mtuInterval = time.Second // between checks of the paths
+	mtuInterval = time.Second      // between checks of the paths
+	resizeAgain = 10 * time.Second // after a change that has failed
 	// guessedOverhead is the encapsulation overhead in bytes that is assumed before any path is measured. It allows for IPv6.
 	guessedOverhead = 102
 )
@@ -37,6 +39,8 @@ type MTU struct {
 
 	reported int // the MTU in this peer's record
 	choice   mtuChoice
+	was      int       // the MTU before the last change
+	retry    time.Time // when that change is repeated; zero unless it has failed
 }
 
 // FirstMTU returns the initial value for --mtu auto: the saved one, or else an estimate from the host's interfaces.
@@ -83,26 +87,32 @@ func (k *MTU) check(ctx context.Context, now time.Time) {
 	if fit != 0 && fit != k.reported && k.Mesh.Submit(ctx, peer.MTU{MTU: uint16(fit)}) == nil {
 		k.reported = fit
 	}
-	if next != current {
-		k.change(ctx, current, next)
+	switch {
+	case next != current:
+		k.was = current
+		k.apply(ctx, now, next)
+		k.Store.Keep(store.Save{Key: keyMTU, Value: []byte(strconv.Itoa(next))})
+		k.Log.Info("MTU of containers changed", "was", current, "is", next)
+	case !k.retry.IsZero() && now.After(k.retry):
+		k.apply(ctx, now, current)
 	}
 }
 
-// change sets the MTU of this host's interfaces, in an order that never leaves the bridge with a smaller MTU than a container.
-func (k *MTU) change(ctx context.Context, was, mtu int) {
+// apply sets the MTU of this host's interfaces, in an order that never leaves the bridge with a smaller MTU than a container.
+func (k *MTU) apply(ctx context.Context, now time.Time, mtu int) {
 	var err error
-	if mtu > was {
+	if mtu > k.was {
 		err = k.Bridge.SetMTU(mtu)
 	}
 	err = errors.Join(err, k.Resize(ctx, mtu))
-	if mtu < was {
+	if mtu < k.was {
 		err = errors.Join(err, k.Bridge.SetMTU(mtu))
 	}
-	k.Store.Keep(store.Save{Key: keyMTU, Value: []byte(strconv.Itoa(mtu))})
+	k.retry = time.Time{}
 	if err != nil {
-		k.Log.Warn("cannot set the new MTU on every interface", "mtu", mtu, "err", err)
+		k.retry = now.Add(resizeAgain)
 	}
-	k.Log.Info("MTU of containers changed", "was", was, "is", mtu)
+	failure.Note(k.Log, err, "cannot set the network's MTU on every interface; large packets may be lost")
 }
 
 const keyMTU = "mtu" // state file key: the last automatic MTU, in decimal
