@@ -49,6 +49,16 @@ func problemsOf(links []Link, services []ServiceTarget, advice string) (list []P
 	return list
 }
 
+// Conflicts lists the problems of the survey's networks, which belong to no host.
+func (s Survey) Conflicts() (list []string) {
+	for _, n := range s.Networks {
+		if n.Problem != "" {
+			list = append(list, "the network "+n.Name+" starts no containers: "+n.Problem)
+		}
+	}
+	return list
+}
+
 // AllProblems lists why a host is silent, its own problems, and those of its links and services.
 func (h Host) AllProblems() []string {
 	return append(h.ownProblems(), Texts(problemsOf(h.Links, h.Services, ""))...)

@@ -11,6 +11,7 @@ import (
 	"weave.example/weave/internal/node/capture"
 	"weave.example/weave/internal/node/flows"
 	"weave.example/weave/internal/node/hosts"
+	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/status"
 	"weave.example/weave/internal/node/survey"
 	"weave.example/weave/peer"
@@ -34,11 +35,18 @@ func (n *node) describe(ctx context.Context, scope api.Scope) *api.Description {
 	return d
 }
 
+// describeAlone is like describe, with the conflicts of networks. A survey has those in its catalogue, and not once for each host.
+func (n *node) describeAlone(ctx context.Context, scope api.Scope) *api.Description {
+	d := n.describe(ctx, scope)
+	n.catalogue.DescribeConflicts(d)
+	return d
+}
+
 // openStatus opens the status, the report and the metrics of health.
 func (n *node) openStatus(_ context.Context, p *part) error {
 	all := status.AllHosts{Calls: n.calls, Members: n.hosts}
-	p.operations = append(status.Operations(n.describe), api.GetParts.By(all.Parts))
-	p.metrics = []prometheus.Collector{status.Health(n.describe)}
+	p.operations = append(status.Operations(n.describeAlone), api.GetParts.By(all.Parts))
+	p.metrics = []prometheus.Collector{status.Health(n.describeAlone)}
 	return nil
 }
 
@@ -74,6 +82,9 @@ func (n *node) surveyCatalogue() api.Catalogue {
 	for i, one := range c.Networks {
 		if net := n.catalogue.Get(one.Name); net != nil && one.Name != api.DefaultNetwork {
 			c.Networks[i].Segment = net.Segment
+		}
+		if one.Problem != "" {
+			c.Networks[i].Problem += networkloop.ConflictRemedy
 		}
 	}
 	return c

@@ -220,6 +220,18 @@ func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
 	return r, err
 }
 
+// ConflictRemedy ends the text of a network's fault.
+const ConflictRemedy = "; stop or disconnect its containers, and remove it from each engine that still has it"
+
+// DescribeConflicts adds a problem for each network that has a fault.
+func (l *Loop) DescribeConflicts(d *api.Description) {
+	for _, n := range l.List() {
+		if n.Fault != "" {
+			d.AddProblems(api.ProblemSubnet, fmt.Sprintf("the network %s that was created on %s starts no containers: %s%s", n.Name, n.Host, n.Fault, ConflictRemedy))
+		}
+	}
+}
+
 // Describe adds the networks to the host's description.
 func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	l.describeCollisions(d)
@@ -234,11 +246,8 @@ func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	for _, s := range catalogue.Networks {
 		one := api.NetworkStatus{Name: s.Name, Subnets: api.Texts(s.Prefixes()), Fault: s.Fault, Warning: catalogue.Collision(&s)}
 		for name, count := range s.Use {
-			host := name.String()
-			if p := v.Peer(name); p != nil {
-				host = p.Nickname
-			}
-			one.Containers, one.Hosts = one.Containers+count, append(one.Hosts, fmt.Sprintf("%s(%d)", host, count))
+			one.Containers += count
+			one.Hosts = append(one.Hosts, fmt.Sprintf("%s(%d)", nickname(v, name), count))
 		}
 		slices.Sort(one.Hosts)
 		d.Networks = append(d.Networks, one)
