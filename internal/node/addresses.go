@@ -13,6 +13,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/allocator"
 	"weave.example/weave/internal/node/inuse"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
@@ -56,20 +57,28 @@ func (n *node) openInUse(_ context.Context, p *part) error {
 // readdressTimeout bounds one change of address.
 const readdressTimeout = 30 * time.Second
 
-// readdress gives a running container, or the host itself, a new address after a conflict.
+// readdress gives a running container, or the host itself, a new address after a conflict. It tries until that works or ctx ends.
 func (n *node) readdress(ctx context.Context, h ipam.Holding) {
+	_ = failure.Try(ctx, n.log, func() error { return n.changeAddress(ctx, h) },
+		"cannot give a container a new address; it still shares its address with another", "address", h.CIDR, "owner", h.OwnerID)
+}
+
+// changeAddress is one attempt of readdress. It does nothing if the conflict is over.
+func (n *node) changeAddress(ctx context.Context, h ipam.Holding) error {
 	ctx, cancel := context.WithTimeout(ctx, readdressTimeout)
 	defer cancel()
-	change := n.verbs.Readdress
-	if h.OwnerID == api.HostOwner {
-		change = n.exposure.Readdress
+	change := n.exposure.Readdress
+	if h.OwnerID != api.HostOwner {
+		if p, _ := n.ports.InDefault(h.OwnerID); !slices.Contains(p.Addresses, h.CIDR) {
+			return nil
+		}
+		change = n.verbs.Readdress
 	}
 	got, err := change(ctx, h)
-	if err != nil {
-		n.log.Warn("cannot give a container a new address; it still shares its address with another", "address", h.CIDR, "owner", h.OwnerID, "err", err)
-		return
+	if err == nil && got != h.CIDR {
+		n.log.Info("changed a container's address, because an older container on another host has the same one", "owner", h.OwnerID, "was", h.CIDR, "is", got)
 	}
-	n.log.Info("changed a container's address, because an older container on another host has the same one", "owner", h.OwnerID, "was", h.CIDR, "is", got)
+	return err
 }
 
 // excludeAddresses keeps the allocator from handing out what networks have reserved, and the addresses of clients. It runs until ctx ends.

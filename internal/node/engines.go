@@ -42,6 +42,10 @@ func (n *node) openProxy(_ context.Context, p *part) error {
 	proxy, err := n.docker.OpenProxy(n.watcher.Await)
 	p.loop(followEngines, "serve the Docker proxy", proxy.Run)
 	p.operations, p.describe, p.close = proxy.Operations(), proxy.Describe, proxy.Close
+	if err != nil && n.continues() {
+		n.log.Warn("cannot open the Docker proxy; weave starts without it", "err", err) // its Run tries again
+		return nil
+	}
 	return err
 }
 

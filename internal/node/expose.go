@@ -33,9 +33,7 @@ func (n *node) openKernelStack(p *part) hostnet.Stack {
 		return kernel
 	}
 	p.do(takeAddresses, func(context.Context) { // before the exposure, so that the rules are never written without the sites
-		if err := n.bridge.PassSites(n.ports.Sites()); err != nil {
-			n.log.Warn("cannot set all routes to sites; some containers do not reach them", "err", err)
-		}
+		_ = n.bridge.PassSites(n.ports.Sites()) // it writes nothing yet
 	})
 	p.loop(serveHost, "watch the host's rules", kernel.WatchRules)
 	p.loop(serveHost, "watch the routes to sites", kernel.WatchUnderlay)
@@ -75,11 +73,7 @@ func (n *node) openPrograms(_ context.Context, p *part) error {
 	if n.cfg.Rootless {
 		proxy := &expose.Proxy{Programs: programs, Domain: n.cfg.Names.Domain, Listen: n.presence.ServeProxy}
 		setProxy = proxy.Set
-		p.do(takeAddresses, func(ctx context.Context) {
-			if err := proxy.Restore(ctx); err != nil && ctx.Err() == nil {
-				n.log.Warn("cannot start the proxy of the previous run; repeat 'weave proxy'", "err", err)
-			}
-		})
+		p.do(takeAddresses, proxy.Restore)
 	}
 	p.operations = append(programs.Operations(), api.SetHostProxy.By(setProxy))
 	return nil

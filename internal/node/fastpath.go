@@ -9,6 +9,7 @@ import (
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/encryption/manager"
@@ -43,11 +44,15 @@ func (n *node) openFast(_ context.Context, p *part) error {
 	device, noDevice := n.openWireGuard()
 	kernel, err := n.bridge.OpenFast(fastdp.Config{Port: n.cfg.Port + 1, Local: n.cfg.Host, WireGuard: device})
 	if err != nil {
+		const text = "cannot open the kernel path; all frames go through user space"
 		f.Off = "not possible here"
-		if errors.Is(err, fastdp.ErrPortTaken) {
+		if errors.Is(err, fastdp.ErrPortTaken) { // no retry: peers learn at the start whether this host has the path
 			f.Off = fmt.Sprintf("UDP port %d is taken here", n.cfg.Port+1)
+			failure.Note(f.Log, fmt.Errorf("%s; free it and restart weave, or launch with --no-fastdp", f.Off), text)
+		} else {
+			f.Log.Warn(text, "err", err)
+			n.checkEncryption(n.cfg.FastEncryption, "there is no kernel path")
 		}
-		f.Log.Warn("cannot open the kernel path; all frames go through user space", "err", err)
 		if device != nil {
 			device.Close()
 		}
@@ -62,6 +67,8 @@ func (n *node) openFast(_ context.Context, p *part) error {
 	if n.cfg.FastEncryption != config.EncryptWireGuard {
 		support = n.bridge.IPsecSupport()
 	}
+	n.checkEncryption(config.EncryptWireGuard, noDevice)
+	n.checkEncryption(config.EncryptIPsec, support.IPv4)
 	if !n.cfg.NoESPOffload {
 		n.bridge.OffloadESP()
 	}
@@ -75,6 +82,14 @@ func (n *node) openFast(_ context.Context, p *part) error {
 		Sealed: n.sessions.Sealed(), Secrets: peer.IDsOf(n.memory.Secrets), SameTargets: slices.Equal(targets, n.memory.Mesh.Targets),
 		Scope: peer.FirstScope(peer.Config{Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, NoDiscovery: n.cfg.NoDiscovery}, targets),
 	})
+}
+
+// checkEncryption reports a failure if the user has chosen a method for the kernel path, and why says that the host lacks it.
+func (n *node) checkEncryption(method, why string) {
+	if why != "" && method == n.cfg.FastEncryption && method != config.EncryptAuto && n.sessions.Sealed() {
+		failure.Note(n.log, fmt.Errorf("%s; correct that and restart weave, or launch without the option", why),
+			"--fastdp-encryption "+method+" does not work; encrypted frames go through user space")
+	}
 }
 
 // openWireGuard creates the kernel's WireGuard device, or returns the reason why there is none.
@@ -103,6 +118,7 @@ func (n *node) openWireGuard() (device *wireguard.Device, why string) {
 
 // addWireGuard implements paths.Fastdp.AddWireGuard.
 func (n *node) addWireGuard() (device *wireguard.Device, why string) {
+	defer func() { n.checkEncryption(config.EncryptWireGuard, why) }()
 	if device, why = n.openWireGuard(); device == nil {
 		return nil, why
 	}

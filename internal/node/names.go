@@ -17,7 +17,9 @@ import (
 	"weave.example/weave/internal/node/resolver"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/node/singles"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
 )
 
@@ -93,9 +95,8 @@ func (n *node) openNaming(_ context.Context, p *part) error {
 		return nil
 	}
 	p.do(restoreNames, func(ctx context.Context) {
-		if err := n.names.Restore(ctx, n.naming.Alive); err != nil {
-			n.log.Warn("cannot restore all names of the previous run; some do not resolve", "err", err)
-		}
+		_ = failure.Try(ctx, n.log, func() error { return n.names.Restore(ctx, n.naming.Alive) },
+			"cannot restore all names of the previous run; some do not resolve")
 	})
 	p.do(followEngines, func(ctx context.Context) { n.names.Prune(ctx, n.naming.Alive) }) // more containers may have been found gone
 	p.loop(followEngines, "take the names from copies", n.claims.Follow)
@@ -152,21 +153,24 @@ func (n *node) exposedAround(a netip.Addr) bool {
 // the segment's stack.
 func (n *node) serveSegment(ctx context.Context, number uint16, segment ports.Segment) error {
 	g, ctx := errgroup.WithContext(ctx)
-	switch s := segment.(type) {
-	case *ports.Bridged:
+	supervise := func(text string, run func(context.Context) error) {
 		g.Go(func() error {
-			if err := s.WatchPolicy(ctx); err != nil {
-				n.log.Info("cannot watch the policy's table in a network; it is restored only with the next change", "segment", number, "err", err)
-			}
+			failure.Supervise(ctx, n.log, run, text, "segment", number)
 			return nil
 		})
+	}
+	const unserved = "the name server of a network does not run; its containers may not resolve names"
+	switch s := segment.(type) {
+	case *ports.Bridged:
+		supervise("cannot watch the policy's table in a network; it is restored only with the next change",
+			func(ctx context.Context) error { return netlink.UnlessUnfiltered(s.WatchPolicy(ctx)) })
 		if n.names != nil {
-			g.Go(func() error { return n.names.ServeSegment(ctx, number, s.Host) })
+			supervise(unserved, func(ctx context.Context) error { return n.names.ServeSegment(ctx, number, s.Host) })
 		}
 	case *rootless.Segment:
 		g.Go(func() error { return s.Presence.Run(ctx) })
 		if n.names != nil {
-			g.Go(func() error { return n.names.ServeStack(ctx, number, s.Presence) })
+			supervise(unserved, func(ctx context.Context) error { return n.names.ServeStack(ctx, number, s.Presence) })
 		}
 	}
 	return g.Wait()

@@ -2,12 +2,14 @@ package node
 
 import (
 	"context"
+	"errors"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime/netlink/firewall"
 )
@@ -72,11 +74,12 @@ func (n *node) openPods(_ context.Context, p *part) (err error) {
 }
 
 // removePodRules removes the network policies that an earlier daemon has enforced.
-func (n *node) removePodRules(context.Context, *part) error {
-	for _, name := range firewall.PodPolicies {
-		if err := n.bridge.SetPodPolicy(name, nil); err != nil {
-			n.log.Warn("cannot remove the network policies of Kubernetes; they may still drop packets", "err", err)
+func (n *node) removePodRules(ctx context.Context, _ *part) error {
+	_ = failure.Try(ctx, n.log, func() (err error) {
+		for _, name := range firewall.PodPolicies {
+			err = errors.Join(err, n.bridge.SetPodPolicy(name, nil))
 		}
-	}
+		return err
+	}, "cannot remove the network policies of Kubernetes; they may still drop packets")
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"syscall"
 
@@ -12,6 +13,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer/link"
 )
 
@@ -21,8 +23,8 @@ func (n *node) probes() []entry {
 	return []entry{
 		{"open the data plane", always, probe(n.probeUDP)},
 		{"open the control plane", always, probe(n.probeTCP)},
-		{"open the name server", n.cfg.Names.Domain != "" && n.cfg.Names.Listen.IsValid(), probe(n.probeNames)},
-		{"open the Docker proxy", always, probe(func(context.Context) error { return docker.ProbeProxy(n.cfg) })},
+		{"open the name server", n.cfg.Names.Domain != "" && n.cfg.Names.Listen.IsValid(), n.checkNames},
+		{"open the Docker proxy", always, probe(n.probeProxy)},
 		{"open the API socket", always, probe(func(context.Context) error { return server.Probe(filepath.Join(n.cfg.Paths.Run, api.SocketName)) })},
 	}
 }
@@ -62,8 +64,43 @@ func (n *node) probeTCP(context.Context) error {
 	return nil
 }
 
-func (n *node) probeNames(ctx context.Context) error {
-	packets, streams, err := dnsserver.Listen(ctx, n.cfg.Names.Listen, 1)
+// continues reports whether the daemon continues an earlier launch, as after a boot or a crash. Nobody may be there to read a refusal, so
+// it starts without what the surroundings deny it. Only the parts' open functions may call it.
+func (n *node) continues() bool { return n.cfg.Resume && !n.found.absent }
+
+func (n *node) probeProxy(context.Context) error {
+	if n.continues() {
+		return nil
+	}
+	return docker.ProbeProxy(n.cfg)
+}
+
+// checkNames probes --dns-listen-address. A daemon that continues does without that option, and starts again once it can have the address.
+func (n *node) checkNames(ctx context.Context, p *part) error {
+	at := n.cfg.Names.Listen
+	try := probe(func(ctx context.Context) error { return probeNames(ctx, at) })
+	err := try(ctx, p)
+	if err == nil || !n.continues() {
+		return err
+	}
+	without := n.cfg.Names
+	without.Listen = netip.AddrPort{}
+	n.cfg.Names = without
+	p.do(answer, func(ctx context.Context) {
+		failure.Resume(ctx, n.log, err, func() error {
+			err := try(ctx, p)
+			if err == nil {
+				n.log.Info("--dns-listen-address is available now", "address", at)
+				n.startAgain()
+			}
+			return err
+		}, "names are served at weave's own address, and not at --dns-listen-address "+at.String())
+	})
+	return nil
+}
+
+func probeNames(ctx context.Context, at netip.AddrPort) error {
+	packets, streams, err := dnsserver.Listen(ctx, at, 1)
 	dnsserver.CloseAll(packets, streams)
 	return err
 }

@@ -2,12 +2,12 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/clients"
 	"weave.example/weave/runtime"
@@ -33,17 +33,17 @@ func (n *node) routeSites(ctx context.Context) error {
 	})
 }
 
-// setSites gives this host and its containers routes to these sites, and to no others. It logs failures. Calls must not overlap, and ctx
-// must last as long as the daemon.
+// setSites gives this host and its containers routes to these sites, and to no others. Calls must not overlap, and ctx must last as long as
+// the daemon.
 func (n *node) setSites(ctx context.Context, sites []runtime.Site) {
 	for _, s := range sites {
 		if lan, ok := n.lanIn(s.Subnet); ok {
 			n.log.Warn("a site overlaps this host's LAN; containers reach that only through the site's router", "site", s.Subnet, "lan", lan)
 		}
 	}
-	var err error
 	if n.bridge != nil {
-		err = errors.Join(n.bridge.PassSites(sites), n.bridge.RouteSites(sites, n.underlay()))
+		n.passSites(ctx, sites)
+		_ = n.bridge.RouteSites(sites, n.underlay()) // it reports its failure
 	} else {
 		list := make([]overlay.Site, len(sites))
 		for i, s := range sites {
@@ -51,9 +51,13 @@ func (n *node) setSites(ctx context.Context, sites []runtime.Site) {
 		}
 		n.presence.SetSites(list)
 	}
-	if err = errors.Join(err, n.ports.SetSites(ctx, sites)); err != nil && ctx.Err() == nil {
-		n.log.Warn("cannot set all routes to sites; some containers do not reach them", "err", err)
-	}
+	_ = n.ports.SetSites(ctx, sites) // likewise
+}
+
+// passSites writes the host's rules for the sites. It tries until that works or ctx ends.
+func (n *node) passSites(ctx context.Context, sites []runtime.Site) {
+	failure.Resume(ctx, n.log, n.bridge.PassSites(sites), n.bridge.RepairRules, // the firewall has the sites even after an error
+		"cannot write the host's rules for the sites behind clients; the host may drop their packets")
 }
 
 // lanIn returns a subnet of this host's interfaces that a site overlaps.

@@ -89,9 +89,10 @@ func (n *node) watchDisk(ctx context.Context) error {
 	return nil
 }
 
-var errRestored = errors.New("weave starts again, with the restored state")
+var errRestored = errors.New("weave starts again")
 
-// IsRestored reports whether Run has ended because a backup waits to replace the state. The caller then calls Run again.
+// IsRestored reports whether Run has ended because a backup waits to replace the state, or because it can now open what it has started
+// without. The caller then calls Run again.
 func IsRestored(err error) bool { return errors.Is(err, errRestored) }
 
 // restart implements api.Restart.
@@ -99,7 +100,13 @@ func (n *node) restart(context.Context, api.None) error {
 	if !store.RestorePending(n.cfg.Paths.Store()) {
 		return api.Invalid("no backup is staged; use 'weave restore'")
 	}
+	n.log.Info("a backup replaces the state")
+	n.startAgain()
+	return nil
+}
+
+// startAgain ends the daemon so that its caller runs it again.
+func (n *node) startAgain() {
 	n.restoring.Store(true)
 	n.stop()
-	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/records"
 	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime/netlink"
 )
@@ -105,7 +106,7 @@ func (in *Inspector) Run(ctx context.Context) error {
 func (in *Inspector) Inspect(ctx context.Context) { in.inspect(ctx, false) }
 
 // inspect keeps the addresses that are on the bridge or its ports without a record from being allocated. Without a bridge there are none,
-// because an interface without a record has no carrier. With onlyKnown set, it does nothing unless the last inspection found some.
+// because an interface without a record has no carrier. With onlyKnown set, it does nothing unless the last inspection found some or failed.
 //
 // At the start it keeps all of them, because the state may be older than the interfaces. Those that appear later were added by other
 // programs. They count only if this host could allocate them, so that a container cannot take the addresses of other hosts.
@@ -113,7 +114,7 @@ func (in *Inspector) inspect(ctx context.Context, onlyKnown bool) {
 	called := time.Now()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if !in.adopted.Load() || in.Bridge == nil || called.Before(in.next) || onlyKnown && len(in.found) == 0 {
+	if !in.adopted.Load() || in.Bridge == nil || called.Before(in.next) || onlyKnown && len(in.found) == 0 && !in.failed {
 		return
 	}
 	began := time.Now()
@@ -128,9 +129,7 @@ func (in *Inspector) inspect(ctx context.Context, onlyKnown bool) {
 	if len(all) > manyAddresses {
 		in.next = time.Now().Add(inspectPause * time.Since(began))
 	}
-	if err != nil && !in.failed {
-		in.Log.Warn("addresses on interfaces cannot be compared with the records", "err", err)
-	}
+	failure.Note(in.Log, err, "cannot read the addresses on all interfaces; weave may allocate one that is in use")
 	in.failed = err != nil
 
 	all = in.withoutAllowed(in.withoutDerived(all))

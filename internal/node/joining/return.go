@@ -14,6 +14,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/joining/compare"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/ipam"
 )
@@ -87,8 +88,10 @@ func (r *Return) Replace(ctx context.Context) error {
 		}
 		var retry <-chan time.Time
 		if err != nil && ctx.Err() == nil {
-			r.Log.Warn("cannot give up an address that another host uses; trying again", "err", err)
 			retry = time.After(retryInterval)
+		}
+		if ctx.Err() == nil {
+			failure.Note(r.Log, err, "cannot give up an address that another host uses")
 		}
 		select {
 		case <-ctx.Done():

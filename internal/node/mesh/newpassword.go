@@ -12,6 +12,7 @@ import (
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
 )
 
@@ -126,8 +127,8 @@ func (s *Secrets) Run(ctx context.Context) error {
 			err = s.spread(ctx, sent)
 		}
 		s.mu.Unlock()
-		if err != nil && ctx.Err() == nil {
-			s.log.Warn("cannot adopt or pass on the network's new password; trying again", "err", err)
+		if ctx.Err() == nil {
+			failure.Note(s.log, err, "cannot adopt or pass on the network's new password")
 		}
 		wait := resendMax
 		for _, t := range sent {
