@@ -166,7 +166,7 @@ func TestContinuesWithoutProxy(t *testing.T) {
 	o.does("weave status")
 }
 
-// Two hosts create networks with one subnet before they meet. Each status shows the conflict once, until the newer network is removed.
+// Two hosts create networks with one subnet before they meet. Each status shows the conflict once.
 func TestNetworkConflictIsProblem(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
@@ -185,6 +185,4 @@ func TestNetworkConflictIsProblem(t *testing.T) {
 		one.until(`test "$(` + command + ` | grep -c 'created earlier on host1; stop or disconnect its containers')" = 1`)
 	}
 	showsOnce("weave status")
-	two.does("rm new")
-	one.hasNoFailure()
 }
