@@ -66,7 +66,11 @@ func (s Survey) byLabel() []Host {
 func (s Survey) Summaries() []HostSummary {
 	list := []HostSummary{}
 	for _, h := range s.WithoutSymptoms().byLabel() {
-		list = append(list, h.Summary())
+		row := h.Summary()
+		if h.Name == s.Self { // all hosts have the same networks
+			row.Problems = append(row.Problems, s.Conflicts()...)
+		}
+		list = append(list, row)
 	}
 	return list
 }
