@@ -33,6 +33,7 @@ type audit struct {
 
 	staleNames atomic.Pointer[map[string][]string] // see Part.staleNames
 	unmet      atomic.Pointer[[]string]            // see Part.unmetOptions
+	broken     atomic.Pointer[[]string]            // see Part.findBroken
 
 	// Audit owns the following.
 	networks []runtime.EngineNetwork
@@ -47,6 +48,14 @@ func (a *audit) note(c runtime.Container) {
 		a.running.Delete(c.ID)
 	}
 	queue.Wake(a.due)
+}
+
+// expectChange makes the audit read Docker's networks again, once Docker has stored the driver's answer. It sends no event for that.
+func (a *audit) expectChange() {
+	time.AfterFunc(retryDelay, func() {
+		a.stale.Store(true)
+		queue.Wake(a.due)
+	})
 }
 
 // Lacks describes the networks that running containers lack, with their repairs, by container name. The caller must not change the map.
@@ -77,15 +86,33 @@ func (d *Part) Audit(ctx context.Context) error {
 		if !d.engine.Connected() {
 			d.audit.problems.Store(nil)
 			d.audit.unmet.Store(nil)
+			d.audit.broken.Store(nil)
 			continue
 		}
 		if d.audit.stale.Swap(false) && d.refreshAudit(ctx) != nil {
 			d.audit.stale.Store(true)
 		}
 		d.audit.unmet.Store(new(d.unmetOptions()))
+		d.audit.broken.Store(new(d.findBroken()))
 		d.audit.problems.Store(new(d.auditAll(ctx)))
 		d.audit.staleNames.Store(new(d.staleNames()))
 	}
+}
+
+// findBroken describes what does not work in Docker's networks, and in the hosts files of its containers.
+func (d *Part) findBroken() []string {
+	problems := d.repairHosts()
+	for _, n := range d.audit.networks {
+		if fault := n.Options[optionFault]; fault != "" {
+			problems = append(problems, fmt.Sprintf("the swarm's network %s cannot be used: %s", n.Name, fault))
+			d.audit.stale.Store(true) // a new leader may end it without an event
+		}
+		if n.Name == runtime.GatewayBridge && d.outlets.needed() {
+			problems = append(problems, brokenGateway(n))
+		}
+	}
+	slices.Sort(problems)
+	return problems
 }
 
 // refreshAudit reads Docker's networks, and deletes the memberships of removed containers.

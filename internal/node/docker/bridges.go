@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
 )
 
 // keyBridges is the state file's key for the names of Docker's bridges. After a boot Docker starts containers before it answers requests.
@@ -22,6 +23,8 @@ func (d *Part) restoreBridges() {
 // bridgesRetry is the pause after Docker has failed to list its bridges.
 const bridgesRetry = 5 * time.Second
 
+const textBridges = "cannot list Docker's bridges, so containers on a new one with a custom name may reach weave's through the host"
+
 // FollowBridges keeps Docker's bridges closed until ctx ends.
 func (d *Part) FollowBridges(ctx context.Context) error {
 	var retry <-chan time.Time // nil unless the last attempt has failed
@@ -32,15 +35,16 @@ func (d *Part) FollowBridges(ctx context.Context) error {
 		case <-d.bridges:
 		case <-retry:
 			if !d.engine.Connected() { // Notice is called when it is back
+				failure.Note(d.Log, nil, textBridges)
 				retry = nil
 				continue
 			}
 		}
 		names, err := d.client.Bridges(ctx)
+		if retry != nil && ctx.Err() == nil { // a single error may come from a Docker that is stopping
+			failure.Note(d.Log, err, textBridges)
+		}
 		if err != nil {
-			if retry == nil && ctx.Err() == nil {
-				d.Log.Warn("cannot list Docker's bridges; containers on a new one with a custom name may reach weave's through the host", "err", err)
-			}
 			retry = time.After(bridgesRetry)
 			continue
 		}

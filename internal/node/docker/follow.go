@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -60,6 +62,13 @@ const (
 	deleteGrace = 10 * time.Second
 )
 
+// The texts of Sync's failures.
+const (
+	textSync   = "cannot synchronise Docker's networks with other hosts, so a network may be missing here or there"
+	textAside  = "cannot reserve the subnets of other hosts' networks, so Docker may choose overlapping ones"
+	textShadow = "a local Docker network has the name of a weave network, so this host's containers cannot join that one"
+)
+
 // Poke triggers a sync.
 func (n *Nets) Poke() { queue.Wake(n.poke) }
 
@@ -96,7 +105,7 @@ func (n *Nets) Follow(ctx context.Context) error {
 	next := time.NewTimer(0)
 	defer next.Stop()
 	var first sync.Once
-	failing := false
+	var failing time.Time // since when all syncs have failed
 	for {
 		select {
 		case <-ctx.Done():
@@ -111,14 +120,32 @@ func (n *Nets) Follow(ctx context.Context) error {
 		case err == nil:
 			first.Do(func() { close(n.Synced) })
 			next.Reset(syncInterval)
-		default:
-			if !failing {
-				n.cfg.Log.Warn("cannot synchronise Docker's networks with other hosts; retrying", "err", err)
-			}
+			failing = time.Time{}
+			failure.Note(n.cfg.Log, nil, textSync)
+		case n.cfg.Reachable != nil && !n.cfg.Reachable():
 			next.Reset(retryDelay)
+			failing = time.Time{}
+			n.endFailures()
+		case failing.IsZero(): // a sync may cross a change in Docker, or its stop
+			next.Reset(retryDelay)
+			failing = time.Now()
+			n.cfg.Log.Info("cannot synchronise Docker's networks with other hosts; retrying", "err", err)
+		default:
+			next.Reset(retryDelay)
+			if time.Since(failing) >= retryDelay {
+				failure.Note(n.cfg.Log, err, textSync)
+			}
 		}
-		failing = err != nil
 	}
+}
+
+// endFailures ends the failures of Sync, which cannot tell whether they last.
+func (n *Nets) endFailures() {
+	n.syncing.Lock()
+	defer n.syncing.Unlock()
+	failure.Note(n.cfg.Log, nil, textSync)
+	failure.Note(n.cfg.Log, nil, textAside)
+	n.noteShadows(nil)
 }
 
 // Sync reconciles the engine's networks with the catalogue once.
@@ -149,8 +176,8 @@ func (n *Nets) Sync(ctx context.Context) error {
 	for _, c := range n.cfg.Catalogue.List() {
 		listed[c.ID] = c
 	}
-	if err := n.setAside(ctx, all); err != nil {
-		n.cfg.Log.Warn("cannot reserve the subnets of other hosts' networks; Docker may choose overlapping ones", "err", err)
+	if err := n.setAside(ctx, all); ctx.Err() == nil {
+		failure.Note(n.cfg.Log, err, textAside)
 	}
 	var errs []error
 	has := map[string]bool{} // names that the engine still has
@@ -168,30 +195,42 @@ func (n *Nets) Sync(ctx context.Context) error {
 	for _, name := range n.forgetUnlisted(there) {
 		has[name] = true
 	}
-	if !n.shadowed(networks.Default, others) && !has[networks.Default] {
+	shadows := map[string]string{}
+	shadowed := func(name string) bool {
+		driver, yes := others[name]
+		if yes {
+			shadows[name] = driver
+		}
+		return yes
+	}
+	if !shadowed(networks.Default) && !has[networks.Default] {
 		_, err := n.createInEngine(ctx, networks.Network{Name: networks.Default, Subnet: n.cfg.Default, Options: map[string]string{runtime.OptionShared: "true"}})
 		errs = append(errs, err)
 	}
 	for _, c := range n.cfg.Catalogue.List() {
-		if !has[c.Name] && c.Fault == "" && !c.Swarm() && !n.shadowed(c.Name, others) {
+		if !has[c.Name] && c.Fault == "" && !c.Swarm() && !shadowed(c.Name) {
 			_, err := n.createInEngine(ctx, c)
 			errs = append(errs, err)
 		}
 		errs = append(errs, n.takeOver(ctx, c))
 	}
+	n.noteShadows(shadows)
 	n.noteLow()
 	return errors.Join(errs...)
 }
 
-// shadowed reports whether the engine has a network of another driver with this name, and warns once. The caller holds n.syncing.
-func (n *Nets) shadowed(name string, others map[string]string) bool {
-	driver, yes := others[name]
-	if yes && !n.shadows[name] {
-		n.cfg.Log.Warn("a local Docker network has the name of a weave network; remove it so that this host's containers can join the weave network",
-			"network", name, "driver", driver)
+// noteShadows replaces the failures of the networks that one of another driver hides. drivers has that driver by their names. The caller
+// holds n.syncing.
+func (n *Nets) noteShadows(drivers map[string]string) {
+	for name := range n.shadows {
+		if _, lasts := drivers[name]; !lasts {
+			failure.Note(n.cfg.Log, nil, textShadow, "network", name)
+		}
 	}
-	n.shadows[name] = yes
-	return yes
+	for name, driver := range drivers {
+		failure.Note(n.cfg.Log, fmt.Errorf("it has the driver %s; run 'docker network rm %s'", driver, name), textShadow, "network", name)
+	}
+	n.shadows = drivers
 }
 
 // reconcile finds or creates the catalogue's counterpart of one of the engine's networks. It removes the engine's network if another host

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -14,9 +15,15 @@ import (
 // gatewayLabel marks a gateway network that weave has created.
 const gatewayLabel = "works.weave.gateway"
 
+// optionBridgeName names the bridge of a network. Without it, Docker takes the first shortID digits of the network's ID.
+const (
+	optionBridgeName = "com.docker.network.bridge.name"
+	shortID          = 12
+)
+
 // gatewayOptions are those that Docker would give its gateway network (moby/moby, libnetwork).
 var gatewayOptions = map[string]string{
-	"com.docker.network.bridge.name":                 runtime.GatewayBridge,
+	optionBridgeName:                                 runtime.GatewayBridge,
 	"com.docker.network.bridge.enable_icc":           "false",
 	"com.docker.network.bridge.enable_ip_masquerade": "true",
 }
@@ -93,6 +100,27 @@ func (n *Nets) removeGateway(ctx context.Context, id string) (remedy string) {
 	}
 	if err != nil {
 		return fmt.Sprintf("weave cannot replace the network (%v). If a swarm holds it, run 'docker swarm leave', and join again once this problem has gone", err)
+	}
+	return ""
+}
+
+// brokenGateway describes a gateway network whose bridge carries no traffic, and otherwise returns "".
+func brokenGateway(n runtime.EngineNetwork) string {
+	name := n.Options[optionBridgeName]
+	if name == "" && len(n.ID) >= shortID {
+		name = "br-" + n.ID[:shortID]
+	}
+	all, err := net.Interfaces()
+	if err != nil || n.Driver != "bridge" {
+		return ""
+	}
+	text := "the containers in weave's networks have no outbound traffic and no published ports through Docker's network " + n.Name +
+		", because its bridge " + name
+	switch i := slices.IndexFunc(all, func(link net.Interface) bool { return link.Name == name }); {
+	case i < 0:
+		return text + " is gone; restart Docker"
+	case all[i].Flags&net.FlagUp == 0:
+		return text + " is down; run 'ip link set " + name + " up'"
 	}
 	return ""
 }

@@ -1,9 +1,11 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/netip"
 	"os"
@@ -26,6 +28,8 @@ const keyDataRoot = "docker/data-root"
 type hostsFiles struct {
 	editing   sync.Mutex
 	rootKnown atomic.Bool // the saved directory is that of the running dockerd
+
+	uncorrected sync.Map // by ID, the endpoints for repairHosts
 }
 
 // correctHosts corrects the line for an endpoint's address in the hosts file of its container. If that is not known yet, it tries all files.
@@ -36,19 +40,37 @@ func (d *Part) correctHosts(ctx context.Context, endpoint string) {
 	}
 	d.learnDataRoot(ctx)
 	if id := d.containerAt(p); id != "" {
-		d.editHosts(id, p, hostsfile.Unmap)
+		if err := d.editHosts(id, p, hostsfile.Unmap); err != nil {
+			d.hosts.uncorrected.Store(endpoint, true)
+		}
 		return
 	}
 	all, _ := os.ReadDir(d.containersDir()) // Started tries again
 	for _, dir := range all {
-		d.editHosts(dir.Name(), p, hostsfile.Unmap)
+		_ = d.editHosts(dir.Name(), p, hostsfile.Unmap)
 	}
+}
+
+// repairHosts repeats the corrections that have failed, and describes those that still do.
+func (d *Part) repairHosts() (problems []string) {
+	for endpoint := range d.hosts.uncorrected.Range {
+		p, _ := d.Ports.Endpoint(endpoint.(string))
+		err := d.editHosts(d.containerAt(p), p, hostsfile.Unmap)
+		if err == nil {
+			d.hosts.uncorrected.Delete(endpoint)
+			continue
+		}
+		problems = append(problems, fmt.Sprintf("cannot correct /etc/hosts of the container %s, so its host name may give a wrong address: %v", d.containerName(p), err))
+	}
+	return problems
 }
 
 // leaveHosts removes that line, as Docker would when the container leaves the network.
 func (d *Part) leaveHosts(endpoint string) {
 	p, _ := d.Ports.Endpoint(endpoint)
-	d.editHosts(d.containerAt(p), p, hostsfile.RemoveUnmapped)
+	if err := d.editHosts(d.containerAt(p), p, hostsfile.RemoveUnmapped); err != nil {
+		d.Log.Warn("cannot take an address out of a container's /etc/hosts", "container", d.containerName(p), "err", err)
+	}
 }
 
 // containerAt returns the ID of a leased port's container, or "".
@@ -62,11 +84,17 @@ func (d *Part) containerAt(p ports.Port) string {
 	return ""
 }
 
+// containerName returns the name of a leased port's container, or else its owner's ID.
+func (d *Part) containerName(p ports.Port) string {
+	r, _ := d.Records.Get(d.containerAt(p))
+	return cmp.Or(r.Name, p.ID)
+}
+
 // editHosts applies edit to a container's file for the IPv4 address of p. A daemon that runs in a container does not see the file.
-func (d *Part) editHosts(id string, p ports.Port, edit func(path string, a netip.Addr) error) {
+func (d *Part) editHosts(id string, p ports.Port, edit func(path string, a netip.Addr) error) error {
 	dir := d.containersDir()
 	if dir == "" || !runtime.IsEngineID(id) {
-		return
+		return nil
 	}
 	d.hosts.editing.Lock()
 	defer d.hosts.editing.Unlock()
@@ -75,9 +103,10 @@ func (d *Part) editHosts(id string, p ports.Port, edit func(path string, a netip
 			continue
 		}
 		if err := edit(filepath.Join(dir, id, "hosts"), a); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			d.Log.Warn("cannot correct a container's /etc/hosts; its host name may give a wrong address", "container", id, "err", err)
+			return err
 		}
 	}
+	return nil
 }
 
 // containersDir returns the directory with one for each container, or "" if Docker has never named it.

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -34,7 +35,7 @@ func (n *Nets) misfits() (texts []string) {
 // misfit describes a network that is a misfit, and otherwise returns "".
 func (n *Nets) misfit(k known) string {
 	if k.Listed == "" {
-		return k.outOfRange
+		return cmp.Or(k.outOfRange, k.Fault)
 	}
 	if fault := n.abandonment(k); fault != "" {
 		return fault

@@ -52,8 +52,10 @@ type Config struct {
 	Routes func(except string) ([]netip.Prefix, error)
 	// SetAside keeps the engine from choosing these subnets for networks.
 	SetAside func([]netip.Prefix) error
-	Store    *store.Store
-	Log      *slog.Logger
+	// Reachable reports whether the engine and the driver reach each other. Otherwise a failed sync is no problem of its own. It may be nil.
+	Reachable func() bool
+	Store     *store.Store
+	Log       *slog.Logger
 }
 
 // Nets implements plugin.NamedAllocator and plugin.Finisher.
@@ -70,7 +72,7 @@ type Nets struct {
 
 	syncing   sync.Mutex                              // serialises changes of the engine's networks
 	creating  atomic.Pointer[[]runtime.NetworkSubnet] // the subnets of the network that createInEngine is creating
-	shadows   map[string]bool                         // names for which shadowed has warned; guarded by syncing
+	shadows   map[string]string                       // see noteShadows; guarded by syncing
 	unlisted  map[string]time.Time                    // since when a known network is unlisted; nil before the first sync; guarded by syncing
 	steered   bool                                    // Docker's next choices are free on all hosts; guarded by syncing
 	poolsRead time.Time                               // guarded by syncing
@@ -95,7 +97,7 @@ func Open(cfg Config) *Nets {
 	n := &Nets{
 		Wiring: cfg.Wiring, Synced: make(chan struct{}), cfg: cfg, poke: make(chan struct{}, 1),
 		chosen: map[netip.Prefix]bool{}, known: map[string]known{}, created: map[string]time.Time{},
-		removing: map[string]bool{}, deleted: map[string]bool{}, shadows: map[string]bool{},
+		removing: map[string]bool{}, deleted: map[string]bool{},
 	}
 	load(cfg.Store, networkPrefix, n.known)
 	n.noteLow()

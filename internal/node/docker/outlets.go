@@ -236,6 +236,13 @@ func (s *outlets) pass() error {
 	return s.part.Bridge.PassGateway(on, list)
 }
 
+// needed reports whether a container is in a network of the driver that is not internal.
+func (s *outlets) needed() bool {
+	return slices.ContainsFunc(s.part.Ports.Endpoints(), func(p ports.Port) bool {
+		return p.Endpoint.Driver == ports.Docker && !p.Unwired && !s.part.Networks.Of(p.Segment, p.Endpoint).Internal
+	})
+}
+
 // incomplete describes the outlets that could not be fitted.
 func (s *outlets) incomplete() (texts []string) {
 	for _, text := range s.problems.Range {

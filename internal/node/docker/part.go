@@ -69,6 +69,7 @@ type Part struct {
 	hosts    hostsFiles
 	outlets  *outlets
 	joiners  joiners
+	socket   *socket // of the usual driver; set before Nets.Follow is called
 
 	connects chan struct{} // has a value after Docker has connected
 	bridges  chan struct{} // has a value after Docker's bridges may have changed
@@ -98,6 +99,9 @@ func (d *Part) Describe(_ context.Context, to *api.Description) {
 	}
 	if unmet := d.audit.unmet.Load(); unmet != nil {
 		to.AddProblems(api.ProblemOption, *unmet...)
+	}
+	if broken := d.audit.broken.Load(); broken != nil {
+		to.AddProblems(api.ProblemFailure, *broken...)
 	}
 	to.AddProblems(api.ProblemInterface, d.outlets.incomplete()...)
 	if fault := d.joiners.fault.Load(); fault != nil {

@@ -14,6 +14,7 @@ import (
 	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/engines"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime/plugin"
 	"weave.example/weave/runtime/proxy"
 	"weave.example/weave/runtime/shim"
@@ -23,9 +24,11 @@ import (
 type Proxy struct {
 	d     *Part
 	await Await
+	dirs  *shim.Dirs // nil until open has installed the shim
 
 	mu     sync.Mutex
 	off    string // why the proxy is disabled; "" if it runs or waits for Docker
+	fault  error  // why the last attempt to listen has failed
 	proxy  *proxy.Proxy
 	opened *proxy.Listeners // nil until the proxy listens
 }
@@ -77,13 +80,16 @@ func listens(socket string) bool { return socket == "" || plugin.Answers(socket)
 // open starts listening.
 func (s *Proxy) open() error {
 	d, cfg := s.d, s.d.Cfg.Proxy
-	dirs, err := s.installShim()
-	if err != nil {
-		return err
+	if s.dirs == nil {
+		dirs, err := s.installShim()
+		if err != nil {
+			return err
+		}
+		s.dirs = &dirs
 	}
 	p, err := proxy.New(proxy.Config{
 		Upstream: d.Cfg.Engines.Docker, Network: proxied{d, s.await}, Naming: d.Cfg.Engines.Naming, DNS: d.NameServer, Unheard: d.Ports.Refused, ResolvConf: d.Cfg.Names.ResolvConf,
-		Shim: proxy.Shim{Dir: dirs.Wait, NoWait: dirs.NoWait, Relabel: selinux()}, Log: d.Log.With("part", "proxy"),
+		Shim: proxy.Shim{Dir: s.dirs.Wait, NoWait: s.dirs.NoWait, Relabel: selinux()}, Log: d.Log.With("part", "proxy"),
 		NoDefaultAllocation: cfg.NoDefaultAllocation || d.Addresses == nil, RewriteInspect: cfg.RewriteInspect,
 		UserNamespace: inUserNamespace(), CreateNetwork: d.createNetwork, Refuse: server.NewOwnNames("").RefuseBrowser,
 	})
@@ -95,13 +101,27 @@ func (s *Proxy) open() error {
 	if err != nil {
 		return err
 	}
+	if err := os.Chmod(d.Cfg.Paths.Run, 0o711); err != nil { // let the engine's users reach the proxy's socket
+		listeners.Close()
+		return err
+	}
 	for _, address := range cfg.Open() {
 		d.Log.Warn("the proxy does not authenticate clients: anyone who reaches this address can be root on this host; use --tlsverify", "address", address)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.proxy, s.opened = p, listeners
-	return os.Chmod(d.Cfg.Paths.Run, 0o711) // let the engine's users reach the proxy's socket
+	return nil
+}
+
+// openLate is like open, for a daemon that runs on after a failure.
+func (s *Proxy) openLate() error {
+	err := s.open()
+	failure.Note(s.d.Log, err, "cannot start the proxy, so Docker's API is not proxied")
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fault = err
+	return err
 }
 
 // listenProxy opens the endpoints, and leaves in cfg those that it has opened.
@@ -126,11 +146,7 @@ func (s *Proxy) Run(ctx context.Context) error {
 			return nil
 		case <-s.d.engine.Reached():
 		}
-		if err := s.open(); err != nil { // not fatal: the rest of the daemon works
-			s.d.Log.Error("cannot start the proxy; Docker's API is not proxied", "err", err)
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.off = err.Error()
+		if s.openLate() != nil && !reopen(ctx, s.openLate) {
 			return nil
 		}
 		s.d.Log.Info("Docker's API is proxied", "addresses", s.opened.Addresses())
@@ -157,6 +173,8 @@ func (s *Proxy) ProxyAddresses() ([]string, error) {
 	switch {
 	case s.off != "":
 		return nil, errors.New(s.off)
+	case s.opened == nil && s.fault != nil:
+		return nil, s.fault
 	case s.opened == nil:
 		why := s.d.engine.Reason()
 		return nil, fmt.Errorf("weave has no Docker to work with yet: %s", why)

@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
@@ -41,6 +42,7 @@ func (d *Part) StartNetworks(ctx context.Context, g *errgroup.Group) {
 		RangeTaken: d.Cfg.Addresses.Taken, Self: d.Catalogue.Self(),
 		Wiring: wiring{d, ctx, g}, Catalogue: catalogue{d.Catalogue, config.EngineDocker}, Engine: d.client, Drivers: d.Cfg.Plugin.Drivers,
 		Routes: netlink.RoutesBeside, SetAside: d.Bridge.SetAside, Store: d.Store, Log: log,
+		Reachable: func() bool { return d.engine.Connected() && d.socket.isOpen() },
 	})
 	d.nets.Store(nets)
 	inherited := d.Ports.Endpoints() // before the driver adds any
@@ -58,9 +60,7 @@ func (d *Part) StartNetworks(ctx context.Context, g *errgroup.Group) {
 			d.serveNetworks(ctx, g, nets, log)
 		}
 		d.Store.Keep(store.Save{Key: keyDockerSeen, Value: []byte{1}})
-		if err := d.writeDockerNote(); err != nil {
-			log.Warn("cannot record that Docker uses weave; 'weave reset' may not find Docker's networks", "err", err)
-		}
+		_ = failure.Try(ctx, log, d.writeDockerNote, "cannot record that Docker uses weave; 'weave reset' may not find Docker's networks")
 		d.releaseAbandoned(ctx, inherited)
 		g.Go(func() error { d.stranded.watch(ctx, d.client, d.connects); return nil })
 		return nets.Follow(ctx)
@@ -88,20 +88,20 @@ func (d *Part) dockerExpected() bool {
 func (d *Part) serveNetworks(ctx context.Context, g *errgroup.Group, nets *Nets, log *slog.Logger) {
 	var sockets []net.Listener
 	for _, path := range d.Cfg.Plugin.Sockets {
-		l, err := plugin.Listen(path)
-		if err != nil {
-			log.Warn("cannot open the plugin socket; Docker will not find weave's network driver", "socket", path, "err", err)
-			continue
-		}
-		sockets = append(sockets, l)
+		sockets = append(sockets, openSocket(path, log, "cannot open the plugin socket, so Docker does not find weave's network driver; "+
+			"free the path, or launch weave with --plugin=false"))
 	}
-	if len(sockets) == 0 {
-		return
+	d.socket = sockets[0].(*socket)
+	served := func() bool {
+		return slices.ContainsFunc(sockets, func(l net.Listener) bool { return l.(*socket).isOpen() })
 	}
 	serving, end := context.WithCancel(context.WithoutCancel(ctx))
 	g.Go(func() error {
 		<-ctx.Done()
 		defer end()
+		if !served() { // the networks may be another driver's
+			return nil
+		}
 		limited, cancel := context.WithTimeout(serving, withdrawTimeout)
 		defer cancel()
 		nets.Withdraw(limited)
@@ -114,7 +114,7 @@ func (d *Part) serveNetworks(ctx context.Context, g *errgroup.Group, nets *Nets,
 			d.audit.refused.Store(true)
 		}
 		err := server.Run(serving, sockets...)
-		if d.Cfg.LeavesNetworks != nil && nets.HasNetworks() {
+		if d.Cfg.LeavesNetworks != nil && served() && nets.HasNetworks() {
 			d.Cfg.LeavesNetworks()
 		}
 		return err
@@ -186,14 +186,14 @@ func (d *Part) StartSwarm(ctx context.Context, g *errgroup.Group) {
 	log := d.Log.With("part", "swarm")
 	swarm := OpenSwarm(SwarmConfig{
 		Catalogue: catalogue{d.Catalogue, networks.EngineSwarm}, Wiring: wiring{d, ctx, g}, Store: d.Store, Log: log,
+		Faulted: d.audit.expectChange,
 	})
-	l, err := plugin.Listen(filepath.Join(d.Cfg.Paths.Run, config.SwarmSocket))
-	if err != nil {
-		log.Warn("cannot open the swarm plugin's socket; swarm networks will not work", "err", err)
-		return
-	}
+	l := openSocket(filepath.Join(d.Cfg.Paths.Run, config.SwarmSocket), log, "cannot open the swarm plugin's socket, so swarm networks do not work")
 	g.Go(func() error { return swarm.Run(ctx) })
 	g.Go(func() error { return plugin.New(swarm, log).Run(ctx, l) })
-	v := virtual{swarm: swarm, engine: d.client, ports: d.Ports, host: d.Bridge, log: log, networks: map[string][]runtime.VirtualService{}, applied: map[string][]runtime.VirtualService{}}
+	v := virtual{
+		swarm: swarm, engine: d.client, ports: d.Ports, host: d.Bridge, log: log, nameOf: d.containerName,
+		networks: map[string][]runtime.VirtualService{}, applied: map[string][]runtime.VirtualService{}, failed: map[string]string{},
+	}
 	g.Go(func() error { return v.run(ctx) })
 }

@@ -65,6 +65,7 @@ type SwarmConfig struct {
 	Wiring    Wiring
 	Store     *store.Store
 	Log       *slog.Logger
+	Faulted   func() // is called when a network gets a fault; may be nil
 }
 
 // OpenSwarm loads the saved networks and returns the driver.
@@ -120,6 +121,9 @@ func (s *Swarm) AllocateNetwork(ctx context.Context, n plugin.Network) (map[stri
 	if err != nil {
 		s.cfg.Log.Warn("a network of the swarm cannot be used", "network", n.ID, "err", err)
 		out[optionFault] = err.Error()
+		if s.cfg.Faulted != nil {
+			s.cfg.Faulted()
+		}
 		return out, nil
 	}
 	out[optionSegment] = strconv.Itoa(int(c.Segment))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	dockerd "weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/netlink"
@@ -36,9 +37,11 @@ type virtual struct {
 	ports  *ports.Ports
 	host   *netlink.Host
 	log    *slog.Logger
+	nameOf func(ports.Port) string // its container
 
 	networks map[string][]runtime.VirtualService // by network ID
 	applied  map[string][]runtime.VirtualService // rules in force, by namespace path
+	failed   map[string]string                   // the container of each failure, by namespace path
 	asked    time.Time
 	joined   time.Time // when the latest container joined
 }
@@ -62,9 +65,16 @@ func (v *virtual) run(ctx context.Context) error {
 // step updates the rules once and returns the time until the next update.
 func (v *virtual) step(ctx context.Context) time.Duration {
 	sandboxes := map[string][]string{} // network IDs by namespace path
+	members := map[string]ports.Port{} // likewise, one of the ports
 	for _, p := range v.ports.All() {
 		if e := p.Endpoint; e.Driver == ports.Swarm {
 			sandboxes[e.Sandbox] = append(sandboxes[e.Sandbox], e.Network)
+			members[e.Sandbox] = p
+		}
+	}
+	for path := range v.failed {
+		if sandboxes[path] == nil {
+			v.note(path, ports.Port{}, nil)
 		}
 	}
 	maps.DeleteFunc(v.applied, func(path string, _ []runtime.VirtualService) bool { return sandboxes[path] == nil })
@@ -86,6 +96,7 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 			want = append(want, v.networks[id]...)
 		}
 		if slices.EqualFunc(v.applied[path], want, sameService) {
+			v.note(path, members[path], nil)
 			continue
 		}
 		t, err := v.host.Resolve(path)
@@ -99,11 +110,26 @@ func (v *virtual) step(ctx context.Context) time.Duration {
 			if age < sandboxTimeout {
 				pause = sandboxRetry
 			}
-		default:
-			v.log.Warn("cannot forward a container's virtual addresses; it cannot reach services by them", "namespace", path, "err", err)
+			err = nil
 		}
+		v.note(path, members[path], err)
 	}
 	return pause
+}
+
+// note records the result of writing the rules of the namespace with the port p.
+func (v *virtual) note(path string, p ports.Port, err error) {
+	name, failed := v.failed[path]
+	switch {
+	case err == nil && !failed:
+		return
+	case err == nil:
+		delete(v.failed, path)
+	case !failed:
+		name = v.nameOf(p)
+		v.failed[path] = name
+	}
+	failure.Note(v.log, err, "cannot forward a container's virtual addresses, so it does not reach services by them", "container", name)
 }
 
 func sameService(a, b runtime.VirtualService) bool {

@@ -8,6 +8,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
 )
 
 // A Set lists the engines that are in use.
@@ -24,7 +25,7 @@ func Open(cfg config.Config, log *slog.Logger) (all Set, _ error) {
 		case err == nil:
 			all = append(all, New(kind, endpoint, client, cfg, log))
 		case cfg.Engines.Auto:
-			log.Info("cannot use a container engine; continuing without it", "engine", kind.Name, "err", err)
+			failure.Note(log, err, "cannot use a container engine, so its containers cannot join; correct its endpoint, and launch weave again", "engine", kind.Name)
 		default:
 			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
 		}
