@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -184,6 +186,8 @@ func (w *Watcher) started(ctx context.Context, e *engines.Engine, id string) err
 		if ctx.Err() == nil {
 			w.Log.Warn("cannot inspect a container", "id", id, "err", err)
 		}
+		r, _ := w.Records.Get(id)
+		w.noteHandled(ctx, runtime.Container{ID: id, Name: r.Name, Engine: e.Name}, err)
 		return err
 	}
 	w.killed.set(id, nil)
@@ -193,6 +197,7 @@ func (w *Watcher) started(ctx context.Context, e *engines.Engine, id string) err
 	}
 	switch {
 	case err == nil || ctx.Err() != nil:
+		w.noteHandled(ctx, c, err)
 	case w.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since
 		return ctx.Err()
 	case c.Shimmed() && !w.spared(c, err):
@@ -203,16 +208,17 @@ func (w *Watcher) started(ctx context.Context, e *engines.Engine, id string) err
 		}
 	default:
 		w.Log.Warn("a container cannot be attached", "container", c.Name, "id", id, "err", err)
+		w.noteHandled(ctx, c, err)
 	}
 	return err
 }
 
 // spared reports whether a container runs on after a failure: it is attached already, or it has restarted and only waits for the policy.
-func (w *Watcher) spared(c runtime.Container, failure error) bool {
+func (w *Watcher) spared(c runtime.Container, why error) bool {
 	r, _ := w.Records.Get(c.ID)
 	t, err := w.Ports.ResolvePID(c.PID)
 	p, _ := w.Ports.InDefault(w.Ports.OwnerIn(t))
-	return err == nil && len(r.Places) > 0 && (slices.Contains(p.Addresses, r.Places[0].Got) || errors.Is(failure, api.ErrUnenforced))
+	return err == nil && len(r.Places) > 0 && (slices.Contains(p.Addresses, r.Places[0].Got) || errors.Is(why, api.ErrUnenforced))
 }
 
 // hasExited reports whether a container that was reported as running has exited. Its process may also be hidden in another PID
@@ -270,6 +276,7 @@ func (w *Watcher) joinWithRetry(ctx context.Context, e *engines.Engine, c runtim
 	until := time.Now().Add(attachRetryTimeout)
 	for {
 		err := w.joinStarted(ctx, c)
+		w.noteHandled(ctx, c, err)
 		if err == nil || ctx.Err() != nil || time.Now().After(until) {
 			return err
 		}
@@ -291,6 +298,7 @@ func (w *Watcher) joinWithRetry(ctx context.Context, e *engines.Engine, c runtim
 // attaches it again.
 func (w *Watcher) died(ctx context.Context, e *engines.Engine, id string) error {
 	w.driverOf(e.Name).Ended(id)
+	w.cutOff.unhandled.Delete(id)
 	_ = w.review(ctx, id) // FollowMembers repeats it
 	r, ok := w.Records.Get(id)
 	if !ok {
@@ -330,6 +338,7 @@ func (w *Watcher) awaitVanished(ctx context.Context, owner string) error {
 // removed deletes a container's record and frees its addresses at once.
 func (w *Watcher) removed(ctx context.Context, e *engines.Engine, id string) error {
 	w.driverOf(e.Name).Ended(id)
+	w.cutOff.unhandled.Delete(id)
 	_ = w.review(ctx, id) // FollowMembers repeats it
 	r, ok := w.Records.Get(id)
 	if !ok {
@@ -350,11 +359,25 @@ func (w *Watcher) removed(ctx context.Context, e *engines.Engine, id string) err
 
 // followRename updates a container's DNS name to its current name in the engine.
 func (w *Watcher) followRename(ctx context.Context, e *engines.Engine, id, was string) {
+	if w.rename(ctx, e, id, was) == nil || ctx.Err() != nil {
+		return
+	}
+	again := func() error {
+		if !e.Connected() { // Listed follows the next connection
+			return nil
+		}
+		return w.rename(w.base, e, id, was)
+	}
+	_ = failure.Try(w.base, w.Log, again, "cannot register the new name of a renamed container, so it has its old one", "container", cmp.Or(was, id))
+}
+
+// rename is one attempt of followRename.
+func (w *Watcher) rename(ctx context.Context, e *engines.Engine, id, was string) error {
 	// Serialize renames, or an older name could be applied last. Do not lock the container itself yet, because the engine's response may wait
 	// for its hook.
 	release, err := w.Records.Hold(ctx, "rename "+id)
 	if err != nil {
-		return
+		return err
 	}
 	defer release()
 	c, err := e.Client().Inspect(ctx, id)
@@ -363,9 +386,10 @@ func (w *Watcher) followRename(ctx context.Context, e *engines.Engine, id, was s
 		w.Residents.Put(c)
 		err = w.Naming.Rename(ctx, e, c, was)
 	}
-	if err != nil && ctx.Err() == nil && !errors.Is(err, runtime.ErrNoContainer) {
-		w.Log.Warn("cannot register the new name of a renamed container", "id", id, "err", err)
+	if errors.Is(err, runtime.ErrNoContainer) {
+		return nil
 	}
+	return err
 }
 
 // killReasonTTL is how long the reason for killing a container is kept.

@@ -29,7 +29,7 @@ func (w *Watcher) Join(ctx context.Context, c runtime.Container, all bool) error
 }
 
 func (w *Watcher) joinNow(ctx context.Context, c runtime.Container, all bool) (err error) {
-	defer func() { w.noteJoin(ctx, c, err) }()
+	defer func() { w.noteJoin(ctx, c, all, err) }()
 	release, err := w.Records.Hold(ctx, c.ID)
 	if err != nil {
 		return err

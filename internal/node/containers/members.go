@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/queue"
@@ -16,6 +17,8 @@ import (
 type members struct {
 	due    chan struct{} // wakes FollowMembers
 	shared sync.Map      // by ID, a text for what each has been given; see share
+
+	problems atomic.Pointer[[]string] // of those that have failed in two rounds
 }
 
 // Arrive notes a container that its engine's hook is about to start. In an attached namespace, Arrive returns once the policy knows the
@@ -121,6 +124,7 @@ func (w *Watcher) FollowMembers(ctx context.Context) error {
 		was := maps.Clone(failed)
 		clear(failed)
 		w.Residents.NotePoliced()
+		var problems []string
 		for _, r := range w.Residents.All() {
 			if !r.Joins || ctx.Err() != nil {
 				continue
@@ -130,7 +134,11 @@ func (w *Watcher) FollowMembers(ctx context.Context) error {
 			if err != nil && !was[r.ID] && ctx.Err() == nil {
 				w.Log.Warn("a container that shares a namespace has no names; trying again", "container", r.Name, "id", r.ID, "err", err)
 			}
+			if err != nil && was[r.ID] {
+				problems = append(problems, fmt.Sprintf("the container %s, which shares another's network, has no names: %v", r.Name, err))
+			}
 		}
+		w.members.problems.Store(&problems)
 	}
 	return nil
 }

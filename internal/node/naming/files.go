@@ -1,6 +1,7 @@
 package naming
 
 import (
+	"context"
 	"strings"
 
 	"weave.example/weave/internal/node/ports"
@@ -11,34 +12,44 @@ import (
 
 // WriteFiles updates the /etc/hosts and resolv.conf of a container with the record r. restore takes its new addresses out again.
 func (g *Registrar) WriteFiles(c runtime.Container, r records.Record) (restore func()) {
-	g.searchDomain(c, r)
+	g.write(c, r, g.searchDomain, "tries the host's search domains before weave's, because its resolv.conf cannot be written")
 	if !r.RewriteHosts || c.HostsPath == "" {
 		return func() {}
 	}
 	restore = hostsfile.Save(c.HostsPath)
-	g.rewriteHosts(c, r)
+	g.write(c, r, g.rewriteHosts, "lacks its addresses in /etc/hosts")
 	return restore
 }
 
-// rewriteHosts updates a container's /etc/hosts. A failure is only logged: it must not keep the container off the network.
-func (g *Registrar) rewriteHosts(c runtime.Container, r records.Record) {
+// write updates a file. A failure must not keep the container off the network, so Repair takes it over. text is as in a task.
+func (g *Registrar) write(c runtime.Container, r records.Record, update func(runtime.Container, records.Record) error, text string) {
+	err := update(c, r)
+	if err == nil {
+		g.repairs.pending.Delete(task{c.ID, text})
+		return
+	}
+	g.Log.Warn("a container "+text, "container", c.Name, "err", err)
+	g.repairLater(task{c.ID, text}, func(context.Context) error {
+		now, _ := g.Records.Get(c.ID)
+		return update(c, now)
+	})
+}
+
+// rewriteHosts updates a container's /etc/hosts.
+func (g *Registrar) rewriteHosts(c runtime.Container, r records.Record) error {
 	for _, name := range g.Names.Qualify(r.Names) { // a container in a user namespace cannot have a domain of its own
 		if host, domain, _ := strings.Cut(strings.TrimSuffix(name, "."), "."); c.Domain == "" && host == c.Hostname {
 			c.Domain = domain
 		}
 	}
 	h := runtime.Hosts{Hostname: c.Hostname, Domain: c.Domain, Addresses: ports.Addrs(g.Cfg.Addresses.Dual(r.Places.Addresses())), Extra: r.ExtraHosts}
-	if err := hostsfile.Write(c.HostsPath, h); err != nil {
-		g.Log.Warn("a container's /etc/hosts was not written", "container", c.Name, "file", c.HostsPath, "err", err)
-	}
+	return hostsfile.Write(c.HostsPath, h)
 }
 
-// searchDomain makes a container try a short name in weave's domain before the host's search domains. A failure is only logged.
-func (g *Registrar) searchDomain(c runtime.Container, r records.Record) {
+// searchDomain makes a container try a short name in weave's domain before the host's search domains.
+func (g *Registrar) searchDomain(c runtime.Container, r records.Record) error {
 	if c.ResolvPath == "" || !g.NameServer().IsValid() || !g.Uses(c, r) {
-		return
+		return nil
 	}
-	if err := hostsfile.Search(c.ResolvPath, string(g.Cfg.Names.Domain)); err != nil {
-		g.Log.Warn("cannot write a container's resolv.conf; names in the host's search domains come before weave's", "container", c.Name, "err", err)
-	}
+	return hostsfile.Search(c.ResolvPath, string(g.Cfg.Names.Domain))
 }

@@ -30,6 +30,8 @@ type Registrar struct {
 	Health    *health.Monitor
 	Singles   *singles.Claims
 	Log       *slog.Logger
+
+	repairs repairs
 }
 
 // Register registers an owner's names for its addresses. c is nil for a plain namespace or the host. A copy gets none. After an
@@ -60,11 +62,27 @@ func (g *Registrar) Register(ctx context.Context, owner string, c *runtime.Conta
 	return g.Names.Add(ctx, g.withExtras(records, owner, runtime.Remove(list, absent)))
 }
 
+// noteInvalid makes a container's invalid name a problem, until the container is renamed.
+func (g *Registrar) noteInvalid(c *runtime.Container, name string, why error) {
+	if c == nil {
+		return
+	}
+	id := c.ID
+	was := c.Name
+	g.repairLater(task{id, "does not get the name " + name + "; give it a name that is valid in DNS"}, func(context.Context) error {
+		if r, _ := g.Records.Get(id); r.Name != was {
+			return nil
+		}
+		return why
+	})
+}
+
 // recordsOf returns a record without an address for each qualified name in the domain. The first has the container's host names.
 func (g *Registrar) recordsOf(owner string, c *runtime.Container, names []string) (records []dns.Record) {
 	for _, name := range names {
 		if _, err := dns.ParseDomain(name); err != nil { // it must not keep the container from starting
 			g.Log.Warn("cannot register a container's name: it is not a valid DNS name", "id", owner, "err", err)
+			g.noteInvalid(c, name, err)
 		} else if g.Cfg.Names.Domain.Holds(dns.Canonical(name)) {
 			records = append(records, dns.Record{Name: name, OwnerID: owner})
 		}

@@ -44,6 +44,7 @@ func (g *Registrar) CatchUp(ctx context.Context) {
 	for _, id := range g.Records.IDs() {
 		if err := g.nameContainer(ctx, id); err != nil && ctx.Err() == nil {
 			g.Log.Warn("cannot register the names of a container that was attached under --no-dns", "id", id, "err", err)
+			g.repairLater(task{id, "has no names, since it was attached under --no-dns"}, func(ctx context.Context) error { return g.nameHeld(ctx, id) })
 		}
 	}
 }
@@ -55,6 +56,11 @@ func (g *Registrar) nameContainer(ctx context.Context, id string) error {
 		return err
 	}
 	defer release()
+	return g.nameHeld(ctx, id)
+}
+
+// nameHeld is like nameContainer, for a caller that holds the container.
+func (g *Registrar) nameHeld(ctx context.Context, id string) error {
 	r, _ := g.Records.Get(id)
 	if len(r.Unnamed) == 0 {
 		return nil

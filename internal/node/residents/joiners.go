@@ -18,14 +18,12 @@ func (t *Table) SetJoiners(outdated func(id string) bool, found []runtime.Contai
 	slices.SortFunc(now, func(a, b runtime.Container) int { return cmp.Compare(a.ID, b.ID) })
 	changed := len(was)+len(now) > 0 && !reflect.DeepEqual(was, now)
 	t.joiners = now
-	var err error
 	if changed && !t.reset {
-		err = left.SaveJoiners(t.run, now)
+		if err := left.SaveJoiners(t.run, now); err != nil {
+			t.noteSaved(err)
+		}
 	}
 	t.mu.Unlock()
-	if err != nil {
-		t.log.Warn("cannot record the containers that join others' namespaces; after a restart, weave knows them only once their engine answers", "err", err)
-	}
 	if !changed {
 		return
 	}

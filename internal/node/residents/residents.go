@@ -11,6 +11,7 @@ import (
 
 	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 )
@@ -25,6 +26,7 @@ type Table struct {
 
 	mu      sync.Mutex
 	reset   bool // no more files are written
+	unsaved bool // a file could not be written
 	byID    map[string]left.Resident
 	space   map[runtime.Identity][]string // IDs
 	joiners []runtime.Container           // by ID; replaced as a whole
@@ -139,9 +141,29 @@ func (t *Table) set(r left.Resident) bool {
 		return true
 	}
 	if err := r.Save(t.run); err != nil {
-		t.log.Warn("cannot record a running container; after a restart, weave knows it only once its engine answers", "container", r.Name, "err", err)
+		t.noteSaved(err)
 	}
 	return true
+}
+
+// noteSaved records that a file could not be written, or with nil that all have been. t.mu must be held.
+func (t *Table) noteSaved(err error) {
+	t.unsaved = err != nil
+	failure.Note(t.log, err, "cannot record the running containers; after a restart, weave knows them only once their engine answers")
+}
+
+// Resave writes all files again, if one could not be written.
+func (t *Table) Resave() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.unsaved || t.reset {
+		return
+	}
+	err := left.SaveJoiners(t.run, t.joiners)
+	for _, r := range t.byID {
+		err = cmp.Or(err, r.Save(t.run))
+	}
+	t.noteSaved(err)
 }
 
 // unlist takes a container out of the maps. t.mu must be held.
