@@ -11,6 +11,8 @@ import (
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/queries"
 )
@@ -23,11 +25,21 @@ type Namespace interface {
 	Socket(ctx context.Context, kind runtime.SocketKind) (*os.File, error)
 }
 
+// A Client is a namespace that sends queries.
+type Client interface {
+	server.Client
+	// Name returns the name of its container, for the user.
+	Name() string
+}
+
+// readRetry is the pause after a queue could not be read.
+const readRetry = time.Second
+
 // interception serves the queries of one namespace.
 type interception struct {
 	*Loop
 	space  Namespace
-	client server.Client
+	client Client
 	files  []*os.File // of queries.Open
 	queue  *queries.Queue
 
@@ -47,7 +59,7 @@ type interceptions struct {
 
 // Intercept puts the name server between a namespace and its servers, until stop is called. It calls open for the files of queries.Open,
 // unless the previous daemon has left them. They keep the namespace alive.
-func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), space Namespace, c server.Client) (stop func(), err error) {
+func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), space Namespace, c Client) (stop func(), err error) {
 	all := &l.interceptions
 	all.mu.Lock()
 	before, files := all.closing[id], all.inherited[id]
@@ -105,13 +117,29 @@ func (x *interception) pause() {
 	x.working.Wait()
 }
 
+// read returns the next query, or false after pause. A failure lasts until then.
+func (x *interception) read(ctx context.Context) (queries.Query, bool) {
+	const text = "cannot read a container's DNS queries; if that lasts, restart it or weave"
+	m, err := x.queue.Read()
+	if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+		return m, err == nil
+	}
+	name := x.client.Name()
+	defer failure.Note(x.Log, nil, text, "container", name)
+	for err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		failure.Note(x.Log, err, text, "container", name)
+		if !wait.Sleep(ctx, readRetry) {
+			break
+		}
+		m, err = x.queue.Read()
+	}
+	return m, err == nil
+}
+
 func (x *interception) serve(ctx context.Context) {
 	for front := x.server.Front(x.client); ; {
-		m, err := x.queue.Read()
-		if err != nil {
-			if !errors.Is(err, os.ErrDeadlineExceeded) {
-				x.Log.Error("cannot read a container's queries any more; restart it or weave", "container", x.client.Addr(), "err", err)
-			}
+		m, ok := x.read(ctx)
+		if !ok {
 			return
 		}
 		q := server.Query{From: m.From.Addr(), Server: m.To.Addr(), Message: m.Message}

@@ -10,11 +10,14 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"weave.example/weave/dns"
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
@@ -32,7 +35,8 @@ type listening struct {
 	host    netip.AddrPort // for programs on the host
 	packets []net.PacketConn
 	streams []net.Listener
-	port    uint16 // of the sockets on the host; the kernel redirects queries to it, unless it is that of address
+	missing []netip.Addr // the service addresses whose sockets could not be opened
+	port    uint16       // of the sockets on the host; the kernel redirects queries to it, unless it is that of address
 }
 
 // OpenService adds the service addresses to the bridge, unless a specific listen address is configured. own is the address for programs on
@@ -73,7 +77,7 @@ func (l *Loop) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	l.answerDocker()
+	l.answerDocker(ctx)
 	l.upstreams = &server.Upstreams{
 		File: l.Cfg.ResolvConf, Fixed: l.Cfg.Upstreams, Fallback: l.Cfg.Fallback, Own: l.listens(),
 		OwnRange: runtime.ServiceRange(),
@@ -96,14 +100,13 @@ func advertised(listen netip.AddrPort, own netip.Addr) (containers, host netip.A
 
 // answerDocker serves the containers on Docker's bridge at that bridge's address, as Weave Net did. Only the host's first daemon does so,
 // and only if the kernel can redirect their queries to its sockets.
-func (l *Loop) answerDocker() {
+func (l *Loop) answerDocker(ctx context.Context) {
 	a := l.host.Addr().Unmap()
 	if l.Bridge == nil || l.Bridge.Name() != config.BridgeName || !a.Is4() || a.IsLoopback() {
 		return
 	}
-	if err := l.Bridge.AnswerDocker(netip.AddrPortFrom(a, l.port)); err != nil {
-		l.Log.Warn("cannot serve DNS at the address of Docker's bridge", "err", err)
-	}
+	answer := func() error { return l.Bridge.AnswerDocker(netip.AddrPortFrom(a, l.port)) }
+	_ = failure.Try(ctx, l.Log, answer, "cannot serve DNS at the address of Docker's bridge, so containers that ask there get no names")
 }
 
 // listenEverywhere listens on all addresses of the host. The bridge gets separate sockets, which distinguish containers from other clients.
@@ -154,7 +157,8 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 	if taken := l.listenAtServices(ctx, all, config.PortDNS); taken != nil {
 		return fmt.Errorf("%w; %w (if another name server has port 53 of all addresses, bind it to specific ones, or use --dns-listen-address)", err, taken)
 	}
-	l.Log.Warn("cannot redirect DNS; weave listens on port 53, so other programs cannot have that port of all addresses", "err", err)
+	failure.Note(l.Log, err, "cannot redirect DNS; weave listens on port 53, so other programs cannot have that port of all addresses; "+
+		"correct the cause, and restart weave") // the host's rules depend on the port, so it cannot change earlier
 	return nil
 }
 
@@ -162,6 +166,7 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 func (l *Loop) listenAtServices(ctx context.Context, all []netip.Addr, port uint16) error {
 	l.listening.Close()
 	l.packets, l.streams, l.port = nil, nil, port
+	l.missing = nil
 	if err := l.listen(ctx, netip.AddrPortFrom(l.address.Addr(), port), socketsForNames(), l.Bridge.Name()); err != nil {
 		return err
 	}
@@ -169,15 +174,20 @@ func (l *Loop) listenAtServices(ctx context.Context, all []netip.Addr, port uint
 		if a == l.address.Addr() {
 			continue
 		}
-		devices := []string{l.Bridge.Name()}
-		if a == l.host.Addr() { // other hosts may have the same old address, so only this one is served off the bridge
-			devices = []string{"", l.Bridge.Name()} // the kernel picks the newest group that matches
-		}
-		if err := l.listen(ctx, netip.AddrPortFrom(a, port), 1, devices...); err != nil {
-			l.Log.Warn("cannot serve DNS at one of the host's addresses", "address", a, "err", err)
+		if l.listenAtService(ctx, &l.listening, a) != nil {
+			l.missing = append(l.missing, a)
 		}
 	}
 	return nil
+}
+
+// listenAtService adds the sockets for a further service address of the bridge.
+func (l *Loop) listenAtService(ctx context.Context, to *listening, a netip.Addr) error {
+	devices := []string{l.Bridge.Name()}
+	if a == l.host.Addr() { // other hosts may have the same old address, so only this one is served off the bridge
+		devices = []string{"", l.Bridge.Name()} // the kernel picks the newest group that matches
+	}
+	return to.listen(ctx, netip.AddrPortFrom(a, l.port), 1, devices...)
 }
 
 // listen adds kernel sockets.
@@ -268,6 +278,8 @@ const (
 	// askedPerStation limits the service addresses that one MAC can activate, so that a scan cannot exhaust the sockets.
 	askedPerStation = 2
 	maxService      = 64
+	// listenRetry is the pause after an address could not be served.
+	listenRetry = 2 * time.Second
 )
 
 // serveAsked starts serving names on any service address that a container looks for. Containers created under an earlier release use an
@@ -283,6 +295,10 @@ func (l *Loop) serveAsked(ctx context.Context) error {
 	asked := map[stack.MAC]int{}
 	var servers sync.WaitGroup
 	defer servers.Wait()
+	for _, a := range l.missing {
+		served[a] = true
+		servers.Go(func() { l.keepServing(ctx, a, l.listenAtService) })
+	}
 	for {
 		a, by, ok := l.Asked(ctx)
 		if !ok {
@@ -294,15 +310,32 @@ func (l *Loop) serveAsked(ctx context.Context) error {
 		served[a] = true
 		asked[by]++
 		l.Log.Info("a container sends DNS queries to a former address of the name server; serving DNS there too", "address", a)
-		if err := l.serveAlso(ctx, a, &servers); err != nil {
-			l.Log.Warn("cannot serve DNS at an address that a container sends queries to", "address", a, "err", err)
+		servers.Go(func() { l.keepServing(ctx, a, l.listenAlso) })
+	}
+}
+
+// keepServing serves names at an address until ctx ends. It calls listen for the sockets, if any are needed, and again after a failure.
+func (l *Loop) keepServing(ctx context.Context, a netip.Addr, listen func(context.Context, *listening, netip.Addr) error) {
+	const text = "cannot serve DNS at one of the name server's addresses, so queries that go there get no answer"
+	for ; ctx.Err() == nil; wait.Sleep(ctx, listenRetry) {
+		var more listening
+		err := listen(ctx, &more, a)
+		if err == nil {
+			failure.Note(l.Log, nil, text, "address", a)
+			if len(more.packets) == 0 {
+				return
+			}
+			err = l.server.Run(ctx, more.packets, more.streams)
+		}
+		more.Close()
+		if ctx.Err() == nil {
+			failure.Note(l.Log, err, text, "address", a)
 		}
 	}
 }
 
-// serveAlso serves names on another service address until ctx ends. It listens before it makes the address reachable.
-func (l *Loop) serveAlso(ctx context.Context, a netip.Addr, servers *sync.WaitGroup) error {
-	var more listening
+// listenAlso adds a service address, and the sockets that it needs. It listens before it makes the address reachable.
+func (l *Loop) listenAlso(ctx context.Context, more *listening, a netip.Addr) error {
 	if l.Stack != nil {
 		if err := more.listenIn(l.Stack, a); err != nil {
 			return err
@@ -312,23 +345,14 @@ func (l *Loop) serveAlso(ctx context.Context, a netip.Addr, servers *sync.WaitGr
 			return err
 		}
 	}
-	if l.Bridge != nil {
-		if err := l.Bridge.AddService(a); err != nil {
-			more.Close()
-			return err
-		}
-	}
-	if len(more.packets) > 0 {
-		servers.Go(func() {
-			if err := l.server.Run(ctx, more.packets, more.streams); err != nil && ctx.Err() == nil {
-				l.Log.Warn("the name server failed at one of its addresses", "address", a, "err", err)
-			}
-		})
-	}
 	if l.Bridge == nil {
 		return nil
 	}
-	return l.Bridge.AnnounceService(a)
+	if err := l.Bridge.AddService(a); err != nil {
+		return err
+	}
+	_ = l.Bridge.AnnounceService(a) // otherwise the container asks again
+	return nil
 }
 
 // localClients returns a function that reports whether an address belongs to this host or to a container on it. It takes the addresses

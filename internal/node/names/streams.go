@@ -2,6 +2,7 @@ package names
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"sync"
@@ -10,7 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/netlink/queries"
 )
 
@@ -28,7 +31,7 @@ type streams struct {
 	truncated atomic.Pointer[time.Time] // when the client was last told to ask again by TCP
 
 	entering sync.Mutex // serialises the calls of space, which may start a process
-	listens  bool       // guarded by entering
+	listens  sync.Once
 
 	mu      sync.Mutex
 	clients map[streamKey]*stream // until they are accepted: a client may use its port again before its stream has ended
@@ -124,18 +127,28 @@ func (x *interception) dial(ctx context.Context, server netip.Addr, hurry bool) 
 	return c
 }
 
-// listen starts to accept the namespace's connections until ctx ends, unless it has done so before.
+// listen starts to accept the namespace's connections until ctx ends, unless it has done so before. The container has no
+// influence on the attempts after a failure.
 func (x *interception) listen(ctx context.Context) {
+	x.listens.Do(func() {
+		_ = failure.Try(ctx, x.Log, func() error { return x.openListeners(ctx) },
+			"cannot intercept a container's DNS queries over TCP, so they go only to its own name servers", "container", x.client.Name())
+	})
+}
+
+// openListeners is one attempt of listen.
+func (x *interception) openListeners(ctx context.Context) error {
 	x.entering.Lock()
 	defer x.entering.Unlock()
-	if x.listens || ctx.Err() != nil {
-		return
+	if ctx.Err() != nil {
+		return nil
 	}
-	x.listens = true // also after a failure, so that the container cannot make the daemon try without end
 	files, err := x.space.Listen(ctx)
+	if errors.Is(err, netlink.ErrNoTarget) {
+		return nil
+	}
 	if err != nil {
-		x.Log.Warn("cannot intercept a container's DNS queries over TCP; they go to its own name servers only", "container", x.client.Addr(), "err", err)
-		return
+		return err
 	}
 	context.AfterFunc(ctx, func() { queries.Close(files) })
 	for _, f := range files[1:] {
@@ -144,6 +157,7 @@ func (x *interception) listen(ctx context.Context) {
 			go x.server.Accept(ctx, l, x.accept)
 		}
 	}
+	return nil
 }
 
 // take removes and returns the stream of an accepted connection, or nil. The kernel changes the client's port if a recent connection to another

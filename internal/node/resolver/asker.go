@@ -1,6 +1,7 @@
 package resolver
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -25,6 +26,11 @@ func (c asker) Addr() netip.Addr {
 		return p.Addresses[0].Addr()
 	}
 	return netip.Addr{}
+}
+
+func (c asker) Name() string {
+	r, _ := c.Records.Get(c.Ports.OwnerIn(c.target))
+	return cmp.Or(r.Name, c.target.Text)
 }
 
 func (c asker) Sees(a netip.Addr) bool { return c.through(c.ports())(a) }
