@@ -3,7 +3,9 @@ package podpolicies
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"weave.example/weave/internal/api"
@@ -15,12 +17,16 @@ import (
 // Operations returns the operations of the CNI plugin on pods.
 func (l *Loop) Operations() []api.Handler { return []api.Handler{api.Action(api.AwaitPod, l.AwaitPod)} }
 
-// Describe adds a problem to the host's description while the network policies are not enforced.
+// Describe adds a problem to the host's description while the network policies are not enforced, or cannot be read.
 func (l *Loop) Describe(_ context.Context, d *api.Description) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if why := l.trouble(); why != "" {
 		d.AddProblems(api.ProblemPolicy, "the network policies of Kubernetes are not enforced: "+why)
+	}
+	if len(l.feedErrors) > 0 {
+		first := slices.Min(slices.Collect(maps.Keys(l.feedErrors)))
+		d.AddProblems(api.ProblemFailure, "cannot watch the API server, so network policies stay as they are and new pods wait: "+l.feedErrors[first])
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/netip"
@@ -16,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes"
@@ -94,9 +96,11 @@ func (c *Cluster) mapPath() string {
 }
 
 // Ignored explains the settings in the ConfigMap that have no effect. wanted is as for Plan.
-func (c *Cluster) Ignored(ctx context.Context, wanted netip.Prefix) (why []string) {
+func (c *Cluster) Ignored(ctx context.Context, wanted netip.Prefix) (why []string, err error) {
 	var m configMap
-	_ = c.Client.Get(ctx, c.mapPath(), &m) // Plan reports the error, if it matters
+	if err := c.Client.Get(ctx, c.mapPath(), &m); unavailable(err) { // Plan reports other errors, if they matter
+		return nil, err
+	}
 	known := []string{keyRange, keyRange6, keyMTU}
 	for _, key := range slices.Sorted(maps.Keys(m.Data)) {
 		switch text := strings.TrimSpace(m.Data[key]); {
@@ -106,7 +110,7 @@ func (c *Cluster) Ignored(ctx context.Context, wanted netip.Prefix) (why []strin
 			why = append(why, fmt.Sprintf("--ipalloc-range %s takes precedence over the %s %s", wanted, key, text))
 		}
 	}
-	return why
+	return why, nil
 }
 
 // agreed returns the IPv4 range that all nodes share. The first node chooses it, unless the user did.
@@ -205,6 +209,13 @@ func (c *Cluster) await(ctx context.Context, path string, into any) error {
 	}
 }
 
+// noteRefusal is like failure.Note for a request to the API server. It leaves out a server that is unavailable, which the daemon reports.
+func noteRefusal(log *slog.Logger, err error, text string) {
+	if !unavailable(err) {
+		failure.Note(log, err, text)
+	}
+}
+
 // unavailable reports whether err means that the API server cannot answer now, as opposed to a refusal or a malformed response.
 func unavailable(err error) bool {
 	if s, ok := errors.AsType[*client.StatusError](err); ok {
@@ -249,6 +260,8 @@ func targets(nodes []*kubernetes.Node, self string) []string {
 type Removal struct {
 	Cluster *Cluster
 	Pod     string // name of this pod
+	// OnError, if set, is called after each failed attempt to watch, and with nil once this pod is known and after recovery.
+	OnError func(error)
 
 	deleted atomic.Bool
 }
@@ -273,12 +286,16 @@ func (r *Removal) Run(ctx context.Context) error {
 	if err := r.Cluster.await(ctx, "/api/v1/namespaces/"+namespace+"/pods/"+r.Pod, &pod); err != nil {
 		return err
 	}
+	if r.OnError != nil {
+		r.OnError(nil)
+	}
 	for _, o := range pod.Meta.OwnerReferences {
 		if o.Kind != "DaemonSet" {
 			continue
 		}
 		feed := client.Feed[*controlled]{
 			Client: r.Cluster.Client, Path: "/apis/apps/v1/namespaces/" + namespace + "/daemonsets", Fields: "metadata.name=" + o.Name,
+			OnError: r.OnError,
 			OnUpdate: func(u client.Update[*controlled]) {
 				r.deleted.Store(!slices.ContainsFunc(u.Put, func(d *controlled) bool { return d.Meta.DeletionTimestamp == "" }))
 			},

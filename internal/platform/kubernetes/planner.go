@@ -8,8 +8,10 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 )
 
@@ -52,10 +54,35 @@ func (p *Planner) First(ctx context.Context) (Plan, error) {
 		p.saved = &last
 		return last, nil
 	}
-	for _, why := range p.Cluster.Ignored(asking, p.Wanted) {
-		p.Log.Warn("a setting in the ConfigMap "+mapName+" has no effect", "why", why)
+	if err == nil {
+		p.save(ctx, plan)
 	}
+	p.noteIgnored(ctx)
 	return plan, err
+}
+
+// noteIgnored makes the ConfigMap's settings without effect a failure, until they are corrected or ctx ends.
+func (p *Planner) noteIgnored(ctx context.Context) {
+	var ignored error
+	check := func() error {
+		limited, cancel := context.WithTimeout(ctx, apiTimeout)
+		defer cancel()
+		switch why, err := p.Cluster.Ignored(limited, p.Wanted); {
+		case err != nil: // the last answer holds
+		case len(why) == 0:
+			ignored = nil
+		default:
+			ignored = errors.New(strings.Join(why, "; "))
+		}
+		return ignored
+	}
+	_ = failure.Try(ctx, p.Log, check, "a setting in the ConfigMap "+mapName+" has no effect")
+}
+
+// save saves a plan. It keeps trying until ctx ends.
+func (p *Planner) save(ctx context.Context, plan Plan) {
+	_ = failure.Try(ctx, p.Log, func() error { return p.Cache.savePlan(plan) },
+		"cannot save the cluster's nodes and ranges, so this node needs the API server to start again")
 }
 
 // Outdated reports whether First returned a saved plan whose ranges the cluster no longer has. It waits for the API server.
@@ -64,22 +91,23 @@ func (p *Planner) Outdated(ctx context.Context) bool {
 	if last == nil {
 		return false
 	}
-	now, err := p.fetch(ctx, func(error) {})
-	if err != nil && ctx.Err() == nil {
-		p.Log.Warn("cannot read the cluster's address ranges; those of the last start stay in use", "err", err)
+	for ; ; wait.Sleep(ctx, pollInterval) {
+		now, err := p.fetch(ctx, func(error) {})
+		if ctx.Err() != nil {
+			return false
+		}
+		failure.Note(p.Log, err, "cannot read the cluster's address ranges, so those of the last start stay in use")
+		if err == nil {
+			p.save(ctx, now)
+			return now.Range != last.Range || now.Part != last.Part || now.V6() != last.V6()
+		}
 	}
-	return err == nil && (now.Range != last.Range || now.Part != last.Part || now.V6() != last.V6())
 }
 
-// fetch gets a plan and saves it. While the API server is unavailable, it calls onRetry and retries until ctx ends.
+// fetch gets a plan. While the API server is unavailable, it calls onRetry and retries until ctx ends.
 func (p *Planner) fetch(ctx context.Context, onRetry func(error)) (Plan, error) {
 	for {
 		plan, err := p.Cluster.Plan(ctx, p.Wanted)
-		if err == nil {
-			if err := p.Cache.savePlan(plan); err != nil {
-				p.Log.Warn("cannot save the cluster's nodes and ranges; this node will need the API server to start again", "err", err)
-			}
-		}
 		if !unavailable(err) || ctx.Err() != nil {
 			return plan, err
 		}

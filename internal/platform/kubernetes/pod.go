@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/tool/check"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes/client"
@@ -69,22 +71,21 @@ func (p *Pod) Run(ctx context.Context) error {
 	ctx, stop := wait.Interruptible(ctx)
 	defer stop()
 	began := time.Now()
+	failures, log := failure.NewBoard(p.Log)
+	defer failures.Close()
+	p.Log = log
 	p.Host.Dirs.Own()
 	p.probe, p.memory = &Probe{needsDaemon: true}, Cache{Dir: filepath.Join(p.Host.Dirs.State, "kubernetes")}
 	var beside sync.WaitGroup
 	besides, end := context.WithCancel(context.WithoutCancel(ctx))
 	beside.Go(func() {
 		if err := p.probe.Serve(besides, ProbeSocket()); err != nil {
-			p.Log.Warn("cannot serve the kubelet's probes; the pod will not become ready", "err", err)
+			failure.Note(p.Log, err, "cannot serve the kubelet's probes, so the pod does not become ready; delete the pod")
 		}
 	})
 	err := p.find()
 	if err == nil {
-		beside.Go(func() {
-			if err := p.removal.Run(besides); err != nil && besides.Err() == nil {
-				p.Log.Warn("cannot watch the DaemonSet; deleting it will leave weave's interfaces on this node; 'weave reset' there removes them", "err", err)
-			}
-		})
+		beside.Go(func() { p.watchRemoval(besides) })
 		err = p.run(ctx)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -105,6 +106,21 @@ func (p *Pod) Run(ctx context.Context) error {
 	return syscall.Exec(sandbox.Executable(), os.Args, os.Environ())
 }
 
+// watchRemoval runs p.removal until ctx ends. It is no failure if this process is no pod of a DaemonSet.
+func (p *Pod) watchRemoval(ctx context.Context) {
+	const text = "cannot watch the DaemonSet; deleting it will leave weave's interfaces on this node; 'weave reset' there removes them"
+	p.removal.OnError = func(err error) { noteRefusal(p.Log, err, text) }
+	err := p.removal.Run(ctx)
+	for client.Is(err, http.StatusForbidden) && wait.Sleep(ctx, pollInterval) {
+		p.removal.OnError(err)
+		err = p.removal.Run(ctx)
+	}
+	p.removal.OnError(nil)
+	if err != nil && ctx.Err() == nil {
+		p.Log.Warn(text, "err", err)
+	}
+}
+
 // run runs the daemon until ctx ends or the plan becomes outdated.
 func (p *Pod) run(ctx context.Context) error {
 	ctx, restart := context.WithCancel(ctx)
@@ -118,6 +134,11 @@ func (p *Pod) run(ctx context.Context) error {
 	opts, err := p.succeed(ctx)
 	if err != nil {
 		return err
+	}
+	runNode := p.Host.RunNode
+	p.Host.RunNode = func(ctx context.Context, cfg config.Config) error {
+		cfg.Log = p.Log // so that the daemon's status shows the pod's failures
+		return runNode(ctx, cfg)
 	}
 	opts.Node.KeepSources = true   // network policies match on source addresses
 	opts.Node.KeepPasswords = true // a changed Secret does not reach all nodes at once

@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes/client"
 )
@@ -48,12 +49,15 @@ func AwaitPeers(ctx context.Context, daemon *apiclient.Client, count int) {
 func (p *CNIInstaller) Run(ctx context.Context) {
 	p.Probe.Set("cni", "the CNI plugin is not installed yet")
 	for ; ctx.Err() == nil; wait.Sleep(ctx, pollInterval) {
-		switch err := p.ensure(ctx); {
-		case ctx.Err() != nil:
-		case err == nil && p.Probe.Set("cni", ""):
+		err := p.ensure(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		failure.Note(p.Log, err, "cannot install the CNI plugin; pods of this node get no network from weave")
+		if err != nil {
+			p.Probe.Set("cni", err.Error())
+		} else if p.Probe.Set("cni", "") {
 			p.Log.Info("pods of this node get their network from weave")
-		case err != nil && p.Probe.Set("cni", err.Error()):
-			p.Log.Error("cannot install the CNI plugin; pods of this node get no network from weave", "err", err.Error())
 		}
 	}
 }
@@ -70,9 +74,8 @@ func (p *CNIInstaller) ensure(ctx context.Context) error {
 	}
 	if !p.available {
 		err := p.Cluster.markAvailable(ctx)
-		if p.available = !unavailable(err); p.available && err != nil {
-			p.Log.Warn("the node's condition NetworkUnavailable could not be cleared", "err", err)
-		}
+		noteRefusal(p.Log, err, "cannot clear the node's condition NetworkUnavailable, so it may get no pods")
+		p.available = err == nil
 	}
 	return nil
 }

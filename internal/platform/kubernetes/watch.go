@@ -17,6 +17,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
@@ -41,6 +42,7 @@ type Watch struct {
 	nodes    chan []*kubernetes.Node // the latest list
 	last     []string                // the targets last sent to the daemon
 	everSeen map[string]bool         // names of nodes, present and past
+	unsaved  bool                    // the cache lacks some of them
 }
 
 // Run watches until ctx ends.
@@ -76,9 +78,10 @@ func (w *Watch) followNodes(ctx context.Context) {
 			w.nodes <- slices.Collect(maps.Values(known))
 		},
 		OnError: func(err error) {
-			if err != nil {
+			noteRefusal(w.Log, err, "cannot watch the cluster's nodes, so weave does not learn of new and deleted ones")
+			if unavailable(err) {
 				w.Log.Warn("cannot reach the API server; keeping the last known state", "err", err)
-			} else {
+			} else if err == nil {
 				w.Log.Info("the API server is reachable again")
 			}
 		},
@@ -101,24 +104,34 @@ func (w *Watch) reconcile(ctx context.Context) {
 		if nodes == nil {
 			continue // the API server has not answered yet
 		}
-		if err := w.connect(ctx, nodes); err != nil && ctx.Err() == nil {
-			w.Log.Warn("cannot pass all nodes to the daemon; trying again", "err", err)
-		}
-		if err := w.reclaim(ctx, nodes); err != nil && ctx.Err() == nil {
-			w.Log.Warn("cannot reclaim the addresses of a deleted node; trying again", "err", err)
-		}
+		w.note(ctx, w.remember(nodes), "cannot save the names of nodes; after a restart, the addresses of deleted nodes may not be reclaimed")
+		w.note(ctx, w.connect(ctx, nodes), "cannot pass all nodes to the daemon, so it may not connect to them")
+		w.note(ctx, w.reclaim(ctx, nodes), "cannot reclaim the addresses of a deleted node")
 	}
 }
 
-func (w *Watch) connect(ctx context.Context, nodes []*kubernetes.Node) error {
-	for _, n := range nodes {
-		if !w.everSeen[n.Name] {
-			w.everSeen[n.Name] = true
-			if err := w.Cache.save(nodesFile, w.everSeen); err != nil {
-				w.Log.Warn("cannot save the names of nodes; after a restart, the addresses of deleted nodes may not be reclaimed", "err", err)
-			}
-		}
+// note records the result of a step that each poll repeats.
+func (w *Watch) note(ctx context.Context, err error, text string) {
+	if ctx.Err() == nil {
+		failure.Note(w.Log, err, text)
 	}
+}
+
+// remember adds the names of nodes to those ever seen, and saves them.
+func (w *Watch) remember(nodes []*kubernetes.Node) error {
+	for _, n := range nodes {
+		w.unsaved = w.unsaved || !w.everSeen[n.Name]
+		w.everSeen[n.Name] = true
+	}
+	if !w.unsaved {
+		return nil
+	}
+	err := w.Cache.save(nodesFile, w.everSeen)
+	w.unsaved = err != nil
+	return err
+}
+
+func (w *Watch) connect(ctx context.Context, nodes []*kubernetes.Node) error {
 	now := targets(nodes, w.Cluster.Node)
 	if w.last != nil && slices.Equal(now, w.last) {
 		return nil
@@ -222,12 +235,16 @@ func (w *Watch) followPasswords(ctx context.Context) {
 	var since time.Time
 	sent, settled := false, true
 	for ; ctx.Err() == nil; wait.Sleep(ctx, w.Every) {
-		switch now, err := ReadPasswords(w.Passwords); {
+		now, err := ReadPasswords(w.Passwords)
+		w.note(ctx, err, "cannot read the Secret's password, so the previous one stays")
+		switch {
 		case err != nil || slices.Equal(now, want):
 		case len(now) == 0:
 			want, settled = nil, true
-			w.Log.Warn("the Secret has no password any more; keeping the previous one, so that traffic stays encrypted")
+			w.note(ctx, errors.New("restore the Secret, or restart all of weave's pods to turn encryption off"), textNoPassword)
+			w.note(ctx, nil, textUnapplied)
 		default:
+			w.note(ctx, nil, textNoPassword)
 			want, since, sent, settled = now, time.Now(), false, false
 		}
 		if only := time.Since(since) > passwordsKept*w.Every; !settled && (only || !sent) {
@@ -238,6 +255,12 @@ func (w *Watch) followPasswords(ctx context.Context) {
 	}
 }
 
+// The texts of followPasswords' failures.
+const (
+	textNoPassword = "the Secret has no password any more; keeping the previous one, so that traffic stays encrypted"
+	textUnapplied  = "cannot apply the Secret's password, so the previous one stays"
+)
+
 // passwordsKept is the minimum number of polls for which a password is still accepted after its removal from the file.
 const passwordsKept = 6
 
@@ -245,8 +268,6 @@ func (w *Watch) follow(ctx context.Context, want []string, only bool) (waiting [
 	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	waiting, err = apiclient.Call(call, w.Daemon, api.FollowPasswords, api.PasswordFile{Lines: want, Only: only})
-	if err != nil && ctx.Err() == nil {
-		w.Log.Warn("cannot apply the Secret's password; trying again", "err", err)
-	}
+	w.note(ctx, err, textUnapplied)
 	return waiting, err
 }

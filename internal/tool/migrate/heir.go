@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/ipam"
@@ -26,8 +27,12 @@ import (
 func RunNode(ctx context.Context, cfg config.Config) error {
 	j, err := readJournal(cfg.Paths.State)
 	switch {
-	case err != nil:
-		cfg.Log.Warn(err.Error()) // launch has made sure that Weave Net does not run
+	case err != nil: // launch has made sure that Weave Net does not run
+		read := func() error {
+			_, err := readJournal(cfg.Paths.State)
+			return err
+		}
+		_ = failure.Try(ctx, cfg.Log, read, "weave runs without what it was to take over from Weave Net")
 	case j.Phase == bridging:
 		cfg.SharesBridge = true
 		return node.RunWith(ctx, cfg, &gateway{journal: j})

@@ -21,6 +21,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/links"
 	addon "weave.example/weave/internal/platform/kubernetes"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/cni"
@@ -189,14 +190,17 @@ func (a *Addon) finish(ctx context.Context) {
 	for _, text := range j.Failures {
 		a.Log.Warn(text)
 	}
-	err := errors.Join(removeDevices(), removePlugin(addon.CNIBinDir, addon.CNIConfDir))
-	if err == nil {
-		err = j.enter(moved)
+	for ; ctx.Err() == nil; wait.Sleep(ctx, clusterInterval) {
+		err := errors.Join(removeDevices(), removePlugin(addon.CNIBinDir, addon.CNIConfDir))
+		if err == nil {
+			err = j.enter(moved)
+		}
+		failure.Note(a.Log, err, "cannot remove all of Weave Net")
+		if err == nil {
+			a.Log.Info("this node has moved from Weave Net")
+			return
+		}
 	}
-	if err != nil {
-		a.Log.Warn("cannot remove all of Weave Net; the next start tries again", "err", err)
-	}
-	a.Log.Info("this node has moved from Weave Net")
 }
 
 // importPods is the importer for a node. Weave Net's rules hold until weave's do. They drop new connections to other nodes, so it then
