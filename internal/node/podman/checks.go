@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/podman"
 )
@@ -32,13 +34,17 @@ func (*Checks) Read(dir string) runtime.Health { return podman.ReadHealth(dir) }
 
 // Watch implements health.Checks.
 func (k *Checks) Watch(ctx context.Context, dir string, changed func(id string)) {
-	files, err := k.watcher(ctx, changed)
-	if err == nil {
-		err = files.Add(dir)
+	watch := func() error {
+		if !fileutil.Exists(dir) { // the container is gone, or this daemon does not see its files
+			return nil
+		}
+		files, err := k.watcher(ctx, changed)
+		if err == nil {
+			err = files.Add(dir)
+		}
+		return err
 	}
-	if err != nil && ctx.Err() == nil {
-		k.Log.Info("cannot watch a container's health check files; its health is known only while Podman's service runs", "dir", dir, "err", err)
-	}
+	_ = failure.Try(ctx, k.Log, watch, "cannot watch a container's health check files, so its health is known only while Podman's service runs", "dir", dir)
 }
 
 // watcher returns the watcher of Podman's files, and starts it at the first call.
@@ -55,7 +61,7 @@ func (k *Checks) watcher(ctx context.Context, changed func(id string)) (*podman.
 	k.files = files
 	k.running.Go(func() {
 		if err := files.Run(ctx, changed); err != nil {
-			k.Log.Warn("cannot watch Podman's health check files; health is known only while Podman's service runs", "err", err)
+			failure.Note(k.Log, err, "cannot watch Podman's health check files, so health is known only while Podman's service runs; launch weave again")
 		}
 	})
 	return files, nil

@@ -4,14 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/runtime"
 )
+
+// claimRetry is the pause after Follow has failed to make a claim.
+const claimRetry = 5 * time.Second
 
 // Check schedules a round of Reap.
 func (cs *Claims) Check() {
@@ -25,14 +30,20 @@ func (cs *Claims) Check() {
 func (cs *Claims) Follow(ctx context.Context) error {
 	for {
 		cs.Check()
+		var errs []error
 		for _, id := range cs.Records.IDs() {
 			if _, known := cs.Loop.Claims().Own[id]; !known && cs.Ports.Has(id) {
 				c := cs.Records.Container(id)
 				c.Aliases = cs.Names.Of(id)
 				if err := cs.claimAttached(ctx, c); err != nil && ctx.Err() == nil {
-					cs.Log.Warn("cannot claim a container's service; it may run on another host too", "container", c.Name, "err", err)
+					errs = append(errs, fmt.Errorf("%s: %w", c.Name, err))
 				}
 			}
+		}
+		failure.Note(cs.Log, errors.Join(errs...), "cannot claim a container's service, so it may run on another host too")
+		var retry <-chan time.Time
+		if len(errs) > 0 {
+			retry = time.After(claimRetry)
 		}
 		for id := range cs.Loop.Claims().Own {
 			cs.UnnameCopy(ctx, id)
@@ -41,6 +52,7 @@ func (cs *Claims) Follow(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-cs.Loop.changed:
+		case <-retry:
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/util/failure"
 )
 
 // followRetry is the pause after FollowNetworks has failed.
@@ -24,8 +25,12 @@ func (l *List) Run(ctx context.Context, networksChanged <-chan struct{}) error {
 		case <-l.portsChanged:
 		case <-retry:
 		}
-		if err := l.FollowNetworks(ctx); err != nil && ctx.Err() == nil {
-			l.Log.Warn("cannot take a container out of another network's segment; trying again", "err", err)
+		err := l.FollowNetworks(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		failure.Note(l.Log, err, "cannot take a container out of another network's segment")
+		if err != nil {
 			retry = time.After(followRetry)
 		}
 	}

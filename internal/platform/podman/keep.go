@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/internal/util/wait"
@@ -50,12 +51,21 @@ func (p *Setup) KeepNetwork(ctx context.Context, cfg config.Config, log *slog.Lo
 				kept = string(text)
 			}
 		}
+		var unrestored error // the next check tries again
+		defer func() {
+			failure.Note(log, unrestored, "cannot restore Podman's network after its removal, so no container starts in it", "network", defaultNetwork)
+		}()
 		if kept == "" || !errors.Is(err, fs.ErrNotExist) {
 			return
 		}
 		if s, err := p.find(); err != nil || !s.ours {
 			kept = ""
-		} else if fileutil.Create(path, kept, 0o644) == nil { // otherwise the next check tries again
+			return
+		}
+		switch err := fileutil.Create(path, kept, 0o644); {
+		case err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist):
+			unrestored = err
+		case err == nil:
 			log.Info("Podman's network is restored after its removal", "network", defaultNetwork)
 		}
 	})
