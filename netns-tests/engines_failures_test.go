@@ -113,6 +113,34 @@ func TestDockerFailuresEnd(t *testing.T) {
 	)
 }
 
+// Docker's firewall cuts off the way out of root's Podman. The problem's commands open it.
+func TestPodmanBehindDockersFirewall(t *testing.T) {
+	area.In(t, area.Engines)
+	t.Parallel()
+	needsDrivers(t)
+	needs(t, "dockerd", "podman", "iptables", "busybox")
+	ms := machines(t, 2)
+	m := ms[0]
+	must(t, m.StartDocker("--iptables"), m.Import("podman", lab.ImageName, idles))
+	good(t, m.Run("iptables", "-P", "FORWARD", "DROP")) // Docker does so only if it turns forwarding on
+	good(t, m.Weave("launch"))
+	h := engineHost{Machine: m, engine: "podman"}
+	good(t, h.weave("setup-podman"))
+	good(t, h.client(words("network create --ignore -d weave weave")...))
+	good(t, h.client(words("run -d --stop-signal KILL --cap-add NET_RAW --name web --network weave %s", lab.ImageName)...))
+	ping := words("exec web ping -c1 -W1 %s", ms[1].Host.IP)
+	if h.client(ping...).RC == 0 { // netavark's driver for iptables has added its own rules
+		prints(t, `^\[\]$`, h.problems)
+		return
+	}
+	breakEach(t, m.Weave, breakage{"FORWARD", nil, "Podman's containers .* FORWARD is DROP", func(t *testing.T) {
+		for _, command := range regexp.MustCompile(`'(iptables -[^']+)'`).FindAllStringSubmatch(good(t, h.problems()), -1) {
+			good(t, m.Run(words("%s", command[1])...))
+		}
+		succeeds(t, h.client, ping...)
+	}})
+}
+
 // The managers cannot refuse a network, so its creator learns of the fault from the status.
 func TestDockerSwarmFaultIsProblem(t *testing.T) {
 	area.In(t, area.Docker)

@@ -1,6 +1,7 @@
 package netlink
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -8,12 +9,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/nftables"
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/firewall"
 	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 // FitOutlet makes the outlet of the network namespace at path behave as an interface of the container's own network would:
@@ -173,4 +176,72 @@ func (t *outlet) forgetNeighbours() {
 	for _, p := range t.Addresses {
 		_ = t.host.NeighDel(&vnl.Neigh{LinkIndex: t.bridge.Attrs().Index, IP: p.Addr().AsSlice()}) // there may be none
 	}
+}
+
+// DropsOutlets reports whether containers are on the bridge of Podman's outlets, and the policy of iptables' chain FORWARD drops all that
+// they send to other machines. In doubt it returns false.
+func (h *Host) DropsOutlets() bool {
+	bridge, err := h.ns.LinkByName(runtime.OutletBridge)
+	if err != nil || bridge.Attrs().RawFlags&unix.IFF_LOWER_UP == 0 {
+		return false
+	}
+	conn, err := nft.Open(h.ns.NS)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	filter := nft.Table{Family: nftables.TableFamilyIPv4, Name: "filter"}
+	chains, _ := conn.Chains(filter.Family)
+	drops := slices.ContainsFunc(chains, func(c *nftables.Chain) bool {
+		return c.Table.Name == filter.Name && c.Name == "FORWARD" && c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop
+	})
+	if !drops {
+		return false
+	}
+	ways := map[uint32][]string{unix.NFT_META_IIFNAME: {runtime.OutletBridge}, unix.NFT_META_OIFNAME: h.ns.uplinks()}
+	for reached, i := []string{"FORWARD"}, 0; i < len(reached); i++ {
+		rules, err := conn.RawRules(filter, reached[i])
+		if err != nil {
+			return false
+		}
+		for _, rule := range rules {
+			if len(rule) == 0 || isForOthers(rule, ways) {
+				continue
+			}
+			last := rule[len(rule)-1]
+			if last.Accepts() {
+				return false
+			}
+			if next := last.Chain(); next != "" && !slices.Contains(reached, next) {
+				reached = append(reached, next)
+			}
+		}
+	}
+	return true
+}
+
+// uplinks returns the names of the interfaces that have a default route.
+func (s *namespace) uplinks() (names []string) {
+	routes, _ := s.defaultRoutes() // without any, no rule for an interface lets packets out
+	for _, r := range routes {
+		if link, err := s.LinkByIndex(r.LinkIndex); err == nil {
+			names = append(names, link.Attrs().Name)
+		}
+	}
+	return names
+}
+
+// isForOthers reports whether a rule asks for an interface that is not among the names for its key of the expression meta.
+func isForOthers(rule []nft.RawExpr, names map[uint32][]string) bool {
+	for i, test := range rule[1:] {
+		if rule[i].Name != "meta" || test.Name != "cmp" || test.Number(unix.NFTA_CMP_OP) != unix.NFT_CMP_EQ {
+			continue
+		}
+		list, ofInterface := names[uint32(rule[i].Number(unix.NFTA_META_KEY))]
+		matches := func(name string) bool { return bytes.HasPrefix(nft.IfName(name), test.Value(unix.NFTA_CMP_DATA)) }
+		if ofInterface && !slices.ContainsFunc(list, matches) {
+			return true
+		}
+	}
+	return false
 }

@@ -99,9 +99,17 @@ func (d *Part) Audit(ctx context.Context) error {
 	}
 }
 
-// findBroken describes what does not work in Docker's networks, and in the hosts files of its containers.
+// textDropsOutlets is the problem of Docker's effect on root's Podman.
+const textDropsOutlets = "Podman's containers in weave's networks have no outbound traffic and no published ports, because the policy of iptables' " +
+	"chain FORWARD is DROP, as Docker sets it; run 'iptables -A FORWARD -i " + runtime.OutletBridge + " -j ACCEPT' and " +
+	"'iptables -A FORWARD -o " + runtime.OutletBridge + " -m conntrack --ctstate ESTABLISHED,RELATED,DNAT -j ACCEPT'"
+
+// findBroken describes what does not work in Docker's networks, in the hosts files of its containers, or because of its firewall.
 func (d *Part) findBroken() []string {
 	problems := d.repairHosts()
+	if d.Bridge != nil && d.Bridge.DropsOutlets() {
+		problems = append(problems, textDropsOutlets)
+	}
 	for _, n := range d.audit.networks {
 		if fault := n.Options[optionFault]; fault != "" {
 			problems = append(problems, fmt.Sprintf("the swarm's network %s cannot be used: %s", n.Name, fault))
