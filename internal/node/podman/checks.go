@@ -3,11 +3,11 @@ package podman
 import (
 	"context"
 	"log/slog"
+	"os"
 	"sync"
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/util/failure"
-	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/podman"
 )
@@ -35,7 +35,7 @@ func (*Checks) Read(dir string) runtime.Health { return podman.ReadHealth(dir) }
 // Watch implements health.Checks.
 func (k *Checks) Watch(ctx context.Context, dir string, changed func(id string)) {
 	watch := func() error {
-		if !fileutil.Exists(dir) { // the container is gone, or this daemon does not see its files
+		if _, err := os.Stat(dir); err != nil { // the container is gone, or this daemon does not see its files
 			return nil
 		}
 		files, err := k.watcher(ctx, changed)
