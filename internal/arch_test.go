@@ -76,7 +76,7 @@ var rules = map[string]rule{
 	"tun/tuntest":                  {may: []string{"tun"}, reason: edgeReason},
 	"peer/link":                    {may: []string{"peer/wire"}, reason: edgeReason},
 	"peer/control":                 {may: []string{"peer", "peer/wire", "internal/util/ticker"}, reason: edgeReason},
-	"runtime/netlink":              {may: []string{"internal/util/thread", "runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries"}, reason: edgeReason, tests: []string{"internal/testing/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
+	"runtime/netlink":              {may: []string{"internal/util/thread", "runtime", "stack/tally", "runtime/netlink/netns", "runtime/netlink/firewall", "runtime/netlink/fastdp", "runtime/netlink/flowcache", "runtime/netlink/queries", "runtime/netlink/nft"}, reason: edgeReason, tests: []string{"internal/testing/nstest", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/wireguard"}},
 	"runtime/netlink/netns":        {may: []string{"internal/util/thread", "runtime", "internal/util/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},

@@ -116,7 +116,7 @@ func (a *attempt) try(t *testing.T, o obstacle) {
 		good(t, a.start(t))
 	}
 	a.checkEarlier(t)
-	retried := a.late&o.is&kernelRefuses != 0 // weave attaches it by itself
+	retried := a.late&o.is&kernelRefuses != 0 || !keepsPort && a.late&o.is&(secondUsed|namesUnsaved) != 0 // weave attaches it by itself
 	if !keepsPort && !retried && o.is != serviceHeld && a.network != numberedNetwork {
 		a.checkReleased(t)
 	}

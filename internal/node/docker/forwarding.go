@@ -2,13 +2,9 @@ package docker
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"weave.example/weave/internal/util/failure"
 )
 
 // dockerFirstTimeout limits how long IP forwarding waits for Docker.
@@ -29,12 +25,7 @@ func (d *Part) ForwardFirst(ctx context.Context, g *errgroup.Group) {
 		case <-d.engine.Reached():
 		case <-time.After(dockerFirstTimeout):
 		}
-		_ = failure.Try(ctx, d.Log, func() error {
-			if warnings := resume(); len(warnings) > 0 {
-				return errors.New(strings.Join(warnings, "; "))
-			}
-			return nil
-		}, "the host does not forward packets")
+		_ = resume() // the bridge reports its failure
 		return nil
 	})
 }

@@ -88,8 +88,12 @@ func (d *Part) dockerExpected() bool {
 func (d *Part) serveNetworks(ctx context.Context, g *errgroup.Group, nets *Nets, log *slog.Logger) {
 	var sockets []net.Listener
 	for _, path := range d.Cfg.Plugin.Sockets {
-		sockets = append(sockets, openSocket(path, log, "cannot open the plugin socket, so Docker does not find weave's network driver; "+
-			"free the path, or launch weave with --plugin=false"))
+		s := openSocket(path, log, "cannot open the plugin socket, so Docker does not find weave's network driver; "+
+			"free the path, or launch weave with --plugin=false")
+		if d.Bridge.Name() != config.BridgeName {
+			s.yield()
+		}
+		sockets = append(sockets, s)
 	}
 	d.socket = sockets[0].(*socket)
 	served := func() bool {

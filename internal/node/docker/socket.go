@@ -36,6 +36,7 @@ type socket struct {
 
 	attempts context.Context
 	giveUp   func()
+	yielded  bool // see yield
 
 	mu       sync.Mutex
 	listener net.Listener // nil until it is open
@@ -61,6 +62,12 @@ func (s *socket) open() error {
 	return err
 }
 
+// yield leaves a path that is taken to its owner for good. The host's second daemon would otherwise get it when the first one restarts.
+func (s *socket) yield() {
+	s.yielded = true
+	failure.Note(s.log, nil, s.text, "socket", s.path)
+}
+
 // opened returns the kernel's listener, or nil.
 func (s *socket) opened() net.Listener {
 	s.mu.Lock()
@@ -72,6 +79,9 @@ func (s *socket) isOpen() bool { return s.opened() != nil }
 
 // Accept implements net.Listener.
 func (s *socket) Accept() (net.Conn, error) {
+	if !s.isOpen() && s.yielded {
+		<-s.attempts.Done()
+	}
 	if !s.isOpen() && !reopen(s.attempts, s.open) {
 		return nil, net.ErrClosed
 	}

@@ -190,7 +190,11 @@ func namesSection(line func(label, value string), d *api.DNS) {
 func runtimeSection(line func(label, value string), r *api.Runtime) {
 	for _, e := range r.Engines {
 		state := e.Version + " at " + e.Endpoint
-		if !e.Connected {
+		switch {
+		case e.Connected:
+		case e.Optional:
+			state = e.Reason
+		default:
 			state = "not reachable at " + e.Endpoint + " (" + e.Reason + "), trying again"
 		}
 		line(strings.ToUpper(e.Name[:1])+e.Name[1:], state)
