@@ -162,7 +162,7 @@ func (f *Filter) judge(now Stamp, segment uint16, frame []byte, size int) bool {
 		return false
 	}
 	if p.first {
-		f.flows.put(now, f.flows.fragmentTag(&p), flowState(now+FlowFragments, false, f.gen))
+		f.flows.put(now, f.flows.fragmentTag(&p), flowState(now+FlowFragments, 0, f.gen))
 	}
 	return true
 }
@@ -183,7 +183,7 @@ func (f *Filter) passes(now Stamp, p *packet) bool {
 		return pass
 	}
 	if slot == nil && p.flags&tcpACK != 0 && f.flows.mayAnswer(now, midwayTime, t) {
-		f.flows.put(now, f.flows.tag(t.reverse()), flowState(now+FlowTCP, false, 0))
+		f.flows.put(now, f.flows.tag(t.reverse()), flowState(now+FlowTCP, 0, 0))
 		pass, _ := f.answer(now, p)
 		return pass
 	}
@@ -208,12 +208,12 @@ func (f *Filter) passes(now Stamp, p *packet) bool {
 			back.state.Store(0)
 		}
 	}
-	if slot != nil { // a known flow that is still allowed
+	if slot != nil && !p.empty { // a known flow that is still allowed
 		f.renew(now, slot, state, p)
 		return true
 	}
 	if p.begins() && (t.proto == protoTCP || !f.flows.mayAnswer(now, inFlightTime, t)) {
-		f.flows.put(now, tag, flowState(now+p.initialTimeout(), false, f.gen))
+		f.flows.put(now, tag, flowState(now+p.initialTimeout(), 0, f.gen))
 	}
 	return true
 }
@@ -235,32 +235,51 @@ func (p *packet) initialTimeout() Stamp {
 	return FlowNew
 }
 
-// renew records a packet of a known flow. While nothing changes, it writes at most once a second. After FIN or RST, the flow's next packet
-// is evaluated again; these flags are ignored in a fragment.
+// renew records a client's packet of a known flow. While nothing changes, it writes at most once a second.
 func (f *Filter) renew(now Stamp, slot *flowSlot, state uint64, p *packet) {
-	closing, gen := state&closingBit != 0, f.gen
-	until := now + FlowNew
-	if p.tuple.proto == protoTCP {
-		switch {
-		case p.ends() && p.first && uint32(state)&genMask == f.gen:
-			return
-		case p.ends():
-			closing, gen = true, 0
-		case p.flags&tcpSYN != 0:
-			closing = false
-		}
-		switch {
-		case closing:
-			until = now + FlowClosed
-		case p.flags&tcpSYN == 0:
-			until = now + FlowTCP
-		default:
-			until = now + FlowHandshake
-		}
+	if p.ends() {
+		f.end(now, slot, state, p, clientEnded)
+		return
 	}
-	if next := flowState(until, closing, gen); next != state {
-		slot.state.Store(next)
+	ended := state & endMask
+	if p.flags&tcpSYN != 0 && !f.ignoresFlags(state, p) {
+		ended = 0
 	}
+	var timeout Stamp
+	switch {
+	case p.tuple.proto != protoTCP:
+		timeout = FlowNew
+	case ended&closedBit != 0:
+		timeout = FlowClosed
+	case p.flags&tcpSYN != 0:
+		timeout = FlowHandshake
+	default:
+		timeout = FlowTCP
+	}
+	slot.change(state, flowState(now+timeout, ended, f.gen))
+}
+
+// end records a FIN or RST of a known flow. sender is clientEnded or serverEnded. After the first FIN the other side may go on sending (RFC
+// 9293, section 3.6), so the flow keeps its timeout. Its FIN or any RST closes the flow, whose next packet is then evaluated again.
+func (f *Filter) end(now Stamp, slot *flowSlot, state uint64, p *packet, sender uint64) {
+	ended := state & endMask
+	switch {
+	case f.ignoresFlags(state, p):
+	case p.flags&tcpRST != 0:
+		slot.state.Store(flowState(now+FlowClosed, ended|sender|closedBit, 0))
+	case ended&^(sender|closedBit) != 0:
+		slot.state.Store(flowState(now+FlowClosed, ended|closedBit, 0))
+	case ended != 0: // a repeated FIN
+	case sender == clientEnded:
+		slot.state.Store(flowState(now+FlowTCP, sender, uint32(state)))
+	default:
+		slot.state.Store(state | sender)
+	}
+}
+
+// ignoresFlags reports whether a packet neither opens nor closes its flow, because it is a fragment and needs no evaluation.
+func (f *Filter) ignoresFlags(state uint64, p *packet) bool {
+	return p.first && uint32(state)&genMask == f.gen
 }
 
 // fresh reports whether a flow was allowed by the current generation of the filter.
@@ -272,7 +291,7 @@ func (f *Filter) fresh(now Stamp, t tuple) bool {
 // answer evaluates a packet as the reply to a flow; known is false if there is no such flow. A flow that is no longer allowed stays until it
 // expires. Its next reply would otherwise start a flow in the opposite direction, and the client's packets would pass as replies to that.
 func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
-	if p.opens() {
+	if p.opens() || p.empty {
 		return false, false
 	}
 	t := p.tuple.reverse()
@@ -280,8 +299,7 @@ func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 	if slot == nil {
 		return false, false
 	}
-	stale := uint32(state)&genMask != f.gen
-	if stale {
+	if uint32(state)&genMask != f.gen {
 		rule := f.decide(&t)
 		if rule == nil && f.fallback == Deny || rule != nil && rule.Action == Deny {
 			if f.audit { // the client's next packet is recorded
@@ -291,15 +309,10 @@ func (f *Filter) answer(now Stamp, p *packet) (pass, known bool) {
 			return false, true
 		}
 	}
-	next := state
-	switch {
-	case !p.ends():
-		next = state&^genMask | uint64(f.gen)
-	case stale || !p.first: // the replying side closes the connection
-		next = flowState(min(now+FlowClosed, expiry(state)), true, 0)
-	}
-	if next != state {
-		slot.state.Store(next)
+	if p.ends() {
+		f.end(now, slot, state, p, serverEnded)
+	} else {
+		slot.change(state, state&^genMask|uint64(f.gen))
 	}
 	return true, true
 }

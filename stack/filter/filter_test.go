@@ -208,6 +208,7 @@ func TestFlows(t *testing.T) {
 	r.set(sample + "allow db -> web tcp 1\n")
 	r.want(true, answer, "the end that did not begin speaks first after a change")
 	r.want(true, tcp("10.0.1.1", "10.0.0.1", 5432, 1000, tcpFIN|0x10), "the end")
+	r.want(true, tcp("10.0.0.1", "10.0.1.1", 1000, 5432, tcpFIN|0x10), "the other end")
 	r.want(true, ack, "ACK of the end")
 	r.now += FlowClosed + 1
 	r.want(false, answer, "an answer after the end")

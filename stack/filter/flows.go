@@ -29,15 +29,18 @@ const (
 // flowSlot holds one flow. tag is a keyed hash of its tuple, and flows with equal tags count as one. In a full table a collision has a
 // probability of 2^-47, and the key keeps an attacker from searching for one.
 //
-//	state   expiry (32) | closing (1) | generation (31)
+//	state   expiry (32) | closed (1) | the client has ended (1) | the server has ended (1) | generation (29)
 type flowSlot struct {
 	tag   atomic.Uint64
 	state atomic.Uint64
 }
 
 const (
-	closingBit = 1 << 31
-	genMask    = closingBit - 1
+	closedBit   = 1 << 31 // by a FIN from each side, or by a RST
+	clientEnded = 1 << 30 // it has sent the first FIN, or a RST
+	serverEnded = 1 << 29
+	endMask     = closedBit | clientEnded | serverEnded
+	genMask     = serverEnded - 1
 )
 
 // Flows is a table of allowed flows, each with the generation of the filter that allowed it. A full bucket evicts the flow that would
@@ -122,12 +125,16 @@ func (f *Flows) find(now Stamp, tag uint64) (*flowSlot, uint64) {
 
 func expiry(state uint64) Stamp { return Stamp(state >> 32) }
 
-func flowState(until Stamp, closing bool, gen uint32) uint64 {
-	state := uint64(until)<<32 | uint64(gen&genMask)
-	if closing {
-		state |= closingBit
+// flowState returns the state of a flow. ended has bits of endMask.
+func flowState(until Stamp, ended uint64, gen uint32) uint64 {
+	return uint64(until)<<32 | ended | uint64(gen&genMask)
+}
+
+// change replaces the state that find has returned, unless a packet on another processor has changed it since.
+func (s *flowSlot) change(state, next uint64) {
+	if next != state {
+		s.state.CompareAndSwap(state, next)
 	}
-	return state
 }
 
 // put inserts or updates a flow.

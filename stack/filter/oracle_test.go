@@ -20,7 +20,24 @@ type oracle struct {
 type oracleFlow struct {
 	until   Stamp
 	closing bool
+	ended   [2]bool // the client, the server
 	gen     int
+}
+
+// end takes a FIN or RST from one side.
+func (f *oracleFlow) end(now Stamp, side int, flags byte) {
+	reset := flags&tcpRST != 0
+	if reset || f.ended[1-side] {
+		f.ended[side] = f.ended[side] || reset
+		f.closing = true
+		f.until = now + FlowClosed
+		f.gen = -1
+		return
+	}
+	if side == 0 && !f.ended[side] {
+		f.until = now + FlowTCP
+	}
+	f.ended[side] = true
 }
 
 func (o *oracle) member(operand int, a netip.Addr) bool {
@@ -76,8 +93,10 @@ func (o *oracle) judge(now Stamp, t tuple, flags byte) bool {
 		if !o.allowed(t.reverse()) {
 			return false
 		}
-		if back.gen = o.gen; ends {
-			back.until, back.closing, back.gen = min(back.until, now+FlowClosed), true, -1
+		if ends {
+			back.end(now, 1, flags)
+		} else {
+			back.gen = o.gen
 		}
 		return true
 	}
@@ -99,15 +118,18 @@ func (o *oracle) judge(now Stamp, t tuple, flags byte) bool {
 		}
 		return true
 	}
+	if ends {
+		f.end(now, 0, flags)
+		return true
+	}
 	f.gen = o.gen
 	f.until = now + FlowNew
 	if t.proto != protoTCP {
 		return true
 	}
-	if ends {
-		f.closing, f.gen = true, -1
-	} else if flags&tcpSYN != 0 {
+	if flags&tcpSYN != 0 {
 		f.closing = false
+		f.ended = [2]bool{}
 	}
 	switch {
 	case f.closing:

@@ -50,6 +50,7 @@ type packet struct {
 	tuple      tuple
 	about      tuple // for kindICMPErr
 	first      bool  // the first fragment of several
+	empty      bool  // it has less than two bytes of payload; as in nftables, it is no part of a flow
 	fragmentID uint32
 	flags      uint8  // TCP flags
 	segment    uint16 // set by Filter.Judge, like size
@@ -70,7 +71,7 @@ func (p *packet) begins() bool {
 	if t := &p.tuple; t.proto == protoICMP || t.proto == protoICMPv6 {
 		return t.dport == echoRequest
 	}
-	return !p.ends()
+	return !p.ends() && !p.empty
 }
 
 // EtherTypes (IANA).
@@ -176,6 +177,7 @@ func parse6(b []byte) packet {
 // upper parses the header after the IP headers.
 func (p *packet) upper(b []byte) {
 	t := &p.tuple
+	p.empty = len(b) < 2
 	switch t.proto {
 	case protoTCP, protoUDP, protoSCTP:
 		if len(b) < 4 {

@@ -164,7 +164,11 @@ func (f *forge) upper(v6 bool) (proto byte, body []byte) {
 	case 10:
 		return byte(f.pick(47, 50, 132, 2)), []byte{0, 80, 0, 81, 1, 2, 3, 4, 0, 0, 0, 0}
 	}
-	return byte(f.pick(6, 17, 132)), []byte{0, 80, 0}[:f.rng.IntN(4)]
+	short := []uint16{6, 17, 132}
+	if v6 { // an end would answer an unknown protocol over IPv4
+		short = append(short, 47)
+	}
+	return byte(f.pick(short...)), []byte{0, 80, 0}[:f.rng.IntN(4)]
 }
 
 func (f *forge) icmp(v6 bool) byte {

@@ -25,7 +25,7 @@ var (
 	begunSet  = tallySet{name: "begun", kind: tally.Seen, parts: 4, packets: true, keep: tally.Size / 2}
 	midwaySet = tallySet{name: "midway", kind: tally.Midway, parts: 5, packets: true, bytes: true, keep: tally.Size / 2}
 
-	observerSets  = []tallySet{seenSet, begunSet, midwaySet, missedSet}
+	observerSets  = []tallySet{seenSet, begunSet, seenSet.bare(), begunSet.bare(), midwaySet, missedSet}
 	observerHooks = []string{"prerouting", "output"}
 )
 
@@ -137,21 +137,24 @@ func (f *family) observe(b *nft.Batch) {
 		}
 		return nft.Goto(f.set(name))
 	}
-	forth, back, bareForth, bareBack := f.tallyKey(false, true), f.tallyKey(true, true), f.tallyKey(false, false), f.tallyKey(true, false)
-	back = nft.Seq(back, nft.Transport(2, 2, f.spare())) // fails for a packet with only one port
+	forth := f.crowdKey(false)
+	back := nft.Seq(f.crowdKey(true), nft.Transport(2, 2, f.spare())) // fails for a packet with only one port
 	known := nft.InSet(f.set(seenSet.name), nft.R0)
 	toClient, fromClient := f.ephemeral(true), f.ephemeral(false)
 
 	newFirst := chain("newfirst", seenSet.create(f, forth, begun, accept)...)
 	newReply := chain("newreply", seenSet.create(f, back, accept, accept)...)
-	newBare := chain("newbare", seenSet.create(f, bareForth, begun, accept)...)
+	seenBare := seenSet.bare()
+	knownBare := nft.InSet(f.set(seenBare.name), nft.R0)
+	begunBare := nft.Seq(nft.CountBy(f.set(begunSet.bare().name)), accept)
+	newBare := chain("newbare", seenBare.create(f, f.ends(false), begunBare, accept)...)
 	bare := chain("bare",
 		nft.Seq(f.icmpIs(f.echo), newBare),
-		nft.Seq(f.icmpIs(f.echoReply), chain("newecho", seenSet.create(f, bareBack, accept, accept)...)),
+		nft.Seq(f.icmpIs(f.echoReply), chain("newecho", seenBare.create(f, f.ends(true), accept, accept)...)),
 		nft.Seq(f.protoIs(f.icmp), accept),
 		nft.Seq(f.protoIs(unix.IPPROTO_IGMP), accept),
-		nft.Seq(bareForth, known, begun),
-		nft.Seq(bareBack, known, accept),
+		nft.Seq(f.ends(false), knownBare, begunBare),
+		nft.Seq(f.ends(true), knownBare, accept),
 		newBare)
 	rest := chain("rest",
 		nft.Seq(f.noPorts(), bare),

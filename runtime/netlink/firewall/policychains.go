@@ -35,6 +35,8 @@ func (p *program) remembered() {
 	p.generationSets()
 	for _, f := range p.families() {
 		p.known(f)
+		p.closing(f, false)
+		p.closing(f, true)
 		p.fragments(f)
 		p.errors(f)
 		p.uncrowd(f)
@@ -80,8 +82,8 @@ func (p *program) dropTagged(chain string) {
 	}
 }
 
-// known accepts the packets of flows that were allowed since the last change. A FIN or RST shortens a flow's timeout. Later segments are
-// judged like a first packet, which does not extend it. Updating a full set ends a rule, so the last accepting rule updates nothing.
+// known accepts the packets of flows that were allowed since the last change. Updating a full set ends a rule, so the last accepting rule
+// updates nothing.
 func (p *program) known(f *family) {
 	c, fast, flows := f.set("known"), p.current(f, "fast"), f.set("flows")
 	forth, back := f.key(false), f.key(true)
@@ -91,16 +93,14 @@ func (p *program) known(f *family) {
 	}
 	p.rule(c, f.fragment(0x3fff, 0xfff9), nft.Jump(f.set("pieces")))
 	p.rule(c, f.tcpFlags(tcpFIN|tcpSYN|tcpRST, false), forth, nft.InSet(fast, nft.R0), longer(flowTCP))
-	for _, key := range []nft.Expr{forth, back} {
-		p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), key, nft.InSet(fast, nft.R0), nft.Change(nft.SetDelete, fast, 0),
-			expire(flows, flowClosed), nft.Accept())
-	}
+	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), forth, nft.InSet(fast, nft.R0), nft.Goto(f.closingChain(false)))
+	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), back, nft.InSet(fast, nft.R0), nft.Goto(f.closingChain(true)))
 	p.rule(c, f.opens(), back, nft.InSet(fast, nft.R0), nft.Goto(f.set("first")))
 	if p.ofPods() { // replies keep a pod's flow alive, as in the kernel's connection tracking
 		p.rule(c, notTCP, back, nft.InSet(fast, nft.R0), longer(flowNew))
 	}
 	p.rule(c, back, nft.InSet(fast, nft.R0), nft.Accept())
-	p.rule(c, f.tcpFlags(tcpSYN, true), forth, nft.InSet(fast, nft.R0), expire(fast, flowSynSent), expire(flows, flowSynSent), nft.Accept())
+	p.rule(c, f.tcpFlags(tcpSYN, true), forth, nft.InSet(fast, nft.R0), f.reopen(), expire(fast, flowSynSent), expire(flows, flowSynSent), nft.Accept())
 	p.rule(c, notTCP, forth, nft.InSet(fast, nft.R0), longer(flowNew))
 	p.rule(c, forth, nft.InSet(fast, nft.R0), nft.Accept())
 	p.rule(c, nft.Goto(f.set("first")))
@@ -126,9 +126,9 @@ func (p *program) first(f *family) {
 	}
 	p.rule(c, f.opens(), nft.Goto(f.set("rules"))) // a SYN is never a reply
 	flows := f.set("flows")
-	p.rule(c, f.icmpIs(f.echoReply), f.keyWith(true, true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
+	p.rule(c, f.icmpIs(f.echoReply), f.echoKey(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
 	p.rule(c, f.key(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
-	p.rule(c, f.noPorts(), nft.IsNot(f.spare(), f.icmp), f.keyWith(true, false), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
+	p.rule(c, f.noPorts(), nft.IsNot(f.spare(), f.icmp), f.bareKey(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
 	p.rule(c, nft.Jump(f.set("uncrowd")))
 	if !p.ofPods() {
 		p.hairpinReplies(f, c)
@@ -162,7 +162,7 @@ func (p *program) redo(f *family) {
 	}
 	p.rule(c, nft.Goto(f.set("again")))
 	if c = f.set("refuse"); p.policy.Audit { // the client's next packet is recorded
-		p.rule(c, nft.Accept())
+		p.rule(c, nft.Goto(f.set("needed")))
 		return
 	}
 	p.rule(c, p.record(f, true))
@@ -236,6 +236,7 @@ func (p *program) errors(f *family) {
 // note records a first fragment and the flow, and accepts the packet. If the flow sets are full, it falls back to crowd.
 func (p *program) note(f *family, c string, back bool) {
 	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))
+	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), f.key(back), nft.InSet(f.set("flows"), nft.R0), nft.Goto(f.closingChain(back)))
 	remember := func(match, key, only nft.Expr, timeout time.Duration) {
 		if !back {
 			p.rule(c, match, key, only, expire(f.set("flows"), timeout))
@@ -252,15 +253,16 @@ func (p *program) note(f *family, c string, back bool) {
 		// A new connection replaces one in the other direction between the same ports.
 		p.rule(c, f.opens(), f.key(true), nft.Change(nft.SetDelete, f.set("flows"), 0), nft.Change(nft.SetDelete, p.current(f, "fast"), 0))
 		asks := nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST), nft.Is(f.spare(), tcpSYN))
+		p.rule(c, asks, f.reopen())
 		remember(asks, f.key(false), isNew, flowSynSent)
 	}
 	remember(f.tcpFlags(tcpFIN|tcpRST, false), f.key(back), isNew, flowNew) // it may be the last segment
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
 		remember(f.protoIs(proto), f.key(back), nil, once)
 	}
-	remember(f.icmpIs(echo), f.keyWith(back, true), nil, once)
+	remember(f.icmpIs(echo), f.echoKey(back), nil, once)
 	others := nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), f.icmp))
-	remember(others, f.keyWith(back, false), nil, once)
+	remember(others, f.bareKey(back), nil, once)
 	if !back {
 		p.crowd(f, c)
 	}

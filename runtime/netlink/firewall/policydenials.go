@@ -15,7 +15,7 @@ import (
 var deniedSet = tallySet{name: "denied", kind: tally.Denied, parts: 4, packets: true, bytes: true, timeout: time.Hour}
 
 // denialSets is the tally of a policy's table.
-var denialSets = []tallySet{deniedSet, missedSet}
+var denialSets = []tallySet{deniedSet, deniedSet.bare(), missedSet}
 
 // drop returns the verdict for a packet that must not pass unless the policy is only audited.
 func (p *program) drop() nft.Expr {
@@ -34,7 +34,7 @@ func (p *program) denied(f *family) {
 		audited := f.set("audited")
 		p.rule(c, f.opens(), nft.Goto(audited))
 		p.rule(c, f.loadFlags(tcpFIN|tcpSYN|tcpRST|tcpPSH), nft.Is(f.spare(), tcpPSH), f.ephemeral(false), nft.Goto(audited))
-		p.rule(c, f.protoIs(unix.IPPROTO_TCP), nft.Accept())
+		p.rule(c, f.protoIs(unix.IPPROTO_TCP), nft.Goto(f.set("needed")))
 		p.rule(c, nft.Goto(audited))
 		p.rule(audited, p.record(f, false))
 		p.rule(audited, nft.Goto(f.set("allowed")))
@@ -51,10 +51,9 @@ func (p *program) record(f *family, back bool) nft.Expr {
 		c = f.set("recordback")
 	}
 	if p.chain(c); !p.unrecorded {
-		for _, key := range []nft.Expr{nft.Seq(f.noPorts(), f.tallyKey(back, false)), f.tallyKey(back, true)} {
-			for _, rule := range deniedSet.create(f, key, nft.Return(), nft.Return()) {
-				p.rule(c, rule)
-			}
+		bare := deniedSet.bare().create(f, nft.Seq(f.noPorts(), f.ends(back)), nft.Return(), nft.Return())
+		for _, rule := range append(bare, deniedSet.create(f, f.crowdKey(back), nft.Return(), nft.Return())...) {
+			p.rule(c, rule)
 		}
 	}
 	return nft.Jump(c)

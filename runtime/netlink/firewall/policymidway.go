@@ -44,7 +44,7 @@ func (p *program) midway(f *family, c string) {
 	if p.routed { // the family bridge has no connection tracking in many kernels
 		p.rule(c, unknown, isReply(f.spare()), nft.Goto(f.set("redo")))
 	}
-	p.rule(c, unknown, nft.Unsaved(), f.mayAnswer("midway"), f.key(true), nft.Change(nft.SetAdd, flows, flowTCP), nft.Goto(f.set("redo")))
+	p.rule(c, unknown, f.mayAnswer("midway"), f.key(true), nft.Change(nft.SetAdd, flows, flowTCP), nft.Goto(f.set("redo")))
 }
 
 // isReply matches a packet that connection tracking sees in the reply direction.

@@ -20,6 +20,7 @@ import (
 //	forward, input, output      drop VLAN tags, apply the default to all but IP and ARP; for prerouting see policyhost.go
 //	  └► known4                 accepts flows that were allowed since the last change, and their replies
 //	       │  pieces4           accepts later fragments if the first one was accepted
+//	       ├► closing4          records a FIN or RST, see policyclosing.go
 //	       └► first4            accepts essential protocols, DNS, and ICMP errors about flows
 //	            ├► redo4        judges the reply to an older flow by again4, which has the rules reversed
 //	            └► rules4       the policy's rules in the order of its plan (runtime.PlanPolicy), then the default
@@ -33,8 +34,8 @@ import (
 //
 // Each generation has its own sets, because a flush would miss the elements that packets renew while the transaction is under way.
 //
-// The command nft cannot express the keys of fragments, ICMP errors and flows without ports. A copy of the table therefore drops later
-// fragments, and judges those errors and replies like first packets.
+// The command nft cannot express the keys of fragments, ICMP errors and echoes, see nft.Unsaved. A copy of the table therefore drops later
+// fragments, and judges errors and echo replies like first packets.
 const (
 	policyPriority = -200 // before br_netfilter passes the frame to iptables
 	policySuffix   = "-policy"
@@ -137,13 +138,16 @@ func expire(set string, timeout time.Duration) nft.Expr {
 // zero clears a part of a key. Its rule must be nft.Unsaved.
 func zero(register uint32) nft.Expr { return nft.Constant(register, 0, 0, 0, 0) }
 
-// keyWith is like key for protocols without ports. With echo, the ICMP identifier takes the place of the source port.
-func (f *family) keyWith(back, echo bool) nft.Expr {
-	sport := zero(f.keySport())
-	if echo {
-		sport = nft.Transport(4, 2, f.keySport())
-	}
-	return nft.Seq(nft.Unsaved(), f.ends(back), sport, zero(f.keyDport()))
+// bareKey is like key for protocols without ports. It matches only a packet with two bytes of payload, because the command nft reads no
+// other zero of the type of a port than a masked one.
+func (f *family) bareKey(back bool) nft.Expr {
+	noPort := func(to uint32) nft.Expr { return nft.Seq(nft.Transport(0, 2, to), nft.Mask(to, 0, 0)) }
+	return nft.Seq(f.ends(back), noPort(f.keySport()), noPort(f.keyDport()))
+}
+
+// echoKey is like key for ICMP echo. The identifier takes the place of the source port.
+func (f *family) echoKey(back bool) nft.Expr {
+	return nft.Seq(nft.Unsaved(), f.ends(back), nft.Transport(4, 2, f.keySport()), zero(f.keyDport()))
 }
 
 // fragmentKey loads the fields that all fragments of a packet share.
@@ -262,8 +266,8 @@ func (p *program) dynamicSets() {
 }
 
 var (
-	dynamicKinds = []string{"flows", "cut", "turned", "led", "midway", "inflight"}
-	denialKinds  = []string{deniedSet.name, missedSet.name, budgetKind}
+	dynamicKinds = []string{"flows", "half", "cut", "turned", "led", "midway", "inflight"}
+	denialKinds  = []string{deniedSet.name, deniedSet.bare().name, missedSet.name, budgetKind}
 )
 
 // isDynamic reports whether a set is one of the dynamicSets. Another program that deletes their elements only makes weave forget flows.

@@ -53,12 +53,11 @@ func addTally(b *nft.Batch, sets []tallySet) {
 	}
 }
 
-// tallyKey loads the addresses and the protocol, and the server's port or else zero. With back, the packet is a reply.
-func (f *family) tallyKey(back, ports bool) nft.Expr {
-	if ports {
-		return f.crowdKey(back)
-	}
-	return nft.Seq(nft.Unsaved(), f.ends(back), zero(f.keySport()))
+// bare returns the sets for the protocols without ports. Their key ends with the protocol.
+func (s tallySet) bare() tallySet {
+	s.name += "bare"
+	s.parts = 3
+	return s
 }
 
 // create returns the rules that count a packet in an element, as tally.Table.Create does. key matches the packet and loads its key. The
@@ -76,9 +75,12 @@ func (s tallySet) create(f *family, key, counted, missed nft.Expr) []nft.Expr {
 func (s tallySet) key(f *family, b []byte) tally.Key {
 	k, n := tally.Key{Kind: s.kind}, f.Size
 	k.From, _ = netip.AddrFromSlice(b[:n])
-	if s.parts >= 4 {
+	if s.parts >= 3 {
 		k.To, _ = netip.AddrFromSlice(b[n : 2*n])
-		k.Proto, k.Port = b[2*n], binary.BigEndian.Uint16(b[2*n+4:])
+		k.Proto = b[2*n]
+	}
+	if s.parts >= 4 {
+		k.Port = binary.BigEndian.Uint16(b[2*n+4:])
 	}
 	if s.parts == 5 {
 		k.FromPort = binary.BigEndian.Uint16(b[2*n+8:])

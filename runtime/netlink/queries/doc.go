@@ -41,8 +41,10 @@
 //	chain read { delete @unread { 1 }; drop }
 //
 // Open and Listen return files, which may be passed to another process. The files keep the namespace alive. When they are closed, however
-// that happens, the kernel removes their table. Before Linux 5.12 the tables stay, without effect. Their names end in a space, see
-// nft.Table.Owned.
+// that happens, the kernel removes their table. Before Linux 5.12 the tables stay, without effect.
+//
+// The tables need an owner, because a container that flushes its ruleset would lose its names, and nothing watches its rules. Their names
+// therefore end in a space, see nft.Table.Owned.
 //
 // One goroutine may call Read. All other methods are safe for concurrent use.
 package queries

@@ -24,7 +24,7 @@ const watchChain, watchSet = "watch", "unread"
 // The keys of watchSet.
 const waiting, recent = 1, 2
 
-func key(k uint32) nft.Expr { return nft.Constant(nft.R0, nft.Native32(k)...) }
+func key(k uint32) nft.Expr { return nft.Mark(nft.R0, k) }
 
 // watchRules returns the content of watchChain.
 func watchRules() *nft.Batch {
@@ -35,8 +35,8 @@ func watchRules() *nft.Batch {
 	b.Rule(watchChain, marked(markOwn), nft.Return())
 	b.Rule(watchChain, marked(markDiverted), nft.Return())
 	for _, query := range matchQueries() {
-		b.Rule(watchChain, query, nft.Unsaved(), key(waiting), nft.InSet(watchSet, nft.R0), key(recent), nft.NotInSet(watchSet, nft.R0), nft.Accept())
-		b.Rule(watchChain, query, nft.Unsaved(), key(waiting), nft.NotInSet(watchSet, nft.R0),
+		b.Rule(watchChain, query, key(waiting), nft.InSet(watchSet, nft.R0), key(recent), nft.NotInSet(watchSet, nft.R0), nft.Accept())
+		b.Rule(watchChain, query, key(waiting), nft.NotInSet(watchSet, nft.R0),
 			key(recent), nft.Change(nft.SetUpdate, watchSet, patience), key(waiting), nft.Change(nft.SetAdd, watchSet, 0))
 	}
 	return b
@@ -49,7 +49,7 @@ func (q *Queue) Watch() error {
 	b.AddNewChain(watchChain)
 	b.AddSet(nft.Set{Name: watchSet, KeyType: nft.TypeMark, KeyLen: 4, Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Timeout: passTime})
 	b.AddChain("read")
-	b.Rule("read", nft.Unsaved(), key(waiting), nft.Change(nft.SetDelete, watchSet, 0))
+	b.Rule("read", key(waiting), nft.Change(nft.SetDelete, watchSet, 0))
 	b.Rule("read", nft.Drop())
 	b.InsertRule("output", 0, "", nft.DestPort(port), nft.Jump(watchChain))
 	b.Append(watchRules())
