@@ -69,9 +69,9 @@ func natRules(kind NAT) *nft.Batch {
 	if kind == Symmetric {
 		masquerade = nft.MasqueradeRandomly()
 	}
-	b.AddBaseChain("out", nft.Hook{NAT: true, Num: nft.Postrouting, Priority: nft.PrioritySNAT})
-	b.Rule("out", nft.MetaIs(unix.NFT_META_OIFNAME, outside...), masquerade)
-	b.AddBaseChain("in", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT}) // sees only the first packet of a flow
-	b.Rule("in", nft.MetaIs(unix.NFT_META_IIFNAME, outside...), nft.Drop())
+	b.AddBaseChain("postrouting", nft.Hook{NAT: true, Num: nft.Postrouting, Priority: nft.PrioritySNAT})
+	b.Rule("postrouting", nft.MetaIs(unix.NFT_META_OIFNAME, outside...), masquerade)
+	b.AddBaseChain("prerouting", nft.Hook{NAT: true, Num: nft.Prerouting, Priority: nft.PriorityDNAT}) // sees only the first packet of a flow
+	b.Rule("prerouting", nft.MetaIs(unix.NFT_META_IIFNAME, outside...), nft.Drop())
 	return b
 }

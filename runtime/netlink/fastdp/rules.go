@@ -10,6 +10,7 @@ import (
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/encryption/xfrm"
 	"weave.example/weave/runtime/netlink/nft"
@@ -138,10 +139,12 @@ func namesSender() bool {
 }
 
 // admitSenders leaves out the rules about this host's senders, which the kernel does not support.
-func (d *Devices) admitSenders(why any) {
+func (d *Devices) admitSenders(why string) {
 	d.rules.noSenders = true
-	d.log.Warn("users and containers of this host can forge frames on the kernel path: upgrade the kernel, or launch with --no-fastdp", "why", why)
+	failure.Note(d.log, errors.New(why), sendersAdmitted)
 }
+
+const sendersAdmitted = "users and containers of this host can forge frames on the kernel path: upgrade the kernel, or launch with --no-fastdp"
 
 // startGuard creates the guard table or adopts that of an earlier daemon. The peers in an adopted table stay allowed.
 func (d *Devices) startGuard() error {
@@ -167,6 +170,7 @@ func (d *Devices) startGuard() error {
 // stopGuard removes the guard table and the scope table. A kernel without nf_tables has neither.
 func (d *Devices) stopGuard() {
 	d.rules = ruleState{removed: true}
+	failure.Note(d.log, nil, sendersAdmitted)
 	d.removeMeter()
 	if err := errors.Join(nft.Remove(d.ns, scopeTable(d.bridge)), nft.Remove(d.ns, guardTable(d.bridge))); err != nil {
 		d.log.Debug("cannot remove the kernel path's rules", "err", err)
@@ -264,8 +268,8 @@ func (d *Devices) writeGuard() error {
 // Without ARP, no packet to them takes the path either. stack.Switch.HostOnly does the same in user space.
 //
 //	table bridge weave-service {
-//		chain in  { type filter hook prerouting priority -310; meta protocol arp iifname "weave-vx*" goto about }
-//		chain out { type filter hook postrouting priority -310; meta protocol arp oifname "weave-vx*" goto about }
+//		chain prerouting  { type filter hook prerouting priority -310; meta protocol arp iifname "weave-vx*" goto about }
+//		chain postrouting { type filter hook postrouting priority -310; meta protocol arp oifname "weave-vx*" goto about }
 //		chain about { arp saddr ip 169.254.64.0/18 drop; arp daddr ip 169.254.64.0/18 drop }
 //	}
 func scopeTable(bridge string) nft.Table {
@@ -298,8 +302,8 @@ func (d *Devices) repairScope() error {
 		b.Rule(name, nft.MetaIs(unix.NFT_META_PROTOCOL, nft.U16(unix.ETH_P_ARP)...),
 			nft.MetaIs(device, []byte(DevicePrefix(d.bridge))...), nft.Goto("about"))
 	}
-	chain("in", nft.Prerouting, unix.NFT_META_IIFNAME)
-	chain("out", nft.Postrouting, unix.NFT_META_OIFNAME)
+	chain("prerouting", nft.Prerouting, unix.NFT_META_IIFNAME)
+	chain("postrouting", nft.Postrouting, unix.NFT_META_OIFNAME)
 	if intact, err := nft.Intact(d.ns, b); intact || err != nil {
 		return err
 	}

@@ -88,14 +88,14 @@ func (b *Batch) Append(other *Batch) {
 // AllowSplit lets Commit end a transaction here if the socket cannot hold the whole batch. The table must work in that state.
 func (b *Batch) AllowSplit() { b.cuts = append(b.cuts, len(b.messages)) }
 
-// count returns the number of messages of one kind.
-func (b *Batch) count(kind mnl.HeaderType) (n int) {
-	for i := range b.messages {
-		if b.messages[i].Header.Type&0xff == kind {
-			n++
+// objects returns the attributes of the messages of one kind.
+func (b *Batch) objects(kind mnl.HeaderType) (list []object) {
+	for _, m := range b.messages {
+		if m.Header.Type&0xff == kind {
+			list = append(list, objectOf(m))
 		}
 	}
-	return n
+	return list
 }
 
 // message encodes a request about the table. write adds the attributes after the table's name, and may be nil.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -329,7 +330,7 @@ func Inspect(ns *netns.NS, t Table) (seen Contents, err error) {
 	return seen, err
 }
 
-// Intact reports whether the batch's table exists, is no copy, and has as many rules and sets as the batch adds.
+// Intact reports whether the batch's table exists, is no copy, and has as many sets and as many rules in each chain as the batch adds.
 func Intact(ns *netns.NS, b *Batch) (bool, error) {
 	c, err := Open(ns)
 	if err != nil {
@@ -345,7 +346,16 @@ func Intact(ns *netns.NS, b *Batch) (bool, error) {
 	}
 	rules, err := c.dump(b.Table, unix.NFT_MSG_GETRULE)
 	copied := slices.ContainsFunc(rules, func(r object) bool { return !Original(netns.Attribute(r, unix.NFTA_RULE_USERDATA)) })
-	return err == nil && !copied && len(rules) == b.count(unix.NFT_MSG_NEWRULE) && len(sets) == b.count(unix.NFT_MSG_NEWSET), err
+	return err == nil && !copied && len(sets) == len(b.objects(unix.NFT_MSG_NEWSET)) && maps.Equal(byChain(rules), byChain(b.objects(unix.NFT_MSG_NEWRULE))), err
+}
+
+// byChain counts the rules of each chain.
+func byChain(rules []object) map[string]int {
+	counts := map[string]int{}
+	for _, r := range rules {
+		counts[r.text(unix.NFTA_RULE_CHAIN)]++
+	}
+	return counts
 }
 
 // Remove deletes a table if it exists. Otherwise it starts no transaction, which every listener would be notified of.
