@@ -233,7 +233,7 @@ func plays(t *testing.T, s *scene) {
 	t.Run("established", func(t *testing.T) { changesUnderTraffic(t, s) })
 	t.Run("explained", func(t *testing.T) {
 		r := s.set(2, "group wbe name wbe*\ngroup db name db*\ngroup far subnet 192.0.2.0/24\nallow wbe,far -> db tcp 80\ndefault deny\n")
-		if r.RC != 0 || !strings.Contains(r.Stderr, "WARNING: nobody is in group wbe now") {
+		if r.RC != 0 || !strings.Contains(r.Stderr, "WARNING: nothing that runs is in group wbe: unless its containers are stopped") {
 			t.Errorf("of a mistyped name there is said %v", r)
 		}
 		s.policy(t, 2, "group web name web*\ngroup db name db*\nallow web -> db tcp 80\ndefault deny\n")

@@ -91,11 +91,15 @@ type pendingRule struct {
 // It also takes a text from Audited. A non-nil error has type Faults.
 func Parse(text string) (*Document, error) { return new(parser).parse(text) }
 
-// ParseNew is like Parse, for a policy that a user sets. It also refuses names that nothing can have, and warns of values that may not be
-// what the user meant. Parse cannot do that: a policy that any release has accepted must stay in force.
+// ParseNew is like Parse, for a policy that a user sets. It also refuses names that nothing can have, and warns of shadowed rules and of
+// values that may not be what the user meant. Parse cannot do that: a policy that any release has accepted must stay in force.
 func ParseNew(text string) (d *Document, warnings []string, err error) {
 	p := &parser{typed: true}
-	if d, err = p.parse(text); len(p.doubts) > 0 {
+	d, err = p.parse(text)
+	if err == nil {
+		p.doubtShadowed()
+	}
+	if len(p.doubts) > 0 {
 		warnings = strings.Split(p.doubts.Error(), "\n")
 	}
 	return d, warnings, err

@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/gossip"
 	"weave.example/weave/runtime/netlink"
@@ -33,7 +34,7 @@ const (
 	policySaving = 2 * time.Second  // delay before changed endpoints of other peers are saved
 	policyCounts = 10 * time.Second // interval for reading the counters
 
-	policyWarning = time.Minute // minimum interval between repeated warnings
+	policyOverflow = time.Minute // how long the flow table counts as full after a flow did not fit
 )
 
 // Loop owns policy.Core and the state derived from it: the members of each rule, and the filter in the kernel or the data plane.
@@ -64,9 +65,9 @@ type Loop struct {
 	outdated  chan struct{}
 	confirmations
 
-	untracked struct { // the counter's last value, and the earliest time for the next warning
+	untracked struct { // the counter's last value, and until when the table counts as full
 		count uint64
-		again time.Time
+		until time.Time
 	}
 }
 
@@ -138,8 +139,8 @@ type savedOrigin struct {
 func (l *Loop) load() policy.Recall {
 	was := policy.Recall{Origins: map[peer.Name][]policy.Endpoint{}}
 	text, ok := l.Store.Get(keyPolicy)
-	if ok && json.Unmarshal(text, &was.Document) != nil {
-		l.log.Warn("cannot read the saved policy; other hosts may still have it")
+	if ok {
+		l.noteSaved(json.Unmarshal(text, &was.Document))
 	}
 	for _, s := range l.Store.List(policyOrigin) {
 		name, err := peer.ParseName(strings.TrimPrefix(s.Key, policyOrigin))
@@ -151,6 +152,11 @@ func (l *Loop) load() policy.Recall {
 		l.Table.SetNickname(name, o.Nickname)
 	}
 	return was
+}
+
+// noteSaved reports a saved policy that cannot be read, or with nil that another has replaced it.
+func (l *Loop) noteSaved(err error) {
+	failure.Note(l.log, err, "cannot read the saved policy; unless another host has it, run 'weave policy set' or 'weave policy clear'")
 }
 
 // Run runs the loop until ctx ends.
@@ -230,6 +236,7 @@ func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
 	fx := l.core.Step(now, in)
 	if d := fx.Save; d != nil {
 		l.Store.Keep(savePolicy(*d))
+		l.noteSaved(nil)
 		l.current.Store(d)
 		if !d.Same(&had) {
 			l.applyDocument()

@@ -3,6 +3,7 @@ package policies
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
@@ -97,7 +99,7 @@ func (l *Loop) setPolicy(ctx context.Context, text string, audit bool) (warnings
 	if _, warnings, err = l.change(ctx, policy.Set{Text: text}); err != nil {
 		return nil, err
 	}
-	return slices.Concat(doubts, warnings, *l.disputes.Load(), l.emptyGroupWarnings(doc)), nil
+	return slices.Concat(doubts, warnings, *l.disputes.Load(), l.groupWarnings(doc)), nil
 }
 
 // ClearPolicy implements api.ClearPolicy.
@@ -194,18 +196,23 @@ func (l *Loop) Show() api.PolicyStatus {
 	for _, name := range filter.CountNames {
 		s.Other = append(s.Other, api.PolicyCount{Text: name, Packets: counts[name].Packets, Bytes: counts[name].Bytes})
 	}
-	l.warnUntracked(counts[filter.CountUntracked].Packets)
+	l.noteUntracked(counts[filter.CountUntracked].Packets)
 	l.Shown.Store(&s)
 	return s
 }
 
-// warnUntracked warns, at most once a minute, when the flow table overflows.
-func (l *Loop) warnUntracked(count uint64) {
-	if now := time.Now(); count > l.untracked.count && now.After(l.untracked.again) {
-		l.log.Warn("the policy's connection table is full, possibly from a flood; see \"untracked\" in 'weave policy status'", "so far", count)
-		l.untracked.again = now.Add(policyWarning)
+// noteUntracked reports a failure while the flow table overflows. count is the value of its counter.
+func (l *Loop) noteUntracked(count uint64) {
+	now := time.Now()
+	if count > l.untracked.count {
+		l.untracked.until = now.Add(policyOverflow)
 	}
 	l.untracked.count = count
+	var err error
+	if l.doc != nil && now.Before(l.untracked.until) {
+		err = errors.New(`there may be a flood; see "untracked" in 'weave policy status'`)
+	}
+	failure.Note(l.log, err, "the policy's connection table is full")
 }
 
 // counts reads the counters of this host.
@@ -293,31 +300,6 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 	v.Apart, v.Routed = d == apart, d == routed
 	v.Allowed = v.Allowed && !v.Apart
 	return v, nil
-}
-
-// emptyGroupWarnings warns about groups without members in a policy that was just set, since a name or label may be mistyped. It skips
-// groups with a plain subnet, which also matches unknown addresses.
-func (l *Loop) emptyGroupWarnings(doc *filter.Document) []string {
-	shown := l.Shown.Load()
-	if shown == nil {
-		return nil
-	}
-	var empty []string
-	for _, g := range doc.Groups {
-		bySubnet := slices.ContainsFunc(g.Terms, filter.Term.OnlySubnets)
-		for _, now := range shown.Groups {
-			if now.Name == g.Name && now.Addresses == 0 && !bySubnet {
-				empty = append(empty, g.Name)
-			}
-		}
-	}
-	switch len(empty) {
-	case 0:
-		return nil
-	case 1:
-		return []string{fmt.Sprintf("nobody is in group %s now: compare its line with 'weave ps' and the names and labels of containers", empty[0])}
-	}
-	return []string{fmt.Sprintf("nobody is in groups %s now: compare their lines with 'weave ps' and the names and labels of containers", strings.Join(empty, ", "))}
 }
 
 // InForce returns the policy that this host enforces, or nil. By then the Table has all changes of this host's endpoints.

@@ -22,6 +22,7 @@ func (l *Loop) applyDocument() {
 		l.doc, l.members, l.unread = nil, nil, nil
 		l.readable = ""
 		l.due.count = time.Time{}
+		l.noteUntracked(l.untracked.count)
 		l.noteResult(l.enforce())
 		l.Shown.Store(nil)
 		return
