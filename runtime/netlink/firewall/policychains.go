@@ -173,10 +173,9 @@ func (p *program) redo(f *family) {
 func (p *program) needs(f *family, c string) {
 	p.dhcp(f, c)
 	if f.Size == 16 {
-		for _, kinds := range [][2]byte{{130, 137}, {143, 143}} {
-			p.rule(c, f.protoIs(f.icmp), nft.Transport(0, 1, f.spare()), nft.Compare(unix.NFT_CMP_GTE, f.spare(), kinds[0]),
-				nft.Compare(unix.NFT_CMP_LTE, f.spare(), kinds[1]), nft.Accept())
-		}
+		p.rule(c, f.protoIs(f.icmp), nft.Transport(0, 1, f.spare()), nft.Compare(unix.NFT_CMP_GTE, f.spare(), 130),
+			nft.Compare(unix.NFT_CMP_LTE, f.spare(), 137), nft.Accept())
+		p.rule(c, f.icmpIs(143), nft.Accept())
 		return
 	}
 	p.rule(c, f.protoIs(unix.IPPROTO_IGMP), nft.Accept())

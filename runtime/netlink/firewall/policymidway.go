@@ -44,7 +44,9 @@ func (p *program) midway(f *family, c string) {
 	if p.routed { // the family bridge has no connection tracking in many kernels
 		p.rule(c, unknown, isReply(f.spare()), nft.Goto(f.set("redo")))
 	}
-	p.rule(c, unknown, f.mayAnswer("midway"), f.key(true), nft.Change(nft.SetAdd, flows, flowTCP), nft.Goto(f.set("redo")))
+	guess := f.set("midway") // a chain of its own: nft reads no field of TCP after a lookup of the protocol
+	p.rule(c, nft.L4Proto(f.spare()), nft.InSet(f.set("midway"), f.spare()), nft.Jump(guess))
+	p.rule(guess, unknown, f.ephemeral(true), f.key(true), nft.Change(nft.SetAdd, flows, flowTCP), nft.Goto(f.set("redo")))
 }
 
 // isReply matches a packet that connection tracking sees in the reply direction.
