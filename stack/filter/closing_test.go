@@ -41,7 +41,8 @@ func TestClosing(t *testing.T) {
 				r.want(true, tcp("10.0.1.1", "10.0.0.1", 5432, 1000, flags[step[1]]), steps)
 			}
 		}
-		if r.now += FlowClosed; open {
+		r.now += FlowClosed
+		if open {
 			r.now += FlowTCP - FlowClosed - 1
 		}
 		r.want(open, tcp("10.0.1.1", "10.0.0.1", 5432, 1000, tcpACK), steps+": a late reply")

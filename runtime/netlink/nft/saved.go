@@ -22,7 +22,7 @@ import (
 //   - The lookup of forwarded ports. Its copy would take the ports from the host at a boot, and send their packets to addresses that other
 //     containers may have. The rule must outlast the daemon, so its table can have no owner and its elements no timeout. Whatever else
 //     nftables keeps is in the copy too.
-//   - QueueTarget, for which nft has no syntax of its own.
+//   - QueueTarget. nft prints it as the statement that the kernel lacks.
 //
 // The tests of saved rulesets list these rules.
 func Unsaved() Expr { return MetaIsNot(unix.NFT_META_OIFNAME, IfName(unsavedName)...) }
@@ -43,7 +43,8 @@ func Mark(to, value uint32) Expr {
 // Owned returns the table with the name that CommitOwned needs. That name ends in a space, which the command nft prints but does not read.
 // A copy is therefore another table, and ends with the command that loads it. Under the same name, the kernel would refuse the whole ruleset.
 //
-// Such a table cannot be listed by its name. It is only for namespaces whose rules the daemon does not watch.
+// Such a table cannot be listed by its name. nft 0.9.8 does not know owners, and prints flags that it cannot read. Owners are therefore only
+// for namespaces whose rules the daemon does not watch.
 func (t Table) Owned() Table { return Table{t.Family, t.Name + " "} }
 
 // stamp is the type of an entry in the user data of the rules that a Batch appends. Other programs ignore it, so a copy lacks it.
