@@ -2,10 +2,12 @@ package netnstests
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	mdns "github.com/miekg/dns"
@@ -29,6 +31,7 @@ func checkSaved(t *testing.T, l *lab.Lab) {
 	n := l.Hosts[0].NS
 	r := n.Run(ctx, nil, "", "nft", "list", "ruleset")
 	if saved := strings.Join(weaveTables.FindAllString(r.Stdout, -1), ""); r.RC == 0 && saved != "" {
+		checkWords(t, saved)
 		r = n.Run(ctx, nil, saved, "unshare", "--net", "nft", "-f", "-")
 	}
 	if lab.Ordinary() && strings.Contains(r.Stderr, "Message too long") {
@@ -37,6 +40,35 @@ func checkSaved(t *testing.T, l *lab.Lab) {
 	}
 	if r.RC != 0 && r.Err == nil { // a test that needs nft says so itself
 		t.Errorf("the saved ruleset does not load: %.2000s", r.Stderr)
+	}
+}
+
+// nftKeywords holds the words that nft 0.9.8 does not read as names, one in each line.
+//
+//go:embed testdata/nft-keywords.txt
+var nftKeywords string
+
+var (
+	declaredName = regexp.MustCompile(`(?m)^\t?(?:table \w+|chain|set|map|counter) (\S+) +\{`)
+	plainName    = regexp.MustCompile(`^[a-zA-Z_.][\w./-]*$`)
+
+	// commented matches the rules that nft.Unsaved lists: those with a field that has no type, the lookup of ports, and the queue of iptables.
+	commented = regexp.MustCompile(`@th,\d{2,}|icmp(v6)? id|@cut[46]|vmap @ports|queue |NFQUEUE`)
+)
+
+// checkWords checks that every nft reads the names in weave's saved tables, and that no further rule becomes a comment.
+func checkWords(t *testing.T, saved string) {
+	t.Helper()
+	keywords := strings.Fields(nftKeywords)
+	for _, m := range declaredName.FindAllStringSubmatch(saved, -1) {
+		if slices.Contains(keywords, m[1]) || !plainName.MatchString(m[1]) {
+			t.Errorf("nft 0.9.8 does not read %q", m[0])
+		}
+	}
+	for line := range strings.Lines(saved) {
+		if _, rest, ok := strings.Cut(line, `"unsaved" #`); ok && !commented.MatchString(rest) {
+			t.Errorf("a copy lacks the rule %s", line)
+		}
 	}
 }
 
@@ -52,6 +84,7 @@ func loads(t *testing.T, n *lab.NS, saved string, words ...string) {
 func reloads(t *testing.T, n *lab.NS, check func()) (saved string) {
 	t.Helper()
 	saved = system(t, n, "nft", "list", "ruleset")
+	checkWords(t, strings.Join(weaveTables.FindAllString(saved, -1), ""))
 	loads(t, n, saved, "unshare", "--net", "nft", "-f", "-")
 	for _, first := range []string{"", "flush ruleset\n"} {
 		loads(t, n, first+saved, "nft", "-f", "-")
@@ -208,6 +241,42 @@ func TestSavedRulesetOfContainer(t *testing.T) {
 	loads(t, c.NS, system(t, c.NS, "iptables-nft-save"), "iptables-nft-restore")
 	answered()
 }
+
+// Each of a host's tables can be listed by its name. The counts of flows leave no table behind, and go on after a flush.
+func TestSavedTablesByName(t *testing.T) {
+	area.In(t, area.Hosts, area.Engines)
+	t.Parallel()
+	needs(t, "nft", "unshare")
+	h := mesh(t, lab.Config{Hosts: 2}).Hosts[0]
+	attached(t, h, "--name", "web")
+	good(t, h.Policy("allow * -> * tcp 80\ndefault deny\n"))
+	counts := func(want bool) {
+		t.Helper()
+		eventually(t, soon, func() error {
+			if tables := nft(t, h, "list", "tables"); strings.Contains(tables, "weave-flows") != want {
+				return fmt.Errorf("the host has\n%s", tables)
+			}
+			return nil
+		})
+	}
+	var watcher sync.WaitGroup
+	watcher.Go(func() { h.Weave("policy", "suggest", "--for", "1m") })
+	counts(true)
+	for line := range strings.Lines(nft(t, h, "list", "tables")) {
+		nft(t, h, "list", line)
+	}
+	saved := reloads(t, h.NS, func() {})
+	nft(t, h, "flush", "ruleset")
+	counts(true)
+	must(t, h.KillAll())
+	watcher.Wait()
+	launch(t, h)
+	counts(false)
+	loads(t, h.NS, weaveFlows.FindString(saved), "nft", "-f", "-")
+	counts(false)
+}
+
+var weaveFlows = regexp.MustCompile(`(?ms)^table bridge weave-flows.*?^}\n`)
 
 // The rules that 0.4.0 has left load once a new daemon runs, also with a connection that has lasted.
 func TestSavedRulesetAfterUpgrade(t *testing.T) {

@@ -46,6 +46,7 @@ type Firewall struct {
 	pods        map[podTable]*policyTable
 	segments    map[uint16]*Firewall
 	gate        gate
+	observer    *Observer // nil while nothing is counted
 
 	unenforced atomic.Bool // see AllowUnenforced
 
@@ -76,6 +77,7 @@ func (fw *Firewall) AddPolicySegment(number uint16, s *Firewall) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	fw.segments[number] = s
+	_ = nft.Remove(s.ns, s.observerTable()) // a daemon that crashed may have left it
 	s.unenforced.Store(fw.unenforced.Load())
 	if fw.policy.generation == 0 { // what an earlier daemon has left stays until the first SetPolicy
 		return nil
@@ -98,7 +100,7 @@ func (fw *Firewall) RepairRules() error {
 	for _, w := range warnings {
 		fw.log.Debug(w)
 	}
-	return errors.Join(err, fw.writeRedirect(), fw.repairBridgeTables(), fw.updateGate())
+	return errors.Join(err, fw.writeRedirect(), fw.repairBridgeTables(), fw.repairObserver(), fw.updateGate())
 }
 
 // repairBridgeTables rewrites the tables of policies and guards that are damaged.
@@ -126,7 +128,8 @@ func (fw *Firewall) ResetRules() {
 	if warnings, err := fw.assertRules(); err != nil || len(warnings) > 0 {
 		fw.log.Warn("cannot remove the host's firewall rules; they may be left behind", "err", err, "warnings", warnings)
 	}
-	_ = nft.Remove(fw.ns, fw.observerTable()) // it outlasts a crash before Linux 5.12; while it has an owner, Close removes it
+	_ = nft.Remove(fw.ns, fw.observerTable())         // a daemon that crashed may have left it
+	_ = nft.Remove(fw.ns, fw.observerTable().Owned()) // and one of an earlier release this one, before Linux 5.12
 	clear(fw.guards)
 	err := errors.Join(fw.policy.set(nil), fw.writeGuards())
 	for _, name := range PodPolicies {

@@ -35,7 +35,7 @@ var filterTable = nft.Table{Family: nft.FamilyIPv4, Name: "weave"}
 // TCP would send segments that bridges and veths silently drop. The MSS of incoming SYNs is therefore lowered (RFC 9293, section 3.7.1).
 //
 //	table ip6 weave {
-//		chain mss {
+//		chain clamp {
 //			type filter hook input priority filter; policy accept;
 //			tcp flags syn iifname != "lo" tcp option maxseg size set 1316
 //		}
@@ -45,7 +45,8 @@ var filterTable = nft.Table{Family: nft.FamilyIPv4, Name: "weave"}
 var clampTable = nft.Table{Family: nft.FamilyIPv6, Name: "weave"}
 
 const (
-	filterChain, clampChain = "multicast", "mss"
+	filterChain, clampChain = "multicast", "clamp"
+	formerClampChain        = "mss" // of earlier releases; a keyword of nft 0.9.8
 
 	ipProtocol         = 9                // offset of the protocol in the IPv4 header (RFC 791, section 3.1)
 	headers4, headers6 = 20 + 20, 40 + 20 // bytes of the IP and TCP headers
@@ -194,6 +195,10 @@ func clamp6(conn *nft.Conn, on bool, mtu int) error {
 	b := clampTable.Batch()
 	if on && mtu >= minClampMTU {
 		replaceInputChain(b, clampChain, clampRule(mtu-headers6))
+		if former, _ := conn.Rules(clampTable, formerClampChain); len(former) > 0 {
+			b.FlushChain(formerClampChain)
+			b.DelChain(formerClampChain)
+		}
 	} else {
 		b.DropTable()
 	}

@@ -1,8 +1,8 @@
 package firewall
 
 import (
+	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -38,13 +38,12 @@ const (
 func (fw *Firewall) ObserveAfterNAT() { fw.afterNAT.Store(true) }
 
 func (fw *Firewall) observerTable() nft.Table {
-	return nft.Table{Family: nft.FamilyBridge, Name: fw.bridge + "-flows"}.Owned()
+	return nft.Table{Family: nft.FamilyBridge, Name: fw.bridge + "-flows"}
 }
 
-// An Observer counts the traffic on a bridge. The kernel deletes its table if the process dies. It is not safe for concurrent use.
+// An Observer counts the traffic on a bridge. The Firewall's mutex guards it. If the process dies, the next daemon removes its table.
 type Observer struct {
 	fw       *Firewall
-	owner    *os.File
 	byName   bool // see otherBridge
 	afterNAT bool
 	reader   tallyReader
@@ -54,9 +53,12 @@ type Observer struct {
 
 // Observe starts counting. A bridge can have one Observer at a time.
 func (fw *Firewall) Observe() (o *Observer, err error) {
-	o = &Observer{fw: fw, afterNAT: fw.afterNAT.Load(), reader: tallyReader{}, readAt: time.Now()}
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	o = &Observer{fw: fw, afterNAT: fw.afterNAT.Load(), readAt: time.Now()}
 	for _, o.byName = range []bool{false, true} {
-		if o.owner, err = nft.CommitOwned(fw.ns, o.content()); err == nil {
+		if err = o.write(); err == nil {
+			fw.observer = o
 			return o, nil
 		}
 	}
@@ -65,28 +67,66 @@ func (fw *Firewall) Observe() (o *Observer, err error) {
 
 // Close stops counting.
 func (o *Observer) Close() {
-	b := o.fw.observerTable().Batch()
-	b.DelTable()
-	_ = o.commit(b)    // closing deletes the table too, but only once no child process has the socket
-	go o.owner.Close() // it waits for the kernel to free the table
+	o.fw.mu.Lock()
+	defer o.fw.mu.Unlock()
+	o.fw.observer = nil
+	_ = o.fw.repairObserver() // the next repair tries again
 }
 
-func (o *Observer) commit(b *nft.Batch) error { return nft.CommitAs(o.owner, b) }
+// repairObserver rewrites the Observer's table if it is damaged or a copy. Without an Observer it removes the table.
+func (fw *Firewall) repairObserver() error {
+	if fw.observer != nil {
+		return fw.observer.repair()
+	}
+	seen, err := nft.Inspect(fw.ns, fw.observerTable())
+	if err != nil || !seen.Exists { // a kernel without nf_tables has no table
+		return nil
+	}
+	b := fw.observerTable().Batch()
+	b.DelTable()
+	return fw.commit(b)
+}
+
+func (o *Observer) repair() error {
+	if intact, err := nft.Intact(o.fw.ns, o.content()); intact || err != nil {
+		return err
+	}
+	return o.write()
+}
+
+// write replaces the table, whose counts begin at zero.
+func (o *Observer) write() error {
+	if err := o.fw.commit(o.content()); err != nil {
+		return err
+	}
+	o.reader = tallyReader{}
+	return nil
+}
 
 // Read returns the traffic since the last call.
 func (o *Observer) Read() ([]tally.Count, error) {
+	o.fw.mu.Lock()
+	defer o.fw.mu.Unlock()
+	if err := o.repair(); err != nil { // the counts of a copy are old
+		return nil, err
+	}
 	conn, err := nft.Open(o.fw.ns)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	list, err := o.reader.read(conn, o.fw.observerTable(), observerSets, o.commit)
+	list, err := o.reader.read(conn, o.fw.observerTable(), observerSets, o.fw.commit)
+	if errors.Is(err, unix.ENOENT) { // another program has just flushed the table
+		err = nil
+	}
 	return o.sample(list, time.Now()), err
 }
 
-// content returns the sets, chains and rules of the table.
+// content returns the batch that replaces the table.
 func (o *Observer) content() *nft.Batch {
 	b := o.fw.observerTable().Batch()
+	b.DropTable()
+	b.AddTable()
 	addTally(b, observerSets)
 	for _, f := range families {
 		f.observe(b)
@@ -97,7 +137,7 @@ func (o *Observer) content() *nft.Batch {
 	if o.afterNAT {
 		b.AddBaseChain(translatedChain, nft.Hook{Num: nft.Prerouting, Priority: translatedPriority})
 	}
-	o.writeHooks(b, nil)
+	o.writeHooks(b, o.floods)
 	return b
 }
 

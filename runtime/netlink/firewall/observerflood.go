@@ -45,7 +45,7 @@ func (o *Observer) sample(list []tally.Count, now time.Time) []tally.Count {
 	}
 	if !slices.Equal(floods, o.floods) {
 		b := o.fw.observerTable().Batch()
-		if o.writeHooks(b, floods); o.commit(b) == nil { // otherwise the rules stay as they are
+		if o.writeHooks(b, floods); o.fw.commit(b) == nil { // otherwise the rules stay as they are
 			o.floods = floods
 		}
 	}

@@ -5,9 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 
 	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/runtime"
@@ -55,23 +60,25 @@ func TestSavedTables(t *testing.T) {
 		ProbeDockerNames(fw),
 		SetVirtual(fw.ns, []runtime.VirtualService{{Address: v4.Addr(), Targets: []netip.Addr{v4.Addr(), v4.Addr().Next()}}}),
 		fw.ns.Do(func() error { return SetApart("weave-apart", true) })))
-	floods := fw.observerTable().Batch()
-	observer.writeHooks(floods, []tally.Key{{From: v4.Addr(), To: v4.Addr(), Proto: 6, Port: 80}, {From: v6.Addr(), To: v6.Addr(), Proto: 6, Port: 80}})
-	must(t, observer.commit(floods))
+	observer.floods = []tally.Key{{From: v4.Addr(), To: v4.Addr(), Proto: 6, Port: 80}, {From: v6.Addr(), To: v6.Addr(), Proto: 6, Port: 80}}
+	must(t, observer.write())
 
 	saved := command(t, fw.ns, "", "list", "ruleset")
 	if !strings.Contains(saved, `"`+guarded.Target.HostPort()+`" : jump`) {
 		t.Error("the saved ruleset guards no port")
 	}
 	command(t, namespace(t), saved, "-f", "-")
+	checkNames(t, fw, saved)
+	checkUnsaved(t, saved)
 	guards := fw.guardTable().Batch()
 	fw.guardBatch(guards)
 	intact := func(want bool) {
 		t.Helper()
 		policy, errPolicy := fw.policy.intact()
 		guard, errGuard := nft.Intact(fw.ns, guards)
-		if must(t, errors.Join(errPolicy, errGuard)); policy != want || guard != want {
-			t.Errorf("the policy is intact: %v, and the guard: %v; want %v", policy, guard, want)
+		flows, errFlows := nft.Intact(fw.ns, observer.content())
+		if must(t, errors.Join(errPolicy, errGuard, errFlows)); policy != want || guard != want || flows != want {
+			t.Errorf("the policy is intact: %v, the guard: %v, and the flows: %v; want %v", policy, guard, flows, want)
 		}
 	}
 	for _, first := range []string{"", "flush ruleset\n"} {
@@ -79,5 +86,78 @@ func TestSavedTables(t *testing.T) {
 		intact(false)
 		must(t, fw.RepairRules())
 		intact(true)
+	}
+}
+
+// checkNames checks that each table can be listed by its name, and that no name is a keyword of nft 0.9.8.
+func checkNames(t *testing.T, fw *Firewall, saved string) {
+	t.Helper()
+	for line := range strings.Lines(command(t, fw.ns, "", "list", "tables")) {
+		command(t, fw.ns, "", "list", line)
+	}
+	keywords, err := os.ReadFile("../../../netns-tests/testdata/nft-keywords.txt")
+	must(t, err)
+	for _, m := range regexp.MustCompile(`(?m)^\t?(?:table \w+|chain|set|map|counter) (\S+) \{`).FindAllStringSubmatch(saved, -1) {
+		if slices.Contains(strings.Fields(string(keywords)), m[1]) {
+			t.Errorf("nft 0.9.8 does not read %q", m[0])
+		}
+	}
+}
+
+// checkUnsaved pins the rules that are nft.Unsaved. The list may only shrink.
+func checkUnsaved(t *testing.T, saved string) {
+	t.Helper()
+	want := map[string]int{
+		"inet weave prerouting": 1, // the lookup of ports
+		"inet weave output":     1,
+	}
+	for _, table := range []string{"bridge weave-policy", "bridge weave-ingress", "inet weave-ingress", "bridge weave-egress", "inet weave-egress"} {
+		for _, f := range families {
+			at := func(chain string) string { return table + " " + f.set(chain) }
+			want[at("error")] = 6   // quoted packets
+			want[at("pieces")] = 3  // fragments
+			want[at("needed")] = 1  // a fragment
+			want[at("allowed")] = 3 // a fragment, and echo requests
+			want[at("answer")] = 2  // a fragment, and an echo reply
+			want[at("first")] = 1   // an echo reply
+			if table == "bridge weave-policy" {
+				want[at("first")] += len(f.errorTypes) // quoted packets of hairpins
+			}
+		}
+	}
+	got := map[string]int{}
+	var table, chain string
+	for line := range strings.Lines(saved) {
+		words := strings.Fields(line)
+		switch {
+		case strings.HasPrefix(line, "table "):
+			table = words[1] + " " + words[2]
+		case strings.HasPrefix(line, "\tchain "):
+			chain = words[1]
+		case strings.Contains(line, `"unsaved"`):
+			got[table+" "+chain]++
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("the unsaved rules of each chain (-want +got):\n%s", diff)
+	}
+}
+
+// An upgrade replaces the chains whose names were keywords.
+func TestFormerChains(t *testing.T) {
+	ns := namespace(t)
+	with := func(chain string) *nft.Batch {
+		b := clampTable.Batch()
+		replaceInputChain(b, chain, clampRule(1300))
+		return b
+	}
+	must(t, nft.Commit(ns, with("mss")))
+	if intact, err := nft.Intact(ns, with(clampChain)); intact || err != nil {
+		t.Errorf("a table with another chain is intact: %v, %v", intact, err)
+	}
+	must(t, SetFilter(ns, runtime.Inner, 1376, runtime.Filter{On: true}))
+	seen, err := nft.Inspect(ns, clampTable)
+	if err != nil || len(seen.Chains) != 1 || seen.Chains[clampChain] == 0 {
+		t.Errorf("the chains are %v, %v", seen.Chains, err)
 	}
 }

@@ -188,7 +188,7 @@ func (fw *Firewall) concerns(m mnl.Message) bool {
 	}
 	ofPods, ofKernelPath := fw.isPodTable(id.table.Name), slices.Contains(fastdp.Tables(fw.bridge), id.table)
 	if id.table.Family == nft.FamilyBridge || ofPods {
-		if !ofPods && !ofKernelPath && id.table != fw.guardTable() && id.table != fw.policy.table() {
+		if !ofPods && !ofKernelPath && id.table != fw.guardTable() && id.table != fw.policy.table() && id.table != fw.observerTable() {
 			return false
 		}
 		if ofElement && !isDynamic(id.chain) && !fw.wrote.has(m.Header.PID) {
