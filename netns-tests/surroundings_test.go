@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -251,5 +252,27 @@ func TestCheckConnectedHost(t *testing.T) {
 				return fmt.Errorf("%v", r)
 			})
 		})
+	}
+}
+
+// weave check warns if the host's nft cannot read its own listing of weave's tables.
+func TestCheckSavedRules(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	needs(t, "nft")
+	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
+	attached(t, h)
+	good(t, h.Policy("allow * -> * tcp 80\ndefault deny\n"))
+	if said := run(t, h, "check"); strings.Contains(said, "saved rules") {
+		t.Error(said)
+	}
+	nft, err := exec.LookPath("nft")
+	must(t, err)
+	dir := t.TempDir()
+	escaping := fmt.Sprintf("#!/bin/sh\n[ \"$1\" != --file ] || exec %[1]s \"$@\"\n%[1]s \"$@\" | sed 's/\"unsaved\" #\"/\"unsaved\"/'\n", nft)
+	must(t, os.WriteFile(filepath.Join(dir, "nft"), []byte(escaping), 0o755))
+	r := h.WeaveEnv([]string{"PATH=" + dir + ":" + os.Getenv("PATH")}, "check")
+	if r.RC != 0 || !strings.Contains(r.Stdout, "warning  saved rules: nft cannot read") {
+		t.Error(r)
 	}
 }
