@@ -13,6 +13,9 @@ type IPsec struct {
 	In          []ESPKey // all are accepted inbound
 	Out         *ESPKey  // outbound key; nil blocks outbound packets
 	Spent       []ESPKey // recent outbound keys, which packets in the kernel may still need
+	// Used lists the SPIs of the keys that the kernel was given before. Their states are kept, but never added: a new outbound state would
+	// repeat sequence numbers, which are the nonces, and a new inbound one would accept replays.
+	Used []uint32
 	// Adopt keeps the states of an earlier daemon, so that traffic survives a restart. A new Out takes over from an adopted outbound state,
 	// because the kernel uses the newest.
 	Adopt bool
@@ -108,6 +111,7 @@ func (s IPsecStep) String() string {
 func PlanIPsec(port uint16, want []IPsec, seen IPsecSeen) []IPsecStep {
 	var policies []IPsecPolicy
 	var inward, outward []IPsecStep
+	used := map[IPsecState]bool{}
 	peers, needed := map[netip.Addr]bool{}, map[IPsecState]bool{}
 	adopts := map[[2]netip.Addr]bool{} // by source and destination
 	for _, s := range want {
@@ -122,6 +126,10 @@ func PlanIPsec(port uint16, want []IPsec, seen IPsecSeen) []IPsecStep {
 		if k := s.Out; k != nil {
 			outward = append(outward, IPsecStep{Op: AddState, Peer: s.Peer, State: IPsecState{s.Local, s.Peer, k.SPI}, Key: k.Key})
 		}
+		for _, spi := range s.Used {
+			used[IPsecState{s.Peer, s.Local, spi}] = true
+			used[IPsecState{s.Local, s.Peer, spi}] = true
+		}
 		for _, k := range s.Spent {
 			needed[IPsecState{s.Local, s.Peer, k.SPI}] = true
 		}
@@ -129,7 +137,7 @@ func PlanIPsec(port uint16, want []IPsec, seen IPsecSeen) []IPsecStep {
 	steps := policySteps(AddPolicy, policies, seen.Policies)
 	for _, s := range slices.Concat(inward, outward) {
 		needed[s.State] = true
-		if !slices.Contains(seen.States, s.State) {
+		if !used[s.State] && !slices.Contains(seen.States, s.State) {
 			steps = append(steps, s)
 		}
 	}

@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/runtime/encryption"
@@ -20,11 +22,15 @@ const (
 	linger = 2 * time.Second
 	// retryAfter is the delay before a peer is tried again after its encryption could not be set up.
 	retryAfter = 30 * time.Second
+	// repeatAfter is the delay before a change that the kernel has refused is repeated.
+	repeatAfter = 5 * time.Second
+	// confirmWithin is how long the other end has to show that it has new keys. After that, others are asked for.
+	confirmWithin = 5 * time.Second
 	// keyGrace is how long the keys of a retired keypair are still accepted. Two simultaneous handshakes retire the previous keypair while
 	// the other end may have neither of the new ones.
 	keyGrace = 10 * time.Second
-	// keyLife is the age from which keys are not passed to the kernel any more, even if a stall has delayed their retirement. The kernel
-	// may have expired them, and would use them again from the first sequence number.
+	// keyLife is the age from which keys are not passed to the kernel any more, even if a stall has delayed their retirement. They then end
+	// before the kernel expires them.
 	keyLife = 4 * time.Minute
 )
 
@@ -48,7 +54,8 @@ type Manager struct {
 
 	keys map[session.PublicKey][]sessionKeys // of all live sessions, oldest first
 	on   map[netip.Addr]*encrypted
-	done []encryption.IPsec // last state passed to the kernel
+	done []encryption.IPsec // last state passed to the kernel, without Used
+	refusal
 }
 
 // Peer describes a peer to the Manager.
@@ -63,6 +70,9 @@ type sessionKeys struct {
 	pair    *session.Keypair
 	retired time.Time // zero while the keypair is live
 	encryption.Generation
+
+	owner   *encrypted // the Raise that got the keys, or nil; no other may use them
+	in, out bool       // the key was passed to the kernel
 }
 
 // encrypted is the state of a peer's address that is protected by IPsec.
@@ -72,28 +82,6 @@ type encrypted struct {
 	left  time.Time // when it left the kernel path; zero while it is on it
 	ran   time.Time // see Hold
 	attempt
-}
-
-// attempt records failures to set up the encryption for an address.
-type attempt struct {
-	broken bool      // the last attempt failed
-	failed time.Time // time of the last failure
-	why    string    // reason for the last failure
-}
-
-// trouble returns the reason for a failure within the last retryAfter, or "".
-func (a attempt) trouble() string {
-	if time.Since(a.failed) < retryAfter {
-		return a.why
-	}
-	return ""
-}
-
-// record notes whether the kernel has refused the address with err.
-func (a *attempt) record(refused bool, err error, now time.Time) {
-	if a.broken = refused; refused {
-		a.failed, a.why = now, "encrypted, and the kernel refuses: "+err.Error()
-	}
 }
 
 // New returns a Manager that adopts the IPsec policies of an earlier daemon. If they cannot be listed, IPsec is disabled.
@@ -106,7 +94,9 @@ func New(kernel IPsecKernel, support encryption.IPsecSupport, port uint16, local
 	}
 	left, err := kernel.IPsecPeers(port)
 	if err != nil {
-		log.Warn("the kernel cannot encrypt VXLAN", "err", err)
+		if s.Capabilities() != 0 {
+			failure.Note(log, err, "cannot list the IPsec policies; the kernel path does without IPsec until weave restarts")
+		}
 		s.support = encryption.IPsecSupport{IPv4: err.Error(), IPv6: err.Error()}
 	}
 	for _, a := range left {
@@ -291,11 +281,30 @@ func (s *Manager) Hold(a netip.Addr, ran time.Time, welcome bool, now time.Time)
 	}
 }
 
-// Raise sets up IPsec for an address of a peer. p is nil if the peer and its keys are gone.
+// Keyless reports whether an address waits for a handshake with its peer, because it has no keys that it may use.
+func (s *Manager) Keyless(a netip.Addr, now time.Time) bool {
+	on := s.on[a]
+	if on == nil || !on.left.IsZero() {
+		return false
+	}
+	return !slices.ContainsFunc(s.keys[on.peer], func(k sessionKeys) bool {
+		return (k.owner == nil || k.owner == on) && (k.pair.Confirmed() || now.Sub(k.Since) < confirmWithin)
+	})
+}
+
+// Underlay returns the address to which the packets for an address of the kernel path go. They differ for a tunnel.
+func (s *Manager) Underlay(a netip.Addr) netip.Addr {
+	if tunnel := s.Tunnels.on[a]; tunnel != nil {
+		return tunnel.want.Endpoint.Addr()
+	}
+	return a
+}
+
+// Raise sets up IPsec for an address of a peer, with keys that no earlier Raise has had. p is nil if the peer and its keys are gone.
 func (s *Manager) Raise(a netip.Addr, p *Peer) {
 	on := &encrypted{local: s.sourceTo(a)}
 	if old := s.on[a]; old != nil {
-		on.failed, on.why = old.failed, old.why
+		on.attempt = old.again()
 	}
 	s.on[a] = on
 	if p != nil {
@@ -340,35 +349,79 @@ func (s *Manager) Apply(now time.Time) {
 	var want []encryption.IPsec
 	for a, on := range s.on {
 		switch gone := !on.left.IsZero() && now.Sub(on.left) > linger; {
-		case gone && now.Sub(on.failed) > retryAfter:
+		case gone && on.over(now):
 			delete(s.on, a)
 		case !gone && on.local.IsValid():
 			want = append(want, s.encrypt(a, on, now))
 		}
 	}
 	slices.SortFunc(want, func(a, b encryption.IPsec) int { return a.Peer.Compare(b.Peer) })
-	if reflect.DeepEqual(want, s.done) {
-		return
+	if s.due(now) || !reflect.DeepEqual(want, s.done) {
+		s.pass(want, now)
 	}
-	s.done = want
-	failed, err := s.kernel.IPsec(s.port, want)
-	if err != nil {
-		s.log.Warn("VXLAN with some peers cannot be encrypted by the kernel", "peers", failed, "err", err)
+	owed := false
+	for _, on := range s.on {
+		owed = owed || on.owed
 	}
-	for a, on := range s.on {
-		on.record(slices.Contains(failed, a), err, now)
-	}
+	s.end(s.log, textIPsec, owed)
 }
 
-// encrypt returns the desired IPsec state for one address.
+const textIPsec = "the kernel refuses a change of IPsec; frames to some peers may go through user space"
+
+// pass gives the kernel the desired state.
+func (s *Manager) pass(want []encryption.IPsec, now time.Time) {
+	s.done = slices.Clone(want)
+	keyed := map[netip.Addr]bool{}
+	for i, w := range want {
+		want[i].Used = s.spend(w)
+		keyed[w.Peer] = w.Out != nil
+	}
+	failed, err := s.kernel.IPsec(s.port, want)
+	for a, on := range s.on {
+		on.record(slices.Contains(failed, a), keyed[a], err, now)
+	}
+	if err != nil && len(want) == 0 && s.Capabilities() == 0 { // nobody has asked for IPsec
+		s.log.Info("cannot look for IPsec states of an earlier daemon", "err", err)
+		err = nil
+	}
+	s.result(s.log, textIPsec, err, now)
+}
+
+// spend records that the keys of w are passed to the kernel, and returns the SPIs of those that were passed before. A change that fails
+// counts too, because the kernel may have made a part of it.
+func (s *Manager) spend(w encryption.IPsec) (used []uint32) {
+	keys := s.keys[s.on[w.Peer].peer]
+	for i := range keys {
+		k := &keys[i]
+		if k.in {
+			used = append(used, k.In.SPI)
+		}
+		if k.out {
+			used = append(used, k.Out.SPI)
+		}
+		k.in = k.in || slices.Contains(w.In, k.In)
+		k.out = k.out || w.Out != nil && *w.Out == k.Out
+	}
+	return used
+}
+
+// encrypt returns the desired IPsec state for one address, which becomes the owner of its peer's new keys.
 func (s *Manager) encrypt(a netip.Addr, on *encrypted, now time.Time) encryption.IPsec {
 	w := encryption.IPsec{Local: on.local, Peer: a}
 	if !on.left.IsZero() {
 		return w
 	}
 	var all []encryption.Generation
-	for _, k := range s.keys[on.peer] {
-		k.Confirmed = k.pair.Confirmed()
+	keys := s.keys[on.peer]
+	for i := range keys {
+		k := &keys[i]
+		k.owner = cmp.Or(k.owner, on)
+		if k.owner != on {
+			continue
+		}
+		// A key that is confirmed late must not displace a newer one, which could never be installed again.
+		overtaken := !k.out && slices.ContainsFunc(keys[i+1:], func(newer sessionKeys) bool { return newer.out && newer.owner == on })
+		k.Confirmed = k.pair.Confirmed() && !overtaken
 		all = append(all, k.Generation)
 	}
 	w.Adopt = encryption.Adopting(all, on.ran)

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/crypto/curve25519"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/runtime/encryption"
@@ -38,6 +39,7 @@ type Tunnels struct {
 
 	on   map[netip.Addr]*tunnelled
 	done []encryption.TunnelPeer // last state passed to the kernel
+	refusal
 }
 
 // tunnelled is one peer of the device.
@@ -59,7 +61,7 @@ func OpenTunnels(kernel WireGuardKernel, secret [32]byte, now time.Time, log *sl
 	t := &Tunnels{kernel: kernel, log: log, secret: secret, on: map[netip.Addr]*tunnelled{}}
 	seen, err := kernel.Peers()
 	if err != nil {
-		log.Warn("the kernel's WireGuard cannot be used", "err", err)
+		failure.Note(log, err, "cannot list the WireGuard device's peers; the kernel path does without WireGuard until weave restarts")
 		return NoTunnels(err.Error())
 	}
 	t.done = seen
@@ -96,7 +98,7 @@ func (t *Tunnels) refuses(key peer.TunnelKey) string {
 func (t *Tunnels) Raise(a netip.Addr, p *Peer, endpoint netip.AddrPort, now time.Time) {
 	on := &tunnelled{keyed: now}
 	if old := t.on[a]; old != nil {
-		on.failed, on.why = old.failed, old.why
+		on.attempt = old.again()
 	}
 	t.on[a] = on
 	err := errors.New("it is gone")
@@ -144,24 +146,33 @@ func (t *Tunnels) apply(live func(session.PublicKey) bool, now time.Time) {
 			on.keyed = now
 		}
 		switch {
-		case on.left && now.Sub(on.failed) > retryAfter:
+		case on.left && on.over(now):
 			delete(t.on, a)
 		case !on.left && now.Sub(on.keyed) <= tunnelKeyless && on.want.Valid() == nil:
 			want = append(want, on.want)
 		}
 	}
 	slices.SortFunc(want, func(a, b encryption.TunnelPeer) int { return a.Addr.Compare(b.Addr) })
-	if reflect.DeepEqual(want, t.done) {
-		return
+	if t.due(now) || !reflect.DeepEqual(want, t.done) {
+		t.pass(want, now)
 	}
+	owed := false
+	for _, on := range t.on {
+		owed = owed || on.owed
+	}
+	t.end(t.log, textTunnels, owed)
+}
+
+const textTunnels = "cannot update the peers of the WireGuard device; frames to some peers may go through user space"
+
+// pass gives the kernel the desired peers.
+func (t *Tunnels) pass(want []encryption.TunnelPeer, now time.Time) {
 	t.done = want
 	failed, err := t.kernel.SetPeers(want)
-	if err != nil {
-		t.log.Warn("cannot update the peers of the WireGuard device", "peers", failed, "err", err)
-	}
+	t.result(t.log, textTunnels, err, now)
 	for a, on := range t.on {
 		if on.want.Valid() == nil {
-			on.record(slices.Contains(failed, a), err, now)
+			on.record(slices.Contains(failed, a), !on.left, err, now)
 		}
 	}
 }

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/cilium/ebpf/features"
+	vnl "github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
@@ -15,6 +17,9 @@ import (
 
 // OffloadESP makes k load the kernel's segmentation offload for ESP before it adds the first state of an IP version. A super-frame then
 // passes routing and the packet filter in one piece. The module, esp4_offload or esp6_offload, serves all states that the host adds later.
+//
+// It also decrypts before the packet filter runs, which then sees neither ESP nor the outer addresses of a tunnel. That would change the
+// meaning of the host's rules for its other IPsec. The module is therefore not loaded if another program has a policy.
 func (k *Kernel) OffloadESP() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -22,7 +27,7 @@ func (k *Kernel) OffloadESP() {
 }
 
 // offload loads the modules that the peers need, once. Without them ESP is only slower.
-func (k *Kernel) offload(peers []netip.Addr) {
+func (k *Kernel) offload(x conn, peers []netip.Addr) {
 	for _, a := range peers {
 		i := 0
 		if a.Is6() {
@@ -32,10 +37,29 @@ func (k *Kernel) offload(peers []netip.Addr) {
 			continue
 		}
 		k.unloaded[i] = false
-		if err := loadOffload(probes[i]); err != nil {
+		err := x.alone()
+		if err == nil {
+			err = loadOffload(probes[i])
+		}
+		if err != nil {
 			k.log.Info("cannot load ESP's segmentation offload; streams through IPsec are slower", "why", err)
 		}
 	}
+}
+
+// alone returns an error unless all policies that need a state belong to weave.
+func (x conn) alone() error {
+	policies, err := netns.Retry(func() ([]vnl.XfrmPolicy, error) { return x.XfrmPolicyList(vnl.FAMILY_ALL) })
+	if err != nil {
+		return fmt.Errorf("list policies: %w", err)
+	}
+	foreign := func(t vnl.XfrmPolicyTmpl) bool { return uint32(t.Reqid)&^0xffffff != reqidPrefix }
+	for _, p := range policies {
+		if slices.ContainsFunc(p.Tmpls, foreign) {
+			return errors.New("another program uses IPsec, and the offload would take its packets past the firewall's rules for ESP")
+		}
+	}
+	return nil
 }
 
 // loadOffload adds a state that asks for a device's offload, in a temporary namespace. The kernel then loads the module by itself, so the

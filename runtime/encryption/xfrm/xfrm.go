@@ -15,6 +15,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
@@ -45,7 +46,6 @@ type Kernel struct {
 	mu       sync.Mutex // serializes changes and guards the fields below
 	port     uint16
 	peers    []netip.Addr // sorted addresses in the nftables table; nil until it is first written
-	warned   bool         // a failure to write the table has been logged
 	unloaded [2]bool      // the offload for IPv4 and IPv6 is wanted, and has not been asked for
 }
 
@@ -128,7 +128,7 @@ func (k *Kernel) apply(port uint16, want []encryption.IPsec) (failed []netip.Add
 		all = append(all, p.Peer)
 	}
 	k.guardIPsec(port, all)
-	k.offload(peers)
+	k.offload(x, peers)
 	failed, err = x.perform(encryption.PlanIPsec(port, want, seen), port)
 	k.guardIPsec(port, append(peers, failed...))
 	return failed, err
@@ -369,17 +369,19 @@ func Table(bridge string) nft.Table { return nft.Table{Family: nft.FamilyInet, N
 // NFT_META_SECPATH and NFT_RT_XFRM (include/uapi/linux/netfilter/nf_tables.h).
 const metaSecpath, rtXfrm = 25, 4
 
-// guardIPsec makes the table list exactly these peers. If the kernel lacks the expressions, the IPsec policies are the only protection.
+const textUnguarded = "cannot write the rules that drop unencrypted VXLAN; only the IPsec policies protect it"
+
+// guardIPsec makes the table list exactly these peers. After a failure, RepairIPsecRules tries again.
 func (k *Kernel) guardIPsec(port uint16, peers []netip.Addr) {
 	peers = slices.Compact(slices.SortedFunc(slices.Values(peers), netip.Addr.Compare))
 	if k.peers != nil && k.port == port && slices.Equal(k.peers, peers) {
 		return
 	}
 	err := nft.Commit(k.ns, k.table(port, peers))
-	if err != nil && !k.warned && len(peers) > 0 {
-		k.warned = true
-		k.log.Warn("cannot write the rules that drop unencrypted VXLAN; only the IPsec policies protect it", "err", err)
+	if len(peers) == 0 {
+		err = nil // RepairIPsecRules removes what is left
 	}
+	failure.Note(k.log, err, textUnguarded)
 	k.port, k.peers = port, append([]netip.Addr{}, peers...) // never nil
 }
 
@@ -394,11 +396,18 @@ func (k *Kernel) RepairIPsecRules() error {
 		return nft.Remove(k.ns, Table(k.bridge))
 	}
 	b := k.table(k.port, k.peers)
-	if intact, err := nft.Intact(k.ns, b); intact || err != nil {
+	intact, err := nft.Intact(k.ns, b)
+	if err != nil {
 		return err
 	}
-	k.log.Info("restored the rules that drop unencrypted VXLAN")
-	return nft.Commit(k.ns, b)
+	if !intact {
+		if err := nft.Commit(k.ns, b); err != nil {
+			return err
+		}
+		k.log.Info("restored the rules that drop unencrypted VXLAN")
+	}
+	failure.Note(k.log, nil, textUnguarded)
+	return nil
 }
 
 // table returns the batch that replaces the table atomically. Without peers it removes the table.
