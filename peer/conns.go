@@ -57,6 +57,7 @@ type connTable struct {
 type path struct {
 	PathChanged
 	incarnation uint64 // of the peer when the path was reported; 0 = reported before it joined
+	distrusts   bool   // that incarnation did not trust a connection that we trusted
 }
 
 func (t *connTable) sorted() []*conn {
@@ -193,6 +194,7 @@ func (m *Mesh) removeConn(c *conn, reason string) {
 		}
 		m.event(level, c.label()+": connection deleted", Attr{"reason", reason})
 		if m.conns.byPeer[c.peer] == c {
+			m.noteDistrust(c)
 			delete(m.conns.byPeer, c.peer)
 			m.messages.hops = nil
 			m.gossip.lost(m)
@@ -244,7 +246,7 @@ func (m *Mesh) pathChanged(in PathChanged) {
 	}
 	c := m.conns.byPeer[in.Peer]
 	old := m.conns.path(in.Peer)
-	next := path{PathChanged: in}
+	next := path{PathChanged: in, distrusts: old.distrusts}
 	if c != nil {
 		next.incarnation = c.incarnation
 	} else if s := m.topo.crdt.get(in.Peer); s != nil {
@@ -262,6 +264,9 @@ func (m *Mesh) pathChanged(in PathChanged) {
 	m.conns.paths[in.Peer] = next
 	if c == nil || next == old {
 		return
+	}
+	if next.Trusted != old.Trusted {
+		m.dialler.touch()
 	}
 	if next.Up && !old.Up {
 		m.event(LevelInfo, c.label()+": connection fully established")

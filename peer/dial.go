@@ -30,6 +30,8 @@ func (m *Mesh) reviewAttempts() {
 		}
 		a.wanted, a.explicit, a.portless, a.to, a.sibling, a.second = false, false, false, Name{}, "", false
 		a.present = false
+		a.unlikely = false
+		a.home = false
 	}
 	if !m.left {
 		m.wantTargets()
@@ -40,6 +42,7 @@ func (m *Mesh) reviewAttempts() {
 			}
 			m.wantLost()
 		}
+		m.wantHomes()
 	}
 	slices.Sort(absent) // each draws a random delay, and a seed must repeat them
 	for _, addr := range absent {
@@ -62,23 +65,25 @@ func (m *Mesh) reviewAttempts() {
 			m.stale = true
 			continue
 		}
-		if a.never || m.served(addr, a) || m.siblingServes(a) || m.settled(a) {
+		if a.never || !a.home && (m.served(addr, a) || m.siblingServes(a) || m.settled(a)) {
 			continue
 		}
 		k.countOpen(a)
-		if m.now.Before(a.next) {
-			k.next = earlier(k.next, a.next)
+		if m.now.Before(a.due()) {
+			k.next = earlier(k.next, a.due())
 			continue
 		}
 		m.stale = true
-		if room == 0 {
+		if room == 0 && !a.home {
 			a.cause = ""
 			k.failed(m, addr, a, fmt.Sprintf("Connection limit reached (%d)", m.cfg.ConnLimit))
 			k.dirty = false
 			k.next = earlier(k.next, a.next)
 			continue
 		}
-		room--
+		if !a.home { // its connection takes the place of another
+			room--
+		}
 		a.state = attemptDialling
 		m.fx.Dial = append(m.fx.Dial, Dial{Address: addr})
 	}
@@ -171,6 +176,8 @@ func (m *Mesh) wantPeers() {
 		for i, addr := range m.candidates(n, observed[n]) {
 			a := m.dialler.want(addr.String(), m.now.Add(delay+time.Duration(i)*staggerDelay))
 			a.to, a.surplus, a.present = n, false, a.present || present
+			known := a.explicit || a.remote.IsValid() || slices.Contains(observed[n], addr) || slices.Contains(m.dialler.book, addr.String())
+			a.unlikely = present && !known && !m.trustsAddress(addr.Addr())
 		}
 	}
 }

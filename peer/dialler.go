@@ -52,28 +52,40 @@ const (
 // attempt is the dialling state of one address, "host:port".
 type attempt struct {
 	state    attemptState
-	conn     ConnID        // while connected
-	peer     Name          // the peer that this address last led to
-	backoff  time.Duration // mean wait after the next failure
-	next     time.Time     // not dialled before
-	never    bool          // not dialled again unless the operator asks
-	reason   string        // of the last failure; "" = none yet
-	cause    Cause         // of the last failure
-	needless bool          // the last failure was a connection to ourselves, or one closed as unneeded
-	fails    int           // failures since the last connection
-	surplus  bool          // the connection was closed as unneeded; not redialled while the peer is reachable
-	ended    time.Time     // when the connection to a restarting peer ended; zero once the address has answered
+	conn     ConnID         // while connected
+	peer     Name           // the peer that this address last led to
+	remote   netip.AddrPort // of the last connection
+	backoff  time.Duration  // mean wait after the next failure
+	next     time.Time      // not dialled before
+	rare     time.Time      // replaces next while the address is unlikely
+	never    bool           // not dialled again unless the operator asks
+	reason   string         // of the last failure; "" = none yet
+	cause    Cause          // of the last failure
+	needless bool           // the last failure was a connection to ourselves, or one closed as unneeded
+	fails    int            // failures since the last connection
+	surplus  bool           // the connection was closed as unneeded; not redialled while the peer is reachable
+	ended    time.Time      // when the connection to a restarting peer ended; zero once the address has answered
 	// Each reviewAttempts sets the following fields, which say why the address is dialled.
 	wanted   bool
 	to       Name     // the peer expected at this address; zero if unknown
 	explicit bool     // the address is a target
 	portless bool     // the target was given without a port
 	present  bool     // the peer at this address is reachable through others
+	unlikely bool     // the peer is present, and only its record names this address
+	home     bool     // the peer is connected, but outside the trusted subnets; see wantHomes
 	only     [32]byte // the key of the lost peer for which alone the address is dialled
 	// If our port is not DefaultPort, a target without a port has two attempts, one at each port. sibling is the address of the other one,
 	// and second marks the one at DefaultPort.
 	sibling string
 	second  bool
+}
+
+// due returns when the address may be dialled.
+func (a *attempt) due() time.Time {
+	if a.unlikely && a.fails >= maxFailures && !a.next.IsZero() {
+		return later(a.next, a.rare)
+	}
+	return a.next
 }
 
 // dialler decides which addresses to dial and when.
@@ -241,6 +253,7 @@ func (k *dialler) failed(m *Mesh, address string, a *attempt, reason string) {
 	}
 	jitter := 0.5 + m.rng.Float64()
 	a.next = m.now.Add(time.Duration(float64(wait) * jitter))
+	a.rare = m.now.Add(time.Duration(float64(retryMax) * jitter))
 	a.backoff = wait * 3 / 2
 	if fails, ok := k.known[address]; ok {
 		k.known[address] = fails + 1
@@ -265,6 +278,7 @@ func (k *dialler) up(c *conn) {
 	if a := k.attempts[c.dialled]; a != nil && c.dialled != "" {
 		a.state, a.conn, a.fails, a.surplus, a.cause = attemptConnected, c.id, 0, false, ""
 		a.ended = time.Time{}
+		a.remote = c.remote
 	}
 	k.touch()
 }

@@ -121,6 +121,7 @@ type PathChanged struct {
 	Address netip.AddrPort // where the peer is reached; zero if the path has no address
 	Stream  bool           // inside the control connection
 	Clear   bool           // not encrypted
+	Trusted netip.AddrPort // an address in a trusted subnet at which the peer answers; zero if there is none
 }
 
 // LocalAddresses replaces the candidate addresses ("ip:port") of our record.

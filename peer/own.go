@@ -160,8 +160,10 @@ func (m *Mesh) buildRecord() Record {
 }
 
 // trusts reports whether a neighbour is in a trusted subnet, so that data may go to it unencrypted.
-func (m *Mesh) trusts(c *conn) bool {
-	return slices.ContainsFunc(m.cfg.TrustedSubnets, func(p netip.Prefix) bool { return p.Contains(c.remote.Addr()) })
+func (m *Mesh) trusts(c *conn) bool { return m.trustsAddress(c.remote.Addr()) }
+
+func (m *Mesh) trustsAddress(a netip.Addr) bool {
+	return slices.ContainsFunc(m.cfg.TrustedSubnets, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // trustedBy reports whether the peer with record r trusts us.

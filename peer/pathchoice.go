@@ -8,7 +8,20 @@ import (
 
 // interval returns the time between two heartbeats on a candidate. link is the result of Link.
 func (p *Paths) interval(s *candidateState, link Candidate) time.Duration {
+	if s.shunned(link) {
+		return retryStranger << min(s.vain-strangerTries, strangerDoublings)
+	}
 	return max(s.interval(s.candidate == p.best || s.candidate == link, p.active), 2*p.lagging)
+}
+
+// stranger reports whether nothing suggests that a direct candidate leads to the peer.
+func (s *candidateState) stranger() bool {
+	return s.candidate.Kind == CandidateDirect && !s.expected && s.answered.IsZero() && s.lastReceived.IsZero()
+}
+
+// shunned reports whether a candidate is a stranger that has had its tries, and link is direct.
+func (s *candidateState) shunned(link Candidate) bool {
+	return link.Kind == CandidateDirect && s.vain >= strangerTries && s.stranger()
 }
 
 // interval returns the time between two heartbeats while no host lags.
@@ -18,7 +31,7 @@ func (s *candidateState) interval(used, active bool) time.Duration {
 		return heartbeatFast
 	case !s.up:
 		return min(heartbeatFast<<min(s.unanswered-fastTries, 16), retryCandidate)
-	case s.unanswered > 0 || (used && (active || !s.MTU.Settled())):
+	case s.unanswered > 0 || s.owed > 0 || (used && (active || !s.MTU.Settled())):
 		return heartbeatFast
 	case used:
 		return heartbeatIdle

@@ -60,6 +60,13 @@ const (
 	// The first fastTries heartbeats on a candidate that is down are fast. Then the interval doubles, up to retryCandidate.
 	fastTries      = 6
 	retryCandidate = 20 * time.Second
+	// Beside a direct candidate that works, a stranger gets strangerTries heartbeats. Then the interval doubles from retryStranger, at most
+	// strangerDoublings times.
+	strangerTries     = 3
+	retryStranger     = time.Minute
+	strangerDoublings = 3
+	// A candidate that returns gets returnSamples fast heartbeats. One late answer would otherwise keep it out of use for heartbeatSpare.
+	returnSamples = 4
 	// maxPathCandidates limits the candidates per peer.
 	maxPathCandidates = 24
 	// falseDownChance is the accepted probability that random loss alone makes a candidate count as down.
@@ -84,6 +91,9 @@ const (
 // An overloaded host answers late, and more heartbeats or a change of path would only add to its load. While either end lags, heartbeats
 // are therefore rarer and may take longer, in proportion.
 //
+// A stranger is a direct candidate that has never shown a sign of the peer, such as an address of its container engine. Its heartbeats
+// probably leave by the default route, and providers take those for a scan. They are rare while another direct candidate works.
+//
 // A direct candidate beats a relay unless the relay is faster. A stream is used only if nothing else answers. Paths is pure and not safe
 // for concurrent use. The zero value has no candidates.
 type Paths struct {
@@ -107,6 +117,10 @@ type candidateState struct {
 	answered     time.Time // last answer, or when it was seen to work
 	lastReceived time.Time // last message from the peer on this candidate
 	unanswered   int       // heartbeats since the last answer
+	owed         int       // fast heartbeats that are left after its return
+	expected     bool      // see Expect
+	vain         int       // heartbeats as a stranger beside a direct candidate that works
+	vainAt       time.Time // the last of them
 	MTU          PathMTU
 }
 
@@ -120,6 +134,13 @@ func (p *Paths) Offer(candidates []Candidate) {
 	}
 	p.candidates = slices.DeleteFunc(p.candidates, func(s *candidateState) bool { return !s.offered && s.candidate.Kind != CandidateDirect })
 	p.settleBest()
+}
+
+// Expect exempts a known candidate from the long back-off of those that have never answered.
+func (p *Paths) Expect(w Candidate) {
+	if s := p.get(w); s != nil {
+		s.expected = true
+	}
 }
 
 func (p *Paths) get(w Candidate) *candidateState {
@@ -196,7 +217,11 @@ func (p *Paths) Seen(now time.Time, w Candidate) {
 		p.Proven(now, w)
 		return
 	}
-	p.add(w).lastReceived = now
+	s := p.add(w)
+	if now.Sub(s.lastReceived) > outageAfter { // its outage may be over, and both ends should know that at the same time
+		s.sent = time.Time{}
+	}
+	s.lastReceived = now
 	if b := p.get(p.best); w.Kind == CandidateDirect && b.candidate.Kind == CandidateDirect && now.Sub(b.lastReceived) > roamAfter {
 		p.Proven(now, w) // the peer has moved: the old address is silent and this one is active
 		p.best = w
@@ -215,6 +240,10 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 	s := p.get(w)
 	if s == nil || rtt < 0 {
 		return
+	}
+	s.owed = max(s.owed-1, 0)
+	if !s.up && s.rtt != 0 {
+		s.owed = returnSamples
 	}
 	if s.rtt == 0 || !s.up {
 		s.rtt, s.least = rtt, least{}
@@ -253,6 +282,10 @@ func (p *Paths) Sent(now time.Time, w Candidate) {
 		}
 		s.sent = now
 		s.unanswered++
+		if s.stranger() && p.Link().Kind == CandidateDirect {
+			s.vain++
+			s.vainAt = now
+		}
 	}
 }
 
@@ -266,13 +299,17 @@ func (p *Paths) Tick(now time.Time, active bool) []Candidate {
 		}
 	}
 	p.candidates = slices.DeleteFunc(p.candidates, func(s *candidateState) bool {
-		return !s.offered && !s.up && s.unanswered > 2*fastTries
+		return !s.offered && !s.up && (s.unanswered > 2*fastTries || s.shunned(p.best))
 	})
 	p.settleBest()
 	var due []Candidate
 	link := p.Link()
 	for _, s := range p.candidates {
-		if now.Sub(s.sent) >= p.interval(s, link)-tickSlack {
+		last := s.sent
+		if s.shunned(link) {
+			last = s.vainAt // ResetBackoff leaves it alone
+		}
+		if now.Sub(last) >= p.interval(s, link)-tickSlack {
 			due = append(due, s.candidate)
 		}
 	}

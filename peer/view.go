@@ -217,7 +217,7 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 	v := ConnView{Address: addr, Outbound: true, State: StateConnecting, Cause: a.cause, Needless: a.needless}
 	v.Expected = cmp.Or(a.to, a.peer)
 	switch {
-	case a.state == attemptConnected && m.conns.joinedConn(a.conn), a.seeksLost():
+	case a.state == attemptConnected && m.conns.joinedConn(a.conn), a.seeksLost(), a.home:
 		return v, false
 	case a.state != attemptWaiting && a.reason == "":
 	case a.state != attemptWaiting:
@@ -229,7 +229,7 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 	case m.settled(a):
 		v.State, v.Reason, v.Standby, v.Needless = StateFailed, a.reason, true, true
 	default:
-		v.State, v.Reason, v.Retry = StateFailed, a.reason, a.next
+		v.State, v.Reason, v.Retry = StateFailed, a.reason, a.due()
 	}
 	if v.Expected.IsZero() {
 		if c := m.topo.contactAt(addr); c != nil && !m.present(c.Name) {
@@ -242,23 +242,28 @@ func (m *Mesh) attemptView(addr string, a *attempt) (ConnView, bool) {
 
 func (m *Mesh) neighbours() []Neighbour {
 	out := make([]Neighbour, 0, RoundCapacity(len(m.conns.byPeer)))
+	targets := m.dialler.targetAddresses()
 	for _, c := range m.conns.joined() {
 		r := &c.record.Record
 		out = append(out, Neighbour{
-			PeerView: c.record.view, Candidates: m.udpCandidates(c, r), Conn: c.id, Remote: c.remote,
+			PeerView: c.record.view, Candidates: m.udpCandidates(c, r, targets[c.peer]), Conn: c.id, Remote: c.remote,
 			Dialled: c.dialled, Clear: m.trusts(c) && m.trustedBy(r), Undecided: m.trusts(c) && !m.lists(r),
 		})
 	}
 	return out
 }
 
-// udpCandidates returns the possible UDP addresses of a neighbour: the address dialled, the remote host of its control connection, and the
-// addresses in its record. Without discovery it omits the last group, because those addresses may belong to other hosts here.
-func (m *Mesh) udpCandidates(c *conn, r *Record) (out addressList) {
+// udpCandidates returns the possible UDP addresses of a neighbour: the address dialled, the remote host of its control connection, the
+// targets that led to it, and the addresses in its record. Without discovery it omits the last group, because those addresses may belong to
+// other hosts here.
+func (m *Mesh) udpCandidates(c *conn, r *Record, targets []netip.AddrPort) (out addressList) {
 	if c.dialled != "" {
 		out.add(c.remote)
 	}
 	out.add(netip.AddrPortFrom(c.remote.Addr(), r.Port))
+	for _, a := range targets {
+		out.add(a)
+	}
 	if !m.cfg.NoDiscovery {
 		out.parse(r.Addresses...)
 	}
