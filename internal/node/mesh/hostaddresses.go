@@ -3,14 +3,19 @@ package mesh
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
+	vnl "github.com/vishvananda/netlink"
+
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
@@ -26,27 +31,69 @@ type HostAddresses struct {
 
 // Candidates returns the advertised addresses, followed by the host's own.
 func (h HostAddresses) Candidates() []string {
-	own := h.withPort(h.own(nil))
+	own := h.withPort(h.own())
 	slices.Sort(own)
 	return slices.Concat(h.Cfg.Advertise, slices.Compact(own))
 }
 
-// own returns the configured host address, or else the addresses of the interfaces that are up. It skips the interfaces whose names start
-// with one of the prefixes.
-func (h HostAddresses) own(skip []string) (found []netip.Addr) {
+// own returns the configured host address, or else the addresses of the interfaces that are up. Those of local bridges count only if
+// there are no others.
+func (h HostAddresses) own() []netip.Addr {
 	if h.Cfg.Host.IsValid() {
 		return []netip.Addr{h.Cfg.Host.Unmap()}
 	}
-	ifaces, err := net.Interfaces()
-	if err != nil {
-		h.Log.Warn("cannot list interfaces", "err", err)
-	}
+	ifaces, errList := net.Interfaces()
+	local, err := localBridges()
+	failure.Note(h.Log, cmp.Or(errList, err), "cannot list interfaces; other hosts may not learn this one's addresses")
+	var outer, inner []netip.Addr
 	for _, i := range ifaces {
-		if i.Flags&net.FlagUp != 0 && !slices.ContainsFunc(skip, func(p string) bool { return strings.HasPrefix(i.Name, p) }) {
-			found = append(found, AddressesOf(i)...)
+		switch {
+		case i.Flags&net.FlagUp == 0:
+		case local[i.Index]:
+			inner = append(inner, AddressesOf(i)...)
+		default:
+			outer = append(outer, AddressesOf(i)...)
 		}
 	}
-	return found
+	if len(outer) == 0 {
+		return inner
+	}
+	return outer
+}
+
+// localBridges finds the bridges that lead only to this host's containers and virtual machines, by their indexes. Such a bridge has only
+// veths and TAPs as ports, and no default route. It needs no privileges.
+func localBridges() (map[int]bool, error) {
+	links, err := netns.Retry(vnl.LinkList)
+	if err != nil {
+		return nil, err
+	}
+	local := map[int]bool{}
+	for _, l := range links {
+		local[l.Attrs().Index] = l.Type() == "bridge" && !strings.HasPrefix(l.Attrs().Name, config.BridgeName)
+	}
+	for _, l := range links {
+		if l.Type() != "veth" && l.Type() != "tuntap" {
+			local[l.Attrs().MasterIndex] = false
+		}
+	}
+	if !slices.Contains(slices.Collect(maps.Values(local)), true) {
+		return nil, nil
+	}
+	// The routes of all tables count. A router may have a million, so none is kept.
+	err = vnl.RouteListFilteredIter(vnl.FAMILY_ALL, &vnl.Route{}, vnl.RT_FILTER_TABLE, func(r vnl.Route) bool {
+		if to, ok := netns.Prefix(r.Dst); ok && to.Bits() == 0 {
+			local[r.LinkIndex] = false
+			for _, hop := range r.MultiPath {
+				local[hop.LinkIndex] = false
+			}
+		}
+		return true
+	})
+	if err != nil && !errors.Is(err, vnl.ErrDumpInterrupted) {
+		return nil, err
+	}
+	return local, nil
 }
 
 // withPort formats the addresses with this host's port.
@@ -103,7 +150,7 @@ const addressInterval = 3 * time.Second
 
 // likely returns the addresses at which newcomers may reach this host, likeliest first.
 func (h HostAddresses) likely() []string {
-	found := h.own(enginePrefixes)
+	found := h.own()
 	slices.SortStableFunc(found, func(a, b netip.Addr) int { return cmp.Compare(a.BitLen(), b.BitLen()) })
 	return slices.Concat(h.Cfg.Advertise, h.withPort(found))
 }
@@ -139,7 +186,7 @@ func unlikeliness(text string) int {
 
 // LANs returns the subnets of the host's interfaces, without those of weave and of container engines.
 func (h HostAddresses) LANs() (all []netip.Prefix) {
-	own := h.own(enginePrefixes)
+	own := h.own()
 	addrs, _ := net.InterfaceAddrs() // own logs a failure
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && slices.Contains(own, p.Addr()) {
@@ -159,8 +206,5 @@ func (h HostAddresses) inviting() []string {
 	}
 	return out[:min(len(out), maxInvitedAt)]
 }
-
-// enginePrefixes are the name prefixes of the host-local bridges that container engines create.
-var enginePrefixes = []string{"docker", "br-", "podman", "cni", "virbr", "lxcbr", "lxdbr"}
 
 const maxInvitedAt = 4 // addresses per invitation
