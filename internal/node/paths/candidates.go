@@ -143,7 +143,8 @@ func (l *SessionLoop) answered(ctx context.Context, p *peerState, b datapath.Hea
 	p.roundTrip = asked.at
 	p.paths.Answered(now, asked.candidate, b.RTT)
 	l.apply(p)
-	if asked.candidate == p.paths.Link() && (now.Sub(p.reported.at) >= reportAgain || !l.linkOf(p).similar(&p.reported.link)) {
+	matters := asked.candidate == p.paths.Link() || l.trusted(asked.candidate)
+	if matters && (now.Sub(p.reported.at) >= reportAgain || !l.linkOf(p).similar(&p.reported.link)) {
 		l.announce(ctx, p)
 	}
 }
@@ -321,5 +322,20 @@ func (l *SessionLoop) linkOf(p *peerState) linkState {
 	if on, _ := l.Fast.carries(p.Name); on {
 		in.Overlay, in.MTU, in.Clear = OverlayFast, l.Fast.Host.MTU(), l.fastTrusted(p)
 	}
+	in.Trusted = l.trustedAddress(p)
 	return in
+}
+
+// trustedAddress returns the first address in a trusted subnet at which a peer answers, or the zero value.
+func (l *SessionLoop) trustedAddress(p *peerState) netip.AddrPort {
+	for i := range p.paths.Len() {
+		w := p.paths.At(i)
+		if !l.trusted(w) {
+			continue
+		}
+		if r, _ := p.paths.Report(w); r.Up {
+			return w.Addr
+		}
+	}
+	return netip.AddrPort{}
 }

@@ -39,6 +39,8 @@
 // that ends. With WireGuard, the peer has a tunnel address (encryption.TunnelAddr) that peer.FastPaths and the VXLAN lists treat like any
 // other.
 //
+// Among several links the path follows the session's choice, with a delay (fastLink). It moves by leaving the path and probing anew.
+//
 // Segments have their own VXLAN devices (package fastdp). A peer's set and its encryption are the same for all segments. A segment floods only
 // to the peers that have agreed on it (SessionLoop.Agree). Without such floods, the other end learns no address to send to.
 //

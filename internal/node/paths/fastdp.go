@@ -34,7 +34,7 @@ const (
 )
 
 // Fastdp connects peer.FastPaths with the kernel and the data plane. It belongs to the session loop, except that its worker owns heartbeats
-// and reads sparse while jobs are pending.
+// and failures, and reads sparse while jobs are pending.
 //
 // A peer's set decides who floods to it. Unicast frames follow the bridge's table. If one reaches user space although its peer is in the
 // kernel's set, the bridge's entry is missing or outdated. The frame is then put into the tunnel, so that the remote kernel learns from it,
@@ -62,6 +62,7 @@ type Fastdp struct {
 
 	heartbeats []netip.Addr // the addresses that get heartbeats
 	sparse     bool
+	failures   fastFailures
 	fastMemory
 }
 
@@ -154,7 +155,7 @@ func (f *Fastdp) perform(l *SessionLoop, eff peer.FastEffects) {
 	for _, s := range eff.Raise {
 		p := l.named(s.Name)
 		if encryption.IsTunnel(s.At) {
-			f.Encryption.Tunnels.Raise(s.At, p.forEncryption(), l.fastEndpoint(p), now)
+			f.Encryption.Tunnels.Raise(s.At, p.forEncryption(), l.fastEndpoint(p, now), now)
 		} else {
 			f.Encryption.Raise(s.At, p.forEncryption())
 		}
@@ -227,7 +228,10 @@ func (f *Fastdp) do(j *fastJob) {
 		f.move(m)
 	}
 	if j.share != nil {
-		f.warn(f.Kernel.ShareIn(j.share.at, j.share.segments.Has))
+		f.reshare(*j.share)
+	}
+	if j.repeat {
+		f.failures.repeat(f.Log)
 	}
 	if j.heartbeat != nil {
 		f.beat(j.heartbeat)
@@ -321,26 +325,26 @@ func countDown(counts map[peer.Name]int, names []peer.Name) {
 // admit allows VXLAN from the peers that are on the path or being probed, and updates the heartbeat list. If the rules cannot be changed,
 // new peers stay blocked and so never get onto the path.
 func (f *Fastdp) admit(allow, heartbeats []netip.Addr) {
-	if err := f.Kernel.Allow(allow); err != nil {
-		f.Log.Warn("cannot update the addresses that may use the kernel path", "err", err)
-	}
+	f.try(fastChange{text: textAllow}, func() error { return f.Kernel.Allow(allow) })
 	for _, a := range f.heartbeats {
 		if !slices.Contains(heartbeats, a) {
-			f.warn(f.Kernel.SetHeartbeat(a, false))
+			f.setHeartbeat(a, false)
 		}
 	}
 	for _, a := range heartbeats {
 		if !slices.Contains(f.heartbeats, a) {
-			f.warn(f.Kernel.SetHeartbeat(a, true))
+			f.setHeartbeat(a, true)
 		}
 	}
 	f.heartbeats = heartbeats
 }
 
-func (f *Fastdp) warn(err error) {
-	if err != nil {
-		f.Log.Warn("cannot update the kernel path", "err", err)
-	}
+func (f *Fastdp) setHeartbeat(a netip.Addr, on bool) {
+	f.try(fastChange{textHeartbeat, a}, func() error { return f.Kernel.SetHeartbeat(a, on) })
+}
+
+func (f *Fastdp) broadcast(on bool) {
+	f.try(fastChange{text: textBroadcast}, func() error { return f.Kernel.Broadcast(on) })
 }
 
 // move takes a peer from one set to the other. In between it is in neither, and the TAP's queue is drained of the frames from before. A
@@ -351,23 +355,47 @@ func (f *Fastdp) warn(err error) {
 func (f *Fastdp) move(m fastMove) {
 	if m.On {
 		f.take(m.p, m.At, true)
-		f.DP.Drain()
-		f.bypass(m.p, true)
-		if err := errors.Join(f.Kernel.SetFlood(m.At, true), f.share(m.p, m.At)); err != nil {
-			f.warn(err)
-			f.bypass(m.p, false) // user space keeps flooding
-		}
+		f.try(fastChange{textFlood, m.At}, func() error { return f.flood(m) })
 		f.Log.Info("on the kernel path", "peer", m.Name, "at", m.At)
 		return
 	}
-	f.warn(errors.Join(f.Kernel.SetFlood(m.At, false), f.Kernel.Share(m.At, false)))
+	f.failures.record(f.Log, fastChange{textShare, m.At}, nil, nil)
+	f.try(fastChange{textFlood, m.At}, func() error { return f.unflood(m.At) })
 	f.DP.Drain()
 	f.bypass(m.p, false)
 	f.take(m.p, m.At, false)
 	for _, a := range append(slices.Clone(m.Froms), m.At) {
-		f.warn(f.Kernel.Forget(a))
+		f.try(fastChange{textForget, a}, func() error { return f.Kernel.Forget(a) })
 	}
 	f.Log.Info("off the kernel path", "peer", m.Name, "at", m.At, "why", m.Why)
+}
+
+// flood leaves the flooding to a peer to the kernel. If that fails, user space keeps flooding.
+func (f *Fastdp) flood(m fastMove) error {
+	f.DP.Drain()
+	f.bypass(m.p, true)
+	err := errors.Join(f.Kernel.SetFlood(m.At, true), f.share(m.p, m.At))
+	if err != nil {
+		err = errors.Join(err, f.unflood(m.At))
+		f.bypass(m.p, false)
+	}
+	return err
+}
+
+// unflood takes an address off all flood lists.
+func (f *Fastdp) unflood(at netip.Addr) error {
+	return errors.Join(f.Kernel.SetFlood(at, false), f.Kernel.Share(at, false))
+}
+
+// reshare changes the segments that flood to an address. ShareIn makes only the changes since its last call, so a repetition starts anew.
+func (f *Fastdp) reshare(s fastShare) {
+	anew := func() error { return errors.Join(f.Kernel.Share(s.at, false), f.Kernel.ShareIn(s.at, s.segments.Has)) }
+	change := fastChange{textShare, s.at}
+	if f.failures.changes[change] != nil {
+		f.try(change, anew)
+		return
+	}
+	f.failures.record(f.Log, change, f.Kernel.ShareIn(s.at, s.segments.Has), anew)
 }
 
 // share makes the kernel flood the frames of a peer's segments to it. bypass makes the matching change in the switch.
@@ -406,7 +434,7 @@ func (f *Fastdp) spread(l *SessionLoop, sparse bool) {
 	f.queue.settle()
 	f.sparse = sparse
 	if sparse {
-		f.warn(f.Kernel.Broadcast(false))
+		f.broadcast(false)
 		f.DP.Drain()
 	}
 	for _, p := range l.Book.peers {
@@ -414,7 +442,7 @@ func (f *Fastdp) spread(l *SessionLoop, sparse bool) {
 		f.bypass(p, on)
 	}
 	if !sparse {
-		f.warn(f.Kernel.Broadcast(true))
+		f.broadcast(true)
 	}
 }
 
@@ -461,7 +489,7 @@ func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 	f.fastMemory = newFastMemory()
 	f.heartbeats = flooded // every address in the flood list has had heartbeats too
 	for _, a := range flooded {
-		f.warn(f.Kernel.SetHeartbeat(a, true)) // the kernel has the entry, but the new Path does not
+		f.setHeartbeat(a, true) // the kernel has the entry, but the new Path does not
 	}
 	eff := f.Core.Step(now, in)
 	f.perform(nil, eff)

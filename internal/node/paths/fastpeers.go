@@ -31,8 +31,19 @@ func (l *SessionLoop) fastTick(ctx context.Context, now time.Time) {
 	f.perform(l, f.Core.Step(now, peer.FastTick{Sealed: l.Sealed(), Scope: l.scope(), Secrets: peer.IDsOf(l.Secrets()), Idle: l.Idle}))
 	l.fastHold(now)
 	l.fastEncryption(now)
+	l.fastRekey(now)
+	f.repeatFailed(l, now)
 	l.fastNews(ctx)
 	l.fastSeal(ctx)
+}
+
+// fastRekey asks for a handshake with the peers whose IPsec has no unused keys. The session machine limits the rate.
+func (l *SessionLoop) fastRekey(now time.Time) {
+	for _, p := range l.Book.peers {
+		if p.Keys.Sending() != nil && l.Fast.Encryption.Keyless(l.Fast.Core.At(p.Name), now) {
+			l.step(now, session.Want{Key: p.Key}, netip.AddrPort{})
+		}
+	}
 }
 
 // fastSeal adds the WireGuard device when the host has got its first password, and announces its key to the peers.
@@ -96,8 +107,8 @@ func (p *peerState) forEncryption() *manager.Peer {
 // fastPlace chooses a peer's address for the kernel path among those that answer session heartbeats. Both ends prefer IPv4, so that they
 // usually choose the same version. Clear text may arrive from any of the addresses, encrypted packets only from the chosen one.
 //
-// A peer that is probing or on keeps its address. Its VXLAN heartbeats are better evidence than the session's path, which begins with TCP
-// after a restart, and comes and goes under load.
+// A peer that is probing or on keeps its address, unless another is better for some time (fastLink). Its VXLAN heartbeats are better
+// evidence than the session's path, which begins with TCP after a restart, and comes and goes under load.
 func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer, now time.Time) {
 	best := p.paths.Best()
 	direct, ports, up := l.fastDirect(p)
@@ -107,12 +118,14 @@ func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer, now time.Time) 
 	switch {
 	case !up:
 		in.Pending = true
+	case l.fastLeaves(p, in.Froms, direct, now):
+		in.Why = textBetterLink
 	case at.IsValid() && (in.Encrypt && l.Fast.Encryption.Lasts(*p.forEncryption(), at) || l.Fast.clearAt(at, l.Sealed())):
 		in.At = at
 	case !at.IsValid() && p.awaitsIPv4(direct, now):
 		in.Pending = true
 	case len(in.Froms) > 0: // even if the session currently prefers a relay
-		in.At = l.fastAddress(p, in.Froms, best.Addr.Addr().Unmap())
+		in.At = l.fastAddress(p, in.Froms, now)
 		if in.Encrypt {
 			in.Froms = []netip.Addr{in.At}
 		}
@@ -167,7 +180,7 @@ func (l *SessionLoop) fastFroms(p *peerState, encrypted bool, direct []netip.Add
 }
 
 // fastEndpoint returns the endpoint of a peer's WireGuard device, or the zero value if it has no direct address.
-func (l *SessionLoop) fastEndpoint(p *peerState) netip.AddrPort {
+func (l *SessionLoop) fastEndpoint(p *peerState, now time.Time) netip.AddrPort {
 	if p == nil {
 		return netip.AddrPort{}
 	}
@@ -175,7 +188,7 @@ func (l *SessionLoop) fastEndpoint(p *peerState) netip.AddrPort {
 	if len(direct) == 0 {
 		return netip.AddrPort{}
 	}
-	return netip.AddrPortFrom(l.fastAddress(p, direct, p.paths.Best().Addr.Addr().Unmap()), l.Fast.Port+2)
+	return netip.AddrPortFrom(l.fastAddress(p, direct, now), l.Fast.Port+2)
 }
 
 // fastKeys installs the keys of new sessions in the kernel and retires old ones. It must run before the handshake's reply is sent.
@@ -202,21 +215,6 @@ func (l *SessionLoop) fastEncryption(now time.Time) {
 
 // Sealed reports whether clear text is restricted to trusted peers.
 func (l *SessionLoop) Sealed() bool { return Sealed(*l.secrets.Load()) }
-
-// fastAddress chooses one of froms: the address in use, or else the best one, preferring IPv4.
-func (l *SessionLoop) fastAddress(p *peerState, froms []netip.Addr, best netip.Addr) netip.Addr {
-	if at := l.Fast.Core.At(p.Name); slices.Contains(froms, at) {
-		return at
-	}
-	v4 := slices.IndexFunc(froms, netip.Addr.Is4)
-	switch {
-	case slices.Contains(froms, best) && (best.Is4() || v4 < 0):
-		return best
-	case v4 >= 0:
-		return froms[v4]
-	}
-	return froms[0]
-}
 
 // fastHear processes the heartbeats that arrived over VXLAN, and the reports in them.
 func (l *SessionLoop) fastHear(now time.Time) {

@@ -18,6 +18,7 @@ type fastJob struct {
 	allow, heartbeats []netip.Addr
 	moves             []fastMove
 	share             *fastShare
+	repeat            bool   // the changes that have failed
 	heartbeat         []byte // payload to send, or nil
 	knocks            []peer.FastKnock
 	learn             *fastStation
@@ -50,7 +51,7 @@ func (j *fastJob) empty() bool { return j.quick() && j.heartbeat == nil && j.the
 
 // quick reports whether the job has nothing that blocks, as with heartbeats and most reports.
 func (j *fastJob) quick() bool {
-	return j.save == nil && !j.admit && len(j.moves)+len(j.knocks) == 0 && j.share == nil && j.learn == nil && !j.inspect
+	return j.save == nil && !j.admit && len(j.moves)+len(j.knocks) == 0 && j.share == nil && j.learn == nil && !j.inspect && !j.repeat
 }
 
 func (t *fastThen) empty() bool {

@@ -42,6 +42,7 @@ type peerState struct {
 	gone     time.Time // when the mesh lost the peer; zero while it has it
 
 	paths     peer.Paths
+	link      fastLink
 	probes    []probe // in the order sent
 	seq       uint32
 	answered  time.Time // when probes was last swept
@@ -75,6 +76,11 @@ func (l *SessionLoop) leaks(p *peerState, w peer.Candidate) bool {
 		return false
 	}
 	return w.Kind == peer.CandidateRelay || !l.Fast.clearAt(w.Addr.Addr().Unmap(), true)
+}
+
+// trusted reports whether a candidate is in a trusted subnet of a host that has a password.
+func (l *SessionLoop) trusted(w peer.Candidate) bool {
+	return w.Kind == peer.CandidateDirect && l.Fast.clearAt(w.Addr.Addr().Unmap(), true) && l.Sealed()
 }
 
 // scope returns the Scope of the mesh's latest view.
@@ -199,6 +205,11 @@ func (l *SessionLoop) offerCandidates(p *peerState, now time.Time) {
 		candidates = append(candidates, peer.Candidate{Kind: peer.CandidateStream})
 	}
 	p.paths.Offer(slices.DeleteFunc(candidates, func(w peer.Candidate) bool { return l.leaks(p, w) }))
+	for _, a := range p.desired.candidates {
+		if w := datapath.CandidateOf(a); l.trusted(w) {
+			p.paths.Expect(w)
+		}
+	}
 }
 
 // renew handles a peer that has restarted, or has gained or lost trust. A handshake follows as soon as a path is known. The peer's own
