@@ -49,7 +49,8 @@ func TestReturnToBetterLink(t *testing.T) {
 			t.Parallel()
 			const secret = "MARKER-for-the-private-link"
 			l := newLab(t, lab.Config{Hosts: 2})
-			one, two := l.Hosts[0], l.Hosts[1]
+			one := l.Hosts[0]
+			two := l.Hosts[1]
 			must(t, lab.Veth(one.NS, "eth1", two.NS, "eth1", 1500))
 			for _, h := range l.Hosts {
 				must(t, h.AddAddr("eth1", lab.WANAddress(h.Index)+"/24"), h.Up("eth1"))
@@ -125,7 +126,9 @@ func TestFewProbesByDefaultRoute(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
-	one, two, router := l.Hosts[0], l.Hosts[1], l.Hosts[2]
+	one := l.Hosts[0]
+	two := l.Hosts[1]
+	router := l.Hosts[2]
 	must(t, lab.Bridge(one.NS, "shop", 1500), one.AddAddr("shop", "172.30.0.1/24"))
 	must(t, lab.Bridge(one.NS, "br-lan", 1500), one.AddAddr("br-lan", "172.31.0.1/24"))
 	system(t, one.NS, "ip", "route", "add", "default", "dev", "br-lan", "metric", "9000")

@@ -82,7 +82,8 @@ func TestTrustedTargetWithoutDiscovery(t *testing.T) {
 func TestUnlikelyAddressesAreDialledRarely(t *testing.T) {
 	const observed, bridge = "192.0.2.3:6783", "172.18.0.1:6783"
 	b := newBench(t, testConfig(1))
-	near, far := newRemote(2), newRemote(3)
+	near := newRemote(2)
+	far := newRemote(3)
 	far.record.Addresses = []string{bridge, observed}
 	b.join(1, near, "")
 	b.step(Received{Conn: 1, Message: far.publish(2)})
@@ -98,7 +99,10 @@ func TestUnlikelyAddressesAreDialledRarely(t *testing.T) {
 }
 
 func TestStrangersGetFewHeartbeats(t *testing.T) {
-	works, stranger, worked, expected := direct(1), direct(2), direct(3), direct(4)
+	works := direct(1)
+	stranger := direct(2)
+	worked := direct(3)
+	expected := direct(4)
 	w := newWorld(works, stranger, worked, expected, relay)
 	w.p.Expect(expected)
 	w.rtts = map[Candidate]time.Duration{works: time.Millisecond, worked: time.Millisecond, relay: time.Second / 10}

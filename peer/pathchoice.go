@@ -11,7 +11,17 @@ func (p *Paths) interval(s *candidateState, link Candidate) time.Duration {
 	if s.shunned(link) {
 		return retryStranger << min(s.vain-strangerTries, strangerDoublings)
 	}
-	return max(s.interval(s.candidate == p.best || s.candidate == link, p.active), 2*p.lagging)
+	every := s.interval(s.candidate == p.best || s.candidate == link, p.active)
+	if s.up && s.owed > 0 && p.precedes(s, link) {
+		every = heartbeatFast
+	}
+	return max(every, 2*p.lagging)
+}
+
+// precedes reports whether s and link are direct, and s became known earlier.
+func (p *Paths) precedes(s *candidateState, link Candidate) bool {
+	direct := s.candidate.Kind == CandidateDirect && link.Kind == CandidateDirect
+	return direct && slices.Index(p.candidates, s) < slices.Index(p.candidates, p.get(link))
 }
 
 // stranger reports whether nothing suggests that a direct candidate leads to the peer.
@@ -31,7 +41,7 @@ func (s *candidateState) interval(used, active bool) time.Duration {
 		return heartbeatFast
 	case !s.up:
 		return min(heartbeatFast<<min(s.unanswered-fastTries, 16), retryCandidate)
-	case s.unanswered > 0 || s.owed > 0 || (used && (active || !s.MTU.Settled())):
+	case s.unanswered > 0 || (used && (active || !s.MTU.Settled())):
 		return heartbeatFast
 	case used:
 		return heartbeatIdle

@@ -65,8 +65,9 @@ const (
 	strangerTries     = 3
 	retryStranger     = time.Minute
 	strangerDoublings = 3
-	// A candidate that returns gets returnSamples fast heartbeats. One late answer would otherwise keep it out of use for heartbeatSpare.
-	returnSamples = 4
+	// The first firstSamples heartbeats of a direct candidate that has come up are fast while a later one is in use. A few late answers
+	// would otherwise keep it out of use for long.
+	firstSamples = 20
 	// maxPathCandidates limits the candidates per peer.
 	maxPathCandidates = 24
 	// falseDownChance is the accepted probability that random loss alone makes a candidate count as down.
@@ -117,7 +118,7 @@ type candidateState struct {
 	answered     time.Time // last answer, or when it was seen to work
 	lastReceived time.Time // last message from the peer on this candidate
 	unanswered   int       // heartbeats since the last answer
-	owed         int       // fast heartbeats that are left after its return
+	owed         int       // answers that are missing for firstSamples
 	expected     bool      // see Expect
 	vain         int       // heartbeats as a stranger beside a direct candidate that works
 	vainAt       time.Time // the last of them
@@ -242,10 +243,8 @@ func (p *Paths) Answered(now time.Time, w Candidate, rtt time.Duration) {
 		return
 	}
 	s.owed = max(s.owed-1, 0)
-	if !s.up && s.rtt != 0 {
-		s.owed = returnSamples
-	}
 	if s.rtt == 0 || !s.up {
+		s.owed = firstSamples
 		s.rtt, s.least = rtt, least{}
 	}
 	s.rtt += (rtt - s.rtt) / 8 // smoothed as in RFC 6298

@@ -9,9 +9,11 @@ import (
 )
 
 const (
-	// A better address must stay so for linkSteady before the kernel path moves there. Each move doubles that time, at most linkDoublings
-	// times, until there has been no better address for linkCalm.
+	// A better address must stay so for linkSteady before the kernel path returns to it. Each move doubles that time, at most linkDoublings
+	// times, until there has been no better address for linkCalm. Any but the first address takes at least linkProven unless it had an
+	// outage, because a busy host's first round-trip times mislead.
 	linkSteady    = 4 * time.Second
+	linkProven    = 2 * time.Minute
 	linkDoublings = 8
 	linkCalm      = 10 * time.Minute
 	// linkFallback is how long after its last use an address is preferred to one that has failed its probe.
@@ -24,13 +26,26 @@ const (
 type fastLink struct {
 	used   netip.Addr // the underlay address at which the path was last on
 	usedAt time.Time
+	lost   netip.Addr // a used address that had an outage, until the path is back there
 	better netip.Addr // invalid if there is none
 	since  time.Time  // when better last changed
 	moves  int
 }
 
+// observe notes an outage of the used address, and its end. direct holds the addresses that answer.
+func (k *fastLink) observe(direct []netip.Addr) {
+	answers := slices.Contains(direct, k.used)
+	switch {
+	case !answers && !k.lost.IsValid():
+		k.lost = k.used
+	case answers && k.lost == k.used:
+		k.lost = netip.Addr{}
+	}
+}
+
 // leaves records that the path is on at an address, and reports whether it should move to better, which is invalid if there is none.
-func (k *fastLink) leaves(now time.Time, used, better netip.Addr) bool {
+// first is set if better is the earliest known of the peer's usable addresses.
+func (k *fastLink) leaves(now time.Time, used, better netip.Addr, first bool) bool {
 	k.used = used
 	k.usedAt = now
 	if better == used {
@@ -47,7 +62,7 @@ func (k *fastLink) leaves(now time.Time, used, better netip.Addr) bool {
 		}
 		return false
 	}
-	if steady < linkSteady<<k.moves {
+	if steady < linkSteady<<k.moves || !first && better != k.lost && steady < linkProven {
 		return false
 	}
 	k.moves = min(k.moves+1, linkDoublings)
@@ -57,6 +72,7 @@ func (k *fastLink) leaves(now time.Time, used, better netip.Addr) bool {
 
 // fastLeaves reports whether a peer should leave the kernel path, to try it at a better address. froms and direct are as in fastPlace.
 func (l *SessionLoop) fastLeaves(p *peerState, froms, direct []netip.Addr, now time.Time) bool {
+	p.link.observe(direct)
 	on, _ := l.Fast.state(p.Name)
 	if !on {
 		p.link.since = now
@@ -71,7 +87,7 @@ func (l *SessionLoop) fastLeaves(p *peerState, froms, direct []netip.Addr, now t
 	if len(froms) > 0 && preferred(froms, best) == best {
 		better = best
 	}
-	return p.link.leaves(now, l.Fast.Encryption.Underlay(at), better)
+	return p.link.leaves(now, l.Fast.Encryption.Underlay(at), better, slices.Index(froms, better) == 0)
 }
 
 // fastAddress chooses one of froms: the address in use, or else the preferred one. After a failed probe it returns to the address that

@@ -18,10 +18,11 @@ var linkA, linkB = netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("198.51
 
 // The kernel path follows a better link ever more slowly, so that two links of the same speed cost few moves.
 func TestMovesBackOff(t *testing.T) {
-	var k fastLink
+	k := fastLink{used: linkB}
+	k.observe([]netip.Addr{linkA})
 	now := time.Now()
 	wait := func(better netip.Addr, limit time.Duration) (took time.Duration) {
-		for took < limit && !k.leaves(now, linkA, better) {
+		for took < limit && !k.leaves(now, linkA, better, false) {
 			now = now.Add(time.Second)
 			took += time.Second
 		}
@@ -41,6 +42,11 @@ func TestMovesBackOff(t *testing.T) {
 		if got := wait(c.better, c.limit); got != c.want {
 			t.Fatalf("for %v it waits %v, want %v", c.better, got, c.want)
 		}
+	}
+	k.leaves(now, linkB, linkB, false)
+	k.observe([]netip.Addr{linkA, linkB})
+	if got := wait(linkB, time.Hour); got != linkProven {
+		t.Errorf("without an outage it waits %v, want %v", got, linkProven)
 	}
 }
 

@@ -43,7 +43,8 @@ func TestFirewallBehindOffload(t *testing.T) {
 			p.b.otherIPsec(p.a)
 			p.a.tunnel()
 			p.b.tunnel()
-			transport, tunnel := p.b, &end{overlay: "10.6.0.2"}
+			transport := p.b
+			tunnel := &end{overlay: "10.6.0.2"}
 			p.a.reaches(transport)
 			p.a.reaches(tunnel)
 			for _, c := range []struct {

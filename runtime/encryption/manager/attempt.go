@@ -69,6 +69,7 @@ func (a *attempt) record(refused, keyed bool, err error, now time.Time) {
 	a.broken = refused
 	a.owed = refused || a.owed && !keyed
 	if refused {
-		a.failed, a.why = now, "encrypted, and the kernel refuses: "+err.Error()
+		a.failed = now
+		a.why = "encrypted, and the kernel refuses: " + err.Error()
 	}
 }
