@@ -8,7 +8,30 @@ import (
 
 // interval returns the time between two heartbeats on a candidate. link is the result of Link.
 func (p *Paths) interval(s *candidateState, link Candidate) time.Duration {
-	return max(s.interval(s.candidate == p.best || s.candidate == link, p.active), 2*p.lagging)
+	if s.shunned(link) {
+		return retryStranger << min(s.vain-strangerTries, strangerDoublings)
+	}
+	every := s.interval(s.candidate == p.best || s.candidate == link, p.active)
+	if s.up && s.owed > 0 && p.precedes(s, link) {
+		every = heartbeatFast
+	}
+	return max(every, 2*p.lagging)
+}
+
+// precedes reports whether s and link are direct, and s became known earlier.
+func (p *Paths) precedes(s *candidateState, link Candidate) bool {
+	direct := s.candidate.Kind == CandidateDirect && link.Kind == CandidateDirect
+	return direct && slices.Index(p.candidates, s) < slices.Index(p.candidates, p.get(link))
+}
+
+// stranger reports whether nothing suggests that a direct candidate leads to the peer.
+func (s *candidateState) stranger() bool {
+	return s.candidate.Kind == CandidateDirect && !s.expected && s.answered.IsZero() && s.lastReceived.IsZero()
+}
+
+// shunned reports whether a candidate is a stranger that has had its tries, and link is direct.
+func (s *candidateState) shunned(link Candidate) bool {
+	return link.Kind == CandidateDirect && s.vain >= strangerTries && s.stranger()
 }
 
 // interval returns the time between two heartbeats while no host lags.
