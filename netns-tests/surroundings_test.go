@@ -79,7 +79,8 @@ func TestFirstLaunchNoticesNeededAddresses(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2, Plain: true})
-	h, router := l.Hosts[0], l.Hosts[1]
+	h := l.Hosts[0]
+	router := l.Hosts[1]
 	system(t, router.NS, "sh", "-ec", "ip addr add 10.40.0.1/32 dev eth0; ip addr add 10.40.0.9/32 dev eth0")
 	system(t, h.NS, "ip", "route", "replace", "default", "via", "10.40.0.1", "dev", "eth0", "onlink")
 	greets(t, router.NS, "10.40.0.9:2049", "hey.")
@@ -208,7 +209,8 @@ func TestCheckNames(t *testing.T) {
 	t.Parallel()
 	needs(t, "nft")
 	l := newLab(t, lab.Config{Hosts: 2})
-	h, other := l.Hosts[0], l.Hosts[1]
+	h := l.Hosts[0]
+	other := l.Hosts[1]
 	serveCode(t, other.NS, other.IP, mdns.RcodeSuccess)
 	serveCode(t, h.NS, "127.0.0.53", mdns.RcodeRefused)
 	launch(t, h, "--dns-upstream", other.IP, "--dns-upstream", "127.0.0.53", "--dns-upstream", "127.0.0.54")
@@ -238,7 +240,8 @@ func TestCheckConnectedHost(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, lab.Config{Hosts: 2})
-			h, other := l.Hosts[0], l.Hosts[1]
+			h := l.Hosts[0]
+			other := l.Hosts[1]
 			nft(t, other, "table inet f { chain c { type filter hook input priority 0; "+c.drop+" drop; }; }")
 			launch(t, other, c.options...)
 			launch(t, h, append(c.options, other.IP)...)

@@ -18,8 +18,8 @@ func TestCheckChoosesHosts(t *testing.T) {
 		t.Errorf("checks %v, want %v", got, want)
 	}
 	for port, want := range map[string]bool{"": true, "6783": true, "6799": false} {
-		if got := pathTo(r, "two", port); (got != "") != want {
-			t.Errorf("port %q: the path is %q; want a path: %t", port, got, want)
+		if got := pathTo(r, "two", port); (got != nil) != want {
+			t.Errorf("port %q: the path is %v; want a path: %t", port, got, want)
 		}
 	}
 }

@@ -27,7 +27,8 @@ const (
 func Needed(ctx context.Context, asked Options) string {
 	uses := map[netip.Addr]string{}
 	add := func(a netip.Addr, use string) {
-		if a = a.Unmap(); asked.Range.Contains(a) && uses[a] == "" {
+		a = a.Unmap()
+		if asked.Range.Contains(a) && uses[a] == "" {
 			uses[a] = use
 		}
 	}

@@ -22,9 +22,10 @@ func TestExposeBesideAnOwner(t *testing.T) {
 	must(t, err)
 	defer conn.Close()
 	ownedChain(t, conn, "firewalld", "filter_FORWARD")
+	ownedChain(t, conn, "other", "filter_FORWARD")
 	c := stranger(t, h, nftables.TableFamilyIPv4, "filter", "FORWARD", nftables.ChainPolicyDrop)
 	w := expose(t, h, "10.2.1.10/24")
-	if len(w) != 1 || !strings.Contains(w[0], "filter_FORWARD of the nftables table firewalld") {
+	if len(w) != 2 || !strings.Contains(w[0], "filter_FORWARD of the nftables table other") || !strings.Contains(w[1], "--zone=trusted --change-interface=weave") {
 		t.Error(w)
 	}
 	if got, _ := oursIn(t, h, c); len(got) != 3 {
