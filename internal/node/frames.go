@@ -118,7 +118,7 @@ func (n *node) listenUDP() error {
 			continue
 		}
 		group, err := link.ListenGroup(link.Config{
-			Network: network, Bind: bind, RecvBuffer: socketBuffer, SendBuffer: socketBuffer, Log: n.log.With("part", "link"),
+			Network: network, Bind: bind, RecvBuffer: socketBuffer, SendBuffer: socketBuffer, Log: n.log.With("part", "link"), Pins: &n.pins,
 		}, n.cfg.Queues)
 		if errors.Is(err, link.ErrFamily) {
 			n.log.Info("the kernel lacks an address family; peers cannot use it", "network", network)

@@ -57,6 +57,7 @@ import (
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/resident"
 	"weave.example/weave/peer/control"
+	"weave.example/weave/peer/link"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/tun"
 )
@@ -80,6 +81,7 @@ type node struct {
 	rootless  *rootless.Wiring   // host without root; else nil
 	presence  *rootless.Presence // the host's TCP/IP stack; nil with root
 	dp        *datapath.Dataplane
+	pins      link.Pins // of the data plane's sockets
 	sessions  *paths.SessionLoop
 	transport *control.Transport
 	mesh      *mesh.Loop
@@ -163,6 +165,7 @@ func (n *node) networkParts() []entry {
 		{"open the data plane", always, n.openData},
 		{"set up the host's interfaces", root, n.openHost},
 		{"set up the host's interfaces", !root, n.openUserHost},
+		{"pin the trusted subnets to their links", len(n.cfg.TrustedSubnets) > 0, n.openPins},
 		{"open the kernel path", always, n.openFast},
 		{"load the containers", always, n.openRecords},
 		{"load containers' interfaces", always, n.openPorts},

@@ -63,17 +63,18 @@ func (c *control) putSegment(size uint16) int {
 	return unix.CmsgSpace(2)
 }
 
-// putSource appends a message to the first n bytes of c that selects the source address, and returns the new length.
-func (c *control) putSource(n int, from netip.Addr) int {
+// putSource appends a message to the first n bytes of c that selects the source address and the interface, and returns the new length.
+// The kernel chooses for an unspecified address and for the index 0.
+func (c *control) putSource(n int, from netip.Addr, index int32) int {
 	b := (*[controlLen]byte)(unsafe.Pointer(c))[n:]
 	h, data := (*unix.Cmsghdr)(unsafe.Pointer(&b[0])), unsafe.Pointer(&b[unix.CmsgLen(0)])
 	size := unix.SizeofInet4Pktinfo
 	if from.Is4() {
 		h.Level, h.Type = unix.IPPROTO_IP, unix.IP_PKTINFO
-		*(*unix.Inet4Pktinfo)(data) = unix.Inet4Pktinfo{Spec_dst: from.As4()}
+		*(*unix.Inet4Pktinfo)(data) = unix.Inet4Pktinfo{Spec_dst: from.As4(), Ifindex: index}
 	} else {
 		h.Level, h.Type, size = unix.IPPROTO_IPV6, unix.IPV6_PKTINFO, unix.SizeofInet6Pktinfo
-		*(*unix.Inet6Pktinfo)(data) = unix.Inet6Pktinfo{Addr: from.As16()}
+		*(*unix.Inet6Pktinfo)(data) = unix.Inet6Pktinfo{Addr: from.As16(), Ifindex: uint32(index)}
 	}
 	h.SetLen(unix.CmsgLen(size))
 	return n + unix.CmsgSpace(size)

@@ -146,7 +146,9 @@ func (x *Sender) add(from netip.Addr, to netip.AddrPort, data []byte, segment, c
 		used = c.putSegment(uint16(segment))
 	}
 	if from.IsValid() {
-		used = c.putSource(used, from)
+		used = c.putSource(used, from, 0)
+	} else if index := x.sock.pins.of(to.Addr()); index != 0 {
+		used = c.putSource(used, unspecified(x.sock.v6), index)
 	}
 	h.Control = nil
 	if h.SetControllen(used); used > 0 {

@@ -27,6 +27,7 @@ type Config struct {
 	DisableGSO bool           // never hand runs to the kernel
 	DisableGRO bool           // never accept runs from the kernel
 	Log        *slog.Logger   // nil: silent
+	Pins       *Pins          // nil: the kernel chooses all interfaces
 
 	fragment bool // see NewFragmentingSender
 }
@@ -40,6 +41,7 @@ type Socket struct {
 	bind      netip.AddrPort // as bound, for PathMTU's probes
 	v6        bool
 	fragments bool // its datagrams may be fragmented
+	pins      *Pins
 
 	granted Granted
 	count   counters
@@ -81,7 +83,7 @@ type counters struct {
 // Listen binds a socket. The error wraps ErrFamily when the host lacks the
 // family.
 func Listen(cfg Config) (*Socket, error) {
-	s := &Socket{v6: cfg.Network == "udp6"}
+	s := &Socket{v6: cfg.Network == "udp6", pins: cfg.Pins}
 	if cfg.Network != "udp4" && cfg.Network != "udp6" {
 		return nil, fmt.Errorf("listen: unknown network %q, want udp4 or udp6", cfg.Network)
 	}

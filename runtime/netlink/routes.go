@@ -36,6 +36,19 @@ func RoutesInto(p netip.Prefix) ([]netip.Prefix, error) {
 	}
 }
 
+// DeviceTo returns the interface by which the process's namespace sends to an address, or "" if there is none. from may be invalid.
+func DeviceTo(to, from netip.Addr) string {
+	var options vnl.RouteGetOptions
+	if from.BitLen() == to.BitLen() {
+		options.SrcAddr = from.AsSlice()
+	}
+	routes, err := vnl.RouteGetWithOptions(to.AsSlice(), &options)
+	if err != nil || len(routes) == 0 {
+		return ""
+	}
+	return deviceOf(&vnl.Handle{}, routes[0], map[int]string{})
+}
+
 // ownRoutes lists the routes of the calling thread's namespace.
 func ownRoutes() ([]runtime.Route, error) { return routesOf(&vnl.Handle{}) }
 

@@ -41,6 +41,7 @@ type ruleState struct {
 	noNotrack bool // the kernel refuses notrack
 	noSenders bool // the kernel cannot tell weave's devices from other senders
 	allowed   []netip.Addr
+	pins      []runtime.Pin
 	scoped    bool // the scope table is wanted
 	removed   bool // no table is wanted, not even that of an earlier daemon
 }
@@ -70,6 +71,11 @@ type ruleState struct {
 //		chain output {                                         likewise
 //			type filter hook output priority raw; policy accept;
 //			udp dport 6784 ip daddr @on4 notrack accept
+//		}
+//		chain pinned {                                         only with trusted subnets, see runtime.Pin
+//			type filter hook output priority raw; policy accept;
+//			udp dport 6784 ip daddr 10.0.0.0/24 oifname != "eth1" counter drop
+//			udp dport 6784 ip daddr 10.0.0.0/24 accept
 //		}
 //	}
 //
@@ -124,6 +130,7 @@ func (d *Devices) guardChains() []guardChain {
 		{"input", raw(nft.Input), input},
 		{"prerouting", raw(nft.Prerouting), prerouting},
 		{"output", raw(nft.Output), output},
+		{"pinned", raw(nft.Output), s.pinRules()},
 		{"postrouting", nft.Hook{Num: nft.Postrouting, Priority: nft.PrioritySNAT + 100}, postrouting},
 	}, func(c guardChain) bool { return len(c.rules) == 0 })
 }
