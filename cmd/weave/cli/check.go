@@ -35,7 +35,7 @@ func (inv *invocation) checkVerb() *cli.Command {
 			&cli.StringSliceFlag{Name: "password", KeepSpace: true, Usage: "`password` to try with the peers", DefaultText: "$WEAVE_PASSWORD"},
 			&cli.StringFlag{Name: "password-file", Usage: "`file` with such passwords; - is standard input"},
 		},
-		Description: "It works before or after launch, and changes nothing. It contacts only the name servers, and <peer> or else this host's peers.",
+		Description: "It needs no daemon, and changes nothing. It contacts only the name servers, and <peer> or else this host's peers.",
 		Action:      inv.hostCheck,
 	}
 }
