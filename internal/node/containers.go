@@ -28,7 +28,7 @@ import (
 // openRecords loads the records of containers, and creates the clients of their engines.
 func (n *node) openRecords(context.Context, *part) (err error) {
 	n.records = records.Open(n.store)
-	n.engines, err = engines.Open(n.cfg, n.log)
+	n.engines, err = engines.Open(n.cfg, n.continues(), n.log)
 	return err
 }
 

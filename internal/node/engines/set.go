@@ -14,8 +14,9 @@ import (
 // A Set lists the engines that are in use.
 type Set []*Engine
 
-// Open creates the clients of the configured engines.
-func Open(cfg config.Config, log *slog.Logger) (all Set, _ error) {
+// Open creates the clients of the configured engines. A daemon that continues an earlier one starts even without an engine that was
+// requested by name.
+func Open(cfg config.Config, continues bool, log *slog.Logger) (all Set, _ error) {
 	for _, kind := range config.Engines {
 		endpoint := cfg.Engines.Endpoint(kind.Name)
 		if endpoint == "" {
@@ -24,7 +25,7 @@ func Open(cfg config.Config, log *slog.Logger) (all Set, _ error) {
 		switch client, err := kind.Open(kind.Name, endpoint); {
 		case err == nil:
 			all = append(all, New(kind, endpoint, client, cfg, log))
-		case cfg.Engines.Auto:
+		case cfg.Engines.Auto || continues:
 			failure.Note(log, err, "cannot use a container engine, so its containers cannot join; correct its endpoint, and launch weave again", "engine", kind.Name)
 		default:
 			return nil, fmt.Errorf("container engine %s at %s: %w", kind.Name, endpoint, err)
