@@ -79,9 +79,8 @@ func (p *Pod) Run(ctx context.Context) error {
 	var beside sync.WaitGroup
 	besides, end := context.WithCancel(context.WithoutCancel(ctx))
 	beside.Go(func() {
-		if err := p.probe.Serve(besides, ProbeSocket()); err != nil {
-			failure.Note(p.Log, err, "cannot serve the kubelet's probes, so the pod does not become ready; delete the pod")
-		}
+		serve := func(ctx context.Context) error { return p.probe.Serve(ctx, ProbeSocket()) }
+		failure.Supervise(besides, p.Log, serve, "cannot serve the kubelet's probes, so the pod does not become ready")
 	})
 	err := p.find()
 	if err == nil {

@@ -64,6 +64,7 @@ func (p *Probe) Serve(ctx context.Context, path string) error {
 	if err != nil {
 		return fmt.Errorf("open the socket for probes: %w", err)
 	}
+	defer l.Close()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	for {
 		conn, err := l.Accept()
