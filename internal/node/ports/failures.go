@@ -54,13 +54,13 @@ func (ps *Ports) noteWiring(p Port, err error) {
 }
 
 // noteQueries records why a namespace's queries are not intercepted, or nil, and tries again after a failure. It only logs the refusal of a
-// kernel that lacks a module, because containers then get a name server instead. Without root, an error does not show its cause.
+// kernel that lacks a module, because containers then get a name server instead.
 func (ps *Ports) noteQueries(t runtime.Target, err error) {
 	const text = "cannot intercept a container's DNS queries; it may not resolve the network's names"
 	switch {
 	case errors.Is(err, netlink.ErrNoTarget):
 		err = nil
-	case err != nil && (!ps.Persistent || unsupported(err)):
+	case unsupported(err):
 		ps.Log.Warn(text, "target", t.Text, "err", err)
 		return
 	}

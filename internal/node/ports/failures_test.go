@@ -43,7 +43,6 @@ func TestFailuresEnd(t *testing.T) {
 				k, st := newKernel(t)
 				ps := daemon(t, k, st)
 				ps.Names = true
-				ps.Persistent = true
 				port := at(1, 0, "10.3.1.1/24")
 				port.Queries.Intercepted = true
 				if _, err := ps.Attach(t.Context(), port); err != nil {

@@ -104,7 +104,7 @@ func (cs *children) serve(calls []*call) {
 		case err != nil:
 			c.err = err
 		case reply.Each[i].Err != "":
-			c.err = errors.New(reply.Each[i].Err)
+			c.err = childError{reply.Each[i].Err, reply.Each[i].Errno}
 		default:
 			n := reply.Each[i].Files
 			c.warnings, c.files, files = reply.Each[i].Warnings, files[:n:n], files[n:]

@@ -36,7 +36,7 @@ func TestCallsShareChildren(t *testing.T) {
 						rootless.CloseAll(files)
 						return insideReply{}, nil, errors.New(id)
 					case id == refused, id == hidden && one.Namespace != "/proc/thread-self/ns/net": // as for a process that is not dumpable
-						reply.Each = append(reply.Each, insideReply{Err: id})
+						reply.Each = append(reply.Each, insideReply{Err: id, Errno: unix.ENOENT})
 					default:
 						reply.Each, files = append(reply.Each, insideReply{Warnings: []string{id}, Files: 1}), append(files, named(t, id))
 					}
@@ -52,7 +52,7 @@ func TestCallsShareChildren(t *testing.T) {
 					warnings, files, err := cs.call(t.Context(), os.Getpid(), req)
 					defer rootless.CloseAll(files)
 					if id == refused || id == fatal && withFatal {
-						if err == nil || err.Error() != id {
+						if err == nil || err.Error() != id || errors.Is(err, unix.ENOENT) != (id == refused) {
 							t.Errorf("call %s has the error %v", id, err)
 						}
 					} else if err != nil || len(warnings) != 1 || warnings[0] != id || len(files) != 1 || files[0].Name() != id {

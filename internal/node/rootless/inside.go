@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"syscall"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
@@ -47,8 +48,24 @@ type insideReply struct {
 	Warnings []string
 
 	Each  []insideReply
-	Err   string // of one of Each: why it has failed
-	Files int    // of one of Each: how many of the descriptors are its own
+	Err   string        // of one of Each: why it has failed
+	Errno syscall.Errno // of one of Each: the kernel's error in Err, or 0
+	Files int           // of one of Each: how many of the descriptors are its own
+}
+
+// A childError is an error from a child's reply.
+type childError struct {
+	text  string
+	errno syscall.Errno
+}
+
+func (e childError) Error() string { return e.text }
+
+func (e childError) Unwrap() error {
+	if e.errno == 0 {
+		return nil
+	}
+	return e.errno
 }
 
 // newRequest returns a request about an attachment.
@@ -125,6 +142,7 @@ func serveEach(list []insideRequest) (insideReply, []*os.File) {
 			warnings, own, err := serve(req.Namespace, req)
 			if err != nil {
 				each[i].Err = err.Error()
+				each[i].Errno, _ = errors.AsType[syscall.Errno](err)
 			} else {
 				each[i], files[i] = insideReply{Warnings: warnings, Files: len(own)}, own
 			}
