@@ -40,7 +40,7 @@ func TestEphemeralHostsAreForgotten(t *testing.T) {
 	h := newLab(t, lab.Config{Hosts: 2}).Hosts
 	server := h[0]
 	worker := h[1]
-	launch(t, server, "--trusted-subnets", worker.IP+"/32")
+	launch(t, server, "--trusted-subnets", "10.99.0.0/24") // stored, so it must not spell the worker's address
 	web := container(t, server, "10.2.0.1/24")
 	traces := []string{"worker", worker.IP, "mesh/pin/", "mesh/contact/", "mesh/ruling/"}
 	join := func(timeout string) {
