@@ -123,7 +123,7 @@ func (n *Nets) mustMove(net runtime.EngineNetwork) bool {
 func (n *Nets) reportLocals(engine []runtime.EngineNetwork) {
 	listed := n.cfg.Catalogue.List()
 	n.cfg.Catalogue.SetLocal(slices.DeleteFunc(slices.Clone(engine), func(net runtime.EngineNetwork) bool {
-		_, ofSwarm := net.Options[optionSegment]
+		ofSwarm := net.Options[optionSegment] != "" || net.Options[optionFault] != ""
 		return ofSwarm || slices.Contains(n.cfg.Drivers, net.Driver) || net.Driver == "null" || // null: --config-only
 			slices.ContainsFunc(listed, func(c networks.Network) bool { return c.Swarm() && c.Name == net.ID })
 	}))
