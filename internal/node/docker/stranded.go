@@ -52,7 +52,7 @@ type stranded struct {
 func newStranded(st *store.Store, drivers []string, log *slog.Logger) *stranded {
 	s := &stranded{store: st, log: log, refused: make(chan struct{}, 1), taken: map[string]dockerd.Failure{}, texts: []string{
 		plugin.TextAbsent, plugin.TextSlow, errStartsAlone.Error(), subnets.TextNoAddress, subnets.TextNoClaim, store.ErrSlow.Error(),
-		api.ErrUnenforced.Error(), textRepeats,
+		api.ErrUnenforced.Error(), textRepeats, subnets.TextOwned, subnets.TextTaken,
 	}}
 	for _, driver := range drivers {
 		s.texts = append(s.texts, "plugin "+strconv.Quote(driver), driver+".sock")

@@ -73,6 +73,8 @@ func TestStrandedAreRetried(t *testing.T) {
 	d.fail("slow", "remote: weave did not finish within 5s; try again")
 	d.fail("cut off", "remote: the address 172.19.0.2 cannot be claimed now: its owner is not reachable")
 	d.fail("closed", "remote: the policy cannot be enforced: the kernel refuses its rules")
+	d.fail("owned", "remote: Unable to claim: address 10.32.8.8/12 is already owned by a container")
+	d.fail("taken", "remote: the address 172.19.0.2 is in use, by another container of the network")
 	d.fail("broken", "executable file not found")
 	round := func(s *stranded, started string, problems int) {
 		t.Helper()
@@ -81,7 +83,7 @@ func TestStrandedAreRetried(t *testing.T) {
 			t.Fatalf("%v: started %q, problems %q", err, d.started, s.problems())
 		}
 	}
-	round(open(), "slow,cut off,closed", 4)
+	round(open(), "slow,cut off,closed,owned,taken", 4)
 	s := open()
 	if got := strings.Join(s.problems(), "\n"); !strings.Contains(got, "put off is down, and weave keeps trying to start it: port is already") {
 		t.Errorf("the next daemon lists %q", got)

@@ -31,10 +31,12 @@ const (
 	againTimeout = time.Second
 )
 
-// TextNoAddress and TextNoClaim are parts of the errors for an address that is not available yet, in all releases.
+// These are parts of the errors for an address that is not available yet, in all releases.
 const (
 	TextNoAddress = "there is no address yet"
 	TextNoClaim   = "cannot be claimed now"
+	TextOwned     = "is already owned by" // from package ipam
+	TextTaken     = "by another container of the network"
 )
 
 // Addresses allocates addresses that are unique across all hosts.
@@ -278,7 +280,7 @@ var ErrInUse = errors.New("in use")
 // claim allocates a specific address.
 func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	key, holder := t.key(a), t.newHolder("")
-	taken := fmt.Errorf("the address %s is %w, by another container of the network", a, ErrInUse)
+	taken := fmt.Errorf("the address %s is %w, %s", a, ErrInUse, TextTaken)
 	if !t.found && s.isFound(key) {
 		return taken
 	}
