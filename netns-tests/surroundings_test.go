@@ -48,6 +48,9 @@ func TestOverlapAfterFirstLaunch(t *testing.T) {
 	} {
 		route("add", to)
 		reportsProblem(t, h, problem)
+		if r := h.Weave("check"); r.RC != 1 || !strings.Contains(r.Stdout, problem) {
+			t.Errorf("check does not repeat the problem: %v", r)
+		}
 		for _, options := range [][]string{{"launch"}, {"launch", "--resume"}} {
 			run(t, h, "stop")
 			if r := h.Weave(options...); r.RC != 0 || !strings.Contains(r.Stderr, "overlaps this host's route to "+to) {
@@ -70,6 +73,9 @@ func TestOverlapAfterFirstLaunch(t *testing.T) {
 	reportsProblem(t, h, "10.42.42.0/24")
 	route("del", "10.42.42.0/24")
 	reportsProblem(t, h, "")
+	if r := h.Weave("check"); !strings.Contains(r.Stdout, "10.32.0.0/12 was chosen") {
+		t.Errorf("check does not accept the chosen range: %v", r)
+	}
 	run(t, h, "stop")
 	refused(t, h, 1, "Default --ipalloc-range 10.32.0.0/12 overlaps", "launch")
 }

@@ -55,7 +55,8 @@ func overlapping(c config.AddressConfig, locals []networks.Local) (texts []strin
 			within = append(within, fmt.Sprintf("%s for %s", l.Subnet, l.User))
 		case c.Unchosen:
 			texts = append(texts, fmt.Sprintf("the range %s is within %s, which this host uses for %s. Containers do not reach that network's addresses "+
-				"in the range, nor does this host while it is exposed. If it has none there, accept this with --ipalloc-range %[1]s", c.Range, l.Subnet, l.User))
+				"in the range, nor does this host while it is exposed. If it has none there, accept this with "+
+				"'weave stop; weave launch --resume --ipalloc-range %[1]s'", c.Range, l.Subnet, l.User))
 		}
 	}
 	if len(within) > maxOverlaps {

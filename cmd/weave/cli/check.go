@@ -78,7 +78,7 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 	return nil
 }
 
-// reportDaemon reports each policy that the running daemon does not enforce, and its lasting failures.
+// reportDaemon repeats the running daemon's problems.
 func reportDaemon(daemon api.Report, report func(check.Finding)) {
 	level := check.Warning
 	if daemon.Policy != nil && daemon.Policy.Closed {
@@ -88,7 +88,7 @@ func reportDaemon(daemon api.Report, report func(check.Finding)) {
 		switch p.Kind {
 		case api.ProblemPolicy:
 			report(check.Finding{Level: level, Topic: "policy", Text: p.Text})
-		case api.ProblemFailure:
+		default:
 			report(check.Finding{Level: check.Warning, Topic: "daemon", Text: p.Text})
 		}
 	}
@@ -176,6 +176,7 @@ func (inv *invocation) settledReport(ctx context.Context) (report api.Report, ru
 
 // askAboutDaemon adds the running daemon's bridge and name servers to what is checked.
 func (inv *invocation) askAboutDaemon(report api.Report, asked *check.Options) {
+	asked.Chosen = !inv.hadDefaultRange()
 	if report.IPAM != nil && (report.Policy == nil || !report.Policy.Closed) {
 		asked.Bridge = node.BridgeOf(inv.Dirs.State)
 		for _, text := range []string{report.IPAM.Range, report.IPAM.RangeIPv6} {

@@ -39,6 +39,7 @@ type Options struct {
 	Encrypted bool     // the running daemon has a password
 
 	// Of the running daemon:
+	Chosen     bool           // the user has chosen Range
 	Bridge     string         // "" if it has none, or keeps it closed
 	Subnets    []netip.Prefix // of its containers
 	NameServer netip.AddrPort // invalid if this host's programs cannot ask it

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -67,6 +68,10 @@ func overlaps(ctx context.Context, asked Options) []Finding {
 	switch {
 	case err != nil:
 		return warning(topic, fmt.Sprintf("cannot read the host's routes; the range may overlap them: %v", err))
+	case route != "" && asked.Chosen && netip.MustParsePrefix(route).Bits() <= asked.Range.Bits():
+		return fine(topic, fmt.Sprintf("%s was chosen, and is within this host's route to %s", asked.Range, route))
+	case route != "" && asked.Running:
+		return problem(topic, fmt.Sprintf("this host's route to %s overlaps the range %s: 'weave status' says what to do", route, asked.Range))
 	case route != "":
 		return problem(topic, fmt.Sprintf("this host's route to %s overlaps the range %s: launch all hosts with another --ipalloc-range", route, asked.Range))
 	}
