@@ -50,6 +50,12 @@ func TestHostFailures(t *testing.T) {
 	needs(t, "curl", "nft", "ip")
 	id := strings.Repeat("a", 64)
 	const site = "192.168.7.0/24"
+	losesOwnPort := func(o operator) func() {
+		o.does("weave launch")
+		return o.losesPort(o.host.NS, ":6783")
+	}
+	const hasOwnPort = `test "$(weave report -f '{{.Router.Port}}')" = 6783`
+	const keepsOwnPort = hasOwnPort + " && weave stop && weave launch --resume && " + hasOwnPort
 	for name, c := range map[string]struct {
 		of      func(*testing.T, *lab.Host) operator
 		breaks  func(o operator) (mend func())
@@ -128,7 +134,7 @@ func TestHostFailures(t *testing.T) {
 				return func() { system(o.t, c.NS, "ip", "route", "add", "10.32.0.0/12", "dev", "ethwe") }
 			}, "its routes do not allow one to the site " + site, "./inside ip route | grep " + site,
 		},
-		"the kernel path's port": { // only a restart ends this one
+		"the kernel path's port": {
 			rootOf, func(o operator) func() {
 				var taken net.PacketConn
 				must(o.t, o.host.Do(func() (err error) {
@@ -136,12 +142,11 @@ func TestHostFailures(t *testing.T) {
 					return err
 				}))
 				o.launch()
-				return func() {
-					must(o.t, taken.Close())
-					o.does("weave stop; weave launch --resume")
-				}
-			}, "UDP port 6784 is taken here; free it and restart weave", "ip link show weave-vx4",
+				return func() { must(o.t, taken.Close()) }
+			}, "UDP port 6784 is taken here; free it", "ip link show weave-vx4",
 		},
+		"the daemon's port": {rootOf, losesOwnPort, "weave has port 6793 for now", keepsOwnPort},
+		"a user's port":     {userOf, losesOwnPort, "weave has port 6793 for now", keepsOwnPort},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

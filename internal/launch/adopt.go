@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -65,7 +66,7 @@ func (o Options) Flags() (all []SavedOption) {
 		}
 	}
 	n := o.Node
-	nickname, _ := DefaultNickname(n.Port) // if it fails, the nickname is kept
+	nickname, _ := DefaultNickname(cmp.Or(n.LostPort, n.Port)) // if it fails, the nickname is kept
 	add("name", n.Name, "")
 	add("nickname", n.Nickname, nickname)
 	if !n.PortFound {

@@ -159,6 +159,7 @@ const textNotJoined = "this host was restored from a backup, and cannot join wit
 // invitation that fails, because the host may have used it up after the backup.
 func (h *Host) runWithRestores(ctx context.Context, cfg config.Config, standingInvitation bool) error {
 	for {
+		regainPort(ctx, &cfg)
 		switch err := h.RunNode(ctx, cfg); {
 		case node.IsRestored(err):
 			cfg.Log.Info(err.Error())

@@ -2,10 +2,8 @@ package launch
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"os/user"
@@ -28,60 +26,51 @@ const (
 	portTimeout = 3 * time.Second
 )
 
-// ChoosePort returns the port for a launch without --port. It starts with the port of the last launch, which other hosts may know, or else
-// with the default. If that is taken, it returns the next free port.
-func ChoosePort(ctx context.Context, d Dirs, host netip.Addr) int {
-	first := config.DefaultPort
+// ChoosePort returns the port for a launch without --port. usual is the port of the last launch, which other hosts may know, or else the
+// default. If that is taken, port is the next free one.
+func ChoosePort(ctx context.Context, d Dirs, host netip.Addr) (port, usual int) {
+	usual = config.DefaultPort
 	if text, err := os.ReadFile(d.portPath()); err == nil {
 		if was, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil && was > 0 && was < 65535 {
-			first = was
+			usual = was
 		}
 	}
 	// Other hosts know this one by its port, so the port must not change just because the previous daemon is still exiting.
 	limited, cancel := context.WithTimeout(ctx, portTimeout)
 	defer cancel()
-	if d.Launched() && wait.Until(limited, PollInterval, func() bool { return PortFree(limited, host, first) }) {
-		return first
+	if d.Launched() && wait.Until(limited, PollInterval, func() bool { return config.PortFree(limited, host, usual) }) {
+		return usual, usual
 	}
-	for port := first; port < first+config.PortStep*portTries && port < 65535; port += config.PortStep {
-		if PortFree(ctx, host, port) {
-			return port
+	for port := usual; port < usual+config.PortStep*portTries && port < 65535; port += config.PortStep {
+		if config.PortFree(ctx, host, port) {
+			return port, usual
 		}
 	}
-	return first // the daemon reports the error
+	return usual, usual // the daemon reports the error
 }
 
-// PortFree reports whether a port is free for both TCP and UDP.
-func PortFree(ctx context.Context, host netip.Addr, port int) bool {
-	at := net.JoinHostPort("", strconv.Itoa(port))
-	if host.IsValid() {
-		at = net.JoinHostPort(host.String(), strconv.Itoa(port))
+// regainPort gives a daemon its lost port back if that is free.
+func regainPort(ctx context.Context, cfg *config.Config) {
+	syscall.ForkLock.RLock() // a new child would hold the trial's sockets until it executes its program
+	defer syscall.ForkLock.RUnlock()
+	if cfg.LostPort != 0 && config.PortFree(ctx, cfg.Host, cfg.LostPort) {
+		cfg.Port = cfg.LostPort
+		cfg.LostPort = 0
 	}
-	var config net.ListenConfig
-	stream, err := config.Listen(ctx, "tcp", at)
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return false
-	}
-	if err == nil {
-		stream.Close()
-	}
-	packets, err := config.ListenPacket(ctx, "udp", at)
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return false
-	}
-	if err == nil {
-		packets.Close()
-	}
-	return true // another port would not avoid any other error
 }
 
 const textPortUnsaved = "cannot save the port, so the next launch may choose another"
 
-// hasMoved reports whether the launch had to choose a port other than the default.
-func hasMoved(cfg config.Config) bool { return cfg.PortFound && cfg.Port != config.DefaultPort }
+// hasMoved reports whether the launch had to choose a port other than the default, and keeps it.
+func hasMoved(cfg config.Config) bool {
+	return cfg.PortFound && cfg.LostPort == 0 && cfg.Port != config.DefaultPort
+}
 
-// notePort tells the user of such a port.
+// notePort tells the user of such a port, or of one that stands in for a lost one.
 func (h *Host) notePort(cfg config.Config) {
+	if cfg.LostPort != 0 {
+		h.Warn("another program has port %d: weave has port %d until that is free again", cfg.LostPort, cfg.Port)
+	}
 	if hasMoved(cfg) {
 		fmt.Fprintf(h.Stderr, "this weave has port %d, as another has or had port %d here: others connect to HOST:%[1]d\n", cfg.Port, config.DefaultPort)
 	}

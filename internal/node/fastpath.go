@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -46,9 +47,15 @@ func (n *node) openFast(_ context.Context, p *part) error {
 	if err != nil {
 		const text = "cannot open the kernel path; all frames go through user space"
 		f.Off = "not possible here"
-		if errors.Is(err, fastdp.ErrPortTaken) { // no retry: peers learn at the start whether this host has the path
+		if errors.Is(err, fastdp.ErrPortTaken) { // peers learn at the start whether this host has the path
 			f.Off = fmt.Sprintf("UDP port %d is taken here", n.cfg.Port+1)
-			failure.Note(f.Log, fmt.Errorf("%s; free it and restart weave, or launch with --no-fastdp", f.Off), text)
+			taken := fmt.Errorf("%s; free it, or launch with --no-fastdp", f.Off)
+			n.startWithout(p, taken, probe(func(ctx context.Context) error {
+				if !config.UDPPortFree(ctx, netip.Addr{}, n.cfg.Port+1) { // VXLAN takes it on all addresses
+					return taken
+				}
+				return nil
+			}), text)
 		} else {
 			f.Log.Warn(text, "err", err)
 			n.checkEncryption(n.cfg.FastEncryption, "there is no kernel path")

@@ -12,6 +12,7 @@ import (
 	dnsserver "weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer/link"
@@ -23,6 +24,7 @@ func (n *node) probes() []entry {
 	return []entry{
 		{"open the data plane", always, probe(n.probeUDP)},
 		{"open the control plane", always, probe(n.probeTCP)},
+		{"wait for the usual port", n.cfg.LostPort != 0, n.awaitLostPort},
 		{"open the name server", n.cfg.Names.Domain != "" && n.cfg.Names.Listen.IsValid(), n.checkNames},
 		{"open the Docker proxy", always, probe(n.probeProxy)},
 		{"open the API socket", always, probe(func(context.Context) error { return server.Probe(filepath.Join(n.cfg.Paths.Run, api.SocketName)) })},
@@ -86,16 +88,37 @@ func (n *node) checkNames(ctx context.Context, p *part) error {
 	without := n.cfg.Names
 	without.Listen = netip.AddrPort{}
 	n.cfg.Names = without
+	n.startWithout(p, err, try, "names are served at weave's own address, and not at --dns-listen-address "+at.String())
+	return nil
+}
+
+// startWithout reports that the daemon lacks something which it can only take at its start. It starts the daemon again once try succeeds.
+func (n *node) startWithout(p *part, why error, try func(context.Context, *part) error, text string) {
 	p.do(answer, func(ctx context.Context) {
-		failure.Resume(ctx, n.log, err, func() error {
+		failure.Resume(ctx, n.log, why, func() error {
 			err := try(ctx, p)
 			if err == nil {
-				n.log.Info("--dns-listen-address is available now", "address", at)
 				n.startAgain()
 			}
 			return err
-		}, "names are served at weave's own address, and not at --dns-listen-address "+at.String())
+		}, text)
 	})
+}
+
+// awaitLostPort reports that the daemon has another port than before, and returns to that one. The port must be free at two attempts in a
+// row, because its holder may be another user's daemon that restarts.
+func (n *node) awaitLostPort(_ context.Context, p *part) error {
+	taken := fmt.Errorf("another program has port %d ('ss -lnp' shows which). Free it, or keep the new one with 'weave stop; weave launch --resume --port %d'",
+		n.cfg.LostPort, n.cfg.Port)
+	free := false
+	n.startWithout(p, taken, probe(func(ctx context.Context) error {
+		before := free
+		free = config.PortFree(ctx, n.cfg.Host, n.cfg.LostPort)
+		if !before || !free {
+			return taken
+		}
+		return nil
+	}), fmt.Sprintf("weave has port %d for now, which other hosts and firewalls may not expect", n.cfg.Port))
 	return nil
 }
 

@@ -202,7 +202,7 @@ func chooseListeners(c *cli.Context, cfg *config.Config) {
 		{"http-addr", launch.DefaultHTTP, &cfg.Listeners.HTTP, cfg.Port + 1}, {"status-addr", launch.DefaultStatus, &cfg.Listeners.Status, cfg.Port - 1},
 	} {
 		usual := netip.MustParseAddrPort(l.usual)
-		if !c.IsSet(l.flag) && *l.addr == l.usual && !launch.PortFree(c.Context, usual.Addr(), int(usual.Port())) {
+		if !c.IsSet(l.flag) && *l.addr == l.usual && !config.PortFree(c.Context, usual.Addr(), int(usual.Port())) {
 			*l.addr = netip.AddrPortFrom(usual.Addr(), uint16(l.port)).String()
 		}
 	}

@@ -164,13 +164,19 @@ func peerOptions(cfg *config.Config) optionGroup {
 		{flag: &cli.StringSliceFlag{Name: peerFlag, Hidden: true}, read: into(&cfg.Peers), choice: "peers"},
 	}, finish: func(c *cli.Context) (err error) {
 		if cfg.PortFound = !c.IsSet("port"); cfg.PortFound {
-			cfg.Port = launch.ChoosePort(c.Context, launch.Dirs{State: cfg.Paths.State}, cfg.Host)
+			dirs := launch.Dirs{State: cfg.Paths.State}
+			port, usual := launch.ChoosePort(c.Context, dirs, cfg.Host)
+			cfg.Port = port
+			if port != usual && cfg.Resume && dirs.Launched() {
+				cfg.LostPort = usual
+			}
 		}
-		if cfg.Advertise, err = parseAdvertised(cfg.Advertise, cfg.Port); err != nil {
+		lasting := cmp.Or(cfg.LostPort, cfg.Port)
+		if cfg.Advertise, err = parseAdvertised(cfg.Advertise, lasting); err != nil {
 			return config.CausedBy(err, "advertise-address")
 		}
 		if cfg.Nickname == "" {
-			if cfg.Nickname, err = launch.DefaultNickname(cfg.Port); err != nil {
+			if cfg.Nickname, err = launch.DefaultNickname(lasting); err != nil {
 				return err
 			}
 		}

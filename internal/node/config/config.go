@@ -81,6 +81,7 @@ type Config struct {
 
 	Port           int            // TCP control and UDP data
 	PortFound      bool           // the user did not choose Port, so it does not imply the port of other hosts
+	LostPort       int            `json:",omitempty"` // the port of the launch that this one continues, if another program has it now
 	TrustedSubnets []netip.Prefix // data to peers in these subnets is not encrypted, if they trust this host too
 	Advertise      []string       // announced to peers before the host's own addresses; ip or ip:port
 	Host           netip.Addr     // local address to bind; invalid: all
