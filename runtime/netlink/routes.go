@@ -197,31 +197,16 @@ func (h *Host) AddRoutes(t runtime.Target, name string, list []runtime.NextHop) 
 	return nil
 }
 
-// Locals returns the prefixes of the host and its containers: the host's own addresses, and the subnets of bridges that have only veths and
-// TAPs as ports and no default route. Any other interface may lead to other machines.
+// Locals returns the prefixes of the host and its containers: the host's own addresses, and the subnets of its [netns.LocalBridges].
+// Any other interface may lead to other machines.
 func (h *Host) Locals() ([]netip.Prefix, error) {
-	links, err := netns.Retry(h.ns.LinkList)
+	inside, err := netns.LocalBridges(h.ns.Handle, func(string) bool { return true })
 	if err != nil {
-		return nil, fmt.Errorf("list interfaces: %w", err)
+		return nil, fmt.Errorf("list bridges: %w", err)
 	}
 	addrs, err := netns.Retry(func() ([]vnl.Addr, error) { return h.ns.AddrList(nil, vnl.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
-	}
-	routes, err := h.ns.routes()
-	if err != nil {
-		return nil, err
-	}
-	inside := map[int]bool{}
-	for _, l := range links {
-		inside[l.Attrs().Index] = l.Type() == "bridge" && !slices.ContainsFunc(routes, func(r runtime.Route) bool {
-			return r.Device == l.Attrs().Name && r.Prefix.Bits() == 0
-		})
-	}
-	for _, l := range links {
-		if l.Type() != "veth" && l.Type() != "tuntap" {
-			inside[l.Attrs().MasterIndex] = false
-		}
 	}
 	var out []netip.Prefix
 	for _, a := range addrs {

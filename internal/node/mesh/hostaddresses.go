@@ -3,9 +3,7 @@ package mesh
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
-	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -43,7 +41,7 @@ func (h HostAddresses) own() []netip.Addr {
 		return []netip.Addr{h.Cfg.Host.Unmap()}
 	}
 	ifaces, errList := net.Interfaces()
-	local, err := localBridges()
+	local, err := netns.LocalBridges(new(vnl.Handle), func(name string) bool { return !strings.HasPrefix(name, config.BridgeName) })
 	failure.Note(h.Log, cmp.Or(errList, err), "cannot list interfaces; other hosts may not learn this one's addresses")
 	var outer, inner []netip.Addr
 	for _, i := range ifaces {
@@ -59,41 +57,6 @@ func (h HostAddresses) own() []netip.Addr {
 		return inner
 	}
 	return outer
-}
-
-// localBridges finds the bridges that lead only to this host's containers and virtual machines, by their indexes. Such a bridge has only
-// veths and TAPs as ports, and no default route. It needs no privileges.
-func localBridges() (map[int]bool, error) {
-	links, err := netns.Retry(vnl.LinkList)
-	if err != nil {
-		return nil, err
-	}
-	local := map[int]bool{}
-	for _, l := range links {
-		local[l.Attrs().Index] = l.Type() == "bridge" && !strings.HasPrefix(l.Attrs().Name, config.BridgeName)
-	}
-	for _, l := range links {
-		if l.Type() != "veth" && l.Type() != "tuntap" {
-			local[l.Attrs().MasterIndex] = false
-		}
-	}
-	if !slices.Contains(slices.Collect(maps.Values(local)), true) {
-		return nil, nil
-	}
-	// The routes of all tables count. A router may have a million, so none is kept.
-	err = vnl.RouteListFilteredIter(vnl.FAMILY_ALL, &vnl.Route{}, vnl.RT_FILTER_TABLE, func(r vnl.Route) bool {
-		if to, ok := netns.Prefix(r.Dst); ok && to.Bits() == 0 {
-			local[r.LinkIndex] = false
-			for _, hop := range r.MultiPath {
-				local[hop.LinkIndex] = false
-			}
-		}
-		return true
-	})
-	if err != nil && !errors.Is(err, vnl.ErrDumpInterrupted) {
-		return nil, err
-	}
-	return local, nil
 }
 
 // withPort formats the addresses with this host's port.
