@@ -192,3 +192,21 @@ func TestNetworkConflictIsProblem(t *testing.T) {
 	showsOnce("weave status")
 	showsOnce("weave status --all-hosts")
 }
+
+// Hosts often share one list of peers. A host that has lost its port does not take the temporary one for its target's.
+func TestLostPortKeepsTargets(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	o := rootOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
+	o.does("weave launch " + o.host.IP + "; weave stop")
+	var taken net.PacketConn
+	must(t, o.host.Do(func() (err error) {
+		taken, err = net.ListenPacket("udp", ":6783")
+		return err
+	}))
+	o.does("weave launch --resume")
+	o.until("weave status connections | grep -E 'failed|retrying'")
+	must(t, taken.Close())
+	o.until(`test "$(weave report -f '{{.Router.Port}}')" = 6783`)
+	o.prints("weave status targets", o.host.IP)
+}

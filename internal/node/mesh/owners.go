@@ -43,6 +43,7 @@ type owners struct {
 	user   string // who runs this daemon
 	search bool   // false if the user chose our port, which then stands for that of the targets too
 	port   uint16
+	away   bool              // the daemon has its port only for now, so no search should find it there
 	pinned map[[32]byte]bool // keys of the peers of earlier runs
 
 	dialled map[uint64]bool  // our outbound connections
@@ -69,6 +70,7 @@ type hold struct {
 
 func (o *owners) open(m Memory, cfg config.Config) {
 	o.user, o.search, o.port, o.pinned = userName(), cfg.PortFound, uint16(cfg.Port), keysOf(m.Mesh.Pins)
+	o.away = cfg.LostPort != 0
 	o.dialled, o.settled, o.held, o.ended = map[uint64]bool{}, map[string]bool{}, map[string]*hold{}, make(chan func())
 	if m.Crashed || cfg.Resume { // the host returns to the network that it was in
 		for _, address := range m.Mesh.Addresses {
@@ -87,7 +89,7 @@ func userName() string {
 
 // introduce adds our user's name to the Hello on a connection that the other end dialled.
 func (o *owners) introduce(s peer.Send) {
-	if hello := s.Message.GetHello(); hello != nil && !o.dialled[uint64(s.Conn)] {
+	if hello := s.Message.GetHello(); hello != nil && !o.dialled[uint64(s.Conn)] && !o.away {
 		hello.Owner = o.user
 	}
 }
