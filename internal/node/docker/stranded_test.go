@@ -73,7 +73,7 @@ func TestStrandedAreRetried(t *testing.T) {
 	d.fail("slow", "remote: weave did not finish within 5s; try again")
 	d.fail("cut off", "remote: the address 172.19.0.2 cannot be claimed now: its owner is not reachable")
 	d.fail("closed", "remote: the policy cannot be enforced: the kernel refuses its rules")
-	d.fail("owned", "remote: Unable to claim: address 10.32.8.8/12 is already owned by a container")
+	d.fail("owned", "remote: the address 10.44.0.50 is in use (Unable to claim: address 10.44.0.50/12 is owned by other peer)")
 	d.fail("taken", "remote: the address 172.19.0.2 is in use, by another container of the network")
 	d.fail("broken", "executable file not found")
 	round := func(s *stranded, started string, problems int) {

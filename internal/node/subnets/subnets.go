@@ -35,7 +35,7 @@ const (
 const (
 	TextNoAddress = "there is no address yet"
 	TextNoClaim   = "cannot be claimed now"
-	TextOwned     = "is already owned by" // from package ipam
+	TextOwned     = "Unable to claim" // from package ipam
 	TextTaken     = "by another container of the network"
 )
 
