@@ -60,6 +60,10 @@ fi
 # own_unit reports whether weave.service runs this program. Weave Net's users have a unit of that name, which hides the package's.
 own_unit() { [ -d /run/systemd/system ] && systemctl cat weave.service 2>/dev/null | grep -F "$weave " | grep -q '^ExecStart=.* --foreground'; }
 if ! own_unit; then
+  if systemctl cat weave.service 2>/dev/null | grep -q '^ExecStart=.* launch --foreground'; then
+    echo "weave.service runs another copy of weave, which is not upgraded: remove the program that 'systemctl cat weave' names, then run '$weave restart'" >&2
+    exit 0
+  fi
   echo "weave.service is masked or runs another program, and is left alone: see systemctl cat weave. If that is Weave Net, 'weave migrate' replaces it" >&2
   exit 0
 fi
