@@ -149,3 +149,26 @@ func TestReturningLinkIsMeasuredAtOnce(t *testing.T) {
 		t.Errorf("best is %v", w.p.Best())
 	}
 }
+
+// On busy hosts, the link in use has more samples and so a lower minimum. That keeps no equal link out of use after its outage.
+func TestReturnDespiteNoise(t *testing.T) {
+	for slower, want := range map[time.Duration]Candidate{1500 * time.Microsecond: direct(1), 20 * time.Millisecond: direct(2)} {
+		w := newWorld(direct(1), direct(2))
+		noisy := func(extra time.Duration, up bool) {
+			for i := range 60 {
+				rtt := time.Duration(2+i%3*4) * time.Millisecond
+				w.rtts = map[Candidate]time.Duration{direct(2): rtt}
+				if up {
+					w.rtts[direct(1)] = rtt + extra
+				}
+				w.run(heartbeatFast)
+			}
+		}
+		noisy(0, true)
+		noisy(0, false)
+		noisy(slower, true)
+		if w.p.Best() != want {
+			t.Errorf("with a link that is %v slower, best is %v", slower, w.p.Best())
+		}
+	}
+}

@@ -89,9 +89,13 @@ func (p *Paths) settleBest() {
 			pick = s
 		}
 	}
-	if pick != nil {
-		p.best = pick.candidate
+	if pick == nil {
+		return
 	}
+	if held != nil {
+		held.ousted = !held.up
+	}
+	p.best = pick.candidate
 }
 
 // preferredTo reports whether s is better than o, which became known earlier. Near ties go to o, because the mesh lists the likeliest
@@ -104,16 +108,29 @@ func (s *candidateState) preferredTo(o *candidateState) bool {
 	if s.candidate.Kind != o.candidate.Kind && s.candidate.Kind != CandidateRelay { // direct against relay: near ties go to direct
 		return a <= b+slack(a)
 	}
-	return a+slack(b) < b
+	return a+max(slack(b), 2*s.noise(o)) < b
 }
 
 // worthSwitching reports whether s is enough of an improvement to replace o, which is in use. first is set if s became known earlier; of
 // two direct addresses the earlier one wins unless it is clearly slower.
 func (s *candidateState) worthSwitching(o *candidateState, first bool) bool {
 	if s.candidate.Kind == CandidateDirect && o.candidate.Kind == CandidateDirect && first {
-		return s.rtt > 0 && s.score() <= o.score()+slack(s.score())/2
+		allowed := slack(s.score()) / 2
+		if s.ousted {
+			allowed = max(allowed, s.noise(o))
+		}
+		return s.rtt > 0 && s.score() <= o.score()+allowed
 	}
 	return s.preferredTo(o)
+}
+
+// noise returns the jitter that two direct candidates have in common, at most maxNoise. It is the hosts' own, so a smaller difference of
+// scores says nothing about the links. The candidate in use has more samples, and would always win by it.
+func (s *candidateState) noise(o *candidateState) time.Duration {
+	if s.candidate.Kind != CandidateDirect || o.candidate.Kind != CandidateDirect {
+		return 0
+	}
+	return min(s.rtt-s.least.get(), o.rtt-o.least.get(), maxNoise)
 }
 
 func slack(rtt time.Duration) time.Duration { return max(switchSlack, rtt/switchSlackPer) }

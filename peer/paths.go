@@ -68,6 +68,8 @@ const (
 	// The first firstSamples heartbeats of a direct candidate that has come up are fast while a later one is in use. A few late answers
 	// would otherwise keep it out of use for long.
 	firstSamples = 20
+	// maxNoise limits how much slower a link may look on busy hosts, and still count as equal.
+	maxNoise = 5 * time.Millisecond
 	// maxPathCandidates limits the candidates per peer.
 	maxPathCandidates = 24
 	// falseDownChance is the accepted probability that random loss alone makes a candidate count as down.
@@ -120,6 +122,7 @@ type candidateState struct {
 	unanswered   int       // heartbeats since the last answer
 	owed         int       // answers that are missing for firstSamples
 	expected     bool      // see Expect
+	ousted       bool      // an outage has ended its last use
 	vain         int       // heartbeats as a stranger beside a direct candidate that works
 	vainAt       time.Time // the last of them
 	MTU          PathMTU
@@ -226,6 +229,7 @@ func (p *Paths) Seen(now time.Time, w Candidate) {
 	if b := p.get(p.best); w.Kind == CandidateDirect && b.candidate.Kind == CandidateDirect && now.Sub(b.lastReceived) > roamAfter {
 		p.Proven(now, w) // the peer has moved: the old address is silent and this one is active
 		p.best = w
+		b.ousted = true
 	}
 }
 
