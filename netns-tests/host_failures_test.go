@@ -193,20 +193,21 @@ func TestNetworkConflictIsProblem(t *testing.T) {
 	showsOnce("weave status --all-hosts")
 }
 
-// Hosts often share one list of peers. A host that has lost its port does not take the temporary one for its target's.
+// Hosts often share one list of peers. None takes the temporary port of a host for that of its target.
 func TestLostPortKeepsTargets(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
-	o := rootOf(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0])
-	o.does("weave launch " + o.host.IP + "; weave stop")
-	var taken net.PacketConn
-	must(t, o.host.Do(func() (err error) {
-		taken, err = net.ListenPacket("udp", ":6783")
-		return err
-	}))
-	o.does("weave launch --resume")
-	o.until("weave status connections | grep -E 'failed|retrying'")
-	must(t, taken.Close())
-	o.until(`test "$(weave report -f '{{.Router.Port}}')" = 6783`)
-	o.prints("weave status targets", o.host.IP)
+	l := newLab(t, lab.Config{Hosts: 2})
+	one := rootOf(t, l.Hosts[0])
+	two := rootOf(t, l.Hosts[1])
+	one.does("weave launch " + one.host.IP + " " + two.host.IP + "; weave stop")
+	release := holdsPort(t, one.host.NS, ":6783")
+	two.does("weave launch")
+	two.start("weave connect " + one.host.IP)
+	one.does("weave launch --resume")
+	two.until("weave status connections | grep established")
+	release() // the dials to the usual port fail now, and both hosts search the others
+	one.until(`test "$(weave report -f '{{.Router.Port}}')" = 6783`)
+	one.prints("weave status targets", one.host.IP+"\n"+two.host.IP)
+	two.prints("weave status targets", one.host.IP)
 }

@@ -323,6 +323,7 @@ type Hello struct {
 	Record        *SignedRecord          `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`                            // the sender's own record
 	Tiebreak      uint64                 `protobuf:"fixed64,4,opt,name=tiebreak,proto3" json:"tiebreak,omitempty"`                      // random; of two connections between two peers, the one with the lower sum survives
 	Owner         string                 `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`                              // name of the user who runs the sender; only from the end that was dialled
+	Displaced     bool                   `protobuf:"varint,6,opt,name=displaced,proto3" json:"displaced,omitempty"`                     // the sender has its port only until its usual one is free
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +391,13 @@ func (x *Hello) GetOwner() string {
 		return x.Owner
 	}
 	return ""
+}
+
+func (x *Hello) GetDisplaced() bool {
+	if x != nil {
+		return x.Displaced
+	}
+	return false
 }
 
 // SignedRecord carries a Record as the exact bytes that its peer signed, so that older peers forward fields that they do not know.
@@ -1649,7 +1657,7 @@ const file_peer_wire_control_proto_rawDesc = "" +
 	"\x11subsystem_message\x18\r \x01(\v2\".weave.control.v1.SubsystemMessageH\x00R\x10subsystemMessage\x12,\n" +
 	"\x04data\x18\x0e \x01(\v2\x16.weave.control.v1.DataH\x00R\x04data\x125\n" +
 	"\arulings\x18\x0f \x01(\v2\x19.weave.control.v1.RulingsH\x00R\arulingsB\x06\n" +
-	"\x04kind\"\xb3\x01\n" +
+	"\x04kind\"\xd1\x01\n" +
 	"\x05Hello\x12\x1f\n" +
 	"\vmin_version\x18\x01 \x01(\rR\n" +
 	"minVersion\x12\x1f\n" +
@@ -1657,7 +1665,8 @@ const file_peer_wire_control_proto_rawDesc = "" +
 	"maxVersion\x126\n" +
 	"\x06record\x18\x03 \x01(\v2\x1e.weave.control.v1.SignedRecordR\x06record\x12\x1a\n" +
 	"\btiebreak\x18\x04 \x01(\x06R\btiebreak\x12\x14\n" +
-	"\x05owner\x18\x05 \x01(\tR\x05owner\"D\n" +
+	"\x05owner\x18\x05 \x01(\tR\x05owner\x12\x1c\n" +
+	"\tdisplaced\x18\x06 \x01(\bR\tdisplaced\"D\n" +
 	"\fSignedRecord\x12\x16\n" +
 	"\x06record\x18\x01 \x01(\fR\x06record\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xad\x03\n" +

@@ -43,8 +43,11 @@ type owners struct {
 	user   string // who runs this daemon
 	search bool   // false if the user chose our port, which then stands for that of the targets too
 	port   uint16
-	away   bool              // the daemon has its port only for now, so no search should find it there
 	pinned map[[32]byte]bool // keys of the peers of earlier runs
+
+	// No search finds a daemon that has its port only for now.
+	displaced bool     // this one has
+	others    sync.Map // the keys of those that have
 
 	dialled map[uint64]bool  // our outbound connections
 	settled map[string]bool  // addresses that need no search, as the mesh has had a connection there
@@ -70,7 +73,7 @@ type hold struct {
 
 func (o *owners) open(m Memory, cfg config.Config) {
 	o.user, o.search, o.port, o.pinned = userName(), cfg.PortFound, uint16(cfg.Port), keysOf(m.Mesh.Pins)
-	o.away = cfg.LostPort != 0
+	o.displaced = cfg.LostPort != 0
 	o.dialled, o.settled, o.held, o.ended = map[uint64]bool{}, map[string]bool{}, map[string]*hold{}, make(chan func())
 	if m.Crashed || cfg.Resume { // the host returns to the network that it was in
 		for _, address := range m.Mesh.Addresses {
@@ -87,9 +90,13 @@ func userName() string {
 	return cmp.Or(os.Getenv("LOGNAME"), "user "+strconv.Itoa(os.Geteuid())) // cron sets no other variable
 }
 
-// introduce adds our user's name to the Hello on a connection that the other end dialled.
+// introduce adds our user's name to the Hello on a connection that the other end dialled. A displaced daemon says that instead, on all.
 func (o *owners) introduce(s peer.Send) {
-	if hello := s.Message.GetHello(); hello != nil && !o.dialled[uint64(s.Conn)] && !o.away {
+	switch hello := s.Message.GetHello(); {
+	case hello == nil:
+	case o.displaced:
+		hello.Displaced = true
+	case !o.dialled[uint64(s.Conn)]:
 		hello.Owner = o.user
 	}
 }
@@ -128,6 +135,11 @@ func (l *Loop) screen(ctx context.Context, ev control.Event) {
 	}
 	message, _ := ev.(control.Message)
 	hello := message.Message.GetHello()
+	if hello.GetDisplaced() {
+		o.others.Store(message.Conn.Static, nil)
+	} else if hello != nil {
+		o.others.Delete(message.Conn.Static)
+	}
 	if hello != nil && address != "" {
 		l.noteOwner(address, ownedDaemon{control.Owner(hello), message.Conn.Static})
 	}
@@ -242,8 +254,13 @@ func (l *Loop) search(ctx context.Context, target string) string {
 		asks.Go(func() {
 			defer close(answer)
 			address, _ := peer.ParseTarget(target, port)
-			hello, err := l.Transport.Greeting(ctx, address, searchConnect, l.isNeighbour)
-			if errors.Is(err, control.ErrJoined) || control.Owner(hello) == l.owners.user {
+			displaced := false
+			hello, err := l.Transport.Greeting(ctx, address, searchConnect, func(key [32]byte) bool {
+				_, displaced = l.owners.others.Load(key)
+				return l.isNeighbour(key)
+			})
+			ours := errors.Is(err, control.ErrJoined) || control.Owner(hello) == l.owners.user
+			if ours && !displaced && !hello.GetDisplaced() {
 				answer <- address
 			}
 		})
