@@ -437,3 +437,22 @@ func TestTraceDocker(t *testing.T) {
 	traces(t, m.Weave, "lone web", "lookup-failed", "127.0.0.9 cannot be reached")
 	traces(t, m.Weave, "lone "+good(t, m.Docker("inspect", "-f", "{{.Id}}", "web")), "none", "not looked up")
 }
+
+// A container that Docker reveals during a trace has not stopped.
+func TestTraceWhileStarting(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	m := dockers(t, 1)[0]
+	good(t, m.Docker("run", "-d", "--name", "db", "--net", "weave", lab.ImageName, "httpd", "-f"))
+	for i := range 3 {
+		name := fmt.Sprint("web", i)
+		started := make(chan lab.Result, 1)
+		go func() { started <- m.Docker("run", "-d", "--name", name, "--net", "weave", lab.ImageName) }()
+		for len(started) == 0 {
+			if r := m.Weave("trace", name, "db", "80"); strings.Contains(r.Stdout, name+" has stopped") {
+				t.Error(r)
+			}
+		}
+		good(t, <-started)
+	}
+}

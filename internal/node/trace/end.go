@@ -83,7 +83,7 @@ func (t *Tracer) open(ctx context.Context, r openRequest) (reply openReply, err 
 	if err := awaitTurn(ctx, t.opens); err != nil {
 		return reply, err
 	}
-	all := t.host.Ports.Of(r.ID)
+	all := t.portsOf(r.ID)
 	i := slices.IndexFunc(all, func(p ports.Port) bool { return p.Segment == r.Segment })
 	if i < 0 {
 		return openReply{Stopped: true}, nil
@@ -119,6 +119,14 @@ func (t *Tracer) open(ctx context.Context, r openRequest) (reply openReply, err 
 	}
 	reply.Token, reply.Mark = t.keep(caller, e), e.Mark
 	return reply, nil
+}
+
+// portsOf lists an owner's ports. A starting container is known by its endpoint's ID, and may have got its own since the survey.
+func (t *Tracer) portsOf(id string) []ports.Port {
+	if p, isEndpoint := t.host.Ports.Endpoint(id); isEndpoint {
+		id = p.OwnerID()
+	}
+	return t.host.Ports.Of(id)
 }
 
 // createSockets creates an end's sockets in the container of p.

@@ -52,7 +52,7 @@ func (t *Tracer) lookUp(ctx context.Context, r lookupRequest) (l diagnosis.Looku
 	if err := awaitTurn(ctx, t.searches); err != nil {
 		return l, err
 	}
-	all := t.host.Ports.Of(r.ID)
+	all := t.portsOf(r.ID)
 	if len(all) == 0 {
 		return diagnosis.Lookup{Skipped: "it has stopped"}, nil
 	}
