@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -202,13 +203,23 @@ func (d Dirs) logPath() string { return filepath.Join(d.State, "weave.log") }
 
 func (d Dirs) lockPath() string { return filepath.Join(d.Run, "weave.lock") }
 
-// SocketPath returns the daemon's socket: in the run directory, or in the state directory if the daemon could not use the run directory.
+// SocketPath returns the daemon's socket: in the run directory, or in the state directory while the daemon listens there instead.
+// A daemon that starts has no socket yet, and will use the run directory.
 func (d Dirs) SocketPath() string {
 	path, spare := filepath.Join(d.Run, api.SocketName), filepath.Join(d.ownRun(), api.SocketName)
-	if _, err := os.Lstat(path); os.IsNotExist(err) && !d.own && heldNote(d.stateLockPath()) == d.Run {
+	if _, err := os.Lstat(path); os.IsNotExist(err) && !d.own && heldNote(d.stateLockPath()) == d.Run && listens(spare) {
 		return spare
 	}
 	return path
+}
+
+// listens reports whether a process listens on a unix socket. A socket that is busy or forbidden counts.
+func listens(path string) bool {
+	conn, err := net.Dial("unix", path)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil || errors.Is(err, unix.EAGAIN) || errors.Is(err, fs.ErrPermission)
 }
 
 // NewClient returns a client for the daemon of these directories. The daemon's warnings go to out.

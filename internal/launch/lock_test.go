@@ -1,10 +1,17 @@
 package launch
 
 import (
+	"errors"
 	"io"
+	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/api"
 )
 
 // lockInChild starts a process that takes a lock and holds it until release is called.
@@ -104,4 +111,37 @@ func TestDaemonRun(t *testing.T) {
 	check(d.Run, true)
 	defer hold(d.stateLockPath(), "/run/of/boot")()
 	check("/run/of/boot", false)
+}
+
+// A client that is made while the daemon starts must get the socket that the daemon is about to open.
+func TestSocketPath(t *testing.T) {
+	t.Parallel()
+	base := t.TempDir()
+	d := Dirs{State: base, Run: base + "/gone"}
+	usual := filepath.Join(d.Run, api.SocketName)
+	spare := filepath.Join(d.ownRun(), api.SocketName)
+	check := func(when, want string) {
+		t.Helper()
+		if got := d.SocketPath(); got != want {
+			t.Errorf("%s: %s, want %s", when, got, want)
+		}
+	}
+	if err := errors.Join(os.WriteFile(d.stateLockPath(), []byte(d.Run), 0o600), os.Mkdir(d.ownRun(), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	said, end := lockInChild(t, d.stateLockPath(), "0")
+	defer end()
+	if said != "locked" {
+		t.Fatal(said)
+	}
+	check("the daemon starts", usual)
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: spare, Net: "unix"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	check("the daemon has lost its run directory", spare)
+	if err := errors.Join(l.Close(), unix.Mknod(spare, unix.S_IFSOCK|0o600, 0)); err != nil {
+		t.Fatal(err)
+	}
+	check("the daemon starts after a crash", usual)
 }

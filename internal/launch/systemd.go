@@ -57,25 +57,17 @@ func (h *Host) DueAtBoot() bool {
 // AwaitStart waits until the daemon accepts connections, while it is starting or due to start. Podman may start its containers first.
 func (d Dirs) AwaitStart(ctx context.Context) {
 	began := time.Now()
-	wait.Until(ctx, PollInterval, func() bool {
-		if time.Since(began) >= d.patience() {
-			return true
-		}
-		conn, err := new(net.Dialer).DialContext(ctx, "unix", d.SocketPath())
-		if err == nil {
-			conn.Close()
-		}
-		return !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.ECONNREFUSED)
-	})
+	wait.Until(ctx, PollInterval, func() bool { return time.Since(began) >= d.patience() || listens(d.SocketPath()) })
 }
 
 // patience returns how long a container waits for a daemon that does not answer.
 func (d Dirs) patience() time.Duration {
+	ran := fileutil.Exists(d.lockPath()) // since the boot; read first, because a daemon may begin meanwhile
 	holders, _ := d.Holders()
 	switch {
 	case len(holders) > 0 || d.unitRuns():
 		return startTimeout
-	case !d.Launched() || fileutil.Exists(d.lockPath()): // it has run since the boot
+	case !d.Launched() || ran:
 		return 0
 	case d.Marked():
 		return startTimeout
