@@ -46,8 +46,10 @@ start_containers() { # host
     login "$1" "for name in $1-a $1-b; do docker run -d --name \$name --restart always --stop-timeout 0 --network weave nginx; done"
     return
   fi
+  # Restart= would hide a start that weave fails. For ExecStartPre=, see "Failed starts" in docs/reference/podman.md.
   login host3 'quadlet() {
-      printf "%s\n" [Container] Image=localhost/nginx "ContainerName=$1" "$2" StopSignal=SIGKILL [Install] WantedBy=default.target |
+      printf "%s\n" [Container] Image=localhost/nginx "ContainerName=$1" "$2" StopSignal=SIGKILL \
+        [Service] "ExecStartPre=podman unshare true" [Install] WantedBy=default.target |
         install -Dm 644 /dev/stdin ~/.config/containers/systemd/$1.container
     }
     quadlet host3-a Network=weave; quadlet host3-b Label=weave=true
@@ -68,8 +70,9 @@ all_answer() {
 all_back() {
   local host
   if ! await all_answer; then
+    # A summary keeps the first lines of a failure, so Podman's errors come first.
+    shell host3 'journalctl -b -o short-precise _UID=1000 | grep -E "Error|Failed with" | tail -n 8 | cut -c 8-330' || true
     for host in $hosts; do login "$host" '$engine ps -a; weave status connections; weave log | tail -n 15 | cut -c 17-250' || true; done
-    shell host3 'journalctl -b --no-pager -o short-precise _UID=1000 | tail -n 40 | cut -c 8-330' || true # Podman's errors
     return 1
   fi
   each "$hosts" in_unit
