@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // shopServices has the namespaces and Services of an application in three tiers: front, api and db.
@@ -151,6 +152,9 @@ func (c *Cluster) shop(t *testing.T) {
 
 // watchShop uses the application, checks its flows, and returns the suggested policies.
 func (c *Cluster) watchShop(t *testing.T) (suggested string) {
+	// The pod repeats these calls by itself. On a busy machine, one kubectl can outlast the watch.
+	const calls = "timeout 1 nslookup api 10.96.0.10; nc -w 1 10.96.0.23 80 -e true; " + dialAPIServer
+	c.do(t, "-n", "shop", "exec", "deployment/front", "--", "sh", "-c", "until [ -e /enough ]; do "+calls+"; sleep 0.5; done >/dev/null 2>&1 &")
 	var table, list string
 	done := make(chan error, 3)
 	for command, into := range map[string]*string{"policy suggest --for 8s": &suggested, "flows --for 8s shop": &table, "flows --for 8s --json shop": &list} {
@@ -161,11 +165,10 @@ func (c *Cluster) watchShop(t *testing.T) (suggested string) {
 		}()
 	}
 	for len(done) < cap(done) {
-		for range 4 {
-			must(t, c.buys(c.Nodes[0], "one"))
-		}
-		c.do(t, "-n", "shop", "exec", "deployment/front", "--", "sh", "-c", "timeout 1 nslookup api 10.96.0.10; nc -w 1 10.96.0.23 80 -e true; "+dialAPIServer)
+		must(t, c.buys(c.Nodes[0], "one"))
+		time.Sleep(200 * time.Millisecond)
 	}
+	c.do(t, "-n", "shop", "exec", "deployment/front", "--", "touch", "/enough")
 	must(t, <-done, <-done, <-done)
 	t.Log(table)
 	rows := []string{
