@@ -198,6 +198,7 @@ func (w *Watcher) started(ctx context.Context, e *engines.Engine, id string) err
 	switch {
 	case err == nil || ctx.Err() != nil:
 		w.noteHandled(ctx, c, err)
+		return ctx.Err() // the job of the newer event decides
 	case w.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since
 		return ctx.Err()
 	case c.Shimmed() && !w.spared(c, err):
@@ -278,7 +279,7 @@ func (w *Watcher) joinWithRetry(ctx context.Context, e *engines.Engine, c runtim
 		err := w.joinStarted(ctx, c)
 		w.noteHandled(ctx, c, err)
 		if err == nil || ctx.Err() != nil || time.Now().After(until) {
-			return err
+			return cmp.Or(ctx.Err(), err)
 		}
 		w.Log.Warn("a container cannot be attached; trying again", "container", c.Name, "id", c.ID, "in", pause, "err", err)
 		if !wait.Sleep(ctx, pause) {

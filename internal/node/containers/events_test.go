@@ -103,6 +103,26 @@ func TestExitBeforeTheEngineNotices(t *testing.T) {
 	})
 }
 
+// The event of a container's exit may cancel an attach that has just missed its process. The proxy's client must not get that error:
+// an earlier job may have attached the container, and its program may have succeeded.
+func TestExitCancelsAttach(t *testing.T) {
+	e, _ := nodetest.Podman(t, &shimmedEngine{})
+	c, _ := e.Client().Inspect(t.Context(), "id")
+	for name, attach := range map[string]func(context.Context, *Watcher) error{
+		"started": func(ctx context.Context, w *Watcher) error { return w.started(ctx, e, c.ID) },
+		"listed":  func(ctx context.Context, w *Watcher) error { return w.joinWithRetry(ctx, e, c) },
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		w := newWatcher(t, func(string) (runtime.Target, error) {
+			cancel()
+			return runtime.Target{}, netlink.ErrNoTarget
+		})
+		if err := attach(ctx, w); !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v, want a cancelled job", name, err)
+		}
+	}
+}
+
 // shimmedEngine has one running container, which waits in the shim.
 type shimmedEngine struct {
 	runtime.Engine
