@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,21 @@ func TestTakeOver(t *testing.T) {
 	now := two.docker.network("shop")
 	if now.IPAM != "weavemesh" || !sameSubnets(now, made) || !two.known[now.ID].Chosen || len(two.cfg.Catalogue.List()) != 1 {
 		t.Errorf("%+v became %+v, %+v", made, now, two.known[now.ID])
+	}
+}
+
+// Docker's allocator frees the subnet of a network that is recreated. It is set aside first, also if the same sync has published it.
+func TestTakeOverKeepsSubnet(t *testing.T) {
+	_, two := hosts(t)
+	borrowing(two).CutOff = true
+	var kept bool
+	two.Nets.cfg.SetAside = func(list []netip.Prefix) error {
+		n := two.docker.network("shop")
+		kept = kept || n.IPAM == "default" && slices.Contains(list, n.Subnets[0].Prefix)
+		return nil
+	}
+	if now := two.create(t, "shop", "default", ""); now.IPAM != "weavemesh" || !kept {
+		t.Errorf("the network has the allocator %s; set aside before its removal: %v", now.IPAM, kept)
 	}
 }
 

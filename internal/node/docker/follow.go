@@ -176,9 +176,12 @@ func (n *Nets) Sync(ctx context.Context) error {
 	for _, c := range n.cfg.Catalogue.List() {
 		listed[c.ID] = c
 	}
-	if err := n.setAside(ctx, all); ctx.Err() == nil {
-		failure.Note(n.cfg.Log, err, textAside)
+	setAside := func() {
+		if err := n.setAside(ctx, all); ctx.Err() == nil {
+			failure.Note(n.cfg.Log, err, textAside)
+		}
 	}
+	setAside()
 	var errs []error
 	has := map[string]bool{} // names that the engine still has
 	for _, net := range there {
@@ -191,6 +194,9 @@ func (n *Nets) Sync(ctx context.Context) error {
 		removed, err := n.reconcile(ctx, net, listed)
 		has[net.Name] = has[net.Name] || !removed
 		errs = append(errs, err)
+	}
+	if slices.ContainsFunc(n.cfg.Catalogue.List(), func(c networks.Network) bool { return listed[c.ID].ID == "" }) {
+		setAside() // takeOver may free a new network's subnet in Docker's allocator
 	}
 	for _, name := range n.forgetUnlisted(there) {
 		has[name] = true
