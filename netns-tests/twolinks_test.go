@@ -98,7 +98,8 @@ func TestReturnToBetterLink(t *testing.T) {
 
 			must(t, one.Cut(false))
 			began := time.Now()
-			eventually(t, settle, private)
+			// During the move, user space takes the private link, and the status may show the earlier kernel path for a second.
+			eventually(t, settle, func() error { return lab.Steadily(2*time.Second, private) })
 			t.Logf("back after %v", time.Since(began).Round(time.Second))
 			must(t, lab.Steadily(3*time.Second, private))
 			if seen := public.Seen(); c.flags != nil && seen.Marked > 0 {
