@@ -2,11 +2,11 @@ package kube
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 )
 
 // shopServices has the namespaces and Services of an application in three tiers: front, api and db.
@@ -164,10 +164,13 @@ func (c *Cluster) watchShop(t *testing.T) (suggested string) {
 			done <- err
 		}()
 	}
-	for len(done) < cap(done) {
+	eventually(t, func() error {
 		must(t, c.buys(c.Nodes[0], "one"))
-		time.Sleep(200 * time.Millisecond)
-	}
+		if len(done) < cap(done) {
+			return errors.New("the watch has not ended")
+		}
+		return nil
+	})
 	c.do(t, "-n", "shop", "exec", "deployment/front", "--", "touch", "/enough")
 	must(t, <-done, <-done, <-done)
 	t.Log(table)
