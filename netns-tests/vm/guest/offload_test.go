@@ -3,6 +3,7 @@ package guest
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -42,8 +43,34 @@ func TestOffload(t *testing.T) {
 				t.Errorf("want no wrong checksums: %v", damaged)
 			}
 			d.wire.neverClear(t)
+			if c.name == "IPv4" {
+				d.reportsLaterIPsec(t)
+			}
 		})
 	}
+}
+
+// reportsLaterIPsec checks that another program's IPsec behind the loaded offload is a problem while it lasts.
+func (d *daemons) reportsLaterIPsec(t *testing.T) {
+	t.Helper()
+	const policy = "dst 192.0.2.9 dir out"
+	reports := func(want bool) {
+		t.Helper()
+		if r := d.b.Weave("restart"); r.RC != 0 { // so that the keys change
+			t.Fatal(r)
+		}
+		must(t, lab.Eventually(timeout, func() error {
+			r := d.a.Weave("status")
+			if r.RC != 0 || strings.Contains(r.Stdout+r.Stderr, "--no-esp-offload") != want {
+				return fmt.Errorf("want a problem: %v, but %v", want, r)
+			}
+			return nil
+		}))
+	}
+	d.a.ip("xfrm policy add %s tmpl proto esp", policy)
+	reports(true)
+	d.a.ip("xfrm policy delete %s", policy)
+	reports(false)
 }
 
 // offloads lists the modules of ESP's offload that the kernel has loaded, the latest first.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 
 	"github.com/cilium/ebpf/features"
@@ -11,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime/encryption"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -23,7 +25,27 @@ import (
 func (k *Kernel) OffloadESP() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.offloads = true
 	k.unloaded = [2]bool{true, true}
+}
+
+// errOtherIPsec reports a policy of another program.
+var errOtherIPsec = errors.New("another program uses IPsec, and the offload would take its packets past the firewall's rules for ESP")
+
+const textBypass = "ESP's offload takes another program's IPsec packets past the firewall's rules for ESP and for a tunnel's outer addresses"
+
+// noteBypass reports a program that has begun to use IPsec after the module was loaded. A module that is in use cannot be unloaded.
+func (k *Kernel) noteBypass(x conn) {
+	var remedy error
+	if k.offloads && slices.ContainsFunc([]string{"esp4_offload", "esp6_offload"}, isLoaded) && errors.Is(x.alone(), errOtherIPsec) {
+		remedy = errors.New("run 'weave stop; weave launch --resume --no-esp-offload', and reboot")
+	}
+	failure.Note(k.log, remedy, textBypass)
+}
+
+func isLoaded(module string) bool {
+	_, err := os.Stat("/sys/module/" + module)
+	return err == nil
 }
 
 // offload loads the modules that the peers need, once. Without them ESP is only slower.
@@ -56,7 +78,7 @@ func (x conn) alone() error {
 	foreign := func(t vnl.XfrmPolicyTmpl) bool { return uint32(t.Reqid)&^0xffffff != reqidPrefix }
 	for _, p := range policies {
 		if slices.ContainsFunc(p.Tmpls, foreign) {
-			return errors.New("another program uses IPsec, and the offload would take its packets past the firewall's rules for ESP")
+			return errOtherIPsec
 		}
 	}
 	return nil

@@ -46,6 +46,7 @@ type Kernel struct {
 	mu       sync.Mutex // serializes changes and guards the fields below
 	port     uint16
 	peers    []netip.Addr // sorted addresses in the nftables table; nil until it is first written
+	offloads bool         // OffloadESP was called
 	unloaded [2]bool      // the offload for IPv4 and IPv6 is wanted, and has not been asked for
 }
 
@@ -129,6 +130,7 @@ func (k *Kernel) apply(port uint16, want []encryption.IPsec) (failed []netip.Add
 	}
 	k.guardIPsec(port, all)
 	k.offload(x, peers)
+	k.noteBypass(x)
 	failed, err = x.perform(encryption.PlanIPsec(port, want, seen), port)
 	k.guardIPsec(port, append(peers, failed...))
 	return failed, err
