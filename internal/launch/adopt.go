@@ -95,7 +95,7 @@ func (o Options) Flags() (all []SavedOption) {
 		"allow-spoof": n.AllowSpoof, "allow-capture": n.AllowCapture, "egress": n.Egress, "without-dns": e.WithoutDNS,
 		"no-multicast-route": e.NoMulticastRoute, "no-rewrite-hosts": e.NoRewriteHosts, "no-default-ipalloc": p.NoDefaultAllocation,
 		"rewrite-inspect": p.RewriteInspect, "tls": p.Endpoints.TLS.On, "tlsverify": p.Endpoints.TLS.Verify, "compose": n.Plugin.Compose,
-		"no-restart": o.NoRestart, "no-esp-offload": n.NoESPOffload, "allow-unenforced-policy": n.AllowUnenforcedPolicy,
+		"no-restart": o.NoRestart, "esp-offload": n.ESPOffload, "no-esp-offload": n.NoESPOffload, "allow-unenforced-policy": n.AllowUnenforcedPolicy,
 	} {
 		add(name, on, false)
 	}

@@ -76,7 +76,7 @@ func (n *node) openFast(_ context.Context, p *part) error {
 	}
 	n.checkEncryption(config.EncryptWireGuard, noDevice)
 	n.checkEncryption(config.EncryptIPsec, support.IPv4)
-	if !n.cfg.NoESPOffload {
+	if n.cfg.ESPOffload && !n.cfg.NoESPOffload {
 		n.bridge.OffloadESP()
 	}
 	f.Encryption = manager.New(n.bridge, support, uint16(n.cfg.Port+1), n.cfg.Host, f.Log)

@@ -163,9 +163,11 @@ func (inv *invocation) warnIdleOptions(c *cli.Context, kube bool) {
 		inv.warnIdle(c, when("without --join", "join"), "force")
 	}
 	if c.Bool("no-fastdp") {
-		inv.warnIdle(c, when("with --no-fastdp", "no-fastdp"), "fastdp-encryption", "no-esp-offload")
+		inv.warnIdle(c, when("with --no-fastdp", "no-fastdp"), "fastdp-encryption", "esp-offload", "no-esp-offload")
 	} else if c.String("fastdp-encryption") == config.EncryptWireGuard {
-		inv.warnIdle(c, when("with --fastdp-encryption=wireguard", "fastdp-encryption"), "no-esp-offload")
+		inv.warnIdle(c, when("with --fastdp-encryption=wireguard", "fastdp-encryption"), "esp-offload", "no-esp-offload")
+	} else if c.Bool("no-esp-offload") {
+		inv.warnIdle(c, when("with --no-esp-offload", "no-esp-offload"), "esp-offload")
 	}
 	if !c.Bool("ipv6") {
 		inv.warnIdle(c, when("with --ipv6=false", "ipv6"), "ipalloc-range-v6")

@@ -218,7 +218,11 @@ func trafficOptions(cfg *config.Config) optionGroup {
 			read: into(&cfg.FastEncryption, config.CheckEncryption),
 		},
 		{
-			flag: &cli.BoolFlag{Name: "no-esp-offload", Usage: "do not load the kernel modules that speed up IPsec"},
+			flag: &cli.BoolFlag{Name: "esp-offload", Usage: "load kernel modules that speed up IPsec, but hide ESP from this host's firewall"},
+			read: into(&cfg.ESPOffload),
+		},
+		{
+			flag: &cli.BoolFlag{Name: "no-esp-offload", Usage: "override --esp-offload"},
 			read: into(&cfg.NoESPOffload),
 		},
 		{

@@ -68,6 +68,7 @@ func TestResumeKeepsEveryOption(t *testing.T) {
 	}
 	lines := [][]string{
 		nil, all,
+		{"--esp-offload"},
 		{"--no-dns", "--ipalloc-range=", "--runtime=none", "--mtu=900"},
 		{"--ipv6=false", "--ipalloc-init=consensus=3", "--proxy=false", "--plugin=false"},
 		{"--ipalloc-init=observer", "--plugin-mesh-socket=", "--no-fastdp"},

@@ -95,7 +95,8 @@ type Config struct {
 	AutoMTU        bool           // use the largest MTU that all paths carry; see internal/node/links
 	NoFast         bool           // no kernel path: frames go through user space only
 	NoFlowCache    bool           // every frame crosses the bridge
-	NoESPOffload   bool           // do not load the kernel's segmentation offload for IPsec
+	ESPOffload     bool           // load the kernel's segmentation offload for IPsec
+	NoESPOffload   bool           // overrides ESPOffload; earlier releases load it unless this is set
 	FastEncryption string         // encryption of the kernel path; see EncryptAuto
 	Cipher         string         // cipher of data messages; see CipherAuto
 	Tap            string         // type of TAP device, see tun.ParseBackend; empty: the best available

@@ -14,19 +14,20 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A daemon loads ESP's offload for the IP version that it uses, unless it has --no-esp-offload. Super-frames then reach the network card in
+// A daemon loads ESP's offload for the IP version that it uses, but only with --esp-offload. Super-frames then reach the network card in
 // one piece, and leave it encrypted and with valid checksums. The test needs a kernel with modules, which no earlier test has loaded.
 func TestOffload(t *testing.T) {
 	for _, c := range []struct {
-		name, flag, loaded string
-		v6                 bool
+		name, flags, loaded string
+		v6                  bool
 	}{
-		{"turned off", "--no-esp-offload", "", false},
-		{"IPv4", "--no-esp-offload=false", "esp4_offload", false},
-		{"IPv6", "--no-esp-offload=false", "esp6_offload esp4_offload", true},
+		{"default", "", "", false},
+		{"overridden", "--esp-offload --no-esp-offload", "", false},
+		{"IPv4", "--esp-offload", "esp4_offload", false},
+		{"IPv6", "--esp-offload", "esp6_offload esp4_offload", true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDaemons(t, c.v6, c.flag, "--no-dns")
+			d := newDaemons(t, c.v6, strings.Fields(c.flags+" --no-dns")...)
 			d.onFast(t)
 			if got := offloads(t); got != c.loaded {
 				t.Fatalf("the kernel has the modules %q, want %q", got, c.loaded)
@@ -61,7 +62,7 @@ func (d *daemons) reportsLaterIPsec(t *testing.T) {
 		}
 		must(t, lab.Eventually(timeout, func() error {
 			r := d.a.Weave("status")
-			if r.RC != 0 || strings.Contains(r.Stdout+r.Stderr, "--no-esp-offload") != want {
+			if r.RC != 0 || strings.Contains(r.Stdout+r.Stderr, "reboot to remove the module") != want {
 				return fmt.Errorf("want a problem: %v, but %v", want, r)
 			}
 			return nil

@@ -79,7 +79,7 @@ func TestFirewallBehindOffload(t *testing.T) {
 	}
 }
 
-// The offload is not asked for on a host that has other IPsec.
+// The offload is not loaded on a host that has other IPsec.
 func TestNoOffloadBesideOtherIPsec(t *testing.T) {
 	p := newPair(t, false)
 	p.a.ip("xfrm policy add dst 192.0.2.9 dir out tmpl proto esp")

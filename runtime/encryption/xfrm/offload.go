@@ -20,53 +20,46 @@ import (
 // OffloadESP makes k load the kernel's segmentation offload for ESP before it adds the first state of an IP version. A super-frame then
 // passes routing and the packet filter in one piece. The module, esp4_offload or esp6_offload, serves all states that the host adds later.
 //
-// It also decrypts before the packet filter runs, which then sees neither ESP nor the outer addresses of a tunnel. That would change the
-// meaning of the host's rules for its other IPsec. The module is therefore not loaded if another program has a policy.
+// It also decrypts before the packet filter runs, which then sees neither ESP nor the outer addresses of a tunnel. That changes the
+// meaning of the host's rules, so only the user may ask for it. Even then it is not loaded while another program has a policy.
 func (k *Kernel) OffloadESP() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.offloads = true
-	k.unloaded = [2]bool{true, true}
 }
 
 // errOtherIPsec reports a policy of another program.
-var errOtherIPsec = errors.New("another program uses IPsec, and the offload would take its packets past the firewall's rules for ESP")
+var errOtherIPsec = errors.New("another program uses IPsec, and the offload takes its packets past the firewall's rules for ESP and for a tunnel's outer addresses")
 
-const textBypass = "ESP's offload takes another program's IPsec packets past the firewall's rules for ESP and for a tunnel's outer addresses"
-
-// noteBypass reports a program that has begun to use IPsec after the module was loaded. A module that is in use cannot be unloaded.
-func (k *Kernel) noteBypass(x conn) {
-	var remedy error
-	if k.offloads && slices.ContainsFunc([]string{"esp4_offload", "esp6_offload"}, isLoaded) && errors.Is(x.alone(), errOtherIPsec) {
-		remedy = errors.New("run 'weave stop; weave launch --resume --no-esp-offload', and reboot")
+// offload loads the modules that the peers need, and reports a failure. Each change of IPsec tries again, and looks for other programs.
+func (k *Kernel) offload(x conn, peers []netip.Addr) {
+	if !k.offloads {
+		return
 	}
-	failure.Note(k.log, remedy, textBypass)
+	err := x.alone()
+	for _, a := range peers {
+		version := 0
+		if a.Is6() {
+			version = 1
+		}
+		if err == nil && !k.loaded[version] {
+			err = loadOffload(probes[version])
+			k.loaded[version] = err == nil
+		}
+	}
+	if err != nil {
+		remedy := "run 'weave stop; weave launch --resume --esp-offload=false'"
+		if slices.ContainsFunc([]string{"esp4_offload", "esp6_offload"}, isLoaded) {
+			remedy += ", and reboot to remove the module"
+		}
+		err = fmt.Errorf("%w; %s", err, remedy)
+	}
+	failure.Note(k.log, err, "--esp-offload does not suit this host")
 }
 
 func isLoaded(module string) bool {
 	_, err := os.Stat("/sys/module/" + module)
 	return err == nil
-}
-
-// offload loads the modules that the peers need, once. Without them ESP is only slower.
-func (k *Kernel) offload(x conn, peers []netip.Addr) {
-	for _, a := range peers {
-		i := 0
-		if a.Is6() {
-			i = 1
-		}
-		if !k.unloaded[i] {
-			continue
-		}
-		k.unloaded[i] = false
-		err := x.alone()
-		if err == nil {
-			err = loadOffload(probes[i])
-		}
-		if err != nil {
-			k.log.Info("cannot load ESP's segmentation offload; streams through IPsec are slower", "why", err)
-		}
-	}
 }
 
 // alone returns an error unless all policies that need a state belong to weave.

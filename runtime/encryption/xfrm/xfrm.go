@@ -47,7 +47,7 @@ type Kernel struct {
 	port     uint16
 	peers    []netip.Addr // sorted addresses in the nftables table; nil until it is first written
 	offloads bool         // OffloadESP was called
-	unloaded [2]bool      // the offload for IPv4 and IPv6 is wanted, and has not been asked for
+	loaded   [2]bool      // the offload for IPv4 and for IPv6
 }
 
 // New returns the Kernel of the daemon that owns a bridge. It changes nothing.
@@ -130,7 +130,6 @@ func (k *Kernel) apply(port uint16, want []encryption.IPsec) (failed []netip.Add
 	}
 	k.guardIPsec(port, all)
 	k.offload(x, peers)
-	k.noteBypass(x)
 	failed, err = x.perform(encryption.PlanIPsec(port, want, seen), port)
 	k.guardIPsec(port, append(peers, failed...))
 	return failed, err
