@@ -260,7 +260,7 @@ var rules = map[string]rule{
 	},
 	"internal/tool/top": {may: []string{"internal/view/render", "internal/api"}, reason: "it turns surveys and keys into lines; the command line owns the terminal"},
 	"internal/tool/check": {
-		may:    []string{"internal/util/resolvconf", "internal/node/config", "internal/util/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox", "runtime/netlink/firewall", "runtime/netlink/netns", "internal/api", "internal/util/fileutil"},
+		may:    []string{"internal/util/resolvconf", "internal/node/config", "internal/util/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox", "runtime/netlink/fastdp", "runtime/netlink/firewall", "runtime/netlink/netns", "internal/api", "internal/util/fileutil"},
 		reason: "it looks at the host as a new daemon finds it, and knows a running one only by its report",
 	},
 	"internal/node/names": {

@@ -83,6 +83,11 @@ func TestCheck(t *testing.T) {
 	if err := json.Unmarshal([]byte(r.Stdout), &found); err != nil || r.RC != 0 || len(found) < 8 || found[0].Topic != "kernel" || found[0].Level != "ok" {
 		t.Errorf("%v: %v", err, r)
 	}
+
+	// The kernel path outlasts its daemon.
+	onFast(t, h2, h3)
+	run(t, h3, "stop")
+	checked(t, h3, 0, nil, "warning daemon: weave is not running", "ok ports: TCP and UDP 6783 are free, and weave's kernel path has UDP 6784")
 	refused(t, h1, 1, "invalid peer name", "check", "a b")
 	refused(t, h1, 1, "invalid --ipalloc-range", "check", "--ipalloc-range=x")
 }

@@ -59,6 +59,9 @@ func (inv *invocation) hostCheck(c *cli.Context) error {
 	if asked.Running {
 		daemon, _ := inv.Report(c.Context)
 		reportDaemon(daemon, report)
+	} else if !asked.Fresh {
+		why, _, _ := strings.Cut(inv.Absence(), "\n") // without the line for Weave Net's scripts
+		report(check.Finding{Level: check.Warning, Topic: "daemon", Text: why})
 	}
 	setup := podman.Setup{Streams: inv.Streams, Dirs: &inv.Dirs}
 	if text, err := setup.Check(c.Context); err != nil {
@@ -127,6 +130,8 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 		if c.String("ipalloc-range") != subnet {
 			inv.warnIdle(c, when("while weave runs with another value"), "ipalloc-range")
 		}
+	} else if asked.Root && !asked.Fresh {
+		asked.Left = node.BridgeOf(inv.Dirs.State)
 	}
 	// A running daemon's passwords take precedence over the environment.
 	if !asked.Running || c.IsSet("password") || c.IsSet("password-file") {

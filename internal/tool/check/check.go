@@ -30,6 +30,7 @@ type Options struct {
 	Loopback  []string // IP:port of the status listeners
 	Range     netip.Prefix
 	Fresh     bool              // no daemon has run here, so no container has an address in Range
+	Left      string            // the bridge of a daemon that has stopped
 	Resolv    string            // path of resolv.conf
 	Upstreams []netip.AddrPort  // the name servers that replace those of Resolv
 	Engines   map[string]string // socket path by engine name

@@ -16,7 +16,11 @@ import (
 	"syscall"
 	"time"
 
+	vnl "github.com/vishvananda/netlink"
+
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/runtime/netlink/fastdp"
+	"weave.example/weave/runtime/netlink/netns"
 )
 
 // ports checks that the daemon's ports are free, unless it is running.
@@ -46,16 +50,31 @@ func ports(ctx context.Context, asked Options) []Finding {
 		}
 		found = append(found, Finding{level, topic, fmt.Sprintf("%s port %s: %s: %s", strings.ToUpper(network), port, why, remedy)})
 	}
-	for i, network := range []string{"tcp", "udp", "udp"} {
+	networks := []string{"tcp", "udp", "udp"}
+	all := fmt.Sprintf("TCP and UDP %d and UDP %d are free", asked.Port, asked.Port+1)
+	if keepsKernelPath(asked.Left, asked.Port+1) {
+		networks = networks[:2]
+		all = fmt.Sprintf("TCP and UDP %d are free, and weave's kernel path has UDP %d", asked.Port, asked.Port+1)
+	}
+	for i, network := range networks {
 		try(network, ":"+strconv.Itoa(asked.Port+i/2), "stop it, or launch with --port", Problem)
 	}
 	for _, at := range asked.Loopback {
 		try("tcp", at, "'weave launch' will choose another port", Warning)
 	}
 	if found == nil {
-		return fine(topic, fmt.Sprintf("TCP and UDP %d and UDP %d are free", asked.Port, asked.Port+1))
+		return fine(topic, all)
 	}
 	return found
+}
+
+// keepsKernelPath reports whether a UDP port belongs to the VXLAN devices that a stopped daemon has left for the next.
+func keepsKernelPath(bridge string, port int) bool {
+	links, _ := netns.Retry(vnl.LinkList) // without them, the port counts as another program's
+	return slices.ContainsFunc(links, func(l vnl.Link) bool {
+		device, isVXLAN := l.(*vnl.Vxlan)
+		return isVXLAN && device.Port == port && device.Flags&net.FlagUp != 0 && strings.HasPrefix(device.Name, fastdp.DevicePrefix(bridge))
+	})
 }
 
 // overlaps checks the address range against the host's routes.

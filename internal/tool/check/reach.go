@@ -274,7 +274,9 @@ func password(ctx context.Context, asked Options, h Host, at netip.AddrPort) []F
 		case given:
 		case errors.Is(err, control.ErrPeerHasPassword) && asked.Encrypted && h.Target:
 			return fine("", "it has a password, and has not refused this host's")
-		case errors.Is(err, control.ErrPeerHasPassword) && (asked.Encrypted || !asked.Running):
+		case errors.Is(err, control.ErrPeerHasPassword) && asked.Encrypted:
+			return untried("", "it has a password, as this host does: 'weave check --password-file FILE' tries one")
+		case errors.Is(err, control.ErrPeerHasPassword) && !asked.Running:
 			return warning("", "it has a password, and this host needs the same: 'weave check --password-file FILE' tries one")
 		case err == nil && asked.Encrypted:
 			err = control.ErrPeerHasNoPassword
