@@ -64,10 +64,17 @@ type condition struct {
 // when returns a condition.
 func when(text string, options ...string) condition { return condition{text, options} }
 
+// chose reports whether the user has asked for something with an option. A switch that is off and a default that the last launch has saved
+// ask for nothing.
+func (inv *invocation) chose(c *cli.Context, name string) bool {
+	found := slices.ContainsFunc(inv.file.used, func(one setting) bool { return one.name == name && one.weak })
+	return c.IsSet(name) && !found && c.Value(name) != false
+}
+
 // warnIdle warns of those of the named options that are given, and have no effect under a condition.
 func (inv *invocation) warnIdle(c *cli.Context, under condition, names ...string) {
 	for _, name := range names {
-		if c.IsSet(name) {
+		if inv.chose(c, name) {
 			err := fmt.Errorf("%s has no effect %s", dashed(name), under.text)
 			inv.Warn("%v", inv.file.locate(config.CausedBy(err, append([]string{name}, under.options...)...)))
 		}
@@ -173,9 +180,8 @@ func (inv *invocation) warnIdleOptions(c *cli.Context, kube bool) {
 		inv.warnIdle(c, when("with --ipv6=false", "ipv6"), "ipalloc-range-v6")
 	}
 	for _, e := range config.Engines {
-		name, choice := e.Name+"-api", c.String("runtime")
-		found := slices.ContainsFunc(inv.file.used, func(one setting) bool { return one.name == name && one.weak }) // by the last launch
-		if choice != "auto" && !slices.Contains(strings.Split(choice, ","), e.Name) && c.String(name) != "" && !found {
+		name := e.Name + "-api"
+		if choice := c.String("runtime"); choice != "auto" && !slices.Contains(strings.Split(choice, ","), e.Name) && c.String(name) != "" {
 			inv.warnIdle(c, when("with --runtime="+choice, "runtime"), name)
 		}
 	}

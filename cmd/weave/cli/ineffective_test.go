@@ -25,6 +25,7 @@ func TestLaunchWarnings(t *testing.T) {
 		"resolv-conf = weave.conf":                      "relative path, so weave reads " + dir + "/weave.conf",
 		"resolv-conf = " + dir + "/weave.conf":          "",
 		"resolv-conf = " + dir + "/absent":              "names no servers until the file can be read",
+		"no-fastdp\nesp-offload = off":                  "",
 		"esp-offload\nno-esp-offload":                   "--esp-offload has no effect with --no-esp-offload",
 		"fastdp-encryption = wireguard\nno-esp-offload": "--no-esp-offload has no effect with --fastdp-encryption=wireguard",
 		"no-fastdp\nfastdp-encryption = ipsec":          "--fastdp-encryption has no effect with --no-fastdp",
