@@ -94,6 +94,11 @@ func (inv *invocation) options(c *cli.Context) (launch.Options, error) {
 	cfg := &opts.Node
 	cfg.Peers = append(cfg.Peers, inv.file.peers...)
 	cfg.Doubts = append(cfg.Doubts, inv.file.doubts()...)
+	for _, e := range config.Engines {
+		if cfg.Engines.Auto && inv.chose(c, e.Name+"-api") {
+			cfg.Engines.Named = append(cfg.Engines.Named, e.Name)
+		}
+	}
 	// Passwords that the unit's file had at the last start must not replace those that were added since.
 	cfg.Restarted = inv.file.continued || cfg.Resume && inv.file.implied && (inv.file.has("password") || inv.file.has("password-file"))
 	opts.Unit, opts.Inherited = inv.unit, inv.file.inherited

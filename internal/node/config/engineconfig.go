@@ -81,6 +81,7 @@ func EngineChoices() []string {
 // EngineConfig selects the engines whose containers join the network. An engine without an endpoint is not used.
 type EngineConfig struct {
 	Auto   bool              // do not mention engines that have never answered
+	Named  []string          `json:",omitempty"` // the exceptions to Auto: engines whose endpoint the user has given
 	Docker string            // endpoint; the proxy and the network driver use it too
 	Others map[string]string // endpoints of the other engines, by name
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,7 +39,7 @@ const (
 type Engine struct {
 	config.Engine
 	endpoint string
-	auto     bool // not named in --runtime
+	auto     bool // named neither in --runtime nor by its endpoint
 	rootless bool // this daemon runs without root
 	quiet    bool // log no failures before the first connection
 	client   runtime.Engine
@@ -55,8 +56,9 @@ type Engine struct {
 
 // New returns an Engine that is not connected yet.
 func New(kind config.Engine, endpoint string, client runtime.Engine, cfg config.Config, log *slog.Logger) *Engine {
+	auto := cfg.Engines.Auto && !slices.Contains(cfg.Engines.Named, kind.Name)
 	e := &Engine{
-		Engine: kind, endpoint: endpoint, auto: cfg.Engines.Auto, rootless: cfg.Rootless, quiet: cfg.Engines.Auto, client: client,
+		Engine: kind, endpoint: endpoint, auto: auto, rootless: cfg.Rootless, quiet: auto, client: client,
 		log: log.With("part", "engine", "engine", kind.Name), reached: make(chan struct{}), tried: make(chan struct{}), opened: time.Now(),
 		wake: make(chan struct{}, 1),
 	}

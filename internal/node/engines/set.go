@@ -67,14 +67,15 @@ func (all Set) RestartCommand(engine, name string) string {
 func (all Set) Describe(d *api.Description, containers func(engine string) []string) {
 	for _, e := range all {
 		s := e.state.Load()
-		if e.hidden(s) {
+		missed := !s.connected && !s.optional && (!e.auto || len(containers(e.Name)) > 0)
+		if e.hidden(s) && !missed {
 			continue
 		}
 		d.Runtime = cmp.Or(d.Runtime, new(api.Runtime))
 		d.Runtime.Engines = append(d.Runtime.Engines, api.Engine{
 			Name: e.Name, Endpoint: e.endpoint, Connected: s.connected, Version: s.version, Reason: s.reason, Optional: s.optional,
 		})
-		if !s.connected && !s.optional && (!e.auto || len(containers(e.Name)) > 0) {
+		if missed {
 			d.AddProblems(api.ProblemEngine, fmt.Sprintf("%s is not reachable at %s: %s", e.Name, e.endpoint, s.reason))
 		}
 	}
