@@ -97,6 +97,9 @@ func (inv *invocation) checkOptions(c *cli.Context) error {
 		_ = c.Set("port", strconv.Itoa(config.DefaultPort)) // the flag exists
 	}
 	opts, err := inv.options(c)
+	if err == nil {
+		err = inv.file.locate(opts.Node.CheckUser())
+	}
 	switch last := inv.file.last; {
 	case err != nil:
 		return err

@@ -146,13 +146,8 @@ type PodConfig struct {
 // WithDefaults returns c with defaults for unset fields. It returns an error if an option does not suit the user that runs the daemon.
 // Launch has checked each option by itself.
 func (c Config) WithDefaults() (Config, error) {
-	switch {
-	case c.AutoMTU && c.Rootless:
-		return c, errors.New("--mtu auto needs root: a rootless daemon cannot change the MTU of existing interfaces")
-	case c.Pods.Node != "" && c.Rootless:
-		return c, errors.New("network policies of Kubernetes need root: without it there is no bridge to enforce them on")
-	case c.Egress && !c.Rootless:
-		return c, errors.New("--egress is for hosts without root: with root, 'weave expose' gives containers a route to the outside")
+	if err := c.CheckUser(); err != nil {
+		return c, err
 	}
 	c.Port = cmp.Or(c.Port, DefaultPort)
 	c.MTU = cmp.Or(c.MTU, DefaultMTU)
@@ -165,6 +160,19 @@ func (c Config) WithDefaults() (Config, error) {
 		c.Nickname, _ = os.Hostname()
 	}
 	return c, nil
+}
+
+// CheckUser returns an error for an option that needs root where there is none, or the reverse.
+func (c Config) CheckUser() error {
+	switch {
+	case c.AutoMTU && c.Rootless:
+		return CausedBy(errors.New("--mtu auto needs root: a rootless daemon cannot change the MTU of existing interfaces"), "mtu")
+	case c.Pods.Node != "" && c.Rootless:
+		return CausedBy(errors.New("network policies of Kubernetes need root: without it there is no bridge to enforce them on"), "network-policies")
+	case c.Egress && !c.Rootless:
+		return CausedBy(errors.New("--egress is for hosts without root: with root, 'weave expose' gives containers a route to the outside"), "egress")
+	}
+	return nil
 }
 
 // Secrets returns the secrets of the Passwords, which must not change afterwards. It derives them once for c and its later copies.
