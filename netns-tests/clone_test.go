@@ -214,6 +214,7 @@ func TestBackupAndRestore(t *testing.T) {
 	pings(t, c2, ip1, soon)
 	must(t, os.WriteFile(backup+".bad", []byte("something else"), 0o600))
 	refused(t, h[0], 1, "cannot be restored, and nothing was changed: it is not a backup of weave", "restore", backup+".bad")
+	refused(t, h[0], 1, l.Dir+" is a directory: name a file", "restore", l.Dir)
 	pings(t, c1, strings.TrimSpace(run(t, h[1], "attach", c2.Name)), soon)
 
 	launch(t, h[2], h[1].IP)
