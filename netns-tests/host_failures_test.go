@@ -3,12 +3,19 @@ package netnstests
 import (
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
 )
+
+// greetedAt7000 is a command that succeeds if a server at the host's port 7000 says hello.
+const greetedAt7000 = "timeout 2 bash -c 'head -c5 </dev/tcp/127.0.0.1/7000' | grep hello"
 
 // hasOneFailure waits until the operator's host has one problem, which contains a text.
 func (o operator) hasOneFailure(text string) {
@@ -32,6 +39,21 @@ func holdsPort(t *testing.T, ns *lab.NS, addr string) (release func()) {
 	t.Helper()
 	l := listens(t, ns, addr)
 	return func() { must(t, l.Close()) }
+}
+
+// holdsTap keeps a TAP device in a namespace open until release is called, so that no other program can open it.
+func holdsTap(t *testing.T, ns *lab.NS, name string) (release func()) {
+	t.Helper()
+	request, err := unix.NewIfreq(name)
+	must(t, err)
+	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
+	var fd int
+	must(t, ns.Do(func() (err error) {
+		fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
+		return err
+	}))
+	must(t, unix.IoctlIfreq(fd, unix.TUNSETIFF, request))
+	return func() { must(t, unix.Close(fd)) }
 }
 
 // losesPort restarts the operator's daemon as at a boot. Another program takes a TCP address meanwhile, until release is called.
@@ -147,6 +169,33 @@ func TestHostFailures(t *testing.T) {
 		},
 		"the daemon's port": {rootOf, losesOwnPort, "weave has port 6793 for now", keepsOwnPort},
 		"a user's port":     {userOf, losesOwnPort, "weave has port 6793 for now", keepsOwnPort},
+		"a user's port, with a container": {
+			userOf, func(o operator) func() {
+				o.does("weave launch; weave expose")
+				o.serves("web", "hello", "weave")
+				o.does("weave service export 127.0.0.1:7000 web:80")
+				return o.losesPort(o.host.NS, ":6783")
+			}, "weave has port 6793 for now", hasOwnPort + " && " + greetedAt7000,
+		},
+		"a user's interface": {
+			userOf, func(o operator) func() {
+				o.does("weave launch; weave expose")
+				web := o.serves("web", "hello", "weave")
+				o.does("weave service export 127.0.0.1:7000 web:80; weave stop")
+				release := holdsTap(o.t, web.NS, "ethwe0")
+				o.does("weave launch --resume")
+				return release
+			}, "cannot complete a container's interface", greetedAt7000,
+		},
+		"an engine's endpoint": {
+			rootOf, func(o operator) func() {
+				socket := filepath.Join(o.dir, "engine.sock")
+				o.launch("--docker-api", "unix://"+socket, "--plugin=false", "--proxy=false")
+				return func() {
+					must(o.t, os.Symlink(strings.TrimPrefix(fakeEngine(o.t, o.host.RunDir, id, "one", 0), "unix://"), socket))
+				}
+			}, "docker is not reachable at unix://", "weave status",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -169,6 +218,20 @@ func TestContinuesWithoutProxy(t *testing.T) {
 	o.launch("--docker-api", fakeEngine(t, l.Dir, strings.Repeat("a", 64), "one", 0), "--plugin=false", "-H", "tcp://127.0.0.1:7000")
 	o.losesPort(o.host.NS, "127.0.0.1:7000")
 	o.does("weave status")
+}
+
+// A restart does not stop a daemon for an option that the next one would refuse.
+func TestRestartChecksOptions(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	asRootAndUser(t, 1, func(_ *testing.T, o operator, _ *lab.Lab) {
+		line := "egress"
+		if o.user != nil {
+			line = "mtu = auto"
+		}
+		o.does("touch weave.conf; weave launch --config weave.conf; echo " + line + " >weave.conf")
+		o.does("weave restart 2>&1 | grep 'weave was not restarted' && weave status")
+	})
 }
 
 // Two hosts create networks with one subnet before they meet. Each status shows the conflict once.

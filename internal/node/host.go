@@ -88,7 +88,10 @@ func (n *node) openUserHost(_ context.Context, p *part) (err error) {
 	n.host = n.rootless
 	p.loop(serveHost, "run the host's stack", n.presence.Run)
 	p.reset = func(context.Context) error { return n.rootless.Reset() }
-	p.close = func() { n.presence.Close() }
+	p.close = func() {
+		n.presence.Close()
+		n.rootless.Close()
+	}
 	return nil
 }
 

@@ -38,9 +38,10 @@ type Wiring struct {
 
 	children *children
 
-	mu   sync.Mutex // serialises changes; guards taps
-	taps map[runtime.Identity]*containerTap
-	past tun.Stats // counters of removed interfaces
+	mu       sync.Mutex // serialises changes; guards the fields below
+	taps     map[runtime.Identity]*containerTap
+	unopened map[runtime.Identity]bool // namespaces whose interface Reconcile could not open; Attach tries again
+	past     tun.Stats                 // counters of removed interfaces
 
 	shortcutsMu sync.RWMutex // separate from mu, so that a connection never waits for an attach
 	shortcuts   map[netip.Addr]*rootless.Pool
@@ -61,7 +62,7 @@ type containerTap struct {
 func newWiring(dp *datapath.Dataplane, cfg Config) (*Wiring, error) {
 	return &Wiring{
 		dp: dp, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log, children: newChildren(inside),
-		taps: map[runtime.Identity]*containerTap{}, shortcuts: map[netip.Addr]*rootless.Pool{},
+		taps: map[runtime.Identity]*containerTap{}, unopened: map[runtime.Identity]bool{}, shortcuts: map[netip.Addr]*rootless.Pool{},
 	}, checkUser()
 }
 
@@ -175,6 +176,7 @@ func (h *Wiring) add(tap *containerTap) (err error) {
 		return errors.Join(err, tap.close(false))
 	}
 	h.taps[tap.at.Target.ID] = tap
+	delete(h.unopened, tap.at.Target.ID)
 	if err := tap.device.Persist(true); err != nil {
 		h.log.Warn("cannot make a container's interface persistent; it will disappear when the daemon stops", "target", tap.at.Target, "err", err)
 	}
@@ -293,6 +295,7 @@ func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lo
 			errs[i] = h.add(tap)
 		}
 		if errs[i] != nil {
+			h.unopened[alive[i].Target.ID] = true
 			errs[i] = fmt.Errorf("reconcile %s: %w", alive[i].Target, errs[i])
 		}
 	}
@@ -333,7 +336,7 @@ func (h *Wiring) Broken(t runtime.Target) bool {
 func (h *Wiring) Lives(t runtime.Target) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.living(t.ID) != nil
+	return h.living(t.ID) != nil || h.unopened[t.ID] && !isGone(t)
 }
 
 // living returns the interface of a namespace, or nil. It drops the interface if the namespace is gone. Otherwise the interface's watch
@@ -422,6 +425,9 @@ func (h *Wiring) Reset() error {
 	h.releaseAll(false)
 	return nil
 }
+
+// Close closes all interfaces. They stay in their containers for the next daemon, which may run in this process.
+func (h *Wiring) Close() { h.releaseAll(true) }
 
 func (h *Wiring) releaseAll(stay bool) {
 	h.mu.Lock()
