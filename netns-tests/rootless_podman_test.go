@@ -67,3 +67,21 @@ func TestRootlessPodmanPrivateHome(t *testing.T) {
 	good(t, s.sh("chmod 700 ~/bin/weave"))
 	bad(t, s.sh("podman run --rm --network weave --userns=auto busybox true"), "chmod a+x")
 }
+
+// Containers keep their names and connectivity in each network when the daemon starts again in its own process, as after a restore.
+func TestRootlessPodmanRestore(t *testing.T) {
+	area.In(t, area.Podman)
+	t.Parallel()
+	needsDrivers(t)
+	s := podmanShells(t, 1, true)[0]
+	good(t, s.sh("weave launch --runtime=podman && podman network create -d weave shop"))
+	networks := []string{"weave", "shop"}
+	for _, n := range networks {
+		good(t, s.sh("podman run -d --name web-"+n+" --network "+n+" nginx"))
+		good(t, s.sh("podman run -d --name client-"+n+" --network "+n+" busybox sleep 1000"))
+	}
+	good(t, s.sh("weave backup ~/copy && weave restore ~/copy"))
+	for _, n := range networks {
+		succeeds(t, s.line, "podman exec client-"+n, "wget -T2 -qO- web-"+n)
+	}
+}
