@@ -236,7 +236,7 @@ func TestCheckFirewall(t *testing.T) {
 func TestCheckPassword(t *testing.T) {
 	area.In(t, area.Long)
 	t.Parallel()
-	l := newLab(t, lab.Config{Hosts: 3})
+	l := newLab(t, lab.Config{Hosts: 4})
 	h, shut, open := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	launch(t, shut, "--password", "right")
 	launch(t, open)
@@ -244,6 +244,9 @@ func TestCheckPassword(t *testing.T) {
 	checked(t, h, 1, []string{"--password=wrong", shut.IP}, "problem 10.99.0.2: it refuses this host's password")
 	checked(t, h, 1, []string{"--password=right", shut.IP, open.IP}, "ok 10.99.0.2: it accepts the password", "problem 10.99.0.3: it has no password")
 	checked(t, open, 1, []string{shut.IP}, "problem 10.99.0.2: it refuses this host, which has no password")
+	apart := l.Hosts[3]
+	launch(t, apart, "--password", "right")
+	checked(t, apart, 0, []string{shut.IP}, "untried 10.99.0.2: it has a password, as this host does")
 
 	userRun(t, h.Weave("launch", "--password", "wrong", shut.IP))
 	eventually(t, settle, func() error {
