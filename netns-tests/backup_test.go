@@ -156,9 +156,8 @@ func TestRestoreKeepsContainers(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
 	asRootAndUser(t, 1, func(_ *testing.T, o operator, _ *lab.Lab) {
-		o.does("weave launch; weave expose")
-		o.serves("web", "hello", "weave")
-		o.does("weave service export 127.0.0.1:7000 web:80; weave backup copy; weave restore copy")
+		o.exportsGreeter()
+		o.does("weave backup copy; weave restore copy")
 		o.until(greetedAt7000)
 		o.hasNoFailure()
 	})

@@ -17,6 +17,15 @@ import (
 // greetedAt7000 is a command that succeeds if a server at the host's port 7000 says hello.
 const greetedAt7000 = "timeout 2 bash -c 'head -c5 </dev/tcp/127.0.0.1/7000' | grep hello"
 
+// exportsGreeter launches weave, and exports a container's server for greetedAt7000.
+func (o operator) exportsGreeter() idler {
+	o.t.Helper()
+	o.does("weave launch; weave expose")
+	web := o.serves("web", "hello", "weave")
+	o.does("weave service export 127.0.0.1:7000 web:80")
+	return web
+}
+
 // hasOneFailure waits until the operator's host has one problem, which contains a text.
 func (o operator) hasOneFailure(text string) {
 	o.t.Helper()
@@ -171,17 +180,14 @@ func TestHostFailures(t *testing.T) {
 		"a user's port":     {userOf, losesOwnPort, "weave has port 6793 for now", keepsOwnPort},
 		"a user's port, with a container": {
 			userOf, func(o operator) func() {
-				o.does("weave launch; weave expose")
-				o.serves("web", "hello", "weave")
-				o.does("weave service export 127.0.0.1:7000 web:80")
+				o.exportsGreeter()
 				return o.losesPort(o.host.NS, ":6783")
 			}, "weave has port 6793 for now", hasOwnPort + " && " + greetedAt7000,
 		},
 		"a user's interface": {
 			userOf, func(o operator) func() {
-				o.does("weave launch; weave expose")
-				web := o.serves("web", "hello", "weave")
-				o.does("weave service export 127.0.0.1:7000 web:80; weave stop")
+				web := o.exportsGreeter()
+				o.does("weave stop")
 				release := holdsTap(o.t, web.NS, "ethwe0")
 				o.does("weave launch --resume")
 				return release
