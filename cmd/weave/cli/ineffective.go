@@ -64,11 +64,9 @@ type condition struct {
 // when returns a condition.
 func when(text string, options ...string) condition { return condition{text, options} }
 
-// chose reports whether the user has asked for something with an option. A switch that is off and a default that the last launch has saved
-// ask for nothing.
+// chose reports whether the user has asked for something with an option. A switch that is off asks for nothing.
 func (inv *invocation) chose(c *cli.Context, name string) bool {
-	found := slices.ContainsFunc(inv.file.used, func(one setting) bool { return one.name == name && one.weak })
-	return c.IsSet(name) && !found && c.Value(name) != false
+	return inv.isGiven(c, name) && c.Value(name) != false
 }
 
 // warnIdle warns of those of the named options that are given, and have no effect under a condition.

@@ -38,7 +38,7 @@ func (inv *invocation) givenOptions(c *cli.Context, cfg config.Config) (saved la
 		if !wanted || row.once || row.choice != "" || row.ignored != "" {
 			continue
 		}
-		list, weak := &saved.Options, !c.IsSet(name) || slices.ContainsFunc(inv.file.used, func(s setting) bool { return s.name == name && s.weak })
+		list, weak := &saved.Options, !inv.isGiven(c, name)
 		if inv.file.has(name) {
 			list, weak = &saved.File, true
 		}
@@ -203,4 +203,9 @@ func (inv *invocation) applySaved(c *cli.Context, options []launch.SavedOption) 
 		}
 		inv.file.used = append(inv.file.used, setting{name: o.Name, value: o.Value, saved: true, weak: o.Weak})
 	}
+}
+
+// isGiven reports whether an option's value is the user's. A default that the last launch has saved does not count.
+func (inv *invocation) isGiven(c *cli.Context, name string) bool {
+	return c.IsSet(name) && !slices.ContainsFunc(inv.file.used, func(s setting) bool { return s.name == name && s.weak })
 }
