@@ -51,8 +51,8 @@ func entries(also map[string]string) []entry {
 		},
 		{name: "pasta", title: "pasta, published port", needs: []string{"pasta"}, hint: debian + "passt", asked: true, joinUser: pasta},
 		weaveKernel("weave-fastdp", "weave fastdp (clear)", vxlanOverhead),
-		weaveKernel("weave-ipsec", "weave fastdp (IPsec)", espOverhead, "--password=word", "--fastdp-encryption=ipsec", "--esp-offload"),
-		weaveKernel("weave-ipsec-plain", "weave fastdp (IPsec, no offload)", espOverhead, "--password=word", "--fastdp-encryption=ipsec"),
+		weaveKernel("weave-ipsec", "weave fastdp (IPsec, --esp-offload)", espOverhead, "--password=word", "--fastdp-encryption=ipsec", "--esp-offload"),
+		weaveKernel("weave-ipsec-plain", "weave fastdp (IPsec)", espOverhead, "--password=word", "--fastdp-encryption=ipsec"),
 		weaveKernel("weave-wireguard", "weave fastdp (WireGuard)", wireGuardOverhead, "--password=word", "--fastdp-encryption=wireguard"),
 		weaveWith("weave-chacha20", "--cipher=chacha20"), weaveWith("weave-queues2", "--queues=2"), weaveWith("weave-queues4", "--queues=4"),
 	}
