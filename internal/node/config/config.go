@@ -162,7 +162,7 @@ func (c Config) WithDefaults() (Config, error) {
 	return c, nil
 }
 
-// CheckUser returns an error for an option that needs root where there is none, or the reverse.
+// CheckUser refuses root's options for a rootless daemon, and --egress for root's daemon.
 func (c Config) CheckUser() error {
 	switch {
 	case c.AutoMTU && c.Rootless:
