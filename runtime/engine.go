@@ -36,6 +36,8 @@ type Container struct {
 	// Only Inspect and List report the following.
 	Runtime     string          // the name that Docker gives its OCI runtime, such as "runc"
 	Ports       []PublishedPort // only Docker reports them
+	Image       string          // as the user has named it
+	Exposed     []string        // see ExposedPorts; it includes the published ones
 	Health      Health
 	Started     time.Time     // of its first process
 	StopSignal  int           // by which the engine asks it to end; 0 if the engine does not report Signalled

@@ -217,6 +217,8 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 	}
 	if conf := in.Config; conf != nil {
 		c.Hostname, c.Domain, c.Env, c.Labels = conf.Hostname, conf.Domainname, conf.Env, conf.Labels
+		c.Image = conf.Image
+		c.Exposed = exposed(conf.ExposedPorts)
 		c.StopSignal, c.StopTimeout = signalNumber(cmp.Or(conf.StopSignal, "TERM")), defaultStopTimeout
 		if t := conf.StopTimeout; t != nil && *t >= 0 {
 			c.StopTimeout = time.Duration(*t) * time.Second
@@ -248,6 +250,15 @@ func convert(engine string, in container.InspectResponse) runtime.Container {
 	slices.Sort(c.Aliases)
 	c.Aliases = slices.Compact(c.Aliases)
 	return c
+}
+
+// exposed converts a container's exposed ports.
+func exposed(ports network.PortSet) []string {
+	var texts []string
+	for port := range ports {
+		texts = append(texts, port.String())
+	}
+	return runtime.ExposedPorts(texts)
 }
 
 // published lists the ports that Docker has bound, in order. Without its proxy, Docker binds no IPv6 address for a bridge that has only IPv4.

@@ -44,6 +44,9 @@ func settings(b *bench) {
 			b.Errorf("environment %s: %q, %v; want %q", name, got, ok, want)
 		}
 	}
+	if c.Image == "" || c.Started.IsZero() {
+		b.Errorf("image %q, started at %v", c.Image, c.Started)
+	}
 	if c.Labels["weave"] != "true" || c.Labels["weave.name"] != "a b" {
 		b.Errorf("labels: %q", c.Labels)
 	}

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/enginelist"
@@ -166,6 +168,7 @@ func (e *Engine) Kill(ctx context.Context, id string) error {
 type inspected struct {
 	ID             string // matches Podman's "Id"
 	Name           string
+	ImageName      string
 	IsInfra        bool
 	Path           string
 	Args           []string
@@ -174,17 +177,20 @@ type inspected struct {
 	State          struct {
 		Running, Paused bool
 		Pid             int
+		StartedAt       time.Time
 		Health          struct{ Status string }
 	}
 	Config struct {
 		Hostname, Domainname string
 		Env                  []string
 		Labels               map[string]string
+		ExposedPorts         map[string]any // only in later versions
 	}
 	Mounts          []struct{ Type, Name string }
 	HostConfig      struct{ NetworkMode string }
 	NetworkSettings struct {
 		SandboxKey string
+		Ports      map[string]any // exposed or published; those of the namespace's owner if it shares one
 		Networks   map[string]struct{ Aliases []string }
 	}
 }
@@ -193,8 +199,13 @@ func (in *inspected) convert(engine string) runtime.Container {
 	c := runtime.Container{
 		ID: in.ID, Name: in.Name, Engine: engine, Infra: in.IsInfra, HostsPath: in.HostsPath, ResolvPath: in.ResolvConfPath,
 		Hostname: in.Config.Hostname, Domain: in.Config.Domainname,
-		Env: in.Config.Env, Labels: in.Config.Labels, NetworkMode: in.HostConfig.NetworkMode,
+		Env: in.Config.Env, Labels: in.Config.Labels, NetworkMode: in.HostConfig.NetworkMode, Image: in.ImageName,
 	}
+	ports := slices.Collect(maps.Keys(in.Config.ExposedPorts))
+	if !c.Shares() || len(ports) == 0 {
+		ports = slices.AppendSeq(ports, maps.Keys(in.NetworkSettings.Ports))
+	}
+	c.Exposed = runtime.ExposedPorts(ports)
 	if in.Path != "" { // the effective entrypoint and command, from the image or the user
 		c.Entrypoint = []string{in.Path}
 		if len(in.Args) != 1 || in.Args[0] != in.Path { // Podman repeats a command that has no arguments
@@ -203,6 +214,7 @@ func (in *inspected) convert(engine string) runtime.Container {
 	}
 	if (in.State.Running || in.State.Paused) && in.State.Pid > 0 {
 		c.Running, c.PID = true, in.State.Pid
+		c.Started = in.State.StartedAt
 		c.Health = runtime.HealthOf(in.State.Health.Status, in.State.Paused)
 		if visible(in.NetworkSettings.SandboxKey) {
 			c.Sandbox = in.NetworkSettings.SandboxKey

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	goruntime "runtime"
 	"strings"
 	"syscall"
@@ -92,17 +91,11 @@ func (e *Engine) followCommand(ctx context.Context, since string, to chan<- mess
 		}
 	}()
 
-	args := []string{"--remote=false", "events", "--format=json", "--since=" + since, "--filter=type=container"}
+	args := []string{"events", "--format=json", "--since=" + since, "--filter=type=container"}
 	for action := range changes {
 		args = append(args, "--filter=event="+action)
 	}
-	cmd := exec.CommandContext(ctx, "podman", args...)
-	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // a user's Podman may have forked
-	cmd.WaitDelay = time.Second
-	complaint := &lastLine{}
-	cmd.Stderr = complaint
+	cmd, complaint := command(ctx, args...)
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
