@@ -21,6 +21,7 @@ import (
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
+	"weave.example/weave/stack/policy"
 )
 
 // openNames opens the name catalogue and the name server.
@@ -90,7 +91,7 @@ func (n *node) openNaming(_ context.Context, p *part) error {
 		Cfg: n.cfg, Records: n.records, Residents: n.residents, Ports: n.ports, Bridge: n.bridge, Names: n.names, Health: n.health,
 		Singles: n.claims, Log: n.log,
 	}
-	n.roster = &attach.Roster{Ports: n.ports, Records: n.records, Residents: n.residents, Names: n.names, NamesOf: n.naming.Of}
+	n.roster = &attach.Roster{Ports: n.ports, Records: n.records, Residents: n.residents, Names: n.names, NamesOf: n.naming.Of, StateOf: n.stateOf}
 	if n.names == nil {
 		return nil
 	}
@@ -102,6 +103,14 @@ func (n *node) openNaming(_ context.Context, p *part) error {
 	p.loop(followEngines, "take the names from copies", n.claims.Follow)
 	p.loop(followEngines, "end the claims of removed containers", n.claims.Reap)
 	return nil
+}
+
+// stateOf returns the state that other hosts learn of a container.
+func (n *node) stateOf(id string) string {
+	if n.claims.IsCopy(id) {
+		return policy.StateCopy
+	}
+	return n.health.State(id)
 }
 
 // openResolver takes the DNS queries of containers over from the previous daemon, and serves names in each segment.

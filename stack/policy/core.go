@@ -40,7 +40,7 @@ func New(cfg Config) *Core {
 		Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: rand.New(cfg.Rand), HashFactor: hashFactor, Linger: linger,
 		MaxEntries: MaxEndpoints, MaxBytes: 16 << 10 * MaxEndpoints, Equal: same,
 		Size: func(e Endpoint) int {
-			return e.bytes() + 8*(2+len(e.Names)+2*len(e.Labels)+e.fields()+5*len(e.Addrs)+3*len(e.LinkLocal)+8*len(e.Allowed))
+			return e.bytes() + e.Profile.bytes() + 8*(2+len(e.Names)+2*len(e.Labels)+e.fields()+5*len(e.Addrs)+3*len(e.LinkLocal)+8*len(e.Allowed))
 		},
 	})}
 }

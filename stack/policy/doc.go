@@ -2,7 +2,7 @@
 //
 // The Document is the network's single policy, a versioned text that is replaced as a whole. The higher version wins, then the higher
 // author, then the higher text, so copies converge in any order. An Endpoint is a container or host on one peer, its origin, with the
-// addresses, names and labels that a policy can match.
+// addresses, names and labels that a policy can match, and a Profile for service discovery.
 //
 // A version is the time of its command, or higher if it must be to exceed the version before it. So the later of two commands wins even if
 // neither peer knew of the other's. Clocks may be wrong, so a document also lists what its author knew, and a Core reports the commands

@@ -39,11 +39,15 @@ func macOf(linkLocal netip.Addr) [6]byte {
 }
 
 // With returns e with the names, labels, containers and addresses that only other has. It has no links if one is missing, or an address is
-// in two segments.
+// in two segments. It keeps e's profile, but is StateNew if other is.
 func (e Endpoint) With(other Endpoint) Endpoint {
 	out := Endpoint{ID: e.ID, Names: slices.Clone(e.Names), Labels: map[string]string{}, Containers: slices.Clone(e.Containers)}
+	out.Profile = e.Profile
+	if other.Profile.State == StateNew {
+		out.Profile.State = StateNew
+	}
 	for _, c := range other.Containers {
-		if !slices.ContainsFunc(out.Containers, c.equal) {
+		if !slices.ContainsFunc(out.Containers, c.matchesLike) {
 			out.Containers = append(out.Containers, c)
 		}
 	}
@@ -95,7 +99,9 @@ func (e Endpoint) Trimmed(key string) Endpoint {
 	for i, c := range e.Containers {
 		one := Endpoint{Names: c.Names, Labels: c.Labels}
 		e.Containers[i].Names, e.Containers[i].Labels = one.within(maxFields, maxFields, MaxBytes, "")
+		e.Containers[i].Profile = c.Profile.trimmed()
 	}
+	e.Profile = e.Profile.trimmed()
 	e.Addrs, e.Links, e.LinkLocal = atMost(e.Addrs, MaxAddrs), atMost(e.Links, MaxAddrs), atMost(e.LinkLocal, MaxAddrs)
 	e.Allowed = atMost(e.Allowed, 2*MaxAllowed) // the present and the next
 	e.Names, e.Labels = e.within(MaxNames, MaxLabels, MaxBytes, key)
@@ -130,10 +136,15 @@ func atMost[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 func same(a, b Endpoint) bool {
 	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs) &&
 		slices.Equal(a.Links, b.Links) && slices.Equal(a.LinkLocal, b.LinkLocal) && slices.Equal(a.Allowed, b.Allowed) &&
-		slices.EqualFunc(a.Containers, b.Containers, Container.equal)
+		slices.EqualFunc(a.Containers, b.Containers, Container.equal) && a.Profile.equal(b.Profile)
 }
 
 func (c Container) equal(other Container) bool {
+	return c.matchesLike(other) && c.Profile.equal(other.Profile)
+}
+
+// matchesLike reports whether no policy can tell two containers apart.
+func (c Container) matchesLike(other Container) bool {
 	return slices.Equal(c.Names, other.Names) && maps.Equal(c.Labels, other.Labels) && c.Pod == other.Pod
 }
 
@@ -146,7 +157,7 @@ func (e *Endpoint) fields() int {
 	return count
 }
 
-// bytes returns the total length of the ID, names and labels.
+// bytes returns the total length of the ID, names, labels and containers.
 func (e *Endpoint) bytes() int {
 	size := len(e.ID)
 	for _, n := range e.Names {
@@ -156,7 +167,7 @@ func (e *Endpoint) bytes() int {
 		size += len(k) + len(v)
 	}
 	for _, c := range e.Containers {
-		size += (&Endpoint{Names: c.Names, Labels: c.Labels}).bytes()
+		size += (&Endpoint{Names: c.Names, Labels: c.Labels}).bytes() + c.Profile.bytes()
 	}
 	return size
 }

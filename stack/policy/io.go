@@ -61,6 +61,8 @@ type Endpoint struct {
 	Allowed []netip.Prefix `json:",omitempty"`
 	// Containers describes those that share its namespace, if there are several. Names and Labels sum them up for earlier releases.
 	Containers []Container `json:",omitempty"`
+	// Profile describes the container that owns it.
+	Profile Profile `json:",omitzero"`
 }
 
 // Container is one of several containers of an Endpoint.
@@ -68,6 +70,8 @@ type Container struct {
 	Names  []string
 	Labels map[string]string
 	Pod    bool `json:",omitempty"` // it stands for the pod of the others
+	// Profile is zero for the endpoint's owner, which comes first.
+	Profile Profile `json:",omitzero"`
 }
 
 // Link is the segment, subnet and interface of an address.

@@ -338,7 +338,8 @@ type WireEndpoint struct {
 	Containers []*WireContainer  `protobuf:"bytes,10,rep,name=containers,proto3" json:"containers,omitempty"` // if several share the endpoint's namespace
 	Allowed    []string          `protobuf:"bytes,11,rep,name=allowed,proto3" json:"allowed,omitempty"`       // further subnets that it may use
 	// How many of the last addresses and links only repeat single ones of those. Release 0.5.0 takes them for the endpoint's own.
-	RepeatedAddresses uint32 `protobuf:"varint,12,opt,name=repeated_addresses,json=repeatedAddresses,proto3" json:"repeated_addresses,omitempty"`
+	RepeatedAddresses uint32       `protobuf:"varint,12,opt,name=repeated_addresses,json=repeatedAddresses,proto3" json:"repeated_addresses,omitempty"`
+	Profile           *WireProfile `protobuf:"bytes,13,opt,name=profile,proto3" json:"profile,omitempty"` // of the container that owns it
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -457,12 +458,20 @@ func (x *WireEndpoint) GetRepeatedAddresses() uint32 {
 	return 0
 }
 
+func (x *WireEndpoint) GetProfile() *WireProfile {
+	if x != nil {
+		return x.Profile
+	}
+	return nil
+}
+
 // WireContainer is one of several containers of an endpoint.
 type WireContainer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Pod           bool                   `protobuf:"varint,3,opt,name=pod,proto3" json:"pod,omitempty"` // it stands for the pod of the others
+	Pod           bool                   `protobuf:"varint,3,opt,name=pod,proto3" json:"pod,omitempty"`        // it stands for the pod of the others
+	Profile       *WireProfile           `protobuf:"bytes,4,opt,name=profile,proto3" json:"profile,omitempty"` // none for the owner
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -518,6 +527,90 @@ func (x *WireContainer) GetPod() bool {
 	return false
 }
 
+func (x *WireContainer) GetProfile() *WireProfile {
+	if x != nil {
+		return x.Profile
+	}
+	return nil
+}
+
+// WireProfile describes a container to those who send it requests.
+type WireProfile struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`       // empty for the owner
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // a receiver takes one that it does not know for unhealthy
+	Image         string                 `protobuf:"bytes,3,opt,name=image,proto3" json:"image,omitempty"`
+	Ports         []string               `protobuf:"bytes,4,rep,name=ports,proto3" json:"ports,omitempty"`      // such as "80/tcp"
+	Started       uint32                 `protobuf:"varint,5,opt,name=started,proto3" json:"started,omitempty"` // seconds since 1970
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WireProfile) Reset() {
+	*x = WireProfile{}
+	mi := &file_stack_policy_policy_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WireProfile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WireProfile) ProtoMessage() {}
+
+func (x *WireProfile) ProtoReflect() protoreflect.Message {
+	mi := &file_stack_policy_policy_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WireProfile.ProtoReflect.Descriptor instead.
+func (*WireProfile) Descriptor() ([]byte, []int) {
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *WireProfile) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *WireProfile) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *WireProfile) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *WireProfile) GetPorts() []string {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
+func (x *WireProfile) GetStarted() uint32 {
+	if x != nil {
+		return x.Started
+	}
+	return 0
+}
+
 // WireLink is the segment, subnet and interface of an address.
 type WireLink struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -530,7 +623,7 @@ type WireLink struct {
 
 func (x *WireLink) Reset() {
 	*x = WireLink{}
-	mi := &file_stack_policy_policy_proto_msgTypes[6]
+	mi := &file_stack_policy_policy_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +635,7 @@ func (x *WireLink) String() string {
 func (*WireLink) ProtoMessage() {}
 
 func (x *WireLink) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[6]
+	mi := &file_stack_policy_policy_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +648,7 @@ func (x *WireLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireLink.ProtoReflect.Descriptor instead.
 func (*WireLink) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{6}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WireLink) GetSegment() uint32 {
@@ -593,7 +686,7 @@ type WireAsk struct {
 
 func (x *WireAsk) Reset() {
 	*x = WireAsk{}
-	mi := &file_stack_policy_policy_proto_msgTypes[7]
+	mi := &file_stack_policy_policy_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -605,7 +698,7 @@ func (x *WireAsk) String() string {
 func (*WireAsk) ProtoMessage() {}
 
 func (x *WireAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[7]
+	mi := &file_stack_policy_policy_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -618,7 +711,7 @@ func (x *WireAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireAsk.ProtoReflect.Descriptor instead.
 func (*WireAsk) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{7}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WireAsk) GetIncarnation() uint64 {
@@ -669,7 +762,7 @@ type WireDigest struct {
 
 func (x *WireDigest) Reset() {
 	*x = WireDigest{}
-	mi := &file_stack_policy_policy_proto_msgTypes[8]
+	mi := &file_stack_policy_policy_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -681,7 +774,7 @@ func (x *WireDigest) String() string {
 func (*WireDigest) ProtoMessage() {}
 
 func (x *WireDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[8]
+	mi := &file_stack_policy_policy_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -694,7 +787,7 @@ func (x *WireDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireDigest.ProtoReflect.Descriptor instead.
 func (*WireDigest) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{8}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WireDigest) GetSum() uint64 {
@@ -736,7 +829,7 @@ type WireHeld struct {
 
 func (x *WireHeld) Reset() {
 	*x = WireHeld{}
-	mi := &file_stack_policy_policy_proto_msgTypes[9]
+	mi := &file_stack_policy_policy_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +841,7 @@ func (x *WireHeld) String() string {
 func (*WireHeld) ProtoMessage() {}
 
 func (x *WireHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_stack_policy_policy_proto_msgTypes[9]
+	mi := &file_stack_policy_policy_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +854,7 @@ func (x *WireHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireHeld.ProtoReflect.Descriptor instead.
 func (*WireHeld) Descriptor() ([]byte, []int) {
-	return file_stack_policy_policy_proto_rawDescGZIP(), []int{9}
+	return file_stack_policy_policy_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WireHeld) GetOrigin() []byte {
@@ -812,7 +905,7 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\tendpoints\x18\x04 \x03(\v2\x1d.weave.policy.v1.WireEndpointR\tendpoints\x12\x14\n" +
 	"\x05whole\x18\x05 \x01(\bR\x05whole\x12\x12\n" +
 	"\x04head\x18\x06 \x01(\x04R\x04head\x12\x14\n" +
-	"\x05floor\x18\a \x01(\x04R\x05floor\"\xeb\x04\n" +
+	"\x05floor\x18\a \x01(\x04R\x05floor\"\xa3\x05\n" +
 	"\fWireEndpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -831,20 +924,28 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	" \x03(\v2\x1e.weave.policy.v1.WireContainerR\n" +
 	"containers\x12\x18\n" +
 	"\aallowed\x18\v \x03(\tR\aallowed\x12-\n" +
-	"\x12repeated_addresses\x18\f \x01(\rR\x11repeatedAddresses\x1a9\n" +
+	"\x12repeated_addresses\x18\f \x01(\rR\x11repeatedAddresses\x126\n" +
+	"\aprofile\x18\r \x01(\v2\x1c.weave.policy.v1.WireProfileR\aprofile\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
 	"\x0fMoreLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb6\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x01\n" +
 	"\rWireContainer\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.weave.policy.v1.WireContainer.LabelsEntryR\x06labels\x12\x10\n" +
-	"\x03pod\x18\x03 \x01(\bR\x03pod\x1a9\n" +
+	"\x03pod\x18\x03 \x01(\bR\x03pod\x126\n" +
+	"\aprofile\x18\x04 \x01(\v2\x1c.weave.policy.v1.WireProfileR\aprofile\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +
+	"\vWireProfile\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x14\n" +
+	"\x05image\x18\x03 \x01(\tR\x05image\x12\x14\n" +
+	"\x05ports\x18\x04 \x03(\tR\x05ports\x12\x18\n" +
+	"\astarted\x18\x05 \x01(\rR\astarted\"J\n" +
 	"\bWireLink\x12\x18\n" +
 	"\asegment\x18\x01 \x01(\rR\asegment\x12\x12\n" +
 	"\x04bits\x18\x02 \x01(\rR\x04bits\x12\x10\n" +
@@ -878,7 +979,7 @@ func file_stack_policy_policy_proto_rawDescGZIP() []byte {
 	return file_stack_policy_policy_proto_rawDescData
 }
 
-var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_stack_policy_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_stack_policy_policy_proto_goTypes = []any{
 	(*WireMessage)(nil),   // 0: weave.policy.v1.WireMessage
 	(*WireDocument)(nil),  // 1: weave.policy.v1.WireDocument
@@ -886,32 +987,35 @@ var file_stack_policy_policy_proto_goTypes = []any{
 	(*WireDelta)(nil),     // 3: weave.policy.v1.WireDelta
 	(*WireEndpoint)(nil),  // 4: weave.policy.v1.WireEndpoint
 	(*WireContainer)(nil), // 5: weave.policy.v1.WireContainer
-	(*WireLink)(nil),      // 6: weave.policy.v1.WireLink
-	(*WireAsk)(nil),       // 7: weave.policy.v1.WireAsk
-	(*WireDigest)(nil),    // 8: weave.policy.v1.WireDigest
-	(*WireHeld)(nil),      // 9: weave.policy.v1.WireHeld
-	nil,                   // 10: weave.policy.v1.WireEndpoint.LabelsEntry
-	nil,                   // 11: weave.policy.v1.WireEndpoint.MoreLabelsEntry
-	nil,                   // 12: weave.policy.v1.WireContainer.LabelsEntry
+	(*WireProfile)(nil),   // 6: weave.policy.v1.WireProfile
+	(*WireLink)(nil),      // 7: weave.policy.v1.WireLink
+	(*WireAsk)(nil),       // 8: weave.policy.v1.WireAsk
+	(*WireDigest)(nil),    // 9: weave.policy.v1.WireDigest
+	(*WireHeld)(nil),      // 10: weave.policy.v1.WireHeld
+	nil,                   // 11: weave.policy.v1.WireEndpoint.LabelsEntry
+	nil,                   // 12: weave.policy.v1.WireEndpoint.MoreLabelsEntry
+	nil,                   // 13: weave.policy.v1.WireContainer.LabelsEntry
 }
 var file_stack_policy_policy_proto_depIdxs = []int32{
 	1,  // 0: weave.policy.v1.WireMessage.document:type_name -> weave.policy.v1.WireDocument
 	3,  // 1: weave.policy.v1.WireMessage.delta:type_name -> weave.policy.v1.WireDelta
-	7,  // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
-	8,  // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
+	8,  // 2: weave.policy.v1.WireMessage.ask:type_name -> weave.policy.v1.WireAsk
+	9,  // 3: weave.policy.v1.WireMessage.digest:type_name -> weave.policy.v1.WireDigest
 	2,  // 4: weave.policy.v1.WireDocument.knew:type_name -> weave.policy.v1.WireKnown
 	4,  // 5: weave.policy.v1.WireDelta.endpoints:type_name -> weave.policy.v1.WireEndpoint
-	10, // 6: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
-	6,  // 7: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
-	11, // 8: weave.policy.v1.WireEndpoint.more_labels:type_name -> weave.policy.v1.WireEndpoint.MoreLabelsEntry
+	11, // 6: weave.policy.v1.WireEndpoint.labels:type_name -> weave.policy.v1.WireEndpoint.LabelsEntry
+	7,  // 7: weave.policy.v1.WireEndpoint.links:type_name -> weave.policy.v1.WireLink
+	12, // 8: weave.policy.v1.WireEndpoint.more_labels:type_name -> weave.policy.v1.WireEndpoint.MoreLabelsEntry
 	5,  // 9: weave.policy.v1.WireEndpoint.containers:type_name -> weave.policy.v1.WireContainer
-	12, // 10: weave.policy.v1.WireContainer.labels:type_name -> weave.policy.v1.WireContainer.LabelsEntry
-	9,  // 11: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	6,  // 10: weave.policy.v1.WireEndpoint.profile:type_name -> weave.policy.v1.WireProfile
+	13, // 11: weave.policy.v1.WireContainer.labels:type_name -> weave.policy.v1.WireContainer.LabelsEntry
+	6,  // 12: weave.policy.v1.WireContainer.profile:type_name -> weave.policy.v1.WireProfile
+	10, // 13: weave.policy.v1.WireDigest.held:type_name -> weave.policy.v1.WireHeld
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_stack_policy_policy_proto_init() }
@@ -925,7 +1029,7 @@ func file_stack_policy_policy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_stack_policy_policy_proto_rawDesc), len(file_stack_policy_policy_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"net/netip"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -138,14 +139,14 @@ func wireEndpoint(e entry) *WireEndpoint {
 	if e.Removed {
 		return &WireEndpoint{Id: e.Key, Dead: true}
 	}
-	w := &WireEndpoint{Id: e.Key, MoreLabels: maps.Clone(e.Value.Labels)}
+	w := &WireEndpoint{Id: e.Key, MoreLabels: maps.Clone(e.Value.Labels), Profile: e.Value.Profile.wire()}
 	w.Names, w.Labels = e.Value.within(32, 64, 8<<10, "") // what earlier releases send
 	w.MoreNames = e.Value.Names[len(w.Names):]
 	for k := range w.Labels {
 		delete(w.MoreLabels, k)
 	}
 	for _, c := range e.Value.Containers {
-		w.Containers = append(w.Containers, &WireContainer{Names: c.Names, Labels: c.Labels, Pod: c.Pod})
+		w.Containers = append(w.Containers, &WireContainer{Names: c.Names, Labels: c.Labels, Pod: c.Pod, Profile: c.Profile.wire()})
 	}
 	for _, p := range e.Value.Allowed {
 		w.Allowed = append(w.Allowed, p.String())
@@ -171,13 +172,14 @@ func wireEndpoint(e entry) *WireEndpoint {
 
 // entry decodes and validates an endpoint from another peer.
 func (w *WireEndpoint) entry() (entry, error) {
-	e := Endpoint{ID: w.Id, Names: append(w.Names, w.MoreNames...), Labels: map[string]string{}}
+	e := Endpoint{ID: w.Id, Names: append(w.Names, w.MoreNames...), Labels: map[string]string{}, Profile: w.Profile.profile()}
 	maps.Copy(e.Labels, w.MoreLabels)
 	maps.Copy(e.Labels, w.Labels)
 	for _, c := range w.Containers {
-		e.Containers = append(e.Containers, Container{Names: c.Names, Labels: c.Labels, Pod: c.Pod})
+		e.Containers = append(e.Containers, Container{Names: c.Names, Labels: c.Labels, Pod: c.Pod, Profile: c.Profile.profile()})
 	}
 	bad := e.ID == "" || !e.Fits() || len(w.Addresses) > MaxAddrs
+	bad = bad || !e.Profile.fits() || slices.ContainsFunc(e.Containers, func(c Container) bool { return !c.Profile.fits() })
 	for _, b := range w.Addresses {
 		a, ok := netip.AddrFromSlice(b)
 		e.Addrs = append(e.Addrs, a.Unmap())

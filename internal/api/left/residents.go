@@ -28,6 +28,7 @@ func ResidentOf(c runtime.Container, namespace runtime.Target) Resident {
 	return Resident{Namespace: namespace, Container: runtime.Container{
 		ID: c.ID, Name: c.Name, Engine: c.Engine, Labels: c.Labels, Infra: c.Infra, InfraID: c.InfraID, Joins: c.Joins || c.Shares(),
 		Running: true, PID: c.PID, HostsPath: c.HostsPath, ResolvPath: c.ResolvPath, Dir: c.Dir,
+		Image: c.Image, Exposed: c.Exposed, Started: c.Started.UTC(),
 	}}
 }
 

@@ -23,6 +23,8 @@ type Roster struct {
 	Names     *names.Loop // nil if names are not served
 	// NamesOf returns the DNS names that a container gets when it starts.
 	NamesOf func(runtime.Container) []string
+	// StateOf returns the policy.Profile.State of an owner or a container.
+	StateOf func(id string) string
 }
 
 // Count returns how many containers and namespaces are attached.
@@ -58,7 +60,14 @@ func (r *Roster) Endpoint(id string) policy.Endpoint {
 		one.Allowed = p.Allowed
 		e = e.With(one)
 	}
+	e.Profile = r.profile(id)
 	return r.withMembers(called(e, r.containerOf(list[0]), r.Names.Of(id)), r.beside(list[0]), nil)
+}
+
+// profile describes an owner or a container, without its ID.
+func (r *Roster) profile(id string) policy.Profile {
+	c, _ := r.Residents.Get(id)
+	return policy.Profile{State: r.StateOf(id), Image: c.Image, Ports: c.Exposed, Started: c.Started}
 }
 
 // Members returns an owner's container, and the others that run in its namespace. Only their IDs, names and labels are certain to be set.
@@ -107,7 +116,9 @@ func (r *Roster) withMembers(e policy.Endpoint, others []left.Resident, coming m
 	for _, m := range others {
 		one := called(policy.Endpoint{}, m.Container, append(r.Names.Of(m.ID), coming[m.ID]...))
 		e = e.With(one)
-		e.Containers = append(e.Containers, policy.Container{Names: one.Names, Labels: one.Labels, Pod: m.Infra})
+		profile := r.profile(m.ID)
+		profile.ID = m.ID
+		e.Containers = append(e.Containers, policy.Container{Names: one.Names, Labels: one.Labels, Pod: m.Infra, Profile: profile})
 		unknown += " " + one.Labels[filter.UnknownLabel]
 	}
 	if doubts := strings.Fields(unknown); len(doubts) > 0 {
@@ -133,6 +144,9 @@ func (r *Roster) host() policy.Endpoint {
 func (r *Roster) coming(req Request) policy.Endpoint {
 	e := policy.Interface(req.Segment, runtime.LinkLocal(req.MAC), req.Addresses)
 	e.ID = req.Owner
+	if req.Owner != api.HostOwner && !r.Ports.Has(req.Owner) {
+		e.Profile.State = policy.StateNew
+	}
 	c := r.containerOf(req.Port())
 	names := slices.Clone(req.Names)
 	ofMember := map[string][]string{}

@@ -115,6 +115,8 @@ type Config struct {
 	SharesBridge bool `json:"-"`
 	// AllowCapture lets every host of the network capture the packets of this host's containers.
 	AllowCapture bool
+	// Discovery names the networks whose containers the socket in Paths.Discovery describes. Without any there is no such socket.
+	Discovery []string `json:",omitempty"`
 
 	AllowSpoof bool // containers of engines may send from MAC and IP addresses that are not theirs
 
@@ -203,6 +205,9 @@ func (p Paths) Tunnels() string { return filepath.Join(p.Run, "wireguard.netns")
 
 // Segments returns the pattern of the paths that keep the network namespaces of segments alive. The * stands for the segment's number.
 func (p Paths) Segments() string { return filepath.Join(p.Run, "segment-*.netns") }
+
+// Discovery returns the directory that users mount into a reverse proxy.
+func (p Paths) Discovery() string { return filepath.Join(p.Run, "discovery") }
 
 // Store returns the path of the state file.
 func (p Paths) Store() string { return filepath.Join(p.State, "weave.db") }

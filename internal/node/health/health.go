@@ -130,7 +130,7 @@ func Open(cfg Config) *Monitor {
 	return m
 }
 
-// OnChange subscribes to the changes of ForNames. f may fail only when its context ends. OnChange must be called before Run.
+// OnChange subscribes to the changes of ForNames and State. f may fail only when its context ends. OnChange must be called before Run.
 func (m *Monitor) OnChange(f func(ctx context.Context, id string) error) {
 	m.onChange = append(m.onChange, f)
 }
@@ -174,6 +174,14 @@ func (m *Monitor) Healthy(id string) bool {
 	return m.combined(id) == "" && slices.ContainsFunc(m.household(id), func(id string) bool { return m.conditionOf(id).passed })
 }
 
+// State is like ForNames, but tells the two kinds of fit containers apart.
+func (m *Monitor) State(id string) string {
+	if m.Healthy(id) {
+		return string(runtime.Healthy)
+	}
+	return cmp.Or(m.combined(id), string(runtime.Unchecked))
+}
+
 func (m *Monitor) conditionOf(id string) condition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -210,7 +218,7 @@ func (m *Monitor) change(ctx context.Context, id string, change func(*condition)
 	if now.Dir != was.Dir {
 		m.later(func(ctx context.Context) { m.watchCheck(ctx, id) })
 	}
-	if now.health() != was.health() {
+	if now.health() != was.health() || now.passed != was.passed {
 		m.announce(ctx, m.household(id)...)
 	}
 }

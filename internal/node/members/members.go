@@ -152,7 +152,7 @@ func (t *Table) forFilter(k Key, e policy.Endpoint) filter.Endpoint {
 	}
 	var containers []filter.Container
 	for _, c := range e.Containers {
-		containers = append(containers, filter.Container(c))
+		containers = append(containers, filter.Container{Names: c.Names, Labels: c.Labels, Pod: c.Pod})
 	}
 	return filter.Endpoint{
 		ID: k.Origin.String() + "/" + k.ID, Peer: k.Origin.String(), Nickname: t.nicknames[k.Origin], Containers: containers,
@@ -178,7 +178,7 @@ func (t *Table) Directory() *directory.Directory {
 	d := &directory.Directory{Networks: append(view.Networks.Names(), networks.Default)}
 	for _, k := range keys {
 		e := EntryOf(new(t.forFilter(k, t.known[k])))
-		e.Interfaces = interfacesOf(k, t.known[k], view.Networks)
+		e.Interfaces = Interfaces(k, t.known[k], view.Networks)
 		d.Entries = append(d.Entries, e)
 	}
 	t.snapshot, t.seen = d, view
@@ -202,8 +202,8 @@ func EntryOf(e *filter.Endpoint) directory.Entry {
 	return out
 }
 
-// interfacesOf groups an endpoint's addresses by segment. Earlier releases announce no segments; the subnets tell them.
-func interfacesOf(k Key, e policy.Endpoint, all networks.List) (list []api.Interface) {
+// Interfaces groups an endpoint's addresses by segment. Earlier releases announce no segments; the subnets tell them.
+func Interfaces(k Key, e policy.Endpoint, all networks.List) (list []api.Interface) {
 	for i, a := range e.Addrs {
 		link := policy.Link{Bits: uint8(a.BitLen())}
 		if i < len(e.Links) {

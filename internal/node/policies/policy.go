@@ -83,6 +83,8 @@ type Host struct {
 	Clients func() []Client             // may be nil; call Wake when the result changes
 	Hosts   func() map[peer.Name]string // returns the nicknames of all hosts, reachable or not
 	Policed func(bool)                  // learns whether there is a policy that is no audit, before a command on it returns
+	// Remember saves the endpoints of other peers even without a policy.
+	Remember bool
 }
 
 // Endpoints provides this host's endpoints.
@@ -262,16 +264,25 @@ func savePolicy(d policy.Document) store.Save {
 	return store.Save{Key: keyPolicy, Value: text}
 }
 
-// save stores the endpoints of other peers, so that a restarted daemon does not block them until it hears from these peers.
+// remembers reports whether the endpoints of other peers are saved.
+func (l *Loop) remembers() bool { return l.doc != nil || l.Remember }
+
+// saveLater schedules the saving of a peer's endpoints.
+func (l *Loop) saveLater(origin peer.Name) {
+	l.dirty[origin] = true
+	if l.due.save.IsZero() {
+		l.due.save = time.Now().Add(policySaving)
+	}
+}
+
+// save stores the endpoints of other peers, so that a restarted daemon does not block or omit them until it hears from these peers. It
+// deletes those that are no longer kept up to date.
 func (l *Loop) save() {
 	l.due.save = time.Time{}
-	if l.doc == nil {
-		return
-	}
 	var saves []store.Save
 	for name := range l.dirty {
 		s := store.Save{Key: policyOrigin + name.String()}
-		if list := l.core.Endpoints(name); len(list) > 0 {
+		if list := l.core.Endpoints(name); len(list) > 0 && l.remembers() {
 			s.Value, _ = json.Marshal(savedOrigin{l.Table.Nickname(name), list}) // cannot fail
 		}
 		saves = append(saves, s)
@@ -327,6 +338,20 @@ func Open(host Host, log *slog.Logger) *Loop {
 	l.current.Store(new(l.core.Document()))
 	l.applyDocument()
 	return l
+}
+
+// Listed returns the reachable hosts, each with whether the Table has all of its endpoints. It fails only if ctx ends.
+func (l *Loop) Listed(ctx context.Context) (map[peer.Name]bool, error) {
+	listed := map[peer.Name]bool{l.Name: true}
+	_, err := l.ask(ctx, inspection(func() {
+		for n := range l.reported {
+			listed[n] = n == l.Name || l.core.Listed(n)
+		}
+	}))
+	if err != nil {
+		return nil, err
+	}
+	return listed, nil
 }
 
 // Wake makes the loop read the clients again.

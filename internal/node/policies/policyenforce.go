@@ -18,6 +18,12 @@ func (l *Loop) applyDocument() {
 	defer func() { l.Policed(l.denies()) }()
 	l.due.retry = time.Time{}
 	d := l.core.Document()
+	all := l.Table.All()
+	for k := range all {
+		if l.remote(k) {
+			l.saveLater(k.Origin)
+		}
+	}
 	if d.Text == "" {
 		l.doc, l.members, l.unread = nil, nil, nil
 		l.readable = ""
@@ -30,13 +36,9 @@ func (l *Loop) applyDocument() {
 	doc := l.barUncovered(l.withAllowed(l.parse(d).WithSites(l.sites)))
 	l.doc = doc
 	l.members = filter.NewMembers(doc)
-	for k, e := range l.Table.All() {
+	for k, e := range all {
 		l.members.Put(l.Table.ForFilter(k, e))
-		if l.remote(k) {
-			l.dirty[k.Origin] = true
-		}
 	}
-	l.due.save = time.Now().Add(policySaving)
 	l.noteResult(l.enforce())
 	l.log.Info("policy", "version", d.Number, "author", d.Author, "rules", len(doc.Rules), "groups", len(doc.Groups), "audit", doc.Audit)
 	l.Show()
@@ -117,6 +119,9 @@ func (l *Loop) record(list []policy.Change) []filter.Change {
 			l.Table.SetStopped(k, l.Ends.Stopped(c.ID))
 		}
 		holders = l.allowed.note(k, c.Endpoint) || holders
+		if l.remote(k) && l.remembers() {
+			l.saveLater(c.Origin)
+		}
 		if l.members == nil {
 			continue
 		}
@@ -125,12 +130,6 @@ func (l *Loop) record(list []policy.Change) []filter.Change {
 			all = append(all, l.members.Remove(e.ID)...)
 		} else {
 			all = append(all, l.members.Put(e)...)
-		}
-		if l.remote(k) {
-			l.dirty[c.Origin] = true
-			if l.due.save.IsZero() {
-				l.due.save = time.Now().Add(policySaving)
-			}
 		}
 	}
 	if holders && l.doc != nil && !l.allowed.sides.Equal(l.allowedSides()) {

@@ -22,6 +22,7 @@ type Table struct {
 	run      string
 	log      *slog.Logger
 	onChange []func(ids ...string)
+	onPut    []func(id string)
 	policed  atomic.Bool
 
 	mu      sync.Mutex
@@ -43,6 +44,9 @@ func Open(ps *ports.Ports, run string, log *slog.Logger) *Table {
 // OnChange subscribes to the changes in shared namespaces. f gets the IDs of the owner and of all containers there. OnChange must be called
 // before any loop runs.
 func (t *Table) OnChange(f func(ids ...string)) { t.onChange = append(t.onChange, f) }
+
+// OnPut subscribes to the containers that have come or changed, even alone in their namespaces. It must be called before any loop runs.
+func (t *Table) OnPut(f func(id string)) { t.onPut = append(t.onPut, f) }
 
 // changed announces that r has come, gone or changed.
 func (t *Table) changed(r left.Resident) {
@@ -81,7 +85,7 @@ func (t *Table) Load() {
 	}
 }
 
-// Put adds a running container, unless it is in the host's namespace. For a known one it takes over the name, and labels that were unknown.
+// Put adds a running container, unless it is in the host's namespace. For a known one it takes over the name, and what was unknown.
 func (t *Table) Put(c runtime.Container) {
 	if t == nil {
 		return
@@ -112,6 +116,9 @@ func (t *Table) put(r left.Resident) {
 	}
 	if changed {
 		t.changed(r)
+		for _, f := range t.onPut {
+			f(r.ID)
+		}
 	}
 }
 
@@ -123,6 +130,11 @@ func updated(was, now left.Resident) left.Resident {
 	}
 	if !now.Infra || was.Name == was.ID {
 		was.Name = now.Name
+	}
+	if now.Image != "" {
+		was.Image = now.Image
+		was.Exposed = now.Exposed
+		was.Started = now.Started
 	}
 	was.Infra = was.Infra || now.Infra
 	was.Dir = cmp.Or(was.Dir, now.Dir)
