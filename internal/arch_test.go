@@ -65,6 +65,7 @@ var rules = map[string]rule{
 	"runtime/enginelist":           {may: []string{"runtime"}, reason: "what edges to engines have in common"},
 	"runtime/proxy":                {may: []string{"internal/util/resolvconf", "runtime", "internal/util/textfile"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason},
 	"runtime/plugin":               {may: []string{"internal/util/peercred", "runtime"}, tests: []string{"internal/testing/nstest", "netns-tests/lab"}, reason: edgeReason},
+	"runtime/discovery":            {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/cni":                  {reason: edgeReason},
 	"runtime/process":              {may: []string{"runtime"}, reason: edgeReason},
 	"runtime/hostsfile":            {may: []string{"internal/util/resolvconf", "internal/util/textfile", "runtime"}, reason: edgeReason},
@@ -188,8 +189,15 @@ var rules = map[string]rule{
 		reason: "a label's addresses are independent of the container's way in",
 	},
 	"internal/node/members": {
-		may:    []string{"internal/api", "internal/directory", "peer", "runtime/networks", "stack/filter", "stack/policy"},
+		may:    []string{"internal/api", "internal/directory", "peer", "runtime", "runtime/networks", "stack/filter", "stack/policy"},
 		reason: "who is in the network is independent of what the policy allows",
+	},
+	"internal/node/discovery": {
+		may: []string{
+			"dns", "internal/api", "internal/node/members", "internal/node/queue", "internal/util/ticker", "peer", "runtime", "runtime/discovery",
+			"runtime/networks", "stack/filter", "stack/policy",
+		},
+		reason: "it shows what hosts have announced, and asks no engine",
 	},
 	"internal/node/flows": {
 		may: []string{
@@ -281,9 +289,10 @@ var rules = map[string]rule{
 	"internal/node/podman": {
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/naming", "internal/node/networks",
-			"internal/node/ports", "internal/node/records", "internal/node/resolver", "internal/platform/podman/hook", "internal/store",
-			"internal/util/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
+			"internal/node/ports", "internal/node/records", "internal/node/residents", "internal/node/resolver", "internal/platform/podman/hook",
+			"internal/store", "internal/util/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
 		},
+		tests:  []string{"internal/node/nodetest"},
 		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
 	},
 	"internal/node/records": {
@@ -465,7 +474,7 @@ var rules = map[string]rule{
 		may: []string{
 			"internal/directory", "internal/util/resolvconf", "internal/api/client", "internal/view/render", "internal/api", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/platform/swarm", "internal/tool/check", "internal/tool/lab", "internal/tool/run", "internal/tool/suggest", "internal/tool/top",
 			"internal/view/console", "internal/util/fileutil", "internal/util/textfile", "internal/pcap/pcapng", "internal/tool/migrate",
-			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/sandbox",
+			"internal/node", "internal/node/config", "runtime/docker", "runtime/kubernetes/client", "runtime/networks", "runtime/sandbox",
 		},
 		tests:  []string{"cmd/weave/cli/clitest", "internal/view/console/consoletest"},
 		reason: "a verb reads its options and makes one call: to the daemon, or to the package that does its work",
@@ -474,7 +483,7 @@ var rules = map[string]rule{
 	"internal/launch": {
 		may: []string{
 			"internal/node/docker", "internal/util/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/view/console", "internal/util/fileutil",
-			"internal/util/diskfault", "internal/view/render", "internal/util/resident", "internal/util/ticker", "runtime/sandbox", "runtime/shim", "packaging",
+			"internal/util/diskfault", "internal/view/render", "internal/util/resident", "internal/util/ticker", "runtime/discovery", "runtime/sandbox", "runtime/shim", "packaging",
 		},
 		tests:  []string{"internal/view/console/consoletest"},
 		reason: "it runs the node as a whole; options and Podman are given to it",

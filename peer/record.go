@@ -51,6 +51,8 @@ const (
 	CapReturning
 	// CapOccupants means that the peer announces which networks it has in its segments. A peer without it gets the frames of all.
 	CapOccupants
+	// CapDiscovery means that the peer shows the network's containers to other programs, so it needs their exposed ports.
+	CapDiscovery
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.

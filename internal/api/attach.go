@@ -17,6 +17,8 @@ var (
 	// ListContainers lists the attached containers and the exposed host. An unknown name is a warning and no failure, because scripts ask
 	// this way whether a container is attached.
 	ListContainers = Op[ContainersRequest, ContainerList]{Route: "GET /ps"}
+	// ListLabels lists the labels and ports of all hosts' containers. It is not public, because labels may hold secrets.
+	ListLabels = Op[None, []ContainerLabels]{Route: "GET /labels"}
 )
 
 // AttachRequest names a network namespace and addresses for it.
@@ -68,6 +70,14 @@ func (q ContainersRequest) Form() Form {
 		return FormTable
 	}
 	return FormText
+}
+
+// ContainerLabels is an element of the reply of ListLabels. It sums up the containers that share a namespace.
+type ContainerLabels struct {
+	Peer   string // the name of its host
+	ID     string // as in Interface
+	Labels map[string]string
+	Ports  []string // the exposed ones, such as "80/tcp"
 }
 
 // ContainerList is the reply of ListContainers.

@@ -86,16 +86,23 @@ type HostContainers struct {
 type ListedInterface struct {
 	ID, Name, Network, MAC string
 	Addresses              []netip.Prefix
-	Health                 string `json:",omitempty"`
+	Health                 string            `json:",omitempty"`
+	Labels                 map[string]string `json:",omitempty"`
+	Ports                  []string          `json:",omitempty"`
 }
 
-// ListContainers returns the containers of each host, sorted by name.
-func (s Survey) ListContainers() []HostContainers {
+// ListContainers returns the containers of each host, sorted by name, with those of the labels that are theirs.
+func (s Survey) ListContainers(labels ...ContainerLabels) []HostContainers {
+	known := map[[2]string]ContainerLabels{}
+	for _, one := range labels {
+		known[[2]string{one.Peer, one.ID}] = one
+	}
 	list := []HostContainers{}
 	for _, h := range s.byLabel() {
 		own := []ListedInterface{}
 		for _, c := range h.Containers {
-			own = append(own, ListedInterface{c.ID, c.Name, c.Network, c.MAC, append([]netip.Prefix{}, c.Addresses...), c.Health})
+			more := known[[2]string{h.Name, c.ID}]
+			own = append(own, ListedInterface{c.ID, c.Name, c.Network, c.MAC, append([]netip.Prefix{}, c.Addresses...), c.Health, more.Labels, more.Ports})
 		}
 		slices.SortStableFunc(own, func(a, b ListedInterface) int { return strings.Compare(a.Name, b.Name) })
 		list = append(list, HostContainers{h.Name, h.NickName, h.absence(), own})

@@ -77,6 +77,7 @@ func (o Options) Flags() (all []SavedOption) {
 	}
 	add("advertise-address", commas(n.Advertise), "")
 	add("trusted-subnets", commas(n.TrustedSubnets), "")
+	add("discovery", commas(n.Discovery), "")
 	add("conn-limit", n.ConnLimit, config.DefaultConnLimit)
 	add("cipher", n.Cipher, config.CipherAuto)
 	add("mtu", n.MTU, 0)

@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/node/docker"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/console"
+	"weave.example/weave/runtime/discovery"
 	"weave.example/weave/runtime/shim"
 )
 
@@ -96,6 +97,7 @@ func (h *Host) RemoveFiles() error {
 	d, own := h.Dirs, Dirs{Run: h.Dirs.ownRun()} // own is used by a launch without a login session
 	removed := fileutil.Remove(d.logPath(), d.logPath()+".1", d.portPath(), d.optionsPath(), d.markPath(), d.unsavedPath(), d.failedPath(),
 		d.handoverLockPath(), d.lockPath(), d.stateLockPath(), own.lockPath())
+	removed = errors.Join(removed, discovery.Remove(config.Paths{Run: d.Run}.Discovery()), discovery.Remove(config.Paths{Run: own.Run}.Discovery()))
 	_ = os.Remove(own.Run) // fails if it holds other files
 	return errors.Join(released, removed)
 }

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"net/netip"
+	"slices"
+	"sync/atomic"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
@@ -10,7 +12,9 @@ import (
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/podman"
 	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
+	libpod "weave.example/weave/runtime/podman"
 )
 
 // openDocker opens Docker's network drivers.
@@ -81,5 +85,27 @@ func (n *node) openPodman(_ context.Context, p *part) error {
 		p.describe = nets.Describe
 	}
 	p.operations = append(nets.Operations(), hooks.Operations()...)
+	return nil
+}
+
+// openProfiles lets the daemon learn the exposed ports of Podman's containers while Podman has no service.
+func (n *node) openProfiles(_ context.Context, p *part) error {
+	changed := make(chan struct{}, 1)
+	var shown atomic.Bool
+	look := func(v *peer.View) {
+		now := slices.ContainsFunc(v.Peers, func(p *peer.PeerView) bool { return p.Capabilities&peer.CapDiscovery != 0 })
+		if shown.Swap(now) != now {
+			queue.Wake(changed)
+		}
+	}
+	look(n.mesh.View.Load())
+	n.mesh.WatchView(look)
+	n.ports.OnChange(func(string) { queue.Wake(changed) })
+	n.residents.OnPut(func(string) { queue.Wake(changed) })
+	profiles := &podman.Profiles{
+		Residents: n.residents, Changed: changed, Inspect: libpod.InspectLocal, Log: n.log.With("part", "discovery"),
+		Needed: func() bool { return shown.Load() && !n.engines.Named(config.EnginePodman).Connected() },
+	}
+	p.loop(answer, "read the ports of Podman's containers", profiles.Run)
 	return nil
 }

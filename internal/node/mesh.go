@@ -74,6 +74,9 @@ func (n *node) meshConfig() peer.Config {
 	if n.isNewcomer() {
 		cfg.Capabilities |= peer.CapNewcomer
 	}
+	if len(n.cfg.Discovery) > 0 {
+		cfg.Capabilities |= peer.CapDiscovery
+	}
 	if n.cfg.UsesAES() {
 		cfg.Capabilities |= peer.CapAES
 	}

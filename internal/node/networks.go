@@ -38,6 +38,7 @@ func (n *node) openCatalogue(_ context.Context, p *part) error {
 		}
 	}
 	n.known = members.New(n.catalogue.View)
+	p.operations = []api.Handler{api.Value(api.ListLabels, n.known.Labels)}
 	return nil
 }
 

@@ -152,3 +152,6 @@ func (l List) Reserves(a netip.Addr) bool {
 func (l List) IsGateway(a netip.Addr) bool {
 	return l.first(func(n *Network) bool { return n.Gateway == a || n.Gateway6 == a }) != nil
 }
+
+// IsName reports whether a network can have a name.
+func IsName(name string) bool { return len(name) <= MaxName && nameText.MatchString(name) }

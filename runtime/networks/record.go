@@ -156,7 +156,7 @@ func (w *WireNetwork) record() (*record, error) {
 // check validates a network. Its errors are for users.
 func (n *Network) check() error {
 	switch {
-	case len(n.Name) > MaxName || !nameText.MatchString(n.Name):
+	case !IsName(n.Name):
 		return fmt.Errorf("the name %.140q should be 1 to %d letters, digits, dots, hyphens and underscores, beginning with a letter or digit", n.Name, MaxName)
 	case len(n.Engine) > MaxName || len(n.Host) > 256 || !utf8.ValidString(n.Engine+n.Host):
 		return errors.New("the names of the engine and the host are too long, or not valid text")

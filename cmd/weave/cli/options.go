@@ -321,6 +321,10 @@ func containerOptions(cfg *config.Config) optionGroup {
 			read: into(&cfg.AllowUnenforcedPolicy),
 		},
 		{flag: &cli.BoolFlag{Name: "allow-capture", Usage: "let other hosts capture the packets of containers here"}, read: into(&cfg.AllowCapture)},
+		{
+			flag: &cli.StringSliceFlag{Name: "discovery", Usage: "show all hosts' containers in these `networks` at a read-only Docker socket"},
+			read: parsed(&cfg.Discovery, parseDiscovery),
+		},
 		{flag: &cli.StringFlag{Name: "network-policies", Usage: "enforce the network policies of the cluster in this `kubeconfig`"}, path: true},
 		{flag: &cli.StringFlag{Name: "kubernetes-node", Usage: "`name` of this host in that cluster", DefaultText: "the host name"}},
 		{flag: &cli.BoolFlag{Name: "egress", Usage: "without root: give containers a default route through this host"}, read: into(&cfg.Egress)},

@@ -22,6 +22,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/kubernetes/client"
+	"weave.example/weave/runtime/networks"
 )
 
 // A reader checks the value of the named flag and stores it.
@@ -155,6 +156,20 @@ func parseSubnets(texts []string) ([]netip.Prefix, error) {
 		out = append(out, p.Masked())
 	}
 	return out, nil
+}
+
+// parseDiscovery parses the names of networks. They need not exist yet.
+func parseDiscovery(texts []string) (names []string, err error) {
+	for _, name := range commaList(texts) {
+		if name == "true" || name == "false" || !networks.IsName(name) {
+			return nil, fmt.Errorf("invalid --discovery %q, should name networks with commas between, as in --discovery proxy; "+
+				"--no-discovery is about peers", name)
+		}
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names, nil
 }
 
 // parseAdvertised parses addresses and adds port to those without one.

@@ -10,6 +10,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/directory"
+	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/view/render"
 )
@@ -97,8 +98,15 @@ func (inv *invocation) psFromSurvey(c *cli.Context, names []string) error {
 	if err != nil {
 		return err
 	}
+	var labels []api.ContainerLabels
+	if c.Bool("json") {
+		labels, err = client.Get(c.Context, inv.Client(), api.ListLabels)
+	}
+	if err != nil && !launch.IsAbsent(err) { // the daemon of an earlier release has none
+		return err
+	}
 	survey, unknown := directory.Select(survey, names)
-	list := survey.ListContainers()
+	list := survey.ListContainers(labels...)
 	if network := c.String("network"); network != "" {
 		for i, h := range list {
 			list[i].Containers = slices.DeleteFunc(h.Containers, func(one api.ListedInterface) bool { return one.Network != network })

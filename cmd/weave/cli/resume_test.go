@@ -62,7 +62,7 @@ func TestResumeKeepsEveryOption(t *testing.T) {
 		"--ipalloc-default-subnet=10.2.1.0/24", "--ipalloc-init=seed=8a:3e:3e:3e:3e:3e,::2", "--ipalloc-range-v6=fd00:1::/64", "--reclaim-after=1h",
 		"--dns-domain=a.b", "--dns-ttl=7", "--dns-listen-address=192.0.2.1:54", "--dns-upstream=192.0.2.53", "--dns-fallback-timeout=1s",
 		"--resolv-conf=/dev/null", "--runtime=docker,podman", "--docker-api=unix:///d", "--podman-api=unix:///p", "--allow-spoof", "--allow-unenforced-policy", "--allow-capture",
-		"--egress", "-H=tcp://127.0.0.1:1", "-H=/h", "--hostname-from-label=l", "--hostname-match=^(x+),$", "--hostname-replacement=y$1", "--tlscacert=/ca",
+		"--discovery=proxy,weave", "--egress", "-H=tcp://127.0.0.1:1", "-H=/h", "--hostname-from-label=l", "--hostname-match=^(x+),$", "--hostname-replacement=y$1", "--tlscacert=/ca",
 		"--tlscert=/c", "--tlskey=/k", "--without-dns", "--no-multicast-route", "--no-rewrite-hosts", "--no-default-ipalloc", "--rewrite-inspect",
 		"--tls", "--tlsverify", "--plugin-socket=/a.sock", "--plugin-mesh-socket=/b.sock", "--no-restart", "--log-level=debug",
 	}

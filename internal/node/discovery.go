@@ -1,0 +1,46 @@
+package node
+
+import (
+	"context"
+	"net/netip"
+
+	"weave.example/weave/internal/node/discovery"
+	"weave.example/weave/peer"
+)
+
+// openDiscovery opens the socket that describes the containers of all hosts.
+func (n *node) openDiscovery(_ context.Context, p *part) error {
+	d := discovery.Open(discovery.Config{
+		Shown: n.cfg.Discovery, Subnet: n.cfg.Addresses.DefaultSubnet, Dir: n.cfg.Paths.Discovery(), Table: n.known, Networks: n.catalogue.List,
+		Log: n.log.With("part", "discovery"),
+		Hosts: func(ctx context.Context) (discovery.Hosts, error) {
+			listed, err := n.policy.Listed(ctx)
+			return discovery.Hosts{Listed: listed, Silent: n.mesh.Silent(), Gone: n.mesh.View.Load().Gone, Carried: n.mesh.Carried()}, err
+		},
+		Named: func(host peer.Name, a netip.Addr) (string, bool) {
+			if n.names == nil { // nothing tells the health of an earlier release's containers
+				return "", true
+			}
+			return n.names.HealthAt(host, a)
+		},
+	})
+	n.known.OnChange(d.Changed)
+	n.mesh.WatchView(func(*peer.View) { d.Changed() })
+	n.mesh.WatchCarried(d.Changed)
+	p.loop(answer, "serve discovery", d.Run)
+	p.loop(answer, "follow the networks for discovery", func(ctx context.Context) error {
+		changed, stop := n.catalogue.Watch()
+		defer stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-changed:
+				d.Changed()
+			}
+		}
+	})
+	p.describe = d.Describe
+	p.close = d.Close
+	return nil
+}
