@@ -71,6 +71,8 @@ func commandsOf(t *testing.T, page string) []typed {
 		case input:
 			out[len(out)-1].command += "\n" + line
 			input = line != "END"
+		case len(out) > 0 && strings.HasSuffix(out[len(out)-1].command, `\`):
+			out[len(out)-1].command += "\n" + line
 		case m != nil:
 			out = append(out, typed{line: n + 1, host: int(cmp.Or(m[1], "1")[0] - '1'), command: m[2]})
 			input = strings.HasSuffix(line, "<<'END'")

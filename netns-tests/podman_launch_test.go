@@ -46,6 +46,7 @@ type podmanShell struct {
 	*lab.Machine
 	user bool
 	bin  string // the directory of the weave command
+	dir  string // the working directory; "" for the usual one
 }
 
 // inForeground starts a command line that runs a daemon in the foreground. The lab searches its output for crashes.
@@ -64,7 +65,7 @@ func newPodmanShell(t *testing.T, m *lab.Machine, user bool) podmanShell {
 	t.Cleanup(func() { _ = os.RemoveAll(bin) })
 	must(t, os.Chmod(bin, 0o755))
 	good(t, m.Run("install", weaveCommand(t, m)[0], bin+"/weave"))
-	return podmanShell{m, user, bin}
+	return podmanShell{Machine: m, user: user, bin: bin}
 }
 
 // podmanShells returns shells on n machines with weave and the pages' images. Neither weave nor Podman's service runs.
@@ -90,6 +91,9 @@ func (s podmanShell) importImages(t *testing.T) {
 // sh runs a line. $CONFIG is the directory of Podman's configuration, and $BIN that of weave.
 func (s podmanShell) sh(line string) lab.Result {
 	line = "BIN=" + s.bin + "; PATH=$BIN:$PATH\n" + line
+	if s.dir != "" {
+		line = "cd " + s.dir + "; " + line
+	}
 	if s.user {
 		return s.AsUser("sh", "-c", "CONFIG=~/.config/containers\n"+line)
 	}
@@ -267,7 +271,7 @@ func TestPodmanLaunchHarmsNobody(t *testing.T) {
 	area.In(t, area.Podman)
 	t.Parallel()
 	root := podmanShells(t, 1, false)[0]
-	user := podmanShell{root.Machine, true, root.bin}
+	user := podmanShell{Machine: root.Machine, user: true, bin: root.bin}
 	user.importImages(t)
 	root.inForeground(t, "umask 077; weave launch --foreground --runtime=podman")
 	eventually(t, settle, func() error {

@@ -383,7 +383,7 @@ func TestPodmanNetworksKeepUsersSettings(t *testing.T) {
 	t.Parallel()
 	needsDrivers(t)
 	root := podmanShells(t, 1, false)[0]
-	user := podmanShell{root.Machine, true, root.bin}
+	user := podmanShell{Machine: root.Machine, user: true, bin: root.bin}
 	user.importImages(t)
 	good(t, user.sh(`mkdir -p $CONFIG ~/hooks ~/drivers && cd &&
 printf '[engine]\nhooks_dir = ["%s/hooks"]\n[network]\nnetavark_plugin_dirs = ["%s/drivers"]\n' ~ ~ >$CONFIG/containers.conf &&

@@ -206,7 +206,7 @@ func TestPodmanSharedHome(t *testing.T) {
 	t.Parallel()
 	needs(t, "podman", "runc", "busybox", "newuidmap", "slirp4netns")
 	m := machines(t, 2)
-	one, two := newPodmanShell(t, m[0], true), podmanShell{m[1], true, ""}
+	one, two := newPodmanShell(t, m[0], true), podmanShell{Machine: m[1], user: true}
 	two.bin = one.bin
 	const storage = "mkdir -p ~/.local/share ~/.local/state; echo $HOME"
 	shared, local := good(t, one.sh(storage)), good(t, two.sh(storage))

@@ -9,6 +9,7 @@ cd "$(dirname "$0")/.."
 cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave
 root=$(scripts/current-root.sh)
 netavark=$(scripts/old-netavark.sh) || echo "Going on without netavark 1.4; what needs it is skipped." >&2
+proxies=$(scripts/proxies.sh) || echo "Going on without Traefik; what needs it is skipped." >&2
 
 mkdir -p "$cache/releases"
 tmp=$(mktemp -d "$cache/run.XXXXXX") # on a disk, as the engines' storage requires
@@ -24,8 +25,8 @@ fi
 # The tests see only that root file system. Their writes to it go to an overlay in memory.
 # shellcheck disable=SC2016 # for the inner shell
 unshare --mount --propagation private bash -ec '
-  lower=$1 tmp=$2 tree=$3 tests=$4 weave=$5 netavark=$6 root=$2/root
-  shift 6
+  lower=$1 tmp=$2 tree=$3 tests=$4 weave=$5 netavark=$6 proxies=$7 root=$2/root
+  shift 7
   mount -t tmpfs tmpfs "$root"
   mkdir "$root/upper" "$root/work" "$root/all"
   mount -t overlay -o "lowerdir=$lower,upperdir=$root/upper,workdir=$root/work" overlay "$root/all"
@@ -47,10 +48,14 @@ unshare --mount --propagation private bash -ec '
     mkdir -p opt/old-netavark
     mount --bind -o ro "$netavark" opt/old-netavark
   fi
+  if [ -n "$proxies" ]; then
+    mkdir -p opt/proxies
+    mount --bind -o ro "$proxies" opt/proxies
+  fi
   pivot_root . old
   cd /weave/netns-tests
   umount -l /old
   unset XDG_CACHE_HOME
   export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/tmp WEAVE_BIN=/opt/weave
   echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)"
-  exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$netavark" "$@"
+  exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$netavark" "$proxies" "$@"
