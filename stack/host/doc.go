@@ -8,6 +8,7 @@
 //     may be a super-frame with a partial checksum (virtio 1.2, section 5.1.6; see package tun). TryRead returns what the stack sends,
 //     and WriteV delivers to it.
 //   - A Forward listens on one side and connects to the other: Publish from a kernel socket to the overlay, Import the other way.
+//     PublishProxied also tells the target who the client is, in a header of the PROXY protocol.
 //   - Shortcuts reach local containers through sockets in their network namespaces, bypassing the switch and the stack. A published port
 //     uses one if it can, so the bytes stay in the kernel. Each chunk is checked against the policy as if it were a frame, and forbidden
 //     data waits as TCP would. If a shortcut fails, the connection is tried again through the stack.

@@ -119,7 +119,7 @@ func shareOfTime(ctx context.Context, n int) (context.Context, context.CancelFun
 // serveTCP accepts connections and relays each to the target. When ctx ends, it resets them.
 func (f *Forward) serveTCP(ctx context.Context, l net.Listener) {
 	acceptUntil(ctx, l, f.slots, func(in net.Conn) {
-		out, err := f.connect(ctx, in.RemoteAddr())
+		out, err := f.connect(context.WithValue(ctx, serverKey{}, addrPort(in.LocalAddr())), in.RemoteAddr())
 		if err != nil {
 			abort(in)
 			return

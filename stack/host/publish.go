@@ -20,9 +20,19 @@ func (h *Host) Publish(network string, at netip.AddrPort, targets []netip.AddrPo
 
 // PublishVia is like Publish, but reaches a target through the Host that via returns for it, unless that is nil.
 func (h *Host) PublishVia(network string, at netip.AddrPort, targets []netip.AddrPort, via func(netip.Addr) *Host) (*Forward, error) {
-	return h.publish(network, at, targets, func(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+	return h.publish(network, at, targets, h.dialVia(via))
+}
+
+// PublishProxied is like PublishVia for TCP, but first sends the target a PROXY header (version 2) with the client's address.
+func (h *Host) PublishProxied(at netip.AddrPort, targets []netip.AddrPort, via func(netip.Addr) *Host) (*Forward, error) {
+	return h.publish("tcp", at, targets, withProxyHeader(h.dialVia(via)))
+}
+
+// dialVia returns the Dialer of PublishVia.
+func (h *Host) dialVia(via func(netip.Addr) *Host) Dialer {
+	return func(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 		return cmp.Or(via(to.Addr()), h).dialPublished(ctx, network, to)
-	})
+	}
 }
 
 // Import listens on an overlay address of the Host and connects each client to a target through a kernel socket. network is "tcp" or "udp".
@@ -109,6 +119,11 @@ func (r *Relay) Publish(network string, at netip.AddrPort, targets []netip.AddrP
 // PublishWith is Publish with another way to reach the targets.
 func (r *Relay) PublishWith(network string, at netip.AddrPort, targets []netip.AddrPort, dial Dialer) (*Forward, error) {
 	return r.publish(network, at, targets, dial)
+}
+
+// PublishProxied is like Publish for TCP, but first sends the target a PROXY header (version 2) with the client's address.
+func (r *Relay) PublishProxied(at netip.AddrPort, targets []netip.AddrPort) (*Forward, error) {
+	return r.publish("tcp", at, targets, withProxyHeader(DialKernel))
 }
 
 // Close stops all Forwards of the Relay and waits for them.

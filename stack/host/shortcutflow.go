@@ -71,6 +71,20 @@ func (s *shortcut) permitted(ctx context.Context, of segments, flags byte, paylo
 	return nil
 }
 
+// sendFirst writes b before carry begins, once the policy lets it pass. If it fails, it ends the shortcut.
+func (s *shortcut) sendFirst(ctx context.Context, b []byte) error {
+	err := s.permitted(ctx, s.to, tcpACK, len(b), firstAgain)
+	if err == nil {
+		_, err = s.Write(b)
+	}
+	if err != nil {
+		abort(s.TCPConn)
+		s.h.shortcuts.Permits(s.to.next(tcpRST, 0))
+		s.h.stack.ReleasePort(s.held)
+	}
+	return err
+}
+
 // carry relays between client and the shortcut, like splice, but the bytes stay in the kernel.
 func (s *shortcut) carry(ctx context.Context, client *net.TCPConn) {
 	defer s.h.stack.ReleasePort(s.held)
