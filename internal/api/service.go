@@ -12,7 +12,10 @@ import (
 var (
 	// AddService adds a service. It warns about targets that are unreachable at present.
 	AddService = Op[PortService, Warnings]{Route: "POST /service"}
-	// BindService replaces a service's targets. Existing connections are kept.
+	// AddProxiedService is like AddService for an export with the PROXY protocol. It has its own route so that an earlier release refuses
+	// the request. That would ignore a parameter, and serve the port without the header.
+	AddProxiedService = Op[ProxiedService, Warnings]{Route: "POST /service/proxied"}
+	// BindService replaces a service's targets. Existing connections are kept, and so is its use of the PROXY protocol.
 	BindService = Op[PortService, Warnings]{Route: "PUT /service"}
 	// RemoveService removes a service.
 	RemoveService = Op[ServiceRef, None]{Route: "DELETE /service"}
@@ -74,6 +77,8 @@ type PortService struct {
 	// Network is the network of an export's targets. In a request, "" lets the daemon find it; after that it is the default network.
 	Network   string `form:"network" json:",omitempty"`
 	Published bool   `json:",omitempty"` // created by `weave expose`, and removed with the host's last address
+	// ProxyProtocol is set if each connection to a target begins with a PROXY header. Only AddProxiedService sets it.
+	ProxyProtocol bool `json:",omitempty"`
 }
 
 // Complete checks the targets.
@@ -101,6 +106,21 @@ func (s *PortService) Complete() error {
 	return nil
 }
 
+// ProxiedService is the request of AddProxiedService.
+type ProxiedService struct{ PortService }
+
+// Complete checks that the service can have a PROXY header, and sets ProxyProtocol.
+func (s *ProxiedService) Complete() error {
+	if s.Imported() {
+		return Invalid("the PROXY protocol is for exports, and " + s.String() + " is an import; give a port of the host, [ADDRESS:]PORT")
+	}
+	if s.Proto != "tcp" {
+		return Invalid("weave sends the PROXY header only over TCP, and the service " + s.String() + " uses UDP; export it without --proxy-protocol")
+	}
+	s.ProxyProtocol = true
+	return s.PortService.Complete()
+}
+
 // ServiceTarget is a service and one of its target addresses, as shown by list and report.
 type ServiceTarget struct {
 	Kind    string // "export" or "import"
@@ -113,6 +133,8 @@ type ServiceTarget struct {
 	Reason  string `json:",omitempty"` // why the target is down, if more is known than that it does not answer
 	// Spare is set if the target is judged by its addresses of the other IP version. It is then no problem that this one is down.
 	Spare bool `json:",omitempty"`
+	// ProxyProtocol is as in PortService.
+	ProxyProtocol bool `json:",omitempty"`
 }
 
 // ParseServiceID parses an export, [ADDRESS:]PORT[/udp], or an import, NAME[:PORT][/udp]. PORT/udp may be written udp/PORT.
