@@ -18,22 +18,25 @@ type relayedPorts struct {
 }
 
 type relayKey struct {
-	proto string
-	at    netip.AddrPort
+	proto   string
+	at      netip.AddrPort
+	proxied bool // a port that gains or loses the PROXY header is opened anew, which ends its connections
 }
 
+func keyOf(p Port) relayKey { return relayKey{p.Proto, p.At, p.ProxyProtocol} }
+
 // A listenFunc begins to relay one port.
-type listenFunc func(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error)
+type listenFunc func(Port) (*overlay.Forward, error)
 
 func newRelayedPorts(listen listenFunc) *relayedPorts {
 	return &relayedPorts{listen: listen, open: map[relayKey]*overlay.Forward{}}
 }
 
 // forward relays exactly these ports. If a port fails on several addresses, only the first error is returned.
-func (u *relayedPorts) forward(list []runtime.Forwarding) error {
+func (u *relayedPorts) forward(list []Port) error {
 	wanted, reported := make(map[relayKey]bool, len(list)), map[relayKey]bool{}
 	for _, f := range list {
-		wanted[relayKey{f.Proto, f.At}] = true
+		wanted[keyOf(f)] = true
 	}
 	var errs []error
 	for key, p := range u.open {
@@ -43,13 +46,13 @@ func (u *relayedPorts) forward(list []runtime.Forwarding) error {
 		}
 	}
 	for _, f := range list {
-		key := relayKey{f.Proto, f.At}
+		key := keyOf(f)
 		if p := u.open[key]; p != nil {
 			p.Retarget(f.Targets)
-		} else if p, err := u.listen(f.Proto, f.At, f.Targets); err == nil {
+		} else if p, err := u.listen(f); err == nil {
 			u.open[key] = p
-		} else if !lacksIPv6(f.At.Addr(), err) && !reported[portKey(f)] {
-			reported[portKey(f)] = true
+		} else if !lacksIPv6(f.At.Addr(), err) && !reported[portKey(f.Forwarding)] {
+			reported[portKey(f.Forwarding)] = true
 			errs = append(errs, api.Invalid(err.Error()))
 		}
 	}
@@ -61,7 +64,24 @@ func lacksIPv6(at netip.Addr, err error) bool {
 	return at.Is6() && (at.IsUnspecified() || at.IsLoopback()) && (errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL))
 }
 
-// splitLoopback separates the ports that the kernel forwards from those that this process relays. A wildcard port is in both lists.
+// splitPorts separates the ports that the kernel forwards from those that this process relays. The kernel cannot write a PROXY header.
+func splitPorts(list []Port) (forwarded []runtime.Forwarding, relayed []Port) {
+	var plain []runtime.Forwarding
+	for _, p := range list {
+		if p.ProxyProtocol {
+			relayed = append(relayed, p)
+		} else {
+			plain = append(plain, p.Forwarding)
+		}
+	}
+	forwarded, loopback := splitLoopback(plain)
+	for _, f := range loopback {
+		relayed = append(relayed, Port{Forwarding: f})
+	}
+	return forwarded, relayed
+}
+
+// splitLoopback is like splitPorts for ports without a header. A wildcard port is in both lists.
 func splitLoopback(list []runtime.Forwarding) (forwarded, relayed []runtime.Forwarding) {
 	forwarded, relayed = make([]runtime.Forwarding, 0, len(list)), make([]runtime.Forwarding, 0, len(list))
 	both := map[relayKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
@@ -97,5 +117,5 @@ func loopbackOf(a netip.Addr) netip.Addr {
 
 // portKey returns a forwarding's protocol and port, without its address.
 func portKey(f runtime.Forwarding) relayKey {
-	return relayKey{f.Proto, netip.AddrPortFrom(netip.Addr{}, f.At.Port())}
+	return relayKey{proto: f.Proto, at: netip.AddrPortFrom(netip.Addr{}, f.At.Port())}
 }

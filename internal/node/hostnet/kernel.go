@@ -38,6 +38,7 @@ type Kernel struct {
 	relay    *overlay.Relay
 	relayed  *relayedPorts
 	veths    map[uint16]*veth
+	cleared  map[netip.AddrPort]bool // the ports with a PROXY header that no connection bypasses; see endBypasses
 }
 
 // A veth is the host's interface in a segment other than 0.
@@ -49,11 +50,9 @@ type veth struct {
 
 // NewKernel returns the Stack of a bridge with a MAC address.
 func NewKernel(bridge *netlink.Host, mac runtime.MAC, segments Segments, log *slog.Logger) *Kernel {
-	relay := overlay.NewRelay()
-	return &Kernel{
-		bridge: bridge, mac: mac, segments: segments, log: log,
-		relay: relay, relayed: newRelayedPorts(relay.Publish), veths: map[uint16]*veth{},
-	}
+	k := &Kernel{bridge: bridge, mac: mac, segments: segments, log: log, relay: overlay.NewRelay(), veths: map[uint16]*veth{}}
+	k.relayed = newRelayedPorts(k.listen)
+	return k
 }
 
 // Close stops the relayed ports. The interfaces and the kernel's forwarding stay.
@@ -142,10 +141,24 @@ func (*Kernel) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 }
 
 // Forward implements Stack. The kernel cannot forward from or to loopback addresses, so this process relays those. Its listeners also keep
-// other programs from binding a forwarded port.
-func (k *Kernel) Forward(list []runtime.Forwarding) error {
-	forwarded, relayed := splitLoopback(list)
-	return errors.Join(k.bridge.Forward(forwarded), k.relayed.forward(relayed))
+// other programs from binding a forwarded port. It relays the ports with a PROXY header on all of their addresses.
+func (k *Kernel) Forward(list []Port) error {
+	forwarded, relayed := splitPorts(list)
+	kernelErr := k.bridge.Forward(forwarded)
+	relayErr := k.relayed.forward(relayed)
+	if kernelErr == nil {
+		k.endBypasses(list, forwarded)
+	} else {
+		k.cleared = nil // the rules are unknown now
+	}
+	return errors.Join(kernelErr, relayErr)
+}
+
+func (k *Kernel) listen(p Port) (*overlay.Forward, error) {
+	if p.ProxyProtocol {
+		return k.relay.PublishProxied(p.At, p.Targets)
+	}
+	return k.relay.Publish(p.Proto, p.At, p.Targets)
 }
 
 // Ping implements Stack with a raw socket. That receives all replies to this host, so the request has random data.

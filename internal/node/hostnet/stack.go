@@ -22,8 +22,15 @@ type Stack interface {
 	Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	// Ping sends one echo request, and returns the round-trip time.
 	Ping(ctx context.Context, to netip.Addr) (time.Duration, error)
-	// Forward forwards exactly these ports. Established connections survive unless their port is removed.
-	Forward([]runtime.Forwarding) error
+	// Forward forwards exactly these ports. Established connections survive unless their port is removed, or its ProxyProtocol changes.
+	Forward([]Port) error
+}
+
+// A Port is a forwarded port.
+type Port struct {
+	runtime.Forwarding
+	// ProxyProtocol begins each connection to a target with a PROXY header. It is only for TCP, and only into the network.
+	ProxyProtocol bool `json:",omitempty"`
 }
 
 // An Interface is the desired state of the host in a segment.

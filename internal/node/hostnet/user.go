@@ -118,11 +118,14 @@ func (u *User) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
 }
 
 // Forward implements Stack.
-func (u *User) Forward(list []runtime.Forwarding) error { return u.relayed.forward(list) }
+func (u *User) Forward(list []Port) error { return u.relayed.forward(list) }
 
-func (u *User) listen(proto string, at netip.AddrPort, targets []netip.AddrPort) (*overlay.Forward, error) {
-	if slices.ContainsFunc(u.main.Addresses(), func(p netip.Prefix) bool { return p.Addr() == at.Addr() }) { // an overlay address
-		return u.main.Import(proto, at, targets)
+func (u *User) listen(port Port) (*overlay.Forward, error) {
+	if port.ProxyProtocol {
+		return u.main.PublishProxied(port.At, port.Targets, u.stackFor)
 	}
-	return u.main.PublishVia(proto, at, targets, u.stackFor)
+	if slices.ContainsFunc(u.main.Addresses(), func(p netip.Prefix) bool { return p.Addr() == port.At.Addr() }) { // an overlay address
+		return u.main.Import(port.Proto, port.At, port.Targets)
+	}
+	return u.main.PublishVia(port.Proto, port.At, port.Targets, u.stackFor)
 }

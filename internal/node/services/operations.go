@@ -14,6 +14,9 @@ func (s *Services) Operations() []api.Handler {
 		api.Expose.By(s.expose),
 		api.Hide.By(s.hide),
 		api.AddService.By(s.AddService),
+		api.AddProxiedService.By(func(ctx context.Context, q api.ProxiedService) (api.Warnings, error) {
+			return s.AddService(ctx, q.PortService)
+		}),
 		api.BindService.By(s.BindService),
 		api.Action(api.RemoveService, func(ctx context.Context, q api.ServiceRef) error { return s.RemoveService(ctx, q.ID) }),
 		api.Query(api.ListServices, func(ctx context.Context) (l api.ServiceList, _ error) {

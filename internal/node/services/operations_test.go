@@ -14,7 +14,6 @@ import (
 	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -22,7 +21,7 @@ import (
 type fakeHost struct {
 	hostnet.Stack
 	view      expose.View
-	forwarded []runtime.Forwarding
+	forwarded []hostnet.Port
 	refused   uint16 // a port
 }
 
@@ -46,9 +45,9 @@ func (h *fakeHost) Hide(context.Context, api.HideRequest) (api.AttachReply, erro
 	return api.AttachReply{}, nil
 }
 
-func (h *fakeHost) Forward(list []runtime.Forwarding) error {
+func (h *fakeHost) Forward(list []hostnet.Port) error {
 	h.forwarded = list
-	if slices.ContainsFunc(list, func(f runtime.Forwarding) bool { return f.At.Port() == h.refused }) {
+	if slices.ContainsFunc(list, func(f hostnet.Port) bool { return f.At.Port() == h.refused }) {
 		return errors.New("refused")
 	}
 	return nil
@@ -74,7 +73,7 @@ func TestLifeOfAPublishedPort(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", step, got, want)
 		}
 	}
-	const first = "[{udp 10.32.0.1:53 [127.0.0.1:5353]}]"
+	const first = "[{{udp 10.32.0.1:53 [127.0.0.1:5353]} false}]"
 	expect("publish", publish("53"), "<nil> "+first)
 	expect("publish another", publish("54"), "refused "+first)
 

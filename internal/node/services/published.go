@@ -32,7 +32,7 @@ func (s *Services) publish(ctx context.Context, ports []api.PortService) ([]stri
 		var replaced []string
 		var added bool
 		if list, replaced, added = replacing(list, ports[k]); added {
-			if err := s.checkNew(ctx, list, ports[k].ServiceID); err != nil {
+			if err := s.checkNew(ctx, list, ports[k]); err != nil {
 				return nil, err
 			}
 			list = append(list, ports[k])

@@ -3,7 +3,6 @@ package services
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -26,13 +25,10 @@ import (
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
-	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
 const (
-	// keyServices is the state file's key for savedServices.
-	keyServices = "services"
 	// keyExpose is the key under which an earlier release saved published ports, beside the host's addresses.
 	keyExpose = "expose"
 	// serviceOwner is the owner ID of the names of imported services.
@@ -42,12 +38,6 @@ const (
 	// textUnreadable is the failure of a damaged record. The next change of the services ends it.
 	textUnreadable = "cannot read this host's saved services; export or import them again, or restart weave to do without them"
 )
-
-// savedServices is the state of Services. It is saved as JSON and survives a reboot.
-type savedServices struct {
-	List      []api.PortService
-	Forwarded []runtime.Forwarding `json:"Led"` // last applied, so that a restart does not interrupt forwarding
-}
 
 // Config holds the settings and dependencies of Services.
 type Config struct {
@@ -87,9 +77,9 @@ type Services struct {
 
 	mu       sync.Mutex
 	saved    savedServices
-	previous []runtime.Forwarding // of the previous run
-	named    []namedAddress       // registered names
-	unsure   bool                 // the last change of the forwarded ports has failed, possibly midway
+	previous []hostnet.Port // of the previous run
+	named    []namedAddress // registered names
+	unsure   bool           // the last change of the forwarded ports has failed, possibly midway
 	health
 }
 
@@ -110,14 +100,7 @@ func (s *Services) Wake() { queue.Wake(s.kick) }
 func (s *Services) Restore(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if text, ok := s.cfg.Store.Get(keyServices); ok {
-		if err := json.Unmarshal(text, &s.saved); err != nil {
-			failure.Note(s.cfg.Log, err, textUnreadable)
-			s.saved = savedServices{}
-			s.cfg.Store.Keep(store.Save{Key: keyServices})
-		}
-	}
-	err := s.migratePublished()
+	err := errors.Join(s.load(), s.migratePublished())
 	s.previous = s.saved.Forwarded
 	s.saved.Forwarded = nil
 	return errors.Join(err, s.joinNetworks(ctx, nil))
@@ -222,11 +205,18 @@ func (s *Services) refresh(ctx context.Context) error {
 	return s.reconcile(ctx, scope{every: true})
 }
 
-// AddService implements api.AddService. Adding an existing service with the same targets is no error.
+// AddService implements api.AddService. Adding an existing service with the same targets is no error. A service replaces one with
+// the same ID if only one of them has the PROXY protocol.
 func (s *Services) AddService(ctx context.Context, added api.PortService) (api.Warnings, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	added.Port = portOf(added) // an import keeps its port when its targets' port changes
+	switched := slices.IndexFunc(s.saved.List, func(had api.PortService) bool {
+		return had.ServiceID == added.ServiceID && had.ProxyProtocol != added.ProxyProtocol
+	})
+	if switched >= 0 {
+		return s.switchHeader(ctx, switched, added)
+	}
 	same := slices.IndexFunc(s.saved.List, func(had api.PortService) bool {
 		return had.ServiceID == added.ServiceID && slices.Equal(had.Targets, added.Targets) && (added.Network == "" || added.Network == cmp.Or(had.Network, api.DefaultNetwork))
 	})
@@ -240,10 +230,29 @@ func (s *Services) AddService(ctx context.Context, added api.PortService) (api.W
 	if err := s.place(ctx, &added, ""); err != nil {
 		return nil, err
 	}
-	if err := s.checkNew(ctx, s.saved.List, added.ServiceID); err != nil {
+	if err := s.checkNew(ctx, s.saved.List, added); err != nil {
 		return nil, err
 	}
 	return s.change(ctx, append(slices.Clone(s.saved.List), added), added)
+}
+
+// switchHeader replaces service i with one that has gained or lost the PROXY protocol. The targets change in the same step, because a
+// server expects the header on some of its ports only.
+func (s *Services) switchHeader(ctx context.Context, i int, next api.PortService) (api.Warnings, error) {
+	if err := s.place(ctx, &next, s.saved.List[i].Network); err != nil {
+		return nil, err
+	}
+	if err := checkClash(slices.Delete(slices.Clone(s.saved.List), i, i+1), next); err != nil {
+		return nil, err
+	}
+	list := slices.Clone(s.saved.List)
+	list[i] = next
+	warnings, err := s.change(ctx, list, next)
+	if err == nil && !next.ProxyProtocol {
+		warnings = append(warnings, fmt.Sprintf("service %s no longer sends the PROXY header, so clients can write their own; "+
+			"if its targets still expect one, export it again with --proxy-protocol", next.ServiceID))
+	}
+	return warnings, err
 }
 
 // BindService implements api.BindService.
@@ -256,6 +265,7 @@ func (s *Services) BindService(ctx context.Context, bound api.PortService) (api.
 	}
 	list := slices.Clone(s.saved.List)
 	bound.ServiceID, bound.Published = list[i].ServiceID, list[i].Published
+	bound.ProxyProtocol = list[i].ProxyProtocol
 	if err := s.place(ctx, &bound, list[i].Network); err != nil {
 		return nil, err
 	}
@@ -327,17 +337,33 @@ func (s *Services) find(id api.ServiceID) (int, error) {
 	return 0, api.Invalid(fmt.Sprintf("there is no service %s here: see 'weave service list'", id))
 }
 
-// checkNew returns an error if a service cannot be added to list.
-func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.ServiceID) error {
+// checkClash returns an error if a service of list has the port of one.
+func checkClash(list []api.PortService, one api.PortService) error {
+	id := one.ServiceID
 	for _, had := range list {
 		switch {
 		case had.ServiceID == id:
 			return api.Invalid(fmt.Sprintf("there is a service %s already: 'weave service bind' gives it other targets", id))
 		case had.Proto != id.Proto || portOf(had) != id.Port || had.Imported() != id.Imported():
-		case id.Imported() || !had.Addr.IsValid() || !id.Addr.IsValid():
+		case id.Imported() || !had.Addr.IsValid() || !id.Addr.IsValid(),
+			(had.ProxyProtocol || one.ProxyProtocol) && overlap(had.Addr, id.Addr): // the kernel would take connections from the relay
 			return api.Invalid(fmt.Sprintf("port %d is used by service %s", id.Port, had.ServiceID))
 		}
 	}
+	return nil
+}
+
+// overlap reports whether one of two addresses is the wildcard for the other.
+func overlap(a, b netip.Addr) bool {
+	return a.Is4() == b.Is4() && (a.IsUnspecified() || b.IsUnspecified())
+}
+
+// checkNew returns an error if a service cannot be added to list.
+func (s *Services) checkNew(ctx context.Context, list []api.PortService, one api.PortService) error {
+	if err := checkClash(list, one); err != nil {
+		return err
+	}
+	id := one.ServiceID
 	switch {
 	case id.Name != "" && s.cfg.Names == nil:
 		return api.Invalid("names are switched off (--no-dns), and an imported service needs a name")
@@ -345,7 +371,7 @@ func (s *Services) checkNew(ctx context.Context, list []api.PortService, id api.
 		return s.cfg.Names.Check([]string{id.Name})
 	case !id.Import && int(id.Port) == s.cfg.Port:
 		return api.Invalid(fmt.Sprintf("port %d is used by weave itself", id.Port))
-	case !id.Import && !slices.ContainsFunc(s.saved.Forwarded, func(f runtime.Forwarding) bool { return f.Proto == id.Proto && f.At.Port() == id.Port }):
+	case !id.Import && !slices.ContainsFunc(s.saved.Forwarded, func(f hostnet.Port) bool { return f.Proto == id.Proto && f.At.Port() == id.Port }):
 		return checkPortFree(ctx, id)
 	}
 	return nil
@@ -422,17 +448,6 @@ func (s *Services) checkTargets(added api.PortService) (warnings []string, err e
 	return warnings, nil
 }
 
-func (s *Services) save() error {
-	if len(s.saved.List) == 0 && len(s.saved.Forwarded) == 0 {
-		return s.cfg.Store.Delete(keyServices)
-	}
-	text, err := json.Marshal(s.saved)
-	if err != nil {
-		return err
-	}
-	return s.cfg.Store.Update([]store.Save{{Key: keyServices, Value: text}})
-}
-
 // reconcile probes the targets in scope, then updates the forwarded ports and registered names.
 func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	if err := s.joinNetworks(ctx, sc.only); err != nil {
@@ -440,12 +455,16 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	}
 	states := s.survey(ctx, s.saved.List, sc)
 	room := 2 * len(s.saved.List) // two families
-	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]runtime.Forwarding, 0, room), make([]namedAddress, 0, room)
+	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]hostnet.Port, 0, room), make([]namedAddress, 0, room)
 	exposed := s.cfg.Host.View().Default.Addresses
 	for i, service := range s.saved.List {
-		shown = append(shown, showTargets(service, states[i], s.cfg.MixFamilies)...)
-		ports, names := forwardingsOf(service, usable(states[i]), exposed, s.cfg.MixFamilies)
-		forwarded, named = append(forwarded, ports...), append(named, names...)
+		cross := s.cfg.MixFamilies || service.ProxyProtocol // such a port is always relayed
+		shown = append(shown, showTargets(service, states[i], cross)...)
+		ports, names := forwardingsOf(service, usable(states[i]), exposed, cross)
+		for _, f := range ports {
+			forwarded = append(forwarded, hostnet.Port{Forwarding: f, ProxyProtocol: service.ProxyProtocol})
+		}
+		named = append(named, names...)
 	}
 	s.explain(ctx, shown)
 	s.shown.Store(&shown)
@@ -467,8 +486,8 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	return errors.Join(err, s.setNames(ctx, named))
 }
 
-func sameForwarding(a, b runtime.Forwarding) bool {
-	return a.Proto == b.Proto && a.At == b.At && slices.Equal(a.Targets, b.Targets)
+func sameForwarding(a, b hostnet.Port) bool {
+	return a.Proto == b.Proto && a.At == b.At && a.ProxyProtocol == b.ProxyProtocol && slices.Equal(a.Targets, b.Targets)
 }
 
 // setNames registers exactly these names for imported services.

@@ -131,7 +131,7 @@ func TestSurveyScope(t *testing.T) {
 		want [2]int // tries after the first; each fails
 	}{{scope{}, [2]int{0, 0}}, {scope{only: list[1:]}, [2]int{0, 1}}, {scope{every: true}, [2]int{1, 2}}} {
 		for i, states := range h.survey(t.Context(), list, step.sc) {
-			if got := h.failed[destination{states[0].at, true}] - failuresToDown; got != step.want[i] {
+			if got := h.failed[destinationOf(list[i], states[0].at)] - failuresToDown; got != step.want[i] {
 				t.Errorf("after %+v, %s was tried again %d times, want %d", step.sc, list[i].Name, got, step.want[i])
 			}
 		}
@@ -170,7 +170,7 @@ func TestPublishedTargetRecovers(t *testing.T) {
 	at := l.Addr().String()
 	list := []api.PortService{{ServiceID: api.ServiceID{Proto: "tcp", Import: true}, Targets: []string{at}, Published: true}}
 	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
-	h.failed[destination{netip.MustParseAddrPort(at), true}] = failuresToDown
+	h.failed[destinationOf(list[0], netip.MustParseAddrPort(at))] = failuresToDown
 	for _, want := range []string{stateDown, stateUp} {
 		h.barred = map[string]bool{at: want == stateDown}
 		if got := h.survey(t.Context(), list, scope{every: true})[0][0].state; got != want {

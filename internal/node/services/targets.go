@@ -44,6 +44,12 @@ type targetState struct {
 type destination struct {
 	at      netip.AddrPort
 	outside bool
+	proxied bool // it expects a PROXY header
+}
+
+// destinationOf returns the destination of a service's target.
+func destinationOf(s api.PortService, at netip.AddrPort) destination {
+	return destination{at: at, outside: s.Imported(), proxied: s.ProxyProtocol}
 }
 
 // health holds the addresses and probe results of targets. Services.mu guards it.
@@ -106,7 +112,7 @@ func (h *health) survey(ctx context.Context, list []api.PortService, sc scope) [
 		}
 		often := sc.has(s) && (sc.quiet || !s.Published || hasChoice(out[i]))
 		for _, t := range out[i] {
-			if to := (destination{t.at, s.Imported()}); t.at.IsValid() {
+			if to := destinationOf(s, t.at); t.at.IsValid() {
 				failures, known := h.failed[to]
 				tries[to] = tries[to] || !known || (often || sc.has(s) && failures > 0) && !h.barred[t.at.String()]
 			}
@@ -116,7 +122,7 @@ func (h *health) survey(ctx context.Context, list []api.PortService, sc scope) [
 	for i, s := range list {
 		for j := range out[i] {
 			if t := &out[i][j]; s.Proto == "tcp" && t.at.IsValid() {
-				t.state = h.stateOf(destination{t.at, s.Imported()})
+				t.state = h.stateOf(destinationOf(s, t.at))
 			}
 		}
 	}
@@ -169,10 +175,7 @@ func (h *health) probe(ctx context.Context, tries map[destination]bool) {
 		all.Go(func() {
 			probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			c, err := h.connect(probeCtx, to)
-			if err == nil {
-				err = c.Close()
-			}
+			err := h.try(probeCtx, to)
 			mu.Lock()
 			defer mu.Unlock()
 			up[to] = err == nil
@@ -197,6 +200,18 @@ func (h *health) probe(ctx context.Context, tries map[destination]bool) {
 			h.failed[to] = failuresToDown
 		}
 	}
+}
+
+// try opens a connection and closes it. It tells a target that expects a PROXY header that there is no client, or that would log an error.
+func (h *health) try(ctx context.Context, to destination) error {
+	c, err := h.connect(ctx, to)
+	if err != nil {
+		return err
+	}
+	if to.proxied {
+		_, err = c.Write(overlay.LocalProxyHeader())
+	}
+	return errors.Join(err, c.Close())
 }
 
 // connect opens a TCP connection from this host.
@@ -395,7 +410,7 @@ func showTargets(s api.PortService, states []targetState, cross bool) []api.Serv
 	}
 	var out []api.ServiceTarget
 	for _, t := range states {
-		shown := api.ServiceTarget{Kind: kind, Proto: s.Proto, At: atOf(s), Target: t.text, State: t.state, Network: s.Network}
+		shown := api.ServiceTarget{Kind: kind, Proto: s.Proto, At: atOf(s), Target: t.text, State: t.state, Network: s.Network, ProxyProtocol: s.ProxyProtocol}
 		if t.at.IsValid() {
 			shown.Address, shown.Spare = t.at.String(), isSpare(s, t, states, cross)
 		}
