@@ -178,7 +178,11 @@ func (inv *invocation) serviceSubcommands() []*cli.Command {
 	return []*cli.Command{
 		{
 			Name: "export", ArgsUsage: "<exported> <host>:<port> ...", Usage: "forward a port of this host into the network", Action: inv.setService,
-			Flags: []cli.Flag{networkFlag()},
+			Flags: []cli.Flag{
+				networkFlag(),
+				&cli.BoolFlag{Name: "proxy-protocol", Usage: "send the client's address in a PROXY header, version 2; TCP only"},
+			},
+			Description: "With --proxy-protocol the targets must expect the header, and the port closes while weave is down.",
 		},
 		{Name: "import", ArgsUsage: "<imported> <host>:<port> ...", Usage: "forward a name in the network to targets outside", Action: inv.setService},
 		{Name: "bind", ArgsUsage: "<service> <host>:<port> ...", Usage: "replace the targets of a service", Action: inv.setService, Flags: []cli.Flag{networkFlag()}},
@@ -238,6 +242,9 @@ func (inv *invocation) setService(c *cli.Context) error {
 	}
 	if err := inv.checkNetworks(c); err != nil {
 		return err
+	}
+	if c.Bool("proxy-protocol") {
+		return client.Do(c.Context, inv.Client(), api.AddProxiedService, api.ProxiedService{PortService: service})
 	}
 	return client.Do(c.Context, inv.Client(), op, service)
 }

@@ -58,12 +58,16 @@ func Networks(r api.Report, form api.Form) string {
 	return t.String()
 }
 
-// Services returns the output of `weave service list`: kind, protocol, service, target, address, state. A terminal also gets the network.
+// Services returns the output of `weave service list`: kind, protocol, service, target, address, state. A terminal also gets the network,
+// and a note on the PROXY protocol.
 func Services(list []api.ServiceTarget, form api.Form) string {
 	if form == api.FormTable {
 		t := table{dash: true}
 		for _, s := range list {
 			t.add(s.Kind, s.Proto, s.At, s.Target, s.Address, s.State, cmp.Or(s.Network, api.DefaultNetwork))
+			if s.ProxyProtocol {
+				t.note("with the PROXY protocol")
+			}
 		}
 		return t.headed("KIND", "PROTOCOL", "SERVICE", "TARGET", "ADDRESS", "STATE", "NETWORK")
 	}
