@@ -205,7 +205,8 @@ func TestServiceProxyProtocol(t *testing.T) {
 
 		userRun(t, s.weave("service", "bind", "8080", s.farIP+":80"))
 		recognizedBy(t, s.outside.NS, at4, "far")
-		if got, want := userRun(t, s.weave("service", "ls")), fmt.Sprintf("export tcp 8080 %[1]s:80 %[1]s:80 up\n", s.farIP); got != want {
+		want := fmt.Sprintf("export tcp 8080 %[1]s:80 %[1]s:80 up\n", s.farIP)
+		if got := userRun(t, s.weave("service", "ls")); got != want {
 			t.Errorf("scripts get %q, want %q", got, want)
 		}
 

@@ -34,7 +34,8 @@ func newRelayedPorts(listen listenFunc) *relayedPorts {
 
 // forward relays exactly these ports. If a port fails on several addresses, only the first error is returned.
 func (u *relayedPorts) forward(list []Port) error {
-	wanted, reported := make(map[relayKey]bool, len(list)), map[relayKey]bool{}
+	wanted := make(map[relayKey]bool, len(list))
+	reported := map[relayKey]bool{}
 	for _, f := range list {
 		wanted[keyOf(f)] = true
 	}
@@ -83,7 +84,8 @@ func splitPorts(list []Port) (forwarded []runtime.Forwarding, relayed []Port) {
 
 // splitLoopback is like splitPorts for ports without a header. A wildcard port is in both lists.
 func splitLoopback(list []runtime.Forwarding) (forwarded, relayed []runtime.Forwarding) {
-	forwarded, relayed = make([]runtime.Forwarding, 0, len(list)), make([]runtime.Forwarding, 0, len(list))
+	forwarded = make([]runtime.Forwarding, 0, len(list))
+	relayed = make([]runtime.Forwarding, 0, len(list))
 	both := map[relayKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
 	for _, f := range list {
 		if f.At.Addr().IsUnspecified() {

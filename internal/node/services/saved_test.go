@@ -73,7 +73,8 @@ func TestProxiedExportsAreSavedApart(t *testing.T) {
 	if got, _ := cfg.Store.Get(keyServices); string(got) != plainRecord {
 		t.Errorf("earlier releases read %s, want %s", got, plainRecord)
 	}
-	if got, want := restored(t, cfg), "80 false, 81 true, 82 true, 192.0.2.1:83 true, "; got != want {
+	want := "80 false, 81 true, 82 true, 192.0.2.1:83 true, "
+	if got := restored(t, cfg); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -84,13 +85,15 @@ func TestExportOfEarlierReleaseStays(t *testing.T) {
 	if err := cfg.Store.Put(keyServices, []byte(plainRecord)); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := restored(t, cfg), "80 false, 81 true, "; got != want {
+	want := "80 false, 81 true, "
+	if got := restored(t, cfg); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	if err := cfg.Store.Delete(keyServices); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := restored(t, cfg), "81 true, "; got != want {
+	want = "81 true, "
+	if got := restored(t, cfg); got != want {
 		t.Errorf("without the other export, got %s, want %s", got, want)
 	}
 }
