@@ -2,6 +2,7 @@ package ui_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -111,6 +112,23 @@ func TestApplications(t *testing.T) {
 		b.Shows("nav [aria-current], h1", "Applications", "Applications in shop")
 		b.Click(".notices a", "Show all networks.")
 		b.Shows("td:is(.state, .network)", "denied", "weave", "allowed", "shop", "allowed", "shop")
+	})
+
+	subtest("a service outside the view has its containers", func(_ *testing.T, b *browser.Tab) {
+		h := f.first.Hosts[1]
+		h.Containers = slices.Clone(h.Containers)
+		h.Containers[0].Network = api.DefaultNetwork
+		h.Containers[0].Service = "edge/proxy"
+		f.send(h)
+		send(flow(4, "edge/proxy", "shop/web", 80, api.FlowAllowed, ""), flow(5, "edge/job", "shop/web", 80, api.FlowAllowed, ""))
+		const line = "$$('.node').find(e => e.querySelector('title').textContent === %q)?.querySelector('.rest').textContent"
+		for _, scope := range []string{"shop", "shop*"} {
+			b.Open(address + "#/apps/" + scope)
+			b.Wait(fmt.Sprintf(line, "edge/proxy"), "1 container · edge")
+			b.Wait(fmt.Sprintf(line+".startsWith('no container')", "edge/job"), "true")
+		}
+		b.Click("td.name a", "edge/proxy")
+		b.Shows("h1, #containers td.name", "Connections of edge/proxy", "app-1-0")
 	})
 
 	subtest("a host that names no services", func(_ *testing.T, b *browser.Tab) {

@@ -31,8 +31,8 @@ const networksOf = model => [
   ...model.networks.map(n => ({ ...n, title: `Applications in ${n.Name}`, inside: c => c.Network === n.Name, without: ['network'] })),
 ];
 
-// nodesOf returns the services of containers and the ends of connections, by name.
-function nodesOf(scope, containers, connections) {
+// nodesOf returns the services of a scope's containers and the ends of connections, by name. An end outside the scope has its containers too.
+function nodesOf(model, scope, containers, connections) {
   const nodes = new Map();
   const node = service => {
     if (!nodes.has(service.name)) {
@@ -42,9 +42,12 @@ function nodesOf(scope, containers, connections) {
   };
   // Hosts of earlier releases name no services, but flows to their containers do.
   const seen = new Map(connections.flatMap(c => c.parts).flatMap(f => [f.From, f.To]).map(end => [`${end.Peer} ${end.ID}`, end.Service]));
-  containers.forEach(c => node(serviceOf({ Kind: 'container', Service: c.Service ?? seen.get(`${c.host.Name} ${c.ID}`) ?? c.label })).containers.push(c));
+  const serviceOfContainer = c => serviceOf({ Kind: 'container', Service: c.Service ?? seen.get(`${c.host.Name} ${c.ID}`) ?? c.label });
+  containers.forEach(c => node(serviceOfContainer(c)).containers.push(c));
   connections.forEach(c => [c.from, c.to].forEach(end => node(end).labels.add(end.label)));
+  const all = group(model.containers, c => serviceOfContainer(c).name);
   for (const it of nodes.values()) {
+    if (it.containers.length === 0) it.containers = all.get(it.name) ?? [];
     if (it.labels.size > 1) it.label = `${it.labels.size} addresses`;
   }
   return nodes;
@@ -72,7 +75,7 @@ export function apps(model, route, chosen, ...service) {
   if (!scope) return undefined;
   const { containers, inside, without } = scope;
   const connections = flows.connections.filter(inside).map(c => ({ ...c, scope: name }));
-  const nodes = nodesOf(name, containers, connections);
+  const nodes = nodesOf(model, name, containers, connections);
 
   const focus = service.length > 0 && keyOf(...service);
   const listed = connections.filter(c => !focus || c.from.name === focus || c.to.name === focus);
