@@ -63,6 +63,8 @@ type SeenFlow struct {
 	// "" without a policy. It may belong to a policy that has been replaced since.
 	Rule string `json:",omitempty"`
 	Line int    `json:",omitempty"` // of a PolicyRule
+	// Outdated marks a denial, real or audited, to which the present policy would give another verdict. Earlier releases never set it.
+	Outdated bool `json:",omitempty"`
 }
 
 // Service returns the flow's protocol and port, such as tcp/80.

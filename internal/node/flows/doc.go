@@ -6,7 +6,8 @@
 // Packets are only counted where they pass, by client and service (package tally). The Recorder reads these counts, names both ends and
 // finds the rule. A denial is therefore measured, and its rule is computed. The Recorder reads denials every ten seconds, and as soon as
 // the policy or an address changes, and keeps them for an hour. All other traffic is counted only while a call asks for it.
-// A denial that goes on is a problem of the host that drops its packets.
+// A denial that goes on is a problem of the host that drops its packets. One that the present policy would not repeat stays listed, and
+// is marked as outdated.
 //
 // The hosts of both ends see a connection, and so may others that its frames are flooded to. The Collector takes the highest count of any
 // host. A flow is thus complete if one of its hosts reports.

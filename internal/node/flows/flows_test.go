@@ -165,6 +165,67 @@ func TestVerdictsAcrossAChangeOfPolicy(t *testing.T) {
 	})
 }
 
+// A denial is outdated while the policy would not repeat it, for running streams and for new ones, also once its client has gone.
+func TestOutdatedDenials(t *testing.T) {
+	withRig(t, func(r *rig) {
+		outdated := func(when string, want ...uint16) {
+			r.t.Helper()
+			r.shows("web 80 1 denied default deny", "web 81 1 denied default deny")
+			var got []uint16
+			r.locked(func() {
+				for _, f := range r.flows {
+					if f.Outdated {
+						got = append(got, f.Port)
+					}
+				}
+			})
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
+				r.t.Errorf("%s: the denials of the ports %v are outdated, want %v", when, got, want)
+			}
+		}
+		r.set("default deny")
+		r.watch(api.FlowsRequest{For: 9 * time.Second})
+		r.count(1, 80, tally.Denied)
+		r.count(1, 81, tally.Denied)
+		outdated("at first")
+		r.locked(func() { r.names[1] = "next" })
+		r.set("group web name web\nallow web -> * tcp 80\ndefault deny")
+		outdated("with a rule", 80)
+		r.set(filter.Audited("default deny"))
+		outdated("in an audit", 80, 81)
+		r.set("default deny")
+		outdated("with the first policy")
+		r.after(2 * time.Second)
+		r.locked(func() { r.policy = nil })
+		r.watch(api.FlowsRequest{Denied: true})
+		outdated("without a policy", 80, 81)
+	})
+}
+
+func TestOutdatedDenialsOfPods(t *testing.T) {
+	withRig(t, func(r *rig) {
+		why := "ingress of db"
+		for _, one := range r.recorders {
+			one.PodsDeny = func(netip.Addr, netip.Addr, uint8, uint16) (text string) {
+				r.locked(func() { text = why })
+				return text
+			}
+		}
+		r.count(1, 80, tally.Denied)
+		r.watch(api.FlowsRequest{})
+		for _, want := range []bool{false, true} {
+			r.shows("web 80 1 denied ingress of db")
+			r.locked(func() {
+				if r.flows[1].Outdated != want {
+					t.Errorf("while the pods' policies say %q: %+v", why, r.flows)
+				}
+				why = ""
+			})
+		}
+	})
+}
+
 func TestAuditedFlowsCountOnce(t *testing.T) {
 	for _, denied := range []bool{false, true} {
 		withRig(t, func(r *rig) {

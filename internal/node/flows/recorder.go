@@ -131,6 +131,9 @@ func (r *Recorder) collect(ctx context.Context, hold time.Duration) {
 	r.denials.trim()
 	r.denials.expire(now.at.Add(-keepDenials))
 	r.lasting.Store(new(r.lastingDenials(now.at)))
+	if len(r.watches) > 0 {
+		r.markOutdated()
+	}
 	for w := range r.watches {
 		w.pending.trim()
 	}

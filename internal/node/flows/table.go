@@ -38,6 +38,7 @@ type row struct {
 	counted  tally.Key        // in a Recorder
 	from, to *filter.Endpoint // in a Recorder: the owners of the addresses, or nil
 	since    time.Time        // in a Recorder: the first LastSeen after the latest pause of more than maxPause
+	retrial  retrial          // in a Recorder's denials
 }
 
 // table holds a bounded number of flows. It is not safe for concurrent use.

@@ -84,6 +84,7 @@ func (r *Recorder) join(ctx context.Context, w *watch) report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.collect(ctx, awaitNames)
+	r.markOutdated()
 	r.watches[w] = true
 	r.countTraffic()
 	for _, f := range r.denials.rows {
