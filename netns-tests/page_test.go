@@ -1,7 +1,11 @@
 package netnstests
 
 import (
+	"errors"
 	"fmt"
+	"net"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -89,4 +93,48 @@ func TestUICommand(t *testing.T) {
 	if r := o.try("BROWSER=nosuch weave ui --open"); r.RC != 1 || !strings.Contains(r.Stderr, "cannot open a browser with nosuch") {
 		t.Error(r)
 	}
+}
+
+// A denial is red while the policy stands by it, whether or not the client tries again.
+func TestPageFollowsThePolicy(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	l := mesh(t, lab.Config{Hosts: 2})
+	here := l.Hosts[0]
+	web := named(t, l.Hosts[1], "10.2.1.1/24", "--name", "web")
+	db := named(t, here, "10.2.1.2/24", "--name", "db")
+	resolves(t, web, "db.", "10.2.1.2")
+	listens(t, db.NS, "10.2.1.2:5432")
+	set := func(policy string) {
+		file := filepath.Join(t.TempDir(), "policy")
+		must(t, os.WriteFile(file, []byte(policy), 0o644))
+		run(t, here, "policy", "set", file)
+	}
+	set("default deny\n")
+	eventually(t, soon, func() error {
+		return web.NS.Do(func() error {
+			c, err := net.DialTimeout("tcp", "10.2.1.2:5432", 300*time.Millisecond)
+			if err != nil {
+				return nil
+			}
+			return errors.Join(errors.New("the policy lets web connect"), c.Close())
+		})
+	})
+	b := browser.New(t, here.Start)
+	b.Open("http://127.0.0.1:6784/#/apps")
+	const shown = "[$$('#map .arrow.bad').length, texts('#connections td.state')]"
+	b.Wait(shown, "1,denied")
+
+	set("allow * -> * tcp 5432\ndefault deny\n")
+	b.Wait(shown, "0,was denied")
+	b.Click("nav a", "Hosts")
+	b.Shows("#hosts td.state", "ok", "ok")
+	b.Click("nav a", "Applications")
+	b.Wait(shown, "0,was denied")
+	if out := run(t, here, "flows", "--denied"); !strings.Contains(out, "tcp/5432") {
+		t.Errorf("weave flows has forgotten the denial:\n%s", out)
+	}
+
+	set("default deny\n")
+	b.Wait(shown, "1,denied")
 }

@@ -131,6 +131,41 @@ func TestApplications(t *testing.T) {
 		b.Shows("h1, #containers td.name", "Connections of edge/proxy", "app-1-0")
 	})
 
+	subtest("an outdated denial has no arrow and no notice", func(_ *testing.T, b *browser.Tab) {
+		outside := flow(4, "wiki/web", "wiki/db", 80, api.FlowDenied, "default deny")
+		audited := flow(5, "shop/web", "shop/db", 22, api.FlowAudited, "default deny")
+		all := []api.SeenFlow{denial, outside, audited}
+		send(all...)
+		const alarms = "[$$('#map .arrow:is(.bad, .warn)').length, $$('.notice.bad').length]"
+		b.Wait(alarms, "2,1")
+		outdated := slices.Clone(all)
+		for i := range outdated {
+			outdated[i].Outdated = true
+		}
+		send(outdated...)
+		b.Shows("td.state", "was denied", "would have been denied", "allowed")
+		b.Wait(alarms, "0,0")
+		b.Shows("#map .arrow", "shop/web → shop/db: tcp/5432, allowed")
+	})
+
+	subtest("a later verdict replaces an arrow", func(_ *testing.T, b *browser.Tab) {
+		send(denial)
+		b.Shows("#map .arrow.bad", "shop/front → shop/db: tcp/5432, denied")
+		allowed := flow(4, "shop/front", "shop/db", 5432, api.FlowAllowed, "")
+		replica := allowed
+		replica.ID = 5
+		replica.From.Name = "another"
+		send(replica)
+		b.Shows("td.state", "denied", "allowed", "allowed")
+		send(allowed)
+		b.Shows("#map .arrow.bad, td.state", "was denied", "allowed", "allowed")
+		again := denial
+		again.LastSeen = allowed.LastSeen.Add(time.Second)
+		f.flows.updates <- api.FlowsUpdate{Flows: []api.SeenFlow{again}, Gone: []uint64{replica.ID}}
+		b.Shows("td.state", "denied", "was allowed", "allowed")
+		b.Shows("#map .arrow.ok", "shop/web → shop/db: tcp/5432, allowed")
+	})
+
 	subtest("a host that names no services", func(_ *testing.T, b *browser.Tab) {
 		b.Open(address + "#/apps/shop")
 		h := inventHost(1, 2)

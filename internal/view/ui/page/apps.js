@@ -44,7 +44,7 @@ function nodesOf(model, scope, containers, connections) {
   const seen = new Map(connections.flatMap(c => c.parts).flatMap(f => [f.From, f.To]).map(end => [`${end.Peer} ${end.ID}`, end.Service]));
   const serviceOfContainer = c => serviceOf({ Kind: 'container', Service: c.Service ?? seen.get(`${c.host.Name} ${c.ID}`) ?? c.label });
   containers.forEach(c => node(serviceOfContainer(c)).containers.push(c));
-  connections.forEach(c => [c.from, c.to].forEach(end => node(end).labels.add(end.label)));
+  connections.filter(c => !c.past).forEach(c => [c.from, c.to].forEach(end => node(end).labels.add(end.label)));
   const all = group(model.containers, c => serviceOfContainer(c).name);
   for (const it of nodes.values()) {
     if (it.containers.length === 0) it.containers = all.get(it.name) ?? [];
@@ -79,7 +79,7 @@ export function apps(model, route, chosen, ...service) {
 
   const focus = service.length > 0 && keyOf(...service);
   const listed = connections.filter(c => !focus || c.from.name === focus || c.to.name === focus);
-  const drawn = search(kinds.connections, listed, route.words);
+  const drawn = search(kinds.connections, listed.filter(c => !c.past), route.words);
   for (const c of drawn) {
     for (const node of [nodes.get(c.from.name), nodes.get(c.to.name)]) {
       node.urgency = Math.max(node.urgency, c.level <= WARN ? 2 : 1);
