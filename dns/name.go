@@ -45,6 +45,12 @@ func (d Domain) Holds(name string) bool {
 	return cut > 1 && name[cut-1] == '.' && name[cut:] == string(d)
 }
 
+// holdsBytes is like Holds, and does not allocate.
+func (d Domain) holdsBytes(name []byte) bool {
+	cut := len(name) - len(d)
+	return cut > 1 && name[cut-1] == '.' && string(name[cut:]) == string(d)
+}
+
 // Qualify appends the domain to a single-label name, as resolvers do. It strips a trailing dot.
 func (d Domain) Qualify(name string) string {
 	if bare := strings.TrimSuffix(name, "."); !strings.Contains(bare, ".") && bare != "" {

@@ -124,10 +124,10 @@ func (x *Index) resolve(d Domain, name []byte, qtype uint16) Answer {
 		n += 1 + copy(full[n+1:], d)
 		return x.ours(full[:n], qtype)
 	}
-	switch cut := len(name) - len(d); {
-	case cut == 0 && string(name) == string(d):
+	switch {
+	case string(name) == string(d):
 		return Answer{Verdict: Nothing}
-	case cut > 1 && name[cut-1] == '.' && string(name[cut:]) == string(d):
+	case d.holdsBytes(name):
 		return x.ours(name, qtype)
 	}
 	return x.reverse(name, qtype)

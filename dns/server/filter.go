@@ -30,7 +30,7 @@ func (w *worker) filter(a dns.Answer, qtype uint16) dns.Answer {
 }
 
 // isUnfit reports whether the client is one of an answer's unfit holders. Such a replica must find itself and the others. Behind a Front,
-// dns.Index.Claim decides that from all of the client's addresses.
+// dns.Index.Meaning decides that from all of the client's addresses.
 func (w *worker) isUnfit(a dns.Answer, qtype uint16) bool {
 	isClient := func(one netip.Addr) bool { return one == w.client }
 	return anyOf(a.Addrs, addrLen(qtype), isClient) && !anyOf(a.Fit.Of(qtype), addrLen(qtype), isClient)

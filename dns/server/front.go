@@ -107,23 +107,24 @@ func (f *Front) early() bool {
 	if settled && f.s.known() {
 		return false
 	}
-	if full, visible := cfg.Index.Claim(cfg.Domain, name, f.w.q.qtype, f.c); visible != nil && cfg.Index.Shows(cfg.Domain, full, visible) {
+	m := cfg.Index.Meaning(cfg.Domain, name, f.w.q.qtype, f.c)
+	if m.Visible != nil && cfg.Index.Shows(cfg.Domain, m.Name, m.Visible) {
 		return !settled
 	}
 	return dns.MayClaim(name, append(f.c.Suffixes(), string(cfg.Domain)))
 }
 
-// claim returns dns.Index.Claim for the parsed query. Only the domain is claimed from a server that the client does not usually ask.
-func (f *Front) claim(server netip.Addr, served bool) (full string, visible func(netip.Addr) bool) {
+// claim returns dns.Index.Meaning for the parsed query. Only the domain is claimed from a server that the client does not usually ask.
+func (f *Front) claim(server netip.Addr, served bool) dns.Meaning {
 	d, name, qtype := f.s.cfg.Domain, string(f.w.q.name), f.w.q.qtype
 	if f.c.Denies(server, qtype) {
 		qtype = dns.TypeA
 	}
-	full, visible = f.s.cfg.Index.Claim(d, name, qtype, f.c)
-	if visible != nil && (served || name == string(d) || d.Holds(name) || f.c.Uses(server)) {
-		return full, visible
+	m := f.s.cfg.Index.Meaning(d, name, qtype, f.c)
+	if m.Visible != nil && (served || name == string(d) || d.Holds(name) || f.c.Uses(server)) {
+		return m
 	}
-	return "", nil
+	return dns.Meaning{}
 }
 
 // decide answers a query in at most limit bytes, where 0 means the client's UDP size. Unless it is patient, Pending means that upstream
@@ -137,14 +138,14 @@ func (f *Front) decide(q Query, limit int, patient bool) (answer []byte, v Verdi
 		if patient && f.early() {
 			return nil, Pending
 		}
-		if full, visible := f.claim(q.Server, served); visible != nil {
+		if m := f.claim(q.Server, served); m.Visible != nil {
 			if !s.limit.local(f.addr) {
 				s.counters.limited.Add(1)
 				return nil, Answer
 			}
 			s.counters.queries.Add(1)
-			w.visible = func(_, a netip.Addr) bool { return visible(a) }
-			if answer, _ = w.resolve([]byte(full), limit); answer != nil { // nil if the address has just lost its name
+			w.visible = func(_, a netip.Addr) bool { return m.Visible(a) }
+			if answer, _ = w.answer([]byte(m.Name), m.Nearest, limit); answer != nil { // nil if the address has just lost its name
 				return answer, Answer
 			}
 		}

@@ -32,6 +32,8 @@ type Config struct {
 	// Displaced returns those of a name's addresses that give way to other holders, for a client that sees some addresses. It may be nil.
 	// Behind a Front, the Client decides that.
 	Displaced func(client netip.Addr, holders *dns.Set, sees func(netip.Addr) bool) []netip.Addr
+	// Local reports whether an entry's holder is on this host; see dns.NearestPrefix. Nil means that none is.
+	Local func(dns.Owned) bool
 	// Forwards reports whether upstream servers may be asked for a client. For other clients their names do not exist. Nil allows all.
 	Forwards func(client netip.Addr) bool
 	// Networks returns the subnets of a client's networks, by their names in lower case. The client finds a name in one of them as
@@ -123,6 +125,7 @@ type worker struct {
 	sealed  bool                            // overrides Config.Forwards
 	q       query
 	out     []byte
+	near    []byte // the addresses of nearest
 	order   [maxAddresses]uint16
 
 	fronted   bool                  // it works for a Front
@@ -148,14 +151,24 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 		w.out = w.q.fail(w.out, rcodeRefused)
 		return w.out, false
 	}
-	if out, early := w.resolveInNetwork(limit); out != nil || early {
+	if out, early := w.resolveOutsideDomain(limit); out != nil || early {
 		return out, early
 	}
-	return w.resolve(w.q.name, limit)
+	return w.resolve(limit)
 }
 
-// resolve is like respond for the parsed query, whose name stands for the given one.
-func (w *worker) resolve(name []byte, limit int) (out []byte, forward bool) {
+// resolve is like respond for the parsed query, if resolveOutsideDomain has left it.
+func (w *worker) resolve(limit int) (out []byte, forward bool) {
+	cfg := &w.s.cfg
+	name, nearest := cfg.Index.CutNearest(cfg.Domain, w.q.name, w.sees)
+	if nearest && bytes.IndexByte(name, '.') < 0 { // other records of nearest.LABEL stay public
+		return w.answer(w.q.name, false, limit)
+	}
+	return w.answer(name, nearest, limit)
+}
+
+// answer is like respond for the parsed query, whose name stands for the given one, or for its nearest holders.
+func (w *worker) answer(name []byte, nearest bool, limit int) (out []byte, forward bool) {
 	cfg := &w.s.cfg
 	if limit == 0 {
 		limit = w.q.size
@@ -163,7 +176,13 @@ func (w *worker) resolve(name []byte, limit int) (out []byte, forward bool) {
 	all := cfg.Index.Resolve(cfg.Domain, name, w.q.qtype)
 	w.displace(all.Holders)
 	defer w.displace(nil)
-	a := w.filter(all, w.q.qtype)
+	var a dns.Answer
+	if nearest {
+		a, nearest = w.nearest(all, w.q.qtype)
+	}
+	if !nearest {
+		a = w.filter(all, w.q.qtype)
+	}
 	if a.Verdict == dns.Unknown && all.Verdict != dns.Unknown { // hidden from the client, but other addresses or names below it may exist
 		if a.Verdict = dns.Nothing; !cfg.Index.Shows(cfg.Domain, string(name), w.sees) {
 			a.Verdict = cfg.Index.Absent(cfg.Domain, name)
@@ -196,7 +215,7 @@ func (s *Server) finish(ctx context.Context, client netip.Addr, msg []byte, limi
 	var found []byte
 	await(ctx, func() bool {
 		var early bool
-		found, early = w.resolveInNetwork(limit)
+		found, early = w.resolveOutsideDomain(limit)
 		return !early
 	})
 	if found != nil {
@@ -206,7 +225,7 @@ func (s *Server) finish(ctx context.Context, client netip.Addr, msg []byte, limi
 		return s.forward(ctx, msg, limit)
 	}
 	await(ctx, s.known)
-	if out, forward := w.resolve(w.q.name, limit); !forward {
+	if out, forward := w.resolve(limit); !forward {
 		return out
 	}
 	return q.fail(nil, rcodeServFail)
