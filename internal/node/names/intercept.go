@@ -184,6 +184,7 @@ func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.S
 		Visible:   func(client, a netip.Addr) bool { return l.Shows(segment, client.Unmap(), a) },
 		Networks:  l.Networks,
 		Displaced: l.displacedIn(segment),
+		Local:     l.isLocal,
 		Forwards:  func(client netip.Addr) bool { return l.Forwards == nil || l.Forwards(segment, client.Unmap()) },
 	})
 }

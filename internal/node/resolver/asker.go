@@ -19,6 +19,8 @@ type asker struct {
 	own    *ownServers
 }
 
+var _ dns.BridgedAsker = asker{}
+
 func (c asker) ports() []ports.Port { return c.Ports.Around(c.target) }
 
 func (c asker) Addr() netip.Addr {
@@ -115,6 +117,19 @@ func (rs *Resolver) networkNames(p ports.Port) (names []string) {
 		names = append(names, networks.Default)
 	}
 	return names
+}
+
+// Bridged implements dns.BridgedAsker.
+func (c asker) Bridged(name string) bool {
+	label, suffix, _ := strings.Cut(name, ".")
+	return slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
+		for network := range c.neighbours(p.OwnerID(), label) {
+			if strings.EqualFold(network, suffix) {
+				return true
+			}
+		}
+		return len(c.neighbours(p.OwnerID(), name)) > 0
+	})
 }
 
 // Barred holds for the names of a copy or a cut-off container in one of the asker's networks, unless a local neighbour has the name too.
