@@ -107,7 +107,7 @@ func (pr *Programs) lookup(to api.Destination) (Location, error) {
 }
 
 func (pr *Programs) lookupIn(to api.Destination, holders func(directory.Ref) []dns.Record) (Location, error) {
-	p, err := pr.Locate(to.Host, to.Network, holders)
+	p, err := pr.locateNearest(to.Host, to.Network, holders)
 	if slices.ContainsFunc(p.Addrs, netip.Addr.Is4) {
 		p.Addrs = slices.DeleteFunc(p.Addrs, netip.Addr.Is6)
 	}
@@ -115,6 +115,27 @@ func (pr *Programs) lookupIn(to api.Destination, holders func(directory.Ref) []d
 	fit := pr.Fit(p)
 	p.Addrs = append(slices.DeleteFunc(slices.Clone(fit), far), slices.DeleteFunc(fit, func(a netip.Addr) bool { return !far(a) })...)
 	return p, err
+}
+
+// locateNearest is like Locate, but knows dns.NearestPrefix. Whatever has the whole word as its name comes first.
+func (pr *Programs) locateNearest(word, network string, holders func(directory.Ref) []dns.Record) (Location, error) {
+	p, err := pr.Locate(word, network, holders)
+	rest, ok := cutNearest(word)
+	if !ok || !IsUnknown(err) {
+		return p, err
+	}
+	p, err = pr.Locate(rest, network, holders)
+	p.Addrs = pr.Names.Nearest(p.names, p.Addrs)
+	return p, err
+}
+
+// cutNearest returns a word without dns.NearestPrefix, and reports whether it had that before a name.
+func cutNearest(word string) (rest string, ok bool) {
+	label, rest, _ := strings.Cut(word, ".")
+	if !strings.EqualFold(label+".", dns.NearestPrefix) || rest == "" || directory.Literal(rest).Addr.IsValid() {
+		return word, false
+	}
+	return rest, true
 }
 
 // lookupName implements api.LookupName. Scripts ask it whether a name is registered, so only the name server answers for a word that could

@@ -77,6 +77,7 @@ func TestLookup(t *testing.T) {
 		{"db", "blog", "", "blog [10.9.3.2]"},
 		{"db", "", "back", "back [10.9.2.2]"},
 		{"db@two", "", "", "blog [10.9.3.2]"},
+		{"nearest.api.front", "", "", "front [10.9.1.1]"},
 
 		{"db", "", "", "db names different containers in the networks back and blog; choose one, as in db.back or with --network back"},
 		{"db", "", "back blog", "db names different containers"},
@@ -87,6 +88,7 @@ func TestLookup(t *testing.T) {
 		{"db", "torn", "", "torn conflicts with another"},
 		{"lone", "", "", `no container is called "lone"`},
 		{"wbe", "", "", `no container is called "wbe"`},
+		{"nearest.192.0.2.1", "", "", `no container is called "nearest.192.0.2.1"`},
 	} {
 		p, err := exposureIn(strings.Fields(c.exposed)...).lookup(api.Destination{Host: c.word, Network: c.network})
 		got := fmt.Sprint(p.Name, " ", p.Addrs)

@@ -126,7 +126,8 @@ func (px *Proxy) isOutside(host string) bool {
 	if err != nil {
 		name := px.parse(host).Name // a network may be called like a top-level domain, so its name alone says nothing
 		ours := px.Names != nil && strings.Contains(host, ".") && px.Domain.Holds(dns.Canonical(host))
-		return !ours && len(px.Names.Lookup(name)) == 0
+		rest, _ := cutNearest(host)
+		return !ours && len(px.Names.Lookup(name)) == 0 && len(px.Names.Lookup(px.parse(rest).Name)) == 0
 	}
 	a = a.Unmap()
 	all := slices.Concat(px.Host.Exposed(), []netip.Prefix{px.Addresses.Range, px.Addresses.V6})
