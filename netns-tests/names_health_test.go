@@ -94,6 +94,7 @@ func (w way) tryHealth(t *testing.T, service bool) {
 	resolves("api", plain)
 	resolves("checked", checked)
 	resolves("tasks.api", plain, checked)
+	resolves("nearest.api", plain)
 	h.resolves(t, "checked", "api.weave.local", plain, checked)
 	check("0")
 	resolves("api", plain, checked)

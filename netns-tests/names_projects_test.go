@@ -167,6 +167,15 @@ func compareNetworks(t *testing.T, woven, twin *projectSite) {
 	twin.finds(t, "shop-cache-1", map[string]string{"cache": "shop-cache-1"})
 	woven.finds(t, "shop-cache-1", map[string]string{"cache": "shop-cache-1 shop-cache-1"}) // with the far host's replica
 	woven.finds(t, "shop-web-1", map[string]string{"api.weave.local": "shop-api-1", "api.zone": "blog-api-1 shop-api-1"})
+	woven.finds(t, "shop-cache-1", map[string]string{"nearest.cache": "shop-cache-1"})
+	// Only blog's api is on this host, and it is not in shop's network.
+	nearest := map[string]string{"nearest.api": "shop-api-1", "nearest.api.shop_default": "shop-api-1", "nearest.api.zone": "blog-api-1"}
+	woven.finds(t, "shop-web-1", nearest)
+	for _, name := range []string{"nearest.api.shop_default", "nearest.api.zone"} {
+		if got := woven.naming(t)(good(t, woven.near.weave("dns-lookup", name))); got != nearest[name] {
+			t.Errorf("dns-lookup finds %s under %s, want %s", got, name, nearest[name])
+		}
+	}
 	if got := woven.naming(t)(lookedUp(enter(t, woven.near, "shop-web-1")[0].lookUp("api"), "api")); got != "shop-api-1" {
 		t.Errorf("the C library finds %s under api", got)
 	}
@@ -175,7 +184,7 @@ func compareNetworks(t *testing.T, woven, twin *projectSite) {
 // compareRecords compares the answers to every kind of question, by both transports, from the container's own server and from another.
 func compareRecords(t *testing.T, woven, twin *projectSite, from string) {
 	var questions []question
-	for _, name := range []string{"api", "web", "mail.example.com", "_imap._tcp.mail.example.com", "tasks.mail.example.com", outsideName} {
+	for _, name := range []string{"api", "web", "mail.example.com", "_imap._tcp.mail.example.com", "tasks.mail.example.com", "nearest.mail.example.com", outsideName} {
 		for kind := range strings.FieldsSeq("A AAAA MX TXT SRV CAA CNAME NS SOA HTTPS ANY") {
 			q := forA(name).as(mdns.StringToType[kind])
 			questions = append(questions, q, q.byTCP())
@@ -227,6 +236,7 @@ func (s *projectSite) formsCluster(t *testing.T) {
 		prints(t, "^healthy$", h.client, "inspect", "-f", "{{.State.Health.Status}}", name)
 		if s.driver != "bridge" {
 			s.finds(t, "shop-web-1", map[string]string{"node": sortedList(strings.Fields(all)[:i+1]...), "tasks.node": all})
+			s.finds(t, "shop-web-1", map[string]string{"nearest.node": sortedList(strings.Fields(all)[:min(i+1, 2)]...)})
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -91,10 +92,15 @@ func (s *runningSite) weaveAnswers(c *rowContainer) map[question]string {
 		return sortedList(strings.Fields(s.far.members[network] + " " + s.replicas[network])...)
 	}
 	want[forA(name+".weave.local")] = replicasIn(first)
+	nearestIn := func(network string) string { return cmp.Or(s.replicas[network], s.far.members[network]) }
+	want[forA("nearest."+name+".weave.local")] = nearestIn(first)
+	want[forA("nearest."+name+"."+first)] = nearestIn(first)
 	if !c.in("app") {
 		want[forA(name)] = replicasIn(first)
+		want[forA("nearest."+name)] = nearestIn(first)
 	} else if i := slices.IndexFunc(networks, func(n string) bool { return s.replicas[n] != "" }); i >= 0 {
 		want[forA(name)] = replicasIn(networks[i])
+		want[forA("nearest."+name)] = nearestIn(networks[i])
 	}
 	if c.internal() && !c.twin.reachesServerByTCP() { // an old Podman's server has no TCP, and weave leaves a refused connection refused
 		maps.DeleteFunc(want, func(q question, _ string) bool { return q.transport == "tcp" })
@@ -113,7 +119,7 @@ func (c *rowContainer) reachesServerByTCP() bool {
 // otherQuestions returns questions that are not weave's to answer for a container.
 func (s *runningSite) otherQuestions(c *rowContainer, up bool) []question {
 	www := forA(outsideName)
-	all := []question{www, www.byTCP(), www.as(mdns.TypeAAAA), forA("missing.example.net"), forA("missing"), forPTR("192.0.2.99")}
+	all := []question{www, www.byTCP(), www.as(mdns.TypeAAAA), forA("missing.example.net"), forA("nearest.example.net"), forA("missing"), forPTR("192.0.2.99")}
 	if c.in("app") && s.local != nil {
 		for _, name := range []string{"db", "local", "local.app", "db.dns.podman", "linked", s.local.hostname} {
 			all = append(all, forA(name))

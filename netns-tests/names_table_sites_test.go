@@ -71,6 +71,7 @@ func startFarHost(t *testing.T, m *lab.Machine, sites []*lab.Machine) *farHost {
 			forA(n.member + ".weave.local"):         addr,
 			forA(n.member + ".weave.local").byTCP(): addr,
 			forA(n.member + "." + name):             addr,
+			forA("nearest." + n.member):             addr,
 			forA(n.member + "-host"):                addr,
 			forPTR(addr):                            n.member + ".weave.local.",
 		}
