@@ -2,6 +2,7 @@ package hostnet
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -17,7 +18,7 @@ const dumpAttempts = 5
 
 // endBypasses ends the connections that the kernel still forwards from ports which have since been opened with a PROXY header. Address
 // translation outlives its rule, so a client that connected earlier could write its own header. forwarded lists the rules that remain.
-func (k *Kernel) endBypasses(list []Port, forwarded []runtime.Forwarding) {
+func (k *Kernel) endBypasses(list []Port, forwarded []runtime.Forwarding) error {
 	filter := bypasses{forwarded: forwarded, local: isLocal}
 	open := map[netip.AddrPort]bool{}
 	for _, p := range list {
@@ -29,13 +30,15 @@ func (k *Kernel) endBypasses(list []Port, forwarded []runtime.Forwarding) {
 			filter.proxied = append(filter.proxied, p.Forwarding)
 		}
 	}
+	var err error
 	if len(filter.proxied) > 0 {
-		if err := errors.Join(filter.delete(syscall.AF_INET), filter.delete(syscall.AF_INET6)); err != nil {
-			k.log.Warn("cannot delete stale conntrack entries; clients that connected before a port had the PROXY protocol can write their own header", "err", err)
-			return
-		}
+		err = errors.Join(filter.delete(syscall.AF_INET), filter.delete(syscall.AF_INET6))
+	}
+	if err != nil {
+		return fmt.Errorf("end the connections from before a port had the PROXY protocol (is the module nf_conntrack_netlink missing?): %w", err)
 	}
 	k.cleared = open
+	return nil
 }
 
 // bypasses selects the tracked connections that the kernel leads past the relay. It implements vnl.CustomConntrackFilter.

@@ -147,7 +147,7 @@ func (k *Kernel) Forward(list []Port) error {
 	kernelErr := k.bridge.Forward(forwarded)
 	relayErr := k.relayed.forward(relayed)
 	if kernelErr == nil {
-		k.endBypasses(list, forwarded)
+		kernelErr = k.endBypasses(list, forwarded)
 	} else {
 		k.cleared = nil // the rules are unknown now
 	}
