@@ -406,3 +406,18 @@ func TestServiceMany(t *testing.T) {
 		t.Errorf("nft cannot read what it lists: %v", r)
 	}
 }
+
+// One lost packet does not fail a probe. A broadcast may be lost whenever a host changes its path.
+func TestProbeOutlastsLostPacket(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	launch(t, h)
+	c, ip := attached(t, h)
+	run(t, h, "expose")
+	greets(t, c.NS, ":80", "web")
+	system(t, c.NS, "nft", "add table ip lossy; add chain ip lossy in { type filter hook input priority 0; }; "+
+		"add rule ip lossy in tcp flags syn numgen inc mod 2 0 drop")
+	run(t, h, "service", "export", "8080", ip+":80")
+	lists(t, h, "export tcp 8080 "+ip+":80 "+ip+":80 up")
+}

@@ -26,7 +26,7 @@ const (
 	kindExport, kindImport          = "export", "import"
 	stateUp, stateDown, stateUnsure = "up", "down", "unknown"
 
-	probeTimeout   = time.Second // for connecting to a target
+	probeTimeout   = 1500 * time.Millisecond // for connecting to a target; the kernel repeats a lost ARP request or SYN after a second
 	lookupTimeout  = 2 * time.Second
 	lookupTTL      = 30 * time.Second // how long an answer of the host's resolver is cached
 	lookupsAtOnce  = 16
