@@ -88,7 +88,8 @@ func TestDiscovery(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
 	asRootAndUser(t, 3, func(t *testing.T, o operator, l *lab.Lab) {
-		two, three := l.Hosts[1], l.Hosts[2]
+		two := l.Hosts[1]
+		three := l.Hosts[2]
 		runDir := o.host.RunDir
 		if o.user != nil {
 			runDir = o.user.RunDir()
@@ -96,7 +97,9 @@ func TestDiscovery(t *testing.T) {
 		launch(t, two)
 		launch(t, three, two.IP)
 		bad(t, o.try("weave launch --discovery=false"), "--no-discovery is about peers")
-		o.does("weave launch --discovery weave,porxy " + two.IP)
+		if r := o.try("weave launch --discovery weave,porxy " + two.IP); r.RC != 0 || !strings.Contains(r.Stderr, `no network "porxy"`) {
+			t.Fatal(r)
+		}
 		o.prints("weave status 2>&1 | grep -c 'discovery porxy shows nothing'", "1")
 		d := discoveryIn(runDir)
 		container(t, two, "10.32.1.2/12")
@@ -112,7 +115,8 @@ func TestDiscovery(t *testing.T) {
 				began := time.Now()
 				select {
 				case got := <-actions:
-					if fastest = min(fastest, time.Since(began)); got != step[1] {
+					fastest = min(fastest, time.Since(began))
+					if got != step[1] {
 						t.Fatalf("%s gives the event %q", step[0], got)
 					}
 				case <-time.After(soon):
@@ -196,7 +200,8 @@ func TestEngineDiscovery(t *testing.T) {
 	needs(t, "dockerd", "docker", "podman", "runc", "busybox", "curl", "jq")
 	needsDrivers(t)
 	all := machines(t, 2)
-	one, two := newPodmanShell(t, all[0], false), newPodmanShell(t, all[1], false)
+	one := newPodmanShell(t, all[0], false)
+	two := newPodmanShell(t, all[1], false)
 	must(t, one.StartDocker(), one.Import("docker", "nginx", idles, "EXPOSE 80"), two.Import("podman", "nginx", idles, "EXPOSE 80"),
 		two.Import("podman", "pause"))
 	good(t, two.sh("weave launch --runtime=podman"))
@@ -207,7 +212,7 @@ func TestEngineDiscovery(t *testing.T) {
 	good(t, one.sh("docker run -d --name reader --user 65534 --net weave -l key=hush -v /run/weave/discovery:/discovery:ro nginx"))
 	good(t, one.sh("weave stop; weave launch --resume --discovery weave"))
 	good(t, one.sh("docker run -d --name side --net container:reader -l side=1 nginx"))
-	good(t, one.sh("docker run -d --name early --net none nginx; docker create --name idle --net weave nginx"))
+	good(t, one.sh("docker run -d --name early --net none nginx && docker create --name idle --net weave nginx"))
 	good(t, two.sh("podman pod create --name shop --infra-image pause --infra-command 'sleep 1000' --network weave && podman run -d --pod shop --name front -l front=1 nginx"))
 	good(t, two.sh("podman run -d --name copy --network weave -l weave.single=true nginx"))
 	good(t, one.sh("docker run -d --name copy -l weave=true -l weave.single=true --net none nginx"))

@@ -30,7 +30,9 @@ func TestReverseProxyPage(t *testing.T) {
 	area.In(t, area.Engines)
 	t.Parallel()
 	hosts := proxyHosts(t)
-	one, two, three := hosts[0], hosts[1], hosts[2]
+	one := hosts[0]
+	two := hosts[1]
+	three := hosts[2]
 	followProxyGuide(t, hosts)
 
 	// The routes "solo2" and "solo3" have one container each, with an exposed port. They are no replicas, although they share a name.
@@ -122,15 +124,16 @@ func proxyHosts(t *testing.T) (all []podmanShell) {
 			writeOn(t, m, s.dir+"/"+name, text)
 		}
 		good(t, m.Run("sh", "-c", `cd "$0" && mkdir root && tar -xf image.tar -C root && chmod 1777 root/tmp`, s.dir))
-		engine, launch := "podman", "weave launch --runtime=podman "
+		engine := "podman"
 		if !s.user {
-			engine, launch = "docker", "weave launch "
+			engine = "docker"
 			must(t, m.StartDocker())
 		}
 		program, options, _ := strings.Cut(images[i], " ")
 		good(t, s.sh(fmt.Sprintf(`tar -c -C root . -C %s %s -C / -h $(ldd /bin/sh | grep -o '/[^ ]*' | cut -c2-) | %s import %s`,
 			proxyPrograms, program, engine, options)))
 		good(t, s.sh(engine+` import -c 'EXPOSE 80' -c 'CMD ["sh","-c","`+serves+`"]' image.tar nginx`))
+		launch := "weave launch --runtime=" + engine + " "
 		if i > 0 {
 			launch += all[0].Host.IP
 		}
@@ -191,7 +194,8 @@ func scrapes(t *testing.T, s podmanShell, hosts ...string) {
 			}
 			up = append(up, target.Labels["host"])
 		}
-		if slices.Sort(up); !slices.Equal(up, hosts) {
+		slices.Sort(up)
+		if !slices.Equal(up, hosts) {
 			return fmt.Errorf("Prometheus scrapes %v, want %v: %v", up, hosts, r)
 		}
 		return nil

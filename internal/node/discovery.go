@@ -41,6 +41,7 @@ func (n *node) openDiscovery(_ context.Context, p *part) error {
 		}
 	})
 	p.describe = d.Describe
+	p.warnings = d.Warnings
 	p.close = d.Close
 	return nil
 }

@@ -103,7 +103,7 @@ func (n *node) openProfiles(_ context.Context, p *part) error {
 	n.ports.OnChange(func(string) { queue.Wake(changed) })
 	n.residents.OnPut(func(string) { queue.Wake(changed) })
 	profiles := &podman.Profiles{
-		Residents: n.residents, Changed: changed, Inspect: libpod.InspectLocal, Log: n.log.With("part", "discovery"),
+		Residents: n.residents, Changed: changed, Inspect: libpod.InspectLocal, Unchecked: n.health.Note, Log: n.log.With("part", "discovery"),
 		Needed: func() bool { return shown.Load() && !n.engines.Named(config.EnginePodman).Connected() },
 	}
 	p.loop(answer, "read the ports of Podman's containers", profiles.Run)

@@ -87,14 +87,20 @@ func (p *Part) Close() {
 // Changed reports that the results of the functions in Config or the Table may have changed. It does not block.
 func (p *Part) Changed() { queue.Wake(p.changed) }
 
-// Describe adds a problem for each shown network that does not exist.
-func (p *Part) Describe(_ context.Context, d *api.Description) {
+// Describe adds the Warnings as problems.
+func (p *Part) Describe(ctx context.Context, d *api.Description) {
+	d.AddProblems(api.ProblemOption, p.Warnings(ctx)...)
+}
+
+// Warnings names the shown networks that do not exist.
+func (p *Part) Warnings(context.Context) (texts []string) {
 	all := p.Networks()
 	for _, name := range p.Shown {
 		if name != networks.Default && all.Find(name) == nil {
-			d.AddProblems(api.ProblemOption, "--discovery "+name+" shows nothing: "+api.NoNetwork(name, all.Names()).Error())
+			texts = append(texts, "--discovery "+name+" shows nothing yet: "+api.NoNetwork(name, all.Names()).Error())
 		}
 	}
+	return texts
 }
 
 // Run serves the socket until ctx ends.

@@ -178,7 +178,8 @@ func TestAddressesOfDefaultNetwork(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	var d api.Description
-	if r.Describe(t.Context(), &d); len(d.Problems) != 1 || !strings.Contains(d.Problems[0].Text, `no network "missing"`) {
+	r.Describe(t.Context(), &d)
+	if len(d.Problems) != 1 || !strings.Contains(d.Problems[0].Text, `no network "missing"`) {
 		t.Errorf("the problems are %v", d.Problems)
 	}
 }
@@ -281,7 +282,8 @@ func BenchmarkList(b *testing.B) {
 				b.Fatal(err)
 			}
 			size, err := io.Copy(io.Discard, resp.Body)
-			if resp.Body.Close(); err != nil || size < 5e6 {
+			resp.Body.Close()
+			if err != nil || size < 5e6 {
 				b.Fatalf("got %d bytes: %v", size, err)
 			}
 		}

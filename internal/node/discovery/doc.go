@@ -9,5 +9,5 @@
 // A new daemon accepts no connection before it has heard from the other hosts, because a short list would remove routes. The endpoints
 // that the last daemon has saved stand in for a host that does not answer in time.
 //
-// Describe and Changed are safe for concurrent use. Run owns all other state.
+// Changed, Describe and Warnings are safe for concurrent use. Run owns all other state.
 package discovery

@@ -25,7 +25,9 @@ type Profiles struct {
 	Needed  func() bool
 	Changed <-chan struct{} // signals that Needed or the attached containers may have changed
 	Inspect func(ctx context.Context, ids ...string) ([]runtime.Container, error)
-	Log     *slog.Logger
+	// Unchecked is called with each container that has no health check, which need not wait for one then. The results of checks come from files.
+	Unchecked func(context.Context, runtime.Container)
+	Log       *slog.Logger
 
 	asked map[string]int // the PIDs of the containers that Podman was asked about, by ID
 }
@@ -79,6 +81,9 @@ func (p *Profiles) complete(ctx context.Context) error {
 		for _, c := range found {
 			if c.Running {
 				p.Residents.Put(c)
+			}
+			if c.Health == runtime.Unchecked {
+				p.Unchecked(ctx, c)
 			}
 		}
 	}

@@ -36,8 +36,11 @@ func TestProfiles(t *testing.T) {
 		web := all[0]
 		web.Image = "nginx"
 		web.Exposed = []string{"80/tcp"}
+		web.Health = runtime.Unchecked
 		return []runtime.Container{web}, fault
 	}}
+	var unchecked []string
+	p.Unchecked = func(_ context.Context, c runtime.Container) { unchecked = append(unchecked, c.Name) }
 	if err := p.complete(t.Context()); err != fault {
 		t.Errorf("got %v, want %v", err, fault)
 	}
@@ -49,7 +52,7 @@ func TestProfiles(t *testing.T) {
 		}
 	}
 	table.Put(all[0]) // as its hook describes it
-	if r, _ := table.Get(all[0].ID); !slices.Equal(r.Exposed, []string{"80/tcp"}) {
-		t.Errorf("web has the ports %v", r.Exposed)
+	if r, _ := table.Get(all[0].ID); !slices.Equal(r.Exposed, []string{"80/tcp"}) || !slices.Equal(unchecked, []string{"web"}) {
+		t.Errorf("web has the ports %v, and %v have no check", r.Exposed, unchecked)
 	}
 }
