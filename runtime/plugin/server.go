@@ -244,7 +244,9 @@ func serve[Request, Reply any](s *Server, do func(context.Context, Request) (Rep
 		switch {
 		case got.err == nil:
 			answer(w, got.reply)
-		case errors.Is(got.err, context.DeadlineExceeded), errors.Is(got.err, context.Canceled):
+		case errors.Is(got.err, context.Canceled):
+			c.unanswered(w, s.log, fmt.Errorf("%s the time before it stopped or Docker gave up; try again (%w)", TextSlow, got.err))
+		case errors.Is(got.err, context.DeadlineExceeded):
 			c.unanswered(w, s.log, fmt.Errorf("%s %v; try again, and see 'weave status' (%w)", TextSlow, Timeout, got.err))
 		default:
 			c.refuse(w, s.log, got.err)

@@ -3,6 +3,7 @@ package coreloop
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	mathrand "math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -21,7 +22,12 @@ const (
 	batch = 256
 	// cancelTimeout limits the wait for a core to cancel an abandoned request.
 	cancelTimeout = time.Second
+	// endNotice is the time from the end of a loop until its calls fail. Callers whose contexts end with it see that first.
+	endNotice = 100 * time.Millisecond
 )
+
+// errEnded is the error of a call whose context outlasts the loop, as that of a clean-up does.
+var errEnded = fmt.Errorf("weave is stopping: %w", context.Canceled)
 
 // Driver adapts a core to the loop.
 type Driver[In, View, Reply any] struct {
@@ -64,6 +70,7 @@ type Loop[In, View, Reply any] struct {
 
 	in      chan call[In, Reply]
 	wake    chan struct{} // the core's environment has changed
+	ended   chan struct{} // closed soon after Run has returned
 	ids     atomic.Uint64
 	dropped atomic.Uint64
 	view    atomic.Pointer[View]
@@ -90,7 +97,7 @@ func NewRand() mathrand.Source {
 func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Loop, channel peer.Channel, st *store.Store) *Loop[In, View, Reply] {
 	l := &Loop[In, View, Reply]{
 		core: core, channel: channel, mesh: m, store: st,
-		in: make(chan call[In, Reply], queueLen), wake: make(chan struct{}, 1), waiting: map[uint64]chan<- Reply{},
+		in: make(chan call[In, Reply], queueLen), wake: make(chan struct{}, 1), ended: make(chan struct{}), waiting: map[uint64]chan<- Reply{},
 	}
 	m.Subscribe(channel, func(from peer.Name, data []byte) {
 		if !queue.Offer(l.in, call[In, Reply]{in: core.Message(from, data)}) {
@@ -112,8 +119,9 @@ func (l *Loop[In, View, Reply]) View() *View { return l.view.Load() }
 // Dropped returns the number of messages dropped because a queue was full, here or in the mesh, or because a save failed.
 func (l *Loop[In, View, Reply]) Dropped() uint64 { return l.dropped.Load() }
 
-// Run runs the loop until ctx ends.
+// Run runs the loop until ctx ends. It must be called once. Later calls of the core fail instead of waiting for it.
 func (l *Loop[In, View, Reply]) Run(ctx context.Context) error {
+	defer func() { time.AfterFunc(endNotice, func() { close(l.ended) }) }()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -232,7 +240,7 @@ func (l *Loop[In, View, Reply]) save(saves []store.Save) error {
 	return err
 }
 
-// Send queues an input without waiting for a reply. It fails only if ctx ends.
+// Send queues an input without waiting for a reply. It fails only if ctx or the loop ends.
 func (l *Loop[In, View, Reply]) Send(ctx context.Context, in In) error {
 	return l.put(ctx, call[In, Reply]{in: in})
 }
@@ -241,6 +249,8 @@ func (l *Loop[In, View, Reply]) put(ctx context.Context, c call[In, Reply]) erro
 	select {
 	case l.in <- c:
 		return nil
+	case <-l.ended:
+		return errEnded
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -261,6 +271,11 @@ func (l *Loop[In, View, Reply]) Ask(ctx context.Context, request func(id uint64)
 	select {
 	case r = <-replies:
 		return r, nil
+	case <-l.ended:
+		if len(replies) > 0 {
+			return <-replies, nil
+		}
+		return r, errEnded
 	case <-ctx.Done():
 	}
 	if l.core.Cancel == nil {
@@ -275,7 +290,8 @@ func (l *Loop[In, View, Reply]) Ask(ctx context.Context, request func(id uint64)
 	select {
 	case r = <-replies:
 		return r, nil
+	case <-l.ended:
 	case <-end.Done():
-		return r, ctx.Err()
 	}
+	return r, ctx.Err()
 }

@@ -2,6 +2,7 @@ package coreloop
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,6 +35,29 @@ func TestFullBatchLosesNoInput(t *testing.T) {
 		synctest.Wait()
 		if steps != inputs {
 			t.Errorf("the core got %d of %d inputs", steps, inputs)
+		}
+	})
+}
+
+// A clean-up that outlasts the daemon's context does not wait for a loop that has ended.
+func TestCallAfterEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(Driver[int, struct{}, struct{}]{
+			Step:     func(time.Time, int) Effects[struct{}, struct{}] { return Effects[struct{}, struct{}]{} },
+			Deadline: func() time.Time { return time.Time{} },
+			Look:     func() []int { return nil },
+		}, &mesh.Loop{}, peer.ChannelIPAM, nil)
+		ctx, stop := context.WithCancel(t.Context())
+		stop()
+		_ = l.Run(ctx)
+		began := time.Now()
+		for range 2 * queueLen {
+			if _, err := l.Call(t.Context(), 1); !errors.Is(err, context.Canceled) {
+				t.Fatalf("got %v, want a cancellation", err)
+			}
+		}
+		if took := time.Since(began); took != endNotice {
+			t.Errorf("the calls took %v", took)
 		}
 	})
 }
