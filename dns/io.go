@@ -39,7 +39,7 @@ type Gone struct{ Peers []peer.Name }
 // Carried lists the peers on the kernel path. The records of those whose hosts are known to run outlast the Grace.
 type Carried struct{ Peers peer.Carried }
 
-// Silent lists the reachable peers whose containers no path reaches. Their records count as Away.
+// Silent lists the reachable peers whose containers no path reaches, or whose daemons are stopping. Their records count as Away.
 type Silent struct{ Peers []peer.Name }
 
 // Message is a message from another peer's Core.

@@ -139,8 +139,18 @@ func TestDiscovery(t *testing.T) {
 			}
 		}
 		restart()
-		run(t, three, "stop")
+		held, err := net.Dial("unix", three.RunDir+"/weave-api.sock")
+		must(t, err)
+		_, err = fmt.Fprint(held, "POST /attach HTTP/1.1\r\nHost: weave\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n")
+		must(t, err)
+		stopped := make(chan lab.Result, 1)
+		go func() { stopped <- three.Weave("stop") }() // it waits some seconds for that request, as a shutdown does for Docker
 		d.comesToHave(t, both[0], both[1]+" away")
+		if len(stopped) > 0 || !strings.Contains(o.does("weave status peers"), "(host3)") {
+			t.Error("the container is away only after its daemon has stopped")
+		}
+		held.Close()
+		good(t, <-stopped)
 		restart()
 		d.comesToHave(t, both[0], both[1]+" away")
 		launch(t, three, "--resume")

@@ -174,6 +174,8 @@ func (m *Mesh) handle(in Input) {
 	case Entered:
 		m.cfg.Capabilities &^= CapNewcomer
 		m.ownGained()
+	case Stopping:
+		m.setStopping()
 	case Returning:
 		m.setReturning(in.Is)
 	case MTU:

@@ -53,6 +53,8 @@ const (
 	CapOccupants
 	// CapDiscovery means that the peer shows the network's containers to other programs, so it needs their exposed ports.
 	CapDiscovery
+	// CapStopping means that the peer still carries frames, but no longer reports changes of its containers.
+	CapStopping
 )
 
 // Limits of a record. A record that exceeds one is rejected as a whole.

@@ -45,6 +45,7 @@ func (n *node) openControl(_ context.Context, p *part) error {
 	})
 	p.loop(carry, "run the mesh", n.mesh.Run)
 	p.loop(decide, "resolve the peers' host names", n.mesh.WatchTargets)
+	p.loop(decide, "announce a slow stop", n.mesh.AnnounceStop)
 	p.loop(decide, "manage passwords", n.secrets.Run)
 	p.loop(decide, "watch the host's addresses", func(ctx context.Context) error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
 	p.operations, p.describe = n.secrets.Operations(), n.describeMesh

@@ -31,8 +31,8 @@ const (
 	settle = 100 * time.Millisecond
 	// settleEach is added for each endpoint of the network, so that constant changes take a fraction of a processor.
 	settleEach = 30 * time.Microsecond
-	// awaitHosts limits the wait for other hosts after the start.
-	awaitHosts = 3 * time.Second
+	// awaitHosts limits the wait for other hosts after the start. A proxy that has just started has no routes meanwhile.
+	awaitHosts = time.Second
 	// lookAgain is the interval of listings while they depend on something that sends no signal.
 	lookAgain = 500 * time.Millisecond
 	// socketInterval is the interval at which the socket is checked. A logout or a cleaner may remove the run directory.
@@ -55,7 +55,7 @@ type Config struct {
 // Hosts says what the mesh and the Table know of the hosts.
 type Hosts struct {
 	Listed  map[peer.Name]bool // has each reachable host, and whether the Table has all of its endpoints
-	Silent  []peer.Name        // reachable, but no path reaches their containers
+	Silent  []peer.Name        // reachable, but their containers may be dead
 	Gone    []peer.Name        // reset or removed
 	Carried peer.Carried
 }

@@ -1,6 +1,10 @@
 package mesh
 
 import (
+	"context"
+	"slices"
+	"time"
+
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/peer"
@@ -10,10 +14,32 @@ import (
 // use, and the result must not be modified.
 func (l *Loop) Carried() peer.Carried { return l.carried().Peers() }
 
-// Silent returns the peers of the view that no path reaches, like paths.Carried.Silent.
-func (l *Loop) Silent() []peer.Name { return l.carried().Silent() }
+// Silent returns the sorted peers of the view whose containers may be dead: no path reaches them, or their daemons are stopping.
+func (l *Loop) Silent() []peer.Name {
+	all := slices.Clone(l.carried().Silent())
+	v := l.View.Load()
+	for _, p := range v.Peers {
+		if p.Capabilities&peer.CapStopping != 0 && p.Name != v.Self.Name {
+			all = append(all, p.Name)
+		}
+	}
+	slices.SortFunc(all, peer.Name.Compare)
+	return slices.Compact(all)
+}
 
-// WatchCarried makes wake be called after each change of Carried or Silent. It must be called before the loops run.
+// slowStop is how long a stop may take before other hosts are told of it. Most are over by then, and end the connections.
+const slowStop = 200 * time.Millisecond
+
+// AnnounceStop waits until ctx ends. If the mesh then runs on, this host becomes Silent for the others. When a machine shuts down, its
+// containers end while the daemon waits for their engine.
+func (l *Loop) AnnounceStop(ctx context.Context) error {
+	<-ctx.Done()
+	time.AfterFunc(slowStop, func() { queue.Offer[peer.Input](l.In, peer.Stopping{}) })
+	return nil
+}
+
+// WatchCarried makes wake be called after each change of Carried, and each of Silent that is none of the view. It must be called before the
+// loops run.
 func (l *Loop) WatchCarried(wake func()) { l.carried().Watch(wake) }
 
 // Removed reports that a peer's addresses may be given to others. Once it is unreachable, it is gone and its kernel path ends. Removed does

@@ -1,0 +1,11 @@
+package peer
+
+// Stopping sets CapStopping in our record.
+type Stopping struct{}
+
+func (Stopping) input() {}
+
+func (m *Mesh) setStopping() {
+	m.cfg.Capabilities |= CapStopping
+	m.publishOwn()
+}
