@@ -147,7 +147,7 @@ func (h engineHost) showsHealth(t *testing.T, name, addr, health string) {
 	if health != "" {
 		health = `,\s+"Health": "(` + health + `)"`
 	}
-	prints(t, addr+`/24"[^\]]*\]`+health+`\s+}`, h.weave, "ps", "--json", name)
+	prints(t, addr+`/24"[^\]]*\]`+health+`(\s+}|,\s+"Labels")`, h.weave, "ps", "--json", name)
 	prints(t, `"api\.[^}]*"`+addr+`"[^}]*"Origin": "\S+"`+health+`\s+}`, h.weave, "status", "dns", "--json")
 	prints(t, addr+`/24[^(]*$`, h.weave, "ps", name)
 	prints(t, `(?m)^api +`+addr+` +\S+ \S+$`, h.weave, "status", "dns")
