@@ -190,10 +190,13 @@ func (p *Part) look(ctx context.Context, now time.Time) (view, error) {
 	s.standing = func(host peer.Name) standing {
 		since, missed := left[host]
 		switch end := since.Add(dns.Grace); {
-		case !missed && !slices.Contains(hosts.Silent, host):
+		case !missed && slices.Contains(hosts.Silent, host):
+			return away
+		case !missed:
 			return present
-		case missed && slices.Contains(hosts.Gone, host):
-		case !missed, hosts.Carried[host]:
+		case slices.Contains(hosts.Gone, host):
+			return lost
+		case hosts.Carried[host]:
 			return away
 		case now.Before(end):
 			v.dueAt(end)
