@@ -38,8 +38,8 @@ func (l *Loop) AnnounceStop(ctx context.Context) error {
 	return nil
 }
 
-// WatchCarried makes wake be called after each change of Carried, and each of Silent that is none of the view. It must be called before the
-// loops run.
+// WatchCarried calls wake whenever the paths change Carried or Silent. Use WatchView to learn of stopping peers. WatchCarried must be called
+// before the loops run.
 func (l *Loop) WatchCarried(wake func()) { l.carried().Watch(wake) }
 
 // Removed reports that a peer's addresses may be given to others. Once it is unreachable, it is gone and its kernel path ends. Removed does

@@ -43,7 +43,7 @@ func (s *Services) load() error {
 	return nil
 }
 
-// readRecord returns the value of a key, or the zero value if there is none. It reports and deletes a damaged record.
+// readRecord decodes the record under a key. A missing record gives the zero value. So does a damaged one, which is reported and deleted.
 func readRecord[T any](cfg *Config, key string) T {
 	var value, none T
 	text, ok := cfg.Store.Get(key)
