@@ -271,9 +271,13 @@ var rules = map[string]rule{
 		may:    []string{"internal/util/resolvconf", "internal/node/config", "internal/util/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox", "runtime/netlink/fastdp", "runtime/netlink/firewall", "runtime/netlink/netns", "internal/api", "internal/util/fileutil"},
 		reason: "it looks at the host as a new daemon finds it, and knows a running one only by its report",
 	},
+	"internal/node/keeper": {
+		may:    []string{"dns/server", "internal/util/fileutil", "internal/util/peercred", "internal/util/resident", "runtime", "runtime/netlink/queries"},
+		reason: "it keeps files, and knows neither containers nor secrets",
+	},
 	"internal/node/names": {
 		may: []string{
-			"dns", "dns/server", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/util/peercred",
+			"dns", "dns/server", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/keeper", "internal/node/mesh",
 			"internal/store", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
 		},
 		reason: "names know their holders only by their owner IDs",
@@ -420,7 +424,9 @@ var rules = map[string]rule{
 		reason: "services use the host's memberships, on any stack",
 	},
 	"internal/node/rootless": {
-		may:    []string{"internal/node/datapath", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun"},
+		may: []string{
+			"internal/node/datapath", "internal/node/keeper", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun",
+		},
 		reason: "it creates interfaces; its callers allocate addresses",
 	},
 	"internal/node/ports": {
@@ -465,7 +471,7 @@ var rules = map[string]rule{
 	"cmd/weave": {
 		may: []string{
 			"cmd/weave/cli", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/view/console", "internal/tool/lab", "internal/tool/run", "internal/tool/migrate",
-			"internal/node", "internal/node/config", "internal/node/names", "internal/node/rootless", "runtime/shim",
+			"internal/node", "internal/node/config", "internal/node/keeper", "internal/node/rootless", "runtime/shim",
 		},
 		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/tool/check", "internal/util/fileutil", "runtime/sandbox"},
 		reason: "it only chooses the program",

@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/rootless"
 	"weave.example/weave/internal/platform/kubernetes"
 	"weave.example/weave/internal/platform/podman"
@@ -32,7 +32,7 @@ func main() {
 func init() { runtime.LockOSThread() }
 
 // children are the main functions of the daemon's child processes, by verb.
-var children = map[string]func() error{rootless.InsideVerb: rootless.Inside, names.KeepVerb: names.Keep}
+var children = map[string]func() error{rootless.InsideVerb: rootless.Inside, keeper.Verb: keeper.Keep}
 
 // innerVerbs are the internal commands that continue another command in new namespaces. They return the exit code of the user's program.
 var innerVerbs = map[string]func(args []string) (int, error){lab.InitVerb: lab.Serve, lab.ExecVerb: lab.Joined, run.InitVerb: run.Serve}

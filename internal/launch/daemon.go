@@ -82,7 +82,7 @@ func (h *Host) daemonUntil(ctx context.Context, opts Options, supervised bool) e
 	defer h.Dirs.saveAtExit()
 	defer failures.Close()
 	cfg := opts.Node
-	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable()
+	cfg.Log, cfg.Instance, cfg.Program = log, instance, sandbox.Executable
 	var left atomic.Bool
 	cfg.LeavesNetworks = func() { left.Store(true) }
 	defer wait.Alongside(ctx, func(ctx context.Context) { h.Podman.KeepNetwork(ctx, h.inUse(ctx, opts.Node), log) })()

@@ -33,7 +33,7 @@ func (n *node) openDocker(_ context.Context, p *part) error {
 	p.do(awaitEngines, n.docker.AwaitNetworks)
 	p.describe = n.docker.Describe
 	p.operations = []api.Handler{api.Action(api.SyncNetworks, func(ctx context.Context, _ api.None) error { return n.docker.SyncNetworks(ctx) })}
-	p.leave = func(bool) {
+	p.leave = func() {
 		if n.resetting.Load() {
 			n.docker.Abandon()
 		}

@@ -97,7 +97,8 @@ func (n *node) openUserHost(_ context.Context, p *part) (err error) {
 
 func (n *node) rootlessConfig() rootless.Config {
 	return rootless.Config{
-		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", OwnerID: ports.OwnerID, Log: n.log.With("part", "namespaces"),
+		MAC: n.memory.Name[:], MTU: n.cfg.MTU, Names: n.cfg.Names.Domain != "", OwnerID: ports.OwnerID, Keeper: n.keeper,
+		Log: n.log.With("part", "namespaces"),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/node/attach"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/naming"
 	"weave.example/weave/internal/node/podman"
@@ -29,6 +30,7 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	host := names.Host{
 		Name: n.memory.Name, Boot: ports.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
 		Joined:      len(n.memory.Mesh.Addresses) > 0,
+		Keeper:      n.keeper,
 		Forwards:    n.networks.Forwards,
 		Networks:    n.clients.NetworksAt,
 		NetworkName: n.networks.NameOf,
@@ -60,14 +62,6 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	p.reset = func(ctx context.Context) error {
 		n.names.Leave(ctx)
 		return nil
-	}
-	p.leave = func(clean bool) {
-		if !clean {
-			return
-		}
-		if err := n.names.Bequeath(n.cfg.Program, n.cfg.Paths.Run); err != nil {
-			n.log.Warn("cannot hand over containers' DNS queries; the network's names do not resolve until weave runs again", "err", err)
-		}
 	}
 	p.close = func() { n.names.Close() }
 	return nil
@@ -124,12 +118,38 @@ func (n *node) openResolver(_ context.Context, p *part) error {
 	})
 	p.loop(takeInterfaces, "serve names in networks", func(ctx context.Context) error { return n.ports.Run(ctx, n.serveSegment) })
 	p.do(takeQueries, func(context.Context) {
-		done := n.names.Inherit(n.cfg.Paths.Run)
+		done := n.keeper.Inherit(keeper.Queries)
 		defer done()
 		if n.names != nil {
 			n.ports.StartIntercepting(r.Intercept)
 		}
 	})
+	if n.names != nil {
+		n.ports.OnChange(func(ownerID string) {
+			for _, port := range n.ports.Of(ownerID) {
+				n.names.NoteNetworks(port.Namespace().ID)
+			}
+		})
+	}
+	return nil
+}
+
+// openKeeper runs this daemon's keeper. It follows openResolver, which ends the previous daemon's.
+func (n *node) openKeeper(_ context.Context, p *part) error {
+	p.loop(takeQueries, "run the keeper", func(ctx context.Context) error {
+		failure.Supervise(ctx, n.log, n.keeper.Run, "the helper process weave-keeper does not run; a crash would pause containers' traffic and names for longer")
+		return nil
+	})
+	p.leave = func() {
+		if n.dismantled() {
+			n.keeper.Dismiss()
+			return
+		}
+		n.names.Bequeath()
+		if err := n.keeper.Leave(); err != nil {
+			n.log.Warn("the helper process weave-keeper does not run; the network's names do not resolve until weave runs again", "err", err)
+		}
+	}
 	return nil
 }
 

@@ -35,6 +35,7 @@ import (
 	"weave.example/weave/internal/node/health"
 	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/internal/node/joining"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/members"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/names"
@@ -75,6 +76,7 @@ type node struct {
 	memory mesh.Memory
 	found  *checkpoint // the state to return to if a part cannot be opened; nil once all are open
 
+	keeper    *keeper.Keeper
 	host      ports.Wiring       // wires containers to the default network
 	bridge    *netlink.Host      // host with root; else nil
 	tap       *tun.Device        // the bridge's uplink; nil without root
@@ -192,6 +194,7 @@ func (n *node) networkParts() []entry {
 		{"load the withdrawn interfaces", always, n.openWithdrawals},
 		{"open Docker's drivers", always, n.openDocker},
 		{"take containers' DNS queries", always, n.openResolver},
+		{"keep containers' files", always, n.openKeeper},
 		{"take over the host's interfaces", always, n.openExposure},
 		{"watch the host's firewall", root && !n.cfg.SharesBridge, n.openPassage},
 		{"compare the range with the host's subnets", n.cfg.Addresses.Range.IsValid(), n.openOverlaps},
@@ -233,6 +236,7 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	n.failures, cfg.Log = failure.NewBoard(cfg.Log)
 	n.cfg = cfg
 	n.log = cfg.Log
+	n.keeper = keeper.New(cfg.Program, cfg.Paths.Run)
 	ctx, n.stop = n.lifetime(ctx)
 	defer n.stop()
 	defer func() { n.parts.close() }()
@@ -306,7 +310,7 @@ func (n *node) run(ctx context.Context) error {
 	}
 	cancel()
 	err = cmp.Or(cores.Wait(), err)
-	n.parts.leave(err == nil && carrying.Err() == nil && !n.dismantled())
+	n.parts.leave()
 	stop()
 	return errors.Join(carriers.Wait(), err)
 }

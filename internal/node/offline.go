@@ -10,6 +10,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/ports"
@@ -25,6 +26,7 @@ import (
 func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	state := config.Paths{State: stateDir}.Store()
 	withdrawals.NoteOfflineReset(state, runDir)
+	keeper.Release(runDir)
 	var kept error // a container that refuses must not keep the user from a reset
 	if rootless {
 		kept = removeTaps(ctx, state)

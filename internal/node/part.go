@@ -22,7 +22,7 @@ type part struct {
 
 	// The daemon calls these in the reverse order of the parts.
 	reset func(context.Context) error // removes the part's interfaces and rules, while the loops run
-	leave func(clean bool)            // called when only the loops of the stage carry are left; clean is false after a failure or a reset
+	leave func()                      // called when only the loops of the stage carry are left
 	close func()                      // called even if the open function has failed
 }
 
@@ -129,10 +129,10 @@ func (ps parts) reset(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (ps parts) leave(clean bool) {
+func (ps parts) leave() {
 	for _, p := range slices.Backward(ps) {
 		if p.leave != nil {
-			p.leave(clean)
+			p.leave()
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/rootless"
@@ -24,6 +25,8 @@ func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend()},
 		}
 	}
+	done := n.keeper.Inherit(keeper.Tap)
+	defer done()
 	if n.ports, err = ports.Open(ctx, cfg); err != nil {
 		return err
 	}
@@ -34,7 +37,7 @@ func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 		}
 		return nil
 	}
-	p.leave = func(bool) { n.ports.StopIntercepting() }
+	p.leave = n.ports.StopIntercepting
 	p.close = func() { n.ports.Close() }
 	return nil
 }

@@ -127,8 +127,8 @@ type Config struct {
 	Listeners             Listeners
 
 	Log *slog.Logger `json:"-"`
-	// Program is the path of this program, for the process that keeps DNS queries during a restart. "" starts none.
-	Program string `json:"-"`
+	// Program returns the path of the running program, for the process of package keeper. If it is nil, none starts.
+	Program func() string `json:"-"`
 	// Departs reports whether an ephemeral host leaves its network, and how long it first waits for its containers to stop. The daemon
 	// calls it when its context ends. If it is nil, the host stays.
 	Departs func(context.Context) (grace time.Duration, leaves bool) `json:"-"`

@@ -9,10 +9,8 @@
 // port 53 stays free for other programs. The server takes port 53 only if the kernel cannot redirect.
 //
 // Containers need not ask that server. Intercept reads all their queries from a queue in their namespace (runtime/netlink/queries), answers
-// the names of their networks, and lets the rest go on. The queue ends with the daemon, so a dead daemon hides no other names. Only across an
-// orderly stop does a keeper process hold it for a few seconds, so that a restart denies no name:
-//
-//	daemon ── Bequeath ─► Keep ── Inherit ─► next daemon
+// the names of their networks, and lets the rest go on. The queue ends a few seconds after the daemon, so a dead daemon hides no other names.
+// Until then package keeper holds it, so that a restart denies no name.
 //
 // After Open returns, all methods are safe for concurrent use. A nil Loop serves no names.
 //

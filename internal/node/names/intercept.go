@@ -4,17 +4,21 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/queries"
+	"weave.example/weave/runtime/rootless"
 )
 
 // Namespace opens files in a network namespace, with or without root.
@@ -38,10 +42,12 @@ const readRetry = time.Second
 // interception serves the queries of one namespace.
 type interception struct {
 	*Loop
+	id     runtime.Identity
 	space  Namespace
 	client Client
 	files  []*os.File // of queries.Open
 	queue  *queries.Queue
+	kept   keeper.Item // the files, as the keeper has them
 
 	end     context.CancelFunc
 	working sync.WaitGroup // the goroutines that use the queue
@@ -51,10 +57,9 @@ type interception struct {
 
 // interceptions are the namespaces whose queries this host gets first.
 type interceptions struct {
-	mu        sync.Mutex
-	running   map[runtime.Identity]*interception
-	closing   map[runtime.Identity]chan struct{} // closed when a stopped interception has released its queue
-	inherited map[runtime.Identity][]*os.File    // from the keeper
+	mu      sync.Mutex
+	running map[runtime.Identity]*interception
+	closing map[runtime.Identity]chan struct{} // closed when a stopped interception has released its queue
 }
 
 // Intercept puts the name server between a namespace and its servers, until stop is called. It calls open for the files of queries.Open,
@@ -62,26 +67,14 @@ type interceptions struct {
 func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), space Namespace, c Client) (stop func(), err error) {
 	all := &l.interceptions
 	all.mu.Lock()
-	before, files := all.closing[id], all.inherited[id]
-	delete(all.inherited, id)
+	before := all.closing[id]
 	all.mu.Unlock()
 	if before != nil {
 		<-before
 	}
-	watch := (*queries.Queue).Rewatch
-	if files == nil {
-		watch = (*queries.Queue).Watch
-		if files, err = open(); err != nil {
-			return nil, err
-		}
-	}
-	x := &interception{Loop: l, space: space, client: c, files: files}
-	if x.queue, err = queries.New(files); err != nil {
-		queries.Close(files)
+	x := &interception{Loop: l, id: id, space: space, client: c}
+	if err := x.openQueue(open); err != nil {
 		return nil, err
-	}
-	if err := watch(x.queue); err != nil {
-		l.Log.Debug("cannot watch a container's DNS queue; its queries will block if the daemon stalls", "container", c.Addr(), "err", err)
 	}
 	x.clients = map[streamKey]*stream{}
 	var ctx context.Context
@@ -92,6 +85,7 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 		all.running, all.closing = map[runtime.Identity]*interception{}, map[runtime.Identity]chan struct{}{}
 	}
 	all.running[id] = x
+	x.keep()
 	x.working.Go(func() { x.serve(ctx) })
 	return func() {
 		closed := make(chan struct{})
@@ -101,13 +95,76 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 		all.closing[id] = closed
 		go func() {
 			x.pause()
-			queries.Close(files)
+			l.Keeper.Drop(x.kept.Key)
+			queries.Close(x.files)
 			all.mu.Lock()
 			defer all.mu.Unlock()
 			delete(all.closing, id)
 			close(closed)
 		}()
 	}, nil
+}
+
+// openQueue takes the namespace's queue from the previous daemon's keeper, or else calls open. It watches the queue.
+func (x *interception) openQueue(open func() ([]*os.File, error)) (err error) {
+	key := keeper.Key{Namespace: x.id, Kind: keeper.Queries}
+	left, inherited := x.Keeper.Take(key)
+	if inherited {
+		x.files = left.Files()
+	} else if x.files, err = open(); err != nil {
+		return err
+	}
+	if x.queue, err = queries.New(x.files); err != nil {
+		queries.Close(x.files)
+		return err
+	}
+	switch {
+	case left.Watched:
+		x.queue.Resume()
+	case inherited:
+		err = x.queue.Rewatch()
+	default:
+		err = x.queue.Watch()
+	}
+	if err != nil {
+		x.Log.Debug("cannot watch a container's DNS queue; its queries will block if the daemon stalls", "container", x.client.Addr(), "err", err)
+	}
+	x.kept = keeper.Item{Key: key, Watched: err == nil, FDs: rootless.Descriptors(x.files)}
+	return nil
+}
+
+// keep gives the keeper the queue with the suffixes of the namespace's names, unless it has those. The mutex of interceptions must be held.
+func (x *interception) keep() {
+	suffixes := append(x.client.Suffixes(), string(x.Cfg.Domain))
+	if !slices.Equal(suffixes, x.kept.Suffixes) {
+		x.kept.Suffixes = suffixes
+		x.Keeper.Put(x.kept)
+	}
+}
+
+// NoteNetworks tells the keeper which names to hold back in a namespace whose networks may have changed.
+func (l *Loop) NoteNetworks(id runtime.Identity) {
+	l.interceptions.mu.Lock()
+	defer l.interceptions.mu.Unlock()
+	if x := l.interceptions.running[id]; x != nil {
+		x.keep()
+	}
+}
+
+// Bequeath stops serving the intercepted namespaces, so that the keeper can take over. It first gives that the current suffixes.
+func (l *Loop) Bequeath() {
+	if l == nil {
+		return
+	}
+	l.interceptions.mu.Lock()
+	running := slices.Collect(maps.Values(l.interceptions.running))
+	for _, x := range running {
+		x.keep()
+	}
+	l.interceptions.mu.Unlock()
+	for _, x := range running {
+		x.pause()
+	}
 }
 
 // pause stops serving. Unanswered queries stay in the queue.

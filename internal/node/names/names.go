@@ -16,6 +16,7 @@ import (
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/coreloop"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
@@ -59,7 +60,8 @@ type Host struct {
 	Cfg    config.NameConfig
 	Store  *store.Store
 	Mesh   *mesh.Loop
-	Bridge *netlink.Host // nil if Stack has the service addresses
+	Keeper *keeper.Keeper // needed only by Intercept
+	Bridge *netlink.Host  // nil if Stack has the service addresses
 	Stack  Stack
 	Own    netip.Addr // the server's address for programs on the host
 	// Asked waits until a station on the network looks for a service address. ok is false when ctx ends.

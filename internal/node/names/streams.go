@@ -11,10 +11,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/netlink/queries"
+	"weave.example/weave/runtime/rootless"
 )
 
 const (
@@ -150,7 +152,12 @@ func (x *interception) openListeners(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	context.AfterFunc(ctx, func() { queries.Close(files) })
+	owner := keeper.Item{Key: keeper.Key{Namespace: x.id, Kind: keeper.Disposable}, FDs: rootless.Descriptors(files[:1])}
+	x.Keeper.Put(owner)
+	context.AfterFunc(ctx, func() {
+		x.Keeper.Drop(owner.Key)
+		queries.Close(files)
+	})
 	for _, f := range files[1:] {
 		if l, err := net.FileListener(f); err == nil {
 			context.AfterFunc(ctx, func() { _ = l.Close() })

@@ -9,27 +9,19 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// Open loads the saved ports, forgets those that have gone, and restores forwarding for the others. It reports the ports that it cannot
-// restore, and keeps trying.
+// Open loads the saved ports, forgets those that have gone, and restores forwarding for the others.
 func Open(ctx context.Context, cfg Config) (*Ports, error) {
 	ps := &Ports{Config: cfg, table: newTable(), segments: map[uint16]*segment{}}
 	ps.load()
 	ps.loadSites()
 	ps.warnTakeOver(ps.releaseReturned(ctx))
-	if ps.Persistent {
-		ps.forgetGone()
-	} else {
-		ps.warnTakeOver(ps.reconcile(ctx))
-	}
+	ps.resume(ctx)
 	return ps, nil
 }
 
-// TakeOver repairs the interfaces that Open found, if they are Persistent. It enters every namespace, which takes milliseconds for
-// each. It must be called before the first change.
+// TakeOver repairs the interfaces that Open found. It reports those that it cannot repair, and keeps trying. It enters every namespace,
+// which takes milliseconds for each. It must be called before the first change.
 func (ps *Ports) TakeOver(ctx context.Context) {
-	if !ps.Persistent {
-		return
-	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	began := time.Now()
@@ -65,12 +57,21 @@ func (ps *Ports) releaseReturned(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// forgetGone opens the segments that have ports, and forgets the ports whose interface has gone.
-func (ps *Ports) forgetGone() {
+// A resumer is a Wiring whose interfaces carry no frames until this process has opened them.
+type resumer interface {
+	// Resume opens the interfaces of an earlier daemon. It leaves their repair, and the report of a failure, to Reconcile.
+	Resume(ctx context.Context, wanted []runtime.Attachment)
+}
+
+// resume opens the segments that have ports and their interfaces, and forgets the ports whose interface has gone.
+func (ps *Ports) resume(ctx context.Context) {
 	for number, list := range ps.bySegment() {
 		w, err := ps.openSegment(number)
 		if err != nil {
 			continue // reconcile tries again, and reports it
+		}
+		if r, needed := w.(resumer); needed {
+			r.Resume(ctx, list)
 		}
 		for _, a := range list {
 			if !w.Lives(a.Target) {

@@ -56,7 +56,7 @@ type Config struct {
 	Segments   Opener // opens all other segments
 	Store      *store.Store
 	Boot       string                              // the kernel's boot ID
-	Persistent bool                                // interfaces work without a daemon: Open leaves their repair to TakeOver
+	Persistent bool                                // an interface lasts as long as its namespace, not only as its processes
 	Guard      bool                                // containers of engines may use only their own addresses
 	Cache      bool                                // their busy flows may skip the bridge
 	Names      bool                                // names are served

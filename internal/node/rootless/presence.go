@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack"
@@ -26,6 +27,7 @@ type Config struct {
 	Names   bool                               // serve names to containers
 	Egress  *overlay.EgressConfig              // outbound access for containers; nil disables it. Open sets its Owner
 	OwnerID func(at runtime.Attachment) string // returns the owner ID of an attachment
+	Keeper  *keeper.Keeper
 	Log     *slog.Logger
 }
 

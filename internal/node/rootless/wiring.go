@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/rootless"
@@ -37,10 +38,11 @@ type Wiring struct {
 	log     *slog.Logger
 
 	children *children
+	keeper   *keeper.Keeper // has a copy of each TAP
 
 	mu       sync.Mutex // serialises changes; guards the fields below
 	taps     map[runtime.Identity]*containerTap
-	unopened map[runtime.Identity]bool // namespaces whose interface Reconcile could not open; Attach tries again
+	unopened map[runtime.Identity]bool // namespaces whose interface Resume could not open; Attach tries again
 	past     tun.Stats                 // counters of removed interfaces
 
 	shortcutsMu sync.RWMutex // separate from mu, so that a connection never waits for an attach
@@ -56,12 +58,14 @@ type containerTap struct {
 	pid    atomic.Int64                  // a process in the namespace, as watch last found it
 	pools  map[netip.Addr]*rootless.Pool // shortcuts to its addresses
 
+	inherited bool // it is as the previous daemon has left it
+
 	streams map[runtime.SocketKind]*rootless.Pool // plain TCP sockets; the map does not change
 }
 
 func newWiring(dp *datapath.Dataplane, cfg Config) (*Wiring, error) {
 	return &Wiring{
-		dp: dp, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log, children: newChildren(inside),
+		dp: dp, mtu: cfg.MTU, ownerID: cfg.OwnerID, log: cfg.Log, children: newChildren(inside), keeper: cfg.Keeper,
 		taps: map[runtime.Identity]*containerTap{}, unopened: map[runtime.Identity]bool{}, shortcuts: map[netip.Addr]*rootless.Pool{},
 	}, checkUser()
 }
@@ -138,29 +142,42 @@ func (h *Wiring) attach(ctx context.Context, a runtime.Attachment) ([]string, er
 
 // makeTap runs a child that creates the interface in a namespace. Calls may run in parallel while h.mu is held.
 func (h *Wiring) makeTap(ctx context.Context, a runtime.Attachment) (*containerTap, []string, error) {
-	pid, err := pidOf(a.Target)
-	if err != nil {
-		return nil, nil, err
-	}
-	watch, err := rootless.NewWatch(a.Target.ID, pid)
+	tap, err := newTap(a)
 	if err != nil {
 		return nil, nil, err
 	}
 	req := h.wireRequest(a)
 	req.MakeTap = true
-	warnings, files, err := h.children.call(ctx, pid, req)
+	warnings, files, err := h.children.call(ctx, tap.watch.PID(), req)
+	if err == nil {
+		tap.device, err = adopt(files)
+	}
 	if err != nil {
-		watch.Close()
+		tap.watch.Close()
 		return nil, nil, err
+	}
+	return tap, warnings, nil
+}
+
+// newTap returns an interface without its device. It watches the namespace.
+func newTap(a runtime.Attachment) (*containerTap, error) {
+	pid, err := pidOf(a.Target)
+	if err != nil {
+		return nil, err
+	}
+	watch, err := rootless.NewWatch(a.Target.ID, pid)
+	if err != nil {
+		return nil, err
 	}
 	tap := &containerTap{at: a, port: &datapath.LocalPort{ReadAhead: true}, watch: watch, pools: map[netip.Addr]*rootless.Pool{}}
 	tap.pid.Store(int64(pid))
 	tap.openStreams()
-	if tap.device, err = adopt(files); err != nil {
-		watch.Close()
-		return nil, nil, err
-	}
-	return tap, warnings, nil
+	return tap, nil
+}
+
+// keyOf returns the keeper's key for an attachment's TAP.
+func keyOf(a runtime.Attachment) keeper.Key {
+	return keeper.Key{Namespace: a.Target.ID, Kind: keeper.Tap, Interface: a.Name()}
 }
 
 // add makes an interface a port of the switch, or closes it on failure. h.mu must be held.
@@ -180,7 +197,7 @@ func (h *Wiring) add(tap *containerTap) (err error) {
 	if err := tap.device.Persist(true); err != nil {
 		h.log.Warn("cannot make a container's interface persistent; it will disappear when the daemon stops", "target", tap.at.Target, "err", err)
 	}
-	return nil
+	return tap.device.Queues()[0].Control(func(fd uintptr) { h.keeper.Put(keeper.Item{Key: keyOf(tap.at), FDs: []int{int(fd)}}) })
 }
 
 // syncAddresses updates the interface's anti-spoofing guard and shortcuts to match its addresses.
@@ -266,40 +283,10 @@ func (h *Wiring) release(id runtime.Identity, stays bool) {
 	h.setShortcuts(tap, nil)
 	h.dp.RemoveLocal(tap.port.Port)
 	h.past = h.past.Add(tap.device.Stats())
+	h.keeper.Drop(keyOf(tap.at))
 	if err := tap.close(stays); err != nil {
 		h.log.Debug("an interface was closed twice", "err", err)
 	}
-}
-
-// Reconcile implements ports.Wiring. It is called once, when the daemon starts and holds no interface.
-func (h *Wiring) Reconcile(ctx context.Context, wanted []runtime.Attachment) (lost []runtime.Attachment, err error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	var alive []runtime.Attachment
-	for _, a := range wanted {
-		if isGone(a.Target) {
-			lost = append(lost, a)
-			continue
-		}
-		a.MTU = a.FitMTU(h.mtu)
-		alive = append(alive, a)
-	}
-	taps, errs := make([]*containerTap, len(alive)), make([]error, len(alive))
-	var calls sync.WaitGroup // all at once, so that they share children
-	for i, a := range alive {
-		calls.Go(func() { taps[i], _, errs[i] = h.makeTap(ctx, a) })
-	}
-	calls.Wait()
-	for i, tap := range taps {
-		if errs[i] == nil {
-			errs[i] = h.add(tap)
-		}
-		if errs[i] != nil {
-			h.unopened[alive[i].Target.ID] = true
-			errs[i] = fmt.Errorf("reconcile %s: %w", alive[i].Target, errs[i])
-		}
-	}
-	return lost, errors.Join(errs...)
 }
 
 // isGone reports whether a target's namespace has ended.

@@ -74,6 +74,12 @@ func (q *Queue) Rewatch() error {
 	return nil
 }
 
+// Resume is like Watch for files whose earlier reader has watched them with this release's rules. It needs no transaction.
+func (q *Queue) Resume() {
+	q.watched = true
+	q.sign() // that reader may have ended between a Read and its sign
+}
+
 // takeOver replaces the table of release 0.4.0, whose name keeps a saved ruleset from loading. watch completes the new table.
 func (q *Queue) takeOver(watch *nft.Batch) error {
 	old := nft.Table{Family: table.Family, Name: TablePrefix}

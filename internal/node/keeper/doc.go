@@ -1,0 +1,24 @@
+// Package keeper carries the daemon's files in containers' namespaces over a restart or a crash.
+//
+// A keeper is a small process that each daemon starts with its first container. It gets a copy of each Item as the daemon opens it, and
+// reads none of them while the daemon runs. That has three effects when the daemon ends, however it does:
+//
+//   - The daemon ends at once. The kernel takes some 10 ms to close the last copy of a netfilter socket, and closes a dying process's in turn.
+//   - The next daemon takes the files, and need not enter any namespace before it forwards frames and answers names.
+//   - The keeper holds back the queries that may be for weave's names, so that no other server denies them. It passes all others.
+//
+// The keeper has a socket for each Kind that the next daemon takes. It sends the items to whoever connects, and closes the connection:
+//
+//	daemon ── Put, Drop, Leave ─► Keep ── taps.sock ──► Inherit(Tap), before frames flow
+//	                                   └─ names.sock ─► Inherit(Queries), when names can be answered
+//
+// The keeper ends once its queues are taken, or four seconds after its daemon: the copies keep their namespaces alive. The next daemon starts
+// a keeper of its own, so a keeper always is of its daemon's release.
+//
+// Releases 0.4.0 and 0.5.0 start a keeper only when they stop, possibly with this release's program, and know only names.sock. The verb, the
+// descriptor of that socket and the message of an item of kind Queries must therefore stay.
+//
+// A keeper gets no secret. In particular it must never get session keys, because a stale counter would repeat a nonce.
+//
+// The methods of Keeper are safe for concurrent use.
+package keeper
