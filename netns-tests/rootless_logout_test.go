@@ -32,7 +32,7 @@ func TestRootlessLogout(t *testing.T) {
 		t.Errorf("a second launch: %v", r)
 	}
 	must(t, os.RemoveAll(u.RunDir()))
-	running := u.Daemons()
+	running := slices.DeleteFunc(u.Daemons(), lab.IsKeeper)
 	if r := u.Weave("stop"); r.RC != 0 || r.Stderr != "" {
 		t.Error(r)
 	}
@@ -41,7 +41,7 @@ func TestRootlessLogout(t *testing.T) {
 			t.Errorf("stop returned before process %d ended", pid)
 		}
 	}
-	eventually(t, soon, func() error { // a daemon that has recreated the directory leaves a keeper of queries for some seconds
+	eventually(t, soon, func() error { // the keeper stays for some seconds
 		if left := u.Daemons(); len(left) > 0 {
 			return fmt.Errorf("processes %v outlived stop", left)
 		}

@@ -75,3 +75,9 @@ func Listening(pid, port int) bool {
 	}
 	return false
 }
+
+// IsKeeper reports whether a process is a daemon's keeper.
+func IsKeeper(pid int) bool {
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+	return string(name) == "weave-keeper\n"
+}

@@ -130,11 +130,13 @@ func follow(daemon *net.UnixConn) (map[Kind][]Item, error) {
 // closes only after the items, so that the next daemon can open whatever it has not got.
 func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.Time) {
 	var others sync.WaitGroup
+	var tapsTaken bool // only an earlier release does not ask for them
 	others.Go(func() { inParallel(items[Disposable], Item.close) })
 	others.Go(func() {
 		next, err := acceptOwn(taps, deadline)
 		if err == nil {
 			defer next.Close()
+			tapsTaken = true
 			handOver(next, items[Tap])
 		}
 		inParallel(items[Tap], Item.close)
@@ -147,10 +149,14 @@ func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.
 	next, err := acceptOwn(names, deadline)
 	if err == nil {
 		defer next.Close()
-		_ = taps.Close() // an earlier release does not ask for them, and cannot open them while they are held
+		_ = taps.Close() // an earlier release cannot open a TAP that is held
 		others.Wait()
-		for _, h := range holders {
+		for i, h := range holders {
 			h.putBack()
+			if !tapsTaken {
+				h.unwatch()
+				items[Queries][i].Watched = false
+			}
 		}
 		handOver(next, items[Queries])
 	}

@@ -58,6 +58,11 @@ func (k *Keeper) Put(it Item) {
 func (k *Keeper) Drop(key Key) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.drop(key)
+}
+
+// drop is like Drop. The keeper has then also read all earlier messages. k.mu must be held.
+func (k *Keeper) drop(key Key) {
 	delete(k.items, key)
 	k.exchange(func(link *net.UnixConn) error {
 		if err := send(link, Item{Key: key}); err != nil {
@@ -213,6 +218,7 @@ func (k *Keeper) Leave() (err error) {
 		k.kill()
 	} else {
 		err = k.ensure()
+		k.drop(Key{Kind: Disposable}) // waits until a new keeper listens
 	}
 	if k.process != nil {
 		_ = k.process.link.Close()

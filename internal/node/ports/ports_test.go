@@ -151,6 +151,7 @@ func daemon(t *testing.T, k *kernel, st *store.Store) *Ports {
 	if err != nil {
 		t.Fatal(err)
 	}
+	ps.TakeOver(t.Context())
 	return ps
 }
 

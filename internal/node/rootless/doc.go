@@ -4,7 +4,8 @@
 //
 //   - Wiring runs a child process (Inside) in each container's namespaces. The child creates a TAP device and passes the descriptor back.
 //     Frames between these ports never leave the daemon. The devices stay when it exits. The next daemon takes them from package
-//     keeper, or else opens them again. Containers in one user namespace share children, because starting a process costs more than its work.
+//     keeper, or else opens them again. Containers in one user namespace share children, because starting a process costs more than its
+//     work.
 //   - Presence is a TCP/IP stack in this process (stack/host). It holds the host's addresses and the name server, and provides outbound
 //     access for containers that have no other.
 //

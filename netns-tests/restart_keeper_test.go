@@ -1,0 +1,316 @@
+package netnstests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	mdns "github.com/miekg/dns"
+
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// kept is a daemon of root or a user with two containers, web and db. The server of web denies all names.
+type kept struct {
+	t       *testing.T
+	weave   func(args ...string) lab.Result
+	launch  func(args ...string) lab.Result
+	pids    func() []int
+	runDir  string
+	user    *lab.User // owns the containers
+	web, db *lab.Box
+}
+
+const keptServer, keptDenial = "127.0.0.53", mdns.RcodeNotAuth
+
+// newKept launches the daemon of "root" or "user". program is "" for the one under test.
+func newKept(t *testing.T, who, program string) *kept {
+	t.Helper()
+	needs(t, "nft", "ip")
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	h.Bin = program
+	u := newUser(t, h)
+	k := &kept{t: t, user: u, weave: u.Weave, launch: u.Launch, pids: u.Daemons, runDir: u.RunDir()}
+	if who == "root" {
+		k.weave = h.Weave
+		k.launch = func(args ...string) lab.Result { return h.Weave(append([]string{"launch"}, args...)...) }
+		k.pids = h.PIDs
+		k.runDir = h.RunDir
+	}
+	userRun(t, k.launch())
+	var err error
+	k.web, err = u.NewBox()
+	must(t, err)
+	k.db, err = u.NewBox()
+	must(t, err)
+	k.attach(k.web, "web", "10.2.1.1/24")
+	k.attach(k.db, "db", "10.2.1.2/24")
+	serveCode(t, k.web.NS, keptServer, keptDenial)
+	k.works()
+	return k
+}
+
+// eachKept runs a test with root's daemon and with a user's.
+func eachKept(t *testing.T, test func(t *testing.T, k *kept)) {
+	for _, who := range []string{"root", "user"} {
+		t.Run(who, func(t *testing.T) {
+			t.Parallel()
+			test(t, newKept(t, who, ""))
+		})
+	}
+}
+
+func (k *kept) attach(b *lab.Box, name, address string) {
+	k.t.Helper()
+	userRun(k.t, k.weave("attach", "--name", name, address, strconv.Itoa(b.PID)))
+}
+
+// works checks that web resolves and reaches db.
+func (k *kept) works() {
+	k.t.Helper()
+	nameAt(k.t, k.web.NS, keptServer, "db.", "10.2.1.2")
+	boxPings(k.t, k.web, "10.2.1.2")
+}
+
+// keeper waits until one keeper runs that is not other, and has as many netfilter sockets as two containers need.
+func (k *kept) keeper(other int) (pid int) {
+	k.t.Helper()
+	eventually(k.t, settle, func() error {
+		all := slices.DeleteFunc(k.pids(), func(pid int) bool { return !lab.IsKeeper(pid) })
+		if len(all) != 1 || all[0] == other {
+			return fmt.Errorf("the keepers are %v", all)
+		}
+		pid = all[0]
+		const perContainer = 3 // the table's owner, the queue, and at least one for answers
+		if n := countOpen(pid, "socket:"); n < 2*perContainer+3 {
+			return fmt.Errorf("the keeper has %d sockets", n)
+		}
+		return nil
+	})
+	return pid
+}
+
+// countOpen counts the open files of a process whose name begins with prefix.
+func countOpen(pid int, prefix string) (n int) {
+	fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+	for _, fd := range fds {
+		name, _ := os.Readlink(fd)
+		if strings.HasPrefix(name, prefix) {
+			n++
+		}
+	}
+	return n
+}
+
+// crash kills the daemon and its supervisor.
+func (k *kept) crash() {
+	k.t.Helper()
+	eventually(k.t, soon, func() error {
+		left := slices.DeleteFunc(k.pids(), lab.IsKeeper)
+		for _, pid := range left {
+			_ = kill(pid) // fails if it has ended
+		}
+		if len(left) > 0 {
+			return fmt.Errorf("processes %v run", left)
+		}
+		return nil
+	})
+}
+
+// resume launches the daemon. A killed one may hold its lock for a moment longer.
+func (k *kept) resume(args ...string) {
+	k.t.Helper()
+	eventually(k.t, settle, func() error {
+		if r := k.launch(args...); r.RC != 0 {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
+}
+
+// ask sends web's query for db, and returns a function that waits for the answer.
+func (k *kept) ask() (answer func() *mdns.Msg) {
+	k.t.Helper()
+	var c *mdns.Conn
+	must(k.t, k.web.Do(func() (err error) { c, err = mdns.Dial("udp", keptServer+":53"); return err }))
+	k.t.Cleanup(func() { c.Close() })
+	must(k.t, c.WriteMsg(new(mdns.Msg).SetQuestion("db.", mdns.TypeA)), c.SetReadDeadline(time.Now().Add(settle)))
+	return func() *mdns.Msg {
+		k.t.Helper()
+		m, err := c.ReadMsg()
+		must(k.t, err)
+		return m
+	}
+}
+
+// state returns what tells web's interface and table from new ones, and whether the interface has lost its carrier.
+func (k *kept) state() string {
+	k.t.Helper()
+	link := system(k.t, k.web.NS, "ip", "-s", "-s", "link", "show", "ethwe")
+	index, _, _ := strings.Cut(link, ":")
+	counters := strings.Fields(link)
+	carrierChanges := counters[len(counters)-1]
+	table, _, _ := strings.Cut(system(k.t, k.web.NS, "sh", "-c", "nft -a list ruleset | grep 'weave-names '"), "\n")
+	_, handle, _ := strings.Cut(table, "handle ")
+	handle, _, _ = strings.Cut(handle, " ")
+	return fmt.Sprintf("interface %s, %s changes of its carrier, table %s", index, carrierChanges, handle)
+}
+
+// isEmpty waits until no process and no socket of a keeper is left.
+func (k *kept) isEmpty() {
+	k.t.Helper()
+	eventually(k.t, soon, func() error {
+		sockets, _ := filepath.Glob(filepath.Join(k.runDir, "[nt]a*s.sock"))
+		if left := k.pids(); len(left)+len(sockets) > 0 {
+			return fmt.Errorf("processes %v and sockets %v are left", left, sockets)
+		}
+		return nil
+	})
+}
+
+// The next daemon takes over the interfaces and the queues of one that has crashed, and answers the queries that came in between.
+func TestKeeperBridgesACrash(t *testing.T) {
+	area.In(t, area.Hosts, area.User)
+	t.Parallel()
+	eachKept(t, func(t *testing.T, k *kept) {
+		before := k.state()
+		keeper := 0
+		for range 2 {
+			keeper = k.keeper(keeper)
+			k.crash()
+			answer := k.ask()
+			if m, err := query(k.web.NS, "udp", keptServer, "example.com.", mdns.TypeA); err != nil || m.Rcode != keptDenial {
+				t.Errorf("another name without a daemon: %v, %v", m, err)
+			}
+			k.resume()
+			if m := answer(); !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
+				t.Errorf("the query without a daemon: %v", m)
+			}
+			k.works()
+			if after := k.state(); after != before {
+				t.Errorf("after the crash: %s; before: %s", after, before)
+			}
+		}
+		k.keeper(keeper)
+		userRun(t, k.weave("reset", "--force"))
+		k.isEmpty()
+	})
+}
+
+// A keeper lets go of what the daemon has closed, and of everything if no daemon comes.
+func TestKeeperLetsGo(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	eachKept(t, func(t *testing.T, k *kept) {
+		keeper := k.keeper(0)
+		files := countOpen(keeper, "")
+		for range 3 {
+			userRun(t, k.weave("detach", "10.2.1.2/24", strconv.Itoa(k.db.PID)))
+			k.attach(k.db, "db", "10.2.1.2/24")
+			brief, err := k.user.NewBox()
+			must(t, err)
+			k.attach(brief, "brief", "10.2.1.3/24")
+			must(t, brief.Close())
+			prints(t, "^2$", k.weave, "report", "-f", "{{.Containers}}")
+		}
+		k.works()
+		eventually(t, soon, func() error {
+			if n := countOpen(keeper, ""); n != files {
+				return fmt.Errorf("the keeper has %d files, and had %d", n, files)
+			}
+			return nil
+		})
+		k.crash()
+		if m := k.ask()(); m.Rcode != keptDenial {
+			t.Errorf("the query that no daemon has come for: %v", m)
+		}
+		k.isEmpty()
+		k.resume()
+		k.works()
+	})
+}
+
+// The daemon replaces a keeper that is killed or stalled. So does the next daemon.
+func TestKeeperIsReplaced(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	eachKept(t, func(t *testing.T, k *kept) {
+		stall := func(pid int) {
+			resume, err := lab.StallProcess(pid)
+			must(t, err)
+			t.Cleanup(resume)
+		}
+		keeper := k.keeper(0)
+		must(t, kill(keeper))
+		keeper = k.keeper(keeper)
+
+		stall(keeper)
+		userRun(t, k.weave("detach", "10.2.1.2/24", strconv.Itoa(k.db.PID)))
+		k.attach(k.db, "db", "10.2.1.2/24")
+		k.works()
+		keeper = k.keeper(keeper)
+
+		stall(keeper)
+		k.crash()
+		k.resume()
+		k.works()
+		k.keeper(keeper)
+	})
+}
+
+// A user's daemon repairs the interfaces that it has taken from the keeper.
+func TestKeptInterfacesAreRepaired(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	k := newKept(t, "user", "")
+	keeper := 0
+	for _, change := range []string{"ip addr flush dev ethwe", "ip link set ethwe down", "ip link del ethwe"} {
+		keeper = k.keeper(keeper)
+		k.crash()
+		system(t, k.db.NS, "sh", "-c", change)
+		k.resume()
+		k.works()
+	}
+	k.keeper(keeper)
+	userRun(t, k.weave("stop"))
+	k.resume("--mtu", "1300")
+	if link := system(t, k.db.NS, "ip", "link", "show", "ethwe"); !strings.Contains(link, " mtu 1300 ") {
+		t.Errorf("after a launch with another MTU: %s", link)
+	}
+	k.works()
+}
+
+// Keepers and daemons of this release and earlier ones follow each other, and no query is denied in between.
+func TestKeeperOfEarlierRelease(t *testing.T) {
+	area.In(t, area.Releases)
+	t.Parallel()
+	forReleases(t, func(t *testing.T, release string) {
+		earlier := releaseBinary(t, release)
+		current, err := lab.Binary()
+		must(t, err)
+		k := newKept(t, "user", earlier)
+		for _, next := range []string{current, earlier, current} {
+			program, err := os.ReadFile(next)
+			must(t, err, lab.WriteProgram(k.user.Bin()+".new", program))
+			userRun(t, k.weave("stop"))
+			must(t, os.Rename(k.user.Bin()+".new", k.user.Bin()))
+			answer := k.ask()
+			k.resume()
+			if m := answer(); !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
+				t.Errorf("the query before %s: %v", next, m)
+			}
+			k.works()
+			// A queue whose reader gives no signs lets queries pass after two seconds.
+			gap, err := k.web.NameGap(keptServer, "db.weave.local", 3*time.Second, settle, func() error { return nil })
+			if err != nil {
+				t.Errorf("names with %s: %v, %v", next, gap, err)
+			}
+		}
+	}, fourthRelease, previousRelease)
+}
