@@ -21,6 +21,7 @@ import (
 // entry describes a contender and how to set it up.
 type entry struct {
 	name, title string
+	binary      string   // of weave; "" for the one under test
 	needs       []string // required programs
 	hint        string   // how to install them
 	peer        bool     // encrypts in user space, as weave does
@@ -41,7 +42,7 @@ func entries(also map[string]string) []entry {
 		{name: "nebula", title: "nebula", needs: []string{"nebula", "nebula-cert"}, hint: "make bench builds it", peer: true, join: nebula},
 		{name: "tinc", title: "tinc (switch)", needs: []string{"tincd"}, hint: debian + "tinc", peer: true, join: tinc},
 		{name: "fastd", title: "fastd (tap)", needs: []string{"fastd"}, hint: debian + "fastd", peer: true, join: fastd},
-		weaveEntry("weave", ""),
+		weaveEntry("weave"),
 		{name: "weave-user", title: "weave without root", asked: true, join: weaveUser, joinAlone: weaveUserAlone, joinUser: weaveUserAlone},
 		{name: "weave-publish", title: "weave, published port", asked: true, join: weavePublished, joinUser: weavePublished},
 		{name: "weave-publish-far", title: "weave, published port to another host", asked: true, join: weavePublishedFar},
@@ -57,8 +58,17 @@ func entries(also map[string]string) []entry {
 		weaveWith("weave-chacha20", "--cipher=chacha20"), weaveWith("weave-queues2", "--queues=2"), weaveWith("weave-queues4", "--queues=4"),
 	}
 	all = append(all, dockers()...)
+	others := slices.DeleteFunc(slices.Clone(all), func(e entry) bool { return e.name != "weave-user" && e.name != "docker-policy" })
 	for _, label := range slices.Sorted(maps.Keys(also)) {
-		all = append(all, weaveEntry(label, also[label]))
+		plain := weaveEntry(label)
+		plain.binary = also[label]
+		all = append(all, plain)
+		for _, e := range others {
+			e.name += "@" + label
+			e.title += " (" + label + ")"
+			e.binary = also[label]
+			all = append(all, e)
+		}
 	}
 	return all
 }
@@ -125,6 +135,7 @@ func newContender(e entry, u underlay, programs string, m *meter) (*contender, e
 	}
 	c.plainBridges()
 	for _, h := range c.lab.Hosts {
+		h.Bin = e.binary
 		unpaced(h.NS)
 	}
 	if u.delay > 0 {

@@ -68,7 +68,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.works, "work", "", "some of "+names(works())+", or all (default: what each underlay is for)")
 	f.StringVar(&o.programs, "programs", "bin/bench", "where the contenders that are built from source are")
 	f.StringVar(&o.write, "write", "", "put the table of "+headline+" into this file, between its marks")
-	f.Func("also", "`label=path` of another weave binary, measured as a contender; may be repeated", func(s string) error {
+	f.Func("also", "`label=path` of another weave binary, measured as the contenders label, weave-user@label and docker-policy@label; may be repeated", func(s string) error {
 		label, path, ok := strings.Cut(s, "=")
 		if !ok || label == "" || path == "" {
 			return fmt.Errorf("%q is not label=path", s)

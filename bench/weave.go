@@ -15,14 +15,12 @@ const weaveOverhead = 90
 // The overheads of VXLAN in ESP, with its padding, and of VXLAN in WireGuard.
 const espOverhead, wireGuardOverhead = 84, 110
 
-// weaveEntry returns weave on the user-space path. It has no password, but its traffic is still encrypted. An empty binary means the one
-// under test. options are passed to launch.
-func weaveEntry(label, binary string, options ...string) entry {
+// weaveEntry returns weave on the user-space path. It has no password, but its traffic is still encrypted. options are passed to launch.
+func weaveEntry(label string, options ...string) entry {
 	return entry{
 		name: label, title: label,
 		join: func(c *contender) error {
 			for i, h := range c.lab.Hosts {
-				h.Bin = binary
 				args := append([]string{"--mtu", fmt.Sprint(c.mtu - weaveOverhead)}, options...)
 				if i > 0 {
 					args = append(args, c.lab.Hosts[0].IP)
@@ -38,7 +36,6 @@ func weaveEntry(label, binary string, options ...string) entry {
 		},
 		joinAlone: func(c *contender) error {
 			h := c.lab.Hosts[0]
-			h.Bin = binary
 			if err := c.launchWeave(h, userSpace, "--mtu", fmt.Sprint(c.mtu)); err != nil {
 				return err
 			}
@@ -54,7 +51,7 @@ func weaveEntry(label, binary string, options ...string) entry {
 
 // weaveWith returns weave on the user-space path with options, to be measured if it is named.
 func weaveWith(name string, options ...string) entry {
-	e := weaveEntry(name, "", options...)
+	e := weaveEntry(name, options...)
 	e.asked = true
 	return e
 }
