@@ -61,7 +61,7 @@ func holdsTap(t *testing.T, ns *lab.NS, name string) (release func()) {
 		fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 		return err
 	}))
-	must(t, unix.IoctlIfreq(fd, unix.TUNSETIFF, request))
+	eventually(t, soon, func() error { return unix.IoctlIfreq(fd, unix.TUNSETIFF, request) }) // the keeper has it for some seconds
 	return func() { must(t, unix.Close(fd)) }
 }
 

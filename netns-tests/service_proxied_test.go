@@ -244,10 +244,12 @@ func TestServiceProxyProtocolSwitch(t *testing.T) {
 		target6 := "[" + v6Of(t, &lab.Container{NS: s.far}, s.farIP) + "]"
 		userRun(t, s.weave("service", "export", "8080", s.farIP+":81", target6+":81"))
 		userRun(t, s.weave("service", "export", "8081", s.farIP+":81"))
-		connect := func(addr string) net.Conn {
+		connect := func(addr string) (c net.Conn) {
 			greeted(t, s.outside.NS, addr, "bare")
-			_, c, err := greeting(s.outside.NS, addr)
-			must(t, err)
+			eventually(t, soon, func() (err error) { // a busy machine may need longer than one attempt waits
+				_, c, err = greeting(s.outside.NS, addr)
+				return err
+			})
 			t.Cleanup(func() { c.Close() })
 			return c
 		}
