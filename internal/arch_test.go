@@ -273,7 +273,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/keeper": {
 		may:    []string{"dns/server", "internal/util/fileutil", "internal/util/peercred", "internal/util/resident", "runtime", "runtime/netlink/queries"},
-		reason: "it keeps files, and knows neither containers nor secrets",
+		reason: "it keeps files, and knows neither containers nor keys",
 	},
 	"internal/node/names": {
 		may: []string{

@@ -214,7 +214,7 @@ func (s *runningSite) kill(t *testing.T) {
 		}
 		return nil
 	})
-	eventually(t, queryLimit, func() error {
+	eventually(t, keeperTime+queryLimit, func() error {
 		for _, c := range s.subjects {
 			if queues, _ := os.ReadFile(c.machine.Path(fmt.Sprintf("/proc/%d/net/netfilter/nfnetlink_queue", c.pid))); len(queues) > 0 {
 				return fmt.Errorf("the queue of %s outlasts the daemon: %s", c.name, queues)

@@ -27,6 +27,9 @@ type kept struct {
 	web, db *lab.Box
 }
 
+// keeperTime is how long a keeper waits for the next daemon.
+const keeperTime = 4 * time.Second
+
 const keptServer, keptDenial = "127.0.0.53", mdns.RcodeNotAuth
 
 // newKept launches the daemon of "root" or "user". program is "" for the one under test.
@@ -134,19 +137,21 @@ func (k *kept) resume(args ...string) {
 	})
 }
 
-// ask sends web's query for db, and returns a function that waits for the answer.
-func (k *kept) ask() (answer func() *mdns.Msg) {
+// ask sends web's query for db.
+func (k *kept) ask() (c *mdns.Conn) {
 	k.t.Helper()
-	var c *mdns.Conn
 	must(k.t, k.web.Do(func() (err error) { c, err = mdns.Dial("udp", keptServer+":53"); return err }))
 	k.t.Cleanup(func() { c.Close() })
 	must(k.t, c.WriteMsg(new(mdns.Msg).SetQuestion("db.", mdns.TypeA)), c.SetReadDeadline(time.Now().Add(settle)))
-	return func() *mdns.Msg {
-		k.t.Helper()
-		m, err := c.ReadMsg()
-		must(k.t, err)
-		return m
-	}
+	return c
+}
+
+// answer waits for the first answer on a connection of ask.
+func (k *kept) answer(c *mdns.Conn) *mdns.Msg {
+	k.t.Helper()
+	m, err := c.ReadMsg()
+	must(k.t, err)
+	return m
 }
 
 // state returns what tells web's interface and table from new ones, and whether the interface has lost its carrier.
@@ -184,12 +189,12 @@ func TestKeeperBridgesACrash(t *testing.T) {
 		for range 2 {
 			keeper = k.keeper(keeper)
 			k.crash()
-			answer := k.ask()
+			asked := k.ask()
 			if m, err := query(k.web.NS, "udp", keptServer, "example.com.", mdns.TypeA); err != nil || m.Rcode != keptDenial {
 				t.Errorf("another name without a daemon: %v, %v", m, err)
 			}
 			k.resume()
-			if m := answer(); !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
+			if m := k.answer(asked); !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
 				t.Errorf("the query without a daemon: %v", m)
 			}
 			k.works()
@@ -227,7 +232,7 @@ func TestKeeperLetsGo(t *testing.T) {
 			return nil
 		})
 		k.crash()
-		if m := k.ask()(); m.Rcode != keptDenial {
+		if m := k.answer(k.ask()); m.Rcode != keptDenial {
 			t.Errorf("the query that no daemon has come for: %v", m)
 		}
 		k.isEmpty()
@@ -300,9 +305,11 @@ func TestKeeperOfEarlierRelease(t *testing.T) {
 			must(t, err, lab.WriteProgram(k.user.Bin()+".new", program))
 			userRun(t, k.weave("stop"))
 			must(t, os.Rename(k.user.Bin()+".new", k.user.Bin()))
-			answer := k.ask()
+			asked := k.ask()
 			k.resume()
-			if m := answer(); !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
+			// The kernel drops waiting queries when a release replaces a chain of another. A resolver then asks again.
+			must(t, asked.WriteMsg(new(mdns.Msg).SetQuestion("db.", mdns.TypeA)))
+			if m := k.answer(asked); !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
 				t.Errorf("the query before %s: %v", next, m)
 			}
 			k.works()

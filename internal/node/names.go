@@ -134,25 +134,6 @@ func (n *node) openResolver(_ context.Context, p *part) error {
 	return nil
 }
 
-// openKeeper runs this daemon's keeper. It follows openResolver, which ends the previous daemon's.
-func (n *node) openKeeper(_ context.Context, p *part) error {
-	p.loop(takeQueries, "run the keeper", func(ctx context.Context) error {
-		failure.Supervise(ctx, n.log, n.keeper.Run, "the helper process weave-keeper does not run; a crash would pause containers' traffic and names for longer")
-		return nil
-	})
-	p.leave = func() {
-		if n.dismantled() {
-			n.keeper.Dismiss()
-			return
-		}
-		n.names.Bequeath()
-		if err := n.keeper.Leave(); err != nil {
-			n.log.Warn("the helper process weave-keeper does not run; the network's names do not resolve until weave runs again", "err", err)
-		}
-	}
-	return nil
-}
-
 // mayResolve reports whether a DNS client in a segment may be given the address a. One of the client's interfaces must be in a's network.
 // The host's programs also see the networks in which it is exposed.
 func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {

@@ -77,6 +77,7 @@ type node struct {
 	found  *checkpoint // the state to return to if a part cannot be opened; nil once all are open
 
 	keeper    *keeper.Keeper
+	closeTaps func()             // closes the inherited TAPs that no port has taken
 	host      ports.Wiring       // wires containers to the default network
 	bridge    *netlink.Host      // host with root; else nil
 	tap       *tun.Device        // the bridge's uplink; nil without root
@@ -151,6 +152,7 @@ const always = true
 func (n *node) stateParts() []entry {
 	return slices.Concat([]entry{
 		{"create the directories", always, n.makeDirs},
+		{"take the TAPs from the keeper", always, n.inheritTaps},
 		{"open the state file", always, n.openStore}, // waits for an earlier daemon to end
 	}, n.probes(), []entry{
 		{"load the saved state", always, n.recall},
@@ -236,7 +238,7 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	n.failures, cfg.Log = failure.NewBoard(cfg.Log)
 	n.cfg = cfg
 	n.log = cfg.Log
-	n.keeper = keeper.New(cfg.Program, cfg.Paths.Run)
+	n.keeper = keeper.New(cfg.Program, cfg.Paths.Run, cfg.Paths.Store())
 	ctx, n.stop = n.lifetime(ctx)
 	defer n.stop()
 	defer func() { n.parts.close() }()

@@ -25,8 +25,8 @@ import (
 // Reset removes the interfaces, rules, state file and socket of a daemon that is not running. It is no error if nothing is there.
 func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	state := config.Paths{State: stateDir}.Store()
-	withdrawals.NoteOfflineReset(state, runDir)
 	keeper.Release(runDir)
+	withdrawals.NoteOfflineReset(state, runDir)
 	var kept error // a container that refuses must not keep the user from a reset
 	if rootless {
 		kept = removeTaps(ctx, state)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 
-	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/links"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/rootless"
@@ -25,8 +24,7 @@ func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend()},
 		}
 	}
-	done := n.keeper.Inherit(keeper.Tap)
-	defer done()
+	defer n.closeTaps()
 	if n.ports, err = ports.Open(ctx, cfg); err != nil {
 		return err
 	}

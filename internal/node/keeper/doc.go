@@ -16,9 +16,11 @@
 // a keeper of its own, so a keeper always is of its daemon's release.
 //
 // Releases 0.4.0 and 0.5.0 start a keeper only when they stop, possibly with this release's program, and know only names.sock. The verb, the
-// descriptor of that socket and the message of an item of kind Queries must therefore stay.
+// descriptor of that socket and the message of an item of kind Queries must therefore stay. A daemon of those releases cannot open a TAP that
+// is held, and would forget its container. The keeper therefore closes the TAPs before any process can open the state file for writing.
+// A daemon of this release takes them before it does so.
 //
-// A keeper gets no secret. In particular it must never get session keys, because a stale counter would repeat a nonce.
+// A keeper must never get session keys, because a stale counter would repeat a nonce.
 //
 // The methods of Keeper are safe for concurrent use.
 package keeper

@@ -60,7 +60,7 @@ func (k *Keeper) Take(key Key) (Item, bool) {
 
 // Release ends the keeper of a daemon that has ended, and closes its items. run is that daemon's run directory.
 func Release(run string) {
-	k := New(nil, run)
+	k := New(nil, run, "")
 	k.Inherit(Tap)()
 	k.Inherit(Queries)()
 	removeSockets(run)

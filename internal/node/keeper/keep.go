@@ -133,6 +133,9 @@ func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.
 	var tapsTaken bool // only an earlier release does not ask for them
 	others.Go(func() { inParallel(items[Disposable], Item.close) })
 	others.Go(func() {
+		if len(items[Tap]) > 0 {
+			defer delayWriters(os.Getenv(envState), func() { _ = taps.Close() })()
+		}
 		next, err := acceptOwn(taps, deadline)
 		if err == nil {
 			defer next.Close()
@@ -149,7 +152,7 @@ func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.
 	next, err := acceptOwn(names, deadline)
 	if err == nil {
 		defer next.Close()
-		_ = taps.Close() // an earlier release cannot open a TAP that is held
+		_ = taps.Close()
 		others.Wait()
 		for i, h := range holders {
 			h.putBack()

@@ -20,6 +20,7 @@ const patience = 2 * time.Second
 type Keeper struct {
 	program func() string
 	run     string
+	state   string
 	needed  chan struct{} // closed with the first item
 	need    func()        // closes needed
 
@@ -37,10 +38,10 @@ type process struct {
 	ended chan struct{} // closed when it has exited
 }
 
-// New returns the Keeper of a daemon with the run directory run. program returns the path of the running program; if it is nil, no keeper
-// starts.
-func New(program func() string, run string) *Keeper {
-	k := &Keeper{program: program, run: run, needed: make(chan struct{}), items: map[Key]Item{}, inherited: map[Key]Item{}}
+// New returns the Keeper of a daemon with a run directory and a state file. program returns the path of the running program; if it is nil,
+// no keeper starts.
+func New(program func() string, run, state string) *Keeper {
+	k := &Keeper{program: program, run: run, state: state, needed: make(chan struct{}), items: map[Key]Item{}, inherited: map[Key]Item{}}
 	k.need = sync.OnceFunc(func() { close(k.needed) })
 	return k
 }
@@ -141,7 +142,7 @@ func (k *Keeper) ensure() (err error) {
 		return nil
 	}
 	k.kill()
-	if k.process, err = start(k.program(), Queries.socket(k.run)); err != nil {
+	if k.process, err = k.start(); err != nil {
 		return fmt.Errorf("start it: %w", err)
 	}
 	for _, it := range k.items {
@@ -162,8 +163,9 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// start starts a keeper with a socket at an address, and makes the first connection to it.
-func start(program string, at *net.UnixAddr) (*process, error) {
+// start starts a keeper with its socket for Queries, and makes the first connection to it.
+func (k *Keeper) start() (*process, error) {
+	at := Queries.socket(k.run)
 	l, err := listen(at)
 	if err != nil {
 		return nil, err
@@ -178,9 +180,10 @@ func start(program string, at *net.UnixAddr) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(program, Verb)
+	cmd := exec.Command(k.program(), Verb)
 	cmd.Args[0] = filepath.Base(os.Args[0])
 	cmd.Dir = "/"
+	cmd.Env = append(os.Environ(), envState+"="+k.state)
 	cmd.ExtraFiles = []*os.File{socket}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 )
@@ -28,7 +29,7 @@ func newDaemon(t *testing.T, run string) *Keeper {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := New(func() string { return program }, run)
+	k := New(func() string { return program }, run, filepath.Join(run, "state"))
 	t.Cleanup(k.Dismiss)
 	return k
 }
@@ -157,7 +158,7 @@ func TestKeeperEndsWithoutNextDaemon(t *testing.T) {
 
 func TestRunReportsAKeeperThatCannotStart(t *testing.T) {
 	t.Parallel()
-	k := New(func() string { return "/nonexistent" }, runDir(t))
+	k := New(func() string { return "/nonexistent" }, runDir(t), "")
 	p := newPipe(t, Tap, "eth0")
 	k.Put(p.Item)
 	if err := k.Run(context.Background()); !errors.Is(err, os.ErrNotExist) {

@@ -1,0 +1,34 @@
+package node
+
+import (
+	"context"
+
+	"weave.example/weave/internal/node/keeper"
+	"weave.example/weave/internal/util/failure"
+)
+
+// inheritTaps takes a user's TAPs from the previous daemon's keeper, for openPorts. It precedes openStore, at which that would close them.
+func (n *node) inheritTaps(_ context.Context, p *part) error {
+	n.closeTaps = n.keeper.Inherit(keeper.Tap)
+	p.close = n.closeTaps
+	return nil
+}
+
+// openKeeper runs this daemon's keeper. It follows openResolver, which ends the previous daemon's.
+func (n *node) openKeeper(_ context.Context, p *part) error {
+	p.loop(takeQueries, "run the keeper", func(ctx context.Context) error {
+		failure.Supervise(ctx, n.log, n.keeper.Run, "the helper process weave-keeper does not run; a crash would pause containers' traffic and names for longer")
+		return nil
+	})
+	p.leave = func() {
+		if n.dismantled() {
+			n.keeper.Dismiss()
+			return
+		}
+		n.names.Bequeath()
+		if err := n.keeper.Leave(); err != nil {
+			n.log.Warn("the helper process weave-keeper does not run; the network's names do not resolve until weave runs again", "err", err)
+		}
+	}
+	return nil
+}
