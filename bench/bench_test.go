@@ -110,26 +110,27 @@ func stand(name string, f map[string][]float64) *contender {
 
 func TestTargets(t *testing.T) {
 	r := result{underlay: underlay{name: "N1500", about: "x"}, contenders: []*contender{
-		stand("vxlan", map[string][]float64{"tcp1": {4}, "udp64.noloss": {200}}),
-		stand("wireguard-go", map[string][]float64{"tcp1": {1, 1, 9}, "p50": {100}, "p99": {400}, "udp64.noloss": {40}}),
-		stand("weave-ipsec", map[string][]float64{"tcp1": {2, 2.4, 9}}),
-		stand("nebula", map[string][]float64{"udp64.noloss": {50}, "p99": {200}}),
-		stand("weave", map[string][]float64{"tcp1": {3}, "p50": {70}, "p99": {150}, "udp64.noloss": {60}, "idle": {19}}),
+		stand("vxlan", map[string][]float64{"p50": {20}}),
+		stand("wireguard-go", map[string][]float64{"tcp1": {1, 1, 9}, "p50": {100}, "cps": {40}}),
+		stand("weave-user", map[string][]float64{"tcp1": {2, 2.1, 9}}),
+		stand("nebula", map[string][]float64{"cps": {50}, "p50": {80}}),
+		stand("weave", map[string][]float64{"tcp1": {3}, "p50": {70}, "cps": {60}, "after": {19}}),
 	}}
-	text := renderTargets([]result{r})
+	restarts := result{underlay: underlay{name: "containers"}, special: figures{crowdedKey("weave", "root's", 1000, "crash: traffic"): 2}}
+	text := renderTargets([]result{r, restarts})
 	for _, want := range []string{
-		"| IPsec, one stream | N1500 | ≥ 1 × weave | 0.80 | no |",
-		"| TCP one stream | N1500 | ≥ 0.7 × vxlan | 0.75 | yes |",
-		"| request/response p50 | N1500 | ≤ 0.6 × wireguard-go | 0.70 | no |",
-		"| UDP 64 B without loss | N1500 | ≥ 1 × the best peer, nebula | 1.20 | yes |",
-		"| request/response p99 | N1500 | ≤ 0.8 × the best peer, nebula | 0.75 | yes |",
-		"| RSS idle | N1500 | ≤ 30 MB | 19.00 | yes |",
+		"| one stream without root | N1500 | ≥ 0.8 × weave | 0.70 | no |",
+		"| one stream | N1500 | ≥ 2.4 × wireguard-go | 3.00 | yes |",
+		"| round trip p50 | N1500 | ≤ 0.8 × the best peer, nebula | 0.88 | no |",
+		"| connections a second | N1500 | ≥ 1 × the best peer, nebula | 1.20 | yes |",
+		"| RSS after the load | N1500 | ≤ 60 MB | 19.00 | yes |",
+		"| gap of a crash, root's daemon, 1,000 containers | containers | ≤ 1.5 s | 2.00 | no |",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no line %q in\n%s", want, text)
 		}
 	}
-	if strings.Contains(text, "p50 | N1500 | ≤ 1.1 × nebula") || strings.Contains(text, "V1500") {
+	if strings.Contains(text, "1.9 × nebula") || strings.Contains(text, "busy") {
 		t.Errorf("a target appears that was not measured:\n%s", text)
 	}
 }

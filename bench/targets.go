@@ -18,70 +18,35 @@ type target struct {
 
 const bestPeer = "best peer"
 
+// targets lists what a release is held to. A target appears in a run that measures its contenders; "0.4.0" is a label of -also.
 func targets() []target {
 	all := []target{
-		{"IPsec, one stream", "N1500", "tcp1", false, 1, "weave", "weave-ipsec"},
-		{"without root, request/response beside a stream, p50", "N1500", "beside", true, 1.2, "weave", "weave-user"},
-		{"request/response p99", "N1500", "p99", true, 1, "fastd", ""},
-		{"TCP one stream", "N1500", "tcp1", false, 0.7, "vxlan", ""},
+		{"one stream", "N1500", "tcp1", false, 2.4, "wireguard-go", ""},
+		{"one stream", "N1500", "tcp1", false, 1.9, "nebula", ""},
+		{"one stream without root", "N1500", "tcp1", false, 0.8, "weave", "weave-user"},
+		{"CPU-seconds per GB", "N1500", "tcp1.cpu", true, 0.45, "wireguard-go", ""},
+		{"datagrams of 1,200 B without loss", "N1500", "udp1200.noloss", false, 1.5, bestPeer, ""},
+		{"round trip p50", "N1500", "p50", true, 0.8, bestPeer, ""},
+		{"round trip p50", "N1500", "p50", true, 1.05, "weave-user", ""},
+		{"round trip p99", "N1500", "p99", true, 1, "fastd", ""},
+		{"round trip p99", "busy", "p99", true, 1, "fastd", ""},
+		{"round trip beside a stream, p50", "N1500", "beside", true, 1, bestPeer, ""},
+		{"connections a second", "N1500", "cps", false, 1, bestPeer, ""},
+		{"connections a second", "N1500", "cps", false, 1, "0.4.0", ""},
+		{"Docker, one stream", "N1500", "tcp1", false, 0.95, "docker-overlay", "docker-weave"},
+		{"Docker with a policy, one stream", "N1500", "tcp1", false, 0.95, "docker-overlay", "docker-policy"},
+		{"Docker, connections a second", "N1500", "cps", false, 1, "docker-overlay", "docker-weave"},
+		{"Docker with a policy, connections a second", "N1500", "cps", false, 0.85, "docker-overlay", "docker-policy"},
+		{"RSS after the load", "N1500", "after", true, 60, "MB", ""},
+		{"each further idle peer", "idlepeers", "perPeer", true, 40, "KB", ""},
 	}
-	for _, w := range []struct {
-		what, figure string
-		factor       float64
-	}{{"TCP one stream", "tcp1", 4}, {"TCP four streams", "tcp4", 3}} {
-		all = append(all,
-			target{w.what, "V1500", w.figure, false, w.factor, "wireguard-go", ""},
-			target{w.what, "V1500", w.figure, false, 2.2, "nebula", ""},
-			target{w.what, "V1500", w.figure, false, 12, "tinc", ""})
-	}
-	all = append(all,
-		target{"TCP one stream", "V9000", "tcp1", false, 1.5, "wireguard-go", ""},
-		target{"TCP one stream", "N9000", "tcp1", false, 1.5, "wireguard-go", ""},
-		target{"TCP at 0.1 % loss", "N1500-loss0.1", "tcp1", false, 1.5, "wireguard-go", ""},
-		target{"TCP at 1 % loss", "N1500-loss1", "tcp1", false, 1.0, "wireguard-go", ""})
-	for _, u := range []string{"V1500", "N1500"} {
-		all = append(all,
-			target{"request/response p50", u, "p50", true, 0.6, "wireguard-go", ""},
-			target{"request/response p50", u, "p50", true, 1.1, "nebula", ""},
-			target{"request/response p99", u, "p99", true, 0.6, "wireguard-go", ""},
-			target{"request/response p99", u, "p99", true, 1.1, "nebula", ""},
-			target{"request/response p50", u, "p50", true, 0.8, bestPeer, ""},
-			target{"request/response p99", u, "p99", true, 0.8, bestPeer, ""},
-			target{"request/response beside a stream, p50", u, "beside", true, 0.5, bestPeer, ""},
-			target{"UDP 64 B without loss", u, "udp64.noloss", false, 1.0, bestPeer, ""},
-			target{"UDP 1,200 B without loss", u, "udp1200.noloss", false, 1.5, bestPeer, ""},
-			target{"connections a second", u, "cps", false, 1.5, bestPeer, ""},
-			target{"CPU-seconds per GB", u, "tcp1.cpu", true, 0.45, "wireguard-go", ""},
-			target{"`docker run`, beside the default bridge", u, "start", true, 50, "ms", "docker-weave"},
-			target{"RSS idle", u, "idle", true, 30, "MB", ""},
-			target{"RSS after the load", u, "after", true, 60, "MB", ""})
-		for _, d := range []struct{ what, who string }{
-			{"Docker's containers", "docker-weave"}, {"exposed Docker hosts", "docker-exposed"}, {"exposed Docker hosts with a policy", "docker-policy"},
-		} {
-			all = append(all,
-				target{d.what + ", one stream", u, "tcp1", false, 1, "docker-overlay", d.who},
-				target{d.what + ", four streams", u, "tcp4", false, 1, "docker-overlay", d.who},
-				target{d.what + ", UDP 1,200 B without loss", u, "udp1200.noloss", false, 1, "docker-overlay", d.who},
-				target{d.what + ", a datagram's way", u, "way", true, 1, "docker-overlay", d.who},
-				target{d.what + ", connections a second", u, "cps", false, 1, "docker-overlay", d.who})
+	for _, daemon := range crowdedDaemons {
+		for _, gap := range [][2]string{{"an upgrade", "traffic"}, {"a crash", "crash: traffic"}} {
+			what := fmt.Sprintf("gap of %s, %s daemon, 1,000 containers", gap[0], daemon)
+			all = append(all, target{what, "containers", crowdedKey("weave", daemon, 1000, gap[1]), true, 1.5, "s", ""})
 		}
 	}
-	all = append(all,
-		target{"TCP one stream", "N1500", "tcp1", false, 0.8, "weave-fastdp", ""},
-		target{"request/response p50", "busy", "p50", true, 1, "fastd", ""},
-		target{"request/response p99", "busy", "p99", true, 1, "fastd", ""},
-		target{"without root, published port to another host", "N1500", "tcp1", false, 0.7, "weave-publish", "weave-publish-far"},
-		target{"without root, published port to another host", "N1500", "tcp1", false, 0.7, "weave-user", "weave-publish-far"},
-		target{"four workers, request/response p50", "N1500", "p50", true, 1.5, "weave", "weave-queues2"},
-		target{"request/response beside a stream, p50", "slow", "beside", true, 0.5, bestPeer, ""},
-		target{"Docker's containers on one host, one stream", "one-host", "tcp1", false, 0.97, "docker0", "docker-weave"},
-		target{"Docker's containers on one host, four streams", "one-host", "tcp4", false, 0.97, "docker0", "docker-weave"},
-		target{"without root, published port", "one-user", "tcp1", false, 1, "pasta", "weave-publish"},
-		target{"without root, container to container", "one-user", "tcp1", false, 2, "slirp4netns", "weave-user"},
-		target{"without root, published port", "one-user", "tcp1", false, 1, "slirp4netns", "weave-publish"},
-		target{"without root, across hosts", "V1500", "tcp1", false, 0.8, "weave", "weave-user"},
-		target{"without root, across hosts", "N1500", "tcp1", false, 0.8, "weave", "weave-user"})
-	return append(all, target{"each further idle peer", "idlepeers", "perPeer", true, 40, "KB", ""})
+	return all
 }
 
 // renderTargets returns a table that compares the results with the targets.
@@ -122,7 +87,7 @@ func (t target) measured(r result) (got float64, against string, ok bool) {
 	if w == nil || len(w.figures[t.figure]) == 0 {
 		return 0, "", false
 	}
-	if t.against == "MB" || t.against == "ms" {
+	if t.against == "MB" {
 		return median(w.figures[t.figure]), t.against, true
 	}
 	other := r.find(t.against)

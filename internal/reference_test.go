@@ -15,7 +15,7 @@ func TestReferenceIsComplete(t *testing.T) {
 	// These variables are internal: weave passes them to its own processes and to the shim.
 	private := []string{
 		"WEAVE_INSTANCE", "WEAVE_LAUNCH_ROLE", "WEAVE_LAUNCH_CONFIG", "WEAVE_LAUNCH_UNMARKED", "WEAVE_EXEC", "WEAVE_PLUGIN_FD", "WEAVE_SANDBOX",
-		"WEAVE_NETAVARK_CALL",
+		"WEAVE_NETAVARK_CALL", "WEAVE_KEEPER_STATE",
 	}
 	for _, kind := range []struct {
 		what, dir, page string
