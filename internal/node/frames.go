@@ -72,10 +72,6 @@ func (n *node) openData(_ context.Context, p *part) error {
 
 // openWorkers creates the workers that move frames. The parts before it have added their ports to the data plane.
 func (n *node) openWorkers(_ context.Context, p *part) error {
-	if _, ok := n.host.(datapath.LongTaker); ok { // the wiring takes frames above 64 KB
-		n.dp.Long = datapath.NewLongFrames()
-		p.loop(carry, "join long frames", func(ctx context.Context) error { return n.dp.Long.Run(ctx, n.ports.TakesLong) })
-	}
 	noOffloads := n.tap != nil && !n.tap.Offloads() // frames for local ports must be segmented and checksummed first
 	workers, err := datapath.NewWorkers(n.dp, n.cfg.Queues, noOffloads)
 	if err != nil {

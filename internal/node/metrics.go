@@ -21,7 +21,7 @@ var (
 	descDropped = prometheus.NewDesc("weave_dropped_total",
 		"Dropped frames, datagrams and messages.", []string{"reason"}, nil)
 	descLongFrames = prometheus.NewDesc("weave_long_frames_total",
-		"TCP packets above 64 KB that were joined from super-frames and delivered to containers.", nil, nil)
+		"Deprecated: always 0.", nil, nil)
 	descMACs      = prometheus.NewDesc("weave_macs", "MAC addresses learnt.", nil, nil)
 	descPeerBytes = prometheus.NewDesc("weave_peer_bytes_total",
 		"Bytes of Ethernet frames exchanged with a peer.", []string{"peer", "direction"}, nil)
@@ -48,9 +48,7 @@ func (m frameMetrics) Collect(ch chan<- prometheus.Metric) {
 	m.connections(ch)
 	m.drops(ch)
 	ch <- prometheus.MustNewConstMetric(descSpoofed, prometheus.CounterValue, float64(m.n.spoofed()))
-	if long := m.n.dp.Long; long != nil {
-		ch <- prometheus.MustNewConstMetric(descLongFrames, prometheus.CounterValue, float64(long.Sent.Load()))
-	}
+	ch <- prometheus.MustNewConstMetric(descLongFrames, prometheus.CounterValue, 0)
 	ch <- prometheus.MustNewConstMetric(descMACs, prometheus.GaugeValue, float64(len(m.n.dp.Switch.MACs())))
 	for r := range m.n.dp.Table.Load().Remotes.All() {
 		name := r.Name.String()

@@ -158,8 +158,7 @@ type stretch struct {
 // (net/ipv4/tcp_offload.c, udp_offload.c): lengths, IPv4 identification and header checksum, TCP sequence number and flags.
 //
 // The transport checksum stays partial, covering the pseudo-header with the new length. rewrite subtracts the old length instead of summing
-// the addresses again, which is also correct with IPv6 routing headers. A length that exceeds the IPv4 field is written as zero; see
-// chain.go.
+// the addresses again, which is also correct with IPv6 routing headers.
 func (h *headers) rewrite(b []byte, s stretch) {
 	old := h.ipLength(b) - (h.l4 - h.ip)
 	size := h.end - h.l4 + s.payload
@@ -167,11 +166,7 @@ func (h *headers) rewrite(b []byte, s stretch) {
 		binary.BigEndian.PutUint16(b[h.ip+4:], uint16(h.l4-h.ip-40+size))
 	} else {
 		ip := b[h.ip:h.l4]
-		total := len(ip) + size
-		if total > maxIP {
-			total = 0
-		}
-		binary.BigEndian.PutUint16(ip[2:], uint16(total))
+		binary.BigEndian.PutUint16(ip[2:], uint16(len(ip)+size))
 		binary.BigEndian.PutUint16(ip[4:], binary.BigEndian.Uint16(ip[4:])+uint16(s.first))
 		ip[10], ip[11] = 0, 0
 		binary.BigEndian.PutUint16(ip[10:], inetsum.Checksum(0, ip))

@@ -9,7 +9,7 @@ import (
 // Sink receives the packets that a Joiner assembles.
 type Sink interface {
 	// Packet receives one packet in one or two parts, suitable for one writev. parts[0] starts with the virtio-net header. It holds the
-	// whole frame if that is a super-frame, a chain or at most 2 KB long; otherwise it holds at least the first 256 bytes or all headers.
+	// whole frame if that is a super-frame or at most 2 KB long; otherwise it holds at least the first 256 bytes or all headers.
 	// The parts are valid only during the call. Packet must not call the Joiner.
 	Packet(source uint32, parts [][]byte)
 }
@@ -32,7 +32,7 @@ type Opener interface {
 // FRAMEs go to the sink at once, except for pure TCP ACKs, of which only the last of a series is delivered. Consecutive SEGMENTs form a
 // run, which goes to the sink as one packet:
 //
-//	            first SEGMENT           next index, same headers; first of the next super-frame, see Chain
+//	            first SEGMENT           next index, same headers
 //	(free) ----------------> (pending) -------------+
 //	   ^                      |   ^                 |
 //	   |                      |   +-----------------+
@@ -43,7 +43,6 @@ type Opener interface {
 type Joiner struct {
 	sink  Sink
 	plain bool
-	takes func(network uint16, frame []byte) bool // see Chain; nil disables chains
 
 	runs  [maxRuns]run
 	order [maxRuns]*run // pending runs, oldest first, then the free ones
@@ -225,11 +224,6 @@ func (j *Joiner) addSegment(source uint32, b []byte) Fault {
 	if fault != FaultNone {
 		return fault
 	}
-	if r := j.latest(source); r != nil && r.follows(&s, &h, b) {
-		r.chain(h, b)
-		j.grown(r)
-		return FaultNone
-	}
 	j.flushComplete(source)
 	if j.used == maxRuns {
 		j.emit(0)
@@ -241,22 +235,9 @@ func (j *Joiner) addSegment(source uint32, b []byte) Fault {
 	return FaultNone
 }
 
-// latest returns the newest pending run of a source, or nil.
-func (j *Joiner) latest(source uint32) *run {
-	for i := j.used - 1; i >= 0; i-- {
-		if j.order[i].source == source {
-			return j.order[i]
-		}
-	}
-	return nil
-}
-
 // grown is called after a segment was added to r. It emits the runs that are now finished.
 func (j *Joiner) grown(r *run) {
-	if !r.complete() {
-		return
-	}
-	if r.awaiting = j.mayChain(r); !r.awaiting {
+	if r.complete() {
 		j.flushComplete(r.source)
 	}
 }

@@ -95,7 +95,7 @@ func checkPartial(frame []byte, start, offset int) error {
 	if frame[ip]>>4 == 6 {
 		n = 40 + int(binary.BigEndian.Uint16(frame[ip+4:]))
 	}
-	if long := frame[ip]>>4 == 4 && n == 0 && len(frame)-ip > 65535; ip+n != len(frame) && !long {
+	if ip+n != len(frame) {
 		return fmt.Errorf("IP length %d, %d bytes there", n, len(frame)-ip)
 	}
 	if frame[ip]>>4 == 4 && slowSum(frame[ip:start]) != 0xffff {

@@ -130,7 +130,6 @@ func (c *collector) Packet(source uint32, parts [][]byte) {
 func receive(t *rapid.T, in []sent, plain bool) *collector {
 	c := &collector{t: t, plain: plain, frames: map[uint32][][]byte{}}
 	j := NewJoiner(c, plain)
-	takingLong(t, j)
 	batch := rapid.IntRange(1, 200).Draw(t, "batch")
 	for i, s := range in {
 		if rapid.IntRange(0, 9).Draw(t, "forged") == 0 {
@@ -149,14 +148,6 @@ func receive(t *rapid.T, in []sent, plain bool) *collector {
 	}
 	j.Flush()
 	return c
-}
-
-// takingLong draws how often the receiver accepts chains.
-func takingLong(t *rapid.T, j *Joiner) {
-	if never := rapid.IntRange(0, 3).Draw(t, "takes long"); never < 3 {
-		n := 0
-		j.Chain(func(uint16, []byte) bool { n++; return n%4 >= never })
-	}
 }
 
 // drawBulk replaces packets by super-frames of one stream.
@@ -260,7 +251,6 @@ func TestDamagedPlaintexts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &checkingSink{t: t}
 		j := NewJoiner(s, rapid.Bool().Draw(t, "plain"))
-		takingLong(t, j)
 		for _, p := range drawSent(t) {
 			b := bytes.Clone(p.plaintext)
 			for range rapid.IntRange(0, 3).Draw(t, "damages") {
@@ -297,7 +287,7 @@ func (s *checkingSink) Packet(_ uint32, parts [][]byte) {
 		return
 	}
 	if _, ok := parseHeaders(frame, v.gsoType, v.csumStart, v.csumOffset); !ok || v.gsoSize == 0 ||
-		int(v.hdrLen) > len(frame) || len(packet) > LongestPacket+4 {
+		int(v.hdrLen) > len(frame) || len(packet) > MaxPacket+4 {
 		s.t.Fatalf("bad super-frame: %+v, %d bytes", v, len(frame))
 	}
 }

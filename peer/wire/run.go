@@ -27,27 +27,19 @@ func (s *shape) fits(index, payload int) bool {
 //
 // Until assemble is called, the first sixteen bytes are those of the first SEGMENT.
 type run struct {
-	source  uint32
-	first   int // index of the first segment; in a chain, within the last super-frame
-	count   int // segments of that super-frame so far
-	head    shape
-	csum    uint16                        // offset of the checksum from headers.l4
-	lead    int                           // offset of the payload in a SEGMENT
-	same    [segmentLen + maxHeaders]byte // the first lead bytes of the last super-frame's first segment
-	buf     []byte                        // allocated on first use, enlarged for a chain, and reused
-	end     int
-	origin  int // index of the run's very first segment
-	chained int // super-frames before the last
-
-	awaiting bool // complete, but the next super-frame may be chained
+	source uint32
+	first  int // index of the first segment
+	count  int // segments so far
+	head   shape
+	csum   uint16                        // offset of the checksum from headers.l4
+	lead   int                           // offset of the payload in a SEGMENT
+	same   [segmentLen + maxHeaders]byte // the first lead bytes of the first segment
+	buf    []byte                        // allocated on first use, and reused
+	end    int
 }
 
-const (
-	// runBuffer fits the longest super-frame that checkSegment accepts, plus a SEGMENT header.
-	runBuffer = segmentLen + EthernetLen + 4*maxTags + 40 + maxIP
-	// chainBuffer fits the longest chain. Few runs need it: many simultaneous runs mean many streams, which rarely form chains.
-	chainBuffer = runBuffer + (maxChain-1)*maxIP
-)
+// runBuffer fits the longest super-frame that checkSegment accepts, plus a SEGMENT header.
+const runBuffer = segmentLen + EthernetLen + 4*maxTags + 40 + maxIP
 
 // checkSegment parses and validates a SEGMENT of at least segmentLen bytes that does not continue a run.
 func checkSegment(b []byte) (s segment, h shape, fault Fault) {
@@ -76,7 +68,6 @@ func (r *run) begin(source uint32, s *segment, h shape, b []byte) {
 		r.buf = make([]byte, runBuffer)
 	}
 	r.source, r.first, r.count = source, int(s.index), 1
-	r.origin, r.chained, r.awaiting = r.first, 0, false
 	r.head, r.csum, r.lead = h, s.csumOffset, segmentLen+h.end
 	copy(r.same[:], b[:r.lead])
 	r.end = copy(r.buf, b)
@@ -97,7 +88,7 @@ func (r *run) extend(size int) {
 // size returns the bytes of payload so far.
 func (r *run) size() int { return r.end - r.lead }
 
-// payload returns the payload of the run's segment i. The run must not be a chain.
+// payload returns the payload of the run's segment i.
 func (r *run) payload(i int) []byte {
 	from := r.lead + i*r.head.gsoSize
 	return r.buf[from:min(from+r.head.gsoSize, r.end)]
@@ -129,13 +120,13 @@ func (r *run) assemble() []byte {
 	v := vnet{flags: vnetNeedsCsum, csumStart: uint16(h.l4), csumOffset: r.csum}
 	if r.size() > h.gsoSize {
 		v.gsoType, v.hdrLen, v.gsoSize = h.gsoType, uint16(h.end), uint16(h.gsoSize)
-		if r.origin != 0 {
+		if r.first != 0 {
 			v.gsoType &^= gsoECN
 		}
 	}
 	v.put(packet)
 	h.rewrite(packet[VnetLen:], stretch{
-		first: r.origin, last: r.complete(), gsoSize: h.gsoSize, payload: r.size(),
+		first: r.first, last: r.complete(), gsoSize: h.gsoSize, payload: r.size(),
 	})
 	return packet
 }

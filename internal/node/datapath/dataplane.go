@@ -189,7 +189,6 @@ type Dataplane struct {
 	traffic atomic.Pointer[tally.Table]   // see CountTraffic
 	loads   loads
 
-	Long *longFrames // nil disables frames above 64 KB; set before the workers start
 	localSet
 
 	eventQueues

@@ -28,8 +28,7 @@
 //     Small frames are bundled (wire.AppendFrame). Other packets that are too long are fragmented.
 //  4. session.Keypair seals each plaintext as a WireGuard data message. Messages of equal length leave in one UDP_SEGMENT send.
 //  5. The receiver finds the key by the message's index. wire.Joiner decrypts consecutive segments into adjacent memory and writes them
-//     as one super-frame. If the container accepts it (longFrames), up to seven super-frames of an IPv4 stream become one packet of up
-//     to 448 KiB. Of several TCP acknowledgements, only the last is delivered. A lost datagram costs one TCP segment.
+//     as one super-frame. Of several TCP acknowledgements, only the last is delivered. A lost datagram costs one TCP segment.
 //
 // # Workers
 //

@@ -41,9 +41,6 @@ func newReceiver(dp *Dataplane, s *link.Socket, out *Output, plain bool) *receiv
 		d.recv = s.NewReceiver(receiveSlots)
 	}
 	d.joiner = wire.NewJoiner(d, plain)
-	if dp.Long != nil {
-		d.joiner.Chain(dp.Long.takes)
-	}
 	return d
 }
 
@@ -265,9 +262,6 @@ func (d *receiver) Packet(source uint32, parts [][]byte) {
 		size += len(p)
 	}
 	from.Received.add(size)
-	if size > wire.MaxFrame {
-		d.dp.Long.Sent.Add(1)
-	}
 	frame := parts[0][wire.VnetLen:]
 	if !d.dp.Permits(segment, frame, size) {
 		return

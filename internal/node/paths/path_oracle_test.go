@@ -80,9 +80,6 @@ func segment(packet []byte, size int) (out []plainFrame) {
 func (o offload) rewrite(f []byte, less, index, offset int, last bool) {
 	ip, l4 := f[ipStart(f):], f[o.start:]
 	if ip[0]>>4 == 4 {
-		if long := len(ip)+less > 65535; long { // the field holds zero then
-			addTo(ip[2:], len(ip)+less)
-		}
 		addTo(ip[2:], -less)
 		addTo(ip[4:], index)
 		header := ip[:int(ip[0]&15)*4]

@@ -76,9 +76,6 @@ func TestPathEqualsSegmentation(t *testing.T) {
 				r := newPathRig(outer, t, aes, plain, mtu)
 				m := &manifest{t: t, limit: datapath.NewPath(r.nearA.LocalAddr(), mtu).Limit, plain: plain, pieces: map[int]int{}}
 				datagrams := r.send(m, recipes)
-				if rapid.Bool().Draw(t, "takes long") {
-					r.b.takeLong(m.given)
-				}
 				order := w.fate(len(datagrams))
 				arriving := make([][]byte, len(order))
 				for i, n := range order {
@@ -138,17 +135,6 @@ func (r *pathRig) send(m *manifest, recipes []recipe) (datagrams [][]byte) {
 		r.t.Fatalf("%d drops at the sender, want %d", n, refused)
 	}
 	return datagrams
-}
-
-// takeLong makes the receivers of all packets accept long frames.
-func (h *host) takeLong(packets []given) {
-	known := map[datapath.Station]*datapath.Verdict{}
-	for _, g := range packets {
-		if frame := g.packet[min(wire.VnetLen, len(g.packet)):]; len(frame) >= 34 {
-			known[datapath.StationOf(frame)] = &datapath.Verdict{Takes: true}
-		}
-	}
-	h.dp.Long.Known.Store(&known)
 }
 
 // expand segments what b's TAP received, and checks that a kernel would accept its offload fields.

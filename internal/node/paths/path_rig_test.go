@@ -57,14 +57,13 @@ const pathTimeout = 20 * time.Second
 // newHost makes a side with keys from a seed, and a worker with the real transmitter and receiver.
 func newHost(outer *testing.T, t *rapid.T, seed [32]byte, plain bool) *host {
 	user, tap := tuntest.Pipe(16384)
-	h := &host{side: newSide(outer, tap), tap: tap, user: user, buf: make([]byte, wire.LongestPacket+100)}
+	h := &host{side: newSide(outer, tap), tap: tap, user: user, buf: make([]byte, wire.MaxPacket+100)}
 	t.Cleanup(func() {
 		h.dp.CloseSockets()
 		_ = tap.Close()
 	})
 	h.machine = newMachine(t, seed, h.dp.Clock)
 	h.sessions.Machine, h.sessions.Self = h.machine, h.machine.PublicKey()
-	h.dp.Long = datapath.NewLongFrames()
 	workers, err := datapath.NewWorkers(h.dp, 1, plain)
 	if err != nil {
 		t.Fatal(err)

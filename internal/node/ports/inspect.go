@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/peer/wire"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
@@ -111,30 +109,4 @@ func (ps *Ports) ForgetReused(t runtime.Target, ownerID string) (string, error) 
 		}
 	}
 	return gone, nil
-}
-
-// TakesLong implements datapath.Judge. It finds the port with the station's MAC and IP address, and reports whether its namespace accepts
-// long frames.
-func (ps *Ports) TakesLong(s datapath.Station) (takes bool, forwarded uint64) {
-	by, t, ok := ps.station(s)
-	if !ok {
-		return false, 0
-	}
-	takes, forwarded, err := by.TakesLong(t, wire.LongestPacket)
-	if err != nil {
-		ps.Log.Debug("cannot find out whether a container accepts long frames", "target", t.Text, "err", err)
-	}
-	return takes && err == nil, forwarded
-}
-
-func (ps *Ports) station(s datapath.Station) (by datapath.LongTaker, t runtime.Target, ok bool) {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	for _, p := range ps.find(indexKey{addr: netip.AddrFrom4(s.Addr)}) {
-		if p.Segment == uint16(s.Segment) && !p.Unplaced() && p.MAC == runtime.MAC(s.MAC) {
-			by, ok = ps.wiring(p.Segment).(datapath.LongTaker)
-			return by, p.Target, ok
-		}
-	}
-	return nil, t, false
 }

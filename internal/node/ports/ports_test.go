@@ -12,21 +12,17 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/peer/wire"
 	"weave.example/weave/runtime"
-	"weave.example/weave/stack"
 )
 
 // kernel fakes the state that outlives a daemon: the interfaces of each segment, by port name.
 type kernel struct {
 	made     map[uint16]map[string]runtime.Attachment
 	refuses  error
-	entered  int                        // namespaces, by Reconcile
-	attached int                        // calls of Attach
-	opened   []runtime.Attachment       // by Intercept
-	long     map[runtime.Identity]error // namespaces that take long frames
+	entered  int                  // namespaces, by Reconcile
+	attached int                  // calls of Attach
+	opened   []runtime.Attachment // by Intercept
 }
 
 // wired is a segment of a kernel.
@@ -134,11 +130,6 @@ func (w *wired) Pass(t runtime.Target, to uint16) error {
 
 func (w *wired) Close()        {}
 func (w *wired) Remove() error { return w.k.Drop(w.number) }
-
-func (w *wired) TakesLong(t runtime.Target, size int) (bool, uint64, error) {
-	err, ok := w.k.long[t.ID]
-	return ok && size == wire.LongestPacket, t.ID.Inode, err
-}
 
 // daemon is one run of a daemon on a kernel, with the state file of the previous run.
 func daemon(t *testing.T, k *kernel, st *store.Store) *Ports {
@@ -365,29 +356,6 @@ func TestContainerRestartedInAnotherNamespace(t *testing.T) {
 		}
 		if _, there := k.made[0][p.Target.HostPort()]; !there || len(k.made[0]) != 1 {
 			t.Errorf("start %d: the interfaces are %v", inode, k.made[0])
-		}
-	}
-}
-
-// Only attached ports are checked, and they are found by their recorded MAC address and IP address.
-func TestTakesLong(t *testing.T) {
-	k, st := newKernel(t)
-	ps := daemon(t, k, st)
-	k.long = map[runtime.Identity]error{{Inode: 1}: nil, {Inode: 2}: errors.New("gone")}
-	for i := range 3 {
-		ps.put(Port{Attachment: runtime.Attachment{
-			Target: runtime.Target{ID: runtime.Identity{Inode: uint64(i + 1)}}, MAC: runtime.MAC{2, 0, 0, 0, 0, byte(i)},
-			Addresses: []netip.Prefix{netip.MustParsePrefix("fd00::1/64"), netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 8)},
-		}})
-	}
-	for _, c := range []struct {
-		mac, addr byte
-		segment   stack.SegmentID
-		want      bool
-	}{{0, 0, 0, true}, {0, 0, 1, false}, {0, 1, 0, false}, {1, 0, 0, false}, {1, 1, 0, false}, {2, 2, 0, false}, {9, 0, 0, false}} {
-		s := datapath.Station{MAC: stack.MAC{2, 0, 0, 0, 0, c.mac}, Addr: [4]byte{10, 0, 0, c.addr}, Segment: c.segment}
-		if got, forwarded := ps.TakesLong(s); got != c.want || got && forwarded != 1 {
-			t.Errorf("%+v: %v, %d", c, got, forwarded)
 		}
 	}
 }
