@@ -191,11 +191,7 @@ func (h *Host) createVeth(s runtime.Step, inside *namespace) error {
 	if !s.MAC.IsZero() {
 		v.PeerHardwareAddr = s.MAC[:]
 	}
-	if err := h.ns.LinkAdd(v); err != nil {
-		return err
-	}
-	h.fitSuperFrames(inside, s.Peer, s.MTU)
-	return nil
+	return h.ns.LinkAdd(v)
 }
 
 func (h *Host) join(s runtime.Step, link vnl.Link) error {
