@@ -32,26 +32,20 @@ type Conn struct {
 	Static  [32]byte // the X25519 public key that the other end authenticated with
 	Version uint8    // the negotiated protocol version
 
-	id         uint64
-	tr         *Transport
-	tcp        *net.TCPConn
-	in         half          // owned by the reader
-	ahead      *bufio.Reader // nil while parked
-	armed      bool          // registered with Transport.poller
-	lastData   time.Time     // when the last message of a data session arrived
-	dataStreak int           // how many of those arrived in quick succession
-	out        half          // owned by the writer
-	writer     sync.WaitGroup
+	id     uint64
+	tr     *Transport
+	tcp    *net.TCPConn
+	in     half // owned by the reader
+	out    half // owned by the writer
+	writer sync.WaitGroup
 
 	mu        sync.Mutex // guards the following fields
 	pending   pending
 	lastWrite time.Time // when the last message was written
 	writing   bool      // a writer is running, or has sent the Goodbye
 	closing   bool
-	ended     bool      // nothing can be written any more
-	parked    bool      // no goroutine is reading
-	parkedAt  time.Time // when it was parked
-	cause     error     // why the connection is closing or closed
+	ended     bool  // nothing can be written any more
+	cause     error // why the connection is closing or closed
 }
 
 // ID returns the connection's ID, which is unique within the Transport and never 0.
@@ -104,7 +98,6 @@ func (c *Conn) Close(reason string) {
 func (c *Conn) beginClose(cause error) {
 	c.closing, c.cause = true, cause
 	_ = c.tcp.SetDeadline(time.Now().Add(c.tr.limits.Goodbye)) // also applies to a blocked read or write
-	c.wake()
 }
 
 // fail moves to closed at once.
@@ -113,94 +106,56 @@ func (c *Conn) fail(err error) {
 	defer c.mu.Unlock()
 	c.closing, c.ended, c.cause = true, true, cmp.Or(c.cause, err)
 	_ = c.tcp.Close()
-	c.wake()
 }
 
 var errSilent = fmt.Errorf("peer has been silent for too long: %w", os.ErrDeadlineExceeded)
 
-// runReader reads the available messages, then parks or ends the connection. It does not wait for the next message, because parsing grows
-// the goroutine's stack and the runtime does not shrink it again.
+// runReader delivers messages until the stream ends. It then closes the connection and reports Down.
 func (c *Conn) runReader() {
-	err := c.read()
-	switch {
-	case err != nil:
-		c.end(err) // after a Goodbye: the other end closed, or the deadline passed
-	case !c.park():
-		c.tr.spawn(c.runReader)
-	}
-}
-
-// end closes the connection and reports Down. The connection must not be parked or have another reader.
-func (c *Conn) end(err error) {
-	c.fail(err)
+	c.fail(c.read()) // after a Goodbye: the other end closed, or the deadline passed
 	c.writer.Wait()
 	c.tr.ended(c)
 }
 
-// read delivers messages until no more are available. An error ends the stream.
+// read delivers messages, and returns the error that ends the stream.
 func (c *Conn) read() error {
-	c.ahead = c.tr.pool.getReader(c.tcp)
-	defer func() { // idle connections hold no buffers
-		c.tr.pool.putReader(c.ahead)
-		c.ahead = nil
-		c.in.release()
-	}()
+	defer c.in.release()
+	ahead := bufio.NewReaderSize(c.tcp, readAhead)
 	for {
-		b, err := c.readMessage(c.ahead)
+		b, err := c.readMessage(ahead)
 		if err != nil {
 			return readError(err)
 		}
-		data, err := c.take(b)
-		if err != nil {
+		if err := c.take(b); err != nil {
 			return err
 		}
-		if c.ahead.Buffered() == 0 && !(data && c.streaming() && c.more()) {
-			return nil
+		if ahead.Buffered() == 0 {
+			c.in.release() // the next frame may be half a minute away
 		}
 	}
 }
 
-// streaming counts a message of a data session and reports whether they arrive in a steady stream. The heartbeats of both ends and their
-// answers alone stay below the threshold.
-func (c *Conn) streaming() bool {
-	now := time.Now()
-	c.dataStreak++
-	if now.Sub(c.lastData) >= lingerData {
-		c.dataStreak = 0
-	}
-	c.lastData = now
-	return c.dataStreak >= 4
-}
-
-// more waits up to lingerData for the next message and reports whether one arrived.
-func (c *Conn) more() bool {
-	c.in.release()
-	c.deadline(c.tcp.SetReadDeadline, min(lingerData, c.tr.limits.Idle))
-	_, err := c.ahead.Peek(1)
-	return err == nil
-}
-
-// take delivers a message and reports whether it belongs to a data session. An error ends the stream.
-func (c *Conn) take(b []byte) (data bool, err error) {
+// take delivers a message. An error ends the stream.
+func (c *Conn) take(b []byte) error {
 	m := new(wire.Control) // copies out of b
 	if err := proto.Unmarshal(b, m); err != nil {
 		c.tr.count.malformed.Add(1)
-		return false, nil
+		return nil
 	}
 	if m.GetHeartbeat() != nil || c.isClosing() {
-		return false, nil
+		return nil
 	}
 	if d := m.GetData(); d != nil {
 		if c.tr.cfg.Data != nil {
 			c.tr.cfg.Data(Data{Conn: c, Message: d.GetMessage()})
 		}
-		return true, nil
+		return nil
 	}
 	c.tr.emit(Message{Conn: c, Message: m})
 	if bye := m.GetGoodbye(); bye != nil {
-		return false, goodbyeError(bye.GetReason())
+		return goodbyeError(bye.GetReason())
 	}
-	return false, nil
+	return nil
 }
 
 // readMessage reads the parts of one message and joins them.

@@ -14,8 +14,7 @@
 // # Concurrency
 //
 // All methods are safe for concurrent use, and only Run, Try and Redeem block. Run starts all background goroutines and waits for them.
-// Each connection has a bounded queue that merges messages. It has a writer only while messages are queued and a reader only while data
-// arrives; one goroutine waits for all idle connections.
+// Each connection has a bounded queue that merges messages. It has one reader, and a writer only while messages are queued.
 //
 // A peer that does not read delays no other peer. It is disconnected when its socket has accepted nothing for Limits.Write or its queue is
 // full. A connection that the network drops silently ends after Limits.Unacked; see keepAlive.

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -131,28 +130,11 @@ const (
 	maxPooled = 64 << 10 // bytes; larger buffers are rare and not pooled
 )
 
-// bufferPool lends buffers to active readers and writers. Connections are idle most of the time and then hold no buffers, but a change in
+// bufferPool lends buffers to active readers and writers. Connections are idle most of the time and then hold none of them, but a change in
 // the network sends a message on all of them. Unused buffers are freed by the second garbage collection. A bufferPool is safe for
 // concurrent use. On a nil *bufferPool, get allocates and put does nothing.
 type bufferPool struct {
-	pool    sync.Pool
-	readers sync.Pool
-}
-
-// getReader returns a buffered reader for from.
-func (s *bufferPool) getReader(from io.Reader) *bufio.Reader {
-	r, _ := s.readers.Get().(*bufio.Reader)
-	if r == nil {
-		return bufio.NewReaderSize(from, readAhead)
-	}
-	r.Reset(from)
-	return r
-}
-
-// putReader returns a reader to the pool and discards its buffered data.
-func (s *bufferPool) putReader(r *bufio.Reader) {
-	r.Reset(nil)
-	s.readers.Put(r)
+	pool sync.Pool
 }
 
 // get returns an empty buffer with capacity for n bytes. The caller may grow it.

@@ -102,7 +102,6 @@ type Transport struct {
 	// Run sets the following fields before it starts a goroutine.
 	ctx    context.Context
 	events chan<- Event
-	poller poller
 
 	mu        sync.Mutex // guards the following fields
 	listeners []*net.TCPListener
@@ -246,17 +245,13 @@ func (t *Transport) Run(ctx context.Context, events chan<- Event) error {
 }
 
 // start starts the goroutines that accept and watch connections, and makes the dials that were requested so far.
-func (t *Transport) start(ctx context.Context, events chan<- Event) (err error) {
+func (t *Transport) start(ctx context.Context, events chan<- Event) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.started {
 		return errors.New("control: Run called twice")
 	}
 	t.started, t.ctx, t.events = true, ctx, events
-	if t.poller, err = newPoller(); err != nil {
-		t.stop()
-		return fmt.Errorf("control: wait for connections: %w", err)
-	}
 	t.spawn(func() { t.watch(ctx) })
 	for _, l := range t.listeners {
 		t.spawn(func() { t.acceptFrom(ctx, l) })
@@ -304,9 +299,7 @@ func (t *Transport) serve(tcp *net.TCPConn, dialled string, s session) {
 	}
 	keepAlive(tcp, t.limits.Unacked)
 	t.emit(Up{Conn: c})
-	if !c.park() {
-		t.spawn(c.runReader)
-	}
+	t.spawn(c.runReader)
 }
 
 // ended forgets a connection whose reader and writer have finished, and reports Down.

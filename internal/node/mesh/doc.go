@@ -21,8 +21,8 @@
 //
 // Control connections are TCP with Noise XXpsk3. The static key is the peer's identity and its WireGuard key. The pre-shared key is
 // Argon2id of the password, or all zeros without one. Send queues are bounded and merge messages, so a stuck peer delays no other and is
-// disconnected by a write deadline. To save memory, an idle connection has no goroutine and no buffer (see peer/control), and lists that
-// grow with the network use few size classes (see peer.RoundCapacity).
+// disconnected by a write deadline. To save memory, lists that grow with the network use few size classes (see
+// peer.RoundCapacity).
 //
 // Decisions about the mesh belong in package peer, and the paths of frames in package paths.
 package mesh

@@ -1,11 +1,8 @@
 package control
 
 import (
-	"bytes"
 	"errors"
 	"os"
-	"runtime"
-	"runtime/pprof"
 	"strings"
 	"testing"
 	"time"
@@ -15,48 +12,11 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// awaitParked waits until a connection is parked.
-func awaitParked(t *testing.T, c *Conn) {
-	t.Helper()
-	rests := func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return c.parked
-	}
-	for until := time.Now().Add(testTimeout); !rests(); runtime.Gosched() {
-		if time.Now().After(until) {
-			t.Fatalf("a quiet connection does not rest within %v", testTimeout)
-		}
-	}
-}
-
-// readers returns the goroutines that are reading from a connection.
-func readers() int {
-	var b bytes.Buffer
-	_ = pprof.Lookup("goroutine").WriteTo(&b, 2)
-	return strings.Count(b.String(), "(*Conn).read(")
-}
-
-// An idle connection has no goroutine and no buffers, yet handles everything that an active one does: a message, a second one, a partial
-// one, and the end of the stream.
-func TestQuietConnectionsRest(t *testing.T) {
+// A connection delivers its messages in order, and then the end of the stream.
+func TestReaderDelivers(t *testing.T) {
 	a, b := start(t, Config{Private: key("a")}), start(t, Config{Private: key("b")})
 	ca, cb := join(a, b)
 	for i := range uint64(3) {
-		awaitParked(t, ca)
-		awaitParked(t, cb)
-		for until := time.Now().Add(testTimeout); readers() > 0; runtime.Gosched() {
-			if time.Now().After(until) {
-				t.Fatalf("%d goroutines wait for connections that rest", readers())
-			}
-		}
-		for _, c := range []*Conn{ca, cb} {
-			c.mu.Lock()
-			if c.parked && (c.ahead != nil || c.in.buf != nil) {
-				t.Error("a connection that rests holds a buffer")
-			}
-			c.mu.Unlock()
-		}
 		ca.Send(hello(2 * i))
 		ca.Send(hello(2*i + 1))
 		for want := 2 * i; want < 2*i+2; want++ {
@@ -65,8 +25,6 @@ func TestQuietConnectionsRest(t *testing.T) {
 			}
 		}
 	}
-	awaitParked(t, ca)
-	awaitParked(t, cb)
 	ca.Close("enough")
 	if d := await[Down](b); d.Conn != cb || !strings.Contains(d.Err.Error(), "enough") {
 		t.Errorf("down: %v", d.Err)
@@ -78,11 +36,10 @@ func TestQuietConnectionsRest(t *testing.T) {
 
 // The reader waits for the rest of a partial frame. The end of the stream ends the connection, and so does silence, with or without a
 // partial frame.
-func TestRestEnds(t *testing.T) {
+func TestReaderEnds(t *testing.T) {
 	b := start(t, Config{Private: key("b"), Limits: Limits{Heartbeat: time.Hour, Idle: 500 * time.Millisecond}})
 	p := rawDial(t, b, "slow")
 	c := await[Up](b).Conn
-	awaitParked(t, c)
 	known, err := proto.Marshal(hello(7))
 	if err != nil {
 		t.Fatal(err)
@@ -92,11 +49,6 @@ func TestRestEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _ = p.Write(frame[:1])
-	for until := time.Now().Add(testTimeout); readers() == 0; runtime.Gosched() {
-		if time.Now().After(until) {
-			t.Fatal("nobody reads the rest of a frame")
-		}
-	}
 	_, _ = p.Write(frame[1:])
 	if got := await[Message](b).Message.GetHello().GetTiebreak(); got != 7 {
 		t.Fatalf("hello %d", got)
@@ -114,13 +66,12 @@ func TestRestEnds(t *testing.T) {
 	}
 }
 
-// Messages of data sessions keep their order whether the reader lingers or not.
-func TestRestAndData(t *testing.T) {
+// Messages of data sessions keep their order, also between heartbeats.
+func TestReaderKeepsDataInOrder(t *testing.T) {
 	got := make(chan []byte, 100)
 	a := start(t, Config{Private: key("a")})
 	b := start(t, Config{Private: key("b"), Data: func(d Data) { got <- d.Message }})
-	ca, cb := join(a, b)
-	awaitParked(t, cb)
+	ca, _ := join(a, b)
 	for i := range byte(50) {
 		if !a.SendData(ca.ID(), []byte{i}) {
 			t.Fatal("not sent")
@@ -132,22 +83,13 @@ func TestRestAndData(t *testing.T) {
 			t.Fatalf("message %d came as %v", i, m)
 		}
 	}
-	awaitParked(t, cb)
 }
 
-// If epoll fails, each connection gets its own goroutine and heartbeats continue.
-func TestRestNotToBeHad(t *testing.T) {
+// Heartbeats keep a quiet connection up for longer than Limits.Idle.
+func TestQuietConnectionStaysUp(t *testing.T) {
 	limits := Limits{Heartbeat: 50 * time.Millisecond, Idle: 500 * time.Millisecond}
 	a, b := start(t, Config{Private: key("a"), Limits: limits}), start(t, Config{Private: key("b"), Limits: limits})
 	ca, cb := join(a, b)
-	awaitParked(t, ca)
-	awaitParked(t, cb)
-	_ = a.poller.epoll.Close()
-	for until := time.Now().Add(testTimeout); readers() == 0; runtime.Gosched() {
-		if time.Now().After(until) {
-			t.Fatal("nobody reads")
-		}
-	}
 	rawDial(t, b, "silent")
 	await[Down](b) // took longer than Idle: the other connection has outlived it
 	cb.Send(hello(1))
