@@ -95,7 +95,7 @@ func (m *Mesh) meet(r *Record) *Contact {
 		c.absentAt = time.Time{}
 	}
 	if nickname := cmp.Or(spelling.Printable(r.Nickname, maxNickname, spelling.ControlsMarked), c.Nickname); changed || c.Name != r.Name || c.Nickname != nickname {
-		c.Name, c.Nickname = r.Name, strings.Clone(nickname)
+		c.Name, c.Nickname = r.Name, nickname
 		m.saveContact(c)
 	}
 	return c

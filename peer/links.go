@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // Link is one connection listed in a peer's record.
@@ -26,7 +24,7 @@ type Link struct {
 // packed form takes a third of the space of a []Link.
 type Links struct {
 	rows []linkRow
-	text string // backs the addresses; the record's bytes if it came from the network
+	text string // backs the addresses
 }
 
 // linkRow is a Link without pointers.
@@ -77,7 +75,7 @@ func MakeLinks(list ...Link) Links {
 // Len returns the number of links.
 func (l Links) Len() int { return len(l.rows) }
 
-// At returns link i. Its strings share the record's memory; see Signed.
+// At returns link i. Its strings share memory with those of the other links.
 func (l Links) At(i int) Link {
 	r := &l.rows[i]
 	return Link{
@@ -126,29 +124,4 @@ func (r *linkRow) set(flag uint8, on bool) {
 	if on {
 		r.flags |= flag
 	}
-}
-
-// parse decodes a marshalled Link. raw must be part of text. A name of the wrong length leaves r.peer zero, which is not a valid name.
-func (r *linkRow) parse(raw []byte, text string) error {
-	return eachField(raw, func(f field) error {
-		switch {
-		case f.is(1, protowire.BytesType):
-			r.peer, _ = nameFromBytes(f.bytes)
-		case f.is(2, protowire.VarintType):
-			r.set(linkOutbound, f.value != 0)
-		case f.is(3, protowire.VarintType):
-			r.set(linkEstablished, f.value != 0)
-		case f.is(4, protowire.VarintType):
-			r.rtt = uint32(f.value)
-		case f.is(5, protowire.BytesType):
-			return f.span(&r.address, text)
-		case f.is(6, protowire.BytesType):
-			return f.span(&r.observed, text)
-		case f.is(7, protowire.VarintType):
-			r.set(linkStream, f.value != 0)
-		case f.is(8, protowire.VarintType):
-			r.set(linkTrusted, f.value != 0)
-		}
-		return nil
-	})
 }

@@ -100,8 +100,7 @@ type TunnelKey [32]byte
 // IsZero reports whether the key is unset.
 func (k TunnelKey) IsZero() bool { return k == TunnelKey{} }
 
-// Signed is a record together with the exact bytes that its peer signed. It is immutable, including Record. The strings of a record from
-// the network point into those bytes: clone a string to keep it without retaining the whole record.
+// Signed is a record together with the exact bytes that its peer signed. It is immutable, including Record.
 type Signed struct {
 	Record Record
 

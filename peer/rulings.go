@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/peer/wire"
@@ -110,7 +109,7 @@ func (m *Mesh) noteRejected(r *Record) {
 	if len(m.topo.rejected) >= maxRejected {
 		clear(m.topo.rejected) // those that still matter dial again
 	}
-	m.topo.rejected[r.Name] = rejected{r.Key, strings.Clone(r.Nickname)}
+	m.topo.rejected[r.Name] = rejected{r.Key, r.Nickname}
 }
 
 // expelled reports whether a key is banned from the network. Our own key is never banned locally.
