@@ -81,7 +81,7 @@ var rules = map[string]rule{
 	"runtime/netlink/netns":        {may: []string{"internal/util/thread", "runtime", "internal/util/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/util/ticker", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/flowcache":    {may: []string{"runtime", "stack/tally", "runtime/netlink/netns"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/encryption":           {pure: true, reason: coreReason},
@@ -133,7 +133,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/paths": {
 		may: []string{
-			"internal/util/ticker", "internal/node/config", "internal/node/datapath", "internal/node/queue", "internal/api", "internal/store",
+			"internal/node/config", "internal/node/datapath", "internal/node/queue", "internal/api", "internal/store",
 			"peer", "peer/wire", "peer/session", "stack", "runtime", "runtime/netlink", "runtime/encryption", "runtime/encryption/manager", "runtime/encryption/wireguard", "runtime/netlink/fastdp",
 		},
 		tests:  []string{"peer/link", "stack/filter", "stack/host", "tun/tuntest"},
@@ -201,7 +201,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/flows": {
 		may: []string{
-			"internal/api", "internal/directory", "internal/node/members", "internal/node/queue", "internal/util/ticker", "peer", "runtime", "stack/filter",
+			"internal/api", "internal/directory", "internal/node/members", "internal/node/queue", "peer", "runtime", "stack/filter",
 			"stack/tally",
 		},
 		reason: "flows are counts with names, wherever the packets are counted",
@@ -220,7 +220,7 @@ var rules = map[string]rule{
 			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/attach", "internal/node/config",
 			"internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports", "internal/node/queue",
 			"internal/node/records", "internal/node/resolver", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals",
-			"internal/store", "internal/util/ticker", "peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin",
+			"internal/store", "peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin",
 			"internal/node/residents", "runtime/hostsfile", "runtime/proxy", "runtime/shim",
 		},
 		tests:  []string{"internal/node/subnets/subnetstest", "ipam"},
@@ -290,7 +290,7 @@ var rules = map[string]rule{
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/naming", "internal/node/networks",
 			"internal/node/ports", "internal/node/records", "internal/node/residents", "internal/node/resolver", "internal/platform/podman/hook",
-			"internal/store", "internal/util/ticker", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
+			"internal/store", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
 		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
@@ -400,7 +400,7 @@ var rules = map[string]rule{
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
 			"internal/node/hostnet", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/node/subnets",
-			"internal/store", "internal/util/ticker", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
+			"internal/store", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
 		},
 		tests:  []string{"internal/node/mesh", "peer", "stack/policy"},
 		reason: "the host joins networks on any stack, and knows neither containers nor services",
@@ -415,7 +415,7 @@ var rules = map[string]rule{
 	"internal/node/services": {
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/expose", "internal/node/hostnet", "internal/node/names",
-			"internal/node/queue", "internal/store", "internal/util/ticker", "runtime", "runtime/networks", "stack/host",
+			"internal/node/queue", "internal/store", "runtime", "runtime/networks", "stack/host",
 		},
 		reason: "services use the host's memberships, on any stack",
 	},
@@ -434,7 +434,7 @@ var rules = map[string]rule{
 	"internal/node/networks": {
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue", "internal/store",
-			"internal/util/ticker", "internal/util/wait", "peer", "runtime", "runtime/netlink", "runtime/networks",
+			"internal/util/wait", "peer", "runtime", "runtime/netlink", "runtime/networks",
 		},
 		reason: "which networks there are has nothing to do with how engines use them",
 	},

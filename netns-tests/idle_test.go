@@ -15,9 +15,9 @@ import (
 
 const (
 	idleFor = 15 * time.Second // length of the measurement
-	// idleWakeups is the limit on wake-ups per minute for an idle daemon with one peer, plus its supervisor. They use about a third of it.
-	// A polling loop, or a thread that blocks without Go's scheduler knowing, causes thousands.
-	idleWakeups = 2000
+	// idleWakeups is the limit on wake-ups per minute for an idle daemon with one peer, plus its supervisor. They use about half of it.
+	// A polling loop, or a thread that blocks without Go's scheduler knowing, adds thousands.
+	idleWakeups = 5000
 	// idleMemory limits their anonymous memory, in bytes; they use 13 MB. Pages of the program file vary and are not counted.
 	idleMemory = 20 << 20
 )

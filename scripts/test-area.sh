@@ -40,7 +40,7 @@ sequential+='|internal/(api|view/render|pcap/pcapfilter|pcap/pcapng|testing/sim(
 sequential+='|internal|packaging|peer/session/gcm|runtime/(cni|netavark|netlink/nft)'
 sequential+='|internal/(api/wire|tool/check|view/console|util/diskfault|util/fileutil|node/config|util/textfile|tool/top|view/ui)'
 # The gate runs the race detector on the most concurrent packages, and race-rest on the others.
-concurrent='internal/(node(/[^ ]*)?|api/server|util/fair|store|util/ticker)|dns/server|peer/(control|link|session)|runtime/(plugin|proxy)|stack(/host|/tally)?|tun'
+concurrent='internal/(node(/[^ ]*)?|api/server|util/fair|store)|dns/server|peer/(control|link|session)|runtime/(plugin|proxy)|stack(/host|/tally)?|tun'
 race=(-race -tags 'netgo,osusergo') # the same for units and daemons, so that they share the build cache
 
 # gotest is go test without go vet, which make lint runs.

@@ -13,7 +13,6 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/failure"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer/link"
 	"weave.example/weave/runtime"
@@ -40,7 +39,7 @@ func (n *node) openPins(_ context.Context, p *part) error {
 		defer wait.Alongside(ctx, func(ctx context.Context) {
 			_ = netlink.WatchRoutes(ctx, func() { queue.Wake(changed) }) // the poll remains
 		})()
-		poll := ticker.New(pinsPoll)
+		poll := time.NewTicker(pinsPoll)
 		defer poll.Stop()
 		for {
 			select {

@@ -16,9 +16,6 @@ import (
 // watch sends heartbeats and ends unacknowledged connections until ctx ends. It is accurate to an eighth of Limits.Heartbeat.
 func (t *Transport) watch(ctx context.Context) {
 	every := min(t.limits.Idle, t.limits.Heartbeat) / 8
-	if every > time.Second {
-		every = every.Truncate(time.Second) // to coincide with the daemon's other periodic work
-	}
 	for now := range ticker.Every(ctx, every) {
 		t.checkTimers(now, every)
 	}

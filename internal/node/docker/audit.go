@@ -12,7 +12,6 @@ import (
 
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 )
 
@@ -73,7 +72,7 @@ func (d *Part) Audit(ctx context.Context) error {
 	}
 	d.audit.saved = map[string]memberships{}
 	load(d.Store, membershipsPrefix, d.audit.saved)
-	tick := ticker.New(auditInterval)
+	tick := time.NewTicker(auditInterval)
 	defer tick.Stop()
 	for {
 		select {

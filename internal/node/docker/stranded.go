@@ -15,7 +15,6 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/util/ticker"
 	dockerd "weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/plugin"
 )
@@ -70,7 +69,7 @@ func (s *stranded) suspect() { queue.Wake(s.refused) }
 // watch runs rounds until ctx ends. They begin when Docker connects, after a refusal, and after a stall of this process. They go on while
 // containers are left, and for a while anyway, because Docker records a failure some time after its cause.
 func (s *stranded) watch(ctx context.Context, engine starter, connects <-chan struct{}) {
-	tick := ticker.New(plugin.StallTimeout / 2)
+	tick := time.NewTicker(plugin.StallTimeout / 2)
 	defer tick.Stop()
 	var next <-chan time.Time
 	pause := startRetryMin

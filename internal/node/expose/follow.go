@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
@@ -46,7 +45,7 @@ func (e *Exposure) Restore(ctx context.Context) {
 func (e *Exposure) Run(ctx context.Context) error {
 	changed, stop := e.cfg.Catalogue.Watch()
 	defer stop()
-	tick := ticker.New(repairInterval)
+	tick := time.NewTicker(repairInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -11,7 +11,6 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/members"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
@@ -84,7 +83,7 @@ func NewRecorder(host Host) *Recorder {
 
 // Run collects denials until ctx ends.
 func (r *Recorder) Run(ctx context.Context) error {
-	idle := ticker.New(idleInterval)
+	idle := time.NewTicker(idleInterval)
 	defer idle.Stop()
 	for {
 		select {

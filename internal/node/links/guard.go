@@ -15,7 +15,6 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/util/failure"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/netlink"
 )
@@ -94,7 +93,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		return g.Bridge.WatchLinks(ctx, changes.add)
 	}, "cannot watch the host's interfaces; changes are repaired later than usual")
 	var c contest
-	check := ticker.New(linkCheckInterval)
+	check := time.NewTicker(linkCheckInterval)
 	defer check.Stop()
 	for {
 		select {

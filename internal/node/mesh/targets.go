@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 )
 
@@ -29,7 +28,7 @@ type targetNames struct {
 // WatchTargets notifies the mesh when the host name of a target gets its first or different addresses.
 func (l *Loop) WatchTargets(ctx context.Context) error {
 	names := targetNames{resolver: net.DefaultResolver, known: map[string][]netip.Addr{}}
-	tick := ticker.New(namesInterval)
+	tick := time.NewTicker(namesInterval)
 	defer tick.Stop()
 	for {
 		for _, changed := range names.look(ctx, l.View.Load().Targets) {

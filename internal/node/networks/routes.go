@@ -11,7 +11,6 @@ import (
 
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -34,7 +33,7 @@ func (l *Loop) AnnounceRoutes(ctx context.Context) error {
 			l.log.Info("other hosts learn of new routes only after a minute", "err", err)
 		}
 	})()
-	tick, limit := ticker.New(routesPoll), rate.NewLimiter(rate.Every(routesEvery), routesBurst)
+	tick, limit := time.NewTicker(routesPoll), rate.NewLimiter(rate.Every(routesEvery), routesBurst)
 	defer tick.Stop()
 	for failed := false; ; {
 		began := time.Now()

@@ -31,8 +31,8 @@ type lateness struct {
 	short        atomic.Bool
 }
 
-// reset records that the timer was given a new period; see ticker.New.
-func (l *lateness) reset(now time.Time, period time.Duration) { l.due = now.Add(period * 3 / 2) }
+// reset records that the timer was given a new period.
+func (l *lateness) reset(now time.Time, period time.Duration) { l.due = now.Add(period) }
 
 // fired records that the timer is served.
 func (l *lateness) fired(now time.Time, period time.Duration) {

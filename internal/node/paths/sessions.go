@@ -13,7 +13,6 @@ import (
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/queue"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/peer/wire"
@@ -114,7 +113,7 @@ func (l *SessionLoop) Rouse() {
 // Run runs the loop until ctx ends.
 func (l *SessionLoop) Run(ctx context.Context) error {
 	pace := peer.PaceBusy
-	tick := ticker.New(pace)
+	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	l.late.reset(time.Now(), pace)
 	now := make(chan struct{}, 1) // a tick is due at once

@@ -19,7 +19,6 @@ import (
 	"weave.example/weave/internal/api"
 	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -94,7 +93,7 @@ func Open(cfg Config) *Networks {
 
 // Run watches for deleted files and for Podman's other networks until ctx ends.
 func (n *Networks) Run(ctx context.Context) error {
-	tick := ticker.New(pollInterval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		n.mu.Lock()

@@ -24,7 +24,6 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/failure"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -181,7 +180,7 @@ func (s *Services) loadNames() {
 // Run refreshes the services periodically until ctx ends.
 func (s *Services) Run(ctx context.Context) error {
 	s.loadNames()
-	tick := ticker.New(serviceInterval)
+	tick := time.NewTicker(serviceInterval)
 	defer tick.Stop()
 	for {
 		if err := s.refresh(ctx); ctx.Err() == nil {

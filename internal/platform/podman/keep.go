@@ -90,7 +90,7 @@ func watchDir(ctx context.Context, dir string, interval time.Duration, check fun
 		})()
 		defer events.Close()
 	}
-	tick := ticker.New(interval)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for watch := -1; ctx.Err() == nil; {
 		nearest := dir

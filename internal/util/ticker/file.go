@@ -13,7 +13,7 @@ type File struct {
 	Mode         uint16 // as in stat(2)
 }
 
-// FileAt returns the file at path. It uses a raw system call that bypasses Go's scheduler (see clock). Use it only to poll paths in memory,
+// FileAt returns the file at path. It uses a raw system call that bypasses Go's scheduler. Use it only to poll paths in memory,
 // such as those below /run, because a disk could block the thread.
 func FileAt(path string) File {
 	name, err := unix.BytePtrFromString(path)

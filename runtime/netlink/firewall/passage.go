@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"weave.example/weave/internal/util/failure"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/internal/util/xtables"
 	"weave.example/weave/runtime/netlink/nft"
 )
@@ -27,7 +26,7 @@ const firstTrial, lastTrial = time.Second, 30 * time.Second
 // subnets are those of the containers, at most one of each IP version. It needs Watch, and returns when ctx ends.
 func (fw *Firewall) KeepPassage(ctx context.Context, subnets []netip.Prefix) {
 	var again <-chan time.Time
-	poll := ticker.New(settingsInterval)
+	poll := time.NewTicker(settingsInterval)
 	defer poll.Stop()
 	tried := fw.filterSettings()
 	for pause := firstTrial; ; {

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/util/failure"
-	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/netns"
@@ -111,7 +110,7 @@ func (fw *Firewall) checkAllSoon() {
 
 // repairLoop calls repair settleDelay after a change, however many more follow. It retries after failures.
 func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
-	around := ticker.New(pollInterval)
+	around := time.NewTicker(pollInterval)
 	defer around.Stop()
 	changes := fw.ns.Watch()
 	defer changes.Close()
