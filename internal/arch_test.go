@@ -178,7 +178,7 @@ var rules = map[string]rule{
 			"internal/node/mesh", "internal/node/queue", "internal/store", "internal/util/textfile", "peer", "peer/gossip", "runtime", "runtime/netlink",
 			"stack/filter", "stack/gateway", "stack/policy",
 		},
-		tests:  []string{"internal/testing/nstest", "runtime/networks", "stack/tally"},
+		tests:  []string{"internal/node/calls/callstest", "internal/testing/nstest", "runtime/networks", "stack/tally"},
 		reason: "policies are about endpoints, wherever these come from",
 	},
 	"internal/node/grants": {

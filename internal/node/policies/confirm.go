@@ -49,6 +49,7 @@ type confirmations struct {
 
 	spreading sync.Mutex // one round serves all containers that wait for it
 	spreadTo  uint64     // the version of this host's endpoints in the last round
+	laggards  laggards
 }
 
 // confirm implements confirmChange.
@@ -77,21 +78,26 @@ func (l *Loop) confirm(ctx context.Context, c change) (reply confirmation, err e
 	}
 }
 
+// askOne asks a host to confirm a change, and returns why it has not.
+func (l *Loop) askOne(ctx context.Context, host peer.Name, c change) error {
+	c.Origin = l.Name.String()
+	reply, err := calls.Ask(ctx, l.calls.Load(), host, confirmChange, c)
+	if err == nil && reply.Fault != "" {
+		return fmt.Errorf("%w: %s", errUnenforced, reply.Fault)
+	}
+	return err
+}
+
 // askAll asks hosts to confirm a change, and returns why each of the others has not within a time.
 func (l *Loop) askAll(ctx context.Context, hosts map[peer.Name]string, c change, within time.Duration) map[peer.Name]error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	c.Origin = l.Name.String()
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	failed := map[peer.Name]error{}
 	for host := range hosts {
 		all.Go(func() {
-			reply, err := calls.Ask(ctx, l.calls.Load(), host, confirmChange, c)
-			if err == nil && reply.Fault != "" {
-				err = fmt.Errorf("%w: %s", errUnenforced, reply.Fault)
-			}
-			if err != nil {
+			if err := l.askOne(ctx, host, c); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				failed[host] = err
@@ -117,15 +123,25 @@ func (l *Loop) spread(ctx context.Context) error {
 	if r, err = l.ask(ctx, catchUp{}); err != nil { // with the containers that have come meanwhile
 		return err
 	}
-	hosts := l.Hosts()
-	delete(hosts, l.Name)
-	for host, err := range l.askAll(ctx, hosts, change{Incarnation: r.endpoints.Incarnation, Endpoints: r.endpoints.Version}, endpointWait) {
-		l.log.Debug("a host has not confirmed a new container", "host", host, "err", err)
-	}
+	l.awaitOthers(ctx, change{Incarnation: r.endpoints.Incarnation, Endpoints: r.endpoints.Version})
 	if _, err = l.ask(ctx, catchUp{}); err == nil { // they may have announced that an earlier holder of the address has gone
 		l.spreadTo = r.endpoints.Version
 	}
 	return err
+}
+
+// awaitOthers gives the other hosts endpointWait to confirm this host's endpoints. A host that lets the time pass is not awaited again
+// until it has answered.
+func (l *Loop) awaitOthers(ctx context.Context, c change) {
+	hosts := l.Hosts()
+	delete(hosts, l.Name)
+	l.laggards.omit(hosts)
+	for host, err := range l.askAll(ctx, hosts, c, endpointWait) {
+		l.log.Debug("a host has not confirmed a new container", "host", host, "err", err)
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil { // otherwise the host has not had its time
+			l.laggards.add(host, func(ctx context.Context) error { return l.askOne(ctx, host, c) })
+		}
+	}
 }
 
 // unconfirmed returns a warning for each host that does not confirm a policy, including this one.

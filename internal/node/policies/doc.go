@@ -15,6 +15,9 @@
 //
 // Another host confirms a change through a call, which it answers once the change is in force there (confirm.go). Commands on the policy
 // wait for that, and so does Admit, which precedes every new interface (own.go). What is not known by then carries filter.UnknownLabel.
+// Admit does not wait for a host that still owes an earlier confirmation (laggards.go). Two containers stay apart if one of their hosts
+// knows both. A stalled host starts none, and waits for this host before it starts the next. Two hosts that run and owe each other a
+// confirmation do not wait, and learn of each other's new containers only when their messages pass again.
 //
 // The stopped containers that may start in an endpoint's namespace stay on their host (stopped.go).
 //

@@ -164,6 +164,7 @@ func (l *Loop) noteSaved(err error) {
 // Run runs the loop until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
 	defer l.save()
+	defer l.laggards.stop()
 	l.Touch(api.HostOwner) // the first pass reads all endpoints
 	return l.loop.Run(ctx)
 }
