@@ -47,11 +47,11 @@ func TestAwaitsIPv4(t *testing.T) {
 		{both, both, 0, false},
 		{only6, only6, 0, false},
 	} {
-		p := &peerState{added: time.Now()}
+		p := &peerState{found: time.Now()}
 		for _, a := range c.has {
 			p.desired.candidates = append(p.desired.candidates, netip.AddrPortFrom(a, 6783))
 		}
-		if got := p.awaitsIPv4(c.answered, p.added.Add(c.after)); got != c.want {
+		if got := p.awaitsIPv4(c.answered, p.found.Add(c.after)); got != c.want {
 			t.Errorf("%v of %v after %v: got %v", c.answered, c.has, c.after, got)
 		}
 	}

@@ -112,6 +112,9 @@ func (p *peerState) forEncryption() *manager.Peer {
 func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer, now time.Time) {
 	best := p.paths.Best()
 	direct, ports, up := l.fastDirect(p)
+	if len(direct) > 0 && p.found.Before(p.added) {
+		p.found = now
+	}
 	var refused string
 	in.Froms, refused = l.fastFroms(p, in.Encrypt, direct)
 	at := l.Fast.Core.At(p.Name)
@@ -140,12 +143,13 @@ func (l *SessionLoop) fastPlace(p *peerState, in *peer.FastPeer, now time.Time) 
 	}
 }
 
-// ipv4Wait is how long a new peer has to answer by IPv4 before the kernel path takes IPv6.
+// ipv4Wait is how long after its first answer a new peer has to answer by IPv4, before the kernel path takes IPv6. Lag extends it.
 const ipv4Wait = 2 * time.Second
 
 // awaitsIPv4 reports whether only IPv6 has answered so far, and IPv4 still may. direct holds the addresses that have answered.
 func (p *peerState) awaitsIPv4(direct []netip.Addr, now time.Time) bool {
-	return len(direct) > 0 && !slices.ContainsFunc(direct, netip.Addr.Is4) && now.Sub(p.added) < ipv4Wait && len(p.hosts()) > 0
+	early := now.Sub(p.found) < ipv4Wait+p.paths.Patience(now)
+	return len(direct) > 0 && !slices.ContainsFunc(direct, netip.Addr.Is4) && early && len(p.hosts()) > 0
 }
 
 // fastDirect returns the addresses at which a peer answers on this host's port number, the other ports on which it answers, and whether any

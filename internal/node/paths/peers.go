@@ -39,6 +39,7 @@ type peerState struct {
 	rekey    bool      // a handshake is due even if there is a key; see renew
 	rerouted bool      // the mesh has a new route to it through a relay
 	added    time.Time // when the search for its paths began
+	found    time.Time // when a direct path first answered in that search
 	gone     time.Time // when the mesh lost the peer; zero while it has it
 
 	paths     peer.Paths
