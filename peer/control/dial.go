@@ -52,8 +52,13 @@ func (t *Transport) dial(ctx context.Context, target string) {
 		return
 	}
 	failed := &DialError{}
+	answered := func() {
+		if t.cfg.Answered != nil {
+			t.cfg.Answered(target)
+		}
+	}
 	for _, addr := range addrs {
-		tcp, s, err := t.connectAny(ctx, addr, t.limits.Dial)
+		tcp, s, err := t.connectAny(ctx, addr, t.limits.Dial, answered)
 		if err == nil {
 			t.serve(tcp, target, s)
 			return
@@ -96,11 +101,11 @@ func (t *Transport) resolve(ctx context.Context, target string) ([]netip.AddrPor
 
 // connectAny tries our PSKs in order until the other end accepts one. If all fail it returns the first refusal, which is the most
 // informative.
-func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort, patience time.Duration) (tcp *net.TCPConn, s session, err error) {
+func (t *Transport) connectAny(ctx context.Context, addr netip.AddrPort, patience time.Duration, answered func()) (tcp *net.TCPConn, s session, err error) {
 	ring := t.ring.Load()
 	var refusal error
 	for _, psk := range ring.dialled() {
-		tcp, s, err = t.connect(ctx, addr, patience, preface{password: psk != [32]byte{}}, psk)
+		tcp, s, err = t.connect(ctx, addr, patience, preface{password: psk != [32]byte{}}, psk, answered)
 		if err == nil && !ring.allows(psk, s.static) {
 			_ = tcp.Close()
 			err = ErrPeerHasNoPassword
@@ -133,8 +138,8 @@ func CauseOf(err error) peer.Cause {
 	return ""
 }
 
-// connect opens a TCP connection within patience, and performs the handshake.
-func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, patience time.Duration, ours preface, psk [32]byte) (*net.TCPConn, session, error) {
+// connect opens a TCP connection within patience, calls answered unless it is nil, and performs the handshake.
+func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, patience time.Duration, ours preface, psk [32]byte, answered func()) (*net.TCPConn, session, error) {
 	network := "tcp4"
 	if addr.Addr().Is6() {
 		network = "tcp6"
@@ -148,6 +153,9 @@ func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, patience t
 	if err != nil {
 		return nil, session{}, err
 	}
+	if answered != nil {
+		answered()
+	}
 	tcp := conn.(*net.TCPConn)
 	s, err := t.runHandshake(ctx, tcp, ours, psk, nil)
 	if err != nil {
@@ -160,7 +168,7 @@ func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, patience t
 // Try performs a handshake with addr and closes the connection. It returns nil if the other end accepts one of our PSKs. It does not need
 // Run.
 func (t *Transport) Try(ctx context.Context, addr netip.AddrPort) error {
-	tcp, _, err := t.connectAny(ctx, addr, t.limits.Dial)
+	tcp, _, err := t.connectAny(ctx, addr, t.limits.Dial, nil)
 	if err != nil {
 		return err
 	}

@@ -3,9 +3,11 @@ package control
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"testing"
+	"time"
 )
 
 // names is a resolver that a test can change.
@@ -98,4 +100,21 @@ func TestParseTarget(t *testing.T) {
 			t.Errorf("%q: %q %d %v", c.target, host, port, err)
 		}
 	}
+}
+
+// A dial reports its TCP connection although the other end says nothing.
+func TestDialReportsAnswer(t *testing.T) {
+	answered := make(chan string, 1)
+	a := start(t, Config{Private: key("a"), Answered: func(target string) { answered <- target }})
+	silent := serveTCP(t, func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) })
+	a.Dial(silent)
+	select {
+	case target := <-answered:
+		if target != silent {
+			t.Errorf("%s has answered, want %s", target, silent)
+		}
+	case <-time.After(10 * time.Second):
+		t.Error("no answer was reported")
+	}
+	a.stop()
 }

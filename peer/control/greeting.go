@@ -32,7 +32,7 @@ func (t *Transport) Greeting(ctx context.Context, target string, patience time.D
 }
 
 func (t *Transport) greetingAt(ctx context.Context, addr netip.AddrPort, patience time.Duration, joined func(static [32]byte) bool) (*wire.Hello, error) {
-	tcp, s, err := t.connectAny(ctx, addr, patience)
+	tcp, s, err := t.connectAny(ctx, addr, patience, nil)
 	if err != nil {
 		return nil, err
 	}

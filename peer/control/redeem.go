@@ -62,7 +62,7 @@ func (t *Transport) redeemAt(ctx context.Context, target string, psk [32]byte) (
 	}
 	var errs []error
 	for _, addr := range addrs {
-		tcp, s, err := t.connect(ctx, addr, t.limits.Dial, preface{invited: true}, psk)
+		tcp, s, err := t.connect(ctx, addr, t.limits.Dial, preface{invited: true}, psk, nil)
 		if err == nil {
 			var grant []byte
 			if grant, err = t.readGrant(tcp, s); err == nil {

@@ -39,6 +39,8 @@ type Config struct {
 	// Data receives the messages of data sessions. It runs on the connection's reading goroutine and must not block. If it is nil, the
 	// messages are dropped.
 	Data func(Data)
+	// Answered, if set, is called when a Dial has a TCP connection, before the handshake. It must not block.
+	Answered func(target string)
 
 	MinVersion, MaxVersion uint8 // protocol versions offered; 0: ProtocolMin, ProtocolMax
 	Limits                 Limits
