@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// greetingTimeout is how long a new connection may take to send its Hello.
+	// greetingTimeout is how long a new connection may take to send its Hello while no host lags.
 	greetingTimeout = 10 * time.Second
 	// maxGreeting limits the accepted connections that have not joined yet.
 	maxGreeting = 256
@@ -27,7 +27,8 @@ type conn struct {
 	remote   netip.AddrPort
 	static   [32]byte
 	upAt     time.Time
-	tiebreak uint64 // ours, sent in our Hello
+	patience time.Duration // for its Hello
+	tiebreak uint64        // ours, sent in our Hello
 
 	// The following fields are set from the other end's Hello.
 	ourself     bool // the other end is this daemon
@@ -114,7 +115,7 @@ func (c *conn) deadline() time.Time {
 	case c.helloDelayed:
 		return c.upAt.Add(helloDelay)
 	}
-	return c.upAt.Add(greetingTimeout)
+	return c.upAt.Add(c.patience)
 }
 
 func (m *Mesh) connUp(in ConnUp) {
@@ -125,6 +126,7 @@ func (m *Mesh) connUp(in ConnUp) {
 		id: in.Conn, dialled: in.Dialled, static: in.Static, upAt: m.now, tiebreak: m.rng.Uint64(),
 		remote: netip.AddrPortFrom(in.Remote.Addr().Unmap().WithZone(in.Remote.Addr().Zone()), in.Remote.Port()),
 	}
+	c.patience = m.dialler.greetingPatience(m.now)
 	m.conns.byID[c.id] = c
 	switch {
 	case m.own.original != nil:
@@ -227,7 +229,7 @@ func (m *Mesh) expireGreetings() {
 		case c.helloDelayed:
 			m.sendDelayedHello(c)
 		default:
-			m.closeConn(c, "no hello within "+greetingTimeout.String())
+			m.closeConn(c, "no hello within "+c.patience.String())
 		}
 	}
 }

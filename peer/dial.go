@@ -32,6 +32,7 @@ func (m *Mesh) reviewAttempts() {
 		a.present = false
 		a.unlikely = false
 		a.home = false
+		a.polite = false
 	}
 	if !m.left {
 		m.wantTargets()
@@ -51,7 +52,7 @@ func (m *Mesh) reviewAttempts() {
 		}
 	}
 	k.openTargets, k.openOthers = 0, 0
-	room := m.freeSlots()
+	var due []string
 	for _, addr := range k.sortedAddresses() {
 		a := k.attempts[addr]
 		if a.state == attemptDialling {
@@ -73,6 +74,27 @@ func (m *Mesh) reviewAttempts() {
 			k.next = earlier(k.next, a.due())
 			continue
 		}
+		due = append(due, addr)
+	}
+	m.dialDue(due)
+}
+
+// dialDue dials the addresses whose turn it is, the longest due first.
+func (m *Mesh) dialDue(due []string) {
+	if len(due) == 0 {
+		return
+	}
+	k := &m.dialler
+	slices.SortStableFunc(due, func(a, b string) int { return k.attempts[a].due().Compare(k.attempts[b].due()) })
+	room := m.freeSlots()
+	w := m.dialWindow()
+	for _, addr := range due {
+		a := k.attempts[addr]
+		key := m.keyAt(a)
+		if !w.admits(a, key) {
+			k.next = earlier(k.next, w.changes)
+			continue
+		}
 		m.stale = true
 		if room == 0 && !a.home {
 			a.cause = ""
@@ -85,6 +107,9 @@ func (m *Mesh) reviewAttempts() {
 			room--
 		}
 		a.state = attemptDialling
+		a.began = m.now
+		a.answered = false
+		w.add(a, key)
 		m.fx.Dial = append(m.fx.Dial, Dial{Address: addr})
 	}
 }
@@ -176,16 +201,22 @@ func (m *Mesh) wantPeers() {
 		for i, addr := range m.candidates(n, observed[n]) {
 			a := m.dialler.want(addr.String(), m.now.Add(delay+time.Duration(i)*staggerDelay))
 			a.to, a.surplus, a.present = n, false, a.present || present
+			a.polite = m.yieldsTo(n, missing[n])
 			known := a.explicit || a.remote.IsValid() || slices.Contains(observed[n], addr) || slices.Contains(m.dialler.book, addr.String())
 			a.unlikely = present && !known && !m.trustsAddress(addr.Addr())
 		}
 	}
 }
 
+// yieldsTo reports whether a missing peer dials too, and may do so first.
+func (m *Mesh) yieldsTo(n Name, why choice) bool {
+	return why == chosenRing && m.cfg.Name.Compare(n) > 0
+}
+
 // firstDelay returns how long to wait before dialling a peer that is found to be missing.
 func (m *Mesh) firstDelay(n Name, why choice) time.Duration {
 	delay := time.Duration(m.rng.Int64N(int64(staggerDelay)))
-	if why == chosenRing && m.cfg.Name.Compare(n) > 0 { // the other end dials too
+	if m.yieldsTo(n, why) {
 		delay += politeDelay
 	}
 	if m.dialler.forgotten[n] {

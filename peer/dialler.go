@@ -56,6 +56,8 @@ type attempt struct {
 	peer     Name           // the peer that this address last led to
 	remote   netip.AddrPort // of the last connection
 	backoff  time.Duration  // mean wait after the next failure
+	began    time.Time      // of the last dial
+	answered bool           // the last dial has had a TCP connection
 	next     time.Time      // not dialled before
 	rare     time.Time      // replaces next while the address is unlikely
 	never    bool           // not dialled again unless the operator asks
@@ -72,6 +74,7 @@ type attempt struct {
 	portless bool     // the target was given without a port
 	present  bool     // the peer at this address is reachable through others
 	unlikely bool     // the peer is present, and only its record names this address
+	polite   bool     // the peer dials too, and may do so first
 	home     bool     // the peer is connected, but outside the trusted subnets; see wantHomes
 	only     [32]byte // the key of the lost peer for which alone the address is dialled
 	// If our port is not DefaultPort, a target without a port has two attempts, one at each port. sibling is the address of the other one,
@@ -102,6 +105,7 @@ type dialler struct {
 	lost      []lostPeer      // oldest first
 	// How many targets and other addresses are being dialled or wait for it. Others do not slow the targets down.
 	openTargets, openOthers int
+	lag                     lag // how long new connections take to join
 	dirty                   bool
 	next                    time.Time // when the next attempt is due
 }
@@ -279,6 +283,7 @@ func (k *dialler) up(c *conn) {
 		a.state, a.conn, a.fails, a.surplus, a.cause = attemptConnected, c.id, 0, false, ""
 		a.ended = time.Time{}
 		a.remote = c.remote
+		a.answered = true
 	}
 	k.touch()
 }

@@ -15,6 +15,7 @@
 //   - Connection: a control connection (TCP, Noise) that the driver opened or accepted. It is joined once its Hello is accepted; the peer
 //     at its other end is then a neighbour.
 //   - Target: an address that the operator asked to connect to. Attempt: the dialling state of one address, a target or a discovered one.
+//     Only a few dials are under way at once; see dialwindow.go.
 //   - Sparse network: one that is too large for a full mesh of connections; see overlay.go. A peer without a connection is then
 //     distant, and uses the kernel path only while the pair is busy; see fastdemand.go.
 //   - Paths chooses the data path to one peer. FastPaths chooses the peers that use the kernel path. Scope says which of them may use it

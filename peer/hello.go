@@ -47,6 +47,7 @@ func (m *Mesh) helloReceived(c *conn, h *wire.Hello) {
 // limit.
 func (m *Mesh) finishHello(c *conn, s *Signed, v verdict) {
 	if v.refuse == "" {
+		m.dialler.noteLag(c, m.now)
 		m.noteAddresses(c, &s.Record)
 		m.sendDelayedHello(c)
 		v = m.settleDuplicate(c, s)

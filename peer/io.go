@@ -63,6 +63,9 @@ type Rejoin struct{}
 // Leave closes every connection with a Goodbye. Nothing is dialled afterwards.
 type Leave struct{ Reason string }
 
+// DialAnswered reports that a Dial effect has a TCP connection, and is in its handshake. It is a hint that the driver may omit.
+type DialAnswered struct{ Address string }
+
 // DialFailed reports that a Dial effect failed in name resolution, TCP or the Noise handshake. Address is that of the Dial; Reason is shown
 // to users.
 type DialFailed struct {
@@ -152,6 +155,7 @@ func (Admit) input()          {}
 func (Resolved) input()       {}
 func (Rejoin) input()         {}
 func (Leave) input()          {}
+func (DialAnswered) input()   {}
 func (DialFailed) input()     {}
 func (ConnUp) input()         {}
 func (ConnDown) input()       {}

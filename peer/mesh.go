@@ -154,6 +154,8 @@ func (m *Mesh) handle(in Input) {
 		m.rejoin()
 	case Leave:
 		m.leave(in.Reason)
+	case DialAnswered:
+		m.dialler.noteAnswer(in.Address)
 	case DialFailed:
 		m.dialFailed(in)
 	case ConnUp:

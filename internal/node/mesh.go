@@ -100,6 +100,7 @@ func (n *node) listenTCP() error {
 		Private: n.memory.Identity.X25519Private(), PSKs: mesh.PSKsOf(n.memory.Secrets),
 		Port: uint16(n.cfg.Port), Source: n.cfg.Host, Log: n.log.With("part", "control"),
 		Data: n.receiveStream, Grant: n.grant,
+		Answered: func(target string) { queue.Offer[peer.Input](n.mesh.In, peer.DialAnswered{Address: target}) },
 	})
 	if err != nil {
 		return err
