@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -88,19 +87,6 @@ func TestStarvation(t *testing.T) {
 		}
 	}
 }
-
-// departures counts how often the hosts have left the kernel path, by reason.
-func departures(hosts []*lab.Host) map[string]int {
-	left := map[string]int{}
-	for _, h := range hosts {
-		for _, why := range whyLeft.FindAllStringSubmatch(h.Log(), -1) {
-			left[why[1]]++
-		}
-	}
-	return left
-}
-
-var whyLeft = regexp.MustCompile(leftPath + `.* why=(.*)`)
 
 // numberIn returns the number in an environment variable, or otherwise.
 func numberIn(variable string, otherwise int) int {
