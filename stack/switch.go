@@ -79,6 +79,15 @@ func (s *Switch) AddPort(p Port, kind PortKind) {
 	}
 }
 
+// Learn records a MAC as if it had sent a frame on port p, so that the first frames to it are not flooded. It ignores an unknown port,
+// and an address that is no valid source.
+func (s *Switch) Learn(now Stamp, mac MAC, p Port) {
+	kind := s.plan.Load().kind(p)
+	if kind != 0 && mac != (MAC{}) && !mac.IsMulticast() {
+		s.table.learn(mac.bits(), p, now, s.macsBehind(kind))
+	}
+}
+
 // RemovePort removes a port with its MACs and group members. Earlier verdicts and concurrent calls of Decide may still name the port.
 func (s *Switch) RemovePort(p Port) {
 	s.mu.Lock()

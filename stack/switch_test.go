@@ -47,6 +47,21 @@ func TestHorizon(t *testing.T) {
 	}
 }
 
+func TestLearn(t *testing.T) {
+	s := trio(Config{})
+	s.Learn(1, number(2), 2)
+	s.Learn(1, number(7), 7)
+	s.Learn(1, MAC{}, 2)
+	s.Learn(1, MAC{1, 2, 3, 4, 5, 6}, 2)
+	if got := s.MACs(); len(got) != 1 {
+		t.Errorf("learnt %v", got)
+	}
+	want(t, "the first frame", s.Decide(1, frameOf(number(2), number(3), EtherTypeIPv6), 3), 2)
+	if err := s.Check(); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestDrops(t *testing.T) {
 	s := trio(Config{})
 	good := frameOf(number(1), number(2), EtherTypeARP)

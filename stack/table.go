@@ -216,6 +216,9 @@ func (t *macTable) first(mac uint64) *slot {
 
 // forget kills all entries of a port.
 func (t *macTable) forget(port Port) {
+	if t.live.Load() == 0 { // as when a daemon starts with hundreds of ports
+		return
+	}
 	for i := range t.slots {
 		s := &t.slots[i]
 		if e := s.entry.Load(); Port(e) == port {

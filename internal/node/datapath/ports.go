@@ -87,6 +87,9 @@ func (dp *Dataplane) AddNext(p *LocalPort) bool {
 	return false
 }
 
+// Learn tells the switch of a port that has been added which MAC is behind it.
+func (dp *Dataplane) Learn(p *LocalPort, mac stack.MAC) { p.sw.Learn(dp.Stamp(), mac, p.Port) }
+
 // RemoveLocal removes a port. Workers may use its queues until the caller closes them.
 func (dp *Dataplane) RemoveLocal(p stack.Port) {
 	if had := dp.Locals.Load().Of(p); had != nil && had.Segment != 0 {

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"weave.example/weave/runtime"
+	"weave.example/weave/stack"
 	"weave.example/weave/tun"
 )
 
@@ -23,6 +24,10 @@ func (h *Wiring) Resume(ctx context.Context, wanted []runtime.Attachment) {
 		}
 	}
 	_ = h.reopen(ctx, missing) // Reconcile tries again
+	// Traffic returns at once. Flooding it to hundreds of TAPs would delay the replies, from which the switch learns, for seconds.
+	for _, tap := range h.taps {
+		h.dp.Learn(tap.port, stack.MAC(tap.at.MAC))
+	}
 }
 
 // inherit adds the interface that the previous daemon's keeper has, and reports whether it did. h.mu must be held.
