@@ -55,6 +55,7 @@ func entries(also map[string]string) []entry {
 		weaveKernel("weave-ipsec", "weave fastdp (IPsec, --esp-offload)", espOverhead, "--password=word", "--fastdp-encryption=ipsec", "--esp-offload"),
 		weaveKernel("weave-ipsec-plain", "weave fastdp (IPsec)", espOverhead, "--password=word", "--fastdp-encryption=ipsec"),
 		weaveKernel("weave-wireguard", "weave fastdp (WireGuard)", wireGuardOverhead, "--password=word", "--fastdp-encryption=wireguard"),
+		weaveWith("weave-no-dns", "--no-dns"), // without the redirection of DNS, which makes the host track connections
 		weaveWith("weave-chacha20", "--cipher=chacha20"), weaveWith("weave-queues2", "--queues=2"), weaveWith("weave-queues4", "--queues=4"),
 	}
 	all = append(all, dockers()...)
