@@ -1,6 +1,10 @@
 package netnstests
 
 import (
+	"io"
+	"net"
+	"net/http"
+	"os"
 	"testing"
 
 	"weave.example/weave/internal/testing/area"
@@ -35,4 +39,30 @@ func TestDockerHasOneHelper(t *testing.T) {
 	good(t, m.Docker("rm", "-f", "web"))
 	good(t, m.Weave("launch"))
 	good(t, m.Docker("start", "db"))
+}
+
+// A container that stops while the daemon starts can start again, although the helper has answered Docker's last calls for it.
+func TestDockerStopsDuringLaunch(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	m := dockers(t, 1)[0]
+	good(t, m.Docker("network", "create", "--driver", "weavemesh", "shop"))
+	good(t, m.Docker("run", "-d", "--name", "db", "--stop-timeout", "0", "--net", "shop", lab.ImageName))
+	good(t, m.Weave("stop"))
+	// The daemon takes over the container, and then waits for Docker. The test plays the helper meanwhile.
+	userRun(t, m.Weave("launch", "--docker-api", "unix:///run/late.sock"))
+	socket := m.Path("/run/docker/plugins/weavemesh.sock")
+	helper, err := net.Listen("unix", socket+".helper")
+	must(t, err)
+	defer helper.Close()
+	go func() {
+		_ = http.Serve(helper, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Connection", "close")
+			_, _ = io.WriteString(w, "{}")
+		}))
+	}()
+	must(t, os.Link(socket, socket+".daemon"), os.Rename(socket+".helper", socket))
+	good(t, m.Docker("stop", "db"))
+	must(t, os.Rename(socket+".daemon", socket), os.Symlink("docker.sock", m.Path("/run/late.sock")))
+	succeeds(t, m.Docker, "start", "db")
 }

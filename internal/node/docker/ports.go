@@ -128,19 +128,20 @@ func (w wiring) DeleteEndpoint(_ context.Context, _, id string) error {
 	return w.Releaser.Release(w.ctx, id)
 }
 
-// releaseAbandoned releases those of an earlier daemon's endpoints that are in no container, and that dockerd has deleted meanwhile. They
-// would expire by themselves, but their containers need the addresses for the next start.
+// releaseAbandoned releases those of an earlier daemon's endpoints that are in no container, and that dockerd has deleted meanwhile.
+// Their containers need the addresses for the next start. Docker may have returned an interface to the host until this daemon took the
+// driver's socket.
 func (d *Part) releaseAbandoned(ctx context.Context, inherited []ports.Port) {
 	for _, p := range inherited {
 		e := p.Endpoint
-		if e.Driver != ports.Docker || d.handedOver(e.ID) {
+		if e.Driver != ports.Docker || d.handedOver(e.ID) && p.FreeEnd() == "" {
 			continue
 		}
 		if _, err := d.client.Preview(ctx, e.Network, e.ID); !errors.Is(err, runtime.ErrNoContainer) {
 			continue
 		}
 		if err := errors.Join(d.Releaser.Release(ctx, e.ID), d.Subnets.Free(ctx, e.Addresses...)); err != nil {
-			d.Log.Info("cannot release the endpoint of a start that has failed; it will expire", "endpoint", e.ID, "err", err)
+			d.Log.Info("cannot release the endpoint that Docker has deleted; its address stays in use", "endpoint", e.ID, "err", err)
 		}
 	}
 }
