@@ -117,6 +117,18 @@ func TestUsersAndRootInOneNetwork(t *testing.T) {
 	}
 }
 
+// A user's container gets the sysctls that root's does. Without them it would solicit routers, and obey a neighbour's advertisement.
+func TestRootlessInterfaceIsTuned(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	b, _ := box(t, user(t, newLab(t, lab.Config{Hosts: 1}).Hosts[0]))
+	for key, want := range map[string]string{"ipv6/conf/ethwe/accept_ra": "0", "ipv4/neigh/ethwe/base_reachable_time_ms": "5000"} {
+		if got := strings.TrimSpace(userRun(t, b.RunInside("cat", "/proc/sys/net/"+key))); got != want {
+			t.Errorf("%s is %s, want %s", key, got, want)
+		}
+	}
+}
+
 // A rootless daemon takes over its containers' interfaces and addresses after a stop or a kill, and they reach each other again.
 func TestRootlessRelaunch(t *testing.T) {
 	area.In(t, area.Hosts, area.User)

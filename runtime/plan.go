@@ -136,6 +136,9 @@ var linkTuning = [][2]string{
 	{"net/ipv4/neigh/%/ucast_solicit", "1"},
 }
 
+// InnerTuning returns the steps that set the sysctls of a container's interface that Plan has not created, such as a TAP.
+func InnerTuning(ns Identity, link string) []Step { return tuning(ns, link, innerTuning) }
+
 // innerTuning holds all sysctls of a container's interface. With the last one, removing an address keeps the others of its subnet.
 var innerTuning = slices.Concat(linkTuning, [][2]string{
 	{"net/ipv6/neigh/%/base_reachable_time_ms", "5000"},

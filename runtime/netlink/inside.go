@@ -63,7 +63,11 @@ func applyInside(
 		want.MulticastRoute = a.MulticastRoute || seen.MulticastRoute
 		_ = h.ns.SetSysctl("net/ipv4/conf/"+a.Name()+"/promote_secondaries", "1") // or a subnet's first address takes its others along
 	}
-	warnings, err := h.perform(ctx, runtime.Plan(want, "", seen), h.ns, tolerance(a))
+	steps := runtime.Plan(want, "", seen)
+	if seen.Present && !seen.Up { // the TAP is new
+		steps = append(runtime.InnerTuning(h.ns.ID, a.Name()), steps...)
+	}
+	warnings, err := h.perform(ctx, steps, h.ns, tolerance(a))
 	if err == nil && len(a.Addresses) > 0 {
 		for _, of := range []string{"ipv4/conf/all", "ipv4/conf/" + a.Name(), "ipv6/conf/" + a.Name()} { // the routes must hold without a daemon
 			_ = h.ns.SetSysctl("net/"+of+"/ignore_routes_with_linkdown", "0")
