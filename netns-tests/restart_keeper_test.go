@@ -137,9 +137,15 @@ func (k *kept) resume(args ...string) {
 	})
 }
 
-// ask sends web's query for db.
+// ask sends web's query for db. It first waits until the table for DNS over TCP has gone, with whose hooks the kernel drops waiting queries.
 func (k *kept) ask() (c *mdns.Conn) {
 	k.t.Helper()
+	eventually(k.t, soon, func() error {
+		if tables := system(k.t, k.web.NS, "nft", "list", "tables"); strings.Contains(tables, "weave-names-tcp") {
+			return fmt.Errorf("web has %s", tables)
+		}
+		return nil
+	})
 	must(k.t, k.web.Do(func() (err error) { c, err = mdns.Dial("udp", keptServer+":53"); return err }))
 	k.t.Cleanup(func() { c.Close() })
 	must(k.t, c.WriteMsg(new(mdns.Msg).SetQuestion("db.", mdns.TypeA)), c.SetReadDeadline(time.Now().Add(settle)))

@@ -23,7 +23,8 @@ const (
 	Queries Kind = ""
 	// Tap is the TAP device of a user's container.
 	Tap Kind = "tap"
-	// Disposable files are slow to close, and of no use to the next daemon. The keeper closes them in parallel when its daemon has ended.
+	// Disposable files are slow to close, and of no use to the next daemon. The keeper closes them as soon as its daemon has ended,
+	// because the kernel drops a namespace's waiting queries when a table with hooks goes.
 	Disposable Kind = "disposable"
 )
 
