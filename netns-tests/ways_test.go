@@ -287,7 +287,7 @@ func (w way) try(t *testing.T) {
 		{"MTU", func(t *testing.T) { link(t, "mtu 1300 ") }},
 		{"names in several networks", intact},
 		{"multicast", func(t *testing.T) {
-			prints(t, "from 10.9.1.88", h.in(web), "ping", "-c1", "-W1", "224.0.0.1")
+			prints(t, "from 10.9.1.88", h.in(web), "ping", "-c2", "-W1", "224.0.0.1") // one ping would end at the reply of a user's host
 		}},
 		{"further address", func(t *testing.T) {
 			pid := good(t, h.client("inspect", "-f", "{{.State.Pid}}", web))
