@@ -120,7 +120,7 @@ func TestTargets(t *testing.T) {
 	text := renderTargets([]result{r, restarts})
 	for _, want := range []string{
 		"| one stream without root | N1500 | ≥ 0.8 × weave | 0.70 | no |",
-		"| one stream | N1500 | ≥ 2.4 × wireguard-go | 3.00 | yes |",
+		"| one stream | N1500 | ≥ 2 × wireguard-go | 3.00 | yes |",
 		"| round trip p50 | N1500 | ≤ 0.8 × the best peer, nebula | 0.88 | no |",
 		"| connections a second | N1500 | ≥ 1 × the best peer, nebula | 1.20 | yes |",
 		"| RSS after the load | N1500 | ≤ 60 MB | 19.00 | yes |",

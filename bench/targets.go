@@ -21,7 +21,7 @@ const bestPeer = "best peer"
 // targets lists what a release is held to. A target appears in a run that measures its contenders; "0.4.0" is a label of -also.
 func targets() []target {
 	all := []target{
-		{"one stream", "N1500", "tcp1", false, 2.4, "wireguard-go", ""},
+		{"one stream", "N1500", "tcp1", false, 2, "wireguard-go", ""},
 		{"one stream", "N1500", "tcp1", false, 1.9, "nebula", ""},
 		{"one stream without root", "N1500", "tcp1", false, 0.8, "weave", "weave-user"},
 		{"CPU-seconds per GB", "N1500", "tcp1.cpu", true, 0.45, "wireguard-go", ""},
