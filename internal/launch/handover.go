@@ -153,7 +153,7 @@ func (h *Host) TakeLaunch(ctx context.Context) (taken bool, err error) {
 	launch.Options.Node.Departs = h.departure(false)
 	h.Dirs.Own()
 	err = h.Dirs.Explain(h.Serve(ctx, launch.Options))
-	if isClosed(ready) {
+	if wait.IsClosed(ready) {
 		return true, err
 	}
 	h.tellEnd(link, err)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"weave.example/weave/internal/util/wait"
 )
 
 func TestHandoverHoweverSplit(t *testing.T) {
@@ -21,8 +23,8 @@ func TestHandoverHoweverSplit(t *testing.T) {
 		}{r, io.Discard})
 		ready := make(chan struct{})
 		listen(rest, ready, func() {})
-		if err != nil || launch.Instance != "one" || !isClosed(ready) {
-			t.Errorf("%s: instance %q, ready %t, %v", name, launch.Instance, isClosed(ready), err)
+		if err != nil || launch.Instance != "one" || !wait.IsClosed(ready) {
+			t.Errorf("%s: instance %q, ready %t, %v", name, launch.Instance, wait.IsClosed(ready), err)
 		}
 	}
 }

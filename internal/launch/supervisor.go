@@ -124,7 +124,7 @@ func (s *supervisor) run(ctx context.Context) error {
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return nil
-		case !isClosed(s.ready):
+		case !wait.IsClosed(s.ready):
 			return err
 		case s.noRestart:
 			s.log.Error("the daemon died; --no-restart was given", "err", err)
@@ -167,15 +167,6 @@ func runProcess(ctx context.Context, cmd *exec.Cmd) error {
 		time.AfterFunc(stopGrace, func() { _ = cmd.Process.Kill() }) // no effect after Wait
 	})()
 	return exitReason(words, cmd.Wait())
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // The supervisor and the launch command must learn why a daemon died even if there is no log, because the disk may be the cause. So the

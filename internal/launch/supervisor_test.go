@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"weave.example/weave/internal/util/wait"
 )
 
 // TestMain lets the tests run this binary as a helper.
@@ -189,8 +191,8 @@ func TestListen(t *testing.T) {
 			io.Reader
 			io.Writer
 		}{strings.NewReader(words), &answer}, ready, cancel)
-		if isClosed(ready) != wantReady || (ctx.Err() == nil) != wantReady || (answer.String() == "watching\n") != wantReady {
-			t.Errorf("%q: ready %v, unwanted %v, answer %q", words, isClosed(ready), ctx.Err() != nil, answer.String())
+		if wait.IsClosed(ready) != wantReady || (ctx.Err() == nil) != wantReady || (answer.String() == "watching\n") != wantReady {
+			t.Errorf("%q: ready %v, unwanted %v, answer %q", words, wait.IsClosed(ready), ctx.Err() != nil, answer.String())
 		}
 		cancel()
 	}

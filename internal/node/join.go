@@ -128,7 +128,8 @@ func (n *node) checkJoin(ctx context.Context, q api.JoinRequest) error {
 // isNewcomer reports whether this host must take the state of the next network that it meets. The hosts of a migration are in one already.
 func (n *node) isNewcomer() bool { return n.join != nil || !n.memory.HadPeer() && n.guest == nil }
 
-// hasPast reports whether this host has state that could conflict with a network's. "dns/peers" is none: every daemon saves it.
+// hasPast reports whether this host has state that could conflict with a network's. It ignores the key "dns/peers", which every
+// daemon saves.
 func (n *node) hasPast() bool {
 	saved := func(prefix string) bool { return len(n.store.List(prefix)) > 0 }
 	return n.ports.Count() > 0 || len(n.withdrawals.Known()) > 0 ||

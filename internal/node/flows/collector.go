@@ -149,7 +149,7 @@ func (c *Collector) fill(ctx context.Context, q api.FlowsRequest, b *board) {
 		for host, nickname := range members {
 			if calls[host] == nil {
 				b.await(host)
-			} else if !isClosed(calls[host]) {
+			} else if !wait.IsClosed(calls[host]) {
 				continue
 			}
 			failed := make(chan struct{})
@@ -165,20 +165,11 @@ func (c *Collector) fill(ctx context.Context, q api.FlowsRequest, b *board) {
 			})
 		}
 		for host, failed := range calls {
-			if _, stays := members[host]; !stays && isClosed(failed) {
+			if _, stays := members[host]; !stays && wait.IsClosed(failed) {
 				delete(calls, host)
 				b.note(host, "")
 			}
 		}
-	}
-}
-
-func isClosed(ch chan struct{}) bool {
-	select {
-	case <-ch:
-		return true
-	default:
-		return false
 	}
 }
 

@@ -7,7 +7,7 @@
 //   - The next daemon takes the files, and need not enter any namespace before it forwards frames and answers names.
 //   - The keeper holds back the queries that may be for weave's names, so that no other server denies them. It passes all others.
 //
-// The keeper has a socket for each Kind that the next daemon takes. It sends the items to whoever connects, and closes the connection:
+// The keeper listens on one socket for TAPs and on another for queues. The next daemon connects to each, and receives its items:
 //
 //	daemon ── Put, Drop, Leave ─► Keep ── taps.sock ──► Inherit(Tap), before frames flow
 //	                                   └─ names.sock ─► Inherit(Queries), when names can be answered

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"weave.example/weave/internal/util/wait"
 )
 
 // patience is how long the daemon waits for its keeper before it replaces it.
@@ -138,7 +140,7 @@ func (k *Keeper) ensure() (err error) {
 	if k.program == nil || k.left {
 		return nil
 	}
-	if k.process != nil && !isClosed(k.process.ended) {
+	if k.process != nil && !wait.IsClosed(k.process.ended) {
 		return nil
 	}
 	k.kill()
@@ -152,15 +154,6 @@ func (k *Keeper) ensure() (err error) {
 		return errEnded
 	}
 	return nil
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // start starts a keeper with its socket for Queries, and makes the first connection to it.

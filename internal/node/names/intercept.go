@@ -151,7 +151,7 @@ func (l *Loop) NoteNetworks(id runtime.Identity) {
 	}
 }
 
-// Bequeath stops serving the intercepted namespaces, so that the keeper can take over. It first gives that the current suffixes.
+// Bequeath stops serving the intercepted namespaces, so that the keeper can take over. It first sends the keeper their suffixes.
 func (l *Loop) Bequeath() {
 	if l == nil {
 		return

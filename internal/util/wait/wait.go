@@ -47,3 +47,13 @@ func Alongside(ctx context.Context, run func(context.Context)) (stop func()) {
 func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 }
+
+// IsClosed reports whether a channel is closed. Nothing may be sent on it.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
