@@ -76,6 +76,13 @@ func TestMoreFlowsThanRoom(t *testing.T) {
 	want(false, "an answer by UDP where nothing was asked so", db, web, udpFrame(db, web, b, a, 80, 2000))
 	want(true, "UDP", web, db, udpFrame(web, db, a, b, 2000, 80))
 	want(true, "its answer", db, web, udpFrame(db, web, b, a, 80, 2000))
+	want(false, "a datagram to a service of the client", db, web, udpFrame(db, web, b, a, 80, 53))
+	want(false, "a datagram to an ephemeral port, while none has asked", db, web, udpFrame(db, web, b, a, 80, 40000))
+	for port := range 300 {
+		want(true, "a datagram of a flood", web, db, udpFrame(web, db, a, b, uint16(40000+port), 80))
+	}
+	want(true, "the answer to the last", db, web, udpFrame(db, web, b, a, 80, 40299))
+	want(false, "a datagram to a service of the client, after that", db, web, udpFrame(db, web, b, a, 80, 11211))
 	want(false, "another port", web, db, tcpFrame(web, db, a, b, 2000, 81, syn))
 	counts, err := h.PolicyCounts()
 	if err != nil || counts[filter.CountUntracked].Packets < 200 {

@@ -177,8 +177,8 @@ func (f *family) observe(b *nft.Batch) {
 		}
 		return nft.Goto(f.set(name))
 	}
-	forth := f.crowdKey(false)
-	back := nft.Seq(f.crowdKey(true), nft.Transport(2, 2, f.spare())) // fails for a packet with only one port
+	forth := f.tallyKey(false)
+	back := nft.Seq(f.tallyKey(true), nft.Transport(2, 2, f.spare())) // fails for a packet with only one port
 	known := nft.InSet(f.set(seenSet.name), nft.R0)
 	toClient, fromClient := f.ephemeral(true), f.ephemeral(false)
 

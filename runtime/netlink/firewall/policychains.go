@@ -268,37 +268,6 @@ func (p *program) note(f *family, c string, back bool) {
 	p.rule(c, nft.Accept())
 }
 
-// crowd records a flow that the flow sets have no space for. It omits the client's port, so a flood of connections to one service is one
-// element.
-func (p *program) crowd(f *family, c string) {
-	key := nft.Seq(f.crowdKey(false), nft.Change(nft.SetUpdate, p.current(f, "crowd"), flowCrowd), nft.CountIn(countUntracked), nft.Accept())
-	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, false), key)
-	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
-		p.rule(c, f.protoIs(proto), key)
-	}
-}
-
-// uncrowd accepts replies to those flows. None of them can open a TCP connection.
-func (p *program) uncrowd(f *family) {
-	c := f.set("uncrowd")
-	key := nft.Seq(f.crowdKey(true), nft.InSet(p.current(f, "crowd"), nft.R0), nft.Accept())
-	for _, flags := range []byte{tcpACK, tcpRST} {
-		p.rule(c, f.tcpFlags(flags, true), key)
-	}
-	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
-		p.rule(c, f.protoIs(proto), key)
-	}
-}
-
-// crowdKey loads the addresses, the protocol and the server's port.
-func (f *family) crowdKey(back bool) nft.Expr {
-	key := f.ends(back)
-	if back {
-		return nft.Seq(key, nft.Transport(0, 2, f.keySport()))
-	}
-	return nft.Seq(key, nft.Transport(2, 2, f.keySport()))
-}
-
 // dhcp accepts DHCP regardless of the policy (RFC 2131, RFC 8415): requests to the broadcast address or a host, and replies from a host.
 func (p *program) dhcp(f *family, c string) {
 	client, server, everybody := uint16(68), uint16(67), netip.AddrFrom4([4]byte{255, 255, 255, 255})

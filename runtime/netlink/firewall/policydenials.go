@@ -52,7 +52,7 @@ func (p *program) record(f *family, back bool) nft.Expr {
 	}
 	if p.chain(c); !p.unrecorded {
 		bare := deniedSet.bare().create(f, nft.Seq(f.noPorts(), f.ends(back)), nft.Return(), nft.Return())
-		for _, rule := range append(bare, deniedSet.create(f, f.crowdKey(back), nft.Return(), nft.Return())...) {
+		for _, rule := range append(bare, deniedSet.create(f, f.tallyKey(back), nft.Return(), nft.Return())...) {
 			p.rule(c, rule)
 		}
 	}

@@ -29,8 +29,8 @@ import (
 //	                 └► allowed4     records the flow
 //
 // flows4 holds all unexpired flows, and fast4-N those that generation N of the policy and its members has allowed. A key is the source,
-// destination, protocol and ports of a flow's first packet. crowd4-N holds the flows that did not fit, without the client's port. The
-// chains and sets for IPv6 have 6 in place of 4.
+// destination, protocol and ports of a flow's first packet. crowd4-N holds the flows that did not fit, see policycrowd.go. The chains
+// and sets for IPv6 have 6 in place of 4.
 //
 // Each generation has its own sets, because a flush would miss the elements that packets renew while the transaction is under way.
 //
@@ -232,8 +232,6 @@ func (p *program) dynamicSet(f *family, kind string) nft.Set {
 		Flags: unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL, Size: p.fw.flowLimit, Timeout: flowNew,
 	}
 	switch kind {
-	case "crowd":
-		s.KeyType, s.KeyLen = nft.Concat(f.Type, f.Type, nft.TypeProto, nft.TypePort), 2*f.Size+8
 	case "turned":
 		s.KeyType, s.KeyLen = nft.Concat(f.Type, nft.TypeProto, nft.TypePort), f.Size+8
 	case "midway":

@@ -22,6 +22,14 @@ type tallySet struct {
 	timeout        time.Duration // since an element's last update; 0: none
 }
 
+// tallyKey loads the addresses, the protocol and the server's port.
+func (f *family) tallyKey(back bool) nft.Expr {
+	if back {
+		return nft.Seq(f.ends(back), nft.Transport(0, 2, f.keySport()))
+	}
+	return nft.Seq(f.ends(back), nft.Transport(2, 2, f.keySport()))
+}
+
 // missedSet counts each client's packets that got no element. Every table with a tally has one, and the set of budgets.
 var missedSet = tallySet{name: "missed", kind: tally.Missed, parts: 1, packets: true}
 
