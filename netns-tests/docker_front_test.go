@@ -41,17 +41,31 @@ func TestDockerHasOneHelper(t *testing.T) {
 	good(t, m.Docker("start", "db"))
 }
 
-// A container that stops while the daemon starts can start again, although the helper has answered Docker's last calls for it.
+// A container that leaves a network while the daemon starts can return, although the helper has answered Docker's last calls for it.
 func TestDockerStopsDuringLaunch(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
 	m := dockers(t, 1)[0]
 	good(t, m.Docker("network", "create", "--driver", "weavemesh", "shop"))
-	good(t, m.Docker("run", "-d", "--name", "db", "--stop-timeout", "0", "--net", "shop", lab.ImageName))
+	for _, name := range []string{"db", "web"} {
+		good(t, m.Docker("run", "-d", "--name", name, "--stop-timeout", "0", "--net", "shop", lab.ImageName))
+	}
 	good(t, m.Weave("stop"))
-	// The daemon takes over the container, and then waits for Docker. The test plays the helper meanwhile.
+	// The daemon takes over the containers, and then waits for Docker.
 	userRun(t, m.Weave("launch", "--docker-api", "unix:///run/late.sock"))
-	socket := m.Path("/run/docker/plugins/weavemesh.sock")
+	asHelper(t, m.Path("/run/docker/plugins/weavemesh.sock"), func() {
+		good(t, m.Docker("stop", "db"))
+		good(t, m.Docker("network", "disconnect", "shop", "web"))
+	})
+	must(t, os.Symlink("docker.sock", m.Path("/run/late.sock")))
+	succeeds(t, m.Docker, "start", "db")
+	succeeds(t, m.Docker, "network", "connect", "shop", "web")
+	good(t, m.Docker("exec", "web", "ping", "-c1", "-W5", "db"))
+}
+
+// asHelper answers Docker's calls at a driver's socket in the daemon's place while f runs.
+func asHelper(t *testing.T, socket string, f func()) {
+	t.Helper()
 	helper, err := net.Listen("unix", socket+".helper")
 	must(t, err)
 	defer helper.Close()
@@ -62,7 +76,6 @@ func TestDockerStopsDuringLaunch(t *testing.T) {
 		}))
 	}()
 	must(t, os.Link(socket, socket+".daemon"), os.Rename(socket+".helper", socket))
-	good(t, m.Docker("stop", "db"))
-	must(t, os.Rename(socket+".daemon", socket), os.Symlink("docker.sock", m.Path("/run/late.sock")))
-	succeeds(t, m.Docker, "start", "db")
+	f()
+	must(t, os.Rename(socket+".daemon", socket))
 }

@@ -307,4 +307,14 @@ func TestDockerSwarmOnHostWithWeave(t *testing.T) {
 	bad(t, m.Docker("run", "--rm", "--net", "front", lab.ImageName, "true"), "weave does not run on this host")
 	good(t, m.Weave("launch"))
 	good(t, m.Docker("run", "--rm", "--net", "front", lab.ImageName, "ping", "-c1", "-W5", "first"))
+
+	// The plugin answers Docker until a daemon that starts has opened its socket. The swarm then gives the address to another container.
+	good(t, m.Docker("run", "-d", "--name", "second", "--net", "front", lab.ImageName))
+	address := good(t, m.Docker("inspect", "-f", "{{.NetworkSettings.Networks.front.IPAddress}}", "second"))
+	socket := m.Path("/run/weave/swarm.sock")
+	must(t, os.Rename(socket, socket+".later"))
+	good(t, m.Docker("rm", "-f", "second"))
+	must(t, os.Rename(socket+".later", socket))
+	prints(t, `^$`, m.Run, "sh", "-c", "ip -o link show type veth | grep -v ' master ' | grep -o 'vethwe[^:@]*' || true")
+	succeeds(t, m.Docker, "run", "--rm", "--net", "front", "--ip", address, lab.ImageName, "ping", "-c1", "-W5", "first")
 }

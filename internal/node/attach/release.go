@@ -64,13 +64,17 @@ func (rl *Releaser) Release(ctx context.Context, endpoint string) error {
 	return rl.Removed(ctx, p, false)
 }
 
-// Reap releases an owner's ports whose namespaces are gone; "" means all owners. It reports whether there were any.
+// Reap releases an owner's ports that have left their containers without notice; "" means all owners. It reports whether there were any.
 func (rl *Releaser) Reap(ctx context.Context, owner string) (found bool, err error) {
+	returned := rl.Ports.Returned(owner)
+	for _, p := range returned {
+		err = errors.Join(err, rl.Release(ctx, p.Endpoint.ID))
+	}
 	lost := rl.Ports.Lost(owner)
 	for _, p := range lost {
 		err = errors.Join(err, rl.Removed(ctx, p, true))
 	}
-	return len(lost) > 0, err
+	return len(returned)+len(lost) > 0, err
 }
 
 // Removed frees the names and addresses of a removed port. With a container's last port it frees the container's too.

@@ -36,6 +36,16 @@ func (ps *Ports) Broken(p Port) bool {
 // reserveTimeout is how long an engine may take from reserving or leasing a port to using it.
 const reserveTimeout = time.Minute
 
+// Returned lists the leased ports that Docker has moved from their containers back to the host. Docker has then told a stand-in for this
+// daemon, because Reclaim removes an interface before that. It checks the ports of one owner, or all if ownerID is "".
+func (ps *Ports) Returned(ownerID string) []Port {
+	list := ps.Of(ownerID)
+	if ownerID == "" {
+		list = ps.Endpoints()
+	}
+	return slices.DeleteFunc(list, func(p Port) bool { return p.Unplaced() || p.FreeEnd() == "" })
+}
+
 // Lost forgets and returns the ports that have gone without notice. It checks the ports of one owner, or all if ownerID is "".
 func (ps *Ports) Lost(ownerID string) (lost []Port) {
 	ps.mu.Lock()
