@@ -18,7 +18,7 @@
 // Releases 0.4.0 and 0.5.0 start a keeper only when they stop, possibly with this release's program, and know only names.sock. The verb, the
 // descriptor of that socket and the message of an item of kind Queries must therefore stay. A daemon of those releases cannot open a TAP that
 // is held, and would forget its container. The keeper therefore closes the TAPs before any process can open the state file for writing.
-// A daemon of this release takes them before it does so.
+// A daemon of this release takes them before it does so. Where the state file takes no lease, as on NFS, the keeper gets no TAPs.
 //
 // A keeper must never get session keys, because a stale counter would repeat a nonce.
 //

@@ -25,6 +25,7 @@ type Keeper struct {
 	state   string
 	needed  chan struct{} // closed with the first item
 	need    func()        // closes needed
+	leases  func() bool   // reports whether the state file takes leases
 
 	mu        sync.Mutex
 	items     map[Key]Item
@@ -45,11 +46,15 @@ type process struct {
 func New(program func() string, run, state string) *Keeper {
 	k := &Keeper{program: program, run: run, state: state, needed: make(chan struct{}), items: map[Key]Item{}, inherited: map[Key]Item{}}
 	k.need = sync.OnceFunc(func() { close(k.needed) })
+	k.leases = sync.OnceValue(func() bool { return takesLeases(k.state) })
 	return k
 }
 
 // Put gives the keeper copies of an item's descriptors, in place of those with the same key. They must stay open until Drop or Leave.
 func (k *Keeper) Put(it Item) {
+	if it.Kind == Tap && !k.leases() {
+		return
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.items[it.Key] = it

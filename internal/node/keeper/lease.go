@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -13,7 +14,7 @@ import (
 const envState = "WEAVE_KEEPER_STATE"
 
 // delayWriters calls comes when a process opens a file for writing, and delays that process until release is called. It begins once the
-// present writers have closed the file. It does nothing on a file system without leases; see fcntl(2).
+// present writers have closed the file. It does nothing unless takesLeases holds.
 func delayWriters(path string, comes func()) (release func()) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -35,6 +36,24 @@ func delayWriters(path string, comes func()) (release func()) {
 		}
 	}()
 	return cancel
+}
+
+// remote lists the file systems that need their server's consent to a lease. They refuse one as if the file had a writer.
+var remote = []uint32{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC}
+
+// takesLeases reports whether a file takes a lease once it has no writer; see fcntl(2).
+func takesLeases(path string) bool {
+	var fs unix.Statfs_t
+	if unix.Statfs(path, &fs) != nil || slices.Contains(remote, uint32(fs.Type)) {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	err = lease(f)
+	return err == nil || err == unix.EAGAIN
 }
 
 func lease(f *os.File) error {
