@@ -197,7 +197,7 @@ func portRule(port uint16) *nft.Batch {
 // allowAll is a policy that denies nothing.
 func allowAll() *runtime.Policy { return &runtime.Policy{Allow: true} }
 
-// The rules see as many segments of short connections as they need: hardly any, each SYN, or the handshake and the end.
+// The rules see as many segments of short connections as they need: hardly any, each SYN, or also each FIN and RST.
 func TestFlowsOfShortConnections(t *testing.T) {
 	h := segmentedHost(t, newNamespace(t), t.TempDir())
 	for _, r := range []*flowRig{newFlowRig(t, h), newFlowRig(t, segment(t, h, 7))} {
@@ -224,7 +224,7 @@ func TestFlowsOfShortConnections(t *testing.T) {
 		}
 		crosses("without rules", "000000")
 		must(t, h.SetPolicy(allowAll()))
-		crosses("with a policy", "110111")
+		crosses("with a policy", "100111")
 		must(t, h.SetPolicy(nil))
 		crosses("after the policy", "000000")
 		must(t, nft.Commit(r.host.ns.NS, portRule(9)))

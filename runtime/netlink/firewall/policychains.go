@@ -96,6 +96,7 @@ func (p *program) known(f *family) {
 	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), forth, nft.InSet(fast, nft.R0), nft.Goto(f.closingChain(false)))
 	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), back, nft.InSet(fast, nft.R0), nft.Goto(f.closingChain(true)))
 	p.rule(c, f.opens(), back, nft.InSet(fast, nft.R0), nft.Goto(f.set("first")))
+	p.rule(c, f.accepts(), back, nft.InSet(fast, nft.R0), longer(flowTCP)) // the flow cache may hide all that follows
 	if p.ofPods() { // replies keep a pod's flow alive, as in the kernel's connection tracking
 		p.rule(c, notTCP, back, nft.InSet(fast, nft.R0), longer(flowNew))
 	}
@@ -246,6 +247,8 @@ func (p *program) note(f *family, c string, back bool) {
 	once, echo := flowOnce, f.echo
 	if back { // the flow has had a reply
 		once, echo = flowNew, f.echoReply
+		unclosed := nft.Seq(f.key(false), nft.NotInSet(f.set("half"), nft.R0), f.key(true), nft.NotInSet(f.set("half"), nft.R0))
+		p.rule(c, f.accepts(), unclosed, nft.InSet(f.set("flows"), nft.R0), nft.Change(nft.SetUpdate, f.set("flows"), flowTCP))
 	} else {
 		// A datagram that may be a reply records no flow, which would let the real client's packets pass as replies.
 		p.rule(c, f.mayAnswer("inflight"), nft.Accept())

@@ -41,7 +41,7 @@ const (
 	policySuffix   = "-policy"
 	flowSetSize    = 1 << 18
 
-	flowSynSent   = 30 * time.Second // timeout for TCP until the handshake continues
+	flowSynSent   = 30 * time.Second // timeout for TCP until the server accepts
 	flowOnce      = 60 * time.Second // for other protocols until the second packet
 	flowCrowd     = 60 * time.Second
 	flowNew       = 180 * time.Second
@@ -192,6 +192,11 @@ func (f *family) tcpFlags(mask byte, any bool) nft.Expr {
 // opens matches the first segment of a TCP connection: SYN without FIN, RST or ACK.
 func (f *family) opens() nft.Expr {
 	return nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST|tcpACK), nft.Is(f.spare(), tcpSYN))
+}
+
+// accepts matches the second segment of a TCP connection: SYN and ACK, without FIN or RST.
+func (f *family) accepts() nft.Expr {
+	return nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST|tcpACK), nft.Is(f.spare(), tcpSYN|tcpACK))
 }
 
 // ephemeral matches a packet from an ephemeral port to a lower one, or with back the reverse.

@@ -23,7 +23,7 @@ const portLimit, stationSize = 4096, 8
 type Grain uint8
 
 const (
-	// Connections is for rules that follow the state of TCP. A flow has ports. The handshake and every FIN and RST cross the bridge.
+	// Connections is for rules that follow the state of TCP. A flow has ports. Every SYN, FIN and RST crosses the bridge.
 	Connections Grain = iota
 	// Ports is for rules that read ports. A flow has ports, and begins with each SYN.
 	Ports

@@ -71,8 +71,8 @@ func lookup(flows *ebpf.Map, grain Grain, count asm.Instructions) asm.Instructio
 	crossSYN := asm.Instructions{asm.JSet.Imm(flags, tcpSYN, "pass")}
 	prepare, restore := slices.Concat(mark(missed), crossSYN), asm.Instructions{}
 	switch grain {
-	case Connections: // the client's SYN records nothing, so that the rules also see its next segment
-		prepare = slices.Concat(asm.Instructions{asm.JSet.Imm(flags, tcpFIN|tcpRST, "pass"), asm.JEq.Imm(flags, tcpSYN, "pass")}, prepare)
+	case Connections:
+		prepare = slices.Concat(asm.Instructions{asm.JSet.Imm(flags, tcpFIN|tcpRST, "pass")}, prepare)
 	case Addresses:
 		prepare = slices.Concat(mark(missedWide), asm.Instructions{
 			asm.LoadMem(asm.R1, ports, 0, asm.Word), asm.StoreMem(asm.RFP, savedAt, asm.R1, asm.Word), asm.StoreImm(ports, 0, 0, asm.Word),
