@@ -55,7 +55,7 @@ type spin struct {
 
 // worked records a turn that moved bytes.
 func (s *spin) worked(bytes int) {
-	if !s.polled.IsZero() {
+	if s.spinning() {
 		s.earn(spinWorth)
 		s.slept(0)
 	}
@@ -81,12 +81,15 @@ func (s *spin) earn(d time.Duration) { s.budget = min(s.budget+d, spinSavings) }
 // wakes every 20 µs during a short poll.
 func (s *spin) often() bool { return s.soon >= soonEnough }
 
+// spinning reports whether the worker has yielded since its last turn.
+func (s *spin) spinning() bool { return !s.polled.IsZero() }
+
 // wanted reports whether the worker would spin now.
 func (s *spin) wanted(now time.Time) bool { return s.left > 0 && !now.Before(s.resume) }
 
-// again reports whether to keep polling after an empty turn.
+// again reports whether to yield and poll again.
 func (s *spin) again(now time.Time) bool {
-	if !s.polled.IsZero() {
+	if s.spinning() {
 		cost := min(now.Sub(s.polled), pollTime)
 		s.budget, s.left, s.spun = s.budget-cost, s.left-cost, s.spun+cost
 	}

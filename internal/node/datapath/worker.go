@@ -152,7 +152,7 @@ func (l *Worker) Run(ctx context.Context) error {
 			}
 		}
 		switch now, held := time.Now(), l.up != nil && l.up.waits(); {
-		case bytes > 0 && (held || l.spin.wanted(now) || !l.shortPolls()): // look for more, unless a short poll does that
+		case bytes > 0 && (held || !l.spin.wanted(now) && !l.shortPolls()): // look for more, unless spinning or a short poll does that
 		case held:
 			l.Waiter.poll(paceEvery)
 		case l.spin.again(now):
@@ -226,7 +226,9 @@ func (l *Worker) turn(only []int) (bytes int, err error) {
 		l.quiet[i] = 0
 	}
 	emptied := true
-	for i := range l.quiet {
+	first := l.firstDevice()
+	for k := range l.quiet {
+		i := (first + k) % len(l.quiet)
 		local := i >= len(l.downs)
 		if l.quiet[i].is() || len(only) > 0 && !slices.Contains(only, i) {
 			emptied = emptied && (asked || !local)
@@ -250,6 +252,15 @@ func (l *Worker) turn(only []int) (bytes int, err error) {
 	}
 	l.moved += bytes
 	return bytes, nil
+}
+
+// firstDevice returns the device with which a turn begins. The sockets come first, because the kernel answers many frames at once. While
+// the worker spins, they come last: it then yields right after it has delivered a request, and looks for the application's answer first.
+func (l *Worker) firstDevice() int {
+	if l.spin.spinning() {
+		return len(l.downs)
+	}
+	return 0
 }
 
 // read serves device i once.
