@@ -134,11 +134,16 @@ func (h *Hosts) down(ctx context.Context) (names []string, _ error) {
 	return names, err
 }
 
-// await waits a while until no reachable host is late, and returns the nicknames of those that still are.
+// await waits a while until no reachable host is late, and returns the nicknames of those that still are. It also waits for a host
+// that drops out meanwhile, which may only be replacing its connection.
 func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) []string {
 	ctx, cancel := context.WithTimeout(ctx, recordsTime)
 	defer cancel()
-	wait.Until(ctx, pollInterval, func() bool { return !slices.ContainsFunc(h.members(), late) })
+	was := h.members()
+	wait.Until(ctx, pollInterval, func() bool {
+		now := h.members()
+		return !slices.ContainsFunc(now, late) && len(droppedOut(was, now)) == 0
+	})
 	return h.nicknames(late)
 }
 

@@ -3,7 +3,10 @@ package hosts
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/peer"
 )
 
@@ -13,4 +16,18 @@ func TestDroppedOut(t *testing.T) {
 	if got := droppedOut([]*peer.PeerView{a, b}, []*peer.PeerView{{Name: a.Name}, c}); !slices.Equal(got, []string{"b"}) {
 		t.Errorf("got %q, want b", got)
 	}
+}
+
+// A late host that is unreachable for a moment is still late.
+func TestAwaitOutlastsNewConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &Hosts{Mesh: new(mesh.Loop)}
+		with := &peer.View{Peers: []*peer.PeerView{{Name: peer.Name{1}, Nickname: "a"}}}
+		h.Mesh.View.Store(with)
+		time.AfterFunc(time.Second, func() { h.Mesh.View.Store(new(peer.View)) })
+		time.AfterFunc(2*time.Second, func() { h.Mesh.View.Store(with) })
+		if got := h.await(t.Context(), func(*peer.PeerView) bool { return true }); !slices.Equal(got, []string{"a"}) {
+			t.Errorf("got %q, want a", got)
+		}
+	})
 }
