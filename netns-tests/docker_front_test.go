@@ -63,6 +63,29 @@ func TestDockerStopsDuringLaunch(t *testing.T) {
 	good(t, m.Docker("exec", "web", "ping", "-c1", "-W5", "db"))
 }
 
+// A daemon that starts may repair an interface that Docker has just taken out of its container. It must remove that again.
+func TestDockerDisconnectsDuringRepair(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	m := dockers(t, 1)[0]
+	good(t, m.Docker("network", "create", "--driver", "weavemesh", "shop"))
+	for _, name := range []string{"db", "web"} {
+		good(t, m.Docker("run", "-d", "--name", name, "--net", "shop", lab.ImageName))
+	}
+	good(t, m.Weave("stop"))
+	good(t, m.Docker("network", "disconnect", "shop", "web"))
+	returned := good(t, m.Run("sh", "-c", returnedInterfaces))
+	pid := good(t, m.Docker("inspect", "-f", "{{.State.Pid}}", "web"))
+	good(t, m.Run("ip", "link", "set", returned, "netns", pid, "name", "ethwe0")) // as the repair does
+	good(t, m.Weave("launch"))
+	prints(t, `^$`, m.Docker, "exec", "web", "sh", "-c", "grep ethwe /proc/net/dev || true")
+	succeeds(t, m.Docker, "network", "connect", "shop", "web")
+	good(t, m.Docker("exec", "web", "ping", "-c1", "-W5", "db"))
+}
+
+// returnedInterfaces is a command that lists the containers' interfaces that are in the host's namespace.
+const returnedInterfaces = "ip -o link show type veth | grep -v ' master ' | grep -o 'vethwe[^:@]*' || true"
+
 // asHelper answers Docker's calls at a driver's socket in the daemon's place while f runs.
 func asHelper(t *testing.T, socket string, f func()) {
 	t.Helper()

@@ -315,6 +315,6 @@ func TestDockerSwarmOnHostWithWeave(t *testing.T) {
 	must(t, os.Rename(socket, socket+".later"))
 	good(t, m.Docker("rm", "-f", "second"))
 	must(t, os.Rename(socket+".later", socket))
-	prints(t, `^$`, m.Run, "sh", "-c", "ip -o link show type veth | grep -v ' master ' | grep -o 'vethwe[^:@]*' || true")
+	prints(t, `^$`, m.Run, "sh", "-c", returnedInterfaces)
 	succeeds(t, m.Docker, "run", "--rm", "--net", "front", "--ip", address, lab.ImageName, "ping", "-c1", "-W5", "first")
 }

@@ -42,6 +42,17 @@ func (l Lease) Names() (free, port string) {
 	return freePrefix + hash, PortPrefix + hash
 }
 
+// FreeName returns the name of the free end that belongs to a leased port, or "" if the port's name is no lease's.
+func FreeName(port string) string {
+	if hash, onDefault := strings.CutPrefix(port, PortPrefix+"e"); onDefault {
+		return freePrefix + "e" + hash
+	}
+	if strings.HasPrefix(port, leasePrefix) {
+		return port
+	}
+	return ""
+}
+
 // digits returns the last n digits of a number in base 36.
 func digits(number uint64, n int) string {
 	span := uint64(1)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime"
@@ -23,6 +24,7 @@ const (
 )
 
 // An audit finds the running containers that lack a weave network, because Docker has forgotten it or has got no interface for it.
+// It also finds those that still have a network which they have left.
 type audit struct {
 	due      chan struct{}
 	stale    atomic.Bool                         // Docker's networks may have changed, or containers may have been removed
@@ -148,22 +150,39 @@ func (d *Part) refreshAudit(ctx context.Context) error {
 	return nil
 }
 
-// auditAll returns the problems of all running containers. It inspects each suspect again, which waits for a stop or a disconnection
-// that is under way.
+// auditAll returns the problems of all running containers, and removes the interfaces of networks that they have left. It inspects each
+// suspect again, which waits for a stop or a disconnection that is under way.
 func (d *Part) auditAll(ctx context.Context) map[string][]string {
 	problems := map[string][]string{}
 	refused := d.audit.refused.Swap(false)
 	networks := slices.DeleteFunc(slices.Clone(d.audit.networks), func(n runtime.EngineNetwork) bool { return !d.drives(n) })
 	for id, noted := range d.audit.running.Range {
-		if len(d.auditOne(*noted.(*runtime.Container), networks)) == 0 && !refused {
+		was := *noted.(*runtime.Container)
+		held := d.Ports.Of(was.ID) // before the inspection, which then is newer than all of them
+		if len(d.auditOne(was, networks))+len(unlisted(was, held)) == 0 && !refused {
 			continue
 		}
-		c, err := d.client.Inspect(ctx, id.(string))
+		c, err := d.client.Inspect(ctx, was.ID)
 		if err == nil && c.Running && d.audit.running.CompareAndSwap(id, noted, &c) { // otherwise an event causes another audit
+			for _, e := range unlisted(c, held) {
+				d.releaseDeleted(ctx, e)
+			}
 			problems[c.Name] = d.auditOne(c, networks)
 		}
 	}
 	return problems
+}
+
+// unlisted returns those endpoints of a container's ports that Docker does not list for it. If Docker disconnects a container while the
+// daemon starts, a stand-in gets the calls, and the repair of the interfaces may put one back.
+func unlisted(c runtime.Container, held []ports.Port) (list []ports.Endpoint) {
+	for _, p := range held {
+		listed := slices.ContainsFunc(c.Endpoints, func(e runtime.Endpoint) bool { return e.ID == p.Endpoint.ID })
+		if p.Leased() && !listed {
+			list = append(list, p.Endpoint)
+		}
+	}
+	return list
 }
 
 // drives reports whether this daemon is the driver of one of Docker's networks.

@@ -137,12 +137,18 @@ func (d *Part) releaseAbandoned(ctx context.Context, inherited []ports.Port) {
 		if e.Driver != ports.Docker || d.handedOver(e.ID) && p.FreeEnd() == "" {
 			continue
 		}
-		if _, err := d.client.Preview(ctx, e.Network, e.ID); !errors.Is(err, runtime.ErrNoContainer) {
-			continue
+		if _, err := d.client.Preview(ctx, e.Network, e.ID); errors.Is(err, runtime.ErrNoContainer) {
+			d.releaseDeleted(ctx, e)
 		}
-		if err := errors.Join(d.Releaser.Release(ctx, e.ID), d.Subnets.Free(ctx, e.Addresses...)); err != nil {
-			d.Log.Info("cannot release the endpoint that Docker has deleted; its address stays in use", "endpoint", e.ID, "err", err)
-		}
+	}
+}
+
+// releaseDeleted makes up for the calls about an endpoint that Docker has deleted without this daemon.
+func (d *Part) releaseDeleted(ctx context.Context, e ports.Endpoint) {
+	w := wiring{Part: d, ctx: ctx}
+	err := errors.Join(w.Leave(ctx, e.Network, e.ID), w.DeleteEndpoint(ctx, e.Network, e.ID), d.Subnets.Free(ctx, e.Addresses...))
+	if err != nil {
+		d.Log.Info("cannot release the endpoint that Docker has deleted; its address stays in use", "endpoint", e.ID, "err", err)
 	}
 }
 

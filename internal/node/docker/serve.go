@@ -112,6 +112,7 @@ func (d *Part) serveNetworks(ctx context.Context, g *errgroup.Group, nets *Nets,
 		return nil
 	})
 	g.Go(func() error {
+		_, _ = d.Releaser.Reap(ctx, "") // a container that has just stopped may want its address again; the clean-up reports a failure
 		server := plugin.New(nets, log)
 		server.Refused = func() {
 			d.stranded.suspect()

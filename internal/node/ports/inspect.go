@@ -74,7 +74,7 @@ func (ps *Ports) lives(p Port) bool {
 	case time.Since(p.since) < reserveTimeout:
 		return true
 	case p.Endpoint.Sandbox == "":
-		return !p.leased()
+		return !p.Leased()
 	}
 	_, err := ps.Default.Resolve(p.Endpoint.Sandbox)
 	return err == nil

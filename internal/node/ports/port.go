@@ -76,8 +76,8 @@ func (p Port) Age() time.Duration { return time.Since(p.since) }
 // Unplaced reports whether the port's namespace is not known yet.
 func (p Port) Unplaced() bool { return p.Target.ID.IsZero() }
 
-// leased reports whether Docker moves the interface.
-func (p Port) leased() bool { return p.Endpoint.Driver == Docker || p.Endpoint.Driver == Swarm }
+// Leased reports whether Docker moves the interface.
+func (p Port) Leased() bool { return p.Endpoint.Driver == Docker || p.Endpoint.Driver == Swarm }
 
 // lease describes a leased port to a Wiring.
 func (p Port) lease() runtime.Lease {
@@ -86,7 +86,7 @@ func (p Port) lease() runtime.Lease {
 
 // FreeEnd returns the name of a leased port's interface while that is in the host's namespace, and otherwise "".
 func (p Port) FreeEnd() string {
-	if free, _ := p.lease().Names(); p.leased() && netlink.HasLink(free) {
+	if free, _ := p.lease().Names(); p.Leased() && netlink.HasLink(free) {
 		return free
 	}
 	return ""

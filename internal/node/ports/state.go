@@ -66,7 +66,7 @@ func (ps *Ports) records(p Port) map[string]any {
 	out, e := map[string]any{}, p.Endpoint
 	v := savedInterface{Boot: ps.Boot, Attachment: p.Attachment, Guarded: ps.guarded(p)}
 	switch space := fmt.Sprintf("%d-%d", p.Target.ID.Dev, p.Target.ID.Inode); {
-	case p.Segment != 0 && p.leased():
+	case p.Segment != 0 && p.Leased():
 		v.ID, v.Container = e.ID, p.ID
 		out[prefixLeased+e.ID] = v
 	case p.Unplaced():

@@ -185,6 +185,9 @@ func (s *Subnets) take(ctx context.Context, t request, want netip.Addr) (netip.P
 		if s.Ephemeral {
 			remedy = "this host is ephemeral, so it needs a connection to the lasting host that lends the address"
 		}
+		if errors.Is(ctx.Err(), context.Canceled) { // the daemon stops
+			remedy = "try again once weave runs"
+		}
 		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; see 'weave status ipam': %s", what, err, remedy)}
 	}
 	s.stock.taken.Store(t.subnet, true)
