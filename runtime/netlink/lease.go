@@ -26,10 +26,7 @@ func (h *Host) Lease(ctx context.Context, l runtime.Lease) (free string, err err
 	if err := h.needBridge(); err != nil {
 		return "", err
 	}
-	host := h.ns
-	if h.parent != nil {
-		host = h.parent.ns
-	}
+	host := h.hostNS()
 	free, port := l.Names()
 	leased := runtime.Attachment{Target: runtime.Target{Text: port, Port: port}, MAC: l.MAC, MTU: l.MTU, Addresses: l.Addresses, Guarded: l.Guarded}
 	warnings, restore := h.GuardAttached(leased, runtime.Seen{})
@@ -51,6 +48,20 @@ func (h *Host) Lease(ctx context.Context, l runtime.Lease) (free string, err err
 		h.cacheFlows(port, l.MAC)
 	}
 	return free, nil
+}
+
+// hostNS returns the namespace that holds the free ends of leases.
+func (h *Host) hostNS() *namespace {
+	if h.parent != nil {
+		return h.parent.ns
+	}
+	return h.ns
+}
+
+// isFree reports whether a port is leased, and its other end is in no container.
+func (h *Host) isFree(port string) bool {
+	free := runtime.FreeName(port)
+	return free != "" && h.hostNS().HasLink(free)
 }
 
 // HasLink reports whether the process's network namespace has an interface with this name. Unlike netlink it takes no kernel lock, so

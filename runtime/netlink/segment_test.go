@@ -119,7 +119,7 @@ func TestLentInterface(t *testing.T) {
 		lease := runtime.Lease{
 			ID: "endpoint", Segment: number, MAC: runtime.MAC{2, 0, 0, 0, 0, 7}, Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.1.1/24")}, Guarded: true,
 		}
-		_, port := lease.Names()
+		free, port := lease.Names()
 		var link vnl.Link
 		for range 2 {
 			name, err := s.Lease(t.Context(), lease)
@@ -157,11 +157,15 @@ func TestLentInterface(t *testing.T) {
 		if guarded := elements(t, s, "weave", "macs") == 1; err != nil || len(lost) != 1 || !guarded {
 			t.Errorf("lost %v, %v, guarded %v", lost, err, guarded)
 		}
+		must(t, errors.Join(in.LinkSetDown(link), in.LinkSetName(link, free), in.LinkSetNsFd(link, h.ns.FD()))) // as at a disconnect
+		if _, err := s.Reconcile(t.Context(), []runtime.Attachment{a}); err != nil || len(links(t, in)) > 0 {
+			t.Errorf("the engine has taken the interface back, and the container has %v: %v", links(t, in), err)
+		}
 		for range 2 {
 			must(t, s.RemovePort(port))
 		}
-		if got := links(t, in); len(got) > 0 || s.Lives(runtime.Target{Port: port}) {
-			t.Errorf("interfaces %v are left", got)
+		if h.ns.HasLink(free) || s.Lives(runtime.Target{Port: port}) {
+			t.Error("the interfaces are left")
 		}
 	}
 }
