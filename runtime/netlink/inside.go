@@ -69,6 +69,7 @@ func applyInside(
 	}
 	warnings, err := h.perform(ctx, steps, h.ns, tolerance(a))
 	if err == nil && len(a.Addresses) > 0 {
+		h.fitSuperFrames(h.ns, a.Name(), a.MTU)
 		for _, of := range []string{"ipv4/conf/all", "ipv4/conf/" + a.Name(), "ipv6/conf/" + a.Name()} { // the routes must hold without a daemon
 			_ = h.ns.SetSysctl("net/"+of+"/ignore_routes_with_linkdown", "0")
 		}

@@ -1,6 +1,7 @@
 package netlink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,5 +98,6 @@ func (h *Host) Resize(ctx context.Context, a runtime.Attachment, mtu int) error 
 	if _, err := h.perform(ctx, runtime.Plan(a, h.cfg.Bridge, seen), inside, tolerance(a)); err != nil {
 		return fmt.Errorf("resize %s: %w", a.Target, err)
 	}
+	h.fitSuperFrames(inside, cmp.Or(seen.Interface, inside.inner), a.MTU)
 	return nil
 }

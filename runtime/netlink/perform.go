@@ -191,7 +191,11 @@ func (h *Host) createVeth(s runtime.Step, inside *namespace) error {
 	if !s.MAC.IsZero() {
 		v.PeerHardwareAddr = s.MAC[:]
 	}
-	return h.ns.LinkAdd(v)
+	if err := h.ns.LinkAdd(v); err != nil {
+		return err
+	}
+	h.fitSuperFrames(inside, s.Peer, s.MTU)
+	return nil
 }
 
 func (h *Host) join(s runtime.Step, link vnl.Link) error {
