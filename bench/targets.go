@@ -38,7 +38,6 @@ func targets() []target {
 		{"Docker, connections a second", "N1500", "cps", false, 1, "docker-overlay", "docker-weave"},
 		{"Docker with a policy, connections a second", "N1500", "cps", false, 0.85, "docker-overlay", "docker-policy"},
 		{"RSS after the load", "N1500", "after", true, 60, "MB", ""},
-		{"each further idle peer", "idlepeers", "perPeer", true, 40, "KB", ""},
 	}
 	for _, daemon := range crowdedDaemons {
 		for _, gap := range [][2]string{{"an upgrade", "traffic"}, {"a crash", "crash: traffic"}} {

@@ -228,7 +228,8 @@ func (h *Host) reconcileOne(ctx context.Context, a runtime.Attachment) (lives bo
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	h.NoteAddresses(a.Addresses) // also of a namespace that cannot be entered
-	if a.Target.ID.IsZero() || h.isFree(a.Target.Port) { // the engine has not moved it yet, or has moved it back
+	// A leased interface is left alone if the engine has not moved it yet, or has moved it back.
+	if a.Target.ID.IsZero() || h.isFree(a.Target.Port) {
 		return h.ns.HasLink(a.Target.Port), nil
 	}
 	warnings, err := h.attach(ctx, a)

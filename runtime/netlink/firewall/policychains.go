@@ -96,7 +96,8 @@ func (p *program) known(f *family) {
 	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), forth, nft.InSet(fast, nft.R0), nft.Goto(f.closingChain(false)))
 	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), back, nft.InSet(fast, nft.R0), nft.Goto(f.closingChain(true)))
 	p.rule(c, f.opens(), back, nft.InSet(fast, nft.R0), nft.Goto(f.set("first")))
-	p.rule(c, f.accepts(), back, nft.InSet(fast, nft.R0), longer(flowTCP)) // the flow cache may hide all that follows
+	// The server's answer establishes a connection, because the flow cache may hide all that follows.
+	p.rule(c, f.accepts(), back, nft.InSet(fast, nft.R0), longer(flowTCP))
 	if p.ofPods() { // replies keep a pod's flow alive, as in the kernel's connection tracking
 		p.rule(c, notTCP, back, nft.InSet(fast, nft.R0), longer(flowNew))
 	}
