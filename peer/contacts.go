@@ -94,7 +94,11 @@ func (m *Mesh) meet(r *Record) *Contact {
 		c.Ephemeral = r.Ephemeral
 		c.absentAt = time.Time{}
 	}
-	if nickname := cmp.Or(spelling.Printable(r.Nickname, maxNickname, spelling.ControlsMarked), c.Nickname); changed || c.Name != r.Name || c.Nickname != nickname {
+	nickname := c.Nickname
+	if !c.visitor {
+		nickname = cmp.Or(spelling.Printable(r.Nickname, maxNickname, spelling.ControlsMarked), nickname)
+	}
+	if changed || c.Name != r.Name || c.Nickname != nickname {
 		c.Name, c.Nickname = r.Name, nickname
 		m.saveContact(c)
 	}

@@ -7,7 +7,8 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// Each peer forgets an ephemeral peer on its own clock, and stores nothing about it afterwards. It forgets a visitor in the same way.
+// Each peer forgets an ephemeral peer on its own clock, and stores nothing about it afterwards. It forgets a visitor in the same way: a peer
+// that has not entered the network.
 //
 //	reachable ◄──► absent ──its timeout──► expired ──expiredFor──► unknown
 //	    └─────────────── farewell ────────────▲
@@ -32,8 +33,8 @@ type expiry struct {
 	left  bool // its records, which may still be on their way, are ignored
 }
 
-// visits reports whether the record is that of a visit before a join.
-func (r *Record) visits() bool { return r.Nickname == "" && r.Capabilities&CapNewcomer != 0 }
+// visits reports whether the record is a visitor's. Its join may still fail, so it is no member yet.
+func (r *Record) visits() bool { return r.Capabilities&CapNewcomer != 0 }
 
 // transient reports whether the record's peer is expected to vanish.
 func (r *Record) transient() bool { return r.Ephemeral > 0 || r.visits() }

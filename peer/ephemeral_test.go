@@ -126,11 +126,7 @@ func TestEphemeralPeerIsNoLastingTarget(t *testing.T) {
 	b.hasTargets()
 	b.step(ConnDown{Conn: 2})
 	b.run(2 * testTimeout)
-	var saved Saved
-	for _, s := range b.all.Save {
-		_ = saved.Restore(s.Key, s.Value) // fails for deletions
-	}
-	if !saved.HadPeer {
+	if !b.saved().HadPeer {
 		t.Error("the host would start as a newcomer")
 	}
 
@@ -159,5 +155,33 @@ func TestOnlyVisitsOfStrangersExpire(t *testing.T) {
 	}
 	if got := b.view.Absent; len(got) != 1 || got[0].Nickname != "host2" {
 		t.Errorf("absent: %+v", got)
+	}
+}
+
+// A newcomer becomes a member when it enters. If it vanishes before that, nobody dials it or lists it by name.
+func TestNewcomerIsMemberOnceEntered(t *testing.T) {
+	for _, enters := range []bool{false, true} {
+		b := newBench(t, testConfig(1))
+		r := newRemote(2)
+		r.record.Capabilities = CapNewcomer
+		r.record.Addresses = []string{r.addr().String()}
+		b.join(1, r, "")
+		if enters {
+			r.record.Capabilities = 0
+			b.step(Received{Conn: 1, Message: r.publish(1)})
+		}
+		b.step(ConnDown{Conn: 1})
+		b.run(visitTimeout / 2)
+		saved := b.saved()
+		for what, got := range map[string]bool{
+			"dialled":  len(b.all.Dial) > 0,
+			"booked":   len(saved.Addresses) > 0,
+			"named":    b.view.Absent[0].Nickname != "",
+			"a member": len(saved.Members()) > 0,
+		} {
+			if got != enters {
+				t.Errorf("entered: %v, %s: %v", enters, what, got)
+			}
+		}
 	}
 }

@@ -128,12 +128,17 @@ func (m *Mesh) admit(s *Signed) bool {
 		m.counters.TooMany++
 		return false
 	}
-	if (held == nil || held.Record.Incarnation != s.Record.Incarnation) && s.Record.Key != m.cfg.Identity.PublicKey() {
+	entered := held != nil && held.Record.visits() && !s.Record.visits()
+	if (held == nil || entered || held.Record.Incarnation != s.Record.Incarnation) && s.Record.Key != m.cfg.Identity.PublicKey() {
 		m.meet(&s.Record)
 	}
 	m.topo.touchFor(m.now, held, s)
 	m.topo.crdt.put(s)
-	m.share(m.conns.byPeer[name])
+	c := m.conns.byPeer[name]
+	m.share(c)
+	if entered && c != nil {
+		m.dialler.remember(m, c)
+	}
 	m.rivalNamed(s)
 	if held != nil {
 		m.resendAround(&held.Record, &s.Record)

@@ -9,22 +9,28 @@ import (
 	"weave.example/weave/peer/wire"
 )
 
-// restarted returns a bench with the state that another one saved.
-func restarted(t *testing.T, b *bench, cfg Config) *bench {
-	t.Helper()
+// saved returns the state that a bench has saved.
+func (b *bench) saved() (saved Saved) {
+	b.t.Helper()
 	kept := map[string][]byte{}
 	for _, s := range b.all.Save {
 		kept[s.Key] = s.Value
 	}
-	var saved Saved
 	for k, v := range kept {
 		if v == nil {
 			continue
 		}
 		if err := saved.Restore(k, v); err != nil {
-			t.Fatal(err)
+			b.t.Fatal(err)
 		}
 	}
+	return saved
+}
+
+// restarted returns a bench with the state that another one saved.
+func restarted(t *testing.T, b *bench, cfg Config) *bench {
+	t.Helper()
+	saved := b.saved()
 	cfg.Pins, cfg.PinsUsed, cfg.Rulings, cfg.Version = saved.Pins, saved.PinsUsed, saved.Rulings, saved.Version
 	cfg.Contacts = saved.Contacts
 	return newBench(t, cfg)

@@ -3,6 +3,7 @@ package peer
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -36,6 +37,17 @@ type Saved struct {
 	Addresses []string // for Config.KnownAddresses after a crash
 	Original  []byte   // for Config.Original
 	HadPeer   bool     // set when the last pin has expired
+}
+
+// Members returns the pins of the peers that have been in the network, without those that have only visited.
+func (s *Saved) Members() map[Name]PublicKey {
+	members := maps.Clone(s.Pins)
+	for _, c := range s.Contacts {
+		if c.visitor && members[c.Name] == c.Key {
+			delete(members, c.Name)
+		}
+	}
+	return members
 }
 
 // Restore loads one saved key and value. It ignores unknown keys. For an unreadable value it returns an error and leaves s unchanged.

@@ -174,7 +174,7 @@ func (s *Secrets) spread(ctx context.Context, sent map[peer.Name]resend) error {
 		return nil
 	}
 	saved := savedMesh(s.mesh.Store, meshPrefix, slog.New(slog.DiscardHandler)) // unreadable entries were logged at start
-	s.guests = keysOf(saved.Pins)                                               // all hosts that have been in the network
+	s.guests = keysOf(saved.Members())
 	s.log.Info("the network has a password now", "peers", len(v.Peers))
 	return s.change(ctx, own)
 }

@@ -116,7 +116,7 @@ type probation struct {
 func (p *probation) open(st *store.Store, m Memory) {
 	switch mark, _ := st.Get(keyRestored); string(mark) {
 	case restoredUnconfirmed:
-		p.known = keysOf(m.Mesh.Pins)
+		p.known = keysOf(m.Mesh.Members())
 	case restoredBeforeJoin:
 		p.warning.Store(new(textBeforeJoin))
 	default:

@@ -59,7 +59,7 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	s.retired.Store(new(storedSecrets(l.Store, keyRetired)))
 	s.doubts.Store(new(recallDoubts(l.Store)))
 	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll {
-		s.guests = keysOf(m.Mesh.Pins)
+		s.guests = keysOf(m.Mesh.Members())
 	}
 	l.Transport.SetPSKs(PSKsOf(s.list), s.guests)
 	if s.offer != "" {
