@@ -59,6 +59,64 @@ func TestRefusedJoinSaysWhatToRun(t *testing.T) {
 	refusedInvitation(t, h[0], []string{"join", stale}, "was withdrawn") // it was made for the trial
 }
 
+// A join that fails after the host has connected leaves no member behind. The network got its password while it ran, so it admits its
+// members without one.
+func TestFailedJoinStaysFailed(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	failedJoinStaysFailed(t, "")
+}
+
+// The previous release takes such a host for a member, so the host must refuse it.
+func TestFailedJoinStaysFailedBesidePreviousRelease(t *testing.T) {
+	area.In(t, area.Releases)
+	t.Parallel()
+	failedJoinStaysFailed(t, releaseBinary(t, previousRelease))
+}
+
+func failedJoinStaysFailed(t *testing.T, membersBin string) {
+	h := newLab(t, lab.Config{Hosts: 3}).Hosts
+	members := h[:2]
+	inviter := h[0]
+	joiner := h[2]
+	for _, m := range members {
+		m.Bin = membersBin
+		launch(t, m, inviter.IP)
+	}
+	waitMesh(t, members...)
+	attached(t, inviter)
+	good(t, inviter.Policy(foundersPolicy))
+	invitation := invitationOf(t, inviter)
+	allPrint(t, members, " 2 of 2 ", "password", "list")
+	launch(t, joiner)
+	good(t, joiner.Policy("default deny\n"))
+
+	resume, err := h[1].Stall() // the joiner waits for its answer
+	must(t, err)
+	defer resume()
+	var attempt sync.WaitGroup
+	attempt.Go(func() { joiner.Weave("join", "--force", invitation) })
+	outputHas(t, inviter, "status peers", "(host3)", true)
+	must(t, joiner.KillAll())
+	attempt.Wait()
+	resume()
+	must(t, joiner.KillAll()) // the command may have started the daemon again
+	good(t, joiner.Weave("launch", "--resume"))
+	if membersBin == "" {
+		consistsOf(t, members...)
+	}
+
+	run(t, inviter, "stop")
+	good(t, inviter.Weave("launch", "--resume"))
+	inviter.Weave("connect", joiner.IP) // it may warn of the refusal
+	prints(t, joiner.IP+`:6783 +failed .*password`, inviter.Weave, "status", "connections")
+	prints(t, "^default deny$", joiner.Weave, "policy", "show")
+	prints(t, "^$", joiner.Weave, "password", "list")
+
+	good(t, joiner.Weave("join", "--force", invitation))
+	waitMesh(t, h...)
+}
+
 // A host takes the network's range, also where the default one would be refused, and keeps it.
 func TestJoinTakesTheRange(t *testing.T) {
 	area.In(t, area.Hosts)

@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"log/slog"
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -11,7 +12,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// A join that is not final leaves no trace, whatever the daemon has saved of the network by then.
+// A join that is not final leaves only the IDs of its passwords, whatever the daemon has saved of the network by then.
 func TestAbortJoin(t *testing.T) {
 	for _, final := range []bool{false, true} {
 		st := newStore(t)
@@ -21,7 +22,7 @@ func TestAbortJoin(t *testing.T) {
 		}
 		want := st.List("")
 		var m Memory
-		if err := m.BeginJoin(st, &cfg, Pass{at: "host1", secrets: []peer.Secret{{PSK: [32]byte{1}}}}, false, want); err != nil {
+		if err := m.BeginJoin(st, &cfg, Pass{at: "host1", secrets: []peer.Secret{{ID: 7, PSK: [32]byte{1}}}}, false, want); err != nil {
 			t.Fatal(err)
 		}
 		if left := append(st.List(meshPrefix), st.List(keyInvitations)...); len(left) > 0 {
@@ -38,6 +39,13 @@ func TestAbortJoin(t *testing.T) {
 		if err := AbortJoin(st); err != nil {
 			t.Fatal(err)
 		}
+		if shunned := new(Memory).Shunned(st); slices.Contains(shunned, 7) == final {
+			t.Errorf("final: %v; a launch without a password shuns %v", final, shunned)
+		}
+		if shunned := m.Shunned(st); len(shunned) > 0 {
+			t.Errorf("final: %v; a launch with the password shuns %v", final, shunned)
+		}
+		st.Keep(store.Save{Key: keyShunned})
 		if diff := cmp.Diff(want, st.List("")); diff != "" {
 			t.Errorf("final: %v; the state differs (-want +got):\n%s", final, diff)
 		}
