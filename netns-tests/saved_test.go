@@ -94,7 +94,7 @@ func reloads(t *testing.T, n *lab.NS, check func()) (saved string) {
 }
 
 // passing matches what traffic and rewriting change in a ruleset, and the administrator's own rule, which a load may double.
-var passing = regexp.MustCompile(`(fast|crowd)[46]-\d+|meta l4proto (tcp|udp) |\t# count \d+|\t\tcounter accept\n`)
+var passing = regexp.MustCompile(`(fast|crowd|spill|renewed)[46]-\d+|meta l4proto (tcp|udp) |\t# count \d+|\t\tcounter accept\n`)
 
 // ruleLines returns the sorted lines of a host's ruleset, without what is passing.
 func ruleLines(t *testing.T, h *lab.Host) []string {

@@ -34,35 +34,64 @@ func ipFrame(from, to *kernelEnd, src, dst string, proto byte, body []byte) []by
 	return slices.Concat(to.mac, from.mac, []byte{8, 0}, h, body)
 }
 
+// echoFrame is an ICMP echo request or reply in a frame.
+func echoFrame(from, to *kernelEnd, src, dst string, kind byte) []byte {
+	return ipFrame(from, to, src, dst, 1, []byte{kind, 0, 0, 0, 0, 7, 0, 1})
+}
+
+const (
+	floodedSize = 1024 // of the flow table
+	// The addresses of web, db and other.
+	webIP, dbIP, otherIP = "10.0.0.1", "10.0.0.2", "10.0.0.3"
+	synFlag, ackFlag     = 2, 0x10
+)
+
+// flooded is a bridge with a small flow table.
+type flooded struct {
+	t              *testing.T
+	host           *netlink.Host
+	web, db, other *kernelEnd
+	sent           int
+}
+
+func openFlooded(t *testing.T, policy string) *flooded {
+	h := openBridge(t, netlink.Config{PolicyFlows: floodedSize})
+	b := &flooded{t: t, host: h, web: openEnd(t, h, webIP+"/24"), db: openEnd(t, h, dbIP+"/24"), other: openEnd(t, h, otherIP+"/24")}
+	b.set(policy)
+	return b
+}
+
+func (b *flooded) set(text string) {
+	b.t.Helper()
+	doc, err := filter.Parse(text)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	if err := b.host.SetPolicy(KernelPolicy(doc, filter.NewMembers(doc))); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func (b *flooded) want(pass bool, what string, from, to *kernelEnd, frame []byte) {
+	b.t.Helper()
+	b.sent++
+	if crosses(b.t, from, to, frame, b.sent) != pass {
+		b.t.Errorf("%s: passes is %v", what, !pass)
+	}
+}
+
 // When a flood fills the flow table, allowed flows still get replies, denied ones stay blocked, and the overflow is counted.
 func TestMoreFlowsThanRoom(t *testing.T) {
-	h := openBridge(t, netlink.Config{PolicyFlows: 64})
-	web, db := openEnd(t, h, "10.0.0.1/24"), openEnd(t, h, "10.0.0.2/24")
-	set := func(text string) {
-		t.Helper()
-		doc, err := filter.Parse(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := h.SetPolicy(KernelPolicy(doc, filter.NewMembers(doc))); err != nil {
-			t.Fatal(err)
-		}
-	}
-	number := 0
-	want := func(pass bool, what string, from, to *kernelEnd, frame []byte) {
-		t.Helper()
-		number++
-		if crosses(t, from, to, frame, number) != pass {
-			t.Errorf("%s: passes is %v", what, !pass)
-		}
-	}
-	const a, b = "10.0.0.1", "10.0.0.2"
-	set("allow 10.0.0.1 -> 10.0.0.2 tcp,udp 80\ndefault deny\n")
-	const syn, ack = 2, 0x10
+	bridge := openFlooded(t, "allow 10.0.0.1 -> 10.0.0.2 tcp,udp 80\nallow 10.0.0.1 -> 10.0.0.2 icmp\ndefault deny\n")
+	web := bridge.web
+	db := bridge.db
+	want := bridge.want
+	const a, b = webIP, dbIP
+	const syn, ack = synFlag, ackFlag
 	want(true, "a connection while there is room", web, db, tcpFrame(web, db, a, b, 999, 80, syn))
 	want(true, "its answer", db, web, tcpFrame(db, web, b, a, 80, 999, syn|ack))
 	want(true, "what follows", web, db, tcpFrame(web, db, a, b, 999, 80, ack))
-	for port := range 300 {
+	for port := range floodedSize + 200 {
 		want(true, "one of a flood", web, db, tcpFrame(web, db, a, b, uint16(10000+port), 80, syn))
 	}
 	want(true, "a connection without room", web, db, tcpFrame(web, db, a, b, 2000, 80, syn))
@@ -77,20 +106,36 @@ func TestMoreFlowsThanRoom(t *testing.T) {
 	want(true, "UDP", web, db, udpFrame(web, db, a, b, 2000, 80))
 	want(true, "its answer", db, web, udpFrame(db, web, b, a, 80, 2000))
 	want(false, "a datagram to a service of the client", db, web, udpFrame(db, web, b, a, 80, 53))
-	want(false, "a datagram to an ephemeral port, while none has asked", db, web, udpFrame(db, web, b, a, 80, 40000))
-	for port := range 300 {
-		want(true, "a datagram of a flood", web, db, udpFrame(web, db, a, b, uint16(40000+port), 80))
-	}
-	want(true, "the answer to the last", db, web, udpFrame(db, web, b, a, 80, 40299))
-	want(false, "a datagram to a service of the client, after that", db, web, udpFrame(db, web, b, a, 80, 11211))
+	want(true, "UDP from an ephemeral port", web, db, udpFrame(web, db, a, b, 40000, 80))
+	want(true, "its answer", db, web, udpFrame(db, web, b, a, 80, 40000))
+	want(false, "a datagram to another ephemeral port", db, web, udpFrame(db, web, b, a, 80, 40001))
+	want(true, "a ping", web, db, echoFrame(web, db, a, b, 8))
+	want(true, "its answer", db, web, echoFrame(db, web, b, a, 0))
+	want(false, "a ping the other way", db, web, echoFrame(db, web, b, a, 8))
 	want(false, "another port", web, db, tcpFrame(web, db, a, b, 2000, 81, syn))
-	counts, err := h.PolicyCounts()
+	counts, err := bridge.host.PolicyCounts()
 	if err != nil || counts[filter.CountUntracked].Packets < 200 {
 		t.Errorf("%d packets were counted as untracked: %v", counts[filter.CountUntracked].Packets, err)
 	}
-	set("deny 10.0.0.1 -> 10.0.0.2 tcp 80\nallow 10.0.0.1 -> 10.0.0.2 udp 80\ndefault deny\n")
+	bridge.set("deny 10.0.0.1 -> 10.0.0.2 tcp 80\nallow 10.0.0.1 -> 10.0.0.2 udp 80\ndefault deny\n")
 	want(false, "an answer to what is not allowed any more", db, web, tcpFrame(db, web, b, a, 80, 2000, ack))
 	want(false, "what follows of the connection of before", web, db, tcpFrame(web, db, a, b, 2000, 80, ack))
 	want(true, "what still is", web, db, udpFrame(web, db, a, b, 2000, 80))
 	want(true, "its answer", db, web, udpFrame(db, web, b, a, 80, 2000))
+}
+
+// A client that opens more flows than all sets hold takes no replies from another one. Its busy flow does not use up its own share.
+func TestFloodSparesOtherClients(t *testing.T) {
+	b := openFlooded(t, "allow * -> 10.0.0.2\ndefault deny\n")
+	for port := range uint16(3 * floodedSize) {
+		b.want(true, "a segment of a scan", b.web, b.db, tcpFrame(b.web, b.db, webIP, dbIP, 999, 1+port, synFlag))
+		b.want(true, "a datagram of a scan", b.web, b.db, udpFrame(b.web, b.db, webIP, dbIP, 999, 1+port))
+	}
+	for range floodedSize {
+		b.want(true, "a datagram of a stream", b.other, b.db, udpFrame(b.other, b.db, otherIP, dbIP, 40000, 443))
+	}
+	b.want(true, "a connection", b.other, b.db, tcpFrame(b.other, b.db, otherIP, dbIP, 40001, 80, synFlag))
+	b.want(true, "its answer", b.db, b.other, tcpFrame(b.db, b.other, dbIP, otherIP, 80, 40001, synFlag|ackFlag))
+	b.want(true, "a datagram", b.other, b.db, udpFrame(b.other, b.db, otherIP, dbIP, 40001, 53))
+	b.want(true, "its answer", b.db, b.other, udpFrame(b.db, b.other, dbIP, otherIP, 53, 40001))
 }

@@ -130,7 +130,7 @@ func (p *program) first(f *family) {
 	flows := f.set("flows")
 	p.rule(c, f.icmpIs(f.echoReply), f.echoKey(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
 	p.rule(c, f.key(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
-	p.rule(c, f.noPorts(), nft.IsNot(f.spare(), f.icmp), f.bareKey(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
+	p.rule(c, f.bare(), f.bareKey(true), nft.InSet(flows, nft.R0), nft.Goto(f.set("redo")))
 	p.rule(c, nft.Jump(f.set("uncrowd")))
 	if !p.ofPods() {
 		p.hairpinReplies(f, c)
@@ -139,6 +139,9 @@ func (p *program) first(f *family) {
 	p.rule(c, nft.Jump(f.set("whole")))
 	p.rule(c, nft.Goto(f.set("rules")))
 }
+
+// bare matches the protocols whose flows have a bareKey.
+func (f *family) bare() nft.Expr { return nft.Seq(f.noPorts(), nft.IsNot(f.spare(), f.icmp)) }
 
 func (f *family) noPorts() nft.Expr {
 	return nft.Seq(
@@ -264,8 +267,7 @@ func (p *program) note(f *family, c string, back bool) {
 		remember(f.protoIs(proto), f.key(back), nil, once)
 	}
 	remember(f.icmpIs(echo), f.echoKey(back), nil, once)
-	others := nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP), nft.IsNot(f.spare(), f.icmp))
-	remember(others, f.bareKey(back), nil, once)
+	remember(f.bare(), f.bareKey(back), nil, once)
 	if !back {
 		p.crowd(f, c)
 	}

@@ -1,53 +1,83 @@
 package firewall
 
 import (
+	"time"
+
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/netlink/nft"
-	"weave.example/weave/stack/tally"
 )
 
-// A flood can fill the flow sets. The set crowd4-N then records further flows with only a part of the client's port, so that a flood of
-// one service needs few elements. No reply can open a TCP connection, so TCP's keys keep nothing of the port. A datagram can reach any open
-// port, so its key keeps the whole port unless that is ephemeral. A server thus never reaches a service at a lower port of its client.
-const (
-	noBits       = 0
-	ephemeralBit = tally.FirstEphemeral // all such ports have it
+// A flood can fill the flow sets. Two further sets then let replies to new flows pass:
+//
+//   - spill4-N holds UDP and SCTP. A datagram can reach any open port, so the key is whole, and the element expires soon.
+//   - crowd4-N holds the other flows, without the client's port or the echo's identifier. A flood of one service thus needs one element.
+//     The server gains nothing by that, because no reply can open a TCP connection.
+//
+// A client's rate of writes limits it to a part of each set, so its flood costs only its own replies. A busy flow is written once in a
+// period, when renewed4-N lacks it, and its element lasts for two.
+
+// An overflow is one of those sets.
+type overflow struct {
+	kind   string
+	period time.Duration // for which a reply passes at least
+}
+
+var (
+	crowdSet = overflow{"crowd", time.Minute}
+	spillSet = overflow{"spill", 3 * time.Second}
 )
 
-// crowd records a flow that the flow sets have no space for.
+// overflowShares is the number of flooding clients that an overflow set has room for.
+const overflowShares = 4
+
+// rate returns a client's writes per second to a set of a size. The burst and the kernel's collection of expired elements each add a second.
+func (o overflow) rate(size uint32) uint32 {
+	seconds := uint32(2*o.period/time.Second) + 2
+	return max(size/overflowShares/seconds, 1)
+}
+
+// An overflowKind is a kind of flow, as it appears in one direction.
+type overflowKind struct {
+	set        overflow
+	match, key nft.Expr
+}
+
+// overflowKinds returns the kinds of first packets, or with back of replies.
+func (f *family) overflowKinds(back bool) []overflowKind {
+	segment := f.tcpFlags(tcpFIN|tcpRST, false)
+	echo := f.echo
+	if back {
+		segment = f.tcpFlags(tcpACK|tcpRST, true)
+		echo = f.echoReply
+	}
+	return []overflowKind{
+		{crowdSet, segment, nft.Seq(f.key(back), nft.Mask(f.keySport(), 0, 0))},
+		{crowdSet, f.icmpIs(echo), f.bareKey(back)},
+		{crowdSet, f.bare(), f.bareKey(back)},
+		{spillSet, f.protoIs(unix.IPPROTO_UDP), f.key(back)},
+		{spillSet, f.protoIs(unix.IPPROTO_SCTP), f.key(back)},
+	}
+}
+
+// crowd records and counts a flow that the flow sets have no space for.
 func (p *program) crowd(f *family, c string) {
-	record := nft.Seq(nft.Change(nft.SetUpdate, p.current(f, "crowd"), flowCrowd), nft.CountIn(countUntracked), nft.Accept())
-	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, false), f.crowdKey(false, noBits), record)
-	for _, key := range f.datagramKeys(false) {
-		p.rule(c, key, record)
+	renewed := p.current(f, "renewed")
+	for _, k := range f.overflowKinds(false) {
+		var within nft.Expr
+		if !p.unrecorded { // otherwise the kernel cannot limit rates
+			rate := k.set.rate(p.fw.flowLimit)
+			within = nft.WithinLimitBy(f.set(k.set.kind+"rate"), uint64(rate), rate)
+		}
+		write := nft.Change(nft.SetUpdate, p.current(f, k.set.kind), 2*k.set.period)
+		p.rule(c, k.match, k.key, nft.NotInSet(renewed, nft.R0), within, write, nft.Change(nft.SetAdd, renewed, k.set.period))
+		p.rule(c, k.match, nft.CountIn(countUntracked), nft.Accept())
 	}
 }
 
 // uncrowd accepts replies to those flows.
 func (p *program) uncrowd(f *family) {
-	c := f.set("uncrowd")
-	accept := nft.Seq(nft.InSet(p.current(f, "crowd"), nft.R0), nft.Accept())
-	p.rule(c, f.tcpFlags(tcpACK|tcpRST, true), f.crowdKey(true, noBits), accept)
-	for _, key := range f.datagramKeys(true) {
-		p.rule(c, key, accept)
+	for _, k := range f.overflowKinds(true) {
+		p.rule(f.set("uncrowd"), k.match, k.key, nft.InSet(p.current(f, k.set.kind), nft.R0), nft.Goto(f.set("needed")))
 	}
-}
-
-// datagramKeys returns the alternative matches for UDP and SCTP, each with its key.
-func (f *family) datagramKeys(back bool) (list []nft.Expr) {
-	client := uint32(0)
-	if back {
-		client = 2
-	}
-	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
-		ephemeral := nft.Seq(nft.Transport(client, 2, f.spare()), nft.Compare(unix.NFT_CMP_GTE, f.spare(), nft.U16(tally.FirstEphemeral)...))
-		list = append(list, nft.Seq(f.protoIs(proto), ephemeral, f.crowdKey(back, ephemeralBit)), nft.Seq(f.protoIs(proto), f.key(back)))
-	}
-	return list
-}
-
-// crowdKey is like key, but keeps only some bits of the client's port.
-func (f *family) crowdKey(back bool, bits uint16) nft.Expr {
-	return nft.Seq(f.key(back), nft.Mask(f.keySport(), nft.U16(bits)...))
 }

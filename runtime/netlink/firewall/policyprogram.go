@@ -29,7 +29,7 @@ import (
 //	                 └► allowed4     records the flow
 //
 // flows4 holds all unexpired flows, and fast4-N those that generation N of the policy and its members has allowed. A key is the source,
-// destination, protocol and ports of a flow's first packet. crowd4-N holds the flows that did not fit, see policycrowd.go. The chains
+// destination, protocol and ports of a flow's first packet. See policycrowd.go for the flows that do not fit. The chains
 // and sets for IPv6 have 6 in place of 4.
 //
 // Each generation has its own sets, because a flush would miss the elements that packets renew while the transaction is under way.
@@ -43,7 +43,6 @@ const (
 
 	flowSynSent   = 30 * time.Second // timeout for TCP until the server accepts
 	flowOnce      = 60 * time.Second // for other protocols until the second packet
-	flowCrowd     = 60 * time.Second
 	flowNew       = 180 * time.Second
 	flowTCP       = 3 * time.Hour
 	flowClosed    = 60 * time.Second
@@ -239,6 +238,8 @@ func (p *program) dynamicSet(f *family, kind string) nft.Set {
 	switch kind {
 	case "turned":
 		s.KeyType, s.KeyLen = nft.Concat(f.Type, nft.TypeProto, nft.TypePort), f.Size+8
+	case "crowdrate", "spillrate":
+		s.KeyType, s.KeyLen, s.Timeout = f.Type, f.Size, time.Second
 	case "midway":
 		s.KeyType, s.KeyLen, s.Timeout = nft.TypeProto, 1, midwayTime
 	case "inflight":
@@ -250,7 +251,7 @@ func (p *program) dynamicSet(f *family, kind string) nft.Set {
 // generationSets registers the dynamic sets of the present generation.
 func (p *program) generationSets() {
 	for _, f := range families {
-		for _, kind := range []string{"fast", "crowd"} {
+		for _, kind := range []string{"fast", crowdSet.kind, spillSet.kind, "renewed"} {
 			s := p.dynamicSet(f, kind)
 			s.Name = p.current(f, kind)
 			p.constants[s.Name] = constantSet{spec: s}
@@ -269,7 +270,7 @@ func (p *program) dynamicSets() {
 }
 
 var (
-	dynamicKinds = []string{"flows", "half", "cut", "turned", "led", "midway", "inflight"}
+	dynamicKinds = []string{"flows", "half", "cut", "turned", "led", "midway", "inflight", "crowdrate", "spillrate"}
 	denialKinds  = []string{deniedSet.name, deniedSet.bare().name, missedSet.name, budgetKind}
 )
 

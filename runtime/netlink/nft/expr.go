@@ -181,7 +181,16 @@ func CountBy(set string) Expr {
 
 // OverLimitBy matches the packets beyond a rate per second. Each element of a dynamic set has its own budget; its key begins at R0.
 func OverLimitBy(set string, rate uint64, burst uint32) Expr {
-	limit := &expr.Limit{Type: expr.LimitTypePkts, Rate: rate, Unit: expr.LimitTimeSecond, Burst: burst, Over: true}
+	return limitBy(set, rate, burst, true)
+}
+
+// WithinLimitBy is like OverLimitBy, but matches the other packets. It matches none of a new key if the set is full.
+func WithinLimitBy(set string, rate uint64, burst uint32) Expr {
+	return limitBy(set, rate, burst, false)
+}
+
+func limitBy(set string, rate uint64, burst uint32, over bool) Expr {
+	limit := &expr.Limit{Type: expr.LimitTypePkts, Rate: rate, Unit: expr.LimitTimeSecond, Burst: burst, Over: over}
 	return Expr{&expr.Dynset{Operation: SetUpdate, SetName: set, SrcRegKey: R0, Exprs: Expr{limit}}}
 }
 
