@@ -155,6 +155,12 @@ func TestPolicyOfServices(t *testing.T) {
 			}
 			set("allow gate -> web,db tcp,udp 80\nallow clients -> gate tcp,udp 8080,5432\ndefault deny\n")
 			s.are(t, "8080", "host1 host2 outside near far", "stranger web")
+			eventually(t, soon, func() error { // or a busy proxy would fill the set
+				if led := nft(t, one, "list set bridge weave-policy led4"); strings.Contains(led, "expires 2h") || !strings.Contains(led, "expires") {
+					return fmt.Errorf("want only short timeouts for the hairpin connections that have ended:\n%s", led)
+				}
+				return nil
+			})
 			s.are(t, "8081", "host1 host2 outside", "stranger near")
 			s.are(t, "5432", "near far", "stranger web")
 			set("allow clients -> *\ndefault deny\n")

@@ -1,11 +1,14 @@
 package policies
 
 import (
+	"context"
 	"encoding/binary"
 	"net/netip"
 	"slices"
 	"testing"
+	"time"
 
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
 )
@@ -26,12 +29,18 @@ func udpFrame(from, to *kernelEnd, src, dst string, sport, dport uint16) []byte 
 func ipFrame(from, to *kernelEnd, src, dst string, proto byte, body []byte) []byte {
 	h := []byte{0x45, 0, 0, byte(20 + len(body)), 0, 1, 0, 0, 64, proto, 0, 0}
 	h = slices.Concat(h, netip.MustParseAddr(src).AsSlice(), netip.MustParseAddr(dst).AsSlice())
+	setChecksum(h)
+	return slices.Concat(to.mac, from.mac, []byte{8, 0}, h, body)
+}
+
+// setChecksum completes an IPv4 header.
+func setChecksum(h []byte) {
+	clear(h[10:12])
 	var sum uint32
 	for i := 0; i < 20; i += 2 {
 		sum += uint32(binary.BigEndian.Uint16(h[i:]))
 	}
 	binary.BigEndian.PutUint16(h[10:], ^uint16(sum+sum>>16))
-	return slices.Concat(to.mac, from.mac, []byte{8, 0}, h, body)
 }
 
 // echoFrame is an ICMP echo request or reply in a frame.
@@ -138,4 +147,33 @@ func TestFloodSparesOtherClients(t *testing.T) {
 	b.want(true, "its answer", b.db, b.other, tcpFrame(b.db, b.other, dbIP, otherIP, 80, 40001, synFlag|ackFlag))
 	b.want(true, "a datagram", b.other, b.db, udpFrame(b.other, b.db, otherIP, dbIP, 40001, 53))
 	b.want(true, "its answer", b.db, b.other, udpFrame(b.db, b.other, dbIP, otherIP, 53, 40001))
+}
+
+// A stream of fragmented datagrams keeps no room once they have passed.
+func TestFragmentsFreeTheirRoom(t *testing.T) {
+	b := openFlooded(t, "allow * -> 10.0.0.2\ndefault deny\n")
+	var id uint16
+	passes := func() bool {
+		id++
+		ok := true
+		for _, offset := range []uint16{0x2000, 1} { // the first fragment, and the last
+			frame := udpFrame(b.web, b.db, webIP, dbIP, 999, 2049)
+			binary.BigEndian.PutUint16(frame[18:], id)
+			binary.BigEndian.PutUint16(frame[20:], offset)
+			setChecksum(frame[14:34])
+			b.sent++
+			ok = crosses(t, b.web, b.db, frame, b.sent) && ok
+		}
+		return ok
+	}
+	for range floodedSize {
+		if !passes() {
+			t.Fatalf("datagram %d does not pass", id)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), filter.FlowFragments*time.Second/2)
+	defer cancel()
+	if !wait.Until(ctx, 100*time.Millisecond, passes) {
+		t.Error("no further datagram passes")
+	}
 }

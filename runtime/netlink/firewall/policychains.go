@@ -87,7 +87,7 @@ func (p *program) dropTagged(chain string) {
 func (p *program) known(f *family) {
 	c, fast, flows := f.set("known"), p.current(f, "fast"), f.set("flows")
 	forth, back := f.key(false), f.key(true)
-	notTCP := nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP))
+	notTCP := f.notTCP()
 	longer := func(by time.Duration) nft.Expr { // by is the longest timeout of the protocol, see expire
 		return nft.Seq(nft.Change(nft.SetUpdate, fast, by), nft.Change(nft.SetUpdate, flows, by), nft.Accept())
 	}
@@ -111,7 +111,7 @@ func (p *program) known(f *family) {
 // fragments accepts later fragments if the first one was accepted, and records the first fragments of known flows.
 func (p *program) fragments(f *family) {
 	c := f.set("pieces")
-	p.rule(c, f.laterFragment(), f.fragmentKey(), nft.InSet(f.set("cut"), nft.R0), nft.Accept())
+	p.rule(c, f.laterFragment(), f.fragmentKey(), nft.InSet(f.set("cut"), nft.R0), nft.Change(nft.SetUpdate, f.set("cut"), flowNextFragment), nft.Accept())
 	p.rule(c, f.laterFragment(), nft.CountIn(countFragments), p.drop())
 	known := nft.Seq(nft.InSet(p.current(f, "fast"), nft.R0), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments), nft.Accept())
 	p.rule(c, f.key(false), known)
@@ -138,6 +138,10 @@ func (p *program) first(f *family) {
 	p.midway(f, c)
 	p.rule(c, nft.Jump(f.set("whole")))
 	p.rule(c, nft.Goto(f.set("rules")))
+}
+
+func (f *family) notTCP() nft.Expr {
+	return nft.Seq(nft.L4Proto(f.spare()), nft.IsNot(f.spare(), unix.IPPROTO_TCP))
 }
 
 // bare matches the protocols whose flows have a bareKey.

@@ -39,7 +39,9 @@ func (p *program) closing(f *family, back bool) {
 	for _, key := range []nft.Expr{own, f.key(true)} {
 		p.rule(c, key, nft.InSet(half, nft.R0), expire(half, flowClosed))
 	}
-	p.rule(c, f.key(back), nft.Change(nft.SetDelete, fast, 0), expire(flows, flowClosed))
+	led := f.set("led")
+	hairpin := nft.Seq(nft.InSet(led, nft.R0), nft.Change(nft.SetUpdate, led, flowClosed))
+	p.rule(c, f.key(back), nft.Change(nft.SetDelete, fast, 0), expire(flows, flowClosed), hairpin)
 	p.rule(c, nft.Accept())
 }
 

@@ -31,9 +31,9 @@ var (
 // overflowShares is the number of flooding clients that an overflow set has room for.
 const overflowShares = 4
 
-// rate returns a client's writes per second to a set of a size. The burst and the kernel's collection of expired elements each add a second.
+// rate returns a client's writes per second to a set of a size. Its burst is that of one more second.
 func (o overflow) rate(size uint32) uint32 {
-	seconds := uint32(2*o.period/time.Second) + 2
+	seconds := uint32((2*o.period+nft.SweepInterval)/time.Second) + 1
 	return max(size/overflowShares/seconds, 1)
 }
 

@@ -78,7 +78,11 @@ func (p *program) host() {
 func (p *program) hairpins(f *family) {
 	c := f.set("turned")
 	p.rule(c, f.serviceKey(false), nft.Change(nft.SetUpdate, f.set("turned"), flowTCP))
-	p.rule(c, f.key(false), nft.Change(nft.SetUpdate, f.set("led"), flowTCP))
+	led := f.set("led")
+	unclosed := nft.Seq(f.key(true), nft.NotInSet(f.set("half"), nft.R0)) // by the server; see closing
+	p.rule(c, f.tcpFlags(tcpSYN, true), f.key(false), expire(led, flowSynSent))
+	p.rule(c, f.tcpFlags(tcpSYN, false), unclosed, f.key(false), nft.Change(nft.SetUpdate, led, flowTCP))
+	p.rule(c, f.notTCP(), f.key(false), nft.Change(nft.SetUpdate, led, flowNew))
 	p.rule(c, f.key(false), nft.InSet(p.current(f, "fast"), nft.R0), nft.Goto(f.set("known")))
 	p.rule(c, f.serviceKey(false), nft.JumpBy(f.set("reach")))
 	p.rule(c, nft.Goto(f.set("known")))

@@ -47,6 +47,8 @@ const (
 	flowTCP       = 3 * time.Hour
 	flowClosed    = 60 * time.Second
 	flowFragments = 30 * time.Second
+	// flowNextFragment replaces flowFragments from the second fragment on. A stream of large datagrams would otherwise fill the set.
+	flowNextFragment = time.Second
 )
 
 // Names of the counters that belong to no rule.

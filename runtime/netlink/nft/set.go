@@ -10,6 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// SweepInterval is how long an expired element may still take room in its set.
+const SweepInterval = 5 * time.Second
+
 // Set describes a set, or with NFT_SET_MAP in Flags a verdict map.
 type Set struct {
 	Name    string
@@ -62,7 +65,7 @@ func (b *Batch) AddSet(s Set) {
 		}
 		if s.Timeout > 0 {
 			a.u64(unix.NFTA_SET_TIMEOUT, uint64(s.Timeout.Milliseconds()))
-			a.u32(unix.NFTA_SET_GC_INTERVAL, 5000)
+			a.u32(unix.NFTA_SET_GC_INTERVAL, uint32(SweepInterval.Milliseconds()))
 		}
 	})
 }
