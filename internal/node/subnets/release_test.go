@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -178,5 +179,16 @@ func TestRevokedOffer(t *testing.T) {
 		if err := s.Accept(ctx, []netip.Prefix{p}, Offered); !errors.Is(err, ErrInUse) {
 			t.Errorf("Accept(%s) = %v, want it in use", p, err)
 		}
+	}
+}
+
+// A request that the daemon's stop ends does not blame other hosts.
+func TestTakeDuringStop(t *testing.T) {
+	allocator, _ := subnetstest.Rings()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := open(allocator).Offer(ctx, span, netip.Prefix{}, span.Addr().Next(), nil)
+	if err == nil || !strings.HasSuffix(err.Error(), "try again once weave runs") {
+		t.Errorf("the error is %v", err)
 	}
 }
