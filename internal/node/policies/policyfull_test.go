@@ -49,7 +49,7 @@ func echoFrame(from, to *kernelEnd, src, dst string, kind byte) []byte {
 }
 
 const (
-	floodedSize = 1024 // of the flow table
+	floodedSize = 4096 // of the flow table
 	// The addresses of web, db and other.
 	webIP, dbIP, otherIP = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 	synFlag, ackFlag     = 2, 0x10
@@ -126,7 +126,9 @@ func TestMoreFlowsThanRoom(t *testing.T) {
 	if err != nil || counts[filter.CountUntracked].Packets < 200 {
 		t.Errorf("%d packets were counted as untracked: %v", counts[filter.CountUntracked].Packets, err)
 	}
-	bridge.set("deny 10.0.0.1 -> 10.0.0.2 tcp 80\nallow 10.0.0.1 -> 10.0.0.2 udp 80\ndefault deny\n")
+	bridge.set("deny 10.0.0.1 -> 10.0.0.2 tcp 80\nallow 10.0.0.1 -> 10.0.0.2 udp 80\nallow 10.0.0.1 -> 10.0.0.2 icmp\ndefault deny\n")
+	want(true, "a ping after the change", web, db, echoFrame(web, db, a, b, 8))
+	want(true, "its answer", db, web, echoFrame(db, web, b, a, 0))
 	want(false, "an answer to what is not allowed any more", db, web, tcpFrame(db, web, b, a, 80, 2000, ack))
 	want(false, "what follows of the connection of before", web, db, tcpFrame(web, db, a, b, 2000, 80, ack))
 	want(true, "what still is", web, db, udpFrame(web, db, a, b, 2000, 80))

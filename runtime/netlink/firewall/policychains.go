@@ -245,13 +245,12 @@ func (p *program) errors(f *family) {
 func (p *program) note(f *family, c string, back bool) {
 	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))
 	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), f.key(back), nft.InSet(f.set("flows"), nft.R0), nft.Goto(f.closingChain(back)))
-	remember := func(match, key, only nft.Expr, timeout time.Duration) {
-		if !back {
-			p.rule(c, match, key, only, expire(f.set("flows"), timeout))
+	rememberTCP := func(match nft.Expr, timeout time.Duration) {
+		if !back { // a known connection keeps its timeout
+			p.rule(c, match, f.key(false), nft.NotInSet(f.set("flows"), nft.R0), expire(f.set("flows"), timeout))
 		}
-		p.rule(c, match, key, expire(p.current(f, "fast"), timeout), nft.Accept())
+		p.rule(c, match, f.key(back), expire(p.current(f, "fast"), timeout), nft.Accept())
 	}
-	isNew := nft.NotInSet(f.set("flows"), nft.R0) // a known TCP connection keeps its timeout
 	once, echo := flowOnce, f.echo
 	if back { // the flow has had a reply
 		once, echo = flowNew, f.echoReply
@@ -264,14 +263,20 @@ func (p *program) note(f *family, c string, back bool) {
 		p.rule(c, f.opens(), f.key(true), nft.Change(nft.SetDelete, f.set("flows"), 0), nft.Change(nft.SetDelete, p.current(f, "fast"), 0))
 		asks := nft.Seq(f.loadFlags(tcpFIN|tcpSYN|tcpRST), nft.Is(f.spare(), tcpSYN))
 		p.rule(c, asks, f.reopen())
-		remember(asks, f.key(false), isNew, flowSynSent)
+		rememberTCP(asks, flowSynSent)
 	}
-	remember(f.tcpFlags(tcpFIN|tcpRST, false), f.key(back), isNew, flowNew) // it may be the last segment
+	rememberTCP(f.tcpFlags(tcpFIN|tcpRST, false), flowNew) // it may be the last segment
+	remember := func(match, key nft.Expr) {
+		if !back { // a full set ends the rule: replies without ports are looked up only there, and in the overflow sets
+			key = nft.Seq(key, expire(f.set("flows"), once))
+		}
+		p.rule(c, match, key, expire(p.current(f, "fast"), once), nft.Accept())
+	}
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
-		remember(f.protoIs(proto), f.key(back), nil, once)
+		remember(f.protoIs(proto), f.key(back))
 	}
-	remember(f.icmpIs(echo), f.echoKey(back), nil, once)
-	remember(f.bare(), f.bareKey(back), nil, once)
+	remember(f.icmpIs(echo), f.echoKey(back))
+	remember(f.bare(), f.bareKey(back))
 	if !back {
 		p.crowd(f, c)
 	}

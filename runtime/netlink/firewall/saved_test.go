@@ -117,7 +117,7 @@ func checkUnsaved(t *testing.T, saved string) {
 			want[at("error")] = 6   // quoted packets
 			want[at("pieces")] = 3  // fragments
 			want[at("needed")] = 1  // a fragment
-			want[at("allowed")] = 3 // a fragment, and echo requests
+			want[at("allowed")] = 2 // a fragment, and an echo request
 			want[at("answer")] = 2  // a fragment, and an echo reply
 			want[at("first")] = 1   // an echo reply
 			if table == "bridge weave-policy" {
