@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
 )
 
@@ -29,4 +30,18 @@ func TestFullTableIsAFailure(t *testing.T) {
 	check(2, 1)
 	l.doc = nil
 	check(2, 0)
+}
+
+// What the kernel has counted before the daemon's start is no failure.
+func TestEarlierOverflowIsNoFailure(t *testing.T) {
+	board, log := failure.NewBoard(slog.New(slog.DiscardHandler))
+	defer board.Close()
+	l := &Loop{log: log, doc: &filter.Document{}}
+	l.Bridge = new(netlink.Host)
+	for failures, count := range []uint64{1000, 1001} {
+		l.noteCounted(count)
+		if got := board.Texts(); len(got) != failures {
+			t.Errorf("at the count %d, the failures are %q", count, got)
+		}
+	}
 }

@@ -66,6 +66,7 @@ type Loop struct {
 	confirmations
 
 	untracked struct { // the counter's last value, and until when the table counts as full
+		read  bool
 		count uint64
 		until time.Time
 	}

@@ -196,9 +196,20 @@ func (l *Loop) Show() api.PolicyStatus {
 	for _, name := range filter.CountNames {
 		s.Other = append(s.Other, api.PolicyCount{Text: name, Packets: counts[name].Packets, Bytes: counts[name].Bytes})
 	}
-	l.noteUntracked(counts[filter.CountUntracked].Packets)
+	if c, read := counts[filter.CountUntracked]; read {
+		l.noteCounted(c.Packets)
+	}
 	l.Shown.Store(&s)
 	return s
+}
+
+// noteCounted is like noteUntracked for a reading. The kernel's counter outlives a daemon, so its first value shows no overflow.
+func (l *Loop) noteCounted(count uint64) {
+	if l.Bridge != nil && !l.untracked.read {
+		l.untracked.count = count
+	}
+	l.untracked.read = true
+	l.noteUntracked(count)
 }
 
 // noteUntracked reports a failure while the flow table overflows. count is the value of its counter.
