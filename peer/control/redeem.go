@@ -14,8 +14,8 @@ import (
 // listener's second transport message. Then both ends close.
 
 // errNoGrant means that another host has already used the invitation, or that our key is refused.
-var errNoGrant = errors.New("the invitation was for one host and has let another one in: 'weave invite' makes a new one. " +
-	"If this host has left the network or was removed, it needs 'weave leave --force' instead")
+var errNoGrant = errors.New("the invitation does not admit this host. If it was for one host and has let another one in, 'weave invite' makes a new one. " +
+	"If this host has left the network or was removed, it needs 'weave leave --force' first")
 
 // sendGrant sends the credentials to an invited dialler and closes the connection.
 func (t *Transport) sendGrant(tcp *net.TCPConn, s session) {
