@@ -1,14 +1,17 @@
 package netnstests
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/netns-tests/lab"
 )
 
@@ -94,14 +97,11 @@ func failedJoinStaysFailed(t *testing.T, membersBin string) {
 	resume, err := h[1].Stall() // the joiner waits for its answer
 	must(t, err)
 	defer resume()
-	var attempt sync.WaitGroup
-	attempt.Go(func() { joiner.Weave("join", "--force", invitation) })
+	j := rootOf(t, joiner).start("exec weave join --force " + invitation)
 	outputHas(t, inviter, "status peers", "(host3)", true)
-	must(t, joiner.KillAll())
-	attempt.Wait()
+	must(t, j.cmd.Process.Signal(os.Interrupt))
+	bad(t, j.wait(), "weave runs as before")
 	resume()
-	must(t, joiner.KillAll()) // the command may have started the daemon again
-	good(t, joiner.Weave("launch", "--resume"))
 	if membersBin == "" {
 		consistsOf(t, members...)
 	}
@@ -115,6 +115,32 @@ func failedJoinStaysFailed(t *testing.T, membersBin string) {
 
 	good(t, joiner.Weave("join", "--force", invitation))
 	waitMesh(t, h...)
+}
+
+// A join that is interrupted while the host gives way completes, and says so.
+func TestJoinInterruptedLate(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 2}).Hosts
+	launch(t, h[0])
+	launch(t, h[1])
+	good(t, h[0].Policy(foundersPolicy))
+	good(t, h[1].Policy("default deny\n"))
+	j := rootOf(t, h[1]).start("exec weave join " + invitationOf(t, h[0]))
+	ctx, cancel := context.WithTimeout(t.Context(), settle)
+	defer cancel()
+	if !wait.Until(ctx, time.Millisecond, func() bool {
+		kept, _ := filepath.Glob(filepath.Join(h[1].StateDir, "policy-before-join-*"))
+		return len(kept) > 0
+	}) {
+		t.Fatal("the policy does not give way")
+	}
+	_ = j.cmd.Process.Signal(os.Interrupt) // the command may have ended
+	if r := j.wait(); !strings.Contains(r.Stdout+r.Stderr, "has joined") {
+		t.Errorf("want a join: %v", r)
+	}
+	consistsOf(t, h...)
+	allPrint(t, h, "icmp", "policy", "show")
 }
 
 // A host takes the network's range, also where the default one would be refused, and keeps it.

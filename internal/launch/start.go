@@ -114,6 +114,15 @@ func (h *Host) Background(ctx context.Context, opts Options, given Saved, check 
 	return h.conclude(ctx, opts.Node, instance, !unitFails)
 }
 
+// JoinedAnyway reports whether the daemon of a launch that has ended with err had completed its join by then. It waits for that daemon's end.
+func (h *Host) JoinedAnyway(ctx context.Context, err error, invitation string) bool {
+	if !errors.Is(err, errInterrupted) && !errors.Is(err, ErrDied) {
+		return false
+	}
+	h.waitGone(context.WithoutCancel(ctx), stopTimeout)
+	return node.JoinedWith(h.Dirs.State, invitation)
+}
+
 // conclude ends a launch whose daemon runs in the background. It prints the ID or a sentence, saves a port that launch had to choose, and prepares the
 // engines. It starts the front only if units work.
 func (h *Host) conclude(ctx context.Context, cfg config.Config, instance string, unitsWork bool) error {
@@ -243,6 +252,7 @@ func (h *Host) startSupervisor(opts Options, instance string) (*os.File, error) 
 	if err != nil {
 		return nil, fmt.Errorf("launch: %w", os.NewSyscallError("socketpair", err))
 	}
+	_ = unix.SetNonblock(fds[0], true) // or a pending read would keep the link open after Close; it cannot fail on a new socket
 	ours, theirs := os.NewFile(uintptr(fds[0]), "link"), os.NewFile(uintptr(fds[1]), "link")
 	defer theirs.Close()
 	cmd := exec.Command(sandbox.Executable())

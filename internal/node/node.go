@@ -290,7 +290,7 @@ func (n *node) run(ctx context.Context) error {
 	carriers, carrying := errgroup.WithContext(carrying)
 	n.parts.run(carrying, carriers, carry, carry)
 
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := n.entry.Linger(ctx)
 	defer cancel()
 	context.AfterFunc(carrying, cancel) // stop the other loops if one of these fails
 	cores, deciding := errgroup.WithContext(ctx)

@@ -88,6 +88,12 @@ func RestoredWithout(stateDir, invitation string) bool {
 	return mesh.RestoredWithout(state, invitation)
 }
 
+// JoinedWith reports whether the state has completed a join with the invitation.
+func JoinedWith(stateDir, invitation string) bool {
+	state, _ := store.Peek(config.Paths{State: stateDir}.Store()) // it may be missing
+	return mesh.JoinedWith(state, invitation)
+}
+
 // LastMachine describes the machine on which the state last ran, even while a daemon has it open. See mesh.LastMachine.
 func LastMachine(stateDir string) (macs []string, otherSystem bool) {
 	return mesh.LastMachine(config.Paths{State: stateDir}.Store())

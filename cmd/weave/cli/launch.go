@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -74,12 +75,18 @@ func (inv *invocation) start(c *cli.Context) error {
 		}
 		return inv.Foreground(opts)
 	}
+	invitation := opts.Node.Invitation
+	joins := invitation != "" && !opts.StandingInvitation && !node.JoinedWith(inv.Dirs.State, invitation)
 	err = inv.Background(c.Context, opts, given, func(out console.Streams) error {
 		early := *inv
 		early.Streams = out
 		return early.checkHost(c, opts)
 	})
-	if errors.Is(err, launch.ErrDied) && opts.Node.Invitation != "" && !opts.StandingInvitation {
+	switch {
+	case joins && inv.JoinedAnyway(c.Context, err, invitation):
+		inv.Warn("the join was complete by then, so weave starts again; 'weave log' says what has given way to the network")
+		return inv.Background(context.WithoutCancel(c.Context), opts, given, func(console.Streams) error { return nil })
+	case joins && errors.Is(err, launch.ErrDied):
 		return errors.New(textNotJoined)
 	}
 	return err

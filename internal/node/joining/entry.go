@@ -33,6 +33,8 @@ const (
 	// otherTargetsTime is how long hosts that never had a peer wait for targets that may be in a network.
 	otherTargetsTime = time.Second
 	retryInterval    = 2 * time.Second
+	// lingerTime limits how long an entry delays the daemon's stop.
+	lingerTime = 5 * time.Second
 )
 
 // Host holds the dependencies of an Entry and a Return.
@@ -80,11 +82,12 @@ type Entry struct {
 	Host
 	Door *mesh.Door // nil if the host is no newcomer
 
-	mu      sync.Mutex
-	busy    bool
-	notes   []string // that no user has read
-	failure error    // of the last attempt
-	policy  string   // the file with the policy that has given way without an invitation
+	mu                 sync.Mutex
+	busy               bool
+	entering, stopping bool     // see Linger
+	notes              []string // that no user has read
+	failure            error    // of the last attempt
+	policy             string   // the file with the policy that has given way without an invitation
 }
 
 // Join enters the network whose invitation this host has used, and makes the join final. past is false if there is nothing to compare.
@@ -185,6 +188,28 @@ func (e *Entry) look(ctx context.Context) (*Sight, error) {
 		depth = WithClients
 	}
 	return Look(ctx, e.Door.Link(), e.Identity, depth)
+}
+
+// Linger returns a context that ends after ctx, once this host is no longer entering a network. An entry changes interfaces and the engines'
+// networks, which an aborted join cannot restore.
+func (e *Entry) Linger(ctx context.Context) (context.Context, context.CancelFunc) {
+	if e.Door == nil {
+		return context.WithCancel(ctx)
+	}
+	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	context.AfterFunc(ctx, func() {
+		defer cancel()
+		limited, release := context.WithTimeout(own, lingerTime)
+		defer release()
+		wait.Until(limited, pollInterval, func() (idle bool) {
+			e.locked(func() {
+				e.stopping = true
+				idle = !e.entering
+			})
+			return idle
+		})
+	})
+	return own, cancel
 }
 
 // Await implements mesh.Loop.Entry.

@@ -74,6 +74,16 @@ func (e *Entry) Check(ctx context.Context, s *Sight, terms Terms) error {
 
 // enter yields to a network and opens the door. s is nil if this host has no state.
 func (e *Entry) enter(ctx context.Context, s *Sight, terms Terms) (err error) {
+	var stopping bool
+	e.locked(func() {
+		stopping = e.stopping
+		e.entering = !stopping
+	})
+	if stopping {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	defer e.locked(func() { e.entering = false })
 	var conflicts []compare.Conflict
 	if s != nil {
 		if conflicts, err = e.yield(ctx, s, terms); err != nil {

@@ -52,6 +52,12 @@ func (m *Memory) Joined(st *store.Store, cfg *config.Config) bool {
 	return true
 }
 
+// JoinedWith reports whether a state has completed a join with the invitation.
+func JoinedWith(state map[string][]byte, invitation string) bool {
+	in, err := peer.ParseInvitation(invitation)
+	return err == nil && state[keyUnjoin] == nil && strings.HasPrefix(string(state[keyJoined]), markOf(in))
+}
+
 // HadPeer reports whether this host has been in a network with others.
 func (m *Memory) HadPeer() bool { return m.Mesh.HadPeer || len(m.Mesh.Pins)+len(m.Mesh.Rulings) > 0 }
 
