@@ -147,8 +147,7 @@ func (h *Host) TakeLaunch(ctx context.Context) (taken bool, err error) {
 	}
 	ctx, stop := wait.Interruptible(ctx)
 	defer stop()
-	ready := make(chan struct{})
-	go listen(rest, ready, stop)
+	ctx, ready := whileWanted(ctx, rest)
 	launch.Options.instance = launch.Instance
 	launch.Options.Node.Departs = h.departure(false)
 	h.Dirs.Own()

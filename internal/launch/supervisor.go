@@ -90,8 +90,7 @@ func (h *Host) superviseWith(opts Options, link *os.File) error {
 	defer stop()
 	log := h.Dirs.SideLog(opts.Level)
 	instance := os.Getenv(envInstance)
-	ready := make(chan struct{})
-	go listen(link, ready, stop)
+	ctx, ready := whileWanted(ctx, link)
 	s := supervisor{
 		ready: ready, noRestart: opts.NoRestart, log: log, now: time.Now, after: time.After,
 		command: func(again bool) *exec.Cmd { return h.daemonCommand(opts, again, instance) },
@@ -141,6 +140,15 @@ func (s *supervisor) run(ctx context.Context) error {
 		}
 		delay = min(max(2*delay, firstDelay), longDelay)
 	}
+}
+
+// whileWanted returns a context that also ends if the launch is interrupted, and a channel that is closed once the launch has succeeded.
+// Signals stay handled after an interruption, so the SIGTERM that follows it does not kill the process.
+func whileWanted(ctx context.Context, link io.ReadWriter) (context.Context, chan struct{}) {
+	ctx, unwanted := context.WithCancel(ctx)
+	ready := make(chan struct{})
+	go listen(link, ready, unwanted)
+	return ctx, ready
 }
 
 // listen waits for msgReady from the launch command. If the link closes first, the launch was interrupted, and listen calls unwanted.
