@@ -447,6 +447,24 @@ test_life_cycle() {
     podman exec weave weave attach c2'
 }
 
+# join_interrupted ends a join while the host's policy gives way. The unit's daemon must complete it.
+join_interrupted() {
+  local h
+  for h in host1 host2; do
+    booted $h
+    shell $h "$install_new; weave launch"
+  done
+  shell host1 'seq -f "allow 10.32.0.1 -> 10.32.0.2 tcp %g" 1000 >/tmp/policy; echo "default deny" >>/tmp/policy; weave policy set /tmp/policy' # takes a while to apply
+  shell host2 'echo "default deny" >/tmp/policy; weave policy set /tmp/policy'
+  shell host2 "env --default-signal=INT weave join $(on host1 weave invite | cut -d ' ' -f 4) >/tmp/said 2>&1 &"'
+    until compgen -G "/var/lib/weave/policy-before-join-*" || ! kill -0 $!; do :; done
+    kill -INT $! || true
+    wait
+    cat /tmp/said
+    grep -q "has joined" /tmp/said'
+  await says established on host1 weave status connections
+}
+
 # weave_net_files writes stand-ins for Weave Net's script and for the unit that its users have. The script notes its calls.
 weave_net_files() {
   local dir=$tmp/packages/weave-net
@@ -559,5 +577,8 @@ end_hosts
 start_hosts "life cycle" 2
 test_life_cycle
 test_weave_net
+end_hosts
+start_hosts "interrupted join" 2
+check "a join that is interrupted late completes" join_interrupted
 end_hosts
 test_migration
