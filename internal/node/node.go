@@ -290,13 +290,17 @@ func (n *node) run(ctx context.Context) error {
 	carriers, carrying := errgroup.WithContext(carrying)
 	n.parts.run(carrying, carriers, carry, carry)
 
-	ctx, cancel := n.entry.Linger(ctx)
+	wanted := ctx
+	ctx, cancel := n.entry.Linger(wanted)
 	defer cancel()
 	context.AfterFunc(carrying, cancel) // stop the other loops if one of these fails
 	cores, deciding := errgroup.WithContext(ctx)
 	n.parts.run(deciding, cores, decide, decide)
 	g, ctx := errgroup.WithContext(deciding)
 	n.parts.run(ctx, g, decide+1, enter)
+	if wanted.Err() != nil { // as after a failed join, which must not look ready
+		<-ctx.Done()
+	}
 	resident.GiveBack() // frees the memory used during the start
 	if ctx.Err() == nil {
 		n.ready.Store(true)

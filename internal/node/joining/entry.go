@@ -82,12 +82,13 @@ type Entry struct {
 	Host
 	Door *mesh.Door // nil if the host is no newcomer
 
-	mu                 sync.Mutex
-	busy               bool
-	entering, stopping bool     // see Linger
-	notes              []string // that no user has read
-	failure            error    // of the last attempt
-	policy             string   // the file with the policy that has given way without an invitation
+	mu      sync.Mutex
+	busy    bool
+	notes   []string // that no user has read
+	failure error    // of the last attempt
+	policy  string   // the file with the policy that has given way without an invitation
+
+	entering, stopping bool // see Linger
 }
 
 // Join enters the network whose invitation this host has used, and makes the join final. past is false if there is nothing to compare.
