@@ -53,7 +53,7 @@ var (
 	plainName    = regexp.MustCompile(`^[a-zA-Z_.][\w./-]*$`)
 
 	// commented matches the rules that nft.Unsaved lists: those with a field that has no type, the lookup of ports, and the queue of iptables.
-	commented = regexp.MustCompile(`@th,\d{2,}|icmp(v6)? id|@cut[46]|vmap @ports|queue |NFQUEUE`)
+	commented = regexp.MustCompile(`@th,\d{2,}|icmp(v6)? id|@cut(spill)?[46]|vmap @ports|queue |NFQUEUE`)
 )
 
 // checkWords checks that every nft reads the names in weave's saved tables, and that no further rule becomes a comment.

@@ -151,31 +151,37 @@ func TestFloodSparesOtherClients(t *testing.T) {
 	b.want(true, "its answer", b.db, b.other, udpFrame(b.db, b.other, dbIP, otherIP, 53, 40001))
 }
 
-// A stream of fragmented datagrams keeps no room once they have passed.
+// A stream of fragmented datagrams goes on when it has filled their set, and a slow datagram from before still arrives.
 func TestFragmentsFreeTheirRoom(t *testing.T) {
 	b := openFlooded(t, "allow * -> 10.0.0.2\ndefault deny\n")
-	var id uint16
-	passes := func() bool {
-		id++
-		ok := true
-		for _, offset := range []uint16{0x2000, 1} { // the first fragment, and the last
-			frame := udpFrame(b.web, b.db, webIP, dbIP, 999, 2049)
-			binary.BigEndian.PutUint16(frame[18:], id)
-			binary.BigEndian.PutUint16(frame[20:], offset)
-			setChecksum(frame[14:34])
-			b.sent++
-			ok = crosses(t, b.web, b.db, frame, b.sent) && ok
-		}
-		return ok
+	const first, last = 0x2000, 1
+	passes := func(id, offset uint16) bool {
+		frame := udpFrame(b.web, b.db, webIP, dbIP, 999, 2049)
+		binary.BigEndian.PutUint16(frame[18:], id)
+		binary.BigEndian.PutUint16(frame[20:], offset)
+		setChecksum(frame[14:34])
+		b.sent++
+		return crosses(t, b.web, b.db, frame, b.sent)
 	}
-	for range floodedSize {
-		if !passes() {
+	var id uint16
+	next := func() bool {
+		id++
+		return passes(id, first) && passes(id, last)
+	}
+	for range 2 * floodedSize {
+		if !next() {
 			t.Fatalf("datagram %d does not pass", id)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), filter.FlowFragments*time.Second/2)
 	defer cancel()
-	if !wait.Until(ctx, 100*time.Millisecond, passes) {
+	if !wait.Until(ctx, 100*time.Millisecond, next) {
 		t.Error("no further datagram passes")
+	}
+	if !passes(1, last) {
+		t.Error("a late fragment of the first datagram does not pass")
+	}
+	if passes(id+1, last) {
+		t.Error("a fragment passes without its first one")
 	}
 }

@@ -22,6 +22,7 @@ func (p *program) chains() {
 	for _, f := range p.families() {
 		p.first(f)
 		p.needed(f)
+		p.cutting(f)
 		p.whole(f)
 		p.redo(f)
 		p.denied(f)
@@ -108,12 +109,28 @@ func (p *program) known(f *family) {
 	p.rule(c, nft.Goto(f.set("first")))
 }
 
+// fragmentSets hold the packets whose first fragment was accepted. A stream of large datagrams fills the first set. The second one keeps
+// up with it, because its elements expire soon.
+var fragmentSets = []struct {
+	kind    string
+	timeout time.Duration
+}{{"cut", flowFragments}, {"cutspill", spillSet.period}}
+
+// cutting records a first fragment in the first of the fragmentSets that has room.
+func (p *program) cutting(f *family) {
+	for _, s := range fragmentSets {
+		p.rule(f.set("cutting"), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set(s.kind), s.timeout), nft.Return())
+	}
+}
+
 // fragments accepts later fragments if the first one was accepted, and records the first fragments of known flows.
 func (p *program) fragments(f *family) {
 	c := f.set("pieces")
-	p.rule(c, f.laterFragment(), f.fragmentKey(), nft.InSet(f.set("cut"), nft.R0), nft.Change(nft.SetUpdate, f.set("cut"), flowNextFragment), nft.Accept())
+	for _, s := range fragmentSets {
+		p.rule(c, f.laterFragment(), f.fragmentKey(), nft.InSet(f.set(s.kind), nft.R0), nft.Accept())
+	}
 	p.rule(c, f.laterFragment(), nft.CountIn(countFragments), p.drop())
-	known := nft.Seq(nft.InSet(p.current(f, "fast"), nft.R0), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments), nft.Accept())
+	known := nft.Seq(nft.InSet(p.current(f, "fast"), nft.R0), nft.Goto(f.set("needed")))
 	p.rule(c, f.key(false), known)
 	p.rule(c, f.opens(), nft.Return()) // a SYN is never a reply
 	p.rule(c, f.key(true), known)
@@ -243,7 +260,7 @@ func (p *program) errors(f *family) {
 
 // note records a first fragment and the flow, and accepts the packet. If the flow sets are full, it falls back to crowd.
 func (p *program) note(f *family, c string, back bool) {
-	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))
+	p.rule(c, f.firstFragment(), nft.Jump(f.set("cutting")))
 	p.rule(c, f.tcpFlags(tcpFIN|tcpRST, true), f.key(back), nft.InSet(f.set("flows"), nft.R0), nft.Goto(f.closingChain(back)))
 	rememberTCP := func(match nft.Expr, timeout time.Duration) {
 		if !back { // a known connection keeps its timeout
@@ -310,6 +327,6 @@ func (p *program) dhcp(f *family, c string) {
 // needed accepts a packet without consulting the rules, and records a first fragment.
 func (p *program) needed(f *family) {
 	c := f.set("needed")
-	p.rule(c, f.firstFragment(), f.fragmentKey(), nft.Change(nft.SetUpdate, f.set("cut"), flowFragments))
+	p.rule(c, f.firstFragment(), nft.Jump(f.set("cutting")))
 	p.rule(c, nft.Accept())
 }

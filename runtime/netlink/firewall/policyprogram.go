@@ -47,8 +47,6 @@ const (
 	flowTCP       = 3 * time.Hour
 	flowClosed    = 60 * time.Second
 	flowFragments = 30 * time.Second
-	// flowNextFragment replaces flowFragments from the second fragment on. A stream of large datagrams would otherwise fill the set.
-	flowNextFragment = time.Second
 )
 
 // Names of the counters that belong to no rule.
@@ -272,7 +270,7 @@ func (p *program) dynamicSets() {
 }
 
 var (
-	dynamicKinds = []string{"flows", "half", "cut", "turned", "led", "midway", "inflight", "crowdrate", "spillrate"}
+	dynamicKinds = []string{"flows", "half", "cut", "cutspill", "turned", "led", "midway", "inflight", "crowdrate", "spillrate"}
 	denialKinds  = []string{deniedSet.name, deniedSet.bare().name, missedSet.name, budgetKind}
 )
 

@@ -115,10 +115,10 @@ func checkUnsaved(t *testing.T, saved string) {
 		for _, f := range families {
 			at := func(chain string) string { return table + " " + f.set(chain) }
 			want[at("error")] = 6   // quoted packets
-			want[at("pieces")] = 3  // fragments
-			want[at("needed")] = 1  // a fragment
-			want[at("allowed")] = 2 // a fragment, and an echo request
-			want[at("answer")] = 2  // a fragment, and an echo reply
+			want[at("pieces")] = 2  // later fragments
+			want[at("cutting")] = 2 // first fragments
+			want[at("allowed")] = 1 // an echo request
+			want[at("answer")] = 1  // an echo reply
 			want[at("first")] = 1   // an echo reply
 			if table == "bridge weave-policy" {
 				want[at("first")] += len(f.errorTypes) // quoted packets of hairpins
