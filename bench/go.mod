@@ -1,6 +1,6 @@
 module weave.example/weave/bench
 
-go 1.26.8
+go 1.27.5
 
 require (
 	github.com/vishvananda/netlink v1.3.1

@@ -2,9 +2,9 @@ package faults
 
 import (
 	"encoding/binary"
+	"net/netip"
 	"slices"
 
-	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 )
 
@@ -32,7 +32,7 @@ func (m Match) selects(p packet) bool {
 // A packet is the IP packet in a frame. It is zero for other frames.
 type packet struct {
 	protocol uint8
-	src, dst tcpip.Address
+	src, dst netip.Addr
 	// transport is the transport header with its data. Only a packet's first fragment has it.
 	transport []byte
 }
@@ -81,13 +81,13 @@ func resets(frame []byte) (forth, back []byte) {
 }
 
 // tcpFrame returns a frame with a TCP segment that has no data.
-func tcpFrame(ethernet []byte, src, dst tcpip.Address, fields header.TCPFields) []byte {
+func tcpFrame(ethernet []byte, src, dst netip.Addr, fields header.TCPFields) []byte {
 	const size, hops = header.TCPMinimumSize, 64
 	tcp := make(header.TCP, size)
 	fields.DataOffset = size
 	tcp.Encode(&fields)
 	tcp.SetChecksum(^tcp.CalculateChecksum(header.PseudoHeaderChecksum(TCP, src, dst, size)))
-	if src.Len() == header.IPv6AddressSize {
+	if src.Is6() {
 		ip := make(header.IPv6, header.IPv6MinimumSize)
 		ip.Encode(&header.IPv6Fields{PayloadLength: size, TransportProtocol: TCP, HopLimit: hops, SrcAddr: src, DstAddr: dst})
 		return slices.Concat[[]byte](ethernet, ip, tcp)

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 )
 
@@ -19,7 +18,7 @@ func segment(v6 bool, fields header.TCPFields) []byte {
 	if v6 {
 		src, dst, kind = "fd00::1", "fd00::2", []byte{0x86, 0xdd}
 	}
-	ip := func(text string) tcpip.Address { return tcpip.AddrFromSlice(netip.MustParseAddr(text).AsSlice()) }
+	ip := netip.MustParseAddr
 	from, to := address(0), address(1)
 	return tcpFrame(slices.Concat(to[:], from[:], kind), ip(src), ip(dst), fields)
 }

@@ -95,10 +95,7 @@ func (h *Host) AddAddress(p netip.Prefix) error {
 }
 
 func (h *Host) addToStack(p netip.Prefix) error {
-	pa := tcpip.ProtocolAddress{
-		Protocol:          protocolOf(p.Addr()),
-		AddressWithPrefix: tcpip.AddressWithPrefix{Address: toAddress(p.Addr()), PrefixLen: p.Bits()},
-	}
+	pa := tcpip.ProtocolAddress{Protocol: protocolOf(p.Addr()), AddressWithPrefix: p}
 	if err := h.stack.AddProtocolAddress(nicID, pa, stack.AddressProperties{}); err != nil {
 		return fmt.Errorf("add address %v: %v", p, err)
 	}
@@ -146,7 +143,7 @@ func (h *Host) removeAddress(a netip.Addr) error {
 	if at < 0 {
 		return fmt.Errorf("remove address %v: the host does not have it", a)
 	}
-	if err := h.stack.RemoveAddress(nicID, toAddress(a)); err != nil {
+	if err := h.stack.RemoveAddress(nicID, a); err != nil {
 		return fmt.Errorf("remove address %v: %v", a, err)
 	}
 	h.addrs.Store(set.with(slices.Delete(slices.Clone(set.prefixes), at, at+1)))
@@ -158,17 +155,17 @@ func (h *Host) removeAddress(a netip.Addr) error {
 // route back to another one. Among equal routes the first wins. h.mu must be held.
 func (h *Host) setRoutes() {
 	set := h.addrs.Load()
-	table := []tcpip.Route{{Destination: header.IPv6LinkLocalPrefix.Subnet(), NIC: nicID}}
+	table := []tcpip.Route{{Destination: header.IPv6LinkLocalPrefix, NIC: nicID}}
 	for _, p := range set.prefixes {
-		table = append(table, tcpip.Route{Destination: subnet(p), NIC: nicID, SourceHint: toAddress(p.Addr())})
+		table = append(table, tcpip.Route{Destination: p.Masked(), NIC: nicID, SourceHint: p.Addr()})
 	}
 	if set.service.IsValid() { // after the subnets, so that they take precedence
-		table = append(table, tcpip.Route{Destination: header.IPv4EmptySubnet, NIC: nicID, SourceHint: toAddress(set.service)},
+		table = append(table, tcpip.Route{Destination: header.IPv4EmptySubnet, NIC: nicID, SourceHint: set.service},
 			tcpip.Route{Destination: header.IPv6EmptySubnet, NIC: nicID})
 	}
 	for _, s := range set.sites {
 		if i := slices.IndexFunc(set.prefixes, func(p netip.Prefix) bool { return p.Contains(s.Via) }); i >= 0 {
-			table = append(table, tcpip.Route{Destination: subnet(s.Subnet), Gateway: toAddress(s.Via), NIC: nicID, SourceHint: toAddress(set.prefixes[i].Addr())})
+			table = append(table, tcpip.Route{Destination: s.Subnet.Masked(), Gateway: s.Via, NIC: nicID, SourceHint: set.prefixes[i].Addr()})
 		}
 	}
 	h.stack.SetRouteTable(table)
@@ -176,7 +173,7 @@ func (h *Host) setRoutes() {
 
 // addLinkLocal adds the link-local address derived from the MAC (RFC 4291 appendix A), for neighbour discovery.
 func (h *Host) addLinkLocal() error {
-	a := fromAddress(header.LinkLocalAddr(h.link.mac))
+	a := header.LinkLocalAddr(h.link.mac)
 	if err := h.addToStack(netip.PrefixFrom(a, 64)); err != nil {
 		return err
 	}
@@ -213,20 +210,16 @@ func neighborAdvertisement(mac tcpip.LinkAddress, a netip.Addr) []byte {
 	etherHeader(frame, header.EthernetAddressFromMulticastIPv6Address(to), mac, header.IPv6ProtocolNumber)
 	header.IPv6(frame[etherLen:]).Encode(&header.IPv6Fields{
 		PayloadLength: size, TransportProtocol: header.ICMPv6ProtocolNumber, HopLimit: header.NDPHopLimit,
-		SrcAddr: toAddress(a), DstAddr: to,
+		SrcAddr: a, DstAddr: to,
 	})
 	msg := header.ICMPv6(frame[etherLen+header.IPv6MinimumSize:])
 	msg.SetType(header.ICMPv6NeighborAdvert)
 	na := header.NDPNeighborAdvert(msg.MessageBody())
-	na.SetTargetAddress(toAddress(a))
+	na.SetTargetAddress(a)
 	na.SetOverrideFlag(true)
 	na.Options().Serialize(header.NDPOptionsSerializer{header.NDPTargetLinkLayerAddressOption(mac)})
-	msg.SetChecksum(header.ICMPv6Checksum(header.ICMPv6ChecksumParams{Header: msg, Src: toAddress(a), Dst: to}))
+	msg.SetChecksum(header.ICMPv6Checksum(header.ICMPv6ChecksumParams{Header: msg, Src: a, Dst: to}))
 	return frame
-}
-
-func subnet(p netip.Prefix) tcpip.Subnet {
-	return tcpip.AddressWithPrefix{Address: toAddress(p.Addr()), PrefixLen: p.Bits()}.Subnet()
 }
 
 func protocolOf(a netip.Addr) tcpip.NetworkProtocolNumber {

@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"testing"
 
-	"gvisor.dev/gvisor/pkg/tcpip"
 )
 
 // A Host reaches a site through its router, from its address in the router's subnet.
@@ -17,7 +16,7 @@ func TestSites(t *testing.T) {
 		h := newHost(t, 1, Config{}, netip.MustParsePrefix(c.other))
 		routed := func(want bool) {
 			t.Helper()
-			r, err := h.stack.FindRoute(0, tcpip.Address{}, toAddress(far.Addr()), protocolOf(far.Addr()), false)
+			r, err := h.stack.FindRoute(0, netip.Addr{}, far.Addr(), protocolOf(far.Addr()), false)
 			if (err == nil) != want {
 				t.Fatalf("route to %v: %v", far, err)
 			}
@@ -25,7 +24,7 @@ func TestSites(t *testing.T) {
 				return
 			}
 			defer r.Release()
-			if via, from := fromAddress(r.NextHop()), fromAddress(r.LocalAddress()); via != c.router.Addr() || from != c.own.Addr() {
+			if via, from := r.NextHop(), r.LocalAddress(); via != c.router.Addr() || from != c.own.Addr() {
 				t.Errorf("route to %v via %v from %v", far, via, from)
 			}
 		}

@@ -110,7 +110,7 @@ func (h *Host) announced(a netip.Addr, mac tcpip.LinkAddress) {
 		return
 	}
 	for _, e := range entries {
-		if fromAddress(e.Addr) == a && len(e.LinkAddr) > 0 && e.LinkAddr != mac {
+		if e.Addr == a && len(e.LinkAddr) > 0 && e.LinkAddr != mac {
 			_ = h.stack.RemoveNeighbor(nicID, ipv4.ProtocolNumber, e.Addr)
 		}
 	}

@@ -173,12 +173,12 @@ func (h *Host) local(at netip.AddrPort) error {
 	return nil
 }
 
-// fullAddress converts an address and port for netstack, where an empty address is the wildcard.
+// fullAddress converts an address and port for netstack, where an empty address is the wildcard and no address has a zone.
 func fullAddress(a netip.AddrPort) tcpip.FullAddress {
-	addr := a.Addr().Unmap()
+	addr := a.Addr().Unmap().WithZone("")
 	full := tcpip.FullAddress{Port: a.Port()}
 	if !addr.IsUnspecified() {
-		full.Addr = toAddress(addr)
+		full.Addr = addr
 	}
 	if addr.IsLinkLocalUnicast() || addr.IsLinkLocalMulticast() {
 		full.NIC = nicID
@@ -255,5 +255,5 @@ func (l *listener) Close() error {
 // Addr implements net.Listener.
 func (l *listener) Addr() net.Addr {
 	a, _ := l.ep.GetLocalAddress() // cannot fail for TCP
-	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(fromAddress(a.Addr), a.Port))
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(a.Addr, a.Port))
 }

@@ -205,6 +205,18 @@ func TestReachesItself(t *testing.T) {
 	}
 }
 
+// Users write link-local addresses with a zone. The host has one interface, so the zone has no effect.
+func TestZoneIsIgnored(t *testing.T) {
+	a, b, _ := pair(t, Config{})
+	at := listenOverlay(t, b, b.LinkLocal().WithZone("weave"), echo)
+	c, err := a.DialTCP(testContext(t), netip.AddrPortFrom(b.LinkLocal().WithZone("eth0"), at.Port()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	exchange(t, c, randomBytes(1000))
+}
+
 // A service address is reachable from a subnet that the host is not in. The host claims no other address because of it.
 func TestService(t *testing.T) {
 	a, b, _ := pair(t, Config{})

@@ -121,7 +121,7 @@ func (e *egress) tcp(r *tcp.ForwarderRequest) {
 
 func (e *egress) carryTCP(ctx context.Context, r *tcp.ForwarderRequest) {
 	id := r.ID()
-	owner, to, ok := e.allowed("tcp", fromAddress(id.RemoteAddress), fromAddress(id.LocalAddress), id.LocalPort)
+	owner, to, ok := e.allowed("tcp", id.Remote.Addr(), id.Local.Addr(), id.Local.Port())
 	if !ok || !e.pending.take(owner) {
 		r.Complete(true)
 		return
@@ -188,7 +188,7 @@ func (e *egress) handshake(ctx context.Context, r *tcp.ForwarderRequest) *Conn {
 // udp starts a session. It runs synchronously in Port.WriteV, so that the following datagrams find the session.
 func (e *egress) udp(r *udp.ForwarderRequest) bool {
 	id := r.ID()
-	owner, to, ok := e.allowed("udp", fromAddress(id.RemoteAddress), fromAddress(id.LocalAddress), id.LocalPort)
+	owner, to, ok := e.allowed("udp", id.Remote.Addr(), id.Local.Addr(), id.Local.Port())
 	if !ok || !e.udps.take(owner) {
 		return false // port unreachable
 	}

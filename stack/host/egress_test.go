@@ -38,7 +38,7 @@ func withEgress(t testing.TB, limits Limits, cfg EgressConfig) (gateway, contain
 
 // routeVia gives a host that plays a container a default route.
 func routeVia(h *Host, gateway netip.Addr) {
-	h.stack.AddRoute(tcpip.Route{Destination: subnet(netip.PrefixFrom(gateway, 0)), Gateway: toAddress(gateway), NIC: nicID})
+	h.stack.AddRoute(tcpip.Route{Destination: netip.PrefixFrom(gateway, 0).Masked(), Gateway: gateway, NIC: nicID})
 }
 
 // limit changes the limit per owner.

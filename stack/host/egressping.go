@@ -151,7 +151,7 @@ func (e *egress) reply(s *pingSession, msg []byte) {
 	copy(out, msg)
 	binary.BigEndian.PutUint16(out[4:], s.key.id)
 	binary.BigEndian.PutUint16(out[2:], 0)
-	from, to := toAddress(s.key.dst), toAddress(s.key.src)
+	from, to := s.key.dst, s.key.src
 	if v4 {
 		h := header.IPv4(ip)
 		h.Encode(&header.IPv4Fields{

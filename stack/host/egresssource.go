@@ -52,9 +52,9 @@ func (s *sources) resolve(pkt *stack.PacketBuffer) tcpip.LinkAddress {
 	var to netip.Addr
 	switch b := pkt.NetworkHeader().Slice(); {
 	case pkt.NetworkProtocolNumber == header.IPv4ProtocolNumber && len(b) >= header.IPv4MinimumSize:
-		to = fromAddress(header.IPv4(b).DestinationAddress())
+		to = header.IPv4(b).DestinationAddress()
 	case pkt.NetworkProtocolNumber == header.IPv6ProtocolNumber && len(b) >= header.IPv6MinimumSize:
-		to = fromAddress(header.IPv6(b).DestinationAddress())
+		to = header.IPv6(b).DestinationAddress()
 	}
 	if src, ok := s.get(to); ok {
 		return src.mac

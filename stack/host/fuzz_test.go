@@ -53,7 +53,7 @@ func fuzzSeeds() [][]byte {
 		etherHeader(frame, "\x02\x00\x00\x00\x00\x01", peerMAC, header.IPv4ProtocolNumber)
 		header.IPv4(frame[etherLen:]).Encode(&header.IPv4Fields{
 			TotalLength: uint16(len(frame) - etherLen), TTL: 64, Protocol: proto,
-			SrcAddr: toAddress(addrB.Addr()), DstAddr: toAddress(dst),
+			SrcAddr: addrB.Addr(), DstAddr: dst,
 		})
 		copy(frame[etherLen+header.IPv4MinimumSize:], body)
 		return packet(frame)

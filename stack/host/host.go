@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -179,13 +178,4 @@ func (h *Host) Close() {
 	}
 	h.out.close()
 	h.pipes.close()
-}
-
-// toAddress converts an address for netstack.
-func toAddress(addr netip.Addr) tcpip.Address { return tcpip.AddrFromSlice(addr.AsSlice()) }
-
-// fromAddress is the inverse of toAddress.
-func fromAddress(a tcpip.Address) netip.Addr {
-	addr, _ := netip.AddrFromSlice(a.AsSlice())
-	return addr
 }

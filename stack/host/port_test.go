@@ -326,7 +326,7 @@ func TestOnASwitch(t *testing.T) {
 func (h *Host) knows(a netip.Addr) tcpip.LinkAddress {
 	entries, _ := h.stack.Neighbors(nicID, protocolOf(a))
 	for _, e := range entries {
-		if fromAddress(e.Addr) == a {
+		if e.Addr == a {
 			return e.LinkAddr
 		}
 	}

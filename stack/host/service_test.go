@@ -17,7 +17,7 @@ func datagram(from *Host, to netip.Addr) []byte {
 	ip := header.IPv4(frame[etherLen:])
 	ip.Encode(&header.IPv4Fields{
 		TotalLength: size, TTL: 64, Protocol: uint8(header.UDPProtocolNumber),
-		SrcAddr: toAddress(netip.MustParseAddr("10.32.0.9")), DstAddr: toAddress(to),
+		SrcAddr: netip.MustParseAddr("10.32.0.9"), DstAddr: to,
 	})
 	ip.SetChecksum(^ip.CalculateChecksum())
 	header.UDP(ip.Payload()).Encode(&header.UDPFields{SrcPort: 5353, DstPort: 53, Length: header.UDPMinimumSize})

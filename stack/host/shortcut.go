@@ -87,7 +87,7 @@ const (
 // reserve returns the source address that the stack would use, with a free port. It reserves the pair in the stack.
 func (h *Host) reserve(held *ports.Reservation, to netip.AddrPort) netip.AddrPort {
 	proto := protocolOf(to.Addr())
-	route, terr := h.stack.FindRoute(nicID, tcpip.Address{}, toAddress(to.Addr()), proto, false)
+	route, terr := h.stack.FindRoute(nicID, netip.Addr{}, to.Addr(), proto, false)
 	if terr != nil {
 		return netip.AddrPort{}
 	}
@@ -95,11 +95,11 @@ func (h *Host) reserve(held *ports.Reservation, to netip.AddrPort) netip.AddrPor
 	route.Release()
 	for range portTries {
 		*held = ports.Reservation{
-			Networks: []tcpip.NetworkProtocolNumber{proto}, Transport: tcp.ProtocolNumber, Addr: from,
-			Port: uint16(firstPort + h.lastPort.Add(1)%portCount), Dest: tcpip.FullAddress{Addr: toAddress(to.Addr()), Port: to.Port()},
+			Networks: []tcpip.NetworkProtocolNumber{proto}, Transport: tcp.ProtocolNumber,
+			Local: netip.AddrPortFrom(from, uint16(firstPort+h.lastPort.Add(1)%portCount)), Dest: to,
 		}
 		if _, terr := h.stack.ReservePort(h.stack.SecureRNG(), *held, nil); terr == nil {
-			return netip.AddrPortFrom(fromAddress(from), held.Port)
+			return held.Local
 		}
 	}
 	return netip.AddrPort{}

@@ -149,7 +149,7 @@ func TestSegments(t *testing.T) {
 	ip := header.IPv6(frame[etherLen:])
 	tcp := header.TCP(ip[header.IPv6MinimumSize:])
 	if size != len(frame)+7 || len(tcp) != header.TCPMinimumSize || !tcp.Flags().Contains(header.TCPFlagSyn) ||
-		tcp.SourcePort() != 40000 || tcp.DestinationPort() != 443 || fromAddress(ip.DestinationAddress()) != to.Addr() {
+		tcp.SourcePort() != 40000 || tcp.DestinationPort() != 443 || ip.DestinationAddress() != to.Addr() {
 		t.Errorf("%d bytes: %x", size, frame)
 	}
 }

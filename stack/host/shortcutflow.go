@@ -28,12 +28,12 @@ func newSegments(from, to netip.AddrPort) segments {
 	if from.Addr().Is4() {
 		s = s[:etherLen+header.IPv4MinimumSize]
 		header.IPv4(s[etherLen:]).Encode(&header.IPv4Fields{
-			Protocol: uint8(header.TCPProtocolNumber), SrcAddr: toAddress(from.Addr()), DstAddr: toAddress(to.Addr()),
+			Protocol: uint8(header.TCPProtocolNumber), SrcAddr: from.Addr(), DstAddr: to.Addr(),
 		})
 	} else {
 		s = s[:etherLen+header.IPv6MinimumSize]
 		header.IPv6(s[etherLen:]).Encode(&header.IPv6Fields{
-			TransportProtocol: header.TCPProtocolNumber, SrcAddr: toAddress(from.Addr()), DstAddr: toAddress(to.Addr()),
+			TransportProtocol: header.TCPProtocolNumber, SrcAddr: from.Addr(), DstAddr: to.Addr(),
 		})
 	}
 	s = binary.BigEndian.AppendUint16(s, from.Port())

@@ -53,28 +53,22 @@ func (f flow) udpPacket() []byte {
 	return f.ipPacket(diagnosis.UDP, h)
 }
 
-func (f flow) addresses() (from, to tcpip.Address) {
-	return tcpip.AddrFromSlice(f.from.AsSlice()), tcpip.AddrFromSlice(f.to.AsSlice())
-}
-
 // checksum returns the checksum for a segment or datagram that has none yet.
 func (f flow) checksum(payload []byte) uint16 {
-	from, to := f.addresses()
-	return ^checksum.Checksum(payload, header.PseudoHeaderChecksum(tcpip.TransportProtocolNumber(f.service.Protocol), from, to, uint16(len(payload))))
+	return ^checksum.Checksum(payload, header.PseudoHeaderChecksum(tcpip.TransportProtocolNumber(f.service.Protocol), f.from, f.to, uint16(len(payload))))
 }
 
 // ipPacket returns an IP packet that must not be fragmented.
 func (f flow) ipPacket(protocol uint8, payload []byte) []byte {
 	b := append(make([]byte, f.headerLen()), payload...)
-	from, to := f.addresses()
 	if f.to.Is6() {
 		header.IPv6(b).Encode(&header.IPv6Fields{
-			PayloadLength: uint16(len(payload)), TransportProtocol: tcpip.TransportProtocolNumber(protocol), HopLimit: hopLimit, SrcAddr: from, DstAddr: to,
+			PayloadLength: uint16(len(payload)), TransportProtocol: tcpip.TransportProtocolNumber(protocol), HopLimit: hopLimit, SrcAddr: f.from, DstAddr: f.to,
 		})
 		return b
 	}
 	h := header.IPv4(b)
-	h.Encode(&header.IPv4Fields{TotalLength: uint16(len(b)), Flags: header.IPv4FlagDontFragment, TTL: hopLimit, Protocol: protocol, SrcAddr: from, DstAddr: to})
+	h.Encode(&header.IPv4Fields{TotalLength: uint16(len(b)), Flags: header.IPv4FlagDontFragment, TTL: hopLimit, Protocol: protocol, SrcAddr: f.from, DstAddr: f.to})
 	h.SetChecksum(^h.CalculateChecksum())
 	return b
 }
