@@ -4,7 +4,7 @@ GO ?= go
 BIN := bin/weave
 GOFUMPT := mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-NFPM := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.43.0
+NFPM := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 # The number of the release is in internal/api/version.go. VERSION on the command line replaces it.
 VERSION :=
 MODULE := $(shell $(GO) list -m)

@@ -25,11 +25,16 @@ step() { # name, command...
 
 gofumpt=$(scripts/gotool.sh "${GOFUMPT:?}") || exit 1
 staticcheck=$(scripts/gotool.sh "${STATICCHECK:?}") || exit 1
-scripts/tools.sh shellcheck npm pyflakes3 || exit 1
-eslint=9.39.1
+scripts/tools.sh shellcheck pyflakes3 || exit 1
+node=$(node --version 2>/dev/null)
+if [[ ! $node =~ ^v([0-9]+) ]] || ((BASH_REMATCH[1] < 26)); then
+  echo "The check of JavaScript needs Node.js 26 or later with npm, and this machine has ${node:-none}. Install it from https://nodejs.org and try again." >&2
+  exit 1
+fi
+eslint=10.17.0
 export ESLINT_DIR=${XDG_CACHE_HOME:-$HOME/.cache}/weave/eslint-$eslint # outside the module, because its packages contain Go files
 if [ ! -x "$ESLINT_DIR/node_modules/.bin/eslint" ]; then
-  npm install --prefix "$ESLINT_DIR" --loglevel error --ignore-scripts --no-audit --no-fund "eslint@$eslint" "@eslint/js@$eslint" globals@14.0.0 || exit 1
+  npm install --prefix "$ESLINT_DIR" --loglevel error --ignore-scripts --no-audit --no-fund "eslint@$eslint" @eslint/js@10.0.1 globals@17.16.0 || exit 1
 fi
 
 mapfile -t files < <(find . -name '*.go' -not -path './.*' -not -name '*.pb.go')

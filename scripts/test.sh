@@ -65,7 +65,7 @@ echo "Building weave and its tests. The first build takes minutes …"
 "$GO" build -o "$tmp/" ./scripts/testrun ./cmd/weave ./netns-tests/vm || fail
 "$GO" test -c -vet=off -o "$NETNS_TESTS" ./netns-tests || fail
 # cnitool calls CNI plugins as a runtime does. If it cannot be installed, its tests are skipped.
-CNITOOL=$(scripts/gotool.sh github.com/containernetworking/cni/cnitool@v1.3.0)
+CNITOOL=$(scripts/gotool.sh github.com/containernetworking/cni/cnitool@v1.3.1)
 export CNITOOL
 
 strict=false

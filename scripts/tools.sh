@@ -13,7 +13,7 @@ declare -A package=(
   [curl]=curl [jq]=jq [tcpdump]=tcpdump [tshark]=tshark [pytest-3]=python3-pytest [python3]=python3 [debootstrap]=debootstrap [qemu-aarch64-static]=qemu-user-static
   [unshare]=util-linux [setpriv]=util-linux [zsh]=zsh [fish]=fish [groff]=groff-base [rootlesskit]=rootlesskit [pkill]=procps
   [wg]=wireguard-tools [wg-quick]=wireguard-tools [wireguard-go]=wireguard-go
-  [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck [npm]=npm
+  [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck
   [ssh-keygen]=openssh-client [etcd]=etcd-server [etcdctl]=etcd-client
   [redis-server]=redis-server [python3-redis]=python3-redis [pyflakes3]=pyflakes3
 )
