@@ -15,8 +15,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/containers/podman/v4/pkg/bindings"
 	"github.com/sirupsen/logrus"
+	"go.podman.io/podman/v6/pkg/bindings"
 
 	"weave.example/weave/runtime/enginelist"
 )

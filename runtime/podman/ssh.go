@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	podmanssh "github.com/containers/common/pkg/ssh"
-	"github.com/containers/storage/pkg/homedir"
+	podmanssh "go.podman.io/common/pkg/ssh"
+	"go.podman.io/storage/pkg/homedir"
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
 	"golang.org/x/crypto/ssh/knownhosts"
