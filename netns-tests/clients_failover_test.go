@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -153,8 +154,8 @@ func (n *clientNet) responds(t *testing.T, g *gate, limit time.Duration, initiat
 	c, err := n.Under.DialUDP(g.IP + ":6783")
 	must(t, err)
 	defer c.Close()
-	for i := len(initiations) - 1; i >= 0; i-- { // the newest first, in case a rate limit drops the others
-		_, err := c.Write(initiations[i])
+	for _, initiation := range slices.Backward(initiations) { // the newest first, in case a rate limit drops the others
+		_, err := c.Write(initiation)
 		must(t, err)
 	}
 	must(t, c.SetReadDeadline(time.Now().Add(limit)))

@@ -137,7 +137,7 @@ func TestPluginEndpointsInDockerNetworks(t *testing.T) {
 		t.Helper()
 		out := good(t, one.RunEnv(nil, body, "curl", "-s", "-w", " %{http_code}", "--unix-socket", "/run/weave/weave-api.sock", "-H", "Content-Type: application/json",
 			"-X", method, "-d", "@-", "http://weave"+path))
-		text, code := out[:strings.LastIndex(out, " ")], out[strings.LastIndex(out, " ")+1:]
+		text, code, _ := strings.CutLast(out, " ")
 		if code != "200" {
 			return reply, text
 		}

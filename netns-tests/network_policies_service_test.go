@@ -21,7 +21,7 @@ import (
 // allow sets the cluster's only network policy, in namespace x.
 func (c *podCluster) allow(t *testing.T, spec string) {
 	t.Helper()
-	p := kubernetes.NetworkPolicy{Meta: kubernetes.Meta{Namespace: "x", Name: "p"}}
+	p := kubernetes.NetworkPolicy{Namespace: "x", Name: "p"}
 	must(t, json.Unmarshal([]byte(spec), &p.Spec))
 	c.api.Put(fmt.Sprintf(policyPath, "x", "p"), p)
 }
@@ -55,7 +55,7 @@ func TestNetworkPoliciesBehindServices(t *testing.T) {
 	good(t, c.Hosts[0].Run(t.Context(), nil, rules, "nft", "-f", "-"))
 	good(t, a.ns.Run(t.Context(), nil, "", "ip", "route", "add", "10.96.0.0/16", "via", "10.32.0.201"))
 	by := func(ip string) *podEnd {
-		return &podEnd{End: policytest.End{Name: ip, Addrs: [2]netip.Addr{netip.MustParseAddr(ip)}}, ns: a.ns}
+		return &podEnd{Name: ip, Addrs: [2]netip.Addr{netip.MustParseAddr(ip)}, ns: a.ns}
 	}
 	http80, node := policytest.Services[0], policytest.Service{Protocol: "TCP", Port: 3080}
 	ways := []probe{{a, by("10.96.0.1"), 0, http80}, {a, by("10.96.0.2"), 0, http80}, {a, by("10.96.0.3"), 0, http80}, {out1, by(c.Hosts[0].IP), 0, node}, {out2, by(c.Hosts[0].IP), 0, node}}
@@ -157,13 +157,13 @@ func TestPodsAreClosedFromTheStart(t *testing.T) {
 	if _, r := cni.tool(t, "add", "weave", ns.Path(), args); r.RC == 0 || !strings.Contains(r.String(), "not reported this pod yet") {
 		t.Errorf("a pod that the cluster does not know starts: %v", r)
 	}
-	c.api.Put(fmt.Sprintf(podPath, "x", "new"), kubernetes.Pod{Meta: kubernetes.Meta{Labels: map[string]string{"pod": "new"}}, Spec: kubernetes.PodSpec{NodeName: "node1"}})
+	c.api.Put(fmt.Sprintf(podPath, "x", "new"), kubernetes.Pod{Labels: map[string]string{"pod": "new"}, Spec: kubernetes.PodSpec{NodeName: "node1"}})
 	began := time.Now()
 	got, r := cni.tool(t, "add", "weave", ns.Path(), args)
 	good(t, r)
 	t.Logf("it takes %v", time.Since(began))
 	address := netip.MustParseAddr(got.address(t))
-	pod := &podEnd{End: policytest.End{Name: "x/new", Addrs: [2]netip.Addr{address}}, ns: ns.NS}
+	pod := &podEnd{Name: "x/new", Addrs: [2]netip.Addr{address}, ns: ns.NS}
 	echo, err := ns.EchoTCP(address.String() + ":80")
 	must(t, err)
 	defer echo.Close()

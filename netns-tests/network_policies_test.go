@@ -302,7 +302,7 @@ func TestNetworkPoliciesThroughLife(t *testing.T) {
 	// A second pod with the labels of a.
 	fresh := policytest.End{Name: "x/new", Node: "node1", Addrs: [2]netip.Addr{netip.MustParseAddr("10.32.0.99"), netip.MustParseAddr("fd00:32::a20:63")}}
 	fresh.Pod = &kubernetes.Pod{
-		Meta: kubernetes.Meta{Namespace: "x", Name: "new", Labels: map[string]string{"pod": "a"}}, Spec: kubernetes.PodSpec{NodeName: "node1"},
+		Namespace: "x", Name: "new", Labels: map[string]string{"pod": "a"}, Spec: kubernetes.PodSpec{NodeName: "node1"},
 	}
 	c.api.Put(fmt.Sprintf(podPath, "x", "new"), fresh.Pod)
 	must(t, awaitPod(c.Hosts[0], "x", "new", fresh.Addrs[0]))

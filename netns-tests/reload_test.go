@@ -20,7 +20,7 @@ type firewalled struct {
 
 func newFirewalled(t *testing.T, m *lab.Machine, engine string, woven bool) firewalled {
 	t.Helper()
-	h := firewalled{engineHost: engineHost{Machine: m, engine: engine}, bridge: engine + "0"}
+	h := firewalled{Machine: m, engine: engine, bridge: engine + "0"}
 	// The firewalls write to these directories, which all machines share.
 	h.sh(t, `for d in /etc/ufw /etc/default /etc/firewalld; do mkdir -p /run/etc; cp -a $d /run$d; mount --bind /run$d $d; done`)
 	if engine == "docker" {

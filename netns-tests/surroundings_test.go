@@ -138,7 +138,7 @@ func TestFirewalldDefaults(t *testing.T) {
 	t.Parallel()
 	needs(t, "dockerd", "docker", "busybox", "firewalld", "dbus-daemon")
 	m := machines(t, 1)[0]
-	h := firewalled{engineHost: engineHost{Machine: m, engine: "docker"}}
+	h := firewalled{Machine: m, engine: "docker"}
 	const start = "firewalld --log-target console >/run/firewalld.log 2>&1; timeout 60 sh -c 'until firewall-cmd -q --state; do :; done'"
 	const stop = "pid=$(cat /run/firewalld.pid); kill $pid; while [ -e /proc/$pid ]; do busybox usleep 20000; done"
 	h.sh(t, "mkdir -p /run/etc /run/dbus; cp -a /etc/firewalld /run/etc; mount --bind /run/etc/firewalld /etc/firewalld; dbus-daemon --system; "+start)

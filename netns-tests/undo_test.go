@@ -188,7 +188,7 @@ var allObstacles = []obstacle{
 // foreignLink creates an interface that is not weave's.
 func foreignLink(t *testing.T, n *lab.NS, name string) (remove func()) {
 	t.Helper()
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name}}
+	bridge := &netlink.Bridge{Name: name}
 	must(t, n.Do(func() error { return netlink.LinkAdd(bridge) }))
 	return func() { must(t, n.WithLink(name, (*netlink.Handle).LinkDel)) }
 }

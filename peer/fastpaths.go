@@ -474,8 +474,8 @@ func (f *FastPaths) adopt(now time.Time, in FastAdopt) {
 			continue
 		}
 		f.peers[s.Name] = &fastPeer{
-			FastPeer: FastPeer{Name: s.Name, Trusted: in.Sealed, Hosts: s.Hosts}, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
-			encrypted: slices.Contains(in.Encrypted, s.At), tie: s.Tie, fastDemand: fastDemand{busy: true},
+			Name: s.Name, Trusted: in.Sealed, Hosts: s.Hosts, at: s.At, froms: s.Froms, state: wire.FastOn, since: now, gone: now,
+			encrypted: slices.Contains(in.Encrypted, s.At), tie: s.Tie, busy: true,
 		}
 	}
 	for _, a := range left {

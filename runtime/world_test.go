@@ -16,7 +16,7 @@ type world struct {
 }
 
 func newWorld(s State) *world {
-	w := &world{State: State{Bridge: s.Bridge, Uplink: s.Uplink, Seen: maps.Clone(s.Seen)}, names: map[string]Identity{}}
+	w := &world{Bridge: s.Bridge, Uplink: s.Uplink, Seen: maps.Clone(s.Seen), names: map[string]Identity{}}
 	if w.Seen == nil {
 		w.Seen = map[Identity]Seen{}
 	}

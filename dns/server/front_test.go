@@ -59,7 +59,7 @@ func queryOf(t *testing.T, m *mdns.Msg) Query {
 // concluded returns what a client gets for a verdict.
 func concluded(t *testing.T, answer []byte, v Verdict) *mdns.Msg {
 	t.Helper()
-	got := &mdns.Msg{MsgHdr: mdns.MsgHdr{Rcode: theirs}}
+	got := &mdns.Msg{Rcode: theirs}
 	if v != Pass && got.Unpack(answer) != nil {
 		t.Fatalf("the verdict %d has the answer %x", v, answer)
 	}

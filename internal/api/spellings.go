@@ -105,11 +105,10 @@ func onMachine(text, _, nickname string) bool {
 // CutPort splits CONTAINER:PORT, where SplitPort accepts PORT. An IPv6 address needs brackets, which are removed. A peer's name needs none,
 // because its length is fixed. If text has no port, CutPort returns text, "" and false.
 func CutPort(text string) (container, port string, found bool) {
-	colon := strings.LastIndexByte(text, ':')
-	if _, _, ok := SplitPort(text[colon+1:]); colon <= 0 || !ok {
+	container, port, found = strings.CutLast(text, ":")
+	if _, _, ok := SplitPort(port); !found || container == "" || !ok {
 		return text, "", false
 	}
-	container, port = text[:colon], text[colon+1:]
 	if inner, ok := unbracket(container); ok {
 		return inner, port, true
 	}

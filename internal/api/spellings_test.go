@@ -101,7 +101,7 @@ func TestServiceSpellings(t *testing.T) {
 // The targets of an import are outside the network, and so on none of its hosts.
 func TestImportTakesNoHost(t *testing.T) {
 	for _, imported := range []bool{false, true} {
-		s := PortService{ServiceID: ServiceID{Proto: "tcp", Port: 80, Import: imported}, Targets: []string{"web@two:80"}}
+		s := PortService{Proto: "tcp", Port: 80, Import: imported, Targets: []string{"web@two:80"}}
 		_, published := ParsePublication("80:web@two:80", imported)
 		if err := s.Complete(); (err != nil) != imported || (published != nil) != imported {
 			t.Errorf("imported %t: got %v and %v, want errors only for an import", imported, err, published)

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/view/console/consoletest"
 )
 
@@ -14,8 +13,8 @@ import (
 func TestMessagesByReader(t *testing.T) {
 	screen, terminal := consoletest.Terminal(t)
 	var pipe strings.Builder
-	person := Host{Streams: console.Streams{Stderr: terminal}}
-	script := Host{Streams: console.Streams{Stderr: &pipe}}
+	person := Host{Stderr: terminal}
+	script := Host{Stderr: &pipe}
 	for _, a := range []absenceText{notPresent, stopped, restarting} {
 		if got := person.describe(a); strings.Contains(got, "container") {
 			t.Errorf("on a terminal: %q", got)

@@ -11,8 +11,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"weave.example/weave/internal/view/console"
 )
 
 func TestLogIsBounded(t *testing.T) {
@@ -87,7 +85,7 @@ func TestFollowLog(t *testing.T) {
 	in, out := io.Pipe()
 	ended := make(chan error, 1)
 	go func() {
-		h := Host{Streams: console.Streams{Stdout: out, Stderr: io.Discard}, Dirs: d}
+		h := Host{Stdout: out, Stderr: io.Discard, Dirs: d}
 		ended <- h.PrintLog(ctx, -1, true)
 	}()
 	lines := bufio.NewScanner(in)

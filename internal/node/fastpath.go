@@ -23,7 +23,7 @@ func (n *node) openFast(_ context.Context, p *part) error {
 	f := &paths.Fastdp{
 		DP: n.dp, Store: n.store, Log: n.log.With("part", paths.OverlayFast), Self: n.memory.Name,
 		Secret: n.memory.Identity.X25519Private(), Host: n.bridge,
-		FastRules: paths.FastRules{Port: uint16(n.cfg.Port), Auto: n.cfg.AutoMTU, Trusted: n.cfg.TrustedSubnets},
+		Port: uint16(n.cfg.Port), Auto: n.cfg.AutoMTU, Trusted: n.cfg.TrustedSubnets,
 	}
 	n.sessions.Fast = f
 	p.loop(carry, "kernel path", n.unlessReset(f.Run))

@@ -85,7 +85,7 @@ func byPlugin(owner string, addressOnly bool) way {
 	return func(ctx context.Context, n *node) error {
 		c := wayContainer()
 		_, err := n.endpoints.JoinEndpoint(ctx, api.EndpointRequest{
-			EndpointID: api.EndpointID{Container: c.ID, Interface: "eth0"}, Namespace: "7", Name: c.Name, Labels: c.Labels, Owner: owner,
+			Container: c.ID, Interface: "eth0", Namespace: "7", Name: c.Name, Labels: c.Labels, Owner: owner,
 			Addresses: ports.Addrs(wayAddresses), AddressOnly: addressOnly,
 		})
 		if kept := len(n.records.Had(c.ID)) > 0; err == nil && kept != (owner == api.OwnerPodman) {
@@ -318,7 +318,7 @@ func TestFlushDoesNotWaitForTheGateway(t *testing.T) {
 	}
 	route := api.EndpointRoute{To: netip.MustParsePrefix("192.0.2.0/24")}
 	got, err := n.endpoints.JoinEndpoint(t.Context(), api.EndpointRequest{
-		EndpointID: api.EndpointID{Container: "pod", Interface: "eth0"}, AddressOnly: true, Gateway: true, Routes: []api.EndpointRoute{route},
+		Container: "pod", Interface: "eth0", AddressOnly: true, Gateway: true, Routes: []api.EndpointRoute{route},
 	})
 	if err != nil || len(flushes) != 1 || flushes[0] != nil || len(got.Routes) != 1 {
 		t.Errorf("got %+v, %v, and from Flush %v; want one route and no wait", got, err, flushes)

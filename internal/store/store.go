@@ -94,7 +94,7 @@ func open(path, version string, timeout time.Duration) (*Store, error) {
 		return nil, fmt.Errorf("store: %w", explain(path, err))
 	}
 	db.sign(version)
-	s := &Store{path: path, timeouts: timeouts{update: 5 * time.Second, keep: 500 * time.Millisecond}, values: values}
+	s := &Store{path: path, update: 5 * time.Second, keep: 500 * time.Millisecond, values: values}
 	s.start(db)
 	return s, nil
 }

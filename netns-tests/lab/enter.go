@@ -63,7 +63,7 @@ func detectIPv6() {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return err
 		}
-		if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
+		if err := netlink.LinkSetUp(&netlink.Device{Name: "lo"}); err != nil {
 			return err
 		}
 		l, err := net.Listen("tcp", ":0")
@@ -118,8 +118,7 @@ func spawn(flags uintptr) (int, error) {
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
 	}
 	err := cmd.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return max(exit.ExitCode(), 1), nil
 	}
 	return 0, err

@@ -100,10 +100,10 @@ func (n *NS) Rate(dev string, bits uint64, queue time.Duration) error {
 	bytes := bits / 8
 	return n.WithLink(dev, func(nl *netlink.Handle, l netlink.Link) error {
 		return nl.QdiscReplace(&netlink.Tbf{
-			QdiscAttrs: netlink.QdiscAttrs{LinkIndex: l.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT},
-			Rate:       bytes,
-			Limit:      uint32(float64(bytes)*queue.Seconds()) + burst,
-			Buffer:     netlink.Xmittime(bytes, burst),
+			LinkIndex: l.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT,
+			Rate:   bytes,
+			Limit:  uint32(float64(bytes)*queue.Seconds()) + burst,
+			Buffer: netlink.Xmittime(bytes, burst),
 		})
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -106,8 +107,8 @@ func (h *Host) binary() (string, error) {
 func (h *Host) Log() string {
 	files, _ := filepath.Glob(filepath.Join(h.StateDir, "weave.log*"))
 	var all []byte
-	for i := len(files) - 1; i >= 0; i-- { // weave.log.1 before weave.log
-		b, _ := os.ReadFile(files[i])
+	for _, file := range slices.Backward(files) { // weave.log.1 before weave.log
+		b, _ := os.ReadFile(file)
 		all = append(all, b...)
 	}
 	return string(all)

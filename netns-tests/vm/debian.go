@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -90,11 +91,11 @@ func (d debian) needed(names ...string) ([]string, error) {
 				continue
 			}
 			all := append([]string{file}, strings.Fields(on)...)
-			for i := len(all) - 1; i >= 0; i-- { // modules.dep lists the deepest dependency last
-				if !seen[all[i]] {
-					out = append(out, filepath.Join(d.modules, all[i]))
+			for _, a := range slices.Backward(all) { // modules.dep lists the deepest dependency last
+				if !seen[a] {
+					out = append(out, filepath.Join(d.modules, a))
 				}
-				seen[all[i]] = true
+				seen[a] = true
 			}
 		}
 	}

@@ -31,7 +31,7 @@ func (d *daemon) makeBridge() string {
 	} else if !d.noFastdp {
 		check(errors.New("the bridge has no datapath, and fastdp was requested"))
 	}
-	check(unlessExists(host.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridgeName, TxQLen: -1}})))
+	check(unlessExists(host.LinkAdd(&netlink.Bridge{Name: bridgeName, TxQLen: -1})))
 	bridge := must(host.LinkByName(bridgeName))
 	mac := bridge.Attrs().HardwareAddr
 	if d.name != "" {
@@ -52,7 +52,7 @@ func unlessExists(err error) error {
 
 // addVeth creates a pair unless it exists, makes one end a port of the bridge, and returns the other.
 func addVeth(port, other string, mtu int) (netlink.Link, error) {
-	veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: port, MTU: mtu}, PeerName: other}
+	veth := &netlink.Veth{Name: port, MTU: mtu, PeerName: other}
 	err := errors.Join(unlessExists(host.LinkAdd(veth)), host.LinkSetMaster(veth, must(host.LinkByName(bridgeName))), host.LinkSetUp(veth))
 	if err != nil {
 		return nil, fmt.Errorf("add %s: %w", port, err)

@@ -139,7 +139,7 @@ func (w *WireClient) client(id string) (Client, error) {
 }
 
 func (w *WireVisit) visit() (v Visit, err error) {
-	v = Visit{Claim: Claim{Era: w.Era, Turn: w.Turn}, Update: w.Update, Handshake: instant(w.Handshake), Received: w.Received, Sent: w.Sent}
+	v = Visit{Era: w.Era, Turn: w.Turn, Update: w.Update, Handshake: instant(w.Handshake), Received: w.Received, Sent: w.Sent}
 	if v.Endpoint, err = netip.ParseAddrPort(w.Endpoint); err != nil || len(w.Stamp) != len(v.Stamp) {
 		return v, fmt.Errorf("%w: endpoint or timestamp of a visit", gossip.ErrMessage)
 	}

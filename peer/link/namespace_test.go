@@ -87,7 +87,7 @@ func TestFullSendBufferDoesNotBlock(t *testing.T) {
 		return
 	}
 	loopback(t, 65536)
-	veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "quiet0"}, PeerName: "quiet1"}
+	veth := &netlink.Veth{Name: "quiet0", PeerName: "quiet1"}
 	if err := netlink.LinkAdd(veth); err != nil {
 		skip.Because(t, "no veth here:", err)
 	}

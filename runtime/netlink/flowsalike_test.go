@@ -323,7 +323,7 @@ func TestFlowsBesideFilters(t *testing.T) {
 }
 
 func clsactOf(port vnl.Link) vnl.Qdisc {
-	return &vnl.Clsact{QdiscAttrs: vnl.QdiscAttrs{LinkIndex: port.Attrs().Index, Handle: vnl.MakeHandle(0xffff, 0), Parent: vnl.HANDLE_CLSACT}}
+	return &vnl.Clsact{LinkIndex: port.Attrs().Index, Handle: vnl.MakeHandle(0xffff, 0), Parent: vnl.HANDLE_CLSACT}
 }
 
 // addFilter gives a port an eBPF filter for incoming frames.

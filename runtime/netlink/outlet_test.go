@@ -36,9 +36,9 @@ func newOutletRig(t *testing.T) *outletRig {
 	r.want = runtime.Outlet{Addresses: addrs("10.2.1.1", "fd00:1::1"), Ports: []runtime.PublishedPort{{Proto: "udp", Port: 7000, HostPort: 7001}}}
 	attach(t, r.Host, attachment(r.target, "10.2.1.1/24", "fd00:1::1/64"))
 	expose(t, r.Host, nil)
-	bridge := &vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: runtime.GatewayBridge}}
+	bridge := &vnl.Bridge{Name: runtime.GatewayBridge}
 	must(t, r.ns.LinkAdd(bridge))
-	port := &vnl.Veth{LinkAttrs: vnl.LinkAttrs{Name: "veth1", MasterIndex: bridge.Index}, PeerName: "eth0", PeerNamespace: vnl.NsFd(r.in.FD())}
+	port := &vnl.Veth{Name: "veth1", MasterIndex: bridge.Index, PeerName: "eth0", PeerNamespace: vnl.NsFd(r.in.FD())}
 	must(t, r.ns.LinkAdd(port))
 	must(t, r.ns.LinkSetUp(port))
 	addAddress(t, r.ns, runtime.GatewayBridge, "10.63.240.1/20")
@@ -149,7 +149,7 @@ func TestOutletIPv6(t *testing.T) {
 		t.Fatalf("without Docker's rules: address %v, forwarding %v", got, r.forwards())
 	}
 	runNft(t, r.ns, dockersChains+"add table inet own; add chain inet own fw { type filter hook forward priority 0; policy drop; }")
-	must(t, r.ns.LinkAdd(&vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: "br0"}}))
+	must(t, r.ns.LinkAdd(&vnl.Bridge{Name: "br0"}))
 	r.want.MTU = 1400
 	if got := r.fit(t); got.String() != "fd6b:19c4:e783::a3f:f002" || r.forwards()[1] != "1" {
 		t.Fatalf("address %v, forwarding %v", got, r.forwards())
@@ -199,7 +199,7 @@ func TestOutletStaysApart(t *testing.T) {
 	bridge, err := r.ns.LinkByName(runtime.GatewayBridge)
 	must(t, err)
 	other := inside(t, newNamespace(t))
-	port := &vnl.Veth{LinkAttrs: vnl.LinkAttrs{Name: "veth2", MasterIndex: bridge.Attrs().Index}, PeerName: "eth0", PeerNamespace: vnl.NsFd(other.FD())}
+	port := &vnl.Veth{Name: "veth2", MasterIndex: bridge.Attrs().Index, PeerName: "eth0", PeerNamespace: vnl.NsFd(other.FD())}
 	must(t, r.ns.LinkAdd(port))
 	must(t, r.ns.LinkSetUp(port))
 	addAddress(t, other, "eth0", "10.63.240.3/20")

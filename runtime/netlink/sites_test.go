@@ -99,7 +99,7 @@ func TestSiteWithoutRouter(t *testing.T) {
 	h := host(t)
 	a := attachment(resolved(t, h, newNamespace(t)), "fd00:1::1/64")
 	in := inside(t, a.Target.Path)
-	must(t, in.LinkAdd(&vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: "out"}}))
+	must(t, in.LinkAdd(&vnl.Bridge{Name: "out"}))
 	addAddress(t, in, "out", "fd00:9::1/64")
 	addRoute(t, in, "out", site("::/0", "fd00:9::2"))
 	for _, sites := range [][]runtime.Site{{office6}, {site("fd07::/64", "fd00:1::10")}, nil} {
@@ -230,7 +230,7 @@ func TestSitesPassTheBridge(t *testing.T) {
 			arrives(in[1], far(5), near(10), near(10))
 
 			lan := inside(t, newNamespace(t))
-			must(t, h.ns.LinkAdd(&vnl.Veth{LinkAttrs: vnl.LinkAttrs{Name: "eth0", TxQLen: -1}, PeerName: "eth0", PeerNamespace: vnl.NsFd(lan.FD())}))
+			must(t, h.ns.LinkAdd(&vnl.Veth{Name: "eth0", TxQLen: -1, PeerName: "eth0", PeerNamespace: vnl.NsFd(lan.FD())}))
 			addAddress(t, h.ns, "eth0", far(201)+c.bits)
 			addAddress(t, lan, "eth0", far(200)+c.bits)
 			addRoute(t, lan, "eth0", runtime.Site{Subnet: netip.MustParsePrefix(near(0) + c.bits), Via: netip.MustParseAddr(far(201))})

@@ -20,7 +20,7 @@ func TestTallyWithFlowCache(t *testing.T) {
 	for _, v6 := range []bool{false, true} {
 		for _, proto := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP} {
 			request, ports := flowFrame(v6, proto, tcpACK), 14+20
-			want := tally.Count{Key: tally.Key{Proto: proto, From: netip.MustParseAddr("10.2.1.1"), To: netip.MustParseAddr("10.2.1.99"), Port: 80}}
+			want := tally.Count{Proto: proto, From: netip.MustParseAddr("10.2.1.1"), To: netip.MustParseAddr("10.2.1.99"), Port: 80}
 			if v6 {
 				want.From, want.To, ports = netip.MustParseAddr("fd00:1::1"), netip.MustParseAddr("fd00:1::99"), 14+40
 			}

@@ -106,7 +106,7 @@ func TestLeadVirtual(t *testing.T) {
 func TestLeadVirtualWhoWaits(t *testing.T) {
 	h, path := host(t), newNamespace(t)
 	target, s := resolved(t, h, path), inside(t, path)
-	must(t, s.LinkAdd(&vnl.Veth{LinkAttrs: vnl.LinkAttrs{Name: "near"}, PeerName: "far"}))
+	must(t, s.LinkAdd(&vnl.Veth{Name: "near", PeerName: "far"}))
 	for name, addr := range map[string]string{"lo": "10.0.1.5/32", "near": "10.0.2.1/24", "far": ""} {
 		link, err := s.LinkByName(name)
 		must(t, err)

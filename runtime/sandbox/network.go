@@ -41,7 +41,7 @@ func NewNetwork() error {
 		}
 	}
 	const loopback = 1
-	return netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}})
+	return netlink.LinkSetUp(&netlink.Device{Index: loopback})
 }
 
 // SetSysctl sets a file below /proc/sys/net for the calling thread's network namespace.

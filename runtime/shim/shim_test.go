@@ -127,7 +127,7 @@ func must(t *testing.T, err error) {
 // wire makes ethwe, up, without an address.
 func (w *held) wire(t *testing.T) netlink.Link {
 	t.Helper()
-	must(t, w.h.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "ethwe"}, PeerName: "other"}))
+	must(t, w.h.LinkAdd(&netlink.Veth{Name: "ethwe", PeerName: "other"}))
 	link, err := w.h.LinkByName("ethwe")
 	must(t, err)
 	must(t, w.h.LinkSetUp(link))

@@ -40,7 +40,7 @@ func TestMatch(t *testing.T) {
 		for m, want := range map[Match]bool{
 			{Protocol: TCP}: true, {Port: 80}: true, {TCP, 4000}: true, {Protocol: UDP}: false, {UDP, 80}: false, {Port: 81}: false, {Protocol: ICMP}: false,
 		} {
-			s, got := pair(1, Change{Match: m, Faults: Faults{Cut: true}})
+			s, got := pair(1, Change{Match: m, Cut: true})
 			if s.Send(epoch, 0, frame); (len(got[1]) == 0) != want {
 				t.Errorf("IPv6 %v: a cut of %v passed %d frames", v6, m, len(got[1]))
 			}
@@ -51,7 +51,7 @@ func TestMatch(t *testing.T) {
 // The delays of all links that select a frame add up, other frames overtake it, and a cut of any of these links reaches it on its way.
 func TestLinksAddUp(t *testing.T) {
 	web, other := segment(false, header.TCPFields{DstPort: 80}), segment(false, header.TCPFields{DstPort: 22})
-	slow := []Change{{Faults: Faults{Delay: ms}}, {Match: Match{Port: 80}, Faults: Faults{Delay: 10 * ms}}, {Match: Match{Protocol: TCP}, Faults: Faults{Delay: 2 * ms}}}
+	slow := []Change{{Delay: ms}, {Port: 80, Delay: 10 * ms}, {Protocol: TCP, Delay: 2 * ms}}
 	s, got := pair(1, slow...)
 	s.Send(epoch, 0, web)
 	s.Send(epoch, 0, other)
@@ -81,7 +81,7 @@ func TestReset(t *testing.T) {
 			header.TCPFlagSyn: "80>4000   R A    seq 0 ack 6, 4000>80   R      seq 5 ack 0, ",
 			header.TCPFlagRst: "4000>80   R      seq 5 ack 9, ",
 		} {
-			s, got := pair(1, Change{Faults: Faults{Reset: 1}})
+			s, got := pair(1, Change{Reset: 1})
 			s.Send(epoch, 0, segment(v6, header.TCPFields{SrcPort: 4000, DstPort: 80, SeqNum: 5, AckNum: 9, Flags: flags}))
 			var text string
 			for _, frame := range slices.Concat(got[0], got[1]) {
@@ -132,7 +132,7 @@ func FuzzFrame(f *testing.F) {
 	f.Add(segment(false, header.TCPFields{DstPort: 80}))
 	f.Add(segment(true, header.TCPFields{DstPort: 80}))
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		s, got := pair(1, Change{Match: Match{Port: 80}, Faults: Faults{Corrupt: 1}}, Change{Faults: Faults{Reset: 1}})
+		s, got := pair(1, Change{Port: 80, Corrupt: 1}, Change{Reset: 1})
 		if s.Send(epoch, 0, frame); len(got[0]) > 1 || len(got[1]) > 1 {
 			t.Errorf("one frame became %x", *got)
 		}

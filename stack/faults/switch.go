@@ -177,7 +177,7 @@ func (s *Switch) link(c Change) *link {
 	if l := s.find(c.From, c.To, c.Match); l != nil {
 		return l
 	}
-	own, l := &s.links[c.From][c.To], &link{Link: Link{Match: c.Match}, from: c.From, to: c.To}
+	own, l := &s.links[c.From][c.To], &link{Match: c.Match, from: c.From, to: c.To}
 	if own.byMatch == nil {
 		own.byMatch = map[Match]*link{}
 	}

@@ -203,7 +203,7 @@ func TestProperties(t *testing.T) {
 // Users record seeds, so every release must draw the same numbers from one.
 func TestSeedOfEarlierReleases(t *testing.T) {
 	r := newRig(7)
-	r.Apply(r.now, Change{From: 2, To: 1, Faults: Faults{Loss: 0.5, Delay: 5 * ms, Jitter: 2 * ms}})
+	r.Apply(r.now, Change{From: 2, To: 1, Loss: 0.5, Delay: 5 * ms, Jitter: 2 * ms})
 	for range 12 {
 		r.send(2, 1)
 		r.wait(10 * ms)

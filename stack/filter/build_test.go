@@ -3,6 +3,7 @@ package filter
 import (
 	"encoding/binary"
 	"net/netip"
+	"slices"
 )
 
 func ether(kind uint16, body []byte) []byte {
@@ -93,13 +94,13 @@ func fragment6(frame []byte, offset uint16, more bool, id uint32) []byte {
 
 // extended inserts IPv6 extension headers before the payload, in the given order.
 func extended(frame []byte, kinds ...byte) []byte {
-	for i := len(kinds) - 1; i >= 0; i-- {
+	for _, kind := range slices.Backward(kinds) {
 		h := make([]byte, 8)
 		h[0] = frame[etherLen+6]
-		if kinds[i] == 51 {
+		if kind == 51 {
 			h[1] = 0
 		}
-		frame = behind(frame, kinds[i], h)
+		frame = behind(frame, kind, h)
 	}
 	return frame
 }

@@ -121,12 +121,7 @@ func (r *Rule) Has(proto uint8) bool {
 	if proto == protoICMPv6 {
 		proto = protoICMP
 	}
-	for _, p := range r.Protos {
-		if p == proto {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(r.Protos, proto)
 }
 
 // HasPort reports whether the rule matches a destination port.

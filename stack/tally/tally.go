@@ -177,7 +177,7 @@ func (t *Table) Read(now uint32) (list []Count) {
 		}
 	}
 	if n := t.lost.Swap(0); n > 0 {
-		list = append(list, Count{Key: Key{Kind: Missed}, Events: n})
+		list = append(list, Count{Kind: Missed, Events: n})
 	}
 	return list
 }

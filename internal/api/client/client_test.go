@@ -126,7 +126,7 @@ func TestStreamKeepsGreeting(t *testing.T) {
 			c.Close()
 		}
 	}))
-	s, err := New(l.Addr().String()).Dial(t.Context(), api.DialRequest{Destination: api.Destination{Host: "web"}, Port: 22})
+	s, err := New(l.Addr().String()).Dial(t.Context(), api.DialRequest{Host: "web", Port: 22})
 	if err != nil {
 		t.Fatal(err)
 	}

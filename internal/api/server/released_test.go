@@ -112,7 +112,7 @@ func TestReleasedRoutes(t *testing.T) {
 		{"POST /expose/10.2.1.1/24", "204 ", api.ExposeRequest{Addresses: given}},
 		{"POST /expose/10.2.1.1/24?skipNAT=1", "204 ", api.ExposeRequest{Addresses: given, WithoutMasquerade: true}},
 		{"DELETE /expose", "200 \n", api.HideRequest{Addresses: allocated}},
-		{"DELETE /expose?publish=80", "204 ", api.HideRequest{HostPorts: api.HostPorts{Publish: []string{"80"}}}},
+		{"DELETE /expose?publish=80", "204 ", api.HideRequest{Publish: []string{"80"}}},
 		{"POST /ip/net:[42]", "200 10.2.1.1/24", api.Holding{ID: "net:[42]"}},
 		{"POST /ip/c1/10.32.0.0/24?check-alive=true", "200 10.2.1.1/24", api.Holding{ID: "c1", Prefix: prefix("10.32.0.0/24")}},
 		{"GET /ip/c1", "200 10.2.1.1/24 fd00::1/64", api.Holding{ID: "c1"}},
@@ -138,17 +138,17 @@ func TestReleasedRoutes(t *testing.T) {
 		{"GET /domain", "200 weave.local.", api.None{}},
 		{"GET /dns-address", "200 169.254.64.1", api.None{}},
 		{"GET /dns-address-port", "200 169.254.64.1:53", api.None{}},
-		{"POST /service?service=53/udp&target=a:1", "204 ", api.PortService{ServiceID: api.ServiceID{Proto: "udp", Port: 53}, Targets: []string{"a:1"}}},
+		{"POST /service?service=53/udp&target=a:1", "204 ", api.PortService{Proto: "udp", Port: 53, Targets: []string{"a:1"}}},
 		{"GET /service", "200 export tcp 80 web:80 - up\n", api.None{}},
 		{"GET /proxyaddrs", "200 tcp://a\nunix:///b\n", api.None{}},
 		{"POST /hostproxy?at=127.0.0.1:0", "200 127.0.0.1:1080\n", api.HostProxyRequest{At: "127.0.0.1:0"}},
 		{"GET /ping/web", "200 10.2.1.1 0.500 ms\n", api.Destination{Host: "web"}},
 		{"POST /capture/allow?for=0", "204 ", api.CapturePermission{For: new(time.Duration)}},
-		{"POST /client/enable?name=a", "204 ", api.EnableRequest{ClientName: api.ClientName{Name: "a"}}},
-		{"POST /client/enable?name=a&expires=never", "204 ", api.EnableRequest{ClientName: api.ClientName{Name: "a"}, Lifetime: new(api.Lifetime)}},
+		{"POST /client/enable?name=a", "204 ", api.EnableRequest{Name: "a"}},
+		{"POST /client/enable?name=a&expires=never", "204 ", api.EnableRequest{Name: "a", Lifetime: new(api.Lifetime)}},
 		{"PUT /policy?text=x", "204 ", api.PolicySource{Text: "x"}},
 		{"GET /policy", "200 \tx\x1b", api.None{}},
-		{"DELETE /endpoint?container=c&interface=eth0", "200 {}\n", api.EndpointRef{EndpointID: api.EndpointID{Container: "c", Interface: "eth0"}}},
+		{"DELETE /endpoint?container=c&interface=eth0", "200 {}\n", api.EndpointRef{Container: "c", Interface: "eth0"}},
 	} {
 		if got := call(t, s, c.line); got != c.want {
 			t.Errorf("%s: %q, want %q", c.line, got, c.want)
@@ -233,11 +233,11 @@ func TestRequestsArrive(t *testing.T) {
 	roundTrip(t, c, r, api.AddClient, api.ClientRequest{
 		Name: "Office", PublicKey: api.PublicKey{9}, Subnet: prefix("10.40.0.0/24"), Exit: true, Lifetime: api.Lifetime(time.Hour), Routes: []netip.Prefix{prefix("fd07::/64")},
 	})
-	roundTrip(t, c, r, api.EnableClient, api.EnableRequest{ClientName: api.ClientName{Name: "a"}, Lifetime: new(api.Lifetime)})
+	roundTrip(t, c, r, api.EnableClient, api.EnableRequest{Name: "a", Lifetime: new(api.Lifetime)})
 	roundTrip(t, c, r, api.RemoveClient, api.ClientName{Name: ".."})
 	roundTrip(t, c, r, api.RemovePeer, api.PeerRef{Peer: "a/b"})
 	roundTrip(t, c, r, api.AddName, api.NameRequest{Addrs: []netip.Addr{addr("fd00::1")}, Services: []api.ServiceSpec{{Proto: "udp", Port: 53}}})
-	roundTrip(t, c, r, api.AddService, api.PortService{ServiceID: api.ServiceID{Proto: "tcp", Name: "db"}, Targets: []string{"a:1", "[::1]:2"}})
+	roundTrip(t, c, r, api.AddService, api.PortService{Proto: "tcp", Name: "db", Targets: []string{"a:1", "[::1]:2"}})
 	roundTrip(t, c, r, api.Invite, api.InviteRequest{For: api.InvitationTime(time.Minute)})
 	roundTrip(t, c, r, api.AllowCaptures, api.CapturePermission{For: new(time.Duration)})
 	roundTrip(t, c, r, api.FollowPasswords, api.PasswordFile{Lines: []string{"a&b=c"}, Only: true})

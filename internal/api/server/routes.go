@@ -134,7 +134,7 @@ func alias[Q, R any](all routes, op api.Op[Q, R], pattern string, read func(*htt
 // succeeding returns a route that does nothing.
 func succeeding(out response) *route {
 	return &route{
-		Handler: api.Handler{Serve: func(context.Context, func(any) error) (any, error) { return api.None{}, nil }},
-		answer:  func(w http.ResponseWriter, _ *http.Request, _, _ any) { out.write(w) },
+		Serve:  func(context.Context, func(any) error) (any, error) { return api.None{}, nil },
+		answer: func(w http.ResponseWriter, _ *http.Request, _, _ any) { out.write(w) },
 	}
 }

@@ -138,7 +138,7 @@ func refuse(r reply, err error) reply {
 	if r.Fault != "" || r.Holdings != nil { // a listing does not depend on the write
 		return r
 	}
-	return reply{Reply: ipam.Reply{Granted: r.Granted}, unsaved: err}
+	return reply{Granted: r.Granted, unsaved: err}
 }
 
 // unsavedError is the error of a request whose changes could not be saved. It wraps the store's error and has api.KindInvalid.

@@ -38,7 +38,7 @@ func testSurvey() api.Survey {
 				{ID: "id-h2", Name: "h2", MAC: "02:00:00:00:00:02", Addresses: prefixes("10.32.0.2")},
 			}},
 		},
-		Catalogue: api.Catalogue{Clients: []api.ClientStatus{{Name: "phone", Addresses: []netip.Addr{netip.MustParseAddr("10.32.0.9")}}}},
+		Clients: []api.ClientStatus{{Name: "phone", Addresses: []netip.Addr{netip.MustParseAddr("10.32.0.9")}}},
 	}
 }
 

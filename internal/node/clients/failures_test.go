@@ -33,7 +33,7 @@ func TestLinkFailsWhileWanted(t *testing.T) {
 
 func TestSeatFailureEndsWithGuest(t *testing.T) {
 	board, log := failure.NewBoard(slog.New(slog.DiscardHandler))
-	g := &Gateway{Catalogue: &Catalogue{Host: Host{Log: log}}}
+	g := &Gateway{Catalogue: &Catalogue{Log: log}}
 	c := &guest{ID: "1", Name: "phone", retake: map[string]time.Time{"shop": time.Now()}}
 	g.noteSeat(c, "shop", errors.New("full"))
 	if got := board.Texts(); len(got) != 1 {

@@ -29,7 +29,7 @@ func TestStateOf(t *testing.T) {
 		"in conflict and disabled":    {fault: "a conflict", disabled: true, want: api.ClientUnusable},
 	} {
 		s := clients.Status{
-			Client: clients.Client{Disabled: c.disabled, Era: c.era}, Visit: clients.Visit{Handshake: now.Add(-c.age)}, Expired: c.expired, Fault: c.fault,
+			Disabled: c.disabled, Era: c.era, Visit: clients.Visit{Handshake: now.Add(-c.age)}, Expired: c.expired, Fault: c.fault,
 		}
 		if got, fault := stateOf(&s, c.retired, !c.unreachable, now); got != c.want || (fault != "") != (got == api.ClientUnusable) {
 			t.Errorf("%s: got %s with %q, want %s", name, got, fault, c.want)
@@ -45,7 +45,7 @@ func TestListShowsTheLiveVisit(t *testing.T) {
 	here.Path.Store(datapath.NewClientPath(netip.MustParseAddrPort("192.0.2.1:7"), netip.Addr{}))
 	here.Received.Bytes.Store(1)
 	here.Sent.Bytes.Store(2)
-	visit := clients.Visit{Claim: clients.Claim{Era: c.All()[0].Era, Turn: 1, Host: thisHost}, Handshake: time.Now(), Received: 10, Sent: 20}
+	visit := clients.Visit{Era: c.All()[0].Era, Turn: 1, Host: thisHost, Handshake: time.Now(), Received: 10, Sent: 20}
 	c.live.Store(&map[string]hosting{c.All()[0].ID: {visit, here}})
 	got, traffic := c.ListClients()[0], c.Traffic()["phone"]
 	expect(t, "list", []any{got.State, got.Endpoint, got.Received, got.Sent}, "[connected 192.0.2.1:7 11 22]")

@@ -54,7 +54,7 @@ func TestMemberships(t *testing.T) {
 }
 
 func TestGrant(t *testing.T) {
-	c := &Catalogue{Host: Host{Networks: fixedNetworks{someNetworks()}}}
+	c := &Catalogue{Networks: fixedNetworks{someNetworks()}}
 	client := clients.Client{Networks: []clients.Grant{{Name: "gone", Subnets: prefixes("10.3.0.0/24")}, {Name: "shop", Subnets: prefixes("10.9.0.0/24")}}}
 	for _, k := range []struct {
 		names []string

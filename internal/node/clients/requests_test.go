@@ -235,7 +235,7 @@ func TestCommonSecret(t *testing.T) {
 		"more hosts accept the second":  {[]peer.Secret{first, second}, []peer.SecretID{2}, 2},
 		"more hosts accept no password": {[]peer.Secret{none, first}, []peer.SecretID{none.ID}, 1},
 	} {
-		catalogue := &Catalogue{Host: Host{Mesh: meshWith(c.own, &peer.PeerView{Secrets: c.other}), Accepted: func() []peer.Secret { return c.own }}}
+		catalogue := &Catalogue{Mesh: meshWith(c.own, &peer.PeerView{Secrets: c.other}), Accepted: func() []peer.Secret { return c.own }}
 		if got := catalogue.commonSecret(); got != c.want {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}

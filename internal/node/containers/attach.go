@@ -222,7 +222,7 @@ func (v *Verbs) Readdress(ctx context.Context, h ipam.Holding) (netip.Prefix, er
 	r, recorded := v.Records.Get(h.OwnerID)
 	if !recorded {
 		r = records.Record{NoMulticastRoute: true, Names: v.Names.At(p.NameOwner, h.CIDR.Addr())} // leave the route unchanged
-		r.Places = records.Places{{AddressSpec: api.AddressSpec{Allocate: true, Prefix: h.CIDR.Masked()}, Got: h.CIDR}}
+		r.Places = records.Places{{Allocate: true, Prefix: h.CIDR.Masked(), Got: h.CIDR}}
 	}
 	i := slices.IndexFunc(r.Places, func(at records.Place) bool { return at.Got.Addr() == h.CIDR.Addr() })
 	if i < 0 || !v.Addresses.Yields(ctx, h.OwnerID, h.CIDR) {

@@ -121,7 +121,7 @@ func (n *Nets) CreateEndpoint(ctx context.Context, e plugin.Endpoint) (runtime.M
 	e.MAC = cmp.Or(e.MAC, ports.NewMAC())
 	endpoint := ports.Endpoint{Driver: ports.Docker, ID: e.ID, Network: e.Network, Addresses: e.Addresses, OwnsAddresses: !k.Ours, Interface: e.Interface}
 	r := ports.Request{Endpoint: endpoint, MAC: e.MAC, Segment: k.Segment, Options: k.Options}
-	from := &chosen{FromSubnets: attach.FromSubnets{Subnets: n.cfg.Subnets}, nets: n, network: k, list: e.Addresses}
+	from := &chosen{Subnets: n.cfg.Subnets, nets: n, network: k, list: e.Addresses}
 	return e.MAC, n.Lease(ctx, r, from, n.takeRequester(e.Addresses))
 }
 

@@ -128,7 +128,7 @@ func open(t *testing.T) (*Endpoints, *host) {
 }
 
 func request(container, path, network string) api.EndpointRequest {
-	return api.EndpointRequest{EndpointID: api.EndpointID{Container: container, Interface: "eth0"}, Namespace: path, Network: network, Owner: "o", Gateway: true}
+	return api.EndpointRequest{Container: container, Interface: "eth0", Namespace: path, Network: network, Owner: "o", Gateway: true}
 }
 
 // A repeated request gets the same reply, and leaving, even repeatedly, leaves nothing behind.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/records"
 )
 
@@ -13,7 +12,7 @@ import (
 func TestReaddress(t *testing.T) {
 	a, b, c := netip.MustParsePrefix("10.2.1.1/24"), netip.MustParsePrefix("10.2.2.1/24"), netip.MustParsePrefix("10.2.1.2/24")
 	x := state{
-		Places: []records.Place{{AddressSpec: api.AddressSpec{Prefix: a}, Got: a}, {AddressSpec: api.AddressSpec{Prefix: b}, Got: b}},
+		Places: []records.Place{{Prefix: a, Got: a}, {Prefix: b, Got: b}},
 		Plain:  []netip.Prefix{a, b}, Named: []named{{"one", a}, {"two", b}},
 	}
 	x.readdress(0, c)

@@ -28,7 +28,7 @@ type addition struct {
 func (e *Exposure) join(ctx context.Context, m *membership, net networks.Network, add addition) (warnings []string, err error) {
 	m.mac = e.cfg.Stack.Link(net.Segment).MAC
 	pending, err := e.cfg.Sequence.Prepare(ctx, attach.Request{
-		Request: ports.Request{Owner: OwnerID, Segment: net.Segment, MAC: m.mac}, Network: net.ID, Source: add.source, Names: add.names,
+		Owner: OwnerID, Segment: net.Segment, MAC: m.mac, Network: net.ID, Source: add.source, Names: add.names,
 	})
 	if err != nil {
 		return nil, ports.UserError(err)

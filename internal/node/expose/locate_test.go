@@ -56,7 +56,7 @@ func exposureIn(exposedIn ...string) *Proxy {
 	var view View
 	view.Default.Addresses = []netip.Prefix{p("10.32.0.9/12")}
 	for _, name := range exposedIn {
-		view.Separate = append(view.Separate, Member{Interface: api.Interface{Network: name}, Exposed: true})
+		view.Separate = append(view.Separate, Member{Network: name, Exposed: true})
 	}
 	e.view.Store(&view)
 	l := &Locator{Host: e, Stack: &hostnet.Kernel{}, Catalogue: e.cfg.Catalogue, Directory: func() *directory.Directory { return d }}

@@ -99,8 +99,8 @@ func (e *Exposure) publish() {
 
 func (m *membership) published() Member {
 	one := Member{
-		Interface: api.Interface{ID: OwnerID, Name: OwnerID, Network: m.network, Segment: m.Segment, MAC: m.mac.String()},
-		Exposed:   m.exposed(), Fault: m.fault, served: m.served, visits: &m.visits,
+		ID: OwnerID, Name: OwnerID, Network: m.network, Segment: m.Segment, MAC: m.mac.String(),
+		Exposed: m.exposed(), Fault: m.fault, served: m.served, visits: &m.visits,
 	}
 	if len(m.wired) > 0 && (m.isDefault() || m.joined && m.fault == nil) { // in the default network, each address stands alone
 		one.Addresses = m.wired

@@ -94,7 +94,7 @@ func (e *Exposure) Readdress(ctx context.Context, h ipam.Holding) (got netip.Pre
 		if i < 0 || !e.restored || !e.cfg.Allocator.Yields(ctx, h.OwnerID, h.CIDR) {
 			return nil
 		}
-		source := rangePool{&e.cfg}.source(records.Place{AddressSpec: api.AddressSpec{Allocate: true, Prefix: h.CIDR.Masked()}})
+		source := rangePool{&e.cfg}.source(records.Place{Allocate: true, Prefix: h.CIDR.Masked()})
 		source.Port = "" // the address there is the one that has yielded
 		warnings, err := e.join(ctx, m, networks.Network{}, replacement(m, i, source))
 		for _, w := range warnings {

@@ -13,7 +13,7 @@ func TestClusterIPs(t *testing.T) {
 		return api.Backend{Address: address(n), Pod: pod, Ready: true, Ports: map[string]uint16{"tcp/80": 8080}}
 	}
 	count := func(to byte, port uint16, bytes uint64) tally.Count {
-		return tally.Count{Key: tally.Key{Kind: tally.Seen, Proto: 6, From: address(1), To: address(to), Port: port}, Bytes: bytes}
+		return tally.Count{Kind: tally.Seen, Proto: 6, From: address(1), To: address(to), Port: port, Bytes: bytes}
 	}
 	all := clusterIPs{
 		address(101): {Backends: []api.Backend{backend(2, "db")}},

@@ -34,7 +34,7 @@ func TestHealthFollowsTheEngine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := nodetest.NewBase(t)
 		id := strings.Repeat("a", 64)
-		c := &oneEngine{Container: runtime.Container{ID: id, Running: true, Health: runtime.Healthy, StopSignal: 15, StopTimeout: time.Minute}}
+		c := &oneEngine{ID: id, Running: true, Health: runtime.Healthy, StopSignal: 15, StopTimeout: time.Minute}
 		e, events := nodetest.Podman(t, c)
 		b.Records.Put(id, records.Record{})
 		m := Open(Config{Store: b.Store, Records: b.Records, Ports: b.Ports, Engines: engines.Set{e}, Checks: noChecks{}})

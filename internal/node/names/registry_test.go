@@ -189,7 +189,7 @@ func TestFitFollowsHealth(t *testing.T) {
 }
 
 func TestSpellingOfNames(t *testing.T) {
-	l := &Loop{Host: Host{Cfg: config.NameConfig{Domain: "weave.local"}}}
+	l := &Loop{Cfg: config.NameConfig{Domain: "weave.local"}}
 	for _, c := range []struct {
 		name, spellings string
 		valid, foreign  bool

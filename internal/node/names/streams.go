@@ -152,7 +152,7 @@ func (x *interception) openListeners(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	owner := keeper.Item{Key: keeper.Key{Namespace: x.id, Kind: keeper.Disposable}, FDs: rootless.Descriptors(files[:1])}
+	owner := keeper.Item{Namespace: x.id, Kind: keeper.Disposable, FDs: rootless.Descriptors(files[:1])}
 	x.Keeper.Put(owner)
 	context.AfterFunc(ctx, func() {
 		x.Keeper.Drop(owner.Key)

@@ -104,7 +104,7 @@ func (l *Loop) refuse(r reply, err error) reply {
 	}
 	l.undo = append(l.undo, r.Network.ID)
 	l.Wake()
-	return reply{Reply: networks.Reply{Fault: fmt.Sprint("the network was not created: ", err)}}
+	return reply{Fault: fmt.Sprint("the network was not created: ", err)}
 }
 
 // poll returns inputs for what has changed: occupants, peers, the kernel path, networks to remove, numbers of containers and local subnets.

@@ -357,7 +357,7 @@ func (l *Loop) Status() api.PodPolicyStatus {
 		}
 		for i := range side.Document.Rules {
 			text := side.Document.RuleText(i)
-			r := api.PodPolicyRule{Direction: d.String(), PolicyCount: api.PolicyCount{Text: text, Packets: counts[text].Packets, Bytes: counts[text].Bytes}}
+			r := api.PodPolicyRule{Direction: d.String(), Text: text, Packets: counts[text].Packets, Bytes: counts[text].Bytes}
 			for _, k := range side.Reasons[i] {
 				r.Policies = append(r.Policies, k.String())
 			}

@@ -191,7 +191,7 @@ func (l *Loop) Show() api.PolicyStatus {
 	for i := range l.doc.Rules {
 		text := l.doc.RuleText(i)
 		c := counts[text]
-		s.Rules = append(s.Rules, api.PolicyRule{Line: l.doc.Rules[i].Line, PolicyCount: api.PolicyCount{Text: text, Packets: c.Packets, Bytes: c.Bytes}})
+		s.Rules = append(s.Rules, api.PolicyRule{Line: l.doc.Rules[i].Line, Text: text, Packets: c.Packets, Bytes: c.Bytes})
 	}
 	for _, name := range filter.CountNames {
 		s.Other = append(s.Other, api.PolicyCount{Text: name, Packets: counts[name].Packets, Bytes: counts[name].Bytes})

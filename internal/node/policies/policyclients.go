@@ -65,7 +65,7 @@ func (l *Loop) pollClients() []any {
 		delete(gone, c.Name)
 	}
 	for name := range gone {
-		changes = append(changes, policy.Change{Endpoint: policy.Endpoint{ID: name}})
+		changes = append(changes, policy.Change{ID: name})
 	}
 	l.changed(changes)
 	if !maps.EqualFunc(sites, l.sites, slices.Equal) {

@@ -24,7 +24,7 @@ func (ps *Ports) Reserve(r Request) error {
 }
 
 func unwired(e Endpoint, ownerID string, mac runtime.MAC) Port {
-	return Port{Attachment: runtime.Attachment{ID: ownerID, MAC: mac}, Endpoint: e, Unwired: true}
+	return Port{ID: ownerID, MAC: mac, Endpoint: e, Unwired: true}
 }
 
 // Lease creates the interface of an endpoint. Its FreeEnd is in the host's namespace, until Docker moves it into the container.

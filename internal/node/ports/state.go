@@ -116,7 +116,7 @@ func Saved(st *store.Store, boot string) (list []runtime.Attachment) {
 
 // SavedPorts is like Saved for whole ports, including those whose namespace is not known.
 func SavedPorts(st *store.Store, boot string) []Port {
-	ps := &Ports{Config: Config{Store: st, Boot: boot}, table: newTable()}
+	ps := &Ports{Store: st, Boot: boot, table: newTable()}
 	ps.load()
 	return ps.All()
 }

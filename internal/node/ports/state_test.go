@@ -36,7 +36,7 @@ func stateOf(t *testing.T, release, link string) {
 	}
 	defer st.Close()
 	records := map[string]map[string]any{}
-	ps := &Ports{Config: Config{Store: st, Guard: true}, table: newTable()}
+	ps := &Ports{Store: st, Guard: true, table: newTable()}
 	for _, key := range keys(t, st) {
 		text, _ := st.Get(key)
 		records[key] = decode(t, text)

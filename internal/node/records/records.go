@@ -29,7 +29,7 @@ type Records struct {
 
 // Open loads the records.
 func Open(st *store.Store) *Records {
-	rs := &Records{store: st, byID: map[string]Record{}, holds: holds{held: map[string]*hold{}}}
+	rs := &Records{store: st, byID: map[string]Record{}, held: map[string]*hold{}}
 	store.Load(st, prefix, func(id string, r Record) bool {
 		rs.byID[id] = r
 		return true

@@ -64,7 +64,7 @@ func TestLifeOfAPublishedPort(t *testing.T) {
 	cfg := Config{Store: st, Stack: host, Host: host, Log: slog.New(slog.DiscardHandler)}
 	s := New(cfg)
 	publish := func(port string) error {
-		_, err := s.expose(t.Context(), api.ExposeRequest{HostPorts: api.HostPorts{Import: []string{port + ":127.0.0.1:5353/udp"}}})
+		_, err := s.expose(t.Context(), api.ExposeRequest{Import: []string{port + ":127.0.0.1:5353/udp"}})
 		return err
 	}
 	expect := func(step string, err error, want string) {

@@ -8,7 +8,7 @@ import (
 )
 
 func TestServiceWithoutItsNetworkIsOneProblem(t *testing.T) {
-	waiting := expose.Member{Interface: api.Interface{Network: "wiki"}, Problem: "this host waits"}
+	waiting := expose.Member{Network: "wiki", Problem: "this host waits"}
 	s := New(Config{Host: &fakeHost{view: expose.View{Separate: []expose.Member{waiting}}}})
 	targets := []api.ServiceTarget{{At: "80", Proto: "tcp", Target: "db:80", State: stateDown, Network: "wiki"}}
 	s.explain(t.Context(), targets)

@@ -10,7 +10,6 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/hostnet"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/runtime"
 )
 
 func export(t *testing.T, text string, proxied bool) api.PortService {
@@ -24,7 +23,7 @@ func export(t *testing.T, text string, proxied bool) api.PortService {
 
 func forwardedAt(at string, proxied bool) hostnet.Port {
 	targets := []netip.AddrPort{netip.MustParseAddrPort("10.32.0.5:80")}
-	return hostnet.Port{Forwarding: runtime.Forwarding{Proto: "tcp", At: netip.MustParseAddrPort(at), Targets: targets}, ProxyProtocol: proxied}
+	return hostnet.Port{Proto: "tcp", At: netip.MustParseAddrPort(at), Targets: targets, ProxyProtocol: proxied}
 }
 
 // savedWith returns the configuration of Services that have saved a state.

@@ -65,7 +65,7 @@ func TestForwardingsOf(t *testing.T) {
 			t.Errorf("%s: %v %v, want %s %s", c.service, forwarded, named, c.forwarded, c.named)
 		}
 	}
-	forwarded, named := forwardingsOf(api.PortService{ServiceID: api.ServiceID{Proto: "tcp", Name: "web"}, Targets: []string{"x:80"}}, targets[:1], exposed, false)
+	forwarded, named := forwardingsOf(api.PortService{Proto: "tcp", Name: "web", Targets: []string{"x:80"}}, targets[:1], exposed, false)
 	if len(forwarded) != 1 || len(named) != 1 {
 		t.Errorf("a service without IPv6 targets has a name and a port for IPv6: %v %v", forwarded, named)
 	}
@@ -122,7 +122,7 @@ func TestMigratePublished(t *testing.T) {
 // A change tries the targets of the changed service, and leaves the others to the periodic survey.
 func TestSurveyScope(t *testing.T) {
 	service := func(name, target string) api.PortService {
-		return api.PortService{ServiceID: api.ServiceID{Proto: "tcp", Name: name}, Targets: []string{target}}
+		return api.PortService{Proto: "tcp", Name: name, Targets: []string{target}}
 	}
 	list := []api.PortService{service("a", "127.0.0.1:1"), service("b", "127.0.0.2:1")}
 	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
@@ -168,7 +168,7 @@ func TestPublishedTargetRecovers(t *testing.T) {
 	}
 	defer l.Close()
 	at := l.Addr().String()
-	list := []api.PortService{{ServiceID: api.ServiceID{Proto: "tcp", Import: true}, Targets: []string{at}, Published: true}}
+	list := []api.PortService{{Proto: "tcp", Import: true, Targets: []string{at}, Published: true}}
 	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
 	h.failed[destinationOf(list[0], netip.MustParseAddrPort(at))] = failuresToDown
 	for _, want := range []string{stateDown, stateUp} {

@@ -50,7 +50,7 @@ func (f *Finder) askEngines(ctx context.Context, ref string, inspect inspector) 
 		case err != nil:
 			answers = append(answers, err.Error())
 		default:
-			found = append(found, meaning{Entry: directory.Entry{ID: c.ID, Name: c.Name}, container: &c})
+			found = append(found, meaning{ID: c.ID, Name: c.Name, container: &c})
 		}
 	}
 	return found, strings.Join(answers, "; ")

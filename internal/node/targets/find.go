@@ -143,13 +143,13 @@ func (f *Finder) meanings(ctx context.Context, text string, minPrefix int, inspe
 // otherMeanings returns what a target may mean besides the engines' containers.
 func (f *Finder) otherMeanings(text string) (all []meaning) {
 	if id := f.recorded("", text); id != "" { // attached by a network plugin
-		all = append(all, meaning{Entry: directory.Entry{ID: id, Name: f.Records.NameOf(id)}, owner: id})
+		all = append(all, meaning{ID: id, Name: f.Records.NameOf(id), owner: id})
 	}
 	if f.isNamespace(text) || len(f.Names.Registered(text)) > 0 && !f.Ports.Has(text) { // dns-add accepts any word as an owner
-		all = append(all, meaning{Entry: directory.Entry{Name: text}})
+		all = append(all, meaning{Name: text})
 	}
 	for _, r := range f.Names.Lookup(text) {
-		m := meaning{Entry: directory.Entry{Names: []string{text}}}
+		m := meaning{Names: []string{text}}
 		same := func(own dns.Record) bool { return own.Addr == r.Addr }
 		if f.Alive(r.OwnerID) && slices.ContainsFunc(f.Names.Registered(r.OwnerID), same) && (runtime.IsEngineID(r.OwnerID) || f.Ports.Has(r.OwnerID)) {
 			m.owner = r.OwnerID

@@ -45,7 +45,7 @@ func NoteOfflineReset(stateFile, runDir string) {
 		return
 	}
 	defer st.Close()
-	l := &List{Config: Config{Store: st, Records: records.Open(st)}}
+	l := &List{Store: st, Records: records.Open(st)}
 	l.load()
 	list := l.matching(func(*withdrawal) bool { return true })
 	for _, p := range ports.SavedPorts(st, ports.BootID()) {

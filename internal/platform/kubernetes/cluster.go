@@ -151,7 +151,7 @@ func (c *Cluster) mtu(ctx context.Context) (int, error) {
 
 // propose writes a range to the ConfigMap m. It reports lost if another node has changed m since it was read.
 func (c *Cluster) propose(ctx context.Context, m configMap, key string, r netip.Prefix) (lost bool, err error) {
-	patch := configMap{Meta: kubernetes.Meta{Name: mapName, ResourceVersion: m.ResourceVersion}, Data: map[string]string{key: r.String()}}
+	patch := configMap{Name: mapName, ResourceVersion: m.ResourceVersion, Data: map[string]string{key: r.String()}}
 	err = c.Client.Patch(ctx, c.mapPath(), patch, nil)
 	return client.Is(err, http.StatusConflict), err
 }

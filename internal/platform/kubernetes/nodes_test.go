@@ -10,7 +10,7 @@ import (
 )
 
 func node(name string, addresses ...string) *kubernetes.Node {
-	n := &kubernetes.Node{Meta: kubernetes.Meta{Name: name}}
+	n := &kubernetes.Node{Name: name}
 	for _, a := range addresses {
 		kind, ip, _ := strings.Cut(a, "=")
 		n.Status.Addresses = append(n.Status.Addresses, kubernetes.NodeAddress{Type: kind, Address: ip})

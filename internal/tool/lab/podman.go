@@ -58,7 +58,7 @@ type mountedImages struct {
 
 // mountImages mounts the images of nodes. It pulls those that Podman does not have.
 func mountImages(setups map[string]Setup) (m *mountedImages, err error) {
-	m = &mountedImages{imageSet: imageSet{Images: map[string]*image{}}}
+	m = &mountedImages{Images: map[string]*image{}}
 	for _, setup := range setups {
 		if setup.Image != "" {
 			m.Images[setup.Image] = &image{}

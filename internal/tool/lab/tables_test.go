@@ -11,7 +11,7 @@ import (
 func largeStatus(fill func(from, to int, l *LinkStatus)) *Status {
 	s := &Status{Name: "big", Seed: 1}
 	for from := 1; from <= 200; from++ {
-		n := NodeStatus{Node: Node{Name: fmt.Sprint("n", from)}, IP: netip.AddrFrom4([4]byte{10, 200, 0, byte(from)}), Paused: from == 7}
+		n := NodeStatus{Name: fmt.Sprint("n", from), IP: netip.AddrFrom4([4]byte{10, 200, 0, byte(from)}), Paused: from == 7}
 		s.Nodes = append(s.Nodes, n)
 		for to := 1; to <= 200; to++ {
 			l := LinkStatus{From: n.Name, To: fmt.Sprint("n", to), Passed: 1}

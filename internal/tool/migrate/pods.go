@@ -230,7 +230,7 @@ func (a *Addon) importPods(ctx context.Context, h *heir, p node.Parts, all stati
 func importPod(ctx context.Context, p node.Parts, s station, box podSandbox) error {
 	link, port := s.link.Attrs(), runtime.HostVeth(s.ns.ID)
 	req := api.EndpointRequest{
-		EndpointID: api.EndpointID{Container: cmp.Or(box.ContainerID, port), Interface: link.Name}, Owner: "cni/" + box.NetworkName,
+		Container: cmp.Or(box.ContainerID, port), Interface: link.Name, Owner: "cni/" + box.NetworkName,
 		Namespace: s.path, Assigned: s.addresses[:1], MAC: s.mac().String(), MTU: min(link.MTU, p.Cfg.MTU), Labels: box.labels(), NoNames: true,
 	}
 	if pod, is := api.PodOf(req.Labels, req.Assigned); is {

@@ -40,7 +40,7 @@ func sample() api.Survey {
 			},
 			{Name: "03", NickName: "cedar", Silent: "cedar runs an earlier release"},
 		},
-		Catalogue: api.Catalogue{Clients: []api.ClientStatus{{Name: "laptop", State: api.ClientOffline}, {Name: "phone", State: api.ClientConnected, Host: "ash"}}},
+		Clients: []api.ClientStatus{{Name: "laptop", State: api.ClientOffline}, {Name: "phone", State: api.ClientConnected, Host: "ash"}},
 	}
 }
 

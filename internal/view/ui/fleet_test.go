@@ -82,7 +82,7 @@ func inventHost(i, n int) api.Host {
 	}
 	h.Policy = &api.PolicyStatus{
 		Version: 1, Default: "deny", Other: []api.PolicyCount{{Text: "default"}},
-		Rules: []api.PolicyRule{{Line: 3, PolicyCount: api.PolicyCount{Text: "allow web -> db tcp 5432", Packets: uint64(i), Bytes: 60}}},
+		Rules: []api.PolicyRule{{Line: 3, Text: "allow web -> db tcp 5432", Packets: uint64(i), Bytes: 60}},
 	}
 	return h
 }

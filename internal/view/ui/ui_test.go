@@ -212,7 +212,7 @@ func TestPage(t *testing.T) {
 				Links:      []api.Link{{Address: odd, State: api.StateFailed, Problem: odd}},
 				Names:      []api.HostedName{{Name: odd, Address: addr, Owner: odd}},
 				Services:   []api.ServiceTarget{{Kind: "export", Proto: "tcp", At: odd, Target: odd, Address: "10.1.1.1:80", State: "down"}},
-				Policy:     &api.PolicyStatus{Version: 2, Default: "deny", Author: odd, Rules: []api.PolicyRule{{Line: 1, PolicyCount: api.PolicyCount{Text: odd}}}},
+				Policy:     &api.PolicyStatus{Version: 2, Default: "deny", Author: odd, Rules: []api.PolicyRule{{Line: 1, Text: odd}}},
 			}, {Name: peerName(1), Silent: odd}, {Name: peerName(2)}},
 			Catalogue: &api.Catalogue{
 				Networks: []api.SurveyNetwork{{Name: odd, Problem: odd}}, Clients: []api.ClientStatus{{Name: odd, State: api.ClientUnusable, Fault: odd}},

@@ -100,7 +100,7 @@ func (e *end) tunnel() {
 	links, err := e.Links()
 	must(e.t, err)
 	defer links.Close()
-	vx := &vnl.Vxlan{LinkAttrs: vnl.LinkAttrs{Name: "vx0", MTU: 1376}, VxlanId: 7, Port: vxlanPort, Learning: true, UDP6ZeroCSumTx: true, UDP6ZeroCSumRx: true}
+	vx := &vnl.Vxlan{Name: "vx0", MTU: 1376, VxlanId: 7, Port: vxlanPort, Learning: true, UDP6ZeroCSumTx: true, UDP6ZeroCSumRx: true}
 	if e.local.Is6() {
 		vx.SrcAddr = net.IPv6zero // an IPv6 socket
 	}

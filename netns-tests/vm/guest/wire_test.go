@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"sync"
 	"testing"
@@ -106,9 +107,7 @@ func (w *wire) now() crossed {
 	defer w.mu.Unlock()
 	out := w.seen
 	out.spis = map[uint32]int{}
-	for k, v := range w.seen.spis {
-		out.spis[k] = v
-	}
+	maps.Copy(out.spis, w.seen.spis)
 	return out
 }
 

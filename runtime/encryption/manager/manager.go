@@ -226,7 +226,7 @@ func (s *Manager) Learn(pair *session.Keypair, now time.Time) {
 	}
 	var secret [encryption.ESPSecretLen]byte
 	defer clear(secret[:])
-	k := sessionKeys{pair: pair, Generation: encryption.Generation{Since: now}}
+	k := sessionKeys{pair: pair, Since: now}
 	err := pair.Export(encryption.ESPLabel, secret[:])
 	if err == nil {
 		k.Out, k.In, err = encryption.DeriveESP(secret[:], pair.Initiator())

@@ -97,7 +97,7 @@ func TestPatch(t *testing.T) {
 		Data            map[string][]byte `json:"data"`
 	}
 	const secrets = "/api/v1/namespaces/kube-system/secrets"
-	made := secret{Meta: kubernetes.Meta{Name: "weave"}, Data: map[string][]byte{"a": []byte("1"), "b": []byte("2")}}
+	made := secret{Name: "weave", Data: map[string][]byte{"a": []byte("1"), "b": []byte("2")}}
 	api.Put(secrets+"/weave", made)
 	if err := c.Get(t.Context(), secrets+"/weave", &made); err != nil || made.ResourceVersion == "" {
 		t.Fatalf("%+v, %v", made, err)

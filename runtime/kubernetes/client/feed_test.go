@@ -53,7 +53,7 @@ func follow(t *testing.T, api *fakeapi.Server) *followed {
 func podPath(name string) string { return "/api/v1/namespaces/default/pods/" + name }
 
 func (f *followed) put(name, v string) {
-	f.api.Put(podPath(name), kubernetes.Pod{Meta: kubernetes.Meta{Labels: map[string]string{"v": v}}})
+	f.api.Put(podPath(name), kubernetes.Pod{Labels: map[string]string{"v": v}})
 }
 
 // next waits for the next update.

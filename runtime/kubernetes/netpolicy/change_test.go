@@ -77,7 +77,7 @@ func TestChangesLeadWhereObjectsDo(t *testing.T) {
 					break
 				}
 			case 7:
-				ns := &kubernetes.Namespace{Meta: kubernetes.Meta{Name: rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "namespace")}}
+				ns := &kubernetes.Namespace{Name: rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "namespace")}
 				ns.Labels = map[string]string{"ns": rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "its label")}
 				spaces[ns.Name], in.Namespaces = ns, []*kubernetes.Namespace{ns}
 			case 8, 9:

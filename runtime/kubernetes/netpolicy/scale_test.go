@@ -35,7 +35,7 @@ var changes = map[string]func(round int) netpolicy.Input{
 		return netpolicy.Input{Pods: []*kubernetes.Pod{p}}
 	},
 	"namespace": func(round int) netpolicy.Input {
-		return netpolicy.Input{Namespaces: []*kubernetes.Namespace{{Meta: kubernetes.Meta{Name: "team3", Labels: map[string]string{"name": fmt.Sprint("team", round%2)}}}}}
+		return netpolicy.Input{Namespaces: []*kubernetes.Namespace{{Name: "team3", Labels: map[string]string{"name": fmt.Sprint("team", round%2)}}}}
 	},
 }
 

@@ -19,7 +19,7 @@ import (
 func host(t testing.TB) *Firewall {
 	t.Helper()
 	ns := namespace(t)
-	must(t, ns.LinkAdd(&vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: "weave", HardwareAddr: net.HardwareAddr{0x8a, 0x3e, 0x3e, 0x3e, 0x3e, 0x3e}}}))
+	must(t, ns.LinkAdd(&vnl.Bridge{Name: "weave", HardwareAddr: net.HardwareAddr{0x8a, 0x3e, 0x3e, 0x3e, 0x3e, 0x3e}}))
 	return New(ns, "weave", 0, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})))
 }
 

@@ -252,7 +252,7 @@ func TestRulesFollowBridges(t *testing.T) {
 		t.Errorf("without bridges: %q", got)
 	}
 	for _, name := range []string{"br-lan", "podman1"} {
-		must(t, h.ns.LinkAdd(&vnl.Bridge{LinkAttrs: vnl.LinkAttrs{Name: name}}))
+		must(t, h.ns.LinkAdd(&vnl.Bridge{Name: name}))
 	}
 	want := append([]string{"within", "answers", "led", "opened", "from br-lan"}, drops...)
 	var got []string

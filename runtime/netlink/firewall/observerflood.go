@@ -36,7 +36,7 @@ func (o *Observer) sample(list []tally.Count, now time.Time) []tally.Count {
 		}
 	}
 	for _, k := range o.floods {
-		list = append(list, tally.Count{Key: tally.Key{Kind: tally.Missed, From: k.From}})
+		list = append(list, tally.Count{Kind: tally.Missed, From: k.From})
 	}
 	slices.SortFunc(busy, func(a, b tally.Count) int { return cmp.Compare(b.Events, a.Events) })
 	var floods []tally.Key

@@ -21,7 +21,7 @@ func flood(t *testing.T, h *Firewall) {
 	t.Helper()
 	bridge, err := h.ns.LinkByName(h.bridge)
 	must(t, err)
-	must(t, h.ns.LinkAdd(&vnl.Veth{LinkAttrs: vnl.LinkAttrs{Name: "vethwe1", MasterIndex: bridge.Attrs().Index}, PeerName: "far"}))
+	must(t, h.ns.LinkAdd(&vnl.Veth{Name: "vethwe1", MasterIndex: bridge.Attrs().Index, PeerName: "far"}))
 	links, err := h.ns.LinkList()
 	must(t, err)
 	for _, l := range links {

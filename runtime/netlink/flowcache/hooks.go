@@ -90,7 +90,7 @@ func ingressQdiscs(ns *netns.NS) ([]vnl.Qdisc, error) {
 
 // filters lists the tc filters of an interface. One that is gone has none.
 func filters(ns *netns.NS, index int, parent uint32) []vnl.Filter {
-	port := &vnl.Device{LinkAttrs: vnl.LinkAttrs{Index: index}}
+	port := &vnl.Device{Index: index}
 	list, _ := netns.Retry(func() ([]vnl.Filter, error) { return ns.FilterList(port, parent) })
 	return list
 }

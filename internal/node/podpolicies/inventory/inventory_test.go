@@ -18,7 +18,7 @@ func key(name string) kubernetes.Key { return kubernetes.Key{Namespace: "shop", 
 
 // newPod returns a pod whose controller is KIND/NAME, if any, with labels such as app=web.
 func newPod(name, controller string, labels ...string) *kubernetes.Pod {
-	p := &kubernetes.Pod{Meta: kubernetes.Meta{Namespace: "shop", Name: name, Labels: map[string]string{}}}
+	p := &kubernetes.Pod{Namespace: "shop", Name: name, Labels: map[string]string{}}
 	if kind, name, is := strings.Cut(controller, "/"); is {
 		p.OwnerReferences = []kubernetes.Reference{{Kind: kind, Name: name, Controller: true}}
 	}

@@ -66,7 +66,7 @@ func (known Pods) Workloads(declared map[Owner]kubernetes.Selector) (list []api.
 	}
 	var all []*workload
 	for _, o := range slices.SortedFunc(maps.Keys(pods), func(a, b Owner) int { return cmp.Or(a.Key.Compare(b.Key), cmp.Compare(a.Kind, b.Kind)) }) {
-		w := &workload{Workload: api.Workload{Namespace: o.Key.Namespace, Name: o.Key.Name, Kind: o.Kind}, selector: declared[o]}
+		w := &workload{Namespace: o.Key.Namespace, Name: o.Key.Name, Kind: o.Kind, selector: declared[o]}
 		for _, p := range pods[o] {
 			if w.Pods = append(w.Pods, p.key.Name); !p.deleted {
 				w.pods = append(w.pods, p)

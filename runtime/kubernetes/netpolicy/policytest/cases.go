@@ -9,7 +9,7 @@ import (
 
 // of parses the JSON spec of a policy.
 func of(namespace, spec string) *kubernetes.NetworkPolicy {
-	p := &kubernetes.NetworkPolicy{Meta: kubernetes.Meta{Namespace: namespace}}
+	p := &kubernetes.NetworkPolicy{Namespace: namespace}
 	if err := json.Unmarshal([]byte(spec), &p.Spec); err != nil {
 		panic(fmt.Sprintf("policytest: %s: %v", spec, err)) // a mistake in the table
 	}
