@@ -119,7 +119,7 @@ func (a *aliases) UnmarshalJSON(text []byte) error {
 		*a = aliases{"": list}
 		return nil
 	}
-	return json.Unmarshal(text, (*map[string][]string)(a))
+	return below("runtimeConfig.aliases", json.Unmarshal(text, (*map[string][]string)(a)))
 }
 
 // Aliases returns the container's other names in this network.
@@ -150,7 +150,7 @@ func (i *IPAM) UnmarshalJSON(text []byte) error {
 		Type string `json:"type"`
 	}
 	if err := json.Unmarshal(text, &named); err != nil {
-		return err
+		return below("ipam", err)
 	}
 	if *i = (IPAM{Type: named.Type}); !i.Ours() {
 		return nil
@@ -159,7 +159,7 @@ func (i *IPAM) UnmarshalJSON(text []byte) error {
 	if _, placed := errors.AsType[*json.UnmarshalTypeError](err); err != nil && !placed {
 		return fmt.Errorf(`an address in "ipam": %w`, err)
 	}
-	return err
+	return below("ipam", err)
 }
 
 // Attachment identifies a container's interface.

@@ -171,12 +171,15 @@ func TestErrors(t *testing.T) {
 // Errors in a configuration name the key or the line.
 func TestDecodeErrors(t *testing.T) {
 	for config, want := range map[string]string{
-		`{"mtu":"1200"}`:                `"mtu" should be a whole number`,
-		`{"hairpinMode":"true"}`:        `"hairpinMode" should be true or false`,
-		`{"ipam":{"routes":{}}}`:        `"ipam.routes" should be a list`,
-		`{"ipam":{"gateway":"10.0.0"}}`: `"ipam": ParseAddr("10.0.0")`,
-		"{\n“mtu”: 1}":                  "line 2: “ is a curly quote",
-		"{\n\"mtu\": 1 # less\n}":       "line 2: invalid character '#'",
+		`{"mtu":"1200"}`:                  `"mtu" should be a whole number`,
+		`{"hairpinMode":"true"}`:          `"hairpinMode" should be true or false`,
+		`{"ipam":{"routes":{}}}`:          `"ipam.routes" should be a list`,
+		`{"ipam":"weave-ipam"}`:           `"ipam" should be an object`,
+		`{"ipam":{"type":1}}`:             `"ipam.type" should be a string`,
+		`{"runtimeConfig":{"aliases":1}}`: `"runtimeConfig.aliases" should be`,
+		`{"ipam":{"gateway":"10.0.0"}}`:   `"ipam": ParseAddr("10.0.0")`,
+		"{\n“mtu”: 1}":                    "line 2: “ is a curly quote",
+		"{\n\"mtu\": 1 # less\n}":         "line 2: invalid character '#'",
 	} {
 		if _, err := read(nil, strings.NewReader(config)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", config, err, want)

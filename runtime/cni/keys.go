@@ -61,6 +61,14 @@ func unknownKeys(path string, value any, t reflect.Type) (why []string) {
 	return why
 }
 
+// below adds key to the path in an error of an UnmarshalJSON method. Package json returns such an error unchanged.
+func below(key string, err error) error {
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		wrong.Field = strings.TrimSuffix(key+"."+wrong.Field, ".")
+	}
+	return err
+}
+
 // explainJSON restates an error from decoding a configuration, with the key or the line and without Go's types.
 func explainJSON(input []byte, err error) string {
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
