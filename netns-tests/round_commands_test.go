@@ -40,6 +40,12 @@ func known(on, plain, weave, why string) gap {
 	return gap{on: on, plain: regexp.MustCompile(plain), weave: weave, why: why}
 }
 
+// Under script, the message is on standard output.
+var lostAttach = gap{
+	on: bySocket, plain: regexp.MustCompile(`(2> )?Error: read unixpacket .*\n`), both: true,
+	why: "Podman may lose its race with a command that ends at once or does not start, with weave or without",
+}
+
 var (
 	runByShim = known(proxied, `(?m)2> docker: Error response from daemon: [^\n]*(unable to start container process: )(?:error during container init: )?(exec: [^\n]*?)(?:: unknown[^\n.]*(\.?)|$)`,
 		"2> docker: Error response from daemon: $1$2$3", "weave's shim looks for the command, the runtime does not say more")
@@ -133,7 +139,7 @@ docker rm takes`},
 	{name: "outputs and terminal", lines: `
 docker run --rm localhost/bare sh -c 'echo out; echo err >&2'
 docker run --rm -t localhost/bare sh -c 'tty; echo error >&2'
-! script -qec "docker run --rm -it localhost/bare sh -c 'tty; test -t 0 && echo terminal; exit 3'" /dev/null`},
+! script -qec "docker run --rm -it localhost/bare sh -c 'tty; test -t 0 && echo terminal; exit 3'" /dev/null`, known: []gap{lostAttach}},
 	{name: "signal to the client", on: byDocker, lines: `
 docker run --name signalled localhost/bare sh -c 'trap "echo caught; exit 9" TERM; echo ready; while sleep 0.1; do :; done' >out & echo $! >pid
 says signalled ready
@@ -161,10 +167,7 @@ docker run -d --name execs localhost/sleeps
 ! docker exec execs /etc/passwd
 ! script -qec "docker exec -it execs sh -c 'tty; exit 8'" /dev/null
 docker rm -f execs
-! docker exec execs true`, known: []gap{{
-		on: bySocket, plain: regexp.MustCompile(`2> Error: read unixpacket .*\n`), both: true,
-		why: "Podman may lose its race with a command that does not start, with weave or without",
-	}}},
+! docker exec execs true`, known: []gap{lostAttach}},
 	{name: "create, start, logs", core: true, lines: `
 docker create --name made localhost/bare sh -c 'echo first; echo made; exit 2'
 docker inspect -f '{{.State.Status}}' made
