@@ -3,7 +3,6 @@ package host
 import (
 	"net/netip"
 	"testing"
-
 )
 
 // A Host reaches a site through its router, from its address in the router's subnet.
