@@ -44,7 +44,8 @@ func allCutOff(t *testing.T, from map[string]*lab.NS, addrs ...string) {
 	all.Wait()
 }
 
-// The bridges of engines lead only to exported ports, even if they are created while no daemon runs. Other bridges lead into the network.
+// The bridges of engines lead only to exported ports, even if they are created while no daemon runs. Other bridges lead into the network
+// if --route-from has their subnets.
 func TestEngineBridges(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
@@ -53,7 +54,7 @@ func TestEngineBridges(t *testing.T) {
 	for i, name := range []string{"br0", "br-lan", "vmbr0"} {
 		lans = append(lans, onBridge(t, h, name, 100+i))
 	}
-	launch(t, h)
+	launch(t, h, "--route-from", "172.20.0.0/16,fd20::/16")
 	db, ip := attached(t, h)
 	addrs := []string{ip, v6Of(t, db, ip)}
 	gateway := strings.TrimSpace(run(t, h, "expose"))
@@ -88,7 +89,7 @@ func TestEngineBridges(t *testing.T) {
 		allCutOff(t, engines, addrs...)
 	}
 	check()
-	launch(t, h)
+	launch(t, h, "--resume")
 	run(t, h, "expose", "--without-masquerade")
 	check()
 
@@ -143,11 +144,15 @@ func TestDockerBridges(t *testing.T) {
 	must(t, m.PauseDocker(true))
 	good(t, m.Weave("stop"))
 	good(t, m.Run("nft", "delete table inet weave")) // as after a boot
-	good(t, m.Weave("launch"))
+	good(t, m.Weave("launch", "--route-from", "0.0.0.0/0"))
 	rules := good(t, m.Run("nft", "list table inet weave"))
 	must(t, m.PauseDocker(false))
 	if !strings.Contains(rules, `iifname "shop0" oifname "weave"`) {
 		t.Errorf("before Docker answers, the rules are\n%s", rules)
+	}
+
+	for _, name := range []string{"separate", "usual", "custom"} {
+		closed(name) // whatever sources are named
 	}
 
 	good(t, m.Run(words("iptables -t mangle -A FORWARD -i shop0 -o weave -j MARK --set-mark 6783")...))
@@ -160,6 +165,8 @@ func TestPodmanBridges(t *testing.T) {
 	t.Parallel()
 	needsDrivers(t)
 	m := podmans(t, 1)[0]
+	good(t, m.Weave("stop"))
+	good(t, m.Weave("launch", "--resume", "--route-from", "0.0.0.0/0")) // which does not include the engine's bridges
 	good(t, m.Podman(words("network create -d weave weave")...))
 	good(t, m.Podman(append(words("run -d --name db --network weave -p 8081:80"), podmanServes("data")...)...))
 	db := "http://" + podmanAddress(t, m, "db", "weave")

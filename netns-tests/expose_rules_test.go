@@ -122,7 +122,7 @@ func TestExposeBesideDocker(t *testing.T) {
 	one, outside := l.Hosts[0], l.Hosts[1]
 	d := dockerRules(t, one)
 	before := system(t, one.NS, "iptables-save")
-	launch(t, one)
+	launch(t, one, "--route-from", "0.0.0.0/0")
 	if err := one.Sysctl("net/bridge/bridge-nf-call-iptables", "1"); err != nil {
 		t.Log("the bridge is not shown to iptables here: ", err)
 	}

@@ -60,7 +60,8 @@ func newPodCluster(t *testing.T, flags ...string) *podCluster {
 	}
 	for i, h := range c.Hosts {
 		c.flags = append(c.flags, append([]string{
-			"--network-policies", kubeconfig, "--kubernetes-node", policytest.Nodes[i], "--ipalloc-range-v6", policytest.RangeV6.String(), c.Hosts[0].IP,
+			"--network-policies", kubeconfig, "--kubernetes-node", policytest.Nodes[i], "--ipalloc-range-v6", policytest.RangeV6.String(),
+			"--route-from", "192.0.2.0/24", c.Hosts[0].IP,
 		}, flags...))
 		launch(t, h, c.flags[i]...)
 	}

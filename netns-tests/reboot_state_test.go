@@ -98,20 +98,20 @@ func TestPodmanNetworksKeepAddresses(t *testing.T) {
 	})
 }
 
-// An exposed host leaves IP forwarding to a Docker that is starting, which then sets the policy of FORWARD.
-func TestDockerForwardsFirst(t *testing.T) {
+// A Docker that starts after the host has begun to forward for weave still sets the policy of FORWARD, and keeps its forwarding at a reset.
+func TestDockerForwardsLater(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
-	m := dockers(t, 1)[0]
+	needs(t, "dockerd", "docker", "iptables")
+	m := machines(t, 1)[0]
+	must(t, stopForwarding(m.Host.NS))
+	good(t, m.Weave("launch", "--runtime=none"))
 	good(t, m.Weave("expose"))
-	good(t, m.Weave("stop"))
-	const key = "/proc/sys/net/ipv4/ip_forward"
-	good(t, m.Run("sh", "-c", "echo 0 >"+key))
-	must(t, m.PauseDocker(true))
-	good(t, m.Weave("launch", "--plugin=false"))
-	if on := good(t, m.Run("cat", key)); on != "0" {
-		t.Error("the host forwards before Docker runs")
+	must(t, m.StartDocker("--bip", "172.17.0.1/16"))
+	good(t, m.Docker(words("network create --ipv6 six")...))
+	good(t, m.Weave("reset"))
+	for command, key := range map[string]string{"iptables": "ipv4/ip_forward", "ip6tables": "ipv6/conf/all/forwarding"} {
+		prints(t, "-P FORWARD DROP", m.Run, command, "-S", "FORWARD")
+		prints(t, "^1$", m.Run, "cat", "/proc/sys/net/"+key)
 	}
-	must(t, m.PauseDocker(false))
-	prints(t, "^1$", m.Run, "cat", key)
 }

@@ -81,8 +81,7 @@ func TestResetLeavesWhatWasThere(t *testing.T) {
 	c, err := one.NewContainer()
 	must(t, err)
 	system(t, c.NS, "nft", "add table inet stranger")
-	// A reset leaves forwarding on, because other programs may rely on it by then.
-	must(t, one.Sysctl("net/ipv4/ip_forward", "1"), one.Sysctl("net/ipv6/conf/all/forwarding", "1"))
+	must(t, one.Sysctl("net/ipv4/ip_forward", "1"), one.Sysctl("net/ipv6/conf/all/forwarding", "0")) // as Docker leaves them
 	eventually(t, soon, func() error {
 		if text := system(t, one.NS, "ip", "addr"); strings.Contains(text, "tentative") {
 			return fmt.Errorf("still looking for doubles:\n%s", text)

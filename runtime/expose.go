@@ -36,6 +36,8 @@ const (
 	Raw
 	// PerPort is the chain of one forwarded port, see PortChain.
 	PerPort
+	// Transit is weave's chain for packets that leave the host. It can only forbid. Unlike Forward, it tells routed packets from bridged ones.
+	Transit
 )
 
 // Verdict is the action of a Rule.
@@ -68,6 +70,7 @@ type Rule struct {
 	Established          bool // ct state established,related
 	FromHost             bool // the source is an address of the host
 	Routed               bool // in Postrouting: neither bridged nor sent by the host; old kernels cannot tell, and match nothing
+	Unrouted             bool // in Transit: bridged, or sent by the host
 	Source, NotSource    netip.Prefix
 	Destination, NotDest netip.Prefix // set at most one of these, and one of Source and NotSource
 	Port                 PortMatch
@@ -97,7 +100,8 @@ var multicast6 = netip.MustParsePrefix("ff00::/8")
 //   - Bridged packets pass. They reach the packet filter if net.bridge.bridge-nf-call-iptables is set, as Docker does. They are most of the
 //     traffic, so this rule is first.
 //   - Containers reach the host's name server, even if the rest of the host is closed to them.
-//   - Packets from and to an exposed subnet are forwarded, and masqueraded if the Exposure asks for it.
+//   - Packets from and to an exposed subnet pass other programs' chains, and are masqueraded if the Exposure asks for it. EntryRules decides
+//     which of them enter.
 func ExposeRules(bridge string, exposed []Exposure) []Rule {
 	rules := []Rule{
 		{Place: Forward, Label: "within", In: bridge, Out: bridge, Verdict: Accept},

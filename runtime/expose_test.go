@@ -34,14 +34,17 @@ func TestExposeRules(t *testing.T) {
 	}
 	keeping := []Exposure{{Prefix: both[0].Prefix, Masquerade: true, KeepSource: true}}
 	names := []NamePort{{ServiceRange(), 53}, {netip.MustParsePrefix("10.9.0.1/32"), 5353}}
-	forwarding := ForwardRules("weave", both, services)
+	sources := []netip.Prefix{netip.MustParsePrefix("192.168.1.0/24"), netip.MustParsePrefix("2001:db8::/32")}
+	bridges := FindBridges([]string{"br-lan", "br-shop", "br-0123456789ab", "br0"}, []string{"br-shop", "shop0", "docker0"})
+	forwarding := ForwardRules("weave", both, sources, services)
 	for _, c := range PortChains(services) {
 		forwarding = append(forwarding, c.Rules()...)
 	}
 	for name, rules := range map[string][]Rule{
 		"rules-of-nothing": ExposeRules("weave", nil), "rules": ExposeRules("weave", both), "rules-that-keep-sources": ExposeRules("weave", keeping), "rules-of-services": forwarding,
 		"guard-of-nothing": GuardRules("weave", nil, names), "guard": GuardRules("weave", both, names), "bridged": BridgedRules("weave", nil, nil, MAC{}),
-		"bridges":         BridgeRules("weave", both, nil, FindBridges([]string{"br-lan", "br-shop", "br-0123456789ab", "br0"}, []string{"br-shop", "shop0", "docker0"})),
+		"entry-of-nothing": EntryRules("weave", nil, sources, bridges), "entry": EntryRules("weave", both, nil, bridges),
+		"entry-from-sources": EntryRules("weave", both, sources, bridges), "transit": TransitRules([]netip.Prefix{all4, all6}, bridges),
 		"bridged-and-led": BridgedRules("weave", nil, services, MAC{}), "bridged-and-exposed": BridgedRules("weave", both, nil, MAC{2, 0, 0, 0, 0, 1}),
 	} {
 		var got strings.Builder
@@ -193,7 +196,7 @@ func TestForwardRulesShare(t *testing.T) {
 func (r Rule) String() string {
 	var parts []string
 	add := func(format string, a any) { parts = append(parts, fmt.Sprintf(format, a)) }
-	add("%s:", [...]string{"?", "postrouting", "forward", "foreign", "prerouting", "output", "foreign input", "input", "raw", "port"}[r.Place])
+	add("%s:", [...]string{"?", "postrouting", "forward", "foreign", "prerouting", "output", "foreign input", "input", "raw", "port", "transit"}[r.Place])
 	if r.In != "" {
 		add("iifname %q", r.In)
 	}
@@ -205,6 +208,9 @@ func (r Rule) String() string {
 	}
 	if r.Out != "" {
 		add("oifname %q", r.Out)
+	}
+	if r.OutPrefix != "" {
+		add("oifname %q", r.OutPrefix+"*")
 	}
 	if r.NotOut != "" {
 		add("oifname != %q", r.NotOut)
@@ -220,6 +226,12 @@ func (r Rule) String() string {
 	}
 	if r.Routed {
 		parts = append(parts, "iif != 0")
+	}
+	if r.Unrouted {
+		parts = append(parts, "iif 0")
+	}
+	if r.Uninvited {
+		parts = append(parts, "ct state != established,related ct status != dnat")
 	}
 	if r.FromHost {
 		parts = append(parts, "fib saddr type local")

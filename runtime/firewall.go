@@ -55,7 +55,7 @@ func (r Repair) None() bool { return !r.Own && len(r.Others) == 0 }
 // Closed gets no rules, because an accept there would change nothing.
 func CheckFilter(want []Rule, seen PacketFilter) Repair {
 	var r Repair
-	for _, place := range []Place{Postrouting, Forward, Prerouting, Output, Input, Raw} {
+	for _, place := range []Place{Postrouting, Forward, Prerouting, Output, Input, Raw, Transit} {
 		r.Own = r.Own || !slices.Equal(labels(want, place, Inet), seen.Own[place])
 	}
 	r.Own = r.Own || (seen.Own != nil) != (len(want) > 0)

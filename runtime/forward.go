@@ -17,7 +17,9 @@ type Forwarding struct {
 // ForwardRules returns the rules that all forwarded ports share, in order; PortChains returns those of each port. Service addresses are
 // excluded, because containers send DNS queries there. A connection that is forwarded back into its own subnet is masqueraded. Otherwise
 // the reply would bypass the host, and the client would not recognize it.
-func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
+//
+// The ports of an exposed address, such as imports, are forwarded only for the network and for the sources of EntryRules.
+func ForwardRules(bridge string, exposed []Exposure, sources []netip.Prefix, list []Forwarding) []Rule {
 	if len(list) == 0 {
 		return nil
 	}
@@ -30,9 +32,14 @@ func ForwardRules(bridge string, exposed []Exposure, list []Forwarding) []Rule {
 	}
 	for _, place := range []Place{Prerouting, Output} {
 		rules = append(rules, Rule{Place: place, Label: "not of names", Destination: serviceRange, Verdict: Return})
-		rules = append(rules, Rule{Place: place, Label: "by port", Verdict: ByPort})
 	}
-	return rules
+	for _, s := range sources {
+		rules = append(rules, Rule{Place: Prerouting, Label: "by port from " + s.String(), Source: s, Verdict: ByPort})
+	}
+	for _, a := range ownAddresses(exposed) {
+		rules = append(rules, Rule{Place: Prerouting, Label: "outside to " + a.String(), NotIn: bridge, Destination: a, Verdict: Return})
+	}
+	return append(rules, Rule{Place: Prerouting, Label: "by port", Verdict: ByPort}, Rule{Place: Output, Label: "by port", Verdict: ByPort})
 }
 
 // PortChain holds the forwardings of one protocol and port. Each has a chain of its own, so that neither a change of one port nor

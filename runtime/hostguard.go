@@ -76,11 +76,7 @@ func guardFamily(bridge string, exposed []Exposure, all, linkScope netip.Prefix,
 	for _, subnet := range subnets(own, false) {
 		rules = append(rules, Rule{Place: Input, Label: "from " + subnet.String(), Source: subnet, Verdict: Accept})
 	}
-	var addresses []netip.Prefix
-	for _, e := range own {
-		addresses = Add(addresses, []netip.Prefix{netip.PrefixFrom(e.Prefix.Addr(), e.Prefix.Addr().BitLen())})
-	}
-	for _, a := range addresses {
+	for _, a := range ownAddresses(own) {
 		rules = append(rules, Rule{Place: Input, Label: "to " + a.String(), Destination: a, Verdict: Accept})
 	}
 	return rules

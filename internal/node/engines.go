@@ -24,7 +24,6 @@ func (n *node) openDocker(_ context.Context, p *part) error {
 		Engines: n.engines, Records: n.records, Networks: n.networks, Ways: n.ways, Releaser: n.releaser, Withdrawals: n.withdrawals,
 		Residents: n.residents, Contested: n.claims.Contested, NameServer: n.naming.NameServer(), Log: n.log,
 	})
-	p.start(takeInterfaces, n.docker.ForwardFirst)
 	p.start(followEngines, n.docker.StartNetworks)
 	p.start(followEngines, n.docker.StartSwarm)
 	p.loop(followEngines, "close Docker's bridges", n.docker.FollowBridges)

@@ -55,6 +55,7 @@ func (n *node) openHost(_ context.Context, p *part) (err error) {
 	if n.cfg.AllowUnenforcedPolicy {
 		n.bridge.AllowUnenforced()
 	}
+	n.bridge.RouteFrom(n.cfg.RouteFrom)
 	n.host = n.bridge
 	p.reset = func(context.Context) error { return n.bridge.Reset() }
 	if undo, err = n.bridge.Checkpoint(); err != nil {

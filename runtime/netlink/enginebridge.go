@@ -1,11 +1,12 @@
 package netlink
 
 import (
-	"errors"
+	"fmt"
 	"net/netip"
 
 	vnl "github.com/vishvananda/netlink"
 
+	"weave.example/weave/runtime/netlink/firewall"
 	"weave.example/weave/runtime/netlink/netns"
 )
 
@@ -51,8 +52,8 @@ func RouteIPv6(bridge string, gateway netip.Prefix) error {
 		return err
 	}
 	defer h.Close()
-	if warnings := h.startForwarding([]netip.Prefix{gateway}); len(warnings) > 0 {
-		return errors.New(warnings[0])
+	if err := firewall.ForwardIPv6(h.ns.NS); err != nil {
+		return fmt.Errorf("turn on IPv6 forwarding: %w", err)
 	}
 	link, err := h.ns.LinkByName(bridge)
 	if netns.IsGone(err) {

@@ -3,15 +3,11 @@ package netlink
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	vnl "github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
@@ -27,7 +23,6 @@ func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string,
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.EnableRules()
-	want, _ := prefixesOf(exposed)
 	warnings, err := h.exposeAddresses(exposed, had)
 	if err != nil {
 		return nil, fmt.Errorf("expose: %w", err)
@@ -39,7 +34,7 @@ func (h *Host) Expose(exposed []runtime.Exposure, had []netip.Prefix) ([]string,
 		return nil, fmt.Errorf("expose: %w", err)
 	}
 	h.restoreSites()
-	return slices.Concat(warnings, more, h.enableForwarding(want)), nil
+	return append(warnings, more...), nil
 }
 
 // prefixesOf returns all exposed addresses, and those to deprecate.
@@ -154,86 +149,6 @@ func (h *Host) tuneExposed(want []netip.Prefix) {
 			h.log.Debug("cannot set a sysctl", "key", k[0], "err", err)
 		}
 	}
-}
-
-// DeferForwarding keeps Expose from turning on IP forwarding until resume is called. resume returns warnings as Expose does.
-func (h *Host) DeferForwarding() (resume func() []string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.deferred = true
-	return func() []string {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.deferred = false
-		want, _ := prefixesOf(h.exposed)
-		return h.enableForwarding(want)
-	}
-}
-
-// enableForwarding calls startForwarding, unless that is deferred.
-func (h *Host) enableForwarding(want []netip.Prefix) []string {
-	if h.deferred {
-		return nil
-	}
-	return h.startForwarding(want)
-}
-
-// startForwarding turns on IP forwarding for the IP versions of these addresses. It is never turned off again, because other programs may
-// have come to rely on it.
-func (h *Host) startForwarding(want []netip.Prefix) []string {
-	var warnings []string
-	for _, f := range []struct {
-		key   string
-		is    func(netip.Addr) bool
-		first func() error
-	}{
-		{"net/ipv4/ip_forward", netip.Addr.Is4, func() error { return nil }},
-		{"net/ipv6/conf/all/forwarding", netip.Addr.Is6, h.keepAcceptingRA},
-	} {
-		var err error
-		if slices.ContainsFunc(want, func(p netip.Prefix) bool { return f.is(p.Addr()) }) {
-			err = h.turnOn(f.key, f.first)
-		}
-		const text = "cannot enable IP forwarding, so containers reach nothing beyond this host"
-		if err != nil {
-			err = fmt.Errorf("%w; set %s=1", err, f.key)
-			warnings = append(warnings, fmt.Sprintf("%s: %v", text, err))
-		}
-		failure.Note(h.log, err, text, "sysctl", f.key) // Restore tries again
-	}
-	return warnings
-}
-
-// turnOn sets a sysctl for forwarding, after calling first. It does nothing if the sysctl is set or missing.
-func (h *Host) turnOn(key string, first func() error) error {
-	on, err := h.ns.Sysctl(key)
-	if errors.Is(err, fs.ErrNotExist) || on == "1" {
-		return nil
-	}
-	if err == nil {
-		err = errors.Join(first(), h.ns.SetSysctl(key, "1"))
-	}
-	if err == nil {
-		h.log.Info("the host now forwards packets", "sysctl", key)
-	}
-	return err
-}
-
-// keepAcceptingRA makes the interfaces that accept router advertisements keep doing so once the host forwards. Otherwise the host would
-// lose its routes (accept_ra in Documentation/networking/ip-sysctl.rst).
-func (h *Host) keepAcceptingRA() error {
-	return h.ns.Do(func() error {
-		keys, _ := filepath.Glob("/proc/sys/net/ipv6/conf/*/accept_ra") // Glob fails only for a bad pattern
-		for _, key := range keys {
-			if value, err := os.ReadFile(key); err != nil || strings.TrimSpace(string(value)) != "1" || filepath.Base(filepath.Dir(key)) == "all" {
-				continue
-			}
-			if err := os.WriteFile(key, []byte("2"), 0); err != nil && !errors.Is(err, unix.ENODEV) {
-				return err
-			}
-		}
-		return nil
-	})
 }
 
 // Exposed returns the bridge's MAC address and its addresses without the service addresses. It reports false if there is no bridge.

@@ -109,7 +109,7 @@ func TestExposeRefusals(t *testing.T) {
 	}
 }
 
-// The host forwards, and still accepts router advertisements.
+// The host forwards, and still accepts router advertisements. A reset ends the forwarding that no other program has asked for.
 func TestExposeForwards(t *testing.T) {
 	h := host(t)
 	a := vnl.NewLinkAttrs()
@@ -129,11 +129,17 @@ func TestExposeForwards(t *testing.T) {
 		t.Error("without an address: ", got)
 	}
 	expose(t, h, nil, "10.2.1.10/24")
-	if got := fmt.Sprint(sysctls()); got != "[1 0 1 0]" {
+	if got := fmt.Sprint(sysctls()); got != "[6783 0 1 0]" {
 		t.Error("with an IPv4 address: ", got)
 	}
 	expose(t, h, nil, "10.2.1.10/24", "fd00:1::10/64")
-	if got := fmt.Sprint(sysctls()); got != "[1 1 2 0]" {
+	if got := fmt.Sprint(sysctls()); got != "[6783 6783 2 0]" {
 		t.Error("with an IPv6 address: ", got)
+	}
+	must(t, h.ns.SetSysctl("net/ipv4/ip_forward", "1"))
+	expose(t, h, nil, "10.2.1.10/24", "fd00:1::10/64")
+	must(t, h.Reset())
+	if got := readSysctl(t, h.ns, "net/ipv4/ip_forward") + readSysctl(t, h.ns, "net/ipv6/conf/all/forwarding"); got != "10" {
+		t.Error("after a reset, with another program that forwards IPv4: ", got)
 	}
 }

@@ -99,16 +99,8 @@ func (h *Host) setGateway6(t *outlet, on bool, pass func(netip.Addr) error) (err
 		return errors.Join(err, pass(netip.Addr{}))
 	}
 
-	if h.forwards()[1] == "0" {
-		if err := h.CloseForward6(); err != nil {
-			return err
-		}
-	}
 	if err := errors.Join(pass(own.Addr()), h.ns.filterBridged6(t.bridge)); err != nil {
 		return err
-	}
-	if warnings := h.startForwarding([]netip.Prefix{own}); len(warnings) > 0 {
-		return errors.New(warnings[0])
 	}
 	if err := h.ns.addIPv6(t.bridge, gateway); err != nil || had {
 		return err

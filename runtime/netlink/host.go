@@ -72,7 +72,6 @@ type Host struct {
 	bound       bool         // see EnsureService
 	direct      bool         // attachments have no bridge, see Inside
 	exposed     []runtime.Exposure
-	deferred    bool // see DeferForwarding
 	sites       []hostSite
 	sitesFail   bool                // a route to a site is not as wanted
 	underlay    func() []netip.Addr // see RouteSites

@@ -23,18 +23,14 @@ var hostLinkTuning = [][2]string{
 	{"net/ipv6/conf/%/accept_redirects", "0"},
 }
 
-// EnsureHostLink creates or repairs the host's interface in an open segment. PassHostLinks must have been given the link before. The
-// warnings are those of Expose.
-func (h *Host) EnsureHostLink(l runtime.HostLink) (warnings []string, err error) {
+// EnsureHostLink creates or repairs the host's interface in an open segment. PassHostLinks must have been given the link before.
+func (h *Host) EnsureHostLink(l runtime.HostLink) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err := h.ensureHostLink(l); err != nil {
-		return nil, fmt.Errorf("set up %s: %w", l.Name(h.cfg.Bridge), err)
+		return fmt.Errorf("set up %s: %w", l.Name(h.cfg.Bridge), err)
 	}
-	if l.Forwards {
-		warnings = h.enableForwarding(l.Addresses)
-	}
-	return warnings, nil
+	return nil
 }
 
 func (h *Host) ensureHostLink(l runtime.HostLink) error {

@@ -145,18 +145,19 @@ func TestOutletTable(t *testing.T) {
 // IPv6 comes only where Docker filters it. It opens no chain but Docker's, and goes with the container's last IPv6 network.
 func TestOutletIPv6(t *testing.T) {
 	r := newOutletRig(t)
-	if got := r.fit(t); got.IsValid() || r.forwards()[1] != "0" {
-		t.Fatalf("without Docker's rules: address %v, forwarding %v", got, r.forwards())
+	forwarding := func() string { return readSysctl(t, r.ns, "net/ipv6/conf/all/forwarding") }
+	if got := r.fit(t); got.IsValid() || forwarding() != "0" {
+		t.Fatalf("without Docker's rules: address %v, forwarding %v", got, forwarding())
 	}
 	runNft(t, r.ns, dockersChains+"add table inet own; add chain inet own fw { type filter hook forward priority 0; policy drop; }")
-	must(t, r.ns.LinkAdd(&vnl.Bridge{Name: "br0"}))
+	runNft(t, r.ns, "add chain ip6 filter FORWARD { policy drop; }")
 	r.want.MTU = 1400
-	if got := r.fit(t); got.String() != "fd6b:19c4:e783::a3f:f002" || r.forwards()[1] != "1" {
-		t.Fatalf("address %v, forwarding %v", got, r.forwards())
+	if got := r.fit(t); got.String() != "fd6b:19c4:e783::a3f:f002" || forwarding() != "6783" {
+		t.Fatalf("address %v, forwarding %v", got, forwarding())
 	}
-	for _, want := range []string{"policy drop", "to outlets", `iifname "br0" oifname "br0"`} {
-		if chain := runNft(t, r.ns, "list chain ip6 filter FORWARD"); !strings.Contains(chain, want) {
-			t.Errorf("Docker's chain lacks %s: %s", want, chain)
+	for name, want := range map[string]string{"ip6 filter FORWARD": "to outlets", "inet weave transit": "no router for ::/0"} {
+		if chain := runNft(t, r.ns, "list chain "+name); !strings.Contains(chain, want) {
+			t.Errorf("%s lacks %s: %s", name, want, chain)
 		}
 	}
 	if chain := runNft(t, r.ns, "list chain inet own fw"); strings.Contains(chain, "outlets") {

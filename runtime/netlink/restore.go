@@ -38,7 +38,7 @@ func (h *Host) Restore(ctx context.Context, wanted []runtime.Attachment) ([]stri
 			errs = append(errs, err)
 		}
 	}
-	for _, part := range []func(vnl.Link) ([]string, error){h.RestoreFast, h.restoreServices, h.restoreExposed, h.restoreSysctls} {
+	for _, part := range []func(vnl.Link) ([]string, error){h.RestoreFast, h.restoreServices, h.restoreExposed, h.restoreForwarding, h.restoreSysctls} {
 		more, err := part(bridge)
 		did, errs = append(did, more...), append(errs, err)
 	}
@@ -171,7 +171,7 @@ func (h *Host) hasServiceRules(bridge vnl.Link) (bool, error) {
 	return n == 2 && slices.Contains(bridges, bridge.Attrs().Index), err
 }
 
-// restoreExposed repairs the exposed addresses, their routes, and IP forwarding.
+// restoreExposed repairs the exposed addresses and their routes.
 func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 	if len(h.exposed) == 0 {
 		return nil, nil
@@ -216,18 +216,16 @@ func (h *Host) restoreExposed(bridge vnl.Link) (did []string, err error) {
 		}
 		routes, did = append(routes, to), append(did, "route to "+to.Prefix.String())
 	}
-	was := h.forwards()
-	if h.enableForwarding(want); h.forwards() != was {
-		did = append(did, "forwarding")
-	}
 	return did, nil
 }
 
-// forwards returns the values of the sysctls that enableForwarding sets.
-func (h *Host) forwards() [2]string {
-	v4, _ := h.ns.Sysctl("net/ipv4/ip_forward")
-	v6, _ := h.ns.Sysctl("net/ipv6/conf/all/forwarding")
-	return [2]string{v4, v6}
+// restoreForwarding repairs IP forwarding.
+func (h *Host) restoreForwarding(vnl.Link) (did []string, err error) {
+	restored, err := h.RestoreForwarding()
+	if restored {
+		did = append(did, "forwarding")
+	}
+	return did, err
 }
 
 // restoreSysctls resets the bridge's sysctls to those of a new bridge.

@@ -12,8 +12,7 @@ import (
 )
 
 // Publish listens on a kernel socket and connects each client to a target on the overlay. network is "tcp" or "udp". An unspecified address
-// means all addresses of its family. Port 0 selects a free port; see Forward.Addr. The kernel chooses the source address of UDP replies, so
-// on a host with several addresses UDP should be published on a specific one.
+// means all addresses of its family. Port 0 selects a free port; see Forward.Addr.
 func (h *Host) Publish(network string, at netip.AddrPort, targets []netip.AddrPort) (*Forward, error) {
 	return h.publish(network, at, targets, h.dialPublished)
 }
@@ -73,10 +72,6 @@ func (c *carrier) publish(network string, at netip.AddrPort, targets []netip.Add
 
 func listenKernelTCP(at netip.AddrPort) (net.Listener, error) {
 	return net.Listen(family("tcp", at.Addr()), at.String())
-}
-
-func listenKernelUDP(at netip.AddrPort) (net.PacketConn, error) {
-	return net.ListenPacket(family("udp", at.Addr()), at.String())
 }
 
 // family restricts "tcp" or "udp" to the family of a, so that :: does not also bind the IPv4 port.

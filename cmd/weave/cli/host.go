@@ -142,7 +142,24 @@ func (inv *invocation) expose(c *cli.Context) error {
 	if os.Geteuid() != 0 && !c.IsSet("publish") && !c.IsSet("import") {
 		inv.Say(exposedWithoutRoot(q))
 	}
-	return nil
+	ports, err := q.Ports()
+	for _, p := range ports {
+		inv.sayWhere(p.ServiceID)
+	}
+	return err
+}
+
+// sayWhere tells a user at a terminal where an export listens. It says nothing about an import.
+func (inv *invocation) sayWhere(id api.ServiceID) {
+	switch {
+	case id.Imported() || !inv.OnTerminal():
+	case id.Addr.IsLoopback():
+		inv.Say(fmt.Sprintf("Listening on %s, for the programs of this machine.", id))
+	case id.Addr.IsValid() && !id.Addr.IsUnspecified():
+		inv.Say(fmt.Sprintf("Listening on %s, for all machines that reach that address.", id))
+	default:
+		inv.Say(fmt.Sprintf("Listening on port %d of all addresses, also for other machines. For this machine alone, use 127.0.0.1:%[1]d instead.", id.Port))
+	}
 }
 
 // exposedWithoutRoot says from where a user's exposed address answers. It belongs to the daemon's own TCP/IP stack, not to the kernel's.
@@ -157,7 +174,7 @@ func exposedWithoutRoot(q api.ExposeRequest) string {
 	}
 	return "Without root, this address answers in the network's containers, but not on this host.\n" +
 		containers + " reach a server on this host through an import, such as 'weave service import myserver:8000 127.0.0.1:8000'.\n" +
-		"Programs here reach containers through 'weave expose --publish 8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'.\n" +
+		"Programs here reach containers through 'weave expose --publish 127.0.0.1:8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'.\n" +
 		"A program such as psql joins the network itself: '" + run + "-- psql -h NAME'."
 }
 
@@ -244,9 +261,14 @@ func (inv *invocation) setService(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("proxy-protocol") {
-		return client.Do(c.Context, inv.Client(), api.AddProxiedService, api.ProxiedService{PortService: service})
+		err = client.Do(c.Context, inv.Client(), api.AddProxiedService, api.ProxiedService{PortService: service})
+	} else {
+		err = client.Do(c.Context, inv.Client(), op, service)
 	}
-	return client.Do(c.Context, inv.Client(), op, service)
+	if err == nil && c.Command.Name == "export" {
+		inv.sayWhere(id)
+	}
+	return err
 }
 
 const defaultHostProxy = "127.0.0.1:1080" // the SOCKS port (RFC 1928)

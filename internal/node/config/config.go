@@ -111,6 +111,8 @@ type Config struct {
 	// KeepSources preserves the source address of packets that enter exposed subnets from outside. It is for hosts that are the default
 	// gateway of all their containers.
 	KeepSources bool
+	// RouteFrom lists the outside sources that may route into the exposed subnets.
+	RouteFrom []netip.Prefix
 	// SharesBridge leaves the bridge's addresses and the host's firewall to another program. The host cannot be exposed.
 	SharesBridge bool `json:"-"`
 	// AllowCapture lets every host of the network capture the packets of this host's containers.
@@ -171,6 +173,8 @@ func (c Config) CheckUser() error {
 		return CausedBy(errors.New("--mtu auto needs root: a rootless daemon cannot change the MTU of existing interfaces"), "mtu")
 	case c.Pods.Node != "" && c.Rootless:
 		return CausedBy(errors.New("network policies of Kubernetes need root: without it there is no bridge to enforce them on"), "network-policies")
+	case len(c.RouteFrom) > 0 && c.Rootless:
+		return CausedBy(errors.New("--route-from needs root: without it, other machines reach containers through 'weave service export'"), "route-from")
 	case c.Egress && !c.Rootless:
 		return CausedBy(errors.New("--egress is for hosts without root: with root, 'weave expose' gives containers a route to the outside"), "egress")
 	}

@@ -82,7 +82,8 @@ func splitPorts(list []Port) (forwarded []runtime.Forwarding, relayed []Port) {
 	return forwarded, relayed
 }
 
-// splitLoopback is like splitPorts for ports without a header. A wildcard port is in both lists.
+// splitLoopback is like splitPorts for ports without a header. A wildcard port of IPv4 is in both lists. One of IPv6 is only relayed, as
+// Docker's are, so that the host's rules for incoming connections apply to it: the host may have a public address that its user never chose.
 func splitLoopback(list []runtime.Forwarding) (forwarded, relayed []runtime.Forwarding) {
 	forwarded = make([]runtime.Forwarding, 0, len(list))
 	relayed = make([]runtime.Forwarding, 0, len(list))
@@ -94,27 +95,19 @@ func splitLoopback(list []runtime.Forwarding) (forwarded, relayed []runtime.Forw
 	}
 	for _, f := range list {
 		at := f.At.Addr()
-		loop := at.IsLoopback() || slices.ContainsFunc(f.Targets, func(t netip.AddrPort) bool { return t.Addr().IsLoopback() })
-		if !loop {
-			forwarded = append(forwarded, f)
-		}
-		switch {
-		case loop:
+		toLoopback := slices.ContainsFunc(f.Targets, func(t netip.AddrPort) bool { return t.Addr().IsLoopback() })
+		if at.IsLoopback() || at == netip.IPv6Unspecified() || toLoopback {
 			relayed = append(relayed, f)
-		case at.IsUnspecified():
-			f.At = netip.AddrPortFrom(loopbackOf(at), f.At.Port())
+			continue
+		}
+		forwarded = append(forwarded, f)
+		if at.IsUnspecified() {
+			f.At = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), f.At.Port())
 			f.Targets = both[portKey(f)]
 			relayed = append(relayed, f)
 		}
 	}
 	return forwarded, relayed
-}
-
-func loopbackOf(a netip.Addr) netip.Addr {
-	if a.Is4() {
-		return netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	}
-	return netip.IPv6Loopback()
 }
 
 // portKey returns a forwarding's protocol and port, without its address.

@@ -108,7 +108,7 @@ func (k *Kernel) Set(i Interface) ([]string, error) {
 	if err := k.passVeths(); err != nil {
 		return nil, err
 	}
-	return k.bridge.EnsureHostLink(v.link)
+	return nil, k.bridge.EnsureHostLink(v.link)
 }
 
 func (k *Kernel) removeVeth(segment uint16) error {
@@ -141,7 +141,7 @@ func (*Kernel) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 }
 
 // Forward implements Stack. The kernel cannot forward from or to loopback addresses, so this process relays those. Its listeners also keep
-// other programs from binding a forwarded port. It relays the ports with a PROXY header on all of their addresses.
+// other programs from binding a forwarded port. It also relays the ports with a PROXY header, and those at all IPv6 addresses.
 func (k *Kernel) Forward(list []Port) error {
 	forwarded, relayed := splitPorts(list)
 	kernelErr := k.bridge.Forward(forwarded)

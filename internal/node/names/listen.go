@@ -72,6 +72,7 @@ func (l *Loop) open(ctx context.Context) (err error) {
 			err = fmt.Errorf("serve names on the overlay: %w", err)
 		}
 	default:
+		serves = localClients(l.Bridge) // a neighbour can route to the host's own service address
 		err = l.listenOnBridge(ctx)
 	}
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 )
 
-// CloseBridges sets the names that an engine has for its bridges, see runtime.BridgeRules. It writes nothing before the host table is
+// CloseBridges sets the names that an engine has for its bridges, see runtime.EntryRules. It writes nothing before the host table is
 // wanted. If it cannot write the rules, Watch tries again.
 func (fw *Firewall) CloseBridges(engine string, names []string) {
 	fw.mu.Lock()
@@ -47,7 +47,7 @@ func (fw *Firewall) listLinks() (changed bool) {
 func (fw *Firewall) followLinks() {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	if (len(fw.exposed) > 0 || fw.gateway) && fw.listLinks() { // SetExposed lists them too
+	if (len(fw.exposed) > 0 || fw.gateway || len(fw.confines) > 0) && fw.listLinks() { // SetExposed lists them too
 		fw.checkSoon()
 	}
 }

@@ -3,6 +3,7 @@
 // A Firewall owns these tables in the namespace of a bridge, here "weave":
 //
 //	inet weave                          exposed subnets, forwarded ports, access to the host   hosttable.go, ports.go, bridges.go, gateway.go
+//	                                    IP forwarding for weave alone                          forwarding.go
 //	ip weave-service                    redirection of DNS to the name server                  redirect.go, dockernames.go
 //	bridge weave                        guards against spoofed addresses                       guard.go
 //	bridge weave-policy                 the network's policy                                   policy*.go

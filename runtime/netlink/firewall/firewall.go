@@ -29,10 +29,12 @@ type Firewall struct {
 	untracks    bool       // the host table has the rules that exempt bridged packets from tracking
 	tracking    tracking
 	exposed     []runtime.Exposure
+	sources     []netip.Prefix // see RouteFrom
+	confines    []netip.Prefix // the IP versions in the runtime.TransitRules that were last written
 	sites       []runtime.Site
 	hostLinks   []runtime.HostLink
 	named       map[string][]string  // see CloseBridges; by engine
-	links       []string             // names of the host's interfaces; current only while it is exposed or gateway is set
+	links       []string             // names of the host's interfaces; current only while a rule depends on them
 	forwardings []runtime.Forwarding // desired
 	gateway     bool                 // see PassGateway
 	published   []runtime.Forwarding // likewise
@@ -125,7 +127,8 @@ func (fw *Firewall) repairBridgeTables() error {
 	return err
 }
 
-// ResetRules removes all rules. It only logs failures, because a kernel without nf_tables has no rules to remove.
+// ResetRules removes all rules, and ends the IP forwarding that only weave has needed. It only logs failures,
+// because a kernel without nf_tables has no rules to remove.
 func (fw *Firewall) ResetRules() {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -134,6 +137,7 @@ func (fw *Firewall) ResetRules() {
 		fw.log.Debug("cannot remove the DNS redirection", "err", err)
 	}
 	fw.exposing, fw.exposed, fw.forwardings, fw.hostLinks = false, nil, nil, nil
+	fw.stopForwarding()
 	if warnings, err := fw.assertRules(); err != nil || len(warnings) > 0 {
 		fw.log.Warn("cannot remove the host's firewall rules; they may be left behind", "err", err, "warnings", warnings)
 	}

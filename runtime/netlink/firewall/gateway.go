@@ -8,7 +8,6 @@ import (
 
 	"weave.example/weave/internal/util/xtables"
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
 )
 
@@ -47,38 +46,6 @@ func (fw *Firewall) DockerFilters6() (bool, error) {
 		}
 		return nil
 	})
-}
-
-// CloseForward6 gives the chain FORWARD of ip6tables the policy DROP, as Docker does before it turns on forwarding. Packets within the
-// host's other bridges pass that chain even without forwarding, and get rules that accept them.
-func (fw *Firewall) CloseForward6() error {
-	table := nft.Table{Family: nft.FamilyIPv6, Name: "filter"}
-	chains, err := fw.allChains()
-	if err != nil {
-		return err
-	}
-	find := func(name string) int {
-		return slices.IndexFunc(chains, func(c *nftables.Chain) bool { return tableOf(c) == table && c.Name == name })
-	}
-	if find("DOCKER") < 0 { // with nftables as its backend
-		return errors.New("the host does not forward IPv6, and Docker leaves that to you: set net.ipv6.conf.all.forwarding=1")
-	}
-	if i := find("FORWARD"); i >= 0 && closed(chains[i], nil) {
-		return nil
-	}
-	links, err := netns.Retry(fw.ns.LinkList)
-	if err != nil {
-		return err
-	}
-	b := table.Batch()
-	b.AddBaseChain("FORWARD", nft.Hook{Num: nft.Forward, Drop: true})
-	for _, l := range links {
-		name := l.Attrs().Name
-		if l.Type() == "bridge" && name != fw.bridge && !runtime.FindBridges([]string{name}, nil).Exist {
-			b.CommentedRule("FORWARD", "bridged before weave set the policy", ruleExpr(runtime.Rule{In: name, Out: name, Verdict: runtime.Accept}, false))
-		}
-	}
-	return nft.Commit(fw.ns, b)
 }
 
 func (fw *Firewall) allChains() ([]*nftables.Chain, error) {

@@ -3,6 +3,8 @@ package firewall
 import (
 	"errors"
 	"fmt"
+	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -24,6 +26,7 @@ import (
 //		chain prerouting  { type nat hook prerouting priority -99; policy accept; ... }   with services
 //		chain output      { type nat hook output priority -99; policy accept; ... }
 //		chain input       { type filter hook input priority filter; policy accept; ... }
+//		chain transit     { type filter hook postrouting priority filter; policy accept; ... }   see forwarding.go
 //		...                                                                                  see ports.go
 //	}
 //
@@ -76,15 +79,20 @@ func (fw *Firewall) EnableRules() {
 	fw.exposing = true
 }
 
+// RouteFrom sets the outside sources that may route into the network, see runtime.EntryRules. It takes effect with SetExposed.
+func (fw *Firewall) RouteFrom(sources []netip.Prefix) {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	fw.sources = runtime.Add(nil, sources)
+}
+
 // SetExposed writes the rules for the host's addresses on the bridge. Without addresses some rules remain, see runtime.ExposeRules. The
 // warnings name foreign rules that are in the way.
 func (fw *Firewall) SetExposed(exposed []runtime.Exposure) (warnings []string, err error) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	fw.exposing, fw.exposed = true, slices.Clone(exposed)
-	if len(exposed) > 0 {
-		fw.listLinks()
-	}
+	fw.listLinks()
 	if warnings, err = fw.assertRules(); err != nil {
 		return nil, err
 	}
@@ -109,7 +117,7 @@ func (fw *Firewall) PassHostLinks(links []runtime.HostLink) (err error) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	had := fw.hostLinks
-	changed := !slices.Equal(runtime.HostLinkRules(fw.bridge, had), runtime.HostLinkRules(fw.bridge, links))
+	changed := !reflect.DeepEqual(had, links)
 	if fw.hostLinks = slices.Clone(links); changed && fw.exposing {
 		_, err = fw.assertRules() // the warnings are those of SetExposed
 	}
@@ -119,21 +127,24 @@ func (fw *Firewall) PassHostLinks(links []runtime.HostLink) (err error) {
 	return err
 }
 
-// assertRules adds missing rules and removes unwanted ones, in the host table first. The warnings name foreign chains that cannot be read.
+// assertRules adds missing rules and removes unwanted ones, in the host table first. It then turns on the IP forwarding that they
+// need. The warnings name foreign chains that cannot be read, and forwarding that stays off.
 func (fw *Firewall) assertRules() (warnings []string, err error) {
 	var rules []runtime.Rule
 	var ports []runtime.PortChain
+	confined := fw.confined()
 	if fw.exposing {
 		ports = runtime.PortChains(fw.ports())
 		if fw.gateway {
 			rules = runtime.GatewayRules(fw.bridges())
 		}
 		// The rules for forwarded ports come first, before another rule masquerades their packets.
-		rules = append(rules, runtime.ForwardRules(fw.bridge, fw.exposed, fw.ports())...)
+		rules = append(rules, runtime.ForwardRules(fw.bridge, fw.exposed, fw.sources, fw.ports())...)
 		rules = append(rules, runtime.SiteRules(fw.bridge, fw.exposed, fw.forwardings, fw.sites)...)
 		rules = append(rules, runtime.HostLinkRules(fw.bridge, fw.hostLinks)...)
 		rules = append(rules, runtime.ExposeRules(fw.bridge, fw.exposed)...)
-		rules = append(rules, runtime.BridgeRules(fw.bridge, fw.exposed, fw.forwardings, fw.bridges())...)
+		rules = append(rules, runtime.EntryRules(fw.bridge, fw.exposed, fw.sources, fw.bridges())...)
+		rules = append(rules, runtime.TransitRules(confined, fw.bridges())...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, fw.dockerRules()...)
 		rules = append(rules, fw.trackingRules()...)
@@ -141,7 +152,8 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 	for try := range ruleAttempts {
 		if warnings, err = fw.changeRules(rules, ports, try == ruleAttempts-1); err == nil {
 			fw.untracks = slices.ContainsFunc(rules, func(r runtime.Rule) bool { return r.Place == runtime.Raw && r.Verdict == runtime.NoTrack })
-			return warnings, fw.policy.updateReach()
+			fw.confines = confined
+			return append(warnings, fw.startForwarding()...), fw.policy.updateReach()
 		}
 	}
 	return nil, err
@@ -277,6 +289,7 @@ var hooks = map[runtime.Place]struct {
 	runtime.Output:      {"output", nft.Hook{NAT: true, Num: nft.Output, Priority: nft.PriorityDNAT + 1}},
 	runtime.Input:       {"input", nft.Hook{Num: nft.Input}},
 	runtime.Raw:         {"raw", nft.Hook{Num: nft.Prerouting, Priority: nft.PriorityRaw}},
+	runtime.Transit:     {"transit", nft.Hook{Num: nft.Postrouting}},
 }
 
 // placeOf returns the place of a base chain of the host table, or 0 for any other name.

@@ -34,6 +34,7 @@ func ruleExpr(r runtime.Rule, inet bool) nft.Expr {
 	add(r.Established, ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED))
 	add(r.Uninvited, uninvited())
 	add(r.Routed, nft.MetaIsNot(unix.NFT_META_IIF, 0, 0, 0, 0))
+	add(r.Unrouted, nft.MetaIs(unix.NFT_META_IIF, 0, 0, 0, 0))
 	add(r.FromHost, isLocal(true))
 	for i, p := range []netip.Prefix{r.Source, r.NotSource, r.Destination, r.NotDest} {
 		if ip := nft.IPOf(p.Addr()); p.IsValid() {

@@ -135,7 +135,7 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 				now.docker = fw.hasDockerBridge()
 				fw.followLinks()
 			}
-			if now != last {
+			if now != last || fw.confinesOthers() {
 				last = now
 				fw.checkSoon()
 			}
