@@ -74,7 +74,7 @@ func TestUserBesideRootsDocker(t *testing.T) {
 	good(t, m.AsUser("docker", good(t, m.WeaveAsUser("config")), "version"))
 }
 
-// If Docker is reached by TCP, the proxy listens only on Docker's address and on loopback.
+// If Docker is reached by TCP, the proxy still listens only on its socket, which serves only root.
 func TestProxyBesideEngine(t *testing.T) {
 	area.In(t, area.Engines)
 	t.Parallel()
@@ -82,17 +82,22 @@ func TestProxyBesideEngine(t *testing.T) {
 	m := machines(t, 1)[0]
 	ip := m.Host.IP
 	must(t, m.StartDocker("--bridge=none", "--iptables=false", "--ip6tables=false", "--tls=false", "-H", "tcp://127.0.0.1:2375", "-H", "tcp://"+ip+":2375"))
-	const local = "tcp://127.0.0.1:12375"
-	for engine, all := range map[string]string{"127.0.0.1": local, ip: "tcp://" + ip + ":12375 " + local} {
+	const want = "unix://" + proxySocket
+	for _, engine := range []string{"127.0.0.1", ip} {
 		env := []string{"DOCKER_HOST=tcp://" + engine + ":2375"}
-		want, _, _ := strings.Cut(all, " ")
 		good(t, m.RunEnv(env, "", append(weaveCommand(t, m), "launch")...))
-		if got := good(t, m.Weave("report", "-f", "{{.Proxy.Addresses}}")); got != "["+all+"]" {
+		if got := good(t, m.Weave("report", "-f", "{{.Proxy.Addresses}}")); got != "["+want+"]" {
 			t.Errorf("with Docker at %s the proxy listens on %s", engine, got)
 		}
-		if got := good(t, m.RunEnv(env, "", append(weaveCommand(t, m), "env")...)); !strings.Contains(got, "DOCKER_HOST="+want+" ") {
-			t.Errorf("with Docker at %s env prints %s", engine, got)
+		if got := good(t, m.Run("ss", "-Hltn")); strings.Contains(got, ":12375") {
+			t.Errorf("with Docker at %s the host listens on\n%s", engine, got)
 		}
+		for verb, line := range map[string]string{"env": "export DOCKER_HOST=" + want + " ORIG_" + env[0], "config": "-H=" + want} {
+			if got := good(t, m.RunEnv(env, "", append(weaveCommand(t, m), verb)...)); got != line {
+				t.Errorf("with Docker at %s %s prints %q, want %q", engine, verb, got, line)
+			}
+		}
+		bad(t, m.AsUser("docker", "-H", want, "version"), "permission denied")
 		good(t, m.Docker("-H", want, "version"))
 		good(t, m.Weave("stop"))
 	}

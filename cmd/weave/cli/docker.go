@@ -94,7 +94,7 @@ func rootlessDocker() string {
 	return "unix://" + path
 }
 
-// namesProxy reports whether endpoint looks like a default endpoint of weave's proxy.
+// namesProxy reports whether endpoint looks like a usual endpoint of weave's proxy.
 func namesProxy(endpoint string) bool {
 	return strings.HasSuffix(endpoint, "/"+config.ProxySocket) || strings.HasSuffix(endpoint, ":"+config.ProxyPort)
 }

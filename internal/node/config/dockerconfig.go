@@ -2,8 +2,6 @@ package config
 
 import (
 	"fmt"
-	"net"
-	"net/url"
 	"path/filepath"
 	"strings"
 
@@ -16,19 +14,19 @@ const (
 	ProxySocket = "weave.sock"
 	// ShimPath is the path under which the program acts as the wait shim in a container.
 	ShimPath = runtime.ShimPath
-	// ProxyPort is the proxy's default port if the engine is reached by TCP. The proxy then listens on the engine's address.
+	// ProxyPort is the proxy's customary TCP port. It listens there only if -H says so.
 	ProxyPort = "12375"
 )
 
 // ProxyConfig configures the Docker API proxy. Without endpoints the proxy is off.
 type ProxyConfig struct {
 	Endpoints           proxy.Endpoints
-	Implied             bool // the endpoints are defaults, so the proxy may fall back on its socket
+	Implied             bool // the user listed no endpoints
 	NoDefaultAllocation bool
 	RewriteInspect      bool
 }
 
-// ResolveEndpoints checks the endpoints that the user listed, or chooses the defaults for the given Docker endpoint. It removes all
+// ResolveEndpoints checks the endpoints that the user listed, or else chooses the proxy's socket. It removes all
 // endpoints if the proxy is off or there is no Docker.
 func (c *ProxyConfig) ResolveEndpoints(on bool, runDir, docker string) error {
 	if !on || docker == "" {
@@ -45,28 +43,10 @@ func (c *ProxyConfig) ResolveEndpoints(on bool, runDir, docker string) error {
 		c.Endpoints.Like = path
 	}
 	if len(c.Endpoints.List) == 0 {
-		c.Implied, c.Endpoints.List = true, besideEngine(docker, c.Endpoints.Socket)
+		c.Implied = true
+		c.Endpoints.List = []string{"unix://" + c.Endpoints.Socket}
 	}
 	return nil
-}
-
-// besideEngine returns the proxy's default endpoints: its socket or, if the engine is reached by TCP, the engine's address. So only clients
-// that can reach the engine can reach the proxy.
-func besideEngine(engine, socket string) []string {
-	const loopback = "127.0.0.1"
-	u, err := url.Parse(engine)
-	if err != nil || u.Scheme == "unix" {
-		return []string{"unix://" + socket}
-	}
-	at := func(host string) string { return "tcp://" + net.JoinHostPort(host, ProxyPort) }
-	ip := net.ParseIP(u.Hostname())
-	switch {
-	case u.Hostname() == "" || ip != nil && ip.IsUnspecified():
-		return []string{at(loopback)} // clients take this for localhost; it does not show who else can reach the engine
-	case ip == nil || ip.IsLoopback():
-		return []string{at(u.Hostname())}
-	}
-	return []string{at(u.Hostname()), at(loopback)}
 }
 
 // Open returns the endpoints through which remote clients could gain root on this host.

@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/runtime/proxy"
 )
 
-// By default, only clients that can reach the engine can reach the proxy.
+// The proxy listens on TCP only where -H says so.
 func TestProxyEndpoints(t *testing.T) {
 	const socket = "unix:///run/weave/weave.sock"
 	for _, tt := range []struct {
@@ -17,12 +17,12 @@ func TestProxyEndpoints(t *testing.T) {
 		open   []string
 	}{
 		{engine: "unix:///var/run/docker.sock", list: []string{socket}},
-		{engine: "tcp://127.0.0.1:2375", list: []string{"tcp://127.0.0.1:12375"}},
-		{engine: "tcp://[::1]:2375", list: []string{"tcp://[::1]:12375"}},
-		{engine: "tcp://localhost:2375", list: []string{"tcp://localhost:12375"}},
-		{engine: "tcp://0.0.0.0:2375", list: []string{"tcp://127.0.0.1:12375"}},
-		{engine: "tcp://:2375", list: []string{"tcp://127.0.0.1:12375"}},
-		{engine: "tcp://192.0.2.1:2375", list: []string{"tcp://192.0.2.1:12375", "tcp://127.0.0.1:12375"}, open: []string{"tcp://192.0.2.1:12375"}},
+		{engine: "tcp://127.0.0.1:2375", list: []string{socket}},
+		{engine: "tcp://[::1]:2375", list: []string{socket}},
+		{engine: "tcp://localhost:2375", list: []string{socket}},
+		{engine: "tcp://0.0.0.0:2375", list: []string{socket}},
+		{engine: "tcp://:2375", list: []string{socket}},
+		{engine: "tcp://192.0.2.1:2375", list: []string{socket}},
 		{
 			engine: "tcp://127.0.0.1:2375", flags: proxy.Endpoints{List: []string{":12375", "127.0.0.1:1"}},
 			list: []string{":12375", "127.0.0.1:1"}, open: []string{"tcp://0.0.0.0:12375"},

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"strings"
 	"sync"
-	"syscall"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
@@ -62,7 +60,7 @@ func ProbeProxy(cfg config.Config) error {
 	if cfg.Engines.Docker == "" || len(cfg.Proxy.Endpoints.List) == 0 || awaitsDocker(cfg) {
 		return nil
 	}
-	listeners, err := listenProxy(&cfg.Proxy, cfg.Engines.Docker, slog.New(slog.DiscardHandler))
+	listeners, err := proxy.Listen(cfg.Proxy.Endpoints)
 	if err == nil {
 		listeners.Close()
 	}
@@ -97,7 +95,7 @@ func (s *Proxy) open() error {
 		return err
 	}
 	cfg.Endpoints.HTTP2 = p.HTTP2
-	listeners, err := listenProxy(&cfg, d.Cfg.Engines.Docker, d.Log)
+	listeners, err := proxy.Listen(cfg.Endpoints)
 	if err != nil {
 		return err
 	}
@@ -122,17 +120,6 @@ func (s *Proxy) openLate() error {
 	defer s.mu.Unlock()
 	s.fault = err
 	return err
-}
-
-// listenProxy opens the endpoints, and leaves in cfg those that it has opened.
-func listenProxy(cfg *config.ProxyConfig, engine string, log *slog.Logger) (*proxy.Listeners, error) {
-	listeners, err := proxy.Listen(cfg.Endpoints)
-	if err != nil && cfg.Implied && !errors.Is(err, syscall.EADDRINUSE) { // the engine's address is not local
-		log.Info("cannot listen at the engine's host address; the proxy listens only on its unix socket", "engine", engine, "err", err)
-		cfg.Endpoints.List = []string{"unix://" + cfg.Endpoints.Socket}
-		listeners, err = proxy.Listen(cfg.Endpoints)
-	}
-	return listeners, err
 }
 
 // Run serves until ctx ends. It first waits for Docker if necessary.
