@@ -308,7 +308,7 @@ func (s *runningSite) start(t *testing.T, c *rowContainer) {
 		args = append(args, "--link", "local:linked")
 	}
 	switch {
-	case c.way == viaLabel, c.way == viaProxy && c.network == "app":
+	case c.way == viaLabel, c.way == viaProxy && c.network != "":
 		args = append(args, "--label", "weave=true")
 	case s.has(viaAll) && c.way != viaAll:
 		args = append(args, "--label", "weave=false")

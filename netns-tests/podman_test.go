@@ -85,13 +85,30 @@ func TestPodmanHook(t *testing.T) {
 	bad(t, two.Podman("run", "--rm", "--network", "none", "--label", "weave=true", lab.ImageName, "true"), "weave is not running")
 	good(t, two.Podman("run", "--rm", "--network", "none", lab.ImageName, "true"))
 	good(t, two.Weave("setup-podman", "--all"))
-	good(t, two.Podman("run", "--rm", "--network", "none", lab.ImageName, "true"))
+	good(t, two.Podman("run", "--rm", lab.ImageName, "true"))
 	good(t, two.Weave("launch"))
-	if out := good(t, two.Podman("run", "--rm", "--network", "none", lab.ImageName, "ip", "-o", "link")); !strings.Contains(out, "ethwe") {
-		t.Errorf("with --all a container has\n%s", out)
+	const infra = "--infra-image " + lab.ImageName
+	good(t, two.Podman(words("pod create --name open %s", infra)...))
+	good(t, two.Podman(words("pod create --name shut --network none %s", infra)...))
+	const userns = "--uidmap 0:100000:65536 --gidmap 0:100000:65536"
+	for flags, want := range map[string]bool{
+		"":                                  true,
+		"--dns none":                        true,
+		"--pod open":                        true,
+		userns:                              true,
+		"--network none --label weave=true": true,
+		"--network none":                    false,
+		"--pod shut":                        false,
+		"--network none " + userns:          false,
+		"--network none -v /etc/hosts:/etc/resolv.conf": false,
+	} {
+		if out := good(t, two.Podman(words("run --rm %s %s ip -o link", flags, lab.ImageName)...)); strings.Contains(out, "ethwe") != want {
+			t.Errorf("with --all and %q a container has\n%s\nwant ethwe: %v", flags, out, want)
+		}
 	}
+	good(t, two.Podman(words("pod rm -f -t 0 open shut")...))
 	good(t, two.Weave("setup-podman", "--remove"))
-	if out := good(t, two.Podman("run", "--rm", "--network", "none", lab.ImageName, "ip", "-o", "link")); strings.Contains(out, "ethwe") {
+	if out := good(t, two.Podman("run", "--rm", lab.ImageName, "ip", "-o", "link")); strings.Contains(out, "ethwe") {
 		t.Errorf("without the hook a container has\n%s", out)
 	}
 }

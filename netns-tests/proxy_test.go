@@ -237,6 +237,7 @@ services:
     image: ` + lab.ImageName + `
     container_name: web
     network_mode: none
+    labels: {weave: "true"}
     command: ["sh", "-c", "while :; do echo hello | nc -l -p 80; done"]
   client:
     image: ` + lab.ImageName + `
@@ -245,7 +246,7 @@ services:
     command: ["nc", "-w", "5", "web.weave.local", "80"]
   own:
     image: ` + lab.ImageName + `
-    network_mode: none
+    network_mode: bridge
     environment: {WEAVE_CIDR: "none"}
     command: ["ip", "-o", "link"]
 `
@@ -258,7 +259,7 @@ services:
 	if out := compose(m[1], "run", "--rm", "--no-deps", "-T", "own"); strings.Contains(out, "ethwe") {
 		t.Errorf("own has %s", out)
 	}
-	file2 := strings.Replace(file, "network_mode: bridge", "network_mode: none", 1)
+	file2 := strings.Replace(file, "network_mode: bridge", "network_mode: none\n    labels: [weave=true]", 1)
 	r := m[1].RunEnv([]string{"DOCKER_HOST=unix://" + proxySocket}, file2, "docker-compose", "--no-ansi", "-p", "x", "-f", "-", "run", "--rm", "--no-deps", "-T", "client")
 	if got := good(t, r); !strings.Contains(got, "hello") {
 		t.Errorf("client has %s", got)
@@ -280,7 +281,7 @@ func TestProxyPodman(t *testing.T) {
 	must(t, m.StartPodman(), m.Import("podman", lab.ImageName, idles))
 	good(t, m.Weave("launch", "--runtime=docker", "--docker-api=unix:///run/podman/podman.sock"))
 	image := "localhost/" + lab.ImageName
-	good(t, m.Proxied("run", "-d", "--name", "web", "--net", "none", image))
+	good(t, m.Proxied("run", "-d", "--name", "web", "--net", "none", "--label", "weave=true", image))
 	names(t, m, "web", address(t, m, "web"))
 	out := good(t, m.Proxied("run", "--rm", image, "sh", "-c", "ip -4 -o addr show ethwe; nslookup web.weave.local; cat /etc/resolv.conf"))
 	if !strings.Contains(out, address(t, m, "web")) || !strings.Contains(out, "ethwe") {
@@ -289,7 +290,7 @@ func TestProxyPodman(t *testing.T) {
 	if r := m.Proxied("exec", "web", "sh", "-c", "echo out; env; exit 7"); r.RC != 7 || !strings.HasPrefix(r.Stdout, "out\n") || strings.Contains(r.Stdout, "WEAVE_EXEC") {
 		t.Error(r)
 	}
-	r := m.RunEnv(nil, "some input", "docker", "-H", "unix://"+proxySocket, "run", "--rm", "-i", "--net", "none", image, "cat")
+	r := m.RunEnv(nil, "some input", "docker", "-H", "unix://"+proxySocket, "run", "--rm", "-i", "--net", "none", "--label", "weave=true", image, "cat")
 	if r.RC != 0 || r.Stdout != "some input" {
 		t.Error(r)
 	}

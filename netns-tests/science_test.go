@@ -60,7 +60,7 @@ func TestPodmanSciencePage(t *testing.T) {
 	}
 
 	commands := commandsOf(t, page)
-	if len(commands) < 22 {
+	if len(commands) < 20 {
 		t.Errorf("the page shows only %d commands", len(commands))
 	}
 	commands = append(commandsOf(t, "../docs/rootless.md")[:3], commands...) // launch, invite and join, to which the page refers

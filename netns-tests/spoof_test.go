@@ -114,7 +114,7 @@ func TestSpoofDocker(t *testing.T) {
 // policyByLabel checks policy groups that select by Docker labels.
 func policyByLabel(t *testing.T, m *lab.Machine, start func(string, ...string) string) {
 	// Docker 28 cannot rename a container of the default network if dockerd runs without that bridge, as it does here.
-	front, data := start("front", "--net", "none", "--label", "tier=front"), start("data", "--label", "tier=data")
+	front, data := start("front", "--net", "none", "--label", "weave=true", "--label", "tier=front"), start("data", "--label", "tier=data")
 	good(t, m.Policy("group f label tier=front\ngroup d label tier=data\nallow f -> d icmp\ndefault deny\n"))
 	ping := func(from, to string) bool { return m.Docker("exec", from, "ping", "-c1", "-W1", to).RC == 0 }
 	if !ping("front", data) {

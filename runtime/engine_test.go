@@ -42,6 +42,9 @@ func TestRequestOf(t *testing.T) {
 		"bad mark":                     {c: runtime.Container{Labels: labels("weave", "maybe")}, problem: "neither true nor false"},
 		"host":                         {c: runtime.Container{NetworkMode: "host", Entrypoint: shim}, all: true},
 		"host that asks":               {c: runtime.Container{Name: "x", NetworkMode: "host", Env: []string{"WEAVE_CIDR="}}, problem: "--net=host"},
+		"no network":                   {c: runtime.Container{NetworkMode: "none"}, all: true},
+		"no network, but asks":         {c: runtime.Container{NetworkMode: "none", Labels: labels("weave", "true")}, want: runtime.Request{Wanted: true}},
+		"no network, but has the shim": {c: runtime.Container{NetworkMode: "none", Entrypoint: shim}, want: runtime.Request{Wanted: true}},
 		"shares a namespace":           {c: runtime.Container{NetworkMode: "container:0123"}, all: true},
 		"shares a namespace, but asks": {c: runtime.Container{NetworkMode: "container:0123", Labels: labels("weave.cidr", "")}, want: runtime.Request{Wanted: true}},
 	} {

@@ -72,6 +72,10 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 			h.Joins = strings.HasPrefix(ns.Path, "/proc/") // a namespace that the engine created itself has a path outside /proc
 		}
 	}
+	// Podman sets up a network before the hooks, except in a user namespace and for a joiner. Its resolv.conf then shows that there is one.
+	if !c.OnHost() && (c.Sandbox == "" || h.Joins) && !strings.HasSuffix(c.ResolvPath, "/userdata/resolv.conf") {
+		c.NetworkMode = none
+	}
 	c.Joins = h.Joins
 	c.InfraID = st.Annotations[annotationPod]
 	if c.Joins && c.InfraID != "" { // `kube play` labels a pod's members, not its infra container

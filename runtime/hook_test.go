@@ -46,6 +46,25 @@ func TestParseHookOfAPod(t *testing.T) {
 	}
 }
 
+func TestParseHookWithoutNetwork(t *testing.T) {
+	const engines = "/run/containers/49db/userdata/resolv.conf"
+	for _, c := range []struct{ name, namespace, resolvConf, want string }{
+		{"--network none", "", "", "none"},
+		{"with the user's resolv.conf", "", "/etc/resolv.conf", "none"},
+		{"in a pod without a network", "/proc/7/ns/net", "", "none"},
+		{"--userns", "", engines, "default"},
+		{"--dns none", "/run/netns/x", "", "default"},
+		{"in a pod", "/proc/7/ns/net", engines, "default"},
+	} {
+		config := `{"mounts":[{"destination":"/etc/resolv.conf","source":"` + c.resolvConf + `"}],` +
+			`"linux":{"namespaces":[{"type":"network","path":"` + c.namespace + `"}]}}`
+		h, err := runtime.ParseHook([]byte(hookState), []byte(config), "web", nil)
+		if err != nil || h.Container.NetworkMode != c.want {
+			t.Errorf("%s: got the mode %q, %v; want %q", c.name, h.Container.NetworkMode, err, c.want)
+		}
+	}
+}
+
 func TestParseHookOfCompose(t *testing.T) {
 	const key = "com.docker.compose."
 	for _, c := range []struct {

@@ -34,8 +34,8 @@ func (w Request) Allocates() bool {
 }
 
 // RequestOf reads a container's settings. A shimmed container is attached unless it declines. Others are attached if they ask for it or if
-// all is set, but all excludes those that share another namespace. A container on the host's network is never attached; if it asks,
-// RequestOf returns an error for the user.
+// all is set, but all excludes those that share another namespace or have no network. A container on the host's network is never attached;
+// if it asks, RequestOf returns an error for the user.
 func RequestOf(c Container, all bool) (Request, error) {
 	w := Request{Names: strings.Fields(c.Labels[LabelHostname])}
 	text, asked := c.Getenv(EnvAddresses)
@@ -54,7 +54,7 @@ func RequestOf(c Container, all bool) (Request, error) {
 			return Request{}, fmt.Errorf("label %s=%q is neither true nor false", LabelAttach, mark)
 		}
 	default:
-		w.Wanted = c.Shimmed() || (all && !c.Shares() && !c.OnHost())
+		w.Wanted = c.Shimmed() || (all && !c.Shares() && !c.OnHost() && c.NetworkMode != none)
 	}
 	if w.Wanted && c.OnHost() && (asked || marked) {
 		return Request{}, fmt.Errorf("%s asks for the network but has the host's (--net=host)", c.Name)

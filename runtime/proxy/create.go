@@ -15,7 +15,7 @@ const (
 	shimPath = runtime.ShimPath
 )
 
-// defaultModes are the network modes in which containers are attached by default. In user-defined networks they must ask for it.
+// defaultModes are the network modes without a user-defined network. In such a network, and in "none", containers must ask to be attached.
 var defaultModes = map[string]bool{"": true, "default": true, "bridge": true, "none": true}
 
 // creation is a request to create a container.
@@ -77,9 +77,10 @@ func (x *exchange) create(body []byte) ([]byte, *reply) {
 func (cr *creation) read() (wanted runtime.Container, imageName string, err error) {
 	wanted.Name = cr.name
 	cr.command.own = cr.config.present("Entrypoint")
+	var disabled bool // the API's older form of the mode "none"
 	for name, into := range map[string]any{
 		"Image": &imageName, "Env": &wanted.Env, "Labels": &wanted.Labels, "Hostname": &wanted.Hostname,
-		"Domainname": &wanted.Domain, "Entrypoint": &cr.command.Entrypoint, "Cmd": &cr.command.Cmd,
+		"Domainname": &wanted.Domain, "Entrypoint": &cr.command.Entrypoint, "Cmd": &cr.command.Cmd, "NetworkDisabled": &disabled,
 	} {
 		if err := cr.config.read(name, into); err != nil {
 			return wanted, "", err
@@ -88,7 +89,11 @@ func (cr *creation) read() (wanted runtime.Container, imageName string, err erro
 	if cr.host, err = cr.config.object("HostConfig"); err != nil {
 		return wanted, "", err
 	}
-	return wanted, imageName, cr.host.read("NetworkMode", &wanted.NetworkMode)
+	err = cr.host.read("NetworkMode", &wanted.NetworkMode)
+	if disabled && defaultModes[wanted.NetworkMode] {
+		wanted.NetworkMode = "none"
+	}
+	return wanted, imageName, err
 }
 
 // request returns what a container asks of weave. The container's variables and labels override the image's. It adds

@@ -45,5 +45,5 @@ func (inv *invocation) podmanCallbacks() []*cli.Command {
 
 // allFlag returns the flag that setup-podman and oci-hook share.
 func allFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "all", Usage: "all containers, not only those that ask for it"}
+	return &cli.BoolFlag{Name: "all", Usage: "all containers with a network, not only those that ask for it"}
 }
