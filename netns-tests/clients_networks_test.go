@@ -32,6 +32,9 @@ func (n *clientNet) create(t *testing.T, name, subnet string) (file string) {
 	file = filepath.Join(t.TempDir(), name+".json")
 	must(t, os.WriteFile(file, nil, 0o644))
 	request := map[string]any{"Name": name, "File": file, "New": true, "IPv6": true, "Subnets": []map[string]string{{"Prefix": subnet}}}
+	if name == "shared" {
+		request["Options"] = map[string]string{"works.weave.shared": "true"}
+	}
 	if code, text := n.gates[0].asks(t, http.MethodPost, "/network", request, nil); code != http.StatusOK {
 		t.Fatalf("create %s: %d %s", name, code, text)
 	}

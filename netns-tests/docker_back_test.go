@@ -47,7 +47,7 @@ func TestDockerNetworksAlone(t *testing.T) {
 	post(t, first, "/network", `{"Name":"learned","Subnets":[{"Prefix":"10.9.0.0/24"}]}`)
 	good(t, m.Docker(words("network create -d weavemesh plain")...))
 	good(t, m.Docker(words("network create -d weavemesh --ipv6 --subnet 10.8.0.0/24 --subnet fd00:9::/64 dual")...))
-	good(t, m.Docker(words("network create -d weavemesh --subnet 10.33.0.0/24 inside")...))
+	good(t, m.Docker(words("network create -d weavemesh --subnet 10.33.0.0/24 -o works.weave.shared inside")...))
 	subnetOf(t, m, "learned")
 	for _, subnet := range []string{subnetOf(t, m, "plain"), "10.8.0.0/24", "fd00:9::/64", "10.33.0.0/24"} {
 		prints(t, "that Docker chooses first.*subnet="+subnet, m.Weave, "log")

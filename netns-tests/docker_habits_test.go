@@ -132,8 +132,8 @@ func TestDockerNetworksHabits(t *testing.T) {
 		bad(t, start(one, "--rm --net small"), "all addresses of 10.9.0.0/29 are in use")
 	})
 	t.Run("subnet of the range", func(t *testing.T) {
-		good(t, create("--ipam-driver weavemesh --subnet 10.40.0.0/16 n"))
-		good(t, create("--ipam-driver weavemesh --subnet 10.32.0.0/16 low"))
+		good(t, create("--ipam-driver weavemesh --subnet 10.40.0.0/16 -o works.weave.shared n"))
+		good(t, create("--ipam-driver weavemesh --subnet 10.32.0.0/16 -o works.weave.shared low"))
 		subnetOf(t, two, "low")
 		for i, m := range ms {
 			if got := addressIn(t, m, "n", good(t, start(m, fmt.Sprint("--net n --name n", i)))); !strings.HasPrefix(got, "10.40.") {

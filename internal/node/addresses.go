@@ -16,7 +16,6 @@ import (
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
-	"weave.example/weave/runtime"
 )
 
 // openAddresses opens the allocator.
@@ -95,7 +94,7 @@ func (n *node) excludeAddresses(ctx context.Context) error {
 		}
 		var in ipam.Exclude
 		for _, s := range n.catalogue.List() {
-			if s.Shared && !runtime.IsShared(s.Options) {
+			if s.Shared {
 				in.Prefixes = append(in.Prefixes, s.Subnet)
 			}
 			for _, a := range s.Reserved {

@@ -327,6 +327,7 @@ func TestRefusals(t *testing.T) {
 		{Create{Network: Network{Name: "web", Options: map[string]string{"a": "c"}}}, `the option a "b"`},
 		{Create{Network: Network{Name: "x", Subnet: prefix("192.168.0.128/25")}}, `overlaps 192.168.0.0/24 of the network "web", created earlier on host0`},
 		{Create{Network: Network{Name: "x", Subnet: prefix("10.32.1.0/24")}}, "overlaps 10.32.0.0/12"},
+		{Create{Network: Network{Name: "x", Subnet: prefix("10.32.1.0/24"), Internal: true}}, "outside that range, or share the default network's Ethernet"},
 		{Create{Network: Network{Name: "x", Subnet: prefix("10.1.1.0/24"), Shared: true}}, "should be part of 10.32.0.0/12"},
 		{Create{Network: Network{Name: "x", Subnet: prefix("10.1.1.1/24")}}, "no host bits"},
 		{Create{Network: Network{Name: "x", Range: prefix("10.1.1.0/24")}}, "the address range"},

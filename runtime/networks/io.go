@@ -40,7 +40,7 @@ type Tick struct{}
 type Create struct {
 	Network  Network
 	IPv6     bool           // choose a Subnet6 if there is none
-	MayShare bool           // a subnet within Config.Range makes the network shared instead of being refused
+	MayShare bool           // an engine has the network already, so a subnet within Config.Range makes it shared and is not refused
 	Avoid    []netip.Prefix // subnets not to choose, besides the hosts' local ones
 }
 

@@ -9,24 +9,29 @@ import (
 	"time"
 
 	"weave.example/weave/peer/gossip"
+	"weave.example/weave/runtime"
 )
 
 var pool = netip.MustParsePrefix(DefaultPool)
 
 func (c *Core) create(in Create) *Reply {
 	n := in.Network
-	n.Shared = n.Shared || in.MayShare && !isOpen(n.Subnet) && within(n.Subnet, c.cfg.Range)
+	inRange := !isOpen(n.Subnet) && within(n.Subnet, c.cfg.Range)
+	n.Shared = n.Shared || in.MayShare && inRange
 	live := c.live()
 	for _, r := range live {
 		if r.Name != n.Name || !r.removed.IsZero() {
 			continue
 		}
-		n.Shared = n.Shared || in.MayShare && r.Shared
+		n.Shared = n.Shared || r.Shared
 		if what := r.differs(&n, in.IPv6); what != "" {
 			return &Reply{Fault: fmt.Sprintf("the network %q exists, created on %s, and is different: it has %s. Ask for the same, take another name, "+
 				"or first remove it on all hosts; 'weave status networks' shows which still have containers in it", n.Name, r.Host, what)}
 		}
 		return &Reply{Network: r.Network, Joined: true}
+	}
+	if inRange && !n.Shared && !n.Swarm() { // a swarm's network cannot be shared, and complete refuses it
+		return &Reply{Fault: NotSeparate(n.Subnet, c.cfg.Range)}
 	}
 	if fault := c.complete(&n, in, live); fault != "" {
 		return &Reply{Fault: fault}
@@ -92,6 +97,12 @@ func sizeOf(wanted netip.Prefix, usual int) int {
 // NoFreeSubnet returns the error text for users when FreeSubnet finds nothing.
 func NoFreeSubnet(bits int) string {
 	return fmt.Sprintf("there is no free subnet to choose: each /%d of %s is used by a network or by a host; name one with --subnet", bits, DefaultPool)
+}
+
+// NotSeparate returns the error text for users when a new network has a subnet within the allocator's range, and does not ask to be shared.
+func NotSeparate(subnet, whole netip.Prefix) string {
+	return fmt.Sprintf("the subnet %s overlaps %s, the address range of the default network, so the network would not be separate: "+
+		"choose a subnet outside that range, or share the default network's Ethernet with the option %s=true", subnet, whole, runtime.OptionShared)
 }
 
 // freeSubnet returns a subnet for a new network, or an invalid prefix if none is free.

@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/runtime/plugin"
 )
 
@@ -33,7 +34,7 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 			return errAnySize(s.Prefix)
 		}
 	}
-	if err := runtime.CheckNewNetwork(asked); err != nil {
+	if err := n.checkNew(asked); err != nil {
 		return err
 	}
 	shared := runtime.IsShared(net.Options)
@@ -45,8 +46,8 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 		case s.Addr().Is6():
 		case shared && !ours:
 			return fmt.Errorf("a network with --opt %s shares the default network and its range %s: add --subnet %s, or a part of it", runtime.OptionShared, n.cfg.Range, n.cfg.Default)
-		case ours && s.Bits() < n.cfg.Range.Bits():
-			return fmt.Errorf("the subnet %s overlaps %s, the address range of the default network: choose a part of that range, or one beside it", s, n.cfg.Range)
+		case shared && s.Bits() < n.cfg.Range.Bits():
+			return fmt.Errorf("the subnet %s overlaps %s, the address range of the default network: choose a part of that range", s, n.cfg.Range)
 		}
 		for _, o := range n.cfg.Catalogue.List() {
 			for _, theirs := range o.Subnets() {
@@ -61,6 +62,19 @@ func (n *Nets) CreateNetwork(_ context.Context, net plugin.Network) error {
 	n.created[net.ID] = time.Now()
 	n.mu.Unlock()
 	n.Poke()
+	return nil
+}
+
+// checkNew returns an error if a user cannot create a network. Sync accepts those that the engine has already.
+func (n *Nets) checkNew(net runtime.EngineNetwork) error {
+	if err := runtime.CheckNewNetwork(net); err != nil {
+		return err
+	}
+	for _, s := range net.Subnets {
+		if !s.Any() && n.cfg.Range.Overlaps(s.Prefix) && !runtime.IsShared(net.Options) {
+			return errors.New(networks.NotSeparate(s.Prefix, n.cfg.Range))
+		}
+	}
 	return nil
 }
 

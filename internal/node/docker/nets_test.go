@@ -384,6 +384,7 @@ func TestRefusedNetworks(t *testing.T) {
 	one.create(t, "first", "weavemesh", "10.9.0.0/16")
 	for subnet, want := range map[string]string{
 		"10.9.4.0/24": "overlaps 10.9.0.0/16 of the network first", "10.9.0.0/16": "of the network first", "10.32.0.0/15": "default network", "10.1.0.0/31": "wrong size",
+		"10.32.8.0/24": runtime.OptionShared + "=true",
 	} {
 		n := runtime.EngineNetwork{Name: "n", Driver: "weavemesh", IPAM: "weavemesh", Subnets: []runtime.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}}
 		if _, err := one.docker.CreateNetwork(t.Context(), n); err == nil || !strings.Contains(err.Error(), want) {

@@ -54,7 +54,7 @@ func (n *Nets) Provide(ctx context.Context, net runtime.EngineNetwork) (id strin
 		return id, nil
 	}
 	joins := n.exists(net.Name)
-	if err := runtime.CheckNewNetwork(net); err != nil && !joins {
+	if err := n.checkNew(net); err != nil && !joins {
 		return "", err
 	}
 	c, err := n.cfg.Catalogue.Create(ctx, net)

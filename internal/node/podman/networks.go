@@ -212,13 +212,12 @@ func (n *Networks) check(req api.NetworkRequest) error {
 }
 
 // added returns the requested network without the options that it already has on other hosts. It sets the option for a shared network
-// where the name or the subnet implies that.
+// where the name implies that.
 func (n *Networks) added(req api.NetworkRequest) runtime.EngineNetwork {
 	net := asked(req)
 	existing := cmp.Or(n.cfg.Catalogue.List().Find(req.Name), &networks.Network{})
 	net.Options = runtime.AddedOptions(req.Options, existing.Options)
-	inDefault := slices.ContainsFunc(net.Subnets, func(s runtime.NetworkSubnet) bool { return s.Prefix.Overlaps(n.cfg.Default) })
-	if net.Options[runtime.OptionShared] == "" && (existing.Shared || inDefault || req.Name == networks.Default) {
+	if net.Options[runtime.OptionShared] == "" && (existing.Shared || req.Name == networks.Default) {
 		net.Options[runtime.OptionShared] = "true"
 	}
 	return net
@@ -293,7 +292,7 @@ func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
 			}
 		}
 	}
-	return networks.Create{Network: networks.Asked(engine, asked(req)), IPv6: req.IPv6, MayShare: true, Avoid: n.cfg.Avoid()}, nil
+	return networks.Create{Network: networks.Asked(engine, asked(req)), IPv6: req.IPv6, MayShare: !req.New, Avoid: n.cfg.Avoid()}, nil
 }
 
 // removeStale removes a network that this host's Podman created and no longer has. It reports whether it removed one.

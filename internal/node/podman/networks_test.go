@@ -209,6 +209,26 @@ func TestDefaultNetwork(t *testing.T) {
 	}
 }
 
+// A subnet of the range needs the option only in a network that neither Podman nor another host has yet.
+func TestSubnetOfTheRange(t *testing.T) {
+	r := newRig(t)
+	const subnet = "10.40.8.0/24"
+	if _, err := r.create(t, "new", subnet); err == nil || !strings.Contains(err.Error(), "works.weave.shared=true") {
+		t.Errorf("a new network: %v", err)
+	}
+	subnets := []api.NetworkSubnet{{Prefix: netip.MustParsePrefix(subnet)}}
+	for _, req := range []api.NetworkRequest{
+		{Name: "asks", New: true, Subnets: subnets, Options: map[string]string{"works.weave.shared": "true"}},
+		{Name: "old", Subnets: subnets}, // a container restores it
+		{Name: "old", Subnets: subnets, New: true},
+		{Name: "old", New: true},
+	} {
+		if _, err := r.JoinNetwork(t.Context(), req); err != nil || !r.catalogue.List().Find(req.Name).Shared {
+			t.Errorf("%+v is not shared: %v", req, err)
+		}
+	}
+}
+
 func TestTwoSubnets(t *testing.T) {
 	r := newRig(t)
 	var req api.NetworkRequest
