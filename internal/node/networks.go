@@ -18,7 +18,7 @@ import (
 func (n *node) openCatalogue(_ context.Context, p *part) error {
 	cfg := networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}
 	n.catalogue = networkloop.Open(cfg, n.store, n.mesh, n.sessions, n.log.With("part", "networks"))
-	n.networks = &ports.Networks{Catalogue: n.catalogue, Ports: n.ports}
+	n.networks = &ports.Networks{Catalogue: n.catalogue, Ports: n.ports, Check: n.checkBypass}
 	n.catalogue.AddOccupants(n.networks.Occupants)
 	n.catalogue.AddOccupants(n.hostOccupants)
 	n.ports.OnChange(func(string) { n.catalogue.Wake() })
@@ -40,6 +40,14 @@ func (n *node) openCatalogue(_ context.Context, p *part) error {
 	n.known = members.New(n.catalogue.View)
 	p.operations = []api.Handler{api.Value(api.ListLabels, n.known.Labels)}
 	return nil
+}
+
+// checkBypass returns an error if the containers of a network would bypass a rule of the host's firewall.
+func (n *node) checkBypass(c networks.Network) error {
+	if n.bridge == nil {
+		return nil
+	}
+	return networkloop.CheckBypass(c, n.bridge.Refusals)
 }
 
 // hostOccupants returns the networks that the host itself is in.

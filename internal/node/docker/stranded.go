@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	networkloop "weave.example/weave/internal/node/networks"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/node/subnets"
 	"weave.example/weave/internal/store"
@@ -51,7 +52,7 @@ type stranded struct {
 func newStranded(st *store.Store, drivers []string, log *slog.Logger) *stranded {
 	s := &stranded{store: st, log: log, refused: make(chan struct{}, 1), taken: map[string]dockerd.Failure{}, texts: []string{
 		plugin.TextAbsent, plugin.TextSlow, errStartsAlone.Error(), subnets.TextNoAddress, subnets.TextNoClaim, store.ErrSlow.Error(),
-		api.ErrUnenforced.Error(), textRepeats, subnets.TextOwned, subnets.TextTaken,
+		api.ErrUnenforced.Error(), textRepeats, subnets.TextOwned, subnets.TextTaken, networkloop.TextBypassed,
 	}}
 	for _, driver := range drivers {
 		s.texts = append(s.texts, "plugin "+strconv.Quote(driver), driver+".sock")

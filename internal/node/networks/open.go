@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime"
@@ -23,23 +24,32 @@ func moreOpen(n networks.Network) []string {
 // DescribeBypassed adds the rules of the host's firewall that were meant for the containers of a network on a bridge. It calls read only
 // if that may matter.
 func (l *Loop) DescribeBypassed(d *api.Description, read func() []runtime.Refusal) {
-	used := slices.DeleteFunc(slices.Clone(l.List()), func(n networks.Network) bool { return n.Shared || n.Internal || n.Use[l.self] == 0 })
-	if len(used) == 0 {
-		return
-	}
-	rules := read()
-	for _, n := range used {
-		d.AddProblems(api.ProblemOption, bypassed(n, rules))
+	read = sync.OnceValue(read)
+	for _, n := range l.List() {
+		if n.Use[l.self] == 0 {
+			continue
+		}
+		if err := CheckBypass(n, read); err != nil {
+			d.AddProblems(api.ProblemOption, err.Error())
+		}
 	}
 }
 
-// bypassed describes the first rule that names addresses of a network, or returns "".
-func bypassed(n networks.Network, rules []runtime.Refusal) string {
-	for _, r := range rules {
+// TextBypassed is part of the error of CheckBypass.
+const TextBypassed = "weave starts no containers in it"
+
+// CheckBypass returns an error if a network's way out would bypass a rule of the host's firewall that names its addresses. It calls read
+// only if that may matter.
+func CheckBypass(n networks.Network, read func() []runtime.Refusal) error {
+	if n.Segment == 0 || n.Internal {
+		return nil
+	}
+	for _, r := range read() {
 		if slices.ContainsFunc(n.Prefixes(), func(p netip.Prefix) bool { return p.Overlaps(r.Addresses) && p.Bits() <= r.Addresses.Bits() }) {
-			return fmt.Sprintf("the rule for %s in the firewall's chain %s blocks nothing, because the containers of the network %s meet the host at the addresses "+
-				"of their way out; match the outside address, or the published port with '-m conntrack --ctorigdstport', and delete that rule", r.Addresses, r.Chain, n.Name)
+			return api.Invalid(fmt.Sprintf("the rule for %s in the firewall's chain %s blocks nothing, because the containers of the network %s meet the host "+
+				"at the addresses of their way out, so %s. Make the network internal, or replace that rule with one that matches the outside address, "+
+				"or the published port with '-m conntrack --ctorigdstport'", r.Addresses, r.Chain, n.Name, TextBypassed))
 		}
 	}
-	return ""
+	return nil
 }

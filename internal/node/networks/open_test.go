@@ -25,11 +25,17 @@ func TestProjectSharedByAccident(t *testing.T) {
 	}
 }
 
-func TestBypassed(t *testing.T) {
-	n := networks.Network{Subnet: netip.MustParsePrefix("172.22.1.0/24")}
+func TestCheckBypass(t *testing.T) {
+	subnet := netip.MustParsePrefix("172.22.1.0/24")
 	for addresses, want := range map[string]bool{"172.22.1.253/32": true, "172.22.1.0/24": true, "172.16.0.0/12": false, "10.99.0.2/32": false} {
-		if got := bypassed(n, []runtime.Refusal{{Addresses: netip.MustParsePrefix(addresses)}}); (got != "") != want {
-			t.Errorf("%s: %q", addresses, got)
+		read := func() []runtime.Refusal { return []runtime.Refusal{{Addresses: netip.MustParsePrefix(addresses)}} }
+		if err := CheckBypass(networks.Network{Segment: 1, Subnet: subnet}, read); (err != nil) != want {
+			t.Errorf("%s: %v", addresses, err)
+		}
+		for _, n := range []networks.Network{{Segment: 1, Subnet: subnet, Internal: true}, {Subnet: subnet, Shared: true}} {
+			if err := CheckBypass(n, read); err != nil {
+				t.Errorf("%s, %+v: %v", addresses, n, err)
+			}
 		}
 	}
 }

@@ -19,6 +19,8 @@ type Catalogue interface {
 type Networks struct {
 	Catalogue
 	Ports *Ports
+	// Check returns why this host cannot start containers in a network, or nil. It may be nil.
+	Check func(networks.Network) error
 
 	aliases sync.Map // the catalogue's ID of a network, by Docker's
 	closed  sync.Map // the error of Refusal, by the catalogue's ID
@@ -78,9 +80,14 @@ func (ns *Networks) Close(n networks.Network, refusal error) (wasOpen bool) {
 
 // Refusal returns why the network of an endpoint takes no further ports, or nil.
 func (ns *Networks) Refusal(e Endpoint) error {
-	refusal, _ := ns.closed.Load(ns.ID(e))
-	err, _ := refusal.(error)
-	return err
+	id := ns.ID(e)
+	if refusal, closed := ns.closed.Load(id); closed {
+		return refusal.(error)
+	}
+	if n := ns.List().Get(id); n != nil && ns.Check != nil {
+		return ns.Check(*n)
+	}
+	return nil
 }
 
 // Strays returns the segments of the ports whose networks have got other numbers, by the ID of the endpoint. It leaves out a leased
