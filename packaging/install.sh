@@ -126,7 +126,7 @@ case ${1:-install} in
     ;;
   purge)
     if [ -n "$user" ] && [ -x "$bindir/weave" ]; then
-      "$bindir/weave" reset --force
+      "$bindir/weave" reset --force </dev/null # it would ask on a terminal
     fi
     remove_all
     rm -f "$destdir$etc/weave.conf"

@@ -176,6 +176,7 @@ on() { # name, command…: runs a command as root
   shift
   [[ $* != *reset* && $* != *purge* ]] || keep_logs "$name" # these delete logs
   (
+    if [ -t 0 ] && [[ $* == *reset* || $* == *leave* ]]; then exec </dev/null; fi # these ask on a terminal
     # A process outside the host's cgroups could not move its children into them.
     mkdir -p "$cgroup/$name/test.scope"
     echo $BASHPID >"$cgroup/$name/test.scope/cgroup.procs"

@@ -43,7 +43,7 @@ if [ -x $state/program-for-purge ]; then
   # The reset may leave a helper for Docker, which ps must list as weave.
   program=$state/weave
   ln -f $state/program-for-purge $program || program=$state/program-for-purge
-  if $program reset --force && [ -s $state/name-for-purge ]; then
+  if $program reset --force </dev/null && [ -s $state/name-for-purge ]; then # it would ask on a terminal
     echo "The network keeps this host's addresses for it. To free them, type on one other host: weave remove $(cat $state/name-for-purge)"
   fi
 fi

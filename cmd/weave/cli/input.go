@@ -1,9 +1,14 @@
 package cli
 
 import (
+	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"os"
+	"strings"
+
+	"weave.example/weave/internal/view/console"
 )
 
 // openInput opens a file, or standard input for "-".
@@ -29,4 +34,28 @@ func readInput(path string, limit int64) ([]byte, error) {
 		err = fmt.Errorf("%s has more than %d bytes", path, limit)
 	}
 	return raw, err
+}
+
+// canAsk reports whether a user at a terminal can answer a question.
+func (inv *invocation) canAsk() bool {
+	return console.IsTerminal(os.Stdin) && console.IsTerminal(inv.Stderr)
+}
+
+// goOn asks a user at a terminal whether to go on. Scripts always do.
+func (inv *invocation) goOn(ctx context.Context) bool {
+	if !inv.canAsk() {
+		return true
+	}
+	fmt.Fprint(inv.Stderr, "Go on? [y/N] ")
+	answer := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // the end of input means no
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case word := <-answer:
+		return word == "y" || word == "yes"
+	case <-ctx.Done():
+		return false
+	}
 }

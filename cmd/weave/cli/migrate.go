@@ -1,16 +1,11 @@
 package cli
 
 import (
-	"bufio"
-	"fmt"
-	"os"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/tool/migrate"
-	"weave.example/weave/internal/view/console"
 )
 
 func (inv *invocation) migrateVerb() *cli.Command {
@@ -30,7 +25,7 @@ func (inv *invocation) migrateVerb() *cli.Command {
 func (inv *invocation) migrate(c *cli.Context) error {
 	m := migrate.Command{
 		Back: c.Bool("back"), Gateway: c.Bool("gateway"), Finish: c.Bool("finish"), DryRun: c.Bool("dry-run"), Docker: dockerEndpoint(),
-		Confirm: func() bool { return inv.goOn(c) },
+		Confirm: func() bool { return inv.goOn(c.Context) },
 	}
 	if m.Finish && (m.Back || m.Gateway) {
 		return usageError("--finish removes Weave Net, which --back and --gateway need", "Give only one of them.")
@@ -45,23 +40,4 @@ func (inv *invocation) notOnGateway(lists ...[]*cli.Command) []*cli.Command {
 		v.Before = func(*cli.Context) error { return migrate.CheckContainers(inv.Dirs) }
 	}
 	return verbs
-}
-
-// goOn asks a user at a terminal whether to go on. Scripts always do.
-func (inv *invocation) goOn(c *cli.Context) bool {
-	if !console.IsTerminal(os.Stdin) || !console.IsTerminal(inv.Stderr) {
-		return true
-	}
-	fmt.Fprint(inv.Stderr, "Go on? [y/N] ")
-	answer := make(chan string, 1)
-	go func() {
-		line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // the end of input means no
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case word := <-answer:
-		return word == "y" || word == "yes"
-	case <-c.Done():
-		return false
-	}
 }

@@ -22,7 +22,8 @@ import (
 )
 
 // keptByReset is part of the help of reset and leave.
-const keptByReset = "What stays: weave.conf, an enabled unit, IP forwarding, kernel modules, networks with containers or of Swarm,\n" +
+const keptByReset = "On a terminal it asks first if containers, or the last copy of the network's state, would go.\n" +
+	"What stays: weave.conf, an enabled unit, IP forwarding, kernel modules, networks with containers or of Swarm,\n" +
 	"the Docker proxy's shim, and the files of setup-podman, setup-cni and dns-setup."
 
 func (inv *invocation) stopVerbs() []*cli.Command {
@@ -119,15 +120,19 @@ func (inv *invocation) resetHost(ctx context.Context, q api.ResetRequest, force 
 	if err := cmp.Or(migrate.CheckFinished(inv.Dirs), migrate.Obstacle(ctx, inv.Dirs, dockerEndpoint())); err != nil {
 		return err
 	}
-	inv.warnOfCutOff(ctx)
+	cutsOff := inv.warnOfCutOff(ctx)
+	erases := inv.canAsk() && inv.warnOfLastCopy(ctx, force)
+	if (cutsOff || erases) && !inv.goOn(ctx) {
+		return errors.New("nothing was changed")
+	}
 	return inv.Reset(ctx, q, force)
 }
 
 // cutOffTimeout limits how long a daemon that hangs can delay its reset.
 const cutOffTimeout = 3 * time.Second
 
-// warnOfCutOff names the containers that a reset takes off the network.
-func (inv *invocation) warnOfCutOff(ctx context.Context) {
+// warnOfCutOff names the containers that a reset takes off the network, and reports whether there are any.
+func (inv *invocation) warnOfCutOff(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, cutOffTimeout)
 	defer cancel()
 	list, _ := client.Call(ctx, inv.Client(), api.ListContainers, api.ContainersRequest{Show: "names"}) // only for the warning
@@ -143,4 +148,25 @@ func (inv *invocation) warnOfCutOff(ctx context.Context) {
 		inv.Warn("this will cut off %s: %s. After the next launch or join, 'weave status' shows how to bring back those that weave cannot attach again",
 			render.Count(len(names), "container"), strings.Join(names, ", "))
 	}
+	return len(names) > 0
+}
+
+// warnOfLastCopy warns unless another host is known to keep the network's state, and reports whether it has warned.
+func (inv *invocation) warnOfLastCopy(ctx context.Context, force bool) bool {
+	const state = "the last copy of the network's state: its password, policy, clients and networks"
+	ctx, cancel := context.WithTimeout(ctx, cutOffTimeout)
+	defer cancel()
+	list, err := inv.listHosts(ctx)
+	keepers := otherHosts(list, func(h api.ListedHost) bool { return isUp(h) && !h.Ephemeral })
+	switch {
+	case len(keepers) > 0, !inv.Dirs.Launched():
+		return false
+	case err == nil:
+		inv.Warn("no other permanent host is up, so this may erase %s. 'weave backup' saves it", state)
+	case force:
+		inv.Warn("weave does not answer, so this may cut off containers, and erase %s", state)
+	default: // the reset refuses
+		return false
+	}
+	return true
 }
