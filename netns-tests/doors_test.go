@@ -267,3 +267,28 @@ func TestRouteFrom(t *testing.T) {
 	named = false
 	tryDoors(t, "reset", doors)
 }
+
+// On a terminal, an export says where it listens. Its UDP replies come from the address that the client has called.
+func TestWhereAnExportListens(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 2})
+	h, neighbour := l.Hosts[0], l.Hosts[1]
+	launch(t, h)
+	web, ip := attached(t, h, "--name", "web")
+	for _, at := range []string{ip, v6Of(t, web, ip)} {
+		answersBoth(t, web.NS, net.JoinHostPort(at, "80"))
+	}
+	run(t, h, "expose")
+	for command, want := range map[string]string{
+		"service export 8080/udp web:80":         "on port 8080 of all addresses, also for other machines",
+		"service export 10.99.0.1:8081 web:80":   "on 10.99.0.1:8081, for all machines that reach that address",
+		"expose --publish 127.0.0.1:8082:web:80": "on 127.0.0.1:8082, for the programs of this machine",
+	} {
+		onTerminal(t, h, words("%s", command)...).shows(want)
+	}
+	must(t, h.AddAddr("eth0", "fd99::77/64"))
+	for _, at := range []string{h.IP6, "fd99::77"} {
+		eventually(t, settle, func() error { return neighbour.AskUDP(net.JoinHostPort(at, "8080"), []byte("question"), time.Second) })
+	}
+}

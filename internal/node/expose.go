@@ -44,7 +44,7 @@ func (n *node) openKernelStack(p *part) hostnet.Stack {
 func (n *node) openExposure(_ context.Context, p *part) error {
 	n.exposure = expose.Open(expose.Config{
 		Addresses: n.cfg.Addresses, KeepSources: n.cfg.KeepSources,
-		OnDemand: n.cfg.Rootless, // with root, exposing turns on IP forwarding, which is the administrator's decision
+		OnDemand: n.cfg.Rootless, // with root, exposing opens the host's ports to containers, which is the administrator's decision
 		Store:    n.store, Records: n.records, Sequence: n.sequence, Stack: n.hostStack, Allocator: n.ipam, Subnets: n.subnets,
 		Names: n.names, Catalogue: n.catalogue, PortsAt: n.ports.At, Log: n.log,
 	}, n.memberships)

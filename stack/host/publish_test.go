@@ -271,6 +271,26 @@ func TestPublishUDP(t *testing.T) {
 	}
 }
 
+// A port on all addresses replies from the one that the client has called, or the client's connected socket would discard the reply.
+func TestPublishUDPOnAllAddresses(t *testing.T) {
+	a, b, _ := pair(t, Config{})
+	pc, err := b.ListenUDP(netip.AddrPortFrom(addrB.Addr(), 5000))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := a.Publish("udp", netip.AddrPortFrom(netip.IPv4Unspecified(), 0), To(echoDatagrams(t, pc)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	c, err := net.Dial("udp", netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), f.Addr().Port()).String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	askDatagram(t, c, []byte("hello"))
+}
+
 func TestImportUDP(t *testing.T) {
 	a, b, _ := pair(t, Config{})
 	pc, err := net.ListenPacket("udp4", loopback.String())

@@ -23,7 +23,7 @@ import (
 
 // keptByReset is part of the help of reset and leave.
 const keptByReset = "On a terminal it asks first if containers, or the last copy of the network's state, would go.\n" +
-	"What stays: weave.conf, an enabled unit, IP forwarding, kernel modules, networks with containers or of Swarm,\n" +
+	"What stays: weave.conf, an enabled unit, kernel modules, networks with containers or of Swarm,\n" +
 	"the Docker proxy's shim, and the files of setup-podman, setup-cni and dns-setup."
 
 func (inv *invocation) stopVerbs() []*cli.Command {
