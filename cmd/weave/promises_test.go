@@ -19,7 +19,7 @@ import (
 	"weave.example/weave/internal/tool/lab"
 )
 
-// testdata/promises.txt lists the interface of the releases 0.1.0 to 0.5.0, one item per line, in the format of the functions below.
+// testdata/promises.txt lists the interface of the releases 0.1.0 to 0.6.0, one item per line, in the format of the functions below.
 // No line may be removed; new items are added with the release that has them. Package node checks the routes, and netns-tests checks the
 // metrics against a running daemon.
 
