@@ -95,7 +95,7 @@ func TestAddressHasOneJudge(t *testing.T) {
 
 // The upgrade tells the judge of an address that 0.5.0 has saved under its second ticket. Hosts of 0.5.0 understand the refusal.
 func TestSecondTicketAfterUpgrade(t *testing.T) {
-	area.In(t, area.Releases)
+	area.Repeats(t, area.Further, "TestAddressHasOneJudge")
 	t.Parallel()
 	for holder, name := range []string{"judge", "other"} {
 		t.Run(name, func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestSecondTicketAfterUpgrade(t *testing.T) {
 			h := newLab(t, lab.Config{Hosts: 3}).Hosts
 			current := h[0].Bin
 			for _, host := range h {
-				host.Bin = releaseBinary(t, previousRelease)
+				host.Bin = releaseBinary(t, fifthRelease)
 			}
 			opensShop(t, h[0], "172.18.0.0/16")
 			first45(t, h[0], http.MethodPost)
@@ -124,7 +124,7 @@ func TestSecondTicketAfterUpgrade(t *testing.T) {
 	}
 }
 
-// Beside an owner of 0.5.0, a colliding address is still granted once. An ephemeral host gets addresses, and keeps no share.
+// Beside an owner of the previous release, a colliding address is still granted once. An ephemeral host gets addresses, and keeps no share.
 func TestLoansBesideRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()

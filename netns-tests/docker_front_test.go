@@ -15,7 +15,7 @@ import (
 func TestDockerHasOneHelper(t *testing.T) {
 	area.In(t, area.Engines)
 	t.Parallel()
-	earlier := releaseBinary(t, "ab4b9350")
+	earlier := releaseBinary(t, previousRelease)
 	m := dockers(t, 1)[0]
 	stop := func() {
 		t.Helper()

@@ -17,7 +17,7 @@ func TestDoubles(t *testing.T) {
 	findsDoubles(t, "")
 }
 
-// One of the holders may be on a host of 0.5.0.
+// One of the holders may be on a host of the previous release.
 func TestDoublesBesideRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()

@@ -70,7 +70,7 @@ func TestFailedJoinStaysFailed(t *testing.T) {
 	failedJoinStaysFailed(t, "")
 }
 
-// The previous release takes such a host for a member, so the host must refuse it.
+// The same holds if the members run the previous release.
 func TestFailedJoinStaysFailedBesidePreviousRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()

@@ -132,6 +132,9 @@ func keptClients(t *testing.T, l *lab.Lab, release string) {
 	if sinceFifth(release) {
 		kinds = append(kinds, "mesh/contact/")
 	}
+	if sinceSixth(release) {
+		kinds = append(kinds, "ipam/role/")
+	}
 	keptRecords(t, h, filepath.Join(dir, "killed.db"), kinds...)
 }
 
@@ -174,7 +177,7 @@ func stateKeys(t *testing.T, path string) (keys []string) {
 func TestFeaturesAcrossReleases(t *testing.T) {
 	area.In(t, area.Releases, area.Further)
 	t.Parallel()
-	forReleases(t, featuresAcross, thirdRelease, fourthRelease, previousRelease)
+	forReleases(t, featuresAcross, thirdRelease, fourthRelease, fifthRelease, previousRelease)
 }
 
 func featuresAcross(t *testing.T, release string) {

@@ -60,7 +60,7 @@ func containersOfRelease(t *testing.T, release string) {
 func TestEngineNetworksOfEarlierRelease(t *testing.T) {
 	area.In(t, area.Engines, area.Further)
 	t.Parallel()
-	forReleases(t, networksOfRelease, secondRelease, thirdRelease, fourthRelease, previousRelease) // the first release has no drivers
+	forReleases(t, networksOfRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, previousRelease) // the first release has no drivers
 }
 
 func networksOfRelease(t *testing.T, release string) {
@@ -121,7 +121,7 @@ func networksOfRelease(t *testing.T, release string) {
 		check()
 	}
 	if *record && sinceFifth(release) {
-		furnishEngines(t, m, peer)
+		furnishEngines(t, m, peer, release)
 	}
 	populate(50)
 	if *record {
@@ -132,6 +132,9 @@ func networksOfRelease(t *testing.T, release string) {
 		good(t, m.Run("ip", "netns", "add", "ipam"))
 		post(t, m, "/endpoint", fmt.Sprintf(request, "ipam", "ipam", "weave", "10.32.4.50", true))
 		check()
+		if sinceSixth(release) {
+			recordOutlets(t, release)
+		}
 		must(t, m.Crash())
 		recordState(t, m.StateFile(), release, "engines.db")
 		return
@@ -151,7 +154,7 @@ func networksOfRelease(t *testing.T, release string) {
 
 // furnishEngines gives the first machine of networksOfRelease the kinds of records that 0.5.0 added: a stranded container, a bridge of Docker,
 // and the claims of both hosts. It leaves no container running there, so that all releases record the same ports.
-func furnishEngines(t *testing.T, m, peer *lab.Machine) {
+func furnishEngines(t *testing.T, m, peer *lab.Machine, release string) {
 	t.Helper()
 	start := func(on *lab.Machine, name, flags string) lab.Result {
 		return on.Docker(words("run -d --net front --name %s %s %s", name, flags, lab.ImageName)...)
@@ -171,6 +174,26 @@ func furnishEngines(t *testing.T, m, peer *lab.Machine) {
 	good(t, start(peer, "files", "--label com.docker.compose.project=shop --label com.docker.compose.service=files -v files:/files"))
 	good(t, start(peer, "db", single))
 	good(t, start(m, "queue", single))
-	bad(t, start(m, "db", single), "db belongs to")
+	if sinceSixth(release) { // before Docker 28, a copy runs without names
+		good(t, start(m, "db", single))
+		prints(t, "db belongs to", m.Weave, "status")
+		good(t, m.Docker("stop", "-t", "0", "db"))
+	} else {
+		bad(t, start(m, "db", single), "db belongs to")
+	}
 	good(t, m.Docker("stop", "-t", "0", "queue"))
+}
+
+// recordOutlets records the state of a machine with the kinds of records that 0.6.0 added for Docker: a container's networks, its way out
+// with IPv6 and a published port, and the label of a container in its namespace.
+func recordOutlets(t *testing.T, release string) {
+	t.Helper()
+	m := machines(t, 1)[0]
+	must(t, m.StartDocker("--experimental", "--ip6tables"), m.Import("docker", lab.ImageName, idles))
+	good(t, m.Weave("launch"))
+	good(t, m.Docker(words("network create -d weavemesh --ipv6 --subnet 10.4.0.0/24 --subnet fd00:4::/64 dual")...))
+	good(t, m.Docker(words("run -d --name published --net dual --network-alias www -p 8080:80 --expose 81 %s", lab.ImageName)...))
+	good(t, m.Docker(words("run -d --name guest --net container:published --label weave.allow-addresses=10.4.0.200 %s", lab.ImageName)...))
+	recordWith(t, m.StateFile(), release, "outlets.db",
+		"docker/memberships/", "docker/data-root", "docker/outlets/", "docker/binds-all", "allowed/")
 }

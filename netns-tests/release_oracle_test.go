@@ -13,19 +13,29 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A correction lists commands that the previous release answered wrongly. The release before it is their oracle.
+const curl = "curl -sS --fail --unix-socket /run/weave/weave-api.sock http://weave"
+
+// A correction is an intended change in the answers to some commands. An answer is the standard output, and then a line such as
+// "exit code 0". Its varying parts are already replaced.
 type correction struct {
 	reason   string
 	commands []string
+	what     string // a regular expression for a part of the earlier answer
+	by       string // the template of its replacement
 }
 
-const curl = "curl -sS --fail --unix-socket /run/weave/weave-api.sock http://weave"
-
-// corrections lists all intended differences from the previous release.
+// corrections lists all intended differences from the previous release. They also apply to the recorded answers of all releases.
 var corrections = []correction{}
 
-// shareSize matches the size of a share, which the previous release made larger. TestAnswersOfEarlierRelease has the right one.
-var shareSize = regexp.MustCompile(`\d+ IPs \(\d+\.\d%`)
+// corrected returns an earlier release's answer to a command, as this version must give it.
+func corrected(command, answer string) string {
+	for _, c := range corrections {
+		if slices.Contains(c.commands, command) {
+			answer = regexp.MustCompile(c.what).ReplaceAllString(answer, c.by)
+		}
+	}
+	return answer
+}
 
 // aboutContainers lists the commands that need an engine, and so are not among the recorded ones.
 var aboutContainers = []string{
@@ -107,33 +117,35 @@ func TestDockerAnswersLikePreviousRelease(t *testing.T) {
 	good(t, two.Run("sh", "-c", "ip netns add app && ip route add 10.8.0.0/25 dev lo"))
 	greets(t, two.Host.NS, two.Host.IP+":70", "file")
 
-	var fourth [][]string
-	if len(corrections) > 0 {
-		fourth = oracleAnswers(t, one, two, releaseBinary(t, fourthRelease))
-	}
 	previous := oracleAnswers(t, one, two, previousBin)
 	now := oracleAnswers(t, one, two, nowBin)
 	for i, command := range oracleCommands() {
 		command = strings.ReplaceAll(command, "\t", " ")
-		oracle, want := previousRelease, previous[i]
 		for _, c := range corrections {
-			if !slices.Contains(c.commands, command) {
-				continue
-			}
-			oracle, want = fourthRelease, fourth[i]
-			if cmp.Equal(want, previous[i]) {
-				t.Errorf("%s: both releases answer alike, although %s", command, c.reason)
+			if slices.Contains(c.commands, command) && !regexp.MustCompile(c.what).MatchString(previous[i]) {
+				t.Errorf("%s: the previous release's answer lacks %q, although %s:\n%s", command, c.what, c.reason, previous[i])
 			}
 		}
-		if diff := cmp.Diff(want, now[i]); diff != "" {
-			t.Errorf("%s (-%s +now):\n%s", command, oracle, diff)
+		want := comparableLines(command, corrected(command, previous[i]))
+		if diff := cmp.Diff(want, comparableLines(command, now[i])); diff != "" {
+			t.Errorf("%s (-%s +now):\n%s", command, previousRelease, diff)
 		}
 	}
 }
 
-// oracleAnswers sets the scenario up with a program, runs oracleCommands on the first host, and resets both hosts. Each answer is a list of
-// lines, whose fields are separated by one space.
-func oracleAnswers(t *testing.T, one, two *lab.Machine, bin string) (answers [][]string) {
+// comparableLines returns the lines of a command's answer, with one space between their fields.
+func comparableLines(command, answer string) (lines []string) {
+	for line := range strings.Lines(answer) {
+		lines = append(lines, strings.Join(strings.Fields(line), " "))
+	}
+	if strings.Contains(command, "lookup") { // the name server shuffles addresses
+		slices.Sort(lines)
+	}
+	return lines
+}
+
+// oracleAnswers sets the scenario up with a program, runs oracleCommands on the first host, and resets both hosts.
+func oracleAnswers(t *testing.T, one, two *lab.Machine, bin string) (answers []string) {
 	t.Helper()
 	one.Host.Bin, two.Host.Bin = bin, bin
 	inhabitMachines(t, one, two)
@@ -158,18 +170,15 @@ func oracleAnswers(t *testing.T, one, two *lab.Machine, bin string) (answers [][
 				text = regexp.MustCompile(v.what).ReplaceAllString(text, v.by)
 			}
 		}
-		text = shareSize.ReplaceAllString(text, "SIZE")
-		var lines []string
-		for line := range strings.Lines(text) {
-			lines = append(lines, strings.Join(strings.Fields(line), " "))
-		}
-		if strings.Contains(command, "lookup") { // the name server shuffles addresses
-			slices.Sort(lines)
-		}
-		answers = append(answers, lines)
+		answers = append(answers, text)
 	}
 	good(t, one.Docker("network", "disconnect", "front", "web"))
 	good(t, one.Run("sh", "-c", "docker network rm $(docker network ls -q -f driver=weavemesh)"))
+	// The next program would otherwise attach what the reset has cut off, in any order.
+	good(t, one.Weave("detach", "web"))
+	good(t, one.Weave("detach", "10.2.1.1/24", "net:default", "store"))
+	good(t, one.Weave("detach", "queue"))
+	good(t, two.Weave("detach", "app"))
 	good(t, one.Weave("reset", "--force"))
 	good(t, two.Weave("reset", "--force"))
 	return answers

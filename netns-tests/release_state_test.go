@@ -76,7 +76,7 @@ func recordOpenRun(t *testing.T, h *lab.Host, release string) {
 func TestStateSetAsideByEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	forReleases(t, stateSetAsideBy, fourthRelease, previousRelease)
+	forFixtures(t, stateSetAsideBy, fourthRelease, fifthRelease, previousRelease)
 }
 
 func stateSetAsideBy(t *testing.T, release string) {
@@ -117,7 +117,7 @@ func recordMembership(t *testing.T, release string) {
 func TestMembershipOfEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	forReleases(t, membershipOf, previousRelease)
+	forFixtures(t, membershipOf, fifthRelease, previousRelease)
 }
 
 func membershipOf(t *testing.T, release string) {

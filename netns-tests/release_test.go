@@ -19,29 +19,30 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The commits of the releases 0.1.0 to 0.5.0, with which this version must stay compatible. The third added clients, the survey and trace.
-// The fourth added health, audits, the saved launch, and hosts and clients in separate networks. The last added the removal of hosts,
-// rotations of the password, and single services.
+// The commits of the releases 0.1.0 to 0.6.0, with which this version must stay compatible. The third added clients, the survey and trace.
+// The fourth added health, audits, the saved launch, and hosts and clients in separate networks. The fifth added the removal of hosts,
+// rotations of the password, and single services. The last added ephemeral hosts, loans of addresses, and joins of hosts with a past.
 const (
 	firstRelease    = "29f4466"
 	secondRelease   = "2e03614"
 	thirdRelease    = "92242b2"
 	fourthRelease   = "f51679de"
-	previousRelease = "ab4b9350"
+	fifthRelease    = "ab4b9350"
+	previousRelease = "fd5467e3"
 )
 
-var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, previousRelease}
+var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, previousRelease}
 
 // eachRelease runs a test with the program of each earlier release.
 func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
 	forReleases(t, test, allReleases...)
 }
 
-// forReleases runs a test with the programs of releases. Those before 0.4.0 are repeats, so the test must also name area.Further.
+// forReleases runs a test with the programs of releases. All but the previous one are repeats, so the test must also name area.Further.
 func forReleases(t *testing.T, test func(t *testing.T, release string), releases ...string) {
 	original := t.Name() + "/" + previousRelease
 	forFixtures(t, func(t *testing.T, release string) {
-		if sinceFourth(release) {
+		if release == previousRelease {
 			area.In(t, area.Of(t)[0])
 		} else {
 			inArea(t, area.Further)
@@ -69,6 +70,9 @@ func sinceFourth(release string) bool { return hasClients(release) && release !=
 
 // sinceFifth reports whether a release has what 0.5.0 added, such as the records of recordMembership and furnishEngines.
 func sinceFifth(release string) bool { return sinceFourth(release) && release != fourthRelease }
+
+// sinceSixth reports whether a release has what 0.6.0 added, such as small shares and the records of recordOutlets.
+func sinceSixth(release string) bool { return sinceFifth(release) && release != fifthRelease }
 
 // recordState copies a state file into testdata.
 func recordState(t *testing.T, from, release, name string) {
@@ -224,23 +228,31 @@ var recordedOnly = map[string][][]string{
 	},
 	thirdRelease:  recordedSinceThird,
 	fourthRelease: recordedSinceFourth,
-	previousRelease: slices.Concat(recordedSinceFourth, [][]string{
-		{"hosts"},
-		{"ps", "--network", "weave"},
-		{"ps", "--network", "nowhere"},
-		{"status", "--network", "weave", "dns"},
-		{"dns-lookup", "--json", "app"},
-		{"dns-lookup", "--json", "nobody"},
-		{"service", "list", "--json"},
-		{"service", "list", "--network", "weave"},
-		{"password", "list", "--json"},
-		{"policy", "test", "--json", "app", "web", "80"},
-		{"policy", "test", "--json", "app", "web", "82"},
-		{"remove", "nobody"},
-		{"remove", "one"},
-		{"join", "nonsense"},
+	fifthRelease:  recordedSinceFifth,
+	previousRelease: slices.Concat(recordedSinceFifth, [][]string{
+		{"policy", "show", "--overruled"},
+		{"dns-lookup", "nearest.web"},
+		{"dns-lookup", "nearest.app"},
+		{"service", "export", "--proxy-protocol", "53/udp", "app:90"},
 	}),
 }
+
+var recordedSinceFifth = slices.Concat(recordedSinceFourth, [][]string{
+	{"hosts"},
+	{"ps", "--network", "weave"},
+	{"ps", "--network", "nowhere"},
+	{"status", "--network", "weave", "dns"},
+	{"dns-lookup", "--json", "app"},
+	{"dns-lookup", "--json", "nobody"},
+	{"service", "list", "--json"},
+	{"service", "list", "--network", "weave"},
+	{"password", "list", "--json"},
+	{"policy", "test", "--json", "app", "web", "80"},
+	{"policy", "test", "--json", "app", "web", "82"},
+	{"remove", "nobody"},
+	{"remove", "one"},
+	{"join", "nonsense"},
+})
 
 var recordedSinceFourth = slices.Concat(recordedSinceThird, [][]string{
 	{"ps", "nobody", "@web"},
@@ -340,15 +352,15 @@ func series(t *testing.T, h *lab.Host) []string {
 	return out
 }
 
-// The current output contains all lines of an earlier release's output, in the same order; new lines may appear between them. All of that
-// release's metric series still exist.
+// The current output contains all lines of an earlier release's output, in the same order and with the corrections; new lines may appear
+// between them. All of that release's metric series still exist.
 func TestAnswersOfEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
 	forFixtures(t, answersOf, allReleases...)
 }
 
-// smallShare corrects the shares in a recorded answer. Earlier releases granted the second host a quarter of the range.
+// smallShare corrects the shares in a recorded answer. Releases before 0.6.0 granted the second host a quarter of the range.
 var smallShare = strings.NewReplacer(" 786432 IPs (75.0%", "1048320 IPs (100.0%", "262144 IPs (25.0%", "   256 IPs (00.0%")
 
 func answersOf(t *testing.T, release string) {
@@ -381,9 +393,10 @@ func answersOf(t *testing.T, release string) {
 	if len(answers) != len(recordings) {
 		t.Fatalf("%d commands ran, and %s has %d", len(answers)-1, answersFile, len(recordings)-1)
 	}
-	for i, answer := range answers {
+	for i, answer := range answers[1:] { // nothing precedes the first command
+		command, recording, _ := strings.Cut(recordings[i+1], "\n")
 		lines := slices.Collect(strings.Lines(answer))
-		for line := range strings.Lines(recordings[i]) {
+		for line := range strings.Lines(command + "\n" + corrected("weave "+command, recording)) {
 			at := slices.Index(lines, line)
 			if at < 0 {
 				t.Errorf("no line %q any more, or not in its place, in\n$ weave %s", line, answer)
@@ -430,6 +443,10 @@ func stateOf(t *testing.T, release string) {
 	}
 	listens(t, h.NS, "0.0.0.0:7")
 	run(t, h, "launch", "--resume", "--nickname=one")
+	shares := "8a:00:00:00:00:01(one)                  786432 IPs\n8a:00:00:00:00:02(two)                  262144 IPs"
+	if sinceSixth(release) {
+		shares = "8a:00:00:00:00:01(one)                 1048305 IPs\n8a:00:00:00:00:02(two)                     271 IPs"
+	}
 	eventually(t, soon, func() error {
 		return keptBy(h, [][2]string{
 			{"status", "8a:00:00:00:00:01(one)\nEncryption: enabled"},
@@ -439,7 +456,7 @@ func stateOf(t *testing.T, release string) {
 			{"service list", "export tcp 9000 app:90\nimport tcp files:70 10.99.0.2:70"},
 			{"ps", "10.2.1.9/24 10.32.0.3/12 fd78:f1bf:fd9c::a20:3/108"},
 			{"status dns", "gate         10.32.0.3\noutside      192.0.2.7"},
-			{"status ipam", "8a:00:00:00:00:01(one)                  786432 IPs\n8a:00:00:00:00:02(two)                  262144 IPs"},
+			{"status ipam", shares},
 		}...)
 	})
 	if sinceFourth(release) {

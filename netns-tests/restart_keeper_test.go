@@ -299,7 +299,7 @@ func TestKeptInterfacesAreRepaired(t *testing.T) {
 
 // Keepers and daemons of this release and earlier ones follow each other, and no query is denied in between.
 func TestKeeperOfEarlierRelease(t *testing.T) {
-	area.In(t, area.Releases)
+	area.In(t, area.Releases, area.Further)
 	t.Parallel()
 	forReleases(t, func(t *testing.T, release string) {
 		earlier := releaseBinary(t, release)
@@ -325,5 +325,5 @@ func TestKeeperOfEarlierRelease(t *testing.T) {
 				t.Errorf("names with %s: %v, %v", next, gap, err)
 			}
 		}
-	}, fourthRelease, previousRelease)
+	}, fourthRelease, fifthRelease, previousRelease)
 }

@@ -279,11 +279,11 @@ func TestServiceProxyProtocolSwitch(t *testing.T) {
 	})
 }
 
-// The previous release neither serves a saved export with the PROXY protocol nor accepts a new one. The export returns after the upgrade.
+// Release 0.5.0 neither serves a saved export with the PROXY protocol nor accepts a new one. The export returns after the upgrade.
 func TestServiceProxyProtocolDowngrade(t *testing.T) {
-	area.In(t, area.Releases)
+	area.Repeats(t, area.Further, "TestLoansOfEarlierRelease/"+previousRelease)
 	t.Parallel()
-	earlier := releaseBinary(t, previousRelease)
+	earlier := releaseBinary(t, fifthRelease)
 	hosts := newLab(t, lab.Config{Hosts: 2}).Hosts
 	h := hosts[0]
 	outside := hosts[1].NS

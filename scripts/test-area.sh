@@ -83,7 +83,7 @@ longUnits() {
 # releases builds the earlier releases of this area, because the tests' namespaces have no network to fetch modules from. The tests of a
 # release that cannot be built are skipped.
 releases() {
-  local release list=(f51679de ab4b9350)
+  local release list=(f51679de fd5467e3)
   [ "$area" != further ] || list=(netns-tests/testdata/release/*)
   for release in "${list[@]}"; do
     scripts/release.sh "${release##*/}" >/dev/null
