@@ -12,7 +12,11 @@ import (
 
 // The options that an earlier release saved are written back unchanged, as it needs them after a downgrade.
 func TestOptionsOfEarlierRelease(t *testing.T) {
-	for _, file := range []string{"f51679de/weave.options", "ab4b9350/weave.options", "ab4b9350/service.options"} {
+	for _, file := range []string{
+		"f51679de/weave.options",
+		"ab4b9350/weave.options", "ab4b9350/service.options",
+		"fd5467e3/weave.options", "fd5467e3/service.options", "fd5467e3/borrower.options",
+	} {
 		d := Dirs{State: t.TempDir()}
 		text, err := os.ReadFile("../../netns-tests/testdata/release/" + file)
 		if err := errors.Join(err, os.WriteFile(d.optionsPath(), text, 0o600)); err != nil {

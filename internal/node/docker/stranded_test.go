@@ -113,10 +113,16 @@ func TestStrandedAfterRefusal(t *testing.T) {
 	}
 }
 
-// The stranded containers and the bridges that release 0.5.0 stored load with all their fields.
+// The stranded containers and the bridges that earlier releases stored load with all their fields.
 func TestStateOfEarlierRelease(t *testing.T) {
+	for _, release := range []string{"ab4b9350", "fd5467e3"} {
+		t.Run(release, func(t *testing.T) { stateOf(t, release) })
+	}
+}
+
+func stateOf(t *testing.T, release string) {
 	path := filepath.Join(t.TempDir(), "db")
-	state, err := os.ReadFile("../../../netns-tests/testdata/release/ab4b9350/engines.db")
+	state, err := os.ReadFile("../../../netns-tests/testdata/release/" + release + "/engines.db")
 	if err := errors.Join(err, os.WriteFile(path, state, 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 // need them after a downgrade. Each of want must occur in some value.
 func KeepsFields[T any](t *testing.T, prefix string, want ...string) {
 	t.Helper()
-	for _, release := range []string{"f51679de", "ab4b9350"} {
+	for _, release := range []string{"f51679de", "ab4b9350", "fd5467e3"} {
 		state, err := store.Peek("../../../netns-tests/testdata/release/" + release + "/engines.db")
 		if err != nil {
 			t.Fatal(err)

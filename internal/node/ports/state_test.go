@@ -18,7 +18,7 @@ import (
 // The state of an earlier release, with a container of each driver, loads as one port per interface. The ports are written back under the
 // same keys, with all that the release needs after a downgrade.
 func TestStateOfEarlierRelease(t *testing.T) {
-	for release, link := range map[string]string{"2e03614": "", "92242b2": "ethwe0", "f51679de": "ethwe0", "ab4b9350": "ethwe0"} {
+	for release, link := range map[string]string{"2e03614": "", "92242b2": "ethwe0", "f51679de": "ethwe0", "ab4b9350": "ethwe0", "fd5467e3": "ethwe0"} {
 		t.Run(release, func(t *testing.T) { stateOf(t, release, link) })
 	}
 }

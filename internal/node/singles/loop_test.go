@@ -14,9 +14,15 @@ import (
 	"weave.example/weave/peer"
 )
 
-// The claims that release 0.5.0 stored for two hosts load with all their fields.
+// The claims that earlier releases stored for two hosts load with all their fields.
 func TestClaimsOfEarlierRelease(t *testing.T) {
-	state, err := store.Peek("../../../netns-tests/testdata/release/ab4b9350/engines.db")
+	for _, release := range []string{"ab4b9350", "fd5467e3"} {
+		t.Run(release, func(t *testing.T) { claimsOf(t, release) })
+	}
+}
+
+func claimsOf(t *testing.T, release string) {
+	state, err := store.Peek("../../../netns-tests/testdata/release/" + release + "/engines.db")
 	if err != nil {
 		t.Fatal(err)
 	}
