@@ -3,7 +3,7 @@
 #
 # apidiff follows an alias only within its package. It reports a renamed type where another package's declarations use that type.
 set -euo pipefail
-commit=${1:?which commit? For example: scripts/apidiff.sh ab4b9350}
+commit=${1:?which commit? For example: scripts/apidiff.sh fd5467e3}
 version=v0.0.0-20261211212107-2c960c75c82f
 GO=${GO:-go}
 cd "$(dirname "$0")/.."

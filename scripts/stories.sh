@@ -8,8 +8,8 @@
 #
 # Each step is followed by the same checks, in holds.
 : "${tmp:?}" "${arch:?}" "${version:?}" "${install_new:?}" "${import_images:?}"
-previous=0.5.0
-declare -A commit_of=([0.3.0]=92242b2 [0.4.0]=f51679de [0.5.0]=ab4b9350)
+previous=0.6.0
+declare -A commit_of=([0.3.0]=92242b2 [0.4.0]=f51679de [0.6.0]=fd5467e3)
 range=10.40.0.0/16 # not the default, so that a lost option shows
 
 # story_files writes the project and the policy. Both servers also listen on port 9000, which the policy denies.
