@@ -49,7 +49,7 @@ pictures: build ## the pictures of the page in docs/, from four hosts with traff
 test: ## the quick units and host tests; or others: AREA=kube, AREA="docker race", AREA=slow, AREA=repeats (RUN=TestAddon selects)
 	@GO=$(GO) NFPM=$(NFPM) scripts/test.sh $(AREA)
 
-lint: ## gofumpt, go vet, staticcheck, apidiff, stylecheck, and the linters of shell, Python and JavaScript
+lint: ## gofumpt, go vet, staticcheck, stylecheck, and the linters of shell, Python and JavaScript
 	@GO=$(GO) GOFUMPT=$(GOFUMPT) STATICCHECK=$(STATICCHECK) scripts/lint.sh
 
 bench: build ## weave beside other tunnels; writes docs/reference/benchmarks.md, or takes BENCH="flags"

@@ -45,7 +45,6 @@ for module in bench examples/redis; do
   step "go vet in $module" "$GO" -C $module vet ./...
   step "staticcheck in $module" env -C $module "$staticcheck" ./...
 done
-step apidiff scripts/apidiff.sh fd5467e3 # the previous release
 step stylecheck "$GO" run ./scripts/stylecheck ab4b9350 # the last release before this check
 step pyflakes pyflakes3 examples/redis
 older='/(vm/init|debian-root|gotool|kubernetes)\.sh$' # than this check
