@@ -48,6 +48,9 @@ func (inv *invocation) backup(c *cli.Context) error {
 		if inv.OnTerminal() {
 			return misused(c.Command, onTerminal)
 		}
+		if err := fileutil.Restrict(inv.Stdout); err != nil {
+			return err
+		}
 		return inv.copyState(c.Context, inv.Stdout)
 	}
 	var state strings.Builder // so that a failure leaves an earlier backup alone

@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/pcap/pcapng"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/render"
 )
 
@@ -59,9 +60,12 @@ func (f *captureFile) add(e api.CaptureEvent, more bool) error {
 // begin opens the output. It waits for the first event, so that a refused capture leaves an earlier file alone.
 func (f *captureFile) begin() (err error) {
 	if f.path != "" {
-		if f.out, err = os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil { // traffic is private
+		if f.out, err = os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
 			return err
 		}
+	}
+	if err := fileutil.Restrict(f.out); err != nil { // traffic is private
+		return err
 	}
 	if file, ok := f.out.(*os.File); ok {
 		f.opened(file)

@@ -18,6 +18,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
 )
@@ -191,18 +192,14 @@ func (inv *invocation) writeClientFile(text string, image *os.File) error {
 			return fmt.Errorf("cannot write the image: %w", err)
 		}
 	}
-	out, regular := inv.Stdout.(*os.File)
-	if regular {
-		info, err := out.Stat()
-		if regular = err == nil && info.Mode().IsRegular(); regular && info.Mode().Perm()&0o077 != 0 {
-			if err := out.Chmod(0o600); err != nil {
-				inv.Warn("other users may be able to read the configuration: %v", err)
-			}
-		}
+	if err := fileutil.Restrict(inv.Stdout); err != nil {
+		return err
 	}
 	_, err := io.WriteString(inv.Stdout, text)
-	if err == nil && regular {
-		err = out.Sync() // some file systems report a full disk only now
+	if out, ok := inv.Stdout.(*os.File); ok && err == nil {
+		if info, _ := out.Stat(); info != nil && info.Mode().IsRegular() {
+			err = out.Sync() // some file systems report a full disk only now
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write the configuration: %w", err)

@@ -9,6 +9,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 func (inv *invocation) inviteVerb() *cli.Command {
@@ -39,6 +40,9 @@ func (inv *invocation) invite(c *cli.Context) error {
 		}
 	} else {
 		inv.warnIdle(c, when("without a time, so one host may join, within a day"), "for")
+	}
+	if err := fileutil.Restrict(inv.Stdout); err != nil {
+		return err
 	}
 	first := inv.lacksPassword(c.Context)
 	invitation, err := client.Call(c.Context, inv.Client(), api.Invite, q)

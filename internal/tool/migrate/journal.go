@@ -57,15 +57,7 @@ func readJournal(stateDir string) (*journal, error) {
 // enter saves the journal with a new phase. A power failure leaves the old or the new journal.
 func (j *journal) enter(p phase) error {
 	j.Phase = p
-	temp := j.path + ".new"
-	err := os.WriteFile(temp, []byte(fileutil.IndentedJSON(j)), 0o600)
-	if err == nil {
-		err = fileutil.Sync(temp)
-	}
-	if err == nil {
-		err = os.Rename(temp, j.path)
-	}
-	if err != nil {
+	if err := fileutil.Replace(j.path, fileutil.IndentedJSON(j), 0o600); err != nil {
 		return fmt.Errorf("cannot save the state of the migration: %w", err)
 	}
 	return fileutil.Sync(filepath.Dir(j.path))

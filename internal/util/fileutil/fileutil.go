@@ -51,9 +51,9 @@ func Remove(paths ...string) error {
 	return errors.Join(errs...)
 }
 
-// Replace writes a file atomically, unless it already has that text.
+// Replace writes a file atomically, unless it already has that text and grants no more than mode.
 func Replace(path, text string, mode fs.FileMode) error {
-	if was, err := os.ReadFile(path); err == nil && string(was) == text {
+	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&^mode == 0 && Text(path) == text {
 		return nil
 	}
 	return place(path, text, mode, os.Rename)

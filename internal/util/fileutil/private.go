@@ -3,6 +3,8 @@ package fileutil
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,6 +15,22 @@ import (
 
 // ErrTerminal is WritePrivate's error for a path that leads to a terminal.
 var ErrTerminal = errors.New("it is a terminal")
+
+// Restrict prepares w for a secret: if it is a regular file, it takes all access from other users, or fails.
+func Restrict(w io.Writer) error {
+	f, ok := w.(*os.File)
+	if !ok {
+		return nil
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Mode().Perm()&0o077 == 0 {
+		return err
+	}
+	if err := f.Chmod(0o600); err != nil {
+		return fmt.Errorf("other users could read the secret: %w; write to a file of your own, or to a pipe", err)
+	}
+	return nil
+}
 
 // WritePrivate writes secret data to a path that the user has named. Like cp, it writes through symbolic links, pipes and devices. A regular
 // file gets mode 0600. It is replaced atomically, unless it is a mount point or named by a descriptor.
@@ -60,7 +78,7 @@ func overwrite(f *os.File, data string) error {
 		return err
 	}
 	if info.Mode().IsRegular() {
-		if err := f.Chmod(0o600); err != nil {
+		if err := Restrict(f); err != nil {
 			return err
 		}
 		if err := f.Truncate(0); err != nil {
