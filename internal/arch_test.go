@@ -103,7 +103,7 @@ var rules = map[string]rule{
 	"netns-tests/browser":         {may: []string{"internal/testing/skip"}, reason: "a browser knows nothing of weave"},
 	"internal/store":              {may: []string{"internal/util/diskfault"}, reason: edgeReason},
 	"internal/util/diskfault":     {reason: "disk errors are independent of the stored data"},
-	"internal/util/fair":          {reason: "sharing connections is independent of their protocol"},
+	"internal/util/fair":          {may: []string{"internal/util/peercred"}, reason: "sharing connections is independent of their protocol"},
 	"internal/util/resident":      {reason: "releasing memory is independent of the program"},
 	"internal/pcap/pcapfilter":    {pure: true, reason: "a filter is independent of where it runs"},
 	"internal/pcap/pcapng":        {pure: true, reason: "a file format is independent of its writers"},
@@ -259,7 +259,7 @@ var rules = map[string]rule{
 		reason: "a cluster's policies apply to its pods, however they were attached",
 	},
 	"internal/tool/lab": {
-		may:    []string{"internal/util/peercred", "internal/util/thread", "stack/faults", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
+		may:    []string{"internal/util/fileutil", "internal/util/peercred", "internal/util/thread", "stack/faults", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
 		reason: "a lab needs no daemon; its hosts run the program as a user would",
 	},
 	"internal/tool/run": {
@@ -404,7 +404,7 @@ var rules = map[string]rule{
 		may: []string{
 			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
 			"internal/node/hostnet", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/node/subnets",
-			"internal/store", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
+			"internal/store", "internal/util/peercred", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
 		},
 		tests:  []string{"internal/node/mesh", "peer", "stack/policy"},
 		reason: "the host joins networks on any stack, and knows neither containers nor services",

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"weave.example/weave/internal/testing/skip"
+	"weave.example/weave/internal/util/peercred"
 )
 
 // fake is a connection from 192.0.2.N.
@@ -110,7 +111,7 @@ func TestSourceOnLoopback(t *testing.T) {
 			t.Errorf("%s: after the client has closed, the source is %+v", addr, got)
 		}
 		at := l.Addr().(*net.TCPAddr).AddrPort()
-		if _, ok := owner(at, netip.AddrPortFrom(at.Addr(), 1)); ok {
+		if _, ok := peercred.UserOf(at, netip.AddrPortFrom(at.Addr(), 1)); ok {
 			t.Errorf("%s: a listener counts as a client", addr)
 		}
 	}
