@@ -47,9 +47,12 @@ func TestPageFollowsTheNetwork(t *testing.T) {
 			want = "http://127.0.0.1:6794/"
 		}
 		o.does("weave launch --nickname here " + other.IP)
-		o.prints("weave ui", want)
+		address := o.does("weave ui")
+		if !strings.HasPrefix(address, want) {
+			t.Fatalf("the page is at %s, want it below %s", address, want)
+		}
 		b := browser.New(t, o.host.Start)
-		b.Open(want)
+		b.Open(address)
 		b.Shows("#hosts td.name", markup, "here")
 		b.Shows("#hosts td.state", "ok", "ok")
 		b.Shows("#links td.state", "ok")
@@ -89,7 +92,8 @@ func TestUICommand(t *testing.T) {
 	}
 	o.does("weave launch --http-addr 0.0.0.0:7001")
 	o.write("opener", "#!/bin/sh\necho \"$@\" >opened\n")
-	o.prints("BROWSER=./opener weave ui --open && cat opened", "http://127.0.0.1:7001/\nhttp://127.0.0.1:7001/")
+	// All users can read the browser's command line, so that has no token.
+	o.prints("BROWSER=./opener weave ui --open | sed -E 's/[0-9a-f]{32}/TOKEN/' && cat opened", "http://127.0.0.1:7001/TOKEN/\nhttp://127.0.0.1:7001/")
 	if r := o.try("BROWSER=nosuch weave ui --open"); r.RC != 1 || !strings.Contains(r.Stderr, "cannot open a browser with nosuch") {
 		t.Error(r)
 	}
@@ -101,6 +105,9 @@ func TestPageFollowsThePolicy(t *testing.T) {
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	here := l.Hosts[0]
+	run(t, here, "stop")
+	run(t, here, "launch", "--resume", "--http-addr", here.IP+":6784")
+	waitMesh(t, l.Hosts...)
 	web := named(t, l.Hosts[1], "10.2.1.1/24", "--name", "web")
 	db := named(t, here, "10.2.1.2/24", "--name", "db")
 	resolves(t, web, "db.", "10.2.1.2")
@@ -120,8 +127,8 @@ func TestPageFollowsThePolicy(t *testing.T) {
 			return errors.Join(errors.New("the policy lets web connect"), c.Close())
 		})
 	})
-	b := browser.New(t, here.Start)
-	b.Open("http://127.0.0.1:6784/#/apps")
+	b := browser.New(t, l.Hosts[1].Start) // on another machine, where only the token opens the page
+	b.Open(strings.TrimSpace(run(t, here, "ui")) + "#/apps")
 	const shown = "[$$('#map .arrow.bad').length, texts('#connections td.state')]"
 	b.Wait(shown, "1,denied")
 

@@ -9,7 +9,7 @@ import "context"
 type Op[Q, R any] struct {
 	Route  string // on the daemon's socket, as a pattern of net/http; "" if only other hosts call it
 	Method string // in calls between hosts; "" if other hosts must not call it
-	Public bool   // it changes nothing, and the read-only addresses serve it to any user
+	Public bool   // it changes nothing, and the read-only addresses serve it
 }
 
 // None is the request or the reply of an operation that has none.

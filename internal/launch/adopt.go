@@ -95,7 +95,7 @@ func (o Options) Flags() (all []SavedOption) {
 		"no-discovery": n.NoDiscovery, "no-fastdp": n.NoFast, "no-flow-cache": n.NoFlowCache, "no-dns": n.Names.Domain == "",
 		"allow-spoof": n.AllowSpoof, "allow-capture": n.AllowCapture, "egress": n.Egress, "without-dns": e.WithoutDNS,
 		"no-multicast-route": e.NoMulticastRoute, "no-rewrite-hosts": e.NoRewriteHosts, "no-default-ipalloc": p.NoDefaultAllocation,
-		"rewrite-inspect": p.RewriteInspect, "tls": p.Endpoints.TLS.On, "tlsverify": p.Endpoints.TLS.Verify, "compose": n.Plugin.Compose,
+		"rewrite-inspect": p.RewriteInspect, "tls": p.Endpoints.TLS.On, "tlsverify": p.Endpoints.TLS.Verify, "compose": n.Plugin.Compose, "public-status": n.Listeners.Public,
 		"no-restart": o.NoRestart, "esp-offload": n.ESPOffload, "no-esp-offload": n.NoESPOffload, "allow-unenforced-policy": n.AllowUnenforcedPolicy,
 	} {
 		add(name, on, false)

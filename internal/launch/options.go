@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/internal/node/config"
 )
 
-// Default addresses of the read-only listeners, which every local user can reach.
+// Default addresses of the read-only listeners.
 const (
 	DefaultHTTP   = "127.0.0.1:6784"
 	DefaultStatus = "127.0.0.1:6782"

@@ -2,8 +2,13 @@ package node
 
 import (
 	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/peer/session"
@@ -149,4 +154,28 @@ func (m frameMetrics) drops(ch chan<- prometheus.Metric) {
 			count("switch_"+stack.DropReason(r).String(), n)
 		}
 	}
+}
+
+// masked is the Gatherer for other users and machines. It replaces the labels that quote the policy or name a service's target by keyed
+// hashes, so that the series stay distinct. Verdicts without a rule, such as "default", are one word and stay.
+type masked struct {
+	all prometheus.Gatherer
+	key [32]byte
+}
+
+// Gather implements prometheus.Gatherer.
+func (m masked) Gather() ([]*dto.MetricFamily, error) {
+	families, err := m.all.Gather()
+	for _, family := range families {
+		for _, metric := range family.Metric {
+			for _, l := range metric.Label {
+				if name := l.GetName(); name == "target" || name == "address" || name == "rule" && strings.Contains(l.GetValue(), " ") {
+					mac := hmac.New(sha256.New, m.key[:])
+					mac.Write([]byte("weave label " + l.GetValue()))
+					l.Value = new(hex.EncodeToString(mac.Sum(nil)[:8]))
+				}
+			}
+		}
+	}
+	return families, err
 }

@@ -349,11 +349,14 @@ func (n *node) openAPI(_ context.Context, p *part) error {
 	}
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(append(n.parts.metrics(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))...)
+	key := n.memory.Identity.X25519Private()
 	s, err := server.Listen(server.Config{
 		Socket:   filepath.Join(n.cfg.Paths.Run, api.SocketName),
 		Spare:    filepath.Join(n.cfg.Paths.State, "run", api.SocketName),
-		HTTPAddr: n.cfg.Listeners.HTTP, StatusAddr: n.cfg.Listeners.Status,
-		Instance: n.cfg.Instance, Metrics: promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}), Log: n.log.With("part", "api"),
+		HTTPAddr: n.cfg.Listeners.HTTP, StatusAddr: n.cfg.Listeners.Status, Public: n.cfg.Listeners.Public, Key: key,
+		Metrics:  promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}),
+		Masked:   promhttp.HandlerFor(masked{metrics, key}, promhttp.HandlerOpts{}),
+		Instance: n.cfg.Instance, Log: n.log.With("part", "api"),
 	}, n.docker.AfterCreations(n.parts.operations()))
 	if err != nil {
 		return err

@@ -104,6 +104,12 @@ func (c *Cluster) operators(t *testing.T) {
 		if text, err := c.outside("http://" + n.Host.IP + ":6782/metrics"); err != nil || !strings.Contains(text, "\nweave_connections") {
 			t.Errorf("metrics of %s: %v\n%s", n.Name, err, text)
 		}
+		if text, err := c.outside("http://" + n.Host.IP + ":6782/health"); text != "ok" {
+			t.Errorf("health of %s: %v\n%s", n.Name, err, text)
+		}
+		if text, err := c.outside("http://" + n.Host.IP + ":6782/status/dns"); err == nil {
+			t.Errorf("another machine reads the names of %s:\n%s", n.Name, text)
+		}
 	}
 	for command, want := range map[string]string{"status": "Service: router", "check": "ok  "} {
 		if out, err := c.weave(command); err != nil || !strings.Contains(out, want) {

@@ -448,6 +448,10 @@ func daemonOptions(o *launch.Options) optionGroup {
 			},
 			env: "WEAVE_STATUS_ADDR", read: listenAddr(&o.Node.Listeners.Status),
 		},
+		{
+			flag: &cli.BoolFlag{Name: "public-status", Usage: "let every user and machine that reaches these two read all they serve"},
+			read: into(&o.Node.Listeners.Public),
+		},
 		{flag: &cli.StringFlag{Name: "token", Hidden: true}, ignored: serviceGone},
 		{flag: &cli.StringFlag{Name: "peer-discovery-url", Hidden: true}, ignored: serviceGone},
 		{flag: &cli.BoolFlag{Name: "no-detect-tls", Hidden: true}, ignored: "weave never reads the flags of dockerd"},

@@ -64,7 +64,7 @@ func TestResumeKeepsEveryOption(t *testing.T) {
 		"--resolv-conf=/dev/null", "--runtime=docker,podman", "--docker-api=unix:///d", "--podman-api=unix:///p", "--allow-spoof", "--allow-unenforced-policy", "--allow-capture",
 		"--discovery=proxy,weave", "--egress", "-H=tcp://127.0.0.1:1", "-H=/h", "--hostname-from-label=l", "--hostname-match=^(x+),$", "--hostname-replacement=y$1", "--tlscacert=/ca",
 		"--tlscert=/c", "--tlskey=/k", "--without-dns", "--no-multicast-route", "--no-rewrite-hosts", "--no-default-ipalloc", "--rewrite-inspect",
-		"--tls", "--tlsverify", "--plugin-socket=/a.sock", "--plugin-mesh-socket=/b.sock", "--no-restart", "--log-level=debug",
+		"--tls", "--tlsverify", "--plugin-socket=/a.sock", "--plugin-mesh-socket=/b.sock", "--no-restart", "--log-level=debug", "--public-status",
 	}
 	lines := [][]string{
 		nil, all,

@@ -15,6 +15,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/util/fileutil"
 )
 
 // openerTimeout is how long ui waits for the program that opens a browser to fail. Some openers run until the browser is closed.
@@ -27,7 +28,8 @@ func (inv *invocation) uiVerb() *cli.Command {
 			&cli.BoolFlag{Name: "open", Usage: "open it with $BROWSER or xdg-open"},
 			&cli.BoolFlag{Name: "no-open", Usage: "only print it"},
 		},
-		Description: "At a terminal on a desktop it also opens the page, unless root runs it. The page is at launch's --http-addr.",
+		Description: "At a terminal on a desktop it also opens the page, unless root runs it. The page is at launch's --http-addr.\n" +
+			"The address holds a secret, with which other users and machines can read the page too.",
 	}
 }
 
@@ -36,7 +38,7 @@ func (inv *invocation) ui(c *cli.Context) error {
 		return usageError("weave ui: --open and --no-open contradict each other", "Give one of them.")
 	}
 	address, err := client.Get(c.Context, inv.Client(), api.GetPage)
-	if err := inv.Print(address+"\n", err); err != nil {
+	if err := inv.Print(address+"\n", cmp.Or(err, fileutil.Restrict(inv.Stdout))); err != nil {
 		return err
 	}
 	switch {
@@ -62,6 +64,9 @@ func hasDesktop() bool {
 
 // openBrowser opens an address in the user's browser, which outlives this command.
 func openBrowser(address string) error {
+	if u, err := url.Parse(address); err == nil && net.ParseIP(u.Hostname()).IsLoopback() {
+		address = "http://" + u.Host + "/" // all users can read a command line, and this user needs no token
+	}
 	first, _, _ := strings.Cut(os.Getenv("BROWSER"), ":") // a list by convention
 	cmd := exec.Command(cmp.Or(first, "xdg-open"), address)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -90,5 +95,5 @@ func tunnelHint(address, connection string) string {
 			server = "-p " + f[3] + " " + server
 		}
 	}
-	return fmt.Sprintf("From another machine, run 'ssh -N -L %s:%s %s' there and open http://127.0.0.1:%[1]s/", u.Port(), u.Host, server)
+	return fmt.Sprintf("From another machine, run 'ssh -N -L %s:%s %s' there and open http://127.0.0.1:%[1]s%[4]s", u.Port(), u.Host, server, u.Path)
 }

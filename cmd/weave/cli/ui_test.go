@@ -11,9 +11,9 @@ func TestTunnelHint(t *testing.T) {
 	} {
 		want := ""
 		if c.ssh != "" {
-			want = "From another machine, run 'ssh -N -L " + c.ssh + "' there and open http://127.0.0.1:6784/"
+			want = "From another machine, run 'ssh -N -L " + c.ssh + "' there and open http://127.0.0.1:6784/token/"
 		}
-		if got := tunnelHint(c.address, c.connection); got != want {
+		if got := tunnelHint(c.address+"token/", c.connection); got != want {
 			t.Errorf("%+v: %q", c, got)
 		}
 	}

@@ -2,11 +2,15 @@ package server
 
 import (
 	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
+	"path"
 	"slices"
 	"strings"
 
@@ -41,6 +45,38 @@ func onlyOwner(next http.Handler) http.Handler {
 }
 
 func allowed(uid, own uint32) bool { return uid == own || uid == 0 }
+
+// token returns the secret first element of paths. It outlasts a restart, so that open pages do, and changes with Config.HTTPAddr.
+func (s *Server) token() string {
+	mac := hmac.New(sha256.New, s.cfg.Key[:])
+	mac.Write([]byte("weave page " + s.cfg.HTTPAddr))
+	return hex.EncodeToString(mac.Sum(nil)[:16])
+}
+
+const strangerText = "only the daemon's owner and root may read this, on loopback; " +
+	"use the address that 'weave ui' prints for them, or launch weave with --public-status"
+
+// onlyReaders passes on the requests of the daemon's owner and root, and those below the token, which it removes. Others get only the
+// probe of health and the masked metrics. A cookie could not hold the token, because browsers send it to all ports of a host.
+func (s *Server) onlyReaders(next http.Handler) http.Handler {
+	token := s.token()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+		from, to := connOf(r).RemoteAddr().(*net.TCPAddr), connOf(r).LocalAddr().(*net.TCPAddr)
+		switch {
+		case hmac.Equal([]byte(first), []byte(token)):
+			http.StripPrefix("/"+token, next).ServeHTTP(w, r)
+		case r.URL.Path == "/health":
+			asText("ok\n").write(w)
+		case s.cfg.Public || peercred.OwnerOrRoot(from.AddrPort(), to.AddrPort()):
+			next.ServeHTTP(w, r)
+		case r.URL.Path == "/metrics" && s.cfg.Masked != nil:
+			s.cfg.Masked.ServeHTTP(w, r)
+		default:
+			http.Error(w, strangerText, http.StatusForbidden)
+		}
+	})
+}
 
 const foreignHostText = "this host does not answer to that name here; use its IP address or its host name"
 
@@ -107,11 +143,12 @@ func fromBrowser(r *http.Request) bool {
 }
 
 // onlyOwnNames refuses requests whose Host header names another host. On non-loopback addresses, programs other than browsers get the
-// metrics under any name, because monitoring systems use many names for a host.
+// metrics and the probe of health under any name, because monitoring systems use many names for a host.
 func onlyOwnNames(listen string, next http.Handler) http.Handler {
 	own := NewOwnNames(listen)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if own.match(r.Host) || r.URL.Path == "/metrics" && !onLoopback(r) && !fromBrowser(r) {
+		monitors := path.Base(r.URL.Path) == "metrics" || r.URL.Path == "/health"
+		if own.match(r.Host) || monitors && !onLoopback(r) && !fromBrowser(r) {
 			next.ServeHTTP(w, r)
 			return
 		}

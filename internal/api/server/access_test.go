@@ -118,3 +118,17 @@ func TestOneReportAtATime(t *testing.T) {
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
+
+// The token depends on the key and on the page's address, and on nothing that a restart changes.
+func TestToken(t *testing.T) {
+	token := func(key byte, addr, instance string) string {
+		return (&Server{cfg: Config{Key: [32]byte{key}, HTTPAddr: addr, Instance: instance}}).token()
+	}
+	first := token(1, ":1", "a")
+	if first != token(1, ":1", "b") {
+		t.Error("a restart changes the token")
+	}
+	if first == token(2, ":1", "a") || first == token(1, ":2", "a") {
+		t.Error("another key or address keeps the token")
+	}
+}

@@ -31,7 +31,7 @@ func (s *Server) addPage(mux *http.ServeMux) {
 	}
 }
 
-// withoutQuery hides a request's parameters. Those of the flows would reveal any label of containers to every user of the machine.
+// withoutQuery hides a request's parameters. Those of the flows would reveal any label of containers to every reader of the page.
 func withoutQuery(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r = r.Clone(r.Context())
@@ -75,7 +75,7 @@ func (s *Server) pageAddress(context.Context) (string, error) {
 	l, err := s.http.state()
 	switch {
 	case l != nil && s.hasPage(s.http, l):
-		return pageURL(l.Addr().(*net.TCPAddr).AddrPort()), nil
+		return pageURL(l.Addr().(*net.TCPAddr).AddrPort()) + s.token() + "/", nil
 	case err != nil:
 		return "", api.Invalid(fmt.Sprintf("there is no page: %v; %s", err, remedy))
 	case s.cfg.HTTPAddr == "":

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -94,7 +95,7 @@ func TestPageIsOnlyAtHTTPAddr(t *testing.T) {
 			t.Errorf("%s: %s", path, resp.Status)
 		}
 	}
-	if got, err := client.Get(t.Context(), c, api.GetPage); got != "http://"+page.String()+"/" {
+	if got, err := client.Get(t.Context(), c, api.GetPage); !regexp.MustCompile(`^http://` + page.String() + `/[0-9a-f]{32}/$`).MatchString(got) {
 		t.Errorf("the page's address is %q, %v", got, err)
 	}
 }

@@ -47,8 +47,11 @@ type Config struct {
 	// at HTTPAddr serves all routes, and one at StatusAddr only the read-only routes. Only a TCP listener at HTTPAddr serves the page.
 	HTTPAddr   string
 	StatusAddr string
+	Public     bool         // the TCP listeners serve everybody as they serve the daemon's owner
+	Key        [32]byte     // a lasting secret, from which the token is derived
 	Instance   string       // the reply of api.GetInstance
 	Metrics    http.Handler // for GET /metrics; it may be nil
+	Masked     http.Handler // replaces Metrics for other users and machines; it may be nil
 	Log        *slog.Logger
 }
 
@@ -161,7 +164,7 @@ func (s *Server) newServer(f *frontend, l net.Listener) *http.Server {
 			s.addPage(routes)
 		}
 		srv.ConnContext, srv.ConnState, srv.WriteTimeout = withConn, limitReaders(), replyTimeout
-		srv.Handler = onlyOwnNames(f.addr, s.oneReport(s.guard(routes)))
+		srv.Handler = onlyOwnNames(f.addr, s.onlyReaders(s.oneReport(s.guard(routes))))
 	default:
 		srv.ConnContext, srv.Handler = withCredentials, onlyOwner(s.guard(s.mux(f.full)))
 	}
@@ -193,7 +196,7 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 // connOf returns the connection of a request on a TCP listener.
 func connOf(r *http.Request) net.Conn { return r.Context().Value(connKey{}).(net.Conn) }
 
-// oneReport serves one report at a time. Any local user can request one, and a large network or a template takes much memory.
+// oneReport serves one report at a time. With Config.Public anybody can request one, and a template can take much memory.
 func (s *Server) oneReport(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/report" {

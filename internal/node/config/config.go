@@ -59,6 +59,7 @@ type Paths struct {
 type Listeners struct {
 	HTTP   string
 	Status string
+	Public bool // they serve everybody, and not only the daemon's owner and root
 }
 
 // Config configures one daemon. node.Run reads it once, at the start.

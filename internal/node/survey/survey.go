@@ -18,7 +18,7 @@ import (
 
 const (
 	maxDescription = 8 << 20         // bytes of one host's
-	maxAsking      = 8               // surveys that run at once; any local user can ask for one
+	maxAsking      = 8               // surveys that run at once; each reader of the page can ask for one
 	patience       = 3 * time.Second // for a host's first answer
 )
 

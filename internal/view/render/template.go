@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Any local user may send a template to the read-only address, so its time and memory are limited.
+// With --public-status anybody may send a template to the read-only address, so its time and memory are limited.
 const (
 	maxTemplate  = 16 << 10 // bytes of a template
 	maxOutput    = 64 << 20 // bytes it writes

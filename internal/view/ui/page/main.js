@@ -23,7 +23,7 @@ const states = {
   live: { level: 'ok' },
   paused: { level: 'idle' },
   away: { level: 'bad', text: 'The daemon does not answer. The page keeps trying.' },
-  refused: { level: 'bad', text: 'The daemon refuses this page, probably because too many are open. The page keeps trying.' },
+  refused: { level: 'bad', text: 'The daemon refuses this page, because too many are open or because "weave ui" now prints another address. The page keeps trying.' },
 };
 const missing = {
   title: 'Not found',
