@@ -128,6 +128,8 @@ type HostProxyRequest struct {
 	At      string `form:"at"`      // IP:PORT; "" stops the proxy
 	Network string `form:"network"` // the only network to reach; "" means all
 	Outside bool   `form:"outside"` // also reach what the host reaches
+	Public  bool   `form:"public"`  // serve everybody, and not only the daemon's owner and root
+	OrNext  bool   `form:"or-next"` // if the port is taken, use the next free one
 }
 
 // Complete checks the address.

@@ -62,10 +62,16 @@ func (f *Forward) Addr() netip.AddrPort { return f.addr }
 
 type clientKey struct{}
 
-// Client returns the address of the client for which a Forward calls its Dialer with ctx.
+// Client returns the address of the client for which a Forward calls its Dialer, or a Proxy its Resolver, with ctx.
 func Client(ctx context.Context) netip.AddrPort {
 	client, _ := ctx.Value(clientKey{}).(netip.AddrPort)
 	return client
+}
+
+// Server is like Client, but returns the address to which a client has connected by TCP.
+func Server(ctx context.Context) netip.AddrPort {
+	server, _ := ctx.Value(serverKey{}).(netip.AddrPort)
+	return server
 }
 
 // connect dials the targets in random order, those of the other address family last.

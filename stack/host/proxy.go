@@ -23,7 +23,7 @@ type Resolver func(ctx context.Context, host string) ([]netip.Addr, Dialer, erro
 // Proxy lets the host's programs connect to the overlay. It speaks SOCKS5 (RFC 1928, CONNECT only) and HTTP (CONNECT, and plain requests
 // for http:// URLs), and distinguishes them by the first byte.
 //
-// It does not authenticate clients. Anyone who can connect may use it, which on 127.0.0.1 is every user of the machine.
+// It does not authenticate clients. Its Resolver can tell them apart by Client and Server, and refuse them with ErrForbidden.
 type Proxy struct {
 	task
 	h      *Host
@@ -55,6 +55,8 @@ func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 		c.Close()
 		return
 	}
+	ctx = context.WithValue(ctx, clientKey{}, addrPort(c.RemoteAddr()))
+	ctx = context.WithValue(ctx, serverKey{}, addrPort(c.LocalAddr()))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { abort(c) })
@@ -76,11 +78,17 @@ func (p *Proxy) serve(ctx context.Context, c net.Conn) {
 	}
 }
 
+// ErrForbidden is wrapped by the error of a Resolver that refuses the client.
+var ErrForbidden = errors.New("access denied")
+
 var errNoName = errors.New("no such name on the overlay")
 
 // dial connects to a name or address.
 func (p *Proxy) dial(ctx context.Context, host string, port uint16) (stream, error) {
 	addrs, dial, err := p.lookup(ctx, strings.TrimSuffix(host, "."))
+	if errors.Is(err, ErrForbidden) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%q: %w: %w", host, errNoName, err)
 	}

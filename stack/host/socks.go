@@ -27,6 +27,7 @@ const (
 
 	socksSucceeded       = 0
 	socksFailed          = 1
+	socksForbidden       = 2
 	socksNetUnreachable  = 3
 	socksHostUnreachable = 4
 	socksRefused         = 5
@@ -156,6 +157,8 @@ func socksReply(code byte, bound netip.AddrPort) []byte {
 // socksCode returns the reply code for a dial error.
 func socksCode(err error) byte {
 	switch {
+	case errors.Is(err, ErrForbidden):
+		return socksForbidden
 	case errors.Is(err, errNoName), errors.Is(err, syscall.EHOSTUNREACH):
 		return socksHostUnreachable
 	case errors.Is(err, syscall.ECONNREFUSED):

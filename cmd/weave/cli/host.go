@@ -49,9 +49,10 @@ func (inv *invocation) hostVerbs() []*cli.Command {
 			Flags: []cli.Flag{
 				&cli.StringFlag{Name: "network", Usage: "reach only the network with this `name`"},
 				&cli.BoolFlag{Name: "outside", Usage: "pass other names and addresses on, so that a browser can keep the proxy set"},
+				&cli.BoolFlag{Name: "public", Usage: "serve every user and machine that reaches it, and not only you and root"},
 				&cli.BoolFlag{Name: "off", Usage: "stop it"},
 			},
-			Description: "It listens on " + defaultHostProxy + " by default.",
+			Description: "It listens on " + defaultHostProxy + " by default, or on the next free port, and prints its address.",
 		},
 		{
 			Name: "ping", ArgsUsage: "<name>|<ip>", Usage: "ping a container", Action: inv.ping,
@@ -275,9 +276,9 @@ const defaultHostProxy = "127.0.0.1:1080" // the SOCKS port (RFC 1928)
 
 // hostProxy starts or stops the SOCKS5 and HTTP proxy through which the host's programs reach the network.
 func (inv *invocation) hostProxy(c *cli.Context) error {
-	q := api.HostProxyRequest{At: defaultHostProxy, Network: c.String("network"), Outside: c.Bool("outside")}
+	q := api.HostProxyRequest{At: defaultHostProxy, Network: c.String("network"), Outside: c.Bool("outside"), Public: c.Bool("public")}
 	switch {
-	case c.Bool("off") && (q.Network != "" || q.Outside):
+	case c.Bool("off") && (q.Network != "" || q.Outside || q.Public):
 		return misused(c.Command, "--off stops the proxy, and takes no other option")
 	case c.Bool("off"):
 		if q.At = ""; c.NArg() > 0 {
@@ -285,6 +286,8 @@ func (inv *invocation) hostProxy(c *cli.Context) error {
 		}
 	case c.NArg() == 1:
 		q.At = strings.TrimSuffix(api.ProtocolLast(c.Args().First()), "/tcp")
+	default:
+		q.OrNext = true
 	}
 	if err := inv.checkNetworks(c); err != nil {
 		return err
@@ -301,7 +304,11 @@ func (inv *invocation) hostProxy(c *cli.Context) error {
 		if q.Outside {
 			reach += ", and the outside"
 		}
-		inv.Say("Through the proxy, every user of this machine reaches " + reach + ", until 'weave proxy --off'.")
+		who := "you and root reach "
+		if q.Public {
+			who = "all who can connect to it reach "
+		}
+		inv.Say("Through the proxy, " + who + reach + ", until 'weave proxy --off'.")
 	}
 	return err
 }

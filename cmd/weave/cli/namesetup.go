@@ -107,7 +107,7 @@ func chooseSetup(root string, at netip.AddrPort, link hostLink, domain string) s
 	switch {
 	case link.name == "":
 		return setup{manual: true, about: "Programs on this host reach the name server and containers only through 'weave proxy', which resolves the names:\n" +
-			"  weave proxy; curl -x socks5h://" + defaultHostProxy + " http://web." + domain + "/"}
+			"  curl -x socks5h://$(weave proxy) http://web." + domain + "/"}
 	case asksResolved(root) && !at.Addr().IsLinkLocalUnicast():
 		return setup{manual: true, about: "systemd-resolved cannot ask " + server + " for " + domain + " alone: that address is not on weave's bridge.\n" +
 			"Launch weave without --dns-listen-address, or with 0.0.0.0:53, then repeat this command"}

@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/peercred"
 	overlay "weave.example/weave/stack/host"
 )
 
@@ -40,8 +43,12 @@ func (px *Proxy) Restore(ctx context.Context) {
 
 // Set implements api.SetHostProxy.
 func (px *Proxy) Set(ctx context.Context, q api.HostProxyRequest) (reply api.HostProxy, _ error) {
-	if at, _ := netip.ParseAddrPort(q.At); q.Outside && !at.Addr().IsLoopback() {
+	switch at, _ := netip.ParseAddrPort(q.At); {
+	case q.At == "" || at.Addr().IsLoopback():
+	case q.Outside:
 		return reply, api.Invalid("with --outside, anybody who reaches " + q.At + " could use this host as a relay; let the proxy listen on 127.0.0.1, and forward the port by ssh")
+	case !q.Public:
+		return reply, api.Invalid("the proxy knows its owner only on loopback; let it listen on 127.0.0.1, or add --public to serve all who reach " + q.At)
 	}
 	net, err := px.Host.Network(q.Network)
 	if err == nil && q.At != "" && net.Segment == 0 {
@@ -51,7 +58,8 @@ func (px *Proxy) Set(ctx context.Context, q api.HostProxyRequest) (reply api.Hos
 		return reply, err
 	}
 	err = px.Host.changeProxy(ctx, func(saved *api.HostProxyRequest) error {
-		if err := px.open(ctx, q); err != nil {
+		q, err := px.openFree(ctx, q)
+		if err != nil {
 			return api.Invalid(errors.Join(err, px.open(ctx, *saved)).Error())
 		}
 		reply = api.HostProxy{At: q.At, Warnings: proxyWarnings(*saved, q)}
@@ -77,12 +85,30 @@ func proxyWarnings(was, now api.HostProxyRequest) []string {
 	if was.Outside {
 		command += " --outside"
 	}
+	if was.Public {
+		command += " --public"
+	}
 	return []string{fmt.Sprintf("a host has one proxy, so this replaces that of '%s %s'", command, was.At)}
 }
 
-// open starts, moves or stops the proxy.
+// openFree is like open, but obeys OrNext. It returns the request with the address that it has used.
+func (px *Proxy) openFree(ctx context.Context, q api.HostProxyRequest) (api.HostProxyRequest, error) {
+	orNext := q.OrNext
+	q.OrNext = false
+	for {
+		err := px.open(ctx, q)
+		if !orNext || !errors.Is(err, syscall.EADDRINUSE) {
+			return q, err
+		}
+		at := netip.MustParseAddrPort(q.At)
+		q.At = netip.AddrPortFrom(at.Addr(), at.Port()+1).String()
+		orNext = at.Port() < math.MaxUint16-1
+	}
+}
+
+// open starts, moves or stops the proxy. One that ceases to be public ends its connections.
 func (px *Proxy) open(ctx context.Context, q api.HostProxyRequest) (err error) {
-	if px.server != nil && px.server.Addr().String() != q.At {
+	if px.server != nil && (px.server.Addr().String() != q.At || px.settings.Load().Public && !q.Public) {
 		err := px.server.Close()
 		px.server = nil
 		if err != nil {
@@ -99,6 +125,9 @@ func (px *Proxy) open(ctx context.Context, q api.HostProxyRequest) (err error) {
 // resolve is the proxy's overlay.Resolver.
 func (px *Proxy) resolve(ctx context.Context, host string) ([]netip.Addr, overlay.Dialer, error) {
 	q := px.settings.Load()
+	if !q.Public && !peercred.OwnerOrRoot(overlay.Client(ctx), overlay.Server(ctx)) {
+		return nil, nil, fmt.Errorf("%w: this proxy serves only its owner and root; run your own 'weave proxy', and use the address that it prints", overlay.ErrForbidden)
+	}
 	to := api.Destination{Host: host, Network: q.Network}
 	inside := func(ctx context.Context, _ string, at netip.AddrPort) (net.Conn, error) {
 		return px.Stack.Dial(ctx, at)

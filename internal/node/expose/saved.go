@@ -33,6 +33,7 @@ type savedDefault struct {
 	Proxy        string      // IP:port; "" without a proxy
 	ProxyNetwork string      `json:",omitempty"`
 	ProxyOutside bool        `json:",omitempty"`
+	ProxyPublic  bool        `json:",omitempty"`
 	Withdrawn    *withdrawal `json:",omitempty"`
 }
 
@@ -60,7 +61,7 @@ func Recall(st *store.Store, stack hostnet.Stack, rs *records.Records, log *slog
 		members: map[string]*membership{
 			"": {state: state{Places: d.Places, Plain: d.Plain, Named: d.Named, Withdrawn: d.Withdrawn}, shown: d.Shown},
 		},
-		proxy: api.HostProxyRequest{At: d.Proxy, Network: d.ProxyNetwork, Outside: d.ProxyOutside},
+		proxy: api.HostProxyRequest{At: d.Proxy, Network: d.ProxyNetwork, Outside: d.ProxyOutside, Public: d.ProxyPublic},
 	}
 	for name, one := range load[map[string]*savedSeparate](st, keyNetworks, log) {
 		if one == nil || name == "" {
@@ -127,7 +128,7 @@ func (s *Saved) recordOf(m *membership) store.Save {
 	if m.isDefault() {
 		d := savedDefault{
 			Places: m.Places, Plain: m.Plain, Shown: m.shown, Named: m.Named, Withdrawn: m.Withdrawn,
-			Proxy: s.proxy.At, ProxyNetwork: s.proxy.Network, ProxyOutside: s.proxy.Outside,
+			Proxy: s.proxy.At, ProxyNetwork: s.proxy.Network, ProxyOutside: s.proxy.Outside, ProxyPublic: s.proxy.Public,
 		}
 		return encode(keyExpose, d, len(d.Places) == 0 && len(d.Shown) == 0 && d.Proxy == "" && d.Withdrawn == nil)
 	}
