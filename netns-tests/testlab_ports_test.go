@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A client on the machine reaches published ports by TCP and UDP, only on the loopback, and meets the faults of the node host.
+// The lab's owner reaches published ports by TCP and UDP, only on the loopback, and meets the faults of the node host.
 func TestLabPublishedPorts(t *testing.T) {
 	area.In(t, area.Long)
 	t.Parallel()
@@ -30,25 +30,32 @@ func TestLabPublishedPorts(t *testing.T) {
 		}
 		free := func(port string) string { return "127.0.0.1:" + l.do("status --json | jq '"+port+".host_port'") }
 		aTCP, aUDP, bTCP, word := "127.0.0.1:8007", free(".nodes[0].ports[1]"), free(".nodes[1].ports[0]"), []byte("hello")
-		must(t, o.host.AskTCP(aTCP, word, soon), o.host.AskUDP(aUDP, word, soon))
-		if _, err := o.host.Dial(o.host.IP+":8007", soon); !errors.Is(err, syscall.ECONNREFUSED) {
+		client := o.host.NS
+		if o.user != nil {
+			client = client.As(o.user)
+		}
+		must(t, client.AskTCP(aTCP, word, soon), client.AskUDP(aUDP, word, soon))
+		if other := o.host.As(userOf(t, o.host).user); !lab.Ordinary() && other.AskTCP(aTCP, word, soon) == nil {
+			t.Error("another user reaches the node")
+		}
+		if _, err := client.Dial(o.host.IP+":8007", soon); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("beyond the loopback: %v", err)
 		}
 		bad(t, o.try("weave lab --file lab.yaml -- true"), "a: publish tcp 127.0.0.1:8007: bind: address already in use")
 		bad(t, o.try("weave lab kill host"), "use 'weave lab cut host'")
 
-		open, err := o.host.Dial(aTCP, soon)
+		open, err := client.Dial(aTCP, soon)
 		must(t, err)
 		defer open.Close()
 		held{open}.asks(t, soon)
 		for _, sides := range []string{"host a", "a"} {
 			l.do("cut " + sides)
-			for _, err := range []error{o.host.AskTCP(aTCP, word, 200*time.Millisecond), o.host.AskUDP(aUDP, word, 200*time.Millisecond)} {
+			for _, err := range []error{client.AskTCP(aTCP, word, 200*time.Millisecond), client.AskUDP(aUDP, word, 200*time.Millisecond)} {
 				if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, context.DeadlineExceeded) { // a dial may end with either
 					t.Errorf("cut %s: got %v, want a timeout", sides, err)
 				}
 			}
-			must(t, o.host.AskTCP(bTCP, word, soon))
+			must(t, client.AskTCP(bTCP, word, soon))
 			l.do("heal")
 		}
 		if l.link("host", "a").Dropped.Cut == 0 {

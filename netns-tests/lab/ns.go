@@ -29,6 +29,7 @@ type NS struct {
 	net *os.File
 	uts *os.File
 	of  bool // opened from a process by NSOf; has no name in netnsDir
+	uid int  // owns the sockets that Do opens; see As
 }
 
 // NewNS makes a namespace that `ip netns` and `weave attach` can find by name,
@@ -102,8 +103,18 @@ func (n *NS) Do(f func() error) error {
 		if err := unix.Setns(int(n.net.Fd()), unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("enter %s: %w", n.Name, err)
 		}
+		if n.uid != 0 {
+			_ = unix.Setfsuid(n.uid) // of this thread, which ends here
+		}
 		return f()
 	})
+}
+
+// As returns a view of the namespace whose sockets belong to a user. In an Ordinary lab all users are the same.
+func (n *NS) As(u *User) *NS {
+	view := *n
+	view.uid = u.UID
+	return &view
 }
 
 // Start starts cmd inside the namespace.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/tun"
 )
 
@@ -27,7 +28,10 @@ func openCaptures(dir string, nodes []*node) (*captures, error) {
 	}
 	const magic, version, ethernet = 0xa1b23c4d, 2 | 4<<16, 1
 	for _, n := range nodes {
-		f, err := os.Create(filepath.Join(dir, n.Name+".pcap"))
+		f, err := os.OpenFile(filepath.Join(dir, n.Name+".pcap"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+		if err == nil {
+			err = fileutil.Restrict(f) // traffic is private
+		}
 		if err != nil {
 			return nil, err
 		}

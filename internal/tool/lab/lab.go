@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/peercred"
 	"weave.example/weave/runtime/sandbox"
 )
 
@@ -42,7 +43,8 @@ func Run(cfg Config, command []string) (int, error) {
 	if images.user != nil {
 		child, err = sandbox.Join(args, namespaces, images.user)
 	} else {
-		child, err = sandbox.Start(args, namespaces, cfg.hasHosts() || os.Geteuid() == overflowUID)
+		// A lab with the ID of all unmapped users would take them for its owner.
+		child, err = sandbox.Start(args, namespaces, cfg.hasHosts() || os.Geteuid() == peercred.OverflowUID)
 	}
 	if err != nil {
 		return 0, err
@@ -51,9 +53,6 @@ func Run(cfg Config, command []string) (int, error) {
 	_ = json.NewEncoder(child.Conn).Encode(h) // if the child has died, Wait reports it
 	return child.Wait(), nil
 }
-
-// overflowUID is the ID under which a user namespace sees all users that it does not map. A lab with that ID would take them for its owner.
-const overflowUID = 65534
 
 // handover is what Run sends to Serve.
 type handover struct {

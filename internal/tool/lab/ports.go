@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/peercred"
 	"weave.example/weave/internal/util/thread"
 	"weave.example/weave/stack/host"
 )
@@ -101,13 +102,16 @@ func (s *server) publish() error {
 	return nil
 }
 
-// dial connects from the node. It has no timeout and sends no keep-alives, so that a cut is as silent as it is for the node's programs.
+// dial connects from the node, for a client of a published port. By TCP, that must be the lab's owner. It has no timeout and sends no
+// keep-alives, so that a cut is as silent as it is for the node's programs.
 //
 // Thousands of dials can wait during a cut. To hold no thread for each, it replaces the dialer's socket by one from the node's namespace.
-func (n *node) dial(_ context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+func (n *node) dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 	kind := unix.SOCK_STREAM
 	if network == "udp" {
 		kind = unix.SOCK_DGRAM
+	} else if !peercred.OwnerOrRoot(host.Client(ctx), host.Server(ctx)) {
+		return nil, host.ErrForbidden
 	}
 	replace := func(_, _ string, raw syscall.RawConn) error {
 		return thread.Run(func() error {
