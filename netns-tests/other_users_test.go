@@ -28,7 +28,7 @@ func otherUser(t *testing.T, h *lab.Host) operator {
 func (o operator) getsStatus(want string, urls ...string) {
 	o.t.Helper()
 	for _, url := range urls {
-		o.prints("curl -s -o /dev/null -w '%{http_code}' '"+url+"'", want)
+		o.prints("curl -s -m 10 -o /dev/null -w '%{http_code}' '"+url+"'", want)
 	}
 }
 

@@ -3,6 +3,7 @@ package netnstests
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -99,15 +100,28 @@ func TestUICommand(t *testing.T) {
 	}
 }
 
+// tunnel forwards connections, as ssh -L does.
+func tunnel(t *testing.T, from *lab.NS, at string, to *lab.NS, target string) {
+	lab.Serve(listens(t, from, at), func(in net.Conn) {
+		out, err := to.Dial(target, soon)
+		if err != nil {
+			return
+		}
+		defer out.Close()
+		go func() {
+			_, _ = io.Copy(out, in)
+			out.Close()
+		}()
+		_, _ = io.Copy(in, out)
+	})
+}
+
 // A denial is red while the policy stands by it, whether or not the client tries again.
 func TestPageFollowsThePolicy(t *testing.T) {
 	area.In(t, area.Long)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2})
 	here := l.Hosts[0]
-	run(t, here, "stop")
-	run(t, here, "launch", "--resume", "--http-addr", here.IP+":6784")
-	waitMesh(t, l.Hosts...)
 	web := named(t, l.Hosts[1], "10.2.1.1/24", "--name", "web")
 	db := named(t, here, "10.2.1.2/24", "--name", "db")
 	resolves(t, web, "db.", "10.2.1.2")
@@ -127,8 +141,9 @@ func TestPageFollowsThePolicy(t *testing.T) {
 			return errors.Join(errors.New("the policy lets web connect"), c.Close())
 		})
 	})
-	b := browser.New(t, l.Hosts[1].Start) // on another machine, where only the token opens the page
-	b.Open(strings.TrimSpace(run(t, here, "ui")) + "#/apps")
+	tunnel(t, here.NS, "127.0.0.1:7000", here.As(userOf(t, here).user), "127.0.0.1:6784")
+	b := browser.New(t, here.Start) // through another user's tunnel, where only the token opens the page
+	b.Open(strings.Replace(strings.TrimSpace(run(t, here, "ui")), ":6784/", ":7000/", 1) + "#/apps")
 	const shown = "[$$('#map .arrow.bad').length, texts('#connections td.state')]"
 	b.Wait(shown, "1,denied")
 
