@@ -122,11 +122,14 @@ func (px *Proxy) open(ctx context.Context, q api.HostProxyRequest) (err error) {
 	return err
 }
 
+var errStranger = fmt.Errorf("%w: this proxy serves only its owner and root; "+
+	"run your own 'weave proxy', and use the address that it prints", overlay.ErrForbidden)
+
 // resolve is the proxy's overlay.Resolver.
 func (px *Proxy) resolve(ctx context.Context, host string) ([]netip.Addr, overlay.Dialer, error) {
 	q := px.settings.Load()
 	if !q.Public && !peercred.OwnerOrRoot(overlay.Client(ctx), overlay.Server(ctx)) {
-		return nil, nil, fmt.Errorf("%w: this proxy serves only its owner and root; run your own 'weave proxy', and use the address that it prints", overlay.ErrForbidden)
+		return nil, nil, errStranger
 	}
 	to := api.Destination{Host: host, Network: q.Network}
 	inside := func(ctx context.Context, _ string, at netip.AddrPort) (net.Conn, error) {
