@@ -20,7 +20,7 @@ func TestHookWithoutAddress(t *testing.T) {
 	}
 	// Act as an OCI runtime whose container is a process in a namespace. Podman is not in PATH, so the hook finds no labels.
 	state := fmt.Sprintf(`{"ociVersion":"1.0.2","id":"%s","status":"creating","pid":'$pid',"bundle":"/run/bundle"}`, strings.Repeat("ab", 32))
-	pid := good(t, m.Run("sh", "-c", `mkdir /run/bundle && echo '{"linux":{"namespaces":[{"type":"network"}]}}' >/run/bundle/config.json
+	pid := good(t, m.Run("sh", "-c", `mkdir /run/bundle && echo '{"linux":{"namespaces":[{"type":"network","path":"/run/netns/container"}]}}' >/run/bundle/config.json
 		ip netns add container; ip netns exec container sleep 1000 >/dev/null 2>&1 & pid=$!
 		until [ "$(readlink /proc/$pid/exe)" = "$(readlink -f "$(command -v sleep)")" ]; do :; done
 		echo '`+state+`' | timeout -s KILL 2 env PATH=/none `+weaveCommand(t, m)[0]+` oci-hook --all >/dev/null 2>&1

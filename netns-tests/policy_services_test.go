@@ -56,8 +56,8 @@ func openShop(t *testing.T) (*shop, []*lab.Host) {
 		answersBoth(t, outside.NS, net.JoinHostPort(ip, "5432"))
 	}
 	for _, proto := range []string{"", "/udp"} {
-		run(t, one, "service", "export", "8080"+proto, "web:80")
-		run(t, one, "service", "export", "[fd99::1]:8080"+proto, "web:80") // which the kernel forwards, unlike the other IPv6 addresses
+		run(t, one, "service", "export", "0.0.0.0:8080"+proto, "web:80")
+		run(t, one, "service", "export", "[::]:8080"+proto, "web:80") // the kernel forwards it, and the daemon relays 8081 for IPv6
 		run(t, one, "service", "export", "8081"+proto, "db:80")
 		run(t, one, "service", "import", "sql:5432"+proto, outside.IP+":5432", "["+outside.IP6+"]:5432")
 	}

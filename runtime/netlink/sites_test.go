@@ -218,6 +218,7 @@ func TestSitesPassTheBridge(t *testing.T) {
 				must(t, err)
 			}
 			sites := []runtime.Site{c.site}
+			h.RouteFrom([]netip.Prefix{c.site.Subnet})
 			must(t, h.RouteSites(sites, func() []netip.Addr { return nil }))
 			expose(t, h, nil)
 			arrives(in[1], far(5), near(1), far(5))

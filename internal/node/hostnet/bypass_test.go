@@ -18,7 +18,7 @@ func TestSplitPorts(t *testing.T) {
 		{Forwarding: tcpPort("0.0.0.0:80", "10.32.0.5:80"), ProxyProtocol: true},
 		{Forwarding: tcpPort("0.0.0.0:81", "10.32.0.5:81")},
 	})
-	want := "[{tcp 0.0.0.0:81 [10.32.0.5:81]}] [{{tcp 0.0.0.0:80 [10.32.0.5:80]} true} {{tcp 127.0.0.1:81 [10.32.0.5:81]} false}]"
+	want := "[{tcp 0.0.0.0:81 [10.32.0.5:81]}] [{{tcp 0.0.0.0:80 [10.32.0.5:80]} true false} {{tcp 127.0.0.1:81 [10.32.0.5:81]} false false}]"
 	if got := fmt.Sprint(forwarded, relayed); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

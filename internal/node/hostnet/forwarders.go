@@ -65,49 +65,39 @@ func lacksIPv6(at netip.Addr, err error) bool {
 	return at.Is6() && (at.IsUnspecified() || at.IsLoopback()) && (errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL))
 }
 
-// splitPorts separates the ports that the kernel forwards from those that this process relays. The kernel cannot write a PROXY header.
+// splitPorts separates the ports that the kernel forwards from those that this process relays. The kernel can neither write a PROXY header
+// nor forward from or to loopback addresses. A wildcard port that it forwards is therefore in both lists.
 func splitPorts(list []Port) (forwarded []runtime.Forwarding, relayed []Port) {
-	var plain []runtime.Forwarding
+	both := map[relayKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
 	for _, p := range list {
-		if p.ProxyProtocol {
-			relayed = append(relayed, p)
-		} else {
-			plain = append(plain, p.Forwarding)
+		if p.At.Addr().IsUnspecified() && !p.ProxyProtocol {
+			both[portKey(p.Forwarding)] = append(both[portKey(p.Forwarding)], p.Targets...)
 		}
 	}
-	forwarded, loopback := splitLoopback(plain)
-	for _, f := range loopback {
-		relayed = append(relayed, Port{Forwarding: f})
+	for _, p := range list {
+		at := p.At.Addr()
+		switch {
+		case p.ProxyProtocol, at.IsLoopback(), slices.ContainsFunc(p.Targets, func(t netip.AddrPort) bool { return t.Addr().IsLoopback() }):
+		case p.Relayed:
+			p.Targets = both[portKey(p.Forwarding)]
+		case at.IsUnspecified():
+			forwarded = append(forwarded, p.Forwarding)
+			p.At = netip.AddrPortFrom(loopbackOf(at), p.At.Port())
+			p.Targets = both[portKey(p.Forwarding)]
+		default:
+			forwarded = append(forwarded, p.Forwarding)
+			continue
+		}
+		relayed = append(relayed, p)
 	}
 	return forwarded, relayed
 }
 
-// splitLoopback is like splitPorts for ports without a header. A wildcard port of IPv4 is in both lists. One of IPv6 is only relayed, as
-// Docker's are, so that the host's rules for incoming connections apply to it: the host may have a public address that its user never chose.
-func splitLoopback(list []runtime.Forwarding) (forwarded, relayed []runtime.Forwarding) {
-	forwarded = make([]runtime.Forwarding, 0, len(list))
-	relayed = make([]runtime.Forwarding, 0, len(list))
-	both := map[relayKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
-	for _, f := range list {
-		if f.At.Addr().IsUnspecified() {
-			both[portKey(f)] = append(both[portKey(f)], f.Targets...)
-		}
+func loopbackOf(a netip.Addr) netip.Addr {
+	if a.Is4() {
+		return netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
-	for _, f := range list {
-		at := f.At.Addr()
-		toLoopback := slices.ContainsFunc(f.Targets, func(t netip.AddrPort) bool { return t.Addr().IsLoopback() })
-		if at.IsLoopback() || at == netip.IPv6Unspecified() || toLoopback {
-			relayed = append(relayed, f)
-			continue
-		}
-		forwarded = append(forwarded, f)
-		if at.IsUnspecified() {
-			f.At = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), f.At.Port())
-			f.Targets = both[portKey(f)]
-			relayed = append(relayed, f)
-		}
-	}
-	return forwarded, relayed
+	return netip.IPv6Loopback()
 }
 
 // portKey returns a forwarding's protocol and port, without its address.

@@ -2,32 +2,33 @@ package hostnet
 
 import (
 	"fmt"
-	"net/netip"
 	"testing"
 
 	"weave.example/weave/runtime"
 )
 
-// The kernel cannot forward loopback addresses, so they are relayed. So is the wildcard of IPv6, but not an address that the user names.
+// The kernel cannot forward loopback addresses, so they are relayed, for clients of either family. So is a port that asks for it.
 func TestSplitLoopback(t *testing.T) {
-	at := netip.MustParseAddrPort
-	four := []netip.AddrPort{at("10.32.0.5:80")}
-	six := []netip.AddrPort{at("[fd00::5]:80")}
-	forwarded, relayed := splitLoopback([]runtime.Forwarding{
-		{Proto: "tcp", At: at("0.0.0.0:8080"), Targets: four},
-		{Proto: "tcp", At: at("[::]:8080"), Targets: six},
-		{Proto: "tcp", At: at("192.168.1.1:8081"), Targets: four},
-		{Proto: "tcp", At: at("[2001:db8::1]:8081"), Targets: six},
-		{Proto: "tcp", At: at("127.0.0.1:8082"), Targets: four},
-		{Proto: "tcp", At: at("10.32.0.1:5432"), Targets: []netip.AddrPort{at("127.0.0.1:5432")}},
+	port := func(at, target string) Port { return Port{Forwarding: tcpPort(at, target)} }
+	forwarded, relayed := splitPorts([]Port{
+		port("0.0.0.0:8080", "10.32.0.5:80"),
+		port("[::]:8080", "[fd00::5]:80"),
+		port("192.168.1.1:8081", "10.32.0.5:80"),
+		port("127.0.0.1:8082", "10.32.0.5:80"),
+		port("10.32.0.1:5432", "127.0.0.1:5432"),
+		{Forwarding: tcpPort("[::]:8083", "[fd00::5]:80"), Relayed: true},
 	})
-	want := "[{tcp 0.0.0.0:8080 [10.32.0.5:80]} {tcp 192.168.1.1:8081 [10.32.0.5:80]} {tcp [2001:db8::1]:8081 [[fd00::5]:80]}]"
+	want := "[{tcp 0.0.0.0:8080 [10.32.0.5:80]} {tcp [::]:8080 [[fd00::5]:80]} {tcp 192.168.1.1:8081 [10.32.0.5:80]}]"
 	if got := fmt.Sprint(forwarded); got != want {
 		t.Errorf("the kernel forwards %s, want %s", got, want)
 	}
-	want = "[{tcp 127.0.0.1:8080 [10.32.0.5:80 [fd00::5]:80]} {tcp [::]:8080 [[fd00::5]:80]}" +
-		" {tcp 127.0.0.1:8082 [10.32.0.5:80]} {tcp 10.32.0.1:5432 [127.0.0.1:5432]}]"
-	if got := fmt.Sprint(relayed); got != want {
+	var carried []runtime.Forwarding
+	for _, p := range relayed {
+		carried = append(carried, p.Forwarding)
+	}
+	want = "[{tcp 127.0.0.1:8080 [10.32.0.5:80 [fd00::5]:80]} {tcp [::1]:8080 [10.32.0.5:80 [fd00::5]:80]}" +
+		" {tcp 127.0.0.1:8082 [10.32.0.5:80]} {tcp 10.32.0.1:5432 [127.0.0.1:5432]} {tcp [::]:8083 [[fd00::5]:80]}]"
+	if got := fmt.Sprint(carried); got != want {
 		t.Errorf("carried are %s, want %s", got, want)
 	}
 }

@@ -141,7 +141,7 @@ func (*Kernel) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 }
 
 // Forward implements Stack. The kernel cannot forward from or to loopback addresses, so this process relays those. Its listeners also keep
-// other programs from binding a forwarded port. It also relays the ports with a PROXY header, and those at all IPv6 addresses.
+// other programs from binding a forwarded port. It also relays the ports with a PROXY header, and those marked Relayed.
 func (k *Kernel) Forward(list []Port) error {
 	forwarded, relayed := splitPorts(list)
 	kernelErr := k.bridge.Forward(forwarded)

@@ -31,6 +31,8 @@ type Port struct {
 	runtime.Forwarding
 	// ProxyProtocol begins each connection to a target with a PROXY header. It is only for TCP, and only into the network.
 	ProxyProtocol bool `json:",omitempty"`
+	// Relayed keeps a wildcard port out of the kernel's forwarding, so that the host's rules for incoming connections apply to it.
+	Relayed bool `json:",omitempty"`
 }
 
 // An Interface is the desired state of the host in a segment.

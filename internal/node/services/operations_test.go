@@ -73,7 +73,7 @@ func TestLifeOfAPublishedPort(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", step, got, want)
 		}
 	}
-	const first = "[{{udp 10.32.0.1:53 [127.0.0.1:5353]} false}]"
+	const first = "[{{udp 10.32.0.1:53 [127.0.0.1:5353]} false false}]"
 	expect("publish", publish("53"), "<nil> "+first)
 	expect("publish another", publish("54"), "refused "+first)
 

@@ -461,7 +461,8 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 		shown = append(shown, showTargets(service, states[i], cross)...)
 		ports, names := forwardingsOf(service, usable(states[i]), exposed, cross)
 		for _, f := range ports {
-			forwarded = append(forwarded, hostnet.Port{Forwarding: f, ProxyProtocol: service.ProxyProtocol})
+			implied6 := !service.Addr.IsValid() && f.At.Addr() == netip.IPv6Unspecified() // the host's firewall decides, as for Docker's ports
+			forwarded = append(forwarded, hostnet.Port{Forwarding: f, ProxyProtocol: service.ProxyProtocol, Relayed: implied6})
 		}
 		named = append(named, names...)
 	}
@@ -486,7 +487,7 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 }
 
 func sameForwarding(a, b hostnet.Port) bool {
-	return a.Proto == b.Proto && a.At == b.At && a.ProxyProtocol == b.ProxyProtocol && slices.Equal(a.Targets, b.Targets)
+	return a.Proto == b.Proto && a.At == b.At && a.ProxyProtocol == b.ProxyProtocol && a.Relayed == b.Relayed && slices.Equal(a.Targets, b.Targets)
 }
 
 // setNames registers exactly these names for imported services.

@@ -142,7 +142,7 @@ func TestExposeChangesNothingTwice(t *testing.T) {
 	before := handles()
 	expose(t, h, "10.2.1.10/24")
 	must(t, h.RepairRules())
-	if now := handles(); !slices.Equal(now, before) || len(now) != 3+3+11 {
+	if now := handles(); !slices.Equal(now, before) || len(now) != 3+3+6 {
 		t.Errorf("handles %v, before %v", now, before)
 	}
 }
@@ -229,10 +229,10 @@ func TestWatchRules(t *testing.T) {
 	}
 }
 
-// A host that translates no addresses tracks connections only while an engine has a bridge, because tracking slows every packet. A new
-// interface that only begins like Docker's bridges is exempt from their rule.
+// The engines' bridges are no sources. A new interface that only begins like Docker's bridges is exempt from their rule.
 func TestRulesFollowBridges(t *testing.T) {
 	h := host(t)
+	h.RouteFrom([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")})
 	_, err := h.SetExposed([]runtime.Exposure{{Prefix: netip.MustParsePrefix("10.2.1.1/24")}})
 	must(t, err)
 	var watching sync.WaitGroup
@@ -245,16 +245,16 @@ func TestRulesFollowBridges(t *testing.T) {
 		return h.labels(rules)
 	}
 	drops := []string{
-		"not from docker0", "not from docker_gwbridge", "not from weaveout", "not from any br-", "not from any podman", "not from any cni-podman",
-		"nothing from ::/0",
+		"nothing enters at docker0", "nothing enters at docker_gwbridge", "nothing enters at weaveout", "nothing enters at br-",
+		"nothing enters at podman", "nothing enters at cni-podman", "routed from 10.0.0.0/8", "nothing enters", "nothing from ::/0",
 	}
-	if got := labels(); !slices.Equal(got, append([]string{"within", "opened"}, drops...)) {
+	if got := labels(); !slices.Equal(got, append([]string{"within", "answers", "led", "opened"}, drops...)) {
 		t.Errorf("without bridges: %q", got)
 	}
 	for _, name := range []string{"br-lan", "podman1"} {
 		must(t, h.ns.LinkAdd(&vnl.Bridge{Name: name}))
 	}
-	want := append([]string{"within", "answers", "led", "opened", "from br-lan"}, drops...)
+	want := append([]string{"within", "answers", "led", "opened", "routed from 10.0.0.0/8 at br-lan", "nothing enters at br-lan"}, drops...)
 	var got []string
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end) && !slices.Equal(got, want); {
 		got = labels()
