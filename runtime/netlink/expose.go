@@ -63,6 +63,11 @@ func (h *Host) exposeAddresses(exposed []runtime.Exposure, had []netip.Prefix) (
 	if err := h.refuseConflicts(fresh); err != nil {
 		return nil, err
 	}
+	if len(fresh) > 0 && len(fresh) == len(want) { // after a boot, the first address would bring a route without any rules
+		if _, err := h.SetExposed(h.exposed); err != nil {
+			return nil, err
+		}
+	}
 	h.tuneExposed(want)
 	for _, p := range runtime.Remove(had, want) {
 		if err := h.ns.address(runtime.Step{Op: runtime.RemoveAddress, Prefix: p}, link); err != nil {

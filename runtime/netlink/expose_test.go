@@ -4,13 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	vnl "github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/testing/skip"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -106,6 +109,31 @@ func TestExposeRefusals(t *testing.T) {
 	must(t, h.Reset())
 	if _, err := h.Expose(exposures("10.2.1.10/24"), nil); !errors.Is(err, unix.ENODEV) && !netns.IsGone(err) {
 		t.Error("without a bridge: ", err)
+	}
+}
+
+// The host gets no route into the network before the rules that guard it.
+func TestExposeWritesRulesFirst(t *testing.T) {
+	if _, err := exec.LookPath("nft"); err != nil {
+		skip.Because(t, "nft is missing")
+	}
+	h := host(t)
+	owner := exec.Command("nft", "-i")
+	owner.Env = []string{"HOME=/nonexistent"} // it would save its history
+	commands, err := owner.StdinPipe()
+	must(t, err)
+	must(t, h.ns.Do(owner.Start))
+	defer func() { must(t, errors.Join(commands.Close(), owner.Wait())) }()
+	_, err = fmt.Fprintln(commands, "add table inet weave { flags owner; }")
+	must(t, err)
+	for end := time.Now().Add(timeout); !strings.Contains(runNft(t, h.ns, "list tables"), "inet weave"); {
+		if time.Now().After(end) {
+			t.Fatal("nft has not made its table")
+		}
+	}
+	_, err = h.Expose(exposures("10.2.1.10/24"), nil)
+	if _, addresses, _ := h.Exposed(); err == nil || len(addresses) > 0 {
+		t.Errorf("while another program owns the table: error %v, addresses %v; want an error and none", err, addresses)
 	}
 }
 
