@@ -126,7 +126,7 @@ func TestDoors(t *testing.T) {
 			neighbour := ms[1].Host.NS
 			office := between(t, h.Host, neighbour)
 			h.sh(t, `for d in /etc/ufw /etc/default /etc/firewalld; do mkdir -p /run/etc; cp -a $d /run$d; mount --bind /run$d $d; done; `+start)
-			must(t, h.StartDocker("--bip", "172.17.0.1/16", "-H", "tcp://127.0.0.1:2375", "--tls=false"))
+			must(t, h.StartDocker("--bip", "172.17.0.1/16", "-H", "tcp://10.99.0.1:2375", "--tls=false"))
 			must(t, h.Import("docker", lab.ImageName, idles))
 			good(t, h.Docker("run", "-d", "--name", "bridged", "-p", "8081:80", lab.ImageName))
 			bridged := enter(t, h.engineHost, "bridged")[0].NS
@@ -146,7 +146,7 @@ func TestDoors(t *testing.T) {
 
 			bin, err := lab.Binary()
 			must(t, err)
-			good(t, h.RunEnv([]string{"DOCKER_HOST=tcp://127.0.0.1:2375"}, "", bin, "launch", "--status-addr", "0.0.0.0:6782"))
+			good(t, h.RunEnv([]string{"DOCKER_HOST=tcp://10.99.0.1:2375"}, "", bin, "launch", "--status-addr", "0.0.0.0:6782"))
 			h.sh(t, fmt.Sprintf("eval $(%s env); docker run -d --name db %s; docker run -d --name alone --network none %[2]s", bin, lab.ImageName))
 			ends := enter(t, h.engineHost, "db", "alone")
 			db := ends[0].NS

@@ -163,6 +163,9 @@ func TestPodmanLaunch(t *testing.T) {
 			if strings.Contains(r.Stderr, "answers in the network's containers, but not on this host") != two.user {
 				t.Errorf("only a user's expose says from where the address answers: %v", r)
 			}
+			if two.user && !strings.Contains(r.Stderr, "--publish 127.0.0.1:8080:NAME:80") {
+				t.Errorf("the hint for this host's programs should name its loopback: %v", r)
+			}
 
 			good(t, two.sh("weave stop"))
 			if out := good(t, two.sh("podman run --rm --network none busybox ip -o link")); strings.Contains(out, "\n") {
