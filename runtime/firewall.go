@@ -40,6 +40,7 @@ type PacketFilter struct {
 type Refusal struct {
 	Chain     string
 	Addresses netip.Prefix
+	Source    bool // the rule is for packets from the addresses
 }
 
 // Repair says which parts of a PacketFilter must be rewritten.

@@ -265,9 +265,15 @@ table ip filter {
 		ip saddr 172.22.3.0/24 accept
 	}
 }`)
-	const want = "[{DOCKER-USER 10.99.0.2/32} {DOCKER-USER 172.22.1.0/24} {DOCKER-USER fd00:42::/60}]"
+	want := "[{DOCKER-USER 10.99.0.2/32 true} {DOCKER-USER 172.22.1.0/24 false} {DOCKER-USER fd00:42::/60 true}]"
 	if got := fmt.Sprint(r.Refusals()); got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+	both := []netip.Prefix{netip.MustParsePrefix("172.22.1.9/24"), netip.MustParsePrefix("fd00:42::9/64")}
+	must(t, r.PassHostLinks([]runtime.HostLink{{Segment: 1, Addresses: both, Forwards: true}}))
+	want = "[{DOCKER-USER 10.99.0.2/32 true} {DOCKER-USER fd00:42::/60 true}]"
+	if got := fmt.Sprint(r.Refusals()); got != want {
+		t.Errorf("with the host in both networks: got %s, want %s", got, want)
 	}
 }
 

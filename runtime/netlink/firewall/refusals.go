@@ -12,8 +12,8 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// Refusals lists the refusals in the chains where administrators filter containers' traffic. It leaves out the subnets of the host's
-// interfaces in segments, and what it cannot read.
+// Refusals lists the refusals in the chains where administrators filter containers' traffic. It leaves out what it cannot read, and
+// the rules that apply to the host's interfaces in segments.
 func (fw *Firewall) Refusals() (list []runtime.Refusal) {
 	conn, err := nft.Open(fw.ns)
 	if err != nil {
@@ -24,9 +24,7 @@ func (fw *Firewall) Refusals() (list []runtime.Refusal) {
 		for _, chain := range []string{"DOCKER-USER", "FORWARD", "INPUT"} {
 			rules, _ := conn.RawRules(nft.Table{Family: ip.Family, Name: "filter"}, chain)
 			for _, rule := range rules {
-				for _, p := range refusedBy(ip, rule) {
-					list = append(list, runtime.Refusal{Chain: chain, Addresses: p})
-				}
+				list = append(list, refusedBy(ip, chain, rule)...)
 			}
 		}
 	}
@@ -36,13 +34,17 @@ func (fw *Firewall) Refusals() (list []runtime.Refusal) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	return slices.DeleteFunc(list, func(r runtime.Refusal) bool {
+		if r.Source && r.Chain != "INPUT" { // the host routes no connection out of a segment
+			return false
+		}
 		return slices.ContainsFunc(fw.hostLinks, func(l runtime.HostLink) bool { return slices.ContainsFunc(l.Addresses, r.Addresses.Overlaps) })
 	})
 }
 
 // refusedBy returns the source and the destination that a rule asks for, if it drops or rejects.
-func refusedBy(ip nft.IP, rule []nft.RawExpr) (list []netip.Prefix) {
-	length := 0 // of the prefix that is loaded, in bits
+func refusedBy(ip nft.IP, chain string, rule []nft.RawExpr) (list []runtime.Refusal) {
+	length := 0     // of the prefix that is loaded, in bits
+	source := false // whether that is the source
 	for _, e := range rule {
 		verdict, decides := e.Verdict()
 		switch name := partName(e); {
@@ -51,6 +53,7 @@ func refusedBy(ip nft.IP, rule []nft.RawExpr) (list []netip.Prefix) {
 		case name == "payload" && e.Number(unix.NFTA_PAYLOAD_BASE) == unix.NFT_PAYLOAD_NETWORK_HEADER &&
 			slices.Contains([]uint32{ip.Source, ip.Dest}, uint32(e.Number(unix.NFTA_PAYLOAD_OFFSET))):
 			length = 8 * int(e.Number(unix.NFTA_PAYLOAD_LEN))
+			source = uint32(e.Number(unix.NFTA_PAYLOAD_OFFSET)) == ip.Source
 		case name == "bitwise" && length > 0:
 			for _, b := range e.Value(unix.NFTA_BITWISE_MASK) {
 				length -= bits.OnesCount8(^b)
@@ -59,7 +62,7 @@ func refusedBy(ip nft.IP, rule []nft.RawExpr) (list []netip.Prefix) {
 			whole := make([]byte, ip.Size)
 			copy(whole, e.Value(unix.NFTA_CMP_DATA))
 			a, _ := netip.AddrFromSlice(whole)
-			list = append(list, netip.PrefixFrom(a, length))
+			list = append(list, runtime.Refusal{Chain: chain, Addresses: netip.PrefixFrom(a, length), Source: source})
 			length = 0
 		default:
 			length = 0
