@@ -253,8 +253,10 @@ func TestRouteFrom(t *testing.T) {
 	tryDoors(t, "expose", doors)
 	run(t, gate, "stop")
 	tryDoors(t, "stop", doors)
-	refused(t, gate, 1, "invalid --route-from", "launch", "--resume", "--route-from", "lan")
-	launch(t, gate, "--resume", "--route-from", "10.99.0.0/24,fd99::/64")
+	for _, wrong := range []string{"lan", "10.99.0.2/24", "::ffff:10.99.0.2"} {
+		refused(t, gate, 1, "invalid --route-from", "launch", "--resume", "--route-from", wrong)
+	}
+	launch(t, gate, "--resume", "--route-from", "10.99.0.2,fd99::/64")
 	named = true
 	tryDoors(t, "--route-from", doors)
 	must(t, gate.Sysctl("net/ipv4/ip_forward", "1"), gate.Sysctl("net/ipv6/conf/all/forwarding", "1"))
@@ -283,7 +285,7 @@ func TestWhereAnExportListens(t *testing.T) {
 	for command, want := range map[string]string{
 		"service export 8080/udp web:80":         "on port 8080 of all addresses, also for other machines",
 		"service export 10.99.0.1:8081 web:80":   "on 10.99.0.1:8081, for all machines that reach that address",
-		"expose --publish 127.0.0.1:8082:web:80": "on 127.0.0.1:8082, for the programs of this machine",
+		"expose --publish 127.0.0.1:8082:web:80": "on 127.0.0.1:8082, for every user of this machine",
 	} {
 		onTerminal(t, h, words("%s", command)...).shows(want)
 	}
@@ -291,4 +293,26 @@ func TestWhereAnExportListens(t *testing.T) {
 	for _, at := range []string{h.IP6, "fd99::77"} {
 		eventually(t, settle, func() error { return neighbour.AskUDP(net.JoinHostPort(at, "8080"), []byte("question"), time.Second) })
 	}
+}
+
+// The host's address in a separate network answers that network and the host, but no neighbour with a route.
+func TestAddressInNetworkIsInside(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 2})
+	o, neighbour := rootOf(t, l.Hosts[0]), l.Hosts[1].NS
+	o.launch()
+	o.createsNetwork("blog", "10.9.3.0/24")
+	web := o.serves("web", "web.", "blog")
+	own := o.does("weave expose --network blog")
+	o.does("weave service export " + own + ":8080 web:80")
+	greets(t, o.host.NS, own+":81", "host")
+	system(t, neighbour, "ip", "route", "add", own, "via", o.host.IP)
+	always := func() bool { return true }
+	tryDoors(t, "expose", []doorway{
+		{"container to the host", byTCP(web.NS, own, "81"), always},
+		{"host to its export", byTCP(o.host.NS, own, "8080"), always},
+		{name: "neighbour to the host", knock: byTCP(neighbour, own, "81")},
+		{name: "neighbour to the export", knock: byTCP(neighbour, own, "8080")},
+	})
 }

@@ -1,14 +1,17 @@
 package runtime
 
-import "net/netip"
+import (
+	"net/netip"
+	"slices"
+)
 
 // OpenMark is the packet mark by which an administrator lets routed packets into the network.
 const OpenMark = 6783
 
-// EntryRules returns the rules that keep the outside from the network, in order. They must follow ExposeRules, and precede GuardRules.
+// EntryRules returns the rules that keep the outside from the bridge, in order. They must follow ExposeRules.
 //
-// A packet from outside enters the bridge, or reaches an exposed address, only as a reply, through a forwarded port or from one of the
-// sources. It has the host's rights there. The engines' bridges are therefore no source, whatever their subnets are, and need OpenMark.
+// A routed packet enters only as a reply, through a forwarded port or from one of the sources. It has the host's rights there. The engines'
+// bridges are therefore no source, whatever their subnets are, and need OpenMark.
 //
 // The rules of a host that is not exposed read no connection, because tracking slows every packet.
 func EntryRules(bridge string, exposed []Exposure, sources []netip.Prefix, b Bridges) []Rule {
@@ -20,20 +23,49 @@ func EntryRules(bridge string, exposed []Exposure, sources []netip.Prefix, b Bri
 		{Place: Forward, Label: "answers", Out: bridge, Established: true, Verdict: Accept},
 		{Place: Forward, Label: "led", Out: bridge, DNATed: true, Verdict: Accept},
 		{Place: Forward, Label: "opened", Out: bridge, Mark: OpenMark, Verdict: Accept},
-		{Place: Input, Label: "from this host", In: "lo", Verdict: Accept},
-	}
-	var routed []Rule
-	for _, s := range sources {
-		routed = append(routed, Rule{Place: Forward, Label: "routed from " + s.String(), Out: bridge, Source: s, Verdict: Accept})
-		rules = append(rules, Rule{Place: Input, Label: "routed from " + s.String(), NotIn: bridge, Source: s, Verdict: Accept})
-	}
-	for _, a := range ownAddresses(exposed) {
-		rules = append(rules, Rule{Place: Input, Label: "outside to " + a.String(), NotIn: bridge, Destination: a, Uninvited: true, Verdict: Drop})
 	}
 	if len(sources) == 0 {
 		return append(rules, closed)
 	}
+	var routed []Rule
+	for _, s := range sources {
+		routed = append(routed, Rule{Place: Forward, Label: "routed from " + s.String(), Out: bridge, Source: s, Verdict: Accept})
+	}
 	return append(rules, b.split(closed, append(routed, closed))...)
+}
+
+// OwnAddresses returns the host's distinct addresses in all networks, as prefixes of full length.
+func OwnAddresses(bridge string, exposed []Exposure, links []HostLink) (own []HostAddress) {
+	add := func(p netip.Prefix, device string) {
+		if a := (HostAddress{netip.PrefixFrom(p.Addr(), p.Addr().BitLen()), device}); !slices.Contains(own, a) {
+			own = append(own, a)
+		}
+	}
+	for _, e := range exposed {
+		add(e.Prefix, bridge)
+	}
+	for _, l := range links {
+		for _, p := range l.Addresses {
+			add(p, l.Name(bridge))
+		}
+	}
+	return own
+}
+
+// AddressRules returns the rules by which each of OwnAddresses serves only its network, the host and the sources, in order. The kernel would
+// answer at every interface. They must follow HostLinkRules, and precede GuardRules.
+func AddressRules(bridge string, own []HostAddress, sources []netip.Prefix) []Rule {
+	if len(own) == 0 {
+		return nil
+	}
+	rules := []Rule{{Place: Input, Label: "from this host", In: "lo", Verdict: Accept}}
+	for _, s := range sources {
+		rules = append(rules, Rule{Place: Input, Label: "routed from " + s.String(), NotIn: bridge, Source: s, Verdict: Accept})
+	}
+	for _, a := range own {
+		rules = append(rules, Rule{Place: Input, Label: "outside to " + a.Prefix.String(), NotIn: a.Device, Destination: a.Prefix, Uninvited: true, Verdict: Drop})
+	}
+	return rules
 }
 
 // ownPrefix begins the names of the bridges of all daemons, and of their interfaces in segments.
@@ -56,12 +88,4 @@ func TransitRules(confined []netip.Prefix, b Bridges) []Rule {
 		closed = append(closed, Rule{Place: Transit, Label: "no router for " + all.String(), Source: all, Uninvited: true, Verdict: Drop})
 	}
 	return append(rules, b.split(Rule{Place: Transit, Label: "engines", Verdict: Accept}, closed)...)
-}
-
-// ownAddresses returns the distinct exposed addresses as prefixes of full length, in order.
-func ownAddresses(exposed []Exposure) (list []netip.Prefix) {
-	for _, e := range exposed {
-		list = Add(list, []netip.Prefix{netip.PrefixFrom(e.Prefix.Addr(), e.Prefix.Addr().BitLen())})
-	}
-	return list
 }

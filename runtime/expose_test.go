@@ -36,7 +36,8 @@ func TestExposeRules(t *testing.T) {
 	names := []NamePort{{ServiceRange(), 53}, {netip.MustParsePrefix("10.9.0.1/32"), 5353}}
 	sources := []netip.Prefix{netip.MustParsePrefix("192.168.1.0/24"), netip.MustParsePrefix("2001:db8::/32")}
 	bridges := FindBridges([]string{"br-lan", "br-shop", "br-0123456789ab", "br0"}, []string{"br-shop", "shop0", "docker0"})
-	forwarding := ForwardRules("weave", both, sources, services)
+	own := OwnAddresses("weave", both, []HostLink{{Segment: 7, Addresses: []netip.Prefix{netip.MustParsePrefix("10.48.0.1/24")}}})
+	forwarding := ForwardRules("weave", both, own, sources, services)
 	for _, c := range PortChains(services) {
 		forwarding = append(forwarding, c.Rules()...)
 	}
@@ -44,6 +45,7 @@ func TestExposeRules(t *testing.T) {
 		"rules-of-nothing": ExposeRules("weave", nil), "rules": ExposeRules("weave", both), "rules-that-keep-sources": ExposeRules("weave", keeping), "rules-of-services": forwarding,
 		"guard-of-nothing": GuardRules("weave", nil, names), "guard": GuardRules("weave", both, names), "bridged": BridgedRules("weave", nil, nil, MAC{}),
 		"entry-of-nothing": EntryRules("weave", nil, sources, bridges), "entry": EntryRules("weave", both, nil, bridges),
+		"addresses":          AddressRules("weave", own, sources),
 		"entry-from-sources": EntryRules("weave", both, sources, bridges), "transit": TransitRules([]netip.Prefix{all4, all6}, bridges),
 		"bridged-and-led": BridgedRules("weave", nil, services, MAC{}), "bridged-and-exposed": BridgedRules("weave", both, nil, MAC{2, 0, 0, 0, 0, 1}),
 	} {

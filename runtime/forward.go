@@ -18,8 +18,8 @@ type Forwarding struct {
 // excluded, because containers send DNS queries there. A connection that is forwarded back into its own subnet is masqueraded. Otherwise
 // the reply would bypass the host, and the client would not recognize it.
 //
-// The ports of an exposed address, such as imports, are forwarded only for the network and for the sources of EntryRules.
-func ForwardRules(bridge string, exposed []Exposure, sources []netip.Prefix, list []Forwarding) []Rule {
+// The ports at the host's own addresses, such as imports, are forwarded only for the clients that AddressRules admits.
+func ForwardRules(bridge string, exposed []Exposure, own []HostAddress, sources []netip.Prefix, list []Forwarding) []Rule {
 	if len(list) == 0 {
 		return nil
 	}
@@ -36,8 +36,8 @@ func ForwardRules(bridge string, exposed []Exposure, sources []netip.Prefix, lis
 	for _, s := range sources {
 		rules = append(rules, Rule{Place: Prerouting, Label: "by port from " + s.String(), Source: s, Verdict: ByPort})
 	}
-	for _, a := range ownAddresses(exposed) {
-		rules = append(rules, Rule{Place: Prerouting, Label: "outside to " + a.String(), NotIn: bridge, Destination: a, Verdict: Return})
+	for _, a := range own {
+		rules = append(rules, Rule{Place: Prerouting, Label: "outside to " + a.Prefix.String(), NotIn: a.Device, Destination: a.Prefix, Verdict: Return})
 	}
 	return append(rules, Rule{Place: Prerouting, Label: "by port", Verdict: ByPort}, Rule{Place: Output, Label: "by port", Verdict: ByPort})
 }

@@ -76,8 +76,8 @@ func guardFamily(bridge string, exposed []Exposure, all, linkScope netip.Prefix,
 	for _, subnet := range subnets(own, false) {
 		rules = append(rules, Rule{Place: Input, Label: "from " + subnet.String(), Source: subnet, Verdict: Accept})
 	}
-	for _, a := range ownAddresses(own) {
-		rules = append(rules, Rule{Place: Input, Label: "to " + a.String(), Destination: a, Verdict: Accept})
+	for _, a := range OwnAddresses(bridge, own, nil) {
+		rules = append(rules, Rule{Place: Input, Label: "to " + a.Prefix.String(), Destination: a.Prefix, Verdict: Accept})
 	}
 	return rules
 }

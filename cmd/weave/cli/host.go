@@ -155,7 +155,7 @@ func (inv *invocation) sayWhere(id api.ServiceID) {
 	switch {
 	case id.Imported() || !inv.OnTerminal():
 	case id.Addr.IsLoopback():
-		inv.Say(fmt.Sprintf("Listening on %s, for the programs of this machine.", id))
+		inv.Say(fmt.Sprintf("Listening on %s, for every user of this machine.", id))
 	case id.Addr.IsValid() && !id.Addr.IsUnspecified():
 		inv.Say(fmt.Sprintf("Listening on %s, for all machines that reach that address.", id))
 	default:
@@ -175,7 +175,8 @@ func exposedWithoutRoot(q api.ExposeRequest) string {
 	}
 	return "Without root, this address answers in the network's containers, but not on this host.\n" +
 		containers + " reach a server on this host through an import, such as 'weave service import myserver:8000 127.0.0.1:8000'.\n" +
-		"Programs here reach containers through 'weave expose --publish 127.0.0.1:8080:NAME:80', 'weave proxy' or 'weave nc NAME 80'.\n" +
+		"Your programs reach containers through 'weave proxy' or 'weave nc NAME 80'.\n" +
+		"Those of every user here reach one after 'weave expose --publish 127.0.0.1:8080:NAME:80'.\n" +
 		"A program such as psql joins the network itself: '" + run + "-- psql -h NAME'."
 }
 

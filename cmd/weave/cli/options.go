@@ -153,7 +153,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 		},
 		{
 			flag: &cli.StringSliceFlag{Name: "trusted-subnets", Usage: "`subnets`, separated by commas: data to peers there is not encrypted"},
-			read: parsed(&cfg.TrustedSubnets, parseSubnets("trusted-subnets")),
+			read: parsed(&cfg.TrustedSubnets, parseSubnets),
 		},
 		{flag: &cli.BoolFlag{Name: "no-discovery", Usage: "connect to the given peers only"}, read: into(&cfg.NoDiscovery)},
 		{
@@ -329,8 +329,8 @@ func containerOptions(cfg *config.Config) optionGroup {
 		{flag: &cli.StringFlag{Name: "kubernetes-node", Usage: "`name` of this host in that cluster", DefaultText: "the host name"}},
 		{flag: &cli.BoolFlag{Name: "egress", Usage: "without root: give containers a default route through this host"}, read: into(&cfg.Egress)},
 		{
-			flag: &cli.StringSliceFlag{Name: "route-from", Usage: "let machines in these `subnets` route into the network through this host"},
-			read: parsed(&cfg.RouteFrom, parseSubnets("route-from")),
+			flag: &cli.StringSliceFlag{Name: "route-from", Usage: "let these `addresses` or subnets route into the network through this host"},
+			read: parsed(&cfg.RouteFrom, parseSources),
 		},
 	}...), finish: func(c *cli.Context) (err error) {
 		endpoints := map[string]string{}

@@ -145,18 +145,32 @@ func parseMTU(text string) (mtu int, auto bool, err error) {
 	return mtu, false, nil
 }
 
-// parseSubnets returns the parser of an option's subnets. The option may repeat, and hold a comma-separated list.
-func parseSubnets(option string) func([]string) ([]netip.Prefix, error) {
-	return func(texts []string) (out []netip.Prefix, _ error) {
-		for _, text := range commaList(texts) {
-			p, err := netip.ParsePrefix(text)
-			if err != nil {
-				return nil, fmt.Errorf("invalid --%s %q, should be subnets such as 10.0.0.0/8 with commas between", option, text)
-			}
-			out = append(out, p.Masked())
+// parseSubnets parses subnets from repeated flags, each of which may hold a comma-separated list.
+func parseSubnets(texts []string) ([]netip.Prefix, error) {
+	var out []netip.Prefix
+	for _, text := range commaList(texts) {
+		p, err := netip.ParsePrefix(text)
+		if err != nil {
+			return nil, fmt.Errorf("invalid --trusted-subnets %q, should be subnets such as 10.0.0.0/8 with commas between", text)
 		}
-		return out, nil
+		out = append(out, p.Masked())
 	}
+	return out, nil
+}
+
+// parseSources is like parseSubnets, but also takes single addresses. It refuses 10.0.0.3/24, which may mean either.
+func parseSources(texts []string) (out []netip.Prefix, _ error) {
+	for _, text := range commaList(texts) {
+		p, err := netip.ParsePrefix(text)
+		if a, bad := netip.ParseAddr(text); bad == nil {
+			p, err = a.Prefix(a.BitLen())
+		}
+		if err != nil || p != p.Masked() || p.Addr().Is4In6() {
+			return nil, fmt.Errorf("invalid --route-from %q, should be addresses such as 10.0.0.3 or subnets such as 10.0.0.0/24, with commas between", text)
+		}
+		out = append(out, p)
+	}
+	return out, nil
 }
 
 // parseDiscovery parses the names of networks. They need not exist yet.

@@ -135,15 +135,17 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 	confined := fw.confined()
 	if fw.exposing {
 		ports = runtime.PortChains(fw.ports())
+		own := runtime.OwnAddresses(fw.bridge, fw.exposed, fw.hostLinks)
 		if fw.gateway {
 			rules = runtime.GatewayRules(fw.bridges())
 		}
 		// The rules for forwarded ports come first, before another rule masquerades their packets.
-		rules = append(rules, runtime.ForwardRules(fw.bridge, fw.exposed, fw.sources, fw.ports())...)
+		rules = append(rules, runtime.ForwardRules(fw.bridge, fw.exposed, own, fw.sources, fw.ports())...)
 		rules = append(rules, runtime.SiteRules(fw.bridge, fw.exposed, fw.forwardings, fw.sites)...)
 		rules = append(rules, runtime.HostLinkRules(fw.bridge, fw.hostLinks)...)
 		rules = append(rules, runtime.ExposeRules(fw.bridge, fw.exposed)...)
 		rules = append(rules, runtime.EntryRules(fw.bridge, fw.exposed, fw.sources, fw.bridges())...)
+		rules = append(rules, runtime.AddressRules(fw.bridge, own, fw.sources)...)
 		rules = append(rules, runtime.TransitRules(confined, fw.bridges())...)
 		rules = append(rules, runtime.GuardRules(fw.bridge, fw.exposed, fw.namePorts())...)
 		rules = append(rules, fw.dockerRules()...)
