@@ -80,7 +80,7 @@ connect_laptop() { # The laptop is a network namespace on the switch, with wg-qu
   local dir=$tmp/laptop
   cp -a "$tmp/packages/busybox" "$dir"
   mkdir "$dir/dev"
-  $as host1 'weave client add laptop --network shop_front' >"$dir/laptop.conf"
+  (umask 077 && $as host1 'weave client add laptop --network shop_front' >"$dir/laptop.conf") # a user could not make root's file private
   sed -n 's/^DNS *= *\([^,]*\).*/nameserver \1/p' "$dir/laptop.conf" >"$dir/etc/resolv.conf"
   sed -n 's/^Address *= *\([^/]*\).*/laptop - weave \1/p' "$dir/laptop.conf" >"$tmp/laptop.interfaces"
   sed -i /^DNS/d "$dir/laptop.conf" # wg-quick would pass it to this machine's resolvconf; get-started.sh covers that line
