@@ -223,7 +223,9 @@ func TestRouteFrom(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
-	gate, neighbour, far := l.Hosts[0], l.Hosts[1].NS, l.Hosts[2]
+	gate := l.Hosts[0]
+	neighbour := l.Hosts[1].NS
+	far := l.Hosts[2]
 	office := between(t, gate, neighbour)
 	launch(t, gate)
 	launch(t, far, gate.IP)
@@ -275,7 +277,8 @@ func TestWhereAnExportListens(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
-	h, neighbour := l.Hosts[0], l.Hosts[1]
+	h := l.Hosts[0]
+	neighbour := l.Hosts[1]
 	launch(t, h)
 	web, ip := attached(t, h, "--name", "web")
 	for _, at := range []string{ip, v6Of(t, web, ip)} {
@@ -300,7 +303,8 @@ func TestAddressInNetworkIsInside(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 2})
-	o, neighbour := rootOf(t, l.Hosts[0]), l.Hosts[1].NS
+	o := rootOf(t, l.Hosts[0])
+	neighbour := l.Hosts[1].NS
 	o.launch()
 	o.createsNetwork("blog", "10.9.3.0/24")
 	web := o.serves("web", "web.", "blog")

@@ -24,9 +24,13 @@ type caller struct {
 }
 
 func listenKernelUDP(at netip.AddrPort) (net.PacketConn, error) {
-	level, option, indexAt := unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO, net.IPv6len
+	level := unix.IPPROTO_IPV6
+	option := unix.IPV6_RECVPKTINFO
+	indexAt := net.IPv6len
 	if at.Addr().Unmap().Is4() {
-		level, option, indexAt = unix.IPPROTO_IP, unix.IP_PKTINFO, 0
+		level = unix.IPPROTO_IP
+		option = unix.IP_PKTINFO
+		indexAt = 0
 	}
 	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (set error) {
 		err := c.Control(func(fd uintptr) { set = unix.SetsockoptInt(int(fd), level, option, 1) })
