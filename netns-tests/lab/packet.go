@@ -1,11 +1,13 @@
 package lab
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
 	"os"
+	"sync"
 	"time"
 	"unsafe"
 
@@ -17,6 +19,9 @@ type Tap struct {
 	fd  int
 	f   *os.File
 	dev string
+
+	reading sync.Mutex // guards buf
+	buf     [1 << 17]byte
 }
 
 // OpenTap opens a packet socket on dev; dev "" means every link, receive only.
@@ -79,17 +84,19 @@ func (t *Tap) Next(deadline time.Time) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	buf, oob := make([]byte, 1<<17), make([]byte, 256)
+	t.reading.Lock()
+	defer t.reading.Unlock()
+	oob := make([]byte, 256)
 	var size, oobSize int
 	var rerr error
 	err = raw.Read(func(fd uintptr) bool {
-		size, oobSize, _, _, rerr = unix.Recvmsg(int(fd), buf, oob, 0)
+		size, oobSize, _, _, rerr = unix.Recvmsg(int(fd), t.buf[:], oob, 0)
 		return !errors.Is(rerr, unix.EAGAIN)
 	})
 	if err = errors.Join(err, rerr); err != nil {
 		return nil, err
 	}
-	return retag(buf[:size], oob[:oobSize]), nil
+	return retag(bytes.Clone(t.buf[:size]), oob[:oobSize]), nil
 }
 
 // retag reinserts the VLAN tag that the kernel reports in the control message oob.
