@@ -35,8 +35,12 @@ func TestLabPublishedPorts(t *testing.T) {
 			client = client.As(o.user)
 		}
 		must(t, client.AskTCP(aTCP, word, soon), client.AskUDP(aUDP, word, soon))
-		if other := o.host.As(userOf(t, o.host).user); !lab.Ordinary() && other.AskTCP(aTCP, word, soon) == nil {
-			t.Error("another user reaches the node")
+		other := o.host.As(userOf(t, o.host).user)
+		if !lab.Ordinary() && other.AskTCP(aTCP, word, soon) == nil {
+			t.Error("another user reaches the node by TCP")
+		}
+		if !lab.Ordinary() && other.AskUDP(aUDP, word, time.Second) == nil {
+			t.Error("another user reaches the node by UDP")
 		}
 		if _, err := client.Dial(o.host.IP+":8007", soon); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("beyond the loopback: %v", err)

@@ -77,7 +77,7 @@ func (s *sessions) session(ctx context.Context, client net.Addr) (*session, erro
 	if len(s.of) >= s.f.c.limits.Sessions {
 		s.end(s.idlest())
 	}
-	c, err := s.f.connect(ctx, client)
+	c, err := s.f.connect(context.WithValue(ctx, serverKey{}, s.f.addr), client)
 	if err != nil {
 		return nil, err
 	}

@@ -68,7 +68,7 @@ func Client(ctx context.Context) netip.AddrPort {
 	return client
 }
 
-// Server is like Client, but returns the address to which a client has connected by TCP.
+// Server is like Client, but returns the address to which a client has connected, or for UDP the Forward's own.
 func Server(ctx context.Context) netip.AddrPort {
 	server, _ := ctx.Value(serverKey{}).(netip.AddrPort)
 	return server

@@ -42,7 +42,7 @@ func encodeProxyHeader(command, family byte, ends []byte) []byte {
 	return append(b, ends...)
 }
 
-// serverKey is the context key of the address to which the client of a Proxy or a TCP Forward has connected.
+// serverKey is the context key of the address to which the client of a Proxy or a Forward has connected.
 type serverKey struct{}
 
 // withProxyHeader returns a Dialer for a TCP Forward that begins each connection of dial with the client's PROXY header. It does not wait

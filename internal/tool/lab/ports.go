@@ -102,15 +102,17 @@ func (s *server) publish() error {
 	return nil
 }
 
-// dial connects from the node, for a client of a published port. By TCP, that must be the lab's owner. It has no timeout and sends no
+// dial connects from the node, for a client of a published port. That must be the lab's owner. It has no timeout and sends no
 // keep-alives, so that a cut is as silent as it is for the node's programs.
 //
 // Thousands of dials can wait during a cut. To hold no thread for each, it replaces the dialer's socket by one from the node's namespace.
 func (n *node) dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
+	from := host.Client(ctx)
+	at := host.Server(ctx)
 	kind := unix.SOCK_STREAM
 	if network == "udp" {
 		kind = unix.SOCK_DGRAM
-	} else if !peercred.OwnerOrRoot(host.Client(ctx), host.Server(ctx)) {
+	} else if !peercred.OwnerOrRoot(from, at) {
 		return nil, host.ErrForbidden
 	}
 	replace := func(_, _ string, raw syscall.RawConn) error {
@@ -127,5 +129,24 @@ func (n *node) dial(ctx context.Context, network string, to netip.AddrPort) (net
 			return errors.Join(closed, err)
 		})
 	}
-	return (&net.Dialer{KeepAlive: -1, Control: replace}).Dial(network+"4", to.String())
+	c, err := (&net.Dialer{KeepAlive: -1, Control: replace}).Dial(network+"4", to.String())
+	if err != nil || network != "udp" {
+		return c, err
+	}
+	return ownersDatagrams{c, from, at}, nil
+}
+
+// ownersDatagrams relays a client's datagrams while its socket is that of the lab's owner. Another user can take the client's port at any
+// time.
+type ownersDatagrams struct {
+	net.Conn
+	from, at netip.AddrPort // the client, and the published port
+}
+
+// Write implements net.Conn.
+func (c ownersDatagrams) Write(b []byte) (int, error) {
+	if !peercred.OwnerOrRootSends(c.from, c.at) {
+		return 0, host.ErrForbidden
+	}
+	return c.Conn.Write(b)
 }

@@ -65,3 +65,27 @@ func TestOtherUserIsNeverRoot(t *testing.T) {
 		}
 	}
 }
+
+func TestOwnerOrRootSends(t *testing.T) {
+	to := netip.MustParseAddrPort("127.0.0.1:9")
+	sockets := map[string]func() (net.Conn, error){
+		"connected":   func() (net.Conn, error) { return net.Dial("udp", to.String()) },
+		"unconnected": func() (net.Conn, error) { return net.ListenUDP("udp", nil) },
+	}
+	for name, open := range sockets {
+		t.Run(name, func(t *testing.T) {
+			c, err := open()
+			if err != nil {
+				t.Fatal(err)
+			}
+			from := netip.AddrPortFrom(to.Addr(), c.LocalAddr().(*net.UDPAddr).AddrPort().Port())
+			if !OwnerOrRootSends(from, to) {
+				t.Error("this user is refused")
+			}
+			c.Close()
+			if OwnerOrRootSends(from, to) {
+				t.Error("a closed socket is accepted")
+			}
+		})
+	}
+}
