@@ -217,6 +217,37 @@ func daemonDoors(t *testing.T, m *lab.Machine, neighbour *lab.NS, running *bool)
 	}
 }
 
+// Root's Podman makes no host a router for the sake of weave's networks. A bridge of its own is the control.
+func TestPodmanMakesNoRouter(t *testing.T) {
+	area.In(t, area.Podman)
+	t.Parallel()
+	needsDrivers(t)
+	shells := podmanShells(t, 2, false)
+	s := shells[0]
+	neighbour := shells[1].Host.NS
+	office := between(t, s.Host, neighbour)
+	greets(t, office, ":80", "off.")
+	inWeb := func(args ...string) lab.Result { return s.sh("podman exec web " + strings.Join(args, " ")) }
+	always := func() bool { return true }
+	var router bool
+	var doors []doorway
+	for v := range atHost {
+		doors = append(doors,
+			doorway{fmt.Sprint("neighbour to the office by IPv", v), byUDP(t, neighbour, office, atOffice[v].String()), func() bool { return router }},
+			doorway{fmt.Sprint("neighbour to the published port by IPv", v), byTCP(neighbour, atHost[v].String(), "8080"), always},
+			doorway{fmt.Sprint("container to the office by IPv", v), byCommand(inWeb, "nc -w 1 "+atOffice[v].String()+" 80"), always},
+		)
+	}
+	good(t, s.sh("weave launch --runtime=podman && podman network create -d weave --ipv6 six && podman run -d --name web --network six -p 8080:80 nginx"))
+	eventually(t, soon, byCommand(s.Run, "nft list chain inet weave transit"))
+	tryDoors(t, "the first container", doors)
+	good(t, s.sh("podman run --rm --network six busybox true"))
+	tryDoors(t, "a further container", doors)
+	good(t, s.sh("podman network create --ipv6 own && podman run -d --network own nginx"))
+	router = true
+	tryDoors(t, "a container on Podman's bridge", doors)
+}
+
 // An exposed host routes into the network only for the sources of --route-from, and between its other networks only once another program has
 // turned forwarding on.
 func TestRouteFrom(t *testing.T) {

@@ -1,7 +1,6 @@
 package netlink
 
 import (
-	"fmt"
 	"net/netip"
 
 	vnl "github.com/vishvananda/netlink"
@@ -44,25 +43,24 @@ func AllowsIPv6(path string) bool {
 	return true
 }
 
-// RouteIPv6 makes the process's namespace forward IPv6, without losing the routes of router advertisements. If an engine's bridge exists
-// already, it gets the address gateway.
-func RouteIPv6(bridge string, gateway netip.Prefix) error {
+// RouteBridge makes the process's namespace forward for an engine's bridge, and calls setUp as firewall.Forward does. If gateway6 is
+// valid, that includes IPv6, and a bridge that exists already gets this address.
+func RouteBridge(bridge string, gateway6 netip.Prefix, scratch string, setUp func() error) error {
 	h, err := Open(Config{Namespace: threadNamespace}, nil)
 	if err != nil {
 		return err
 	}
 	defer h.Close()
-	if err := firewall.ForwardIPv6(h.ns.NS); err != nil {
-		return fmt.Errorf("turn on IPv6 forwarding: %w", err)
-	}
-	link, err := h.ns.LinkByName(bridge)
-	if netns.IsGone(err) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return h.ns.addIPv6(link, gateway)
+	return firewall.Forward(h.ns.NS, gateway6.IsValid(), scratch, func() error {
+		link, err := h.ns.LinkByName(bridge)
+		if err == nil && gateway6.IsValid() {
+			err = h.ns.addIPv6(link, gateway6)
+		}
+		if err != nil && !netns.IsGone(err) {
+			return err
+		}
+		return setUp()
+	})
 }
 
 // RoutesBeside returns the destinations of OtherRoutes, without those of one interface.

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/thread"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
 )
@@ -72,7 +73,7 @@ func (fw *Firewall) startForwarding() (warnings []string) {
 		var err error
 		if value == "0" && fw.needs(v) && slices.Contains(fw.confines, v.all) {
 			fw.log.Info("the host now forwards packets for weave", "sysctl", v.key)
-			err = v.turnOn(fw.ns, ownForwarding)
+			err = v.turnOn(fw.ns)
 		}
 		if err != nil {
 			warnings = append(warnings, fmt.Sprintf("%s: %v", text, err))
@@ -108,21 +109,58 @@ func (fw *Firewall) stopForwarding() {
 	}
 }
 
-// ForwardIPv6 turns on IPv6 forwarding for an engine, which does not confine it. It does nothing on a kernel without IPv6.
-func ForwardIPv6(ns *netns.NS) error {
-	v := ipVersions[1]
-	if value, err := ns.Sysctl(v.key); errors.Is(err, os.ErrNotExist) || value == "1" {
-		return nil
+// Forward turns on IP forwarding in ns, which is the process's namespace, and calls setUp. If scratch names a directory, the programs
+// that setUp starts find the sysctls at 1 and cannot change them. An engine's tool would otherwise claim the forwarding, and make the host
+// a router between its other networks. A daemon confines the forwarding once an interface has changed.
+func Forward(ns *netns.NS, ipv6 bool, scratch string, setUp func() error) error {
+	var paths []string
+	for _, v := range ipVersions {
+		if v.all.Addr().Is6() && !ipv6 {
+			continue
+		}
+		paths = append(paths, "/proc/sys/"+v.key)
+		if value, _ := ns.Sysctl(v.key); value != "0" {
+			continue
+		}
+		if err := v.turnOn(ns); err != nil {
+			return fmt.Errorf("turn on IP forwarding: %w", err)
+		}
 	}
-	return v.turnOn(ns, "1")
+	if scratch == "" {
+		return setUp()
+	}
+	one := filepath.Join(scratch, "weave-forwarding")
+	if err := os.WriteFile(one, []byte("1\n"), 0o600); err != nil {
+		return err
+	}
+	return thread.Run(func() error {
+		if err := cover(paths, one); err != nil {
+			return fmt.Errorf("protect the sysctls of IP forwarding: %w", err)
+		}
+		return setUp()
+	})
 }
 
-// turnOn sets the sysctl to a value other than 0.
-func (v ipVersion) turnOn(ns *netns.NS, value string) (err error) {
+// cover moves the calling thread into a mount namespace in which a file takes the place of paths.
+func cover(paths []string, file string) error {
+	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+		return os.NewSyscallError("unshare", err)
+	}
+	err := unix.Mount("", "/proc", "", unix.MS_REC|unix.MS_SLAVE, "")
+	for _, path := range paths {
+		if err == nil {
+			err = unix.Mount(file, path, "", unix.MS_BIND, "")
+		}
+	}
+	return os.NewSyscallError("mount", err)
+}
+
+// turnOn sets the sysctl to ownForwarding.
+func (v ipVersion) turnOn(ns *netns.NS) (err error) {
 	if v.all.Addr().Is6() {
 		err = ns.Do(keepAcceptingRA)
 	}
-	if err = errors.Join(err, ns.SetSysctl(v.key, value)); err != nil {
+	if err = errors.Join(err, ns.SetSysctl(v.key, ownForwarding)); err != nil {
 		return fmt.Errorf("%w; set %s=1", err, v.key)
 	}
 	return nil

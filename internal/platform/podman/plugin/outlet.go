@@ -225,15 +225,19 @@ func (c outletChange) add(ctx context.Context, o outlet) error {
 func (c outletChange) connect(ctx context.Context, o outlet) error {
 	caller := c.callerFor(o)
 	bridge := caller.Outlets.Bridge
+	var gateway6 netip.Prefix
 	if o.IPv6 {
+		gateway6 = caller.Outlets.Gateway6()
 		if !c.bridgeHasIPv6() {
 			caller.ForgetSubnets()
 		}
-		if err := netlink.RouteIPv6(bridge, caller.Outlets.Gateway6()); err != nil {
-			return err
-		}
 	}
-	if err := caller.Open(ctx, c.req, c.netns, o.Address); err != nil {
+	var scratch string
+	if !c.Rootless { // a user's namespace has no other networks to route between
+		scratch = caller.StateDir()
+	}
+	open := func() error { return caller.Open(ctx, c.req, c.netns, o.Address) }
+	if err := netlink.RouteBridge(bridge, gateway6, scratch, open); err != nil {
 		return err
 	}
 	return netlink.KeepApart(c.netns, netavark.OutletInterface, bridge)
