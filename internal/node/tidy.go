@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"os"
 	"runtime/debug"
 	runtimemetrics "runtime/metrics"
 	"time"
@@ -21,7 +22,7 @@ const (
 	tidyAtLatest = 10 * time.Second
 	tidyAgain    = 20 * time.Second // until a second release, for the work and code pages that follow a burst
 
-	// gcPercent is the GOGC setting. Most of the live heap is data plane buffers, which produce no garbage and are free to scan. Go's
+	// gcPercent is the default of GOGC. Most of the live heap is data plane buffers, which produce no garbage and are free to scan. Go's
 	// default of 100 would touch as much memory again before a collection. The collector never starts by itself below 1 MB of garbage.
 	gcPercent = 15
 )
@@ -34,7 +35,9 @@ func openTidy(_ context.Context, p *part) error {
 // tidy returns memory to the system after bursts of allocation, such as a join, a partition or a status request. The data plane produces no
 // garbage, so the collector might otherwise not run for hours.
 func tidy(ctx context.Context) error {
-	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
+	if os.Getenv("GOGC") == "" {
+		defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
+	}
 	var (
 		sample       = []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 		seen, tidied uint64 // total bytes allocated at the last check and at the last release
