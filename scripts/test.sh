@@ -35,6 +35,7 @@ export PATH=$PATH:/usr/sbin:/sbin
 export RAPID_SEED=1 # a fixed seed, so that property tests fail because of a change and not by chance; make fuzz picks new seeds
 GOFLAGS="$("$GO" env GOFLAGS) -trimpath" # as make build has it, so that all builds and all clones share the build cache
 export GOFLAGS CGO_ENABLED=0
+export GOGC=400 # saves a fifth of the processor time; hosts with systemd, clusters and guests run weave without it
 
 fail() {
   echo "0 passed, 1 failed, 0 skipped"
