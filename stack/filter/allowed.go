@@ -3,6 +3,8 @@ package filter
 import (
 	"net/netip"
 	"slices"
+
+	"go4.org/netipx"
 )
 
 // A Holder is an endpoint that is allowed to use the addresses of some subnets besides its own.
@@ -86,7 +88,7 @@ func pieces(subnets, bounds []netip.Prefix) (out []netip.Prefix) {
 		}
 		lower := netip.PrefixFrom(p.Addr(), p.Bits()+1)
 		split(lower, cuts)
-		split(netip.PrefixFrom(highest(lower).Next(), lower.Bits()), cuts)
+		split(netip.PrefixFrom(netipx.PrefixLastIP(lower).Next(), lower.Bits()), cuts)
 	}
 	subnets = slices.Compact(slices.SortedFunc(slices.Values(subnets), netip.Prefix.Compare))
 	cuts := slices.Concat(subnets, bounds)

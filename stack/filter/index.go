@@ -6,6 +6,8 @@ import (
 	mathbits "math/bits"
 	"net/netip"
 	"slices"
+
+	"go4.org/netipx"
 )
 
 // index finds the first matching rule by intersecting bit sets: one each for source, destination and service (Lakshman and Stiliadis,
@@ -175,7 +177,7 @@ func (x *index) addNets(d *Document, lowest netip.Addr) []netSets {
 	}
 	leave := func(before func(end netip.Addr) bool) {
 		for len(open) > 0 {
-			end := highest(open[len(open)-1].Prefix)
+			end := netipx.PrefixLastIP(open[len(open)-1].Prefix)
 			if !before(end) {
 				return
 			}
@@ -190,16 +192,6 @@ func (x *index) addNets(d *Document, lowest netip.Addr) []netSets {
 	}
 	leave(func(netip.Addr) bool { return true })
 	return out
-}
-
-// highest returns the last address of a subnet.
-func highest(p netip.Prefix) netip.Addr {
-	b := p.Addr().AsSlice()
-	for i := p.Bits(); i < 8*len(b); i++ {
-		b[i/8] |= 0x80 >> (i % 8)
-	}
-	a, _ := netip.AddrFromSlice(b)
-	return a
 }
 
 // class returns the class of an address that is in these operands.

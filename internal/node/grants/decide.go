@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
+	"go4.org/netipx"
+
 	"weave.example/weave/runtime"
 )
 
@@ -52,30 +54,21 @@ func reserves(entry netip.Prefix, zones []Zone) bool {
 }
 
 // without returns the subnets that are left of a list without the holes. It does not change the list.
-func without(list []netip.Prefix, holes ...netip.Prefix) []netip.Prefix {
-	for _, hole := range holes {
-		var left []netip.Prefix
-		for _, p := range list {
-			switch {
-			case !p.Overlaps(hole):
-				left = append(left, p)
-			case p.Bits() < hole.Bits():
-				for bits := p.Bits() + 1; bits <= hole.Bits(); bits++ {
-					left = append(left, sibling(hole.Addr(), bits))
-				}
-			}
+func without(list []netip.Prefix, holes ...netip.Prefix) (left []netip.Prefix) {
+	for _, p := range list {
+		if !slices.ContainsFunc(holes, p.Overlaps) {
+			left = append(left, p)
+			continue
 		}
-		list = left
+		var rest netipx.IPSetBuilder // one for each subnet, because a set merges neighbours
+		rest.AddPrefix(p)
+		for _, hole := range holes {
+			rest.RemovePrefix(hole)
+		}
+		set, _ := rest.IPSet() // it only reports invalid prefixes, which it ignores
+		left = append(left, set.Prefixes()...)
 	}
-	return list
-}
-
-// sibling returns the subnet of a length whose last bit differs from that of a.
-func sibling(a netip.Addr, bits int) netip.Prefix {
-	b := a.AsSlice()
-	b[(bits-1)/8] ^= 0x80 >> ((bits - 1) % 8)
-	other, _ := netip.AddrFromSlice(b)
-	return netip.PrefixFrom(other, bits).Masked()
+	return left
 }
 
 // common returns the addresses that are in both lists.

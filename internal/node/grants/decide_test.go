@@ -98,3 +98,11 @@ func TestSubnetOperations(t *testing.T) {
 		}
 	})
 }
+
+func TestWithoutKeepsNeighboursApart(t *testing.T) {
+	list := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/25"), netip.MustParsePrefix("10.0.0.128/25"), netip.MustParsePrefix("fd00::/126")}
+	const want = "[10.0.0.0/25 10.0.0.128/25 fd00::/127 fd00::2/128]"
+	if got := fmt.Sprint(without(list, netip.MustParsePrefix("fd00::3/128"))); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"go4.org/netipx"
+
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/stack/filter"
 )
@@ -289,30 +291,13 @@ func block(b *kubernetes.IPBlock) []netip.Prefix {
 	if err != nil {
 		return nil
 	}
-	out := []netip.Prefix{all.Masked()}
+	var rest netipx.IPSetBuilder
+	rest.AddPrefix(all)
 	for _, text := range b.Except {
 		if hole, err := netip.ParsePrefix(text); err == nil {
-			var rest []netip.Prefix
-			for _, p := range out {
-				rest = append(rest, without(p, hole.Masked())...)
-			}
-			out = rest
+			rest.RemovePrefix(hole)
 		}
 	}
-	return out
-}
-
-// without returns subnets that cover p except for hole. It halves p recursively.
-func without(p, hole netip.Prefix) []netip.Prefix {
-	if !p.Overlaps(hole) {
-		return []netip.Prefix{p}
-	}
-	if hole.Bits() <= p.Bits() {
-		return nil
-	}
-	low := netip.PrefixFrom(p.Addr(), p.Bits()+1)
-	b := p.Addr().AsSlice()
-	b[p.Bits()/8] |= 0x80 >> (p.Bits() % 8)
-	second, _ := netip.AddrFromSlice(b)
-	return append(without(low, hole), without(netip.PrefixFrom(second, p.Bits()+1), hole)...)
+	set, _ := rest.IPSet() // the prefixes are valid
+	return set.Prefixes()
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	vnl "github.com/vishvananda/netlink"
+	"go4.org/netipx"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/util/inetsum"
@@ -94,7 +95,7 @@ func plugPort(ns *netns.NS, name string, bridge vnl.Link, station []byte) error 
 // crosses reports whether a packet from a subnet gets from one port to the other. It sends a datagram to the ports of DHCP, which every
 // policy lets pass. The last tries also send one within the subnet, for a firewall that accepts nothing else.
 func crosses(ctx context.Context, in, out trialPort, subnet netip.Prefix) (bool, error) {
-	from := lastOf(subnet).Prev()
+	from := netipx.PrefixLastIP(subnet).Prev()
 	client := netip.AddrPortFrom(from, 68)
 	server := netip.MustParseAddrPort("255.255.255.255:67")
 	if from.Is6() {

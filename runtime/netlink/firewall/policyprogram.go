@@ -1,13 +1,13 @@
 package firewall
 
 import (
-	"cmp"
 	"fmt"
 	"hash/fnv"
 	"net/netip"
 	"slices"
 	"time"
 
+	"go4.org/netipx"
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime/netlink/nft"
@@ -287,34 +287,19 @@ const fewNets = 4
 
 // intervals converts the family's subnets to the elements of an interval set: sorted, disjoint, and each followed by the address after it.
 func (f *family) intervals(nets []netip.Prefix) []nft.Element {
-	own := slices.DeleteFunc(slices.Clone(nets), func(n netip.Prefix) bool { return familyOf(n.Addr()) != f })
-	slices.SortFunc(own, func(a, b netip.Prefix) int { return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits()) })
+	var own netipx.IPSetBuilder
+	for _, n := range nets {
+		if familyOf(n.Addr()) == f {
+			own.AddPrefix(n)
+		}
+	}
+	set, _ := own.IPSet() // the prefixes are valid
 	var out []nft.Element
-	var last netip.Addr // end of the previous interval
-	for _, n := range own {
-		end := lastOf(n)
-		if last.IsValid() && end.Compare(last) <= 0 {
-			continue // prefixes overlap only if one contains the other
-		}
-		if k := len(out); last.IsValid() && last.Next() == n.Addr() && k > 0 && out[k-1].End {
-			out = out[:k-1]
-		} else {
-			out = append(out, nft.Element{Key: n.Addr().AsSlice()})
-		}
-		if next := end.Next(); next.IsValid() {
+	for _, r := range set.Ranges() {
+		out = append(out, nft.Element{Key: r.From().AsSlice()})
+		if next := r.To().Next(); next.IsValid() {
 			out = append(out, nft.Element{Key: next.AsSlice(), End: true})
 		}
-		last = end
 	}
 	return out
-}
-
-// lastOf returns the highest address of a subnet.
-func lastOf(p netip.Prefix) netip.Addr {
-	b := p.Addr().AsSlice()
-	for i := p.Bits(); i < 8*len(b); i++ {
-		b[i/8] |= 0x80 >> (i % 8)
-	}
-	a, _ := netip.AddrFromSlice(b)
-	return a
 }
