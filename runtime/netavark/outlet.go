@@ -11,9 +11,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
+	"weave.example/weave/internal/util/proc"
 	"weave.example/weave/runtime"
 )
 
@@ -89,16 +89,12 @@ func FindCaller() (Caller, error) {
 	if json.Unmarshal([]byte(os.Getenv(envCaller)), &named) == nil && len(named) > 0 {
 		return callerOf(named[0], named)
 	}
-	at := "/proc/" + strconv.Itoa(os.Getppid())
-	program, err := os.Readlink(at + "/exe")
+	parent := proc.Of(os.Getppid())
+	program, err := os.Readlink(parent.Path("exe"))
 	if err != nil {
 		return Caller{}, err
 	}
-	line, err := os.ReadFile(at + "/cmdline")
-	if err != nil {
-		return Caller{}, err
-	}
-	return callerOf(program, strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00"))
+	return callerOf(program, parent.Args())
 }
 
 // callerOf keeps the flags before netavark's command. They select its state directory, rootless mode and firewall driver.

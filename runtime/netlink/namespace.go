@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/proc"
 	"weave.example/weave/internal/util/thread"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
@@ -74,15 +74,16 @@ func explain(t runtime.Target, err error) error {
 // Deserted reports whether a namespace that was named by a process has no process left. It may still exist: a descriptor or a closing socket
 // keeps it, with its interfaces. Only processes that the caller may inspect count.
 func Deserted(t runtime.Target) bool {
-	inhabits := func(dir string) bool {
-		id, err := netns.Stat(dir + "/ns/net")
+	inhabits := func(dir proc.Dir) bool {
+		id, err := netns.Stat(dir.Path("ns/net"))
 		return err == nil && id == t.ID
 	}
-	if t.Kind != runtime.ByPID || inhabits("/proc/"+t.Text) {
+	named := proc.Dir("/proc/" + t.Text)
+	if t.Kind != runtime.ByPID || inhabits(named) {
 		return false
 	}
-	threads, _ := filepath.Glob("/proc/" + t.Text + "/task/*") // a process may outlive its first thread
-	all, _ := filepath.Glob("/proc/[0-9]*")
+	threads := named.Threads() // a process may outlive its first thread
+	all := proc.All()
 	return len(all) > 0 && !slices.ContainsFunc(append(threads, all...), inhabits)
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/util/peercred"
+	"weave.example/weave/internal/util/proc"
 )
 
 const (
@@ -242,8 +242,8 @@ func runs(path string) bool {
 	if err != nil {
 		return false
 	}
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cred.Pid))
-	return err == nil && !bytes.Contains(bytes.ToUpper(status), []byte("\nSTATE:\tT")) // T is a signal's stop, and t a debugger's
+	state := proc.Of(int(cred.Pid)).Stat().State
+	return state != "" && state != "T" && state != "t" // T is a signal's stop, and t a debugger's
 }
 
 // runProbe waits until the driver has answered and has seen the missed removals, or is gone. A new driver finds out about them by itself.

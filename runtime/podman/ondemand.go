@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"weave.example/weave/internal/util/peercred"
+	"weave.example/weave/internal/util/proc"
 	"weave.example/weave/runtime/enginelist"
 )
 
@@ -52,15 +52,11 @@ func (e *Engine) onDemand(ctx context.Context) bool {
 		return false
 	}
 	defer conn.Close()
-	raw, err := conn.(*net.UnixConn).SyscallConn()
+	creator, err := peercred.Of(conn)
 	if err != nil {
 		return false
 	}
-	var creator *unix.Ucred
-	if raw.Control(func(fd uintptr) { creator, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }) != nil || err != nil {
-		return false
-	}
-	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", creator.Pid)) // fails if that is in another PID namespace
+	line, err := os.ReadFile(proc.Of(int(creator.Pid)).Path("cmdline")) // fails if that is in another PID namespace
 	return err == nil && !bytes.Contains(line, []byte("\x00service\x00"))
 }
 

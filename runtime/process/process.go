@@ -6,11 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/proc"
 	"weave.example/weave/runtime"
 )
 
@@ -23,12 +23,11 @@ type Process string
 // Main returns the process that stands for the programs in a network namespace. Engines' helpers and users' shells enter the
 // namespace too, so it prefers the first process of a container. A pod's sandbox may lack the files of the other containers.
 func Main(t runtime.Target) (main Process) {
-	entries, _ := os.ReadDir("/proc") // without it there is no process
 	var best []int
-	for _, entry := range entries {
-		p := Process("/proc/" + entry.Name())
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil || pid == os.Getpid() || !p.In(t) {
+	for _, dir := range proc.All() {
+		p := Process(dir)
+		pid := dir.PID()
+		if pid == os.Getpid() || !p.In(t) {
 			continue
 		}
 		_, noHosts := os.Lstat(p.Root() + "/etc/hosts")

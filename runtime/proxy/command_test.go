@@ -67,7 +67,7 @@ func TestMissing(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", command, got, want)
 		}
 	}
-	if got := processOf(sleeper(t, "nosuch")).missing() + process("/proc/none").missing(); got != "" {
+	if got := processOf(sleeper(t, "nosuch")).missing() + (process{"/proc/none"}).missing(); got != "" {
 		t.Errorf("one that does not wait: %s", got)
 	}
 }
@@ -81,7 +81,7 @@ func TestProcessOfWaits(t *testing.T) {
 		t.Fatalf("sh printed %q: %v", out, err)
 	}
 	defer func() { _ = syscall.Kill(pid, syscall.SIGKILL) }()
-	if got := strings.Join(processOf(pid).words("cmdline"), " "); got != "sleep 60" {
+	if got := strings.Join(processOf(pid).Args(), " "); got != "sleep 60" {
 		t.Errorf("the process runs %q, want sleep 60", got)
 	}
 }

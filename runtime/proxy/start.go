@@ -1,20 +1,19 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
-	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/util/proc"
 )
 
 const (
@@ -95,14 +94,14 @@ func (p *Proxy) awaitAttach(ctx context.Context, c call, status int) *reply {
 
 // process is the /proc directory of a container's main process. Failing to read it is never an error: the shim then reports a bad command
 // itself, later.
-type process string
+type process struct{ proc.Dir }
 
 // An engine reports a container as started while its process still runs the runtime's code. These times govern the wait for the exec.
 const execTimeout, execPoll = 5 * time.Second, time.Millisecond
 
 // processOf returns a container's main process, as soon as that has executed its first program.
 func processOf(pid int) process {
-	p := process(fmt.Sprintf("/proc/%d", pid))
+	p := process{proc.Of(pid)}
 	for began := time.Now(); p.starting() && time.Since(began) < execTimeout; {
 		time.Sleep(execPoll)
 	}
@@ -112,29 +111,15 @@ func processOf(pid int) process {
 // starting reports whether the process has yet to complete an exec. See proc_pid_stat(5).
 func (p process) starting() bool {
 	const exiting, forkedWithoutExec = 0x4, 0x40 // the kernel's PF_EXITING and PF_FORKNOEXEC
-	text, _ := os.ReadFile(filepath.Join(string(p), "stat"))
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])) // from the third on
-	if len(fields) < 24 {
-		return false
-	}
-	flags, _ := strconv.ParseUint(fields[9-3], 10, 64)
-	loading := fields[26-3] == "0" // startcode, which exec sets after the arguments and the environment
-	return flags&exiting == 0 && (flags&forkedWithoutExec != 0 || loading)
-}
-
-// words returns the NUL-terminated strings of one of the process's files.
-func (p process) words(file string) []string {
-	text, err := os.ReadFile(filepath.Join(string(p), file))
-	if err != nil || len(text) == 0 {
-		return nil
-	}
-	return strings.Split(string(bytes.TrimSuffix(text, []byte{0})), "\x00")
+	s := p.Stat()
+	loading := s.StartCode == 0 // exec sets it after the arguments and the environment
+	return s.State != "" && s.Flags&exiting == 0 && (s.Flags&forkedWithoutExec != 0 || loading)
 }
 
 // waiting returns the command that the shim is waiting to run, or nil if that already runs. Under an init (--init), the shim is the only
 // child.
 func (p process) waiting() (command []string, known bool) {
-	all := p.words("cmdline")
+	all := p.Args()
 	for i, w := range all {
 		if w != shimPath {
 			continue
@@ -142,9 +127,8 @@ func (p process) waiting() (command []string, known bool) {
 		if i == 0 {
 			return all[1:], true
 		}
-		children, err := os.ReadFile(filepath.Join(string(p), "task", filepath.Base(string(p)), "children"))
-		if ids := strings.Fields(string(children)); err == nil && len(ids) == 1 {
-			return process("/proc/" + ids[0]).waiting()
+		if ids := strings.Fields(p.Text(fmt.Sprintf("task/%d/children", p.PID()))); len(ids) == 1 {
+			return process{proc.Dir("/proc/" + ids[0])}.waiting()
 		}
 		return nil, false
 	}
@@ -152,12 +136,12 @@ func (p process) waiting() (command []string, known bool) {
 }
 
 // ended reports whether the process has exited.
-func (p process) ended() bool { return len(p.words("cmdline")) == 0 }
+func (p process) ended() bool { return len(p.Args()) == 0 }
 
 // missing returns why the command of a waiting container cannot run, or "".
 func (p process) missing() string {
 	command, _ := p.waiting()
-	return missing(command, p.words("environ"), p.stat)
+	return missing(command, p.Environ(), p.stat)
 }
 
 // missing returns Docker's error text for a command that cannot run. It returns "" if the command can run, or if that is unknown.

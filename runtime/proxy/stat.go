@@ -20,7 +20,7 @@ var (
 //
 // It walks the path itself, because openat2 is missing before Linux 5.6 and under many seccomp filters.
 func (p process) stat(name string) (mode uint32, err error) {
-	root, err := unix.Open(filepath.Join(string(p), "root"), unix.O_PATH|unix.O_CLOEXEC, 0)
+	root, err := unix.Open(p.Path("root"), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return 0, errNoRoot
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/testing/skip"
+	"weave.example/weave/internal/util/proc"
 )
 
 // refuseOpenat2 makes openat2 fail on the calling goroutine's thread, which ends with the goroutine.
@@ -66,7 +67,7 @@ func TestStatStaysInRoot(t *testing.T) {
 		"/bin/../usr": {err: unix.ENOENT}, "/../outside": {err: unix.ENOENT}, "/parent": {err: unix.ENOENT}, "/host": {err: unix.ENOENT},
 		"/bin/box/": {err: unix.ENOTDIR}, "/bin/box/..": {err: unix.ENOTDIR}, "/loop": {err: unix.ELOOP},
 	} {
-		if mode, err := process(dir).stat(name); mode&unix.S_IFMT != want.kind || !errors.Is(err, want.err) {
+		if mode, err := (process{proc.Dir(dir)}).stat(name); mode&unix.S_IFMT != want.kind || !errors.Is(err, want.err) {
 			t.Errorf("%s: mode %o, %v; want type %o, %v", name, mode, err, want.kind, want.err)
 		}
 	}

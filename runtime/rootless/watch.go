@@ -3,10 +3,10 @@ package rootless
 import (
 	"fmt"
 	"os"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/proc"
 	"weave.example/weave/runtime"
 )
 
@@ -43,10 +43,8 @@ func (w *Watch) Lives() bool {
 	if !w.ended() && identity(w.pid) == w.id {
 		return true
 	}
-	entries, _ := os.ReadDir("/proc")
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err == nil && identity(pid) == w.id && w.follow(pid) == nil && identity(pid) == w.id { // again: the PID may have been reused
+	for _, p := range proc.All() {
+		if pid := p.PID(); identity(pid) == w.id && w.follow(pid) == nil && identity(pid) == w.id { // again: the PID may have been reused
 			return true
 		}
 	}

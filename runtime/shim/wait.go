@@ -1,7 +1,6 @@
 package shim
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -10,12 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/proc"
 	"weave.example/weave/runtime"
 )
 
@@ -48,7 +47,7 @@ type want struct {
 // canSkip reports whether the wait can end without the network.
 func (w want) canSkip() bool {
 	_, err := os.Stat(filepath.Join(filepath.Dir(w.self), noWaitFile))
-	return err == nil || w.executed && !mainWaits("/proc", w.self, os.Getpid())
+	return err == nil || w.executed && !mainWaits(proc.Root, w.self, os.Getpid())
 }
 
 // wait returns true when the program may start, and false when the limit has passed.
@@ -136,37 +135,11 @@ func hasRoutes(keys []string) bool {
 
 // mainWaits reports whether the container's main process is still the shim. That is process 1, or the child of an init (--init). A process
 // that the engine executes in the container has parent 0 there. self is the shim's path and pid the caller's process ID.
-func mainWaits(proc, self string, pid int) bool {
-	entries, err := os.ReadDir(proc)
-	if err != nil {
-		return true
-	}
-	for _, e := range entries {
-		n, err := strconv.Atoi(e.Name())
-		if err != nil || n == pid {
-			continue
-		}
-		line, err := os.ReadFile(filepath.Join(proc, e.Name(), "cmdline"))
-		if err != nil || !bytes.HasPrefix(line, append([]byte(self), 0)) {
-			continue
-		}
-		if n == 1 || parent(filepath.Join(proc, e.Name(), "stat")) != 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// parent returns the parent's process ID, the fourth field of a stat file (proc_pid_stat(5)). The second field may contain any character,
-// but ends with a parenthesis.
-func parent(file string) int {
-	text, _ := os.ReadFile(file) // empty if the process has exited
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	if len(fields) < 2 {
-		return 0
-	}
-	n, _ := strconv.Atoi(fields[1])
-	return n
+func mainWaits(root, self string, pid int) bool {
+	all, err := proc.List(root)
+	return err != nil || slices.ContainsFunc(all, func(p proc.Dir) bool {
+		return p.PID() != pid && strings.HasPrefix(p.Text("cmdline"), self+"\x00") && (p.PID() == 1 || p.Stat().Parent != 0)
+	})
 }
 
 // monitor is a socket that receives changes of links, addresses and routes (rtnetlink(7)), or -1 if there is none.

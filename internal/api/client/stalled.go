@@ -8,12 +8,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"os"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"weave.example/weave/internal/util/peercred"
+	"weave.example/weave/internal/util/proc"
 )
 
 // ErrStalled means that a daemon exists but answers no request.
@@ -103,7 +102,4 @@ func listenerOf(conn net.Conn) (pid int32) {
 }
 
 // isStopped reports whether a signal has stopped a process.
-func isStopped(pid int32) bool {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	return strings.Contains(string(status), "\nState:\tT")
-}
+func isStopped(pid int32) bool { return proc.Of(int(pid)).Stat().State == "T" }

@@ -1,12 +1,10 @@
 package docker
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"maps"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +13,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/internal/util/proc"
 	"weave.example/weave/runtime"
 )
 
@@ -60,7 +59,7 @@ func (d *Part) HadByStarting(ctx context.Context, container string, subnet netip
 	}
 	var meant [][]netip.Prefix
 	returning := false // one of them had an address that is free
-	for _, id := range startingContainers("/proc") {
+	for _, id := range startingContainers(proc.Root) {
 		had := d.Records.Had(id)
 		p := runtime.InSubnet(had, subnet)
 		user, used := d.endpointAt(p)
@@ -131,7 +130,7 @@ func (d *Part) recognize(ctx context.Context, r ports.Request, container string)
 			return nil
 		}
 		network, _ := d.nets.Load().lookup(r.Endpoint.Network)
-		starting := slices.Collect(maps.Values(startingContainers("/proc")))
+		starting := slices.Collect(maps.Values(startingContainers(proc.Root)))
 		meant = func(c runtime.Container) bool {
 			_, in := endpointIn(c, network.Name)
 			return in && slices.Contains(starting, c.ID)
@@ -147,21 +146,16 @@ func (d *Part) recognize(ctx context.Context, r ports.Request, container string)
 	return &all[0]
 }
 
-// startingContainers returns the IDs of the containers that runc has created but not started, by the pid of their first process. proc is the
+// startingContainers returns the IDs of the containers that runc has created but not started, by the pid of their first process. root is the
 // mount point of the proc file system.
-func startingContainers(proc string) map[int]string {
+func startingContainers(root string) map[int]string {
 	found := map[int]string{}
-	entries, _ := os.ReadDir(proc) // without it no container is recognized
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
-		read := func(name string) []byte {
-			text, _ := os.ReadFile(proc + "/" + entry.Name() + "/" + name) // the process may have ended
-			return text
-		}
-		if err != nil || string(read("comm")) != "runc:[2:INIT]\n" || bytes.Contains(read("environ"), []byte("_LIBCONTAINER_INITTYPE=setns")) {
+	all, _ := proc.List(root) // without it no container is recognized
+	for _, p := range all {
+		if p.Name() != "runc:[2:INIT]" || strings.Contains(p.Text("environ"), "_LIBCONTAINER_INITTYPE=setns") {
 			continue // setns is for `docker exec` and health checks
 		}
-		found[pid] = targets.ContainerOf(proc + "/" + entry.Name())
+		found[p.PID()] = targets.ContainerOf(string(p))
 	}
 	return found
 }

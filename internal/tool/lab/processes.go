@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -11,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weave.example/weave/internal/util/proc"
 )
 
 const (
@@ -31,9 +32,8 @@ func setMark(mark uint64) error {
 }
 
 // markOf returns the mark of the process with a directory in /proc, or 0.
-func markOf(dir string) (mark uint64) {
-	limits, _ := os.ReadFile(dir + "/limits") // empty if the process has ended
-	_, rest, _ := strings.Cut(string(limits), "Max file locks")
+func markOf(dir proc.Dir) (mark uint64) {
+	_, rest, _ := strings.Cut(dir.Text("limits"), "Max file locks")
 	_, _ = fmt.Sscan(rest, &mark) // it may be "unlimited"
 	return mark
 }
@@ -45,39 +45,30 @@ func inode(path string) uint64 {
 	return st.Ino
 }
 
-// parentOf returns the directory in /proc of a process's parent.
-func parentOf(dir string) string {
-	if fields := statFields(dir + "/stat"); len(fields) > 1 {
-		return "/proc/" + fields[1]
-	}
-	return ""
-}
-
 // processesOf returns the directories in /proc of each node's living processes. A process belongs to the node whose mark it has. One that
 // has lost its mark, as by a login or in a lab within the lab, belongs to the node whose network or UTS namespace it shares, or else to that
 // of its parent.
-func processesOf(nodes []*node) map[*node][]string {
+func processesOf(nodes []*node) map[*node][]proc.Dir {
 	owners := map[uint64]*node{}
 	for _, n := range nodes {
 		owners[n.mark], owners[n.net] = n, n
 	}
 	self, _ := filepath.EvalSymlinks("/proc/self") // it has the mark of the node in which it last started a program
-	known := map[string]*node{self: nil, "": nil}
-	var owner func(dir string) *node
-	owner = func(dir string) *node {
+	known := map[proc.Dir]*node{proc.Dir(self): nil, proc.Of(0): nil}
+	var owner func(dir proc.Dir) *node
+	owner = func(dir proc.Dir) *node {
 		n, ok := known[dir]
 		if !ok {
 			known[dir] = nil // ends a cycle of reused PIDs
-			if n = cmp.Or(owners[markOf(dir)], owners[inode(dir+"/ns/net")], owners[inode(dir+"/ns/uts")]); n == nil {
-				n = owner(parentOf(dir))
+			if n = cmp.Or(owners[markOf(dir)], owners[inode(dir.Path("ns/net"))], owners[inode(dir.Path("ns/uts"))]); n == nil {
+				n = owner(proc.Of(dir.Stat().Parent))
 			}
 			known[dir] = n
 		}
 		return n
 	}
-	found := map[*node][]string{}
-	dirs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
-	for _, dir := range dirs {
+	found := map[*node][]proc.Dir{}
+	for _, dir := range proc.All() {
 		if n := owner(dir); n != nil && !obeys(dir, unix.SIGKILL) {
 			found[n] = append(found[n], dir)
 		}
@@ -86,7 +77,7 @@ func processesOf(nodes []*node) map[*node][]string {
 }
 
 // processesIn returns the directories of the processes of some nodes.
-func (s *server) processesIn(nodes []*node) (dirs []string) {
+func (s *server) processesIn(nodes []*node) (dirs []proc.Dir) {
 	all := processesOf(s.nodes)
 	for _, n := range nodes {
 		dirs = append(dirs, all[n]...)
@@ -107,11 +98,11 @@ func (s *server) awaitEnd(nodes []*node) bool {
 // signalAll sends a signal to the processes of nodes. For SIGKILL and SIGSTOP it waits until that has taken effect, and repeats the search
 // for processes that were forked meanwhile.
 func (s *server) signalAll(nodes []*node, sig unix.Signal) error {
-	var pending []string
+	var pending []proc.Dir
 	for start := time.Now(); ; time.Sleep(signalPoll) {
 		pending = append(pending, s.processesIn(nodes)...)
 		slices.Sort(pending)
-		pending = slices.DeleteFunc(slices.Compact(pending), func(dir string) bool { return obeys(dir, sig) })
+		pending = slices.DeleteFunc(slices.Compact(pending), func(dir proc.Dir) bool { return obeys(dir, sig) })
 		for _, dir := range pending {
 			send(dir, sig)
 		}
@@ -119,14 +110,14 @@ func (s *server) signalAll(nodes []*node, sig unix.Signal) error {
 		case len(pending) == 0 || sig != unix.SIGKILL && sig != unix.SIGSTOP:
 			return nil
 		case time.Since(start) > signalTimeout:
-			return fmt.Errorf("process %s has not reacted to %s for %v; it may wait for a disk", filepath.Base(pending[0]), unix.SignalName(sig), signalTimeout)
+			return fmt.Errorf("process %d has not reacted to %s for %v; it may wait for a disk", pending[0].PID(), unix.SignalName(sig), signalTimeout)
 		}
 	}
 }
 
 // send signals a process by its directory. The number in the name is no PID of the lab if the lab could not mount its own /proc.
-func send(dir string, sig unix.Signal) {
-	if f, err := os.Open(dir); err == nil {
+func send(dir proc.Dir, sig unix.Signal) {
+	if f, err := os.Open(string(dir)); err == nil {
 		_ = unix.PidfdSendSignal(int(f.Fd()), sig, nil, 0) // it may have just ended
 		f.Close()
 	}
@@ -134,17 +125,10 @@ func send(dir string, sig unix.Signal) {
 
 // obeys reports whether all threads of a process are dead or, for SIGSTOP, stopped. A dying process leaves its namespaces before it has
 // closed its sockets, so only this shows that its ports are free.
-func obeys(dir string, sig unix.Signal) bool {
+func obeys(dir proc.Dir, sig unix.Signal) bool {
 	states := map[unix.Signal]string{unix.SIGKILL: "ZX", unix.SIGSTOP: "ZXTt"}[sig]
-	threads, _ := filepath.Glob(dir + "/task/*/stat") // the pattern is valid
-	return !slices.ContainsFunc(threads, func(path string) bool {
-		fields := statFields(path)
-		return len(fields) > 0 && !strings.Contains(states, fields[0])
+	return !slices.ContainsFunc(dir.Threads(), func(thread proc.Dir) bool {
+		state := thread.Stat().State
+		return state != "" && !strings.Contains(states, state)
 	})
-}
-
-// statFields returns the state, the parent and the further fields of a file "stat" in /proc, or nothing if the process has ended.
-func statFields(path string) []string {
-	text, _ := os.ReadFile(path) // "PID (NAME) STATE PARENT …"
-	return strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 }

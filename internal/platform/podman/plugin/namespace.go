@@ -7,13 +7,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/util/proc"
 	"weave.example/weave/internal/util/thread"
 )
 
@@ -72,10 +72,9 @@ func Hold(netns string, out *os.File) error {
 // containerPID returns a container's process in a network namespace, or 0. Of several it returns the lowest pid, which usually lives
 // longest. Only children of conmon count, because helpers of weave, netavark and the runtime enter the namespace before the container runs.
 func containerPID(netns string) (first int) {
-	all, _ := filepath.Glob("/proc/[0-9]*")
-	for _, dir := range all {
-		pid, _ := strconv.Atoi(filepath.Base(dir))
-		if (first == 0 || pid < first) && sameFile(pathOf(pid), netns) && strings.HasPrefix(status(status(filepath.Base(dir), "PPid"), "Name"), "conmon") {
+	for _, p := range proc.All() {
+		pid := p.PID()
+		if (first == 0 || pid < first) && sameFile(pathOf(pid), netns) && strings.HasPrefix(proc.Of(p.Stat().Parent).Name(), "conmon") {
 			first = pid
 		}
 	}
@@ -87,33 +86,24 @@ func sameFile(a, b string) bool {
 	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Ino == y.Ino && x.Dev == y.Dev
 }
 
-// status returns a field of a process's status (proc_pid_status(5)), or "".
-func status(pid, field string) string {
-	text, _ := os.ReadFile("/proc/" + pid + "/status")
-	_, rest, _ := strings.Cut("\n"+string(text), "\n"+field+":\t")
-	value, _, _ := strings.Cut(rest, "\n")
-	return value
-}
-
 // podmanProcess returns the /proc directory of the Podman that is creating a network. From Podman 6 on, it is the parent of netavark.
-func podmanProcess() string {
-	pid := strconv.Itoa(os.Getppid())
-	if status(pid, "Name") == "netavark" {
-		pid = status(pid, "PPid")
+func podmanProcess() proc.Dir {
+	parent := proc.Of(os.Getppid())
+	if parent.Name() == "netavark" {
+		return proc.Of(parent.Stat().Parent)
 	}
-	return "/proc/" + pid
+	return parent
 }
 
 // byService reports whether the calling Podman is the API service.
 func byService() bool {
-	line, _ := os.ReadFile(podmanProcess() + "/cmdline")
-	return strings.Contains(string(line), "\x00system\x00service\x00")
+	return strings.Contains(podmanProcess().Text("cmdline"), "\x00system\x00service\x00")
 }
 
 // networkDir returns the directory of the calling Podman's network files. It finds a user's directory by the lock that Podman holds there
 // while it creates a network. Root's lock is elsewhere, and its directory is fixed.
 func networkDir() string {
-	open, _ := filepath.Glob(podmanProcess() + "/fd/*")
+	open, _ := filepath.Glob(podmanProcess().Path("fd/*"))
 	for _, fd := range open {
 		path, err := os.Readlink(fd)
 		if dir := filepath.Dir(path); err == nil && filepath.Base(path) == "netavark.lock" && filepath.Base(dir) != "lock" {
