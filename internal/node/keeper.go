@@ -7,8 +7,8 @@ import (
 	"weave.example/weave/internal/util/failure"
 )
 
-// inheritTaps takes a user's TAPs from the previous daemon's keeper, for openPorts. It must precede openStore, because the keeper
-// closes them when the state file is opened.
+// inheritTaps takes a user's TAPs from the previous daemon's keeper, for openPorts. It must precede openStore, because a keeper
+// may close them when the state file is opened.
 func (n *node) inheritTaps(_ context.Context, p *part) error {
 	n.closeTaps = n.keeper.Inherit(keeper.Tap)
 	p.close = n.closeTaps

@@ -13,12 +13,7 @@
 //	                                   └─ names.sock ─► Inherit(Queries), when names can be answered
 //
 // The keeper ends once its queues are taken, or four seconds after its daemon: the copies keep their namespaces alive. The next daemon starts
-// a keeper of its own, so a keeper always is of its daemon's release.
-//
-// Releases 0.4.0 and 0.5.0 start a keeper only when they stop, possibly with this release's program, and know only names.sock. The verb, the
-// descriptor of that socket and the message of an item of kind Queries must therefore stay. A daemon of those releases cannot open a TAP that
-// is held, and would forget its container. The keeper therefore closes the TAPs before any process can open the state file for writing.
-// A daemon of this release takes them before it does so. Where the state file takes no lease, as on NFS, the keeper gets no TAPs.
+// a keeper of its own. After an upgrade it takes the items from another program, so the sockets and their messages must stay as they are.
 //
 // A keeper must never get session keys, because a stale counter would repeat a nonce.
 //

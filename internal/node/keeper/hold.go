@@ -57,13 +57,6 @@ func (h *holder) stop(verdict func(*queries.Queue, queries.Query)) {
 // putBack leaves the held queries to the next reader.
 func (h *holder) putBack() { h.stop((*queries.Queue).PutBack) }
 
-// unwatch undoes queries.Queue.Watch. Release 0.4.0 does not find this release's rules, which would then let all queries pass it.
-func (h *holder) unwatch() {
-	if h.queue != nil {
-		_ = h.queue.Unwatch() // fails only if the kernel lacks memory
-	}
-}
-
 // close passes the queries that are still held, and closes the files.
 func (h *holder) close() {
 	h.stop((*queries.Queue).Pass)

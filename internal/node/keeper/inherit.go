@@ -43,7 +43,7 @@ func killStalled(to *net.UnixConn) {
 	if err != nil {
 		return
 	}
-	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", peer.Pid)) // the socket of an earlier release names its daemon, whose PID is free
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", peer.Pid)) // until a keeper listens, the socket names its daemon, whose PID is free
 	if string(name) == processName+"\n" {
 		_ = unix.Kill(int(peer.Pid), unix.SIGKILL)
 	}
@@ -60,7 +60,7 @@ func (k *Keeper) Take(key Key) (Item, bool) {
 
 // Release ends the keeper of a daemon that has ended, and closes its items. run is that daemon's run directory.
 func Release(run string) {
-	k := New(nil, run, "")
+	k := New(nil, run)
 	k.Inherit(Tap)()
 	k.Inherit(Queries)()
 	removeSockets(run)

@@ -130,16 +130,11 @@ func follow(daemon *net.UnixConn) (map[Kind][]Item, error) {
 // closes only after the items, so that the next daemon can open whatever it has not got.
 func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.Time) {
 	var others sync.WaitGroup
-	var tapsTaken bool // only an earlier release does not ask for them
 	others.Go(func() { inParallel(items[Disposable], Item.close) })
 	others.Go(func() {
-		if len(items[Tap]) > 0 {
-			defer delayWriters(os.Getenv(envState), func() { _ = taps.Close() })()
-		}
 		next, err := acceptOwn(taps, deadline)
 		if err == nil {
 			defer next.Close()
-			tapsTaken = true
 			handOver(next, items[Tap])
 		}
 		inParallel(items[Tap], Item.close)
@@ -154,12 +149,8 @@ func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.
 		defer next.Close()
 		_ = taps.Close()
 		others.Wait()
-		for i, h := range holders {
+		for _, h := range holders {
 			h.putBack()
-			if !tapsTaken {
-				h.unwatch()
-				items[Queries][i].Watched = false
-			}
 		}
 		handOver(next, items[Queries])
 	}

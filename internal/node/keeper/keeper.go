@@ -22,10 +22,8 @@ const patience = 2 * time.Second
 type Keeper struct {
 	program func() string
 	run     string
-	state   string
 	needed  chan struct{} // closed with the first item
 	need    func()        // closes needed
-	leases  func() bool   // reports whether the state file takes leases
 
 	mu        sync.Mutex
 	items     map[Key]Item
@@ -41,20 +39,15 @@ type process struct {
 	ended chan struct{} // closed when it has exited
 }
 
-// New returns the Keeper of a daemon with a run directory and a state file. program returns the path of the running program; if it is nil,
-// no keeper starts.
-func New(program func() string, run, state string) *Keeper {
-	k := &Keeper{program: program, run: run, state: state, needed: make(chan struct{}), items: map[Key]Item{}, inherited: map[Key]Item{}}
+// New returns the Keeper of a daemon with a run directory. program returns the path of the running program; if it is nil, no keeper starts.
+func New(program func() string, run string) *Keeper {
+	k := &Keeper{program: program, run: run, needed: make(chan struct{}), items: map[Key]Item{}, inherited: map[Key]Item{}}
 	k.need = sync.OnceFunc(func() { close(k.needed) })
-	k.leases = sync.OnceValue(func() bool { return takesLeases(k.state) })
 	return k
 }
 
 // Put gives the keeper copies of an item's descriptors, in place of those with the same key. They must stay open until Drop or Leave.
 func (k *Keeper) Put(it Item) {
-	if it.Kind == Tap && !k.leases() {
-		return
-	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.items[it.Key] = it
@@ -181,7 +174,6 @@ func (k *Keeper) start() (*process, error) {
 	cmd := exec.Command(k.program(), Verb)
 	cmd.Args[0] = filepath.Base(os.Args[0])
 	cmd.Dir = "/"
-	cmd.Env = append(os.Environ(), envState+"="+k.state)
 	cmd.ExtraFiles = []*os.File{socket}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {

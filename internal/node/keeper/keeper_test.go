@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
 )
@@ -29,13 +28,7 @@ func newDaemon(t *testing.T, run string) *Keeper {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state := filepath.Join(run, "state")
-	if _, err := os.Stat(state); err != nil { // to write it again would break a keeper's lease
-		if err := os.WriteFile(state, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	k := New(func() string { return program }, run, state)
+	k := New(func() string { return program }, run)
 	t.Cleanup(k.Dismiss)
 	return k
 }
@@ -162,31 +155,9 @@ func TestKeeperEndsWithoutNextDaemon(t *testing.T) {
 	}
 }
 
-// A keeper that cannot delay the daemon of an earlier release must not hold TAPs. A device takes no lease, like a file on NFS.
-func TestKeeperWithoutLeaseGetsNoTaps(t *testing.T) {
-	t.Parallel()
-	k := newDaemon(t, runDir(t))
-	k.state = os.DevNull
-	tap := newPipe(t, Tap, "eth0")
-	other := newPipe(t, Disposable, "")
-	k.Put(tap.Item)
-	k.Put(other.Item)
-	k.mu.Lock()
-	err := k.ensure()
-	k.mu.Unlock()
-	if err != nil {
-		t.Fatal(err)
-	}
-	tap.w.Close()
-	other.w.Close()
-	if !tap.closes(long) || other.closes(glance) {
-		t.Error("the keeper has the TAP, or lacks the other item")
-	}
-}
-
 func TestRunReportsAKeeperThatCannotStart(t *testing.T) {
 	t.Parallel()
-	k := New(func() string { return "/nonexistent" }, runDir(t), "")
+	k := New(func() string { return "/nonexistent" }, runDir(t))
 	p := newPipe(t, Disposable, "")
 	k.Put(p.Item)
 	if err := k.Run(context.Background()); !errors.Is(err, os.ErrNotExist) {
