@@ -63,7 +63,7 @@ var (
 func ServiceRange() netip.Prefix { return serviceRange }
 
 // ServiceAddress returns the name server's address for containers. It is the same on every host, so it stays valid if a container moves or
-// its host is reset. Containers created by earlier releases use other addresses of the range.
+// its host is reset. Existing containers may use other addresses of the range.
 func ServiceAddress() netip.Addr { return serviceAddress }
 
 // HostServiceAddress returns the address at which the host's own programs reach the daemon with the number slot. They cannot use

@@ -16,6 +16,19 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
+// refuseOutdated fails if a daemon before api.OldestVersion has left objects in the kernel that this one cannot take over.
+func refuseOutdated(context.Context, *part) error {
+	host, err := netlink.Open(netlink.Config{}, nil)
+	if err != nil {
+		return nil // openHost reports it
+	}
+	defer host.Close()
+	if host.Outdated() {
+		return api.Outdated("the daemon that has set them up")
+	}
+	return nil
+}
+
 // openHost creates the TAP device and the bridge. The TAP comes first: only one process can hold it, so
 // it locks the bridge against other daemons.
 func (n *node) openHost(_ context.Context, p *part) (err error) {

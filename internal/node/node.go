@@ -152,6 +152,7 @@ const always = true
 func (n *node) stateParts() []entry {
 	return slices.Concat([]entry{
 		{"create the directories", always, n.makeDirs},
+		{"check the host's interfaces", !n.cfg.Rootless, refuseOutdated}, // before the state gets a format that other programs cannot read
 		{"take the TAPs from the keeper", always, n.inheritTaps},
 		{"open the state file", always, n.openStore}, // waits for an earlier daemon to end
 	}, n.probes(), []entry{
@@ -238,7 +239,7 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 	n.failures, cfg.Log = failure.NewBoard(cfg.Log)
 	n.cfg = cfg
 	n.log = cfg.Log
-	n.keeper = keeper.New(cfg.Program, cfg.Paths.Run, cfg.Paths.Store())
+	n.keeper = keeper.New(cfg.Program, cfg.Paths.Run)
 	ctx, n.stop = n.lifetime(ctx)
 	defer n.stop()
 	defer func() { n.parts.close() }()

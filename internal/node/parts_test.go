@@ -62,7 +62,7 @@ func serves(t *testing.T, socket, route string) bool {
 	return resp.StatusCode == http.StatusOK || slices.Contains(strings.Split(resp.Header.Get("Allow"), ", "), method)
 }
 
-// A daemon with all parts has the routes of earlier releases and those of the reference. One without addresses and names lacks only theirs.
+// A daemon with all parts has the promised routes and those of the reference. One without addresses and names lacks only theirs.
 func TestPromisedRoutes(t *testing.T) {
 	whole := runDaemon(t, func(cfg *config.Config) {
 		cfg.Addresses, _ = config.ParseAddressFlags(config.AddressFlags{Range: config.DefaultRange})

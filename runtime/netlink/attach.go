@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink/flowcache"
 	"weave.example/weave/runtime/netlink/netns"
 )
 
@@ -203,9 +202,6 @@ const maxRepairs = 16
 func (h *Host) reconcileBridge(ctx context.Context, wanted []runtime.Attachment) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := flowcache.RemoveFilters(h.ns.NS); err != nil {
-		h.log.Info("cannot remove the flow cache of an earlier release", "err", err)
-	}
 	_ = h.GuardAll(wanted) // it reports its failure
 	return h.ensureBridge(ctx)
 }

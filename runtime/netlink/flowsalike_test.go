@@ -336,22 +336,15 @@ func addFilter(t *testing.T, r *flowRig, port vnl.Link, name string) {
 	must(t, r.host.ns.FilterAdd(&vnl.BpfFilter{FilterAttrs: attrs, Fd: idleProgram(t).FD(), Name: name, DirectAction: true}))
 }
 
-// A new daemon removes the filters of release 0.3.0 with their qdisc, and keeps those of other programs.
-func TestFlowsOfEarlierRelease(t *testing.T) {
+// A host is outdated with a tc filter that has the cache's name, and not with that of another program.
+func TestOutdatedByFilter(t *testing.T) {
 	r := flowRigWith(t, host(t), false)
-	var ports []vnl.Link
-	for _, a := range r.wanted[:2] {
-		port, err := r.host.ns.LinkByName(a.Target.HostPort())
+	for i, name := range []string{"theirs", "weave"} {
+		port, err := r.host.ns.LinkByName(r.wanted[i].Target.HostPort())
 		must(t, err)
-		addFilter(t, r, port, "weave")
-		ports = append(ports, port)
-	}
-	addFilter(t, r, ports[1], "theirs")
-	_, err := r.host.Reconcile(t.Context(), r.wanted)
-	must(t, err)
-	must(t, r.host.ns.QdiscAdd(&vnl.Ingress{QdiscAttrs: *clsactOf(ports[0]).Attrs()}))
-	left, err := r.host.ns.FilterList(ports[1], vnl.HANDLE_MIN_INGRESS)
-	if must(t, err); len(left) != 1 || left[0].(*vnl.BpfFilter).Name != "theirs" {
-		t.Errorf("the filters %v are left", left)
+		addFilter(t, r, port, name)
+		if got := r.host.Outdated(); got != (name == "weave") {
+			t.Errorf("with the filter %s, Outdated = %v", name, got)
+		}
 	}
 }

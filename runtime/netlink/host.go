@@ -20,6 +20,7 @@ import (
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/fastdp"
 	"weave.example/weave/runtime/netlink/firewall"
+	"weave.example/weave/runtime/netlink/flowcache"
 	"weave.example/weave/runtime/netlink/netns"
 )
 
@@ -70,7 +71,7 @@ type Host struct {
 	service     netip.Addr   // invalid until EnsureService
 	services    []netip.Addr // service addresses that the bridge should have
 	bound       bool         // see EnsureService
-	direct      bool         // attachments have no bridge, see Inside
+	direct      bool         // attachments have no bridge, see UpdateInside
 	exposed     []runtime.Exposure
 	sites       []hostSite
 	sitesFail   bool                // a route to a site is not as wanted
@@ -100,6 +101,12 @@ func Open(cfg Config, log *slog.Logger) (*Host, error) {
 	h.Devices = fastdp.New(s.NS, cfg.Bridge, cfg.Tunnels, h.MTU, log)
 	h.mtu.Store(int64(cfg.MTU))
 	return h, nil
+}
+
+// Outdated reports whether the namespace has objects of a daemon that this program cannot take over from. That daemon's other objects,
+// such as the rules in its containers, would stay in force.
+func (h *Host) Outdated() bool {
+	return fastdp.CachesRoutes(h.ns.NS, h.cfg.Bridge) || flowcache.HasFilter(h.ns.NS)
 }
 
 // Close closes the namespace's descriptors. It touches no interface. All other calls, including the watches, must have returned.
@@ -396,8 +403,8 @@ func (h *Host) resetFilter(path string) error {
 	if err != nil || !seen.Present {
 		return err
 	}
-	if err = firewall.EndRedirect(inside.NS); seen.QueryRoute {
-		err = errors.Join(err, inside.routeQueries(false))
+	if seen.QueryRoute {
+		err = inside.routeQueries(false)
 	}
 	if seen.Filter.On {
 		err = errors.Join(err, firewall.SetFilter(inside.NS, inside.inner, inside.mtu, runtime.Filter{}))

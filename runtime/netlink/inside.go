@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"slices"
 
@@ -21,20 +20,7 @@ import (
 // state that would outlive it. It adds a default route through each gateway, if a has an address of that IP version and the namespace has
 // no such route.
 func UpdateInside(ctx context.Context, path string, a runtime.Attachment, drop []netip.Prefix, gateways []netip.Addr) ([]string, error) {
-	keep := func(there []netip.Prefix) []netip.Prefix { return runtime.Remove(there, drop) }
-	return applyInside(ctx, path, a, keep, gateways, nil)
-}
-
-// Inside is like UpdateInside, but removes all addresses that a does not list.
-func Inside(ctx context.Context, path string, a runtime.Attachment, gateways []netip.Addr, log *slog.Logger) ([]string, error) {
-	return applyInside(ctx, path, a, func([]netip.Prefix) []netip.Prefix { return nil }, gateways, log)
-}
-
-// applyInside implements UpdateInside. keep selects those of the interface's addresses that stay even if a does not list them.
-func applyInside(
-	ctx context.Context, path string, a runtime.Attachment, keep func([]netip.Prefix) []netip.Prefix, gateways []netip.Addr, log *slog.Logger,
-) ([]string, error) {
-	h, err := Open(Config{MTU: a.MTU, Namespace: path}, log)
+	h, err := Open(Config{MTU: a.MTU, Namespace: path}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +45,7 @@ func applyInside(
 	} else if !seen.Present {
 		return nil, fmt.Errorf("there is no interface %s", a.Name())
 	} else {
-		want.Addresses = runtime.Add(keep(seen.Addresses), a.Addresses)
+		want.Addresses = runtime.Add(runtime.Remove(seen.Addresses, drop), a.Addresses)
 		want.MulticastRoute = a.MulticastRoute || seen.MulticastRoute
 		_ = h.ns.SetSysctl("net/ipv4/conf/"+a.Name()+"/promote_secondaries", "1") // or a subnet's first address takes its others along
 	}

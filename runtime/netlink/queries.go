@@ -3,8 +3,6 @@ package netlink
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/netip"
 	"os"
 	"slices"
 
@@ -12,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weave.example/weave/runtime"
-	"weave.example/weave/runtime/netlink/firewall"
 	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/queries"
 )
@@ -24,44 +21,24 @@ func (h *Host) Intercept(_ context.Context, a runtime.Attachment, streams bool) 
 		return nil, err
 	}
 	defer s.Close()
-	return s.intercept(a, streams)
+	return s.intercept(streams)
 }
 
 // InterceptInside is like Intercept for the namespace at path.
-func InterceptInside(path string, a runtime.Attachment, streams bool) ([]*os.File, error) {
+func InterceptInside(path string, streams bool) ([]*os.File, error) {
 	s, err := openNamespace(path)
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	return s.intercept(a, streams)
+	return s.intercept(streams)
 }
 
-func (s *namespace) intercept(a runtime.Attachment, streams bool) ([]*os.File, error) {
+func (s *namespace) intercept(streams bool) ([]*os.File, error) {
 	if streams {
 		return queries.Listen(s.NS)
 	}
-	if len(a.Redirected) > 0 {
-		if err := s.endRedirect(a); err != nil {
-			return nil, fmt.Errorf("end the redirection of an earlier release: %w", err)
-		}
-	}
 	return queries.Open(s.NS)
-}
-
-// endRedirect removes the rules and routes by which earlier releases redirected queries.
-func (s *namespace) endRedirect(a runtime.Attachment) error {
-	if link, err := s.LinkByName(a.Name()); err == nil {
-		for _, server := range a.Redirected {
-			_ = s.RouteDel(&vnl.Route{LinkIndex: link.Attrs().Index, Dst: netns.IPNet(netns.Single(server)), Scope: vnl.SCOPE_LINK}) // most have none
-		}
-	}
-	if slices.ContainsFunc(a.Redirected, netip.Addr.IsLoopback) { // release 0.3.0 set it, and its table guarded the loopback addresses
-		if err := s.SetSysctl("net/ipv4/conf/all/route_localnet", "0"); err != nil {
-			return err
-		}
-	}
-	return firewall.EndRedirect(s.NS)
 }
 
 // A program cannot send a query to a server without a route. This rule gives such queries one, which ends in the namespace:

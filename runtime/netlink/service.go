@@ -133,9 +133,6 @@ func (h *Host) servicesOf(link vnl.Link) (map[int][]netip.Addr, error) {
 // setServiceRules adds the bridge to the routing rules, or removes it if needless is set. Several daemons share the rules, as they share
 // the addresses. A reply leaves by the bridge that its socket is bound to, and reverse path filtering accepts any of the bridges.
 func (h *Host) setServiceRules(bridge vnl.Link, needless bool) error {
-	if err := h.dropOldRules(bridge); err != nil {
-		return err
-	}
 	bridges, err := h.serviceBridges()
 	if err != nil {
 		return err
@@ -145,7 +142,7 @@ func (h *Host) setServiceRules(bridge vnl.Link, needless bool) error {
 	if !needless {
 		bridges = append(bridges, own)
 	}
-	rules := serviceRules(runtime.ServiceRange(), serviceTable)
+	rules := serviceRules()
 	if len(bridges) == 0 {
 		for _, r := range rules {
 			_ = h.ns.RuleDel(r) // it may not exist
@@ -162,18 +159,6 @@ func (h *Host) setServiceRules(bridge vnl.Link, needless bool) error {
 		}
 	}
 	return nil
-}
-
-// dropOldRules removes the per-address rules of earlier releases.
-func (h *Host) dropOldRules(bridge vnl.Link) error {
-	all, err := h.servicesOf(bridge)
-	for _, a := range all[bridge.Attrs().Index] {
-		b := a.As4()
-		for _, r := range serviceRules(netip.PrefixFrom(a, 32), serviceTable|int(b[2])<<8|int(b[3])) {
-			_ = h.ns.RuleDel(r) // it may not exist
-		}
-	}
-	return err
 }
 
 // serviceBridges returns the indexes of the interfaces that the routing rules lead to.
@@ -229,13 +214,13 @@ func (h *Host) acceptsAnySource() bool {
 
 // serviceRules returns the two routing rules in order: the host's specific routes, for clients that are reached by them, and then the table
 // with the bridges.
-func serviceRules(from netip.Prefix, table int) []*vnl.Rule {
+func serviceRules() []*vnl.Rule {
 	own, bridge := vnl.NewRule(), vnl.NewRule()
 	for i, r := range []*vnl.Rule{own, bridge} {
-		r.Family, r.Src, r.Priority = unix.AF_INET, netns.IPNet(from), rulePriority+i
+		r.Family, r.Src, r.Priority = unix.AF_INET, netns.IPNet(runtime.ServiceRange()), rulePriority+i
 	}
 	own.Table, own.SuppressPrefixlen = unix.RT_TABLE_MAIN, noDefault
-	bridge.Table = table
+	bridge.Table = serviceTable
 	return []*vnl.Rule{own, bridge}
 }
 

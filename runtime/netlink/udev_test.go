@@ -57,25 +57,8 @@ func setMAC(t *testing.T, s *namespace, name string, mac net.HardwareAddr) {
 // Heartbeats and knocks work whatever udev or another program does to the addresses of the VXLAN devices.
 func TestFastUnderUdev(t *testing.T) {
 	device := fastdp.DeviceNames("weave")[fastdp.TunnelIPv4]
-	// adopt replaces the device by one whose address the kernel has chosen, as release 0.4.0 left it.
-	adopt := func(t *testing.T, s *side, before func(*testing.T, *namespace)) {
-		link, err := s.ns.LinkByName(device)
-		must(t, err)
-		s.fast.Close()
-		must(t, s.ns.LinkDel(link))
-		old := &vnl.Vxlan{LinkAttrs: vnl.NewLinkAttrs(), VxlanId: link.(*vnl.Vxlan).VxlanId, Port: fastPort, Learning: true, UDPCSum: true}
-		old.Name = device
-		must(t, s.ns.LinkAdd(old))
-		before(t, s.ns)
-		s.open(t)
-		if link, err = s.ns.LinkByName(device); err != nil || link.Attrs().Index != old.Index {
-			t.Fatalf("%s was not adopted: %v", device, err)
-		}
-	}
 	for name, change := range map[string]func(*testing.T, *side){
-		"created":             func(*testing.T, *side) {},
-		"adopted before udev": func(t *testing.T, s *side) { adopt(t, s, func(*testing.T, *namespace) {}) },
-		"adopted after udev":  func(t *testing.T, s *side) { adopt(t, s, udev) },
+		"created": func(*testing.T, *side) {},
 		"changed and restored": func(t *testing.T, s *side) {
 			setMAC(t, s.ns, device, persistentMAC(device))
 			bridge, err := s.ns.LinkByName("weave")
@@ -127,5 +110,21 @@ func TestAddressesUnderUdev(t *testing.T) {
 		if got := link.Attrs().HardwareAddr; !slices.Equal(got, want) {
 			t.Errorf("%s has the address %v; want %v", name, got, want)
 		}
+	}
+}
+
+// A host is outdated with a VXLAN device that caches routes, and not with its own.
+func TestOutdatedByDevice(t *testing.T) {
+	s := pair(t)[0]
+	if s.Outdated() {
+		t.Error("a host with its own device is outdated")
+	}
+	link, err := s.ns.LinkByName(fastdp.DeviceNames("weave")[fastdp.TunnelIPv4])
+	must(t, err)
+	s.fast.Close()
+	must(t, s.ns.LinkDel(link))
+	must(t, s.ns.LinkAdd(&vnl.Vxlan{Name: link.Attrs().Name, VxlanId: 1, Port: fastPort}))
+	if !s.Outdated() {
+		t.Error("a host with a device that caches routes is not outdated")
 	}
 }

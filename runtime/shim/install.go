@@ -18,7 +18,7 @@ import (
 const (
 	// RoutesFile, in the shim's directory, lists IPv4 prefixes, one per line. The shim also waits for their routes.
 	RoutesFile = "routes"
-	// noWaitFile, in the shim's directory, tells the shim not to wait. Earlier releases read it too.
+	// noWaitFile, in the shim's directory, tells the shim not to wait. The shims of existing containers read it too.
 	noWaitFile = "nowait"
 )
 

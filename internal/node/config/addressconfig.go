@@ -166,7 +166,7 @@ func OverlappingRoute(r netip.Prefix) (string, error) {
 const BridgeName = "weave"
 
 // Dual returns list followed by the IPv6 addresses that accompany its addresses in the range. A node of a dual-stack cluster has two for
-// each: the cluster's, and the network's own, which pods from an earlier release still use.
+// each: the cluster's, and the network's own, which running pods may use.
 func (c AddressConfig) Dual(list []netip.Prefix) []netip.Prefix {
 	out := slices.Clone(list)
 	for _, p := range list {

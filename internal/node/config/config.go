@@ -97,7 +97,7 @@ type Config struct {
 	NoFast         bool           // no kernel path: frames go through user space only
 	NoFlowCache    bool           // every frame crosses the bridge
 	ESPOffload     bool           // load the kernel's segmentation offload for IPsec
-	NoESPOffload   bool           // overrides ESPOffload; earlier releases load it unless this is set
+	NoESPOffload   bool           // overrides ESPOffload
 	FastEncryption string         // encryption of the kernel path; see EncryptAuto
 	Cipher         string         // cipher of data messages; see CipherAuto
 	Tap            string         // type of TAP device, see tun.ParseBackend; empty: the best available

@@ -426,7 +426,7 @@ func (n *Nets) HasNetworks() bool {
 // record saves the link between one of the engine's networks and its counterpart c.
 func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 	k := known{Name: net.Name, Listed: c.ID, Segment: c.Segment, Ours: slices.Contains(n.cfg.Drivers, net.IPAM), Fault: c.Fault, Chosen: n.autoSubnet(net)}
-	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // the previous release accepted any value
+	k.Options, _ = runtime.ParseNetworkOptions(net.Options, net.IPv6) // an existing network may have any value
 	k.outOfRange = n.outOfRange(net)
 	n.mu.Lock()
 	had, ok := n.known[net.ID]

@@ -28,8 +28,7 @@ var gatewayOptions = map[string]string{
 	"com.docker.network.bridge.enable_ip_masquerade": "true",
 }
 
-// isOurGateway reports whether n is a gateway network that weave created. Earlier releases set no label, and are recognised by their subnet
-// and options.
+// isOurGateway reports whether n is a gateway network that weave created. One without labels is recognised by its subnet and options.
 func isOurGateway(n runtime.EngineNetwork) bool {
 	if n.Name != runtime.GatewayBridge || len(n.Subnets) == 0 {
 		return false

@@ -26,7 +26,7 @@ func (e gatewayEngine) RemoveNetwork(context.Context, string) error {
 	return nil
 }
 
-// The gateway network of an earlier release gives way to a route. An administrator's stays.
+// Weave's gateway network without a label gives way to a route. An administrator's stays.
 func TestGatewayUnderRoute(t *testing.T) {
 	const usual = "10.63.240.0/20"
 	for _, c := range []struct {

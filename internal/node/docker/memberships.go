@@ -49,7 +49,7 @@ func (all memberships) update(c runtime.Container, networks []runtime.EngineNetw
 	}
 }
 
-// infer returns a membership that was never recorded, as under release 0.5.0. It reports whether the container was created in the
+// infer returns a membership that was never recorded. It reports whether the container was created in the
 // network, or had an address there that no recorded membership explains.
 func (all memberships) infer(c runtime.Container, n runtime.EngineNetwork, had []netip.Prefix) (membership, bool) {
 	m := membership{Subnets: prefixesOf(n)}

@@ -58,7 +58,7 @@ func (w wiring) Lease(ctx context.Context, r ports.Request, from attach.Source, 
 
 // HandOver may be called before the namespace exists. Part.Started makes up for whatever it cannot do.
 func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined) {
-	if p, _ := w.Ports.Endpoint(id); p.Unwired { // it joins again after Leave, or release 0.5.0 has created it
+	if p, _ := w.Ports.Endpoint(id); p.Unwired { // it joins again after Leave
 		if err := w.Lease(ctx, ports.Request{Endpoint: p.Endpoint, MAC: p.MAC, Segment: segment, Options: options}, nil, ""); err != nil {
 			w.Log.Warn("cannot create an interface; its container runs without it", "endpoint", id, "err", err)
 		}

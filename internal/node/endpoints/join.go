@@ -147,7 +147,7 @@ func (e *Endpoints) join(ctx context.Context, req api.EndpointRequest, p *ports.
 	reply.Network = network.Name
 	p.Endpoint.Network = network.ID
 	if !req.AddressOnly {
-		options, _ := runtime.ParseNetworkOptions(network.Options, len(network.Subnets()) > 1) // the previous release accepted any value
+		options, _ := runtime.ParseNetworkOptions(network.Options, len(network.Subnets()) > 1) // an existing network may have any value
 		options.MTU = cmp.Or(req.MTU, options.MTU)
 		p.Segment, p.Addresses, p.Options = network.Segment, reply.Addresses, options
 		if reply.MAC, reply.MTU = p.MAC.String(), p.FitMTU(e.MTU()); p.Segment == 0 { // otherwise the port is in another namespace

@@ -283,8 +283,8 @@ const (
 	listenRetry = 2 * time.Second
 )
 
-// serveAsked starts serving names on any service address that a container looks for. Containers created under an earlier release use an
-// address derived from the host's name at that time, which may now belong to another host or to none.
+// serveAsked starts serving names on any service address that a container looks for. A container keeps the address that it was
+// created with, which may now belong to another host or to none.
 func (l *Loop) serveAsked(ctx context.Context) error {
 	if l.Cfg.Listen.IsValid() && !l.Cfg.Listen.Addr().IsUnspecified() {
 		return nil

@@ -22,7 +22,7 @@ import (
 // InsideVerb is the subcommand that runs Inside in a container's namespaces.
 const InsideVerb = "inside"
 
-// insideRequest is the daemon's request to the child. After an upgrade, a daemon of release 0.4.0 or earlier runs this release's child.
+// insideRequest is the daemon's request to the child. Both run the same program, even after an upgrade.
 type insideRequest struct {
 	Attachment runtime.Attachment
 	Beside     []netip.Prefix // carries Attachment.Beside
@@ -30,8 +30,7 @@ type insideRequest struct {
 	MakeTap    bool
 	Service    netip.Addr
 	Gateways   []netip.Addr
-	Update     bool           // only the addresses in Drop are removed; earlier releases expect that of all which Attachment lacks
-	Drop       []netip.Prefix // addresses that weave has added
+	Drop       []netip.Prefix // addresses that weave has added, and now removes
 
 	Sockets int  // if positive, only create this many sockets
 	IPv6    bool // the sockets' family
@@ -77,7 +76,6 @@ func newRequest(a runtime.Attachment) insideRequest {
 func (h *Wiring) wireRequest(a runtime.Attachment) insideRequest {
 	req := newRequest(a)
 	req.Service, req.Gateways = h.service, h.egress
-	req.Update = true
 	if tap := h.taps[a.Target.ID]; tap != nil {
 		req.Drop = runtime.Remove(tap.at.Addresses, a.Addresses)
 	}
@@ -166,7 +164,7 @@ func serve(path string, req insideRequest) (warnings []string, files []*os.File,
 		return nil, nil, fmt.Errorf("%w: its process is in another network namespace now", netlink.ErrNoTarget)
 	}
 	if req.Intercept {
-		files, err = netlink.InterceptInside(path, a, req.Streams)
+		files, err = netlink.InterceptInside(path, req.Streams)
 		return nil, files, err
 	}
 	var device *tun.Device
@@ -178,11 +176,7 @@ func serve(path string, req insideRequest) (warnings []string, files []*os.File,
 		defer device.Close()
 	}
 	a.Service, a.Beside, a.Sites = req.Service.IsValid(), req.Beside, req.Sites
-	if req.Update {
-		warnings, err = netlink.UpdateInside(context.Background(), path, a, req.Drop, req.Gateways)
-	} else {
-		warnings, err = netlink.Inside(context.Background(), path, a, req.Gateways, nil)
-	}
+	warnings, err = netlink.UpdateInside(context.Background(), path, a, req.Drop, req.Gateways)
 	if err != nil || device == nil {
 		return warnings, nil, err
 	}

@@ -143,8 +143,7 @@ func (d *Devices) adoptTunnel(spec vxlanSpec) (vnl.Link, error) {
 	old, err := d.ns.LinkByName(spec.name)
 	if err == nil {
 		v, ok := old.(*vnl.Vxlan)
-		if ok && v.VxlanId == spec.vni && v.Port == spec.port && v.Learning && sameLocal(v.SrcAddr, spec.local) &&
-			(v.TOS == uncachedTOS || uncacheRoutes(d.ns, old) == nil) { // releases before 0.5.0 set none
+		if ok && v.VxlanId == spec.vni && v.Port == spec.port && v.Learning && sameLocal(v.SrcAddr, spec.local) && v.TOS == uncachedTOS {
 			return old, nil
 		}
 		if err := d.ns.DeleteLink(spec.name); err != nil {
@@ -174,6 +173,13 @@ func (d *Devices) adoptTunnel(spec vxlanSpec) (vnl.Link, error) {
 		return nil, fmt.Errorf("rename %s: %w", made.name, err)
 	}
 	return d.ns.LinkByName(spec.name)
+}
+
+// CachesRoutes reports whether a bridge has a VXLAN device without uncachedTOS, which Devices never creates.
+func CachesRoutes(ns *netns.NS, bridge string) bool {
+	link, _ := ns.LinkByName(DeviceNames(bridge)[TunnelIPv4]) // there may be none
+	v, ok := link.(*vnl.Vxlan)
+	return ok && v.TOS != uncachedTOS
 }
 
 func sameLocal(seen net.IP, want netip.Addr) bool {

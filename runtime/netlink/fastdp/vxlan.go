@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"os"
 
-	vnl "github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
@@ -102,22 +101,6 @@ func (s vxlanSpec) create(mtu int, in *netns.NS) error {
 // keeps the route and the IPsec keys of the previous one (drivers/net/vxlan/vxlan_core.c, vxlan_snoop). Any value above 1 has that effect.
 // This one has only a bit of ECN, which the kernel replaces by that of the inner packet.
 const uncachedTOS = 2
-
-// uncacheRoutes gives a device uncachedTOS.
-func uncacheRoutes(ns *netns.NS, link vnl.Link) error {
-	req := nl.NewNetlinkRequest(unix.RTM_NEWLINK, unix.NLM_F_ACK)
-	msg := nl.NewIfInfomsg(unix.AF_UNSPEC)
-	msg.Index = int32(link.Attrs().Index)
-	req.AddData(msg)
-	info := nl.NewRtAttr(unix.IFLA_LINKINFO, nil)
-	info.AddRtAttr(nl.IFLA_INFO_KIND, nl.NonZeroTerminated("vxlan"))
-	info.AddRtAttr(nl.IFLA_INFO_DATA, nil).AddRtAttr(nl.IFLA_VXLAN_TOS, nl.Uint8Attr(uncachedTOS))
-	req.AddData(info)
-	return ns.Do(func() error {
-		_, err := req.Execute(unix.NETLINK_ROUTE, 0)
-		return err
-	})
-}
 
 // tunnelPort are the flags of a VXLAN port. It receives no unicast frames for unknown addresses.
 var tunnelPort = []netns.PortFlag{

@@ -1,7 +1,6 @@
 package firewall
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 
@@ -11,11 +10,6 @@ import (
 	"weave.example/weave/runtime/netlink/netns"
 	"weave.example/weave/runtime/netlink/nft"
 )
-
-// EndRedirect removes the tables by which earlier releases redirected a container's DNS queries.
-func EndRedirect(ns *netns.NS) error {
-	return errors.Join(nft.Remove(ns, nft.Table{Family: nft.FamilyIPv4, Name: "weave-names"}), nft.Remove(ns, nft.Table{Family: nft.FamilyIPv4, Name: "weave-relay"}))
-}
 
 // virtualTable, in a container's namespace, sends connections to virtual addresses to their targets:
 //

@@ -146,8 +146,7 @@ func (fw *Firewall) ResetRules() {
 			fw.log.Debug("cannot take the bridge out of firewalld's zone", "err", err)
 		}
 	}
-	_ = nft.Remove(fw.ns, fw.observerTable())         // a daemon that crashed may have left it
-	_ = nft.Remove(fw.ns, fw.observerTable().Owned()) // and one of an earlier release this one, before Linux 5.12
+	_ = nft.Remove(fw.ns, fw.observerTable()) // a daemon that crashed may have left it
 	clear(fw.guards)
 	err := errors.Join(fw.policy.set(nil), fw.writeGuards())
 	for _, name := range PodPolicies {

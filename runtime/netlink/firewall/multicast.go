@@ -46,7 +46,6 @@ var clampTable = nft.Table{Family: nft.FamilyIPv6, Name: "weave"}
 
 const (
 	filterChain, clampChain = "multicast", "clamp"
-	formerClampChain        = "mss" // of earlier releases; a keyword of nft 0.9.8
 
 	ipProtocol         = 9                // offset of the protocol in the IPv4 header (RFC 791, section 3.1)
 	headers4, headers6 = 20 + 20, 40 + 20 // bytes of the IP and TCP headers
@@ -195,10 +194,6 @@ func clamp6(conn *nft.Conn, on bool, mtu int) error {
 	b := clampTable.Batch()
 	if on && mtu >= minClampMTU {
 		replaceInputChain(b, clampChain, clampRule(mtu-headers6))
-		if former, _ := conn.Rules(clampTable, formerClampChain); len(former) > 0 {
-			b.FlushChain(formerClampChain)
-			b.DelChain(formerClampChain)
-		}
 	} else {
 		b.DropTable()
 	}

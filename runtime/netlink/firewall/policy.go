@@ -63,7 +63,7 @@ func (t *policyTable) intact() (bool, error) {
 	return t.original()
 }
 
-// original reports whether the table is neither a copy nor from release 0.4.0 or earlier.
+// original reports whether the table is no copy from a saved ruleset.
 func (t *policyTable) original() (bool, error) {
 	conn, err := nft.Open(t.fw.ns)
 	if err != nil {
@@ -268,7 +268,6 @@ func (t *policyTable) rebuild() error {
 		t.denials = nil
 	} else if original, _ := t.original(); !original {
 		seen.Sets = slices.DeleteFunc(seen.Sets, isDynamic) // a copy has missed connections, see beginTracking
-		defer t.adoptFlows()
 	}
 	if err = t.writeSupported(seen, false); err == nil || !seen.Exists {
 		return err
@@ -277,30 +276,6 @@ func (t *policyTable) rebuild() error {
 		t.log.Warn("the policy's table was changed by another program; replacing it and forgetting its flows", "err", err)
 	}
 	return t.writeSupported(nft.Contents{}, true)
-}
-
-// adoptFlows adds the tracked flows again as expire does, so that those of earlier releases load from a saved ruleset. After a failure,
-// flows stay as they are.
-func (t *policyTable) adoptFlows() {
-	conn, err := nft.Open(t.fw.ns)
-	if err != nil {
-		return
-	}
-	defer conn.Close()
-	for _, f := range families {
-		list, _ := conn.ElementCounters(t.table(), f.set("flows"))
-		list = slices.DeleteFunc(list, func(e nft.CountedElement) bool { return e.Expires <= flowSynSent }) // they may be gone soon
-		for some := range slices.Chunk(list, 500) {
-			b := t.table().Batch()
-			for _, e := range some {
-				b.DelElements(f.set("flows"), nft.Element{Key: e.Key})
-				b.AddElements(f.set("flows"), nft.Element{Key: e.Key, Timeout: flowTCP, Expires: e.Expires})
-			}
-			if err := t.fw.commit(b); err != nil {
-				t.log.Debug("cannot adopt the policy's flows", "err", err)
-			}
-		}
-	}
 }
 
 // writeSupported writes the whole table. If the kernel refuses it, it retries without maps of ranges, the module

@@ -37,8 +37,7 @@ const (
 //		}
 //	}
 //
-// The table outlasts the daemon, so that no other server answers in its place. Earlier releases have the chains containers and host, with
-// another priority. Their saved rules would not load over chains of those names.
+// The table outlasts the daemon, so that no other server answers in its place.
 func (fw *Firewall) redirectTable() nft.Table {
 	return nft.Table{Family: nft.FamilyIPv4, Name: fw.bridge + "-service"}
 }

@@ -95,22 +95,15 @@ func filters(ns *netns.NS, index int, parent uint32) []vnl.Filter {
 	return list
 }
 
-// RemoveFilters removes the tc filters that were the cache of release 0.3.0. It also removes their qdisc from a container's port unless
-// another program uses it. A VXLAN device keeps the qdisc, because it would drop the frames of all containers during the change.
-func RemoveFilters(ns *netns.NS) error {
-	qdiscs, err := ingressQdiscs(ns)
+// HasFilter reports whether an interface has the cache as a tc filter. A Cache has no control over such a filter.
+func HasFilter(ns *netns.NS) bool {
+	qdiscs, _ := ingressQdiscs(ns) // a kernel that cannot list them has none
 	for _, q := range qdiscs {
-		index := q.Attrs().LinkIndex
-		all := slices.Concat(filters(ns, index, vnl.HANDLE_MIN_INGRESS), filters(ns, index, vnl.HANDLE_MIN_EGRESS))
-		removed := 0
-		for _, f := range all {
-			if b, ok := f.(*vnl.BpfFilter); ok && b.Name == "weave" && q.Type() == "clsact" {
-				removed, err = removed+1, errors.Join(err, ns.FilterDel(&vnl.GenericFilter{FilterAttrs: b.FilterAttrs, FilterType: b.Type()}))
+		for _, f := range filters(ns, q.Attrs().LinkIndex, vnl.HANDLE_MIN_INGRESS) {
+			if b, ok := f.(*vnl.BpfFilter); ok && b.Name == "weave" {
+				return true
 			}
 		}
-		if port, failed := ns.LinkByIndex(index); failed == nil && port.Type() == "veth" && removed > 0 && removed == len(all) {
-			err = errors.Join(err, ns.QdiscDel(q))
-		}
 	}
-	return err
+	return false
 }

@@ -100,7 +100,7 @@ func New(files []*os.File) (*Queue, error) {
 	if len(files) < 3 {
 		return nil, fmt.Errorf("a queue of queries has three files or more, not %d", len(files))
 	}
-	if err := control(files[1], makeRoom); err != nil { // here, because an earlier release may have opened the files
+	if err := control(files[1], makeRoom); err != nil {
 		return nil, err
 	}
 	return &Queue{owner: files[0], file: files[1], answers: files[2:], buf: make([]byte, 2*maxQuery)}, files[1].SetReadDeadline(time.Time{})

@@ -54,9 +54,6 @@ func (q *Queue) Watch() error {
 	b.InsertRule("output", 0, "", nft.DestPort(port), nft.Jump(watchChain))
 	b.Append(watchRules())
 	err := nft.CommitAs(q.owner, b)
-	if errors.Is(err, unix.ENOENT) {
-		err = q.takeOver(b)
-	}
 	if errors.Is(err, unix.EEXIST) { // an earlier reader has watched
 		err = nft.CommitAs(q.owner, watchRules())
 	}
@@ -74,42 +71,10 @@ func (q *Queue) Rewatch() error {
 	return nil
 }
 
-// Resume is like Watch for files whose earlier reader has watched them with this release's rules. It needs no transaction.
+// Resume is like Watch for files whose earlier reader has watched them with the same rules. It needs no transaction.
 func (q *Queue) Resume() {
 	q.watched = true
 	q.sign() // that reader may have ended between a Read and its sign
-}
-
-// takeOver replaces the table of release 0.4.0, whose name keeps a saved ruleset from loading. watch completes the new table.
-func (q *Queue) takeOver(watch *nft.Batch) error {
-	old := nft.Table{Family: table.Family, Name: TablePrefix}
-	err := withQueue(func(queue nft.Expr) error {
-		b, flush := table.Batch(), old.Batch()
-		flush.FlushTable()
-		b.AddOwnedTable()
-		for _, part := range []*nft.Batch{queueRules(queue), watch, flush} {
-			b.Append(part)
-		}
-		return nft.CommitAs(q.owner, b)
-	})
-	if err == nil {
-		time.AfterFunc(patience, func() { // not at once, because the kernel drops the waiting queries with the table's hook
-			b := old.Batch()
-			b.DelTable()
-			_ = nft.CommitAs(q.owner, b) // fails only once the files are closed
-		})
-	}
-	return err
-}
-
-// Unwatch undoes Watch, for a next reader that may not know of it.
-func (q *Queue) Unwatch() error {
-	if !q.watched {
-		return nil
-	}
-	b := table.Batch()
-	b.FlushChain(watchChain)
-	return nft.CommitAs(q.owner, b)
 }
 
 // sign tells the kernel soon that the queue is being read.

@@ -17,7 +17,7 @@ func TestWatch(t *testing.T) {
 	t.Parallel()
 	eachFamily(t, func(t *testing.T, ns *netns.NS, first *Queue, files []*os.File, server netip.AddrPort) {
 		q, err := New(files)
-		must(t, err, first.Watch(), first.Unwatch(), q.Watch())
+		must(t, err, first.Watch(), q.Watch())
 		var own, client *net.UDPConn
 		must(t, ns.Do(func() (err error) {
 			if own, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(server)); err == nil {
@@ -74,7 +74,7 @@ func TestRewatch(t *testing.T) {
 	t.Parallel()
 	eachFamily(t, func(t *testing.T, _ *netns.NS, first *Queue, files []*os.File, _ netip.AddrPort) {
 		next, err := New(files)
-		must(t, err, first.Rewatch(), first.Unwatch(), next.Rewatch())
+		must(t, err, first.Rewatch(), next.Rewatch())
 		if !first.watched || !next.watched {
 			t.Errorf("the first reader watches: %v; the next one: %v", first.watched, next.watched)
 		}
