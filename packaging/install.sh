@@ -61,6 +61,9 @@ step() { # name, argument
 }
 
 install_all() {
+  if [ -z "$destdir" ] && timeout 5 "$program" report -f '{{.Version}}' 2>/dev/null | grep -q '^0\.[1-5]\.'; then
+    refuse "the running daemon is older than 0.6.0: upgrade through 0.6.0, or run 'weave stop', reboot, and install again"
+  fi
   files | while read -r mode from to; do
     mkdir -p "$destdir$(dirname "$to")"
     if [ "$mode" = link ]; then

@@ -6,25 +6,13 @@ if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
 fi
 
-# undivert ends the diversions of preinstall.sh.
-undivert() { # --rename or --no-rename
-  dpkg-divert --quiet --package weave --remove "$1" --divert /usr/bin/weave.texlive /usr/bin/weave
-  dpkg-divert --quiet --package weave --remove "$1" --divert /usr/share/man/man1/weave.texlive.1.gz /usr/share/man/man1/weave.1.gz
-}
-if [ "${DPKG_MAINTSCRIPT_PACKAGE:-}" = weave ]; then
-  case "$1" in
-    remove | abort-install | disappear) undivert --rename ;;
-    upgrade | abort-upgrade) # $2 is the version that stays. Those before 0.4.0 would never end the diversions, so they keep only needed ones.
-      if dpkg --compare-versions "$2" lt 0.4.0 && [ ! -e /usr/bin/weave.texlive ]; then
-        undivert --no-rename
-      fi
-      # Before 0.5.0 weave.conf was a conffile, and dpkg asks about a copy that it did not install.
-      if dpkg --compare-versions "$2" lt 0.5.0 && [ "$1" = upgrade ] && cmp -s /usr/share/weave/weave.conf /etc/weave/weave.conf; then
-        rm /etc/weave/weave.conf
-      fi
-      ;;
-  esac
-fi
+# End the diversions of preinstall.sh.
+case "${DPKG_MAINTSCRIPT_PACKAGE:-},$1" in
+  weave,remove | weave,abort-install | weave,disappear)
+    dpkg-divert --quiet --package weave --remove --rename --divert /usr/bin/weave.texlive /usr/bin/weave
+    dpkg-divert --quiet --package weave --remove --rename --divert /usr/share/man/man1/weave.texlive.1.gz /usr/share/man/man1/weave.1.gz
+    ;;
+esac
 
 case "$1" in
   remove | purge | 0) ;;

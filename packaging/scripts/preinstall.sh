@@ -12,6 +12,12 @@ case "$1" in
       exit 1
     fi
     ;;
+  upgrade | 2) # postinstall.sh would restart the daemon
+    if timeout 5 "$weave" report -f '{{.Version}}' 2>/dev/null | grep -q '^0\.[1-5]\.'; then
+      echo "the running daemon is older than 0.6.0: upgrade through 0.6.0, or run 'weave stop', reboot, and install again" >&2
+      exit 1
+    fi
+    ;;
 esac
 
 # texlive-binaries has a program and a manual page that are also named weave. The diversions move them to weave.texlive, whichever
