@@ -19,9 +19,9 @@ import (
 	"weave.example/weave/internal/tool/lab"
 )
 
-// testdata/promises.txt lists the interface of the releases 0.1.0 to 0.6.0, one item per line, in the format of the functions below.
-// No line may be removed; new items are added with the release that has them. Package node checks the routes, and netns-tests checks the
-// metrics against a running daemon.
+// testdata/promises.txt lists what users may rely on, one item per line, in the format of the functions below. What only weave's own
+// programs use is not among that. New items are added with the release that has them. Package node checks the routes, and netns-tests
+// checks the metrics against a running daemon.
 
 func TestPromises(t *testing.T) {
 	t.Parallel()
