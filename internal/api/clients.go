@@ -17,8 +17,7 @@ var (
 	DisableClient = Op[ClientName, None]{Route: "POST /client/disable"}
 	// EnableClient admits a disabled or expired client again.
 	EnableClient = Op[EnableRequest, None]{Route: "POST /client/enable"}
-	// GrantNetworks is like EnableClient, and replaces the client's networks. It has its own route, because earlier releases would ignore
-	// the field.
+	// GrantNetworks is like EnableClient, and replaces the client's networks.
 	GrantNetworks = Op[GrantRequest, ClientGrant]{Route: "POST /client/networks"}
 	// ListClients returns all clients, sorted by name.
 	ListClients = Op[None, []ClientStatus]{Route: "GET /client"}

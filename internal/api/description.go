@@ -165,22 +165,6 @@ func (d *Description) Report() Report {
 	return r
 }
 
-// AllProblems returns Problems. For the report of an earlier release, which lacks them, it returns those that have fields of their own.
-func (r Report) AllProblems() []Problem {
-	if r.Problems != nil {
-		return r.Problems
-	}
-	var d Description
-	d.AddProblems(ProblemClone, r.Router.CloneOf)
-	d.AddProblems(ProblemPassword, r.Router.PasswordWarnings...)
-	d.AddProblems(ProblemInterference, r.Router.Interference)
-	d.AddProblems(ProblemDisk, r.DiskFault)
-	if r.IPAM != nil {
-		d.AddSpace(r.IPAM)
-	}
-	return d.Problems
-}
-
 // AddSpace sets IPAM and adds its problems.
 func (d *Description) AddSpace(i *IPAM) {
 	d.IPAM = i

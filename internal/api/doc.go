@@ -5,5 +5,5 @@
 //
 // A [Description] is what a host knows about itself. The status, the [Report], the [Survey] and the metrics of health are derived from it.
 //
-// Other releases and users' scripts read the JSON form of these types, so a field never changes its name or meaning.
+// Other hosts and users' scripts read the JSON form of these types, so a field never changes its name or meaning.
 package api

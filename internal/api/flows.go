@@ -63,7 +63,7 @@ type SeenFlow struct {
 	// "" without a policy. It may belong to a policy that has been replaced since.
 	Rule string `json:",omitempty"`
 	Line int    `json:",omitempty"` // of a PolicyRule
-	// Outdated marks a denial, real or audited, to which the present policy would give another verdict. Earlier releases never set it.
+	// Outdated marks a denial, real or audited, to which the present policy would give another verdict.
 	Outdated bool `json:",omitempty"`
 }
 

@@ -133,7 +133,7 @@ func (s Survey) Findings() (list []Finding) {
 		for i, text := range h.ownProblems() {
 			id := fmt.Sprintf("host %s %06d", h.Name, i)
 			if at := slices.Index(h.Problems, text); at >= 0 && at < len(h.ProblemKinds) {
-				if kind := h.ProblemKinds[at]; kind != ProblemPolicy || !strings.Contains(text, "; ") { // since 0.6.0 that has its own remedy
+				if kind := h.ProblemKinds[at]; kind != ProblemPolicy || !strings.Contains(text, "; ") { // some of those have their own remedy
 					text += remedies[kind]
 				}
 				if h.ProblemKinds[at] == ProblemDuplicate { // each host words it from its own side

@@ -12,8 +12,7 @@ import (
 var (
 	// AddService adds a service. It warns about targets that are unreachable at present.
 	AddService = Op[PortService, Warnings]{Route: "POST /service"}
-	// AddProxiedService is like AddService for an export with the PROXY protocol. It has its own route so that an earlier release refuses
-	// the request. That would ignore a parameter, and serve the port without the header.
+	// AddProxiedService is like AddService for an export with the PROXY protocol.
 	AddProxiedService = Op[ProxiedService, Warnings]{Route: "POST /service/proxied"}
 	// BindService replaces a service's targets. Existing connections are kept, and so is its use of the PROXY protocol.
 	BindService = Op[PortService, Warnings]{Route: "PUT /service"}

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Users write containers and ports in several ways, and every verb accepts all of them. Each request has one way, which daemons of earlier
-// releases understand too. The functions here convert to it. They leave other text unchanged, so that the request's own check reports it.
+// Users write containers and ports in several ways, and every verb accepts all of them. Each request has one way, and the
+// functions here convert to it. They leave other text unchanged, so that the request's own check reports it.
 
 var (
 	portPattern     = regexp.MustCompile(`^(?:([0-9]{1,5})(?:/(tcp|udp|sctp))?|(tcp|udp|sctp)/([0-9]{1,5}))$`)

@@ -67,7 +67,7 @@ type Host struct {
 	Version  string   `json:",omitempty"`
 	Rootless bool     `json:",omitempty"`
 	Problems []string `json:",omitempty"` // of the host itself; links, networks and services have their own
-	// ProblemKinds has the kind of each of Problems. Earlier releases send none.
+	// ProblemKinds has the kind of each of Problems.
 	ProblemKinds []ProblemKind `json:",omitempty"`
 
 	// Ephemeral is set for a host that is expected to vanish. It is no problem if it is Down.
@@ -98,7 +98,7 @@ type Rate struct {
 type Interface struct {
 	ID        string // of the container or namespace: the owner ID of its addresses and names
 	Name      string // the engine's name for it, or else its namespace's, or a registered one
-	Service   string `json:",omitempty"` // as in FlowEnd; "" from earlier releases
+	Service   string `json:",omitempty"` // as in FlowEnd
 	Network   string // a SurveyNetwork's name
 	Segment   uint16 `json:",omitempty"` // that network's number
 	MAC       string
@@ -106,7 +106,7 @@ type Interface struct {
 	Rate      Rate           // Sent is what the container sends
 	// Health is "starting", "unhealthy", "paused" or "stopping". It is "" for a container that is healthy or has no health check.
 	Health string `json:",omitempty"`
-	// Healthy is set if the container has a health check and passes it. Earlier releases never set it.
+	// Healthy is set if the container has a health check and passes it.
 	Healthy bool `json:",omitempty"`
 }
 

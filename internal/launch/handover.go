@@ -79,7 +79,7 @@ func (h *Host) startUnit(ctx context.Context, opts Options, instance string, sav
 		ctx = context.WithoutCancel(ctx)
 		_ = RunJob(ctx, "stop", Alone, daemonUnit) // the launch's own error says more than these
 		_ = RunJob(ctx, "reset-failed", daemonUnit)
-		_ = fileutil.Remove(h.Dirs.environmentPath(), h.Dirs.failedPath())
+		_ = fileutil.Remove(h.Dirs.environmentPath())
 		if opts.Unit.isNew {
 			_ = removeUnits(ctx)
 		}

@@ -215,7 +215,7 @@ func thisMachine() (m machine, kind int) {
 	return m, kind
 }
 
-// An origin is what a state directory without a claim tells about its machine. Releases up to 0.3.0 wrote no claims.
+// An origin is what a state directory without a claim tells about its machine.
 type origin struct {
 	macs        []string // of the interfaces that had addresses, virtual ones too
 	otherSystem bool     // the machine ID differs from this machine's

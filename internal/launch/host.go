@@ -48,6 +48,20 @@ func (h *Host) Running(ctx context.Context) bool {
 	return err == nil
 }
 
+// versionTimeout limits how long a daemon that hangs can delay a command.
+const versionTimeout = time.Second
+
+// RefuseOutdated fails if the running daemon is older than api.OldestVersion. Such a daemon may ignore parts of a request.
+func (h *Host) RefuseOutdated(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
+	version, _ := h.Client().Version(ctx) // the command's own request reports a failure
+	if api.IsOutdated(version) {
+		return api.Outdated("the running daemon, " + version + ",")
+	}
+	return nil
+}
+
 // answers reports whether the daemon with the given instance ID is ready.
 func (h *Host) answers(ctx context.Context, instance string) bool {
 	running, err := client.Get(ctx, h.Client(), api.GetInstance)

@@ -107,7 +107,7 @@ func TestDaemonRun(t *testing.T) {
 	check(d.ownRun(), true)
 	end()
 	check(d.Run, true)
-	defer hold(d.lockPath(), "")() // an earlier release writes no path into the lock file
+	defer hold(d.lockPath(), "")() // the lock file has no path, as on a full disk
 	check(d.Run, true)
 	defer hold(d.stateLockPath(), "/run/of/boot")()
 	check("/run/of/boot", false)

@@ -24,7 +24,7 @@ func TestHandover(t *testing.T) {
 	}
 }
 
-// The value of a switch after a space is a peer. It gets a warning and no error, because earlier releases launch with it.
+// The value of a switch after a space is a peer. It gets a warning and no error, because scripts may launch with it.
 func TestValueOfSwitchAsPeer(t *testing.T) {
 	peers := []string{"192.0.2.1", "false"}
 	const want = "false counts as a peer: a switch takes its value after =, as in --no-dns=false"

@@ -92,10 +92,9 @@ func (h *Host) RemoveFiles() error {
 		}
 		defer lock.Close()
 	}
-	// A current daemon releases the shim during its reset, but an older one does not.
-	released := shim.Release(h.Dirs.State)
+	released := shim.Release(h.Dirs.State)       // no daemon may have run to do it
 	d, own := h.Dirs, Dirs{Run: h.Dirs.ownRun()} // own is used by a launch without a login session
-	removed := fileutil.Remove(d.logPath(), d.logPath()+".1", d.portPath(), d.optionsPath(), d.markPath(), d.unsavedPath(), d.failedPath(),
+	removed := fileutil.Remove(d.logPath(), d.logPath()+".1", d.portPath(), d.optionsPath(), d.markPath(), d.unsavedPath(),
 		d.handoverLockPath(), d.lockPath(), d.stateLockPath(), own.lockPath())
 	removed = errors.Join(removed, discovery.Remove(config.Paths{Run: d.Run}.Discovery()), discovery.Remove(config.Paths{Run: own.Run}.Discovery()))
 	_ = os.Remove(own.Run) // fails if it holds other files
@@ -137,8 +136,7 @@ func (h *Host) resetDocker(ctx context.Context) {
 	h.Warn("to remove the containers and the network: %s", remedy)
 }
 
-// dockerNote returns the Docker in which the daemon created networks. Earlier releases wrote no note, so the defaults are assumed for the
-// host's main daemon.
+// dockerNote returns the Docker in which the daemon created networks. Without a note, the defaults are assumed for the host's main daemon.
 func (h *Host) dockerNote(path string) (note config.DockerNote, ok bool) {
 	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &note) == nil {
 		return note, true

@@ -23,7 +23,7 @@ type Saved struct {
 	Config   string        `json:",omitempty"` // the configuration file, which --resume reads again
 	File     []SavedOption `json:",omitempty"` // from that file, in case it is gone
 
-	// Implied is set if the launch reads the unit's file, whether or not that exists. Releases before 0.5.0 did not read it.
+	// Implied is set if the launch reads the unit's file, whether or not that exists.
 	Implied bool `json:",omitempty"`
 	// Chosen lists what the command line gave in place of that file: "peers", "secret" or both.
 	Chosen []string `json:",omitempty"`

@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/internal/util/fileutil"
 )
 
-// The options that an earlier release saved are written back unchanged, as it needs them after a downgrade.
+// The options that an earlier release saved are written back unchanged.
 func TestOptionsOfEarlierRelease(t *testing.T) {
 	for _, file := range []string{
 		"f51679de/weave.options",

@@ -54,7 +54,6 @@ func (h *Host) StopUntilBoot(ctx context.Context) (bool, error) {
 // stopWith stops the unit and the daemon. It calls then once systemd will not restart the daemon, and again after the daemon, which may
 // have saved its launch meanwhile.
 func (h *Host) stopWith(ctx context.Context, then func()) (bool, error) {
-	h.AdoptLaunch()
 	unit := h.stopUnit(ctx)
 	then()
 	running, err := h.EnsureStopped(ctx)
@@ -81,6 +80,14 @@ func (h *Host) EnsureStopped(ctx context.Context) (bool, error) {
 		awaitExit(ctx, supervisor)
 	}
 	return running, err
+}
+
+// supervisorPID returns the PID of the running daemon's supervisor, or 0.
+func (h *Host) supervisorPID() int {
+	if pids, _ := h.Dirs.Holders(); len(pids) == 2 {
+		return pids[0]
+	}
+	return 0
 }
 
 // awaitExit waits for the end of a supervisor that has released its locks. pid may be 0.

@@ -37,9 +37,8 @@ const EnvUnmarked = "WEAVE_LAUNCH_UNMARKED"
 
 const (
 	systemctlTimeout = 5 * time.Second
-	// A unit that fails twice within failureMemory restarts after failurePause.
-	failureMemory = 10 * time.Second
-	failurePause  = 2 * time.Second
+	// failurePause is how long a unit that keeps failing waits before it restarts.
+	failurePause = 2 * time.Second
 	// hostTimeout is how long a service waits for the address of --host. It is less than the 90 s that systemd allows a start.
 	hostTimeout = time.Minute
 	// startTimeout is how long a container waits for a daemon that is coming. It is less than those 90 s too.
@@ -75,27 +74,15 @@ func (d Dirs) patience() time.Duration {
 	return bootTimeout
 }
 
-// DueAfterUpgrade adopts the running launch. It reports whether that launch is marked and runs a program that has been replaced.
-func (h *Host) DueAfterUpgrade() bool {
-	h.AdoptLaunch()
-	return h.Dirs.Marked() && isReplaced(h.supervisorPID())
-}
+// DueAfterUpgrade reports whether the running launch is marked and runs a program that has been replaced.
+func (h *Host) DueAfterUpgrade() bool { return h.Dirs.Marked() && isReplaced(h.supervisorPID()) }
 
-// BackOff delays the restart of a unit of release 0.5.0 if the last failure was recent. Later units do that without this program.
-func (h *Host) BackOff(ctx context.Context) error {
-	if os.Getenv("SERVICE_RESULT") == "success" {
-		return nil
-	}
-	last, err := os.Stat(h.Dirs.failedPath())
-	recent := err == nil && time.Since(last.ModTime()) < failureMemory
-	if err = cmp.Or(h.Dirs.Prepare(), os.WriteFile(h.Dirs.failedPath(), []byte("\n"), 0o600)); recent || err != nil {
-		wait.Sleep(ctx, failurePause)
-	}
-	return err
+// isReplaced reports whether this program has been installed in place of the one that a process runs.
+func isReplaced(pid int) bool {
+	self, err := fileutil.Program()
+	theirs, _ := os.Readlink(filepath.Join("/proc", strconv.Itoa(pid), "exe"))
+	return err == nil && theirs == self+" (deleted)"
 }
-
-// failedPath returns the file whose time is that of the unit's last failure.
-func (d Dirs) failedPath() string { return filepath.Join(d.Run, "weave.failed") }
 
 func hasSystemd() bool { return fileutil.IsDir("/run/systemd/system") }
 

@@ -28,7 +28,7 @@ type record struct {
 }
 
 // An unsaved is the file in the run directory. It counts only for the state that it was written for: another state directory may get this
-// run directory, and an earlier release may save another launch.
+// run directory, and a process with another run directory may save another launch.
 type unsaved struct {
 	record
 	State    string

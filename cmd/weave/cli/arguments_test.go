@@ -118,7 +118,7 @@ func TestCommandKeepsControl(t *testing.T) {
 	}
 }
 
-// The value of a switch after a space is a peer, because earlier releases launch with it.
+// The value of a switch after a space is a peer, because scripts may launch with it.
 func TestValueOfSwitchIsAccepted(t *testing.T) {
 	if err := checkPeers([]string{"192.0.2.1", "false"}, false); err != nil {
 		t.Error(err)

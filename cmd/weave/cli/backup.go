@@ -68,10 +68,7 @@ func (inv *invocation) backup(c *cli.Context) error {
 
 func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 	err := inv.Client().Backup(ctx, w)
-	switch {
-	case launch.IsAbsent(err):
-		return console.Exit(console.CodeNotFound, "the running daemon is too old to make backups: run 'weave stop', then try again")
-	case !errors.Is(err, client.ErrNotRunning), !inv.Dirs.Launched():
+	if !errors.Is(err, client.ErrNotRunning) || !inv.Dirs.Launched() {
 		return err
 	}
 	return node.Backup(inv.Dirs.State, w)
@@ -102,9 +99,7 @@ func (inv *invocation) restore(c *cli.Context) error {
 		inv.Say("'weave launch --resume' starts weave with this state.")
 		return nil
 	}
-	if err := client.Do(c.Context, inv.Client(), api.Restart, api.None{}); launch.IsAbsent(err) {
-		return errors.New("the running daemon is too old to load a backup: run 'weave stop', then launch this version, which loads it")
-	} else if err != nil {
+	if err := client.Do(c.Context, inv.Client(), api.Restart, api.None{}); err != nil {
 		return err
 	}
 	return inv.awaitRestored(c.Context, incarnation(before))

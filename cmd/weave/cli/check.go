@@ -159,7 +159,7 @@ func (inv *invocation) asked(c *cli.Context) (check.Options, error) {
 		}
 		last := failedAttempt(report, host, h.Port)
 		h.Refusal = last.Refusal
-		h.Target = slices.Contains(report.Router.Targets, name) && (last.Info == "" || last.Error != "") // earlier releases report no refusals
+		h.Target = slices.Contains(report.Router.Targets, name)
 		asked.Hosts = append(asked.Hosts, h)
 	}
 	return asked, nil

@@ -40,6 +40,9 @@ var removedVerbs = []string{
 	"stop-plugin",
 }
 
+// anyDaemonVerbs lists the commands that work beside an outdated daemon. So do the hidden ones, which engines and units run.
+var anyDaemonVerbs = []string{"stop", "version", "log", "lab"}
+
 // run executes the arguments after the program's name and returns the exit code.
 func (inv *invocation) run(ctx context.Context, args []string) int {
 	if len(args) > 0 && args[0] == "--local" { // made Weave Net's script run outside a container; it has no effect here
@@ -90,6 +93,11 @@ func (inv *invocation) dispatch(ctx context.Context, args []string) error {
 	}
 	if inv.Dirs, err = launch.FindDirs(); err != nil && verb != "lab" { // a lab has no directories
 		return err
+	}
+	if !v.Hidden && !slices.Contains(anyDaemonVerbs, v.Name) {
+		if err := inv.RefuseOutdated(ctx); err != nil {
+			return err
+		}
 	}
 	if v.Name == "launch" || v.Name == "join" || v.Name == "restore" { // these create state
 		if err := inv.ClaimState(); err != nil {

@@ -76,7 +76,7 @@ func (inv *invocation) listClients(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("json") { // with the indentation of earlier releases
+	if c.Bool("json") { // with the indentation of the report
 		fillLists(reflect.ValueOf(&list))
 		text, err := json.MarshalIndent(list, "", "    ")
 		return inv.Print(render.Visible(string(text))+"\n", err)

@@ -69,9 +69,6 @@ func (inv *invocation) addClient(c *cli.Context) (err error) {
 		return err
 	}
 	text, err := file.render(cfg)
-	if len(req.Networks) > 0 && len(cfg.Networks) == 0 { // it has put the client into the default network
-		err = errors.New("the running daemon is older than this program and ignores --network: restart it with 'weave restart'")
-	}
 	if err == nil {
 		err = inv.writeClientFile(text, image)
 	}

@@ -203,7 +203,7 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 	}
 	var cluster *api.Cluster
 	if q.Label == "" {
-		if cluster, err = inv.cluster(c.Context); err != nil { // rather now than after the watch
+		if cluster, err = client.Get(c.Context, inv.Client(), api.GetCluster); err != nil { // rather now than after the watch
 			return err
 		}
 	}
@@ -218,7 +218,7 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 		return err
 	}
 	if !listed {
-		notes = append(notes, "groups may match other services too, because the daemon did not list the containers; if 'weave version' shows an older one, restart it")
+		notes = append(notes, "groups may match other services too, because the daemon did not list the containers")
 		inv.Warn("%s", notes[len(notes)-1])
 	}
 	took := min(time.Since(began).Round(time.Second), q.For)
@@ -235,7 +235,7 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 		comments[0] += " Try it with 'weave policy set --audit FILE'."
 		text, warnings = suggest.Policy(list, known, comments)
 	} else {
-		if now, _ := inv.cluster(context.WithoutCancel(c.Context)); now != nil { // otherwise new pods are left out, with a warning
+		if now, _ := client.Get(context.WithoutCancel(c.Context), inv.Client(), api.GetCluster); now != nil { // otherwise new pods are left out, with a warning
 			cluster = now
 		}
 		comments[0] += " Read it, and then run 'kubectl apply -f FILE'."
@@ -248,15 +248,6 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 		return fmt.Errorf("no workload had traffic for a NetworkPolicy in %v; use your applications while weave watches, or give a longer --for", took)
 	}
 	return inv.Print(text, nil)
-}
-
-// cluster returns the daemon's Kubernetes cluster, or nil if it is in none.
-func (inv *invocation) cluster(ctx context.Context) (*api.Cluster, error) {
-	c, err := client.Get(ctx, inv.Client(), api.GetCluster)
-	if api.KindOf(err) == api.KindUnsupported { // by a daemon of an earlier release
-		return nil, nil
-	}
-	return c, err
 }
 
 // gatherEnds collects the ends that the daemon knows until finish is called. That reports whether the daemon has ever answered.

@@ -80,14 +80,6 @@ func networkFlag() cli.Flag {
 	return &cli.StringFlag{Name: "network", Usage: "look only in the network with this `name`"}
 }
 
-// checkNetworks fails if the command has an option that the daemon of an earlier release would ignore.
-func (inv *invocation) checkNetworks(c *cli.Context) (err error) {
-	if c.IsSet("network") || c.IsSet("outside") {
-		_, err = client.Get(c.Context, inv.Client(), api.ListJoined)
-	}
-	return err
-}
-
 const dialHelp = "web@host2 is the container web of that host. web:80 is the same as web 80."
 
 // exposeRequest returns the request of expose or hide. All arguments must be addresses.
@@ -130,9 +122,6 @@ func publishAdvice(verb, arg string) string {
 
 func (inv *invocation) expose(c *cli.Context) error {
 	q, err := exposeRequest(c)
-	if err == nil {
-		err = inv.checkNetworks(c)
-	}
 	if err != nil {
 		return err
 	}
@@ -182,9 +171,6 @@ func exposedWithoutRoot(q api.ExposeRequest) string {
 
 func (inv *invocation) hide(c *cli.Context) error {
 	q, err := exposeRequest(c)
-	if err == nil {
-		err = inv.checkNetworks(c)
-	}
 	if err != nil {
 		return err
 	}
@@ -229,12 +215,14 @@ func (inv *invocation) listServices(c *cli.Context) error {
 			return err
 		}
 	}
-	return callList(inv, c, api.ListServices, api.None{}, func(reply api.ServiceList) error {
-		list := slices.DeleteFunc(reply.Targets, func(t api.ServiceTarget) bool {
-			return network != "" && cmp.Or(t.Network, api.DefaultNetwork) != network
-		})
-		return printList(inv, c, list, render.Services(list, inv.form()))
+	reply, err := client.Get(c.Context, inv.Client(), api.ListServices)
+	if err != nil {
+		return err
+	}
+	list := slices.DeleteFunc(reply.Targets, func(t api.ServiceTarget) bool {
+		return network != "" && cmp.Or(t.Network, api.DefaultNetwork) != network
 	})
+	return printList(inv, c, list, render.Services(list, inv.form()))
 }
 
 // setService adds an export or an import, or binds one. The daemon tells them apart by their first argument: only an import has a name.
@@ -258,9 +246,6 @@ func (inv *invocation) setService(c *cli.Context) error {
 			return misused(c.Command, fmt.Sprintf("the service %s uses %s and its target %s uses %s; give both the same protocol", id, id.Proto, text, proto))
 		}
 		service.Targets = append(service.Targets, target)
-	}
-	if err := inv.checkNetworks(c); err != nil {
-		return err
 	}
 	if c.Bool("proxy-protocol") {
 		err = client.Do(c.Context, inv.Client(), api.AddProxiedService, api.ProxiedService{PortService: service})
@@ -289,9 +274,6 @@ func (inv *invocation) hostProxy(c *cli.Context) error {
 		q.At = strings.TrimSuffix(api.ProtocolLast(c.Args().First()), "/tcp")
 	default:
 		q.OrNext = true
-	}
-	if err := inv.checkNetworks(c); err != nil {
-		return err
 	}
 	text, err := client.Text(c.Context, inv.Client(), api.SetHostProxy, q)
 	if q.At == "" {

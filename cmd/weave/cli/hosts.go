@@ -77,7 +77,7 @@ func (inv *invocation) leave(c *cli.Context) error {
 		return fmt.Errorf(untold, "this host is cut off", "Wait until 'weave hosts' shows one that is up")
 	}
 	if len(told) > 0 {
-		inv.warnOfTraces(c.Context, list, list.Hosts[0])
+		inv.warnOfTraces(c.Context, list.Hosts[0])
 	}
 	if err := inv.resetHost(c.Context, api.ResetRequest{Leave: true}, force); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (inv *invocation) remove(c *cli.Context) error {
 		if err := inv.removeHost(c, h); err != nil {
 			return err
 		}
-		inv.warnOfTraces(c.Context, list, h)
+		inv.warnOfTraces(c.Context, h)
 	}
 	if inv.lacksPassword(c.Context) {
 		return inv.Print("The network has no password, so any host can join it. 'weave invite' closes it.\n", nil)
@@ -177,11 +177,8 @@ func namesOfRows(p api.HostPart) (names []string) {
 	return names
 }
 
-// warnOfTraces names what may keep dialling a host that goes: clients, and hosts of earlier releases.
-func (inv *invocation) warnOfTraces(ctx context.Context, list api.HostList, gone api.ListedHost) {
-	if earlier := otherHosts(list, func(h api.ListedHost) bool { return h.Earlier && h.Name != gone.Name }); len(earlier) > 0 {
-		inv.Warn("earlier releases keep their targets. If 'weave status targets' shows %s on %s, 'weave forget' it there", gone.Label(), api.Listed(earlier))
-	}
+// warnOfTraces names the clients that keep dialling a host that goes.
+func (inv *invocation) warnOfTraces(ctx context.Context, gone api.ListedHost) {
 	all, _ := client.Get(ctx, inv.Client(), api.ListClients) // only for the warning
 	var names []string
 	for _, one := range all {

@@ -20,7 +20,7 @@ func (inv *invocation) inviteVerb() *cli.Command {
 			&cli.BoolFlag{Name: "cancel", Usage: "withdraw this host's invitations"},
 		},
 		Description: "<address> is where the new host reaches this one. If the network has no password, this generates one.\n" +
-			"In a pipe the command is 'weave launch --join', which earlier releases know too.",
+			"In a pipe the command is 'weave launch --join'.",
 		Action: inv.invite,
 	}
 }
@@ -52,7 +52,7 @@ func (inv *invocation) invite(c *cli.Context) error {
 	if first {
 		inv.Say(firstPasswordNote)
 	}
-	command := "weave launch --join " // scripts take it apart, and earlier releases run it
+	command := "weave launch --join " // scripts take it apart
 	if inv.OnTerminal() {
 		command = "weave join "
 	}

@@ -86,7 +86,7 @@ func (inv *invocation) join(c *cli.Context) error {
 
 // stopToJoin stops the daemon, unless a launch with args would be refused or would cut this host off from another network.
 func (inv *invocation) stopToJoin(c *cli.Context, args []string) error {
-	list, _ := inv.listHosts(c.Context) // the daemon of an earlier release cannot tell
+	list, _ := inv.listHosts(c.Context) // a daemon that does not answer cannot tell
 	if list.Refused {
 		return errors.New("this host was removed from its network: run 'weave leave' first")
 	}
@@ -95,7 +95,6 @@ func (inv *invocation) stopToJoin(c *cli.Context, args []string) error {
 	if up := otherHosts(list, isUp); len(up) > 0 && len(otherHosts(list, invites)) == 0 && !c.Bool("force") {
 		return fmt.Errorf("this host is in a network with %s, and the invitation has the address of none of them: run 'weave leave' first, or use --force", api.Listed(up))
 	}
-	inv.AdoptLaunch()
 	if _, err := inv.InUnit(c.Context); err != nil {
 		return err
 	}
@@ -104,7 +103,7 @@ func (inv *invocation) stopToJoin(c *cli.Context, args []string) error {
 	if err := checker.asLaunch(c.Context, checker.checkOptions, args...); err != nil {
 		return err
 	}
-	// The launch compares too. It alone can for the daemon of an earlier release, and with options that change the result.
+	// The launch compares too. It alone can with options that change the result.
 	if !slices.ContainsFunc([]string{"force", "ipalloc-range", "ipalloc-default-subnet", "name", "host", configFlag}, c.IsSet) {
 		err := client.Do(c.Context, inv.Client(), api.CheckJoin, api.JoinRequest{Invitation: c.Args().First()})
 		if api.KindOf(err) == api.KindInvalid {
@@ -128,7 +127,7 @@ func (inv *invocation) concludeJoin(c *cli.Context) error {
 		return len(report.Router.Peers) > 1 && slices.ContainsFunc(report.Router.Connections, func(c api.Connection) bool { return c.State == api.StateEstablished })
 	})
 	if len(report.Router.Peers) < 2 {
-		return errors.New(render.Lines(api.Texts(report.AllProblems())) + "This host has the password, but no connection yet. It keeps trying")
+		return errors.New(render.Lines(api.Texts(report.Problems)) + "This host has the password, but no connection yet. It keeps trying")
 	}
 	list, err := inv.listHosts(c.Context)
 	if err != nil {
@@ -147,7 +146,7 @@ func (inv *invocation) concludeJoin(c *cli.Context) error {
 		inv.Warn("this host may lack networks of the others (%v): compare 'weave status networks' before you start containers", err)
 	}
 	report, _ = inv.Report(c.Context)
-	for _, p := range report.AllProblems() {
+	for _, p := range report.Problems {
 		if slices.Contains([]api.ProblemKind{api.ProblemDisagreement, api.ProblemDuplicate, api.ProblemSubnet, api.ProblemInterface}, p.Kind) {
 			inv.Warn("%s", p)
 		}

@@ -185,7 +185,7 @@ func (inv *invocation) checkRange(c *cli.Context, all config.Config) error {
 
 // hadDefaultRange reports whether weave has run here, and its last launch named no range.
 func (inv *invocation) hadDefaultRange() bool {
-	last, _ := inv.Dirs.LastLaunch() // early releases saved none
+	last, _ := inv.Dirs.LastLaunch() // unreadable options count as none
 	if last == nil {
 		return inv.Dirs.Launched()
 	}

@@ -62,19 +62,6 @@ func (inv *invocation) form() api.Form {
 	return api.FormText
 }
 
-// callList calls an operation and passes its reply to show. If the daemon is of a release that answers only with text, callList prints
-// that text instead, unless an option needs the data.
-func callList[Q, R any](inv *invocation, c *cli.Context, op api.Op[Q, R], request Q, show func(R) error) error {
-	reply, err := client.Call(c.Context, inv.Client(), op, request)
-	switch {
-	case err == nil:
-		return show(reply)
-	case api.KindOf(err) != api.KindUnsupported || c.Bool("json") || c.String("network") != "":
-		return err
-	}
-	return inv.Print(client.Text(c.Context, inv.quietClient(), op, request))
-}
-
 // quietClient returns a client that drops the daemon's warnings.
 func (inv *invocation) quietClient() *client.Client {
 	quiet := inv.Client()

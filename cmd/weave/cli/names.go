@@ -134,7 +134,7 @@ func (inv *invocation) nameServer(ctx context.Context) (netip.AddrPort, string, 
 
 // serverAndDomain returns one of the name server's addresses, and its domain.
 func (inv *invocation) serverAndDomain(ctx context.Context, address api.Op[api.None, netip.AddrPort]) (at netip.AddrPort, domain string, err error) {
-	// Ask for the domain first: every release has that route, so its absence means --no-dns.
+	// Ask for the domain first: the absence of that route means --no-dns.
 	if domain, err = client.Get(ctx, inv.Client(), api.GetDomain); err == nil {
 		at, err = client.Get(ctx, inv.Client(), address)
 	}

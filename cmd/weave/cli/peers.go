@@ -86,7 +86,7 @@ func (inv *invocation) takeOver(c *cli.Context, peer, name string) (string, erro
 // host as the user typed it, and name its peer name.
 func (inv *invocation) warnOfClients(ctx context.Context, peer, name string) {
 	all, err := client.Get(ctx, inv.Client(), api.ListClients)
-	if err != nil && !launch.IsAbsent(err) { // absent: the daemon's release has no clients
+	if err != nil {
 		inv.Warn("cannot list the clients that %s added (%v): see 'weave client list --json'", peer, err)
 	}
 	var commands strings.Builder

@@ -61,7 +61,11 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 		listing(&cli.Command{
 			Name: "status", Aliases: []string{"list", "ls"}, Usage: "show groups, rules and this host's counters",
 			Action: func(c *cli.Context) error {
-				return callList(inv, c, api.GetPolicyStatus, api.None{}, func(s api.PolicyStatus) error { return printList(inv, c, s, render.Policy(s)) })
+				s, err := client.Get(c.Context, inv.Client(), api.GetPolicyStatus)
+				if err != nil {
+					return err
+				}
+				return printList(inv, c, s, render.Policy(s))
 			},
 		}),
 		listing(&cli.Command{

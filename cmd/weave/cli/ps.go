@@ -10,7 +10,6 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/directory"
-	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/internal/view/render"
 )
@@ -41,29 +40,30 @@ func (inv *invocation) ps(c *cli.Context) error {
 	if inv.OnTerminal() {
 		q.Show = "names"
 	}
-	err := callList(inv, c, api.ListContainers, q, func(list api.ContainerList) error {
-		if network := c.String("network"); network != "" {
-			survey, err := inv.psSurvey(c)
-			if err != nil {
-				return err
-			}
-			list.Containers = slices.DeleteFunc(list.Containers, func(one api.Container) bool { return networkOf(survey.Hosts, one) != network })
-		}
-		if inv.OnTerminal() {
-			own, err := client.Get(c.Context, inv.Client(), api.GetHost)
-			return inv.Print(render.ContainerTable(list.Containers, q, func(one api.Container) string {
-				if err != nil { // the other columns are still of use
-					return ""
-				}
-				return networkOf([]api.Host{own}, one)
-			}), nil)
-		}
-		return inv.Print(render.Containers(list.Containers, q), nil)
-	})
+	list, err := client.Call(c.Context, inv.Client(), api.ListContainers, q)
 	if code, _ := inv.outcome(err); code == console.CodeNoDaemon && !inv.Dirs.Launched() && inv.OtherDaemonHint() == "" {
 		return nil
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if network := c.String("network"); network != "" {
+		survey, err := inv.psSurvey(c)
+		if err != nil {
+			return err
+		}
+		list.Containers = slices.DeleteFunc(list.Containers, func(one api.Container) bool { return networkOf(survey.Hosts, one) != network })
+	}
+	if !inv.OnTerminal() {
+		return inv.Print(render.Containers(list.Containers, q), nil)
+	}
+	own, err := client.Get(c.Context, inv.Client(), api.GetHost)
+	return inv.Print(render.ContainerTable(list.Containers, q, func(one api.Container) string {
+		if err != nil { // the other columns are still of use
+			return ""
+		}
+		return networkOf([]api.Host{own}, one)
+	}), nil)
 }
 
 // networkOf returns the network of an interface on one of the hosts. A survey lacks only a host's own interface in the default network.
@@ -102,7 +102,7 @@ func (inv *invocation) psFromSurvey(c *cli.Context, names []string) error {
 	if c.Bool("json") {
 		labels, err = client.Get(c.Context, inv.Client(), api.ListLabels)
 	}
-	if err != nil && !launch.IsAbsent(err) { // the daemon of an earlier release has none
+	if err != nil {
 		return err
 	}
 	survey, unknown := directory.Select(survey, names)

@@ -6,7 +6,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/api/client"
 )
 
 func (inv *invocation) reportVerbs() []*cli.Command {
@@ -35,7 +34,7 @@ func (inv *invocation) report(c *cli.Context) error {
 }
 
 func (inv *invocation) version(c *cli.Context) error {
-	running, err := client.Get(c.Context, inv.Client(), api.GetVersion)
+	running, err := inv.Client().Version(c.Context)
 	if err != nil {
 		running = api.Version
 	}

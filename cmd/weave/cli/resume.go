@@ -163,9 +163,6 @@ func (inv *invocation) findLastLaunch(c *cli.Context) error {
 	if !service && !c.Bool("resume") {
 		return nil
 	}
-	if service {
-		inv.AdoptLaunch()
-	}
 	marked := service && inv.Dirs.Marked() && c.NArg() == 0
 	empty := service && path != "" && !hasSettings(path, c)
 	last, err := inv.Dirs.LastLaunch()

@@ -52,7 +52,7 @@ func writeFile(t *testing.T, path, text string) {
 // quiet keeps readOptions from trying ports.
 var quiet = []string{"--port=7000", "--http-addr=", "--status-addr=/s"}
 
-// Both a saved launch and one that is adopted from a supervisor resume with every option.
+// A saved launch resumes with every option.
 func TestResumeKeepsEveryOption(t *testing.T) {
 	skip.UnderRace(t)
 	all := []string{
@@ -81,12 +81,7 @@ func TestResumeKeepsEveryOption(t *testing.T) {
 		d := launchDirs(t)
 		want, _, _ := launched(t, d, slices.Concat(quiet, line)...)
 		want.Node.Resume = true
-		for _, how := range []string{"saved", "saved again", "adopted"} {
-			if how == "adopted" {
-				if err := d.Save(launch.Saved{Options: want.Flags()}, false); err != nil {
-					t.Fatal(err)
-				}
-			}
+		for _, how := range []string{"saved", "saved again"} {
 			if got, _, said := launched(t, d, "--resume"); packed(got) != packed(want) || said != "" {
 				t.Errorf("%s: %s\ngot  %s\nwant %s", how, said, packed(got), packed(want))
 			}

@@ -63,13 +63,13 @@ func (inv *invocation) status(c *cli.Context) error {
 		return inv.Print(text, nil)
 	}
 	code, message := inv.outcome(err)
-	if code == console.CodeNotFound && sub != "" && sub != "networks" { // a 404 for networks means an older daemon, not a wrong subcommand
+	if code == console.CodeNotFound && sub != "" {
 		return invalidPart(c, sub)
 	}
 	return console.Exit(console.CodeFailed, message)
 }
 
-// forPeople returns the summary for a terminal, and the number of hosts. It returns "" if the daemon is not ready, or of an earlier release.
+// forPeople returns the summary for a terminal, and the number of hosts. It returns "" if the daemon is not ready.
 func forPeople(ctx context.Context, daemon *client.Client) (text string, hosts int) {
 	report, err := client.Get(ctx, daemon, api.GetReport)
 	if err != nil || !report.Ready {
@@ -117,7 +117,7 @@ func (s statusQuery) fetch(ctx context.Context) (text string, hosts int, err err
 	}
 	switch {
 	case !s.allHosts:
-		report, err := s.report(ctx) // the daemon of an earlier release serves only the text
+		report, err := s.report(ctx)
 		if err != nil {
 			return "", 1, err
 		}
@@ -145,7 +145,7 @@ func (s statusQuery) report(ctx context.Context) (api.Report, error) {
 	return report, checkNetwork(report, s.network)
 }
 
-// parts returns the answers of all hosts. It selects the names of a network itself, so that hosts of any release can answer.
+// parts returns the answers of all hosts. It selects the names of a network itself, because the request has no field for one.
 func (s statusQuery) parts(ctx context.Context) ([]api.HostPart, error) {
 	if s.network == "" {
 		return client.Call(ctx, s.client, api.GetParts, s.PartRequest)

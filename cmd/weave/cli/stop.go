@@ -53,7 +53,6 @@ func (inv *invocation) restart(c *cli.Context) error {
 	if !inv.Dirs.Launched() {
 		return client.ErrNotRunning
 	}
-	inv.AdoptLaunch()
 	inUnit, err := inv.InUnit(c.Context)
 	if err != nil {
 		return err

@@ -19,7 +19,6 @@ func (inv *invocation) systemdVerb() *cli.Command {
 	return &cli.Command{Name: "systemd", Hidden: true, Usage: "what the units and the packages' scripts run", Subcommands: []*cli.Command{
 		{Name: "at-boot", Usage: "succeed if a launch is to come back", Action: condition(inv.DueAtBoot)},
 		{Name: "after-upgrade", Usage: "succeed if the unit is to take over from an outdated daemon", Action: condition(inv.DueAfterUpgrade)},
-		{Name: "after-stop", Usage: "pause if the daemon keeps failing", Action: func(c *cli.Context) error { return inv.BackOff(c.Context) }},
 		{Name: "session", Usage: "keep a login session open while the unit runs", Action: func(c *cli.Context) error {
 			inv.KeepSession(c.Context)
 			return nil

@@ -24,7 +24,7 @@ func (f *timeFlag) Apply(set *flag.FlagSet) error {
 	return nil
 }
 
-// A timeValue implements flag.Getter. Its text has no days, because package cli parses it again, and earlier releases read saved options.
+// A timeValue implements flag.Getter. Its text has no days, because package cli parses it again.
 type timeValue struct {
 	time.Duration
 	endless bool // zero may be written as never

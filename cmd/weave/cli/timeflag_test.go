@@ -39,7 +39,7 @@ func TestNever(t *testing.T) {
 	}
 }
 
-// A file may have days. The launch saves hours, which earlier releases can read.
+// A file may have days. The launch saves hours.
 func TestDaysInConfigFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "weave.conf")
 	if err := os.WriteFile(path, []byte("reclaim-after = 7d"), 0o600); err != nil {

@@ -2,14 +2,12 @@ package client
 
 import (
 	"context"
-	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"strings"
 	"syscall"
@@ -56,7 +54,7 @@ func readBody(body io.ReadCloser) (string, error) {
 	return string(text), nil
 }
 
-// whyNoRoute explains why a daemon does not serve a path. Every release serves addresses and names unless launch turned them off.
+// whyNoRoute explains why a daemon does not serve a path. A daemon serves addresses and names unless launch turned them off.
 func whyNoRoute(path string) string {
 	if strings.HasSuffix(path, "/") {
 		return "an argument is empty"
@@ -84,55 +82,14 @@ func Call[Q, R any](ctx context.Context, c *Client, op api.Op[Q, R], request Q) 
 	switch {
 	case err != nil:
 		return reply, err
-	case resp.Header.Get("Content-Type") != wire.TypeJSON:
-		return reply, readText(text, &reply)
+	case resp.Header.Get("Content-Type") != wire.TypeJSON: // an error of api.KindCancelled has the status of a success
+		return reply, wire.ToError(resp.StatusCode, strings.TrimSuffix(text, "\n"))
 	}
 	if err := json.Unmarshal([]byte(text), &reply); err != nil {
 		return reply, fmt.Errorf("read the daemon's answer: %w", err)
 	}
 	return reply, nil
 }
-
-// readText reads the reply of an earlier release, which has no JSON for the route. It knows the replies that commands need of such a daemon.
-func readText(text string, reply any) error {
-	text = strings.TrimSuffix(text, "\n")
-	switch reply := reply.(type) {
-	case *api.None, *api.Warnings:
-	case *string:
-		*reply = text
-	case *[]string:
-		*reply = strings.FieldsFunc(text, isNewline)
-	case *[]api.Password:
-		for line := range strings.FieldsFuncSeq(text, isNewline) {
-			var p api.Password
-			if _, err := fmt.Sscanf(line, "%s accepted by %d of %d peers", &p.ID, &p.Accepted, &p.Peers); err != nil {
-				return fmt.Errorf("read the daemon's answer: %w", err)
-			}
-			*reply = append(*reply, p)
-		}
-	case *[]netip.Addr:
-		for word := range strings.FieldsSeq(text) {
-			a, err := netip.ParseAddr(word)
-			if err != nil {
-				return fmt.Errorf("read the daemon's answer: %w", err)
-			}
-			*reply = append(*reply, a)
-		}
-	case *api.AttachReply: // without the lengths of the prefixes
-		for word := range strings.FieldsSeq(text) {
-			if a, err := netip.ParseAddr(word); err == nil {
-				reply.Addresses = append(reply.Addresses, netip.PrefixFrom(a, a.BitLen()))
-			}
-		}
-	case encoding.TextUnmarshaler:
-		return reply.UnmarshalText([]byte(text))
-	default:
-		return &api.Error{Kind: api.KindUnsupported, Text: olderText}
-	}
-	return nil
-}
-
-func isNewline(r rune) bool { return r == '\n' }
 
 // Get is like Call for an operation without a request.
 func Get[R any](ctx context.Context, c *Client, op api.Op[api.None, R]) (R, error) {
@@ -156,6 +113,12 @@ func (c *Client) JoinEndpoint(ctx context.Context, req api.EndpointRequest) (api
 		req.Wait = time.Until(end) * 4 / 5
 	}
 	return Call(ctx, c, api.JoinEndpoint, req)
+}
+
+// Version returns the daemon's version. It reads the text, which even a daemon before api.OldestVersion answers with.
+func (c *Client) Version(ctx context.Context) (string, error) {
+	text, err := Text(ctx, c, api.GetVersion, api.None{})
+	return strings.TrimSpace(text), err
 }
 
 // ReportJSON returns the report as the daemon formats it, with any fields that this program does not know.

@@ -62,14 +62,11 @@ func TestWithoutDaemon(t *testing.T) {
 	}
 }
 
-// The daemon of an earlier release answers with text, and lacks routes. The client reads the values, and explains the rest.
-func TestEarlierDaemon(t *testing.T) {
+// The client explains why a daemon lacks a route, and passes its other refusals on.
+func TestRefusals(t *testing.T) {
 	mux := http.NewServeMux()
-	for route, text := range map[string]string{
-		"GET /version": "0.1.0\n", "GET /ipinfo/waiting": "a b\nc\n", "GET /dns-address-port": "10.0.0.1:53", "GET /ps": "c1 02:00\n", "POST /invite": "",
-	} {
-		mux.HandleFunc(route, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) })
-	}
+	mux.HandleFunc("POST /invite", func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc("GET /ps", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "cancelled", http.StatusOK) })
 	mux.HandleFunc("GET /proxyaddrs", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no Docker", http.StatusNotFound) })
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
@@ -81,24 +78,13 @@ func TestEarlierDaemon(t *testing.T) {
 	defer server.Close()
 	c, ctx := New(socket), t.Context()
 
-	shown := func(v any, err error) string { return fmt.Sprintf("%q %v", v, err) }
-	for got, want := range map[string]string{
-		shown(Get(ctx, c, api.GetVersion)):                               `"0.1.0" <nil>`,
-		shown(Get(ctx, c, api.GetWaiting)):                               `["a b" "c"] <nil>`,
-		shown(Get(ctx, c, api.GetNameServer)):                            `"10.0.0.1:53" <nil>`,
-		shown(Text(ctx, c, api.ListContainers, api.ContainersRequest{})): `"c1 02:00\n" <nil>`,
-	} {
-		if got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-	_, noJSON := Call(ctx, c, api.ListContainers, api.ContainersRequest{})
+	_, cancelled := Call(ctx, c, api.ListContainers, api.ContainersRequest{})
 	for _, test := range []struct {
 		err  error
 		want string
 		kind api.Kind
 	}{
-		{noJSON, "older than this program", api.KindUnsupported},
+		{cancelled, "cancelled", api.KindCancelled},
 		{Do(ctx, c, api.Expel, api.PeerRef{Peer: "host3"}), "older than this program", api.KindUnsupported},
 		{Do(ctx, c, api.CancelInvitations, api.None{}), "older than this program", api.KindUnsupported}, // the path is served, the method is not
 		{Do(ctx, c, api.Prime, api.None{}), "--ipalloc-range", api.KindUnsupported},

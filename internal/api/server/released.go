@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/internal/view/render"
 )
 
-// addReleased adapts the routes that programs have used since Weave Net or an earlier release. A new operation needs no line here.
+// addReleased adapts the routes whose requests or answers are not plain, such as those of Weave Net. A new operation needs no line here.
 func (s *Server) addReleased(all routes) {
 	for _, route := range []string{api.HandOver.Route, api.AwaitPod.Route} { // callers do not know whether the daemon has the part
 		if all[route] == nil {

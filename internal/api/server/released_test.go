@@ -243,7 +243,7 @@ func TestRequestsArrive(t *testing.T) {
 	roundTrip(t, c, r, api.FollowPasswords, api.PasswordFile{Lines: []string{"a&b=c"}, Only: true})
 }
 
-// The report has the fields and the layout of earlier releases.
+// The report has the fields and the layout that scripts expect.
 func TestReportJSON(t *testing.T) {
 	want, err := os.ReadFile("testdata/report.json")
 	var r api.Report

@@ -11,8 +11,8 @@
 // A field is a string, a bool, an unsigned integer, a time.Duration, a flag.Value or an encoding.TextUnmarshaler, or a pointer to one or a
 // slice of them. Zero values are left out.
 //
-// A caller that accepts [TypeReply] gets the reply as JSON. Other callers, and all callers of an earlier release, get what the route has
-// always answered. An error is a status and a text, and warnings are headers.
+// A caller that accepts [TypeReply] gets the reply as JSON. Other callers get the route's own form, which is often text.
+// An error is a status and a text, and warnings are headers.
 //
 // All functions are safe for concurrent use.
 package wire

@@ -78,8 +78,7 @@ func packets(ctx context.Context, at netip.AddrPort) []Finding {
 		found = fine("", "UDP "+at.String()+" answers"+p.String())
 		try = func(size int) bool { _, ok := probe(ctx, at, size); return ok }
 	} else {
-		found = warning("", "no answer from UDP "+at.String()+": allow it there and on the way, or frames go by TCP, which is slower. "+
-			"An earlier release of weave ignores this probe; in that case, see 'weave status connections' after launch")
+		found = warning("", "no answer from UDP "+at.String()+": allow it there and on the way, or frames go by TCP, which is slower")
 	}
 	small, whole := try(64), try(mtu)
 	switch {

@@ -54,7 +54,7 @@ func Obstacle(ctx context.Context, dirs launch.Dirs, endpoint string) error {
 			return errRunning
 		}
 	}
-	// Earlier releases ran on what Weave Net had left, and such hosts must still start.
+	// A host that has been launched on what Weave Net had left must still start.
 	settled := j.Phase != returned && (j.Phase == moved || dirs.Launched() || netlink.HasLink(links.TapName))
 	var in *installation
 	if engine, err := docker.Open(config.EngineDocker, endpoint); err == nil && endpoint != "" && (wired || !settled) {

@@ -127,7 +127,7 @@ func (all *groups) admit(g *group, e api.FlowEnd) bool {
 func choices(e api.FlowEnd) []string {
 	at := "subnet " + e.Address.String()
 	switch {
-	case e.Kind == api.EndHost && e.Match == "": // it runs an earlier release
+	case e.Kind == api.EndHost && e.Match == "": // its owner has no label of a host
 		return []string{at}
 	case e.Match == "":
 		return nil

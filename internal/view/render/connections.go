@@ -57,7 +57,7 @@ func (t *connections) addConnection(c api.Connection) {
 	case !c.Retry.IsZero():
 		t.note(c.Error + "; next attempt at " + c.Retry.Format(time.TimeOnly))
 	default:
-		t.note(cmp.Or(c.Error, c.Info)) // an earlier release has only Info
+		t.note(cmp.Or(c.Error, c.Info))
 	}
 }
 

@@ -95,7 +95,7 @@ func summaryData(r api.Report) any {
 		Encryption: rt.Encryption, Cipher: rt.Cipher, PeerDiscovery: rt.PeerDiscovery, TrustedSubnets: orEmpty(rt.TrustedSubnets),
 		Targets: len(rt.Targets), Peers: len(rt.Peers), Containers: r.Containers, Networks: len(r.Networks),
 		Connections: map[string]int{api.StateEstablished: 0, api.StatePending: 0, api.StateRetrying: 0, api.StateFailed: 0, api.StateConnecting: 0},
-		Problems:    orEmpty(r.AllProblems()), Warnings: []string{},
+		Problems:    orEmpty(r.Problems), Warnings: []string{},
 		ProxyAddresses: []string{}, Engines: []api.Engine{},
 	}
 	for _, p := range s.Problems {

@@ -20,7 +20,7 @@ func Status(r api.Report) string {
 		b.WriteByte('\n')
 		line("Service", service)
 	}
-	others := slices.Clone(r.AllProblems())
+	others := slices.Clone(r.Problems)
 	problems := func(label string, kinds ...api.ProblemKind) { // writes those that have a place in a section
 		others = slices.DeleteFunc(others, func(p api.Problem) bool {
 			is := slices.Contains(kinds, p.Kind)

@@ -310,7 +310,7 @@ func TestProblemsAgree(t *testing.T) {
 	}
 }
 
-// Scripts find the problems of earlier releases in the same fields and lines, and other problems at the end.
+// Scripts find some problems in fields and lines of their own, and other problems at the end.
 func TestReleasedProblems(t *testing.T) {
 	var d api.Description
 	d.AddProblems(api.ProblemPolicy, "the policy is not enforced")
@@ -322,9 +322,6 @@ func TestReleasedProblems(t *testing.T) {
 	const released = "        Warning: a copy\n        Warning: short\n   Interference: a program\n      DiskFault: full\n"
 	if got, want := Status(r), released+"\n        Warning: the policy is not enforced\n"; !strings.HasSuffix(got, want) {
 		t.Errorf("got\n%swant it to end in\n%s", got, want)
-	}
-	if r.Problems = nil; !strings.HasSuffix(Status(r), released) {
-		t.Errorf("from the fields of an earlier release:\n%s", Status(r))
 	}
 	d.Links = slices.Repeat([]api.Link{{Problem: "down"}}, 300)
 	if got := Status(d.Report()); !strings.HasSuffix(got, "Warning: 291 more; 'weave status --json' lists all\n") {

@@ -108,7 +108,7 @@ func TestApplications(t *testing.T) {
 		b.Shows("td:is(.state, .network)", "denied", "weave", "allowed", "shop")
 		b.Click("td.to a", "shop/db")
 		b.Shows("h1, #connections td.network", "Connections of shop/db", "weave", "shop")
-		b.Open(address + "#/map/apps/shop")
+		b.Open(address + "#/apps/shop")
 		b.Shows("nav [aria-current], h1", "Applications", "Applications in shop")
 		b.Click(".notices a", "Show all networks.")
 		b.Shows("td:is(.state, .network)", "denied", "weave", "allowed", "shop", "allowed", "shop")

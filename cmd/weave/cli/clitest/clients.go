@@ -32,7 +32,7 @@ func (f *Clients) Operations() []api.Handler {
 	}
 }
 
-// AddClient is the daemon's operation of that name. Like an earlier release, it ignores the networks.
+// AddClient is the daemon's operation of that name. It ignores the networks.
 func (f *Clients) AddClient(ctx context.Context, req api.ClientRequest) (api.ClientConfig, error) {
 	addr, prefix := netip.MustParseAddr, netip.MustParsePrefix
 	cfg := api.ClientConfig{

@@ -15,7 +15,7 @@ import (
 // also calls teardown after a failed setup, and twice after a later failure. Such a teardown must fail, as that of Podman's bridges does.
 //
 // The container's interface cannot tell: without root, it may go with the container's process. So the plugin marks the namespaces that are
-// outside a network. A container that an earlier release connected has no mark, as is right.
+// outside a network.
 
 // outsideDir holds the marks, in netavark's state directory.
 const outsideDir = "weave-outside"

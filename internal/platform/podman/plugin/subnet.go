@@ -19,7 +19,7 @@ func (c outletChange) subnet(ctx context.Context) netip.Prefix {
 	usual := c.caller.Outlets
 	host := c.Configured()
 	host.Routes, _ = netlink.RoutesBeside(usual.Bridge)                   // without root, these are not the host's
-	used, _ := client.Call(ctx, c.Client, api.GetUsedSubnets, api.None{}) // the daemon of an earlier release refuses
+	used, _ := client.Call(ctx, c.Client, api.GetUsedSubnets, api.None{}) // without an answer, this host's routes decide
 	host.Routes = append(host.Routes, used.Routes...)
 	host.Networks = append(host.Networks, used.Networks...)
 	bits := usual.Subnet.Bits()

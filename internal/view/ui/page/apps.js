@@ -40,9 +40,7 @@ function nodesOf(model, scope, containers, connections) {
     }
     return nodes.get(service.name);
   };
-  // Hosts of earlier releases name no services, but flows to their containers do.
-  const seen = new Map(connections.flatMap(c => c.parts).flatMap(f => [f.From, f.To]).map(end => [`${end.Peer} ${end.ID}`, end.Service]));
-  const serviceOfContainer = c => serviceOf({ Kind: 'container', Service: c.Service ?? seen.get(`${c.host.Name} ${c.ID}`) ?? c.label });
+  const serviceOfContainer = c => serviceOf({ Kind: 'container', Service: c.Service ?? c.label });
   containers.forEach(c => node(serviceOfContainer(c)).containers.push(c));
   connections.filter(c => !c.past).forEach(c => [c.from, c.to].forEach(end => node(end).labels.add(end.label)));
   const all = group(model.containers, c => serviceOfContainer(c).name);

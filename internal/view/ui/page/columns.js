@@ -13,8 +13,7 @@ export const linkPath = l => ['link', l.host.Name, l.Peer ?? l.Address];
 
 // nickname returns the nickname in a text of the form name(nickname).
 export const nickname = text => text.replace(/^[0-9a-f:]{17}\((.+)\)$/s, '$1');
-// Hosts of earlier releases report no Relay.
-export const pathText = l => (l.Via ? `${l.Path} via ${l.Relay ?? nickname(l.Via)}` : l.Path);
+export const pathText = l => (l.Via ? `${l.Path} via ${l.Relay}` : l.Path);
 
 const text = (id, title, value, cell) => ({ id, title, value, cell });
 

@@ -1,6 +1,5 @@
 // map.js draws the hosts of one network, or one host's neighbours. A host keeps its seat while others come and go.
 
-import { apps } from './apps.js';
 import * as kinds from './columns.js';
 import { h } from './dom.js';
 import { along, between, clip, heading, largest, narrow, options, pathOf, seat } from './drawing.js';
@@ -153,8 +152,7 @@ function ofNetwork(model, route, name) {
   return [`Network ${name}`, draw(`network ${name} ${route.words}`, undefined, nodes, model.links)];
 }
 
-export function map(model, route, kind = 'network', name = largest(model, model.networks), ...service) {
-  if (kind === 'apps') return apps(model, route, name, ...service); // for bookmarks of earlier releases
+export function map(model, route, kind = 'network', name = largest(model, model.networks)) {
   const drawn = (kind === 'host' ? ofHost : ofNetwork)(model, route, name);
   if (!drawn) return undefined;
   const [title, [figure, links]] = drawn;
