@@ -214,7 +214,7 @@ func CheckNewNetwork(n EngineNetwork) error {
 	if a, b := n.Options[optionMTU], n.Options[optionDockerMTU]; a != "" && b != "" && a != b {
 		return fmt.Errorf("the options %s=%s and %s=%s contradict each other: give one of them", optionMTU, a, optionDockerMTU, b)
 	}
-	// Hosts of all releases must agree on it, and they take every value but "false" for true.
+	// All hosts must agree on it, and they take every value but "false" for true.
 	if text := n.Options[OptionShared]; text != "" && text != "false" {
 		if on, _ := spelling.Switch(text); !on {
 			return fmt.Errorf("the option %s is true or false, not %q", OptionShared, text)

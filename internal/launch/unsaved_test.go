@@ -28,7 +28,7 @@ func TestUnsavedLaunch(t *testing.T) {
 		"a reboot":                  {func(d *Dirs) error { return os.RemoveAll(d.Run) }, "old", false},
 		"a reboot after the repair": {func(d *Dirs) error { d.saveAtExit(); return os.RemoveAll(d.Run) }, "new", true},
 		"another launch":            {func(d *Dirs) error { return d.Save(Saved{Instance: "next"}, false) }, "next", false},
-		"another launch":            {func(d *Dirs) error { return d.writeOptions(Saved{Instance: "next"}) }, "next", false},
+		"a launch elsewhere":        {func(d *Dirs) error { return d.writeOptions(Saved{Instance: "next"}) }, "next", false},
 		"another state directory":   {func(d *Dirs) error { d.State = launched(t).State; return nil }, "old", false},
 	} {
 		d := launched(t)

@@ -30,7 +30,7 @@ const (
 	contentType = "application/vnd.docker.plugins.v1.2+json"
 )
 
-// TextSlow begins the error of a call that has run out of time, in all releases.
+// TextSlow begins the error of a call that has run out of time. Docker stores it, so it must not change.
 const TextSlow = "weave did not finish within"
 
 // Server answers dockerd.

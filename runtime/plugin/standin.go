@@ -24,7 +24,7 @@ var errStalled = errors.New(TextAbsent + ": its daemon does not answer; see 'wea
 // errInterrupted is the answer to a request without a body. dockerd repeats a call like that after its connection has broken.
 var errInterrupted = errors.New(TextAbsent + ", or did not a moment ago; try again")
 
-// TextAbsent begins these errors in all releases.
+// TextAbsent begins these errors. Docker stores it, so it must not change.
 const TextAbsent = "weave does not run on this host"
 
 // StandIn answers in place of a stopped driver, until ctx ends or the driver returns. It lets dockerd remove containers and networks

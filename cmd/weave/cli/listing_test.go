@@ -84,6 +84,7 @@ func serveLists(t *testing.T, inhabited bool) {
 		answer(api.GetReport, report), answer(api.GetSurvey, survey), answer(api.ListContainers, containers), answer(api.ListServices, services),
 		answer(api.ListPasswords, passwords), answer(api.ListClients, clients), answer(api.GetPolicyStatus, policy),
 		answer(api.TestPolicy, api.PolicyVerdict{Allowed: true}), answer(api.RepairSpace, ""), answer(api.ListHosts, hosts),
+		answer(api.ListLabels, []api.ContainerLabels(nil)),
 		answer(api.WatchFlows, func(_ context.Context, send func(api.FlowsUpdate) error) error {
 			return send(api.FlowsUpdate{Flows: flows, Done: true})
 		}),
@@ -113,7 +114,7 @@ func answer[Q, R any](op api.Op[Q, R], reply R) api.Handler {
 var listings = []struct {
 	line     string
 	header   string // a regular expression; "" for a report that is no table
-	released bool   // earlier releases print the header into a pipe too
+	released bool   // scripts expect the header in a pipe too
 	network  bool   // the command selects the rows of --network
 }{
 	{line: "ps", header: "ID +NAME +NETWORK +MAC +ADDRESSES", network: true},

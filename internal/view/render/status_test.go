@@ -190,6 +190,9 @@ func spaceReport() api.Report {
 		Disagreements: []string{host2 + "(host2): Incompatible IP allocation ranges (received: 10.40.0.0/16, ours: 10.32.0.0/16)"},
 		Waiting:       []string{"c2 no peer has a free address in 10.32.0.0/30"},
 	}
+	var d api.Description
+	d.AddSpace(r.IPAM)
+	r.Problems = d.Problems
 	return r
 }
 

@@ -71,10 +71,10 @@ func TestPartsAsJSON(t *testing.T) {
 			Name: "01", NickName: "ash", Targets: []string{"birch"}, Peers: []api.Peer{{Name: "01", NickName: "ash", UID: 7}},
 			Connections: []api.Connection{{Address: "birch:6783", State: api.StateFailed}}, Paths: []api.Path{{Name: "03", Kind: "relayed"}},
 		}},
-		IPAM:      &api.IPAM{RangeNumIPs: 16, ActiveIPs: 2, Entries: []api.IPAMEntry{{Peer: "02", Nickname: "birch", Size: 4}, {Peer: "01", Size: 12}}},
-		DNS:       &api.DNS{Entries: []api.DNSEntry{{Hostname: "old.weave.local.", Tombstone: 1}, {Hostname: "web.weave.local.", Address: "10.32.0.1"}}},
-		Networks:  []api.NetworkStatus{{Name: "shop"}},
-		DiskFault: "the disk is full",
+		IPAM:     &api.IPAM{RangeNumIPs: 16, ActiveIPs: 2, Entries: []api.IPAMEntry{{Peer: "02", Nickname: "birch", Size: 4}, {Peer: "01", Size: 12}}},
+		DNS:      &api.DNS{Entries: []api.DNSEntry{{Hostname: "old.weave.local.", Tombstone: 1}, {Hostname: "web.weave.local.", Address: "10.32.0.1"}}},
+		Networks: []api.NetworkStatus{{Name: "shop"}},
+		Problems: []api.Problem{{Kind: api.ProblemDisk, Text: "the disk is full"}},
 	}
 	wants := map[string]string{
 		"":            `"Warnings":["the disk is full"]`,
