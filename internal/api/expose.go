@@ -16,7 +16,7 @@ var (
 	Expose = Op[ExposeRequest, AttachReply]{Route: "POST /expose"}
 	// Hide removes the host's addresses and ports. It never allocates.
 	Hide = Op[HideRequest, AttachReply]{Route: "DELETE /expose"}
-	// ListJoined returns the host's interfaces in separate networks. the networks in the other requests.
+	// ListJoined returns the host's interfaces in separate networks.
 	ListJoined = Op[None, []Interface]{Route: "GET /expose/networks"}
 	// SetHostProxy starts or stops the SOCKS5 and HTTP proxy for the host's programs.
 	SetHostProxy = Op[HostProxyRequest, HostProxy]{Route: "POST /hostproxy"}
