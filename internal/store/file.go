@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
 
+	"weave.example/weave/internal/store/upgrade"
 	"weave.example/weave/internal/util/diskfault"
 )
 
@@ -35,6 +37,7 @@ type database struct {
 	db     *bbolt.DB // nil if the disk was read-only; write then reopens the file
 	file   *os.File  // the file that db uses
 	broken error     // set after db panicked
+	stale  []Save    // the changes that convert the file from format 1; nil if it has the current format
 }
 
 // openDatabase opens the file and returns all its values. Reading everything detects damage at the start rather than when a value is
@@ -147,7 +150,16 @@ func (d *database) write(saves []Save) error {
 			return err
 		}
 	}
-	return d.change(func(tx *bbolt.Tx) error { return applySaves(tx, saves) })
+	err := d.change(func(tx *bbolt.Tx) error {
+		if err := tx.Bucket(metaBucket).Put(schemaKey, strconv.AppendInt(nil, schema, 10)); err != nil {
+			return err
+		}
+		return applySaves(tx, slices.Concat(d.stale, saves))
+	})
+	if err == nil {
+		d.stale = nil
+	}
+	return err
 }
 
 // applySaves applies saves and records the number of values. Checksums cannot reveal that a damaged page has lost some.
@@ -257,6 +269,16 @@ func (d *database) readAll(tx *bbolt.Tx, values map[string][]byte) error {
 	})
 	if count, known := countAfter(tx, tx.ID()); err == nil && known && count != uint64(len(values)) {
 		return fmt.Errorf("%w: it has %d of %d values", ErrCorrupt, len(values), count)
+	}
+	if err != nil || string(meta.Get(schemaKey)) != "1" {
+		return err
+	}
+	for key := range values {
+		d.stale = append(d.stale, Save{Key: key})
+	}
+	err = upgrade.FromFormat1(values)
+	for key, value := range values {
+		d.stale = append(d.stale, Save{Key: key, Value: value})
 	}
 	return err
 }

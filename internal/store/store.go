@@ -20,7 +20,7 @@ import (
 
 const (
 	// schema is the version of the stored data as a whole. A file with a later version is refused.
-	schema = 1
+	schema = 2
 	// lockTimeout is how long Open waits for another process to release the file. A stopping daemon needs less.
 	lockTimeout = 2 * time.Second
 	// stateVariable is the environment variable that chooses the file's directory.
