@@ -57,11 +57,11 @@ var rules = map[string]rule{
 	"runtime/networks":             {pure: true, may: []string{"peer/gossip", "peer", "runtime"}, reason: coreReason + "; of peers it knows the name, and of engines the options"},
 	"runtime/kubernetes":           {pure: true, reason: coreReason},
 	"runtime/kubernetes/netpolicy": {pure: true, may: []string{"runtime/kubernetes", "stack/filter"}, tests: []string{"runtime/kubernetes/netpolicy/policytest"}, reason: coreReason + "; it says what one means in terms of the other"},
-	"runtime/kubernetes/client":    {may: []string{"runtime/kubernetes"}, tests: []string{"runtime/kubernetes/fakeapi"}, reason: edgeReason},
+	"runtime/kubernetes/client":    {may: []string{"runtime/kubernetes", "internal/util/textfile"}, tests: []string{"runtime/kubernetes/fakeapi"}, reason: edgeReason},
 	"runtime/kubernetes/fakeapi":   {reason: "a fake API server is independent of its clients"},
 	"runtime":                      {pure: true, knows: []string{"context"}, may: []string{"internal/util/resolvconf"}, reason: coreReason + "; context stands in the signatures of Engine"},
 	"runtime/docker":               {may: []string{"runtime", "runtime/enginelist", "internal/util/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
-	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
+	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist", "internal/util/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/enginelist":           {may: []string{"runtime"}, reason: "what edges to engines have in common"},
 	"runtime/proxy":                {may: []string{"internal/util/resolvconf", "runtime", "internal/util/textfile"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason},
 	"runtime/plugin":               {may: []string{"internal/util/peercred", "runtime"}, tests: []string{"internal/testing/nstest", "netns-tests/lab"}, reason: edgeReason},
@@ -123,7 +123,7 @@ var rules = map[string]rule{
 	"internal/testing/skip":       {reason: "every test may import it"},
 	"internal/util/ticker":        {reason: "timers are independent of their users"},
 	"internal/node/config": {
-		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client"},
+		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client", "internal/util/textfile"},
 		reason: "configuration is data of the parts that it is for",
 	},
 	"internal/node/datapath": {
@@ -518,7 +518,7 @@ var rules = map[string]rule{
 	"internal/platform/kubernetes": {
 		may: []string{
 			"internal/api/client", "internal/platform/kubernetes/cniplugin", "internal/api", "internal/launch", "internal/tool/check", "internal/node/config", "internal/view/console", "internal/util/fileutil",
-			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim",
+			"runtime/cni", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/sandbox", "runtime/shim", "internal/util/textfile",
 		},
 		tests:  []string{"runtime/kubernetes/fakeapi"},
 		reason: "it launches the daemon and tells it what the cluster says, as a user would",

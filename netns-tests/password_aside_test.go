@@ -172,50 +172,53 @@ func TestNetworkOpenedOnPurpose(t *testing.T) {
 	outputHas(t, h2, "policy show", "# open", true)
 }
 
-// A comment in a password file admits no host, and no network that runs with one is cut off:
-//
-//	host1 (a comment and a password) ◄── host2 (both as passwords, like an earlier release), host3 (the comment alone)
+// A comment in a password file admits no host. A file with only comments is refused, but cuts off no host that has stored its password.
 func TestCommentsInPasswordFiles(t *testing.T) {
-	area.In(t, area.Long)
+	area.In(t, area.Hosts)
 	t.Parallel()
-	l := newLab(t, lab.Config{Hosts: 3})
-	h := l.Hosts
+	h := newLab(t, lab.Config{Hosts: 2}).Hosts
 	const comment = "# office network"
-	both := []string{"--password", comment, "--password", "s3cret"}
-	launch(t, h[0], both...)
-	good(t, h[0].Weave("client", "add", "laptop")) // under the comment
-	launch(t, h[1], append(both, h[0].IP)...)
-	launch(t, h[2], "--password", comment)
-	warns := func(h *lab.Host, want string, args ...string) {
-		t.Helper()
-		said := relaunch(t, h, want, args...) + run(t, h, "status") + run(t, h, "report") + h.Log()
-		if strings.Contains(said, "office") || strings.Contains(said, "s3cret") {
-			t.Errorf("a password is shown: %s", said)
-		}
-		outputHas(t, h, "status", want, true)
-	}
+	launch(t, h[0], "--password-file", passwordFile(t, h[0], "password", "\ufeff"+comment+"\r\ns3cret ; ours\r\n"))
+	outputHas(t, h[0], "status", "comment", false)
 
-	warns(h[0], "has a line that begins with #", "--password-file", passwordFile(t, h[0], "password", comment+"\ns3cret\n"), h[1].IP)
-	warns(h[0], "has a line that begins with #", "--resume")
-	waitMesh(t, h[:2]...)
-	outputHas(t, h[0], "status", "still a password on host2", true)
-	outputHas(t, h[0], "client list", "offline", true)
-	outputHas(t, h[0], "status", "while it is there: laptop", true)
-	good(t, h[1].Weave("password", "retire", comment))
-	outputHas(t, h[0], "status", "still a password", false)
-
-	warns(h[2], "has only what looks like a comment", "--password-file", passwordFile(t, h[2], "password", comment+"\n"))
-	if r := h[2].Weave("connect", h[0].IP); !strings.Contains(r.Stderr, "does not accept this host's password") {
+	onlyComment := passwordFile(t, h[1], "password", comment+"\n")
+	refused(t, h[1], 1, "only lines that begin with #", "launch", "--password-file", onlyComment)
+	launch(t, h[1], "--password", comment)
+	if r := h[1].Weave("connect", h[0].IP); !strings.Contains(r.Stderr, "does not accept this host's password") {
 		t.Errorf("the comment admits a host: %v", r)
 	}
 
-	run(t, h[0], "password", "add", "--file", passwordFile(t, h[0], "new", "# next\nfresh\n"))
-	run(t, h[0], "password", "add", "s3cret ; ours")
-	warns(h[2], "weave.conf line 2: what looks like a comment", "--config", passwordFile(t, h[2], "weave.conf", "\npassword = s3cret ; ours\n"), h[0].IP)
-	waitConnected(t, h[2], 1)
-	run(t, h[2], "stop")
-	launch(t, h[2], "--config", passwordFile(t, h[2], "weave.conf", `password = "s3cret ; ours"`), h[0].IP)
-	waitConnected(t, h[2], 1)
+	run(t, h[1], "stop")
+	launch(t, h[1], "--config", passwordFile(t, h[1], "weave.conf", "password = s3cret ; ours\n"), h[0].IP)
+	waitConnected(t, h[1], 1)
+	want := run(t, h[0], "password", "list", "--json")
+	run(t, h[1], "stop")
+	refused(t, h[1], 1, "only lines that begin with #", "launch", "--password-file", onlyComment)
+	runAsService(t, h[1], "--password-file", onlyComment)
+	launch(t, h[1], "--resume")
+	waitConnected(t, h[1], 1)
+	if got := run(t, h[1], "password", "list", "--json"); got != want {
+		t.Errorf("after a service with the refused file the passwords are %s, want %s", got, want)
+	}
+}
+
+// Every verb refuses a file of the wrong kind, and the daemon runs on.
+func TestFilesOfTheWrongKind(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 2})
+	running := l.Hosts[0]
+	stopped := l.Hosts[1]
+	launch(t, running, "--password", "ours")
+	for path, want := range map[string]string{l.Dir: l.Dir + " is a directory", "/dev/zero": "/dev/zero is a device"} {
+		for _, verb := range []string{"restore", "policy set", "password add --file", "password rotate --file", "check --password-file"} {
+			refused(t, running, 1, want, append(strings.Fields(verb), path)...)
+		}
+		for _, flag := range []string{"--password-file", "--config", "--resolv-conf"} {
+			refused(t, stopped, 1, want, "launch", flag, path)
+		}
+	}
+	run(t, running, "status")
 }
 
 // expel names the clients that the host added, with commands that remove them.

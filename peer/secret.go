@@ -69,8 +69,8 @@ func SecretsOf(passwords []string) (list []Secret, err error) {
 // Spellings returns the forms in which a password is accepted: nearly always one, and none if it is blank.
 //
 // The first form does not depend on how the password was typed or saved. It is in NFC, has plain spaces (as OpaqueString in RFC 8265), and
-// has no leading or trailing space. Earlier releases used a password verbatim, or only trimmed if it came from a flag. Those forms follow
-// if they differ, so that hosts of those releases can join.
+// has no leading or trailing space. The verbatim and the trimmed form follow if they differ, because other hosts may have stored only the
+// key of one of those.
 func Spellings(password string) []string {
 	plain := password
 	if utf8.ValidString(password) {
@@ -88,7 +88,8 @@ func Spellings(password string) []string {
 	return out
 }
 
-// plainSpace maps every kind of space to U+0020 and drops byte order marks.
+// plainSpace maps every kind of space to U+0020, and drops the space without width. All hosts must derive the same key, so this is part of
+// the protocol.
 func plainSpace(r rune) rune {
 	switch {
 	case r == '\ufeff':

@@ -35,7 +35,7 @@ func TestCommonSecretIsTheSameOnBothEnds(t *testing.T) {
 	})
 }
 
-// Invisible differences in how a password was typed or saved do not matter. The forms that earlier releases used are accepted too.
+// Invisible differences in how a password was typed or saved do not matter. The verbatim and the trimmed form are accepted too.
 func TestSpellings(t *testing.T) {
 	for typed, want := range map[string][]string{
 		"one two":         {"one two"},

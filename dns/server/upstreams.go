@@ -91,8 +91,8 @@ func (u *Upstreams) reread() {
 	if old := u.loaded; old != nil && info.ModTime().Equal(old.ModTime()) && info.Size() == old.Size() && os.SameFile(info, old) {
 		return
 	}
-	text, err := os.ReadFile(u.File)
-	if err != nil || len(text) > resolvconf.MaxSize {
+	text, err := textfile.Read(u.File, resolvconf.MaxSize)
+	if err != nil {
 		return
 	}
 	u.loaded, u.fromFile = info, serversIn(text)
@@ -139,8 +139,7 @@ func HostAddrs() ([]netip.Addr, error) {
 
 // serversIn returns the distinct servers that a resolver with this resolv.conf(5) queries.
 func serversIn(raw []byte) (out []netip.AddrPort) {
-	text, _ := textfile.Decode(raw) // invalid bytes spoil only their line
-	for _, a := range resolvconf.Parse(text).ServersOrDefault() {
+	for _, a := range resolvconf.Parse(textfile.Lenient(raw)).ServersOrDefault() {
 		if at := netip.AddrPortFrom(a, 53); !slices.Contains(out, at) {
 			out = append(out, at)
 		}

@@ -25,12 +25,11 @@ func (n *node) openClients(_ context.Context, p *part) error {
 	n.clients = clientloop.Open(clientloop.Host{
 		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Networks: n.catalogue,
 		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, HostsIn: n.hostsIn,
-		Secrets: n.secrets.ForClients, Comments: n.secrets.Comments, Accepted: n.sessions.Secrets, Log: n.log.With("part", "clients"),
+		Secrets: n.secrets.ForClients, Accepted: n.sessions.Secrets, Log: n.log.With("part", "clients"),
 	})
 	p.loop(decide, "manage clients", n.clients.Run)
 	p.loop(decide, "follow the networks of clients", n.clients.FollowNetworks)
 	p.describe = n.describeClients
-	p.warnings = n.clients.CommentWarnings
 	n.secrets.OnRetire(n.clients.RetiredWarnings)
 	return nil
 }

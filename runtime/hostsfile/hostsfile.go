@@ -13,8 +13,7 @@ func Write(path string, h runtime.Hosts) error {
 	if err != nil {
 		return err
 	}
-	old, _ := textfile.Decode(was) // a comment in an unknown encoding must not prevent the update
-	text, err := h.Merge(old)
+	text, err := h.Merge(textfile.Lenient(was))
 	if err != nil || text == string(was) {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/crypto/ssh/agent"
 	"golang.org/x/crypto/ssh/knownhosts"
 
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/runtime/enginelist"
 )
 
@@ -167,7 +168,7 @@ func checkHostKey(host string, remote net.Addr, key ssh.PublicKey) error {
 // signers returns the key in keyFile or, without a file, the agent's keys. These work until ctx ends.
 func signers(ctx context.Context, keyFile string) ([]ssh.Signer, error) {
 	if keyFile != "" {
-		pem, err := os.ReadFile(keyFile)
+		pem, err := textfile.PEM(keyFile)
 		if err != nil {
 			return nil, fmt.Errorf("CONTAINER_SSHKEY: %w", err)
 		}

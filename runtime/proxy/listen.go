@@ -87,6 +87,19 @@ func (e Endpoints) Open() []string {
 	return open
 }
 
+// CheckTLS returns the error that Listen would return for the files of e.TLS.
+func (e Endpoints) CheckTLS() error {
+	hasTCP := slices.ContainsFunc(e.List, func(text string) bool {
+		network, _, _ := ParseEndpoint(text) // Listen reports an invalid one
+		return network == "tcp"
+	})
+	if !hasTCP || !e.TLS.On && !e.TLS.Verify {
+		return nil
+	}
+	_, err := e.TLS.config()
+	return err
+}
+
 // Listen opens the endpoints. The caller passes the listeners to Run, which closes them, and finally calls Close.
 func Listen(e Endpoints) (_ *Listeners, err error) {
 	l := &Listeners{}

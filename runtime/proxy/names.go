@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -80,12 +79,11 @@ func search(host, domain string, hosts []string) (all []string) {
 
 // readResolvConf returns the search domains of a resolv.conf(5), and its last loopback server, if any.
 func readResolvConf(path string) (domains []string, loopback netip.Addr) {
-	raw, err := os.ReadFile(path)
-	if err != nil || len(raw) > resolvconf.MaxSize {
+	raw, err := textfile.Read(path, resolvconf.MaxSize)
+	if err != nil {
 		return nil, loopback // the host's resolver has none either
 	}
-	text, _ := textfile.Decode(raw) // invalid bytes spoil only their line
-	conf := resolvconf.Parse(text)
+	conf := resolvconf.Parse(textfile.Lenient(raw))
 	for _, a := range conf.Servers {
 		if a.IsLoopback() {
 			loopback = a

@@ -80,7 +80,7 @@ func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 // restore replaces the state by a backup. It changes nothing if the backup is invalid.
 func (inv *invocation) restore(c *cli.Context) error {
 	path := c.Args().First()
-	in, err := openInput(path)
+	in, err := openInput(c.Context, path)
 	if err != nil {
 		return err
 	}

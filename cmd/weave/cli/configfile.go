@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,7 +17,6 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/util/spelling"
-	"weave.example/weave/internal/util/textfile"
 )
 
 const maxConfigFile = 1 << 20 // bytes
@@ -30,7 +30,6 @@ const peerFlag = "peer"
 type setting struct {
 	name, value string
 	line        int
-	quoted      bool
 	literal     bool   // it is in single quotes, within which no reader expects a variable to be replaced
 	variable    string // the variable that it is from, or ""
 	saved, weak bool   // it is from the last launch; see SavedOption
@@ -124,7 +123,7 @@ func (inv *invocation) readConfigFile(c *cli.Context) error {
 	if path == "" && (!c.IsSet(configFlag) || c.Bool("resume") || f.inherited) {
 		return nil
 	}
-	all, err := loadSettings(path, c.Command.Flags)
+	all, err := loadSettings(c.Context, path, c.Command.Flags)
 	if errors.Is(err, fs.ErrNotExist) && c.String(configFlag) == "" && f.implied {
 		return nil
 	}
@@ -188,14 +187,10 @@ func (inv *invocation) sayFile() {
 }
 
 // loadSettings reads and parses a configuration file in any encoding that package textfile accepts.
-func loadSettings(path string, flags []cli.Flag) ([]setting, error) {
-	raw, err := readInput(path, maxConfigFile)
+func loadSettings(ctx context.Context, path string, flags []cli.Flag) ([]setting, error) {
+	text, err := readText(ctx, path, maxConfigFile)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the configuration file: %w", err)
-	}
-	text, err := textfile.Decode(raw)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	all, err := parseSettings(text, flags)
 	if err != nil {
@@ -252,11 +247,12 @@ func parseSetting(line string, flags []cli.Flag) ([]setting, error) {
 	case strings.HasPrefix(first, ";") && !takesValue(f):
 		rest = ""
 	}
-	if one.value, one.quoted, err = parseValue(strings.TrimSpace(rest), one.name); err != nil {
+	var quoted bool
+	if one.value, quoted, err = parseValue(strings.TrimSpace(rest), one.name); err != nil {
 		return nil, err
 	}
 	one.literal = strings.HasPrefix(strings.TrimSpace(rest), "'")
-	bare := one.value == "" && !one.quoted
+	bare := one.value == "" && !quoted
 	if !takesValue(f) {
 		if bare && !equals && !colon {
 			one.value = "true"

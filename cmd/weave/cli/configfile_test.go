@@ -42,7 +42,7 @@ func settingsOf(t *testing.T, raw string) map[string][]string {
 	if err := os.WriteFile(path, []byte(raw), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	all, err := loadSettings(path, launchFlags())
+	all, err := loadSettings(t.Context(), path, launchFlags())
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, raw)
 	}

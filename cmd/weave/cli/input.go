@@ -8,32 +8,59 @@ import (
 	"os"
 	"strings"
 
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/view/console"
 )
 
-// openInput opens a file, or standard input for "-".
-func openInput(path string) (io.ReadCloser, error) {
+// openInput opens a file, or standard input for "-". Reads fail once ctx ends, also while they wait for a pipe or a terminal.
+func openInput(ctx context.Context, path string) (io.ReadCloser, error) {
+	in := io.NopCloser(os.Stdin)
+	if path != "-" {
+		var err error
+		if in, err = textfile.Open(path); err != nil {
+			return nil, err
+		}
+	}
+	r, w := io.Pipe()
+	stop := context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	go func() {
+		defer in.Close()
+		defer stop()
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
+	return r, nil
+}
+
+// inputName returns what messages call the input at path.
+func inputName(path string) string {
 	if path == "-" {
-		return io.NopCloser(os.Stdin), nil
+		return "standard input"
 	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		return nil, fmt.Errorf("%s is a directory: name a file", path)
-	}
-	return os.Open(path)
+	return path
 }
 
 // readInput reads what openInput opens. It fails if there are more than limit bytes.
-func readInput(path string, limit int64) ([]byte, error) {
-	in, err := openInput(path)
+func readInput(ctx context.Context, path string, limit int64) ([]byte, error) {
+	in, err := openInput(ctx, path)
 	if err != nil {
 		return nil, err
 	}
 	defer in.Close()
-	raw, err := io.ReadAll(io.LimitReader(in, limit+1))
-	if err == nil && int64(len(raw)) > limit {
-		err = fmt.Errorf("%s has more than %d bytes", path, limit)
+	return textfile.ReadAll(in, inputName(path), limit)
+}
+
+// readText reads and decodes what openInput opens.
+func readText(ctx context.Context, path string, limit int64) (string, error) {
+	raw, err := readInput(ctx, path, limit)
+	if err != nil {
+		return "", err
 	}
-	return raw, err
+	text, err := textfile.Decode(raw)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", inputName(path), err)
+	}
+	return text, nil
 }
 
 // canAsk reports whether a user at a terminal can answer a question.

@@ -77,9 +77,5 @@ func (inv *invocation) kubeOptions(c *cli.Context, node string, plan kubernetes.
 		return launch.Options{}, err
 	}
 	opts, err := readOptions(c, inv.Dirs)
-	if err != nil {
-		return opts, inv.file.locate(err)
-	}
-	opts.Node.Doubts = append(opts.Node.Doubts, inv.file.doubts()...)
-	return opts, nil
+	return opts, inv.file.locate(err)
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/tool/lab"
-	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/view/console"
 )
 
@@ -110,7 +109,7 @@ func (inv *invocation) labStatus(c *cli.Context) error {
 func (inv *invocation) labConfig(c *cli.Context) (cfg lab.Config, command []string, err error) {
 	var t lab.Topology
 	if c.IsSet("file") {
-		if t, err = readTopology(c.String("file")); err != nil {
+		if t, err = readTopology(c.Context, c.String("file")); err != nil {
 			return cfg, nil, err
 		}
 		for _, why := range t.Warnings {
@@ -225,14 +224,10 @@ func (inv *invocation) parseFault(ctx context.Context, entry lab.Entry) (fault l
 }
 
 // readTopology reads a topology from a file, or from standard input for "-".
-func readTopology(path string) (t lab.Topology, err error) {
-	raw, err := readInput(path, maxTopologyFile)
+func readTopology(ctx context.Context, path string) (t lab.Topology, err error) {
+	text, err := readText(ctx, path, maxTopologyFile)
 	if err != nil {
 		return t, err
-	}
-	text, err := textfile.Decode(raw)
-	if err != nil {
-		return t, fmt.Errorf("%s: %w", path, err)
 	}
 	return lab.ParseTopology(path, text)
 }

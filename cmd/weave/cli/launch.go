@@ -100,7 +100,6 @@ func (inv *invocation) options(c *cli.Context) (launch.Options, error) {
 	}
 	cfg := &opts.Node
 	cfg.Peers = append(cfg.Peers, inv.file.peers...)
-	cfg.Doubts = append(cfg.Doubts, inv.file.doubts()...)
 	for _, e := range config.Engines {
 		if cfg.Engines.Auto && inv.chose(c, e.Name+"-api") {
 			cfg.Engines.Named = append(cfg.Engines.Named, e.Name)

@@ -144,7 +144,7 @@ func asksResolved(root string) bool {
 	}
 	conf, err := os.ReadFile(filepath.Join(root, "etc/resolv.conf"))
 	isStub := func(a netip.Addr) bool { return a.String() == "127.0.0.53" || a.String() == "127.0.0.54" }
-	if err != nil || slices.ContainsFunc(resolvconf.Parse(string(conf)).Servers, isStub) {
+	if err != nil || slices.ContainsFunc(resolvconf.Parse(textfile.Lenient(conf)).Servers, isStub) {
 		return true
 	}
 	ways, _ := os.ReadFile(filepath.Join(root, "etc/nsswitch.conf")) // a missing file means no nss-resolve

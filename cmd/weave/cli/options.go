@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -15,6 +16,8 @@ import (
 
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/textfile"
 )
 
 // Every option of launch is one row in a table below: its flag, its help, its check, and the field that receives its value. The command
@@ -114,10 +117,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 				Name: "password", KeepSpace: true, Usage: "`password` of all peers; encrypts all traffic", DefaultText: "$WEAVE_PASSWORD",
 			},
 			env: "WEAVE_PASSWORD", choice: "secret",
-			read: func(c *cli.Context, _ string) (err error) {
-				cfg.Passwords, cfg.Doubts, err = givenPasswords(c)
-				return config.CausedBy(err, "password", "password-file")
-			},
+			read: func(c *cli.Context, _ string) error { return setPasswords(c, cfg) },
 		},
 		{flag: &cli.StringFlag{Name: "password-file", Usage: "`file` with passwords, one per line; - is standard input"}, choice: "secret"},
 		{
@@ -298,9 +298,21 @@ func nameOptions(cfg *config.NameConfig) optionGroup {
 		},
 		{
 			flag: &cli.StringFlag{Name: "resolv-conf", Usage: "`file` that names the host's servers", Value: config.DefaultResolv},
-			path: true, read: parsed(&cfg.ResolvConf, func(path string) (string, error) { return absolute(cmp.Or(path, config.DefaultResolv)), nil }),
+			path: true, read: parsed(&cfg.ResolvConf, resolvConfPath),
 		},
 	}}
+}
+
+// resolvConfPath returns the absolute path for --resolv-conf. The file may appear later, but it must not be of the wrong kind.
+func resolvConfPath(path string) (string, error) {
+	if path == "" || path == config.DefaultResolv {
+		return config.DefaultResolv, nil
+	}
+	_, err := textfile.Read(path, resolvconf.MaxSize)
+	if _, unreadable := errors.AsType[*fs.PathError](err); err != nil && !unreadable {
+		return "", fmt.Errorf("--resolv-conf: %w", err)
+	}
+	return absolute(path), nil
 }
 
 func containerOptions(cfg *config.Config) optionGroup {

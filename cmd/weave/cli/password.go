@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/view/render"
 )
 
@@ -94,104 +93,67 @@ func onePassword(c *cli.Context) (string, error) {
 	case c.NArg() > 0:
 		return "", misused(c.Command, "either <password> or --file, not both")
 	}
-	lines, err := readPasswords(c, c.String("file"))
+	passwords, err := readPasswords(c.Context, c.String("file"))
 	if err != nil {
 		return "", err
 	}
-	words, doubts := config.SiftPasswords(c.String("file"), lines)
-	if len(words) != 1 {
-		return "", fmt.Errorf("%s holds %d passwords, should be one", c.String("file"), len(words))
+	if len(passwords) != 1 {
+		return "", fmt.Errorf("%s holds %d passwords, should be one", inputName(c.String("file")), len(passwords))
 	}
-	for _, d := range doubts {
-		if !d.Comment && c.Command.Name != "retire" {
-			fmt.Fprintln(c.App.ErrWriter, "WARNING:", render.Visible(d.Warning))
-		}
-	}
-	return words[0], nil
+	return passwords[0], nil
 }
 
-const maxPasswordFile = 64 << 10 // bytes
-
-// launchPasswords is like givenPasswords, without the doubts.
-func launchPasswords(c *cli.Context) ([]string, error) {
-	passwords, _, err := givenPasswords(c)
-	return passwords, err
+// setPasswords sets the passwords of a launch. A launch in the foreground may be a service that starts at boot, and a refusal would cut
+// its host off. So it leaves a refused password file to the daemon, which may have stored passwords.
+func setPasswords(c *cli.Context, cfg *config.Config) (err error) {
+	cfg.Passwords, err = launchPasswords(c)
+	fault, refused := errors.AsType[config.PasswordFileError](err)
+	if refused && c.Bool("foreground") && (launch.Dirs{State: cfg.Paths.State}).Launched() {
+		cfg.PasswordFault = fault.Error()
+		return nil
+	}
+	return config.CausedBy(err, "password", "password-file")
 }
 
-// givenPasswords returns the passwords from --password and --password-file or, without those, from WEAVE_PASSWORD.
-func givenPasswords(c *cli.Context) (passwords []string, doubts []config.Doubt, err error) {
+// launchPasswords returns the passwords from --password and --password-file or, without those, from WEAVE_PASSWORD.
+func launchPasswords(c *cli.Context) (passwords []string, _ error) {
 	for _, p := range c.StringSlice("password") {
-		lines := passwordLines(p)
+		lines := config.PasswordLines(p)
 		switch {
 		case len(lines) > 1:
-			return nil, nil, errors.New("a password must be one line")
+			return nil, errors.New("a password must be one line")
 		case len(lines) == 0:
-			return nil, nil, errors.New("--password is empty: check the variable that it comes from, or leave the flag out to use no password")
+			return nil, errors.New("--password is empty: check the variable that it comes from, or leave the flag out to use no password")
 		}
 		passwords = append(passwords, lines...)
 	}
 	if c.IsSet("password-file") {
-		path := c.String("password-file")
-		lines, err := readPasswords(c, path)
+		more, err := readPasswords(c.Context, c.String("password-file"))
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		if path == "-" {
-			path = "standard input"
-		}
-		lines, doubts = config.SiftPasswords(path, lines)
-		passwords = append(passwords, lines...)
+		passwords = append(passwords, more...)
 	}
 	if len(passwords) > 0 {
-		return passwords, doubts, nil
+		return passwords, nil
 	}
-	if passwords = passwordLines(os.Getenv("WEAVE_PASSWORD")); len(passwords) > 1 { // the text of a file
-		passwords, doubts = config.SiftPasswords("WEAVE_PASSWORD", passwords)
+	const variable = "WEAVE_PASSWORD"
+	passwords = config.PasswordLines(os.Getenv(variable))
+	if len(passwords) > 1 { // the text of a file
+		return config.ParsePasswords(variable, []byte(os.Getenv(variable)))
 	}
-	return passwords, doubts, nil
+	return passwords, nil
 }
 
-// doubts returns a doubt for each password in the configuration file that seems to end in a comment.
-func (s settings) doubts() (all []config.Doubt) {
-	for _, one := range s.used {
-		if one.name == "password" && !one.quoted && config.HasComment(one.value) {
-			all = append(all, config.Doubt{Text: one.value, Warning: fmt.Sprintf(
-				"%s line %d: what looks like a comment is part of the password. To keep it so, put the whole value in quotes", s.path, one.line)})
-		}
-	}
-	return all
-}
-
-// readPasswords returns the non-blank lines of a password file. The path "-" means standard input. A blank file is an error.
-func readPasswords(c *cli.Context, path string) ([]string, error) {
-	raw, err := readInput(path, maxPasswordFile)
+// readPasswords returns the passwords in a file, or in standard input for "-". A blank file is an error.
+func readPasswords(ctx context.Context, path string) ([]string, error) {
+	raw, err := readInput(ctx, path, config.MaxPasswordFile)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the password file: %w", err)
 	}
-	text, err := textfile.Decode(raw)
-	if err != nil && strings.Contains(text, "\x00") {
-		return nil, fmt.Errorf("%s: %w", path, err)
+	passwords, err := config.ParsePasswords(inputName(path), raw)
+	if err == nil && len(passwords) == 0 {
+		return nil, fmt.Errorf("%s holds no password", inputName(path))
 	}
-	if err != nil { // only a warning: earlier releases accepted these bytes, and networks may depend on them
-		fmt.Fprintf(c.App.ErrWriter, "WARNING: %s: %v; otherwise hosts that get the password as typed text refuse this host\n", path, err)
-	}
-	if strings.HasPrefix(string(raw), textfile.Mark) { // earlier releases counted the mark as part of the first password
-		text = textfile.Mark + text
-	}
-	lines := passwordLines(text)
-	if len(lines) == 0 {
-		return nil, fmt.Errorf("%s holds no password", path)
-	}
-	return lines, nil
-}
-
-// passwordLines returns the lines of text that are not blank.
-func passwordLines(text string) []string {
-	var out []string
-	for _, line := range strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' }) {
-		if strings.TrimSpace(strings.TrimPrefix(line, textfile.Mark)) != "" {
-			out = append(out, line)
-		}
-	}
-	return out
+	return passwords, err
 }

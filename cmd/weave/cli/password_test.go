@@ -30,9 +30,10 @@ func TestPasswordSources(t *testing.T) {
 		{"", "--password=a, b ;--password=c\r\n", "a, b |c"},
 		{"one\r\n\r\ntwo \r\n", "--password-file=" + file, "one|two "},
 		{"one\n", "--password=a;--password-file=" + file, "a|one"},
-		{"\ufeffone\rtwo", "--password-file=" + file, "\ufeffone|two"}, // the daemon takes it with and without the mark
+		{"\ufeffone\rtwo", "--password-file=" + file, "one|two"},
 		{"\xff\xfeo\x00n\x00e\x00\r\x00\n\x00", "--password-file=" + file, "one"},
-		{"B\xfcro\n", "--password-file=" + file, "B\xfcro"},
+		{"# office\none\n", "--password-file=" + file, "one"},
+		{"", "--password=#one", "#one"},
 	} {
 		if err := os.WriteFile(file, []byte(c.saved), 0o600); err != nil {
 			t.Fatal(err)
@@ -44,6 +45,8 @@ func TestPasswordSources(t *testing.T) {
 	for arg, want := range map[string]string{
 		"--password=": "--password is empty", "--password= ": "--password is empty", "--password=a\nb": "one line",
 		"--password-file=/nowhere": "no such file", "--password-file=/dev/null": "holds no password",
+		"--password=\ufeff": "--password is empty", "--password-file=/dev/zero": "is a device",
+		"--resolv-conf=/dev/zero": "is a device", "--resolv-conf=" + filepath.Dir(file): "is a directory",
 	} {
 		if _, err := read(arg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", arg, err, want)

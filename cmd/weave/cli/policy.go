@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 
 	"github.com/urfave/cli/v2"
@@ -27,7 +29,7 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 			Name: "set", ArgsUsage: "<file>", Usage: "replace the policy by a file; - is standard input",
 			Flags: []cli.Flag{&cli.BoolFlag{Name: "audit", Usage: "deny nothing; 'weave flows --denied' lists what it would deny"}},
 			Action: func(c *cli.Context) error {
-				text, err := readPolicy(c.Args().First())
+				text, err := readPolicy(c.Context, c.Args().First())
 				if err != nil {
 					return err
 				}
@@ -105,24 +107,13 @@ func (inv *invocation) testPolicy(c *cli.Context) error {
 }
 
 // readPolicy reads and decodes a policy from a file, or from standard input for "-".
-func readPolicy(path string) (string, error) {
-	tooLarge := fmt.Errorf("the policy is too large: the limit is %d KiB (%d bytes) in UTF-8; remove comments, or combine rules with groups and lists of ports",
-		config.MaxPolicy>>10, config.MaxPolicy)
-	raw, err := readInput(path, maxPolicyFile)
-	if len(raw) > maxPolicyFile {
-		return "", tooLarge
+func readPolicy(ctx context.Context, path string) (string, error) {
+	text, err := readText(ctx, path, maxPolicyFile)
+	if errors.Is(err, textfile.ErrTooLarge) || len(text) > config.MaxPolicy {
+		return "", fmt.Errorf("the policy is too large: the limit is %d KiB (%d bytes) in UTF-8; remove comments, or combine rules with groups and lists of ports",
+			config.MaxPolicy>>10, config.MaxPolicy)
 	}
-	if err != nil {
-		return "", err
-	}
-	text, err := textfile.Decode(raw)
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
-	}
-	if len(text) > config.MaxPolicy {
-		return "", tooLarge
-	}
-	return text, nil
+	return text, err
 }
 
 // flowOf returns the flow that a command's arguments name: two ends, and optionally a port.

@@ -17,14 +17,14 @@ func TestReadPolicy(t *testing.T) {
 		if err := os.WriteFile(file, []byte(raw), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := readPolicy(file); got != want || err != nil {
+		if got, err := readPolicy(t.Context(), file); got != want || err != nil {
 			t.Errorf("%q: %q, %v", raw, got, err)
 		}
 	}
 	if err := os.WriteFile(file, []byte("# B\xfcro\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readPolicy(file); err == nil || !strings.Contains(err.Error(), file+": line 1 is not in UTF-8") {
+	if _, err := readPolicy(t.Context(), file); err == nil || !strings.Contains(err.Error(), file+": line 1 is not in UTF-8") {
 		t.Errorf("another encoding: %v", err)
 	}
 }
@@ -35,7 +35,7 @@ func TestLargePolicyNamesItsLimit(t *testing.T) {
 		if err := os.WriteFile(file, []byte(strings.Repeat("#", size)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := readPolicy(file)
+		_, err := readPolicy(t.Context(), file)
 		if tooLarge := size > config.MaxPolicy; tooLarge != (err != nil) || tooLarge && !strings.Contains(err.Error(), "192 KiB") {
 			t.Errorf("%d bytes: %v", size, err)
 		}

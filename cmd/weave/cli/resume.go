@@ -128,7 +128,7 @@ func (inv *invocation) recallFile(c *cli.Context, unitFile string, chosen []stri
 			inv.Warn("%s has no effect: the last launch has --config %s", unitFile, last.Config)
 		}
 	default: // the last launch did not read the unit's file, whose peers and passwords may be stale
-		stale, err := loadSettings(unitFile, c.Command.Flags)
+		stale, err := loadSettings(c.Context, unitFile, c.Command.Flags)
 		if f.inherited && err != nil && !errors.Is(err, fs.ErrNotExist) {
 			inv.Warn("%v; weave continues the last launch without this file", err)
 			return
@@ -188,7 +188,7 @@ func (inv *invocation) findLastLaunch(c *cli.Context) error {
 
 // hasSettings reports whether a configuration file exists and has more than comments.
 func hasSettings(path string, c *cli.Context) bool {
-	all, err := loadSettings(path, c.Command.Flags)
+	all, err := loadSettings(c.Context, path, c.Command.Flags)
 	return len(all) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist)
 }
 

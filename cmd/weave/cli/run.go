@@ -20,6 +20,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/tool/run"
 	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
 )
@@ -105,7 +106,7 @@ func (inv *invocation) runProgram(c *cli.Context) error {
 	} else {
 		q.Names = []string{name}
 		hosts, _ := os.ReadFile(config.DefaultResolv) // without it there are no further domains
-		cfg.ResolvConf = resolvConf(server.Addr(), domain, string(hosts))
+		cfg.ResolvConf = resolvConf(server.Addr(), domain, textfile.Lenient(hosts))
 	}
 	var network run.Network = runNetwork{inv, c, q}
 	if len(networks) > 0 {

@@ -99,7 +99,7 @@ func (inv *invocation) checkOptions(c *cli.Context) error {
 	}
 	opts, err := inv.options(c)
 	if err == nil {
-		err = inv.file.locate(opts.Node.CheckUser())
+		err = inv.file.locate(cmp.Or(opts.Node.CheckUser(), opts.Node.Proxy.Endpoints.CheckTLS()))
 	}
 	switch last := inv.file.last; {
 	case err != nil:

@@ -33,8 +33,8 @@ type Host struct {
 	Subnets func() []netip.Prefix
 	// HostsIn names a LAN or an address of the hosts that a site overlaps, or returns "".
 	HostsIn func(site netip.Prefix) string
-	// Secrets returns the passwords under which clients may have been added, and Comments those of them that are comment lines.
-	Secrets, Comments func() []peer.Secret
+	// Secrets returns the passwords under which clients may have been added.
+	Secrets func() []peer.Secret
 	// Accepted returns the passwords that this host accepts from other hosts.
 	Accepted func() []peer.Secret
 	Log      *slog.Logger

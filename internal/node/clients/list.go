@@ -89,17 +89,6 @@ func (c *Catalogue) retired(client *clients.Client) bool {
 	return !ok && client.Secret != 0
 }
 
-// UnderComments returns the names of the clients that were added under a comment line, which an earlier release took for a password.
-func (c *Catalogue) UnderComments() (names []string) {
-	comments := peer.IDsOf(c.Comments())
-	for _, s := range c.All() {
-		if slices.Contains(comments, s.Secret) {
-			names = append(names, s.Name)
-		}
-	}
-	return names
-}
-
 // Retired returns the names of the clients that were added under a password that this host does not accept.
 func (c *Catalogue) Retired() (names []string) {
 	for _, s := range c.All() {

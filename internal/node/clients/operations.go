@@ -2,7 +2,6 @@ package clients
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -22,8 +21,7 @@ func (c *Manager) Operations() []api.Handler {
 }
 
 // Describe adds the clients to the host's description.
-func (c *Catalogue) Describe(ctx context.Context, d *api.Description) {
-	d.AddProblems(api.ProblemPassword, c.CommentWarnings(ctx)...)
+func (c *Catalogue) Describe(_ context.Context, d *api.Description) {
 	r := c.roster()
 	for i := range r.clients.Clients {
 		if s := &r.clients.Clients[i]; len(s.Networks) > 0 && s.Admitted() {
@@ -40,19 +38,11 @@ func (c *Catalogue) Describe(ctx context.Context, d *api.Description) {
 	}
 }
 
-// CommentWarnings warns about the clients whose password is a comment line of the password file.
-func (c *Catalogue) CommentWarnings(context.Context) []string {
-	return warnAbout(c.UnderComments(), "clients that were added under the comment line work only while it is there: %s. Remove them and add them again first")
-}
-
 // RetiredWarnings warns about the clients whose password this host has retired.
 func (c *Catalogue) RetiredWarnings() []string {
-	return warnAbout(c.Retired(), "clients that were added under a retired password cannot connect to this host: %s. Remove them and add them again")
-}
-
-func warnAbout(names []string, format string) []string {
+	names := c.Retired()
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf(format, api.Listed(names))}
+	return []string{"clients that were added under a retired password cannot connect to this host: " + api.Listed(names) + ". Remove them and add them again"}
 }

@@ -69,8 +69,8 @@ type Config struct {
 	Passwords []string // all are accepted, the first is used to dial; none: still encrypted, but any host may join
 	// secrets is the result of Secrets.
 	secrets []peer.Secret
-	// Doubts are the parts of files that look like comments but are, or were, passwords.
-	Doubts []Doubt
+	// PasswordFault says why the password file was refused, or is empty. The daemon then starts only if it has stored passwords.
+	PasswordFault string `json:",omitempty"`
 	// KeepPasswords also accepts the passwords of the last run, until api.Secrets.FollowPasswords changes them.
 	KeepPasswords bool
 	// Invitation is used to fetch the passwords from the host that issued it; see peer.Invitation.

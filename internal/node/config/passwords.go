@@ -1,55 +1,51 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 	"strings"
-	"unicode"
+
+	"weave.example/weave/internal/util/textfile"
+	"weave.example/weave/peer"
 )
 
-// SecretSource names the Kubernetes Secret in warnings.
+// SecretSource names the Kubernetes Secret in errors.
 const SecretSource = "the Secret"
 
-// maxPasswordLines is the most lines that earlier releases accepted in a password file.
-const maxPasswordLines = 8
+// MaxPasswordFile limits the bytes of a password file.
+const MaxPasswordFile = 64 << 10
 
-// A Doubt is text that earlier releases took for a password, although all or part of it looks like a comment.
-type Doubt struct {
-	Text    string
-	Comment bool   // it admits no host; otherwise it is one of the passwords
-	Warning string // has the place and the remedy, but nothing of Text
-}
+// A PasswordFileError says why the contents of a password file are refused. It reveals nothing of them.
+type PasswordFileError string
 
-// SiftPasswords returns the passwords among the non-blank lines of a file, which warnings call source. A line that begins with # or ; is a
-// comment. If all lines do, they are the passwords, because a network may be running with them.
-func SiftPasswords(source string, lines []string) (passwords []string, doubts []Doubt) {
-	const change = ". If that is a mistake, change the password: 'weave password add' a new one on every host, then retire this one"
-	onlyComments := !slices.ContainsFunc(lines, func(line string) bool { return !isComment(line) })
-	for i, line := range lines {
-		switch {
-		case onlyComments:
-			doubts = append(doubts, Doubt{Text: line, Warning: source + " has only what looks like a comment, so that is the password" + change})
-		case isComment(line):
-			if i < maxPasswordLines {
-				doubts = append(doubts, Doubt{Text: line, Comment: true, Warning: source + " has a line that begins with # or ;. " +
-					"It is no password here, but earlier releases admit hosts by it: remove the line on every host"})
-			}
-			continue
-		case HasComment(line):
-			doubts = append(doubts, Doubt{Text: line, Warning: source + " has a line that seems to end in a comment, which is part of the password" + change})
-		}
-		passwords = append(passwords, line)
+func (e PasswordFileError) Error() string { return string(e) }
+
+// ParsePasswords returns the passwords in the contents of a file, which errors call source. A line that begins with # or ; is a comment.
+// Any other line that is not blank is a password, as a whole. A blank file has no passwords. A file with only comments is an error: its
+// author may have meant one of them as the password.
+func ParsePasswords(source string, raw []byte) ([]string, error) {
+	const change = "change the network's password to one that a file can hold"
+	text, err := textfile.Decode(raw)
+	if err != nil {
+		return nil, PasswordFileError(fmt.Sprintf("%s: %v. If a network runs with these very bytes, %s", source, err, change))
 	}
-	return passwords, doubts
+	lines := PasswordLines(text)
+	passwords := slices.DeleteFunc(slices.Clone(lines), isComment)
+	if len(lines) > 0 && len(passwords) == 0 {
+		return nil, PasswordFileError(fmt.Sprintf("%s holds no password, only lines that begin with # or ;, which are comments: add the password. "+
+			"If such a line is the password, give it in WEAVE_PASSWORD instead, or %s", source, change))
+	}
+	return passwords, nil
 }
 
-// words splits a line at white space and byte order marks.
-func words(line string) []string {
-	return strings.FieldsFunc(line, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' })
+// PasswordLines returns the lines of text that are not blank.
+func PasswordLines(text string) []string {
+	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' })
+	return slices.DeleteFunc(lines, func(line string) bool { return len(peer.Spellings(line)) == 0 })
 }
 
-func beginsComment(word string) bool { return word[0] == '#' || word[0] == ';' }
-
-func isComment(line string) bool { return slices.IndexFunc(words(line), beginsComment) == 0 }
-
-// HasComment reports whether a word of a line begins with # or ;.
-func HasComment(line string) bool { return slices.ContainsFunc(words(line), beginsComment) }
+// isComment reports whether the first visible character of a line is # or ;. The line must not be blank.
+func isComment(line string) bool {
+	first := peer.Spellings(line)[0][0]
+	return first == '#' || first == ';'
+}

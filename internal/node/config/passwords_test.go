@@ -1,31 +1,43 @@
 package config
 
 import (
+	"errors"
 	"strings"
 	"testing"
 )
 
-func TestSiftPasswords(t *testing.T) {
-	for _, c := range []struct {
-		lines, want string
-		doubts      int
-	}{
-		{"one|t#o|th;ee", "one|t#o|th;ee", 0},
-		{"# office|one", "one", 1},
-		{"\ufeff#office|one|\t; office|two", "one|two", 2},
-		{"# office", "# office", 1},
-		{"# office|#one", "# office|#one", 2},
-		{"one # office|two\t;office", "one # office|two\t;office", 2},
-		{strings.Repeat("# office|", 20) + "one", "one", maxPasswordLines},
+func TestParsePasswords(t *testing.T) {
+	for file, want := range map[string]string{
+		"":                                      "",
+		"\ufeff \r\n":                           "",
+		"one\nt#o\nth;ee":                       "one|t#o|th;ee",
+		"# office\none\n":                       "one",
+		"\ufeffone\r\n":                         "one",
+		"\xff\xfeo\x00n\x00e\x00\r\x00\n\x00":   "one",
+		"\ufeff#office\r\none\n\t; office\ntwo": "one|two",
+		"one\n\ufeff# office\ntwo":              "one|two", // two files, joined by cat
+		"one # office\ntwo\t;office":            "one # office|two\t;office",
 	} {
-		passwords, doubts := SiftPasswords("file", strings.Split(c.lines, "|"))
-		if got := strings.Join(passwords, "|"); got != c.want || len(doubts) != c.doubts {
-			t.Errorf("%q: %q and %d doubts, want %q and %d", c.lines, got, len(doubts), c.want, c.doubts)
+		passwords, err := ParsePasswords("file", []byte(file))
+		if got := strings.Join(passwords, "|"); got != want || err != nil {
+			t.Errorf("%q: %q, %v; want %q", file, got, err, want)
 		}
-		for _, d := range doubts {
-			if strings.Contains(d.Warning, "office") || d.Comment == strings.Contains(c.want, d.Text) {
-				t.Errorf("%q: %+v", c.lines, d)
-			}
+	}
+}
+
+// A refusal names the file and the cause, and nothing of the contents.
+func TestParsePasswordsRefuses(t *testing.T) {
+	for file, want := range map[string]string{
+		"#office\n":             "only lines that begin with #",
+		"; office\n\n#office":   "only lines that begin with #",
+		"one\noffice B\xfcro\n": "line 2 is not in UTF-8",
+		"o\x00n\x00e\x00":       "NUL bytes",
+	} {
+		passwords, err := ParsePasswords("/etc/secret", []byte(file))
+		fault, _ := errors.AsType[PasswordFileError](err)
+		text := string(fault)
+		if passwords != nil || !strings.HasPrefix(text, "/etc/secret") || !strings.Contains(text, want) || strings.Contains(text, "office") {
+			t.Errorf("%q: %q, %v; want %q", file, passwords, err, want)
 		}
 	}
 }

@@ -99,7 +99,7 @@ func settleAside(st *store.Store, cfg config.Config, given []peer.Secret) (back 
 	switch {
 	case len(aside) == 0:
 		return false, nil
-	case overlap(current, aside), len(current) > 0 && !learnt: // an earlier release has run with a password since, and the copy is stale
+	case overlap(current, aside), len(current) > 0 && !learnt: // the host has been launched with a password since, so the copy is stale
 		return false, st.Update(dropAside(st))
 	case overlap(given, current) && !overlap(given, aside):
 		return false, st.Update(dropAside(st))

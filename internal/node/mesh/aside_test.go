@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"weave.example/weave/internal/node/config"
@@ -41,7 +42,7 @@ func TestLaunchAfterOpenRun(t *testing.T) {
 		"mesh/targets", keyInvitations,
 	}
 	host := []string{"mesh/version", "ipam/holding/a", "attachment/a", "container/a", "name/a", "expose"}
-	stranger := append(secretSaves(next), store.Save{Key: keyLearnt, Value: []byte(learntByAll)})
+	stranger := []store.Save{saveSecrets(next), {Key: keyLearnt, Value: []byte(learntByAll)}}
 	member := append(slices.Clone(stranger), store.Save{Key: keyMovedOn, Value: []byte{1}})
 	type launch = config.Config
 	for _, c := range []struct {
@@ -59,6 +60,7 @@ func TestLaunchAfterOpenRun(t *testing.T) {
 		{name: "password", launch: launch{Passwords: []string{"old"}}, secrets: old, state: "closed"},
 		{name: "changed password", launch: launch{Passwords: []string{"next"}}, secrets: next, state: "closed"},
 		{name: "invitation", launch: launch{Invitation: "any"}, secrets: old, state: "closed"},
+		{name: "refused password file", service: true, launch: launch{Service: true, PasswordFault: "any"}, secrets: old, state: "closed"},
 		{name: "Kubernetes", launch: launch{KeepPasswords: true}, secrets: old, state: "closed"},
 		{name: "service", launch: launch{Service: true}, secrets: old, state: "closed"},
 		{name: "service whose password was removed", service: true, launch: launch{Service: true}, state: "open", aside: true},
@@ -66,7 +68,7 @@ func TestLaunchAfterOpenRun(t *testing.T) {
 		{name: "resume in a new network", meanwhile: member, launch: launch{Resume: true}, secrets: next, state: "open", aside: true},
 		{name: "the new network's password", meanwhile: member, launch: launch{Passwords: []string{"next"}}, secrets: next, state: "open"},
 		{name: "back from a new network", meanwhile: member, launch: launch{Passwords: []string{"old"}}, secrets: old, state: "closed"},
-		{name: "closed by an earlier release", meanwhile: secretSaves(old), launch: launch{Resume: true}, secrets: old, state: "open"},
+		{name: "stale copy", meanwhile: []store.Save{saveSecrets(old)}, launch: launch{Resume: true}, secrets: old, state: "open"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -110,27 +112,42 @@ func TestLaunchAfterOpenRun(t *testing.T) {
 	}
 }
 
-// A comment that an earlier release stored as a password is dropped by every launch that reads the file. Other launches warn.
-func TestStoredComment(t *testing.T) {
-	comment, word, added := peer.SecretOf("# office"), peer.SecretOf("word"), peer.SecretOf("added")
-	passwords, found := config.SiftPasswords("file", []string{"# office", "word"})
-	for name, c := range map[string]struct {
+// A refused password file never opens a host: it has stored passwords, or does not start.
+func TestRefusedPasswordFile(t *testing.T) {
+	st := newStore(t)
+	cfg := config.Config{Service: true, PasswordFault: "the file is no text", Log: slog.New(slog.DiscardHandler)}
+	if _, err := Recall(st, cfg); err == nil || err.Error() != cfg.PasswordFault {
+		t.Errorf("without stored passwords: %v, want %q", err, cfg.PasswordFault)
+	}
+	want := start(t, st, config.Config{Service: true, Passwords: []string{"B\xfcro"}})
+	End(st)
+	m, err := Recall(st, cfg)
+	if err != nil || !slices.Equal(m.Secrets, want) || !strings.Contains(m.note, cfg.PasswordFault) {
+		t.Errorf("passwords %v, note %q, %v; want %v and the fault", peer.IDsOf(m.Secrets), m.note, err, peer.IDsOf(want))
+	}
+}
+
+// A password that is stored with a byte order mark too keeps that spelling, and counts as unchanged, until it is no longer given.
+func TestStoredPasswordWithMark(t *testing.T) {
+	st := newStore(t)
+	both := start(t, st, config.Config{Passwords: []string{withMark("word")}})
+	all := append(slices.Clone(both), peer.SecretOf("added"))
+	st.Keep(saveSecrets(all))
+	for _, c := range []struct {
 		launch config.Config
 		want   []peer.Secret
 	}{
-		"crash":      {config.Config{Passwords: passwords, Doubts: found}, []peer.Secret{word, added}},
-		"Kubernetes": {config.Config{Passwords: passwords, Doubts: found, KeepPasswords: true}, []peer.Secret{word, added}},
-		"resume":     {config.Config{Resume: true}, []peer.Secret{comment, word, added}},
+		{config.Config{Passwords: []string{"word"}, Restarted: true}, all},
+		{config.Config{Passwords: []string{"word"}}, both},
+		{config.Config{Passwords: []string{"other"}}, []peer.Secret{peer.SecretOf("other")}},
 	} {
-		st := newStore(t)
-		st.Keep(append(secretSaves([]peer.Secret{comment, word, added}),
-			store.Save{Key: keyLaunchSecrets, Value: marshalIDs([]peer.Secret{comment, word})}, store.Save{Key: keyRunning, Value: []byte{1}})...)
+		End(st)
 		if got := start(t, st, c.launch); !slices.Equal(got, c.want) {
-			t.Errorf("%s: passwords %v, want %v", name, peer.IDsOf(got), peer.IDsOf(c.want))
+			t.Errorf("%q: passwords %v, want %v", c.launch.Passwords, peer.IDsOf(got), peer.IDsOf(c.want))
 		}
-		if ds := recallDoubts(st); len(ds) != 1 {
-			t.Errorf("%s: %d doubts, want one", name, len(ds))
-		}
+	}
+	if found := spellingIDs("word"); !slices.Contains(found, both[1].ID) {
+		t.Errorf("retiring the password leaves its spelling with the mark: %v", found)
 	}
 }
 
@@ -140,7 +157,7 @@ func TestRestartWithFile(t *testing.T) {
 	for word, want := range map[string][]peer.Secret{"old": {old, added}, "edited": {peer.SecretOf("edited")}} {
 		st := newStore(t)
 		start(t, st, config.Config{Passwords: []string{"old"}})
-		st.Keep(secretSaves([]peer.Secret{old, added})...)
+		st.Keep(saveSecrets([]peer.Secret{old, added}))
 		End(st)
 		if got := start(t, st, config.Config{Passwords: []string{word}, Resume: true, Restarted: true}); !slices.Equal(got, want) {
 			t.Errorf("with the password %q: %v, want %v", word, peer.IDsOf(got), peer.IDsOf(want))

@@ -65,7 +65,8 @@ func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
 
 // learn adds passwords to the accepted ones and spreads them. An open network stays open for now. The caller holds s.mu.
 func (s *Secrets) learn(ctx context.Context, news gift) error {
-	next := peer.AddSpellings(realSecrets(s.list), except(s.doubts.Load().without(news.list), *s.retired.Load()))
+	refused := append(storedSecrets(s.mesh.Store, keyClientSecrets), *s.retired.Load()...)
+	next := peer.AddSpellings(realSecrets(s.list), except(news.list, refused))
 	if len(next) == len(realSecrets(s.list)) {
 		return nil
 	}

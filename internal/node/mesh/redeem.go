@@ -110,7 +110,7 @@ func (m *Memory) BeginJoin(st *store.Store, cfg *config.Config, pass Pass, retur
 	})
 	forgotten := []string{keyInvitations, keyRetired, keyRange, keyShunned, rulingPrefix} // the network sends its own retired passwords and rulings
 	if !returns {
-		forgotten = append(forgotten, keyWithdrawn, meshPrefix, ownPrefix)
+		forgotten = append(forgotten, keyWithdrawn, keyClientSecrets, meshPrefix, ownPrefix)
 		kept = append(kept, shun(st, pass))
 	}
 	before, err := json.Marshal(kept)
@@ -121,11 +121,11 @@ func (m *Memory) BeginJoin(st *store.Store, cfg *config.Config, pass Pass, retur
 	if cfg.Addresses.Unchosen {
 		saves = append(saves, store.Save{Key: keyRange, Value: []byte(cfg.Addresses.Range.String())})
 	}
-	if err := st.Update(slices.Concat(saves, secretSaves(pass.secrets), []store.Save{
+	if err := st.Update(slices.Concat(saves, []store.Save{
+		saveSecrets(pass.secrets),
 		{Key: keyUnjoin, Value: before},
 		{Key: keyLearnt, Value: []byte(pass.learnt)},
 		{Key: keyJoined, Value: []byte(pass.mark + pass.at)},
-		doubts(nil).save(),
 	})); err != nil {
 		return err
 	}

@@ -52,7 +52,7 @@ func Restore(backup, present map[string][]byte) (r api.Restored, saves []store.S
 	unwanted := append(secretsIn(present[from+keyRetired]), secretsIn(present[from+keyWithdrawn])...)
 	r.Outdated = len(present[from+keySecrets]) > 0 && overlap(passwords, unwanted)
 	if r.Outdated {
-		for _, key := range []string{keySecrets, keySecretsCopy, keyLaunchSecrets, keyLearnt, keyDoubts, keyRetired, keyWithdrawn, keyJoined} {
+		for _, key := range []string{keySecrets, keyLaunchSecrets, keyLearnt, keyRetired, keyWithdrawn, keyJoined} {
 			saves = append(saves, store.Save{Key: to + key, Value: present[from+key]})
 		}
 	}

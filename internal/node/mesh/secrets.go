@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -42,7 +43,6 @@ type Secrets struct {
 
 	// These are written under mu.
 	aside   atomic.Pointer[[]peer.Secret] // see Memory
-	doubts  atomic.Pointer[doubts]
 	retired atomic.Pointer[[]peer.Secret] // under keyRetired
 }
 
@@ -57,7 +57,6 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	l.probation.open(l.Store, m)
 	s.aside.Store(&m.Aside)
 	s.retired.Store(new(storedSecrets(l.Store, keyRetired)))
-	s.doubts.Store(new(recallDoubts(l.Store)))
 	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll {
 		s.guests = keysOf(m.Mesh.Members())
 	}
@@ -89,7 +88,7 @@ func realSecrets(list []peer.Secret) []peer.Secret {
 // a password: then somebody removed it.
 func wantsStored(st *store.Store, cfg config.Config) bool {
 	_, removed := st.Get(keyService)
-	return cfg.Resume && !cfg.Restarted || cfg.KeepPasswords || cfg.Invitation != "" || cfg.Service && !removed
+	return cfg.Resume && !cfg.Restarted || cfg.KeepPasswords || cfg.Invitation != "" || cfg.PasswordFault != "" || cfg.Service && !removed
 }
 
 // recallSecrets returns the passwords to accept at start, normally those given to launch. It uses the last run's passwords instead after a
@@ -99,15 +98,11 @@ func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, cras
 	kept, _ := st.Get(keySecrets)
 	before, known := st.Get(keyLaunchSecrets)
 	_, learnt := st.Get(keyLearnt)
-	if learnt && len(kept) == 0 {
-		kept, _ = st.Get(keySecretsCopy)
-	}
 	if len(given) == 0 && (learnt || cfg.Restarted || wantsStored(st, cfg)) && len(kept) > 0 {
 		return peer.UnmarshalSecrets(kept)
 	}
-	doubts := doubtsOf(cfg.Doubts, given)
-	launched := marshalIDs(slices.Concat(given, doubts.comments()))
-	same := !known || bytes.Equal(before, launched) // earlier releases did not store it
+	launched := marshalIDs(given)
+	same := bytes.Equal(before, launched)
 	list, saves := given, []store.Save{{Key: keyLearnt}}
 	switch {
 	case known && cfg.KeepPasswords, len(given) > 0 && (crashed || cfg.Restarted) && same && len(kept) > 0:
@@ -115,23 +110,44 @@ func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, cras
 		if err != nil {
 			return nil, err
 		}
-		if usable := doubts.without(last); cfg.KeepPasswords {
-			list, saves[0] = resumeSecrets(given, usable, paths.Sealed(last))
-		} else if len(usable) > 0 {
-			list, saves = usable, nil
+		if cfg.KeepPasswords {
+			list, saves[0] = resumeSecrets(given, last, paths.Sealed(last))
+		} else {
+			list = last
+			saves = nil
 		}
 	case len(given) == 0 && len(kept) > 0:
-		saves = slices.Concat(setAside(st), saves, []store.Save{{Key: keyRetired}}) // strangers must not get the clients' keys
+		saves = slices.Concat(setAside(st), saves, []store.Save{{Key: keyRetired}, {Key: keyClientSecrets}}) // strangers must not get the clients' keys
 	}
 	if retired := storedSecrets(st, keyRetired); len(kept) > 0 && overlap(list, retired) {
 		list, saves = peer.AddSpellings(except(list, retired), storedSecrets(st, keySecrets)), nil
 	}
-	saves = append(saves, store.Save{Key: keySecrets, Value: peer.MarshalSecrets(list)}, store.Save{Key: keyLaunchSecrets, Value: launched})
+	saves = append(saves, saveSecrets(list), store.Save{Key: keyLaunchSecrets, Value: launched})
 	if err := st.Update(saves); err != nil {
 		return nil, err
 	}
-	st.Keep(doubts.save())
 	return list, nil
+}
+
+// withMark returns a password as it is spelt behind a byte order mark. Stored passwords may have that spelling, and peers or clients may
+// depend on it. Only its key is stored, so it can be found only from the password.
+func withMark(password string) string { return "\ufeff" + password }
+
+// launchedWithMark returns the secrets that the last launch had for the same passwords behind a byte order mark. given has the secrets
+// of the passwords as they are.
+func launchedWithMark(st *store.Store, passwords []string, given []peer.Secret) (list []peer.Secret) {
+	before, _ := st.Get(keyLaunchSecrets)
+	if len(storedSecrets(st, keySecrets)) == 0 || bytes.Equal(before, marshalIDs(given)) { // a derivation takes long
+		return nil
+	}
+	for _, password := range passwords {
+		for _, spelling := range peer.Spellings(withMark(password)) {
+			if s := peer.SecretOf(spelling); bytes.Contains(before, []byte(s.ID.String())) {
+				list = append(list, s)
+			}
+		}
+	}
+	return list
 }
 
 // storedSecrets returns the passwords under a key, or none if they are unreadable.
@@ -167,10 +183,15 @@ func PSKsOf(list []peer.Secret) [][32]byte {
 	return out
 }
 
-// secretSaves returns the changes that store list as the accepted passwords.
-func secretSaves(list []peer.Secret) []store.Save {
-	value := peer.MarshalSecrets(list)
-	return []store.Save{{Key: keySecrets, Value: value}, {Key: keySecretsCopy, Value: value}}
+// saveSecrets returns the change that stores list as the accepted passwords.
+func saveSecrets(list []peer.Secret) store.Save {
+	return store.Save{Key: keySecrets, Value: peer.MarshalSecrets(list)}
+}
+
+// ForClients returns the secrets under which clients may have been added: the accepted ones, those that rotations have retired, and those
+// that are kept for clients alone. A client is admitted by its own key, so none of them lets anybody in.
+func (s *Secrets) ForClients() []peer.Secret {
+	return slices.Concat(s.mesh.Sessions.Secrets(), *s.retired.Load(), storedSecrets(s.mesh.Store, keyClientSecrets))
 }
 
 // change replaces the accepted passwords. It stores them, together with more, before it uses them.
@@ -182,7 +203,7 @@ func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.
 	if overlap(except(next, s.list), *s.retired.Load()) {
 		return errRetired
 	}
-	if err := s.mesh.Store.Update(append(more, secretSaves(next)...)); err != nil {
+	if err := s.mesh.Store.Update(append(more, saveSecrets(next))); err != nil {
 		return err
 	}
 	s.list = next
@@ -252,7 +273,8 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 		warnings = append(warnings, "the password still admits hosts at "+api.Listed(others)+": retire it there too")
 	}
 	withdrawn := append(except(storedSecrets(s.mesh.Store, keyWithdrawn), dropped), dropped...)
-	return warnings, s.change(ctx, next, append(s.learntAlone(), saveWithdrawn(withdrawn))...)
+	forClients := store.Save{Key: keyClientSecrets, Value: peer.MarshalSecrets(except(storedSecrets(s.mesh.Store, keyClientSecrets), dropped))}
+	return warnings, s.change(ctx, next, append(s.learntAlone(), saveWithdrawn(withdrawn), forClients)...)
 }
 
 // strangers returns the nicknames of the reachable peers that accept none of the secrets.
@@ -267,7 +289,7 @@ func (s *Secrets) strangers(list []peer.Secret) (names []string) {
 }
 
 // find returns the IDs that which stands for. which is a password, or an ID as Passwords shows it.
-func (s *Secrets) find(which string) (ids []peer.SecretID) {
+func (s *Secrets) find(which string) []peer.SecretID {
 	if n, err := strconv.ParseUint(which, 16, 64); err == nil && len(which) == 16 {
 		for _, have := range slices.Concat(s.list, *s.aside.Load()) {
 			if have.ID == peer.SecretID(n) {
@@ -275,7 +297,12 @@ func (s *Secrets) find(which string) (ids []peer.SecretID) {
 			}
 		}
 	}
-	for _, text := range peer.Spellings(which) {
+	return spellingIDs(which)
+}
+
+// spellingIDs returns the IDs of all spellings in which a password may be stored. The usual one is first.
+func spellingIDs(password string) (ids []peer.SecretID) {
+	for _, text := range slices.Concat(peer.Spellings(password), peer.Spellings(withMark(password))) {
 		ids = append(ids, peer.SecretOf(text).ID)
 	}
 	return ids
@@ -318,7 +345,10 @@ func (s *Secrets) Passwords() []api.Password {
 
 // FollowPasswords implements api.FollowPasswords.
 func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool) (waiting []string, err error) {
-	passwords, found := config.SiftPasswords(config.SecretSource, lines)
+	passwords, err := config.ParsePasswords(config.SecretSource, []byte(strings.Join(lines, "\n")))
+	if err != nil {
+		return nil, api.Invalid(err.Error())
+	}
 	wanted, err := peer.SecretsOf(passwords)
 	if err != nil {
 		return nil, api.Invalid(err.Error())
@@ -328,9 +358,6 @@ func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	doubts := doubtsOf(found, wanted)
-	s.doubts.Store(&doubts)
-	s.mesh.Store.Keep(doubts.save())
 	if len(s.list) == 0 {
 		return []string{"the network"}, s.introduce(ctx, wanted[0])
 	}

@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -19,10 +20,9 @@ const (
 	keySeed          = "identity/seed"     // 32 bytes
 	keyName          = "identity/name"     // six bytes
 	keySecrets       = "secrets"           // see peer.MarshalSecrets
-	keySecretsCopy   = "secrets/copy"      // the same; the first release erases keySecrets when launched without a password
 	keyLaunchSecrets = "launch/secrets"    // the IDs of the passwords that launch was given
 	keyLearnt        = "secrets/learnt"    // present if the passwords came from the network, see learntByAll
-	keyDoubts        = "secrets/doubts"    // see doubt; as JSON
+	keyClientSecrets = "secrets/clients"   // admit no host, but the keys of clients may be derived from them
 	keyRetired       = "secrets/retired"   // by rotations, on all hosts; see retired.go
 	keyWithdrawn     = "secrets/withdrawn" // retired on this host alone
 	keyInvitations   = "invitations"       // the open invitations, as JSON
@@ -87,6 +87,7 @@ func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
 	if err != nil {
 		return err
 	}
+	given = peer.AddSpellings(given, launchedWithMark(st, cfg.Passwords, given))
 	back, err := settleAside(st, cfg, given)
 	if err != nil {
 		return err
@@ -96,10 +97,13 @@ func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
 	if m.Secrets, err = recallSecrets(st, cfg, given, m.Crashed); err != nil {
 		return err
 	}
-	st.Keep(secretSaves(m.Secrets)...)
 	m.Aside = storedSecrets(st, asidePrefix+keySecrets)
 	_, learnt := st.Get(keyLearnt)
 	switch {
+	case cfg.PasswordFault != "" && !m.Password():
+		return errors.New(cfg.PasswordFault)
+	case cfg.PasswordFault != "":
+		m.note = "this host uses its stored passwords, because " + cfg.PasswordFault
 	case back:
 		m.note = textBack
 	case overlap(given, storedSecrets(st, keyRetired)) && !cfg.Restarted:
@@ -116,7 +120,7 @@ func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
 // cannot have changed, and traffic would wait a tenth of a second for each to be derived again.
 func sameLaunchSecrets(st *store.Store, cfg config.Config) []peer.Secret {
 	running, _ := st.Get(keyRunning)
-	if len(running) == 0 || string(running) != cfg.Instance || len(cfg.Passwords) == 0 || len(cfg.Doubts) > 0 || cfg.KeepPasswords {
+	if len(running) == 0 || string(running) != cfg.Instance || len(cfg.Passwords) == 0 || cfg.KeepPasswords {
 		return nil
 	}
 	kept, _ := st.Get(keySecrets)

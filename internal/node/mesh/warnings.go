@@ -38,7 +38,7 @@ func (s *Secrets) startWarnings() (all []string) {
 	if aside := *s.aside.Load(); len(aside) > 0 {
 		all = append(all, s.asideWarning(aside[0].ID.String()))
 	}
-	return slices.Concat(all, s.doubtWarnings(), s.retiredWarnings(), s.mesh.probation.warnings())
+	return slices.Concat(all, s.retiredWarnings(), s.mesh.probation.warnings())
 }
 
 // Warnings returns the warnings about this host's passwords for `weave status`. They reveal nothing of a password.
@@ -46,7 +46,7 @@ func (s *Secrets) Warnings() (all []string) {
 	if len(*s.aside.Load()) > 0 {
 		all = append(all, s.asideWarning("--file FILE"))
 	}
-	return slices.Concat(all, s.doubtWarnings(), s.retiredWarnings(), s.mesh.probation.warnings())
+	return slices.Concat(all, s.retiredWarnings(), s.mesh.probation.warnings())
 }
 
 // resumeOffer returns the warning for a launch without peers on a host that had some in an earlier run, or "".

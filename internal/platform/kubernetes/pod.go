@@ -260,14 +260,12 @@ func (p *Pod) options(ctx context.Context) (opts launch.Options, err error) {
 	if err != nil {
 		return opts, err
 	}
-	passwords, doubts := config.SiftPasswords(config.SecretSource, passwords)
 	if opts, err = p.Options(plan, passwords); err == nil {
 		_, err = opts.Node.Secrets() // while the previous pod still carries the traffic
 	}
 	if opts.Node.MTU == 0 && !opts.Node.AutoMTU {
 		opts.Node.MTU = plan.MTU
 	}
-	opts.Node.Doubts = append(opts.Node.Doubts, doubts...)
 	return opts, err
 }
 

@@ -7,7 +7,6 @@ import (
 	"os"
 
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/node/config"
 )
 
 // A Predecessor is another add-on that may have the node's bridge and CNI plugin. Its methods return at once if it has not.
@@ -54,7 +53,7 @@ func (p *Pod) succeed(ctx context.Context) (opts launch.Options, err error) {
 // rehearse implements Successor.Rehearse. If the range is invalid, it only looks for a password in the Secret.
 func (p *Pod) rehearse(ctx context.Context, r netip.Prefix) (encrypts bool, err error) {
 	passwords, err := ReadPasswords(p.Secret)
-	if passwords, _ = config.SiftPasswords(config.SecretSource, passwords); err != nil || !r.IsValid() {
+	if err != nil || !r.IsValid() {
 		return len(passwords) > 0, err
 	}
 	tun, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -17,7 +16,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
@@ -212,20 +213,18 @@ func gone(owners []owner, everSeen map[string]bool, nodes []*kubernetes.Node) []
 
 // ReadPasswords reads a Secret's file with one password per line. A missing file means no passwords.
 func ReadPasswords(file string) ([]string, error) {
-	text, err := os.ReadFile(file)
+	raw, err := textfile.Read(file, config.MaxPasswordFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the Secret with the password: %w", err)
 	}
-	var out []string
-	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); line != "" {
-			out = append(out, line)
-		}
+	passwords, err := config.ParsePasswords(config.SecretSource, raw)
+	for i := range passwords {
+		passwords[i] = strings.TrimSpace(passwords[i])
 	}
-	return out, nil
+	return passwords, err
 }
 
 // followPasswords makes the daemon accept the file's passwords in addition to its current ones. It retires the old ones once the other

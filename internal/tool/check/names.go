@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -84,10 +83,9 @@ func (o Options) nameServers() ([]netip.AddrPort, error) {
 	if len(o.Upstreams) > 0 {
 		return o.Upstreams, nil
 	}
-	raw, err := os.ReadFile(o.Resolv)
-	text, _ := textfile.Decode(raw)
+	raw, err := textfile.Read(o.Resolv, resolvconf.MaxSize)
 	var servers []netip.AddrPort
-	for _, a := range resolvconf.Parse(text).Servers {
+	for _, a := range resolvconf.Parse(textfile.Lenient(raw)).Servers {
 		servers = append(servers, netip.AddrPortFrom(a, 53))
 	}
 	return servers, err

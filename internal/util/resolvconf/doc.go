@@ -4,8 +4,8 @@
 // address, with a zone but never with a port. The last search or domain line with a value replaces the earlier ones. Invalid lines are skipped,
 // so parsing cannot fail.
 //
-// Unlike glibc, it accepts indented lines, a UTF-8 byte order mark and CRLF, and it returns any number of servers. Callers decode other
-// encodings first, and apply their own limits.
+// Unlike glibc, it accepts indented lines and CRLF, and it returns any number of servers. Callers decode the text first, and apply their
+// own limits.
 //
 // The package is a core. Its functions are safe for concurrent use.
 package resolvconf

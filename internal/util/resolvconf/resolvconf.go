@@ -74,7 +74,7 @@ type Line struct {
 // Lines returns the lines of text, for callers that edit a file.
 func Lines(text string) iter.Seq[Line] {
 	return func(yield func(Line) bool) {
-		for written := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
+		for written := range strings.Lines(text) {
 			words := strings.Fields(written)
 			if len(words) == 0 {
 				continue

@@ -17,7 +17,7 @@ var cases = []struct{ name, text, want string }{
 	{"words after a server", "nameserver 192.0.2.1 192.0.2.2 # two\n", "{[192.0.2.1] [] 1}"},
 	{"no comment within a line", "nameserver 192.0.2.1#one\nsearch a # b\n", "{[] [a # b] 1}"},
 	{"tabs and indentation", "\tnameserver\t192.0.2.1\n  search\ta \t b \n", "{[192.0.2.1] [a b] 1}"},
-	{"from Windows", "\ufeffnameserver 192.0.2.1\r\n# B\xfcro\r\nsearch a\r\n", "{[192.0.2.1] [a] 1}"},
+	{"from Windows", "nameserver 192.0.2.1\r\n# B\xfcro\r\nsearch a\r\n", "{[192.0.2.1] [a] 1}"},
 	{"zone", "nameserver fe80::1%eth0\n", "{[fe80::1%eth0] [] 1}"},
 	{"ports", "nameserver 192.0.2.1:53\nnameserver [::1]:53\n", "{[] [] 1}"},
 	{"invalid servers", "nameserver\nnameserver ns.example\nNameserver 192.0.2.1\nnameservers 192.0.2.2\n", "{[] [] 1}"},
@@ -49,7 +49,7 @@ func TestServersOrDefault(t *testing.T) {
 }
 
 func TestLines(t *testing.T) {
-	got := slices.Collect(Lines("\ufeff# mine\n \nnameserver  bad one\r\ndomain a b\nsortlist 10.0.0.0\noptions rotate"))
+	got := slices.Collect(Lines("# mine\n \nnameserver  bad one\r\ndomain a b\nsortlist 10.0.0.0\noptions rotate"))
 	want := []Line{
 		{Other, nil, "# mine\n"},
 		{Server, []string{"bad"}, "nameserver  bad one\r\n"},
@@ -72,7 +72,7 @@ func FuzzParse(f *testing.F) {
 		if want.Ndots < 0 || want.Ndots > maxNdots || slices.Contains(want.Search, "") {
 			t.Fatalf("invalid settings %+v", want)
 		}
-		lines := "\n" // a second byte order mark must not become the first
+		lines := ""
 		for line := range Lines(text) {
 			lines += line.Text
 		}

@@ -1,7 +1,6 @@
 package textfile
 
 import (
-	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -11,50 +10,33 @@ import (
 
 	"golang.org/x/sys/unix"
 	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
-
-// Mark is the byte order mark of UTF-8, which some editors put at the beginning of a file.
-const Mark = "\ufeff"
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// Decode converts raw to UTF-8 without a byte order mark and with \n as the line ending. If raw is not valid text, the error says how to
-// fix it. Decode then still returns the text with the invalid bytes, for callers that skip what they do not understand.
+// Decode returns raw as UTF-8 without a byte order mark, and with \n as the line ending. raw must be UTF-8, or UTF-16 with a mark. Otherwise
+// the error names the cause and the remedy.
 func Decode(raw []byte) (string, error) {
-	if order, wide := byteOrder(raw); wide {
-		var err error
-		if raw, err = unicode.UTF16(order, unicode.UseBOM).NewDecoder().Bytes(raw); err != nil {
-			return "", fmt.Errorf("the text is damaged: %w", err)
-		}
-	}
-	text := lineEnds.Replace(strings.TrimPrefix(string(raw), Mark))
+	text := Lenient(raw)
 	if strings.Contains(text, "\x00") {
-		return text, errors.New("this is not UTF-8 text: save it as UTF-8")
+		return "", errors.New("this is not UTF-8 text: it has NUL bytes, like a binary file or UTF-16 without a byte order mark; save the text as UTF-8")
 	}
-	line := 0
-	for l := range strings.Lines(text) {
-		if line++; !utf8.ValidString(l) {
-			return text, fmt.Errorf("line %d is not in UTF-8: save the text as UTF-8", line)
+	number := 0
+	for line := range strings.Lines(text) {
+		number++
+		if !utf8.ValidString(line) {
+			return "", fmt.Errorf("line %d is not in UTF-8: save the text as UTF-8", number)
 		}
 	}
 	return text, nil
 }
 
-// byteOrder detects UTF-16 by its byte order mark or, without one, by the zero byte that every ASCII character has on the same side.
-func byteOrder(raw []byte) (order unicode.Endianness, wide bool) {
-	var zeros [2]int
-	for i, b := range raw {
-		if b == 0 {
-			zeros[i%2]++
-		}
-	}
-	switch {
-	case bytes.HasPrefix(raw, []byte{0xff, 0xfe}), zeros[0] == 0 && zeros[1] > len(raw)/4:
-		return unicode.LittleEndian, true
-	case bytes.HasPrefix(raw, []byte{0xfe, 0xff}), zeros[1] == 0 && zeros[0] > len(raw)/4:
-		return unicode.BigEndian, true
-	}
-	return unicode.LittleEndian, false
+// Lenient is like Decode, but keeps invalid bytes. It is for formats whose other readers skip what they do not understand, such as
+// resolv.conf(5) and hosts(5): a comment in another encoding must not spoil the other lines.
+func Lenient(raw []byte) string {
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), raw) // these transformers accept all input
+	return lineEnds.Replace(string(text))
 }
 
 // KeyPair is like tls.LoadX509KeyPair, but accepts the encodings of Decode.
@@ -70,14 +52,15 @@ func KeyPair(cert, key string) (tls.Certificate, error) {
 	return tls.X509KeyPair(c, k)
 }
 
+const maxPEM = 16 << 20 // bytes
+
 // PEM reads a file of certificates or keys. The text between the blocks need not be UTF-8.
 func PEM(path string) ([]byte, error) {
-	raw, err := os.ReadFile(path)
+	raw, err := Read(path, maxPEM)
 	if err != nil {
 		return nil, err
 	}
-	text, _ := Decode(raw)
-	return []byte(text), nil
+	return []byte(Lenient(raw)), nil
 }
 
 // Rewrite changes the contents of f from was to text. It writes in place, because a container that has the file mounted would keep the old

@@ -9,6 +9,8 @@ import (
 	"unicode/utf16"
 )
 
+const mark = "\ufeff"
+
 // utf16le encodes text in UTF-16LE, which Windows calls "Unicode".
 func utf16le(text string) string {
 	var b strings.Builder
@@ -23,9 +25,8 @@ func TestDecode(t *testing.T) {
 	const want = "one – ½\ntwo\n\nthree 𝄞"
 	windows := strings.ReplaceAll(want, "\n", "\r\n")
 	for name, raw := range map[string]string{
-		"utf-8": want, "mark": Mark + want, "crlf": windows, "cr": strings.ReplaceAll(want, "\n", "\r"),
-		"utf-16": utf16le(Mark + windows), "big endian": bigEndian(utf16le(Mark + want)), "mark, crlf": Mark + windows,
-		"no mark": utf16le(windows), "big endian, no mark": bigEndian(utf16le(want)),
+		"utf-8": want, "mark": mark + want, "crlf": windows, "cr": strings.ReplaceAll(want, "\n", "\r"),
+		"utf-16": utf16le(mark + windows), "big endian": bigEndian(utf16le(mark + want)), "mark, crlf": mark + windows,
 	} {
 		if got, err := Decode([]byte(raw)); got != want || err != nil {
 			t.Errorf("%s: %q, %v", name, got, err)
@@ -44,25 +45,33 @@ func bigEndian(text string) string {
 	return string(b)
 }
 
-// Decode does not guess at invalid text, but still returns its lines.
+// Decode does not guess at invalid text.
 func TestDecodeRefuses(t *testing.T) {
 	for raw, want := range map[string]string{
-		"one\r\ntwo\r\nB\xfcro\r\n": "line 3 is not in UTF-8", "one\x00\x00two": "not UTF-8 text",
+		"one\r\ntwo\r\nB\xfcro\r\n":     "line 3 is not in UTF-8",
+		mark + "B\xfcro":                "line 1 is not in UTF-8",
+		"one\x00\x00two":                "NUL bytes",
+		utf16le("one"):                  "UTF-16 without a byte order mark",
+		bigEndian(utf16le("one")):       "UTF-16 without a byte order mark",
+		"\xff\xfe\x00\x00o\x00\x00\x00": "NUL bytes", // UTF-32
 	} {
 		got, err := Decode([]byte(raw))
-		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "save") {
-			t.Errorf("%q: %v, want %q", raw, err, want)
+		if got != "" || err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "save") {
+			t.Errorf("%q: %q, %v; want %q", raw, got, err, want)
 		}
-		if got != strings.ReplaceAll(raw, "\r\n", "\n") {
-			t.Errorf("%q became %q", raw, got)
-		}
+	}
+}
+
+func TestLenientKeepsInvalidBytes(t *testing.T) {
+	if got, want := Lenient([]byte(mark+"# B\xfcro\r\none\r\n")), "# B\xfcro\none\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 func TestPEM(t *testing.T) {
 	block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("some bytes")})
 	path := filepath.Join(t.TempDir(), "ca.pem")
-	for name, raw := range map[string]string{"mark": Mark + string(block), "utf-16": utf16le(Mark + string(block)), "latin-1": "# B\xfcro\n" + string(block)} {
+	for name, raw := range map[string]string{"mark": mark + string(block), "utf-16": utf16le(mark + string(block)), "latin-1": "# B\xfcro\n" + string(block)} {
 		if err := os.WriteFile(path, []byte(raw), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -11,11 +11,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"weave.example/weave/internal/util/textfile"
 )
 
 // ServiceAccountDir is where a pod finds its service account.
 // See https://kubernetes.io/docs/tasks/run-application/access-api-from-pod/.
 const ServiceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+// maxFile limits the bytes of a kubeconfig or a token.
+const maxFile = 16 << 20
 
 // Config holds the address of an API server and the credentials for it.
 type Config struct {
@@ -62,7 +67,7 @@ func (c *Config) token() (string, error) {
 	if c.TokenFile == "" {
 		return c.Token, nil
 	}
-	b, err := os.ReadFile(c.TokenFile)
+	b, err := textfile.Read(c.TokenFile, maxFile)
 	if err != nil && c.Token == "" {
 		return "", fmt.Errorf("the token for the API server: %w", err)
 	}
@@ -79,10 +84,10 @@ func (c *Config) certificate() (cert, key []byte, err error) {
 		}
 	}
 	if c.CertFile != "" {
-		cert, err = os.ReadFile(c.CertFile)
+		cert, err = textfile.PEM(c.CertFile)
 	}
 	if c.KeyFile != "" && err == nil {
-		key, err = os.ReadFile(c.KeyFile)
+		key, err = textfile.PEM(c.KeyFile)
 	}
 	return cert, key, err
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"go.yaml.in/yaml/v4"
+
+	"weave.example/weave/internal/util/textfile"
 )
 
 // kubeconfig holds the fields of the file that weave uses.
@@ -79,7 +81,7 @@ func Kubeconfig(file string) (Config, error) {
 }
 
 func loadKubeconfig(file string) (*kubeconfig, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file, maxFile)
 	if err != nil {
 		return nil, fmt.Errorf("kubeconfig: %w", err)
 	}
@@ -132,7 +134,7 @@ func (k *kubeconfig) config(dir string) (Config, error) {
 		if len(data) > 0 || name == "" {
 			return data, ""
 		}
-		b, err := os.ReadFile(resolve(name))
+		b, err := textfile.PEM(resolve(name))
 		errs = append(errs, err)
 		return b, resolve(name)
 	}

@@ -20,7 +20,7 @@ func writeResolvConf(h runtime.Hook, r runtime.Resolver) (later bool, err error)
 		return false, writeInRoot(h.Root, "etc/resolv.conf", r)
 	}
 	was, err := os.ReadFile(path)
-	old, _ := textfile.Decode(was)
+	old := textfile.Lenient(was)
 	if err != nil || strings.TrimSpace(old) == "" {
 		return err == nil, err
 	}
@@ -49,7 +49,7 @@ func writeInRoot(dir, path string, r runtime.Resolver) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	old, _ := textfile.Decode(was)
+	old := textfile.Lenient(was)
 	f, err := root.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err

@@ -85,7 +85,7 @@ func FinishFiles(ctx context.Context, req api.HookRequest, reply api.HookReply, 
 	if err != nil {
 		return err
 	}
-	old, _ := textfile.Decode(was)
+	old := textfile.Lenient(was)
 	return textfile.Overwrite(engines, string(was), r.Merge(old))
 }
 
