@@ -37,11 +37,15 @@ func TestRecordedPasswords(t *testing.T) {
 	second := peer.SecretOf("second")
 	known := []string{keySecrets, keyLearnt, keyClientSecrets, keyRetired, keyWithdrawn}
 	for name, want := range map[string]func(got, retired []peer.Secret) bool{
-		"killed.db":   func(got, _ []peer.Secret) bool { return slices.Equal(got, []peer.Secret{first, second}) },
-		"open.db":     func(got, _ []peer.Secret) bool { return slices.Equal(got, []peer.Secret{first, second}) },
-		"joined.db":   func(got, _ []peer.Secret) bool { return slices.Equal(got, []peer.Secret{first}) },
-		"rotated.db":  func(got, retired []peer.Secret) bool { return len(got) == 1 && got[0] != first && slices.Contains(retired, first) },
-		"removed.db":  func(got, retired []peer.Secret) bool { return len(got) == 1 && got[0] != first && slices.Contains(retired, first) },
+		"killed.db": func(got, _ []peer.Secret) bool { return slices.Equal(got, []peer.Secret{first, second}) },
+		"open.db":   func(got, _ []peer.Secret) bool { return slices.Equal(got, []peer.Secret{first, second}) },
+		"joined.db": func(got, _ []peer.Secret) bool { return slices.Equal(got, []peer.Secret{first}) },
+		"rotated.db": func(got, retired []peer.Secret) bool {
+			return len(got) == 1 && got[0] != first && slices.Contains(retired, first)
+		},
+		"removed.db": func(got, retired []peer.Secret) bool {
+			return len(got) == 1 && got[0] != first && slices.Contains(retired, first)
+		},
 		"joining.db":  func(got, _ []peer.Secret) bool { return len(got) == 0 },
 		"shunning.db": func(got, _ []peer.Secret) bool { return len(got) == 0 },
 	} {
