@@ -28,7 +28,7 @@ import (
 // openNames opens the name catalogue and the name server.
 func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	host := names.Host{
-		Name: n.memory.Name, Boot: ports.BootID(), Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
+		Name: n.memory.Name, Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
 		Joined:      len(n.memory.Mesh.Addresses) > 0,
 		Keeper:      n.keeper,
 		Forwards:    n.networks.Forwards,

@@ -55,8 +55,7 @@ type (
 // Host holds the Loop's dependencies.
 type Host struct {
 	Name   peer.Name
-	Boot   string // the kernel's boot ID; namespaces and their names do not survive a reboot
-	Joined bool   // an earlier run had peers
+	Joined bool // an earlier run had peers
 	Cfg    config.NameConfig
 	Store  *store.Store
 	Mesh   *mesh.Loop

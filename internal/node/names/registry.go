@@ -16,7 +16,8 @@ import (
 	"weave.example/weave/peer"
 )
 
-// namePrefix is the key prefix of local names in the state file. Names outlive a restart of the daemon, as containers do.
+// namePrefix is the key prefix of local names in the state file, whose values are dns.Records. Names outlive a restart of the daemon, as
+// containers do.
 const namePrefix = "name/"
 
 // New is the health of a container that its engine is still starting, so that it is not known whether it has a health check. Users do not
@@ -35,12 +36,6 @@ func Shown(health string) string {
 type registry struct {
 	bar        bar
 	publishing sync.Mutex // keeps Refresh from bringing back a removed record, and Add from bringing back an earlier health
-}
-
-// savedName is the stored form of a record.
-type savedName struct {
-	Boot string // only for releases up to 0.3.0, which drop the names of an earlier boot
-	dns.Record
 }
 
 // keyOf returns the key of a record in the state file. NUL separates the parts, which never contain one.
@@ -113,7 +108,7 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 	saves, undo := make([]store.Save, len(records)), make([]store.Save, len(records))
 	for i, r := range records {
 		saves[i].Key = keyOf(r)
-		saves[i].Value, _ = json.Marshal(savedName{l.Boot, r}) // cannot fail
+		saves[i].Value, _ = json.Marshal(r) // cannot fail
 		if undo[i].Key = saves[i].Key; l.serves(r) {
 			undo[i].Value, _ = l.Store.Get(undo[i].Key)
 		}
@@ -165,8 +160,8 @@ func (l *Loop) Records(ownerID string) (out []dns.Record) {
 	if l == nil {
 		return nil
 	}
-	store.Load(l.Store, namePrefix+ownerID+"\x00", func(_ string, r savedName) bool {
-		out = append(out, r.Record)
+	store.Load(l.Store, namePrefix+ownerID+"\x00", func(_ string, r dns.Record) bool {
+		out = append(out, r)
 		return true
 	})
 	return out
@@ -229,10 +224,10 @@ func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) err
 		return nil
 	}
 	var records []dns.Record
-	store.Load(l.Store, namePrefix, func(_ string, r savedName) bool {
+	store.Load(l.Store, namePrefix, func(_ string, r dns.Record) bool {
 		keep := alive(r.OwnerID)
 		if keep {
-			records = append(records, r.Record)
+			records = append(records, r)
 		}
 		return keep
 	})
