@@ -19,7 +19,7 @@ import (
 )
 
 // Only the owner of a ticket can grant it, so a host that is alone can use no others. Stock therefore acquires tickets in advance. It
-// moves their ownership in the ring and holds none, so any host can still claim them, and hosts of all releases see the same owner.
+// moves their ownership in the ring and holds none, so any host can still claim them, and all hosts see the same owner.
 
 const (
 	// lowStock is the number of addresses that are acquired for Docker's own allocator, which takes the lowest that is free on its host.
@@ -216,7 +216,7 @@ func (s *Subnets) stockShare(ctx context.Context, t request) error {
 		}
 	}
 	asked := map[netip.Addr]bool{}
-	for range 2 * pairStock { // a ticket may be in use, and an earlier release grants one at a time
+	for range 2 * pairStock { // a ticket may be in use
 		wanted, err := s.survey(t, used, asked)
 		if len(wanted) == 0 {
 			if err == nil && len(asked) > 0 {

@@ -23,7 +23,7 @@ import (
 const (
 	// holderPrefix begins the owner IDs under which the allocator records engines' addresses.
 	holderPrefix = "docker:"
-	// pluginMark distinguishes the holders of CNI and netavark from Docker's. The previous release reads it too.
+	// pluginMark distinguishes the holders of CNI and netavark from Docker's.
 	pluginMark = "#plugin-"
 	// takeTimeout limits how long dockerd waits for an address that depends on other hosts.
 	takeTimeout = 4 * time.Second
@@ -31,7 +31,7 @@ const (
 	againTimeout = time.Second
 )
 
-// These are parts of the errors for an address that is not available yet, in all releases.
+// These are parts of the errors for an address that is not available yet.
 const (
 	TextNoAddress = "there is no address yet"
 	TextNoClaim   = "cannot be claimed now"
@@ -104,8 +104,8 @@ func (s *Subnets) refusal(a netip.Addr) error {
 	return nil
 }
 
-// newHolder returns a new owner ID for the allocator. The holder of a ticket contains the address, which tells hosts of all releases that
-// the address is in use.
+// newHolder returns a new owner ID for the allocator. The holder of a ticket contains the address, which tells other hosts that the
+// address is in use.
 func (t request) newHolder(address string) string {
 	var b [6]byte
 	_, _ = rand.Read(b[:]) // crypto/rand never fails
