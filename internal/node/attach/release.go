@@ -25,9 +25,6 @@ type Releaser struct {
 func OpenReleaser(parts Parts) *Releaser {
 	rl := &Releaser{Parts: parts}
 	for _, id := range rl.Records.IDs() {
-		if r, _ := rl.Records.Get(id); r.Container != "" { // an earlier release had a record for each endpoint
-			rl.Ports.Assign(id, r.Container)
-		}
 		rl.forgetUnowned(id)
 	}
 	return rl

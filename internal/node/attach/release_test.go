@@ -28,7 +28,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 		"the same container's":            {old: 1, now: 1, owner: container, present: true, same: true},
 		"the same container's, no cookie": {owner: container, present: true, same: true},
 		"the same plain one":              {old: 1, now: 1, present: true, same: true},
-		"attached by an older release":    {now: 1, present: true, same: true},
+		"saved without a cookie":          {now: 1, present: true, same: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := nodetest.NewBase(t)

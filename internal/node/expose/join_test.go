@@ -161,9 +161,11 @@ func (r *rig) Set(i hostnet.Interface) ([]string, error) {
 }
 
 func (r *rig) stored() string {
-	first, _ := r.base.Store.Get(keyExpose)
-	second, _ := r.base.Store.Get(keyNetworks)
-	return strings.ReplaceAll(string(first)+string(second), "[]", "null") // both are an empty list
+	all := ""
+	for _, one := range r.base.Store.List(membershipPrefix) {
+		all += one.Key + string(one.Value)
+	}
+	return strings.ReplaceAll(all, "[]", "null") // both are an empty list
 }
 
 // everything describes all that a change could leave behind.
@@ -380,22 +382,3 @@ func (r *rig) isLocked() bool {
 }
 
 func errorOf[T any](_ T, err error) error { return err }
-
-// The records are those of 0.5.0.
-func TestSavedJSON(t *testing.T) {
-	const (
-		first = `{"Places":[{"Allocate":true,"Prefix":"","Got":"10.32.0.1/12"}],"Plain":["10.32.0.1/12"],"Shown":["10.32.0.1/12"],` +
-			`"Named":[{"Name":"a","At":"10.32.0.1/12"}],"Proxy":"127.0.0.1:1080","ProxyNetwork":"shop","ProxyOutside":true}`
-		second = `{"blog":{"Exposed":true,"Names":null,"Segment":0,"Addresses":null,"Withdrawn":{"Reason":"why","Segment":3}},` +
-			`"shop":{"Exposed":true,"Names":["a","b"],"Segment":7,"Addresses":["10.9.1.129/24"]}}`
-	)
-	st := openStore(t)
-	must(t, st.Put(keyExpose, []byte(first)))
-	must(t, st.Put(keyNetworks, []byte(second)))
-	s := Recall(st, &rig{}, records.Open(st), slog.New(slog.DiscardHandler))
-	for network, want := range map[string]string{"": first, "shop": second} {
-		if got := s.recordOf(s.members[network]).Value; string(got) != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-}

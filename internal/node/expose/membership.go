@@ -31,7 +31,7 @@ type membership struct {
 	visits visits
 }
 
-// state is the desired state of a membership. It survives a reboot.
+// state is the desired state of a membership. The state file holds its JSON, so it survives a reboot.
 type state struct {
 	NetworkID string         // of the separate network that the host was last in
 	Segment   uint16         // 0 also while the host is outside a separate network; Places then has the addresses to return to

@@ -166,3 +166,10 @@ func (s *perSubnet) Take(ctx context.Context) (all []netip.Prefix, _ error) {
 	attach.NameHolders(ctx, s.cfg.Allocator, s.cfg.Subnets, holders)
 	return all, nil
 }
+
+func placesOf(addresses []netip.Prefix) (places records.Places) {
+	for _, p := range addresses {
+		places = append(places, records.Place{Got: p})
+	}
+	return places
+}

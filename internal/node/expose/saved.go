@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/hostnet"
@@ -17,34 +18,22 @@ import (
 	"weave.example/weave/runtime"
 )
 
+// Keys of the state file.
 const (
-	// keyExpose is the state file's key for savedDefault.
-	keyExpose = "expose"
-	// keyNetworks is its key for each savedSeparate, by the name of the network.
-	keyNetworks = "hostnetworks"
+	membershipPrefix = "membership/" // followed by the network's name, which is empty for the default network; holds a savedMembership
+	keyProxy         = "host-proxy"  // holds a savedProxy
 )
 
-// savedDefault is the JSON of the default network's membership, and of the proxy's settings.
-type savedDefault struct {
-	Places       records.Places
-	Plain        []netip.Prefix
-	Shown        []netip.Prefix
-	Named        []named
-	Proxy        string      // IP:port; "" without a proxy
-	ProxyNetwork string      `json:",omitempty"`
-	ProxyOutside bool        `json:",omitempty"`
-	ProxyPublic  bool        `json:",omitempty"`
-	Withdrawn    *withdrawal `json:",omitempty"`
+// savedMembership is the stored form of a membership.
+type savedMembership struct {
+	state
+	Shown []netip.Prefix // see membership.shown
 }
 
-// savedSeparate is the JSON of a separate network's membership.
-type savedSeparate struct {
-	Exposed   bool
-	Names     []string
-	Segment   uint16
-	Addresses []netip.Prefix
-	NetworkID string      `json:",omitempty"`
-	Withdrawn *withdrawal `json:",omitempty"`
+// savedProxy is the stored form of the proxy's settings; see api.HostProxyRequest.
+type savedProxy struct {
+	At, Network     string
+	Outside, Public bool
 }
 
 // Saved is what the state file says about the host.
@@ -56,21 +45,15 @@ type Saved struct {
 // Recall loads the memberships, and lists their interfaces in the records. It must be called before the policy opens, because the
 // interfaces of the previous run still carry traffic.
 func Recall(st *store.Store, stack hostnet.Stack, rs *records.Records, log *slog.Logger) Saved {
-	d := load[savedDefault](st, keyExpose, log)
-	s := Saved{
-		members: map[string]*membership{
-			"": {state: state{Places: d.Places, Plain: d.Plain, Named: d.Named, Withdrawn: d.Withdrawn}, shown: d.Shown},
-		},
-		proxy: api.HostProxyRequest{At: d.Proxy, Network: d.ProxyNetwork, Outside: d.ProxyOutside, Public: d.ProxyPublic},
+	s := Saved{members: map[string]*membership{"": {}}}
+	if p, ok := load[savedProxy](st, keyProxy, log); ok {
+		s.proxy = api.HostProxyRequest{At: p.At, Network: p.Network, Outside: p.Outside, Public: p.Public}
 	}
-	for name, one := range load[map[string]*savedSeparate](st, keyNetworks, log) {
-		if one == nil || name == "" {
-			continue
+	for _, r := range st.List(membershipPrefix) {
+		if one, ok := load[savedMembership](st, r.Key, log); ok {
+			name := strings.TrimPrefix(r.Key, membershipPrefix)
+			s.members[name] = &membership{network: name, state: one.state, shown: one.Shown}
 		}
-		m := &membership{network: name}
-		m.state = state{NetworkID: one.NetworkID, Segment: one.Segment, Exposed: one.Exposed, Places: placesOf(one.Addresses), Withdrawn: one.Withdrawn}
-		m.bind(one.Names, everywhere)
-		s.members[name] = m
 	}
 	for _, m := range s.members {
 		if m.present() {
@@ -86,26 +69,18 @@ func Recall(st *store.Store, stack hostnet.Stack, rs *records.Records, log *slog
 // textUnreadable is the failure of a damaged record. The user's next expose or hide ends it.
 const textUnreadable = "cannot read where this host was exposed; run 'weave expose' again, or 'weave hide'"
 
-// load reads a record, if there is one. It deletes an unreadable record and reports that.
-func load[T any](st *store.Store, key string, log *slog.Logger) (v T) {
+// load reads a record, and returns false if there is none. It deletes an unreadable record and reports that.
+func load[T any](st *store.Store, key string, log *slog.Logger) (v T, ok bool) {
 	text, ok := st.Get(key)
 	if !ok {
-		return v
+		return v, false
 	}
-	err := json.Unmarshal(text, &v)
-	if err == nil {
-		return v
+	if err := json.Unmarshal(text, &v); err != nil {
+		failure.Note(log, err, textUnreadable)
+		st.Keep(store.Save{Key: key})
+		return v, false
 	}
-	failure.Note(log, err, textUnreadable)
-	st.Keep(store.Save{Key: key})
-	return *new(T)
-}
-
-func placesOf(addresses []netip.Prefix) (places records.Places) {
-	for _, p := range addresses {
-		places = append(places, records.Place{Got: p})
-	}
-	return places
+	return v, true
 }
 
 // sorted returns the memberships by name. That of the default network is the first.
@@ -123,23 +98,15 @@ func (s *Saved) interfaces() (list []records.HostInterface) {
 	return list
 }
 
-// recordOf returns the record of the state file that has a membership.
-func (s *Saved) recordOf(m *membership) store.Save {
-	if m.isDefault() {
-		d := savedDefault{
-			Places: m.Places, Plain: m.Plain, Shown: m.shown, Named: m.Named, Withdrawn: m.Withdrawn,
-			Proxy: s.proxy.At, ProxyNetwork: s.proxy.Network, ProxyOutside: s.proxy.Outside, ProxyPublic: s.proxy.Public,
-		}
-		return encode(keyExpose, d, len(d.Places) == 0 && len(d.Shown) == 0 && d.Proxy == "" && d.Withdrawn == nil)
+// recordOf returns the change that stores the host's membership in a network, or that deletes it if it has ended.
+func (s *Saved) recordOf(network string) store.Save {
+	key := membershipPrefix + network
+	m := s.members[network]
+	if m == nil {
+		return store.Save{Key: key}
 	}
-	all := map[string]savedSeparate{}
-	for _, m := range s.sorted()[1:] {
-		all[m.network] = savedSeparate{
-			Exposed: m.Exposed, Names: slices.Sorted(slices.Values(m.namesAt(everywhere))),
-			Segment: m.Segment, Addresses: m.Places.Addresses(), NetworkID: m.NetworkID, Withdrawn: m.Withdrawn,
-		}
-	}
-	return encode(keyNetworks, all, len(all) == 0)
+	hidden := m.isDefault() && len(m.Places) == 0 && len(m.shown) == 0 && m.Withdrawn == nil
+	return encode(key, savedMembership{state: m.state, Shown: m.shown}, hidden)
 }
 
 // encode returns the change that stores v, or that deletes the key if v is empty.
@@ -153,21 +120,23 @@ func encode(key string, v any, empty bool) store.Save {
 
 // save writes a membership to the disk, or fails.
 func (e *Exposure) save(m *membership) error {
-	return e.cfg.Store.Update([]store.Save{e.saved.recordOf(m)})
+	return e.cfg.Store.Update([]store.Save{e.saved.recordOf(m.network)})
 }
 
 // keep is like save for a change that has happened, also if the disk fails. It updates the records too.
 func (e *Exposure) keep(m *membership) {
-	e.cfg.Store.Keep(e.saved.recordOf(m))
+	e.cfg.Store.Keep(e.saved.recordOf(m.network))
 	e.cfg.Records.SetHost(e.saved.interfaces())
 }
 
-// changeProxy saves a change of the proxy's settings, which share a record with the default network's membership.
+// changeProxy saves a change of the proxy's settings.
 func (e *Exposure) changeProxy(ctx context.Context, change func(*api.HostProxyRequest) error) error {
 	return e.locked(ctx, func() error {
 		if err := change(&e.saved.proxy); err != nil {
 			return err
 		}
-		return e.save(e.member(""))
+		p := e.saved.proxy
+		saved := savedProxy{At: p.At, Network: p.Network, Outside: p.Outside, Public: p.Public}
+		return e.cfg.Store.Update([]store.Save{encode(keyProxy, saved, p.At == "")})
 	})
 }

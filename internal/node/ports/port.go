@@ -12,11 +12,11 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Port is an interface that a container has in one network.
+// Port is an interface that a container has in one network. The state file holds its JSON.
 type Port struct {
 	runtime.Attachment
-	Endpoint Endpoint // zero: no driver asked for it
-	Unwired  bool     // it has only addresses: Docker has given the interface back, or another CNI plugin creates it
+	Endpoint Endpoint `json:",omitzero"` // zero: no driver asked for it
+	Unwired  bool     `json:",omitzero"` // it has only addresses: Docker has given the interface back, or another CNI plugin creates it
 
 	since      time.Time      // of the last change
 	entered    runtime.Target // the namespace of a leased port, from Enter until Moved
@@ -26,7 +26,7 @@ type Port struct {
 // Driver is the protocol by which an engine asked for a port.
 type Driver string
 
-// The drivers. Their names begin keys of the state file.
+// The drivers. The state file holds these values.
 const (
 	Docker Driver = "engine"
 	Swarm  Driver = "swarm"
@@ -51,8 +51,8 @@ type Endpoint struct {
 	OwnsAddresses bool           // the addresses are freed with the port; otherwise the engine frees them
 	Interface     string         // Docker and Swarm: the name that the user wants in the container, or ""
 
-	Request [32]byte     // Plugin: a hash of the request
-	Reply   api.Endpoint // Plugin: the reply, for repeated requests
+	Request [32]byte     `json:",omitzero"` // Plugin: a hash of the request
+	Reply   api.Endpoint `json:",omitzero"` // Plugin: the reply, for repeated requests
 }
 
 // Allocated reports whether package subnets has allocated the endpoint's addresses.

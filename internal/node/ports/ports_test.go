@@ -179,10 +179,8 @@ func lease(t *testing.T, ps *Ports, id string, segment uint16) error {
 // keys lists the keys of ports in the state file.
 func keys(t *testing.T, st *store.Store) (out []string) {
 	t.Helper()
-	for _, prefix := range []string{prefixCommon, "engine/endpoint/", "plugin/", "segment/", "swarm/endpoint/"} {
-		for _, s := range st.List(prefix) {
-			out = append(out, s.Key)
-		}
+	for _, s := range st.List(prefix) {
+		out = append(out, s.Key)
 	}
 	return out
 }
@@ -266,7 +264,7 @@ func TestLeasedPorts(t *testing.T) {
 		}
 	}
 	again := daemon(t, k, st)
-	if got := again.Of(web); len(got) != 2 || len(keys(t, st)) != 4 {
+	if got := again.Of(web); len(got) != 2 || len(keys(t, st)) != 2 {
 		t.Errorf("after a restart: %+v", got)
 	}
 	second := strings.Repeat("e", 64)

@@ -219,7 +219,8 @@ func (ps *Ports) leaveQueries(t runtime.Target) []Port {
 	list := slices.DeleteFunc(ps.Around(t), func(p Port) bool { return !p.Intercepted })
 	for _, was := range list {
 		now := was
-		now.Intercepted, now.QueryRoute, now.Redirected = false, false, nil
+		now.Intercepted = false
+		now.QueryRoute = false
 		ps.replace(was, now)
 	}
 	return list

@@ -2,9 +2,7 @@ package ports
 
 import (
 	"errors"
-	"net/netip"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -62,15 +60,6 @@ func TestInterception(t *testing.T) {
 	check("LeaveQueries", ps.LeaveQueries(t.Context(), port.Target), 0, 4)
 	if still := k.made[0][port.Target.HostPort()].QueryRoute; !routed || still {
 		t.Errorf("the route for queries: %v after Attach and %v after LeaveQueries", routed, still)
-	}
-
-	// The wiring learns what an earlier release has redirected.
-	old := port.Port()
-	old.Intercepted, old.Redirected = false, []netip.Addr{netip.MustParseAddr("192.0.2.1")}
-	ps.replace(old, old)
-	next()
-	if check("an upgrade", nil, 1, 5); !slices.Equal(k.opened[4].Redirected, old.Redirected) {
-		t.Errorf("the wiring got %v", k.opened[4])
 	}
 }
 

@@ -17,7 +17,6 @@ type Record struct {
 	Name             string            // as reported by the engine
 	Labels           map[string]string // as reported by the engine
 	Owner            string            `json:"Ident"`      // of its addresses: its ID, or that of the container whose namespace it shares
-	Container        string            `json:",omitempty"` // the container's ID in the previous release's per-endpoint records
 	Dir              string            `json:",omitempty"` // see runtime.Container
 	MAC              runtime.MAC
 	MTU              int `json:",omitempty"` // 0 means the network's MTU

@@ -2,13 +2,11 @@ package services
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -97,36 +95,6 @@ func (s *Services) withdraw(ctx context.Context) (warnings []string, err error) 
 		return nil, err
 	}
 	return warnings, nil
-}
-
-// migratePublished imports ports that an earlier release saved under keyExpose.
-func (s *Services) migratePublished() error {
-	text, _ := s.cfg.Store.Get(keyExpose)
-	var kept struct {
-		Publish []struct {
-			Network string
-			Import  bool
-			At      netip.AddrPort
-			Host    string
-			Port    uint16
-		}
-	}
-	if json.Unmarshal(text, &kept) != nil || len(kept.Publish) == 0 { // expose.Recall reports an unreadable record
-		return nil
-	}
-	for _, p := range kept.Publish {
-		id := api.ServiceID{Proto: p.Network, Import: p.Import, Addr: p.At.Addr(), Port: p.At.Port()}
-		if p.Import && id.Addr.IsUnspecified() {
-			id.Addr = netip.Addr{}
-		}
-		if slices.ContainsFunc(s.saved.List, func(had api.PortService) bool { return had.ServiceID == id }) {
-			continue
-		}
-		s.saved.List = append(s.saved.List, api.PortService{
-			ServiceID: id, Targets: []string{net.JoinHostPort(p.Host, strconv.Itoa(int(p.Port)))}, Published: true,
-		})
-	}
-	return s.save()
 }
 
 // checkPortFree returns an error if a program on the host listens on the port. Forwarding in the kernel would take its connections away.

@@ -5,7 +5,10 @@ import (
 	"log/slog"
 	"net/netip"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/hostnet"
@@ -43,7 +46,7 @@ func savedWith(t *testing.T, state savedServices) Config {
 	return cfg
 }
 
-// restored returns the services after a restart, each with its ProxyProtocol.
+// restored returns the services after a restart, each with its targets and ProxyProtocol, and the ports to resume.
 func restored(t *testing.T, cfg Config) (text string) {
 	t.Helper()
 	s := New(cfg)
@@ -51,61 +54,47 @@ func restored(t *testing.T, cfg Config) (text string) {
 		t.Fatal(err)
 	}
 	for _, one := range s.saved.List {
-		text += fmt.Sprintf("%s %v, ", one.ServiceID, one.ProxyProtocol)
+		text += fmt.Sprintf("%s %v %v, ", one.ServiceID, one.Targets, one.ProxyProtocol)
+	}
+	for _, p := range s.previous {
+		text += fmt.Sprintf("resumes %s, ", p.At)
 	}
 	return text
 }
 
-// plainRecord is what every release saves for an export of port 80.
-const plainRecord = `{"List":[{"Proto":"tcp","Name":"","Addr":"","Port":80,"Targets":["web:80"]}],` +
-	`"Led":[{"Proto":"tcp","At":"0.0.0.0:80","Targets":["10.32.0.5:80"]}]}`
-
-// The record that earlier releases read has no trace of a proxied export, even while the kernel still forwards its port.
-func TestProxiedExportsAreSavedApart(t *testing.T) {
+// No port of a proxied export is resumed, even if the kernel still forwarded it without the header when the state was saved.
+func TestProxiedExportsAreNotResumed(t *testing.T) {
 	cfg := savedWith(t, savedServices{
-		List: []api.PortService{export(t, "80", false), export(t, "81", true), export(t, "82", true), export(t, "192.0.2.1:83", true)},
+		List: []api.PortService{export(t, "81", true), export(t, "80", false), export(t, "82", true), export(t, "192.0.2.1:83", true)},
 		Forwarded: []hostnet.Port{
 			forwardedAt("0.0.0.0:80", false), forwardedAt("0.0.0.0:81", true),
 			forwardedAt("0.0.0.0:82", false), forwardedAt("[::]:82", false), forwardedAt("192.0.2.1:83", false),
 		},
 	})
-	if got, _ := cfg.Store.Get(keyServices); string(got) != plainRecord {
-		t.Errorf("earlier releases read %s, want %s", got, plainRecord)
-	}
-	want := "80 false, 81 true, 82 true, 192.0.2.1:83 true, "
+	want := "81 [web:80] true, 80 [web:80] false, 82 [web:80] true, 192.0.2.1:83 [web:80] true, resumes 0.0.0.0:80, "
 	if got := restored(t, cfg); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
-// An export that an earlier release has added replaces a proxied one with its port, for good.
-func TestExportOfEarlierReleaseStays(t *testing.T) {
-	cfg := savedWith(t, savedServices{List: []api.PortService{export(t, "192.0.2.1:80", true), export(t, "81", true)}})
-	if err := cfg.Store.Put(keyServices, []byte(plainRecord)); err != nil {
-		t.Fatal(err)
-	}
-	want := "80 false, 81 true, "
-	if got := restored(t, cfg); got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-	if err := cfg.Store.Delete(keyServices); err != nil {
-		t.Fatal(err)
-	}
-	want = "81 true, "
-	if got := restored(t, cfg); got != want {
-		t.Errorf("without the other export, got %s, want %s", got, want)
-	}
-}
-
-// A damaged record does not take the other with it.
+// Damage is reported at the first start only, and the readable services stay.
 func TestDamagedRecordOfServices(t *testing.T) {
-	for key, want := range map[string]string{keyServices: "81 true, ", keyProxied: "80 false, "} {
-		cfg := savedWith(t, savedServices{List: []api.PortService{export(t, "80", false), export(t, "81", true)}})
-		if err := cfg.Store.Put(key, []byte("{")); err != nil {
+	for record, want := range map[string]string{
+		`{`: "",
+		`{"List":[{"Proto":"tcp","Port":80},{"Port":"x"}]}`: "",
+		`{"List":[{"Proto":"tcp","Port":80}],"Loss":"why"}`: "80 [] false, ",
+	} {
+		cfg := savedWith(t, savedServices{})
+		if err := cfg.Store.Put(keyServices, []byte(record)); err != nil {
 			t.Fatal(err)
 		}
-		if got := restored(t, cfg); got != want {
-			t.Errorf("%s is damaged: got %s, want %s", key, got, want)
+		for start := range 2 {
+			var log strings.Builder
+			cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+			got := restored(t, cfg)
+			if reported := strings.Contains(log.String(), textUnreadable); got != want || reported != (start == 0) {
+				t.Errorf("start %d with %s: got %q, want %q; log: %s", start, record, got, want, &log)
+			}
 		}
 	}
 }
@@ -120,5 +109,45 @@ func TestClashWithProxiedExport(t *testing.T) {
 				t.Errorf("beside %s: got %v, want an error: %v", other, err, want)
 			}
 		}
+	}
+}
+
+// Every recorded state file has its services.
+func TestServicesOfFixtures(t *testing.T) {
+	const (
+		fixtures = "../../../netns-tests/testdata/release/"
+		both     = "9000 [app:90] false, files:70 [10.99.0.2:70] false, "
+		exported = "resumes 0.0.0.0:9000, resumes [::]:9000, "
+		imported = "resumes 10.2.1.9:70, resumes 10.32.0.3:70, "
+		proxied  = "8080 [10.32.0.1:80] true, "
+	)
+	want := map[string]string{
+		"29f4466/killed.db":  both + exported + imported,
+		"2e03614/killed.db":  both + exported + imported,
+		"92242b2/killed.db":  both + exported + imported,
+		"f51679de/killed.db": both + exported + imported,
+		"f51679de/open.db":   both + imported,
+		"ab4b9350/killed.db": both + exported + imported,
+		"ab4b9350/open.db":   both + exported + imported,
+		"fd5467e3/killed.db": both + exported + imported,
+		"fd5467e3/open.db":   both + exported + imported,
+		"fd5467e3/alone.db":  proxied,
+		"fd5467e3/lender.db": proxied,
+	}
+	got := map[string]string{}
+	files, _ := filepath.Glob(fixtures + "*/*.db") // the pattern is valid
+	cfg := savedWith(t, savedServices{})
+	for _, file := range files {
+		values, err := store.Peek(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.Store.Keep(store.Save{Key: keyServices, Value: values[keyServices]})
+		if text := restored(t, cfg); text != "" {
+			got[strings.TrimPrefix(file, fixtures)] = text
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
 	}
 }

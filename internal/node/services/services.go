@@ -28,8 +28,6 @@ import (
 )
 
 const (
-	// keyExpose is the key under which an earlier release saved published ports, beside the host's addresses.
-	keyExpose = "expose"
 	// serviceOwner is the owner ID of the names of imported services.
 	serviceOwner = names.ServiceOwner
 	// serviceInterval is how often targets are resolved and probed.
@@ -99,10 +97,10 @@ func (s *Services) Wake() { queue.Wake(s.kick) }
 func (s *Services) Restore(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := errors.Join(s.load(), s.migratePublished())
+	s.load()
 	s.previous = s.saved.Forwarded
 	s.saved.Forwarded = nil
-	return errors.Join(err, s.joinNetworks(ctx, nil))
+	return s.joinNetworks(ctx, nil)
 }
 
 // Resume forwards the ports of the previous run to their last targets, so that rules which have outlived it stay in place. It follows

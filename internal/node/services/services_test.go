@@ -2,16 +2,13 @@ package services
 
 import (
 	"fmt"
-	"log/slog"
 	"net"
 	"net/netip"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/hostnet"
-	"weave.example/weave/internal/store"
 )
 
 func states(list ...string) []targetState {
@@ -89,33 +86,6 @@ func TestHealth(t *testing.T) {
 	h.probe(t.Context(), nil)
 	if len(h.failed) != 0 {
 		t.Error("targets that nobody wants are remembered")
-	}
-}
-
-// Ports that an earlier release saved with the exposed addresses become services. A second start adds nothing.
-func TestMigratePublished(t *testing.T) {
-	st, err := store.Open(filepath.Join(t.TempDir(), "weave.db"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer st.Close()
-	const kept = `{"Places":null,"Publish":[{"Network":"tcp","Import":false,"At":"127.0.0.1:8080","Host":"web","Port":80},` +
-		`{"Network":"udp","Import":true,"At":"0.0.0.0:53","Host":"::1","Port":5353}]}`
-	if err := st.Put(keyExpose, []byte(kept)); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		s := New(Config{Store: st, Host: &fakeHost{}, Log: slog.New(slog.DiscardHandler)})
-		if err := s.Restore(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		got := ""
-		for _, p := range s.saved.List {
-			got += fmt.Sprintln(p.ServiceID, p.Import, p.Targets, p.Published)
-		}
-		if want := "127.0.0.1:8080 false [web:80] true\n53/udp true [[::1]:5353] true\n"; got != want {
-			t.Errorf("%s, want %s", got, want)
-		}
 	}
 }
 

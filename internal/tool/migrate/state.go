@@ -17,14 +17,14 @@ import (
 )
 
 // A return reads the state file instead of asking the daemon, because a daemon that does not work is a reason to return. These are keys of
-// state format 1.
+// that file.
 const (
 	namesKey = "name/"
 	ipamKey  = "ipam/"
 )
 
 // containerKeys begin the records of this host's containers, names and addresses.
-var containerKeys = []string{namesKey, ipamKey + "holding/", "attachment/", "container/", "health/", "engine/", "plugin/", "expose"}
+var containerKeys = []string{namesKey, ipamKey + "holding/", "port/", "container/", "health/", "engine/", "membership/", "host-proxy"}
 
 // withState calls use with the state of a daemon that is not running, if it has any.
 func withState(dir string, use func(*store.Store) error) error {
