@@ -59,7 +59,9 @@ func TestJoinPorts(t *testing.T) {
 		want []string
 	}{
 		"a lease before Join": {
-			map[string]string{"engine/endpoint/e": `{"Boot":"b","Addresses":["10.0.0.1/8"],"Lease":{"Addresses":["10.0.0.1/8","fd00::1/64"],"MTU":1300}}`},
+			map[string]string{
+				"engine/endpoint/e": `{"Boot":"b","Addresses":["10.0.0.1/8"],"Lease":{"Addresses":["10.0.0.1/8","fd00::1/64"],"MTU":1300}}`,
+			},
 			[]string{onDefault + " owner=e endpoint=engine/e [10.0.0.1/8 fd00::1/64] mtu=1300 multicast"},
 		},
 		"a lease after Join": {
@@ -75,7 +77,10 @@ func TestJoinPorts(t *testing.T) {
 			[]string{"port/b/7/" + leasedPort("e", 7) + " owner=web endpoint=engine/e [] mtu=0"},
 		},
 		"an endpoint's record among the containers": {
-			map[string]string{"segment/lent/e": `{"Boot":"b","Segment":7}`, "container/e": `{"Container":"web"}`, "container/f": `{"Container":"db"}`},
+			map[string]string{
+				"segment/lent/e": `{"Boot":"b","Segment":7}`,
+				"container/e":    `{"Container":"web"}`, "container/f": `{"Container":"db"}`,
+			},
 			[]string{"port/b/7/" + leasedPort("e", 7) + " owner=web endpoint=engine/e [] mtu=0"},
 		},
 		"a plugin's endpoint": {
@@ -192,7 +197,10 @@ func TestJoinServices(t *testing.T) {
 			[]string{plainText, "{tcp  127.0.0.1 8080 false} [web:80]  published", "{udp  invalid IP 53 true} [[::1]:5353]  published"},
 		},
 		"a published port that is a service already": {
-			map[string]string{"services": at("127.0.0.1"), "expose": `{"Publish":[{"Network":"tcp","At":"127.0.0.1:80","Host":"web","Port":80}]}`},
+			map[string]string{
+				"services": at("127.0.0.1"),
+				"expose":   `{"Publish":[{"Network":"tcp","At":"127.0.0.1:80","Host":"web","Port":80}]}`,
+			},
 			[]string{"{tcp  127.0.0.1 80 false} [] "},
 		},
 	} {
