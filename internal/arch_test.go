@@ -101,7 +101,7 @@ var rules = map[string]rule{
 	"internal/node/status":        {may: []string{"internal/api", "internal/view/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
 	"internal/view/ui":            {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
 	"netns-tests/browser":         {may: []string{"internal/testing/skip"}, reason: "a browser knows nothing of weave"},
-	"internal/store":              {may: []string{"internal/util/diskfault", "internal/store/upgrade"}, reason: edgeReason},
+	"internal/store":              {may: []string{"internal/util/diskfault", "internal/util/fileutil", "internal/store/upgrade"}, reason: edgeReason},
 	"internal/store/upgrade":      {pure: true, reason: "a migration is a function of the stored values, and must not change with the packages that read them"},
 	"internal/util/diskfault":     {reason: "disk errors are independent of the stored data"},
 	"internal/util/fair":          {may: []string{"internal/util/peercred"}, reason: "sharing connections is independent of their protocol"},

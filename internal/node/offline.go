@@ -54,10 +54,7 @@ func resetHost(names links.Names, paths config.Paths) error {
 // removeTaps removes the interfaces that a user's daemon has left in containers. Without a readable state file they stay until their
 // containers end.
 func removeTaps(ctx context.Context, path string) error {
-	if _, err := os.Stat(path); err != nil {
-		return nil
-	}
-	st, err := store.Open(path)
+	st, err := store.Snapshot(path)
 	if err != nil {
 		return nil
 	}
@@ -70,16 +67,25 @@ func Backup(stateDir string, w io.Writer) error {
 	return store.BackupFile(config.Paths{State: stateDir}.Store(), w)
 }
 
+// A State is the content of a backup.
+type State map[string][]byte
+
+// ReadBackup checks a backup and returns its content.
+func ReadBackup(r io.Reader) (State, error) { return store.ReadBackup(r) }
+
 // Restore stages a backup, which replaces the state file when the daemon next starts.
 // It revives no password that the present state knows as retired.
-func Restore(stateDir string, backup io.Reader) (r api.Restored, _ error) {
+func Restore(stateDir string, backup State) (api.Restored, error) {
 	path := config.Paths{State: stateDir}.Store()
 	present, _ := store.Peek(path) // it may be missing or damaged
-	err := store.Restore(path, backup, func(values map[string][]byte) (saves []store.Save) {
-		r, saves = mesh.Restore(values, present)
-		return saves
-	})
-	return r, err
+	restored, saves := mesh.Restore(backup, present)
+	return restored, store.Restore(path, backup, saves)
+}
+
+// HasUsableState reports whether a daemon could start from the state file. It may be wrong while a daemon writes that file.
+func HasUsableState(stateDir string) bool {
+	_, err := store.Peek(config.Paths{State: stateDir}.Store())
+	return err == nil
 }
 
 // RestoredWithout reports whether the state stems from a backup, and has not joined with the invitation. A daemon may have it open.

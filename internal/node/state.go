@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -25,15 +24,11 @@ func (n *node) openStore(_ context.Context, p *part) (err error) {
 	n.found = &checkpoint{absent: absent, records: n.store.List("")}
 	p.loop(decide, "watch the disk", n.watchDisk)
 	p.operations = []api.Handler{
-		api.Query(api.Backup, func(context.Context) ([]byte, error) {
-			var state bytes.Buffer // so that a failure cannot look like a short backup
-			err := n.store.Backup(&state)
-			return state.Bytes(), err
-		}),
+		api.Query(api.Backup, func(context.Context) ([]byte, error) { return n.store.Backup() }),
 		api.Action(api.Restart, n.restart),
 	}
 	p.describe = func(_ context.Context, d *api.Description) {
-		if err := n.store.Fault(); err != nil {
+		if err := n.store.Check(); err != nil {
 			d.AddProblems(api.ProblemDisk, err.Error())
 		}
 	}
@@ -41,9 +36,12 @@ func (n *node) openStore(_ context.Context, p *part) (err error) {
 		if n.found != nil {
 			n.found.revert(n.store)
 		}
-		if err := n.store.Close(); n.resetting.Load() || n.found != nil && n.found.absent {
-			_ = store.Remove(n.cfg.Paths.Store())
-		} else if err != nil {
+		switch err := n.store.Close(); {
+		case n.resetting.Load():
+			_ = store.Remove(n.store.Path())
+		case n.found != nil && n.found.absent: // the files beside it are not from this launch
+			_ = os.Remove(n.store.Path())
+		case err != nil:
 			n.log.Warn("cannot close the state file; the last changes are lost", "err", err)
 		}
 	}
@@ -73,17 +71,22 @@ func (c *checkpoint) revert(st *store.Store) {
 // diskInterval is how often watchDisk checks the store.
 const diskInterval = 5 * time.Second
 
-// watchDisk logs when the state can no longer be saved, and when saving works again.
+// watchDisk lets the store repair its file. It logs repairs, when the state can no longer be saved, and when saving works again.
 func (n *node) watchDisk(ctx context.Context) error {
 	failing := false
+	repairs := 0
 	for range ticker.Every(ctx, diskInterval) {
-		switch err := n.store.Fault(); {
+		switch err := n.store.Check(); {
 		case err != nil && !failing:
 			n.log.Warn("the state cannot be saved; containers stay connected, but requests that change something fail", "err", err)
 			failing = true
 		case err == nil && failing:
 			n.log.Info("the state is saved again")
 			failing = false
+		}
+		if now := n.store.Repairs(); now > repairs {
+			n.log.Warn("the state file was damaged, changed or removed; it is written anew from memory", "path", n.store.Path())
+			repairs = now
 		}
 	}
 	return nil

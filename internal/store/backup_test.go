@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,16 +26,28 @@ func fill(t *testing.T, path string, values map[string]string) *Store {
 	return s
 }
 
+func backupOf(t *testing.T, s *Store) []byte {
+	t.Helper()
+	backup, err := s.Backup()
+	must(t, err)
+	return backup
+}
+
+func restore(t *testing.T, path string, backup []byte) {
+	t.Helper()
+	values, err := ReadBackup(bytes.NewReader(backup))
+	must(t, err)
+	must(t, Restore(path, values, nil))
+}
+
 // A backup of a store in use includes Keep changes and can replace another store's file.
 func TestBackupAndRestore(t *testing.T) {
 	dir := t.TempDir()
 	s := fill(t, filepath.Join(dir, "a"), map[string]string{"x": "1", "y": strings.Repeat("long", 10000)})
 	s.Keep(Save{Key: "z", Value: []byte("kept")})
 	want := shown(s)
-	var live, closed bytes.Buffer
-	if err := s.Backup(&live); err != nil {
-		t.Fatal(err)
-	}
+	live := bytes.NewBuffer(backupOf(t, s))
+	var closed bytes.Buffer
 	if err := s.Put("later", []byte("1")); err != nil { // the store still works after the backup
 		t.Fatal(err)
 	}
@@ -47,12 +60,10 @@ func TestBackupAndRestore(t *testing.T) {
 	if err := BackupFile(filepath.Join(dir, "a"), &closed); err != nil {
 		t.Fatal(err)
 	}
-	for name, backup := range map[string]*bytes.Buffer{"live": &live, "closed": &closed} {
+	for name, backup := range map[string]*bytes.Buffer{"live": live, "closed": &closed} {
 		path := filepath.Join(dir, name)
 		other := fill(t, path, map[string]string{"x": "other", "w": "other"})
-		if err := Restore(path, backup, nil); err != nil {
-			t.Fatal(err)
-		}
+		restore(t, path, backup.Bytes())
 		if v, _ := other.Get("x"); string(v) != "other" || !RestorePending(path) {
 			t.Errorf("%s: an open store has %q", name, v)
 		}
@@ -69,18 +80,14 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 }
 
-// An invalid backup is refused with a reason and leaves no file behind.
+// An invalid backup is refused with a reason.
 func TestBadBackups(t *testing.T) {
 	dir := t.TempDir()
 	s := fill(t, filepath.Join(dir, "a"), map[string]string{"x": strings.Repeat("long", 10000)})
-	var good bytes.Buffer
-	if err := s.Backup(&good); err != nil {
-		t.Fatal(err)
-	}
+	raw := backupOf(t, s)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	raw := good.Bytes()
 	changed := func(change func(tx *bbolt.Tx) error) []byte {
 		path := filepath.Join(dir, "changed")
 		if err := os.WriteFile(path, raw, 0o600); err != nil {
@@ -107,21 +114,26 @@ func TestBadBackups(t *testing.T) {
 		}),
 		"written by weave 9.8.7 (s": changed(func(tx *bbolt.Tx) error {
 			_ = tx.Bucket(metaBucket).Put(writerKey, []byte("9.8.7"))
-			return tx.Bucket(metaBucket).Put(schemaKey, []byte("2"))
+			return tx.Bucket(metaBucket).Put(schemaKey, []byte("3"))
 		}),
 	} {
-		path := filepath.Join(dir, "none", "b")
-		err := Restore(path, bytes.NewReader(backup), nil)
+		_, err := ReadBackup(bytes.NewReader(backup))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
-		}
-		if left, _ := os.ReadDir(filepath.Dir(path)); len(left) > 0 {
-			t.Errorf("%q leaves %v", want, left)
 		}
 	}
 }
 
-// The error for a file with a later schema names its writer's version. A file of an earlier release, without a version, opens unchanged.
+// Only the beginning of another kind of file is read, which may have no end.
+func TestLongFileIsNoBackup(t *testing.T) {
+	zeroes := bytes.NewReader(make([]byte, 1<<20))
+	_, err := ReadBackup(zeroes)
+	if read := zeroes.Size() - int64(zeroes.Len()); !errors.Is(err, errNoBackup) || read > 4096 {
+		t.Errorf("%v after %d bytes; want a refusal after the first page", err, read)
+	}
+}
+
+// The error for a file with a later schema names its writer's version.
 func TestWriterIsNamed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "weave.db")
 	for _, version := range []string{"", "1.2.3", "1.2.4"} {
@@ -129,13 +141,13 @@ func TestWriterIsNamed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Close(); err != nil {
+		if err := errors.Join(s.Put("version", []byte(version)), s.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	foreign(t, path, func(tx *bbolt.Tx) error { return tx.Bucket(metaBucket).Put(schemaKey, []byte("7")) })
 	_, err := OpenAs(path, "1.2.3")
-	if err == nil || !strings.Contains(err.Error(), "written by weave 1.2.4 (schema 7, this one knows 1): use that version") {
+	if err == nil || !strings.Contains(err.Error(), "written by weave 1.2.4 (schema 7, this one knows 2): use that version") {
 		t.Error(err)
 	}
 }

@@ -14,7 +14,13 @@
 // A Store is safe for concurrent use, and performs one write at a time. Callers must not change the same key concurrently. Only one
 // process can open the file: a second Open fails after a short wait.
 //
-// A new file appears complete or not at all. Open refuses an empty file like any other damaged one, and leaves it unchanged.
+// Open refuses an empty file like any other damaged one, and leaves it unchanged. Once the store is open, the values in memory are the
+// authority. A file that cannot be changed in place is written anew from them, and appears complete or not at all:
 //
-// Backup copies the file while it is in use. Restore stages a copy, which replaces the file at the next Open.
+//   - A damaged, replaced or removed file, when a write, Check or Close finds it.
+//   - A file of format 1, whose values package upgrade converts. A copy with the suffix ".format1" is made first, and replaces the copy of
+//     an earlier conversion. While the disk is full or read-only, the file stays as it is and every Update that changes something fails.
+//
+// Backup also encodes the values in memory. Restore stages a backup, which replaces the file at the next Open. ReadBackup, Peek and
+// Snapshot return values in the current format, and write nothing.
 package store

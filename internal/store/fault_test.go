@@ -3,13 +3,11 @@ package store
 import (
 	"bytes"
 	"errors"
-	"io"
 	"maps"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -55,7 +53,9 @@ func (d *badDisk) write(saves []Save) error {
 	return d.fault
 }
 
-func (d *badDisk) copy(io.Writer) error { return nil }
+func (d *badDisk) verify() {}
+
+func (d *badDisk) replace(map[string][]byte) error { return errors.ErrUnsupported }
 
 func (d *badDisk) close() error { return nil }
 
@@ -177,21 +177,18 @@ func soon(t *testing.T, check func() bool) {
 	}
 }
 
-// A fault ends with its cause, even if the failed write had no changes.
-func TestFaultOfABackupEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, d := onDisk(timeouts{update: time.Minute})
-		defer s.Close()
-		<-time.After(lastRetry)
-		if d.set(syscall.ENOSPC, false, nil); s.Backup(io.Discard) == nil {
-			t.Fatal("the disk is not full")
-		}
-		d.set(nil, false, nil)
-		<-time.After(lastRetry)
-		if err := s.Fault(); err != nil {
-			t.Error(err)
-		}
-	})
+// A backup needs no disk.
+func TestBackupWhileDiskHangs(t *testing.T) {
+	s, d := onDisk(timeouts{update: time.Minute, keep: time.Millisecond})
+	defer s.Close()
+	hold := make(chan struct{})
+	defer close(hold)
+	d.set(nil, false, hold)
+	s.Keep(Save{Key: "a", Value: []byte("1")})
+	values, err := ReadBackup(bytes.NewReader(backupOf(t, s)))
+	if err != nil || string(values["a"]) != "1" {
+		t.Errorf("the backup has %q (%v), want a=1", values, err)
+	}
 }
 
 // Load deletes all obsolete records in one write. After a reboot, each container has left several.

@@ -5,13 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/google/btree"
@@ -40,7 +39,8 @@ var (
 
 // Store is an open state file. All values are also in memory, so reads never wait for the disk.
 type Store struct {
-	path string
+	path    string
+	version string // of this program; may be empty
 	timeouts
 
 	mu     sync.Mutex
@@ -63,10 +63,10 @@ type Save struct {
 }
 
 // Open opens the state file at path, and creates it and its directory if necessary. An existing file may be on a full or read-only disk;
-// Keep changes then wait in memory. Errors include a remedy.
+// Keep changes and the conversion from format 1 then wait in memory. Errors include a remedy.
 func Open(path string) (*Store, error) { return OpenAs(path, "") }
 
-// OpenAs is like Open and records version in the file. An older program that does not know the file's schema names that version in its
+// OpenAs is like Open and records version with every write. A program that does not know the file's schema names that version in its
 // error.
 func OpenAs(path, version string) (*Store, error) { return open(path, version, lockTimeout) }
 
@@ -79,24 +79,19 @@ func open(path, version string, timeout time.Duration) (*Store, error) {
 			return nil, fmt.Errorf("store: %w", explain(path, err))
 		}
 	}
-	db, values, err := openDatabase(path, timeout, false)
-	if errors.Is(err, syscall.EROFS) {
-		var again error
-		if db, values, again = openDatabase(path, timeout, true); again == nil {
-			db.close()
-			db = &database{path: path} // the first write opens it for writing
-		}
-		if !errors.Is(again, fs.ErrNotExist) {
-			err = again
-		}
-	}
+	db, values, err := openDatabase(path, version, timeout)
 	if err != nil {
 		return nil, fmt.Errorf("store: %w", explain(path, err))
 	}
-	db.sign(version)
-	s := &Store{path: path, update: 5 * time.Second, keep: 500 * time.Millisecond, values: values}
-	s.start(db)
+	s := newStore(path, version, values, db)
+	_ = s.do(&job{}, s.timeouts.update) // converts a file of format 1; the writer retries
 	return s, nil
+}
+
+func newStore(path, version string, values map[string][]byte, db disk) *Store {
+	s := &Store{path: path, version: version, update: 5 * time.Second, keep: 500 * time.Millisecond, values: values}
+	s.start(db)
+	return s
 }
 
 // Get returns a copy of the value of key and reports whether the key exists.
@@ -196,6 +191,25 @@ func (s *Store) apply(saves []Save) {
 		} else {
 			s.values[save.Key] = bytes.Clone(save.Value)
 			s.keys.ReplaceOrInsert(save.Key)
+		}
+	}
+}
+
+// valuesAfter returns the values in memory as they would be after saves. The caller must not change their bytes.
+func (s *Store) valuesAfter(saves []Save) map[string][]byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	values := maps.Clone(s.values)
+	applyTo(values, saves)
+	return values
+}
+
+func applyTo(values map[string][]byte, saves []Save) {
+	for _, save := range saves {
+		if save.Value == nil {
+			delete(values, save.Key)
+		} else {
+			values[save.Key] = save.Value
 		}
 	}
 }

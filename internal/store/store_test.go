@@ -17,6 +17,31 @@ import (
 	"pgregory.net/rapid"
 )
 
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func contentOf(t *testing.T, path string) []byte {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	must(t, err)
+	return content
+}
+
+// holds checks the values in a file, which a store may have open.
+func holds(t *testing.T, path string, want map[string]string) {
+	t.Helper()
+	s, err := Snapshot(path)
+	must(t, err)
+	defer s.Close()
+	if diff := cmp.Diff(want, shown(s)); diff != "" {
+		t.Errorf("%s (-want +got):\n%s", path, diff)
+	}
+}
+
 func mustOpen(t *testing.T, path string) *Store {
 	t.Helper()
 	s, err := Open(path)
@@ -176,7 +201,7 @@ func TestDamage(t *testing.T) {
 		if err := BackupFile(path, io.Discard); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: backup: %v", name, err)
 		}
-		if err := Restore(path, bytes.NewReader(content), nil); err == nil || strings.Contains(err.Error(), "too small") {
+		if _, err := ReadBackup(bytes.NewReader(content)); err == nil || strings.Contains(err.Error(), "too small") {
 			t.Errorf("%s: as a backup: %v", name, err)
 		}
 		if after, err := os.ReadFile(path); err != nil || !bytes.Equal(after, content) {
@@ -208,13 +233,13 @@ func TestDamageAnywhere(t *testing.T) {
 	})
 }
 
-// A free list that names pages in use makes bbolt panic, at once or at a later change. The store returns an error instead and releases the
-// file.
+// A free list that names pages in use makes bbolt panic, at once or at a later change. The store then replaces the file, or refuses to
+// open it.
 func TestDamagedFreeList(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "weave.db")
 	good := filled(t, path)
 	page := os.Getpagesize()
-	refused := 0
+	found := 0
 	for at := 2 * page; at < len(good); at += page {
 		const freeList = 0x10 // bbolt, internal/common/page.go: 8 bytes number, 2 flags, 2 count, 4 overflow, then page numbers
 		if binary.LittleEndian.Uint16(good[at+8:]) != freeList || binary.LittleEndian.Uint16(good[at+10:]) == 0 {
@@ -223,10 +248,10 @@ func TestDamagedFreeList(t *testing.T) {
 		for wrong := range len(good) / page {
 			bad := bytes.Clone(good)
 			binary.LittleEndian.PutUint64(bad[at+16:], uint64(wrong))
-			refused += usedUp(t, path, bad)
+			found += usedUp(t, path, bad)
 		}
 	}
-	if refused == 0 {
+	if found == 0 {
 		t.Error("no damage was found")
 	}
 	if err := os.WriteFile(path, good, 0o600); err != nil {
@@ -235,29 +260,21 @@ func TestDamagedFreeList(t *testing.T) {
 	mustOpen(t, path)
 }
 
-// usedUp changes a file a few times at most, until an error occurs, and returns the number of errors.
+// usedUp changes a file a few times, and returns how often the store has found damage.
 func usedUp(t *testing.T, path string, content []byte) int {
 	t.Helper()
-	if err := os.WriteFile(path, content, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, content, 0o600))
 	s, err := open(path, "", time.Millisecond)
-	for i := 0; err == nil && i < 20; i++ {
-		err = s.Put("peer/"+strconv.Itoa(i), bytes.Repeat([]byte{1}, 3000))
-	}
-	if err != nil && !errors.Is(err, ErrCorrupt) {
-		t.Error(err)
-	}
-	if s != nil {
-		if again := s.Delete("peer/0"); err != nil && again == nil {
-			t.Errorf("changed after %v", err)
-		}
-		s.Close()
-	}
-	if err != nil {
+	if errors.Is(err, ErrCorrupt) {
 		return 1
 	}
-	return 0
+	must(t, err)
+	for i := range 20 {
+		must(t, s.Put("peer/"+strconv.Itoa(i), bytes.Repeat([]byte{1}, 3000)))
+	}
+	must(t, s.Close())
+	holds(t, path, shown(s))
+	return s.Repairs()
 }
 
 // foreign creates a bbolt file with another layout.
@@ -291,7 +308,7 @@ func TestForeign(t *testing.T) {
 		t.Errorf("half of ours: %v", err)
 	}
 	mustOpen(t, later).Close()
-	foreign(t, later, func(tx *bbolt.Tx) error { return tx.Bucket(metaBucket).Put(schemaKey, []byte("2")) })
+	foreign(t, later, func(tx *bbolt.Tx) error { return tx.Bucket(metaBucket).Put(schemaKey, []byte("3")) })
 	if _, err := Open(later); err == nil || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "later version") {
 		t.Errorf("of a later version: %v", err)
 	}
@@ -299,19 +316,6 @@ func TestForeign(t *testing.T) {
 	foreign(t, none, func(tx *bbolt.Tx) error { return errors.Join(tx.DeleteBucket(metaBucket), tx.DeleteBucket(dataBucket)) })
 	if _, err := Open(none); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("without its contents: %v", err)
-	}
-}
-
-// Earlier releases change the values without counting them.
-func TestChangedByEarlierRelease(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "weave.db")
-	filled(t, path)
-	foreign(t, path, func(tx *bbolt.Tx) error { return tx.Bucket(dataBucket).Delete([]byte("peer/1")) })
-	for _, key := range []string{"peer/2", "peer/3"} {
-		s := mustOpen(t, path)
-		if err := errors.Join(s.Delete(key), s.Close()); err != nil {
-			t.Fatal(err)
-		}
 	}
 }
 
@@ -327,15 +331,6 @@ func TestInterruptedFirstStart(t *testing.T) {
 		if files, _ := os.ReadDir(filepath.Dir(path)); len(all) > 0 || len(files) != 1 {
 			t.Errorf("after %d bytes: %d values, files %v", size, len(all), files)
 		}
-	}
-	path := filepath.Join(t.TempDir(), "weave.db") // as earlier releases leave it
-	db, err := bbolt.Open(path, 0o600, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	db.Close()
-	if err := mustOpen(t, path).Put("a", nil); err != nil {
-		t.Error(err)
 	}
 }
 

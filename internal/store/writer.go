@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 	"time"
 
@@ -19,9 +18,11 @@ const (
 
 // unsaved tracks the changes that are not in the file yet.
 type unsaved struct {
-	dirty  map[string]uint64 // keys whose value in the file may differ, with the number of their last change
-	change uint64
-	fault  error // error of the last write, if it failed
+	dirty   map[string]uint64 // keys whose value in the file may differ, with the number of their last change
+	change  uint64
+	fault   error // error of the last write, if it failed
+	damaged bool  // the file is damaged, and could not be replaced yet
+	repairs int   // how often a damaged file was replaced
 }
 
 // writer is the state of the goroutine that writes the file.
@@ -38,16 +39,18 @@ type writer struct {
 // job is a write that a caller waits for.
 type job struct {
 	saves     []Save
-	copy      io.Writer  // if not nil, receives a copy of the file after the write
 	done      chan error // buffered
 	abandoned bool       // the caller timed out, so the saves must not take effect
 }
 
-// disk is implemented by database and by fakes in tests.
+// disk is implemented by database, by noDisk and by fakes in tests.
 type disk interface {
-	// write applies saves atomically. They may be in the file even after an error.
+	// write applies saves atomically. They may be in the file even after an error. After errStale or ErrCorrupt, only replace helps.
 	write([]Save) error
-	copy(io.Writer) error
+	// verify reads the whole file. If that is damaged, the next write returns ErrCorrupt.
+	verify()
+	// replace writes a new file with the values, atomically. It may be in place even after an error.
+	replace(map[string][]byte) error
 	close() error
 }
 
@@ -69,6 +72,24 @@ func (s *Store) Fault() error {
 		return s.slow()
 	}
 	return s.fault
+}
+
+// Check replaces the file from memory if another program has changed or removed it, and then returns Fault. It waits only briefly.
+func (s *Store) Check() error {
+	s.mu.Lock()
+	idle := s.fault == nil && s.since.IsZero() // otherwise the writer checks the file anyway
+	s.mu.Unlock()
+	if idle {
+		_ = s.do(&job{}, s.timeouts.keep) // the writer retries
+	}
+	return s.Fault()
+}
+
+// Repairs returns how often the store has replaced a damaged file.
+func (s *Store) Repairs() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.repairs
 }
 
 // stuck reports whether the write in progress has taken longer than limit. The caller holds mu.
@@ -134,7 +155,7 @@ func (s *Store) run(db disk) {
 		case <-retry.C:
 			again = true
 		}
-		for j := s.next(again || closing); j != nil; j = s.next(false) {
+		for j := s.next(again); j != nil; j = s.next(false) {
 			s.finish(j, db)
 		}
 		switch clean, healthy := s.state(); {
@@ -147,6 +168,8 @@ func (s *Store) run(db disk) {
 			retry.Reset(wait)
 		}
 	}
+	db.verify() // the last chance to repair damage that no write has met
+	s.finish(&job{done: make(chan error, 1)}, db)
 	s.result = db.close()
 }
 
@@ -174,7 +197,7 @@ func (s *Store) next(again bool) *job {
 	return nil
 }
 
-// finish writes all dirty keys and then the job's saves, in one transaction.
+// finish writes all dirty keys and then the job's saves, in one transaction. If the file cannot take them, finish replaces it.
 func (s *Store) finish(j *job, db disk) {
 	s.mu.Lock()
 	saves, before := make([]Save, 0, len(s.dirty)+len(j.saves)), s.change
@@ -186,8 +209,9 @@ func (s *Store) finish(j *job, db disk) {
 	s.mu.Unlock()
 
 	err := db.write(saves)
-	if err == nil && j.copy != nil {
-		err = db.copy(j.copy)
+	damaged := errors.Is(err, ErrCorrupt)
+	if damaged || errors.Is(err, errStale) {
+		err = db.replace(s.valuesAfter(j.saves))
 	}
 	if err != nil {
 		err = explain(s.path, err)
@@ -195,11 +219,16 @@ func (s *Store) finish(j *job, db disk) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.since, s.fault = time.Time{}, err
+	s.since = time.Time{}
+	s.fault = err
+	s.damaged = damaged && err != nil
 	if err != nil {
 		s.markDirty(j.saves) // a failed commit may have left them in the file
 		j.done <- err
 		return
+	}
+	if damaged {
+		s.repairs++
 	}
 	for key, change := range s.dirty {
 		if change <= before {
@@ -212,7 +241,7 @@ func (s *Store) finish(j *job, db disk) {
 	j.done <- nil
 }
 
-// Close writes the pending changes if possible and releases the file. If changes are lost, the error says why.
+// Close writes the pending changes and replaces a damaged file, if possible, and releases the file. If values are lost, the error says why.
 func (s *Store) Close() error {
 	s.closeOnce.Do(func() { close(s.closing) })
 	select {
@@ -220,7 +249,9 @@ func (s *Store) Close() error {
 	case <-time.After(s.timeouts.update):
 		return s.slow()
 	}
-	if clean, _ := s.state(); clean {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.dirty) == 0 && !s.damaged {
 		return s.result
 	}
 	return errors.Join(s.fault, s.result)

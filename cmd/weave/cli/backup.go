@@ -23,6 +23,8 @@ import (
 const (
 	// restartTimeout limits how long the daemon may take to restart with the restored state.
 	restartTimeout = 20 * time.Second
+	// stateCheckTimeout limits how long a daemon that hangs can delay its restart.
+	stateCheckTimeout = 2 * time.Second
 	// cloneDetectionTime is how long after its first connection a daemon may take to learn that another host runs with the same state.
 	cloneDetectionTime = 5 * time.Second
 )
@@ -68,10 +70,7 @@ func (inv *invocation) backup(c *cli.Context) error {
 
 func (inv *invocation) copyState(ctx context.Context, w io.Writer) error {
 	err := inv.Client().Backup(ctx, w)
-	switch {
-	case launch.IsAbsent(err):
-		return console.Exit(console.CodeNotFound, "the running daemon is too old to make backups: run 'weave stop', then try again")
-	case !errors.Is(err, client.ErrNotRunning), !inv.Dirs.Launched():
+	if !errors.Is(err, client.ErrNotRunning) || !inv.Dirs.Launched() {
 		return err
 	}
 	return node.Backup(inv.Dirs.State, w)
@@ -85,29 +84,49 @@ func (inv *invocation) restore(c *cli.Context) error {
 		return err
 	}
 	defer in.Close()
+	backup, err := node.ReadBackup(in)
+	if err != nil {
+		return notRestored(path, err)
+	}
 	before, err := client.Get(c.Context, inv.Client(), api.GetReport)
 	running := err == nil
 	if err != nil && !errors.Is(err, client.ErrNotRunning) {
 		return err
 	}
+	if running && before.Version != api.Version { // it would restart with a format that it may not know
+		return notRestored(path, fmt.Errorf("the daemon has version %s, and this program %s: run 'weave stop' first", before.Version, api.Version))
+	}
 	if err := inv.Dirs.Prepare(); err != nil {
 		return inv.Dirs.Explain(err)
 	}
-	restored, err := node.Restore(inv.Dirs.State, in)
+	restored, err := node.Restore(inv.Dirs.State, backup)
 	if err != nil {
-		return fmt.Errorf("%s cannot be restored, and nothing was changed: %w", path, err)
+		return notRestored(path, err)
 	}
 	inv.Say(render.Restored(restored))
 	if !running {
 		inv.Say("'weave launch --resume' starts weave with this state.")
 		return nil
 	}
-	if err := client.Do(c.Context, inv.Client(), api.Restart, api.None{}); launch.IsAbsent(err) {
-		return errors.New("the running daemon is too old to load a backup: run 'weave stop', then launch this version, which loads it")
-	} else if err != nil {
+	if err := client.Do(c.Context, inv.Client(), api.Restart, api.None{}); err != nil {
 		return err
 	}
 	return inv.awaitRestored(c.Context, incarnation(before))
+}
+
+func notRestored(path string, err error) error {
+	return fmt.Errorf("%s cannot be restored, and nothing was changed: %w", path, err)
+}
+
+// checkStateFile returns an error if a running daemon has the only usable copy of the state. A daemon repairs its file before it reports.
+func (inv *invocation) checkStateFile(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stateCheckTimeout)
+	defer cancel()
+	if report, ok := inv.Report(ctx); ok && report.DiskFault != "" && !node.HasUsableState(inv.Dirs.State) {
+		return fmt.Errorf("the state file is damaged or missing, and the daemon cannot write it anew: %s\n"+
+			"weave was not restarted. 'weave backup FILE' saves its state", report.DiskFault)
+	}
+	return nil
 }
 
 // awaitRestored waits until a daemon with another incarnation than was is ready. It fails if that daemon finds a clone of itself in the

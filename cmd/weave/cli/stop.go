@@ -50,6 +50,9 @@ func (inv *invocation) stop(c *cli.Context) error {
 // restart checks the options that the daemon will get, and restarts it. A daemon outside the unit is launched anew, and so moves into it.
 // So is one whose unit cannot run it any more.
 func (inv *invocation) restart(c *cli.Context) error {
+	if err := inv.checkStateFile(c.Context); err != nil {
+		return err
+	}
 	if !inv.Dirs.Launched() {
 		return client.ErrNotRunning
 	}

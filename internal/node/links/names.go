@@ -82,7 +82,7 @@ func ServiceAddress(bridge string) netip.Addr {
 
 // NamesOf returns the interface names saved in a state directory, or the default names.
 func NamesOf(stateDir string) Names {
-	st, err := store.Open(config.Paths{State: stateDir}.Store())
+	st, err := store.Snapshot(config.Paths{State: stateDir}.Store())
 	if err != nil {
 		return namesAt(1)
 	}

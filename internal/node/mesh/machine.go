@@ -81,7 +81,7 @@ func thisMachine() machine {
 }
 
 // LastMachine returns what the state file at path records about the machine of its last run: its MAC addresses, and whether its system ID
-// differs from this machine's. A file of release 0.1.0 records neither.
+// differs from this machine's. A file may record neither.
 func LastMachine(path string) (macs []string, otherSystem bool) {
 	values, _ := store.Peek(path) // an unreadable file tells nothing
 	raw := values[keyMachine]

@@ -37,10 +37,7 @@ func (l *List) NoteReset(ctx context.Context) {
 
 // NoteOfflineReset is NoteReset for a daemon that is not running. It does nothing without a readable state file.
 func NoteOfflineReset(stateFile, runDir string) {
-	if !fileutil.Exists(stateFile) {
-		return
-	}
-	st, err := store.Open(stateFile)
+	st, err := store.Snapshot(stateFile)
 	if err != nil {
 		return
 	}
