@@ -10,8 +10,8 @@ import (
 	"weave.example/weave/internal/store"
 )
 
-// KeepsFields checks that the values which earlier releases have stored under a prefix are written back with all their fields. Those releases
-// need them after a downgrade. Each of want must occur in some value.
+// KeepsFields checks that T has every field of the values under a prefix in the releases' state files, once those are converted. Each of
+// want must occur in some value.
 func KeepsFields[T any](t *testing.T, prefix string, want ...string) {
 	t.Helper()
 	for _, release := range []string{"f51679de", "ab4b9350", "fd5467e3"} {
