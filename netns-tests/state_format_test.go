@@ -87,6 +87,7 @@ func TestConversionOnBadDisk(t *testing.T) {
 			me := name(t, h)
 			c, address := attached(t, h)
 			run(t, h, "expose")
+			greets(t, c.NS, "0.0.0.0:90", "hello")
 			run(t, h, "service", "export", "9000", address+":90")
 			run(t, h, "stop")
 			eventually(t, soon, func() error { return gone(h) })

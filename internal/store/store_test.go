@@ -260,7 +260,7 @@ func TestDamagedFreeList(t *testing.T) {
 	mustOpen(t, path)
 }
 
-// usedUp changes a file a few times, and returns how often the store has found damage.
+// usedUp changes a file a few times at most, until the store finds damage, and returns how often it did.
 func usedUp(t *testing.T, path string, content []byte) int {
 	t.Helper()
 	must(t, os.WriteFile(path, content, 0o600))
@@ -269,7 +269,7 @@ func usedUp(t *testing.T, path string, content []byte) int {
 		return 1
 	}
 	must(t, err)
-	for i := range 20 {
+	for i := 0; i < 20 && s.Repairs() == 0; i++ {
 		must(t, s.Put("peer/"+strconv.Itoa(i), bytes.Repeat([]byte{1}, 3000)))
 	}
 	must(t, s.Close())
