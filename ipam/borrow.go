@@ -21,11 +21,11 @@ type debts struct {
 	version int64
 	changed bool                // the list must be broadcast
 	owed    map[peer.Name]int64 // the judges that must answer a list which is complete up to that version
-	asks    map[uint64]place    // requests to judges of earlier releases, by ID
+	asks    map[uint64]place    // requests to judges that keep no ledger, by ID
 	rivals  map[place]user      // who has the better right to a listed address
 	since   time.Time           // when owed last grew
 	next    time.Time           // when the list is sent to the judges in owed
-	again   time.Time           // when refusals and judges of earlier releases are tried again
+	again   time.Time           // when refusals and such judges are tried again
 	heir    peer.Name           // see shed
 	waiters []waiter
 }
@@ -288,11 +288,7 @@ func (c *Core) remind(n peer.Name) {
 		}
 		return
 	}
-	if c.role() == roleEphemeral && c.isDeputy(n) && c.peers.heard[n].release > 0 {
-		c.sendUsage([]peer.Name{n}, true) // see takeReport
-	} else {
-		delete(d.owed, n)
-	}
+	delete(d.owed, n)
 	for _, p := range slices.SortedFunc(maps.Keys(d.listed), place.compare) {
 		if d.listed[p].judge == n {
 			a := c.newAsk(netip.PrefixFrom(toAddr(p.number), 32))
@@ -319,7 +315,7 @@ func (c *Core) reminded(from peer.Name, a *WireAnswer) {
 }
 
 // shed gives an ephemeral peer's space to a lasting one, once that has confirmed its loans. The space comes from the peer's own past, or
-// from an owner of an earlier release, which cannot lend.
+// from an owner that is ephemeral too, and so cannot lend.
 func (c *Core) shed() {
 	d := &c.debts
 	if c.role() != roleEphemeral || c.space.size == 0 || c.left || c.paused() || c.fenced() || len(c.work.pending) > 0 {

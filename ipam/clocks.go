@@ -43,7 +43,7 @@ func (c *Core) canMeasure() bool {
 func (c *Core) readClock(from peer.Name, m *WireMessage) {
 	l := &c.leases
 	shows := cmp.Or(m.GetClock(), int64(m.GetUse().GetAt()/1e6))
-	if c.role() != roleEphemeral || !c.isDeputy(from) || shows <= 0 || shows > maxLoanVersion {
+	if c.role() != roleEphemeral || !c.lends(from) || shows <= 0 || shows > maxLoanVersion {
 		return
 	}
 	if len(l.clocks) >= maxClocks {
@@ -59,7 +59,7 @@ func (c *Core) readClock(from peer.Name, m *WireMessage) {
 	case !met:
 	case had.state == clockRead, had.state == clockTried:
 		return
-	case gain < 0 && -gain <= delay.Milliseconds() && !prompt && c.lends(from): // a late message only seems to lose time
+	case gain < 0 && -gain <= delay.Milliseconds() && !prompt: // a late message only seems to lose time
 		return
 	case gain > slack:
 		c.notePause(gain)
@@ -88,7 +88,7 @@ func (c *Core) outdateClocks(but peer.Name, gain int64) {
 // askClocks asks some deputies whose clocks are unread.
 func (c *Core) askClocks() {
 	unread := slices.DeleteFunc(sortedNames(c.peers.reachable), func(n peer.Name) bool {
-		return !c.isDeputy(n) || c.leases.clocks[n].state != clockUnread || c.debts.owed[n] != 0
+		return !c.lends(n) || c.leases.clocks[n].state != clockUnread || c.debts.owed[n] != 0
 	})
 	for _, n := range c.pickSome(unread, digestFan) {
 		c.owe(n)

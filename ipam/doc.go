@@ -26,8 +26,8 @@
 //   - The judge saves a loan before it answers. Only a list from the borrower that reflects the answer can end it (WireLoans.complete).
 //   - A borrower broadcasts its list after each change, and repeats it until its judges answer (borrow.go).
 //   - Every lasting peer keeps all lists, and sends them with its ring (ledger.go). A successor thus knows the loans in its new space.
-//   - Releases without loans take a later ticket after a collision, and so does this one if such a peer is the judge. The holder lists a
-//     later ticket as a loan of the first. That also registers those that were saved before an upgrade.
+//   - An ephemeral peer that still owns space cannot lend. If it is the judge, the holder takes a later ticket after a collision, and lists
+//     that as a loan of the first.
 //
 // An ephemeral peer borrows all its addresses. It is therefore in no majority, leaves no entry or tombstone, and allocates nothing while it
 // is cut off. Each judge ends its loans after the timeout, without a vote. If it returns, its list renews those that are still free, and the
@@ -79,10 +79,6 @@
 //
 // An address that both networks used before stays in use on both hosts. Its owner records the other users and passes the address on when
 // it is freed (users.go). The container that got the address last gets a new one at its next start.
-//
-// Peers of the previous release (WireMessage.release 0) send no usage reports. They give up their ring when the other ring lists it as
-// settled, which supersede arranges. They then get one second to request each address that they use. A joining host likewise requests its
-// addresses one by one from owners of that release.
 //
 // # Using a Core
 //

@@ -66,7 +66,7 @@ func (c *Core) pickSome(names []peer.Name, n int) []peer.Name {
 // send fills in the fields that every message has, and sends m.
 func (c *Core) send(to peer.Name, m *WireMessage) {
 	m.RangeStart, m.RangeBits = c.space.ranges.first, uint32(c.cfg.Range.Bits())
-	m.Release = release
+	m.Release = protocolLevel
 	m.Role = uint32(c.role())
 	if m.Verdict != nil || m.LoansWanted {
 		m.Clock = c.now.UnixMilli()
@@ -144,15 +144,12 @@ func (c *Core) receive(in Message) {
 		c.send(in.From, &WireMessage{Loans: c.ownLoans()})
 	}
 	c.readClock(in.From, m)
-	if m.Use != nil {
-		c.takeReport(in.From)
-	}
 	if m.Verdict != nil {
 		c.takeVerdict(in.From, m.Verdict)
 	}
 	c.compareGenesis(in.From, m)
 	c.takeVotes(in.From, m)
-	if m.Ask != nil && m.Use == nil && c.sharesRing(in.From, m.GetGenesis()) {
+	if m.Ask != nil && m.Use == nil && c.sharesRing(in.From, m.GetGenesis()) { // a request beside a usage report is void
 		c.asked(inquiry{in.From, m})
 	}
 	if m.Answer != nil {

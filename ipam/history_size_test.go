@@ -19,7 +19,7 @@ func TestLongHistoryFitsInMessages(t *testing.T) {
 		c.ring.remove(gone, c.self)
 		c.peers.nicks[gone.Name] = strings.Repeat("n", 40)
 	}
-	for id := range uint64(2 * maxSettled) {
+	for id := range uint64(128) {
 		c.ring.settle(id)
 	}
 	c.out.Send = nil

@@ -34,16 +34,16 @@ type WireMessage struct {
 	Answered      bool                   `protobuf:"varint,6,opt,name=answered,proto3" json:"answered,omitempty"`                        // a reply to the receiver's votes, which must not be answered
 	Digest        bool                   `protobuf:"varint,7,opt,name=digest,proto3" json:"digest,omitempty"`                            // asks the receiver to compare rings and send what the sender lacks
 	Wanted        bool                   `protobuf:"varint,8,opt,name=wanted,proto3" json:"wanted,omitempty"`                            // a request waits for the first ring
-	GiveWay       uint64                 `protobuf:"fixed64,9,opt,name=give_way,json=giveWay,proto3" json:"give_way,omitempty"`          // sent by older releases for a repair: ID of a ring to be replaced by the receiver's
+	GiveWay       uint64                 `protobuf:"fixed64,9,opt,name=give_way,json=giveWay,proto3" json:"give_way,omitempty"`          // unused
 	Delta         *WireDelta             `protobuf:"bytes,10,opt,name=delta,proto3" json:"delta,omitempty"`                              // part of the sender's ring
 	Votes         []*WireVote            `protobuf:"bytes,11,rep,name=votes,proto3" json:"votes,omitempty"`
 	Ask           *WireAsk               `protobuf:"bytes,12,opt,name=ask,proto3" json:"ask,omitempty"`
 	Answer        *WireAnswer            `protobuf:"bytes,13,opt,name=answer,proto3" json:"answer,omitempty"`
-	Release       uint32                 `protobuf:"varint,14,opt,name=release,proto3" json:"release,omitempty"` // the sender's protocol level; 1 adds WireUse
+	Release       uint32                 `protobuf:"varint,14,opt,name=release,proto3" json:"release,omitempty"` // always 1; peers require it
 	Use           *WireUse               `protobuf:"bytes,15,opt,name=use,proto3" json:"use,omitempty"`
 	Whole         bool                   `protobuf:"varint,16,opt,name=whole,proto3" json:"whole,omitempty"`                        // this delta completes the sender's whole ring
 	Readdress     bool                   `protobuf:"varint,17,opt,name=readdress,proto3" json:"readdress,omitempty"`                // readdress containers that share an address with an older one now
-	Role          uint32                 `protobuf:"varint,18,opt,name=role,proto3" json:"role,omitempty"`                          // the sender's: 1 lasting, 2 observer, 3 ephemeral; 0 in releases without loans
+	Role          uint32                 `protobuf:"varint,18,opt,name=role,proto3" json:"role,omitempty"`                          // the sender's: 1 lasting, 2 observer, 3 ephemeral; 0 from a visitor
 	Roles         []*WireRole            `protobuf:"bytes,19,rep,name=roles,proto3" json:"roles,omitempty"`                         // of owners
 	RolesSum      uint64                 `protobuf:"fixed64,20,opt,name=roles_sum,json=rolesSum,proto3" json:"roles_sum,omitempty"` // with digest: checksum of the roles of all owners
 	Loans         *WireLoans             `protobuf:"bytes,21,opt,name=loans,proto3" json:"loans,omitempty"`

@@ -47,8 +47,6 @@ func (c *Core) compareGenesis(from peer.Name, m *WireMessage) {
 		}
 	case g.outranks(c.ring.genesis):
 		c.startJoin(g)
-	case m.GetRelease() == 0:
-		c.supersede(from, g)
 	}
 }
 
@@ -59,18 +57,6 @@ func (c *Core) learnGenesis(g Genesis) {
 		clear(c.peers.inquired)
 	}
 	c.peers.geneses[g.ID()] = g
-}
-
-// supersede makes a peer of release 0 give up its ring, by listing that ring as settled. Such peers do not switch on their own.
-func (c *Core) supersede(from peer.Name, g Genesis) {
-	switch {
-	case c.left:
-	case slices.Contains(c.ring.settled, g.ID()): // the message was lost
-		c.sendState(from, false)
-	case len(c.ring.settled) < maxSettled:
-		c.mergeRing(c.cfg.Name, Delta{Genesis: c.ring.genesis, Settled: []uint64{g.ID()}})
-		c.sendAll()
-	}
 }
 
 // disagree records a fault if peer n still has another ring.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/peer"
 )
 
@@ -46,9 +45,9 @@ func (c *Core) asked(q inquiry) {
 		c.refuse(q, "there is no ring yet", nil)
 	case c.left || c.fenced():
 		c.refuse(q, "this peer is not granting addresses at the moment", nil)
-	case role(q.GetRole()) != roleUnknown && c.ring.Removed(Member{q.from, q.Ask.GetIncarnation()}):
+	case c.ring.Removed(Member{q.from, q.Ask.GetIncarnation()}):
 		c.sendState(q.from, false) // it has left since it asked, or must first learn of its removal
-	case c.paused() && (target.Bits() != 32 || q.GetRelease() > 0 && q.Ask.User == nil): // an address that the peer already uses is not deferred
+	case c.paused() && (target.Bits() != 32 || q.Ask.User == nil): // an address that the peer already uses is not deferred
 		c.work.deferred = append(c.work.deferred[max(len(c.work.deferred)+1-maxDeferred, 0):], q)
 	case target.Bits() == 32:
 		c.judge(q, place{q.Ask.GetStart(), standsFor(q.Ask.GetIdent())})
@@ -72,10 +71,7 @@ func (c *Core) refuse(q inquiry, reason string, by *WireUser) {
 // address that is in use.
 func (c *Core) judge(q inquiry, p place) {
 	h, held := c.held.get(toAddr(p.number))
-	asks := user{ownerID: spelling.Printable(q.Ask.GetIdent(), maxOwnerID, spelling.Marked), fixed: true} // release 0 never gives an address up
-	if q.Ask.User != nil {
-		asks = userOf(q.from, q.Ask.User)
-	}
+	asks := userOf(q.from, q.Ask.User)
 	asks.peer = q.from
 	if conflict := c.work.conflicts[toAddr(p.number)]; conflict != nil && q.Ask.User != nil { // both use it, and its owner is unreachable
 		c.noteOther(conflict, asks)
@@ -100,10 +96,10 @@ func (c *Core) judge(q inquiry, p place) {
 		}
 		c.donate(q, c.freeIn(wanted))
 	default:
-		if held && (q.Ask.User != nil || q.GetRelease() == 0 && c.askedAgain(p.number, asks)) {
+		if held && q.Ask.User != nil {
 			c.noteUser(p.number, asks)
 		}
-		if len(rivals) == 0 { // a peer of an earlier release then tries its next ticket
+		if len(rivals) == 0 { // no loan is possible, so the sender tries its next ticket
 			rivals = c.usersOfNumber(p.number)
 		}
 		c.refuse(q, inUse+rivals[0].ownerID, oldest(rivals).wire())

@@ -86,7 +86,7 @@ func (c *Core) askDeputies() {
 	asked := l.deputies
 	l.deputies = map[peer.Name]bool{}
 	for _, n := range sortedNames(c.peers.reachable) {
-		if !c.isDeputy(n) {
+		if !c.lends(n) {
 			continue
 		}
 		l.deputies[n] = true
@@ -111,12 +111,6 @@ func (c *Core) startRenewal() {
 	}
 }
 
-// isDeputy reports whether a reachable peer is known to have an allocator that is not ephemeral.
-func (c *Core) isDeputy(n peer.Name) bool {
-	o := c.peers.heard[n]
-	return c.lends(n) || o != nil && o.role == roleUnknown && o.genesis != 0
-}
-
 // renewLease applies the judge's verdict on a list that was sent at the time asked. The zero rival stands for nobody.
 func (c *Core) renewLease(p place, asked int64, rival user) {
 	c.setLease(p, lease{asked, asked}, rival)
@@ -136,18 +130,6 @@ func (c *Core) extendLease(p place, by peer.Name, asked, seen int64, rival user)
 		had.extended = max(had.extended, asked)
 	}
 	c.setLease(p, had, rival)
-}
-
-// takeReport counts the usage report of a deputy without a ledger as its verdict. It shows only that this peer is not cut off.
-func (c *Core) takeReport(from peer.Name) {
-	reminded := c.debts.owed[from] != 0 && c.now.Before(c.debts.next)
-	if !reminded || c.lends(from) {
-		return
-	}
-	delete(c.debts.owed, from)
-	for _, p := range slices.SortedFunc(maps.Keys(c.leases.orphans), place.compare) {
-		c.extendLease(p, from, c.now.UnixMilli(), c.leases.of[p].renewed, user{})
-	}
 }
 
 // revokeLapsed revokes the orphans whose leases have lapsed, or all if no deputy can show their age.

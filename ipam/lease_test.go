@@ -264,32 +264,6 @@ func TestPauseWithoutDeputy(t *testing.T) {
 	}
 }
 
-// The usage reports of a release without loans extend a lease, and show a pause.
-func TestDeputyWithoutLedger(t *testing.T) {
-	n := served(t, simConfig{hosts: 1, rng: narrow, timeout: time.Minute})
-	h := n.hosts[n.addUser()]
-	old := simName(8)
-	report := func(seconds int, ahead time.Duration) (revoked int) {
-		for range seconds {
-			m := inTestRange(&WireMessage{Use: &WireUse{At: uint64(n.now.Add(ahead).UnixNano())}})
-			m.Release = 1
-			m.Genesis = h.core.ring.genesis.ID()
-			n.step(h, Message{From: old, Data: marshal(m)})
-			n.run(time.Second)
-		}
-		return len(h.core.view().Revoked)
-	}
-	n.step(h, Reachable{Peers: map[peer.Name]string{simName(0): "", old: ""}})
-	report(3, time.Hour)
-	n.step(h, Reachable{Peers: map[peer.Name]string{old: ""}})
-	for want, ahead := range []time.Duration{time.Hour, time.Hour + pauseTime} {
-		n.step(h, Confirm{ID: 3})
-		if got := report(100, ahead); got != want {
-			t.Errorf("%d addresses are revoked beside a clock that is %v ahead", got, ahead)
-		}
-	}
-}
-
 // The judge confirms a loan that was saved without a lease.
 func TestLoanWithoutLease(t *testing.T) {
 	n := served(t, simConfig{hosts: 2, rng: narrow, timeout: time.Minute})

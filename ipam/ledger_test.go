@@ -27,7 +27,7 @@ func (n *network) tell(from int, m *WireMessage) {
 	n.step(n.hosts[0], Message{From: simName(from), Data: marshal(inTestRange(m))})
 }
 
-// All releases must derive the same tickets.
+// All peers must derive the same tickets.
 func TestGoldenTickets(t *testing.T) {
 	for _, line := range []string{
 		"10.32.0.0/12 172.18.0.2/16 10.32.0.41 10.39.121.218",
@@ -170,7 +170,7 @@ func TestLoanOfAReturnedPeer(t *testing.T) {
 	n.expectFault(0, time.Second, claimOf(2, ticket+"b", "10.32.0.5/24"), 2, "on host2")
 }
 
-// A second ticket, as releases without loans have saved it, keeps its address from other hosts.
+// A saved second ticket keeps its address from other hosts.
 func TestSavedSecondTicket(t *testing.T) {
 	const ticket = "docker:172.18.0.5/24#"
 	n := served(t, simConfig{hosts: 3, rng: narrow})

@@ -34,10 +34,8 @@ type peerTable struct {
 type peerState struct {
 	genesis, sum uint64
 	free         uint64
-	release      uint32
 	role         role
-	timed        bool      // its clock has been compared since it became reachable
-	switched     time.Time // when it switched rings
+	timed        bool // its clock has been compared since it became reachable
 
 	reported    bool // a usage report has arrived; the fields below come from it
 	joining     uint64

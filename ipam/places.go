@@ -24,7 +24,7 @@ func (p place) compare(o place) int {
 
 func (p place) address() netip.Addr { return cmp.Or(p.standsFor.Addr(), toAddr(p.number)) }
 
-// ownerID returns an owner ID from which all releases can tell the address.
+// ownerID returns an owner ID from which peers can tell the address.
 func (p place) ownerID() string {
 	if !p.standsFor.IsValid() {
 		return driverPrefix + "#"

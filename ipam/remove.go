@@ -227,7 +227,7 @@ func (c *Core) absentOwners() []Member {
 
 // startReclaims starts removing owners that have been unreachable for ReclaimAfter. The reachable voters must be a majority. Owners that
 // vanished together are removed together, because one may have been granted part of the other's space. Those that vanished later have told
-// of their grants, and took no more: see mayAsk.
+// of their grants, and took no more: see mayAsk. That is not certain of one without a mark.
 func (c *Core) startReclaims() {
 	at := c.reclaimAt()
 	if at.IsZero() || c.now.Before(at) {

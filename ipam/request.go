@@ -19,7 +19,6 @@ type work struct {
 	repairs       []repair
 	readdress     time.Time           // end of the period in which containers are readdressed
 	moved         map[netip.Addr]bool // addresses already handled in that period
-	claims        map[uint32]user     // the last request by a peer of release 0 for each address in use here
 	paused        bool                // allocation is paused; see Core.paused
 	deferred      []inquiry           // requests for space during the pause
 	ahead         time.Time           // until then, askAhead has asked already
@@ -35,7 +34,6 @@ type work struct {
 func newWork() work {
 	return work{
 		spaceRequests: map[netip.Prefix]*spaceRequest{}, conflicts: map[netip.Addr]*request{}, given: map[peer.Name]grant{},
-		claims: map[uint32]user{},
 	}
 }
 

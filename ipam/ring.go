@@ -91,7 +91,6 @@ var (
 const (
 	maxEntries     = 1 << 18
 	maxTombs       = 1 << 18
-	maxSettled     = 64 // a peer adds no more, but the union of several peers' lists may be longer
 	maxIncarnation = 1 << 30
 )
 
@@ -101,7 +100,7 @@ type Ring struct {
 	span    span
 	entries []Entry // sorted by start, which is unique
 	tombs   map[Member]Member
-	settled []uint64 // sorted
+	settled []uint64 // sorted; no peer adds any, but those that a ring has count in its checksum
 	sum     uint64   // checksum of the content; different rings have the same one with probability 2^-64
 }
 

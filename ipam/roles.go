@@ -13,14 +13,14 @@ import (
 type role uint32
 
 const (
-	roleUnknown role = iota // as for a peer of a release without loans
+	roleUnknown role = iota // of a Visit, and of an owner that has not said its role to any peer
 	roleLasting
 	roleObserver
 	roleEphemeral
 )
 
 // A mark is the replicated role of an owner, which outlasts its absence. Whoever hears another role from that peer raises the version.
-// Marks travel beside the ring and have their own checksum, because earlier releases drop them.
+// Marks travel beside the ring and have their own checksum.
 type mark struct {
 	version uint32
 	role    role
@@ -44,7 +44,7 @@ func (c *Core) roleOf(n peer.Name) role {
 	if n == c.cfg.Name {
 		return c.role()
 	}
-	if o := c.peers.heard[n]; o != nil && (o.role != roleUnknown || o.genesis != 0) { // a Visit has neither
+	if o := c.peers.heard[n]; o != nil && o.role != roleUnknown {
 		return o.role
 	}
 	return c.peers.marks[n].role
@@ -102,7 +102,7 @@ func (c *Core) takeMarks(from peer.Name, m *WireMessage) {
 	}
 	c.markOwner(from)
 	c.markOwner(c.cfg.Name)
-	if m.GetDigest() && role(m.GetRole()) != roleUnknown && c.ring != nil && m.GetSum() == c.ring.sum && m.GetRolesSum() != c.marksSum() {
+	if m.GetDigest() && c.ring != nil && m.GetSum() == c.ring.sum && m.GetRolesSum() != c.marksSum() {
 		c.send(from, &WireMessage{Roles: c.wireMarks(c.owners)})
 	}
 }
@@ -136,8 +136,8 @@ func (s *Saved) restoreMark(value []byte) error {
 	return err
 }
 
-// voters returns the owners that count in a majority, sorted. Those are the lasting ones. An owner of an earlier release counts all, so
-// the others must too while there is one.
+// voters returns the owners that count in a majority, sorted. Those are the lasting ones, or all while one has no mark. All peers must
+// count alike, or two majorities could be disjoint.
 func (c *Core) voters() (lasting []peer.Name) {
 	for _, n := range c.owners {
 		switch c.peers.marks[n].role {

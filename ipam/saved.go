@@ -179,7 +179,7 @@ func (c *Core) restore(s Saved) {
 		}
 		if _, held := c.held.like(h); !held {
 			c.held.put(h, true)
-		} else if !c.held.isBorrowed(h) { // an earlier release has run in between
+		} else if !c.held.isBorrowed(h) { // a holding has replaced the loan
 			c.save(borrowedKey(h), nil)
 		}
 	}

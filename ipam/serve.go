@@ -111,7 +111,7 @@ func (c *Core) findConflicts() {
 func (c *Core) endClaims(p place, owner peer.Name, reason string, by *WireUser, unreachable bool) {
 	var holder user
 	var label string
-	if ownerID, used := strings.CutPrefix(reason, inUse); used { // the wire's form in all releases
+	if ownerID, used := strings.CutPrefix(reason, inUse); used { // the text is part of the protocol
 		holder = user{peer: owner, ownerID: ownerID}
 		if by.GetIdent() == ownerID {
 			holder = userOf(owner, by)
@@ -148,15 +148,9 @@ func (c *Core) refused(p place, owner peer.Name, a *WireAnswer) {
 		return
 	}
 	r.reason, c.out.stale = reason, true
-	ownerID, used := strings.CutPrefix(reason, inUse)
-	if !used {
-		return
+	if strings.HasPrefix(reason, inUse) {
+		c.noteOther(r, userOf(owner, a.GetUser()))
 	}
-	other := user{peer: owner, ownerID: ownerID, fixed: true} // release 0 never gives an address up
-	if a.GetUser() != nil {
-		other = userOf(owner, a.GetUser())
-	}
-	c.noteOther(r, other)
 }
 
 // noteOther records the remote user of a conflicting address.

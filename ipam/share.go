@@ -27,8 +27,6 @@ func (c *Core) grantShare(q inquiry, subnet netip.Prefix) {
 		most = min(most, sizeOf(c.space.gaps(whole))/aheadPart)
 	case c.cfg.Init.Provisional:
 		most = whole.size()
-	case role(q.GetRole()) == roleUnknown && subnet != c.cfg.Range: // earlier releases acquire tickets in such blocks
-		most = whole.size()
 	}
 	if block, some := c.space.spare(subnet, most); some {
 		if c.cfg.Init.Provisional { // only the last address
@@ -66,11 +64,10 @@ func (c *Core) askAhead(subnet netip.Prefix, next uint32) {
 	if len(weights) == 0 {
 		return
 	}
-	if n := c.choose(weights); c.roleOf(n) != roleUnknown { // an earlier release would grant half of its space
-		a := c.newAsk(subnet)
-		a.Ahead = true
-		c.send(n, &WireMessage{Ask: a})
-	}
+	n := c.choose(weights)
+	a := c.newAsk(subnet)
+	a.Ahead = true
+	c.send(n, &WireMessage{Ask: a})
 }
 
 // freeIn returns the local addresses within runs that can be granted.

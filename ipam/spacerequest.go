@@ -56,8 +56,7 @@ const (
 // givesUnasked reports whether the owner of a processes usage reports.
 func (c *Core) givesUnasked(a netip.Addr) bool {
 	o, known := ownerAt(c.segs, toUint(a))
-	heard := c.peers.heard[o.Owner.Name]
-	return known && heard != nil && heard.release > 0
+	return known && c.peers.heard[o.Owner.Name] != nil
 }
 
 // askSooner brings the requests for conflicting addresses forward after peers became reachable, and all requests if some are owners.

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Network drivers hold addresses under the owner IDs docker:[ADDRESS/LENGTH]#[plugin-]RANDOM, in all releases. With an address, the holding
+// Network drivers hold addresses under the owner IDs docker:[ADDRESS/LENGTH]#[plugin-]RANDOM, which peers parse. With an address, the holding
 // is a ticket: it is on no interface, and stands for that address outside the range.
 const (
 	driverPrefix = "docker:"
@@ -38,7 +38,7 @@ func (h Holding) Address() netip.Prefix { return cmp.Or(standsFor(h.OwnerID), h.
 //	subnet of 4 addresses   0       1       2       3
 //	range of 16             .x...x...x...x..      the offset of x depends on the subnet, so that two subnets rarely collide
 //
-// The owner of the first ticket, for which after is 0, judges the address. Releases without loans take the next after each collision.
+// The owner of the first ticket, for which after is 0, judges the address. If it cannot lend, the holder takes the next after a collision.
 func Ticket(within, a netip.Prefix, after uint32) netip.Addr {
 	const leap = 0x9e3779b1 // odd, so that its multiples reach all numbers below a power of two
 	if within.Overlaps(a) {

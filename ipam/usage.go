@@ -16,17 +16,14 @@ type reportWait struct {
 }
 
 const (
-	// release is the WireMessage.release that this code sends. Peers of release 0 send no usage reports and request their addresses one by
-	// one.
-	release = 1
+	// protocolLevel is the value of WireMessage.release. Peers ignore the usage reports of a sender without it.
+	protocolLevel = 1
 	// silentTime is the time after which a silent peer is assumed to have no allocator.
 	silentTime = 2 * time.Second
 	// reportTimeout limits how long missing usage reports pause allocation.
 	reportTimeout = 6 * time.Second
 	// askAgain is the interval between requests for a usage report.
 	askAgain = 250 * time.Millisecond
-	// turnTime is how long a peer of release 0 gets to request its addresses after it has adopted this ring.
-	turnTime = time.Second
 	// smallNetwork is the number of reachable peers up to which every new peer's report is awaited. In a larger network some peer is always
 	// reconnecting, and the traffic would be quadratic. There only peers with another ring are awaited.
 	smallNetwork = 32
@@ -169,9 +166,6 @@ func (c *Core) sendUsage(to []peer.Name, wanted bool) {
 	for _, n := range to {
 		m := &WireMessage{Use: c.usage(), Loans: c.ownLoans()}
 		m.Use.Wanted = wanted
-		if wanted { // an impossible request, so that peers of release 0 answer too
-			m.Ask = &WireAsk{Id: c.rng.Uint64() | 1, Bits: 32}
-		}
 		c.send(n, m)
 	}
 }
@@ -222,11 +216,7 @@ func (c *Core) reported(n peer.Name) bool {
 		ours = c.ring.genesis.ID()
 	}
 	switch {
-	case o == nil:
-		return false
-	case o.release == 0:
-		return o.genesis == 0 || o.genesis == ours && !c.now.Before(o.switched.Add(turnTime))
-	case !o.reported:
+	case o == nil || !o.reported:
 		return false
 	case o.genesis == 0 || ours != 0 && o.joining == ours:
 		return true
@@ -252,10 +242,9 @@ func (c *Core) hear(from peer.Name, m *WireMessage) {
 			c.await(from)
 		}
 	}
-	if o.genesis != 0 && o.genesis != m.GetGenesis() {
-		o.switched = c.now
-	}
-	o.genesis, o.sum, o.free, o.release = m.GetGenesis(), m.GetSum(), m.GetFree(), m.GetRelease()
+	o.genesis = m.GetGenesis()
+	o.sum = m.GetSum()
+	o.free = m.GetFree()
 	o.role = role(m.GetRole())
 	u := m.GetUse()
 	if u == nil {

@@ -266,20 +266,6 @@ func (s *Saved) restoreUsers(name string, value []byte) error {
 	return nil
 }
 
-// askedAgain reports whether a peer of release 0 keeps asking for a. Such peers do so only for addresses that their containers use.
-func (c *Core) askedAgain(a uint32, u user) bool {
-	was, there := c.work.claims[a]
-	if there && was.peer == u.peer && was.ownerID == u.ownerID {
-		return c.now.Sub(was.seen) >= conflictEvery/2
-	}
-	if len(c.work.claims) >= maxGeneses {
-		clear(c.work.claims)
-	}
-	u.seen = c.now
-	c.work.claims[a] = u
-	return false
-}
-
 // runUsers drops remote users whose peer is reachable but no longer asks for the address, or was removed.
 func (c *Core) runUsers() {
 	for a, list := range c.users {

@@ -44,7 +44,7 @@ func (v *Visit) Receive(from peer.Name, data []byte) {
 	p := v.peers[from]
 	p.whole = whole
 	p.hasRing = m.GetGenesis() != 0
-	p.reported = p.reported || use != nil || m.GetRelease() == 0
+	p.reported = p.reported || use != nil
 	for i, first := range use.GetFirst() {
 		p.used = append(p.used, span{first, use.GetLast()[i]})
 	}
@@ -79,7 +79,7 @@ func (v *Visit) Asks(now time.Time, peers []peer.Name) (asks []peer.SendMessage)
 			continue
 		}
 		whole := v.whole
-		m := &WireMessage{Release: release, Use: &WireUse{Wanted: true, At: uint64(now.UnixNano())}}
+		m := &WireMessage{Release: protocolLevel, Use: &WireUse{Wanted: true, At: uint64(now.UnixNano())}}
 		if p := v.peers[n]; p != nil {
 			whole = p.whole
 			m.Digest = p.hasRing && !ringAsked
