@@ -16,8 +16,8 @@ const (
 	// Grace is how long the entries of a peer stay after it has left. It covers a restart of several seconds and the back-off of the
 	// peers that dial it again. A longer one would only make clients of a dead host wait for time-outs.
 	Grace = 20 * time.Second
-	// lateListing is how long they stay once the peer is back and has listed its records without them. A daemon of an earlier release
-	// sends its first listing before it has restored its names.
+	// lateListing is how long they stay once the peer is back and has listed its records without them. A name that the peer
+	// restores only after its first listing thus has no gap.
 	lateListing = 3 * time.Second
 )
 

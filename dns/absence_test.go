@@ -55,7 +55,7 @@ func TestNamesOutlastTheirPeerForTheGrace(t *testing.T) {
 	w.verify("gone")
 }
 
-// A restarted peer's names stay whether it waits with its listing or, as earlier releases do, lists nothing at first. Those that it does
+// A restarted peer's names stay whether it waits with its listing or lists nothing at first. Those that it does
 // not restore go soon after its listing.
 func TestNamesOutlastARestart(t *testing.T) {
 	for restoring, takes := range map[bool]time.Duration{true: Grace - 6*time.Second, false: 2 * time.Second} {

@@ -20,7 +20,7 @@ const LastSegment SegmentID = 4094
 // leave its segment, whatever it contains.
 //
 //	local ports    in one segment each
-//	remote ports   in all segments: the peers that support them
+//	remote ports   in all segments: the peers
 //
 // All methods are safe for concurrent use.
 type Segments struct {

@@ -13,7 +13,7 @@ import (
 // View is what a host knows of all claims. The zero value has none.
 type View struct {
 	Own      map[string]Claim // by ID
-	Complete bool             // all reachable peers have listed what they know; those of release 0.4.0 never do
+	Complete bool             // all reachable peers have listed what they know
 
 	others    map[string][]Hosted // by service, the oldest first
 	ephemeral bool                // see Config

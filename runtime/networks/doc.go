@@ -42,8 +42,6 @@
 // caller must put no interface into a segment in which such a peer has a stray. Without a receipt, the peer might use the number for
 // another network.
 //
-// A host of an earlier release announces no occupants, and gets all segments. That also holds while only its kernel path lasts.
-//
 // Core is not safe for concurrent use. Step takes an Input and returns Effects, which must be performed in order. Deadline says when the
 // next Tick is due, and Check verifies the invariants. A View is immutable and may be read by any goroutine.
 //

@@ -17,8 +17,7 @@ const (
 	maxUser   = 80 // bytes of Local.User
 )
 
-// localsKey is the key of a host's local subnets in its log. The entry has the form of a use of a network that does not exist, because
-// earlier releases accept and ignore that.
+// localsKey is the key of a host's local subnets in its log. The entry has the form of a use of a network that does not exist.
 var localsKey = key{strings.Repeat("0", 64), true}
 
 // Local is a subnet that a host uses outside of weave.

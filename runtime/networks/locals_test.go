@@ -67,7 +67,7 @@ func TestReduce(t *testing.T) {
 	}
 }
 
-// Earlier releases read the entry as one container in a network that does not exist.
+// The entry has the form of one container in a network that does not exist.
 func TestGoldenLocals(t *testing.T) {
 	e := entry{Key: localsKey, Version: 1, Value: &item{containers: 1, locals: []Local{{netip.MustParsePrefix("10.0.0.0/8"), "x"}}}}
 	want := "0801" + "1a40" + strings.Repeat("30", 64) + "2801" + "320f" + "0a0a31302e302e302e302f38" + "120178"

@@ -31,7 +31,7 @@ type Network struct {
 	Range   netip.Prefix // the part of Subnet that containers get addresses from; invalid: all
 	Gateway netip.Addr   // invalid: none
 	Subnet6 netip.Prefix // invalid: none
-	// Range6 and Gateway6 are to Subnet6 what Range and Gateway are to Subnet. Earlier releases ignore them.
+	// Range6 and Gateway6 are to Subnet6 what Range and Gateway are to Subnet.
 	Range6   netip.Prefix
 	Gateway6 netip.Addr
 

@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-// occupantsKey is the key of a host's occupants in its log. Earlier releases ignore it, like localsKey.
+// occupantsKey is the key of a host's occupants in its log. The entry has the same form as that of localsKey.
 var occupantsKey = key{strings.Repeat("f", 64), true}
 
 // An Occupant is a network that has interfaces in a segment of a host.
@@ -20,8 +20,8 @@ type Occupant struct {
 	Network string // its ID; "" for interfaces that were given only the number
 }
 
-// Occupy sets this host's occupants. It ignores those of segment 0. It must precede the first Message, even with an empty list: a host
-// that announces none counts as one of an earlier release.
+// Occupy sets this host's occupants. It ignores those of segment 0. It must precede the first Message, even with an empty list: peers
+// require the entry.
 type Occupy struct{ List []Occupant }
 
 func (Occupy) input() {}
@@ -66,8 +66,7 @@ func (c *Core) setOccupants(ch gossip.Change[key, *item]) {
 }
 
 // meet prepares for a host that has become reachable, or has restarted. It may have forgotten this host, so its receipt ends. An unknown
-// host has an empty list of occupants until its listing shows whether it announces any. Otherwise a partition could make it look like one
-// of an earlier release.
+// host has an empty list of occupants until its listing arrives.
 func (c *Core) meet(host peer.Name) {
 	delete(c.receipts.confirmed, host)
 	if _, carried := c.carried[host]; !carried {
@@ -112,11 +111,8 @@ func (c *Core) compareOccupants(v *View) {
 		}
 	}
 	for host := range c.carried {
-		list, announces := v.Occupants[host]
-		if announces {
+		if list, known := v.Occupants[host]; known {
 			agree(host, slices.Concat(list, v.Confirmed[host]))
-		} else if _, reachable := c.peers[host]; !reachable { // one of the two ran an earlier release, so they shared all segments
-			agree(host, c.occupants[c.cfg.Name])
 		}
 	}
 }

@@ -41,7 +41,7 @@ func TestSegmentsAreAgreedOn(t *testing.T) {
 		w := newWorld(t, 4, drawn+seed)
 		w.loss = 0.2
 		for i := range w.hosts {
-			w.step(i, Occupy{}) // or it would be a host of an earlier release
+			w.step(i, Occupy{})
 		}
 		kernel := seed%2 == 1
 		if kernel {
@@ -176,7 +176,7 @@ func TestRecalledOccupants(t *testing.T) {
 	}
 }
 
-// Earlier releases read the entry as one container in a network that does not exist.
+// The entry has the form of one container in a network that does not exist.
 func TestGoldenOccupants(t *testing.T) {
 	e := entry{Key: occupantsKey, Version: 1, Value: occupantsItem([]Occupant{{5, strings.Repeat("ab", 32)}, {0, ""}, {3, "no ID"}})}
 	want := "0801" + "1a40" + strings.Repeat("66", 64) + "2801" + "3a020803" + "3a240805" + "1220" + strings.Repeat("ab", 32)

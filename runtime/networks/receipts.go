@@ -40,7 +40,7 @@ func (r *receipts) replace(list []Occupant, version uint64) {
 	}
 }
 
-// lacksReceipt reports whether a peer may not know all of this host's occupants. It ignores peers of earlier releases, which announce none.
+// lacksReceipt reports whether a peer may not know all of this host's occupants. It ignores a peer whose own are unknown.
 func (c *Core) lacksReceipt(host peer.Name) bool {
 	_, announces := c.occupants[host]
 	return announces && len(c.receipts.confirmed[host]) < len(c.occupants[c.cfg.Name])

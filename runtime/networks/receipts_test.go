@@ -68,19 +68,3 @@ func TestPeerWithoutListing(t *testing.T) {
 		t.Errorf("got the segments %v, want none", w.hosts[0].view.Agreed)
 	}
 }
-
-// A peer of an earlier release is asked for no receipt. While its daemon is down, its kernel gets all segments.
-func TestPeerOfEarlierRelease(t *testing.T) {
-	w := newWorld(t, 2, 1)
-	w.step(0, Occupy{List: []Occupant{{Segment: 7}}})
-	w.carry()
-	w.pass(time.Second)
-	if r := w.hosts[0].core.receipts; !r.askAt.IsZero() || len(r.confirmed) > 0 {
-		t.Errorf("got %+v, want no request and no receipt", r)
-	}
-	w.hosts[1].part = 1
-	w.meet()
-	if !w.exchanges(0, 1, 7) {
-		t.Errorf("while its daemon is down: got the segments %v, want 7", w.hosts[0].view.Agreed)
-	}
-}

@@ -214,8 +214,8 @@ func restore(value []byte) (*record, error) {
 	return w.record()
 }
 
-// same reports whether two networks are equivalent for containers. Hosts of all releases must agree on it, so it ignores Range6 and
-// Gateway6.
+// same reports whether two networks are equivalent for containers. All hosts must agree on it, and the protocol leaves out Range6
+// and Gateway6.
 func (n *Network) same(o *Network) bool {
 	return n.Name == o.Name && n.Shared == o.Shared && n.Internal == o.Internal && n.Subnet == o.Subnet && n.Subnet6 == o.Subnet6 &&
 		n.Range == o.Range && n.Gateway == o.Gateway && maps.Equal(n.Options, o.Options)

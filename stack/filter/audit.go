@@ -2,8 +2,8 @@ package filter
 
 import "strings"
 
-// auditHead begins the text of an audited policy. Each line of the policy follows as a comment. A release that knows no audits therefore
-// reads a policy that allows everything, and stores and passes it on unchanged.
+// auditHead begins the text of an audited policy. Each line of the policy follows as a comment. The text thus parses as a policy that
+// allows everything, and is stored and replicated like any other.
 const auditHead = "default allow # weave only audits the following policy\n"
 
 // Audited returns the text that audits a policy.
@@ -24,7 +24,7 @@ func Source(text string) (source string, audit bool) {
 	}
 	var b strings.Builder
 	for line := range strings.Lines(rest) {
-		if line[0] != '#' { // somebody has added a statement, which earlier releases enforce
+		if line[0] != '#' { // somebody has added a statement, which must be enforced
 			return text, false
 		}
 		b.WriteString(line[1:])

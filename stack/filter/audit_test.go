@@ -17,7 +17,7 @@ func FuzzAudited(f *testing.F) {
 			t.Errorf("Source(%q) = %q, %v", text, got, audit)
 		}
 		if d, err := Parse(" " + text); err != nil || d.Audit || d.Default != Allow || len(d.Rules) > 0 { // the space hides the mark
-			t.Errorf("an earlier release reads %q as %+v, %v", text, d, err)
+			t.Errorf("%q parses as %+v, %v", text, d, err)
 		}
 	})
 }
@@ -29,6 +29,6 @@ func TestStoredAudit(t *testing.T) {
 		t.Errorf("%+v, %v", d, err)
 	}
 	if d, err := Parse(stored + "deny * -> * tcp\n"); err != nil || d.Audit || d.RuleText(0) != "deny * -> * tcp" {
-		t.Errorf("with an added rule, want what earlier releases enforce: %+v, %v", d, err)
+		t.Errorf("with an added rule, want that it is enforced: %+v, %v", d, err)
 	}
 }

@@ -20,7 +20,7 @@ var serviceLabels = [][]string{
 }
 
 // Service returns the name of what the endpoint is a replica of, and the criteria of a group with all replicas. It prefers the label with
-// the key given, if any. Both results are "" if only its addresses identify it, as they do a host of an earlier release. The criteria may
+// the key given, if any. Both results are "" if only its addresses identify it. The criteria may
 // match other services too. Those of a pod match only that pod.
 func (e *Endpoint) Service(label string) (name, criteria string) {
 	if e.Client != "" {

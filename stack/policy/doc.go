@@ -9,7 +9,7 @@
 // that were overruled unseen. Users see a document's Number, which counts commands.
 //
 // A clear does not replace a policy with which it has no common history, as when two networks meet. A peer that sees both reissues the
-// policy with a version above the clear's, so that earlier releases follow. They would also follow the clear, so a peer passes one on only
+// policy with a version above the clear's, so that all peers follow. A peer passes a clear on only
 // after it has seen the document that it replaces. A peer that joins a network instead drops its own document with Yield.
 //
 // Endpoints are entries in their origin's log (package gossip). The document is attached to the log's messages for peers that lack it. The

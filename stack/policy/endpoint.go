@@ -17,8 +17,8 @@ func Interface(segment uint16, linkLocal netip.Addr, addresses []netip.Prefix) (
 	return e
 }
 
-// MAC returns the MAC address of the interface with Addrs[i], or zero if it is unknown. Earlier releases reveal it only by the link-local
-// address of an endpoint that has just one.
+// MAC returns the MAC address of the interface with Addrs[i], or zero if it is unknown. The link-local address of an endpoint that has
+// just one reveals it even without links.
 func (e *Endpoint) MAC(i int) (mac [6]byte) {
 	if len(e.LinkLocal) == 1 {
 		return macOf(e.LinkLocal[0])

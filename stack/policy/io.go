@@ -14,7 +14,7 @@ type Document struct {
 	Text    string // "" if the policy was cleared
 	Time    time.Time
 	Number  uint64  `json:",omitempty"` // counts commands; users see it as the version
-	Knew    []Known `json:",omitempty"` // the documents that its author knew, and itself as first issued; nil from earlier releases
+	Knew    []Known `json:",omitempty"` // the documents that its author knew, and itself as first issued; nil if unknown
 
 	// These fields are not replicated.
 	Adopted   time.Time `json:",omitzero"`  // by this peer's clock
@@ -34,7 +34,7 @@ type Command struct {
 	Author  peer.Name
 	Time    time.Time
 	Cleared bool   `json:",omitempty"`
-	Text    string `json:",omitempty"` // earlier releases did not save it
+	Text    string `json:",omitempty"` // "" if unknown or cleared
 }
 
 // newer reports whether d supersedes than.
@@ -54,12 +54,12 @@ type Endpoint struct {
 	Names  []string
 	Labels map[string]string
 	Addrs  []netip.Addr
-	Links  []Link `json:",omitempty"` // one per address; empty if unknown, as from earlier releases
-	// LinkLocal holds the addresses that its interfaces derive from their MAC addresses. Earlier releases do not announce them.
+	Links  []Link `json:",omitempty"` // one per address; empty if unknown
+	// LinkLocal holds the addresses that its interfaces derive from their MAC addresses.
 	LinkLocal []netip.Addr `json:",omitempty"`
 	// Allowed holds further addresses that it may use. Several endpoints may have the same.
 	Allowed []netip.Prefix `json:",omitempty"`
-	// Containers describes those that share its namespace, if there are several. Names and Labels sum them up for earlier releases.
+	// Containers describes those that share its namespace, if there are several. Names and Labels sum them up.
 	Containers []Container `json:",omitempty"`
 	// Profile describes the container that owns it.
 	Profile Profile `json:",omitzero"`
@@ -78,7 +78,7 @@ type Container struct {
 type Link struct {
 	Segment uint16  // 0 is the default network
 	Bits    uint8   // length of the subnet's prefix
-	MAC     [6]byte `json:",omitzero"` // zero if unknown, as from earlier releases
+	MAC     [6]byte `json:",omitzero"` // zero if unknown
 }
 
 // Limits of an endpoint, an origin and a document.

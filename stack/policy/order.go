@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// versionTick is the time for one step of the version. It is coarse enough to keep versions below plainVersions, which every release
+	// versionTick is the time for one step of the version. It is coarse enough to keep versions below plainVersions, which every peer
 	// accepts whatever its clock says.
 	versionTick = 10 * time.Millisecond
 	// firstClockVersion separates counted versions from those of a clock.
@@ -22,7 +22,7 @@ const (
 func (c *Core) Next(now time.Time, text string) Document {
 	d := Document{Version: c.nextVersion(now), Author: c.cfg.Name, Text: text, Time: now, Number: c.doc.Number + 1, Adopted: now}
 	d.Knew = slices.Clone(c.doc.Knew)
-	if d.Knew == nil && c.doc.Version > 0 { // there is no telling what an earlier release knew
+	if d.Knew == nil && c.doc.Version > 0 { // its author may have known any document before it
 		d.Knew = []Known{{Version: c.doc.Version}}
 	}
 	if c.doc.Version > 0 { // a reissued document lists only its first version
@@ -49,7 +49,7 @@ func (c *Core) nextVersion(now time.Time) uint64 {
 	return c.doc.Version + max(ticks(c.doc.Adopted), 1)
 }
 
-// numberOf returns the Number of a document that replaces the present one. Earlier releases drop it, and count in the version.
+// numberOf returns the Number of a document that replaces the present one. A document without one may count in its version.
 func (c *Core) numberOf(d Document) uint64 {
 	switch {
 	case d.Number != 0:
@@ -124,7 +124,7 @@ func (c *Core) weigh(d Document, fx *Effects) {
 	all := append(slices.Clone(c.doc.Overruled), lost)
 	c.doc.Overruled = all[max(len(all)-maxOverruled, 0):]
 	fx.Save, fx.Overruled = new(c.doc), []Command{lost}
-	// The peers on the winning side may never have seen it. Earlier releases among them could still adopt an unrelated clear.
+	// The peers on the winning side may never have seen it. An unrelated clear is never passed on.
 	if lost.Author == c.cfg.Name && !c.doc.original().withstands(&d) {
 		fx.Send = append(fx.Send, d.broadcast())
 	}

@@ -96,7 +96,7 @@ func TestMissedCommandsOverruleNothing(t *testing.T) {
 	}
 }
 
-// Earlier releases count versions, and do not say what they knew.
+// A document may have a counted version, and not say what its author knew.
 func TestDocumentsOfEarlierReleases(t *testing.T) {
 	w := newWorld(t, 2)
 	w.now = time.Unix(1.8e9, 0)

@@ -99,7 +99,7 @@ type WireDocument struct {
 	Author        []byte                 `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`  // peer name
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`      // empty if the policy was cleared
 	Time          int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`     // when it was set, in seconds since 1970; it does not decide which document wins
-	Knew          []*WireKnown           `protobuf:"bytes,5,rep,name=knew,proto3" json:"knew,omitempty"`      // what its author knew; earlier releases neither send nor pass it on
+	Knew          []*WireKnown           `protobuf:"bytes,5,rep,name=knew,proto3" json:"knew,omitempty"`      // what its author knew; may be empty
 	Number        uint64                 `protobuf:"varint,6,opt,name=number,proto3" json:"number,omitempty"` // counts commands, for display only; like knew, it may be missing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -332,12 +332,12 @@ type WireEndpoint struct {
 	Addresses [][]byte               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`                  // 4 or 16 bytes each
 	Links     []*WireLink            `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`                          // one for each address, or none
 	LinkLocal [][]byte               `protobuf:"bytes,7,rep,name=link_local,json=linkLocal,proto3" json:"link_local,omitempty"` // 16 bytes each
-	// Earlier releases refuse an endpoint with more than 32 names, 64 labels or 16 KiB of both. They skip these fields, which hold the rest.
+	// A sender may put some of the names and labels into these fields.
 	MoreNames  []string          `protobuf:"bytes,8,rep,name=more_names,json=moreNames,proto3" json:"more_names,omitempty"`
 	MoreLabels map[string]string `protobuf:"bytes,9,rep,name=more_labels,json=moreLabels,proto3" json:"more_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Containers []*WireContainer  `protobuf:"bytes,10,rep,name=containers,proto3" json:"containers,omitempty"` // if several share the endpoint's namespace
 	Allowed    []string          `protobuf:"bytes,11,rep,name=allowed,proto3" json:"allowed,omitempty"`       // further subnets that it may use
-	// How many of the last addresses and links only repeat single ones of those. Release 0.5.0 takes them for the endpoint's own.
+	// How many of the last addresses and links only repeat single ones of those. The receiver drops them.
 	RepeatedAddresses uint32       `protobuf:"varint,12,opt,name=repeated_addresses,json=repeatedAddresses,proto3" json:"repeated_addresses,omitempty"`
 	Profile           *WireProfile `protobuf:"bytes,13,opt,name=profile,proto3" json:"profile,omitempty"` // of the container that owns it
 	unknownFields     protoimpl.UnknownFields

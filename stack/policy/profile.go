@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Profile describes a container to those who send it requests. No policy matches it. Earlier releases announce none.
+// Profile describes a container to those who send it requests. No policy matches it.
 type Profile struct {
 	ID      string    `json:",omitempty"` // of the container, if that is not the endpoint's
 	State   string    `json:",omitempty"` // one of the states below, or of runtime.Health; "" only in the zero Profile

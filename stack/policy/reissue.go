@@ -40,7 +40,7 @@ func (d *Document) withstands(newer *Document) bool {
 	return d.related(newer) && d.original().newer(newer.original())
 }
 
-// reissued returns d with a version that beats rival on every release. All peers arrive at the same document.
+// reissued returns d with a version that beats rival. All peers arrive at the same document.
 func (d *Document) reissued(rival *Document) Document {
 	again := *d
 	again.Knew = d.history()

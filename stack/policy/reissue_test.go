@@ -142,8 +142,8 @@ func TestUndoStaysInItsHistory(t *testing.T) {
 	}
 }
 
-// An earlier release takes any higher version. It never gets an unrelated clear, only its own policy above that.
-func TestClearBesideEarlierRelease(t *testing.T) {
+// A peer with a policy never gets an unrelated clear, only its own policy above that.
+func TestUnrelatedClearIsWithheld(t *testing.T) {
 	old := peerName(9)
 	for _, knew := range [][]Known{nil, {{old, 7}}} {
 		w := newWorld(t, 1)

@@ -53,7 +53,7 @@ func (c *Core) receive(from peer.Name, data []byte, fx *Effects) (m *message, du
 		m.Digest.Sum ^= c.doc.sum()
 	}
 	if c.doc.Text == "" && max(w.GetAsk().GetDocument(), w.GetDigest().GetDocument()) > 0 {
-		return m, nil // an earlier release would drop an unrelated policy, so merge must see that first
+		return m, nil // a clear goes out only after merge has seen the policy that it replaces
 	}
 	theirs := Document{Version: w.GetAsk().GetDocument(), Text: c.doc.Text} // texts differ only if one peer set a version twice
 	theirs.Author, _ = gossip.ReadName(w.GetAsk().GetAuthor())
@@ -139,21 +139,13 @@ func wireEndpoint(e entry) *WireEndpoint {
 	if e.Removed {
 		return &WireEndpoint{Id: e.Key, Dead: true}
 	}
-	w := &WireEndpoint{Id: e.Key, MoreLabels: maps.Clone(e.Value.Labels), Profile: e.Value.Profile.wire()}
-	w.Names, w.Labels = e.Value.within(32, 64, 8<<10, "") // what earlier releases send
-	w.MoreNames = e.Value.Names[len(w.Names):]
-	for k := range w.Labels {
-		delete(w.MoreLabels, k)
-	}
+	w := &WireEndpoint{Id: e.Key, Names: e.Value.Names, Labels: e.Value.Labels, Profile: e.Value.Profile.wire()}
 	for _, c := range e.Value.Containers {
 		w.Containers = append(w.Containers, &WireContainer{Names: c.Names, Labels: c.Labels, Pod: c.Pod, Profile: c.Profile.wire()})
 	}
 	for _, p := range e.Value.Allowed {
 		w.Allowed = append(w.Allowed, p.String())
 	}
-	own := len(e.Value.Addrs)
-	e.Value = e.Value.withSingles()
-	w.RepeatedAddresses = uint32(len(e.Value.Addrs) - own)
 	for _, a := range e.Value.Addrs {
 		w.Addresses = append(w.Addresses, a.AsSlice())
 	}
