@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -23,22 +22,16 @@ import (
 //	   ├── record, rival: clone ►│                                │
 //	   │                         ├── that record, Goodbye ───────►│ leaves
 //
-// If the two join through different neighbours, or through a neighbour of an earlier release, they learn of each other by gossip. In both
-// cases the clone leaves the network by itself and saves that it is a clone.
+// If the two join through different neighbours, they learn of each other by gossip. In both cases the clone leaves the network by itself
+// and saves that it is a clone.
 const (
-	// contestTime is how long a connected peer has to answer when another incarnation of it connects. A peer of an earlier release names no
-	// rival; it counts as running if any message of it arrives in the second half of that time.
+	// contestTime is how long a connected peer has to answer when another incarnation of it connects. If its record is late, it still
+	// counts as running if any message of it arrives in the second half of that time.
 	contestTime = 2 * time.Second
 	// helloDelay is how long our Hello waits for the other end's if that end's key is already connected.
 	helloDelay = time.Second
 	// takeoverSeconds is how long a machine must have had a moved state to remain the original when the old machine returns.
 	takeoverSeconds = 24 * 60 * 60
-	// A rival of an earlier release counts as running once it has outbid our record rivalBids times over rivalFor. An incarnation that has
-	// ended leaves at most a few records, and they all arrive soon.
-	rivalBids = 3
-	rivalFor  = 5 * time.Second
-	// firstContact is how soon after joining we learn of incarnations that were in the network before us.
-	firstContact = 10 * time.Second
 )
 
 // contest determines whether a connected peer is still running after another incarnation of it has connected.
@@ -100,7 +93,7 @@ func (m *Mesh) rivalNamed(s *Signed) {
 // decideContest ends a contest between two running incarnations by disconnecting the clone.
 func (m *Mesh) decideContest(c, old *conn) {
 	came, there := &c.contest.record.Record, &old.record.Record
-	if haveTenure(came, there) && older(came, there) {
+	if older(came, there) {
 		m.closeConn(old, cloneText(there, came)) // see endContests
 		return
 	}
@@ -122,7 +115,7 @@ func (m *Mesh) endContests(n Name) {
 
 // Tenure holds the fields of a record that distinguish an original from its clone.
 type Tenure struct {
-	Settled uint64 // when the peer's state arrived on its current machine, Unix time in seconds; 0 = not reported
+	Settled uint64 // when the peer's state arrived on its current machine, Unix time in seconds
 	Started uint64 // when the peer started, in the same unit
 	Rival   uint64 // the latest other Incarnation with the same key that the peer has seen; 0 = none
 }
@@ -140,16 +133,10 @@ func older(a, b *Record) bool {
 	return a.Incarnation < b.Incarnation
 }
 
-// haveTenure reports whether both records have a Tenure. Records of earlier releases have none.
-func haveTenure(a, b *Record) bool { return a.Tenure.Settled != 0 && b.Tenure.Settled != 0 }
-
 // rivalry is what we know of another incarnation with our key.
 type rivalry struct {
 	incarnation uint64
-	since       time.Time // when we first saw it
-	bids        int       // how many of its records were newer than ours
 	lives       bool
-	joined      time.Time // when we, not the rival, first joined a connection
 }
 
 // sameSelf reports whether a record has our key and name but another incarnation.
@@ -161,20 +148,18 @@ func (m *Mesh) sameSelf(r *Record) bool {
 func (m *Mesh) meetRival(s *Signed, lives bool) {
 	r, v := &s.Record, &m.own.rivalry
 	if r.Incarnation != v.incarnation {
-		*v = rivalry{incarnation: r.Incarnation, since: earlier(m.own.displaced, m.now), joined: v.joined}
+		*v = rivalry{incarnation: r.Incarnation}
 		m.own.touch(m.now, 0) // let the rival know that we are running
 	}
 	if r.Version >= m.own.version {
-		v.bids++
-		lives = lives || !m.own.displaced.IsZero()
 		m.own.outbid(m.now, r.Version)
 	}
-	lives = lives || r.Tenure.Rival == m.cfg.Incarnation || v.bids >= rivalBids && m.now.Sub(v.since) >= rivalFor
+	lives = lives || r.Tenure.Rival == m.cfg.Incarnation
 	if !lives || v.lives || m.own.original != nil {
 		return
 	}
 	v.lives = true
-	if m.yields(r) {
+	if older(r, &m.own.signed.Record) {
 		m.becomeClone(s)
 		return
 	}
@@ -184,27 +169,6 @@ func (m *Mesh) meetRival(s *Signed, lives bool) {
 // textRestarted returns the reason for closing a connection in favour of one from a newer incarnation.
 func textRestarted(n Name, nickname string) string {
 	return "peer " + Label(n, nickname) + " restarted"
-}
-
-// displacedBy detects a clone from the reason in a Goodbye.
-//
-// Neighbours of earlier releases take a clone for a restart of its original and vice versa, so they disconnect the two in turn. If such a
-// neighbour says that we restarted, another incarnation is running. We publish nothing while disconnected, so that the rival's record is
-// newer than ours when we reconnect and is sent to us.
-func (m *Mesh) displacedBy(reason string) {
-	if m.own.displaced.IsZero() && strings.HasPrefix(reason, "peer "+m.cfg.Name.String()) && strings.HasSuffix(reason, " restarted") {
-		m.own.displaced = m.now
-	}
-}
-
-// yields reports whether the rival with record r is the original. Without a Tenure on both sides, the rival wins only if our state may be a
-// copy and the rival was in the network first.
-func (m *Mesh) yields(r *Record) bool {
-	if own := &m.own.signed.Record; haveTenure(r, own) {
-		return older(r, own)
-	}
-	v := &m.own.rivalry
-	return m.cfg.MaybeCopied && (v.joined.IsZero() || v.since.Before(v.joined.Add(firstContact)))
 }
 
 // meetClone handles a connection to another incarnation with our key, and returns the reason for refusing it.
@@ -240,8 +204,9 @@ func (m *Mesh) rejoin() {
 	if m.own.original == nil {
 		return
 	}
-	m.own.original, m.left = nil, false
-	m.own.rivalry, m.own.displaced = rivalry{}, time.Time{}
+	m.own.original = nil
+	m.own.rivalry = rivalry{}
+	m.left = false
 	m.save(keyOriginal, nil)
 	m.dialler.touch()
 	m.stale = true
@@ -261,14 +226,9 @@ func (m *Mesh) recallOriginal(raw []byte) {
 // originalReceived handles a record that arrives in place of a Hello. A neighbour that takes us for a clone sends the original's record
 // this way.
 func (m *Mesh) originalReceived(w *wire.SignedRecord) {
-	s, err := m.open(w)
-	if err != nil || !m.sameSelf(&s.Record) {
-		return
+	if s, err := m.open(w); err == nil && m.sameSelf(&s.Record) {
+		m.meetRival(s, false)
 	}
-	if v := &m.own.rivalry; s.Record.Tenure.Settled == 0 && v.joined.IsZero() && v.incarnation == s.Record.Incarnation {
-		v.bids++ // the record names no rival, but neighbours keep refusing us because of it
-	}
-	m.meetRival(s, false)
 }
 
 // cloneOf returns the message for users that says we are a clone, or "" if we are not.
@@ -279,7 +239,7 @@ func (m *Mesh) cloneOf() string {
 	return cloneText(&m.own.signed.Record, &m.own.original.Record)
 }
 
-// cloneText returns the message about a clone. Its remedy is safe on every release: with the daemon stopped, reset does not hand over the
+// cloneText returns the message about a clone. Its remedy stops the daemon first, so that reset does not hand over the
 // address ranges, which belong to the original.
 func cloneText(clone, original *Record) string {
 	return fmt.Sprintf("%s is a clone of %s and is kept out of the network: on the clone run 'weave stop' and 'weave reset --force', then launch it again",

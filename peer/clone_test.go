@@ -86,12 +86,10 @@ func TestCloneIsKeptOut(t *testing.T) {
 	}
 }
 
-// A peer of an earlier release names no rival, so any message shows that it is running. A silent peer has restarted.
-func TestCloneOfAnEarlierRelease(t *testing.T) {
+// Any message shows that a peer is running, even before it names its rival. A silent peer has restarted.
+func TestCloneOfASlowPeer(t *testing.T) {
 	for _, lives := range []bool{true, false} {
-		b, original, clone := cloned(t)
-		original.record.Tenure = Tenure{}
-		b.step(Received{Conn: 1, Message: original.publish(2)})
+		b, _, clone := cloned(t)
 		b.join(2, clone, "")
 		b.run(contestTime * 3 / 4)
 		if lives {
@@ -144,32 +142,5 @@ func TestCloneRemembersItself(t *testing.T) {
 	again.run(time.Second)
 	if again.view.CloneOf != "" || again.dialled("192.0.2.1:6783") != 1 {
 		t.Errorf("%q, dialled %v", again.view.CloneOf, again.all.Dial)
-	}
-}
-
-// Neighbours of earlier releases disconnect original and clone in turn. The one that joined second yields.
-func TestCloneAmongEarlierReleases(t *testing.T) {
-	for _, second := range []bool{true, false} {
-		cfg := testConfig(2)
-		cfg.MaybeCopied = true
-		b := newBench(t, cfg)
-		b.join(1, newRemote(1), "")
-		if !second {
-			b.run(time.Hour)
-		}
-		b.run(3 * time.Second)
-		_, reported := b.m.Holds(Name{2, 5: 2})
-		b.step(Received{Conn: 1, Message: goodbye(textRestarted(Name{2, 5: 2}, "host2"))})
-		b.run(10 * time.Second)
-		if _, version := b.m.Holds(Name{2, 5: 2}); version != reported {
-			t.Errorf("published version %d while nobody could hear it, after %d", version, reported)
-		}
-		b.join(2, newRemote(1), "")
-		other := newRemote(2)
-		other.record.Incarnation, other.record.Version = 999, reported+1
-		b.step(Received{Conn: 2, Message: records(other.id.SignRecord(other.record))})
-		if (b.view.CloneOf != "") != second {
-			t.Errorf("second %v: %q", second, b.view.CloneOf)
-		}
 	}
 }

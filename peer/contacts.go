@@ -29,7 +29,7 @@ type Contact struct {
 	Name     Name
 	Gone     bool   // it has Departed, and has not been back
 	Vacated  bool   // it has only Vacated, and has not been back
-	Nickname string // "" if it has only visited, or only an earlier release has met it
+	Nickname string // "" if it has only visited, or nothing but its pin is saved
 	Address  string // "ip:port" at which it last listened for this peer, preferably IPv4; or ""
 
 	Ephemeral time.Duration `json:",omitempty"` // see Config.Ephemeral

@@ -34,7 +34,7 @@ func TestForgetByNickname(t *testing.T) {
 	b.hasTargets()
 }
 
-// A host of an earlier release forwards a removal as an expulsion, and that may arrive first.
+// A removal drops the targets also if an expulsion of the same time has arrived first.
 func TestRemovalDropsTargets(t *testing.T) {
 	b, dead := withTarget(t)
 	r := Ruling{Name: dead.record.Name, Refused: true, At: 1}

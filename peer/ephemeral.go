@@ -19,8 +19,8 @@ const (
 	visitTimeout = time.Minute
 	// expiredFor is how long views list a forgotten peer as gone, so that their readers can drop it too.
 	expiredFor = time.Minute
-	// farewellAt is the Ruling.At with which an ephemeral peer leaves. No such ruling on another peer is stored. Earlier releases store and
-	// repeat it like any other, and would drop a new field. It is above the counts of ruleReset, and below the time of any operator's ruling.
+	// farewellAt is the Ruling.At with which an ephemeral peer leaves. No such ruling on another peer is stored.
+	// It is above the counts of ruleReset, and below the time of any operator's ruling.
 	farewellAt = 1 << 20
 
 	textLeft = " has left the network"
@@ -160,7 +160,7 @@ func (m *Mesh) followEphemeral(from ConnID, d decision) bool {
 		m.farewell(from, d)
 		return true
 	}
-	// An earlier release rules on any reset. The peer's own notice or its timeout does the same here.
+	// An ephemeral peer's reset needs no ruling: its own notice or its timeout has the same effect.
 	return !d.Refused && d.Exit >= ExitReset && d.At < farewellAt && (expired || m.topo.ephemeral(d.Name))
 }
 

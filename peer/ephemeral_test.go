@@ -94,7 +94,7 @@ func TestFarewellIsPassedOnButNotStored(t *testing.T) {
 	b.knowsNothingOf(r)
 	b.run(expiredFor)
 	b.join(3, newRemote(4), "")
-	b.step(Received{Conn: 1, Message: r.farewell()}) // an earlier release repeats it
+	b.step(Received{Conn: 1, Message: r.farewell()}) // a neighbour repeats it
 	b.counts(0, 0)
 	b.knowsNothingOf(r)
 	sent := 0
@@ -167,7 +167,7 @@ func TestNewcomerIsMemberOnceEntered(t *testing.T) {
 		r.record.Addresses = []string{r.addr().String()}
 		b.join(1, r, "")
 		if enters {
-			r.record.Capabilities = 0
+			r.record.Capabilities = capsRequired
 			b.step(Received{Conn: 1, Message: r.publish(1)})
 		}
 		b.step(ConnDown{Conn: 1})

@@ -16,10 +16,7 @@ const (
 	idleInspections = 4
 )
 
-// TextDistant is the reason for a distant peer that cannot get the kernel path on demand.
-const TextDistant = "no neighbour, in a network of this size"
-
-const textIdle = TextDistant + ", and no steady traffic"
+const textIdle = "no neighbour, in a network of this size, and no steady traffic"
 
 // fastDemand tracks whether the two ends need the kernel path between them.
 type fastDemand struct {

@@ -440,7 +440,7 @@ type fastSaved struct {
 	Name  Name
 	At    netip.Addr
 	Froms []netip.Addr
-	Tie   *ConnOrigin  `json:",omitempty"` // earlier releases saved none
+	Tie   *ConnOrigin  `json:",omitempty"` // nil if no connection is known
 	Hosts []netip.Addr `json:",omitempty"`
 }
 

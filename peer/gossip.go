@@ -157,9 +157,7 @@ func (m *Mesh) received(in Received) {
 	}
 	c.heardAt = m.now
 	if g, ok := in.Message.GetKind().(*wire.Control_Goodbye); ok {
-		reason := spelling.Printable(g.Goodbye.GetReason(), maxReason, spelling.ControlsMarked)
-		m.displacedBy(reason)
-		m.hangUp(c, reason)
+		m.hangUp(c, spelling.Printable(g.Goodbye.GetReason(), maxReason, spelling.ControlsMarked))
 		return
 	}
 	if !c.joined && c.contest == nil {

@@ -100,6 +100,9 @@ func (m *Mesh) checkHello(c *conn, h *wire.Hello) (*Signed, verdict) {
 	if slices.ContainsFunc(r.Secrets, func(id SecretID) bool { return slices.Contains(m.cfg.Shunned, id) }) {
 		return s, verdict{refuse: "peer " + Label(m.cfg.Name, m.cfg.Nickname) + textShunned}
 	}
+	if s.view.Outdated && !m.expelled(r.Key) {
+		return s, m.refuseOutdated(c, s.view)
+	}
 	if text := m.pin(r); text != "" {
 		m.noteRejected(r)
 		if m.expelled(r.Key) && !c.helloDelayed { // it may have been down at the time
@@ -133,9 +136,6 @@ func (m *Mesh) join(c *conn, s *Signed) {
 	c.usage = usage{reported: need{overlay: true}, theirs: need{overlay: true}}
 	c.flow = flow{pending: make(map[Name]bool), work: bucket{level: WorkBurst, at: m.now}}
 	m.conns.byPeer[c.peer] = c
-	if v := &m.own.rivalry; v.joined.IsZero() {
-		v.joined = m.now
-	}
 	delete(m.dialler.forgotten, c.peer)
 	delete(m.dialler.dropped, c.dialled)
 	delete(m.topo.rejected, c.peer)

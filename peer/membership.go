@@ -83,6 +83,7 @@ func (m *Mesh) recompute() {
 	}
 	slices.SortFunc(t.peers, func(a, b *PeerView) int { return cmp.Compare(a.number, b.number) })
 	m.expireContacts()
+	m.expireOutdated()
 	m.reviewContacts()
 	t.routes = newRouteCache(t.routes, m.cfg.Name, t.peers)
 	m.gossip.sums.dirty = true

@@ -46,7 +46,6 @@ type Config struct {
 	KnownAddresses []string             // as saved; dialled like discovered ones
 	Reached        []string             // the saved addresses, including those that are not to be dialled
 	Settled        time.Time            // when the state arrived on this machine, see Tenure
-	MaybeCopied    bool                 // the state may be a copy: the key existed before this first run on this machine
 	Original       []byte               // as saved: the record of the peer whose clone we are
 
 	// Ephemeral is how long this peer may be unreachable before the others forget it, rounded up to seconds. It is 0 for a lasting peer.

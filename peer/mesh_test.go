@@ -79,7 +79,7 @@ func newRemote(b byte) *remote {
 	id := testIdentity(b)
 	return &remote{id: id, record: Record{
 		Name: Name{2, 5: b}, Nickname: fmt.Sprintf("host%d", b), Key: id.PublicKey(), Incarnation: uint64(b) + 100,
-		Version: 1, Port: 6783,
+		Version: 1, Port: 6783, Capabilities: capsRequired,
 	}}
 }
 

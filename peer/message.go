@@ -141,7 +141,8 @@ func (m *Mesh) messageReceived(c *conn, t *wire.SubsystemMessage) {
 		return
 	}
 	w.note(l.GetUid(), l.GetSeq())
-	if (to.IsZero() || to == m.cfg.Name) && !m.mismatchExpired(from) { // still forward it: others may share a password with the sender
+	heeded := !m.mismatchExpired(from) && (!s.view.Outdated || Channel(l.GetChannel()) == ChannelIPAM)
+	if (to.IsZero() || to == m.cfg.Name) && heeded { // forward it in any case: others may accept the sender
 		m.fx.Received = append(m.fx.Received, ReceivedMessage{Channel: Channel(l.GetChannel()), From: from, Data: l.GetData()})
 	}
 	if to == m.cfg.Name || t.GetHops() <= 1 {

@@ -41,8 +41,7 @@ type ownRecord struct {
 	contest   time.Duration
 	started   time.Time
 	rivalry   rivalry
-	displaced time.Time // when a neighbour first replaced us with another incarnation, see displacedBy
-	original  *Signed   // the peer whose clone we are; nil if we are not a clone
+	original  *Signed // the peer whose clone we are; nil if we are not a clone
 }
 
 // ownLost, ownGained and ownRTTChanged schedule a new version of our record, with increasing delays: for a lost link, for any other change,
@@ -101,10 +100,6 @@ func (m *Mesh) publishOwn() {
 	if o.started.IsZero() {
 		o.started = m.now
 	}
-	if !o.displaced.IsZero() && len(m.conns.byPeer) == 0 && o.signed.bytes != nil {
-		o.contestAt = later(o.contestAt, m.now.Add(contestStart))
-		return
-	}
 	r := m.buildRecord()
 	beaten := o.floor >= o.version && o.floor > 0 && !m.now.Before(o.contestAt)
 	if o.signed.bytes != nil && !beaten && sameRecord(&r, &o.signed.Record) {
@@ -137,7 +132,7 @@ func (m *Mesh) publishOwn() {
 func (m *Mesh) buildRecord() Record {
 	r := Record{
 		Name: m.cfg.Name, Nickname: m.cfg.Nickname, Key: m.cfg.Identity.PublicKey(), Incarnation: m.cfg.Incarnation,
-		Addresses: m.cfg.Addresses, Capabilities: m.cfg.Capabilities, Port: m.cfg.Port,
+		Addresses: m.cfg.Addresses, Capabilities: m.cfg.Capabilities.announced(), Port: m.cfg.Port,
 		Secrets: m.cfg.Secrets, MTU: m.cfg.MTU, TunnelKey: m.cfg.TunnelKey, Ephemeral: m.cfg.Ephemeral,
 		Tenure: Tenure{Settled: unixTime(m.cfg.Settled), Started: unixTime(m.own.started), Rival: m.own.rivalry.incarnation},
 	}

@@ -30,32 +30,37 @@ const (
 	// CapESP4 and CapESP6 mean that the peer's kernel can encrypt the kernel path with ESP over IPv4 and IPv6.
 	CapESP4
 	CapESP6
-	// CapNewPassword means that the peer can be given its first password while it runs.
-	CapNewPassword
-	// CapSegments means that the peer supports separate networks (wire.KindNetwork).
-	CapSegments
-	// CapLight means that the peer accepts light data messages (wire.LightBit).
-	CapLight
-	// CapCalls means that the peer answers calls on ChannelCalls.
-	CapCalls
-	// CapHosts means that the peer forgets removed hosts, tells others its contacts, and takes part in rotations of the password.
-	CapHosts
-	// CapFastOnDemand means that the peer uses the kernel path with busy peers that are not its neighbours.
-	CapFastOnDemand
+	_ // five bits of capsRequired
+	_
+	_
+	_
+	_
+	// capOnDemand always accompanies CapFast. Peers require it for the kernel path between hosts that are not neighbours.
+	capOnDemand
 	// CapNewcomer means that the peer has entered no network yet. It shares no state and no frames until it drops the bit.
 	CapNewcomer
-	// CapLoans means that the peer judges and lends addresses, and forgets ephemeral hosts.
-	CapLoans
+	// capCurrent distinguishes the hosts that speak this protocol; see PeerView.Outdated.
+	capCurrent
 	// CapReturning means that the peer is ephemeral and may have been forgotten, so others may have its addresses by now. Hosts that have
 	// lost it take no state and no frames from it until it drops the bit.
 	CapReturning
-	// CapOccupants means that the peer announces which networks it has in its segments. A peer without it gets the frames of all.
-	CapOccupants
+	_ // a bit of capsRequired
 	// CapDiscovery means that the peer shows the network's containers to other programs, so it needs their exposed ports.
 	CapDiscovery
 	// CapStopping means that the peer still carries frames, but no longer reports changes of its containers.
 	CapStopping
 )
+
+// capsRequired holds the bits that every record has. Peers require them, or they withhold frames, calls and passwords.
+const capsRequired Capability = 0b11111<<4 | capCurrent | 1<<13
+
+// announced returns the bits of a record whose host has the capabilities c.
+func (c Capability) announced() Capability {
+	if c&CapFast != 0 {
+		c |= capOnDemand
+	}
+	return c | capsRequired
+}
 
 // Limits of a record. A record that exceeds one is rejected as a whole.
 const (

@@ -26,6 +26,7 @@ type trust struct {
 	rulings  map[PublicKey]Ruling
 	expelled [][32]byte // X25519 keys of the refusing rulings, for views
 	rejected map[Name]rejected
+	outdated map[Name]outdatedCaller
 	repeats  uint64 // calls of repeatedRulings
 
 	mismatchedSince map[Name]time.Time // since when each peer has had no password in common with us
@@ -35,18 +36,18 @@ type trust struct {
 func newTrust(cfg Config) trust {
 	t := trust{
 		pins: make(map[Name]PublicKey, len(cfg.Pins)), used: make(map[Name]time.Time, len(cfg.PinsUsed)),
-		rulings: make(map[PublicKey]Ruling, len(cfg.Rulings)), rejected: make(map[Name]rejected),
+		rulings: make(map[PublicKey]Ruling, len(cfg.Rulings)), rejected: make(map[Name]rejected), outdated: make(map[Name]outdatedCaller),
 		mismatchedSince: make(map[Name]time.Time), contacts: make(map[PublicKey]*Contact, len(cfg.Pins)), expired: make(map[PublicKey]expiry),
 	}
 	maps.Copy(t.pins, cfg.Pins)
 	maps.Copy(t.used, cfg.PinsUsed)
 	for k, r := range cfg.Rulings {
-		if r.secrets[0] == 0 { // saved by an earlier release
+		if r.secrets[0] == 0 { // it names no password, so the host may know any
 			r = r.knowing(cfg.Secrets)
 		}
 		t.rulings[k] = r
 	}
-	for n, k := range cfg.Pins { // earlier releases saved no contacts
+	for n, k := range cfg.Pins { // a pin may have no saved contact
 		t.contacts[k] = &Contact{Key: k, Name: n}
 	}
 	for _, c := range cfg.Contacts {
@@ -141,7 +142,7 @@ func (m *Mesh) sweepPins() {
 	t.sweptAt = m.now
 	crowded := len(t.pins) > maxPins/2
 	for n, k := range t.pins {
-		_, noted := t.used[n] // earlier releases did not record use
+		_, noted := t.used[n]
 		switch {
 		case n == m.cfg.Name:
 		case t.crdt.get(n) != nil || !noted:

@@ -12,7 +12,7 @@ import (
 type View struct {
 	Self        PeerView
 	Peers       []*PeerView // reachable peers and ourselves, sorted by name
-	Connections []ConnView  // open connections sorted by address, then addresses being dialled
+	Connections []ConnView  // open connections sorted by address, then addresses being dialled, then outdated hosts that have dialled
 	Targets     []string    // as the operator typed them, in the order given
 	Neighbours  []Neighbour
 	Lost        map[Name]string // the addresses of neighbours that vanished without shutting down; some may be reachable through others
@@ -50,11 +50,13 @@ func (v *View) Rejects(name Name) bool {
 	})
 }
 
-// Incarnations returns the incarnation of each reachable peer, including this one.
+// Incarnations returns the incarnation of each reachable peer, including this one. It omits the outdated ones, which share no logs.
 func (v *View) Incarnations() map[Name]uint64 {
 	all := make(map[Name]uint64, len(v.Peers))
 	for _, p := range v.Peers {
-		all[p.Name] = p.Incarnation
+		if !p.Outdated {
+			all[p.Name] = p.Incarnation
+		}
 	}
 	return all
 }
@@ -75,6 +77,7 @@ type PeerView struct {
 	TunnelKey    TunnelKey
 	Connections  Links
 	Ephemeral    time.Duration // see Config.Ephemeral
+	Outdated     bool          // it speaks an older protocol, and is reached only through others; see outdated.go
 
 	number uint64 // Name as an integer, which sorts in the same order
 }
@@ -123,7 +126,7 @@ type ConnView struct {
 // Info returns why the last attempt failed and when the next is due, in Weave Net's words.
 func (c ConnView) Info() string {
 	switch {
-	case c.State != StateFailed:
+	case c.State != StateFailed || !c.Outbound:
 		return c.Reason
 	case c.Standby:
 		return c.Reason + ", retry: when no other way leads there"
@@ -156,7 +159,7 @@ func peerView(s *Signed) *PeerView {
 	return &PeerView{
 		Name: r.Name, Nickname: r.Nickname, Key: r.Key, Incarnation: r.Incarnation, Version: r.Version, Port: r.Port,
 		X25519: s.x25519, Addresses: r.Addresses, Capabilities: r.Capabilities, Connections: r.Links,
-		Secrets: r.Secrets, MTU: r.MTU, TunnelKey: r.TunnelKey, Ephemeral: r.Ephemeral,
+		Secrets: r.Secrets, MTU: r.MTU, TunnelKey: r.TunnelKey, Ephemeral: r.Ephemeral, Outdated: r.outdated(),
 		number: r.Name.number(),
 	}
 }
@@ -194,6 +197,9 @@ func (m *Mesh) connViews() []ConnView {
 		if v, ok := m.attemptView(addr, m.dialler.attempts[addr]); ok {
 			out = append(out, v)
 		}
+	}
+	for _, n := range sortedNames(m.topo.outdated) {
+		out = append(out, m.topo.outdated[n].row)
 	}
 	return out
 }

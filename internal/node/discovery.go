@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"net/netip"
 
 	"weave.example/weave/internal/node/discovery"
 	"weave.example/weave/peer"
@@ -16,12 +15,6 @@ func (n *node) openDiscovery(_ context.Context, p *part) error {
 		Hosts: func(ctx context.Context) (discovery.Hosts, error) {
 			listed, err := n.policy.Listed(ctx)
 			return discovery.Hosts{Listed: listed, Silent: n.mesh.Silent(), Gone: n.mesh.View.Load().Gone, Carried: n.mesh.Carried()}, err
-		},
-		Named: func(host peer.Name, a netip.Addr) (string, bool) {
-			if n.names == nil { // nothing tells the health of an earlier release's containers
-				return "", true
-			}
-			return n.names.HealthAt(host, a)
 		},
 	})
 	n.known.OnChange(d.Changed)

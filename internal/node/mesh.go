@@ -63,12 +63,11 @@ func (n *node) openControl(_ context.Context, p *part) error {
 
 func (n *node) meshConfig() peer.Config {
 	cfg := peer.Config{
-		Capabilities: peer.CapNewPassword | peer.CapSegments | peer.CapLight | peer.CapCalls | peer.CapHosts | peer.CapLoans | peer.CapOccupants,
-		Identity:     n.memory.Identity, Name: n.memory.Name, Nickname: n.cfg.Nickname,
+		Identity: n.memory.Identity, Name: n.memory.Name, Nickname: n.cfg.Nickname,
 		Incarnation: mathrand.Uint64(), Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, Addresses: n.addresses().Candidates(),
 		NoDiscovery: n.cfg.NoDiscovery, ConnLimit: n.cfg.ConnLimit, Password: n.memory.Password(),
-		Secrets: peer.IDsOf(n.memory.Secrets), Shunned: n.memory.Shunned(n.store), TrustedSubnets: n.cfg.TrustedSubnets,
-		Settled: n.memory.Settled, MaybeCopied: n.memory.MaybeCopied, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
+		Secrets: peer.IDsOf(n.memory.Secrets), Shunned: peer.IDsOf(n.memory.Aside), TrustedSubnets: n.cfg.TrustedSubnets,
+		Settled: n.memory.Settled, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
 		Pins: n.memory.Mesh.Pins, PinsUsed: n.memory.Mesh.PinsUsed, Rulings: n.memory.Mesh.Rulings, Contacts: n.memory.Mesh.Contacts,
 		Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU), Ephemeral: n.cfg.Ephemeral,
 	}
@@ -82,7 +81,7 @@ func (n *node) meshConfig() peer.Config {
 		cfg.Capabilities |= peer.CapAES
 	}
 	if n.sessions.Fast.Core != nil {
-		cfg.Capabilities |= peer.CapFast | peer.CapFastOnDemand | n.sessions.Fast.Encryption.Capabilities()
+		cfg.Capabilities |= peer.CapFast | n.sessions.Fast.Encryption.Capabilities()
 		cfg.TunnelKey = n.sessions.Fast.Encryption.Tunnels.Key()
 	}
 	if n.memory.Crashed || n.cfg.Resume {

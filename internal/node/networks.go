@@ -75,8 +75,8 @@ func (n *node) openSubnets(_ context.Context, p *part) error {
 	return nil
 }
 
-// unjudged names the container on another host that has announced an address, if its judge may not know of it. Releases without loans do
-// not tell the judge of a second ticket, and a random IPv6 address may have none.
+// unjudged names the container on another host that has announced an address, if its judge may not know of it. An unreachable host
+// may not have told the judge of a second ticket, and a random IPv6 address may have none.
 func (n *node) unjudged(p netip.Prefix) string {
 	home := n.catalogue.List().Home(p.Addr())
 	if home == nil {
@@ -84,8 +84,7 @@ func (n *node) unjudged(p netip.Prefix) string {
 	}
 	v := n.mesh.View.Load()
 	k, found := n.known.Holder(members.Place{Segment: home.Segment, Addr: p.Addr()}, func(host peer.Name) bool {
-		other := v.Peer(host)
-		return host != v.Self.Name && !host.IsZero() && (p.Addr().Is6() || other == nil || other.Capabilities&peer.CapLoans == 0)
+		return host != v.Self.Name && !host.IsZero() && (p.Addr().Is6() || v.Peer(host) == nil)
 	})
 	if !found {
 		return ""

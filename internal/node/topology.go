@@ -20,6 +20,11 @@ func (n *node) describeMesh(_ context.Context, d *api.Description) {
 	if v.Refused {
 		d.AddProblems(api.ProblemLink, "this host was removed from the network; run 'weave leave' here, or 'weave admit "+v.Self.Name.String()+"' on another host")
 	}
+	for _, p := range v.Peers {
+		if p.Outdated {
+			d.AddProblems(api.ProblemLink, p.Refusal()+". Until then, this host exchanges no traffic with it")
+		}
+	}
 	if n.sessions.Short() {
 		d.AddProblems(api.ProblemProcessor, paths.TextShort)
 	}
@@ -52,7 +57,7 @@ func (n *node) describeConnections(m *api.Mesh, v *peer.View, nicks map[peer.Nam
 	for _, p := range v.Peers {
 		if r, ok := reports[p.Name]; ok && !linked[p.Name] {
 			path := r.Show(p.Name, nicks)
-			if v.Sparse && r.Kernel.IsValid() { // in a full mesh, the line stays as released
+			if v.Sparse && r.Kernel.IsValid() { // in a full mesh, the line keeps its usual form
 				path.Kind = api.PathKernel
 			}
 			m.Paths = append(m.Paths, path)

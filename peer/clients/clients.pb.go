@@ -374,7 +374,6 @@ func (x *WireGrant) GetSubnets() []string {
 }
 
 // WireApart holds the fields of a WireClient that select its identity. The WireClient itself then names an identity that no host has.
-// Releases that know no networks would put the client into the default one; so they keep the record, but do not serve it.
 type WireApart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Secret        uint64                 `protobuf:"fixed64,1,opt,name=secret,proto3" json:"secret,omitempty"`

@@ -177,7 +177,7 @@ func TestNetworks(t *testing.T) {
 		}
 		var w WireItem
 		if err := proto.Unmarshal(b.disk[c.ID], &w); err != nil || (w.Client.Secret == 0 && peer.Name(w.Client.Creator) != a.name) != got.Apart() {
-			t.Errorf("with %v, an earlier release reads %v, %v", networks, w.Client, err)
+			t.Errorf("with %v, the record is stored as %v, %v", networks, w.Client, err)
 		}
 	}
 	n.must(b, Add{n.client("office", 2, "192.168.7.0/24")}, "")

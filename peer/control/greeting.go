@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -54,14 +53,8 @@ func (t *Transport) greetingAt(ctx context.Context, addr netip.AddrPort, patienc
 	return m.GetHello(), nil
 }
 
-// Owner returns the user that a Hello names, or "". Release 0.3.0 names a user only in the nickname of a daemon at another port.
+// Owner returns the user that a Hello names, or "".
 func Owner(hello *wire.Hello) string {
-	var r wire.Record
 	name := hello.GetOwner()
-	if name == "" && proto.Unmarshal(hello.GetRecord().GetRecord(), &r) == nil {
-		if before, _, ok := strings.Cut(r.GetNickname(), "@"); ok {
-			name = before
-		}
-	}
 	return name[:min(len(name), maxOwner)]
 }

@@ -107,7 +107,7 @@ type Digest struct {
 	Held   []Held
 }
 
-// Receipt has the versions that its sender holds of its own log and of the receiver's. Peers of earlier releases ignore it.
+// Receipt has the versions that its sender holds of its own log and of the receiver's.
 type Receipt struct {
 	Sender, Receiver Held
 	Answer           bool // ends the exchange

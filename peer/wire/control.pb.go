@@ -1490,8 +1490,8 @@ type Ruling struct {
 	Nickname      string                 `protobuf:"bytes,3,opt,name=nickname,proto3" json:"nickname,omitempty"`
 	Refused       bool                   `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`         // true: the key is expelled; false: it is readmitted
 	At            uint64                 `protobuf:"fixed64,5,opt,name=at,proto3" json:"at,omitempty"`                  // Unix time in milliseconds; greater than that of the ruling it replaces
-	Exit          uint32                 `protobuf:"varint,6,opt,name=exit,proto3" json:"exit,omitempty"`               // see peer.Exit; earlier releases forward the ruling without it
-	Secrets       []uint64               `protobuf:"fixed64,7,rep,packed,name=secrets,proto3" json:"secrets,omitempty"` // IDs of the passwords that the host of a refused key may know; earlier releases drop them
+	Exit          uint32                 `protobuf:"varint,6,opt,name=exit,proto3" json:"exit,omitempty"`               // see peer.Exit
+	Secrets       []uint64               `protobuf:"fixed64,7,rep,packed,name=secrets,proto3" json:"secrets,omitempty"` // IDs of the passwords that the host of a refused key may know
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -17,7 +17,7 @@ type FastNonce [16]byte
 //	| "wvf1"  | name | nonce | reports | zero padding
 //	+---------+------+-------+- - - - -+- - - - - - -
 //
-// Each report is the name of its receiver, followed by a FAST plaintext. Older releases neither write nor read reports.
+// Each report is the name of its receiver, followed by a FAST plaintext.
 type FastHeartbeat struct {
 	Name  [6]byte // of the sender
 	Nonce FastNonce

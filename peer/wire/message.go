@@ -42,7 +42,7 @@ const (
 	DataOverhead  = DataHeaderLen + TagLen // bytes that a data message adds to its plaintext
 
 	// LightBit in byte LightAt is the highest bit of the counter. It marks a light data message: one of a low-volume flow, which may
-	// overtake other messages. Light messages are sent only to peers with peer.CapLight.
+	// overtake other messages.
 	LightAt  = 15
 	LightBit = 0x80
 )

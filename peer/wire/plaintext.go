@@ -61,7 +61,7 @@ type Kind uint8
 //	+------+------+---------+- - - - - - -
 //	| 8    | 0    | number  | all of one network
 //	+------+------+---------+- - - - - - -
-//	frames without it belong to network 0; earlier releases drop plaintexts that start with it
+//	frames without it belong to network 0
 const (
 	KindEnd Kind = iota
 	KindFrame

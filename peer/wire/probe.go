@@ -14,7 +14,7 @@ import (
 //	| 5    | 0    | 0  0 | token | zero |   | 5    | 1    | 0  0 | token | address | port |
 //	+------+------+------+-------+------+   +------+------+------+-------+---------+------+
 //
-// address and port are the source of the request, big endian, with IPv4 mapped to IPv6. Earlier releases do not answer.
+// address and port are the source of the request, big endian, with IPv4 mapped to IPv6.
 const (
 	TypeProbe = 5
 

@@ -44,7 +44,6 @@ const (
 // Errors of a call. They are wrapped after the host's name.
 var (
 	ErrUnreachable = errors.New("is not reachable; see 'weave status peers'")
-	ErrOld         = errors.New("runs an earlier release of weave; upgrade it")
 	ErrSilent      = errors.New("does not answer; see 'weave status connections'")
 )
 
@@ -204,8 +203,8 @@ func (c *Calls) keyFor(host peer.Name) (cipher.AEAD, error) {
 	switch {
 	case p == nil:
 		return nil, c.about(host, ErrUnreachable)
-	case p.Capabilities&peer.CapCalls == 0:
-		return nil, c.about(host, ErrOld)
+	case p.Outdated:
+		return nil, c.about(host, errors.New(peer.TextOutdated))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

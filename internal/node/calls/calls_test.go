@@ -123,7 +123,7 @@ func TestHandlerEndsWithItsCaller(t *testing.T) {
 func TestErrorsNameTheHost(t *testing.T) {
 	for want, spoil := range map[string]func(*callstest.Mesh){
 		"host1 does not answer":              func(m *callstest.Mesh) { m.Drop = func(peer.Name, peer.SendMessage) bool { return true } },
-		"host1 runs an earlier release":      func(m *callstest.Mesh) { m.Hosts[1].Capabilities = 0; m.Show(m.Hosts...) },
+		"host1 " + peer.TextOutdated:         func(m *callstest.Mesh) { m.Hosts[1].Outdated = true; m.Show(m.Hosts...) },
 		"02:00:00:00:00:01 is not reachable": func(m *callstest.Mesh) { m.Show(m.Hosts[0]) },
 		"host1 had an internal error in m":   func(*callstest.Mesh) {},
 	} {
@@ -155,7 +155,7 @@ func TestAsk(t *testing.T) {
 				t.Errorf("got %q, %v; want %q", got, err, want)
 			}
 			for _, op := range []api.Op[string, string]{{Method: "newer"}, {Method: local.Route}} {
-				if _, err := calls.Ask(t.Context(), m.Hosts[0].Calls, to.Name, op, ""); err == nil || !strings.Contains(err.Error(), "earlier release") {
+				if _, err := calls.Ask(t.Context(), m.Hosts[0].Calls, to.Name, op, ""); err == nil || !strings.Contains(err.Error(), to.Nickname+" does not know the request") {
 					t.Errorf("%+v, which the host does not serve, gives %v", op, err)
 				}
 			}

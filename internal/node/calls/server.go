@@ -27,7 +27,7 @@ func (c *Calls) run(ctx context.Context, from peer.Name, method string, request 
 	case method == "":
 		return c.about(self, errors.New("has restarted, or waited too long for this host"))
 	}
-	return c.about(self, ErrOld)
+	return c.about(self, fmt.Errorf("does not know the request %s; upgrade weave there", method))
 }
 
 // serve runs the handler of another host's call and answers its Reads, until the caller closes the call or goes silent.

@@ -43,9 +43,7 @@ type Remote struct {
 
 	Calm atomic.Bool // its heartbeat replies are not urgent and go to LaterReplies
 
-	Segments atomic.Bool                // it supports segments above 0, and so passes on their floods
-	Agreed   atomic.Pointer[SegmentSet] // those whose frames are exchanged with it
-	Light    atomic.Bool                // it supports light messages (wire.LightBit)
+	Agreed atomic.Pointer[SegmentSet] // the segments above 0 whose frames are exchanged with it
 }
 
 // shares reports whether the frames of a segment are exchanged with the peer.
@@ -55,7 +53,6 @@ func (r *Remote) shares(segment stack.SegmentID) bool {
 
 // A SegmentSet is an immutable set of segments above 0. A nil set is empty.
 type SegmentSet struct {
-	All  bool
 	Some []uint16 // in ascending order
 }
 
@@ -65,12 +62,12 @@ func (s *SegmentSet) Has(segment uint16) bool {
 		return false
 	}
 	_, found := slices.BinarySearch(s.Some, segment)
-	return found || s.All
+	return found
 }
 
-// Equal reports whether o is not nil and has the same fields.
+// Equal reports whether o is not nil and has the same segments.
 func (s *SegmentSet) Equal(o *SegmentSet) bool {
-	return o != nil && s.All == o.All && slices.Equal(s.Some, o.Some)
+	return o != nil && slices.Equal(s.Some, o.Some)
 }
 
 // Exit selects how frames that reach user space leave for a peer.

@@ -53,9 +53,6 @@ func (u *Transmitter) flood(t *Table, packet []byte) bool {
 	head.Put(plain)
 	u.Out.Bulk = false
 	for _, to := range t.Linked {
-		if u.from.Segment != 0 && !to.Segments.Load() {
-			continue
-		}
 		to.Sent.add(len(packet) - wire.VnetLen)
 		u.Out.OverLink(to, plain)
 	}
@@ -75,11 +72,10 @@ func (d *receiver) flooded(by *Remote, plain []byte) {
 		return
 	}
 	if head.Hops > 1 {
-		network, _, _ := wire.CutNetwork(records)
 		head.Hops = min(head.Hops, floodHops) - 1
 		head.Put(plain)
 		for _, to := range d.table.Linked {
-			if to != by && to != source && (network == 0 || to.Segments.Load()) {
+			if to != by && to != source {
 				to.Passed.add(len(records))
 				d.out.OverLink(to, plain)
 			}

@@ -86,7 +86,7 @@ func (o *Output) route(to *Remote) (sendContext, bool) {
 
 // along is like route for a given path.
 func (o *Output) along(to *Remote, p *Path) (sendContext, bool) {
-	c := sendContext{pair: to.Keys.Sending(), path: p, hop: p, light: o.lightTo(to, p)}
+	c := sendContext{pair: to.Keys.Sending(), path: p, hop: p, light: !o.Bulk}
 	if c.pair == nil {
 		o.dp.Counters.Add(dropNoSession, 1)
 		queue.Offer(o.dp.Wants, to.Port)
@@ -110,15 +110,10 @@ func (o *Output) passable(hop *Path) bool {
 	return hop != nil && (hop.Candidate.Kind == peer.CandidateStream || o.senders.of(hop) != nil)
 }
 
-// lightTo reports whether the next packet for a peer goes in a light message. A relay on the path must support those too.
-func (o *Output) lightTo(to *Remote, p *Path) bool {
-	return !o.Bulk && to.Light.Load() && (p.Via == nil || p.Via.Light.Load())
-}
-
 // Frame adds a packet that needs no segmentation to the peer's open bundle. It reports false if the packet does not fit one message.
 func (o *Output) Frame(to *Remote, segment stack.SegmentID, packet []byte) bool {
 	if b := o.bundleOf(to); b != nil {
-		if b.segment == segment && b.c.light == o.lightTo(to, b.c.path) {
+		if b.segment == segment && b.c.light == !o.Bulk {
 			if plain, ok := wire.AppendFrame(b.plain, packet, b.c.path.Limit); ok {
 				b.plain = plain
 				return true

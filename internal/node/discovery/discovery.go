@@ -47,9 +47,7 @@ type Config struct {
 	Table    *members.Table
 	Networks func() networks.List
 	Hosts    func(context.Context) (Hosts, error)
-	// Named returns the dns.Record.Health of a host's address, and whether that has a name.
-	Named func(peer.Name, netip.Addr) (health string, has bool)
-	Log   *slog.Logger
+	Log      *slog.Logger
 }
 
 // Hosts says what the mesh and the Table know of the hosts.
@@ -203,10 +201,6 @@ func (p *Part) look(ctx context.Context, now time.Time) (view, error) {
 			return away
 		}
 		return lost
-	}
-	s.named = func(host peer.Name, a netip.Addr) (string, bool) {
-		v.dueAt(now.Add(lookAgain))
-		return p.Named(host, a)
 	}
 	v.listing = s.listing()
 	return v, nil

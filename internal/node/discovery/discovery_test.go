@@ -34,23 +34,18 @@ var testNetworks = networks.List{
 // A rig is a Part on host1, which shows the network proxy.
 type rig struct {
 	*Part
-	hosts  Hosts
-	health map[netip.Addr]string // in DNS
-	count  int
-	now    time.Time
+	hosts Hosts
+	count int
+	now   time.Time
 }
 
 func host(n int) peer.Name { return peer.Name{2, 0, 0, 0, 0, byte(n)} }
 
 func newRig() *rig {
-	r := &rig{hosts: Hosts{Listed: map[peer.Name]bool{host(1): true, host(2): true}}, health: map[netip.Addr]string{}, now: time.Unix(1e9, 0)}
+	r := &rig{hosts: Hosts{Listed: map[peer.Name]bool{host(1): true, host(2): true}}, now: time.Unix(1e9, 0)}
 	r.Part = &Part{changed: make(chan struct{}, 1), Config: Config{
 		Shown: []string{"proxy"}, Table: members.New(nil), Networks: func() networks.List { return testNetworks }, Log: slog.New(slog.DiscardHandler),
 		Hosts: func(context.Context) (Hosts, error) { return r.hosts, nil },
-		Named: func(_ peer.Name, a netip.Addr) (string, bool) {
-			health, has := r.health[a]
-			return health, has
-		},
 	}}
 	r.Table.SetNickname(host(1), "host1")
 	r.Table.SetNickname(host(2), "host2")
@@ -228,22 +223,6 @@ func TestStopping(t *testing.T) {
 	r.shows(t, "web@host1 unchecked stopping")
 	r.add(2, "unchecked", "web")
 	r.shows(t, "web@host1 unhealthy stopping", "web@host2 unchecked")
-}
-
-// The containers of an earlier release have the health of their names, which send no signal.
-func TestEarlierRelease(t *testing.T) {
-	r := newRig()
-	e := r.endpoint("", "web")
-	r.put(2, e)
-	if v := r.shows(t); v.next != r.now.Add(lookAgain) {
-		t.Errorf("the view is due at %v", v.next)
-	}
-	r.health[e.Addrs[0]] = "new"
-	r.shows(t)
-	r.health[e.Addrs[0]] = "starting"
-	r.shows(t, "web@host2 starting")
-	r.health[e.Addrs[0]] = ""
-	r.shows(t, "web@host2 unchecked")
 }
 
 // BenchmarkList measures 10,000 containers of Compose with Traefik's labels: the listing after a change, and a request for the list.

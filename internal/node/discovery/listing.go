@@ -41,9 +41,7 @@ type scene struct {
 	endpoints map[members.Key]policy.Endpoint
 	standing  func(peer.Name) standing
 	nickname  func(peer.Name) string
-	// named returns the dns.Record.Health of an address. It stands in for the profile that earlier releases do not announce.
-	named func(peer.Name, netip.Addr) (health string, has bool)
-	began time.Time // stands in for an unknown start
+	began     time.Time // stands in for an unknown start
 }
 
 // A network is one of those that are shown.
@@ -158,9 +156,6 @@ func (s scene) appendContainers(all []candidate, k members.Key, e policy.Endpoin
 	}
 	owner.Profile = e.Profile
 	owner.Profile.ID = k.ID
-	if e.Profile.State == "" {
-		owner.Profile.State = s.stateByName(k.Origin, cmp.Or(interfaces[0].IPv4, interfaces[0].IPv6).Addr())
-	}
 	if withheld(owner.Profile.State) {
 		return all
 	}
@@ -175,18 +170,6 @@ func (s scene) appendContainers(all []candidate, k members.Key, e policy.Endpoin
 // withheld reports whether a container in a state is not shown.
 func withheld(state string) bool {
 	return state == "" || state == policy.StateNew || state == policy.StateCopy
-}
-
-// stateByName returns the state of a container of an earlier release. It gets its names last.
-func (s scene) stateByName(origin peer.Name, a netip.Addr) string {
-	switch health, has := s.named(origin, a); {
-	case !has:
-		return policy.StateNew
-	case health == "" || health == dns.Away:
-		return string(runtime.Unchecked)
-	default:
-		return health
-	}
 }
 
 // container converts a container. One that is away or stopping counts as fit, and has a remark.

@@ -68,9 +68,6 @@ func (b *board) post(host peer.Name, r report, first bool, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, f := range r.Flows {
-		if ruleless(&f) { // from an earlier release
-			continue
-		}
 		got := share{host, f.Count, f.Bytes}
 		f.ID, f.Count, f.Bytes, f.LastSeen = 0, 0, 0, now.Add(-max(r.Now.Sub(f.LastSeen), 0))
 		sum := b.flows.add(row{SeenFlow: f})

@@ -297,7 +297,7 @@ func TestDenialsAreBounded(t *testing.T) {
 	})
 }
 
-// Packets that were dropped although the rules allow them are neither denied nor allowed, also if an earlier release reports them.
+// Packets that were dropped although the rules allow them are neither denied nor allowed.
 func TestDropsWithoutRule(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.set("group web name web\nallow web -> * tcp 80\ndefault deny")
@@ -306,10 +306,6 @@ func TestDropsWithoutRule(t *testing.T) {
 		r.count(1, 81, tally.Seen, tally.Denied)
 		r.shows("web 81 1 denied default deny")
 	})
-	b := newBoard()
-	if b.post(peer.Name{}, report{Flows: []api.SeenFlow{{Verdict: api.FlowDenied}}}, true, time.Now()); len(b.update().Flows) > 0 {
-		t.Error("the board lists a denial without a rule")
-	}
 }
 
 func TestLastingDenials(t *testing.T) {

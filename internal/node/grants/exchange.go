@@ -2,10 +2,6 @@ package grants
 
 import (
 	"context"
-	"errors"
-	"maps"
-	"net/netip"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +13,6 @@ import (
 
 const (
 	callTimeout = time.Second // a container's start waits for it
-	maxAcquired = 256         // addresses of one reservation
 )
 
 // exchangeLists gives a host the caller's list, and returns its own.
@@ -35,7 +30,6 @@ type told struct {
 	incarnation uint64 // of the other host
 	version     uint64 // of this host's list
 	reserved    bool   // that list had reservations
-	old         bool   // the host's release knows none
 }
 
 // Operations returns the operation that other hosts call.
@@ -86,10 +80,9 @@ func (k *Keeper) tell(ctx context.Context) (complete bool) {
 		}
 		round.Go(func() {
 			err := k.exchange(ctx, host, own)
-			now.old = err != nil && strings.HasSuffix(err.Error(), calls.ErrOld.Error()) // it comes from the other host as text
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil && !now.old {
+			if err != nil {
 				k.Log.Debug("cannot exchange reserved addresses; trying again", "host", host, "err", err)
 				now = told{reserved: true} // it may have got the list
 				complete = false
@@ -112,34 +105,4 @@ func (k *Keeper) exchange(ctx context.Context, host peer.Name, own list) error {
 		k.adopt(ctx, host, theirs)
 	}
 	return err
-}
-
-// acquire takes the reserved addresses of the range from the hosts that know no reservations. It reports whether all have answered.
-func (k *Keeper) acquire(ctx context.Context) (complete bool) {
-	k.telling.mu.Lock()
-	hosts := maps.Clone(k.telling.told)
-	k.telling.mu.Unlock()
-	maps.DeleteFunc(hosts, func(_ peer.Name, t told) bool { return !t.old })
-	if len(hosts) == 0 || k.Allocator == nil || k.View().Self.Ephemeral > 0 {
-		return true
-	}
-	for _, r := range k.ownList().Reserved {
-		a := r.Subnet.Addr()
-		for i := 0; i < maxAcquired && a.Is4() && r.Subnet.Contains(a); i, a = i+1, a.Next() {
-			s, inRange := k.Allocator.View().SegmentAt(a)
-			if inRange && hosts[s.Owner].old && k.Refusal(a) != nil && !k.acquireOne(ctx, a) {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// acquireOne reports whether the owner of an address has answered.
-func (k *Keeper) acquireOne(ctx context.Context, a netip.Addr) bool {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	err := k.Allocator.Acquire(ctx, single(a))
-	_, taken := errors.AsType[*api.TakenError](err)
-	return err == nil || taken
 }

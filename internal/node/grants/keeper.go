@@ -32,7 +32,6 @@ const (
 // Allocator is what a Keeper needs of the allocator; see allocator.Loop.
 type Allocator interface {
 	Send(context.Context, ipam.Input) error
-	Acquire(context.Context, netip.Prefix) error
 	View() *ipam.View
 }
 
@@ -101,7 +100,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		var retry <-chan time.Time
 		settled := k.pass(ctx)
-		if told := k.tell(ctx); !k.acquire(ctx) || !told || !settled {
+		if told := k.tell(ctx); !told || !settled {
 			retry = time.After(retryDelay)
 		}
 		wait.Sleep(ctx, passPause)

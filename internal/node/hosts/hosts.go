@@ -63,9 +63,9 @@ func (h *Hosts) absent(ctx context.Context) map[peer.Name]peer.Contact {
 		switch {
 		case known:
 			first.Nickname, first.Address = cmp.Or(first.Nickname, c.Nickname), familiar(first.Address, c.Address)
-			first.Ephemeral = cmp.Or(first.Ephemeral, c.Ephemeral) // earlier releases report none
+			first.Ephemeral = cmp.Or(first.Ephemeral, c.Ephemeral)
 			first.Vacated = first.Vacated || c.Vacated
-			first.Gone = (first.Gone || c.Gone) && !first.Vacated // earlier releases report both as Gone
+			first.Gone = (first.Gone || c.Gone) && !first.Vacated
 			all[c.Name] = first
 		case !live[c.Key] && !isMember(v.Peer(c.Name)) && (c.Gone || !slices.Contains(v.Ended, c.Name)):
 			all[c.Name] = c
@@ -127,7 +127,7 @@ func listOf(survey api.Survey, absent map[peer.Name]peer.Contact, v *peer.View, 
 		}
 		delete(absent, name)
 		if p := v.Peer(name); p != nil {
-			row.Address, row.Earlier = addressOf(v, p), p.Capabilities&peer.CapHosts == 0
+			row.Address = addressOf(v, p)
 		}
 		switch {
 		case !host.Down:

@@ -50,27 +50,11 @@ func (h *Hosts) rotate(ctx context.Context, q api.RotateRequest) (r api.Rotation
 	}
 	ctx, cancel := context.WithTimeout(ctx, mesh.RotationTime)
 	defer cancel()
-	spare, err := h.Secrets.MakeRoom(ctx, next)
-	if err != nil {
-		return r, err
-	}
-	h.await(ctx, func(p *peer.PeerView) bool { // a host that is still full says so below
-		return !isEarlier(p) && slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(spare, id) })
-	})
-	lacks := func(p *peer.PeerView) bool { return !slices.Contains(p.Secrets, next.ID) }
-	for _, p := range h.members() { // first, because these are the likeliest to fail
-		if isEarlier(p) {
-			_ = h.Secrets.Offer(ctx, p.Name, next) // fails only when ctx ends
-		}
-	}
-	if late := h.await(ctx, func(p *peer.PeerView) bool { return isEarlier(p) && lacks(p) }); len(late) > 0 && !q.Force {
-		return r, api.Invalid("these hosts run an earlier release, and take no password from others: " + api.Listed(late) + "\n" + textStays +
-			"Upgrade them, or run 'weave password add --file FILE' there and 'weave password rotate --file FILE' here.")
-	}
 	old, err := h.beginAll(ctx, next, q.Force)
 	if err != nil {
 		return r, api.Invalid(err.Error() + "\n" + textStays + "The next rotation also retires the unused new one.")
 	}
+	lacks := func(p *peer.PeerView) bool { return !slices.Contains(p.Secrets, next.ID) }
 	lacking := h.await(ctx, lacks)
 	late := h.nicknames(func(p *peer.PeerView) bool { return p.Ephemeral == 0 && lacks(p) })
 	late = slices.Concat(late, droppedOut(present, h.members()), newlyAbsent(known, h.Mesh.View.Load().Absent))
@@ -120,9 +104,6 @@ func (h *Hosts) members() []*peer.PeerView {
 	return slices.DeleteFunc(slices.Clone(h.Mesh.View.Load().Peers), (*peer.PeerView).Visitor)
 }
 
-// isEarlier reports whether a host's release knows no rotations.
-func isEarlier(p *peer.PeerView) bool { return p.Capabilities&peer.CapHosts == 0 }
-
 // down returns the names of the lasting hosts that are not up.
 func (h *Hosts) down(ctx context.Context) (names []string, _ error) {
 	list, err := h.list(ctx)
@@ -158,13 +139,13 @@ func (h *Hosts) nicknames(match func(*peer.PeerView) bool) (names []string) {
 	return names
 }
 
-// beginAll makes all reachable hosts of this release accept next, and returns their other passwords. Of those that do not answer, it skips
+// beginAll makes all reachable hosts accept next, and returns their other passwords. Of those that do not answer, it skips
 // the ephemeral ones, and with force all. Each host answers once its guests have arrived, and those are asked next.
 func (h *Hosts) beginAll(ctx context.Context, next peer.Secret, force bool) (old []peer.Secret, _ error) {
 	asked := map[peer.Name]bool{}
 	for {
 		self := h.Mesh.View.Load().Self.Name
-		peers := slices.DeleteFunc(h.members(), func(p *peer.PeerView) bool { return isEarlier(p) || asked[p.Name] || p.Newcomer() && p.Name != self })
+		peers := slices.DeleteFunc(h.members(), func(p *peer.PeerView) bool { return asked[p.Name] || p.Newcomer() && p.Name != self })
 		if len(peers) == 0 {
 			return old, nil
 		}
@@ -190,7 +171,7 @@ func (h *Hosts) beginOn(ctx context.Context, peers []*peer.PeerView, next peer.S
 			if err == nil {
 				old[i], err = peer.UnmarshalSecrets(keys)
 			}
-			if err != nil && (!force && p.Ephemeral == 0 || !calls.IsDown(err)) {
+			if err != nil && (!force && p.Ephemeral == 0 || !calls.IsDown(err) && !p.Outdated) {
 				return fmt.Errorf("add the new password on %s: %w", p.Nickname, err)
 			}
 			return nil
@@ -219,18 +200,12 @@ func (h *Hosts) begin(ctx context.Context, key []byte) ([]byte, error) {
 func (h *Hosts) confirm(ctx context.Context, next peer.SecretID, old []peer.SecretID, r api.Rotation) (api.Rotation, error) {
 	lax := func(p *peer.PeerView) bool { return len(p.Secrets) > 1 && slices.Contains(p.Secrets, next) }
 	isOld := func(id peer.SecretID) bool { return slices.Contains(old, id) }
-	if late := h.await(ctx, func(p *peer.PeerView) bool { return lax(p) && !isEarlier(p) && slices.ContainsFunc(p.Secrets, isOld) }); len(late) > 0 {
+	if late := h.await(ctx, func(p *peer.PeerView) bool { return lax(p) && slices.ContainsFunc(p.Secrets, isOld) }); len(late) > 0 {
 		return r, api.Invalid("these hosts still accept an old password: " + api.Listed(late) + "\n'weave status' there may say why.")
 	}
 	for _, p := range h.members() {
 		if slices.Equal(p.Secrets, []peer.SecretID{next}) {
 			r.Hosts++
-		}
-		for _, id := range p.Secrets {
-			if lax(p) && isEarlier(p) && id != next {
-				r.Warnings = append(r.Warnings, fmt.Sprintf("%s runs an earlier release, and admits hosts with the old password until it is upgraded or runs "+
-					"'weave password retire %s'. After a theft, upgrade it and rotate again", p.Nickname, id))
-			}
 		}
 	}
 	return r, nil

@@ -32,7 +32,7 @@ const (
 	lookTime = 15 * time.Second
 )
 
-// Operations of other parts that all hosts with peer.CapCalls serve, or refuse as unknown.
+// Operations of other parts that all hosts serve.
 var (
 	describeHost = api.Op[struct{ Once bool }, api.Host]{Method: "survey"}
 	listAbsent   = api.Op[api.None, []peer.Contact]{Method: "hosts.absent"}
@@ -220,7 +220,7 @@ func (l *look) send(ctx context.Context, channel peer.Channel, list []peer.SendM
 func (l *look) call(ctx context.Context, m *member) {
 	switch {
 	case m.answered:
-	case l.depth == RangeOnly, m.Capabilities&peer.CapCalls == 0:
+	case l.depth == RangeOnly:
 		m.answered = true
 	case m.answer == nil:
 		reply := make(chan answer, 1)
@@ -247,7 +247,6 @@ func (l *look) ask(ctx context.Context, p *peer.PeerView) (a answer) {
 	if a.err != nil || !slices.ContainsFunc(l.link.View().Neighbours, func(n peer.Neighbour) bool { return n.Name == p.Name }) {
 		return a
 	}
-	// Earlier releases lack these methods.
 	a.absent, _ = calls.Ask(ctx, l.calls, p.Name, listAbsent, api.None{})
 	if text, err := calls.Ask(ctx, l.calls, p.Name, api.GetPart, api.PartRequest{Part: "networks", Form: api.FormJSON}); err == nil {
 		_ = json.Unmarshal([]byte(text), &a.networks) // an unreadable list expects nothing
@@ -264,7 +263,10 @@ func (l *look) missing(now time.Time) string {
 		return ""
 	}
 	for _, n := range l.members {
-		if m := l.met[n]; !l.hasTold(m, now) {
+		switch m := l.met[n]; {
+		case m.Outdated:
+			return m.Refusal()
+		case !l.hasTold(m, now):
 			return peer.Label(n, m.Nickname) + " does not say what it uses"
 		}
 	}

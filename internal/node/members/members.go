@@ -202,7 +202,7 @@ func EntryOf(e *filter.Endpoint) directory.Entry {
 	return out
 }
 
-// Interfaces groups an endpoint's addresses by segment. Earlier releases announce no segments; the subnets tell them.
+// Interfaces groups an endpoint's addresses by segment. If it has no links, the subnets tell the segments.
 func Interfaces(k Key, e policy.Endpoint, all networks.List) (list []api.Interface) {
 	for i, a := range e.Addrs {
 		link := policy.Link{Bits: uint8(a.BitLen())}

@@ -82,8 +82,8 @@ func (m *Memory) Visit(ctx context.Context, st *store.Store, cfg config.Config, 
 	v := &visit{store: st, transport: t, in: make(chan peer.Input, 256), events: make(chan control.Event, 256)}
 	v.mesh = peer.NewMesh(peer.Config{
 		Identity: m.Identity, Name: m.Name, Incarnation: rand.Uint64(), Rand: rand.NewPCG(rand.Uint64(), rand.Uint64()),
-		Capabilities: peer.CapNewcomer | peer.CapCalls, NoDiscovery: true, Password: true, Secrets: peer.IDsOf(pass.secrets),
-		Settled: m.Settled, MaybeCopied: m.MaybeCopied, Version: savedMesh(st, meshPrefix, cfg.Log).Version,
+		Capabilities: peer.CapNewcomer, NoDiscovery: true, Password: true, Secrets: peer.IDsOf(pass.secrets),
+		Settled: m.Settled, Version: savedMesh(st, meshPrefix, cfg.Log).Version,
 	})
 	_ = v.step(peer.Tick{}) // publishes the first view
 	t.Dial(pass.at)

@@ -2,13 +2,11 @@ package mesh
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
@@ -50,16 +48,6 @@ func (s *Secrets) shared() bool { return s.guests != nil || !paths.Sealed(s.list
 
 // introduce gives the network its first password. The caller holds s.mu.
 func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
-	var old []string
-	for _, p := range s.mesh.View.Load().Peers {
-		if p.Capabilities&peer.CapNewPassword == 0 {
-			old = append(old, p.Nickname)
-		}
-	}
-	if len(old) > 0 {
-		return api.Invalid(fmt.Sprintf("%s would be cut off: its release of weave cannot be given a password while it runs. Upgrade it first,"+
-			" or stop all hosts and launch them with --password", api.Listed(old)))
-	}
 	return s.learn(ctx, gift{from: s.mesh.View.Load().Self.Name, list: []peer.Secret{first}})
 }
 

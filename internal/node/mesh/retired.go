@@ -14,7 +14,7 @@ import (
 )
 
 // A rotation retires passwords for the whole network, and for good. Each host stores their list and sends it to its
-// neighbours, so that it reaches those that join, return or are upgraded later. It holds the keys, because those in clients' files are
+// neighbours, so that it reaches those that join or return later. It holds the keys, because those in clients' files are
 // derived from them.
 //
 // `weave password retire` withdraws a password on one host. That host remembers it only to point out who still accepts it.
@@ -67,7 +67,7 @@ func (s *Secrets) BeginRotation(ctx context.Context, leader peer.Name, next peer
 	}
 	only := []peer.Secret{next}
 	old := except(s.list, only)
-	list, err := peer.AddSecret(except(old, s.surplus(peer.IDsOf(s.list), next)), next)
+	list, err := peer.AddSecret(except(old, s.surplus(next)), next)
 	if err != nil {
 		return nil, api.Invalid(err.Error())
 	}
@@ -80,49 +80,23 @@ func (s *Secrets) BeginRotation(ctx context.Context, leader peer.Name, next peer
 	return old, s.change(ctx, list, saveLearnt, saveWithdrawn(except(storedSecrets(s.mesh.Store, keyWithdrawn), only)))
 }
 
-// surplus returns the password, if any, that a host with the accepted ones must drop to take next. It is the latest that no reachable host
-// needs, since failed rotations leave theirs at the end. The caller holds s.mu.
-func (s *Secrets) surplus(accepted []peer.SecretID, next peer.Secret) []peer.Secret {
-	if len(accepted) < peer.MaxSecrets || slices.Contains(accepted, next.ID) {
+// surplus returns the password, if any, that this host must drop to take next. It is the latest that no reachable host needs, since failed
+// rotations leave theirs at the end. The caller holds s.mu.
+func (s *Secrets) surplus(next peer.Secret) []peer.Secret {
+	if len(s.list) < peer.MaxSecrets || slices.Contains(s.list, next) {
 		return nil
 	}
 	for at := len(s.list) - 1; at > 0; at-- {
 		one := []peer.Secret{s.list[at]}
-		if slices.Contains(accepted, one[0].ID) && len(s.strangers(except(s.list, one))) == len(s.strangers(s.list)) {
+		if len(s.strangers(except(s.list, one))) == len(s.strangers(s.list)) {
 			return one
 		}
 	}
 	return nil
 }
 
-// MakeRoom retires a surplus password of each host that has no room for next, and returns their IDs. Earlier releases drop none themselves.
-func (s *Secrets) MakeRoom(ctx context.Context, next peer.Secret) (ids []peer.SecretID, _ error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	v := s.mesh.View.Load()
-	if s.rotation.excludes(v.Self.Name) { // the latest password is not a leftover
-		return nil, nil
-	}
-	for _, p := range v.Peers {
-		one := s.surplus(p.Secrets, next)
-		if one == nil || slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(ids, id) }) {
-			continue
-		}
-		if err := s.retireEverywhere(ctx, one); err != nil {
-			return nil, err
-		}
-		ids = append(ids, one[0].ID)
-	}
-	return ids, nil
-}
-
 // saveLearnt keeps the stored passwords for a launch without any, because the operator may not know them.
 var saveLearnt = store.Save{Key: keyLearnt, Value: []byte(learntByGuest)}
-
-// Offer sends a password to a host of an earlier release. That takes it only while it shares its network's first password.
-func (s *Secrets) Offer(ctx context.Context, to peer.Name, next peer.Secret) error {
-	return s.mesh.Submit(ctx, peer.SendMessage{Channel: peer.ChannelSecret, To: to, Data: peer.MarshalSecrets([]peer.Secret{next})})
-}
 
 // EndRotation retires passwords on all hosts.
 func (s *Secrets) EndRotation(ctx context.Context, old []peer.Secret) error {
@@ -136,7 +110,7 @@ func (s *Secrets) retireEverywhere(ctx context.Context, old []peer.Secret) error
 	if err := s.retireAll(ctx, old); err != nil {
 		return err
 	}
-	// A broadcast also passes hosts of earlier releases, which inform no neighbour.
+	// The broadcast reaches all hosts at once, and inform covers those that miss it.
 	return s.mesh.Submit(ctx, peer.SendMessage{Channel: peer.ChannelRetired, Data: peer.MarshalSecrets(*s.retired.Load())})
 }
 
@@ -224,14 +198,14 @@ func (s *Secrets) unwanted() []peer.Secret {
 	return append(storedSecrets(s.mesh.Store, keyWithdrawn), *s.retired.Load()...)
 }
 
-// accepting returns the sorted nicknames of the other hosts that have the capabilities and accept one of the passwords. v may be nil.
-func accepting(v *peer.View, list []peer.Secret, with peer.Capability) (names []string) {
+// accepting returns the sorted nicknames of the other hosts that accept one of the passwords. v may be nil.
+func accepting(v *peer.View, list []peer.Secret, _ peer.Capability) (names []string) {
 	if v == nil {
 		return nil
 	}
 	ids := peer.IDsOf(list)
 	for _, p := range v.Peers {
-		if p.Name != v.Self.Name && p.Capabilities&with == with && slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(ids, id) }) {
+		if p.Name != v.Self.Name && slices.ContainsFunc(p.Secrets, func(id peer.SecretID) bool { return slices.Contains(ids, id) }) {
 			names = append(names, p.Nickname)
 		}
 	}
@@ -242,7 +216,7 @@ func accepting(v *peer.View, list []peer.Secret, with peer.Capability) (names []
 // Lax returns the nicknames of the other hosts that accept an unwanted password.
 func (s *Secrets) Lax() []string { return accepting(s.mesh.View.Load(), s.unwanted(), 0) }
 
-// retiredWarnings names the hosts that accept an unwanted password. It leaves out those that a rotation reaches only with their upgrade.
+// retiredWarnings names the hosts that accept an unwanted password.
 func (s *Secrets) retiredWarnings() (all []string) {
 	v, retired, withdrawn := s.mesh.View.Load(), *s.retired.Load(), storedSecrets(s.mesh.Store, keyWithdrawn)
 	switch own := s.mesh.Sessions.Secrets(); {
@@ -251,7 +225,7 @@ func (s *Secrets) retiredWarnings() (all []string) {
 	case overlap(own, withdrawn):
 		all = append(all, "this host accepts a password again that was retired here: take it out of the options of launch, and 'weave password retire' it")
 	}
-	names := slices.Concat(accepting(v, withdrawn, 0), accepting(v, retired, peer.CapHosts))
+	names := accepting(v, slices.Concat(withdrawn, retired), 0)
 	if len(names) > 0 {
 		all = append(all, "a retired password still admits hosts at "+api.Listed(names)+": 'weave password list' shows it, and 'weave password retire' there ends that")
 	}

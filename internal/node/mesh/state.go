@@ -31,7 +31,6 @@ const (
 	keyLaunchPeers   = "launch/peers"      // the peers that launch was given, one per line
 	keyService       = "launch/service"    // present once a service manager has started the daemon with a password
 	keyRange         = "joined/range"      // the range that this host has taken from its network
-	keyShunned       = "joined/shunned"    // the IDs of the passwords of a join that has failed, as JSON
 	keyUnjoin        = "unjoin"            // present during a join: the records that it replaces, as JSON
 	keyVersion       = meshPrefix + "version"
 	meshPrefix       = "mesh/"
@@ -39,16 +38,15 @@ const (
 
 // Memory is the content of the state file at start.
 type Memory struct {
-	Identity    peer.Identity
-	Name        peer.Name
-	Mesh        peer.Saved
-	Crashed     bool
-	launched    []string  // the peers of the last launch
-	Settled     time.Time // when the state arrived on this machine
-	MaybeCopied bool      // the state was created elsewhere, and this is its first run here
-	Secrets     []peer.Secret
-	Aside       []peer.Secret // the passwords of the network whose state is set aside, see aside.go
-	note        string        // how this start differs from the last run, or from what its options say
+	Identity peer.Identity
+	Name     peer.Name
+	Mesh     peer.Saved
+	Crashed  bool
+	launched []string  // the peers of the last launch
+	Settled  time.Time // when the state arrived on this machine
+	Secrets  []peer.Secret
+	Aside    []peer.Secret // the passwords of the network whose state is set aside, see aside.go
+	note     string        // how this start differs from the last run, or from what its options say
 }
 
 // Password reports whether the network has a password.
@@ -63,10 +61,9 @@ func Recall(st *store.Store, cfg config.Config) (m Memory, err error) {
 	if m.Name, err = name(st, cfg.Name, m.Identity); err != nil {
 		return m, err
 	}
-	if m.Settled, m.MaybeCopied, err = settle(st, thisMachine()); err != nil {
+	if m.Settled, _, err = settle(st, thisMachine()); err != nil {
 		return m, err
 	}
-	m.MaybeCopied = m.MaybeCopied && old
 	_, m.Crashed = st.Get(keyRunning)
 	if peers, _ := st.Get(keyLaunchPeers); len(peers) > 0 {
 		m.launched = strings.Split(string(peers), "\n")

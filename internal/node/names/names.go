@@ -100,7 +100,7 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 		}
 		switch message, _ := in.(dns.Message); fx.Dismissed {
 		case peer.Name{}:
-		case message.From: // earlier releases give no other notice
+		case message.From: // a peer dismisses itself only before its reset
 			host.Mesh.WasReset(fx.Dismissed)
 		default:
 			host.Mesh.Removed(fx.Dismissed)

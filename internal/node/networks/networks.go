@@ -112,7 +112,9 @@ func (l *Loop) poll() (out []networks.Input) {
 	out = append(out, l.pollOccupants()) // first, see networks.Occupy; the log ignores an equal list
 	v, now := l.mesh.View.Load(), map[peer.Name]networks.Peer{}
 	for _, p := range v.Peers {
-		now[p.Name] = networks.Peer{Incarnation: p.Incarnation, Nickname: p.Nickname}
+		if !p.Outdated {
+			now[p.Name] = networks.Peer{Incarnation: p.Incarnation, Nickname: p.Nickname}
+		}
 	}
 	if !maps.Equal(now, l.reported) {
 		l.reported = now

@@ -100,11 +100,11 @@ func (s *side) run(t *testing.T) {
 	t.Cleanup(s.stop)
 }
 
-// join makes two sides peers and waits until their data paths are up. With aes they also support light messages.
+// join makes two sides peers and waits until their data paths are up.
 func join(t *testing.T, a, b *side, aes bool) {
 	t.Helper()
-	a.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 2}, uid: 1, conn: 1, key: b.machine.PublicKey(), aes: aes, light: aes, candidates: []netip.AddrPort{b.addr}}))
-	b.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 1}, uid: 1, conn: 1, key: a.machine.PublicKey(), aes: aes, light: aes, candidates: []netip.AddrPort{a.addr}}))
+	a.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 2}, uid: 1, conn: 1, key: b.machine.PublicKey(), aes: aes, candidates: []netip.AddrPort{b.addr}}))
+	b.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 1}, uid: 1, conn: 1, key: a.machine.PublicKey(), aes: aes, candidates: []netip.AddrPort{a.addr}}))
 	for _, s := range []*side{a, b} {
 		select {
 		case in := <-s.reports:
@@ -233,10 +233,10 @@ func TestSuperFrameCrosses(t *testing.T) {
 	}
 }
 
-// A flow with little traffic uses light messages, if the peer supports them.
+// A flow with little traffic uses light messages.
 func TestLightFlowsGoByLightMessages(t *testing.T) {
-	for _, known := range []bool{false, true} {
-		_, b, inA, inB := newPair(t, known)
+	for _, aes := range []bool{false, true} {
+		_, b, inA, inB := newPair(t, aes)
 		sock := b.dp.Sockets[0][0]
 		var light, others uint64
 		count := func() (moreLight, moreOthers uint64) {
@@ -253,15 +253,15 @@ func TestLightFlowsGoByLightMessages(t *testing.T) {
 			}
 			read(t, inB)
 		}
-		if moreLight, moreOthers := count(); known != (moreLight >= frames) || known != (moreOthers < frames) {
-			t.Errorf("known %v: for %d frames %d light messages, %d others", known, frames, moreLight, moreOthers)
+		if moreLight, moreOthers := count(); moreLight < frames || moreOthers >= frames {
+			t.Errorf("AES %v: for %d frames %d light messages, %d others", aes, frames, moreLight, moreOthers)
 		}
 		if err := inA.WriteV([][]byte{superFrame(60_000, 1000)}); err != nil {
 			t.Fatal(err)
 		}
 		read(t, inB)
 		if moreLight, moreOthers := count(); moreOthers < 40 || moreLight > 10 {
-			t.Errorf("known %v: for a long frame %d light messages, %d others", known, moreLight, moreOthers)
+			t.Errorf("AES %v: for a long frame %d light messages, %d others", aes, moreLight, moreOthers)
 		}
 	}
 }

@@ -86,8 +86,6 @@ func (l *SessionLoop) fastPeer(p *peerState, now time.Time) peer.FastPeer {
 		in.Why = "not offered by the other end"
 	case !l.Fast.Auto && p.desired.mtu != 0 && p.desired.mtu < l.Fast.Host.MTU():
 		in.Why = fmt.Sprintf("its containers take packets of %d bytes only", p.desired.mtu)
-	case p.desired.distant && !p.desired.onDemand:
-		in.Why = peer.TextDistant
 	case !p.engaged: // its paths are not probed
 		in.Pending = true
 	default:

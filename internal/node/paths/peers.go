@@ -42,6 +42,8 @@ type peerState struct {
 	found    time.Time // when a direct path first answered in that search
 	gone     time.Time // when the mesh lost the peer; zero while it has it
 
+	inSegments bool // its port is in the switches of the segments
+
 	paths     peer.Paths
 	link      fastLink
 	probes    []probe // in the order sent
@@ -126,7 +128,6 @@ func (l *SessionLoop) sync(ctx context.Context, now time.Time) {
 		p.rerouted = n.via != p.desired.via && !n.via.IsZero() && n.via != n.name
 		p.gone, p.desired = time.Time{}, n
 		p.MTU.Store(uint32(n.mtu))
-		p.Light.Store(n.light)
 	}
 	for key, p := range l.Book.peers {
 		if !seen[key] && p.gone.IsZero() {

@@ -10,7 +10,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// Agree sets the segments whose frames are exchanged with each peer that has peer.CapOccupants; see networks.View.Agreed. A peer that is
+// Agree sets the segments whose frames are exchanged with each peer; see networks.View.Agreed. A peer that is
 // not listed keeps its segments. disputed is for Dataplane.Disputed. Agree is safe for concurrent use and never blocks.
 func (l *SessionLoop) Agree(segments map[peer.Name][]uint16, disputed []uint16) {
 	l.DP.Disputed.Store(&datapath.SegmentSet{Some: disputed})
@@ -21,9 +21,6 @@ func (l *SessionLoop) Agree(segments map[peer.Name][]uint16, disputed []uint16) 
 
 // segmentsOf returns the segments that a peer should have, or nil if they are not known.
 func (l *SessionLoop) segmentsOf(p *peerState) *datapath.SegmentSet {
-	if !p.desired.segments || !p.desired.occupants {
-		return &datapath.SegmentSet{All: p.desired.segments}
-	}
 	if agreed := l.agreed.Load(); agreed != nil {
 		if list, known := (*agreed)[p.Name]; known {
 			return &datapath.SegmentSet{Some: list}
@@ -36,13 +33,12 @@ func (l *SessionLoop) segmentsOf(p *peerState) *datapath.SegmentSet {
 // that it had.
 func (l *SessionLoop) syncSegments(p *peerState) {
 	on, _ := l.Fast.state(p.Name)
-	if had := p.Segments.Swap(p.desired.segments); !had && p.desired.segments {
+	if !p.inSegments {
+		p.inSegments = true
 		if l.Fast.active() {
 			l.Fast.queue.settle() // a pending move would change the bypass
 		}
 		l.DP.Segments.AddPeer(p.Port, on && !l.Fast.sparse)
-	} else if had && !p.desired.segments {
-		l.DP.Segments.RemovePeer(p.Port)
 	}
 	want := l.segmentsOf(p)
 	if want == nil || want.Equal(p.Agreed.Load()) {

@@ -42,20 +42,19 @@ func (s *station) frameFrom(to byte, head []byte, text string) []byte {
 	return append(append(f, text...), byte(s.segment))
 }
 
-// Segments stay separate between hosts, whatever their stations send, and a peer without segment support receives none of their frames.
+// Segments stay separate between hosts, whatever their stations send.
 // A segment on which two hosts have not agreed is closed in both directions, even if only one of them knows. This holds in a full mesh and in
 // a sparse one.
 func TestSegmentsStayApartBetweenHosts(t *testing.T) {
 	for _, sparse := range []bool{false, true} {
-		for _, last := range []string{"alike", "old", "disputing"} {
-			t.Run(fmt.Sprintf("sparse=%v,%s", sparse, last), func(t *testing.T) { segmentsStayApart(t, sparse, last == "old", last == "disputing") })
+		for _, last := range []string{"alike", "disputing"} {
+			t.Run(fmt.Sprintf("sparse=%v,%s", sparse, last), func(t *testing.T) { segmentsStayApart(t, sparse, last == "disputing") })
 		}
 	}
 }
 
-func segmentsStayApart(t *testing.T, sparse, old, disputing bool) {
+func segmentsStayApart(t *testing.T, sparse, disputing bool) {
 	c := newCrew(t, 3)
-	knows := func(i int) bool { return i < 2 || !old }
 	var all []*station
 	for i, s := range c.sides {
 		all = append(all, &station{side: i, end: c.taps[i]})
@@ -75,8 +74,6 @@ func segmentsStayApart(t *testing.T, sparse, old, disputing bool) {
 		for k := range c.sides {
 			if i != k {
 				n := c.linked(k)
-				n.segments = knows(i) && knows(k)
-				n.occupants = disputing
 				agreed[n.name] = []uint16{1, 2}
 				if i == 2 && disputing {
 					agreed[n.name] = []uint16{1}
@@ -96,7 +93,7 @@ func segmentsStayApart(t *testing.T, sparse, old, disputing bool) {
 		if disputing && to.segment == 2 && (to.side == 2 || from.side == 2) {
 			return false
 		}
-		return to != from && to.segment == from.segment && (to.segment == 0 || to.side == from.side || knows(to.side) && knows(from.side))
+		return to != from && to.segment == from.segment
 	}
 	want := map[*station]int{}
 	for _, to := range all {
@@ -200,7 +197,9 @@ func TestSuperFrameCrossesInSegment(t *testing.T) {
 		ends = append(ends, user)
 	}
 	a, b := c.linked(0), c.linked(1)
-	a.segments, b.segments = true, true
+	for _, s := range c.sides {
+		s.sessions.Agree(map[peer.Name][]uint16{a.name: {uint16(stack.LastSegment)}, b.name: {uint16(stack.LastSegment)}}, nil)
+	}
 	c.wants(desiredFor(b), desiredFor(a))
 	c.taps = ends
 	c.awaits(1, func() []byte { return c.send(0, -1, []byte("hello, everybody, and whoever else is in the segment")) })

@@ -8,8 +8,8 @@ import (
 	"weave.example/weave/peer/session"
 )
 
-// DesiredSessions derives the desired state from a view. Every reachable peer is a port of the switch. In a sparse network, sessions with
-// peers that have no control connection are created on demand.
+// DesiredSessions derives the desired state from a view. Every reachable peer is a port of the switch, unless it is outdated. In a sparse
+// network, sessions with peers that have no control connection are created on demand.
 func DesiredSessions(v *peer.View, before *desired) desired {
 	w := desired{sparse: v.Sparse, view: v, peers: make([]*neighbour, 0, peer.RoundCapacity(len(v.Peers)))}
 	routes, mtus := v.Routes(), make(map[peer.Name]int, len(v.Peers))
@@ -22,20 +22,19 @@ func DesiredSessions(v *peer.View, before *desired) desired {
 		have[n.Name] = true
 		w.add(&neighbour{
 			name: n.Name, uid: n.Incarnation, key: n.X25519, aes: both(v, n.Capabilities, peer.CapAES), fast: both(v, n.Capabilities, peer.CapFast),
-			segments: both(v, n.Capabilities, peer.CapSegments), light: both(v, n.Capabilities, peer.CapLight), clear: n.Clear, conn: uint64(n.Conn), dialled: n.Dialled,
-			esp: n.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6), undecided: n.Undecided, occupants: both(v, n.Capabilities, peer.CapOccupants),
+			clear: n.Clear, conn: uint64(n.Conn), dialled: n.Dialled,
+			esp: n.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6), undecided: n.Undecided,
 			secrets: n.Secrets, via: routes[n.Name].Via, candidates: n.Candidates, mtu: mtus[n.Name], tunnel: n.TunnelKey,
 		}, before)
 	}
 	for _, p := range v.Peers {
-		if have[p.Name] {
+		if have[p.Name] || p.Outdated {
 			continue
 		}
 		n := neighbour{
 			name: p.Name, uid: p.Incarnation, key: p.X25519, aes: both(v, p.Capabilities, peer.CapAES), fast: both(v, p.Capabilities, peer.CapFast),
-			segments: both(v, p.Capabilities, peer.CapSegments), light: both(v, p.Capabilities, peer.CapLight), distant: v.Sparse, onDemand: both(v, p.Capabilities, peer.CapFastOnDemand),
 			secrets: p.Secrets, via: routes[p.Name].Via, mtu: int(p.MTU), esp: p.Capabilities & v.Self.Capabilities & (peer.CapESP4 | peer.CapESP6), tunnel: p.TunnelKey,
-			occupants: both(v, p.Capabilities, peer.CapOccupants),
+			distant: v.Sparse,
 		}
 		if !n.distant {
 			n.candidates = v.Candidates(p.Name)
@@ -74,8 +73,8 @@ func (w *desired) add(n *neighbour, before *desired) {
 }
 
 func (n *neighbour) same(o *neighbour) bool {
-	return n.name == o.name && n.uid == o.uid && n.key == o.key && n.aes == o.aes && n.fast == o.fast && n.onDemand == o.onDemand &&
-		n.segments == o.segments && n.occupants == o.occupants && n.light == o.light && n.esp == o.esp && n.tunnel == o.tunnel && n.mtu == o.mtu &&
+	return n.name == o.name && n.uid == o.uid && n.key == o.key && n.aes == o.aes && n.fast == o.fast &&
+		n.esp == o.esp && n.tunnel == o.tunnel && n.mtu == o.mtu &&
 		n.clear == o.clear && n.undecided == o.undecided && n.conn == o.conn && n.dialled == o.dialled && n.distant == o.distant && n.via == o.via &&
 		slices.Equal(n.secrets, o.secrets) && slices.Equal(n.candidates, o.candidates)
 }
@@ -86,9 +85,6 @@ type neighbour struct {
 	uid        uint64
 	key        session.PublicKey
 	aes        bool
-	segments   bool             // both ends support segments
-	occupants  bool             // both ends announce their occupants
-	light      bool             // both ends support light messages
 	fast       bool             // both ends have the kernel path
 	esp        peer.Capability  // CapESP4 and CapESP6, where both ends have them
 	tunnel     peer.TunnelKey   // public key of its WireGuard device, or zero
@@ -99,7 +95,6 @@ type neighbour struct {
 	conn       uint64           // its control connection; 0 if there is none
 	dialled    string           // the address that this host dialled; "" if the peer dialled
 	distant    bool             // unconnected peer in a sparse network; gets a session on demand
-	onDemand   bool             // both ends give the kernel path to distant peers; unset for a neighbour
 	via        peer.Name        // first hop of the route, possibly the peer itself; zero without a route
 	candidates []netip.AddrPort // for a distant peer, requested on demand
 }

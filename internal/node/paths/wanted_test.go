@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/tun/tuntest"
 )
 
-// Every reachable peer is wanted. In a sparse network, unconnected peers get sessions on demand.
+// Every reachable peer is wanted, unless it is outdated. In a sparse network, unconnected peers get sessions on demand.
 func TestWantedSessions(t *testing.T) {
 	m := peer.NewMesh(peer.Config{
 		Identity: peer.IdentityFromSeed([32]byte{1}), Name: peer.Name{2, 5: 1}, Incarnation: 1, Port: 6783, Rand: rand.NewPCG(1, 1),
@@ -26,7 +26,7 @@ func TestWantedSessions(t *testing.T) {
 	}
 	self := known(1)
 	v.Self = *self
-	v.Peers = []*peer.PeerView{self, known(2, "10.0.0.2:6783"), known(3, "10.0.0.3:6783"), known(4)}
+	v.Peers = []*peer.PeerView{self, known(2, "10.0.0.2:6783"), known(3, "10.0.0.3:6783"), known(4), {Name: name(5), Outdated: true}}
 	v.Neighbours = []peer.Neighbour{{
 		PeerView: &peer.PeerView{Name: name(2), X25519: [32]byte{2}}, Conn: 7, Candidates: []netip.AddrPort{netip.MustParseAddrPort("10.9.9.9:6783")},
 	}}

@@ -63,7 +63,7 @@ func (l *Loop) withOtherHosts(ctx context.Context, v api.PolicyVerdict) api.Poli
 	defer cancel()
 	for host := range l.hostsOf(v) {
 		there, err := calls.Ask(ctx, l.calls.Load(), host, testThere, api.Flow{From: v.From.Address, To: v.To.Address, Service: v.Service})
-		if err != nil || there.Dispute == "" { // earlier releases lack the operation
+		if err != nil || there.Dispute == "" {
 			continue
 		}
 		v.Allowed = there.Allowed

@@ -25,8 +25,8 @@ func (cs *Claims) Check() {
 	}
 }
 
-// Follow takes the names from containers that turn out to be copies, until ctx ends. It also makes the claims of containers that an
-// earlier release has attached, or that lack the label which their service has on another host.
+// Follow takes the names from containers that turn out to be copies, until ctx ends. It also makes the claims of containers that
+// have none yet, or that lack the label which their service has on another host.
 func (cs *Claims) Follow(ctx context.Context) error {
 	for {
 		cs.Check()

@@ -14,7 +14,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// The claims that earlier releases stored for two hosts load with all their fields.
+// The stored claims of two hosts load with all their fields.
 func TestClaimsOfEarlierRelease(t *testing.T) {
 	for _, release := range []string{"ab4b9350", "fd5467e3"} {
 		t.Run(release, func(t *testing.T) { claimsOf(t, release) })

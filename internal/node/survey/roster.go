@@ -101,8 +101,7 @@ func (s *Survey) announced(ctx context.Context, name peer.Name) []api.Interface 
 	return s.Announced(ctx, name)
 }
 
-// attribute joins the links that a host reports by address alone with its link to the host that has the address. Earlier releases report
-// every attempt in this way.
+// attribute joins the links that a host reports by address alone with its link to the host that has the address.
 func (r *roster) attribute(reporter peer.Name, links []api.Link) []api.Link {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -110,9 +109,6 @@ func (r *roster) attribute(reporter peer.Name, links []api.Link) []api.Link {
 		l := &links[i]
 		if l.Peer != "" {
 			continue
-		}
-		if l.Attempts == nil && l.Problem != "" {
-			l.Attempts = []api.Attempt{{Address: l.Address, Error: l.Problem}}
 		}
 		var holders []peer.Name // many hosts have an address such as 172.17.0.1
 		for name, e := range r.hosts {

@@ -50,11 +50,11 @@ func TestLostHostsAreRemembered(t *testing.T) {
 	})
 }
 
-func TestAttemptsOfEarlierReleasesJoinTheirLink(t *testing.T) {
+func TestAttemptsJoinTheirLink(t *testing.T) {
 	a, b := peer.Name{2}, peer.Name{4}
 	r := roster{hosts: map[peer.Name]*entry{a: {addresses: []string{"shared:1"}}, b: {addresses: []string{"b:1", "shared:1"}}}}
 	got := r.attribute(a, []api.Link{
-		{Address: "b:1", State: api.StateFailed, Problem: "timeout"},
+		{Address: "b:1", State: api.StateFailed, Problem: "timeout", Attempts: []api.Attempt{{Address: "b:1", Error: "timeout"}}},
 		{Address: "shared:1", State: api.StateFailed, Problem: "timeout"},
 		{Peer: b.String(), State: api.StateEstablished, Problem: "relayed"},
 	})

@@ -153,10 +153,11 @@ func TestHostsComeAndGo(t *testing.T) {
 		silent(once, 2, "host2 is not reachable")
 		n.removed.Store(true)
 		checkRates(t, after(checkMembers+time.Second), 2)
-		n.Hosts[2].Capabilities = 0
+		n.Hosts[2].Outdated = true
 		show(n.Hosts...)
-		silent(after(time.Second), 2, "host2 runs an earlier release")
-		n.Hosts[2].Capabilities, n.Hosts[2].Incarnation = peer.CapCalls, 2
+		silent(after(time.Second), 2, "host2 "+peer.TextOutdated)
+		n.Hosts[2].Outdated = false
+		n.Hosts[2].Incarnation = 2
 		show(n.Hosts...)
 		checkRates(t, after(2*time.Second), 3)
 

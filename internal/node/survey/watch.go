@@ -2,7 +2,6 @@ package survey
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"reflect"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/calls"
 	"weave.example/weave/peer"
 )
 
@@ -149,9 +147,6 @@ func (s *Survey) follow(ctx context.Context, b *board, p *peer.PeerView) {
 			b.post(ctx, p.Name, h)
 		})
 		b.post(ctx, p.Name, s.silent(ctx, p, err, heard))
-		if errors.Is(err, calls.ErrOld) {
-			return
-		}
 		pause(ctx, askAgain, nil)
 	}
 }

@@ -68,7 +68,7 @@ func (t *Tracer) outletAt(ctx context.Context, s view, sources []diagnosis.End, 
 	return &o
 }
 
-// askAll returns a reply for each host. It is the zero value if the host is silent, fails, or runs a release without the operation.
+// askAll returns a reply for each host. It is the zero value if the host is silent or fails.
 func askAll[Q, R any](ctx context.Context, t *Tracer, hosts []api.Host, op api.Op[Q, R], request Q) []R {
 	replies := make([]R, len(hosts))
 	var asking sync.WaitGroup

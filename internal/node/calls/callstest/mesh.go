@@ -38,7 +38,7 @@ func New(n int) *Mesh {
 	for i := range n {
 		id := peer.IdentityFromSeed([peer.KeyLen]byte{byte(i), byte(i >> 8), 1})
 		h := &Host{mesh: m, PeerView: peer.PeerView{
-			Name: peer.Name{2, 0, 0, 0, byte(i >> 8), byte(i)}, Nickname: fmt.Sprint("host", i), X25519: id.X25519Public(), Capabilities: peer.CapCalls,
+			Name: peer.Name{2, 0, 0, 0, byte(i >> 8), byte(i)}, Nickname: fmt.Sprint("host", i), X25519: id.X25519Public(),
 		}}
 		h.Calls = calls.New(id, calls.Mesh{View: h.View, Send: h.send})
 		m.Hosts = append(m.Hosts, h)
