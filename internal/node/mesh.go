@@ -66,7 +66,7 @@ func (n *node) meshConfig() peer.Config {
 		Identity: n.memory.Identity, Name: n.memory.Name, Nickname: n.cfg.Nickname,
 		Incarnation: mathrand.Uint64(), Port: uint16(n.cfg.Port), PortFound: n.cfg.PortFound, Addresses: n.addresses().Candidates(),
 		NoDiscovery: n.cfg.NoDiscovery, ConnLimit: n.cfg.ConnLimit, Password: n.memory.Password(),
-		Secrets: peer.IDsOf(n.memory.Secrets), Shunned: peer.IDsOf(n.memory.Aside), TrustedSubnets: n.cfg.TrustedSubnets,
+		Secrets: peer.IDsOf(n.memory.Secrets), Shunned: n.memory.Shunned(n.store), TrustedSubnets: n.cfg.TrustedSubnets,
 		Settled: n.memory.Settled, Original: n.memory.Mesh.Original, Reached: n.memory.Mesh.Addresses,
 		Pins: n.memory.Mesh.Pins, PinsUsed: n.memory.Mesh.PinsUsed, Rulings: n.memory.Mesh.Rulings, Contacts: n.memory.Mesh.Contacts,
 		Version: n.memory.Mesh.Version, MTU: uint16(n.cfg.MTU), Ephemeral: n.cfg.Ephemeral,

@@ -108,9 +108,10 @@ func (m *Memory) BeginJoin(st *store.Store, cfg *config.Config, pass Pass, retur
 	kept := slices.DeleteFunc(slices.Clone(found), func(r store.Save) bool {
 		return r.Key == keyVersion || !hasPrefixIn(r.Key, append([]string{asidePrefix, keyLaunchPeers}, networkState...))
 	})
-	forgotten := []string{keyInvitations, keyRetired, keyRange, rulingPrefix} // the network sends its own retired passwords and rulings
+	forgotten := []string{keyInvitations, keyRetired, keyRange, keyShunned, rulingPrefix} // the network sends its own retired passwords and rulings
 	if !returns {
 		forgotten = append(forgotten, keyWithdrawn, meshPrefix, ownPrefix)
+		kept = append(kept, shun(st, pass))
 	}
 	before, err := json.Marshal(kept)
 	if err != nil {
@@ -133,6 +134,30 @@ func (m *Memory) BeginJoin(st *store.Store, cfg *config.Config, pass Pass, retur
 	m.Mesh.Targets = append(m.Mesh.Targets, pass.at) // for a launch that resumes
 	invitedBy(cfg, pass.at)
 	return nil
+}
+
+// shun returns the change that adds the passwords of a pass to keyShunned.
+func shun(st *store.Store, pass Pass) store.Save {
+	ids := append(failedJoins(st), peer.IDsOf(pass.secrets)...)
+	value, _ := json.Marshal(slices.Compact(slices.Sorted(slices.Values(ids)))) // numbers always marshal
+	return store.Save{Key: keyShunned, Value: value}
+}
+
+// failedJoins returns the content of keyShunned.
+func failedJoins(st *store.Store) (ids []peer.SecretID) {
+	value, _ := st.Get(keyShunned)
+	_ = json.Unmarshal(value, &ids) // it may be missing
+	return ids
+}
+
+// Shunned returns the passwords whose holders this host refuses at its start. A network may still list a host whose join has failed as a
+// member. It may then dial that host and give it the password, if the host has none.
+func (m *Memory) Shunned(st *store.Store) []peer.SecretID {
+	ids := peer.IDsOf(m.Aside)
+	if len(m.Secrets) > 0 {
+		return ids
+	}
+	return append(ids, failedJoins(st)...)
 }
 
 // CommitJoin makes a join final.

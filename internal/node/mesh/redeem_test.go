@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// A join that is not final leaves nothing, whatever the daemon has saved of the network by then.
+// A join that is not final leaves only the IDs of its passwords, whatever the daemon has saved of the network by then.
 func TestAbortJoin(t *testing.T) {
 	for _, final := range []bool{false, true} {
 		st := newStore(t)
@@ -39,6 +39,13 @@ func TestAbortJoin(t *testing.T) {
 		if err := AbortJoin(st); err != nil {
 			t.Fatal(err)
 		}
+		if shunned := new(Memory).Shunned(st); slices.Contains(shunned, 7) == final {
+			t.Errorf("final: %v; a launch without a password shuns %v", final, shunned)
+		}
+		if shunned := m.Shunned(st); len(shunned) > 0 {
+			t.Errorf("final: %v; a launch with the password shuns %v", final, shunned)
+		}
+		st.Keep(store.Save{Key: keyShunned})
 		if diff := cmp.Diff(want, st.List("")); diff != "" {
 			t.Errorf("final: %v; the state differs (-want +got):\n%s", final, diff)
 		}

@@ -31,6 +31,7 @@ const (
 	keyLaunchPeers   = "launch/peers"      // the peers that launch was given, one per line
 	keyService       = "launch/service"    // present once a service manager has started the daemon with a password
 	keyRange         = "joined/range"      // the range that this host has taken from its network
+	keyShunned       = "joined/shunned"    // the IDs of the passwords of a join that has failed, as JSON
 	keyUnjoin        = "unjoin"            // present during a join: the records that it replaces, as JSON
 	keyVersion       = meshPrefix + "version"
 	meshPrefix       = "mesh/"
