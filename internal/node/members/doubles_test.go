@@ -37,7 +37,7 @@ func port(segment uint16, mac int, addrs ...string) policy.Endpoint {
 }
 
 func TestDoubles(t *testing.T) {
-	unlinked := func(e policy.Endpoint) policy.Endpoint {
+	withoutMACs := func(e policy.Endpoint) policy.Endpoint {
 		for i := range e.Links {
 			e.Links[i].MAC = [6]byte{}
 		}
@@ -56,12 +56,12 @@ func TestDoubles(t *testing.T) {
 		{"IPv6", web, port(0, 9, "fd00::1"), "fd00::1" + both + "weave"},
 		{"MAC", web, port(7, 2, "10.7.0.9"), "the MAC address 02:00:00:00:00:02" + both + "#7"},
 		{"all", web, port(0, 1, "10.0.0.1", "fd00::1"), "10.0.0.1" + both + "weave (also fd00::1, the MAC address 02:00:00:00:00:01)"},
-		{"no links", web, unlinked(port(0, 1, "10.0.0.9")), "the MAC address 02:00:00:00:00:01" + both + "weave"},
+		{"MAC by link-local address", web, withoutMACs(port(0, 1, "10.0.0.9")), "the MAC address 02:00:00:00:00:01" + both + "weave"},
 		{"one host", Key{db.Origin, "web"}, port(0, 9, "10.0.0.1"), "10.0.0.1 is used by db on one and by web on one in the network weave"},
 		{"host", Key{web.Origin, api.HostOwner}, unlinked, "10.0.0.1 is used by db on one and by the host two in the network weave"},
 		{"client", Key{ID: "phone"}, port(0, 9, "10.0.0.1"), "10.0.0.1 is used by the client phone and by db on one in the network weave"},
 		{"other network", web, port(8, 1, "10.0.0.1").With(port(0, 2, "10.0.0.9")), ""},
-		{"other network, no links", web, unlinked(port(8, 1, "10.0.0.1").With(port(0, 2, "10.0.0.9"))), ""},
+		{"other network, no MACs", web, withoutMACs(port(8, 1, "10.0.0.1").With(port(0, 2, "10.0.0.9"))), ""},
 		{"unknown network", web, unlinked, ""},
 		{"link-local", web, port(0, 9, "169.254.0.1"), ""},
 		{"unreachable", Key{peer.Name{3}, "web"}, port(0, 1, "10.0.0.1"), ""},

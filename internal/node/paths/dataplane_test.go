@@ -48,17 +48,27 @@ func newSide(t *testing.T, queue datapath.TapQueue) *side {
 
 func newSideWith(t *testing.T, queue datapath.TapQueue, private [32]byte, limits session.Limits) *side {
 	t.Helper()
-	clock := session.NewClock(time.Now())
-	s := &side{dp: datapath.NewDataplane(stack.NewSwitch(stack.Config{}), clock), tap: queue, reports: make(chan peer.Input, 1024)}
-	s.dp.AddLocal(&datapath.LocalPort{Port: datapath.TapPort, Queues: []datapath.TapQueue{queue}, Vital: true})
-	group, err := link.ListenGroup(link.Config{
-		Network: "udp4", Bind: netip.MustParseAddrPort("127.0.0.1:0"), RecvBuffer: 4 << 20, SendBuffer: 4 << 20,
-		Log: slog.New(slog.DiscardHandler),
-	}, 1)
+	group, err := link.ListenGroup(loopback, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.dp.Sockets, s.addr = []datapath.SocketPair{{group[0]}}, group[0].LocalAddr()
+	return newSideAt(t, group[0], queue, private, limits)
+}
+
+// loopback configures the sockets of tests.
+var loopback = link.Config{
+	Network: "udp4", Bind: netip.MustParseAddrPort("127.0.0.1:0"), RecvBuffer: 4 << 20, SendBuffer: 4 << 20,
+	Log: slog.New(slog.DiscardHandler),
+}
+
+func newSideAt(t *testing.T, sock *link.Socket, queue datapath.TapQueue, private [32]byte, limits session.Limits) *side {
+	t.Helper()
+	clock := session.NewClock(time.Now())
+	s := &side{dp: datapath.NewDataplane(stack.NewSwitch(stack.Config{}), clock), tap: queue, reports: make(chan peer.Input, 1024)}
+	s.dp.AddLocal(&datapath.LocalPort{Port: datapath.TapPort, Queues: []datapath.TapQueue{queue}, Vital: true})
+	s.dp.Sockets = []datapath.SocketPair{{sock}}
+	s.addr = sock.LocalAddr()
+	var err error
 	if s.machine, err = session.New(session.Config{Private: private, Rand: rand.Reader, Clock: clock, Limits: limits}); err != nil {
 		t.Fatal(err)
 	}

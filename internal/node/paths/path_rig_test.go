@@ -3,7 +3,6 @@ package paths
 import (
 	"bytes"
 	"context"
-	"log/slog"
 	"math/rand/v2"
 	"net/netip"
 	goruntime "runtime"
@@ -54,10 +53,15 @@ type relaySocket struct {
 
 const pathTimeout = 20 * time.Second
 
-// newHost makes a side with keys from a seed, and a worker with the real transmitter and receiver.
+// newHost makes a side with keys from a seed, and a worker with the real transmitter and receiver. The side has no socket for light
+// messages, so they keep their place among the others.
 func newHost(outer *testing.T, t *rapid.T, seed [32]byte, plain bool) *host {
 	user, tap := tuntest.Pipe(16384)
-	h := &host{side: newSide(outer, tap), tap: tap, user: user, buf: make([]byte, wire.MaxPacket+100)}
+	sock, err := link.Listen(loopback)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := &host{side: newSideAt(outer, sock, tap, seed, session.Limits{}), tap: tap, user: user, buf: make([]byte, wire.MaxPacket+100)}
 	t.Cleanup(func() {
 		h.dp.CloseSockets()
 		_ = tap.Close()
@@ -81,10 +85,7 @@ func newMachine(t *rapid.T, seed [32]byte, clock *session.Clock) *session.Machin
 }
 
 func newRelaySocket(t *rapid.T) *relaySocket {
-	sock, err := link.Listen(link.Config{
-		Network: "udp4", Bind: netip.MustParseAddrPort("127.0.0.1:0"), RecvBuffer: 4 << 20, SendBuffer: 4 << 20,
-		Log: slog.New(slog.DiscardHandler),
-	})
+	sock, err := link.Listen(loopback)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -131,7 +131,7 @@ func TestHostsComeAndGo(t *testing.T) {
 		defer stop()
 		silent := func(s api.Survey, host int, want string) {
 			t.Helper()
-			if h := s.Hosts[host]; !strings.HasPrefix(h.Silent, want) || h.Containers != nil || h.Down == strings.Contains(want, "release") {
+			if h := s.Hosts[host]; !strings.HasPrefix(h.Silent, want) || h.Containers != nil || h.Down == strings.Contains(want, peer.TextOutdated) {
 				t.Errorf("got %+v, want %q", h, want)
 			}
 		}
