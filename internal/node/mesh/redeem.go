@@ -150,8 +150,8 @@ func failedJoins(st *store.Store) (ids []peer.SecretID) {
 	return ids
 }
 
-// Shunned returns the passwords whose holders this host refuses at its start. An earlier release takes a host whose join has failed for a
-// member. It may dial that host and give it the password, if the host has none.
+// Shunned returns the passwords whose holders this host refuses at its start. A network may still list a host whose join has failed as a
+// member. It may then dial that host and give it the password, if the host has none.
 func (m *Memory) Shunned(st *store.Store) []peer.SecretID {
 	ids := peer.IDsOf(m.Aside)
 	if len(m.Secrets) > 0 {

@@ -48,17 +48,27 @@ func newSide(t *testing.T, queue datapath.TapQueue) *side {
 
 func newSideWith(t *testing.T, queue datapath.TapQueue, private [32]byte, limits session.Limits) *side {
 	t.Helper()
-	clock := session.NewClock(time.Now())
-	s := &side{dp: datapath.NewDataplane(stack.NewSwitch(stack.Config{}), clock), tap: queue, reports: make(chan peer.Input, 1024)}
-	s.dp.AddLocal(&datapath.LocalPort{Port: datapath.TapPort, Queues: []datapath.TapQueue{queue}, Vital: true})
-	group, err := link.ListenGroup(link.Config{
-		Network: "udp4", Bind: netip.MustParseAddrPort("127.0.0.1:0"), RecvBuffer: 4 << 20, SendBuffer: 4 << 20,
-		Log: slog.New(slog.DiscardHandler),
-	}, 1)
+	group, err := link.ListenGroup(loopback, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.dp.Sockets, s.addr = []datapath.SocketPair{{group[0]}}, group[0].LocalAddr()
+	return newSideAt(t, group[0], queue, private, limits)
+}
+
+// loopback configures the sockets of tests.
+var loopback = link.Config{
+	Network: "udp4", Bind: netip.MustParseAddrPort("127.0.0.1:0"), RecvBuffer: 4 << 20, SendBuffer: 4 << 20,
+	Log: slog.New(slog.DiscardHandler),
+}
+
+func newSideAt(t *testing.T, sock *link.Socket, queue datapath.TapQueue, private [32]byte, limits session.Limits) *side {
+	t.Helper()
+	clock := session.NewClock(time.Now())
+	s := &side{dp: datapath.NewDataplane(stack.NewSwitch(stack.Config{}), clock), tap: queue, reports: make(chan peer.Input, 1024)}
+	s.dp.AddLocal(&datapath.LocalPort{Port: datapath.TapPort, Queues: []datapath.TapQueue{queue}, Vital: true})
+	s.dp.Sockets = []datapath.SocketPair{{sock}}
+	s.addr = sock.LocalAddr()
+	var err error
 	if s.machine, err = session.New(session.Config{Private: private, Rand: rand.Reader, Clock: clock, Limits: limits}); err != nil {
 		t.Fatal(err)
 	}
@@ -100,11 +110,11 @@ func (s *side) run(t *testing.T) {
 	t.Cleanup(s.stop)
 }
 
-// join makes two sides peers and waits until their data paths are up. With aes they also support light messages.
+// join makes two sides peers and waits until their data paths are up.
 func join(t *testing.T, a, b *side, aes bool) {
 	t.Helper()
-	a.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 2}, uid: 1, conn: 1, key: b.machine.PublicKey(), aes: aes, light: aes, candidates: []netip.AddrPort{b.addr}}))
-	b.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 1}, uid: 1, conn: 1, key: a.machine.PublicKey(), aes: aes, light: aes, candidates: []netip.AddrPort{a.addr}}))
+	a.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 2}, uid: 1, conn: 1, key: b.machine.PublicKey(), aes: aes, candidates: []netip.AddrPort{b.addr}}))
+	b.sessions.Want(desiredFor(neighbour{name: peer.Name{2, 0, 0, 0, 0, 1}, uid: 1, conn: 1, key: a.machine.PublicKey(), aes: aes, candidates: []netip.AddrPort{a.addr}}))
 	for _, s := range []*side{a, b} {
 		select {
 		case in := <-s.reports:
@@ -233,10 +243,10 @@ func TestSuperFrameCrosses(t *testing.T) {
 	}
 }
 
-// A flow with little traffic uses light messages, if the peer supports them.
+// A flow with little traffic uses light messages.
 func TestLightFlowsGoByLightMessages(t *testing.T) {
-	for _, known := range []bool{false, true} {
-		_, b, inA, inB := newPair(t, known)
+	for _, aes := range []bool{false, true} {
+		_, b, inA, inB := newPair(t, aes)
 		sock := b.dp.Sockets[0][0]
 		var light, others uint64
 		count := func() (moreLight, moreOthers uint64) {
@@ -253,15 +263,15 @@ func TestLightFlowsGoByLightMessages(t *testing.T) {
 			}
 			read(t, inB)
 		}
-		if moreLight, moreOthers := count(); known != (moreLight >= frames) || known != (moreOthers < frames) {
-			t.Errorf("known %v: for %d frames %d light messages, %d others", known, frames, moreLight, moreOthers)
+		if moreLight, moreOthers := count(); moreLight < frames || moreOthers >= frames {
+			t.Errorf("AES %v: for %d frames %d light messages, %d others", aes, frames, moreLight, moreOthers)
 		}
 		if err := inA.WriteV([][]byte{superFrame(60_000, 1000)}); err != nil {
 			t.Fatal(err)
 		}
 		read(t, inB)
 		if moreLight, moreOthers := count(); moreOthers < 40 || moreLight > 10 {
-			t.Errorf("known %v: for a long frame %d light messages, %d others", known, moreLight, moreOthers)
+			t.Errorf("AES %v: for a long frame %d light messages, %d others", aes, moreLight, moreOthers)
 		}
 	}
 }
