@@ -93,37 +93,6 @@ func TestAddressHasOneJudge(t *testing.T) {
 	grantsContested(t, h[2])
 }
 
-// The upgrade tells the judge of an address that 0.5.0 has saved under its second ticket. Hosts of 0.5.0 understand the refusal.
-func TestSecondTicketAfterUpgrade(t *testing.T) {
-	area.Repeats(t, area.Further, "TestAddressHasOneJudge")
-	t.Parallel()
-	for holder, name := range []string{"judge", "other"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			h := newLab(t, lab.Config{Hosts: 3}).Hosts
-			current := h[0].Bin
-			for _, host := range h {
-				host.Bin = releaseBinary(t, fifthRelease)
-			}
-			opensShop(t, h[0], "172.18.0.0/16")
-			first45(t, h[0], http.MethodPost)
-			learnsShop(t, h[1], h[0].IP)
-			learnsShop(t, h[2], h[0].IP)
-			grantsContested(t, h[holder])
-			first45(t, h[0], http.MethodDelete)
-			for _, host := range h[:2] {
-				run(t, host, "stop")
-				host.Bin = current
-				good(t, host.Weave("launch", "--resume"))
-				waitMesh(t, h...)
-			}
-			refusesContested(t, h...)
-			leaves(t, h[holder], "db", "eth0")
-			grantsContested(t, h[2])
-		})
-	}
-}
-
 // Beside an owner of the previous release, a colliding address is still granted once. An ephemeral host gets addresses, and keeps no share.
 func TestLoansBesideRelease(t *testing.T) {
 	area.In(t, area.Releases)

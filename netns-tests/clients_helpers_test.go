@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -104,7 +103,7 @@ type clientNet struct {
 	keys  [][]byte // the private keys that were printed
 }
 
-// newClientNet launches a daemon with flags for each word of kinds: "root", "user", or an earlier release's commit, which root runs.
+// newClientNet launches a daemon with flags for each word of kinds: "root", "user", or previousRelease, which root runs.
 func newClientNet(t *testing.T, kinds string, flags ...string) *clientNet {
 	t.Helper()
 	n := &clientNet{Lab: newLab(t, lab.Config{Hosts: len(strings.Fields(kinds))}), scene: &scene{parties: map[string]party{}}}
@@ -306,9 +305,6 @@ func (n *clientNet) isolated(t *testing.T, name string) {
 	n.fail(t, all...)
 }
 
-// cannotConfirm matches the warning about a host whose release confirms no policy.
-var cannotConfirm = regexp.MustCompile(`(?m)^WARNING: \S+ has not confirmed .* it runs an earlier release of weave; upgrade it\n`)
-
 // rule sets a policy until the test ends, and waits until all hosts have it.
 func (n *clientNet) rule(t *testing.T, text string) {
 	t.Helper()
@@ -324,7 +320,7 @@ func (n *clientNet) rule(t *testing.T, text string) {
 	}
 	quiet := func(r lab.Result) {
 		t.Helper()
-		if r.RC != 0 || r.Err != nil || cannotConfirm.ReplaceAllString(r.Stderr, "") != "" {
+		if r.RC != 0 || r.Err != nil || r.Stderr != "" {
 			t.Fatal(r)
 		}
 	}

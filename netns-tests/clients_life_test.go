@@ -313,27 +313,3 @@ func TestClientOutlivesAddingHost(t *testing.T) {
 		t.Errorf("the last container has got %s, not the removed client's %s", ip, orphans[0].ip)
 	}
 }
-
-// A host of the second release knows nothing of clients. Its containers reach them all the same.
-//
-//	client ┄┄ host1 ═══ host2 (second release) ═══ host3
-func TestClientBesideSecondRelease(t *testing.T) {
-	area.Repeats(t, area.Further, "TestFeaturesAcrossReleases/"+previousRelease)
-	t.Parallel()
-	n := newClientNet(t, "root "+secondRelease+" root", "--password", "word")
-	c := n.connect(t, n.gates[0], "phone")
-	n.talks(t, c.name, n.gates...)
-	n.bulk(t, c.name, "web2")
-	findsAt(t, c.NS, c.config.DNS[0].String(), "web2.weave.local.", mdns.TypeA, n.parties["web2"].ip)
-	eventually(t, settle, func() error {
-		if names := n.gates[1].does(t, "status", "dns"); !strings.Contains(names, c.name) {
-			return fmt.Errorf("the second release lacks the client's name:\n%s", names)
-		}
-		return nil
-	})
-	c.tapTo(t, n.gates[2])
-	n.talks(t, c.name, n.gates...)
-	n.gates[0].does(t, "client", "remove", c.name)
-	n.loses(t, c, n.gates[1], time.Second)
-	n.meshed(t, n.gates...)
-}

@@ -67,27 +67,12 @@ func TestDockerNetworksAlone(t *testing.T) {
 }
 
 // A host that has only learned of networks gives their addresses to a plugin's containers, although it is cut off and had no share of
-// the range. No address is given twice, whichever release the other host runs.
+// the range. No address is given twice.
 func TestPluginEndpointsAlone(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
-	endpointsAlone(t, "")
-}
-
-// A host of 0.4.0 grants shares in advance, although it asks for none.
-func TestPluginEndpointsAloneBesideRelease(t *testing.T) {
-	area.In(t, area.Releases)
-	t.Parallel()
-	endpointsAlone(t, releaseBinary(t, fourthRelease))
-}
-
-// endpointsAlone runs the first host with the program bin, unless that is "".
-func endpointsAlone(t *testing.T, bin string) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	first, late := l.Hosts[0], l.Hosts[1]
-	if bin != "" {
-		first.Bin = bin
-	}
 	launch(t, first)
 	run(t, first, "prime")
 	subnets := map[string][]string{

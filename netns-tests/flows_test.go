@@ -272,22 +272,20 @@ func TestSuggestionForServices(t *testing.T) {
 	traffic()
 }
 
-// A host of an earlier release enforces neither an audited policy nor the one before. Before 0.4.0, its flows show only at their
-// other ends.
+// A host of the previous release enforces neither an audited policy nor the one before.
 func TestAuditBesideEarlierRelease(t *testing.T) {
-	area.In(t, area.Releases, area.Further)
+	area.In(t, area.Releases)
 	t.Parallel()
-	eachRelease(t, func(t *testing.T, release string) {
-		n := newFlowNet(t, "root "+release)
-		n.rule(t, "default deny\n")
-		n.fail(t, "web2 web1 80")
-		if r := n.audit(t, "default deny\n"); r.RC != 0 || !strings.Contains(r.Stderr, "nothing is denied until") {
-			t.Error(r)
-		}
-		n.pass(t, "web2 web1 80", "web1 web2 80")
-		r := n.weave(1, "flows", "--denied", "--json")
-		if listsFlows(t, r, "web2 web1 tcp/80 would-deny default deny"); strings.Contains(r.Stderr, "runs an earlier release") == sinceFourth(release) {
-			t.Error(r)
-		}
-	})
+	n := newFlowNet(t, "root "+previousRelease)
+	n.rule(t, "default deny\n")
+	n.fail(t, "web2 web1 80")
+	if r := n.audit(t, "default deny\n"); r.RC != 0 || !strings.Contains(r.Stderr, "nothing is denied until") {
+		t.Error(r)
+	}
+	n.pass(t, "web2 web1 80", "web1 web2 80")
+	r := n.weave(1, "flows", "--denied", "--json")
+	listsFlows(t, r, "web2 web1 tcp/80 would-deny default deny")
+	if strings.Contains(r.Stderr, "host2") {
+		t.Errorf("got a warning about host2, want its flows: %v", r)
+	}
 }

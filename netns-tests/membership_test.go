@@ -254,38 +254,6 @@ func TestMembershipBesidePreviousRelease(t *testing.T) {
 	consistsOf(t, h[0])
 }
 
-// A host of 0.4.0 knows neither rotations nor departures.
-func TestMembershipBesideFourthRelease(t *testing.T) {
-	area.In(t, area.Releases)
-	t.Parallel()
-	h := newLab(t, lab.Config{Hosts: 3}).Hosts
-	h[1].Bin = releaseBinary(t, fourthRelease)
-	launch(t, h[0])
-	launch(t, h[1], "--join", invitationOf(t, h[0]))
-	joinsAt(t, h[2], h[0], "--nickname=host3")
-	for _, one := range h {
-		attached(t, one)
-	}
-	consistsOf(t, h...)
-	reports(t, h[2], `^WARNING: host2 runs an earlier release, and admits hosts with the old password.*\n.* on 2 hosts`, "password", "rotate")
-	acceptedBy(t, h[0], 3, 3, 1)
-	onTerminal(t, h[0], "status").shows("A retired password still works on host2")
-	reports(t, h[2], "host3 has left", "leave")
-	consistsOf(t, h[:2]...)
-
-	run(t, h[1], "stop")
-	h[1].Bin = ""
-	launch(t, h[1], "--resume")
-	acceptedBy(t, h[0], 2, 2)
-
-	run(t, h[1], "stop") // now it takes no password from others
-	h[1].Bin = releaseBinary(t, fourthRelease)
-	launch(t, h[1], "--resume")
-	waitMesh(t, h[:2]...)
-	refused(t, h[0], 1, "take no password from others: host2", "password", "rotate")
-	acceptedBy(t, h[0], 2, 2)
-}
-
 // Nobody announces a network in the seconds after its host has restarted.
 func TestJoinWaitsForNetworks(t *testing.T) {
 	area.In(t, area.Hosts)

@@ -222,29 +222,3 @@ func TestNamesWithoutRedirection(t *testing.T) {
 		t.Errorf("no warning:\n%s", log)
 	}
 }
-
-// An upgrade from 0.4.0 frees port 53, and clients keep their sockets. That release's saved redirection still loads, and does no harm.
-func TestPort53AfterUpgrade(t *testing.T) {
-	area.In(t, area.Releases)
-	t.Parallel()
-	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
-	now := h.Bin
-	h.Bin = releaseBinary(t, fourthRelease)
-	nft(t, h, otherNAT)
-	other := listens(t, h.NS, ":53")
-	launch(t, h)
-	saved := nft(t, h, "list", "table", "ip", "weave-service")
-	run(t, h, "stop")
-	must(t, other.Close())
-	launch(t, h)
-	c := named(t, h, "10.2.1.1/24", "--name", "web")
-	finds := keptSocket(t, c.NS, forContainers)
-	finds()
-	run(t, h, "stop")
-	h.Bin = now
-	launch(t, h)
-	serveOutsideWithTCP(t, h, "0.0.0.0", "192.0.2.1")
-	finds()
-	good(t, h.Run(t.Context(), nil, saved, "nft", "-f", "-"))
-	findWeb(t, c.NS, h.NS)
-}

@@ -39,7 +39,7 @@ func addClient(t *testing.T, h *lab.Host, name string, flags ...string) string {
 }
 
 // addClients adds a client of each kind to the network of inhabited. The file of the phone must equal the one that the release printed,
-// except for the hosts' key, which each network chooses, and the name server's own entry in AllowedIPs, which 0.3.0 lacks.
+// except for the hosts' key, which each network chooses.
 func addClients(t *testing.T, l *lab.Lab, release string) {
 	t.Helper()
 	h1, h2 := l.Hosts[0], l.Hosts[1]
@@ -47,7 +47,7 @@ func addClients(t *testing.T, l *lab.Lab, release string) {
 	if *record {
 		must(t, os.WriteFile(file, []byte(got), 0o644))
 	}
-	varies := regexp.MustCompile(`PublicKey = \S+|, 10\.32\.0\.0/32`)
+	varies := regexp.MustCompile(`PublicKey = \S+`)
 	if want, err := os.ReadFile(file); varies.ReplaceAllString(string(want), "") != varies.ReplaceAllString(got, "") {
 		t.Errorf("the client's file is\n%s\nwant\n%s%v", got, want, err)
 	}
@@ -122,12 +122,12 @@ func keptClients(t *testing.T, l *lab.Lab, release string) {
 	}
 
 	// No record that the release added is dropped. A removed client's record shows nowhere else, and may go a year after the recording.
-	kinds := []string{"/visit", "routed-sites", "secrets/copy"}
+	kinds := []string{"/visit", "routed-sites"}
 	if time.Since(laptop.LastHandshake) < 364*24*time.Hour {
 		kinds = append(kinds, "client/")
 	}
 	if sinceFourth(release) {
-		kinds = append(kinds, "dns/peers", "hostnetworks", "network/", "secrets/doubts")
+		kinds = append(kinds, "dns/peers", "network/", "secrets/doubts")
 	}
 	if sinceFifth(release) {
 		kinds = append(kinds, "mesh/contact/")
@@ -171,17 +171,13 @@ func stateKeys(t *testing.T, path string) (keys []string) {
 	return keys
 }
 
-// Hosts of an earlier release and of this one serve each other's clients, and answer each other's surveys and traces.
+// Hosts of the previous release and of this one serve each other's clients, and answer each other's surveys and traces.
 //
-//	web1 ── host1 (now) ═══ host2 (earlier) ── web2
+//	web1 ── host1 (now) ═══ host2 (previous) ── web2
 func TestFeaturesAcrossReleases(t *testing.T) {
-	area.In(t, area.Releases, area.Further)
+	area.In(t, area.Releases)
 	t.Parallel()
-	forReleases(t, featuresAcross, thirdRelease, fourthRelease, fifthRelease, previousRelease)
-}
-
-func featuresAcross(t *testing.T, release string) {
-	n := newClientNet(t, "root "+release, "--password", "word")
+	n := newClientNet(t, "root "+previousRelease, "--password", "word")
 	for i, direction := range []string{"from now", "from previous"} {
 		own, other := n.gates[i], n.gates[1-i]
 		t.Run("client "+direction, func(t *testing.T) {
@@ -231,19 +227,13 @@ func featuresAcross(t *testing.T, release string) {
 			return !l.Expires.IsZero() && len(l.Networks) == 1 && l.Networks[0].Name == "front"
 		})
 		c.tapTo(t, previous)
-		if release != thirdRelease { // that one serves only the default network
-			n.pass(t, "laptop shop 80")
-		}
+		n.pass(t, "laptop shop 80")
 		n.isolated(t, c.name)
 		c.tapTo(t, now)
 		n.pass(t, "laptop shop 80")
 		_, request := previous.request(t, "rival", "front")
 		request["Addresses"] = []string{n.seat(t, now, c, "front").ip}
-		why := "a WireGuard client has it"
-		if release == thirdRelease {
-			why = "in use"
-		}
-		if code, text := previous.asks(t, http.MethodPost, "/endpoint", request, nil); code == http.StatusOK || !strings.Contains(text, why) {
+		if code, text := previous.asks(t, http.MethodPost, "/endpoint", request, nil); code == http.StatusOK || !strings.Contains(text, "a WireGuard client has it") {
 			t.Errorf("a request for the client's address gets %d %s", code, text)
 		}
 
@@ -253,10 +243,6 @@ func featuresAcross(t *testing.T, release string) {
 		c.tapTo(t, previous)
 		n.talks(t, c.name, n.gates...)
 		c.grant(t, now, "front")
-		if release == thirdRelease {
-			n.loses(t, c, previous, soon)
-			return
-		}
 		eventually(t, soon, func() error {
 			if n.try(c.name, previous.web, "icmp", false) == nil {
 				return fmt.Errorf("%s still reaches the default network", c.name)

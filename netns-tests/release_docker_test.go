@@ -10,17 +10,12 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// Docker containers that were attached by an earlier release keep their addresses and names: across an upgrade, a container restart and a
-// downgrade.
+// Docker containers that the previous release has attached keep their addresses and names across an upgrade and their own restarts.
 func TestEngineContainersOfEarlierRelease(t *testing.T) {
-	area.In(t, area.Engines, area.Further)
+	area.In(t, area.Engines)
 	t.Parallel()
-	eachRelease(t, containersOfRelease)
-}
-
-func containersOfRelease(t *testing.T, release string) {
 	needs(t, "dockerd", "docker", "busybox")
-	earlier := releaseBinary(t, release)
+	earlier := releaseBinary(t, previousRelease)
 	m := machines(t, 1)[0]
 	now := m.Host.Bin
 	must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
@@ -44,23 +39,23 @@ func containersOfRelease(t *testing.T, release string) {
 		}
 		names(t, m, "web", address(t, m, "web"))
 	}
-	for _, step := range []struct{ when, bin, ended string }{{"after the upgrade", now, "idle"}, {"after a step back", earlier, "web"}, {"after another upgrade", now, "db"}} {
-		good(t, m.Weave("stop"))
-		if step.ended != "idle" {
-			good(t, m.Docker("stop", "-t", "0", step.ended))
-		}
-		m.Host.Bin = step.bin
-		good(t, m.Weave("launch"))
-		check(step.when, step.ended)
-	}
+	good(t, m.Weave("stop"))
+	m.Host.Bin = now
+	good(t, m.Weave("launch"))
+	check("after the upgrade", "idle")
+
+	good(t, m.Weave("stop"))
+	good(t, m.Docker("stop", "-t", "0", "db"))
+	good(t, m.Weave("launch"))
+	check("after the next launch", "db")
 }
 
-// Containers attached through any driver of an earlier release keep their interfaces, addresses and names across an upgrade and a
-// downgrade. Another host stays on that release throughout.
+// Containers attached through any driver of the previous release keep their interfaces, addresses and names across an upgrade.
+// Another host stays on that release throughout.
 func TestEngineNetworksOfEarlierRelease(t *testing.T) {
-	area.In(t, area.Engines, area.Further)
+	area.In(t, area.Engines)
 	t.Parallel()
-	forReleases(t, networksOfRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, previousRelease) // the first release has no drivers
+	forFixtures(t, networksOfRelease, previousRelease)
 }
 
 func networksOfRelease(t *testing.T, release string) {
@@ -99,29 +94,27 @@ func networksOfRelease(t *testing.T, release string) {
 	check := func() {
 		t.Helper()
 		for _, c := range members {
-			if m.Host.Bin == now {
-				prints(t, " "+c.addr+"/", m.Weave, "ps", c.name)
-			}
+			prints(t, " "+c.addr+"/", m.Weave, "ps", c.name)
 			if c.network == "stack" {
 				succeeds(t, m.Docker, "exec", "swarm50", "ping", "-c1", "-W1", c.addr)
 				continue
 			}
 			prints(t, "from "+c.addr, peer.Docker, "exec", "in-"+c.network, "ping", "-4", "-c1", "-W1", c.name)
-			if m.Host.Bin == now && (strings.HasPrefix(c.name, "common") || strings.HasPrefix(c.name, "docker")) { // its own queries
+			if strings.HasPrefix(c.name, "common") || strings.HasPrefix(c.name, "docker") { // its own queries
 				succeeds(t, m.Docker, "exec", c.name, "ping", "-4", "-c1", "-W1", "in-"+c.network)
 			}
 			bad(t, peer.Docker("run", "--rm", "--net", c.network, "--ip", c.addr, lab.ImageName, "true"), "in use")
 		}
 	}
-	change := func(bin string) {
+	relaunch := func() {
 		t.Helper()
 		good(t, m.Weave("stop"))
-		m.Host.Bin = bin
+		m.Host.Bin = now
 		good(t, m.Weave("launch", peer.Host.IP))
 		check()
 	}
-	if *record && sinceFifth(release) {
-		furnishEngines(t, m, peer, release)
+	if *record {
+		furnishEngines(t, m, peer)
 	}
 	populate(50)
 	if *record {
@@ -132,29 +125,27 @@ func networksOfRelease(t *testing.T, release string) {
 		good(t, m.Run("ip", "netns", "add", "ipam"))
 		post(t, m, "/endpoint", fmt.Sprintf(request, "ipam", "ipam", "weave", "10.32.4.50", true))
 		check()
-		if sinceSixth(release) {
-			recordOutlets(t, release)
-		}
+		recordOutlets(t, release)
 		must(t, m.Crash())
 		recordState(t, m.StateFile(), release, "engines.db")
 		return
 	}
-	change(now)
+	relaunch()
 	good(t, m.Docker(words("network create -d weavemesh --subnet 10.6.0.0/24 -o com.example.owner=x owned")...))
-	succeeds(t, peer.Docker, "run", "--rm", "--net", "owned", lab.ImageName, "true") // also where such a network cannot be created
+	succeeds(t, peer.Docker, "run", "--rm", "--net", "owned", lab.ImageName, "true")
 	populate(60)
-	change(earlier)
-	good(t, m.Docker("rm", "-f", "common60", "docker60")) // the earlier release frees what this one allocated
-	members = slices.Delete(members, 5, 7)
-	good(t, peer.Docker("run", "--rm", "--net", "front", "--ip", "10.8.0.60", lab.ImageName, "true"))
-	change(now)
+	check()
+	good(t, m.Docker("rm", "-f", "common50", "docker50")) // this release frees what the previous one allocated
+	members = slices.Delete(members, 0, 2)
+	good(t, peer.Docker("run", "--rm", "--net", "front", "--ip", "10.8.0.50", lab.ImageName, "true"))
+	relaunch()
 	good(t, m.Run("sh", "-c", "docker rm -f $(docker ps -q); ip -all netns delete"))
 	prints(t, "^0 0$", m.Weave, "report", "-f", "{{.Containers}} {{.IPAM.ActiveIPs}}")
 }
 
 // furnishEngines gives the first machine of networksOfRelease the kinds of records that 0.5.0 added: a stranded container, a bridge of Docker,
 // and the claims of both hosts. It leaves no container running there, so that all releases record the same ports.
-func furnishEngines(t *testing.T, m, peer *lab.Machine, release string) {
+func furnishEngines(t *testing.T, m, peer *lab.Machine) {
 	t.Helper()
 	start := func(on *lab.Machine, name, flags string) lab.Result {
 		return on.Docker(words("run -d --net front --name %s %s %s", name, flags, lab.ImageName)...)
@@ -174,13 +165,9 @@ func furnishEngines(t *testing.T, m, peer *lab.Machine, release string) {
 	good(t, start(peer, "files", "--label com.docker.compose.project=shop --label com.docker.compose.service=files -v files:/files"))
 	good(t, start(peer, "db", single))
 	good(t, start(m, "queue", single))
-	if sinceSixth(release) { // before Docker 28, a copy runs without names
-		good(t, start(m, "db", single))
-		prints(t, "db belongs to", m.Weave, "status")
-		good(t, m.Docker("stop", "-t", "0", "db"))
-	} else {
-		bad(t, start(m, "db", single), "db belongs to")
-	}
+	good(t, start(m, "db", single)) // before Docker 28, a copy runs without names
+	prints(t, "db belongs to", m.Weave, "status")
+	good(t, m.Docker("stop", "-t", "0", "db"))
 	good(t, m.Docker("stop", "-t", "0", "queue"))
 }
 

@@ -24,10 +24,10 @@ type correction struct {
 	by       string // the template of its replacement
 }
 
-// corrections lists all intended differences from the previous release. They also apply to the recorded answers of all releases.
+// corrections lists all intended differences from the previous release. They also apply to its recorded answers.
 var corrections = []correction{}
 
-// corrected returns an earlier release's answer to a command, as this version must give it.
+// corrected returns the previous release's answer to a command, as this version must give it.
 func corrected(command, answer string) string {
 	for _, c := range corrections {
 		if slices.Contains(c.commands, command) {
@@ -35,6 +35,40 @@ func corrected(command, answer string) string {
 		}
 	}
 	return answer
+}
+
+// edgeCases lists commands that meet mistakes and edge cases, in the form of recorded.
+var edgeCases = [][]string{
+	{"ps", "nobody"},
+	{"ps", "nobody", "@web"},
+	{"ps", "/no/such/path"},
+	{"ps", "weave:expose"},
+	{"policy", "test", "app", "store", "80"},
+	{"policy", "test", "store", "app"},
+	{"policy", "test", "web", "gate", "udp/53"},
+	{"policy", "test", "10.2.1.1", "192.0.2.1", "icmp"},
+	{"policy", "test", "nobody", "web"},
+	{"dns-lookup", "nobody"},
+	{"dns-remove", "nobody"},
+	{"dns-remove", "192.0.2.8", "-h", "nobody.weave.local"},
+	{"dns-add", "nobody"},
+	{"attach", "nobody"},
+	{"attach", "@web"},
+	{"detach", "nobody"},
+	{"detach", "10.2.9.9/24", "@web"},
+	{"hide", "10.2.9.9/24"},
+	{"forget", "10.99.0.78"},
+	{"rmpeer", "nobody"},
+	{"rmpeer", "two"},
+	{"admit", "nobody"},
+	{"expel", "nobody"},
+	{"service", "remove", "9001"},
+	{"password", "retire", "third"},
+	{"password", "add", "second"},
+	{"status", "nonsense"},
+	{"report", "-f", "{{.Nonsense}}"},
+	{"prime"},
+	{"launch"},
 }
 
 // aboutContainers lists the commands that need an engine, and so are not among the recorded ones.
@@ -74,10 +108,10 @@ var mistyped = []string{
 	"docker network create -d weavemesh --subnet 10.8.4.0/24 --ipam-driver weavemesh --ipam-opt size=24 sized",
 }
 
-// oracleCommands returns the recorded commands of all releases, and then those of the lists above that are not among
-// them. The words of a command are separated by tabs.
+// oracleCommands returns the recorded commands, and then those of the lists above that are not among them.
+// The words of a command are separated by tabs.
 func oracleCommands() (all []string) {
-	for _, args := range slices.Concat(recorded, recordedOnly[secondRelease], recordedOnly[previousRelease]) {
+	for _, args := range slices.Concat(recorded, edgeCases) {
 		all = append(all, strings.ReplaceAll("weave\t"+strings.Join(args, "\t"), "\t@", "\t"))
 	}
 	more := slices.Clone(aboutContainers)

@@ -39,7 +39,7 @@ func restoredHost(t *testing.T, release, name string) (h *lab.Host, file string)
 }
 
 // lenderRecords lists the prefixes of the keys that recordLoans gives the first host.
-var lenderRecords = []string{"ipam/account/", "ipam/role/", "ipam/sightings", "policy/reserved/", "proxied-services", "pins"}
+var lenderRecords = []string{"ipam/account/", "ipam/role/", "ipam/sightings", "policy/reserved/", "pins"}
 
 // recordLoans records the states of a lasting host and of an ephemeral one, which borrows its addresses. Each has a label that reserves
 // an address, and a container in the network shop. It then records the first host after all others have left.
@@ -131,7 +131,6 @@ func recordJoins(t *testing.T, release string) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	good(t, inviter.Weave("backup", backup))
 	good(t, inviter.Weave("reset", "--force"))
-	recordState(t, filepath.Join(inviter.RunDir, "cut-off.json"), release, "cut-off.json")
 	good(t, inviter.Weave("launch"))
 	recordWith(t, stateFileOf(inviter), release, "reset.db", "reset/read", "withdrawn/")
 

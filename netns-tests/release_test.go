@@ -19,9 +19,9 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// The commits of the releases 0.1.0 to 0.6.0, with which this version must stay compatible. The third added clients, the survey and trace.
-// The fourth added health, audits, the saved launch, and hosts and clients in separate networks. The fifth added the removal of hosts,
-// rotations of the password, and single services. The last added ephemeral hosts, loans of addresses, and joins of hosts with a past.
+// The commits of the releases 0.1.0 to 0.6.0, whose stored state must open. Only the last one's program is run.
+// The third added clients. The fourth added audits, the saved launch, and hosts and clients in separate networks. The fifth added the
+// removal of hosts, rotations of the password, and single services. The last added ephemeral hosts, loans, and joins of hosts with a past.
 const (
 	firstRelease    = "29f4466"
 	secondRelease   = "2e03614"
@@ -33,26 +33,7 @@ const (
 
 var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, previousRelease}
 
-// eachRelease runs a test with the program of each earlier release.
-func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
-	forReleases(t, test, allReleases...)
-}
-
-// forReleases runs a test with the programs of releases. All but the previous one are repeats, so the test must also name area.Further.
-func forReleases(t *testing.T, test func(t *testing.T, release string), releases ...string) {
-	original := t.Name() + "/" + previousRelease
-	forFixtures(t, func(t *testing.T, release string) {
-		if release == previousRelease {
-			area.In(t, area.Of(t)[0])
-		} else {
-			inArea(t, area.Further)
-			area.Repeats(t, area.Further, original)
-		}
-		test(t, release)
-	}, releases...)
-}
-
-// forFixtures runs a test for each of the releases, in parallel and in the gate. The test may use what testdata has of the release.
+// forFixtures runs a test for each of the releases, in parallel. The test may use what testdata has of the release.
 func forFixtures(t *testing.T, test func(t *testing.T, release string), releases ...string) {
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
@@ -65,7 +46,7 @@ func forFixtures(t *testing.T, test func(t *testing.T, release string), releases
 // hasClients reports whether a release serves WireGuard clients.
 func hasClients(release string) bool { return release != firstRelease && release != secondRelease }
 
-// sinceFourth reports whether a release has what 0.4.0 added, such as flows, the saved launch and the records of furnish.
+// sinceFourth reports whether a release has what 0.4.0 added, such as the saved launch and the records of furnish.
 func sinceFourth(release string) bool { return hasClients(release) && release != thirdRelease }
 
 // sinceFifth reports whether a release has what 0.5.0 added, such as the records of recordMembership and furnishEngines.
@@ -93,7 +74,7 @@ var record = flag.Bool("record", false, "write what testdata has of a release; W
 // releaseBinary returns the program of a release, or skips the test if it cannot be built.
 func releaseBinary(t *testing.T, release string) string {
 	t.Helper()
-	inArea(t, area.Releases, area.Engines, area.Further)
+	inArea(t, area.Releases, area.Engines)
 	var stderr bytes.Buffer
 	cmd := exec.Command("../scripts/release.sh", release)
 	cmd.Stderr = &stderr
@@ -189,55 +170,18 @@ var recorded = [][]string{
 	{"expose"},
 	{"version"},
 	{"report", "-f", "{{.Router.NickName}} {{.Router.Encryption}} {{len .Router.Peers}}"},
-}
-
-// recordedOnly lists the commands that are recorded for one release. Those of the second release meet mistakes and edge cases; the release
-// after it answered some of them wrongly.
-var recordedOnly = map[string][][]string{
-	secondRelease: {
-		{"ps", "nobody"},
-		{"ps", "nobody", "@web"},
-		{"ps", "/no/such/path"},
-		{"ps", "weave:expose"},
-		{"policy", "test", "app", "store", "80"},
-		{"policy", "test", "store", "app"},
-		{"policy", "test", "web", "gate", "udp/53"},
-		{"policy", "test", "10.2.1.1", "192.0.2.1", "icmp"},
-		{"policy", "test", "nobody", "web"},
-		{"dns-lookup", "nobody"},
-		{"dns-remove", "nobody"},
-		{"dns-remove", "192.0.2.8", "-h", "nobody.weave.local"},
-		{"dns-add", "nobody"},
-		{"attach", "nobody"},
-		{"attach", "@web"},
-		{"detach", "nobody"},
-		{"detach", "10.2.9.9/24", "@web"},
-		{"hide", "10.2.9.9/24"},
-		{"forget", "10.99.0.78"},
-		{"rmpeer", "nobody"},
-		{"rmpeer", "two"},
-		{"admit", "nobody"},
-		{"expel", "nobody"},
-		{"service", "remove", "9001"},
-		{"password", "retire", "third"},
-		{"password", "add", "second"},
-		{"status", "nonsense"},
-		{"report", "-f", "{{.Nonsense}}"},
-		{"prime"},
-		{"launch"},
-	},
-	thirdRelease:  recordedSinceThird,
-	fourthRelease: recordedSinceFourth,
-	fifthRelease:  recordedSinceFifth,
-	previousRelease: slices.Concat(recordedSinceFifth, [][]string{
-		{"policy", "show", "--overruled"},
-		{"dns-lookup", "nearest.web"},
-		{"dns-lookup", "nearest.app"},
-		{"service", "export", "--proxy-protocol", "53/udp", "app:90"},
-	}),
-}
-
-var recordedSinceFifth = slices.Concat(recordedSinceFourth, [][]string{
+	{"status", "networks"},
+	{"status", "--json", "targets"},
+	{"status", "--all-hosts", "targets"},
+	{"client", "list"},
+	{"policy", "test", "phone", "web", "80"},
+	{"ps", "nobody", "@web"},
+	{"service", "ls"},
+	{"policy", "test", "app@two", "web:80"},
+	{"policy", "test", "web", "store", "53/udp"},
+	{"dns-lookup", "app@two"},
+	{"dns-lookup", "--network", "nowhere", "web"},
+	{"flows", "nobody"},
 	{"hosts"},
 	{"ps", "--network", "weave"},
 	{"ps", "--network", "nowhere"},
@@ -252,24 +196,10 @@ var recordedSinceFifth = slices.Concat(recordedSinceFourth, [][]string{
 	{"remove", "nobody"},
 	{"remove", "one"},
 	{"join", "nonsense"},
-})
-
-var recordedSinceFourth = slices.Concat(recordedSinceThird, [][]string{
-	{"ps", "nobody", "@web"},
-	{"service", "ls"},
-	{"policy", "test", "app@two", "web:80"},
-	{"policy", "test", "web", "store", "53/udp"},
-	{"dns-lookup", "app@two"},
-	{"dns-lookup", "--network", "nowhere", "web"},
-	{"flows", "nobody"},
-})
-
-var recordedSinceThird = [][]string{
-	{"status", "networks"},
-	{"status", "--json", "targets"},
-	{"status", "--all-hosts", "targets"},
-	{"client", "list"},
-	{"policy", "test", "phone", "web", "80"},
+	{"policy", "show", "--overruled"},
+	{"dns-lookup", "nearest.web"},
+	{"dns-lookup", "nearest.app"},
+	{"service", "export", "--proxy-protocol", "53/udp", "app:90"},
 }
 
 // A variation says which outputs differ in a part.
@@ -277,7 +207,7 @@ type variation int
 
 const (
 	runs   variation = iota // those of any two runs
-	setups                  // only those of different machines or scenarios, or of distant releases
+	setups                  // only those of different machines or scenarios
 )
 
 // varying matches the parts of the output that differ.
@@ -290,7 +220,7 @@ var varying = []struct {
 	{runs, `[0-9a-f]{2}(:[0-9a-f]{2}){5} `, "MAC "},
 	{runs, `weave:client:[0-9a-f]+`, "weave:client:ID"},
 	{runs, `"MAC": "\S+"`, `"MAC": "MAC"`},
-	{setups, `169\.254\.\d+\.\d+`, "SERVER"}, // has changed since; the old address still works
+	{setups, `169\.254\.\d+\.\d+`, "SERVER"},
 	{setups, `net:\[\d+`, "net:["},
 	{setups, `(?m)^-> 10\.99\.0\.77:.*`, "UNREACHABLE"},
 	{setups, `, 1 (connecting|retrying|failed|pending)`, ", 1 UNREACHABLE"},
@@ -314,10 +244,10 @@ func answerOf(r lab.Result) string {
 	return fmt.Sprintf("%sexit code %d\n", r.Stdout, r.RC)
 }
 
-// transcript runs the commands that are recorded for a release on the first host.
-func transcript(l *lab.Lab, release string) string {
+// transcript runs the commands of recorded on the first host.
+func transcript(l *lab.Lab) string {
 	var b strings.Builder
-	for _, args := range slices.Concat(recorded, recordedOnly[release]) {
+	for _, args := range recorded {
 		args = slices.Clone(args)
 		for i := range args {
 			if name, ok := strings.CutPrefix(args[i], "@"); ok {
@@ -352,44 +282,33 @@ func series(t *testing.T, h *lab.Host) []string {
 	return out
 }
 
-// The current output contains all lines of an earlier release's output, in the same order and with the corrections; new lines may appear
+// The current output contains all lines of the previous release's output, in the same order and with the corrections; new lines may appear
 // between them. All of that release's metric series still exist.
 func TestAnswersOfEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	forFixtures(t, answersOf, allReleases...)
+	forFixtures(t, answersOf, previousRelease)
 }
-
-// smallShare corrects the shares in a recorded answer. Releases before 0.6.0 granted the second host a quarter of the range.
-var smallShare = strings.NewReplacer(" 786432 IPs (75.0%", "1048320 IPs (100.0%", "262144 IPs (25.0%", "   256 IPs (00.0%")
 
 func answersOf(t *testing.T, release string) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	inhabited(t, l)
-	if hasClients(release) {
-		addClients(t, l, release)
-	}
+	addClients(t, l, release)
 	answersFile, seriesFile := "testdata/release/"+release+"/answers.txt", "testdata/release/"+release+"/metrics.txt"
-	got, metrics := transcript(l, release), series(t, l.Hosts[0])
+	got, metrics := transcript(l), series(t, l.Hosts[0])
 	if *record {
 		must(t, os.WriteFile(answersFile, []byte(got), 0o644), os.WriteFile(seriesFile, []byte(strings.Join(metrics, "\n")+"\n"), 0o644))
-		if hasClients(release) {
-			visit(t, l)
-		}
-		if sinceFourth(release) {
-			furnish(t, l)
-		}
+		visit(t, l)
+		furnish(t, l)
 		must(t, l.Hosts[0].KillAll())
 		recordState(t, filepath.Join(l.Hosts[0].StateDir, "weave.db"), release, "killed.db")
-		if sinceFourth(release) {
-			recordState(t, filepath.Join(l.Hosts[0].StateDir, "weave.options"), release, "weave.options")
-			recordOpenRun(t, l.Hosts[0], release)
-		}
+		recordState(t, filepath.Join(l.Hosts[0].StateDir, "weave.options"), release, "weave.options")
+		recordOpenRun(t, l.Hosts[0], release)
 		return
 	}
 	want, err := os.ReadFile(answersFile)
 	must(t, err)
-	answers, recordings := strings.Split(got, "$ weave "), strings.Split(smallShare.Replace(string(want)), "$ weave ")
+	answers, recordings := strings.Split(got, "$ weave "), strings.Split(string(want), "$ weave ")
 	if len(answers) != len(recordings) {
 		t.Fatalf("%d commands ran, and %s has %d", len(answers)-1, answersFile, len(recordings)-1)
 	}
@@ -467,22 +386,23 @@ func stateOf(t *testing.T, release string) {
 	}
 }
 
-// Hosts of an earlier release and of this one share a network. A host can be upgraded and downgraded without losing state.
+// Hosts of the previous release and of this one share a network, and either host is upgraded without losing state.
 //
-//	web, db ── host1 (earlier, now, earlier) ═══ host2 (now, earlier, now) ── app
+//	web, db ── host1 ═══ host2 ── app
 func TestReleasesShareANetwork(t *testing.T) {
-	area.In(t, area.Releases, area.Further)
+	area.In(t, area.Releases)
 	t.Parallel()
-	eachRelease(t, shareANetwork)
+	t.Run("host1", func(t *testing.T) { shareANetwork(t, 0, "--nickname=one", "10.99.0.77") })
+	t.Run("host2", func(t *testing.T) { shareANetwork(t, 1, "--nickname=two", "10.99.0.1") })
 }
 
-func shareANetwork(t *testing.T, release string) {
-	earlier := releaseBinary(t, release)
-	now, err := lab.Binary()
-	must(t, err)
+// shareANetwork starts the host with an index on the previous release, and then launches this one there with args.
+func shareANetwork(t *testing.T, index int, args ...string) {
+	t.Parallel()
 	l := newLab(t, lab.Config{Hosts: 3})
 	h1, h2, outside := l.Hosts[0], l.Hosts[1], l.Hosts[2]
-	h1.Bin = earlier
+	upgraded := l.Hosts[index]
+	upgraded.Bin = releaseBinary(t, previousRelease)
 	web, db, app := inhabited(t, l)
 	first := strings.Fields(run(t, h1, "ps", web.Name))
 	ipWeb, _, _ := strings.Cut(first[2], "/")
@@ -511,9 +431,6 @@ func shareANetwork(t *testing.T, release string) {
 			if _, err := app.Ping(ipWeb, 56, time.Second); err != nil {
 				return fmt.Errorf("app to web: %w", err)
 			}
-			if h1.Bin == earlier && release == firstRelease { // under a policy, that release's published ports do not work on every kernel
-				return nil
-			}
 			word, c, err := greeting(outside.NS, h1.IP+":9000")
 			if err != nil || word != "app." {
 				return fmt.Errorf("the service answers %q: %w", word, err)
@@ -529,79 +446,9 @@ func shareANetwork(t *testing.T, release string) {
 			t.Errorf("%s: the store reaches web, which the policy denies", when)
 		}
 	}
-	check("earlier and now")
-	change := func(h *lab.Host, bin string, args ...string) {
-		t.Helper()
-		run(t, h, "stop")
-		h.Bin = bin
-		if r := h.Weave(append([]string{"launch", "--password=first", "--password=second", "--trusted-subnets=10.99.1.0/24"}, args...)...); r.RC != 0 {
-			t.Fatal(r)
-		}
-	}
-	one := []string{"--nickname=one", "10.99.0.77"}
-	two := []string{"--nickname=two", h1.IP}
-	change(h1, now, one...)
-	check("both now, after an upgrade")
-	change(h2, earlier, two...)
-	// The first release does not recognise the namespace IDs that later releases record, so plain namespaces must be attached again.
-	// Containers of engines do not need that.
-	if r := h2.Weave("attach", "--name=app", app.Name); !strings.Contains(r.Stdout, "10.44.0.0") {
-		t.Errorf("attached again: %v", r)
-	}
-	check("now and earlier, after a step back")
-	change(h1, earlier, one...)
-	check("both earlier, after a step back")
-	change(h2, now, two...)
-	check("earlier and now, after an upgrade")
-}
-
-// An invited host keeps the network's password when it is downgraded. The first release has no invitations, so it needs a password that was
-// added beforehand. Commands that the older daemon lacks fail with a clear error.
-//
-//	c1 ── host1 (now) ═══ host2 (now, earlier, now) ── c2
-func TestEarlierReleaseAfterInvitation(t *testing.T) {
-	area.In(t, area.Releases, area.Further)
-	t.Parallel()
-	eachRelease(t, stepBackAfterInvitation)
-}
-
-func stepBackAfterInvitation(t *testing.T, release string) {
-	earlier := releaseBinary(t, release)
-	now, err := lab.Binary()
-	must(t, err)
-	l := newLab(t, lab.Config{Hosts: 2})
-	h1, h2 := l.Hosts[0], l.Hosts[1]
-	launch(t, h1)
-	good(t, h2.Weave(invited(t, h1)...))
-	waitMesh(t, h1, h2)
-	change := func(bin string, args ...string) {
-		t.Helper()
-		run(t, h2, "stop")
-		h2.Bin = bin
-		good(t, h2.Weave(append([]string{"launch", h1.IP}, args...)...))
-		h2.Bin = now
-	}
-
-	change(earlier)
-	if release == firstRelease {
-		for _, args := range [][]string{{"expel", "host1"}, {"admit", "host1"}, {"invite"}, {"dns-setup"}} {
-			refused(t, h2, 4, "older than this program", args...)
-		}
-	} else {
-		waitMesh(t, h1, h2)
-	}
-	if !sinceFourth(release) {
-		refused(t, h2, 4, "older than this program", "hide", "--network", "shop") // it would hide the default address
-	}
-	if release == firstRelease || release == secondRelease {
-		refused(t, h2, 1, "older than this program", "status", "networks")
-	}
-	change(now)
-	waitMesh(t, h1, h2)
-	acceptedBy(t, h2, 2, 2)
-
-	run(t, h1, "password", "add", "chosen")
-	change(earlier, "--password=chosen")
-	waitMesh(t, h1, h2)
-	pings(t, joinPair(t, l).c1, "10.2.1.2", settle)
+	check("before the upgrade")
+	run(t, upgraded, "stop")
+	upgraded.Bin = ""
+	good(t, upgraded.Weave(append([]string{"launch", "--password=first", "--password=second", "--trusted-subnets=10.99.1.0/24"}, args...)...))
+	check("after the upgrade")
 }

@@ -134,17 +134,3 @@ func TestFirewallReload(t *testing.T) {
 		}
 	}
 }
-
-// The stale entries that 0.4.0 has left in the kernel's table stall no connection after an upgrade.
-func TestFirewallReloadAcrossUpgrade(t *testing.T) {
-	area.In(t, area.Engines)
-	t.Parallel()
-	needs(t, "dockerd", "docker", "busybox")
-	now, err := lab.Binary()
-	must(t, err)
-	m := machines(t, 1)[0]
-	m.Host.Bin = releaseBinary(t, fourthRelease)
-	h := newFirewalled(t, m, "docker", true)
-	h.sh(t, "iptables -I DOCKER-USER"+dropInvalid)
-	h.survives(t, "iptables -F DOCKER-USER", m.Host.Bin+" stop", now+" launch", "iptables -I DOCKER-USER"+dropInvalid, now+" stop", now+" launch")
-}

@@ -297,33 +297,28 @@ func TestKeptInterfacesAreRepaired(t *testing.T) {
 	k.works()
 }
 
-// Keepers and daemons of this release and earlier ones follow each other, and no query is denied in between.
+// The daemon takes over from the keeper of the previous release, and no query is denied in between.
 func TestKeeperOfEarlierRelease(t *testing.T) {
-	area.In(t, area.Releases, area.Further)
+	area.In(t, area.Releases)
 	t.Parallel()
-	forReleases(t, func(t *testing.T, release string) {
-		earlier := releaseBinary(t, release)
-		current, err := lab.Binary()
-		must(t, err)
-		k := newKept(t, "user", earlier)
-		for _, next := range []string{current, earlier, current} {
-			program, err := os.ReadFile(next)
-			must(t, err, lab.WriteProgram(k.user.Bin()+".new", program))
-			userRun(t, k.weave("stop"))
-			must(t, os.Rename(k.user.Bin()+".new", k.user.Bin()))
-			asked := k.ask()
-			k.resume()
-			// The kernel drops waiting queries when a release replaces a chain of another. A resolver then asks again.
-			must(t, asked.WriteMsg(new(mdns.Msg).SetQuestion("db.", mdns.TypeA)))
-			if m := k.answer(asked); !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
-				t.Errorf("the query before %s: %v", next, m)
-			}
-			k.works()
-			// A queue whose reader gives no signs lets queries pass after two seconds.
-			gap, err := k.web.NameGap(keptServer, "db.weave.local", 3*time.Second, settle, func() error { return nil })
-			if err != nil {
-				t.Errorf("names with %s: %v, %v", next, gap, err)
-			}
-		}
-	}, fourthRelease, fifthRelease, previousRelease)
+	current, err := lab.Binary()
+	must(t, err)
+	k := newKept(t, "user", releaseBinary(t, previousRelease))
+	program, err := os.ReadFile(current)
+	must(t, err, lab.WriteProgram(k.user.Bin()+".new", program))
+	userRun(t, k.weave("stop"))
+	must(t, os.Rename(k.user.Bin()+".new", k.user.Bin()))
+	asked := k.ask()
+	k.resume()
+	// The kernel drops waiting queries when a release replaces a chain of another. A resolver then asks again.
+	must(t, asked.WriteMsg(new(mdns.Msg).SetQuestion("db.", mdns.TypeA)))
+	if m := k.answer(asked); !slices.Equal(addresses(m), []string{"10.2.1.2"}) {
+		t.Errorf("the query during the upgrade: %v", m)
+	}
+	k.works()
+	// A queue whose reader gives no signs lets queries pass after two seconds.
+	gap, err := k.web.NameGap(keptServer, "db.weave.local", 3*time.Second, settle, func() error { return nil })
+	if err != nil {
+		t.Errorf("names after the upgrade: %v, %v", gap, err)
+	}
 }

@@ -277,35 +277,3 @@ func TestSavedTablesByName(t *testing.T) {
 }
 
 var weaveFlows = regexp.MustCompile(`(?ms)^table bridge weave-flows.*?^}\n`)
-
-// The rules that 0.4.0 has left load once a new daemon runs, also with a connection that has lasted.
-func TestSavedRulesetAfterUpgrade(t *testing.T) {
-	area.In(t, area.Releases)
-	t.Parallel()
-	needs(t, "nft", "unshare")
-	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
-	h.Bin = releaseBinary(t, fourthRelease)
-	launch(t, h)
-	c, err := h.NewContainer()
-	must(t, err)
-	run(t, h, "attach", fmt.Sprint(c.PID))
-	web, ip := attached(t, h, "--name", "web")
-	greets(t, web.NS, ":80", "hey.")
-	good(t, h.Policy("allow * -> * tcp 80\ndefault deny\n"))
-	_, open, err := greeting(c.NS, ip+":80")
-	must(t, err)
-	defer open.Close()
-	run(t, h, "stop")
-	h.Bin = ""
-	launch(t, h)
-	answered := func() { nameAt(t, c.NS, "192.0.2.53", "web.", ip) }
-	answered()
-	eventually(t, soon, func() error {
-		if tables := system(t, c.NS, "nft", "list", "tables"); strings.Contains(tables, "weave-names\n") {
-			return fmt.Errorf("the container has\n%s", tables)
-		}
-		return nil
-	})
-	reloads(t, c.NS, answered)
-	reloads(t, h.NS, func() { must(t, talk(open, soon)) })
-}

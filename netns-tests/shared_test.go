@@ -98,31 +98,27 @@ func TestSharedHome(t *testing.T) {
 	}
 }
 
-// The state of an earlier release stays its machine's, even if another machine is the first to run this release.
+// The state of the previous release stays its machine's, even if another machine is the first to run this release.
 func TestSharedHomeOfEarlierRelease(t *testing.T) {
-	area.In(t, area.Releases, area.Further)
+	area.In(t, area.Releases)
 	t.Parallel()
-	eachRelease(t, func(t *testing.T, release string) {
-		u := logins(t, "bob", newLab(t, lab.Config{Hosts: 2}).Hosts...)
-		program, err := os.ReadFile(releaseBinary(t, release))
-		must(t, err)
-		old := filepath.Join(u[0].Home, "earlier")
-		must(t, lab.WriteProgram(old, program))
-		t.Cleanup(func() { u[0].program(old, "stop") })
-		userRun(t, u[0].program(old, "launch"))
-		was := u[0].identity(t)
-		userRun(t, u[1].weave("launch"))
-		if u[1].identity(t) == was {
-			t.Error("host2 took host1's identity")
-		}
-		for _, bin := range []string{u[0].Bin(), old} { // up and down
-			userRun(t, u[0].weave("stop"))
-			userRun(t, u[0].program(bin, "launch"))
-			if now := u[0].identity(t); now != was {
-				t.Errorf("%s: host1 was %s and is %s", bin, was, now)
-			}
-		}
-	})
+	u := logins(t, "bob", newLab(t, lab.Config{Hosts: 2}).Hosts...)
+	program, err := os.ReadFile(releaseBinary(t, previousRelease))
+	must(t, err)
+	old := filepath.Join(u[0].Home, "earlier")
+	must(t, lab.WriteProgram(old, program))
+	t.Cleanup(func() { u[0].program(old, "stop") })
+	userRun(t, u[0].program(old, "launch"))
+	was := u[0].identity(t)
+	userRun(t, u[1].weave("launch"))
+	if u[1].identity(t) == was {
+		t.Error("host2 took host1's identity")
+	}
+	userRun(t, u[0].weave("stop"))
+	userRun(t, u[0].weave("launch"))
+	if now := u[0].identity(t); now != was {
+		t.Errorf("host1 was %s and is %s", was, now)
+	}
 }
 
 // A target without a port leads to the same user's daemon. Otherwise the command says whose it is, or that nobody answers.

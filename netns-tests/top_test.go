@@ -133,34 +133,6 @@ func TestAllHosts(t *testing.T) {
 	})
 }
 
-// A host of the second release describes nothing. The views of all hosts list it with the reason.
-func TestAllHostsBesideSecondRelease(t *testing.T) {
-	area.Repeats(t, area.Further, "TestFeaturesAcrossReleases/"+previousRelease)
-	t.Parallel()
-	needs(t, "jq")
-	l := newLab(t, lab.Config{Hosts: 2})
-	h1, h2 := l.Hosts[0], l.Hosts[1]
-	h2.Bin = releaseBinary(t, secondRelease)
-	launch(t, h1)
-	launch(t, h2, h1.IP)
-	waitMesh(t, h1, h2)
-	web := container(t, h1, "10.2.1.1/24")
-
-	const old = "host2 runs an earlier release of weave; upgrade it"
-	o := rootOf(t, h1)
-	matches(t, h1, []string{"--all-hosts"}, `\nhost1 +`+mac+` +\S+ +1 +1/1 +\d\n(    .*\n)*host2 +`+mac+` +- +- +- +1\n    `+old+`\n$`)
-	o.prints(`weave status --all-hosts --json | jq -c 'map([.NickName, .Containers, .Error])'`, `[["host1",1,null],["host2",0,"`+old+`"]]`)
-	o.prints(`weave status targets --all-hosts`, "host1: none\nhost2: error: "+old)
-	o.prints(`weave status --all-hosts connections --json | jq -c 'map(.Status | length)'`, "[1,0]")
-	o.prints(`weave ps --all-hosts | awk '{print $1, $2, $6}'`, "HOST CONTAINER ADDRESSES\nhost1 "+web.Name+" 10.2.1.1/24\nhost2 - -\nhost2 runs of")
-	if r := o.try("weave top links --sort name | awk '{print $1, $2}'"); r.Stdout != "FROM TO\nhost1 host2\n" || !strings.Contains(r.Stderr, old) {
-		t.Errorf("top in a pipe: %v", r)
-	}
-	if h := (&gate{Host: h1}).survey(t)["host2"]; h.Silent != old {
-		t.Errorf("the survey lists host2 as %+v, want the reason %q", h, old)
-	}
-}
-
 // A terminalJob is a weave command on a pseudo-terminal of its own.
 type terminalJob struct {
 	t       *testing.T

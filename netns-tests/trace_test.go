@@ -378,22 +378,6 @@ func TestTraceRelayed(t *testing.T) {
 	p.expect("host-unreachable", "host3, the host of")
 }
 
-// A host of the second release cannot take part in a trace. The steps on that host are unknown.
-func TestTraceBesideSecondRelease(t *testing.T) {
-	area.Repeats(t, area.Further, "TestFeaturesAcrossReleases/"+previousRelease)
-	t.Parallel()
-	n := newClientNet(t, "root "+secondRelease)
-	p := newTracePair(t, n.gates[0], n.gates[1])
-	p.typeOn(n.gates[0])
-	p.expect("none", "address unknown failed=false: host2 runs an earlier release", "listener unknown")
-	p.port = "82"
-	p.expect("not-listening")
-	p.from, p.asked, p.port = p.to, "web1", "80"
-	if v := p.trace().Verdict; v.Cause != "unknown" || !strings.Contains(v.Text, "earlier release") {
-		t.Errorf("from the second release: %+v", v)
-	}
-}
-
 // Docker names the interfaces of these containers, which may use only their own addresses. web is in two networks.
 func TestTraceDocker(t *testing.T) {
 	area.In(t, area.Docker)

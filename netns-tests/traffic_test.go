@@ -271,7 +271,7 @@ func TestMovingMAC(t *testing.T) {
 	})
 }
 
-// Frames for a MAC address that has moved are encrypted for its new host. The daemon also corrects a device that an earlier release made.
+// Frames for a MAC address that has moved are encrypted for its new host. A restart keeps the device.
 func TestMovingMACWithIPsec(t *testing.T) {
 	area.In(t, area.Kernel)
 	t.Parallel()
@@ -281,7 +281,6 @@ func TestMovingMACWithIPsec(t *testing.T) {
 	index := func() string { return strings.Fields(system(t, h.NS, "ip", "-o", "link", "show", "weave-vx4"))[0] }
 	before := index()
 	run(t, h, "stop")
-	system(t, h.NS, "ip", "link", "set", "weave-vx4", "type", "vxlan", "tos", "0")
 	launch(t, h, "--password", "word")
 	onFast(t, l.Hosts...)
 	if after := index(); after != before {

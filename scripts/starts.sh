@@ -5,8 +5,8 @@
 #   host2   root edits weave.conf and uses systemctl; the same containers
 #   host3   a user has only the program, in ~/bin; two Quadlets
 #
-# All three kill a session's processes at its logout. Each command runs in a login session of its own.
-: "${tmp:?}" "${range:?}" "${install_new:?}" "${import_images:?}" "${version:?}" "${arch:?}"
+# All three begin on the previous release. They kill a session's processes at its logout. Each command runs in a login session of its own.
+: "${tmp:?}" "${range:?}" "${install_new:?}" "${install_previous:?}" "${previous:?}" "${import_images:?}" "${version:?}" "${arch:?}"
 hosts="host1 host2 host3"
 
 # login runs a script in a login session of the daemon's owner. systemctl talks to that user's manager, and $conf is the unit's file.
@@ -27,9 +27,9 @@ prepare_start() { # host
     shell host3 'systemctl disable --quiet --now docker.socket docker containerd
       systemctl --global mask --quiet podman-user-wait-network-online.service # nothing here reaches network-online.target'
     add_anna host3
-    login host3 'chmod 700 ~; install -D /packages/program ~/bin/weave'
+    login host3 'chmod 700 ~; install -D /packages/previous-program ~/bin/weave'
   else
-    shell "$1" "$install_new"
+    shell "$1" "$install_previous"
   fi
   login "$1" "$import_images"
 }
@@ -173,21 +173,6 @@ quadlet_waits_for_restart() {
     systemctl restart host3-a host3-b; rm -r weave.service.d; systemctl daemon-reload'
 }
 
-# start_earlier replaces weave by release 0.4.0, and starts that in each way. It has no units for a lone program.
-start_earlier() { # host
-  if [ "$1" = host3 ]; then
-    login host3 'weave stop; rm -r ~/.local/share/systemd $conf; systemctl daemon-reload; install /packages/earlier-program ~/bin/weave'
-    anna host3 "bin/weave launch --ipalloc-range $range --runtime=podman --password-file /packages/password host1" # no session, which would end it
-    return
-  fi
-  shell "$1" "weave stop; apt-get install -y --allow-downgrades -o Dpkg::Options::=--force-confold /packages/0.4.0.deb"
-  if [ "$1" = host2 ]; then
-    shell host2 'systemctl start weave'
-  else # that release ignores the file, whose password must not cut the host off after the upgrade
-    shell host1 "echo 'password = stale' >/etc/weave/weave.conf; weave launch --ipalloc-range $range --password-file /packages/password --nickname typed"
-  fi
-}
-
 upgrade_start() { # host
   if [ "$1" = host3 ]; then
     login host3 'install /packages/program ~/bin/weave; weave restart'
@@ -268,12 +253,15 @@ stays_outside_the_unit() {
 
 test_starts() {
   dpkg-deb --fsys-tarfile "$tmp/packages/new/"*_"$arch".deb | tar -xO ./usr/bin/weave >"$tmp/packages/program"
-  cp "$tmp/0.4.0/weave" "$tmp/packages/earlier-program"
-  chmod a+rx "$tmp/packages/"{,earlier-}program
+  cp "$tmp/previous/weave" "$tmp/packages/previous-program"
+  chmod a+rx "$tmp/packages/"{,previous-}program
   start_hosts starts 3
   require "starts: three hosts boot" each "$hosts" prepare_start
   require "starts: by launch, by systemctl, and from a user's lone program" start_each_way
-  require "starts: each daemon runs in its unit after the logout" then_all_back each "$hosts" start_containers
+  require "starts: containers start on $previous" each "$hosts" start_containers
+  require "starts: they reach each other" await all_answer
+  require "starts: after an upgrade and a logout, each daemon runs in its unit" then_all_back each "$hosts" upgrade_start
+  check "starts: also after a reboot" then_all_back reboot_hosts
   check "starts: systemctl restart applies an edit" each "$hosts" edit_and_restart 7 'systemctl restart weave'
   check "starts: weave restart applies an edit" each "$hosts" edit_and_restart 8 'weave restart'
   check "starts: the command line overrides the file" says "override nickname" login host1 'echo "nickname = filed" >>$conf; weave restart'
@@ -287,9 +275,6 @@ test_starts() {
   check "starts: Quadlets wait for a daemon that restarts" then_all_back quadlet_waits_for_restart
   check "starts: all containers come back after a reboot under load" reboot_loaded
   check "starts: the edits last" each "$hosts" has_ttl 8
-  require "starts: 0.4.0 starts in each way" each "$hosts" start_earlier
-  check "starts: an upgrade keeps each way" then_all_back each "$hosts" upgrade_start
-  check "starts: also after a reboot" then_all_back reboot_hosts
   require "starts: two hosts join again as ephemeral ones" each "host2 host3" become_ephemeral
   check "starts: they stay through restarts and stops" then_all_back each "host2 host3" never_leaves
   check "starts: they leave at shutdown" leave_at_shutdown

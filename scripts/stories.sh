@@ -6,10 +6,11 @@
 #   office ──┬── front ── web ── back ── db
 #   laptop ──┴┄┄ weave ──┘         (it gets weave later)
 #
-# Each step is followed by the same checks, in holds.
+# Root's network begins on the previous release. Each step is followed by the same checks, in holds.
 : "${tmp:?}" "${arch:?}" "${version:?}" "${install_new:?}" "${import_images:?}"
 previous=0.6.0
-declare -A commit_of=([0.3.0]=92242b2 [0.4.0]=f51679de [0.6.0]=fd5467e3)
+previous_commit=fd5467e3
+install_previous="apt-get install -y /packages/previous.deb"
 range=10.40.0.0/16 # not the default, so that a lost option shows
 
 # story_files writes the project and the policy. Both servers also listen on port 9000, which the policy denies.
@@ -31,27 +32,22 @@ END
   chmod -R a+rX "$tmp/packages/shop"
 }
 
-# release_package builds the .deb of an earlier release, with that release's units and scripts.
-release_package() { # release
-  local dir=$tmp/$1 commit=${commit_of[$1]} script
+# previous_package builds the .deb of the previous release, with that release's units and scripts.
+previous_package() {
+  local dir=$tmp/previous script
   mkdir -p "$dir/completion" "$dir/tree/DEBIAN"
-  git archive "$commit:packaging" | tar -x -C "$dir"
-  cp "$(scripts/release.sh "$commit")" "$dir/weave"
+  git archive "$previous_commit:packaging" | tar -x -C "$dir"
+  cp "$(scripts/release.sh "$previous_commit")" "$dir/weave"
   touch "$dir"/{weave.1,copyright,completion/weave.{bash,zsh,fish}}
   DESTDIR=$dir/tree PREFIX=/usr "$dir/install.sh" install
   for script in preinstall:preinst postinstall:postinst preremove:prerm postremove:postrm; do
-    [ -e "$dir/scripts/${script%:*}.sh" ] || continue
     sed 's|@bindir@|/usr/bin|g' "$dir/scripts/${script%:*}.sh" | install -m 755 /dev/stdin "$dir/tree/DEBIAN/${script#*:}"
   done
-  if dpkg --compare-versions "$1" lt 0.5.0; then
-    echo /etc/weave/weave.conf >"$dir/tree/DEBIAN/conffiles"
-  else
-    rm -f "$dir/tree/etc/weave/weave.conf" # its postinst creates it
-  fi
+  rm -f "$dir/tree/etc/weave/weave.conf" # its postinst creates it
   printf 'Package: weave\nVersion: %s\nArchitecture: %s\nMaintainer: weave <packages@weave.example>\nDescription: weave\n' \
-    "$1" "$arch" >"$dir/tree/DEBIAN/control"
+    "$previous" "$arch" >"$dir/tree/DEBIAN/control"
   chmod -R u=rwX,go=rX "$dir/tree"
-  dpkg-deb -Znone --build "$dir/tree" "$tmp/packages/$1.deb"
+  dpkg-deb -Znone --build "$dir/tree" "$tmp/packages/previous.deb"
 }
 
 each() { # hosts, command…: runs the command for all hosts at once, with the host as its first argument
@@ -71,7 +67,6 @@ engine=  # docker or podman
 servers= # the hosts whose replicas must answer
 sick=    # a host of which status may complain
 expected= # a regular expression for the problems that any host may have
-older=   # the hosts that run 0.3.0
 members= # how many hosts the network has
 given=   # the laptop's networks
 port9000= # open, or denied by the policy
@@ -116,35 +111,29 @@ replicas() { # service, network: prints their addresses on the servers
   for host in $servers; do awk -v service="$1" -v network="$2" '$2 == service && $3 == network { print $4 }' "$tmp/$host.interfaces"; done
 }
 
-# probe is a script for busybox. Its arguments are a name or "-", a port, what port 9000 must be (open or denied), and addresses.
+# probe is a script for busybox. Its arguments are a name, a port, what port 9000 must be (open or denied), and addresses.
 # The name must have exactly these addresses, and all must answer.
 probe='name=$1 port=$2 want=$3; shift 3
-  if [ $name != - ]; then
-    got=$(nslookup -type=a -timeout=2 $name | sed -n "/^Name/,\$s/^Address: //p" | sort -u | xargs)
-    echo "$name is at: $got; want: $*"
-    [ "$got" = "$(printf "%s\n" "$@" | sort | xargs)" ]
-  fi
-  for to in ${name#-} "$@"; do
+  got=$(nslookup -type=a -timeout=2 $name | sed -n "/^Name/,\$s/^Address: //p" | sort -u | xargs)
+  echo "$name is at: $got; want: $*"
+  [ "$got" = "$(printf "%s\n" "$@" | sort | xargs)" ]
+  for to in $name "$@"; do
     [ "$(timeout 3 wget -qO- $to:$port)" = "hello from web" ] || { echo "no answer from $to:$port"; exit 1; }
   done
   for to; do
     { timeout 2 wget -qO /dev/null $to:9000 && echo "$to:9000 is open" || echo "$to:9000 is denied"; } 2>/dev/null &
   done | { ! grep -v $want; }'
 
-# asks runs the probe from one client. Containers of 0.3.0 find no names on current engines, and are asked by address.
+# asks runs the probe from one client.
 asks() { # office, web or laptop
   local host=host1 name=web port=80 networks=shop_front network addresses
   case $1 in
   web) host=host2 name=db port=5432 networks=shop_back ;;
-  laptop)
-    name=web.weave.local networks=$given
-    [[ $older != *host1* ]] || networks=weave # 0.3.0 knows no others
-    ;;
+  laptop) name=web.weave.local networks=$given ;;
   esac
   addresses=$(for network in $networks; do replicas ${name%%.*} "$network"; done | xargs)
   [ "$(wc -w <<<"$addresses")" -eq $(($(wc -w <<<"$servers") * $(wc -w <<<"$networks"))) ] ||
     { echo "not all of $servers run $name: $addresses" && return 1; }
-  [[ $older != *$host* ]] || name=-
   if [ "$1" = laptop ]; then
     in_laptop "set -- $name $port $port9000 $addresses; $probe"
   else
@@ -200,11 +189,11 @@ took_step() {
 }
 
 # prepare installs weave and makes the engine start containers at boot, as its user would.
-prepare() { # host
+prepare() { # host, command that installs weave
   booted "$1"
   shell "$1" 'ip link add probe type bridge'
   await on "$1" grep -x 3 /sys/class/net/probe/addr_assign_type # udev has replaced the kernel's address
-  shell "$1" "ip link del probe; $install_new"
+  shell "$1" "ip link del probe; $2"
   if [ "$engine" = podman ]; then
     shell "$1" 'systemctl disable --quiet --now docker.socket docker containerd'
     # Podman may restart a container during a shutdown. Its new pasta process misses systemd's signal, and would hold the host for 90 seconds.
@@ -320,16 +309,22 @@ reboot_among_others() {
   expected=
 }
 
-downgrade() { # host, release, options of launch
-  $as "$1" 'weave stop'
-  shell "$1" "apt-get install -y --allow-downgrades /packages/$2.deb"
-  $as "$1" "weave launch --resume ${3:-}"
-}
-
+# upgrade installs this release on a host, while the office keeps asking all web servers. No request may fail.
 upgrade() { # host
+  local requests
+  says "weave $previous" "$as" "$1" 'weave version'
+  $as host1 "$engine exec shop-office-1 sh -ec 'until [ -e /upgraded ]; do
+    for to in $(replicas web shop_front | xargs); do timeout 3 wget -qO /dev/null \$to; done; touch /asking; sleep 0.25; done
+    rm /asking /upgraded'" &
+  requests=$!
+  await "$as" host1 "$engine exec shop-office-1 test -e /asking"
   shell "$1" "$install_new"
   await has_version "$as" "$1" 'weave version'
   says "Range: $range" "$as" "$1" 'weave status'
+  holds
+  $as host1 "$engine exec shop-office-1 touch /upgraded"
+  echo "want: an answer to each request during the upgrade"
+  wait $requests
 }
 
 signal_daemon() { # signal: signals the daemon on host3, and its supervisor if it has one
@@ -357,21 +352,6 @@ stop_daemon() {
   keep_asking lone
 }
 
-earlier_releases() { # options of launch
-  local host
-  step "all hosts go back to $previous" each "host1 host2 host3" downgrade $previous
-  for host in host3 host1 host2; do step "$host is upgraded from $previous" upgrade $host; done
-  repeats "$engine: hosts go back to 0.3.0 and are upgraded" "$engine: host3 is upgraded from $previous" || return 0
-  require "the package of 0.3.0 is built" release_package 0.3.0
-  step "all hosts go back to 0.4.0" each "host1 host2 host3" downgrade 0.4.0
-  older="host1 host2 host3"
-  step "all hosts go back to 0.3.0" each "$older" downgrade 0.3.0 "$1" # it reads no saved options
-  older="host1 host2"
-  step "host3 is upgraded from 0.3.0" upgrade host3
-  older=
-  step "the others are upgraded from 0.3.0" each "host1 host2" upgrade
-}
-
 drop_host3() { # command that follows the removal of its containers
   $as host3 "$engine rm -f shop-web-1 shop-db-1; $1"
   rm "$tmp/host3.interfaces"
@@ -393,10 +373,9 @@ remove_host3() {
   await "$as" host1 'weave remove host3' # refused while its kernel seems to answer
 }
 
-# change_hosts takes one command for each change. With Docker, host2 runs the previous release meanwhile.
+# change_hosts takes one command for each change.
 change_hosts() { # options of launch
   $as host1 "$engine network disconnect shop_back shop-office-1"
-  [ "$as" = anna ] || step "host2 goes back to $previous" downgrade host2 $previous
   step "host3 is replaced" replace_host3 "$1"
   step "the password is rotated" "$as" host3 'weave password rotate'
   members=2 servers=host2
@@ -408,25 +387,30 @@ change_hosts() { # options of launch
 }
 
 story() { # shell or anna
-  local options
-  as=$1 servers="host2 host3" members=3 sick='' older='' port9000=open
+  local options install host
+  as=$1 servers="host2 host3" members=3 sick='' port9000=open
   if [ "$as" = shell ]; then
     # The kernel path then works also on a kernel without IPsec and WireGuard.
     engine=docker options="--ipalloc-range $range --trusted-subnets 10.99.0.0/24"
+    install=$install_previous
     story_files weavemesh 'ipam: {driver: weavemesh}' # Docker's own allocator would choose anew after a reboot
   else
     engine=podman options="--ipalloc-range $range --runtime=podman"
+    install=$install_new # starts.sh upgrades a user's daemon
     story_files weave
   fi
   rm -rf "$tmp/laptop" "$tmp"/*.interfaces
   start_hosts "$engine" 3
-  require "$engine: three hosts install the package" each "host1 host2 host3" prepare
+  require "$engine: three hosts install the package" each "host1 host2 host3" prepare "$install"
   require "$engine: host1 invites the others" invite "$options"
   step "a Compose project runs on all three" compose_up
   port9000=denied
   step "a policy is set" "$as" host2 'weave policy set /packages/shop/policy'
   given=shop_front
   step "a laptop opens the project by name" connect_laptop
+  if [ "$as" = shell ]; then
+    for host in host3 host1 host2; do check "$engine: $host is upgraded from $previous under traffic" upgrade $host; done
+  fi
   step "all hosts reboot" reboot_all
   step "they gain an overlapping route and firewalld, and reboot again" reboot_among_others
   given="shop_front weave"
@@ -437,7 +421,6 @@ story() { # shell or anna
     sick='' servers="host2 host3"
     step "it is launched again" shell host3 'weave launch --resume; docker rm -f lone'
   fi
-  [ "$as" = anna ] || earlier_releases "$options" # starts.sh upgrades a user's daemon
   sick=host3
   [ "$as" = shell ] || servers=host2 # a user's daemon carries its containers' frames
   step "host3's daemon stalls" stall
@@ -454,9 +437,9 @@ story() { # shell or anna
 }
 
 test_stories() {
-  local release name
+  local name
   scripts/tools.sh jq wg-quick wireguard-go
-  for release in 0.4.0 $previous; do require "the package of $release is built" release_package "$release"; done
+  require "the package of $previous is built" previous_package
   for name in ${STORIES:-shell anna starts}; do
     if [ "$name" = starts ]; then test_starts; else story "$name"; fi
   done

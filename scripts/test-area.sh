@@ -80,15 +80,9 @@ longUnits() {
   done
 }
 
-# releases builds the earlier releases of this area, because the tests' namespaces have no network to fetch modules from. The tests of a
-# release that cannot be built are skipped.
-releases() {
-  local release list=(f51679de fd5467e3)
-  [ "$area" != further ] || list=(netns-tests/testdata/release/*)
-  for release in "${list[@]}"; do
-    scripts/release.sh "${release##*/}" >/dev/null
-  done
-}
+# previousRelease builds that program, because the tests' namespaces have no network to fetch modules from. If it cannot be built, its
+# tests are skipped.
+previousRelease() { scripts/release.sh fd5467e3 >/dev/null; }
 
 # current runs netns-tests on current engines.
 current() {
@@ -120,19 +114,18 @@ hosts | long | crowd)
   [ "$area" != long ] || longUnits
   ;;
 releases)
-  releases
+  previousRelease
   events netns-tests "$NETNS_TESTS" "${flags[@]}"
   ;;
 readme | docker | podman)
   current
   ;;
 engines)
-  releases
+  previousRelease
   current
   ;;
 older | further)
   needsRoot "container engines"
-  [ "$area" = older ] || releases
   echo "Docker $(dockerd --version | cut -d' ' -f3) $(podman --version)" >&2
   events netns-tests "$NETNS_TESTS" "${flags[@]}" -test.parallel="$(($(nproc) * 2))"
   ;;
@@ -169,10 +162,6 @@ kube)
 packages | stories)
   needsRoot "hosts with systemd"
   JSON=yes scripts/test-packages.sh "${area/packages/ci}" || code=1
-  ;;
-history)
-  needsRoot "hosts with systemd"
-  JSON=yes REPEATS=yes STORIES=shell scripts/test-packages.sh stories || code=1
   ;;
 arm64)
   needsRoot "the hosts of the emulation"

@@ -12,7 +12,6 @@
 # A race, a crash or a refused Join in any log of a host fails the run.
 #
 # ROUNDS repeats the examples from a fresh launch. JSON=yes prints the events of 'go test -json'. current-root.sh gives the hosts' files.
-# REPEATS=yes adds further releases to the stories.
 # shellcheck disable=SC2016 # the hosts' shells expand what is in single quotes
 set -euo pipefail
 export GO=${GO:-go}
@@ -68,13 +67,6 @@ require() { # like check, but ends the run after a failure
   local before=$failed
   check "$@"
   [ $failed -eq $before ] || exit 1
-}
-repeats() { # description, that of the gate's check that it repeats: succeeds if repeats run, and else reports this one as left out
-  [ "${REPEATS:-no}" != yes ] || return 0
-  if [ "${JSON:-no}" = text ]; then # in the words of package skip
-    printf '%s\n' "=== RUN   ${1//[ \/]/_}" "repeats the gate's test: ${2//[ \/]/_}" "runs in another area: history" "--- SKIP: ${1//[ \/]/_} (0.00s)"
-  fi
-  return 1
 }
 not() { ! "$@"; }
 says() { # text, command…: succeeds if the command does, and its output contains text
@@ -304,7 +296,6 @@ test_units() {
 }
 
 test_tex() {
-  local earlier='apt-get install -y --allow-downgrades /packages/weave.deb'
   check "TeX: an upgrade of weave keeps both" after host1 "dpkg -i /packages/new/*_$arch.deb" both_installed
   check "TeX: an upgrade of TeX keeps both" after host1 'dpkg -i /packages/texlive-binaries.deb' both_installed
   check "TeX: a removal is aborted" abort_removal
@@ -320,8 +311,7 @@ test_tex() {
   check "TeX: rpm refuses to replace the files" says "conflicts with file from package texlive" shell host1 \
     "mkdir /tmp/rpm; rpm --root /tmp/rpm -i --nodeps /packages/texlive.rpm; ! rpm --root /tmp/rpm -i --nodeps --noscripts /packages/new/*.$(uname -m).rpm"
   check "TeX: its removal keeps weave" after host2 'apt-get remove -y texlive-binaries; ! test -e /usr/bin/weave.texlive' is_ours
-  check "TeX: a downgrade to a release without diversions ends them" after host2 "$earlier; weave | grep stand-in" undiverted
-  check "TeX: an upgrade from that release makes room" after host2 "$install_new; apt-get install -y /packages/texlive-binaries.deb" both_installed
+  check "TeX: its return keeps both" after host2 'apt-get install -y /packages/texlive-binaries.deb' both_installed
 }
 
 # A purge beside a running container leaves the helper that it announces, until the container and its networks are gone.
@@ -539,7 +529,6 @@ check "the manifest runs the image that was built" runs_image "$tmp/packages/new
 check "the version sorts above those of earlier releases" dpkg --compare-versions \
   "$(dpkg-deb -f "$tmp/packages/new/"*_"$arch".deb Version)" gt 0.1.0~99999999999999.fffffff
 stand_in texlive-binaries 9999 # other packages break earlier versions
-stand_in weave 0.1.0~20260101000000.0000000
 printf '{name: texlive, arch: %s, version: "1", contents: [{src: %s, dst: /usr/bin/weave}]}\n' "$arch" "$tmp/stand-in/texlive-binaries/usr/bin/weave" \
   >"$tmp/texlive.yaml"
 nfpm=$(command -v nfpm || scripts/gotool.sh "${NFPM:-$(sed -n 's/^NFPM := //p' Makefile)}")

@@ -18,7 +18,7 @@ const (
 	Hosts    Area = "hosts"    // hosts that are network namespaces
 	Long     Area = "long"     // the same, and unit tests, that are too slow for make test, or need a server or a browser
 	Crowd    Area = "crowd"    // tests that need the whole machine, for many daemons or to measure time
-	Releases Area = "releases" // with the programs of earlier releases
+	Releases Area = "releases" // with the stored state of all releases, or the previous one's program
 	Readme   Area = "readme"   // the README's examples on current engines
 	Docker   Area = "docker"   // on current Docker
 	Podman   Area = "podman"   // on current Podman
@@ -33,7 +33,7 @@ const (
 	Kernel  Area = "kernel"  // in a guest whose kernel has all that weave uses
 	Race    Area = "race"    // with the race detector in the daemons
 	User    Area = "user"    // started by an ordinary user
-	Further Area = "further" // like Older, and with the programs of all releases
+	Further Area = "further" // like Older, outside the gate
 )
 
 // The areas that CI runs, and those of `make test AREA=repeats`.
