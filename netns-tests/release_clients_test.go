@@ -127,7 +127,7 @@ func keptClients(t *testing.T, l *lab.Lab, release string) {
 		kinds = append(kinds, "client/")
 	}
 	if sinceFourth(release) {
-		kinds = append(kinds, "dns/peers", "network/", "secrets/doubts")
+		kinds = append(kinds, "dns/peers", "network/")
 	}
 	if sinceFifth(release) {
 		kinds = append(kinds, "mesh/contact/")

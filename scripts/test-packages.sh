@@ -118,7 +118,7 @@ build() { # builds into $tmp/packages
   else
     FAST=yes ARCHES=$arch OUT=$tmp/packages/new scripts/packages.sh
   fi
-  [[ $mode != all && $mode != ci ]] || FAST=yes ARCHES=$arch VERSION=0.0.9 REGISTRY=registry.example:5000/net OUT=$tmp/packages/old scripts/packages.sh
+  [[ $mode != all && $mode != ci ]] || FAST=yes ARCHES=$arch VERSION=0.6.9 REGISTRY=registry.example:5000/net OUT=$tmp/packages/old scripts/packages.sh
 }
 
 runs_image() { # directory of packages, the image that their manifest must run
@@ -525,7 +525,7 @@ mkdir "$tmp/packages"
 require "packages.sh builds the packages" build
 [ "$mode" != all ] || check "the same commit gives the same bytes in another directory" build_again
 check "the manifest runs the image that was built" runs_image "$tmp/packages/new" "localhost/weave:$version"
-[[ $mode != all && $mode != ci ]] || check "REGISTRY renames both" runs_image "$tmp/packages/old" registry.example:5000/net/weave:0.0.9
+[[ $mode != all && $mode != ci ]] || check "REGISTRY renames both" runs_image "$tmp/packages/old" registry.example:5000/net/weave:0.6.9
 check "the version sorts above those of earlier releases" dpkg --compare-versions \
   "$(dpkg-deb -f "$tmp/packages/new/"*_"$arch".deb Version)" gt 0.1.0~99999999999999.fffffff
 stand_in texlive-binaries 9999 # other packages break earlier versions
