@@ -313,16 +313,15 @@ reboot_among_others() {
 upgrade() { # host
   local requests
   says "weave $previous" "$as" "$1" 'weave version'
-  $as host1 "$engine exec shop-office-1 sh -ec 'until [ -e /upgraded ]; do
-    for to in $(replicas web shop_front | xargs); do timeout 3 wget -qO /dev/null \$to; done; touch /asking; sleep 0.25; done
-    rm /asking /upgraded'" &
+  $as host1 "$engine exec shop-office-1 sh -ec 'until [ -e /$1.upgraded ]; do
+    for to in $(replicas web shop_front | xargs); do timeout 3 wget -qO /dev/null \$to; done; : >/$1.asking; sleep 0.25; done'" &
   requests=$!
-  await "$as" host1 "$engine exec shop-office-1 test -e /asking"
+  await "$as" host1 "$engine exec shop-office-1 sh -c '[ -e /$1.asking ]'"
   shell "$1" "$install_new"
   await has_version "$as" "$1" 'weave version'
   says "Range: $range" "$as" "$1" 'weave status'
   holds
-  $as host1 "$engine exec shop-office-1 touch /upgraded"
+  $as host1 "$engine exec shop-office-1 sh -c ': >/$1.upgraded'"
   echo "want: an answer to each request during the upgrade"
   wait $requests
 }
