@@ -63,7 +63,7 @@ func TestDockerOwnNames(t *testing.T) {
 		prints(t, `^10\.9\.0\.9\n10\.9\.0\.9$`, m.Docker, "logs", "web")
 
 		docker(t, "exec web cp /etc/hosts /right")
-		good(t, m.Docker("exec", "web", "sh", "-c", "sed 's/^10/::ffff:10/' /right >/etc/hosts")) // as an earlier release leaves it
+		good(t, m.Docker("exec", "web", "sh", "-c", "sed 's/^10/::ffff:10/' /right >/etc/hosts")) // as Docker 28 writes it
 		good(t, m.Weave("restart"))
 		succeeds(t, m.Docker, "exec", "web", "cmp", "/right", "/etc/hosts")
 	})

@@ -166,7 +166,7 @@ func TestDockerReset(t *testing.T) {
 	}
 	bad(t, m.Docker("start", "db"), "weave does not run on this host")
 	good(t, m.Docker("rm", "-f", "db", "web"))
-	good(t, m.Run("rm", "/var/lib/weave/docker.json")) // as earlier releases leave the host
+	good(t, m.Run("rm", "/var/lib/weave/docker.json")) // without the note, a reset assumes the defaults
 	quiet(reset(""))
 
 	// A killed daemon has cleaned up nothing. This one also used non-default flags.
