@@ -145,9 +145,12 @@ user)
 kernel)
   needsRoot "guests"
   "$GO" test -c -vet=off -tags vm -o "$TEST_DIR/" ./netns-tests/vm/guest ./internal/tool/migrate || exit
-  (guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" -test.skip='^TestOffload$' && exit $code) &
-  guest netns-tests "$NETNS_TESTS" "${flags[@]}"
-  guest internal/tool/migrate "$TEST_DIR/migrate.test" "${flags[@]}"
+  (
+    guest netns-tests "$NETNS_TESTS" "${flags[@]}"
+    guest internal/tool/migrate "$TEST_DIR/migrate.test" "${flags[@]}"
+    exit $code
+  ) &
+  guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" -test.skip='^TestOffload$'
   if [[ TestOffload =~ $pattern ]]; then # on a kernel with modules, which the daemons may not load, as under their unit
     kernel=$(scripts/debian-kernel.sh stable) || exit
     events netns-tests/vm/guest "$TEST_DIR/vm" -kernel "$kernel" env WEAVE_BIN="$WEAVE_BIN" setpriv --bounding-set=-sys_module \
