@@ -61,7 +61,7 @@ var rules = map[string]rule{
 	"runtime/kubernetes/fakeapi":   {reason: "a fake API server is independent of its clients"},
 	"runtime":                      {pure: true, knows: []string{"context"}, may: []string{"internal/util/resolvconf"}, reason: coreReason + "; context stands in the signatures of Engine"},
 	"runtime/docker":               {may: []string{"runtime", "runtime/enginelist", "internal/util/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
-	"runtime/podman":               {may: []string{"runtime", "runtime/enginelist", "internal/util/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
+	"runtime/podman":               {may: []string{"internal/util/peercred", "runtime", "runtime/enginelist", "internal/util/textfile"}, tests: []string{"runtime/enginetest"}, reason: edgeReason},
 	"runtime/enginelist":           {may: []string{"runtime"}, reason: "what edges to engines have in common"},
 	"runtime/proxy":                {may: []string{"internal/util/resolvconf", "runtime", "internal/util/textfile"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason},
 	"runtime/plugin":               {may: []string{"internal/util/peercred", "runtime"}, tests: []string{"internal/testing/nstest", "netns-tests/lab"}, reason: edgeReason},
@@ -81,7 +81,7 @@ var rules = map[string]rule{
 	"runtime/netlink/netns":        {may: []string{"internal/util/thread", "runtime", "internal/util/ticker"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/nft":          {may: []string{"runtime/netlink/netns"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/queries":      {may: []string{"runtime/netlink/netns", "runtime/netlink/nft"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
-	"runtime/netlink/firewall":     {may: []string{"runtime", "stack/tally", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
+	"runtime/netlink/firewall":     {may: []string{"internal/util/thread", "runtime", "stack/tally", "internal/util/xtables", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/netlink/fastdp", "runtime/netlink/queries"}, tests: []string{"internal/testing/nstest"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/fastdp":       {may: []string{"runtime", "runtime/netlink/netns", "runtime/netlink/nft", "runtime/encryption", "runtime/encryption/xfrm", "runtime/encryption/wireguard"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/netlink/flowcache":    {may: []string{"runtime", "stack/tally", "runtime/netlink/netns"}, reason: edgeReason + "; it is a part of runtime/netlink"},
 	"runtime/encryption":           {pure: true, reason: coreReason},
@@ -112,6 +112,7 @@ var rules = map[string]rule{
 	"internal/util/resolvconf":    {pure: true, reason: "a file format is independent of its readers"},
 	"internal/util/thread":        {reason: "entering a namespace is independent of the work there"},
 	"internal/util/peercred":      {reason: "a socket's credentials are independent of its protocol"},
+	"internal/util/proc":          {reason: "every package but a core may import it"},
 	"internal/util/failure":       {reason: "every package with a logger may import it"},
 	"internal/util/spelling":      {pure: true, reason: "every package may import it"},
 	"internal/platform/swarm":     {may: []string{"internal/util/thread", "runtime/plugin"}, reason: "the managed plugin passes on what it is asked; daemon and engine are given to it"},
@@ -630,7 +631,7 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 
 func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool) {
 	t.Helper()
-	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/util/spelling" && ours != "internal/util/inetsum" && (ours != "internal/util/wait" && ours != "internal/util/failure" || r.pure) && !allowed(r.may, ours) {
+	if ours, ok := strings.CutPrefix(name, module); ok && ours != "internal/util/spelling" && ours != "internal/util/inetsum" && (ours != "internal/util/wait" && ours != "internal/util/failure" && ours != "internal/util/proc" || r.pure) && !allowed(r.may, ours) {
 		if !test || ours != pkg && ours != "internal/testing/skip" && ours != "internal/testing/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}

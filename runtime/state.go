@@ -45,8 +45,6 @@ type Attachment struct {
 	Sites          []Site         `json:"-"`          // gets routes to these, see SitesFor
 	PortMTU        int            `json:"-"`          // a larger MTU for the port, because a bridge follows its smallest port
 	NoHairpin      bool           `json:",omitempty"` // the bridge sends no frame back out of its ingress port
-
-	Redirected []netip.Addr `json:"Resolvers,omitempty"` // name servers whose queries an earlier release has redirected
 }
 
 // Name returns the interface's name in the namespace.

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.." || exit
 quick="hosts units"
 # Three areas run at once, the longest first. They wait as much as they compute. Guests and a crowd need the machine to themselves.
 slow="kube docker long stories podman race engines packages older releases readme user" alone=(crowd kernel)
-repeats="arm64 history science further race-rest"
+repeats="arm64 science further race-rest"
 list=no
 [ "${1:-}" != --list ] || { list=yes && shift; }
 case $* in

@@ -60,7 +60,6 @@ type ListedHost struct {
 	Containers     int     // of a host that is not up: those that it had, if they are known
 	Version        string
 
-	Earlier  bool `json:",omitempty"` // its release keeps the targets that led to a removed host
 	Replaced bool `json:",omitempty"` // it is down, and this host has its nickname and its address
 
 	Ephemeral bool `json:",omitempty"` // it is forgotten when it has been absent for its timeout

@@ -385,7 +385,7 @@ func (p *parser) protocols(r *Rule, text string) bool {
 			n = protoICMP
 		}
 		switch {
-		case name == "vrrp": // a name for it would make the policy unreadable to 0.5.0
+		case name == "vrrp": // the language has only its number
 			p.fault("unknown protocol %q; write its number, as in 'allow GROUP -> 224.0.0.18,ff02::12 112'", name)
 			return false
 		case !known:

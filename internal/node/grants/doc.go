@@ -14,8 +14,7 @@
 // other hosts in the policy's endpoint.
 //
 // Reservations do not travel that way, because an endpoint ends with its interface and soon after its host. Two hosts exchange their lists by a
-// call after each change and when they meet, unless both are empty. Each saves the other's until that host is removed. Hosts of 0.5.0
-// cannot do that, so this host acquires the reserved addresses that they own.
+// call after each change and when they meet, unless both are empty. Each saves the other's until that host is removed.
 //
 // A Keeper is safe for concurrent use.
 package grants

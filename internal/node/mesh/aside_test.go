@@ -41,7 +41,7 @@ func TestLaunchAfterOpenRun(t *testing.T) {
 		"policy/document", "policy/origin/a", "client/a", "network/a", "ipam/meta", "ipam/entry/a", "ipam/tomb/a", "mesh/pin/a", "mesh/ruling/a",
 		"mesh/targets", keyInvitations,
 	}
-	host := []string{"mesh/version", "ipam/holding/a", "attachment/a", "container/a", "name/a", "expose"}
+	host := []string{"mesh/version", "ipam/holding/a", "port/a", "container/a", "name/a", "membership/"}
 	stranger := []store.Save{saveSecrets(next), {Key: keyLearnt, Value: []byte(learntByAll)}}
 	member := append(slices.Clone(stranger), store.Save{Key: keyMovedOn, Value: []byte{1}})
 	type launch = config.Config

@@ -24,31 +24,28 @@ type machine struct {
 	MACs    []string  // of interfaces with addresses that other hosts may reach
 }
 
-// settle records which machine the state file is on, and returns since when. brought is set on the first run on this machine. A state that
-// has moved always gets a later time than it had before, whatever the clocks say, so that the original of two copies can be identified
-// (peer.Tenure).
-func settle(st *store.Store, now machine) (since time.Time, brought bool, _ error) {
+// settle records which machine the state file is on, and returns since when. A state that has moved always gets a later time than it had
+// before, whatever the clocks say, so that the original of two copies can be identified (peer.Tenure).
+func settle(st *store.Store, now machine) (since time.Time, _ error) {
 	raw, _ := st.Get(keyMachine)
 	var before machine
 	known := json.Unmarshal(raw, &before) == nil && !before.Settled.IsZero()
 	switch {
-	case !known:
-		brought = true
+	case !known: // the first start
 	case !before.same(now):
-		brought = true
 		if least := before.Settled.Add(time.Second); now.Settled.Before(least) {
 			now.Settled = least
 		}
 	case len(now.MACs) == 0 || slices.Equal(before.MACs, now.MACs):
-		return before.Settled, false, nil
+		return before.Settled, nil
 	default:
 		now.Settled = before.Settled
 	}
 	value, err := json.Marshal(now)
 	if err != nil {
-		return since, brought, err
+		return since, err
 	}
-	return now.Settled, brought, st.Put(keyMachine, value)
+	return now.Settled, st.Put(keyMachine, value)
 }
 
 // same reports whether two descriptions are of the same machine. One common MAC address is enough. So is an empty list, because interfaces

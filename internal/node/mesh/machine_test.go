@@ -18,23 +18,22 @@ func TestSettle(t *testing.T) {
 	begun := time.Unix(5000, 0).UTC()
 	later := begun.Add(time.Hour)
 	for _, c := range []struct {
-		what    string
-		here    machine
-		now     time.Time
-		since   time.Time
-		brought bool
+		what  string
+		here  machine
+		now   time.Time
+		since time.Time
 	}{
-		{"first start", machine{System: "one", MACs: []string{"a", "b"}}, begun, begun, true},
-		{"again", machine{System: "one", MACs: []string{"a", "b"}}, later, begun, false},
-		{"before the network is up", machine{System: "one"}, later, begun, false},
-		{"an interface for another", machine{System: "one", MACs: []string{"b", "c"}}, later, begun, false},
-		{"and that one for the other", machine{System: "one", MACs: []string{"c"}}, later, begun, false},
-		{"copied", machine{System: "one", MACs: []string{"x"}}, later, later, true},
-		{"copied to where the clock is late", machine{System: "two", MACs: []string{"x"}}, begun, later.Add(time.Second), true},
+		{"first start", machine{System: "one", MACs: []string{"a", "b"}}, begun, begun},
+		{"again", machine{System: "one", MACs: []string{"a", "b"}}, later, begun},
+		{"before the network is up", machine{System: "one"}, later, begun},
+		{"an interface for another", machine{System: "one", MACs: []string{"b", "c"}}, later, begun},
+		{"and that one for the other", machine{System: "one", MACs: []string{"c"}}, later, begun},
+		{"copied", machine{System: "one", MACs: []string{"x"}}, later, later},
+		{"copied to where the clock is late", machine{System: "two", MACs: []string{"x"}}, begun, later.Add(time.Second)},
 	} {
 		c.here.Settled = c.now
-		if since, brought, err := settle(st, c.here); err != nil || !since.Equal(c.since) || brought != c.brought {
-			t.Errorf("%s: since %s, brought %v, %v; want %s, %v", c.what, since.UTC(), brought, err, c.since, c.brought)
+		if since, err := settle(st, c.here); err != nil || !since.Equal(c.since) {
+			t.Errorf("%s: since %s, %v; want %s", c.what, since.UTC(), err, c.since)
 		}
 	}
 }

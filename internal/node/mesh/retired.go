@@ -126,7 +126,7 @@ func (s *Secrets) receivedRetired(_ peer.Name, data []byte) {
 func (s *Secrets) retireAll(ctx context.Context, list []peer.Secret) error {
 	had := *s.retired.Load()
 	all := addRetired(had, list, func(one peer.Secret) bool {
-		return slices.Contains(s.list, one) || len(accepting(s.mesh.View.Load(), []peer.Secret{one}, 0)) > 0
+		return slices.Contains(s.list, one) || len(accepting(s.mesh.View.Load(), []peer.Secret{one})) > 0
 	})
 	next := except(s.list, all)
 	if len(next) == 0 {
@@ -199,7 +199,7 @@ func (s *Secrets) unwanted() []peer.Secret {
 }
 
 // accepting returns the sorted nicknames of the other hosts that accept one of the passwords. v may be nil.
-func accepting(v *peer.View, list []peer.Secret, _ peer.Capability) (names []string) {
+func accepting(v *peer.View, list []peer.Secret) (names []string) {
 	if v == nil {
 		return nil
 	}
@@ -214,7 +214,7 @@ func accepting(v *peer.View, list []peer.Secret, _ peer.Capability) (names []str
 }
 
 // Lax returns the nicknames of the other hosts that accept an unwanted password.
-func (s *Secrets) Lax() []string { return accepting(s.mesh.View.Load(), s.unwanted(), 0) }
+func (s *Secrets) Lax() []string { return accepting(s.mesh.View.Load(), s.unwanted()) }
 
 // retiredWarnings names the hosts that accept an unwanted password.
 func (s *Secrets) retiredWarnings() (all []string) {
@@ -225,7 +225,7 @@ func (s *Secrets) retiredWarnings() (all []string) {
 	case overlap(own, withdrawn):
 		all = append(all, "this host accepts a password again that was retired here: take it out of the options of launch, and 'weave password retire' it")
 	}
-	names := accepting(v, slices.Concat(withdrawn, retired), 0)
+	names := accepting(v, slices.Concat(withdrawn, retired))
 	if len(names) > 0 {
 		all = append(all, "a retired password still admits hosts at "+api.Listed(names)+": 'weave password list' shows it, and 'weave password retire' there ends that")
 	}

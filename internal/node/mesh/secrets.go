@@ -269,7 +269,7 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 	}
 	s.guests = nil // or they would be sent the new password
 	dropped := except(s.list, next)
-	if others := accepting(s.mesh.View.Load(), dropped, 0); len(others) > 0 {
+	if others := accepting(s.mesh.View.Load(), dropped); len(others) > 0 {
 		warnings = append(warnings, "the password still admits hosts at "+api.Listed(others)+": retire it there too")
 	}
 	withdrawn := append(except(storedSecrets(s.mesh.Store, keyWithdrawn), dropped), dropped...)

@@ -62,7 +62,7 @@ func Recall(st *store.Store, cfg config.Config) (m Memory, err error) {
 	if m.Name, err = name(st, cfg.Name, m.Identity); err != nil {
 		return m, err
 	}
-	if m.Settled, _, err = settle(st, thisMachine()); err != nil {
+	if m.Settled, err = settle(st, thisMachine()); err != nil {
 		return m, err
 	}
 	_, m.Crashed = st.Get(keyRunning)

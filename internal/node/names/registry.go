@@ -1,7 +1,6 @@
 package names
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/store"
-	"weave.example/weave/peer"
 )
 
 // namePrefix is the key prefix of local names in the state file, whose values are dns.Records. Names outlive a restart of the daemon, as
@@ -327,17 +325,6 @@ func (l *Loop) At(ownerID string, a netip.Addr) []string {
 		}
 	}
 	return out
-}
-
-// HealthAt returns the dns.Record.Health of a peer's address, and whether that has a name.
-func (l *Loop) HealthAt(origin peer.Name, a netip.Addr) (health string, has bool) {
-	for e := range l.index.At(a) {
-		if e.Origin == origin {
-			health = cmp.Or(health, e.Health)
-			has = true
-		}
-	}
-	return health, has
 }
 
 // NameServer returns the domain, and the name server's address for containers.

@@ -22,11 +22,11 @@ import (
 // outlet is a container's interface for outside traffic. All of the container's networks share it.
 type outlet struct {
 	Address   netip.Addr
-	Subnet    netip.Prefix `json:",omitzero"` // zero in the records of earlier releases, which had the usual one
+	Subnet    netip.Prefix `json:",omitzero"` // zero for the usual one
 	IPv6      bool         `json:",omitempty"`
 	Namespace string
 	Networks  []string // empty if the plugin was interrupted while creating the outlet
-	Members   []member `json:",omitempty"` // in the order of their setup; earlier releases recorded none
+	Members   []member `json:",omitempty"` // in the order of their setup
 
 	Detours []netlink.Detour `json:",omitempty"` // without root, if the container publishes ports
 }
