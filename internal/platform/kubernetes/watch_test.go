@@ -36,15 +36,16 @@ func (d *daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	_ = r.ParseForm()
+	w.Header().Set("Content-Type", "application/json")
 	switch {
 	case r.Method == http.MethodGet && r.URL.Path == "/report":
-		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(d.report)
 		return
 	case r.Method == http.MethodDelete: // a peer is gone for good
 		d.report.IPAM.Entries = slices.DeleteFunc(d.report.IPAM.Entries, func(e api.IPAMEntry) bool { return strings.HasSuffix(r.URL.Path, e.Peer) })
 	}
 	d.sent = append(d.sent, r.Method+" "+r.URL.Path+" "+strings.Join(slices.Concat(r.Form["peer"], r.Form["password"], r.Form["only"]), " "))
+	_ = json.NewEncoder(w).Encode(nil)
 }
 
 // heard waits until the daemon has received a request.
