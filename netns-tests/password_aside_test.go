@@ -194,7 +194,9 @@ func TestCommentsInPasswordFiles(t *testing.T) {
 	want := run(t, h[0], "password", "list", "--json")
 	run(t, h[1], "stop")
 	refused(t, h[1], 1, "only lines that begin with #", "launch", "--password-file", onlyComment)
-	runAsService(t, h[1], "--password-file", onlyComment)
+	if status := runAsService(t, h[1], "--password-file", onlyComment); !strings.Contains(status, "uses its stored passwords") {
+		t.Errorf("status does not report the refused file:\n%s", status)
+	}
 	launch(t, h[1], "--resume")
 	waitConnected(t, h[1], 1)
 	if got := run(t, h[1], "password", "list", "--json"); got != want {

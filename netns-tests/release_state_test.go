@@ -44,8 +44,8 @@ func keptFurniture(t *testing.T, h *lab.Host) {
 	})
 }
 
-// runAsService starts a daemon with a password as systemd does, and stops it again.
-func runAsService(t *testing.T, h *lab.Host, flags ...string) {
+// runAsService starts a daemon with a password as systemd does, and stops it again. It returns the daemon's status.
+func runAsService(t *testing.T, h *lab.Host, flags ...string) string {
 	t.Helper()
 	socket := filepath.Join(h.RunDir, "notify")
 	manager, err := net.ListenPacket("unixgram", socket)
@@ -56,8 +56,10 @@ func runAsService(t *testing.T, h *lab.Host, flags ...string) {
 		ended <- h.WeaveEnv([]string{"NOTIFY_SOCKET=" + socket}, append([]string{"launch", "--foreground"}, flags...)...)
 	}()
 	prints(t, "Encryption: enabled", h.Weave, "status")
+	status := run(t, h, "status")
 	run(t, h, "stop")
 	good(t, <-ended)
+	return status
 }
 
 // recordOpenRun records the state of a host that has run as a service with its password, and then without one.

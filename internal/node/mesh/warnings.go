@@ -43,6 +43,9 @@ func (s *Secrets) startWarnings() (all []string) {
 
 // Warnings returns the warnings about this host's passwords for `weave status`. They reveal nothing of a password.
 func (s *Secrets) Warnings() (all []string) {
+	if s.host.Cfg.PasswordFault != "" {
+		all = append(all, s.note)
+	}
 	if len(*s.aside.Load()) > 0 {
 		all = append(all, s.asideWarning("--file FILE"))
 	}

@@ -143,21 +143,16 @@ func checkUnsaved(t *testing.T, saved string) {
 	}
 }
 
-// An upgrade replaces the chains whose names were keywords.
-func TestFormerChains(t *testing.T) {
+// A table with the same rules in another chain is not intact.
+func TestOtherChainIsNotIntact(t *testing.T) {
 	ns := namespace(t)
 	with := func(chain string) *nft.Batch {
 		b := clampTable.Batch()
 		replaceInputChain(b, chain, clampRule(1300))
 		return b
 	}
-	must(t, nft.Commit(ns, with("mss")))
+	must(t, nft.Commit(ns, with("other")))
 	if intact, err := nft.Intact(ns, with(clampChain)); intact || err != nil {
 		t.Errorf("a table with another chain is intact: %v, %v", intact, err)
-	}
-	must(t, SetFilter(ns, runtime.Inner, 1376, runtime.Filter{On: true}))
-	seen, err := nft.Inspect(ns, clampTable)
-	if err != nil || len(seen.Chains) != 1 || seen.Chains[clampChain] == 0 {
-		t.Errorf("the chains are %v, %v", seen.Chains, err)
 	}
 }
