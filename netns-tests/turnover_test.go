@@ -42,6 +42,9 @@ func TestTurnoverOfHosts(t *testing.T) {
 	needs(t, "curl")
 	l := newLab(t, lab.Config{Hosts: 6})
 	n := &turnover{t: t, servers: l.Hosts[:2], machines: l.Hosts[2:], holders: map[netip.Addr]*lab.Container{}}
+	for _, h := range n.servers {
+		h.Env = append(h.Env, "GOGC=") // the measure of the heap depends on it
+	}
 	launch(t, n.servers[0])
 	launch(t, n.servers[1], n.servers[0].IP)
 	waitMesh(t, n.servers...)
