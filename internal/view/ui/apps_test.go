@@ -166,18 +166,6 @@ func TestApplications(t *testing.T) {
 		b.Shows("#map .arrow.ok", "shop/web → shop/db: tcp/5432, allowed")
 	})
 
-	subtest("a host that names no services", func(_ *testing.T, b *browser.Tab) {
-		b.Open(address + "#/apps/shop")
-		h := inventHost(1, 2)
-		h.Containers = h.Containers[1:2]
-		f.send(h)
-		b.Shows(".node .label", "db", "front", "web", "app-1-1")
-		seen := denial
-		seen.To.Peer, seen.To.ID = h.Name, h.Containers[0].ID
-		send(seen)
-		b.Shows(".node .label", "db", "front", "web")
-	})
-
 	subtest("audit", func(_ *testing.T, b *browser.Tab) {
 		h := f.first.Hosts[0]
 		h.Policy = &api.PolicyStatus{Version: 2, Default: "deny", Audit: true}

@@ -28,6 +28,7 @@ func TestThreeHundredHosts(t *testing.T) {
 	f.first.Hosts[250].Problems = []string{"the disk is full"}
 	slow := &f.first.Hosts[0].Links[198]
 	slow.Path, slow.Via, slow.Problem, slow.Reason = "relayed", peerName(5)+"(node-5)", "takes a detour", "UDP does not arrive"
+	slow.Relay = "node-5"
 	b, address := f.show(t)
 
 	b.Shows(".tile strong", "300", "3,000", "44,850", "44.9 Gbit/s")
