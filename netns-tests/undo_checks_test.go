@@ -191,7 +191,7 @@ func (a *attempt) checkEarlier(t *testing.T) {
 // checkReleased checks that the other host can have the subject's addresses and service.
 func (a *attempt) checkReleased(t *testing.T) {
 	t.Helper()
-	eventually(t, settle, func() error { // a release that was made on a full disk travels with the next digest
+	eventually(t, time.Minute, func() error { // a release that was made on a full disk travels with the next digest, within 45 s
 		leave, err := a.onPeer(t, a.name, nil, a.addresses...)
 		if err != nil {
 			return fmt.Errorf("after the failure, the other host cannot take its place: %w", err)

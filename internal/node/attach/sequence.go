@@ -99,7 +99,8 @@ type Pending struct {
 	names   Registry
 	grants  Grants
 	unclaim func(context.Context)
-	undo    []Undo
+	free    Undo     // of the addresses; nil if none were taken
+	undo    []Undo   // of the interface
 	ends    []func() // of Obtain, Occupy and Admit; by then the Roster knows the same, or the interface has gone
 }
 
@@ -147,7 +148,7 @@ func (p *Pending) take(ctx context.Context, from *allocator.Loop) error {
 		return nil
 	}
 	source := cmp.Or[Source](p.Source, noSource{})
-	p.undo = append(p.undo, source.Free)
+	p.free = source.Free
 	given := p.Addresses
 	take := func(ctx context.Context) error {
 		addresses, err := source.Take(ctx)
@@ -215,20 +216,28 @@ func (p *Pending) keep() {
 	}
 }
 
-// Abort undoes all steps in reverse, even if ctx has ended, and returns the cause. It stops at a step that it cannot undo: an interface that
-// stays must keep its addresses.
+// Abort undoes all steps in reverse, even if ctx has ended, and returns the cause. An interface that it cannot remove keeps its addresses and
+// its claim. Otherwise the claim ends, also if a full disk keeps the addresses from being freed.
 func (p *Pending) Abort(ctx context.Context, cause error) error {
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
 	defer p.done()
+	failed := func(err error) error {
+		p.keep()
+		return fmt.Errorf("%w; undo the attempt: %v", cause, err)
+	}
 	for _, undo := range slices.Backward(p.undo) {
 		if err := undo(ctx); err != nil {
-			p.keep()
-			return fmt.Errorf("%w; undo the attempt: %v", cause, err)
+			return failed(err)
 		}
 	}
 	if !p.Late {
-		p.unclaim(ctx)
+		defer p.unclaim(ctx)
+	}
+	if p.free != nil {
+		if err := p.free(ctx); err != nil {
+			return failed(err)
+		}
 	}
 	return cause
 }
