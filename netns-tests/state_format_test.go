@@ -23,7 +23,8 @@ func TestStateDamagedUnderDaemon(t *testing.T) {
 	good(t, h.Policy("default deny\n"))
 	isWhole := func(after string) {
 		t.Helper()
-		if now, ps := name(t, h), run(t, h, "ps", c.Name); now != me || !strings.Contains(ps, address+"/") {
+		ps := run(t, h, "ps", c.Name)
+		if now := name(t, h); now != me || !strings.Contains(ps, address+"/") {
 			t.Fatalf("after %s the host is %s with %q, want %s with %s", after, now, ps, me, address)
 		}
 		outputHas(t, h, "policy show", "default deny", true)
@@ -130,7 +131,8 @@ func TestGoingBack(t *testing.T) {
 	t.Parallel()
 	previous := releaseBinary(t, previousRelease)
 	hosts := newLab(t, lab.Config{Hosts: 2}).Hosts
-	h, peer := hosts[0], hosts[1]
+	h := hosts[0]
+	peer := hosts[1]
 	h.Bin = previous
 	peer.Bin = previous
 	launch(t, peer, "--password=secret")
@@ -148,7 +150,8 @@ func TestGoingBack(t *testing.T) {
 		t.Helper()
 		good(t, h.Weave("launch", "--resume"))
 		waitMesh(t, hosts...)
-		if now, ps := name(t, h), run(t, h, "ps", early.Name); now != me || !strings.Contains(ps, ofEarly+"/") {
+		ps := run(t, h, "ps", early.Name)
+		if now := name(t, h); now != me || !strings.Contains(ps, ofEarly+"/") {
 			t.Fatalf("the host is %s with %q, want %s with %s", now, ps, me, ofEarly)
 		}
 		for _, address := range addresses {

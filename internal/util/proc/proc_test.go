@@ -40,7 +40,8 @@ func TestFiles(t *testing.T) {
 		t.Fatalf("got %v, %v; want one process", all, err)
 	}
 	d := all[0]
-	if got, want := d.Stat(), (Stat{State: "T", Parent: 5, Flags: 4194368, StartCode: 4096}); got != want {
+	want := Stat{State: "T", Parent: 5, Flags: 4194368, StartCode: 4096}
+	if got := d.Stat(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	if d.Name() != "a) R 9 (b" || !slices.Equal(d.Args(), []string{"sh", "", "a b"}) || !slices.Equal(d.Environ(), []string{"A=1", "B="}) {
