@@ -27,7 +27,7 @@ type outdatedCaller struct {
 	until time.Time
 }
 
-// refuseOutdated returns the verdict on an outdated host's Hello. If that host has dialled, no attempt of ours would show the refusal, so it
+// refuseOutdated returns the verdict on an outdated host's Hello. If that host has dialled, no outbound attempt shows the refusal, so the host
 // gets a row of its own.
 func (m *Mesh) refuseOutdated(c *conn, p *PeerView) verdict {
 	_, listed := m.topo.outdated[p.Name]

@@ -197,7 +197,7 @@ func writeValues(path string, values map[string][]byte, version string) error {
 // writeWhole creates or replaces a private file, atomically and durably. The temporary name is fixed, so that the next call or Remove
 // deletes the secrets that a crash has left there.
 func writeWhole(path string, content []byte) error {
-	_ = os.Remove(path + unfinished) // there usually is none
+	_ = os.Remove(path + unfinished) // only a crash leaves this file
 	f, err := os.OpenFile(path+unfinished, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

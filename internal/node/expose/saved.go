@@ -69,7 +69,7 @@ func Recall(st *store.Store, stack hostnet.Stack, rs *records.Records, log *slog
 // textUnreadable is the failure of a damaged record. The user's next expose or hide ends it.
 const textUnreadable = "cannot read where this host was exposed; run 'weave expose' again, or 'weave hide'"
 
-// load reads a record, and returns false if there is none. It deletes an unreadable record and reports that.
+// load reads a record, and reports whether it exists. It deletes an unreadable record, and reports the loss.
 func load[T any](st *store.Store, key string, log *slog.Logger) (v T, ok bool) {
 	text, ok := st.Get(key)
 	if !ok {
