@@ -223,6 +223,23 @@ func TestFilesOfTheWrongKind(t *testing.T) {
 	run(t, running, "status")
 }
 
+// A restart looks at the proxy's TLS files before it stops the daemon.
+func TestRestartChecksTLSFiles(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	l := newLab(t, lab.Config{Hosts: 1})
+	h := l.Hosts[0]
+	file := passwordFile(t, h, "weave.conf", "nickname = one\n")
+	launch(t, h, "--config", file)
+	was, err := h.DaemonPID()
+	must(t, err)
+	must(t, os.WriteFile(file, fmt.Appendf(nil, "H = tcp://127.0.0.1:12375\ntls = true\ntlscert = %s\ntlskey = %[1]s\n", l.Dir), 0o600))
+	refused(t, h, 1, l.Dir+" is a directory", "restart")
+	if now, err := h.DaemonPID(); err != nil || now != was {
+		t.Errorf("the daemon is process %d (%v), was %d", now, err, was)
+	}
+}
+
 // expel names the clients that the host added, with commands that remove them.
 func TestExpelNamesClients(t *testing.T) {
 	area.In(t, area.Hosts)

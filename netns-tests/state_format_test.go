@@ -159,6 +159,10 @@ func TestGoingBack(t *testing.T) {
 		}
 	}
 	const now = "" // see lab.Host.Bin
+	backup := filepath.Join(t.TempDir(), "backup")
+	run(t, h, "backup", backup)
+	h.Bin = now
+	refused(t, h, 1, "run 'weave stop' first", "restore", backup) // the running daemon could not read the converted state
 	install(now)
 	resume(ofEarly)
 	late, ofLate := attached(t, h)

@@ -17,6 +17,9 @@ const (
 	magicOffset = 16
 )
 
+// maxBackup limits the bytes of a backup, which is read into memory. Other programs have far larger bbolt files.
+const maxBackup = 1 << 30
+
 var errNoBackup = errors.New("it is not a backup of weave, or its beginning is damaged")
 
 // Backup returns a whole state file with the values in memory. It works whatever the state of the disk.
@@ -52,8 +55,11 @@ func ReadBackup(backup io.Reader) (map[string][]byte, error) {
 	case err != nil || binary.NativeEndian.Uint32(head[magicOffset:]) != boltMagic:
 		return nil, errNoBackup
 	}
-	values, err := decode(r, true)
+	limited := &io.LimitedReader{R: r, N: maxBackup + 1}
+	values, err := decode(limited, true)
 	switch {
+	case limited.N == 0:
+		return nil, errors.New("it has more than 1 GiB, so it is not a backup of weave")
 	case badHeader(err):
 		return nil, errNoBackup
 	case err == nil && len(values) == 0:

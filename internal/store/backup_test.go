@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -149,5 +150,18 @@ func TestWriterIsNamed(t *testing.T) {
 	_, err := OpenAs(path, "1.2.3")
 	if err == nil || !strings.Contains(err.Error(), "written by weave 1.2.4 (schema 7, this one knows 2): use that version") {
 		t.Error(err)
+	}
+}
+
+func TestEndlessBackupIsRefused(t *testing.T) {
+	zeros, err := os.Open("/dev/zero")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer zeros.Close()
+	s := fill(t, filepath.Join(t.TempDir(), "a"), map[string]string{"x": "1"})
+	_, err = ReadBackup(io.MultiReader(bytes.NewReader(backupOf(t, s)), zeros))
+	if err == nil || !strings.Contains(err.Error(), "more than 1 GiB") {
+		t.Errorf("got %v, want a refusal of the size", err)
 	}
 }
