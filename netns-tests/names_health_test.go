@@ -153,11 +153,15 @@ func (h engineHost) showsHealth(t *testing.T, name, addr, health string) {
 	prints(t, `(?m)^api +`+addr+` +\S+ \S+$`, h.weave, "status", "dns")
 }
 
-// A container that lacks its IPv6 address has no name for it.
+// A container that lacks its IPv6 address has no name for it. Under root, a later hook delays the sysctl as a busy host does.
 func TestPodmanWithoutIPv6(t *testing.T) {
 	area.In(t, area.Podman)
 	t.Parallel()
 	eachPodman(t, func(t *testing.T, h engineHost) {
+		if !h.user {
+			writeOn(t, h.Machine, "/etc/containers/oci/hooks.d/zz-slow.json",
+				`{"version":"1.0.0","hook":{"path":"/bin/sleep","args":["sleep","2"]},"when":{"always":true},"stages":["createRuntime"]}`)
+		}
 		for name, flag := range map[string]string{"both": "-l=weave.mtu=1300", "small": "-l=weave.mtu=1200", "off": "--sysctl=net.ipv6.conf.all.disable_ipv6=1"} {
 			good(t, h.client("run", "-d", "--name", name, "-l", "weave=true", flag, lab.ImageName))
 		}

@@ -24,6 +24,8 @@ const (
 	// startTimeout is how long a container stays names.New if its engine cannot be asked. An engine runs hooks and plugins before the
 	// start, and reveals a health check only after it.
 	startTimeout = time.Second
+	// slowestStart is how long such a start may take on a busy host.
+	slowestStart = 32 * time.Second
 	// killTimeout is how long an engine may take to kill a container whose stop timeout has passed.
 	killTimeout = 2 * time.Second
 )
@@ -243,7 +245,7 @@ func (m *Monitor) Hooked(c runtime.Container) {
 
 // Begin sets the health with which a container's first names are registered. The caller must call registered afterwards. That reads
 // the health again, because c may be older than an event that came before the container had a record. If the engine is still starting
-// the container, started is called once that is over.
+// the container, started is called once that is over. If the engine cannot tell, started is called again at growing intervals.
 func (m *Monitor) Begin(c runtime.Container, started func(ctx context.Context, id string)) (registered func()) {
 	e := m.Engines.Of(c.Engine)
 	m.setCondition(c.ID, func(k *condition) {
@@ -260,6 +262,12 @@ func (m *Monitor) Begin(c runtime.Container, started func(ctx context.Context, i
 			}
 			m.change(ctx, c.ID, func(k *condition) { k.fresh = false })
 			started(ctx, c.ID)
+			if inspected || !runtime.IsEngineID(c.ID) {
+				return
+			}
+			for pause := startTimeout; pause <= slowestStart/2 && wait.Sleep(ctx, pause) && m.attached(c.ID); pause *= 2 {
+				started(ctx, c.ID)
+			}
 		})
 	}
 }
