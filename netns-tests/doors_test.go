@@ -1,12 +1,14 @@
 package netnstests
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -217,6 +219,33 @@ func daemonDoors(t *testing.T, m *lab.Machine, neighbour *lab.NS, running *bool)
 	}
 }
 
+// crossing keeps sending datagrams from a neighbour to the office. The function that it returns stops that, and counts those that arrived.
+func crossing(t *testing.T, neighbour, office *lab.NS) func() int64 {
+	t.Helper()
+	var arrived atomic.Int64
+	var all sync.WaitGroup
+	ctx, cancel := context.WithCancel(t.Context())
+	for _, addr := range atOffice {
+		at := net.JoinHostPort(addr.String(), "5999")
+		in, err := office.Listen(at)
+		must(t, err)
+		all.Go(func() {
+			defer in.Close()
+			for ctx.Err() == nil {
+				_ = neighbour.Send("", at, "knock") // the host may answer that it has no route
+				if _, err := in.Expect("knock", 10*time.Millisecond); err == nil {
+					arrived.Add(1)
+				}
+			}
+		})
+	}
+	return func() int64 {
+		cancel()
+		all.Wait()
+		return arrived.Load()
+	}
+}
+
 // Root's Podman makes no host a router for the sake of weave's networks. A bridge of its own is the control.
 func TestPodmanMakesNoRouter(t *testing.T) {
 	area.In(t, area.Podman)
@@ -238,11 +267,15 @@ func TestPodmanMakesNoRouter(t *testing.T) {
 			doorway{fmt.Sprint("container to the office by IPv", v), byCommand(inWeb, "nc -w 1 "+atOffice[v].String()+" 80"), always},
 		)
 	}
-	good(t, s.sh("weave launch --runtime=podman && podman network create -d weave --ipv6 six && podman run -d --name web --network six -p 8080:80 nginx"))
-	eventually(t, soon, byCommand(s.Run, "nft list chain inet weave transit"))
+	good(t, s.sh("weave launch --runtime=podman && podman network create -d weave --ipv6 six"))
+	routed := crossing(t, neighbour, office)
+	good(t, s.sh("podman run -d --name web --network six -p 8080:80 nginx"))
 	tryDoors(t, "the first container", doors)
 	good(t, s.sh("podman run --rm --network six busybox true"))
 	tryDoors(t, "a further container", doors)
+	if n := routed(); n > 0 {
+		t.Errorf("%d datagrams have reached the office while containers started", n)
+	}
 	good(t, s.sh("podman network create --ipv6 own && podman run -d --network own nginx"))
 	router = true
 	tryDoors(t, "a container on Podman's bridge", doors)

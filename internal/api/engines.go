@@ -85,6 +85,7 @@ type NetworkRequest struct {
 	New     bool   // the engine has no network of this name, so one that it created earlier is obsolete
 	Subnets []NetworkSubnet
 	IPv6    bool // add an IPv6 subnet
+	Outlet  bool `json:",omitempty"` // a container of root starts in the network, and its way out needs the host to forward
 
 	Internal        bool
 	Options, Labels map[string]string

@@ -69,6 +69,7 @@ func (n *node) openPodman(_ context.Context, p *part) error {
 	if n.bridge != nil {
 		changed := make(chan struct{}, 1)
 		cfg.Changed, cfg.Bridges = changed, func(names []string) { n.bridge.CloseBridges(config.EnginePodman, names) }
+		cfg.Forward = n.bridge.ForwardOutlets
 		p.loop(takeInterfaces, "notice Podman's bridges", func(ctx context.Context) error {
 			if err := netlink.WatchRoutes(ctx, func() { queue.Wake(changed) }); err != nil { // a bridge gets its route before its first container starts
 				log.Info("Podman's bridges with custom names are closed only after some seconds", "err", err)

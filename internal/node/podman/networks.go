@@ -51,6 +51,8 @@ type Config struct {
 	Avoid func() []netip.Prefix
 	// Bridges is told the names of Podman's bridges, first by Open. It may be nil.
 	Bridges func(names []string)
+	// Forward turns on the host's IP forwarding for the way out. It may be nil.
+	Forward func(ipv6 bool) error
 	// Changed signals that Podman may have set up a bridge. It may be nil.
 	Changed <-chan struct{}
 	Dir     string // where Podman keeps its networks, unless the plugin names another directory
@@ -145,6 +147,12 @@ func (n *Networks) Operations() []api.Handler {
 func (n *Networks) JoinNetwork(ctx context.Context, req api.NetworkRequest) (api.Network, error) {
 	if err := n.check(req); err != nil {
 		return api.Network{}, api.Invalid(err.Error())
+	}
+	if req.Outlet && n.cfg.Forward != nil {
+		ipv6 := slices.ContainsFunc(req.Subnets, func(s api.NetworkSubnet) bool { return s.Prefix.Addr().Is6() })
+		if err := n.cfg.Forward(ipv6); err != nil {
+			return api.Network{}, err
+		}
 	}
 	if req.New {
 		n.mu.Lock()

@@ -36,6 +36,7 @@ type Firewall struct {
 	named       map[string][]string  // see CloseBridges; by engine
 	links       []string             // names of the host's interfaces; current only while a rule depends on them
 	forwardings []runtime.Forwarding // desired
+	outlets     []netip.Prefix       // the IP versions of ForwardOutlets
 	gateway     bool                 // see PassGateway
 	published   []runtime.Forwarding // likewise
 	forwarded   []runtime.Forwarding // those of both lists that are in the kernel

@@ -33,6 +33,19 @@ var ipVersions = [...]ipVersion{
 	{netip.MustParsePrefix("::/0"), "net/ipv6/conf/all/forwarding"},
 }
 
+// versionsWith returns IPv4, and IPv6 if that is wanted.
+func versionsWith(ipv6 bool) []ipVersion {
+	if ipv6 {
+		return ipVersions[:]
+	}
+	return ipVersions[:1]
+}
+
+func (v ipVersion) isOff(ns *netns.NS) bool {
+	value, _ := ns.Sysctl(v.key) // the kernel may lack IPv6
+	return value == "0"
+}
+
 // forwarding returns the values of the sysctls. That of a missing IP version is "".
 func (fw *Firewall) forwarding() (values [len(ipVersions)]string) {
 	for i, v := range ipVersions {
@@ -43,7 +56,7 @@ func (fw *Firewall) forwarding() (values [len(ipVersions)]string) {
 
 // needs reports whether the desired state needs the forwarding of an IP version.
 func (fw *Firewall) needs(v ipVersion) bool {
-	return fw.exposing && (fw.gateway && v.all.Addr().Is6() ||
+	return fw.exposing && (fw.gateway && v.all.Addr().Is6() || slices.ContainsFunc(fw.outlets, v.all.Overlaps) ||
 		slices.ContainsFunc(fw.exposed, func(e runtime.Exposure) bool { return v.all.Overlaps(e.Prefix) }) ||
 		slices.ContainsFunc(fw.hostLinks, func(l runtime.HostLink) bool { return l.Forwards && slices.ContainsFunc(l.Addresses, v.all.Overlaps) }))
 }
@@ -73,7 +86,7 @@ func (fw *Firewall) startForwarding() (warnings []string) {
 		var err error
 		if value == "0" && fw.needs(v) && slices.Contains(fw.confines, v.all) {
 			fw.log.Info("the host now forwards packets for weave", "sysctl", v.key)
-			err = v.turnOn(fw.ns)
+			err = v.turnOn(fw.ns, ownForwarding)
 		}
 		if err != nil {
 			warnings = append(warnings, fmt.Sprintf("%s: %v", text, err))
@@ -81,6 +94,23 @@ func (fw *Firewall) startForwarding() (warnings []string) {
 		failure.Note(fw.log, err, text, "sysctl", v.key) // RestoreForwarding tries again
 	}
 	return warnings
+}
+
+// ForwardOutlets turns on the forwarding that Podman's way out needs, after the rules that confine it. It fails if that stays off.
+func (fw *Firewall) ForwardOutlets(ipv6 bool) error {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	for _, v := range versionsWith(ipv6) {
+		fw.outlets = runtime.Add(fw.outlets, []netip.Prefix{v.all})
+		if !v.isOff(fw.ns) {
+			continue
+		}
+		fw.listLinks()
+		if _, err := fw.assertRules(); v.isOff(fw.ns) { // the warnings are those of SetExposed
+			return errors.Join(fmt.Errorf("cannot turn on IP forwarding for the container's way out: set %s=1", v.key), err)
+		}
+	}
+	return nil
 }
 
 // RestoreForwarding turns the needed forwarding on again, and reports whether it did.
@@ -109,20 +139,17 @@ func (fw *Firewall) stopForwarding() {
 	}
 }
 
-// Forward turns on IP forwarding in ns, which is the process's namespace, and calls setUp. If scratch names a directory, the programs
-// that setUp starts find the sysctls at 1 and cannot change them. An engine's tool would otherwise claim the forwarding, and make the host
-// a router between its other networks. A daemon confines the forwarding once an interface has changed.
+// Forward calls setUp with IP forwarding on in ns, which is the process's namespace. It sets 1 where no daemon has turned it on, as in a
+// user's namespace. If scratch names a directory, the programs that setUp starts find the sysctls at 1 and cannot change them. An engine's
+// tool would otherwise claim the forwarding of ForwardOutlets, and make the host a router between its other networks.
 func Forward(ns *netns.NS, ipv6 bool, scratch string, setUp func() error) error {
 	var paths []string
-	for _, v := range ipVersions {
-		if v.all.Addr().Is6() && !ipv6 {
-			continue
-		}
+	for _, v := range versionsWith(ipv6) {
 		paths = append(paths, "/proc/sys/"+v.key)
-		if value, _ := ns.Sysctl(v.key); value != "0" {
+		if !v.isOff(ns) {
 			continue
 		}
-		if err := v.turnOn(ns); err != nil {
+		if err := v.turnOn(ns, "1"); err != nil {
 			return fmt.Errorf("turn on IP forwarding: %w", err)
 		}
 	}
@@ -155,12 +182,12 @@ func cover(paths []string, file string) error {
 	return os.NewSyscallError("mount", err)
 }
 
-// turnOn sets the sysctl to ownForwarding.
-func (v ipVersion) turnOn(ns *netns.NS) (err error) {
+// turnOn sets the sysctl to a value other than 0.
+func (v ipVersion) turnOn(ns *netns.NS, value string) (err error) {
 	if v.all.Addr().Is6() {
 		err = ns.Do(keepAcceptingRA)
 	}
-	if err = errors.Join(err, ns.SetSysctl(v.key, ownForwarding)); err != nil {
+	if err = errors.Join(err, ns.SetSysctl(v.key, value)); err != nil {
 		return fmt.Errorf("%w; set %s=1", err, v.key)
 	}
 	return nil

@@ -114,7 +114,7 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 	defer around.Stop()
 	changes := fw.ns.Watch()
 	defer changes.Close()
-	last := surroundings{docker: fw.hasDockerBridge(), tracking: fw.ns.TracksConnections(), forwarding: fw.forwarding()}
+	last := surroundings{docker: fw.hasDockerBridge(), tracking: fw.ns.TracksConnections()}
 	fw.followLinks()
 	wait := time.NewTimer(0) // at once: something may have changed before the watch began
 	defer wait.Stop()
@@ -130,11 +130,9 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 			}
 			continue
 		case at := <-around.C:
-			now := last
-			now.tracking = fw.ns.TracksConnections()
+			now := surroundings{docker: last.docker, tracking: fw.ns.TracksConnections()}
 			if changes.Any(at) {
 				now.docker = fw.hasDockerBridge()
-				now.forwarding = fw.forwarding()
 				fw.followLinks()
 			}
 			if now != last || fw.confinesOthers() {
@@ -152,11 +150,10 @@ func (fw *Firewall) repairLoop(ctx context.Context, repair func() error) {
 	}
 }
 
-// surroundings are the facts besides the desired state that the rules depend on. nf_tables reports no change of them.
+// surroundings are the facts besides the desired state that the rules depend on. nf_tables reports no change of either.
 type surroundings struct {
-	docker     bool                    // Docker's default bridge exists
-	tracking   bool                    // the kernel tracks connections
-	forwarding [len(ipVersions)]string // the values of the sysctls
+	docker   bool // Docker's default bridge exists
+	tracking bool // the kernel tracks connections
 }
 
 func (fw *Firewall) hasDockerBridge() bool {

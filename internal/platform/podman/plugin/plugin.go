@@ -151,6 +151,7 @@ func (p Plugin) setup(ctx context.Context, req netavark.Request, netns string) (
 		return nil, err
 	}
 	net := networkRequest(req.Network)
+	net.Outlet = !p.Rootless && !req.Network.Internal
 	for i := range net.Subnets { // Podman adds a default gateway that does not exist
 		if s := &net.Subnets[i]; s.Gateway == s.Prefix.Addr().Next() {
 			s.Gateway = netip.Addr{}
