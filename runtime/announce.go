@@ -1,21 +1,12 @@
 package runtime
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"net/netip"
 	"slices"
 
 	"weave.example/weave/internal/util/inetsum"
 )
-
-// MACOf derives a MAC address from a network and an IP address. It does not suit containers, which may keep their MAC address after
-// another has got their IP address.
-func MACOf(network, address string) MAC {
-	sum := sha256.Sum256([]byte(network + " " + address))
-	sum[0] = sum[0]&^1 | 2 // unicast, locally administered
-	return MAC(sum[:])
-}
 
 // Announcement returns the Ethernet frame with which an interface claims addr. For IPv4 it is an ARP announcement (RFC 5227, section 1.1).
 // For IPv6 it is an unsolicited neighbour advertisement with the override flag (RFC 4861, sections 4.4 and 7.2.6). Neighbours update their

@@ -1,7 +1,9 @@
 package netlink
 
 import (
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"net/netip"
 	"os"
@@ -18,8 +20,7 @@ import (
 
 // persistentMAC returns the address that udev gives a device on all hosts with one machine ID.
 func persistentMAC(name string) net.HardwareAddr {
-	mac := runtime.MACOf("machine ID", name)
-	return mac[:]
+	return binary.BigEndian.AppendUint32([]byte{2, 1}, crc32.ChecksumIEEE([]byte(name)))
 }
 
 // udev replaces the MAC addresses that the kernel has chosen in a namespace, as MACAddressPolicy=persistent does.
@@ -69,7 +70,7 @@ func TestFastUnderUdev(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := pair(t)
-			peer := runtime.MACOf("peer", "host2")
+			peer := runtime.MAC{2, 0, 0, 2, 0, 1}
 			setMAC(t, s[1].ns, "weave", peer[:])
 			for _, at := range s {
 				change(t, at)
@@ -101,7 +102,7 @@ func answers(t *testing.T, f *fastdp.Path, at netip.Addr, peer runtime.MAC) bool
 // udev leaves alone the other addresses that weave relies on: the bridge's, and that of a veth's end that waits on the host for an engine.
 func TestAddressesUnderUdev(t *testing.T) {
 	h := host(t)
-	mac := runtime.MACOf("network", "container")
+	mac := runtime.MAC{2, 0, 0, 3, 0, 1}
 	must(t, h.createVeth(runtime.Step{Link: "port", Peer: "free", MAC: mac, MTU: h.MTU()}, h.ns))
 	udev(t, h.ns)
 	for name, want := range map[string]net.HardwareAddr{"weave": bridgeMAC, "free": mac[:]} {
