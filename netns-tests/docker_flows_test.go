@@ -102,7 +102,9 @@ func shortJobs(t *testing.T, m *lab.Machine, sink string) {
 	t.Helper()
 	var want []string
 	for _, port := range []string{"7001", "7002", "7003"} {
-		m.Docker("run", "--rm", "--net", "weave", "--name", "job"+port, lab.ImageName, "sh", "-c", "nc "+sink+" "+port+" & busybox usleep 50000")
+		// The first packet leaves once the sink's MAC address is known, which takes a while on a busy machine.
+		job := fmt.Sprintf("nc %s %s & for i in $(busybox seq 200); do busybox usleep 50000; busybox grep -q '^%[1]s .*0x2' /proc/net/arp && break; done", sink, port)
+		m.Docker("run", "--rm", "--net", "weave", "--name", "job"+port, lab.ImageName, "sh", "-c", job)
 		want = append(want, fmt.Sprintf("job%s sink tcp/%[1]s denied default deny", port))
 	}
 	listsFlows(t, m.Weave("flows", "--denied", "--json"), want...)
