@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +20,9 @@ import (
 
 // probeLimit is the timeout for a connection that should be allowed.
 const probeLimit = 2 // seconds
+
+// pageLimit is the timeout for the page once a connection is open. The server forks for each one.
+const pageLimit = 10 * time.Second
 
 // The cases of package policytest hold for real pods. Cases with ipBlock are skipped, because the pods' addresses are not known in advance.
 func TestNetworkPolicies(t *testing.T) {
@@ -40,7 +45,8 @@ type place struct {
 	policytest.End
 	ip    string
 	node  *Node
-	space string // its network namespace on that node
+	space string  // its network namespace on that node
+	ns    *lab.NS // the same, opened
 }
 
 type object map[string]any
@@ -72,6 +78,10 @@ func (c *Cluster) places(t *testing.T) []place {
 		all[i].ip = c.do(t, "-n", namespace, "get", "pod", name, "-o", "jsonpath={.status.podIP}")
 		all[i].node = c.Nodes[slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.Name == all[i].Node })]
 		all[i].space = all[i].node.space(t, all[i].ip)
+		ns, err := lab.OpenNet(all[i].node.Path(all[i].space))
+		must(t, err)
+		t.Cleanup(func() { must(t, ns.Close()) })
+		all[i].ns = ns
 	}
 	return all
 }
@@ -137,32 +147,43 @@ func (c *Cluster) soonClosed(t *testing.T, all []place) {
 
 // compare probes from every pod to every pod at once, and compares the results with the case.
 func (c *Cluster) compare(test *policytest.Case, all []place) error {
-	errs := make([]error, len(all))
+	var mu sync.Mutex
+	var wrong []string
 	var asking sync.WaitGroup
-	for i, from := range all {
-		asking.Go(func() { errs[i] = ask(test, from, all) })
-	}
-	asking.Wait()
-	return errors.Join(errs...)
-}
-
-func ask(test *policytest.Case, from place, all []place) error {
-	var script strings.Builder
-	for _, to := range all {
-		for _, port := range []int{80, 81} {
-			fmt.Fprintf(&script, "(timeout %d busybox wget -qO- http://%s:%d/ >/dev/null 2>&1 && echo '+%s/%d+') &\n", probeLimit, to.ip, port, to.Name, port)
-		}
-	}
-	r := from.node.Run("nsenter", "--net="+from.space, "sh", "-c", script.String()+"wait") // kubectl would be slower than the probes
-	out, errs := r.Stdout, []error{outcome(r)}
-	for _, to := range all {
-		for _, port := range []uint16{80, 81} {
-			can := strings.Contains(out, fmt.Sprintf("+%s/%d+", to.Name, port))
-			may := to.Name == from.Name || test.Allowed(&from.End, &to.End, policytest.Service{Protocol: "TCP", Port: port})
-			if can != may {
-				errs = append(errs, fmt.Errorf("%s reaches port %d of %s: %v, should be %v", from.Name, port, to.Name, can, may))
+	for _, from := range all {
+		for _, to := range all {
+			for _, port := range []uint16{80, 81} {
+				asking.Go(func() {
+					can := from.fetches(to, port)
+					may := to.Name == from.Name || test.Allowed(&from.End, &to.End, policytest.Service{Protocol: "TCP", Port: port})
+					mu.Lock()
+					defer mu.Unlock()
+					if can != may {
+						wrong = append(wrong, fmt.Sprintf("%s reaches port %d of %s: %v, should be %v", from.Name, port, to.Name, can, may))
+					}
+				})
 			}
 		}
 	}
-	return errors.Join(errs...)
+	asking.Wait()
+	if len(wrong) == 0 {
+		return nil
+	}
+	slices.Sort(wrong)
+	return errors.New(strings.Join(wrong, "\n"))
+}
+
+// fetches reports whether a pod gets another's page. It starts no program: hundreds at once would outlast probeLimit on a busy machine.
+func (p place) fetches(to place, port uint16) bool {
+	c, err := p.ns.Dial(net.JoinHostPort(to.ip, fmt.Sprint(port)), probeLimit*time.Second)
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(pageLimit)) // fails only after Close
+	if _, err := io.WriteString(c, "GET / HTTP/1.0\r\n\r\n"); err != nil {
+		return false
+	}
+	page, _ := io.ReadAll(c) // a part of the page does not count
+	return strings.HasSuffix(string(page), "here\n")
 }

@@ -28,7 +28,7 @@ type NS struct {
 
 	net *os.File
 	uts *os.File
-	of  bool // opened from a process by NSOf; has no name in netnsDir
+	of  bool // opened by NSOf or OpenNet; has no name in netnsDir
 	uid int  // owns the sockets that Do opens; see As
 }
 
@@ -72,6 +72,12 @@ func NSOf(dir string) (*NS, error) {
 	}
 	n.uts, err = os.Open(dir + "/ns/uts")
 	return n, err
+}
+
+// OpenNet opens the network namespace that is mounted at path, for Do and the sockets that it opens. It cannot start programs.
+func OpenNet(path string) (*NS, error) {
+	f, err := os.Open(path)
+	return &NS{Name: path, net: f, of: true}, err
 }
 
 // Path returns the file on which the network namespace is mounted.
