@@ -20,6 +20,7 @@ require (
 	github.com/moby/moby/client v0.6.4
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
+	github.com/prometheus/procfs v0.23.0
 	github.com/rogpeppe/go-internal v1.16.0
 	github.com/sirupsen/logrus v1.10.3
 	github.com/songgao/water v0.0.0-20200317203138-2b4b6d7c09d8
@@ -85,7 +86,6 @@ require (
 	github.com/pandatix/go-abnf v0.6.0 // indirect
 	github.com/pkg/sftp v1.13.13 // indirect
 	github.com/prometheus/common v0.75.0 // indirect
-	github.com/prometheus/procfs v0.23.0 // indirect
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect
 	github.com/skeema/knownhosts v1.3.3 // indirect
 	github.com/ysmood/gson v0.7.3 // indirect

@@ -20,6 +20,7 @@ const idles = `CMD ["sh","-c","while sleep 1000; do :; done"]`
 // machines returns n hosts that can run container engines.
 func machines(t *testing.T, n int) []*lab.Machine {
 	t.Helper()
+	enginePacer.admit(t)
 	l := newLab(t, lab.Config{Hosts: n})
 	var all []*lab.Machine
 	for _, h := range l.Hosts {
