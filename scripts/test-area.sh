@@ -15,6 +15,7 @@ area=$1 only=${2:-} pattern=${RUN:-}
 [ $# -eq 1 ] || pattern="^$3\$"
 flags=(-test.v=test2json -test.timeout=60m -test.run="$pattern" -area="$area")
 code=0
+mostEngineTests=-test.parallel=$(($(nproc) * 3)) # fewer run while the processors are busy, see netns-tests/pace_test.go
 
 # wanted reports whether a package is to be tested.
 wanted() { [ -z "$only" ] || [ "$only" = "$module/$1" ]; }
@@ -88,7 +89,7 @@ previousRelease() { scripts/release.sh fd5467e3 >/dev/null; }
 current() {
   needsRoot "container engines"
   scripts/current-root.sh >/dev/null || exit
-  events netns-tests ../scripts/test-engines.sh "${flags[@]}" -test.parallel="$(($(nproc) * 2))"
+  events netns-tests ../scripts/test-engines.sh "${flags[@]}" "$mostEngineTests"
 }
 
 # guest runs the tests of a package in a guest with a full kernel, one by one. It has one slow processor.
@@ -127,7 +128,7 @@ engines)
 older | further)
   needsRoot "container engines"
   echo "Docker $(dockerd --version | cut -d' ' -f3) $(podman --version)" >&2
-  events netns-tests "$NETNS_TESTS" "${flags[@]}" -test.parallel="$(($(nproc) * 2))"
+  events netns-tests "$NETNS_TESTS" "${flags[@]}" "$mostEngineTests"
   ;;
 race | race-rest)
   command -v "${CC:-gcc}" >/dev/null || leftOut "the race detector needs a C compiler: install gcc"
@@ -150,13 +151,22 @@ kernel)
     guest internal/tool/migrate "$TEST_DIR/migrate.test" "${flags[@]}"
     exit $code
   ) &
-  guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" -test.skip='^TestOffload$'
+  others=$!
+  (
+    for name in TestFastdpRekeyed TestWireGuardRekeyed; do # each spends two minutes waiting
+      [[ ! $name =~ $pattern ]] || guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" -test.run="^$name\$"
+    done
+    exit $code
+  ) &
+  waiting=$!
+  guest netns-tests/vm/guest "$TEST_DIR/guest.test" "${flags[@]}" -test.skip='^Test(Offload|FastdpRekeyed|WireGuardRekeyed)$'
   if [[ TestOffload =~ $pattern ]]; then # on a kernel with modules, which the daemons may not load, as under their unit
     kernel=$(scripts/debian-kernel.sh stable) || exit
     events netns-tests/vm/guest "$TEST_DIR/vm" -kernel "$kernel" env WEAVE_BIN="$WEAVE_BIN" setpriv --bounding-set=-sys_module \
       "$TEST_DIR/guest.test" "${flags[@]}" -test.run='^TestOffload$'
   fi
-  wait $! || code=1
+  wait "$others" || code=1
+  wait "$waiting" || code=1
   ;;
 kube)
   needsRoot "the nodes of a cluster"
