@@ -126,6 +126,13 @@ func launch(t *testing.T, h *lab.Host, args ...string) {
 	}
 }
 
+// closed gives hosts weave's default, a password of their own. They share no home, unless a later variable names one.
+func closed(hosts ...*lab.Host) {
+	for _, h := range hosts {
+		h.Env = append(h.Env, "WEAVE_OPEN=", "HOME=/nonexistent")
+	}
+}
+
 // eventually fails the test unless check returns nil within limit.
 func eventually(t *testing.T, limit time.Duration, check func() error) {
 	t.Helper()

@@ -18,7 +18,7 @@ var update = flag.Bool("update", false, "write the commands into docs/reference/
 func TestReferenceOfCommands(t *testing.T) {
 	const page = "../../docs/reference/commands.md"
 	for _, v := range []string{
-		"DOCKER_HOST", "DOCKER_CERT_PATH", "WEAVE_HTTP_ADDR", "WEAVE_STATUS_ADDR", "WEAVE_NO_FASTDP", "WEAVE_PORT", "WEAVE_MTU",
+		"DOCKER_HOST", "DOCKER_CERT_PATH", "WEAVE_HTTP_ADDR", "WEAVE_STATUS_ADDR", "WEAVE_NO_FASTDP", "WEAVE_OPEN", "WEAVE_PORT", "WEAVE_MTU",
 	} {
 		t.Setenv(v, "")
 	}

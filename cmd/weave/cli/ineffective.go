@@ -197,7 +197,7 @@ func (inv *invocation) warnIdleOptions(c *cli.Context, kube bool) {
 // ownVariables are the variables that users set for weave.
 var ownVariables = []string{
 	"WEAVE_PASSWORD", "WEAVE_JOIN", "WEAVE_PORT", "WEAVE_MTU", "WEAVE_NO_FASTDP", "WEAVE_HTTP_ADDR", "WEAVE_STATUS_ADDR", "WEAVE_STATE_DIR",
-	"WEAVE_RUN_DIR", "WEAVE_MULTICAST", "WEAVE_LAB", "WEAVE_CIDR", "WEAVE_WAIT",
+	"WEAVE_RUN_DIR", "WEAVE_MULTICAST", "WEAVE_LAB", "WEAVE_CIDR", "WEAVE_WAIT", "WEAVE_OPEN",
 }
 
 // podVariables are the settings of Weave Net's pods that `weave kube` does not read, with the options that take their place.

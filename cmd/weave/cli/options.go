@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/util/resolvconf"
+	"weave.example/weave/internal/util/spelling"
 	"weave.example/weave/internal/util/textfile"
 )
 
@@ -103,6 +104,7 @@ func readOptions(c *cli.Context, d launch.Dirs) (launch.Options, error) {
 }
 
 func peerOptions(cfg *config.Config) optionGroup {
+	open, _ := spelling.Switch(os.Getenv("WEAVE_OPEN")) // any other word leaves the network closed
 	return optionGroup{heading: "Peers", options: []option{
 		{
 			flag: &cli.StringFlag{Name: "name", Usage: "`MAC` address that names this peer", DefaultText: "derived from its key"},
@@ -120,6 +122,10 @@ func peerOptions(cfg *config.Config) optionGroup {
 			read: func(c *cli.Context, _ string) error { return setPasswords(c, cfg) },
 		},
 		{flag: &cli.StringFlag{Name: "password-file", Usage: "`file` with passwords, one per line; - is standard input"}, choice: "secret"},
+		{
+			flag: &cli.BoolFlag{Name: "open", Usage: "make no password: anyone who reaches this host can join", DefaultText: "off, or $WEAVE_OPEN", Value: open},
+			env:  "WEAVE_OPEN", read: into(&cfg.Open),
+		},
 		{
 			flag: &cli.StringFlag{Name: "join", Usage: "`invitation` that 'weave invite' printed", DefaultText: "$WEAVE_JOIN"},
 			env:  "WEAVE_JOIN", choice: "secret",

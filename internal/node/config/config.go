@@ -66,7 +66,9 @@ type Listeners struct {
 type Config struct {
 	Name      string   // peer name, six bytes as a MAC address; empty: derived from the key
 	Nickname  string   // shown beside the name; empty: the host's name
-	Passwords []string // all are accepted, the first is used to dial; none: still encrypted, but any host may join
+	Passwords []string // all are accepted, the first is used to dial; none: the stored ones, or else a new one
+	// Open makes no password if none is given or stored. Any host may then join.
+	Open bool `json:",omitempty"`
 	// secrets is the result of Secrets.
 	secrets []peer.Secret
 	// PasswordFault says why the password file was refused, or is empty. The daemon then starts only if it has stored passwords.
