@@ -80,9 +80,9 @@ func tunUsable() error {
 // peerWarnings matches launch's warnings about peers that are down, slow to answer, or left out. Tests launch hosts in any order.
 var peerWarnings = regexp.MustCompile(`(?m)^WARNING: (.* cannot be reached|this host starts without peers).*\n`)
 
-// launchNotes matches what launch says when nothing is wrong: that the network has no password, and how containers join.
+// launchNotes matches what launch says when nothing is wrong: that the network is open or keeps its password, and how containers join.
 // It also matches the list of containers that a reset cuts off.
-var launchNotes = regexp.MustCompile(`(?m)^(WARNING: this network has no password|WARNING: this will cut off \d+ containers?|Containers join with): .*\n`)
+var launchNotes = regexp.MustCompile(`(?m)^(WARNING: this network has no password|WARNING: --open has no effect|WARNING: this will cut off \d+ containers?|Containers join with): .*\n`)
 
 // complaints returns a command's standard error without launchNotes.
 func complaints(r lab.Result) string { return launchNotes.ReplaceAllString(r.Stderr, "") }
@@ -126,8 +126,8 @@ func launch(t *testing.T, h *lab.Host, args ...string) {
 	}
 }
 
-// closed gives hosts weave's default, a password of their own. They share no home, unless a later variable names one.
-func closed(hosts ...*lab.Host) {
+// byDefault gives hosts weave's default, a password of their own. They share no home, unless a later variable names one.
+func byDefault(hosts ...*lab.Host) {
 	for _, h := range hosts {
 		h.Env = append(h.Env, "WEAVE_OPEN=", "HOME=/nonexistent")
 	}

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	}
 	// These tests wait more than they compute. Run parses the command line later, so -parallel overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(min(4*runtime.GOMAXPROCS(0), 24)))
-	// Most tests are not about passwords, and many need the clear kernel path. See closed for the others.
+	// Most tests are not about passwords, and many need the clear kernel path. See byDefault for the others.
 	_ = os.Setenv("WEAVE_OPEN", "1")
 	run := func() int {
 		if err := coverCNIState(); err != nil {

@@ -130,9 +130,9 @@ type PathChanged struct {
 // LocalAddresses replaces the candidate addresses ("ip:port") of our record.
 type LocalAddresses struct{ Addresses []string }
 
-// Secrets replaces the sorted password IDs in our record, and Config.Shunned. Addresses that refused our previous passwords are redialled at
+// Secrets replaces the sorted password IDs in our record, and empties Config.Shunned. Addresses that refused our previous passwords are redialled at
 // once.
-type Secrets struct{ IDs, Shunned []SecretID }
+type Secrets struct{ IDs []SecretID }
 
 // Entered drops CapNewcomer from our record.
 type Entered struct{}

@@ -186,7 +186,7 @@ func (m *Mesh) handle(in Input) {
 		m.cfg.TunnelKey = in.Key
 		m.ownGained()
 	case Secrets:
-		m.cfg.Secrets, m.cfg.Shunned, m.cfg.Password = in.IDs, in.Shunned, !Passwordless(in.IDs)
+		m.cfg.Secrets, m.cfg.Shunned, m.cfg.Password = in.IDs, nil, !Passwordless(in.IDs)
 		m.ownLost() // publish at once: data sessions are keyed by these passwords
 		m.topo.touch(m.now, 0)
 		m.dialler.retry(func(a *attempt) bool { return a.cause.Refused() })

@@ -33,7 +33,7 @@ type Secret struct {
 
 // NoPassword is the secret that admits peers without a password. It is in the list while an open network is being given its first password.
 // An empty list means the same as a list with only NoPassword.
-var NoPassword = secretFrom([32]byte{})
+var NoPassword = SecretFrom([32]byte{})
 
 // Passwordless reports whether a peer with these secrets admits peers that have no password.
 func Passwordless(ids []SecretID) bool { return len(ids) == 0 || slices.Contains(ids, NoPassword.ID) }
@@ -45,7 +45,7 @@ func inCommon(ours, theirs []SecretID) bool {
 }
 
 // SecretOf derives the secret of a password, which takes about 30 ms.
-func SecretOf(password string) Secret { return secretFrom(PSK(password)) }
+func SecretOf(password string) Secret { return SecretFrom(PSK(password)) }
 
 // SecretsOf derives the secrets of several passwords. Alternative spellings come last, as far as there is room.
 func SecretsOf(passwords []string) (list []Secret, err error) {
@@ -100,7 +100,8 @@ func plainSpace(r rune) rune {
 	return r
 }
 
-func secretFrom(psk [32]byte) Secret {
+// SecretFrom returns the secret with a pre-shared key.
+func SecretFrom(psk [32]byte) Secret {
 	sum := sha256.Sum256(append([]byte("weave secret id v1\x00"), psk[:]...))
 	return Secret{ID: SecretID(binary.BigEndian.Uint64(sum[:])), PSK: psk}
 }
@@ -151,7 +152,7 @@ func unmarshalSecrets(b []byte, most int) ([]Secret, error) {
 	}
 	var out []Secret
 	for psk := range slices.Chunk(b, 32) {
-		out = append(out, secretFrom([32]byte(psk)))
+		out = append(out, SecretFrom([32]byte(psk)))
 	}
 	return out, nil
 }
@@ -219,18 +220,22 @@ func NewInvitation(random io.Reader, addresses []string) (Invitation, error) {
 // ParseInvitation parses the output of String. It ignores the case of the secret and surrounding spaces.
 func ParseInvitation(text string) (Invitation, error) {
 	secret, addresses, _ := strings.Cut(strings.TrimSpace(text), "@")
-	secret = strings.ToLower(secret)
-	raw, err := invitationDigits.DecodeString(strings.ToUpper(secret))
-	if err != nil || len(raw) != invitationBytes {
+	if !IsInvitationSecret(secret) {
 		return Invitation{}, ErrInvitation
 	}
-	i := Invitation{Secret: secret, Addresses: strings.Split(addresses, ",")}
+	i := Invitation{Secret: strings.ToLower(secret), Addresses: strings.Split(addresses, ",")}
 	for _, a := range i.Addresses {
 		if _, err := ParseTarget(a, 1); err != nil {
 			return Invitation{}, fmt.Errorf("%w (%w)", ErrInvitation, err)
 		}
 	}
 	return i, nil
+}
+
+// IsInvitationSecret reports whether text has the form of Invitation.Secret, in any case.
+func IsInvitationSecret(text string) bool {
+	raw, err := invitationDigits.DecodeString(strings.ToUpper(text))
+	return err == nil && len(raw) == invitationBytes
 }
 
 func (i Invitation) String() string { return i.Secret + "@" + strings.Join(i.Addresses, ",") }

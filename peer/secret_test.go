@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func fakeSecret(n byte) Secret { return secretFrom([32]byte{n}) }
+func fakeSecret(n byte) Secret { return SecretFrom([32]byte{n}) }
 
 // Whatever two ends accept, both pick the same common secret.
 func TestCommonSecretIsTheSameOnBothEnds(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 // The operations on the hosts of the network.
 var (
 	// Connect adds addresses for the daemon to dial. It adds those that are valid and resolve; the error has a line for each other one. It
-	// warns about targets that refuse the passwords or do not answer.
+	// warns about targets that do not answer or cannot admit this host. See GetPairings for those that can.
 	Connect = Op[Targets, Warnings]{Route: "POST /connect"}
 	// Forget removes targets, by their text or by the name of their host. It warns about those that match nothing.
 	Forget = Op[Targets, Warnings]{Route: "POST /forget"}
@@ -23,6 +23,10 @@ var (
 	Expel = Op[PeerRef, string]{Route: "POST /expel"}
 	// Admit accepts a host that was expelled, or reinstalled with a new key, and returns its name.
 	Admit = Op[PeerRef, string]{Route: "POST /admit"}
+	// GetPairings describes some targets after Connect or a launch.
+	GetPairings = Op[Targets, []Pairing]{Route: "POST /pairings"}
+	// AdmitSecret admits the host that has made a Pairing's secret.
+	AdmitSecret = Op[PasswordRequest, None]{Route: "POST /admit/secret"}
 	// Invite returns an invitation for hosts that do not know the password. A network without a password gets one.
 	Invite = Op[InviteRequest, string]{Route: "POST /invite"}
 	// CancelInvitations withdraws all of the host's open invitations. It warns if there are none.
@@ -34,6 +38,19 @@ type Targets struct {
 	Peers   []string `form:"peer"`
 	Replace bool     `form:"replace,loose"` // Connect replaces the whole list
 }
+
+// A Pairing says how far this host has got with a target.
+type Pairing struct {
+	Target    string
+	Connected bool
+	Secret    string // with which the target's owner can admit this host; "" unless it has another password
+}
+
+// The secret of a Pairing begins with one of these. The rest is like an invitation's.
+const (
+	PairsHost    = "host-"    // its maker takes the other host's password
+	PairsNetwork = "network-" // its maker keeps its own
+)
 
 // PeerRef selects a host.
 type PeerRef struct {

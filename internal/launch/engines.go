@@ -6,7 +6,6 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/view/console"
 )
 
 // The lines that say how Docker's containers join.
@@ -43,16 +42,4 @@ func dockerLine(cfg config.Config, report api.Report) string {
 		return joinByProxy
 	}
 	return ""
-}
-
-// passwordNote says what a password given to launch does to the kernel path.
-const passwordNote = "With a password the whole network leaves the clear kernel path: traffic is encrypted, which is slower.\n" +
-	"'weave status connections' shows the path to each host."
-
-// notePassword says what a password given to launch does to the kernel path. It prints on a terminal only: scripts launch
-// with the same password every time, and nothing is wrong.
-func (h *Host) notePassword(cfg config.Config) {
-	if len(cfg.Passwords) > 0 && !cfg.NoFast && !cfg.Rootless && console.IsTerminal(h.Stderr) {
-		h.Say(passwordNote)
-	}
 }

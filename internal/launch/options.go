@@ -27,6 +27,7 @@ type Options struct {
 	// For a daemon in the background:
 	Unit   *Unit   `json:"-"`          // where it runs; nil for a supervisor
 	Record *record `json:",omitempty"` // what the launch command saves; Background sets it
+	Pair   func()  `json:"-"`          // is called once it has dialled its targets; may be nil
 
 	// For a daemon in the foreground:
 	Given     *Saved `json:"-"` // what it saves once it answers; nil for nothing

@@ -111,6 +111,10 @@ func (h *Host) Background(ctx context.Context, opts Options, given Saved, check 
 	if unitFails {
 		h.warnUnitFails()
 	}
+	if opts.Pair != nil {
+		opts.Pair()
+		ctx = context.WithoutCancel(ctx) // Ctrl-C may have ended only the pairing
+	}
 	return h.conclude(ctx, opts.Node, instance, !unitFails)
 }
 
@@ -130,7 +134,6 @@ func (h *Host) conclude(ctx context.Context, cfg config.Config, instance string,
 	if report.Router.CloneOf != "" {
 		h.Warn("%s", report.Router.CloneOf)
 	}
-	h.notePassword(cfg)
 	text := instance + "\n"
 	if running && h.OnTerminal() {
 		text = render.Launched(report)

@@ -208,10 +208,10 @@ func (n *node) completeJoin(ctx context.Context) error {
 	return n.entry.Join(ctx, j.Terms, n.hasPast())
 }
 
-// grant admits an invited host. This host is its network then, even if it never had a peer.
+// grant admits an invited host. If that one joins, this host is its network, even if it never had a peer.
 func (n *node) grant(psk, static [32]byte) []byte {
-	gift := n.secrets.Grant(psk, static)
-	if gift != nil && n.door != nil {
+	gift, joins := n.secrets.Grant(psk, static)
+	if joins && n.door != nil {
 		n.door.Host()
 	}
 	return gift

@@ -16,8 +16,8 @@ import (
 )
 
 // openControl creates the control listeners and the mesh.
-func (n *node) openControl(_ context.Context, p *part) error {
-	if err := n.listenTCP(); err != nil {
+func (n *node) openControl(ctx context.Context, p *part) error {
+	if err := n.listenTCP(ctx); err != nil {
 		return err
 	}
 	n.mesh = &mesh.Loop{
@@ -47,6 +47,8 @@ func (n *node) openControl(_ context.Context, p *part) error {
 	p.loop(decide, "resolve the peers' host names", n.mesh.WatchTargets)
 	p.loop(decide, "announce a slow stop", n.mesh.AnnounceStop)
 	p.loop(decide, "manage passwords", n.secrets.Run)
+	p.loop(decide, "give an open network a password", n.secrets.CloseNetwork)
+	p.loop(decide, "pair with targets", n.secrets.Pair)
 	p.loop(decide, "watch the host's addresses", func(ctx context.Context) error { return n.mesh.WatchAddresses(ctx, n.addresses()) })
 	p.operations, p.describe = n.secrets.Operations(), n.describeMesh
 	p.warnings = func(ctx context.Context) []string {
@@ -93,12 +95,12 @@ func (n *node) meshConfig() peer.Config {
 }
 
 // listenTCP opens the control listeners.
-func (n *node) listenTCP() error {
+func (n *node) listenTCP(ctx context.Context) error {
 	var err error
 	n.transport, err = control.New(control.Config{
 		Private: n.memory.Identity.X25519Private(), PSKs: mesh.PSKsOf(n.memory.Secrets),
 		Port: uint16(n.cfg.Port), Source: n.cfg.Host, Log: n.log.With("part", "control"),
-		Data: n.receiveStream, Grant: n.grant,
+		Data: n.receiveStream, Grant: n.grant, Take: func(answer []byte) { n.secrets.Take(ctx, answer) },
 		Answered: func(target string) { queue.Offer[peer.Input](n.mesh.In, peer.DialAnswered{Address: target}) },
 	})
 	if err != nil {

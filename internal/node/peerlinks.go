@@ -89,7 +89,7 @@ func dialledLink(v *peer.View, c peer.ConnView, nickname string) api.Link {
 	_, port, _ := net.SplitHostPort(c.Address) // the mesh has checked it
 	switch {
 	case c.Cause.Refused():
-		l.Problem = c.Address + " " + mesh.RefusalText(c.Cause)
+		l.Problem = c.Address + " " + mesh.RefusalText(c.Cause, mesh.TargetAt(v, c.Address))
 	case c.Cause == peer.CauseUnresolved:
 		l.Remedy = "correct the name, or remove it with 'weave forget'"
 	case c.Cause == "": // the reason is weave's own, or the other host's

@@ -46,7 +46,11 @@ func ParseTarget(target string, port uint16) (host string, _ uint16, _ error) {
 // dial connects to one target, trying its addresses in turn, and serves the
 // connection.
 func (t *Transport) dial(ctx context.Context, target string) {
-	addrs, err := t.resolve(ctx, target)
+	at := target
+	if to, moved := t.moved.Load(target); moved {
+		at = to.(string)
+	}
+	addrs, err := t.resolve(ctx, at)
 	if err != nil {
 		t.emit(DialFailed{Target: target, Err: err, Cause: peer.CauseUnresolved})
 		return
@@ -165,12 +169,17 @@ func (t *Transport) connect(ctx context.Context, addr netip.AddrPort, patience t
 	return tcp, s, nil
 }
 
-// Try performs a handshake with addr and closes the connection. It returns nil if the other end accepts one of our PSKs. It does not need
-// Run.
-func (t *Transport) Try(ctx context.Context, addr netip.AddrPort) error {
-	tcp, _, err := t.connectAny(ctx, addr, t.limits.Dial, nil)
-	if err != nil {
-		return err
+// Try performs a handshake with target and closes the connection. It returns the other end's key if that accepts one of our PSKs. patience
+// limits the wait for each TCP connection. Try does not need Run.
+func (t *Transport) Try(ctx context.Context, target string, patience time.Duration) ([32]byte, error) {
+	addrs, err := t.resolve(ctx, target)
+	errs := []error{err}
+	for _, addr := range addrs {
+		tcp, s, err := t.connectAny(ctx, addr, patience, nil)
+		if err == nil {
+			return s.static, tcp.Close()
+		}
+		errs = append(errs, err)
 	}
-	return tcp.Close()
+	return [32]byte{}, errors.Join(errs...)
 }

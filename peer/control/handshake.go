@@ -326,22 +326,22 @@ func closedEarly(err error) error {
 type keyring struct {
 	psks    [][32]byte        // in the order in which they are tried when dialling
 	guests  map[[32]byte]bool // static keys of peers that may connect without the password
-	invited [][32]byte
+	invited func() [][32]byte // may be nil
 }
 
-// SetPSKs replaces the pre-shared keys. Incoming connections may use any of them; outgoing ones try them in order. An empty list, or one
-// that contains the zero key, admits all peers without a password. Otherwise only the peers whose static keys are in guests may connect
-// without one. Existing connections stay open.
+// SetPSKs replaces the pre-shared keys. Incoming connections may use any of them; outgoing ones try them in order. A list that contains
+// the zero key admits all peers without a password, and so does an empty one without guests. Otherwise only the peers whose static keys are
+// in guests may connect without one. Existing connections stay open.
 func (t *Transport) SetPSKs(psks [][32]byte, guests map[[32]byte]bool) {
-	if len(psks) == 0 {
+	if len(psks)+len(guests) == 0 {
 		psks = [][32]byte{{}}
 	}
 	t.change(func(k *keyring) { k.psks, k.guests = slices.Clone(psks), guests })
 }
 
-// SetInvitations replaces the keys of the open invitations.
-func (t *Transport) SetInvitations(psks [][32]byte) {
-	t.change(func(k *keyring) { k.invited = slices.Clone(psks) })
+// SetInvitations sets the function that returns the keys of the open invitations. It is called for each dialler that has one.
+func (t *Transport) SetInvitations(psks func() [][32]byte) {
+	t.change(func(k *keyring) { k.invited = psks })
 }
 
 func (t *Transport) change(how func(*keyring)) {
@@ -365,11 +365,15 @@ func (k *keyring) answer(theirs []byte, ours *preface) [][32]byte {
 	psks := k.secret()
 	ours.password = len(psks) > 0
 	p, err := parsePreface(theirs)
+	var invited [][32]byte
+	if p.invited && k.invited != nil {
+		invited = k.invited()
+	}
 	switch {
 	case err != nil: // the handshake reports it
-	case p.invited && len(k.invited) > 0:
+	case len(invited) > 0:
 		ours.password, ours.invited = false, true
-		return k.invited
+		return invited
 	case !p.password && (k.open() || len(k.guests) > 0):
 		ours.password = false
 	}

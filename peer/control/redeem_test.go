@@ -13,7 +13,9 @@ import (
 func TestInvitation(t *testing.T) {
 	grant := []byte("a gift")
 	var guest [32]byte
-	b := start(t, Config{Private: key("b"), PSKs: [][32]byte{key("psk")}, Grant: func(psk, static [32]byte) []byte {
+	answers := make(chan []byte, 1)
+	take := func(answer []byte) { answers <- answer }
+	b := start(t, Config{Private: key("b"), PSKs: [][32]byte{key("psk")}, Take: take, Grant: func(psk, static [32]byte) []byte {
 		if psk == key("used") {
 			return nil
 		}
@@ -26,20 +28,24 @@ func TestInvitation(t *testing.T) {
 	}
 	nobody := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.9"), b.addr.Port()).String()
 	targets := []string{nobody, b.addr.String()}
-	if _, _, err := a.Redeem(t.Context(), targets, key("good")); !errors.Is(err, ErrInvitation) {
+	if _, _, err := a.Redeem(t.Context(), targets, key("good"), nil); !errors.Is(err, ErrInvitation) {
 		t.Errorf("before anybody was invited: %v", err)
 	}
-	b.SetInvitations([][32]byte{key("used"), key("good")})
-	from, got, err := a.Redeem(t.Context(), targets, key("good"))
+	b.SetInvitations(func() [][32]byte { return [][32]byte{key("used"), key("good")} })
+	from, got, err := a.Redeem(t.Context(), targets, key("good"), nil)
 	if err != nil || from != targets[1] || !slices.Equal(got, grant) || guest != public(t, key("a")) {
 		t.Errorf("got %q from %s, %v", got, from, err)
 	}
+	thank := func(grant []byte) []byte { return append([]byte("thanks for "), grant...) }
+	if _, _, err := a.Redeem(t.Context(), targets[1:], key("good"), thank); err != nil || string(<-answers) != "thanks for a gift" {
+		t.Errorf("the answer is not taken: %v", err)
+	}
 	for psk, want := range map[string]error{"used": errNoGrant, "other": ErrInvitation, "psk": ErrInvitation} {
-		if _, _, err := a.Redeem(t.Context(), targets, key(psk)); !errors.Is(err, want) {
+		if _, _, err := a.Redeem(t.Context(), targets, key(psk), thank); !errors.Is(err, want) {
 			t.Errorf("with the key %s: %v", psk, err)
 		}
 	}
-	if _, _, err := a.Redeem(t.Context(), targets[:1], key("good")); err == nil || !strings.Contains(err.Error(), nobody) {
+	if _, _, err := a.Redeem(t.Context(), targets[:1], key("good"), nil); err == nil || !strings.Contains(err.Error(), nobody) {
 		t.Errorf("where nobody listens: %v", err)
 	}
 	c := start(t, Config{Private: key("c"), PSKs: [][32]byte{key("good")}})
@@ -63,6 +69,11 @@ func TestGuestsWithoutAPassword(t *testing.T) {
 	}
 	refused(a, guest, ErrPeerHasPassword)
 	a.SetPSKs([][32]byte{key("psk")}, map[[32]byte]bool{public(t, key("guest")): true})
+	join(guest, a)
+	join(a, guest)
+	refused(a, other, ErrPeerHasPassword)
+	refused(other, a, ErrPeerHasNoPassword)
+	a.SetPSKs(nil, map[[32]byte]bool{public(t, key("guest")): true})
 	join(guest, a)
 	join(a, guest)
 	refused(a, other, ErrPeerHasPassword)

@@ -31,7 +31,9 @@ type Config struct {
 	PSKs    [][32]byte // derived from the passwords, see Transport.SetPSKs; empty means no password
 	// Grant returns the credentials for a host that presents an invitation, or nil to refuse it. psk is the invitation's key and static the
 	// host's. It may block briefly. A nil Grant refuses all hosts.
-	Grant    func(psk, static [32]byte) []byte
+	Grant func(psk, static [32]byte) []byte
+	// Take receives the answer of a host that was granted the credentials, if it gives one. It may block briefly, and may be nil.
+	Take     func(answer []byte)
 	Port     uint16     // for targets without a port; 0: DefaultPort
 	Source   netip.Addr // local address of outgoing connections; zero: the kernel's choice
 	Resolver Resolver   // nil: net.DefaultResolver
@@ -100,6 +102,7 @@ type Transport struct {
 	writers writers
 	group   sync.WaitGroup
 	ring    atomic.Pointer[keyring]
+	moved   sync.Map // see Redirect
 
 	// Run sets the following fields before it starts a goroutine.
 	ctx    context.Context
@@ -192,6 +195,9 @@ func (t *Transport) Dial(target string) {
 		t.spawn(func() { t.dial(t.ctx, target) })
 	}
 }
+
+// Redirect makes later dials of target connect to another address. Their events still name target.
+func (t *Transport) Redirect(target, to string) { t.moved.Store(target, to) }
 
 // Send queues m on a connection; an unknown id is ignored. See Conn.Send.
 func (t *Transport) Send(id uint64, m *wire.Control) {

@@ -322,8 +322,6 @@ type Hello struct {
 	MaxVersion    uint32                 `protobuf:"varint,2,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"` // highest protocol version the sender supports
 	Record        *SignedRecord          `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`                            // the sender's own record
 	Tiebreak      uint64                 `protobuf:"fixed64,4,opt,name=tiebreak,proto3" json:"tiebreak,omitempty"`                      // random; of two connections between two peers, the one with the lower sum survives
-	Owner         string                 `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`                              // name of the user who runs the sender; only from the end that was dialled
-	Displaced     bool                   `protobuf:"varint,6,opt,name=displaced,proto3" json:"displaced,omitempty"`                     // the sender has its port only until its usual one is free
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,20 +382,6 @@ func (x *Hello) GetTiebreak() uint64 {
 		return x.Tiebreak
 	}
 	return 0
-}
-
-func (x *Hello) GetOwner() string {
-	if x != nil {
-		return x.Owner
-	}
-	return ""
-}
-
-func (x *Hello) GetDisplaced() bool {
-	if x != nil {
-		return x.Displaced
-	}
-	return false
 }
 
 // SignedRecord carries a Record as the exact bytes that its peer signed, so that older peers forward fields that they do not know.
@@ -1657,16 +1641,14 @@ const file_peer_wire_control_proto_rawDesc = "" +
 	"\x11subsystem_message\x18\r \x01(\v2\".weave.control.v1.SubsystemMessageH\x00R\x10subsystemMessage\x12,\n" +
 	"\x04data\x18\x0e \x01(\v2\x16.weave.control.v1.DataH\x00R\x04data\x125\n" +
 	"\arulings\x18\x0f \x01(\v2\x19.weave.control.v1.RulingsH\x00R\arulingsB\x06\n" +
-	"\x04kind\"\xd1\x01\n" +
+	"\x04kind\"\xa9\x01\n" +
 	"\x05Hello\x12\x1f\n" +
 	"\vmin_version\x18\x01 \x01(\rR\n" +
 	"minVersion\x12\x1f\n" +
 	"\vmax_version\x18\x02 \x01(\rR\n" +
 	"maxVersion\x126\n" +
 	"\x06record\x18\x03 \x01(\v2\x1e.weave.control.v1.SignedRecordR\x06record\x12\x1a\n" +
-	"\btiebreak\x18\x04 \x01(\x06R\btiebreak\x12\x14\n" +
-	"\x05owner\x18\x05 \x01(\tR\x05owner\x12\x1c\n" +
-	"\tdisplaced\x18\x06 \x01(\bR\tdisplaced\"D\n" +
+	"\btiebreak\x18\x04 \x01(\x06R\btiebreakJ\x04\b\x05\x10\x06J\x04\b\x06\x10\a\"D\n" +
 	"\fSignedRecord\x12\x16\n" +
 	"\x06record\x18\x01 \x01(\fR\x06record\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\"\xad\x03\n" +

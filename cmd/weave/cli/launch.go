@@ -26,7 +26,7 @@ func (inv *invocation) launchVerb() *cli.Command {
 		Description: "In a pipe it prints the daemon's id. One peer that is already in the network is enough.\n" +
 			"Under systemd the daemon runs in weave.service, and also takes options from weave.conf.\n" +
 			"With --runtime=podman it also sets Podman up; 'weave reset' undoes that.\n" +
-			"A password encrypts all traffic, which is slower: every host stops using the unencrypted kernel path.",
+			"The first launch makes a password unless it is given one, and later ones keep it. Peers are paired as by 'weave connect'.",
 		Action: inv.launch,
 	}
 }
@@ -74,6 +74,9 @@ func (inv *invocation) start(c *cli.Context) error {
 			inv.Warn("every user of this machine can read the password on the command line (ps) while weave runs: use --password-file FILE")
 		}
 		return inv.Foreground(opts)
+	}
+	if targets := opts.Node.Peers; len(targets) > 0 {
+		opts.Pair = func() { inv.pair(c.Context, targets) }
 	}
 	invitation := opts.Node.Invitation
 	joins := invitation != "" && !opts.StandingInvitation && !node.JoinedWith(inv.Dirs.State, invitation)

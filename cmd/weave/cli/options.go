@@ -116,7 +116,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 		},
 		{
 			flag: &cli.StringSliceFlag{
-				Name: "password", KeepSpace: true, Usage: "`password` of all peers; encrypts all traffic", DefaultText: "$WEAVE_PASSWORD",
+				Name: "password", KeepSpace: true, Usage: "`password` of all peers", DefaultText: "$WEAVE_PASSWORD, the stored one or a new one",
 			},
 			env: "WEAVE_PASSWORD", choice: "secret",
 			read: func(c *cli.Context, _ string) error { return setPasswords(c, cfg) },
@@ -166,7 +166,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 			flag: &cli.IntFlag{Name: "conn-limit", Usage: "maximum `number` of connections; 0 is no limit", Value: config.DefaultConnLimit},
 			read: checked(&cfg.ConnLimit, between(0, math.MaxInt), "0 (no limit) or more"),
 		},
-		{flag: &cli.BoolFlag{Name: "resume", Usage: "keep the options, peers and passwords of the last run"}, read: into(&cfg.Resume), choice: "peers"},
+		{flag: &cli.BoolFlag{Name: "resume", Usage: "keep the options and peers of the last run"}, read: into(&cfg.Resume), choice: "peers"},
 		{flag: &cli.StringSliceFlag{Name: peerFlag, Hidden: true}, read: into(&cfg.Peers), choice: "peers"},
 	}, finish: func(c *cli.Context) (err error) {
 		if cfg.PortFound = !c.IsSet("port"); cfg.PortFound {

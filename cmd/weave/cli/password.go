@@ -123,7 +123,7 @@ func launchPasswords(c *cli.Context) (passwords []string, _ error) {
 		case len(lines) > 1:
 			return nil, errors.New("a password must be one line")
 		case len(lines) == 0:
-			return nil, errors.New("--password is empty: check the variable that it comes from, or leave the flag out to use no password")
+			return nil, errors.New("--password is empty: check the variable that it comes from, or leave the flag out")
 		}
 		passwords = append(passwords, lines...)
 	}

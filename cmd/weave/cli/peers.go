@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -19,6 +20,8 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
 			Name: "connect", ArgsUsage: "[<peer> ...]", Usage: "connect to more peers", Action: inv.connect,
+			Description: "A peer with another password must admit this host. It does so by itself if it has this user's home.\n" +
+				"Otherwise this tries ssh, on a terminal, or prints the command to run there.",
 			Flags: []cli.Flag{&cli.BoolFlag{Name: "replace", Usage: "replace the list of peers"}},
 		},
 		{Name: "forget", ArgsUsage: "<peer> ...", Usage: "stop dialling peers, by address or by name", Action: inv.forget},
@@ -30,7 +33,10 @@ func (inv *invocation) peerVerbs() []*cli.Command {
 			Name: "expel", ArgsUsage: "<peer-id> ...", Usage: "cut hosts off from the network, and take over their addresses", Flags: []cli.Flag{waitFlag()},
 			Description: "All hosts refuse them until 'weave admit'. Change the password too, or they can join again with a new key.", Action: inv.expel,
 		},
-		{Name: "admit", ArgsUsage: "<peer-id> ...", Usage: "let in hosts that were removed or expelled, or reinstalled under their old name", Action: inv.admit},
+		{
+			Name: "admit", ArgsUsage: "<peer-id> ...", Usage: "let in hosts that were removed or expelled, or reinstalled under their old name", Action: inv.admit,
+			Description: "It also takes the secret that 'weave connect' has printed on another host; - reads that from standard input.",
+		},
 		{Name: "prime", Usage: "wait until the peers have divided the address range", Flags: []cli.Flag{waitFlag()}, Action: inv.prime},
 		{
 			Name: "ipam", Usage: "check how the peers divide the address range",
@@ -48,7 +54,8 @@ func (inv *invocation) connect(c *cli.Context) error {
 	if c.NArg() == 0 && !replace {
 		return misused(c.Command, "<peer> is missing")
 	}
-	return client.Do(c.Context, inv.Client(), api.Connect, api.Targets{Peers: c.Args().Slice(), Replace: replace})
+	err := client.Do(c.Context, inv.Client(), api.Connect, api.Targets{Peers: c.Args().Slice(), Replace: replace})
+	return cmp.Or(err, inv.sayConnected(inv.pair(c.Context, c.Args().Slice())))
 }
 
 func (inv *invocation) forget(c *cli.Context) error {
@@ -102,7 +109,13 @@ func (inv *invocation) warnOfClients(ctx context.Context, peer, name string) {
 
 func (inv *invocation) admit(c *cli.Context) error {
 	for _, peer := range c.Args().Slice() {
-		if _, err := client.Call(c.Context, inv.Client(), api.Admit, api.PeerRef{Peer: peer}); err != nil {
+		var err error
+		if isPairing(peer) {
+			err = inv.admitSecret(c.Context, peer)
+		} else {
+			_, err = client.Call(c.Context, inv.Client(), api.Admit, api.PeerRef{Peer: peer})
+		}
+		if err != nil {
 			return err
 		}
 	}

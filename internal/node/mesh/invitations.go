@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -34,6 +35,7 @@ type invitation struct {
 	Many    bool      // valid for any number of hosts
 	Guest   *[32]byte // the key of the host that used it, which may retry if our answer was lost or its join has failed
 	Arrived bool      `json:",omitempty"` // the guest has been a member, so the invitation may be dropped
+	Pairs   bool      `json:",omitempty"` // the other host has made it, and comes as by `weave connect`
 }
 
 // Invite implements api.Invite.
@@ -48,22 +50,23 @@ func (s *Secrets) Invite(ctx context.Context, addresses []string, many time.Dura
 	if err != nil {
 		return "", err
 	}
+	if err := s.ensurePassword(ctx); err != nil {
+		return "", err
+	}
+	return made.String(), s.addInvitation(invitation{PSK: made.PSK(), Until: time.Now().Add(cmp.Or(many, invitationExpiry)), Many: many > 0})
+}
+
+func (s *Secrets) addInvitation(next invitation) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.checkMember(); err != nil {
-		return "", err
-	}
-	if len(s.list) == 0 {
-		if err := s.introduce(ctx, peer.SecretOf(rand.Text())); err != nil {
-			return "", err
-		}
+		return err
 	}
 	open, err := roomToInvite(s.invitations, time.Now())
 	if err != nil {
-		return "", err
+		return err
 	}
-	next := invitation{PSK: made.PSK(), Until: time.Now().Add(cmp.Or(many, invitationExpiry)), Many: many > 0}
-	return made.String(), s.keepInvitations(append(open, next))
+	return s.keepInvitations(append(open, next))
 }
 
 // roomToInvite returns the invitations to keep beside a new one. Spent ones stay in a short list, to explain why they admit no other host.
@@ -151,20 +154,22 @@ func (s *Secrets) keepInvitations(next []invitation) error {
 		return err
 	}
 	s.invitations = next
-	s.publishInvitations()
 	return nil
 }
 
-// publishInvitations passes the keys of the invitations to the transport.
-func (s *Secrets) publishInvitations() {
-	var psks [][32]byte
+// invitationKeys returns the keys with which a host may ask for the passwords.
+func (s *Secrets) invitationKeys() [][32]byte {
+	psks := homeKeys()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, i := range s.invitations {
 		psks = append(psks, i.PSK)
 	}
-	s.mesh.Transport.SetInvitations(psks)
+	return psks
 }
 
 func (s *Secrets) recallInvitations() {
+	s.mesh.Transport.SetInvitations(s.invitationKeys)
 	value, ok := s.mesh.Store.Get(keyInvitations)
 	if !ok {
 		return
@@ -172,42 +177,72 @@ func (s *Secrets) recallInvitations() {
 	if err := json.Unmarshal(value, &s.invitations); err != nil {
 		s.log.Warn("cannot read the saved invitations; they are no longer valid", "err", err)
 	}
-	s.publishInvitations()
 }
 
-// Grant returns the credentials for a host that presents a valid invitation, or nil. The first byte is 1 if hosts share their passwords with
-// each other (see newpassword.go); the passwords follow.
-func (s *Secrets) Grant(psk, static [32]byte) []byte {
+// Credentials are a byte of these flags, and then the passwords.
+const (
+	grantShared      = 1 << 0 // hosts share their passwords with each other, see newpassword.go
+	grantProvisional = 1 << 1 // the sender would take other credentials instead, see pairing.go
+)
+
+// credentials returns this host's credentials. The caller holds s.mu.
+func (s *Secrets) credentials() []byte {
+	var flags byte
+	if s.shared() {
+		flags |= grantShared
+	}
+	if s.yields() {
+		flags |= grantProvisional
+	}
+	return append([]byte{flags}, peer.MarshalSecrets(realSecrets(s.list))...)
+}
+
+// parseCredentials returns the passwords in credentials that are not empty, and whether hosts share them.
+func parseCredentials(grant []byte) (list []peer.Secret, shared bool, _ error) {
+	list, err := peer.UnmarshalSecrets(grant[1:])
+	if err != nil || len(list) == 0 || slices.Contains(list, peer.NoPassword) {
+		return nil, false, errors.Join(errors.New("the other host has no password to give"), err)
+	}
+	return list, grant[0]&grantShared != 0, nil
+}
+
+// Grant returns the credentials for a host that presents a valid invitation, or nil. joins reports whether that host will take this one's
+// state in any case, as with `weave join`.
+func (s *Secrets) Grant(psk, static [32]byte) (credentials []byte, joins bool) {
+	atHome := slices.Contains(homeKeys(), psk)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := slices.Clone(s.invitations)
-	at := slices.IndexFunc(next, func(i invitation) bool { return i.PSK == psk })
-	if at < 0 || time.Now().After(next[at].Until) || next[at].Guest != nil && *next[at].Guest != static {
-		return nil
-	}
 	if slices.Contains(s.mesh.View.Load().Expelled, static) {
-		return nil
+		return nil, false
 	}
 	if err := s.checkMember(); err != nil {
 		s.log.Warn("cannot admit an invited host", "err", err)
-		return nil
+		return nil, false
+	}
+	if atHome {
+		return s.credentials(), false
+	}
+	next := slices.Clone(s.invitations)
+	at := slices.IndexFunc(next, func(i invitation) bool { return i.PSK == psk })
+	if at < 0 || time.Now().After(next[at].Until) || next[at].Guest != nil && *next[at].Guest != static {
+		return nil, false
 	}
 	if !next[at].Many {
 		next[at].Arrived = false
 		next[at].Guest = &static
 		if err := s.keepInvitations(next); err != nil {
 			s.log.Warn("cannot save the use of an invitation; refusing the invited host", "err", err)
-			return nil
+			return nil, false
 		}
+	}
+	s.log.Info("a host was let in by an invitation", "key", hex.EncodeToString(static[:]))
+	if next[at].Pairs {
+		return s.credentials(), false
 	}
 	if s.rotation.joining == nil {
 		s.rotation.joining = map[[32]byte]time.Time{}
 	}
 	s.rotation.joining[static] = time.Now().Add(joinTime)
-	s.log.Info("a host was let in by an invitation", "key", hex.EncodeToString(static[:]))
-	shared := byte(0)
-	if s.shared() {
-		shared = 1
-	}
-	return append([]byte{shared}, peer.MarshalSecrets(realSecrets(s.list))...)
+	s.mesh.Store.Keep(s.confirm()...)
+	return s.credentials(), true
 }

@@ -39,6 +39,11 @@ func invitationKey(t *testing.T, s *Secrets) [32]byte {
 	return made.PSK()
 }
 
+func grants(s *Secrets, psk, static [32]byte) bool {
+	credentials, _ := s.Grant(psk, static)
+	return credentials != nil
+}
+
 func TestUsedInvitationsMakeRoom(t *testing.T) {
 	s := newInviter(t)
 	use := func(guest [32]byte, nickname string) [32]byte {
@@ -56,7 +61,7 @@ func TestUsedInvitationsMakeRoom(t *testing.T) {
 	for i := range byte(maxInvitations + 2) {
 		use([32]byte{2, i}, "host")
 	}
-	if len(s.invitations) > maxInvitations || s.Grant(psk, visitor) == nil || s.Grant(psk, [32]byte{3}) != nil {
+	if len(s.invitations) > maxInvitations || !grants(s, psk, visitor) || grants(s, psk, [32]byte{3}) {
 		t.Errorf("the visitor's invitation is not its own, or %d are too many", len(s.invitations))
 	}
 }
@@ -69,7 +74,7 @@ func TestOutsiderInvitesNobody(t *testing.T) {
 		s := newInviter(t)
 		psk := invitationKey(t, s)
 		exclude(s)
-		if _, err := s.Invite(t.Context(), []string{"192.0.2.1"}, 0); err == nil || s.Grant(psk, [32]byte{1}) != nil {
+		if _, err := s.Invite(t.Context(), []string{"192.0.2.1"}, 0); err == nil || grants(s, psk, [32]byte{1}) {
 			t.Errorf("%s: it invites or grants", name)
 		}
 	}

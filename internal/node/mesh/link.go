@@ -83,7 +83,7 @@ func (m *Memory) Visit(ctx context.Context, st *store.Store, cfg config.Config, 
 	v.mesh = peer.NewMesh(peer.Config{
 		Identity: m.Identity, Name: m.Name, Incarnation: rand.Uint64(), Rand: rand.NewPCG(rand.Uint64(), rand.Uint64()),
 		Capabilities: peer.CapNewcomer, NoDiscovery: true, Password: true, Secrets: peer.IDsOf(pass.secrets),
-		Settled: m.Settled, Version: savedMesh(st, meshPrefix, cfg.Log).Version,
+		Settled: m.Settled, Version: savedMesh(st, cfg.Log).Version,
 	})
 	_ = v.step(peer.Tick{}) // publishes the first view
 	t.Dial(pass.at)

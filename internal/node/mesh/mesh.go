@@ -32,9 +32,9 @@ type Loop struct {
 	// Entry waits while this host enters a network, and returns what has given way since the last call. It may be nil.
 	Entry func(context.Context) (notes []string, waited bool)
 
-	owners owners
 	door   *Door // nil unless it is closed
 	gate   Gate
+	failed func(address string) // hears of failed dials; it must not block, and may be nil
 
 	probation probation
 
@@ -48,23 +48,20 @@ type Loop struct {
 func (l *Loop) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	defer l.owners.tasks.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case in := <-l.In:
 			if call, asked := in.(awaited); asked {
-				call.done <- l.Step(l.amend(call.Input)).Ruled
+				call.done <- l.Step(call.Input).Ruled
 			} else {
-				l.Step(l.amend(in))
+				l.Step(in)
 			}
 		case ev := <-l.Events:
 			if l.passesProbation(ev) {
-				l.screen(ctx, ev)
+				l.deliver(ev)
 			}
-		case then := <-l.owners.ended:
-			then()
 		case <-timer.C:
 			l.Step(peer.Tick{})
 		}
@@ -124,6 +121,9 @@ func (l *Loop) deliver(ev control.Event) {
 	if in := translate(ev); in != nil {
 		l.Step(in)
 	}
+	if dial, failed := ev.(control.DialFailed); failed && l.failed != nil {
+		l.failed(dial.Target)
+	}
 }
 
 // translate converts a transport event to an input. It returns nil if the mesh need not see the event.
@@ -175,7 +175,6 @@ func (l *Loop) perform(eff peer.Effects) {
 		}
 	}
 	for _, s := range eff.Send {
-		l.owners.introduce(s)
 		l.Transport.Send(uint64(s.Conn), s.Message)
 	}
 	for _, d := range eff.Dial {

@@ -2,6 +2,8 @@ package mesh
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
 	"log/slog"
 	"maps"
 	"slices"
@@ -11,6 +13,7 @@ import (
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 )
 
@@ -18,10 +21,14 @@ import (
 // neighbours, which do the same. Once a host sees that all reachable peers accept the password, it requires it. The exception is hosts that
 // were away: they are recognised by their keys and sent the password when they return. Two partitions that each got a password exchange
 // them in the same way.
+//
+// A host that makes a password at its first launch is in the state that follows. Until it has a peer, that password is provisional: the host
+// gives it up for another host's (see pairing.go).
 
 // Values of keyLearnt: how a host that was launched without a password got its passwords.
 const (
-	learntByAll   = "all"   // the running network was given one
+	learntByNone  = "none"  // it is provisional
+	learntByAll   = "all"   // the network has made one, or was given one while it ran
 	learntByGuest = "guest" // by an invitation, or they were changed since
 )
 
@@ -37,32 +44,72 @@ type resend struct {
 	wait time.Duration
 }
 
-// gift holds the passwords that a peer sent, or that the operator of this host set.
-type gift struct {
-	from peer.Name
-	list []peer.Secret
+// saveShared is the change that makes the hosts share their passwords.
+var saveShared = store.Save{Key: keyLearnt, Value: []byte(learntByAll)}
+
+// newSecret returns a password that nobody has to see. It is random, and so needs no key stretching.
+func newSecret() peer.Secret { return peer.SecretFrom(sha256.Sum256([]byte(rand.Text()))) }
+
+// isProvisional reports whether no other host and no user relies on the stored password yet.
+func isProvisional(st *store.Store) bool {
+	mark, _ := st.Get(keyLearnt)
+	return string(mark) == learntByNone
+}
+
+// confirm returns the change that makes a provisional password the network's.
+func (s *Secrets) confirm() []store.Save {
+	if !isProvisional(s.mesh.Store) {
+		return nil
+	}
+	return []store.Save{saveShared}
+}
+
+// closingTurn is the time between the turns of two hosts to make an open network's password. A password spreads much faster.
+const closingTurn = 2 * time.Second
+
+// CloseNetwork gives the network a password, if this host has peers from an open run and is not open now. A host accepts only a few
+// passwords, so not all may make one. They take turns in the order of their names, from the time at which they have a neighbour.
+func (s *Secrets) CloseNetwork(ctx context.Context) error {
+	if s.host.Cfg.Open {
+		return nil
+	}
+	lacks := func() bool { return len(s.mesh.Sessions.Secrets()) == 0 }
+	wait.Until(ctx, closingTurn/2, func() bool { return !lacks() || len(s.mesh.View.Load().Neighbours) > 0 })
+	for name := range Known(s.mesh.Store, s.host.Cfg) {
+		if lacks() && name.Compare(s.mesh.View.Load().Self.Name) < 0 {
+			wait.Sleep(ctx, closingTurn)
+		}
+	}
+	if ctx.Err() == nil {
+		_ = failure.Try(ctx, s.log, func() error { return s.ensurePassword(ctx) }, "cannot give the network a password")
+	}
+	return nil
+}
+
+// ensurePassword gives the network a password if it has none.
+func (s *Secrets) ensurePassword(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.list) > 0 {
+		return nil
+	}
+	return s.learn(ctx, newSecret())
 }
 
 // shared reports whether hosts send each other their passwords. They stop once an operator retires one.
 func (s *Secrets) shared() bool { return s.guests != nil || !paths.Sealed(s.list) }
 
-// introduce gives the network its first password. The caller holds s.mu.
-func (s *Secrets) introduce(ctx context.Context, first peer.Secret) error {
-	return s.learn(ctx, gift{from: s.mesh.View.Load().Self.Name, list: []peer.Secret{first}})
-}
-
 // learn adds passwords to the accepted ones and spreads them. An open network stays open for now. The caller holds s.mu.
-func (s *Secrets) learn(ctx context.Context, news gift) error {
+func (s *Secrets) learn(ctx context.Context, news ...peer.Secret) error {
 	refused := append(storedSecrets(s.mesh.Store, keyClientSecrets), *s.retired.Load()...)
-	next := peer.AddSpellings(realSecrets(s.list), except(news.list, refused))
+	next := peer.AddSpellings(realSecrets(s.list), except(news, refused))
 	if len(next) == len(realSecrets(s.list)) {
 		return nil
 	}
 	if !paths.Sealed(s.list) {
-		next = append(next, peer.NoPassword)
+		next = peer.WithNone(next)
 	}
-	saves := append(s.moveOn(news.from), store.Save{Key: keyLearnt, Value: []byte(learntByAll)})
-	if err := s.change(ctx, next, saves...); err != nil {
+	if err := s.change(ctx, next, saveShared); err != nil {
 		return err
 	}
 	return s.spread(ctx, map[peer.Name]resend{})
@@ -77,12 +124,12 @@ func (s *Secrets) learntAlone() []store.Save {
 }
 
 // received queues the passwords that a peer sent.
-func (s *Secrets) received(from peer.Name, data []byte) {
+func (s *Secrets) received(_ peer.Name, data []byte) {
 	list, err := peer.UnmarshalSecrets(data)
 	if err != nil || len(list) == 0 || slices.Contains(list, peer.NoPassword) {
 		return
 	}
-	queue.Offer(s.got, gift{from, list}) // if this drops them, the peer resends
+	queue.Offer(s.got, list) // if this drops them, the peer resends
 }
 
 // Run learns and spreads new and retired passwords until ctx ends.
@@ -93,7 +140,7 @@ func (s *Secrets) Run(ctx context.Context) error {
 	again := time.NewTimer(0)
 	defer again.Stop()
 	for {
-		var news gift
+		var news []peer.Secret
 		select {
 		case <-ctx.Done():
 			return nil
@@ -104,13 +151,16 @@ func (s *Secrets) Run(ctx context.Context) error {
 		case <-again.C:
 		}
 		s.mu.Lock()
+		if hasPeers(s.mesh.View.Load()) {
+			s.mesh.Store.Keep(s.confirm()...)
+		}
 		s.noteArrivals()
 		err := s.retireAll(ctx, retired)
 		if err == nil {
 			retired, err = nil, s.inform(ctx, informed)
 		}
-		if err == nil && len(news.list) > 0 && s.shared() {
-			err = s.learn(ctx, news)
+		if err == nil && len(news) > 0 && s.shared() {
+			err = s.learn(ctx, news...)
 		}
 		if err == nil {
 			err = s.spread(ctx, sent)
@@ -119,15 +169,15 @@ func (s *Secrets) Run(ctx context.Context) error {
 		if ctx.Err() == nil {
 			failure.Note(s.log, err, "cannot adopt or pass on the network's new password")
 		}
-		wait := resendMax
+		pause := resendMax
 		for _, t := range sent {
-			wait = min(wait, time.Until(t.at.Add(t.wait)))
+			pause = min(pause, time.Until(t.at.Add(t.wait)))
 		}
 		switch {
 		case err != nil:
 			again.Reset(resendMin)
 		case len(sent) > 0:
-			again.Reset(max(wait, 0))
+			again.Reset(max(pause, 0))
 		}
 	}
 }
@@ -162,7 +212,7 @@ func (s *Secrets) spread(ctx context.Context, sent map[peer.Name]resend) error {
 	if paths.Sealed(s.list) || slices.ContainsFunc(v.Peers, lack) {
 		return nil
 	}
-	saved := savedMesh(s.mesh.Store, meshPrefix, slog.New(slog.DiscardHandler)) // unreadable entries were logged at start
+	saved := savedMesh(s.mesh.Store, slog.New(slog.DiscardHandler)) // unreadable entries were logged at start
 	s.guests = keysOf(saved.Members())
 	s.log.Info("the network has a password now", "peers", len(v.Peers))
 	return s.change(ctx, own)

@@ -29,6 +29,8 @@ func (s *Secrets) Operations() []api.Handler {
 			defer s.mesh.endProbation() // once an open host has its password
 			return s.Invite(ctx, q.Addresses, time.Duration(q.For))
 		}),
+		api.GetPairings.By(s.pairings),
+		api.Action(api.AdmitSecret, s.admit),
 		api.Query(api.CancelInvitations, s.CancelInvitations),
 		api.Action(api.AddPassword, func(ctx context.Context, q api.PasswordRequest) error { return s.AddPassword(ctx, q.Password) }),
 		api.RetirePassword.By(s.retire),
@@ -61,6 +63,11 @@ func (s *Secrets) connect(ctx context.Context, q api.Targets) (warnings api.Warn
 	}
 	if err := s.mesh.Submit(ctx, peer.Rejoin{}); err != nil {
 		return nil, err
+	}
+	for _, target := range good {
+		for _, address := range addressesOf(target, s.port) {
+			s.mesh.Transport.Redirect(address, address) // the search begins anew
+		}
 	}
 	before := s.mesh.View.Load().Targets
 	if err := s.mesh.Apply(ctx, peer.Connect{Targets: good, Replace: q.Replace}); err != nil {

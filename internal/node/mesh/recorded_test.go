@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"weave.example/weave/internal/node/config"
@@ -58,12 +57,12 @@ func TestRecordedPasswords(t *testing.T) {
 			if err := AbortJoin(st); err != nil {
 				t.Fatalf("%s: %v", file, err)
 			}
-			got := start(t, st, config.Config{Resume: true})
+			got := start(t, st, config.Config{Resume: true, Open: true})
 			if retired := storedSecrets(st, keyRetired); !want(got, retired) {
 				t.Errorf("%s: unexpected passwords %v, retired %v", file, peer.IDsOf(got), peer.IDsOf(retired))
 			}
-			for _, r := range slices.Concat(st.List(keySecrets), st.List(asidePrefix+keySecrets)) {
-				if !slices.Contains(known, strings.TrimPrefix(r.Key, asidePrefix)) {
+			for _, r := range slices.Concat(st.List(keySecrets), st.List("aside/")) {
+				if !slices.Contains(known, r.Key) {
 					t.Errorf("%s: the record %s is left", file, r.Key)
 				}
 			}

@@ -19,6 +19,33 @@ import (
 // A join is a transaction on the state file. BeginJoin keeps a copy of what it replaces, and CommitJoin deletes the copy. If the daemon
 // fails or is killed in between, AbortJoin brings the copy back.
 
+var (
+	// networkState lists the key prefixes of all that other hosts can influence, and of the passwords. The remaining keys describe this
+	// host and its containers.
+	networkState = []string{
+		keySecrets, keyLaunchSecrets, keyInvitations, keyJoined, meshPrefix,
+		"ipam/", "policy/", "network/", "occupants/", "confirmed/", "uses/", clientPrefix, "dns/",
+	}
+	// hostState lists the exceptions: the version of this host's record must not go back, and its containers keep their addresses.
+	hostState = []string{keyVersion, "ipam/holding/"}
+)
+
+func isNetworkState(key string) bool {
+	return hasPrefixIn(key, networkState) && !hasPrefixIn(key, hostState)
+}
+
+// deletions returns the changes that delete the network's state under some prefixes.
+func deletions(st *store.Store, prefixes []string) (all []store.Save) {
+	for _, prefix := range prefixes {
+		for _, r := range st.List(prefix) {
+			if isNetworkState(r.Key) {
+				all = append(all, store.Save{Key: r.Key})
+			}
+		}
+	}
+	return all
+}
+
 // ErrRotated means that the network no longer accepts the passwords of a Pass.
 var ErrRotated = errors.New("the password was changed during the join: 'weave invite' makes a new invitation")
 
@@ -71,16 +98,16 @@ func (m *Memory) Redeem(ctx context.Context, cfg config.Config) (Pass, error) {
 	if err != nil {
 		return Pass{}, err
 	}
-	at, gift, err := t.Redeem(ctx, in.Addresses, in.PSK())
+	at, gift, err := t.Redeem(ctx, in.Addresses, in.PSK(), nil)
 	if err != nil {
 		return Pass{}, err
 	}
-	list, err := peer.UnmarshalSecrets(gift[1:])
-	if err != nil || len(list) == 0 {
-		return Pass{}, errors.Join(errors.New("the host that invited this one has no password to give"), err)
+	list, shared, err := parseCredentials(gift)
+	if err != nil {
+		return Pass{}, err
 	}
 	pass := Pass{at: at, mark: markOf(in), learnt: learntByGuest, secrets: list}
-	if gift[0] == 1 {
+	if shared {
 		pass.learnt = learntByAll
 	}
 	return pass, nil
@@ -98,7 +125,7 @@ func Self(st *store.Store) []store.Save { return append(st.List("identity/"), st
 
 // Known returns the names of the hosts that this one has met.
 func Known(st *store.Store, cfg config.Config) map[peer.Name]peer.PublicKey {
-	return savedMesh(st, meshPrefix, cfg.Log).Pins
+	return savedMesh(st, cfg.Log).Pins
 }
 
 // BeginJoin replaces this host's passwords by those of a pass, and stores the range in cfg unless the user has chosen it. The host forgets
@@ -106,18 +133,18 @@ func Known(st *store.Store, cfg config.Config) map[peer.Name]peer.PublicKey {
 // the state file before Recall.
 func (m *Memory) BeginJoin(st *store.Store, cfg *config.Config, pass Pass, returns bool, found []store.Save) error {
 	kept := slices.DeleteFunc(slices.Clone(found), func(r store.Save) bool {
-		return r.Key == keyVersion || !hasPrefixIn(r.Key, append([]string{asidePrefix, keyLaunchPeers}, networkState...))
+		return r.Key == keyVersion || r.Key != keyLaunchPeers && !hasPrefixIn(r.Key, networkState)
 	})
 	forgotten := []string{keyInvitations, keyRetired, keyRange, keyShunned, rulingPrefix} // the network sends its own retired passwords and rulings
 	if !returns {
-		forgotten = append(forgotten, keyWithdrawn, keyClientSecrets, meshPrefix, ownPrefix)
+		forgotten = append(forgotten, keyWithdrawn, keyClientSecrets, meshPrefix)
 		kept = append(kept, shun(st, pass))
 	}
 	before, err := json.Marshal(kept)
 	if err != nil {
 		return err
 	}
-	saves := deletions(slices.DeleteFunc(networkRecords(st, ""), func(r store.Save) bool { return !hasPrefixIn(r.Key, forgotten) }))
+	saves := deletions(st, forgotten)
 	if cfg.Addresses.Unchosen {
 		saves = append(saves, store.Save{Key: keyRange, Value: []byte(cfg.Addresses.Range.String())})
 	}
@@ -130,7 +157,7 @@ func (m *Memory) BeginJoin(st *store.Store, cfg *config.Config, pass Pass, retur
 		return err
 	}
 	m.Secrets = pass.secrets
-	m.Mesh = savedMesh(st, meshPrefix, cfg.Log)
+	m.Mesh = savedMesh(st, cfg.Log)
 	m.Mesh.Targets = append(m.Mesh.Targets, pass.at) // for a launch that resumes
 	invitedBy(cfg, pass.at)
 	return nil
@@ -153,11 +180,10 @@ func failedJoins(st *store.Store) (ids []peer.SecretID) {
 // Shunned returns the passwords whose holders this host refuses at its start. A network may still list a host whose join has failed as a
 // member. It may then dial that host and give it the password, if the host has none.
 func (m *Memory) Shunned(st *store.Store) []peer.SecretID {
-	ids := peer.IDsOf(m.Aside)
 	if len(m.Secrets) > 0 {
-		return ids
+		return nil
 	}
-	return append(ids, failedJoins(st)...)
+	return failedJoins(st)
 }
 
 // CommitJoin makes a join final.
@@ -173,7 +199,7 @@ func AbortJoin(st *store.Store) error {
 	if err := json.Unmarshal(value, &before); err != nil {
 		return fmt.Errorf("read the state from before an interrupted join: %w", err)
 	}
-	st.Keep(slices.Concat(deletions(networkRecords(st, "")), before, []store.Save{{Key: keyUnjoin}})...)
+	st.Keep(slices.Concat(deletions(st, networkState), before, []store.Save{{Key: keyUnjoin}})...)
 	return nil
 }
 

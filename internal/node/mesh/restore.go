@@ -20,8 +20,7 @@ import (
 // A backup from before a join takes the host out of that network. Its members may admit this host's key even without the password, and
 // would merge the old state as an equal's. So that host forgets its targets, and its probation has no known hosts.
 
-// keyRestored is present in a state that stems from a backup. It is part of networkState, so that neither a failed join nor a run without
-// the password ends a probation.
+// keyRestored is present in a state that stems from a backup. It is part of networkState, so that a failed join does not end a probation.
 const keyRestored = keyJoined + "/restored"
 
 // Values of keyRestored.
@@ -46,28 +45,26 @@ func Restore(backup, present map[string][]byte) (r api.Restored, saves []store.S
 	}
 	r.Targets = strings.Fields(string(backup[meshPrefix+"targets"]))
 	r.Passwords = len(secretsIn(backup[keySecrets]))
-	from := closedPrefix(present)
-	to := closedPrefix(backup)
-	passwords := secretsIn(backup[to+keySecrets])
-	unwanted := append(secretsIn(present[from+keyRetired]), secretsIn(present[from+keyWithdrawn])...)
-	r.Outdated = len(present[from+keySecrets]) > 0 && overlap(passwords, unwanted)
+	passwords := secretsIn(backup[keySecrets])
+	unwanted := append(secretsIn(present[keyRetired]), secretsIn(present[keyWithdrawn])...)
+	r.Outdated = len(present[keySecrets]) > 0 && overlap(passwords, unwanted)
 	if r.Outdated {
 		for _, key := range []string{keySecrets, keyLaunchSecrets, keyLearnt, keyRetired, keyWithdrawn, keyJoined} {
-			saves = append(saves, store.Save{Key: to + key, Value: present[from+key]})
+			saves = append(saves, store.Save{Key: key, Value: present[key]})
 		}
 	}
 
 	sameHost := bytes.Equal(backup[keySeed], present[keySeed])
 	sameJoin := bytes.Equal(backup[keyJoined], present[keyJoined])
-	invitations := store.Save{Key: to + keyInvitations} // the backup's may have been used or withdrawn since
+	invitations := store.Save{Key: keyInvitations} // the backup's may have been used or withdrawn since
 	mark := restoredConfirmed
 	switch {
 	case r.Outdated, sameHost && sameJoin:
-		invitations.Value = present[from+keyInvitations]
-		if last, ok := present[from+keyRestored]; ok {
+		invitations.Value = present[keyInvitations]
+		if last, ok := present[keyRestored]; ok {
 			mark = string(last)
 		}
-	case sameHost && len(present[keyJoined]) > 0 && !overlap(passwords, secretsIn(present[from+keySecrets])):
+	case sameHost && len(present[keyJoined]) > 0 && !overlap(passwords, secretsIn(present[keySecrets])):
 		mark = restoredBeforeJoin
 	case len(passwords) > 0, hasPins(backup): // an open network may have been closed since
 		mark = restoredUnconfirmed
@@ -78,15 +75,7 @@ func Restore(backup, present map[string][]byte) (r api.Restored, saves []store.S
 		r.Targets = nil
 		saves = append(saves, store.Save{Key: meshPrefix + "targets"}, store.Save{Key: meshPrefix + "addresses"})
 	}
-	return r, append(saves, invitations, store.Save{Key: to + keyRestored, Value: []byte(mark)})
-}
-
-// closedPrefix returns the prefix of the closed network's keys in a state.
-func closedPrefix(state map[string][]byte) string {
-	if len(state[asidePrefix+keySecrets]) > 0 {
-		return asidePrefix
-	}
-	return ""
+	return r, append(saves, invitations, store.Save{Key: keyRestored, Value: []byte(mark)})
 }
 
 func hasPins(state map[string][]byte) bool {
@@ -101,8 +90,7 @@ func hasPins(state map[string][]byte) bool {
 // RestoredWithout reports whether a state stems from a backup, and has not joined with the invitation.
 func RestoredWithout(state map[string][]byte, invitation string) bool {
 	in, err := peer.ParseInvitation(invitation)
-	closed := closedPrefix(state)
-	return err == nil && state[closed+keyRestored] != nil && !strings.HasPrefix(string(state[closed+keyJoined]), markOf(in))
+	return err == nil && state[keyRestored] != nil && !strings.HasPrefix(string(state[keyJoined]), markOf(in))
 }
 
 // A probation keeps unknown hosts from a restored one. The zero value admits all. The maps belong to the loop.

@@ -31,8 +31,8 @@ type Secrets struct {
 
 	onRetire []func() []string
 
-	look chan struct{} // capacity 1; signals a new view, in which a peer may need a password
-	got  chan gift
+	look chan struct{}      // capacity 1; signals a new view, in which a peer may need a password
+	got  chan []peer.Secret // passwords, from other hosts
 	told chan []peer.Secret // retired passwords, from other hosts
 
 	mu          sync.Mutex
@@ -41,26 +41,24 @@ type Secrets struct {
 	invitations []invitation
 	rotation    rotation // the latest that has begun here
 
-	// These are written under mu.
-	aside   atomic.Pointer[[]peer.Secret] // see Memory
-	retired atomic.Pointer[[]peer.Secret] // under keyRetired
+	retired atomic.Pointer[[]peer.Secret] // under keyRetired; written under mu
+
+	pairing pairing
 }
 
 // OpenSecrets returns the Secrets for the passwords in m and the stored invitations.
 func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	s := &Secrets{
 		mesh: l, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
-		host: host, look: make(chan struct{}, 1), got: make(chan gift, 16), told: make(chan []peer.Secret, 64),
+		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), told: make(chan []peer.Secret, 64),
 		list: m.Secrets, offer: resumeOffer(m, host.Cfg), note: m.note,
 	}
-	l.owners.open(m, host.Cfg)
 	l.probation.open(l.Store, m)
-	s.aside.Store(&m.Aside)
 	s.retired.Store(new(storedSecrets(l.Store, keyRetired)))
-	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll {
+	if mark, _ := l.Store.Get(keyLearnt); string(mark) == learntByAll || isProvisional(l.Store) || len(s.list) == 0 && !host.Cfg.Open {
 		s.guests = keysOf(m.Mesh.Members())
 	}
-	l.Transport.SetPSKs(PSKsOf(s.list), s.guests)
+	s.setPSKs()
 	if s.offer != "" {
 		s.log.Warn(s.offer)
 	}
@@ -76,7 +74,17 @@ func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	l.Subscribe(peer.ChannelRetired, s.receivedRetired)
 	l.watchers = append(l.watchers, func(*peer.View) { queue.Wake(s.look) })
 	s.recallInvitations()
+	s.openPairing()
 	return s
+}
+
+// setPSKs passes the passwords to the transport. Without a password, only an open host admits others than its guests. The caller holds s.mu.
+func (s *Secrets) setPSKs() {
+	list := s.list
+	if !s.host.Cfg.Open && len(s.guests) > 0 {
+		list = realSecrets(list)
+	}
+	s.mesh.Transport.SetPSKs(PSKsOf(list), s.guests)
 }
 
 // realSecrets returns the list without peer.NoPassword.
@@ -84,27 +92,23 @@ func realSecrets(list []peer.Secret) []peer.Secret {
 	return slices.DeleteFunc(slices.Clone(list), func(s peer.Secret) bool { return s == peer.NoPassword })
 }
 
-// wantsStored reports whether a launch that is given no password asks for the stored ones. A service does, unless its configuration has had
-// a password: then somebody removed it.
-func wantsStored(st *store.Store, cfg config.Config) bool {
-	_, removed := st.Get(keyService)
-	return cfg.Resume && !cfg.Restarted || cfg.KeepPasswords || cfg.Invitation != "" || cfg.PasswordFault != "" || cfg.Service && !removed
-}
-
-// recallSecrets returns the passwords to accept at start, normally those given to launch. It uses the last run's passwords instead after a
-// crash or a restart, if launch was given the same passwords as then. It also does so if launch was given none, and either asks for the stored ones or
-// they were learnt from the network. Otherwise a launch without passwords sets the state of the closed network aside.
+// recallSecrets returns the passwords to accept at start: those given to launch, or else the stored ones. It also uses the stored ones after
+// a crash or a restart, if launch was given the same passwords as then.
 func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, crashed bool) ([]peer.Secret, error) {
 	kept, _ := st.Get(keySecrets)
 	before, known := st.Get(keyLaunchSecrets)
-	_, learnt := st.Get(keyLearnt)
-	if len(given) == 0 && (learnt || cfg.Restarted || wantsStored(st, cfg)) && len(kept) > 0 {
+	provisional := isProvisional(st)
+	if len(given) == 0 && len(kept) > 0 && (!provisional || !cfg.Open) {
 		return peer.UnmarshalSecrets(kept)
 	}
 	launched := marshalIDs(given)
 	same := bytes.Equal(before, launched)
 	list, saves := given, []store.Save{{Key: keyLearnt}}
 	switch {
+	case provisional:
+		if hasClients(st) {
+			saves = append(saves, store.Save{Key: keyClientSecrets, Value: kept})
+		}
 	case known && cfg.KeepPasswords, len(given) > 0 && (crashed || cfg.Restarted) && same && len(kept) > 0:
 		last, err := peer.UnmarshalSecrets(kept)
 		if err != nil {
@@ -116,8 +120,6 @@ func recallSecrets(st *store.Store, cfg config.Config, given []peer.Secret, cras
 			list = last
 			saves = nil
 		}
-	case len(given) == 0 && len(kept) > 0:
-		saves = slices.Concat(setAside(st), saves, []store.Save{{Key: keyRetired}, {Key: keyClientSecrets}}) // strangers must not get the clients' keys
 	}
 	if retired := storedSecrets(st, keyRetired); len(kept) > 0 && overlap(list, retired) {
 		list, saves = peer.AddSpellings(except(list, retired), storedSecrets(st, keySecrets)), nil
@@ -196,10 +198,6 @@ func (s *Secrets) ForClients() []peer.Secret {
 
 // change replaces the accepted passwords. It stores them, together with more, before it uses them.
 func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.Save) error {
-	aside := *s.aside.Load()
-	if overlap(next, aside) {
-		return errAside
-	}
 	if overlap(except(next, s.list), *s.retired.Load()) {
 		return errRetired
 	}
@@ -207,9 +205,9 @@ func (s *Secrets) change(ctx context.Context, next []peer.Secret, more ...store.
 		return err
 	}
 	s.list = next
-	s.mesh.Transport.SetPSKs(PSKsOf(next), s.guests)
+	s.setPSKs()
 	s.mesh.Sessions.Accept(next)
-	return s.mesh.Apply(ctx, peer.Secrets{IDs: peer.IDsOf(next), Shunned: peer.IDsOf(aside)})
+	return s.mesh.Apply(ctx, peer.Secrets{IDs: peer.IDsOf(next)})
 }
 
 // AddPassword implements api.AddPassword.
@@ -224,7 +222,7 @@ func (s *Secrets) AddPassword(ctx context.Context, password string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.list) == 0 {
-		return s.introduce(ctx, added[0])
+		return s.learn(ctx, added[0])
 	}
 	withdrawn := storedSecrets(s.mesh.Store, keyWithdrawn)
 	next, err := peer.AddSecret(realSecrets(s.list), added[0])
@@ -235,7 +233,7 @@ func (s *Secrets) AddPassword(ctx context.Context, password string) error {
 	if !paths.Sealed(s.list) {
 		next = append(next, peer.NoPassword)
 	}
-	return s.change(ctx, next, saveWithdrawn(except(withdrawn, added)))
+	return s.change(ctx, next, append(s.confirm(), saveWithdrawn(except(withdrawn, added)))...)
 }
 
 var errBlank = api.Invalid("the password is blank")
@@ -247,9 +245,6 @@ func (s *Secrets) RetirePassword(ctx context.Context, which string) (warnings []
 	ids := s.find(which)
 	if len(ids) == 0 {
 		return nil, errBlank
-	}
-	if slices.Contains(peer.IDsOf(*s.aside.Load()), ids[0]) {
-		return nil, s.forgetAside(ctx)
 	}
 	if len(s.list) > 0 && !paths.Sealed(s.list) {
 		return nil, api.Invalid("the network is being given a password: try again once 'weave password list' shows that all peers accept it")
@@ -291,7 +286,7 @@ func (s *Secrets) strangers(list []peer.Secret) (names []string) {
 // find returns the IDs that which stands for. which is a password, or an ID as Passwords shows it.
 func (s *Secrets) find(which string) []peer.SecretID {
 	if n, err := strconv.ParseUint(which, 16, 64); err == nil && len(which) == 16 {
-		for _, have := range slices.Concat(s.list, *s.aside.Load()) {
+		for _, have := range s.list {
 			if have.ID == peer.SecretID(n) {
 				return []peer.SecretID{have.ID}
 			}
@@ -359,7 +354,7 @@ func (s *Secrets) FollowPasswords(ctx context.Context, lines []string, only bool
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.list) == 0 {
-		return []string{"the network"}, s.introduce(ctx, wanted[0])
+		return []string{"the network"}, s.learn(ctx, wanted[0])
 	}
 	next, more := peer.AddSpellings(slices.Clone(wanted), realSecrets(s.list)), []store.Save(nil)
 	waiting = s.strangers(wanted)

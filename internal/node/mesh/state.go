@@ -21,7 +21,7 @@ const (
 	keyName          = "identity/name"     // six bytes
 	keySecrets       = "secrets"           // see peer.MarshalSecrets
 	keyLaunchSecrets = "launch/secrets"    // the IDs of the passwords that launch was given
-	keyLearnt        = "secrets/learnt"    // present if the passwords came from the network, see learntByAll
+	keyLearnt        = "secrets/learnt"    // present unless launch was given the passwords, see learntByAll
 	keyClientSecrets = "secrets/clients"   // admit no host, but the keys of clients may be derived from them
 	keyRetired       = "secrets/retired"   // by rotations, on all hosts; see retired.go
 	keyWithdrawn     = "secrets/withdrawn" // retired on this host alone
@@ -29,12 +29,12 @@ const (
 	keyJoined        = "joined"            // the invitation that this host joined with, see Memory.Joined
 	keyRunning       = "running"           // present while the daemon runs; at start it indicates a crash
 	keyLaunchPeers   = "launch/peers"      // the peers that launch was given, one per line
-	keyService       = "launch/service"    // present once a service manager has started the daemon with a password
 	keyRange         = "joined/range"      // the range that this host has taken from its network
 	keyShunned       = "joined/shunned"    // the IDs of the passwords of a join that has failed, as JSON
 	keyUnjoin        = "unjoin"            // present during a join: the records that it replaces, as JSON
 	keyVersion       = meshPrefix + "version"
 	meshPrefix       = "mesh/"
+	clientPrefix     = "client/" // package clients saves these
 )
 
 // Memory is the content of the state file at start.
@@ -46,8 +46,7 @@ type Memory struct {
 	launched []string  // the peers of the last launch
 	Settled  time.Time // when the state arrived on this machine
 	Secrets  []peer.Secret
-	Aside    []peer.Secret // the passwords of the network whose state is set aside, see aside.go
-	note     string        // how this start differs from the last run, or from what its options say
+	note     string // how this start differs from what its options say
 }
 
 // Password reports whether the network has a password.
@@ -69,15 +68,15 @@ func Recall(st *store.Store, cfg config.Config) (m Memory, err error) {
 	if peers, _ := st.Get(keyLaunchPeers); len(peers) > 0 {
 		m.launched = strings.Split(string(peers), "\n")
 	}
-	if err := m.recallNetwork(st, cfg); err != nil {
-		return m, err
-	}
-	m.Mesh = savedMesh(st, meshPrefix, cfg.Log)
-	return m, nil
+	m.Mesh = savedMesh(st, cfg.Log)
+	err = m.choosePasswords(st, cfg)
+	return m, err
 }
 
-// recallNetwork chooses the passwords, and leaves the state of their network in the store.
-func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
+const textNotOpen = "--open has no effect: this host keeps the password that it has stored. Only 'weave reset' drops it"
+
+// choosePasswords sets the passwords of this run. A host without any makes one, unless it is open or must first agree with its peers.
+func (m *Memory) choosePasswords(st *store.Store, cfg config.Config) error {
 	if m.Secrets = sameLaunchSecrets(st, cfg); len(m.Secrets) > 0 {
 		return nil
 	}
@@ -86,30 +85,25 @@ func (m *Memory) recallNetwork(st *store.Store, cfg config.Config) error {
 		return err
 	}
 	given = peer.AddSpellings(given, launchedWithMark(st, cfg.Passwords, given))
-	back, err := settleAside(st, cfg, given)
-	if err != nil {
-		return err
-	}
-	m.Crashed = m.Crashed && !back
-	had := storedSecrets(st, keySecrets)
 	if m.Secrets, err = recallSecrets(st, cfg, given, m.Crashed); err != nil {
 		return err
 	}
-	m.Aside = storedSecrets(st, asidePrefix+keySecrets)
-	_, learnt := st.Get(keyLearnt)
 	switch {
-	case cfg.PasswordFault != "" && !m.Password():
+	case cfg.PasswordFault != "" && (!m.Password() || isProvisional(st)):
 		return errors.New(cfg.PasswordFault)
 	case cfg.PasswordFault != "":
 		m.note = "this host uses its stored passwords, because " + cfg.PasswordFault
-	case back:
-		m.note = textBack
 	case overlap(given, storedSecrets(st, keyRetired)) && !cfg.Restarted:
 		m.note = textGivenRetired
-	case len(had) > 0 && len(m.Secrets) == 0:
-		m.note = textOpened
-	case len(had) > 0 && len(given) == 0 && !learnt && cfg.Service && !cfg.Resume && cfg.Invitation == "":
-		m.note = textServiceKeeps
+	case cfg.Open && len(given) == 0 && m.Password() && !cfg.Resume && cfg.Invitation == "":
+		m.note = textNotOpen
+	case !cfg.Open && len(m.Secrets) == 0 && len(m.Mesh.Members()) == 0:
+		m.Secrets = []peer.Secret{newSecret()}
+		mark := learntByNone
+		if m.HadPeer() {
+			mark = learntByAll
+		}
+		return st.Update([]store.Save{saveSecrets(m.Secrets), {Key: keyLearnt, Value: []byte(mark)}})
 	}
 	return nil
 }
@@ -126,10 +120,10 @@ func sameLaunchSecrets(st *store.Store, cfg config.Config) []peer.Secret {
 	return list
 }
 
-// savedMesh returns what the mesh has saved under a prefix. It logs and skips unreadable entries.
-func savedMesh(st *store.Store, prefix string, log *slog.Logger) (saved peer.Saved) {
-	for _, s := range st.List(prefix) {
-		if err := saved.Restore(strings.TrimPrefix(s.Key, prefix), s.Value); err != nil {
+// savedMesh returns what the mesh has saved. It logs and skips unreadable entries.
+func savedMesh(st *store.Store, log *slog.Logger) (saved peer.Saved) {
+	for _, s := range st.List(meshPrefix) {
+		if err := saved.Restore(strings.TrimPrefix(s.Key, meshPrefix), s.Value); err != nil {
 			log.Warn("cannot read part of the saved state; ignoring it", "err", err)
 		}
 	}
@@ -193,9 +187,6 @@ func Begin(st *store.Store, cfg config.Config) {
 		store.Save{Key: keyRunning, Value: []byte(cfg.Instance)},
 		store.Save{Key: keyLaunchPeers, Value: []byte(strings.Join(cfg.Peers, "\n"))},
 	)
-	if cfg.Service && len(cfg.Passwords) > 0 {
-		st.Keep(store.Save{Key: keyService, Value: []byte{1}})
-	}
 }
 
 // End records an orderly shutdown, as opposed to a crash or a fatal error.

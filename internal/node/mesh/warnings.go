@@ -10,6 +10,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
 )
 
@@ -30,13 +31,10 @@ func (s *Secrets) LaunchWarnings(ctx context.Context) []string {
 	return warnings
 }
 
-// startWarnings returns the warnings about this host's passwords at start. Only the daemon's owner may see them: they name a password's ID.
+// startWarnings returns the warnings about this host's passwords at start.
 func (s *Secrets) startWarnings() (all []string) {
 	if s.note != "" {
 		all = append(all, s.note)
-	}
-	if aside := *s.aside.Load(); len(aside) > 0 {
-		all = append(all, s.asideWarning(aside[0].ID.String()))
 	}
 	return slices.Concat(all, s.retiredWarnings(), s.mesh.probation.warnings())
 }
@@ -45,9 +43,6 @@ func (s *Secrets) startWarnings() (all []string) {
 func (s *Secrets) Warnings() (all []string) {
 	if s.host.Cfg.PasswordFault != "" {
 		all = append(all, s.note)
-	}
-	if len(*s.aside.Load()) > 0 {
-		all = append(all, s.asideWarning("--file FILE"))
 	}
 	return slices.Concat(all, s.retiredWarnings(), s.mesh.probation.warnings())
 }
@@ -65,8 +60,8 @@ func resumeOffer(m Memory, cfg config.Config) string {
 	return ""
 }
 
-// unreachedIn returns warnings about the targets that have not answered. It leaves out those that refuse the password, which refusalsIn
-// reports. It leaves out names without an address unless resumed is set: launch looks up the names that it is given.
+// unreachedIn returns warnings about the targets that have not answered. It leaves out those that refuse the password. It leaves out
+// names without an address unless resumed is set: launch looks up the names that it is given.
 func unreachedIn(v *peer.View, port uint16, resumed bool) (warnings []string) {
 	var others []string
 	for _, target := range v.Targets {
@@ -101,14 +96,9 @@ func whyUnreached(v *peer.View, target string, port uint16) (string, peer.Cause)
 	}
 }
 
-// attemptsAt returns the failed and pending attempts to dial a target, or none if it is connected. A target without a port is dialled
-// at port, at the default port, or at both.
+// attemptsAt returns the failed and pending attempts to dial a target, or none if it is connected.
 func attemptsAt(v *peer.View, target string, port uint16) (attempts []peer.ConnView) {
-	for _, p := range slices.Compact([]uint16{port, peer.DefaultPort}) {
-		addr, err := peer.ParseTarget(target, p)
-		if err != nil {
-			return nil
-		}
+	for _, addr := range addressesOf(target, port) {
 		for _, c := range v.Connections {
 			switch {
 			case c.Conn == 0 && c.Address == addr:
@@ -131,55 +121,70 @@ func sameHost(a, b string) bool {
 const (
 	refusalsTime = 2 * time.Second       // for all targets to answer; most do at once
 	refusalsLook = 20 * time.Millisecond // between two polls of the published view
+	pairRounds   = 3                     // a new password is tried before a new port, and may leave other targets to pair with
 	refusedAgain = 10 * time.Minute      // between log lines about the same refused host
 	refusedHosts = 256                   // hosts tracked for refusedAgain
 )
 
-// TargetWarnings returns a warning for each target that refuses the passwords, does not answer, or has no port and leads to another
-// user's daemon. nil means all targets. It waits up to two seconds for their answers.
-func (s *Secrets) TargetWarnings(ctx context.Context, targets []string) []string {
+// TargetWarnings tries to pair with the targets whose dials fail, and returns a warning for each that does not answer or cannot admit this
+// host. Those that can have an api.Pairing instead. nil means all targets.
+func (s *Secrets) TargetWarnings(ctx context.Context, targets []string) (warnings []string) {
+	v := s.awaitAnswers(ctx, targets)
+	for round := 0; round < pairRounds && s.pairWith(ctx, v.Targets, true); round++ {
+		v = s.awaitAnswers(ctx, targets)
+	}
+	var others []string
+	for _, target := range v.Targets {
+		attempts := attemptsAt(v, target, s.port)
+		refused := slices.IndexFunc(attempts, isRefused)
+		switch state := s.pairing.of(target); {
+		case len(attempts) == 0:
+		case state.conflict:
+			warnings = append(warnings, target+" "+textConflict)
+		case state.refused:
+		case refused >= 0:
+			warnings = append(warnings, target+" "+RefusalText(attempts[refused].Cause, target)+". This host runs, and keeps trying")
+		default:
+			others = append(others, target)
+		}
+	}
+	v.Targets = others
+	return append(warnings, unreachedIn(v, s.port, s.host.Cfg.Resume)...)
+}
+
+// awaitAnswers waits up to refusalsTime until no target is being dialled. It returns a copy of the view with only those targets.
+func (s *Secrets) awaitAnswers(ctx context.Context, targets []string) *peer.View {
 	ctx, cancel := context.WithTimeout(ctx, refusalsTime)
 	defer cancel()
-	look := time.NewTicker(refusalsLook)
-	defer look.Stop()
-	for {
-		v := *s.mesh.View.Load()
+	var v peer.View
+	wait.Until(ctx, refusalsLook, func() bool {
+		v = *s.mesh.View.Load()
 		if targets != nil {
-			v.Targets = s.mesh.current(&v, targets)
+			v.Targets = targets
 		}
-		if refusals, waiting := refusalsIn(&v, s.port); !waiting || ctx.Err() != nil {
-			return slices.Concat(refusals, unreachedIn(&v, s.port, s.host.Cfg.Resume), s.mesh.ownerWarnings(&v))
-		}
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-		}
-	}
+		return !slices.ContainsFunc(v.Targets, func(target string) bool { return isAwaited(attemptsAt(&v, target, s.port)) })
+	})
+	return &v
 }
 
-// refusalsIn returns a warning for each target that refuses our passwords, and reports whether other targets have yet to answer.
-func refusalsIn(v *peer.View, port uint16) (list []string, waiting bool) {
-	for _, target := range v.Targets {
-		attempts := attemptsAt(v, target, port)
-		if at := slices.IndexFunc(attempts, func(c peer.ConnView) bool { return c.Cause.Refused() && c.State == peer.StateFailed }); at >= 0 {
-			list = append(list, target+" "+RefusalText(attempts[at].Cause)+". This host runs, and keeps trying")
-		} else if slices.ContainsFunc(attempts, func(c peer.ConnView) bool { return c.State != peer.StateFailed }) {
-			waiting = true
-		}
-	}
-	return list, waiting
+func isRefused(c peer.ConnView) bool { return c.Cause.Refused() && c.State == peer.StateFailed }
+
+// isAwaited reports whether the attempts at a target have no result yet.
+func isAwaited(attempts []peer.ConnView) bool {
+	pending := func(c peer.ConnView) bool { return c.State != peer.StateFailed }
+	return !slices.ContainsFunc(attempts, isRefused) && slices.ContainsFunc(attempts, pending)
 }
 
-// RefusalText explains a refusal to the user and says what to do.
-func RefusalText(cause peer.Cause) string {
+// RefusalText explains the refusal at an address to the user and says what to do.
+func RefusalText(cause peer.Cause, address string) string {
 	switch cause {
 	case peer.CauseTheirPassword:
-		return "has a password and this host has none: 'weave invite' there prints the command for this one, or 'weave stop' and launch it with the same"
+		return "has a password and this host has none: 'weave invite' there prints the command for this one"
 	case peer.CauseOurPassword:
-		return "was launched without a password and this host with one: launch both with the same, or both without"
+		return "has no password and this host has one: 'weave invite' there closes its network, and prints the command for this one"
 	}
-	return "does not accept this host's password: 'weave join' with a new invitation on the host that is behind, " +
-		"or 'weave password add' the right one here, or this one there"
+	return "does not accept this host's password: 'weave connect " + address + "' here says how to pair the two. " +
+		"A host that has missed a rotation needs 'weave join' with a new invitation"
 }
 
 // RefusedLog keeps a host that retries with a wrong password from filling the log.
@@ -212,9 +217,9 @@ func isPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !slices.ContainsFunc(sharedRanges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// openness returns a warning if the network has no password, and reports whether this host has a public address.
+// openness returns a warning if strangers can join, and reports whether this host has a public address.
 func (s *Secrets) openness() (warning string, public bool) {
-	if s.mesh.Sessions.Sealed() {
+	if s.mesh.Sessions.Sealed() || !s.host.Cfg.Open {
 		return "", false
 	}
 	const format = "this network has no password: anyone who reaches %v can join it. 'weave invite' closes it"

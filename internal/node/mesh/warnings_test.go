@@ -62,7 +62,7 @@ func TestManyUnreached(t *testing.T) {
 func TestRefusalAtTheDefaultPort(t *testing.T) {
 	c := failedAt("192.0.2.1:6783", "password mismatch")
 	c.Cause = peer.CauseWrongPassword
-	if got, _ := refusalsIn(&peer.View{Connections: []peer.ConnView{c}, Targets: []string{"192.0.2.1"}}, 6793); len(got) != 1 {
-		t.Errorf("got %q, want one refusal", got)
+	if got := attemptsAt(&peer.View{Connections: []peer.ConnView{c}}, "192.0.2.1", 6793); len(got) != 1 || !isRefused(got[0]) {
+		t.Errorf("got %v, want one refusal", got)
 	}
 }

@@ -17,6 +17,8 @@ const (
 
 	keySecretsCopy = "secrets/copy"   // format 1: as keySecrets, which 0.1.0 erased when it was launched without a password
 	keyDoubts      = "secrets/doubts" // format 1, from 0.4.0 on: a JSON list of doubt
+	keyService     = "launch/service" // format 1: present once a service had a password, so that removing it opened the host
+	ownPrefix      = "own-daemon/"    // format 1: followed by a target; the address that has replaced it among the targets
 )
 
 // A presharedKey is what a password is stored as.
@@ -40,6 +42,8 @@ func upgradeSecrets(values map[string][]byte) error {
 		values[keySecrets] = values[keySecretsCopy]
 	}
 	delete(values, keySecretsCopy)
+	delete(values, keyService)
+	cutPrefix(values, ownPrefix)
 	accepted := presharedKeys(values[keySecrets])
 
 	recorded, known := values[keyLaunchSecrets]

@@ -7,11 +7,8 @@ import (
 	"strings"
 )
 
-// Copies of the network's state, which package mesh keeps.
-const (
-	asidePrefix = "aside/" // followed by a key of the closed network's state
-	keyUnjoin   = "unjoin" // the records that an unfinished join has replaced, as a JSON list of record
-)
+// keyUnjoin has the records that an unfinished join has replaced, as a JSON list of record.
+const keyUnjoin = "unjoin"
 
 // A step converts some records of one state.
 type step func(values map[string][]byte) error
@@ -41,9 +38,7 @@ func apply(values map[string][]byte, steps ...step) error {
 		if err := apply(aside, steps...); err != nil {
 			return err
 		}
-	}
-	for key, value := range aside {
-		values[asidePrefix+key] = value
+		endOpenRun(values, aside)
 	}
 	if !joining {
 		return nil

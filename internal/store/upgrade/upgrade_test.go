@@ -25,10 +25,8 @@ func encodedList(list ...record) []byte {
 func TestStepsReachCopies(t *testing.T) {
 	stateWith := func(key string) map[string][]byte {
 		return map[string][]byte{
-			key:              []byte("1"),
-			"aside/" + key:   []byte("2"),
-			"aside/moved-on": {1},
-			"unjoin":         encodedList(record{"aside/" + key, []byte("3")}, record{"empty", []byte{}}, record{key, []byte("4")}),
+			key:      []byte("1"),
+			"unjoin": encodedList(record{"empty", []byte{}}, record{key, []byte("4")}),
 		}
 	}
 	values := stateWith("old")

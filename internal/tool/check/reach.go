@@ -312,5 +312,6 @@ func handshake(ctx context.Context, at netip.AddrPort, passwords []string) error
 	if err != nil {
 		return err
 	}
-	return t.Try(ctx, at)
+	_, err = t.Try(ctx, at.String(), dialTime)
+	return err
 }

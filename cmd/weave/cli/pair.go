@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/client"
+)
+
+// remoteAdmit is the command that ssh runs. Without a login, a user's own programs may be missing from PATH.
+const remoteAdmit = `sh -c 'PATH="$PATH:$HOME/.local/bin:$HOME/bin:$HOME/go/bin"; exec weave admit -'`
+
+// maxSecret limits what admit reads, in bytes.
+const maxSecret = 1024
+
+func hasSecret(p api.Pairing) bool { return p.Secret != "" }
+
+// pair gets this host admitted at the targets that have another password, and returns how far it is with each. On a terminal it tries the
+// user's ssh. For the other targets it prints the command to run there.
+func (inv *invocation) pair(ctx context.Context, targets []string) []api.Pairing {
+	look := func() []api.Pairing {
+		all, _ := client.Call(context.WithoutCancel(ctx), inv.Client(), api.GetPairings, api.Targets{Peers: targets}) // the daemon may have stopped
+		return all
+	}
+	all := look()
+	for i := range all {
+		if i >= len(all) || !hasSecret(all[i]) {
+			continue
+		}
+		if !inv.canAsk() || !inv.admitBySSH(ctx, all[i]) {
+			break
+		}
+		_ = client.Do(ctx, inv.Client(), api.Connect, api.Targets{Peers: []string{all[i].Target}}) // it waits, and warns
+		all = look()
+	}
+	command := "weave admit "
+	if os.Geteuid() == 0 && os.Getenv("SUDO_USER") != "" {
+		command = "sudo " + command
+	}
+	for _, p := range all {
+		if hasSecret(p) {
+			inv.Warn("%s does not accept this host's password. If that daemon is another user's, launch your own there first: this host never joins it. "+
+				"This host keeps trying, and connects once you run this there:\n  %s", p.Target, command+p.Secret)
+		}
+	}
+	return all
+}
+
+// admitBySSH runs `weave admit` at a target, and reports whether that has succeeded. The secret is on no command line.
+func (inv *invocation) admitBySSH(ctx context.Context, p api.Pairing) bool {
+	host, _, _ := api.ParseTarget(p.Target) // the daemon has checked it
+	ssh := exec.CommandContext(ctx, "ssh", "-T", "-o", "ConnectTimeout=5", "--", host, remoteAdmit)
+	if ssh.Err != nil {
+		return false
+	}
+	inv.Say("Trying your ssh to " + host + ", to admit this host there. Ctrl-C prints the command instead.")
+	ssh.Stdin = strings.NewReader(p.Secret + "\n")
+	ssh.Stderr = inv.Stderr
+	return ssh.Run() == nil
+}
+
+// sayConnected tells a user at a terminal which targets are connected. The others have had a warning.
+func (inv *invocation) sayConnected(all []api.Pairing) error {
+	var connected []string
+	for _, p := range all {
+		if p.Connected {
+			connected = append(connected, p.Target)
+		}
+	}
+	if len(connected) == 0 || !inv.OnTerminal() {
+		return nil
+	}
+	return inv.Print("Connected to "+api.Listed(connected)+".\n", nil)
+}
+
+// isPairing reports whether an argument of admit stands for a secret, which may be cut short. A host's name is shorter.
+func isPairing(word string) bool {
+	const fewest = 20
+	return word == "-" || slices.ContainsFunc([]string{api.PairsHost, api.PairsNetwork}, func(kind string) bool {
+		secret, ok := strings.CutPrefix(strings.ToLower(word), kind)
+		return ok && len(secret) >= fewest && !strings.ContainsAny(secret, "-.")
+	})
+}
+
+// admitSecret admits the host that has printed a secret. "-" stands for one on standard input.
+func (inv *invocation) admitSecret(ctx context.Context, secret string) (err error) {
+	if secret == "-" {
+		if secret, err = readText(ctx, secret, maxSecret); err != nil {
+			return err
+		}
+	}
+	err = client.Do(ctx, inv.Client(), api.AdmitSecret, api.PasswordRequest{Password: strings.TrimSpace(secret)})
+	if err != nil || !inv.OnTerminal() {
+		return err
+	}
+	return inv.Print("The other host is admitted, and connects within seconds. 'weave hosts' shows it.\n", nil)
+}
