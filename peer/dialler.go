@@ -178,6 +178,9 @@ func (m *Mesh) addTargets(in Connect) {
 	if !in.Replace {
 		targets = slices.Clone(k.targets)
 	}
+	if len(in.Targets) == 0 {
+		k.retry(func(a *attempt) bool { return a.explicit && a.fails > 0 && !a.cause.Refused() })
+	}
 	for _, t := range in.Targets {
 		if _, err := ParseTarget(t, k.port); err != nil {
 			m.event(LevelWarn, err.Error())

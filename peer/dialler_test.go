@@ -59,6 +59,17 @@ func TestBackOff(t *testing.T) {
 	}
 }
 
+func TestEmptyConnectRedials(t *testing.T) {
+	b := newBench(t, testConfig(1))
+	b.step(Connect{Targets: []string{"closed", "refusing"}})
+	b.step(DialFailed{Address: "closed:6783", Reason: "connection refused", Cause: CauseClosed})
+	b.step(DialFailed{Address: "refusing:6783", Reason: "wrong password", Cause: CauseWrongPassword})
+	b.step(Connect{})
+	if closed, refusing := b.dialled("closed:6783"), b.dialled("refusing:6783"); closed != 2 || refusing != 1 {
+		t.Errorf("dialled the closed port %d times and the refusing host %d times, want 2 and 1", closed, refusing)
+	}
+}
+
 func TestRetryAfterLoss(t *testing.T) {
 	for _, tc := range []struct {
 		lasted time.Duration

@@ -18,7 +18,8 @@ type Input interface{ input() }
 type Tick struct{}
 
 // Connect adds targets, and resets the back-off of those that are already known. With Replace the list becomes exactly Targets. The driver
-// should check them with ParseTarget first; a malformed target is ignored with an event.
+// should check them with ParseTarget first; a malformed target is ignored with an event. An empty Connect resets the back-off of the
+// targets that have failed, unless they refuse the password.
 type Connect struct {
 	Targets []string
 	Replace bool
