@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/peer"
+	"weave.example/weave/peer/control"
 )
 
 // resolveTimeout limits the lookup of all names of one request.
@@ -58,8 +60,14 @@ func (s *Secrets) retire(ctx context.Context, q api.PasswordRequest) (api.Warnin
 // connect implements api.Connect.
 func (s *Secrets) connect(ctx context.Context, q api.Targets) (warnings api.Warnings, _ error) {
 	good, bad := checkTargets(ctx, net.DefaultResolver, q.Peers)
+	for _, target := range slices.Clone(good) {
+		if s.isSelf(ctx, target) {
+			good = slices.DeleteFunc(good, func(t string) bool { return t == target })
+			warnings = append(warnings, fmt.Sprintf("%s is this host itself: 'weave connect %[1]s' belongs on the other host", target))
+		}
+	}
 	if len(good) == 0 && (bad != nil || !q.Replace) {
-		return nil, bad
+		return warnings, bad
 	}
 	if err := s.mesh.Submit(ctx, peer.Rejoin{}); err != nil {
 		return nil, err
@@ -74,7 +82,7 @@ func (s *Secrets) connect(ctx context.Context, q api.Targets) (warnings api.Warn
 		return nil, err
 	}
 	if len(good) > 0 {
-		warnings = s.mesh.AfterEntry(ctx, func() []string { return s.TargetWarnings(ctx, good) })
+		warnings = append(warnings, s.mesh.AfterEntry(ctx, func() []string { return s.TargetWarnings(ctx, good) })...)
 	}
 	// The user may not expect to lose the old list if the new one is empty or lacks some of what was typed.
 	dropped := slices.DeleteFunc(slices.Clone(before), func(t string) bool { return slices.Contains(good, t) })
@@ -82,6 +90,18 @@ func (s *Secrets) connect(ctx context.Context, q api.Targets) (warnings api.Warn
 		warnings = append(warnings, "--replace has removed these targets: "+strings.Join(dropped, " "))
 	}
 	return warnings, bad
+}
+
+// isSelf reports whether a valid target has only this host's addresses, and no port but this daemon's.
+func (s *Secrets) isSelf(ctx context.Context, target string) bool {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	host, port, _ := control.ParseTarget(target, s.port)
+	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	return err == nil && port == s.port && !slices.ContainsFunc(found, func(a netip.Addr) bool {
+		looped := a.IsLoopback() && !s.host.Cfg.Host.IsLoopback() // daemons at different loopback addresses can share a port
+		return !looped && !slices.Contains(s.mesh.View.Load().Self.Addresses, netip.AddrPortFrom(a.Unmap(), port).String())
+	})
 }
 
 // forget implements api.Forget.
