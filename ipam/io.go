@@ -134,6 +134,7 @@ type Keep struct{ Addrs map[netip.Addr]bool }
 type Reachable struct {
 	Peers    map[peer.Name]string // with their nicknames
 	Electors int
+	Advice   string      // what the user can do about the hosts that the first ring waits for; "" if none is known
 	Gone     []peer.Name // unreachable peers whose loans are void, unless they have a timeout
 	// Ephemeral lists those of Peers that are ephemeral. Allocation does not pause for their usage reports.
 	Ephemeral []peer.Name

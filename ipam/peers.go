@@ -21,6 +21,7 @@ type peerTable struct {
 	gone       map[peer.Name]bool         // see Reachable.Gone
 	companions map[peer.Name]bool         // the reachable peers when this peer was last not outvoted
 	electors   int                        // 0 until the first Reachable
+	advice     string                     // see Reachable.Advice
 
 	awaited    map[peer.Name]*reportWait // peers whose usage report is outstanding
 	pauseUntil time.Time                 // end of the pause for these reports
@@ -101,8 +102,9 @@ func (c *Core) setReachable(in Reachable) {
 	if c.cfg.ReclaimAfter > 0 && !c.outvoted() {
 		w.companions = maps.Clone(w.reachable)
 	}
-	if in.Electors != w.electors || len(fresh) > 0 {
+	if in.Electors != w.electors || in.Advice != w.advice || len(fresh) > 0 {
 		w.electors = in.Electors
+		w.advice = in.Advice
 		c.work.woken = true
 	}
 	if len(fresh) > 0 {

@@ -82,6 +82,9 @@ func (c *Core) answer(r *request, dry map[netip.Prefix]bool) bool {
 		r.reason = c.pauseReason()
 	case c.ring == nil:
 		r.reason = c.ringReason()
+		if c.peers.advice != "" {
+			r.reason += ". " + c.peers.advice
+		}
 	case c.left:
 		r.reason = "this peer has handed its addresses over and must be reset"
 	case c.fenced():

@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -145,4 +146,52 @@ func TestWaitingSaysWhy(t *testing.T) {
 	if out := warned(t, h, "has no address in", "detach", c.Name); out != "\n" { // detach never waits
 		t.Errorf("detach printed %q", out)
 	}
+}
+
+// The first commands are typed on host1 before weave runs on host2, and then on host2. host3 gives up on a host that refuses it.
+//
+//	host1 ──► host2 ◄──X── host3 (with a password)
+func TestFirstCommandsHostByHost(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 3}).Hosts
+	target := h[1].IP
+	// waits begins to expose a host, and returns once its status has the advice. The function waits for the command's end.
+	waits := func(on *lab.Host, advice string) (ends func()) {
+		t.Helper()
+		done := make(chan lab.Result, 1)
+		go func() { done <- on.Weave("expose") }()
+		matches(t, on, nil, regexp.QuoteMeta(target+advice+". To go on alone, run 'weave forget "+target+"'\n"))
+		return func() {
+			t.Helper()
+			select {
+			case r := <-done:
+				if r.RC != 0 {
+					t.Errorf("on host%d: %v", on.Index, r)
+				}
+			case <-time.After(settle):
+				t.Fatalf("host%d still waits: %v", on.Index, on.Weave("status"))
+			}
+		}
+	}
+	launch(t, h[0])
+	run(t, h[0], "connect", target)
+	ends := waits(h[0], " does not answer: run 'weave launch' there, and open its port 6783")
+
+	launch(t, h[1])
+	for _, self := range []string{target, target + ":6783", "localhost", "127.0.1.1"} {
+		warned(t, h[1], self+" is this host itself: 'weave connect "+self+"' belongs on the other host", "connect", self)
+	}
+	if out := run(t, h[1], "status", "targets"); out != "" {
+		t.Errorf("host2 has the targets %q", out)
+	}
+	second := strings.TrimSpace(run(t, h[1], "expose"))
+	ends()
+	pingsFrom(t, h[0].NS, second, settle)
+
+	launch(t, h[2], "--password", "another")
+	h[2].Weave("connect", target) // it warns of the refusal
+	ends = waits(h[2], " refuses this host's password: run 'weave connect "+target+"' here, which says what to run there")
+	run(t, h[2], "forget", target)
+	ends()
 }

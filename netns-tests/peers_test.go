@@ -150,6 +150,9 @@ func TestOwnAddressAmongThePeers(t *testing.T) {
 	for _, h := range l.Hosts {
 		matches(t, h, []string{"connections"},
 			`(?m)^-> `+regexp.QuoteMeta(fmt.Sprintf("%-21s", h.IP+":6783"))+` failed      cannot connect to ourself, retry: never *$`)
+		if out := run(t, h, "status"); strings.Contains(out, "ourself") {
+			t.Errorf("its own address is a problem:\n%s", out)
+		}
 	}
 }
 

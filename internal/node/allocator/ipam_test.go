@@ -150,7 +150,7 @@ func TestElectors(t *testing.T) {
 		{[]string{"a"}, []peer.ConnView{failed("found:6783", time.Time{})}, 2},
 	} {
 		v := &peer.View{Self: peer.PeerView{Port: config.DefaultPort}, Targets: c.targets, Connections: c.conns}
-		if got := electors(v); got != c.want {
+		if got, _ := electors(v); got != c.want {
 			t.Errorf("%v, %v: %d, want %d", c.targets, c.conns, got, c.want)
 		}
 	}

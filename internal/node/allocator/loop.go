@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -106,6 +104,9 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 			out.After = append(out.After, func(context.Context) { queue.Wake(l.revoked) })
 		}
 	}
+	if _, tick := in.(ipam.Tick); tick && l.reported.Advice != "" && !l.View().HasRing && len(l.View().Pending) > 0 {
+		queue.Offer[peer.Input](l.mesh.In, peer.Connect{}) // a host that arrives does not know this one, so only a dial ends the wait
+	}
 	for _, h := range fx.Readdress {
 		for _, f := range l.onYield {
 			out.After = append(out.After, func(ctx context.Context) { l.background.Go(func() { f(ctx, h) }) })
@@ -150,7 +151,11 @@ func (e unsavedError) Unwrap() []error { return []error{api.Invalid(e.Error()), 
 // look returns a Reachable input if it differs from the last.
 func (l *Loop) look() []ipam.Input {
 	v := l.mesh.Whole()
-	now := ipam.Reachable{Peers: make(map[peer.Name]string, len(v.Peers)), Electors: electors(v), Gone: v.Gone}
+	count, missing := electors(v)
+	now := ipam.Reachable{Peers: make(map[peer.Name]string, len(v.Peers)), Electors: count, Gone: v.Gone}
+	if !l.View().HasRing {
+		now.Advice = advice(missing, l.Cfg.Init)
+	}
 	for _, p := range v.Peers {
 		if p.Name != v.Self.Name && (l.Cfg.GatewayPort == 0 || int(p.Port) != l.Cfg.GatewayPort) {
 			now.Peers[p.Name] = p.Nickname
@@ -160,29 +165,11 @@ func (l *Loop) look() []ipam.Input {
 		}
 	}
 	if now.Electors == l.reported.Electors && maps.Equal(now.Peers, l.reported.Peers) && slices.Equal(now.Gone, l.reported.Gone) &&
-		slices.Equal(now.Ephemeral, l.reported.Ephemeral) {
+		slices.Equal(now.Ephemeral, l.reported.Ephemeral) && now.Advice == l.reported.Advice {
 		return nil
 	}
 	l.reported = now
 	return []ipam.Input{now}
-}
-
-// electors returns the number of peers of which the first ring needs a majority: this host and its targets. It skips targets that will
-// never be dialled again, such as the host's own address.
-func electors(v *peer.View) int {
-	never := map[string]bool{}
-	for _, c := range v.Connections {
-		if c.State == peer.StateFailed && c.Retry.IsZero() && c.Conn == 0 {
-			never[c.Address] = true
-		}
-	}
-	n := 1
-	for _, t := range v.Targets {
-		if !never[t] && !never[net.JoinHostPort(strings.Trim(t, "[]"), strconv.Itoa(config.DefaultPort))] && !never[net.JoinHostPort(t, strconv.Itoa(int(v.Self.Port)))] {
-			n++
-		}
-	}
-	return n
 }
 
 // ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request.
