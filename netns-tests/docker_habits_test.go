@@ -187,7 +187,12 @@ func TestDockerNetworksWithoutPeers(t *testing.T) {
 	m := ms[0]
 	must(t, m.StartDocker(), m.Import("docker", lab.ImageName))
 	good(t, m.Weave("launch", ms[1].Host.IP))
-	bad(t, m.Docker("run", "--rm", "--net", "weave", lab.ImageName, "true"), "there is no address yet: the peers have to agree")
+	started := m.Docker("run", "--rm", "--net", "weave", lab.ImageName, "true")
+	bad(t, started, "there is no address yet: the peers have to agree")
+	bad(t, started, ms[1].Host.IP+" does not answer: run 'weave launch' there")
+	if strings.Contains(started.Stderr, "once weave runs") || strings.Contains(started.Stderr, "weave remove") {
+		t.Errorf("a remedy that does not apply: %v", started)
+	}
 	const request = `{"Container":"c","Interface":"eth0","AddressOnly":true,"Wait":1000000000}` // as the CNI and Podman plugins send it
 	if r := posted(m, "/endpoint", request); !strings.Contains(r.Stdout, "there is no address yet: the peers have to agree") {
 		t.Error(r)

@@ -185,10 +185,13 @@ func (s *Subnets) take(ctx context.Context, t request, want netip.Addr) (netip.P
 		if s.Ephemeral {
 			remedy = "this host is ephemeral, so it needs a connection to the lasting host that lends the address"
 		}
-		if errors.Is(ctx.Err(), context.Canceled) { // the daemon stops
-			remedy = "try again once weave runs"
+		text := fmt.Sprintf("%s: %v", what, err)
+		if errors.Is(context.Cause(ctx), context.Canceled) { // the daemon stops
+			text += "; try again once weave runs"
+		} else if s.Ephemeral || s.Addresses.View().HasRing { // otherwise err has the remedy
+			text += "; see 'weave status ipam': " + remedy
 		}
-		err = &api.Error{Kind: api.KindUnavailable, Text: fmt.Sprintf("%s: %v; see 'weave status ipam': %s", what, err, remedy)}
+		err = &api.Error{Kind: api.KindUnavailable, Text: text}
 	}
 	s.stock.taken.Store(t.subnet, true)
 	queue.Wake(s.stock.changed())
