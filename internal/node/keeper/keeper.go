@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"os/exec"
@@ -11,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/util/wait"
 )
@@ -171,6 +174,8 @@ func (k *Keeper) start() (*process, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The keeper may stay for long, and must not hold a lock or pipe of the launch's caller. Kernels before 5.11 lack the flag.
+	_ = unix.CloseRange(socketFD, math.MaxInt32, unix.CLOSE_RANGE_CLOEXEC)
 	cmd := exec.Command(k.program(), Verb)
 	cmd.Args[0] = filepath.Base(os.Args[0])
 	cmd.Dir = "/"

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -109,6 +110,25 @@ func TestNextDaemonTakesItems(t *testing.T) {
 		if !p.closes(long) {
 			t.Errorf("%+v stays open", p.Key)
 		}
+	}
+}
+
+// The keeper gets no file that the daemon has inherited, such as a lock of the script that launched it.
+func TestKeeperInheritsNothing(t *testing.T) {
+	k := newDaemon(t, runDir(t))
+	p := newPipe(t, Tap, "")
+	inherited, err := syscall.Dup(p.FDs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.mu.Lock()
+	err = k.ensure()
+	k.mu.Unlock()
+	if err := errors.Join(err, syscall.Close(inherited), p.w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if !p.closes(keepTime) {
+		t.Error("the keeper has a copy of the file")
 	}
 }
 
