@@ -274,7 +274,10 @@ var rules = map[string]rule{
 		reason: "it looks at the host as a new daemon finds it, and knows a running one only by its report",
 	},
 	"internal/node/keeper": {
-		may:    []string{"dns/server", "internal/util/fileutil", "internal/util/peercred", "internal/util/resident", "runtime", "runtime/netlink/queries"},
+		may: []string{
+			"dns/server", "internal/util/fileutil", "internal/util/peercred", "internal/util/resident", "internal/util/ticker", "runtime",
+			"runtime/netlink/firewall", "runtime/netlink/netns", "runtime/netlink/queries",
+		},
 		reason: "it keeps files, and knows neither containers nor keys",
 	},
 	"internal/node/names": {

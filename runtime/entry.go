@@ -89,3 +89,8 @@ func TransitRules(confined []netip.Prefix, b Bridges) []Rule {
 	}
 	return append(rules, b.split(Rule{Place: Transit, Label: "engines", Verdict: Accept}, closed)...)
 }
+
+// ClaimedRule returns the rule that suspends the TransitRules of one IP version. It must precede them.
+func ClaimedRule(all netip.Prefix) Rule {
+	return Rule{Place: Transit, Label: "another program routes " + all.String(), Source: all, Verdict: Accept}
+}

@@ -27,9 +27,20 @@ func (n *node) openKeeper(_ context.Context, p *part) error {
 			return
 		}
 		n.names.Bequeath()
+		n.leaveTransit()
 		if err := n.keeper.Leave(); err != nil {
 			n.log.Warn("the helper process weave-keeper does not run; the network's names do not resolve until weave runs again", "err", err)
 		}
 	}
 	return nil
+}
+
+// leaveTransit makes the keeper follow the host's IP forwarding, if rules confine that.
+func (n *node) leaveTransit() {
+	if n.bridge == nil || n.cfg.SharesBridge {
+		return
+	}
+	if found, _ := n.bridge.FollowForwarding(); found { // the keeper repeats a change that has failed
+		n.keeper.Put(keeper.Item{Kind: keeper.Transit, Interface: n.bridge.Name(), FDs: []int{n.bridge.NamespaceFD()}})
+	}
 }

@@ -15,6 +15,9 @@
 // The keeper ends once its queues are taken, or four seconds after its daemon: the copies keep their namespaces alive. The next daemon starts
 // a keeper of its own. After an upgrade it takes the items from another program, so the sockets and their messages must stay as they are.
 //
+// A daemon that leaves runtime.TransitRules also leaves a keeper, because no rule can read the sysctls of IP forwarding. After the four
+// seconds that keeper closes the containers' files, and follows the sysctls until the next daemon or Release connects to names.sock.
+//
 // A keeper must never get session keys, because a stale counter would repeat a nonce.
 //
 // The methods of Keeper are safe for concurrent use.

@@ -26,6 +26,8 @@ const (
 	// Disposable files are slow to close, and of no use to the next daemon. The keeper closes them as soon as its daemon has ended,
 	// because the kernel drops a namespace's waiting queries when a table with hooks goes.
 	Disposable Kind = "disposable"
+	// Transit is the host's network namespace, in which the daemon leaves runtime.TransitRules.
+	Transit Kind = "transit"
 )
 
 // sockets are the names of the keeper's sockets in the run directory.
@@ -39,7 +41,7 @@ func (k Kind) socket(run string) *net.UnixAddr {
 type Key struct {
 	Namespace runtime.Identity
 	Kind      Kind   `json:",omitempty"`
-	Interface string `json:",omitempty"` // of a Tap
+	Interface string `json:",omitempty"` // of a Tap; the bridge for Transit
 }
 
 // An Item is a group of files in a namespace.

@@ -14,6 +14,7 @@ import (
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/peercred"
 	"weave.example/weave/internal/util/resident"
+	"weave.example/weave/internal/util/ticker"
 )
 
 // Verb is the subcommand that runs Keep.
@@ -129,6 +130,7 @@ func follow(daemon *net.UnixConn) (map[Kind][]Item, error) {
 // bridge keeps the items of a daemon that has ended, until the next one has taken them or the deadline has passed. A connection or a socket
 // closes only after the items, so that the next daemon can open whatever it has not got.
 func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.Time) {
+	socket := ticker.FileAt(names.Addr().String())
 	var others sync.WaitGroup
 	others.Go(func() { inParallel(items[Disposable], Item.close) })
 	others.Go(func() {
@@ -156,6 +158,11 @@ func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.
 	}
 	inParallel(holders, (*holder).close)
 	others.Wait()
+	if err != nil && len(items[Transit]) > 0 {
+		if next, err := followTransit(items[Transit][0], names, socket); err == nil {
+			defer next.Close()
+		}
+	}
 	unlisten(names)
 }
 

@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/util/thread"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
 )
 
 // ownForwarding is the value with which weave turns on IP forwarding. The kernel forwards at any value but 0, and other programs write 1.
@@ -77,6 +78,38 @@ func (fw *Firewall) confinesOthers() bool {
 	defer fw.mu.Unlock()
 	return len(fw.confines) > 0 && !slices.Equal(fw.confines, fw.confined())
 }
+
+// FollowForwarding suspends the runtime.TransitRules of each IP version while another program claims its forwarding, and resumes them if
+// that program restores the value. It stands in for a daemon that has ended, and so goes only by the kernel's state. It reports whether
+// there are such rules.
+func (fw *Firewall) FollowForwarding() (bool, error) {
+	conn, err := nft.Open(fw.ns)
+	if err != nil {
+		return false, err
+	}
+	defer conn.Close()
+	chain := hooks[runtime.Transit].name
+	rules, err := conn.Rules(fw.table(), chain)
+	if len(rules) == 0 {
+		return false, err
+	}
+	b := fw.table().Batch()
+	for i, value := range fw.forwarding() {
+		pass := runtime.ClaimedRule(ipVersions[i].all)
+		at := slices.Index(fw.labels(rules), pass.Label)
+		claimed := value != "" && value != "0" && value != ownForwarding
+		switch {
+		case claimed && at < 0:
+			b.InsertRule(chain, 0, fw.comment(pass.Label), ruleExpr(pass, true))
+		case !claimed && at >= 0:
+			b.DelRule(chain, rules[at].Handle)
+		}
+	}
+	return true, fw.commit(b)
+}
+
+// NamespaceFD returns the descriptor of the firewall's network namespace.
+func (fw *Firewall) NamespaceFD() int { return fw.ns.FD() }
 
 // startForwarding turns on the needed forwarding of the IP versions that the rules confine. It returns a warning for each failure.
 func (fw *Firewall) startForwarding() (warnings []string) {
