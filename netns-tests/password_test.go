@@ -123,7 +123,7 @@ func TestFollowedPasswords(t *testing.T) {
 func launchRefused(t *testing.T, h *lab.Host, warning string, args ...string) {
 	t.Helper()
 	r := h.Weave(append([]string{"launch"}, args...)...)
-	if r.RC != 0 || !instanceID.MatchString(r.Stdout) || !strings.Contains(r.Stderr, "WARNING: "+warning) || strings.Count(complaints(r), "\n") != 1 {
+	if r.RC != 0 || !instanceID.MatchString(r.Stdout) || !strings.Contains(r.Stderr, "WARNING: "+warning) || strings.Count(admitLine.ReplaceAllString(complaints(r), ""), "\n") != 1 {
 		t.Errorf("want a daemon and the warning %q; on host%d: %v", warning, h.Index, r)
 	}
 }

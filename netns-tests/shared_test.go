@@ -2,7 +2,6 @@ package netnstests
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -40,7 +39,7 @@ func logins(t *testing.T, name string, hosts ...*lab.Host) (all []login) {
 func (u login) weave(args ...string) lab.Result { return u.program(u.Bin(), args...) }
 
 func (u login) program(bin string, args ...string) lab.Result {
-	return u.Run(append([]string{"env", "-u", "WEAVE_STATE_DIR", "-u", "XDG_STATE_HOME", "HOME=" + u.home, "USER=" + u.name, bin}, args...)...)
+	return u.Run(append([]string{"env", "-u", "WEAVE_OPEN", "-u", "WEAVE_STATE_DIR", "-u", "XDG_STATE_HOME", "HOME=" + u.home, "USER=" + u.name, bin}, args...)...)
 }
 
 // identity returns the peer name of the user's running daemon.
@@ -121,7 +120,7 @@ func TestSharedHomeOfEarlierRelease(t *testing.T) {
 	}
 }
 
-// A target without a port leads to the same user's daemon. Otherwise the command says whose it is, or that nobody answers.
+// A target without a port leads to the same user's daemon. It never joins another user's.
 //
 //	host1, host2: alice at 6783, bob at 6793      host3: alice, and later bob
 func TestSharedMachines(t *testing.T) {
@@ -131,7 +130,7 @@ func TestSharedMachines(t *testing.T) {
 	alice, bob := logins(t, "alice", h...), logins(t, "bob", h...)
 	quiet := func(r lab.Result) {
 		t.Helper()
-		if userRun(t, r); strings.Contains(r.Stderr, "alice") {
+		if userRun(t, r); strings.Contains(r.Stderr, "does not accept") {
 			t.Error(r)
 		}
 	}
@@ -146,10 +145,16 @@ func TestSharedMachines(t *testing.T) {
 	// Bob's daemon on host2 is late, as after a reboot of both hosts.
 	quiet(bob[0].weave("stop"))
 	quiet(bob[1].weave("stop"))
-	quiet(bob[0].weave("launch", h[1].IP))
-	prints(t, ":6793$", bob[0].weave, "status", "targets")
-	quiet(bob[1].weave("launch", h[0].IP, h[1].IP))
+	refusedThere := func(r lab.Result) {
+		t.Helper()
+		if userRun(t, r); !strings.Contains(r.Stderr, "another user's") {
+			t.Errorf("want a refusal: %v", r)
+		}
+	}
+	refusedThere(bob[0].weave("launch", h[1].IP))
+	userRun(t, bob[1].weave("launch", h[1].IP))
 	bob[1].hasPeers(t, "bob@host1", "bob@host2")
+	prints(t, "^0$", bob[1].weave, "report", "-f", "{{len .Problems}}")
 	quiet(bob[0].weave("forget", h[1].IP))
 	prints(t, "^$", bob[0].weave, "status", "targets")
 	alice[1].hasPeers(t, "host1", "host2")
@@ -159,27 +164,31 @@ func TestSharedMachines(t *testing.T) {
 	}
 	quiet(alice[0].weave("forget", h[2].IP))
 
-	// Alice's password does not hide Bob's daemon, and keeps her name from him.
-	quiet(alice[2].weave("launch", "--password", "only-for-her-7Kq2x"))
-	if r := bob[0].weave("connect", h[2].IP); strings.Contains(r.Stderr, "alice") || !strings.Contains(r.Stderr, h[2].IP) {
-		t.Errorf("want a refusal without a name: %v", r)
-	}
+	// Alice's daemon does not hide Bob's, which comes later.
+	quiet(alice[2].weave("launch"))
+	refusedThere(bob[0].weave("connect", h[2].IP))
 	quiet(bob[2].weave("launch"))
 	bob[0].hasPeers(t, "bob@host1", "bob@host2", "bob@host3")
+	alice[2].hasPeers(t, "host3")
 
-	for _, u := range bob {
-		quiet(u.weave("reset"))
+	// Bob's daemon for another project does not stand in for one that is down.
+	quiet(bob[2].weave("stop"))
+	second := func(args ...string) lab.Result {
+		return bob[2].program("env", append([]string{"WEAVE_STATE_DIR=" + bob[2].Home + "/second", "WEAVE_RUN_DIR=" + bob[2].Home + "/second", bob[2].Bin()}, args...)...)
 	}
-	quiet(bob[2].weave("launch", h[0].IP+":6783"))
+	t.Cleanup(func() { second("stop") })
+	quiet(second("launch", "--port", "6803"))
+	prints(t, "connection refused", second, "log")
+	quiet(bob[2].weave("launch"))
+	bob[0].hasPeers(t, "bob@host1", "bob@host2", "bob@host3")
+	prints(t, "^1$", second, "report", "-f", "{{len .Router.Peers}}")
+
+	// A port is obeyed, and Alice may admit Bob.
+	quiet(bob[2].weave("reset"))
+	r := bob[2].weave("launch", h[0].IP+":6783")
+	refusedThere(r)
+	quiet(alice[0].weave(strings.Fields(admitLine.FindString(r.Stderr))[1:]...))
 	bob[2].hasPeers(t, "host1", "host2", "bob@host3")
-	// Alice's hosts now dial Bob's address on host3, so the next step takes a daemon that they do not know.
-	quiet(bob[0].weave("launch"))
-	eventually(t, settle, func() error { // on a busy machine the answer may come after the command has ended
-		if r := bob[0].weave("connect", h[1].IP); r.RC != 0 || !strings.Contains(r.Stderr, h[1].IP+":6783 belongs to user alice") {
-			return fmt.Errorf("%v", r)
-		}
-		return nil
-	})
 }
 
 // A user who has state is not sent to root's daemon.

@@ -57,7 +57,7 @@ export TEST_DIR=$tmp WEAVE_BIN=$tmp/weave NETNS_TESTS=$tmp/netns.test # see test
 
 tools=(nft ip ping curl python3 jq tcpdump groff wg-quick busybox nsenter script iptables ipset pkill) # small ones, of which none is a service
 if runs long; then
-  tools+=(portmap iperf3 zsh fish tshark chromium-headless-shell prometheus etcd etcdctl redis-server python3-redis pytest-3)
+  tools+=(portmap iperf3 zsh fish tshark chromium-headless-shell prometheus etcd etcdctl redis-server python3-redis pytest-3 sshd ssh-keygen)
 fi
 if { runs older || runs further || runs science; } && [ "$(id -u)" -eq 0 ]; then
   tools+=(portmap dockerd docker docker-compose containerd podman runc newuidmap slirp4netns rootlesskit)

@@ -14,7 +14,7 @@ declare -A package=(
   [unshare]=util-linux [setpriv]=util-linux [zsh]=zsh [fish]=fish [groff]=groff-base [rootlesskit]=rootlesskit [pkill]=procps
   [wg]=wireguard-tools [wg-quick]=wireguard-tools [wireguard-go]=wireguard-go
   [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck
-  [ssh-keygen]=openssh-client [etcd]=etcd-server [etcdctl]=etcd-client
+  [ssh-keygen]=openssh-client [sshd]=openssh-server [etcd]=etcd-server [etcdctl]=etcd-client
   [redis-server]=redis-server [python3-redis]=python3-redis [pyflakes3]=pyflakes3
 )
 installed() {
@@ -45,9 +45,9 @@ if ! { apt-get update && apt-get install -y -o DPkg::Lock::Timeout=300 --no-inst
   exit 1
 fi
 rm -f "$log"
-# Debian starts these servers, Prometheus on all addresses. The tests run their own.
-for server in prometheus etcd redis-server; do
+# Debian starts these servers, Prometheus and sshd on all addresses. The tests run their own.
+for server in prometheus etcd redis-server sshd; do
   if [[ " ${missing[*]} " == *" ${package[$server]} "* ]]; then
-    systemctl disable --now $server >/dev/null 2>&1 || true
+    systemctl disable --now "${server/sshd/ssh}" >/dev/null 2>&1 || true
   fi
 done
