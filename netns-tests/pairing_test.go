@@ -43,7 +43,7 @@ func (b beginner) with(line string) string {
 // types runs commands that must succeed, and returns what they have printed on both streams.
 func (b beginner) types(line string) string {
 	b.t.Helper()
-	return b.does(b.with("set -e; exec 2>&1; " + line))
+	return b.does(b.with("set -e; exec 2>&1; "+line)) + "\n"
 }
 
 // quietly runs commands that must print no warning.
@@ -63,7 +63,7 @@ func (b beginner) knows(n int) {
 // exposes exposes the host, and returns its address.
 func (b beginner) exposes() string {
 	b.t.Helper()
-	return strings.TrimSpace(b.does("weave expose"))
+	return b.does("weave expose")
 }
 
 // reaches waits until a program on the host reaches an address in the network.
@@ -107,7 +107,7 @@ func TestConnectAtOnce(t *testing.T) {
 		if now := b[0].exposes(); now != first {
 			t.Errorf("host1 had the address %s, and has %s", first, now)
 		}
-		b[0].prints("ls -A "+b[0].home+" | grep -c pairing || true", "0\n")
+		b[0].prints("ls -A "+b[0].home+" | grep -c pairing || true", "0")
 
 		b[0].quietly("weave password add chosen")
 		b[3].quietly("weave launch --password chosen; weave connect " + b[0].host.IP)
@@ -253,7 +253,7 @@ func (b beginner) servesSSH(clients ...beginner) {
 	hostKey := server.does("cat host.pub")
 	var keys string
 	for _, c := range clients {
-		keys += c.does("ssh-keygen -q -N '' -t ed25519 -f key && cat key.pub")
+		keys += c.does("unshare -Ur ssh-keygen -q -N '' -t ed25519 -f key && cat key.pub") + "\n"
 		c.write("known", b.host.IP+" "+hostKey)
 		c.write("ssh", fmt.Sprintf("#!/bin/sh\nexec unshare -Ur /usr/bin/ssh -F none -i %s/key -o UserKnownHostsFile=%[1]s/known \"$@\"\n", c.dir))
 	}

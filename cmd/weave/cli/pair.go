@@ -43,8 +43,8 @@ func (inv *invocation) pair(ctx context.Context, targets []string) []api.Pairing
 	}
 	for _, p := range all {
 		if hasSecret(p) {
-			inv.Warn("%s does not accept this host's password. If that daemon is another user's, launch your own there first: this host never joins it. "+
-				"This host keeps trying, and connects once you run this there:\n  %s", p.Target, command+p.Secret)
+			inv.Warn("%s does not accept this host's password yet. This host keeps trying, but never joins another user's daemon. "+
+				"Once your own runs there, admit this host with it:\n  %s", p.Target, command+p.Secret)
 		}
 	}
 	return all

@@ -1,12 +1,12 @@
 // Package mesh keeps this host in the network. It runs peer.Mesh over the control connections and stores the host's identity and passwords.
 //   - Loop owns peer.Mesh: it feeds in events and publishes the View. Other packages subscribe to messages and views.
-//   - Secrets holds the accepted and the retired passwords and the invitations, and gives an open network its first password.
-//   - Memory is the state read at start: key, name, and the peers of the last run. A launch without the stored password sets the closed
-//     network's state aside, and one with a password brings it back (aside.go).
+//   - Secrets holds the accepted and the retired passwords and the invitations. It gives an open network its first password, and pairs
+//     with targets that have another (pairing.go).
+//   - Memory is the state read at start: key, name, passwords, and the peers of the last run. A first launch makes a password.
 //   - Door keeps a newcomer's state from its peers, and a Link lets it read theirs. Package joining uses both.
 //   - HostAddresses finds the addresses at which other hosts may reach this one.
 //
-// A target without a port means the daemon of the same user on that host; see owners.go.
+// A target without a port means the daemon of this network on that host; see search.go.
 //
 // # How changes spread
 //
@@ -20,7 +20,7 @@
 // sessions, status and report read the published view, so they never wait for the loop.
 //
 // Control connections are TCP with Noise XXpsk3. The static key is the peer's identity and its WireGuard key. The pre-shared key is
-// Argon2id of the password, or all zeros without one. Send queues are bounded and merge messages, so a stuck peer delays no other and is
+// random, or Argon2id of a chosen password, or all zeros without one. Send queues are bounded and merge messages, so a stuck peer delays no other and is
 // disconnected by a write deadline. To save memory, lists that grow with the network use few size classes (see
 // peer.RoundCapacity).
 //
