@@ -248,7 +248,7 @@ func TestDockerSwarmPage(t *testing.T) {
 		must(t, m.Import("docker", "busybox"))
 	}
 	commands := commandsOf(t, page)
-	if len(commands) < 6 {
+	if len(commands) < 8 {
 		t.Errorf("%s shows only %d commands", page, len(commands))
 	}
 	for _, c := range commands {
@@ -271,9 +271,17 @@ func TestDockerSwarmOnHostWithWeave(t *testing.T) {
 	t.Parallel()
 	dir, ms := plugins(t, 1)
 	m := ms[0]
-	good(t, m.Weave("launch"))
 	enable(t, m, dir)
 	join(t, ms)
+	good(t, m.Docker("network", "create", "-d", "weave/net:latest", "--attachable", "early"))
+	bad(t, m.Docker("run", "--rm", "--net", "early", lab.ImageName, "true"), "docker plugin set weave/net WEAVE_PASSWORD=")
+	good(t, m.Weave("launch"))
+	reenable := func() {
+		t.Helper()
+		good(t, m.Docker("plugin", "disable", "-f", "weave/net"))
+		good(t, m.Docker("plugin", "enable", "weave/net"))
+	}
+	reenable()
 	good(t, m.Docker("network", "create", "-d", "weave/net:latest", "--attachable", "front"))
 	good(t, m.Docker("run", "-d", "--name", "first", "--net", "front", lab.ImageName))
 	bad(t, m.Docker("plugin", "disable", "weave/net"), "in use")
@@ -317,4 +325,9 @@ func TestDockerSwarmOnHostWithWeave(t *testing.T) {
 	must(t, os.Rename(socket+".later", socket))
 	prints(t, `^$`, m.Run, "sh", "-c", returnedInterfaces)
 	succeeds(t, m.Docker, "run", "--rm", "--net", "front", "--ip", address, lab.ImageName, "ping", "-c1", "-W5", "first")
+
+	// With the host's state, the plugin needs no password to start a daemon.
+	good(t, m.Weave("stop"))
+	reenable()
+	good(t, m.Docker("run", "--rm", "--net", "front", lab.ImageName, "ping", "-c1", "-W5", "first"))
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -67,6 +68,10 @@ func (r *Relay) routes() http.Handler {
 		}
 		switch {
 		case err == nil:
+		case r.Fault != nil && c.method == "/NetworkDriver.AllocateNetwork": // Docker hides this call's error, but shows that of a task
+			var unchanged allocateReply
+			_ = json.Unmarshal(c.body, &unchanged) // an unreadable request has no options
+			answer(w, unchanged)
 		case offlineOK[c.method] && (r.Fault != nil || errors.Is(err, errNoDaemon)):
 			answer(w, none{})
 		default:

@@ -91,9 +91,13 @@ func TestRelay(t *testing.T) {
 // A plugin that cannot work still answers, and says why.
 func TestRelayWithoutHost(t *testing.T) {
 	relay := Relay{Fault: errors.New("it does not see the host"), Log: slog.New(slog.DiscardHandler)}
-	for method, reply := range map[string]string{"Plugin.Activate": "Implements", "NetworkDriver.CreateEndpoint": "it does not see the host"} {
+	for method, reply := range map[string]string{
+		"Plugin.Activate":               "Implements",
+		"NetworkDriver.AllocateNetwork": `{"Options":{"kept":"1"}}`,
+		"NetworkDriver.CreateEndpoint":  "it does not see the host",
+	} {
 		w := httptest.NewRecorder()
-		relay.routes().ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/"+method, strings.NewReader("{}")))
+		relay.routes().ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/"+method, strings.NewReader(`{"Options":{"kept":"1"}}`)))
 		if !strings.Contains(w.Body.String(), reply) {
 			t.Errorf("%s: %s", method, w.Body)
 		}

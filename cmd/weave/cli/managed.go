@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -50,6 +51,9 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 		}
 		return swarm.Refuse(ctx, l, err, log)
 	}
+	if !inv.Dirs.Launched() && !saysWhoJoins(os.Getenv) {
+		return swarm.Refuse(ctx, l, errPluginPassword, log)
+	}
 	engine, err := docker.Open(config.EngineDocker, dockerEndpoint())
 	if err != nil {
 		return err
@@ -70,6 +74,17 @@ func (inv *invocation) managedPlugin(c *cli.Context) error {
 		},
 	}
 	return p.Run(ctx, l)
+}
+
+var errPluginPassword = errors.New("weave's plugin needs a password, the same on all nodes: run 'docker plugin disable -f weave/net', " +
+	"'docker plugin set weave/net WEAVE_PASSWORD=…' and 'docker plugin enable weave/net'. If no task has run in this network, create it again. " +
+	"With WEAVE_OPEN=1 instead, anyone who reaches a node can join")
+
+// saysWhoJoins reports whether the plugin's settings say who may join. Otherwise each new node would make a password of its own.
+func saysWhoJoins(getenv func(string) string) bool {
+	open, _ := spelling.Switch(getenv("WEAVE_OPEN"))
+	byOption := regexp.MustCompile(`(^|\s)--?(password|join|open|config)\b`).MatchString(getenv("EXTRA_ARGS"))
+	return open || byOption || getenv("WEAVE_PASSWORD") != ""
 }
 
 // launchAsPlugin runs 'weave launch' with the plugin's settings. It turns off the network driver and the proxy, which could deadlock:

@@ -13,6 +13,26 @@ func TestPluginSettings(t *testing.T) {
 	}
 }
 
+func TestPluginSaysWhoJoins(t *testing.T) {
+	for _, c := range []struct {
+		name, value string
+		want        bool
+	}{
+		{"WEAVE_PASSWORD", "", false},
+		{"WEAVE_PASSWORD", "secret", true},
+		{"WEAVE_OPEN", "0", false},
+		{"WEAVE_OPEN", "1", true},
+		{"EXTRA_ARGS", "--nickname=half-open", false},
+		{"EXTRA_ARGS", "--no-dns --password-file=/etc/weave/password", true},
+		{"EXTRA_ARGS", "--join invitation", true},
+	} {
+		set := map[string]string{c.name: c.value}
+		if got := saysWhoJoins(func(name string) string { return set[name] }); got != c.want {
+			t.Errorf("%s=%s: %v, want %v", c.name, c.value, got, c.want)
+		}
+	}
+}
+
 func TestPluginWarnings(t *testing.T) {
 	set := map[string]string{"WEAVE_MULTICAST": "never", "EXTRA_ARGS": `--nickname "a"`}
 	got := pluginWarnings(func(name string) string { return set[name] }, "a note\nWARNING: of launch\n")
