@@ -81,7 +81,7 @@ func TestDockerMigrateBrokenRouter(t *testing.T) {
 func TestDockerMigrateByRing(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
-	m := newMigrationWithSpares(t, 3, 1)
+	m := newMigrationWith(t, 3, 1, oldPassword)
 	gateway, lender, down, spare := m.hosts[0], m.hosts[1], m.hosts[2], m.hosts[3]
 	good(t, down.Docker("kill", "weave"))
 	m.exposed = m.exposed[:2]

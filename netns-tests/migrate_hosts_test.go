@@ -32,7 +32,8 @@ const (
 // An oldHost is a machine that began with the stand-in for Weave Net.
 type oldHost struct {
 	*lab.Machine
-	volume string // that holds /w/w
+	password string // of the stand-in, or ""
+	volume   string // that holds /w/w
 }
 
 // installOld is a script that installs and starts the stand-in, and prints the volume of /w. Its input is /w/w, and its arguments are
@@ -55,7 +56,7 @@ docker run -d --name weave --restart always --privileged --net host --pid host -
   -v /var/run/docker.sock:/var/run/docker.sock -v /var/run/weave:/var/run/weave -v /etc:/var/run/weave/etc \
   -v /run/docker/plugins:/run/docker/plugins -v "$program:` + weavenet.Path + `:ro" \
   -e EXEC_IMAGE=weaveexec:` + weavenet.Version + ` -e WEAVE_DEBUG -e WEAVE_HTTP_ADDR \
-  -e 'WEAVE_PASSWORD=` + oldPassword + `' --entrypoint ` + weavenet.Path + ` ` + lab.ImageName + ` \
+  -e WEAVE_PASSWORD --entrypoint ` + weavenet.Path + ` ` + lab.ImageName + ` \
   --port 6783 --nickname "old-$(hostname)" --host-root=/host --docker-bridge docker0 --weave-bridge weave --datapath datapath \
   --ipalloc-range 10.32.0.0/12 --dns-listen-address ` + oldDNS + `:53 --http-addr 127.0.0.1:6784 --status-addr 127.0.0.1:6782 \
   --resolv-conf /var/run/weave/etc/resolv.conf -H unix:///var/run/weave/weave.sock --plugin --proxy "$@" >&2
@@ -91,7 +92,7 @@ func (h *oldHost) install(program string, targets []*oldHost) error {
 			args = append(args, other.Host.IP)
 		}
 	}
-	r := h.RunEnv(nil, weavenet.Wait, args...)
+	r := h.RunEnv([]string{"WEAVE_PASSWORD=" + h.password}, weavenet.Wait, args...)
 	if h.volume = strings.TrimSpace(r.Stdout); r.RC != 0 {
 		return errors.New(r.String())
 	}

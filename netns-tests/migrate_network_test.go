@@ -44,17 +44,18 @@ func (c *tenant) addr() string { return c.prefix.Addr().String() }
 // newMigration returns exposed hosts on Weave Net. Each has an upstream name server and has registered an outside name.
 func newMigration(t *testing.T, hosts int) *migration {
 	t.Helper()
-	return newMigrationWithSpares(t, hosts, 0)
+	return newMigrationWith(t, hosts, 0, oldPassword)
 }
 
-// newMigrationWithSpares is like newMigration, and appends hosts that have joined later and own no addresses.
-func newMigrationWithSpares(t *testing.T, hosts, spares int) *migration {
+// newMigrationWith is like newMigration, with Weave Net's password or none. It appends hosts that have joined later and own no addresses.
+func newMigrationWith(t *testing.T, hosts, spares int, password string) *migration {
 	t.Helper()
 	needs(t, "dockerd", "docker", "busybox", "iptables", "nft", "ip", "ss")
 	program := standIn(t)
 	m := &migration{T: t, tenants: map[string]*tenant{}, names: map[string]string{"www.example.com": "192.0.2.80"}}
 	for _, machine := range machines(t, hosts+spares) {
-		m.hosts = append(m.hosts, &oldHost{Machine: machine})
+		m.hosts = append(m.hosts, &oldHost{Machine: machine, password: password})
+		byDefault(machine.Host)
 		serveOutside(t, machine.Host, machine.Host.IP, "192.0.2.80")
 		writeOn(t, machine, "/run/resolv.conf", "nameserver "+machine.Host.IP+"\n") // Docker replaces a loopback server with public ones
 		t.Cleanup(func() {

@@ -115,11 +115,11 @@ func TestDockerMigrateOneByOne(t *testing.T) {
 	succeeds(t, two.Weave, "ipam", "check")
 }
 
-// TestDockerMigrateAllAtOnce types the commands of the page on two hosts at once.
+// TestDockerMigrateAllAtOnce types the commands of the page on two hosts at once. Weave Net has no password, and weave gets one.
 func TestDockerMigrateAllAtOnce(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
-	m := newMigration(t, 2)
+	m := newMigrationWith(t, 2, 0, "")
 	one, two := m.hosts[0], m.hosts[1]
 	m.byOldProxy(one, "proxy1", "")
 	m.byOldAttach(one, "attach1")
@@ -145,9 +145,18 @@ func TestDockerMigrateAllAtOnce(t *testing.T) {
 	}
 	dryRun, move, back, finish := typing(lines[0]), typing(lines[1]), typing(lines[2]), typing(lines[3])
 
+	unchangedBy(t, one, func() {
+		for _, command := range []string{"migrate", "migrate --gateway", "migrate --dry-run"} {
+			bad(t, one.Weave(strings.Fields(command)...), "set WEAVE_PASSWORD")
+		}
+	})
+	for _, h := range m.hosts {
+		h.Host.Env = append(h.Host.Env, "WEAVE_PASSWORD="+oldPassword)
+	}
 	unchangedBy(t, one, dryRun)
 	m.pauses("all moved", "proxy1", "plugin2", move)
 	one.hasMoved(t)
+	prints(t, "Encryption: enabled", one.Weave, "status")
 	unchangedBy(t, one, move)
 	good(t, one.Docker("rm", "weave")) // as a stray launch of Weave Net does
 	m.pauses("all went back", "proxy1", "plugin2", back)
@@ -194,11 +203,11 @@ func unchangedBy(t *testing.T, h *oldHost, f func()) {
 	}
 }
 
-// TestDockerMigrateDoesNoHarm runs weave's other commands beside Weave Net, running and stopped. Then it moves the stopped host.
+// TestDockerMigrateDoesNoHarm runs weave's other commands beside Weave Net, running and stopped. Then it moves the stopped host, which stays open.
 func TestDockerMigrateDoesNoHarm(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
-	m := newMigration(t, 1)
+	m := newMigrationWith(t, 1, 0, "")
 	h := m.hosts[0]
 	m.byOldProxy(h, "proxy1", "")
 	harmless := func() {
@@ -210,7 +219,8 @@ func TestDockerMigrateDoesNoHarm(t *testing.T) {
 				t.Errorf("weave migrate is not named: %v", r)
 			}
 		}
-		h.migrate(t, "--dry-run")
+		bad(t, h.Weave("migrate"), "--open")
+		h.migrate(t, "--open", "--dry-run")
 	}
 	unchangedBy(t, h, harmless)
 	m.holds("beside Weave Net")
@@ -219,8 +229,10 @@ func TestDockerMigrateDoesNoHarm(t *testing.T) {
 	unchangedBy(t, h, harmless)
 	delete(m.names, "exposed1.weave.local") // Weave Net saves no names
 	delete(m.names, "printer1.weave.local")
-	h.migrate(t)
+	h.migrate(t, "--open")
 	h.hasMoved(t)
+	good(t, h.Weave("restart"))
+	prints(t, "Encryption: disabled", h.Weave, "status")
 	m.holds("after a stopped host moved")
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -172,7 +173,8 @@ var allProcessors = []string{"GOMAXPROCS="}
 func (m *Machine) command(ctx context.Context, args ...string) *exec.Cmd {
 	at := []string{"-t", strconv.Itoa(m.pid), "-m", "-u", "-n", "-p", "-r", "-w", "--"}
 	cmd := exec.CommandContext(ctx, "nsenter", append(at, args...)...)
-	cmd.Env = append(withoutStage(os.Environ()), "HOME=/root", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+	cmd.Env = slices.Concat(withoutStage(os.Environ()), m.Host.Env)
+	cmd.Env = append(cmd.Env, "HOME=/root", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 		"GOGC=400", "GOMAXPROCS=1") // they save up to a third of the processor time of the engines' short-lived processes
 	return cmd
 }

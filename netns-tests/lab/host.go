@@ -24,7 +24,7 @@ type Host struct {
 	IP, IP6  string // on the underlay, without prefix length
 	StateDir string
 	RunDir   string
-	Env      []string // added for every weave command on this host
+	Env      []string // added for every weave command on this host, and every command on its Machine
 	Bin      string   // this host's weave binary; if empty, Binary()
 	lab      *Lab
 	next     int // number of the next container

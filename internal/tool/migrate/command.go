@@ -34,6 +34,10 @@ type Command struct {
 	Finish  bool // remove what is left of Weave Net
 	DryRun  bool // only print the steps
 
+	// Password and Open matter only if Weave Net has no password. A command that launches weave then needs one of them.
+	Password string
+	Open     bool
+
 	Docker string // the engine's endpoint
 	// Confirm asks the user whether to go on after a warning.
 	Confirm func() bool
@@ -49,6 +53,9 @@ type migration struct {
 	options options
 	broken  error // why the router cannot run; nil if it may
 }
+
+var errOpen = errors.New("weave needs a password, and Weave Net's container has none: set WEAVE_PASSWORD, the same on all hosts, and repeat this command.\n" +
+	"With --open instead, anyone who reaches a host can still join")
 
 // Run runs the command on a host. It must be called on the main thread.
 func (c Command) Run(ctx context.Context, host *launch.Host) (err error) {
@@ -79,6 +86,10 @@ func (c Command) Run(ctx context.Context, host *launch.Host) (err error) {
 	}
 	if m.options, err = m.old.options(); err != nil {
 		return err
+	}
+	m.Password = cmp.Or(m.options.get("password"), c.Password)
+	if launches := c.Gateway || !c.Back && m.j.Phase != moved; launches && m.Password == "" && !c.Open {
+		return errOpen
 	}
 	m.j.Router = cmp.Or(router(m.options.get("http-addr")), defaultRouter)
 	if _, down := m.j.Router.report(ctx); down != nil {
@@ -160,7 +171,7 @@ func (m *migration) confirm(format string, args ...any) error {
 	return nil
 }
 
-// launch runs `weave launch` with Weave Net's password, and without the options in the user's environment. Its warnings about peers that
+// launch runs `weave launch` with the network's password, and without the options in the user's environment. Its warnings about peers that
 // still run Weave Net would mislead, so its output is shown only after a failure.
 func (m *migration) launch(args ...string) error {
 	cmd := exec.Command(sandbox.Executable(), append([]string{"launch"}, args...)...)
@@ -169,8 +180,12 @@ func (m *migration) launch(args ...string) error {
 		name, _, _ := strings.Cut(v, "=")
 		return strings.HasPrefix(name, "WEAVE_") && !strings.HasSuffix(name, "_DIR")
 	})
-	if password := m.options.get("password"); password != "" && !slices.Contains(args, "--resume") {
-		cmd.Env = append(cmd.Env, "WEAVE_PASSWORD="+password)
+	switch {
+	case slices.Contains(args, "--resume"):
+	case m.Password != "":
+		cmd.Env = append(cmd.Env, "WEAVE_PASSWORD="+m.Password)
+	case m.Open:
+		cmd.Env = append(cmd.Env, "WEAVE_OPEN=1")
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL} // it must not race the next command
 	if out, err := cmd.CombinedOutput(); err != nil {
