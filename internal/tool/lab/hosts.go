@@ -17,8 +17,8 @@ const (
 	meshPoll    = 50 * time.Millisecond
 )
 
-// hostVariables keep a host's daemon in the host's own /run.
-var hostVariables = []string{"WEAVE_STATE_DIR=/run/weave-state", "WEAVE_RUN_DIR=/run/weave"}
+// hostVariables keep a host's daemon in the host's own /run. They make no password, because nothing outside the lab reaches the hosts.
+var hostVariables = []string{"WEAVE_STATE_DIR=/run/weave-state", "WEAVE_RUN_DIR=/run/weave", "WEAVE_OPEN=1"}
 
 // launchHosts launches weave on all hosts, and waits until each knows all the others.
 func (s *server) launchHosts() error {
