@@ -46,6 +46,7 @@ const headline = "N1500"
 func main() { os.Exit(lab.Main(run)) }
 
 func run() int {
+	_ = os.Setenv("WEAVE_OPEN", "1") // a case that measures a password gives one; builds without the variable ignore it
 	o, err := parse(os.Args[1:])
 	if err == nil {
 		err = bench(o)
