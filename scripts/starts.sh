@@ -99,10 +99,10 @@ refuses_mistake() { # host
     test $before = $(systemctl show -P MainPID weave)'
 }
 
-# warns_of_opening takes host2's password and its file away, and gives them back.
-warns_of_opening() {
+# keeps_password takes host2's file away, then only its password, and gives them back.
+keeps_password() {
   login host2 'mv $conf /tmp/conf; if weave restart; then exit 1; fi; weave status
-    grep -v ^password /tmp/conf >$conf; weave restart 2>~/said; mv /tmp/conf $conf; weave restart; grep "the last run had a password" ~/said'
+    grep -v ^password /tmp/conf >$conf; weave restart; weave status >~/said; mv /tmp/conf $conf; weave restart; grep "Encryption: enabled" ~/said'
 }
 
 # stops_agree stops the daemon with each command, and starts it with the other. The last start has to last through the next boot.
@@ -266,7 +266,7 @@ test_starts() {
   check "starts: weave restart applies an edit" each "$hosts" edit_and_restart 8 'weave restart'
   check "starts: the command line overrides the file" says "override nickname" login host1 'echo "nickname = filed" >>$conf; weave restart'
   check "starts: weave restart refuses a mistake in the file" each "$hosts" refuses_mistake
-  check "starts: weave restart warns as a launch does" warns_of_opening
+  check "starts: a host keeps a password that its file has lost" keeps_password
   check "starts: a launch that fails changes nothing" fails_cleanly
   check "starts: a unit that may not execute the program gives way to the supervisor" each "host1 host3" falls_back
   check "starts: a unit without its program pauses, and starts it when it is back" each "host1 host3" pauses_without_program

@@ -252,7 +252,7 @@ image_example() {
   for h in host1 host2; do
     shell $h "docker load -q -i /packages/new/*-linux-$arch.oci.tar; mkdir -p /var/lib/weave
       docker run -d --name weave --log-driver journald --privileged --network host --pid host -v /var/lib/weave:/var/lib/weave -v /run:/run \
-        localhost/weave:$version launch --foreground host1"
+        -e WEAVE_PASSWORD=\"\$(cat /packages/password)\" localhost/weave:$version launch --foreground host1"
     await on $h docker exec weave weave env
   done
   shell host1 'eval $(docker exec weave weave env); docker run -d --name web nginx'
@@ -267,7 +267,9 @@ refuses_typo() { # host
 test_units() {
   local h
   shell host2 'printf "%s\n" "peer = host1" "runtime = docker,podman" >>/etc/weave/weave.conf'
-  for h in host1 host2; do require "$h: the unit starts beside Docker" shell $h 'systemctl start podman.socket weave'; done
+  for h in host1 host2; do # the clear kernel path needs neither IPsec nor WireGuard
+    require "$h: the unit starts beside Docker" shell $h 'echo open >>/etc/weave/weave.conf; systemctl start podman.socket weave'
+  done
   check "unit: docker run of a missing command fails" refuses_typo host1
   check "unit: the hosts take the kernel path" await says "established fastdp" on host2 weave status connections
   check "unit: the proxy starts a container" shell host1 'eval $(weave env); docker run -d --name web nginx'
