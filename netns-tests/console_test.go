@@ -90,8 +90,11 @@ func follows(t *testing.T, page string, hosts []*lab.Host) int {
 	must(t, err)
 	dir := t.TempDir()
 	must(t, os.Symlink(binary, filepath.Join(dir, "weave")))
+	byDefault(hosts...)
 	all := commandsOf(t, page)
+	var invitation pageInvitation
 	for _, c := range all {
+		c = invitation.adapt(c)
 		if name, ok := strings.CutPrefix(c.command, "ip netns add "); ok {
 			namespace(t, name)
 			continue
@@ -105,6 +108,7 @@ func follows(t *testing.T, page string, hosts []*lab.Host) int {
 			case c.prints == "" && (r.RC != 0 || r.Err != nil || r.Held && !stays):
 				t.Fatalf("%s:%d: host%d$ %s: %v", page, c.line, c.host+1, c.command, r)
 			}
+			invitation.note(r)
 			return nil
 		})
 	}
