@@ -120,13 +120,19 @@ func (s podmanShell) launches(t *testing.T, line, last string) lab.Result {
 // followTop runs the commands at the top of a page. Only requests for a page are repeated, because names take a moment to reach other hosts.
 func followTop(t *testing.T, page string, count int, shells []podmanShell) {
 	t.Helper()
+	for _, s := range shells {
+		byDefault(s.Host)
+	}
 	var invitation pageInvitation
 	for _, c := range commandsOf(t, page)[:count] {
 		invitation.note(follow(t, page, invitation.adapt(c), shells))
 	}
 }
 
-// follow runs one command of a page. It returns the result, except for a launch or a request.
+// admitCommand is what connect prints for the other host, unless that has the same home, as the machines' root has.
+var admitCommand = regexp.MustCompile(`weave admit \S+`)
+
+// follow runs one command of a page, and any that it prints for the other host. It returns the result, except for a launch or a request.
 func follow(t *testing.T, page string, c typed, shells []podmanShell) (r lab.Result) {
 	t.Helper()
 	s, line := shells[c.host], forThisPodman(t, addressed(c.command))
@@ -139,6 +145,9 @@ func follow(t *testing.T, page string, c typed, shells []podmanShell) (r lab.Res
 		prints(t, "^hello$", func(...string) lab.Result { return s.sh(line) })
 	default:
 		r = s.sh(line)
+		if admit := admitCommand.FindString(r.Stderr); admit != "" && r.RC == 0 {
+			r = shells[1-c.host].sh(admit)
+		}
 		good(t, r)
 	}
 	return r

@@ -124,6 +124,7 @@ func TestPodmanPage(t *testing.T) {
 	bin := t.TempDir()
 	must(t, os.Symlink(binary, filepath.Join(bin, "weave")))
 	for _, m := range ms {
+		byDefault(m.Host)
 		must(t, m.Import("podman", "nginx", `CMD ["sh","-c","echo hello >/index.html; exec httpd -f -h /"]`), m.Import("podman", "busybox"))
 		good(t, m.RunEnv(nil, "[engine]\ninfra_image = \"nginx\"\ninfra_command = \"sleep 1000000\"\n",
 			"sh", "-c", "mkdir /etc/containers/containers.conf.d && cat >/etc/containers/containers.conf.d/infra.conf"))

@@ -29,6 +29,7 @@ func followsOnTwoDockers(t *testing.T, page string, count int) {
 	needs(t, "dockerd", "docker", "busybox")
 	hosts := machines(t, 2)
 	for _, m := range hosts {
+		byDefault(m.Host)
 		must(t, m.StartDocker(), m.Import("docker", "nginx", `CMD ["sh","-c","echo hello >/index.html; exec httpd -f -h /"]`), m.Import("docker", "busybox"))
 	}
 	dir := t.TempDir()

@@ -133,11 +133,12 @@ func proxyHosts(t *testing.T) (all []podmanShell) {
 		good(t, s.sh(fmt.Sprintf(`tar -c -C root . -C %s %s -C / -h $(ldd /bin/sh | grep -o '/[^ ]*' | cut -c2-) | %s import %s`,
 			proxyPrograms, program, engine, options)))
 		good(t, s.sh(engine+` import -c 'EXPOSE 80' -c 'CMD ["sh","-c","`+serves+`"]' image.tar nginx`))
-		launch := "weave launch --runtime=" + engine + " "
+		byDefault(m.Host)
+		launch := "weave launch"
 		if i > 0 {
-			launch += all[0].Host.IP
+			launch = good(t, all[0].sh("weave invite"))
 		}
-		good(t, s.sh(launch))
+		good(t, s.sh(launch+" --runtime="+engine))
 		t.Cleanup(func() {
 			if t.Failed() && i != 1 { // host2 may be dead
 				t.Log(s.sh(engine + " logs --tail 20 " + program))

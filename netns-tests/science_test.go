@@ -34,6 +34,7 @@ func TestPodmanSciencePage(t *testing.T) {
 
 	var bin string
 	for _, m := range ms {
+		byDefault(m.Host)
 		bin = usersWeave(t, m)
 		// The import runs in the background because it can exceed the time limit of a command.
 		good(t, m.AsUser("sh", "-c", `(podman import -q "$0" "$1"; echo "exit code $?") >import.log 2>&1 &`, image, strings.Fields(containerfile)[1]))
