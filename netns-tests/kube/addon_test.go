@@ -13,7 +13,7 @@ func TestAddon(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "iptables"})
 	c.Nodes[1].disown(t)
 	before := c.traces(t)
-	c.install(t)
+	c.install(t, "--open") // for the clear kernel path
 	pods := c.deploy(t)
 	if len(pods) != 2 {
 		t.Fatalf("pods %v", pods)
@@ -21,9 +21,12 @@ func TestAddon(t *testing.T) {
 	t.Run("traffic", func(t *testing.T) { c.traffic(t, pods) })
 	t.Run("static pod", func(t *testing.T) { c.static(t) })
 	t.Run("operators", func(t *testing.T) { c.operators(t) })
-	t.Run("update by the kernel path", func(t *testing.T) { c.path(t, "fastdp"); c.update(t, pods, 0) })
+	t.Run("update by the kernel path", func(t *testing.T) { c.withoutSecret(t, pods) })
 	t.Run("password", func(t *testing.T) { c.encrypt(t, pods) })
-	t.Run("update by the daemons' path", func(t *testing.T) { c.path(t, "sleeve"); c.update(t, pods, 200) })
+	t.Run("update by the daemons' path", func(t *testing.T) {
+		c.path(t, "sleeve")
+		c.update(t, pods, 200, "rollout", "restart", "daemonset/weave")
+	})
 	t.Run("heal", func(t *testing.T) { c.heal(t, pods) })
 	pods = c.pods(t, "app=web") // one of them was replaced
 	t.Run("complaints", func(t *testing.T) { c.complaints(t) })
@@ -151,11 +154,14 @@ func (c *Cluster) traces(t *testing.T) string {
 	return all.String()
 }
 
-// The addresses of a deleted node go to the other nodes. The node may return with another IP address.
+// An update closes an open cluster. The addresses of a deleted node go to the other nodes. The node may return with another IP address.
 func TestNodeLeaves(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "nftables"})
-	c.install(t)
-	c.traffic(t, c.deploy(t))
+	c.install(t, "--open")
+	pods := c.deploy(t)
+	c.update(t, pods, 200, "apply", "-f", manifest)
+	c.password(t, "")
+	c.traffic(t, pods)
 	c.leave(t)
 	c.comeBack(t)
 }
@@ -164,6 +170,8 @@ func TestNodeLeaves(t *testing.T) {
 func TestReinstall(t *testing.T) {
 	c := cluster(t, Config{Nodes: 2, Proxy: "iptables"})
 	c.install(t)
+	first := c.password(t, "")
 	c.run(t, "old")
 	c.reinstall(t)
+	c.password(t, first)
 }

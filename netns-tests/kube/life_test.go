@@ -94,10 +94,10 @@ func (c *Cluster) path(t *testing.T, want string) {
 	})
 }
 
-// restart replaces all pods of the add-on, one node after the other.
-func (c *Cluster) restart(t *testing.T) {
+// restart replaces all pods of the add-on, one node after the other. change has the arguments of kubectl that begin this.
+func (c *Cluster) restart(t *testing.T, change ...string) {
 	t.Helper()
-	c.do(t, "-n", "kube-system", "rollout", "restart", "daemonset/weave")
+	c.do(t, append([]string{"-n", "kube-system"}, change...)...)
 	c.do(t, "-n", "kube-system", "rollout", "status", "daemonset/weave", "--timeout=110s")
 	eventually(t, func() error { // until the old pods are gone too
 		out, err := c.kubectl("-n", "kube-system", "get", "pods", "-l", "app.kubernetes.io/name=weave", "-o", "name")
@@ -109,7 +109,7 @@ func (c *Cluster) restart(t *testing.T) {
 }
 
 // update checks that a rolling update of the DaemonSet loses no pings on the kernel path, and under a second's worth otherwise.
-func (c *Cluster) update(t *testing.T, pods []pod, most int) {
+func (c *Cluster) update(t *testing.T, pods []pod, most int, change ...string) {
 	// All pods together weigh as much as one thread of another test, which would make the daemons' start take seconds.
 	if restore, err := lab.Favour("/k8s.io"); err == nil {
 		defer func() { must(t, restore()) }()
@@ -117,7 +117,7 @@ func (c *Cluster) update(t *testing.T, pods []pod, most int) {
 		t.Logf("other tests may slow the pods down: %v", err)
 	}
 	s := c.Nodes[0].stream(t, pods[0], pods[1].ips[0])
-	c.restart(t)
+	c.restart(t, change...)
 	if lost := s.lost(t); lost > most {
 		t.Errorf("%d packets were lost, more than %d", lost, most)
 	}
@@ -138,27 +138,47 @@ func (c *Cluster) heal(t *testing.T, pods []pod) {
 	c.wants(t, now[0], now[1].ips[0]+":8080", now[0].ips[0])
 }
 
-// encrypt sets a password through a Secret, and changes it while pods exchange traffic.
+// withoutSecret checks that an open cluster stays as it is if its new pods have neither --open nor the manifest's Secret.
+func (c *Cluster) withoutSecret(t *testing.T, pods []pod) {
+	c.path(t, "fastdp")
+	c.do(t, "-n", "kube-system", "delete", "secret", "weave-generated-password")
+	c.update(t, pods, 0, "patch", "daemonset/weave", "--type=json", "-p", `[{"op":"remove","path":"/spec/template/spec/containers/0/args/1"}]`)
+	c.path(t, "fastdp")
+	eventually(t, func() error {
+		out, err := c.weave("status")
+		if !strings.Contains(out, "apply the whole manifest") {
+			return fmt.Errorf("the status names no remedy: %v\n%s", err, out)
+		}
+		return nil
+	})
+}
+
+// password waits until both nodes accept one password, whose ID is not old. It returns the ID.
+func (c *Cluster) password(t *testing.T, old string) (id string) {
+	t.Helper()
+	eventually(t, func() error {
+		out, err := c.weave("password", "list")
+		id, _, _ = strings.Cut(out, " ")
+		if err == nil && (strings.Count(out, "accepted by") != 1 || id == old || !strings.Contains(out, "2 of 2")) {
+			err = fmt.Errorf("accepted are\n%s", out)
+		}
+		return err
+	})
+	return id
+}
+
+// encrypt checks that the manifest gives running pods a password, and that the user's Secret replaces it while pods exchange traffic.
 func (c *Cluster) encrypt(t *testing.T, pods []pod) {
-	secret := func(word string) {
-		c.apply(t, "apiVersion: v1\nkind: Secret\nmetadata: {name: weave-password, namespace: kube-system}\nstringData: {password: "+word+"}\n")
+	names := []string{"-n", "kube-system", "get", "pods", "-l", "app.kubernetes.io/name=weave", "-o", "name"}
+	before := c.do(t, names...)
+	c.install(t)
+	generated := c.password(t, "")
+	if after := c.do(t, names...); after != before {
+		t.Errorf("the pods were %q, and are %q", before, after)
 	}
-	accepted := func(want string) {
-		t.Helper()
-		eventually(t, func() error {
-			out, err := c.weave("password", "list")
-			if f := strings.Fields(out); err == nil && (strings.Count(out, "accepted by") != 1 || len(f) == 0 || f[0] == want || !strings.Contains(out, "2 of 2")) {
-				err = fmt.Errorf("accepted are\n%s", out)
-			}
-			return err
-		})
-	}
-	secret("first")
-	accepted("")
-	first, _, _ := strings.Cut(c.do(t, "-n", "kube-system", "exec", "daemonset/weave", "--", "weave", "password", "list"), " ")
 	s := c.Nodes[0].stream(t, pods[0], pods[1].ips[0])
-	secret("second")
-	accepted(first)
+	c.do(t, "-n", "kube-system", "create", "secret", "generic", "weave-password", "--from-literal=password=own")
+	c.password(t, generated)
 	if lost := s.lost(t); lost > 20 {
 		t.Errorf("%d packets were lost while the password changed", lost)
 	}

@@ -106,10 +106,13 @@ func (c *Cluster) apply(t *testing.T, yaml string) {
 	must(t, err)
 }
 
-// install applies the add-on and waits until all nodes are ready.
-func (c *Cluster) install(t *testing.T) {
+// install applies the add-on with options of launch, and waits until all nodes are ready.
+func (c *Cluster) install(t *testing.T, options ...string) {
 	t.Helper()
-	c.do(t, "apply", "-f", manifest)
+	text, err := os.ReadFile(manifest)
+	must(t, err)
+	args := strings.Join(append([]string{"kube"}, options...), ", ")
+	c.apply(t, strings.Replace(string(text), "args: [kube]", "args: ["+args+"]", 1))
 	c.do(t, "-n", "kube-system", "rollout", "status", "daemonset/weave", "--timeout=100s")
 	c.do(t, "wait", "--for=condition=Ready", "--timeout=60s", "node", "--all")
 }

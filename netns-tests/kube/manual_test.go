@@ -40,7 +40,7 @@ func TestManual(t *testing.T) {
 			}
 		}
 	}
-	if typed < 5 {
+	if typed < 4 {
 		t.Errorf("the manual has only %d commands", typed)
 	}
 	eventually(t, func() error { return c.same(t, before) })

@@ -107,7 +107,6 @@ func fromWeaveNet(t *testing.T, deleted bool) {
 	if deleted {
 		c.do(t, "-n", "kube-system", "delete", "daemonset/weave-net", "--cascade=foreground")
 	}
-	c.do(t, "-n", "kube-system", "create", "secret", "generic", "weave-password", "--from-literal=password=a rather long password")
 	c.do(t, "apply", "-f", manifest)
 	for _, n := range c.Nodes {
 		eventually(t, func() error {
@@ -121,6 +120,7 @@ func fromWeaveNet(t *testing.T, deleted bool) {
 	c.wants(t, friend, served.ips[0]+":8080", friend.ips[0])
 	c.wants(t, stranger, young[1].ips[0]+":8080", stranger.ips[0])
 	must(t, in(stranger, "killall -INT ping && ! grep 'bytes from' /tmp/out"), in(young[0], "ip link show eth0 | grep 'mtu 1300'"))
+	c.password(t, "")
 	c.distinct(t, slices.Concat(friends, web, young))
 	if after := gateways(); !slices.Equal(before, after) {
 		t.Errorf("the bridges had %q, and now have %q", before, after)

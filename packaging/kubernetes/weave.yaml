@@ -19,6 +19,13 @@ metadata:
 #   range-v6: fd00:10:32::/56 # in a dual-stack cluster
 #   mtu: "8900"
 ---
+# The first node writes a random password here. A Secret weave-password of your own takes precedence.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: weave-generated-password
+  namespace: kube-system
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -73,6 +80,10 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [weave]
+    verbs: [get, patch]
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [weave-generated-password]
     verbs: [get, patch]
   - apiGroups: [""]
     resources: [configmaps]
@@ -192,5 +203,5 @@ spec:
         - {name: tun, hostPath: {path: /dev/net/tun, type: CharDevice}}
         - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
         - {name: xtables, hostPath: {path: /run/xtables.lock, type: FileOrCreate}} # only to remove the rules of Weave Net
-        # kubectl -n kube-system create secret generic weave-password --from-literal=password=…
+        # Optional: kubectl -n kube-system create secret generic weave-password --from-literal=password=…
         - {name: password, secret: {secretName: weave-password, optional: true}}

@@ -45,8 +45,8 @@ func (inv *invocation) kube(c *cli.Context) error {
 		Host: &inv.Host, Node: node, Name: cmp.Or(c.String("pod"), os.Getenv("POD_NAME")),
 		Kubeconfig: c.String("kubeconfig"), Secret: c.String("secret"), NoV6: c.IsSet("ipalloc-range-v6") || !c.Bool("ipv6"),
 		Log: launch.NewLogger(inv.Stderr, c.String("log-level")), Predecessor: &migrate.Addon{},
-		Options: func(plan kubernetes.Plan, passwords []string) (launch.Options, error) {
-			return inv.kubeOptions(c, node, plan, passwords)
+		Options: func(plan kubernetes.Plan) (launch.Options, error) {
+			return inv.kubeOptions(c, node, plan)
 		},
 	}
 	if c.IsSet("ipalloc-range") {
@@ -55,8 +55,8 @@ func (inv *invocation) kube(c *cli.Context) error {
 	return pod.Run(c.Context)
 }
 
-// kubeOptions writes a plan and passwords into the options of launch, and reads those. It keeps the values that the user gave.
-func (inv *invocation) kubeOptions(c *cli.Context, node string, plan kubernetes.Plan, passwords []string) (launch.Options, error) {
+// kubeOptions writes a plan into the options of launch, and reads those. It keeps the values that the user gave.
+func (inv *invocation) kubeOptions(c *cli.Context, node string, plan kubernetes.Plan) (launch.Options, error) {
 	given := map[string]string{
 		"nickname": node, "port": strconv.Itoa(config.DefaultPort), "runtime": "none", "plugin": "false", "proxy": "false", "no-dns": "true",
 		"status-addr": kubeStatus, "ipalloc-range": plan.Range.String(),
@@ -69,9 +69,6 @@ func (inv *invocation) kubeOptions(c *cli.Context, node string, plan kubernetes.
 	}
 	for _, p := range plan.Peers {
 		errs = append(errs, c.Set(peerFlag, p))
-	}
-	for _, p := range passwords {
-		errs = append(errs, c.Set("password", p))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return launch.Options{}, err

@@ -46,7 +46,7 @@ func TestWatchFailures(t *testing.T) {
 	}
 	setSecret("old\n")
 	fake.Refuse(http.StatusForbidden)
-	w := Watch{Cluster: c, Daemon: daemon, Passwords: secret, Cache: Cache{t.TempDir()}, Log: log, Every: 50 * time.Millisecond}
+	w := Watch{Cluster: c, Daemon: daemon, Secrets: &Secrets{File: secret}, Cache: Cache{t.TempDir()}, Log: log, Every: 50 * time.Millisecond}
 	defer wait.Alongside(t.Context(), w.Run)()
 	shows("cannot watch the cluster's nodes")
 	fake.Refuse(0)

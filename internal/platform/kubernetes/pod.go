@@ -40,12 +40,12 @@ type Pod struct {
 	Host       *launch.Host
 	Node, Name string  // of the node and of this pod
 	Kubeconfig string  // the file that leads to the API server; "" selects the pod's service account
-	Secret     string  // the file with the network's passwords
+	Secret     string  // the file with the passwords of the user's Secret
 	Range      *string // the value of --ipalloc-range; nil lets the cluster decide
 	NoV6       bool    // the cluster does not decide on the IPv6 range
 	Log        *slog.Logger
-	// Options returns the daemon's options, with a plan and passwords filled in.
-	Options     func(plan Plan, passwords []string) (launch.Options, error)
+	// Options returns the daemon's options, with a plan filled in.
+	Options     func(Plan) (launch.Options, error)
 	Predecessor Predecessor // may be nil
 
 	probe   *Probe
@@ -54,6 +54,7 @@ type Pod struct {
 	removal *Removal
 	memory  Cache
 	planner *Planner
+	secrets *Secrets
 
 	part      netip.Prefix // this node's part of the range; invalid if the cluster assigns none
 	v6        netip.Prefix // see Plan.V6
@@ -256,13 +257,19 @@ func (p *Pod) options(ctx context.Context) (opts launch.Options, err error) {
 			p.Log.Warn(text)
 		}
 	}
-	passwords, err := ReadPasswords(p.Secret)
-	if err != nil {
+	if opts, err = p.Options(plan); err != nil {
 		return opts, err
 	}
-	if opts, err = p.Options(plan, passwords); err == nil {
-		_, err = opts.Node.Secrets() // while the previous pod still carries the traffic
+	limit := apiTimeout
+	if p.planner.saved != nil {
+		limit = 0 // the planner has waited for the API server already
 	}
+	asking, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if err := p.setPasswords(asking, &opts.Node); err != nil {
+		return opts, err
+	}
+	_, err = opts.Node.Secrets() // while the previous pod still carries the traffic
 	if opts.Node.MTU == 0 && !opts.Node.AutoMTU {
 		opts.Node.MTU = plan.MTU
 	}
@@ -283,7 +290,7 @@ func (p *Pod) followCluster(ctx context.Context) {
 	p.probe.Watch(alive)
 	defer p.probe.Watch(nil)
 	p.probe.Set("start", "")
-	watch := Watch{Cluster: p.cluster, Daemon: daemon, Passwords: p.Secret, Cache: p.memory, Log: p.Log.With("part", "kubernetes")}
+	watch := Watch{Cluster: p.cluster, Daemon: daemon, Secrets: p.secrets, Cache: p.memory, Log: p.Log.With("part", "kubernetes")}
 	defer wait.Alongside(ctx, watch.Run)()
 	if p.fresh {
 		AwaitPeers(ctx, daemon, p.peers)

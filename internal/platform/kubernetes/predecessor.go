@@ -26,8 +26,8 @@ type Successor struct {
 	Probe   *Probe
 	Map     string // API path of the ConfigMap
 	Planned bool   // weave has started on this node before
-	// Rehearse returns an error if the daemon could not start with a range. It reports whether the daemon would have a password.
-	Rehearse func(context.Context, netip.Prefix) (encrypts bool, err error)
+	// Rehearse returns an error if the daemon could not start with a range.
+	Rehearse func(context.Context, netip.Prefix) error
 	// Install installs the CNI plugin, after which new pods wait for the daemon. Only Await may call it.
 	Install func() error
 }
@@ -50,20 +50,19 @@ func (p *Pod) succeed(ctx context.Context) (opts launch.Options, err error) {
 	return opts, err
 }
 
-// rehearse implements Successor.Rehearse. If the range is invalid, it only looks for a password in the Secret.
-func (p *Pod) rehearse(ctx context.Context, r netip.Prefix) (encrypts bool, err error) {
-	passwords, err := ReadPasswords(p.Secret)
-	if err != nil || !r.IsValid() {
-		return len(passwords) > 0, err
-	}
+// rehearse implements Successor.Rehearse.
+func (p *Pod) rehearse(ctx context.Context, r netip.Prefix) error {
 	tun, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)
 	if err != nil {
-		return false, fmt.Errorf("%w: run 'modprobe tun' on the node, or make the container privileged", err)
+		return fmt.Errorf("%w: run 'modprobe tun' on the node, or make the container privileged", err)
 	}
 	defer tun.Close()
-	opts, err := p.Options(Plan{Range: r}, nil)
-	if err == nil {
-		_, err = p.cluster.Plan(ctx, r)
+	opts, err := p.Options(Plan{Range: r})
+	if err != nil {
+		return err
 	}
-	return len(passwords)+len(opts.Node.Passwords) > 0, err
+	if _, err := p.cluster.Plan(ctx, r); err != nil {
+		return err
+	}
+	return p.setPasswords(ctx, &opts.Node)
 }

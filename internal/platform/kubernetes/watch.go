@@ -5,20 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"weave.example/weave/internal/api"
 	apiclient "weave.example/weave/internal/api/client"
-	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/util/failure"
-	"weave.example/weave/internal/util/textfile"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/kubernetes"
 	"weave.example/weave/runtime/kubernetes/client"
@@ -33,12 +29,12 @@ const (
 
 // Watch follows the cluster and updates the running daemon.
 type Watch struct {
-	Cluster   *Cluster
-	Daemon    *apiclient.Client
-	Passwords string // optional file with one password per line; it may change
-	Cache     Cache
-	Log       *slog.Logger
-	Every     time.Duration // poll interval for the password file and for peers that outlive their nodes; 0 means pollInterval
+	Cluster *Cluster
+	Daemon  *apiclient.Client
+	Secrets *Secrets
+	Cache   Cache
+	Log     *slog.Logger
+	Every   time.Duration // poll interval for the Secrets and for peers that outlive their nodes; 0 means pollInterval
 
 	nodes    chan []*kubernetes.Node // the latest list
 	last     []string                // the targets last sent to the daemon
@@ -53,9 +49,7 @@ func (w *Watch) Run(ctx context.Context) {
 	w.everSeen = w.Cache.nodes()
 	var all sync.WaitGroup
 	all.Go(func() { w.followNodes(ctx) })
-	if w.Passwords != "" {
-		all.Go(func() { w.followPasswords(ctx) })
-	}
+	all.Go(func() { w.followPasswords(ctx) })
 	w.reconcile(ctx)
 	all.Wait()
 }
@@ -211,36 +205,22 @@ func gone(owners []owner, everSeen map[string]bool, nodes []*kubernetes.Node) []
 	})
 }
 
-// ReadPasswords reads a Secret's file with one password per line. A missing file means no passwords.
-func ReadPasswords(file string) ([]string, error) {
-	raw, err := textfile.Read(file, config.MaxPasswordFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("the Secret with the password: %w", err)
-	}
-	passwords, err := config.ParsePasswords(config.SecretSource, raw)
-	for i := range passwords {
-		passwords[i] = strings.TrimSpace(passwords[i])
-	}
-	return passwords, err
-}
-
-// followPasswords makes the daemon accept the file's passwords in addition to its current ones. It retires the old ones once the other
+// followPasswords makes the daemon accept the cluster's passwords in addition to its current ones. It retires the old ones once the other
 // nodes accept the new ones too. It waits before that, because a daemon that has just started has yet to connect to those nodes.
 func (w *Watch) followPasswords(ctx context.Context) {
 	var want []string
 	var since time.Time
 	sent, settled := false, true
 	for ; ctx.Err() == nil; wait.Sleep(ctx, w.Every) {
-		now, err := ReadPasswords(w.Passwords)
-		w.note(ctx, err, "cannot read the Secret's password, so the previous one stays")
+		now, err := w.Secrets.Read(ctx)
+		if !unavailable(err) {
+			w.note(ctx, err, "cannot read the cluster's password, so this node keeps its previous one, or stays open if it had none")
+		}
 		switch {
 		case err != nil || slices.Equal(now, want):
 		case len(now) == 0:
 			want, settled = nil, true
-			w.note(ctx, errors.New("restore the Secret, or restart all of weave's pods to turn encryption off"), textNoPassword)
+			w.note(ctx, errors.New("restore the Secret, because new nodes cannot connect without it"), textNoPassword)
 			w.note(ctx, nil, textUnapplied)
 		default:
 			w.note(ctx, nil, textNoPassword)
@@ -260,7 +240,7 @@ const (
 	textUnapplied  = "cannot apply the Secret's password, so the previous one stays"
 )
 
-// passwordsKept is the minimum number of polls for which a password is still accepted after its removal from the file.
+// passwordsKept is the minimum number of polls for which a password is still accepted after its removal from the Secret.
 const passwordsKept = 6
 
 func (w *Watch) follow(ctx context.Context, want []string, only bool) (waiting []string, err error) {

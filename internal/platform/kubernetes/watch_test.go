@@ -109,7 +109,7 @@ func TestWatch(t *testing.T) {
 	if err := os.WriteFile(secret, []byte("old\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w := Watch{Cluster: c, Daemon: daemon, Passwords: secret, Cache: Cache{t.TempDir()}, Log: slog.New(slog.DiscardHandler), Every: 50 * time.Millisecond}
+	w := Watch{Cluster: c, Daemon: daemon, Secrets: &Secrets{File: secret}, Cache: Cache{t.TempDir()}, Log: slog.New(slog.DiscardHandler), Every: 50 * time.Millisecond}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { w.Run(ctx); close(ended) }()

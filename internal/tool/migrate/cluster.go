@@ -44,10 +44,9 @@ const (
 
 // An estate is what all nodes inherit. It stays in the ConfigMap for those that were down.
 type estate struct {
-	Range     netip.Prefix // invalid if no node has Weave Net's bridge any more
-	MTU       int
-	Ring      []api.IPAMEntry
-	Encrypted bool // or not known to be unencrypted
+	Range netip.Prefix // invalid if no node has Weave Net's bridge any more
+	MTU   int
+	Ring  []api.IPAMEntry
 }
 
 // A member is a node with what it has of Weave Net.
@@ -86,7 +85,6 @@ type agreement struct {
 	sawOld bool // the DaemonSet has existed
 
 	rehearsed  netip.Prefix // the range of the last successful rehearsal
-	encrypts   bool         // its result
 	missing    []string     // the result of the last census
 	nextCensus time.Time
 }
@@ -168,7 +166,8 @@ func (g *agreement) reconstruct(ctx context.Context, now time.Time, s settings, 
 	}
 	var e estate
 	for _, m := range slices.AppendSeq([]member{self}, maps.Values(s.members())) {
-		e.Range, e.MTU, e.Encrypted = cmp.Or(e.Range, m.Gateway.Masked()), cmp.Or(e.MTU, m.MTU), e.Encrypted || m.Traces
+		e.Range = cmp.Or(e.Range, m.Gateway.Masked())
+		e.MTU = cmp.Or(e.MTU, m.MTU)
 		token := m.Gateway.Addr().String()
 		if e.Range.Contains(m.Gateway.Addr()) && !slices.ContainsFunc(e.Ring, func(o api.IPAMEntry) bool { return o.Token == token }) {
 			e.Ring = append(e.Ring, api.IPAMEntry{Token: token, Peer: m.Peer, Nickname: m.Node})
@@ -178,7 +177,7 @@ func (g *agreement) reconstruct(ctx context.Context, now time.Time, s settings, 
 }
 
 // check returns an error if this node cannot inherit an estate.
-func (g *agreement) check(ctx context.Context, s settings, e estate) (err error) {
+func (g *agreement) check(ctx context.Context, s settings, e estate) error {
 	chosen := strings.TrimSpace(s.Data["range"])
 	if g.Range != nil {
 		chosen = *g.Range
@@ -186,20 +185,14 @@ func (g *agreement) check(ctx context.Context, s settings, e estate) (err error)
 	if e.Range.IsValid() && chosen != "" && chosen != e.Range.String() {
 		return fmt.Errorf("pods have addresses in %s, not in %s: correct the range in the ConfigMap weave, or --ipalloc-range", e.Range, chosen)
 	}
-	if g.rehearsed != e.Range || e.Encrypted && !g.encrypts {
-		if g.encrypts, err = g.Rehearse(ctx, e.Range); err != nil {
+	if e.Range.IsValid() && g.rehearsed != e.Range {
+		if err := g.Rehearse(ctx, e.Range); err != nil {
 			return err
 		}
 		g.rehearsed = e.Range
 	}
-	if e.Encrypted && !g.encrypts {
-		return errNoPassword
-	}
 	return nil
 }
-
-var errNoPassword = errors.New("weave has no password, and Weave Net had one or could not be asked: " +
-	"run 'kubectl -n kube-system create secret generic weave-password --from-literal=password=…'")
 
 type object = map[string]any
 

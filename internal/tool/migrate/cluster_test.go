@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -24,11 +25,11 @@ const testMap = "/api/v1/namespaces/kube-system/configmaps/weave"
 type testCluster struct {
 	*testing.T
 	*fakeapi.Server
-	now      time.Time
-	password bool
-	own      *estate
-	pods     [2]agreement
-	members  [2]member
+	now     time.Time
+	unfit   error // the result of a rehearsal
+	own     *estate
+	pods    [2]agreement
+	members [2]member
 }
 
 func newTestCluster(t *testing.T) *testCluster {
@@ -51,7 +52,7 @@ func newTestCluster(t *testing.T) *testCluster {
 		c.members[i] = member{node, true, fmt.Sprint("02:00:00:00:00:0", i), netip.MustParsePrefix(fmt.Sprintf("10.4%d.0.0/12", i)), 8900}
 		c.pods[i] = agreement{deadline: c.now.Add(patience), Successor: addon.Successor{
 			Pod: &addon.Pod{Node: node, Name: "new-" + node}, Cluster: &addon.Cluster{Client: conn}, Map: testMap,
-			Rehearse: func(context.Context, netip.Prefix) (bool, error) { return c.password, nil },
+			Rehearse: func(context.Context, netip.Prefix) error { return c.unfit },
 		}}
 	}
 	return c
@@ -93,17 +94,19 @@ func TestAgreement(t *testing.T) {
 			c.Delete("/api/v1/namespaces/kube-system/pods/new-node0")
 			c.step(1, "not prepared on node0")
 		},
-		"password and dead node": func(c *testCluster) {
-			c.own.Encrypted = true
+		"failed rehearsal and dead node": func(c *testCluster) {
+			c.unfit = errors.New("no password")
 			c.step(0, "no password")
 			c.has("", 0)
-			c.password = true
+			c.unfit = nil
 			c.step(0, "node1")
 			c.Put("/api/v1/nodes/node1", object{"status": object{"conditions": []object{{"type": "Ready", "status": "Unknown"}}}})
 			c.step(0, deletes)
-			c.own, c.password, c.members[1].Peer = nil, false, ""
+			c.own = nil
+			c.members[1].Peer = ""
+			c.unfit = errors.New("no password")
 			c.step(1, "no password")
-			c.password = true
+			c.unfit = nil
 			c.step(1, goesOn)
 		},
 		"another range": func(c *testCluster) {
@@ -123,8 +126,7 @@ func TestAgreement(t *testing.T) {
 			c.own = nil
 			c.step(0, "addresses of node1")
 			c.step(1, conflict)
-			c.step(1, "no password")
-			c.password = true
+			c.step(1, goesOn)
 			c.step(0, goesOn)
 			if c.has(inherited, 0); len(c.pods[0].estate.Ring) != 2 {
 				c.Errorf("the ring is %v, want both gateways", c.pods[0].estate.Ring)
@@ -132,7 +134,7 @@ func TestAgreement(t *testing.T) {
 		},
 		"deleted first, slow node": func(c *testCluster) {
 			c.Delete(oldDaemonSet)
-			c.own, c.password = nil, true
+			c.own = nil
 			c.step(0, "addresses of node1")
 			c.now = c.now.Add(patience)
 			c.step(0, goesOn)

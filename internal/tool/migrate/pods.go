@@ -60,7 +60,7 @@ func (a *Addon) Dismiss(ctx context.Context, s addon.Successor) (err error) {
 		}
 		var own *estate
 		if s := a.j.Snapshot; s.IPAM != nil {
-			own = &estate{Range: s.IPAM.Range, MTU: a.self.MTU, Ring: s.IPAM.Entries, Encrypted: s.Router.Encryption}
+			own = &estate{Range: s.IPAM.Range, MTU: a.self.MTU, Ring: s.IPAM.Entries}
 		}
 		return a.step(ctx, time.Now(), a.self, own)
 	})
@@ -152,7 +152,7 @@ func (a *Addon) awaitRouter(ctx context.Context) error {
 	}
 	s := &a.j.Snapshot
 	if s.IPAM == nil {
-		s.Router.Name, s.Router.Encryption = a.self.Peer, a.estate.Encrypted
+		s.Router.Name = a.self.Peer
 		s.IPAM = &ringReport{Range: a.estate.Range, Entries: a.estate.Ring}
 	}
 	s.Masqueraded = []netip.Prefix{s.IPAM.Range}
@@ -167,9 +167,6 @@ func (a *Addon) runNode(ctx context.Context, cfg config.Config) error {
 	}
 	if cfg.Name = j.Snapshot.Router.Name; j.Phase == moved {
 		return node.Run(ctx, cfg)
-	}
-	if j.Snapshot.Router.Encryption && len(cfg.Passwords) == 0 {
-		return errNoPassword
 	}
 	if err := unplug(); err != nil {
 		return err
