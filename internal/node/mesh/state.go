@@ -95,7 +95,7 @@ func (m *Memory) choosePasswords(st *store.Store, cfg config.Config) error {
 		m.note = "this host uses its stored passwords, because " + cfg.PasswordFault
 	case overlap(given, storedSecrets(st, keyRetired)) && !cfg.Restarted:
 		m.note = textGivenRetired
-	case cfg.Open && len(given) == 0 && m.Password() && !cfg.Resume && cfg.Invitation == "":
+	case cfg.Open && len(given) == 0 && m.Password() && !cfg.Resume && !cfg.KeepPasswords && cfg.Invitation == "":
 		m.note = textNotOpen
 	case !cfg.Open && len(m.Secrets) == 0 && len(m.Mesh.Members()) == 0:
 		m.Secrets = []peer.Secret{newSecret()}
