@@ -37,7 +37,7 @@ func TestEncryptedSegment(t *testing.T) {
 func TestFirstPassword(t *testing.T) {
 	for _, by := range []string{"ipsec", "wireguard"} {
 		t.Run(by, func(t *testing.T) {
-			d := launchOn(t, newPair(t, false), "--no-restart", "--fastdp-encryption", by)
+			d := launchOn(t, newPair(t, false), "--open", "--no-restart", "--fastdp-encryption", by)
 			segment := *d
 			for i, c := range []**lab.Container{&segment.c1, &segment.c2} {
 				var err error
