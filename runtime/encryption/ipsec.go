@@ -19,6 +19,9 @@ type IPsec struct {
 	// Adopt keeps the states of an earlier daemon, so that traffic survives a restart. A new Out takes over from an adopted outbound state,
 	// because the kernel uses the newest.
 	Adopt bool
+	// Exclusive requires ESP from all addresses of Peer's IP version. The VXLAN device then accepts no stranger's packets even while the
+	// host's nftables rules are flushed. It would also learn routes from them, and answer in clear text.
+	Exclusive bool
 }
 
 // Valid returns an error unless Local and Peer are two unicast addresses of the same IP version.
@@ -52,7 +55,7 @@ func (d Direction) String() string { return [...]string{"", "in", "out", "icmp"}
 // IPsecPolicy requires ESP for the UDP packets from or to a peer's address, with any address of this host. Port is the destination port in
 // both directions. A Backward policy blocks instead.
 type IPsecPolicy struct {
-	Peer      netip.Addr
+	Peer      netip.Addr // the unspecified address stands for all, see IPsec.Exclusive
 	Port      uint16
 	Direction Direction
 }
@@ -117,6 +120,10 @@ func PlanIPsec(port uint16, want []IPsec, seen IPsecSeen) []IPsecStep {
 	for _, s := range want {
 		if !peers[s.Peer] { // one peer may be paired with several local addresses
 			policies = append(policies, IPsecPolicy{s.Peer, port, Outward}, IPsecPolicy{s.Peer, port, Inward}, IPsecPolicy{s.Peer, port, Backward})
+		}
+		all := IPsecPolicy{netip.PrefixFrom(s.Peer, 0).Masked().Addr(), port, Inward}
+		if s.Exclusive && !slices.Contains(policies, all) {
+			policies = append(policies, all)
 		}
 		peers[s.Peer] = true
 		adopts[[2]netip.Addr{s.Peer, s.Local}], adopts[[2]netip.Addr{s.Local, s.Peer}] = s.Adopt, s.Adopt

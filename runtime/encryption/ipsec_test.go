@@ -208,3 +208,26 @@ func TestAdopt(t *testing.T) {
 		}
 	}
 }
+
+// Exclusive peers share one inward policy for all addresses of their IP version. It goes with the last of them.
+func TestPlanExclusive(t *testing.T) {
+	const port = 6784
+	v6 := IPsec{Local: netip.MustParseAddr("2001:db8::1"), Peer: netip.MustParseAddr("2001:db8::2"), Exclusive: true}
+	want := []IPsec{{Local: here, Peer: there(1), Exclusive: true}, {Local: here, Peer: there(2), Exclusive: true}, v6}
+	var seen IPsecSeen
+	for _, s := range PlanIPsec(port, want, seen) {
+		seen.Policies = append(seen.Policies, s.Policy)
+	}
+	all4 := IPsecPolicy{netip.IPv4Unspecified(), port, Inward}
+	all6 := IPsecPolicy{netip.IPv6Unspecified(), port, Inward}
+	if len(seen.Policies) != 3*len(want)+2 || !slices.Contains(seen.Policies, all4) || !slices.Contains(seen.Policies, all6) {
+		t.Errorf("want three policies for each peer, and one for each IP version: %v", seen.Policies)
+	}
+	steps := PlanIPsec(port, want[1:2], seen)
+	removes := func(p IPsecPolicy) bool {
+		return slices.Contains(steps, IPsecStep{Op: RemovePolicy, Peer: p.Peer, Policy: p})
+	}
+	if removes(all4) || !removes(all6) {
+		t.Errorf("want only the policy for IPv4 to stay: %v", steps)
+	}
+}

@@ -487,6 +487,7 @@ func (f *Fastdp) Adopt(now time.Time, in peer.FastAdopt) error {
 	}
 	f.Core, f.queue = peer.NewFastPaths(rand.Reader), newFastQueue()
 	f.fastMemory = newFastMemory()
+	f.Encryption.Exclusive = len(f.Trusted) == 0
 	f.heartbeats = flooded // every address in the flood list has had heartbeats too
 	for _, a := range flooded {
 		f.setHeartbeat(a, true) // the kernel has the entry, but the new Path does not

@@ -3,13 +3,16 @@ package guest
 import (
 	"errors"
 	"net"
+	"strings"
 	"testing"
+	"time"
 
 	"weave.example/weave/netns-tests/lab"
 )
 
 // Users and containers of a member put no frame on an encrypted kernel path, in the network weave or a created one, with or without a
-// daemon.
+// daemon, and again after a firewall's reload has flushed the rules. A flush puts no traffic on the wire in clear and admits no stranger,
+// even if no daemon restores the rules.
 func TestForged(t *testing.T) {
 	for _, c := range []struct {
 		name, by string
@@ -30,14 +33,13 @@ func TestForged(t *testing.T) {
 				must(t, err)
 				return s
 			}
-			forge := func(when string) {
+			keepsOut := func(when string, send func(vni uint32)) {
 				for dev, vni := range map[string]uint32{"ethwe": 0x776561, "ethwe7": 0x577007} {
 					here, there, control := sniff(d.c1, dev, marker), sniff(d.c2, dev, marker), sniff(d.c2, dev, "control")
 					tap, err := d.c1.OpenTap(dev)
 					must(t, err)
 					for range 3 { // the first may wait for a neighbour
-						_, err = forger.Send(d.h[1], c.v6, func(way string) []byte { return lab.VXLAN(vni, frame(marker+" "+way)) })
-						must(t, err)
+						send(vni)
 						before := control.Seen().Marked
 						eventually(t, func() error {
 							if must(t, tap.Send(frame("control"))); control.Seen().Marked == before {
@@ -55,9 +57,40 @@ func TestForged(t *testing.T) {
 					}
 				}
 			}
-			forge("with a daemon")
+			forge := func(vni uint32) {
+				_, err := forger.Send(d.h[1], c.v6, func(way string) []byte { return lab.VXLAN(vni, frame(marker+" "+way)) })
+				must(t, err)
+			}
+			keepsOut("with a daemon", forge)
+
+			s := newStream(t, d.c1.NS, d.c2.NS, "10.2.1.2:7", 5*time.Millisecond)
+			s.passes(t)
+			d.a.reload()
+			d.b.reload()
+			s.passes(t)
 			weave(t, d.h[0], "stop")
-			forge("without a daemon")
+			keepsOut("without a daemon", forge)
+			d.a.nft("flush ruleset")
+			s.passes(t)
+			d.wire.neverClear(t)
+
+			third := newEnd(t, d.lab.Hosts[2], d.h[0], c.v6)
+			keepsOut("from a stranger, without rules", func(vni uint32) {
+				must(t, third.Do(func() error { return sendPayload(third, d.a, lab.VXLAN(vni, frame(marker))) }))
+			})
 		})
 	}
+}
+
+// reload replaces all rules by the host's own, as a firewall's reload does, and waits for the daemon's repair.
+func (e *end) reload() {
+	e.t.Helper()
+	own := e.Run(e.t.Context(), nil, "", "nft", "list table inet labforger").Stdout // empty without a forger
+	e.nft("flush ruleset\n" + own)
+	eventually(e.t, func() error {
+		if !strings.Contains(e.nft("list tables"), "weave-fastdp") {
+			return errors.New("the daemon has not restored its rules")
+		}
+		return nil
+	})
 }

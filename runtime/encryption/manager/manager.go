@@ -51,6 +51,8 @@ type Manager struct {
 	port    uint16
 	local   netip.Addr // source address of VXLAN; if invalid, that of the route to the peer
 	Tunnels *Tunnels
+	// Exclusive is set if no peer may use a clear path beside the encrypted ones. See encryption.IPsec.
+	Exclusive bool
 
 	keys map[session.PublicKey][]sessionKeys // of all live sessions, oldest first
 	on   map[netip.Addr]*encrypted
@@ -407,7 +409,7 @@ func (s *Manager) spend(w encryption.IPsec) (used []uint32) {
 
 // encrypt returns the desired IPsec state for one address, which becomes the owner of its peer's new keys.
 func (s *Manager) encrypt(a netip.Addr, on *encrypted, now time.Time) encryption.IPsec {
-	w := encryption.IPsec{Local: on.local, Peer: a}
+	w := encryption.IPsec{Local: on.local, Peer: a, Exclusive: s.Exclusive}
 	if !on.left.IsZero() {
 		return w
 	}

@@ -126,7 +126,9 @@ func (k *Kernel) apply(port uint16, want []encryption.IPsec) (failed []netip.Add
 	}
 	all := slices.Clone(peers)
 	for _, p := range seen.Policies {
-		all = append(all, p.Peer)
+		if !p.Peer.IsUnspecified() {
+			all = append(all, p.Peer)
+		}
 	}
 	k.guardIPsec(port, all)
 	k.offload(x, peers)
@@ -229,6 +231,9 @@ func (x conn) policy(p encryption.IPsecPolicy) *vnl.XfrmPolicy {
 		Src: all, Dst: netns.IPNet(netns.Single(p.Peer)), Dir: vnl.XFRM_DIR_OUT,
 		Proto: unix.IPPROTO_UDP, DstPort: int(p.Port), Priority: ipsecPriority, Action: vnl.XFRM_POLICY_ALLOW,
 		Tmpls: []vnl.XfrmPolicyTmpl{{Src: all.IP, Dst: all.IP, Proto: vnl.XFRM_PROTO_ESP, Mode: vnl.XFRM_MODE_TRANSPORT, Reqid: x.reqid}},
+	}
+	if p.Peer.IsUnspecified() {
+		out.Dst = all
 	}
 	switch p.Direction {
 	case encryption.Inward:
