@@ -111,7 +111,7 @@ func describe(t table, b block, packets []packet, port uint16) Finding {
 		what += " by IPv6"
 	}
 	where := t.name + ", chain " + b.chain
-	remedy := fmt.Sprintf("allow TCP and UDP %d and UDP %d between the hosts", port, port+1)
+	remedy := fmt.Sprintf("allow TCP and UDP %d, UDP %d and %d, and ESP (IP protocol 50) between the hosts", port, port+1, port+2)
 	switch {
 	case b.rule == "":
 		return Finding{Warning, topicFirewall, fmt.Sprintf("%s: the firewall drops by default, and no rule allows %s: %s", where, what, remedy)}

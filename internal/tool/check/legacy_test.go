@@ -27,7 +27,7 @@ COMMIT
 `
 
 func TestSavedRules(t *testing.T) {
-	const remedy = "allow TCP and UDP 6783 and UDP 6784 between the hosts"
+	const remedy = "allow TCP and UDP 6783, UDP 6784 and 6785, and ESP (IP protocol 50) between the hosts"
 	want := []Finding{
 		{Problem, "firewall", "iptables, table filter, chain user, rule 2 drops TCP 6783: remove it, or before it " + remedy},
 		{Warning, "firewall", "iptables, table filter, chain INPUT: the firewall drops by default, and no rule allows UDP 6784: " + remedy},
