@@ -104,7 +104,7 @@ func encryptsInKernel(h *lab.Host) bool {
 }
 
 // With a password, the kernel path is unencrypted only if both hosts trust each other's subnets. Otherwise it is used only if the kernel
-// can encrypt it, which netns-tests/vm/guest tests:
+// can encrypt it, which netns-tests/vm/guest tests. A kernel that cannot is no problem:
 //
 //	host1 ═══ host2
 func TestFastdpPassword(t *testing.T) {
@@ -147,6 +147,7 @@ func TestFastdpPassword(t *testing.T) {
 			}); err != nil {
 				t.Error(err)
 			}
+			prints(t, "^$", l.Hosts[0].Weave, "report", "-f", `{{range .Problems}}{{if ne .Kind "processor"}}{{.Text}}{{end}}{{end}}`)
 		})
 	}
 }

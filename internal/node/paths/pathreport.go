@@ -119,6 +119,12 @@ func (l *SessionLoop) showFast(p *peerState, r *pathReport) {
 	}
 	on, why := l.Fast.carries(p.Name)
 	r.blocked = l.Fast.blocked(p.Name)
+	switch r.blocked {
+	case api.BlockedIPsec:
+		why += "; they travel in ESP, IP protocol 50"
+	case api.BlockedWireGuard:
+		why += fmt.Sprintf("; they travel in WireGuard, UDP %d", l.Fast.Port+2)
+	}
 	if at := p.Path.Load(); r.Fit != 0 && at != nil && l.Fast.Core != nil {
 		r.Fit = min(r.Fit, l.Fast.Encryption.Fit(l.Fast.Core.At(p.Name), at.MTU, at.V6))
 	}

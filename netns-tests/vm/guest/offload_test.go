@@ -17,6 +17,7 @@ import (
 // A daemon loads ESP's offload for the IP version that it uses, but only with --esp-offload. Super-frames then reach the network card in
 // one piece, and leave it encrypted and with valid checksums. The test needs a kernel with modules, which no earlier test has loaded.
 func TestOffload(t *testing.T) {
+	t.Run("ESP blocked", blockedModules) // before anything has loaded them
 	for _, c := range []struct {
 		name, flags, loaded string
 		v6                  bool

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"sync"
@@ -20,13 +21,18 @@ import (
 // packets.
 const underWay = 32
 
+// streamText is in each packet of a stream, so that the capture finds it in clear on any path.
+const streamText = "TEXT-of-a-stream"
+
 // stream sends numbered packets and counts what comes back, until it is stopped.
 type stream struct {
+	echo io.Closer
 	conn net.Conn
 	stop context.CancelFunc
 	work sync.WaitGroup
 
 	sent, answered atomic.Int64
+	lossy          atomic.Bool // packets get lost on purpose, so underWay does not apply
 }
 
 // newStream starts an echo server in one namespace, and sends paced packets to it from another.
@@ -34,9 +40,8 @@ func newStream(t *testing.T, from, to *lab.NS, address string, pace time.Duratio
 	t.Helper()
 	echo, err := to.EchoUDP(address)
 	must(t, err)
-	t.Cleanup(func() { echo.Close() })
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &stream{stop: cancel}
+	s := &stream{echo: echo, stop: cancel}
 	must(t, from.Do(func() (err error) {
 		s.conn, err = net.Dial("udp", address)
 		return err
@@ -73,13 +78,14 @@ func (s *stream) send(ctx context.Context, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	packet := make([]byte, 1000)
+	copy(packet[4:], streamText)
 	for {
 		select {
 		case <-ctx.Done():
 			_ = s.conn.SetReadDeadline(time.Now().Add(2 * time.Second)) // the last answers
 			return
 		case <-tick.C:
-			if s.sent.Load()-s.answered.Load() < underWay {
+			if s.lossy.Load() || s.sent.Load()-s.answered.Load() < underWay {
 				binary.BigEndian.PutUint32(packet, uint32(s.sent.Add(1)))
 				_, _ = s.conn.Write(packet)
 			}
@@ -107,6 +113,7 @@ func (s *stream) end() (sent, lost int64) {
 	s.stop()
 	s.work.Wait()
 	_ = s.conn.Close()
+	_ = s.echo.Close()
 	return s.sent.Load(), s.sent.Load() - s.answered.Load()
 }
 

@@ -132,8 +132,8 @@ func TestEncryptedFastdp(t *testing.T) {
 			d.replies(t)
 			d.travelIn(t, "ESP", func(c crossed) int { return c.esp })
 			must(t, lab.Eventually(timeout, func() error { // a slow guest makes two handshakes, and accepts the keys of both
-				if states, policies := d.a.left(); states < 2 || states > 3 || policies != 3 {
-					return fmt.Errorf("host1 has %d states and %d policies, want 2 or 3, and 3", states, policies)
+				if states, policies := d.a.left(); states < 2 || states > 3 || policies != 4 {
+					return fmt.Errorf("host1 has %d states and %d policies, want 2 or 3, and 4", states, policies)
 				}
 				return nil
 			}))
@@ -207,11 +207,13 @@ func (d *daemons) why() (lines []string) {
 }
 
 // The session's keys, and with them the kernel's, change after two minutes without losing a packet. When one end then disables the path,
-// the other removes its states.
+// the other removes its states. While a firewall drops ESP, from the start or later, user space carries the traffic.
 func TestFastdpRekeyed(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
-		d := newDaemons(t, false)
-		d.onFast(t)
+		p := newPair(t, false)
+		p.b.drop(espRule)
+		d := launchOn(t, p, "--password", "word")
+		d.bypassesDrop(t, espRule, espNeeds)
 		s := newStream(t, d.c1.NS, d.c2.NS, "10.2.1.2:7", 5*time.Millisecond)
 		s.passes(t)
 		before := d.wire.now().spis
@@ -235,6 +237,7 @@ func TestFastdpRekeyed(t *testing.T) {
 		s.passes(t)
 		s.lostNone(t, "a change of the session's keys")
 		d.onFast(t)
+		d.bypassesDrop(t, espRule, espNeeds)
 		weave(t, d.h[1], "stop")
 		weave(t, d.h[1], "launch", "--host", d.b.local.String(), "--password", "word", "--no-fastdp", d.a.local.String())
 		connections(t, d.h[0], timeout, "established encrypted   sleeve", "no fastdp: not offered by the other end")

@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -68,6 +69,8 @@ func (w *wire) run() {
 		proto, payload := unwrap(frame)
 		w.mu.Lock()
 		switch {
+		case bytes.Contains(frame, []byte(streamText)):
+			w.seen.clear++
 		case proto == unix.IPPROTO_ESP && len(payload) >= 8:
 			w.seen.esp++
 			w.seen.spis[binary.BigEndian.Uint32(payload)]++
@@ -111,11 +114,11 @@ func (w *wire) now() crossed {
 	return out
 }
 
-// neverClear fails the test if VXLAN was on the wire in clear.
+// neverClear fails the test if VXLAN or a stream was on the wire in clear.
 func (w *wire) neverClear(t *testing.T) {
 	t.Helper()
 	if n := w.now().clear; n > 0 {
-		t.Errorf("%d VXLAN packets on the wire in clear", n)
+		t.Errorf("%d packets on the wire in clear", n)
 	}
 }
 

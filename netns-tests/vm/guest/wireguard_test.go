@@ -101,8 +101,8 @@ func openTunnelHost(t *testing.T, h *lab.Host, bridge string) *netlink.Host {
 	return k
 }
 
-// If IPsec is disabled or the interfaces are exempt from it, the kernel path uses WireGuard. Nothing is sent in clear text from launch to
-// reset, even if the device is removed under traffic. Clear text from others is dropped, and the reset leaves nothing behind.
+// If IPsec is disabled or one host's interfaces are exempt from it, the kernel path uses WireGuard. Nothing is sent in clear text from launch
+// to reset, even if the device is removed under traffic. Clear text from others is dropped, and the reset leaves nothing behind.
 func TestWireGuard(t *testing.T) {
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestWireGuard(t *testing.T) {
 				args = []string{byWireGuard}
 			}
 			d := newDaemonsOn(t, v6, func(h *lab.Host) error {
-				if v6 {
+				if v6 || h.Index == 2 {
 					return nil
 				}
 				return h.Sysctl("net/ipv4/conf/all/disable_policy", "1")
@@ -123,6 +123,7 @@ func TestWireGuard(t *testing.T) {
 			connections(t, d.h[0], timeout, "fastdp", "shield=wireguard")
 			if !v6 { // the MTU follows what a 1,500-byte packet carries
 				connections(t, d.h[0], timeout, "encrypted=truemtu=1390")
+				d.a.finds("kernel path: WireGuard encrypts it")
 			}
 			d.wire.neverClear(t)
 			d.keepsStrangersOut(t)
@@ -265,7 +266,8 @@ func TestWireGuardOutlivesDaemon(t *testing.T) {
 	})
 }
 
-// WireGuard changes its keys after two minutes under traffic. No packet is lost or sent in clear text.
+// WireGuard changes its keys after two minutes under traffic. No packet is lost or sent in clear text. While a firewall drops its packets,
+// user space carries the traffic.
 func TestWireGuardRekeyed(t *testing.T) {
 	undisturbed(t, func(t *testing.T) bool {
 		d := newDaemons(t, false, byWireGuard)
@@ -286,6 +288,7 @@ func TestWireGuardRekeyed(t *testing.T) {
 		}
 		s.passes(t)
 		s.lostNone(t, "a change of WireGuard's keys")
+		d.bypassesDrop(t, "udp dport 6785", "UDP 6785")
 		d.wire.neverClear(t)
 		return false
 	})
