@@ -240,13 +240,13 @@ func TestCheckPassword(t *testing.T) {
 	h, shut, open := l.Hosts[0], l.Hosts[1], l.Hosts[2]
 	launch(t, shut, "--password", "right")
 	launch(t, open)
-	checked(t, h, 0, []string{shut.IP}, "warning 10.99.0.2: it has a password")
+	checked(t, h, 0, []string{shut.IP}, "untried 10.99.0.2: it has a password")
 	checked(t, h, 1, []string{"--password=wrong", shut.IP}, "problem 10.99.0.2: it refuses this host's password")
 	checked(t, h, 1, []string{"--password=right", shut.IP, open.IP}, "ok 10.99.0.2: it accepts the password", "problem 10.99.0.3: it has no password")
 	checked(t, open, 1, []string{shut.IP}, "problem 10.99.0.2: it refuses this host, which has no password")
 	apart := l.Hosts[3]
 	launch(t, apart, "--password", "right")
-	checked(t, apart, 0, []string{shut.IP}, "untried 10.99.0.2: it has a password, as this host does")
+	checked(t, apart, 0, []string{shut.IP}, "untried 10.99.0.2: it has a password")
 
 	userRun(t, h.Weave("launch", "--password", "wrong", shut.IP))
 	eventually(t, settle, func() error {

@@ -118,7 +118,8 @@ func TestExpelNamesClients(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
 	l := mesh(t, lab.Config{Hosts: 2}, "--password", "ours")
-	h1, h2 := l.Hosts[0], l.Hosts[1]
+	h1 := l.Hosts[0]
+	h2 := l.Hosts[1]
 	good(t, h1.Weave("client", "add", "laptop"))
 	for _, name := range []string{"phone", "tablet"} {
 		good(t, h2.Weave("client", "add", name))

@@ -6,7 +6,6 @@ import (
 
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
-	"weave.example/weave/peer"
 )
 
 // A host whose password file 0.6.0 has read keeps its client and its peer when it starts as a service with the same file.
@@ -49,7 +48,7 @@ func TestUpgradeWithPasswordFile(t *testing.T) {
 func TestUpgradeClosesOpenNetwork(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
-	for name, hosts := range map[string]int{"one host": 4, "all at once": peer.MaxSecrets + 3} {
+	for name, hosts := range map[string]int{"one host": 4, "all at once": 11} { // nine restart, and a host accepts eight passwords
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, lab.Config{Hosts: hosts})

@@ -26,7 +26,7 @@ func (inv *invocation) launchVerb() *cli.Command {
 		Description: "In a pipe it prints the daemon's id. One peer that is already in the network is enough.\n" +
 			"Under systemd the daemon runs in weave.service, and also takes options from weave.conf.\n" +
 			"With --runtime=podman it also sets Podman up; 'weave reset' undoes that.\n" +
-			"The first launch makes a password unless it is given one, and later ones keep it. Peers are paired as by 'weave connect'.",
+			"The first launch makes a password unless it is given one. Peers are paired as by 'weave connect'.",
 		Action: inv.launch,
 	}
 }
@@ -75,7 +75,7 @@ func (inv *invocation) start(c *cli.Context) error {
 		}
 		return inv.Foreground(opts)
 	}
-	if targets := opts.Node.Peers; len(targets) > 0 {
+	if targets := opts.Node.Peers; len(targets) > 0 && !opts.Node.Resume {
 		opts.Pair = func() { inv.pair(c.Context, targets) }
 	}
 	invitation := opts.Node.Invitation

@@ -123,7 +123,7 @@ func peerOptions(cfg *config.Config) optionGroup {
 		},
 		{flag: &cli.StringFlag{Name: "password-file", Usage: "`file` with passwords, one per line; - is standard input"}, choice: "secret"},
 		{
-			flag: &cli.BoolFlag{Name: "open", Usage: "make no password: anyone who reaches this host can join", DefaultText: "off, or $WEAVE_OPEN", Value: open},
+			flag: &cli.BoolFlag{Name: "open", Usage: "make no password, so that anyone can join", DefaultText: "off, or $WEAVE_OPEN", Value: open},
 			env:  "WEAVE_OPEN", read: into(&cfg.Open),
 		},
 		{

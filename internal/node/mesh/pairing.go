@@ -28,7 +28,7 @@ import (
 const gatherTime = 100 * time.Millisecond
 
 const textConflict = "does not accept this host's password, and neither host can give its own up: each has peers, clients or a chosen password. " +
-	"Run 'weave leave' on the one that should move, and connect again. To merge two networks, 'weave password add' the same password on all hosts"
+	"Run 'weave leave' on the one that should move, and connect again. If it has only missed a rotation, run 'weave join' with a new invitation"
 
 // pairing is the state of this host's attempts to pair.
 type pairing struct {

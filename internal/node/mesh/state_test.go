@@ -126,7 +126,8 @@ func TestStoredPasswordWithMark(t *testing.T) {
 
 // A restart takes peers and passwords from a file only if that was edited, and keeps the targets that commands have added.
 func TestRestartWithFile(t *testing.T) {
-	old, added := peer.SecretOf("old"), peer.SecretOf("added")
+	old := peer.SecretOf("old")
+	added := peer.SecretOf("added")
 	for word, want := range map[string][]peer.Secret{"old": {old, added}, "edited": {peer.SecretOf("edited")}} {
 		st := newStore(t)
 		start(t, st, config.Config{Passwords: []string{"old"}})

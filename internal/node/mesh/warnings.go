@@ -126,11 +126,12 @@ const (
 	refusedHosts = 256                   // hosts tracked for refusedAgain
 )
 
-// TargetWarnings tries to pair with the targets whose dials fail, and returns a warning for each that does not answer or cannot admit this
-// host. Those that can have an api.Pairing instead. nil means all targets.
+// TargetWarnings tries to pair with the targets whose dials fail, and returns a warning for each that does not answer or refuses this host.
+// One that the user has just named, and that may admit this host, has an api.Pairing instead. nil means the targets of the launch.
 func (s *Secrets) TargetWarnings(ctx context.Context, targets []string) (warnings []string) {
+	named := targets != nil || !s.host.Cfg.Resume
 	v := s.awaitAnswers(ctx, targets)
-	for round := 0; round < pairRounds && s.pairWith(ctx, v.Targets, true); round++ {
+	for round := 0; round < pairRounds && s.pairWith(ctx, v.Targets, named); round++ {
 		v = s.awaitAnswers(ctx, targets)
 	}
 	var others []string
@@ -141,7 +142,7 @@ func (s *Secrets) TargetWarnings(ctx context.Context, targets []string) (warning
 		case len(attempts) == 0:
 		case state.conflict:
 			warnings = append(warnings, target+" "+textConflict)
-		case state.refused:
+		case state.refused && named:
 		case refused >= 0:
 			warnings = append(warnings, target+" "+RefusalText(attempts[refused].Cause, target)+". This host runs, and keeps trying")
 		default:

@@ -273,10 +273,8 @@ func password(ctx context.Context, asked Options, h Host, at netip.AddrPort) []F
 		case given:
 		case errors.Is(err, control.ErrPeerHasPassword) && asked.Encrypted && h.Target:
 			return fine("", "it has a password, and has not refused this host's")
-		case errors.Is(err, control.ErrPeerHasPassword) && asked.Encrypted:
-			return untried("", "it has a password, as this host does: 'weave check --password-file FILE' tries one")
-		case errors.Is(err, control.ErrPeerHasPassword) && !asked.Running:
-			return warning("", "it has a password, and this host needs the same: 'weave check --password-file FILE' tries one")
+		case errors.Is(err, control.ErrPeerHasPassword) && (asked.Encrypted || !asked.Running):
+			return untried("", "it has a password: 'weave connect' pairs with it, and 'weave check --password-file FILE' tries one")
 		case err == nil && asked.Encrypted:
 			err = control.ErrPeerHasNoPassword
 		}
@@ -287,11 +285,11 @@ func password(ctx context.Context, asked Options, h Host, at netip.AddrPort) []F
 	case err == nil:
 		return fine("", "it needs no password")
 	case errors.Is(err, control.ErrPassword):
-		return problem("", "it refuses this host's password: use the same on both ('weave password add' adds one to a running daemon)")
+		return problem("", "it refuses this host's password: use the same on both, or pair them with 'weave connect'")
 	case errors.Is(err, control.ErrPeerHasPassword):
 		return problem("", "it refuses this host, which has no password: 'weave invite' there prints the command for this one, or launch with the same password")
 	case errors.Is(err, control.ErrPeerHasNoPassword):
-		return problem("", "it has no password and refuses this host's: launch both with the same, or both without")
+		return problem("", "it has no password and refuses this host's: 'weave invite' there prints the command for this one")
 	}
 	if _, foreign := errors.AsType[*control.ForeignError](err); foreign {
 		return problem("", fmt.Sprintf("%v. Launch weave there, or name its port (HOST:PORT)", err))
