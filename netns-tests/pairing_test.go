@@ -174,6 +174,31 @@ func TestConnectPrintsOneCommand(t *testing.T) {
 	})
 }
 
+// A host of an open network whose peers are gone gets a password without them: at its launch if they have left, and otherwise when it connects.
+func TestLastHostOfOpenNetwork(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	for _, end := range []string{"leave", "stop"} {
+		t.Run(end, func(t *testing.T) {
+			t.Parallel()
+			h := newLab(t, lab.Config{Hosts: 3}).Hosts
+			launch(t, h[0])
+			launch(t, h[1], h[0].IP)
+			waitMesh(t, h[:2]...)
+			good(t, h[1].Weave(end))
+			last := beginner{rootOf(t, h[0]), t.TempDir()}
+			last.types("weave stop; weave launch")
+			launchRefused(t, h[2], h[0].IP+" has a password and this host has none", h[0].IP)
+			if end == "leave" {
+				last.knows(1)
+			}
+			beginner{rootOf(t, h[2]), last.home}.types("weave reset; weave launch")
+			last.quietly("weave connect " + h[2].IP)
+			last.knows(2)
+		})
+	}
+}
+
 // Hosts with one home that are launched at once, each with all others as its targets, form one network.
 func TestPairingAllAtOnce(t *testing.T) {
 	area.In(t, area.Long)

@@ -34,6 +34,7 @@ type Loop struct {
 
 	door   *Door // nil unless it is closed
 	gate   Gate
+	met    atomic.Bool          // another host has had our password
 	failed func(address string) // hears of failed dials; it must not block, and may be nil
 
 	probation probation
@@ -117,6 +118,9 @@ func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, er
 func (l *Loop) deliver(ev control.Event) {
 	if r, refused := ev.(control.Refused); refused && l.Refused.shouldLog(r.Remote.Addr(), time.Now()) {
 		l.Log.Warn("connection refused", "remote", r.Remote, "err", r.Err)
+	}
+	if up, ok := ev.(control.Up); ok && up.Conn.Static != l.View.Load().Self.X25519 {
+		l.met.Store(true)
 	}
 	if in := translate(ev); in != nil {
 		l.Step(in)

@@ -151,7 +151,7 @@ func (s *Secrets) Run(ctx context.Context) error {
 		case <-again.C:
 		}
 		s.mu.Lock()
-		if hasPeers(s.mesh.View.Load()) {
+		if s.mesh.met.Load() {
 			s.mesh.Store.Keep(s.confirm()...)
 		}
 		s.noteArrivals()

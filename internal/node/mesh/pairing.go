@@ -197,7 +197,9 @@ func (s *Secrets) Take(ctx context.Context, credentials []byte) {
 }
 
 // yields reports whether this host would give its password up for another host's. The files of clients depend on it.
-func (s *Secrets) yields() bool { return isProvisional(s.mesh.Store) && !hasClients(s.mesh.Store) }
+func (s *Secrets) yields() bool {
+	return isProvisional(s.mesh.Store) && !s.mesh.met.Load() && !hasClients(s.mesh.Store)
+}
 
 func hasClients(st *store.Store) bool { return len(st.List(clientPrefix)) > 0 }
 

@@ -97,7 +97,7 @@ func (m *Memory) choosePasswords(st *store.Store, cfg config.Config) error {
 		m.note = textGivenRetired
 	case cfg.Open && len(given) == 0 && m.Password() && !cfg.Resume && !cfg.KeepPasswords && cfg.Invitation == "":
 		m.note = textNotOpen
-	case !cfg.Open && len(m.Secrets) == 0 && len(m.Mesh.Members()) == 0:
+	case !cfg.Open && len(m.Secrets) == 0 && !m.expectsPeers():
 		m.Secrets = []peer.Secret{newSecret()}
 		mark := learntByNone
 		if m.HadPeer() {
@@ -106,6 +106,16 @@ func (m *Memory) choosePasswords(st *store.Store, cfg config.Config) error {
 		return st.Update([]store.Save{saveSecrets(m.Secrets), {Key: keyLearnt, Value: []byte(mark)}})
 	}
 	return nil
+}
+
+// expectsPeers reports whether a peer of an earlier run may still be in the network.
+func (m *Memory) expectsPeers() bool {
+	for _, key := range m.Mesh.Members() {
+		if r := m.Mesh.Rulings[key]; !r.Refused && r.Exit != peer.ExitReset {
+			return true
+		}
+	}
+	return false
 }
 
 // sameLaunchSecrets returns the stored passwords if a daemon of this very launch has crashed, and otherwise nil. The launch's passwords

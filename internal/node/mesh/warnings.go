@@ -131,6 +131,10 @@ const (
 func (s *Secrets) TargetWarnings(ctx context.Context, targets []string) (warnings []string) {
 	named := targets != nil || !s.host.Cfg.Resume
 	v := s.awaitAnswers(ctx, targets)
+	wantsPassword := func(c peer.ConnView) bool { return c.Cause == peer.CauseTheirPassword }
+	if targets != nil && !s.host.Cfg.Open && slices.ContainsFunc(v.Connections, wantsPassword) && s.ensurePassword(ctx) == nil { // before its turn
+		v = s.awaitAnswers(ctx, targets)
+	}
 	for round := 0; round < pairRounds && s.pairWith(ctx, v.Targets, named); round++ {
 		v = s.awaitAnswers(ctx, targets)
 	}
