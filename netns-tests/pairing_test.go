@@ -72,7 +72,7 @@ func (b beginner) reaches(address string) {
 	b.until("weave run -- ping -c1 -W1 " + address)
 }
 
-var admitLine = regexp.MustCompile(`(?m)^  (weave admit (?:host|network)-[a-z2-7]{26})\n`)
+var admitLine = regexp.MustCompile(`(?m)^  (weave admit (?:host|network)-\w+-[a-z2-7]{26})\n`)
 
 // asks runs commands that must print one command for another host, and returns that.
 func (b beginner) asks(line string) string {
@@ -143,12 +143,13 @@ func TestConnectPrintsOneCommand(t *testing.T) {
 		if r := b[1].try(command[:len(command)-1]); r.RC != 1 || !strings.Contains(r.Stderr, "not a whole secret") {
 			t.Errorf("a command that is cut short: %v", r)
 		}
+		b[2].quietly("weave launch")
+		elsewhere := b[2].start(command)
 		b[1].quietly(command)
 		b[0].knows(2)
 		b[0].reaches(b[1].exposes())
 		keepsOut(2)
 
-		b[2].quietly("weave launch")
 		b[2].quietly(b[0].asks("weave connect " + b[2].host.IP))
 		b[2].knows(3)
 
@@ -162,6 +163,9 @@ func TestConnectPrintsOneCommand(t *testing.T) {
 		stranger.knows(2)
 		if r := b[1].try(stranger.asks("weave connect " + b[1].host.IP)); r.RC != 1 || !strings.Contains(r.Stderr, "'weave leave'") {
 			t.Errorf("two networks: %v", r)
+		}
+		if r := elsewhere.wait(); r.RC != 1 || !strings.Contains(r.Stderr, "no host has used this secret") {
+			t.Errorf("the command on the wrong host: %v", r)
 		}
 		b[2].types("weave stop")
 		b[2].home = stranger.home
@@ -250,7 +254,7 @@ func TestConnectBySSH(t *testing.T) {
 		target := b[1].host.IP
 		b[1].servesSSH(b[0], b[2])
 		b[0].quietly("weave launch")
-		onTerminal(b[0], "weave connect "+target, "cannot be reached")
+		onTerminal(b[0], "weave connect "+target, "cannot be reached", "Not connected to "+target)
 		b[1].quietly("weave launch")
 		if out := onTerminal(b[0], "weave connect "+target, "Trying your ssh to "+target, "Connected to "+target); strings.Contains(out, "WARNING") {
 			t.Error(out)
@@ -258,7 +262,7 @@ func TestConnectBySSH(t *testing.T) {
 		b[0].reaches(b[1].exposes())
 
 		// host1 has no sshd.
-		if out := onTerminal(b[2], "weave launch "+b[0].host.IP, "Trying your ssh", "Connection refused"); !admitLine.MatchString(out) {
+		if out := onTerminal(b[2], "weave launch "+b[0].host.IP, "Trying your ssh", b[0].host.IP+": ssh: "); !admitLine.MatchString(out) {
 			t.Errorf("no command follows the failure of ssh:\n%s", out)
 		}
 		onTerminal(b[2], "weave stop; weave launch "+target, "Trying your ssh", "is connected to")

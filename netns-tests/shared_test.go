@@ -171,21 +171,39 @@ func TestSharedMachines(t *testing.T) {
 	bob[0].hasPeers(t, "bob@host1", "bob@host2", "bob@host3")
 	alice[2].hasPeers(t, "host3")
 
-	// Bob's daemon for another project does not stand in for one that is down.
-	quiet(bob[2].weave("stop"))
-	second := func(args ...string) lab.Result {
-		return bob[2].program("env", append([]string{"WEAVE_STATE_DIR=" + bob[2].Home + "/second", "WEAVE_RUN_DIR=" + bob[2].Home + "/second", bob[2].Bin()}, args...)...)
+	if r := bob[0].weave("connect", h[2].IP+":6783"); r.RC != 1 || !strings.Contains(r.Stderr, "leads to "+h[2].IP+":6793") {
+		t.Errorf("Alice's port passes for Bob's: %v", r)
 	}
-	t.Cleanup(func() { second("stop") })
-	quiet(second("launch", "--port", "6803"))
-	prints(t, "connection refused", second, "log")
+
+	// Bob's second project does not join his first, by the home or by the printed command.
+	second := func(u login, args ...string) lab.Result {
+		dir := u.Home + "/second"
+		return u.program("env", append([]string{"WEAVE_STATE_DIR=" + dir, "WEAVE_RUN_DIR=" + dir, u.Bin()}, args...)...)
+	}
+	for _, u := range bob {
+		t.Cleanup(func() { second(u, "stop") })
+	}
+	r := second(bob[0], "launch", h[1].IP)
+	refusedThere(r)
+	if r := bob[1].weave(strings.Fields(admitLine.FindString(r.Stderr))[1:]...); r.RC != 1 || !strings.Contains(r.Stderr, "for another daemon") {
+		t.Errorf("the first project takes the second one's secret: %v", r)
+	}
+	quiet(second(bob[1], "launch"))
+	prints(t, "^2$", func(args ...string) lab.Result { return second(bob[1], args...) }, "report", "-f", "{{len .Router.Peers}}")
+	bob[0].hasPeers(t, "bob@host1", "bob@host2", "bob@host3")
+
+	// Another daemon of Bob's does not stand in for one that is down.
+	other := func(args ...string) lab.Result { return second(bob[2], args...) }
+	quiet(bob[2].weave("stop"))
+	quiet(other("launch", "--port", "6803"))
+	prints(t, "connection refused", other, "log")
 	quiet(bob[2].weave("launch"))
 	bob[0].hasPeers(t, "bob@host1", "bob@host2", "bob@host3")
-	prints(t, "^1$", second, "report", "-f", "{{len .Router.Peers}}")
+	prints(t, "^1$", other, "report", "-f", "{{len .Router.Peers}}")
 
 	// A port is obeyed, and Alice may admit Bob.
 	quiet(bob[2].weave("reset"))
-	r := bob[2].weave("launch", h[0].IP+":6783")
+	r = bob[2].weave("launch", h[0].IP+":6783")
 	refusedThere(r)
 	quiet(alice[0].weave(strings.Fields(admitLine.FindString(r.Stderr))[1:]...))
 	bob[2].hasPeers(t, "host1", "host2", "bob@host3")

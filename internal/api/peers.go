@@ -23,10 +23,10 @@ var (
 	Expel = Op[PeerRef, string]{Route: "POST /expel"}
 	// Admit accepts a host that was expelled, or reinstalled with a new key, and returns its name.
 	Admit = Op[PeerRef, string]{Route: "POST /admit"}
-	// GetPairings describes some targets after Connect or a launch.
+	// GetPairings describes some targets after Connect or a launch. It leaves out what is no target.
 	GetPairings = Op[Targets, []Pairing]{Route: "POST /pairings"}
 	// AdmitSecret admits the host that has made a Pairing's secret.
-	AdmitSecret = Op[PasswordRequest, None]{Route: "POST /admit/secret"}
+	AdmitSecret = Op[AdmitRequest, None]{Route: "POST /admit/secret"}
 	// Invite returns an invitation for hosts that do not know the password. A network without a password gets one.
 	Invite = Op[InviteRequest, string]{Route: "POST /invite"}
 	// CancelInvitations withdraws all of the host's open invitations. It warns if there are none.
@@ -46,11 +46,11 @@ type Pairing struct {
 	Secret    string // with which the target's owner can admit this host; "" unless it has another password
 }
 
-// The secret of a Pairing begins with one of these. The rest is like an invitation's.
-const (
-	PairsHost    = "host-"    // its maker takes the other host's password
-	PairsNetwork = "network-" // its maker keeps its own
-)
+// AdmitRequest is the request of AdmitSecret.
+type AdmitRequest struct {
+	Secret string `form:"secret"`
+	Wait   bool   `form:"wait,loose"` // fail unless the other host uses the secret within seconds
+}
 
 // PeerRef selects a host.
 type PeerRef struct {

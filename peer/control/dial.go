@@ -46,11 +46,7 @@ func ParseTarget(target string, port uint16) (host string, _ uint16, _ error) {
 // dial connects to one target, trying its addresses in turn, and serves the
 // connection.
 func (t *Transport) dial(ctx context.Context, target string) {
-	at := target
-	if to, moved := t.moved.Load(target); moved {
-		at = to.(string)
-	}
-	addrs, err := t.resolve(ctx, at)
+	addrs, err := t.resolve(ctx, t.AddressOf(target))
 	if err != nil {
 		t.emit(DialFailed{Target: target, Err: err, Cause: peer.CauseUnresolved})
 		return

@@ -199,6 +199,14 @@ func (t *Transport) Dial(target string) {
 // Redirect makes later dials of target connect to another address. Their events still name target.
 func (t *Transport) Redirect(target, to string) { t.moved.Store(target, to) }
 
+// AddressOf returns the address to which dials of target connect.
+func (t *Transport) AddressOf(target string) string {
+	if to, moved := t.moved.Load(target); moved {
+		return to.(string)
+	}
+	return target
+}
+
 // Send queues m on a connection; an unknown id is ignored. See Conn.Send.
 func (t *Transport) Send(id uint64, m *wire.Control) {
 	if c := t.conn(id); c != nil {

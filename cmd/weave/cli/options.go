@@ -178,6 +178,9 @@ func peerOptions(cfg *config.Config) optionGroup {
 			}
 		}
 		lasting := cmp.Or(cfg.LostPort, cfg.Port)
+		if cfg.PortFound && lasting != config.DefaultPort && os.Getenv("WEAVE_STATE_DIR") != "" {
+			cfg.Project = filepath.Base(cfg.Paths.State)
+		}
 		if cfg.Advertise, err = parseAdvertised(cfg.Advertise, lasting); err != nil {
 			return config.CausedBy(err, "advertise-address")
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"slices"
+	"regexp"
 	"strings"
 
 	"weave.example/weave/internal/api"
@@ -59,43 +59,46 @@ func (inv *invocation) admitBySSH(ctx context.Context, p api.Pairing) bool {
 	}
 	inv.Say("Trying your ssh to " + host + ", to admit this host there. Ctrl-C prints the command instead.")
 	ssh.Stdin = strings.NewReader(p.Secret + "\n")
-	ssh.Stderr = inv.Stderr
-	return ssh.Run() == nil
+	said, err := ssh.CombinedOutput() // prompts use the terminal
+	for line := range strings.Lines(string(said)) {
+		inv.Say(host + ": " + strings.TrimSpace(line))
+	}
+	return err == nil
 }
 
-// sayConnected tells a user at a terminal which targets are connected. The others have had a warning.
+// sayConnected tells a user at a terminal which targets are connected.
 func (inv *invocation) sayConnected(all []api.Pairing) error {
-	var connected []string
+	var text string
 	for _, p := range all {
-		if p.Connected {
-			connected = append(connected, p.Target)
+		switch {
+		case !inv.OnTerminal(), hasSecret(p):
+		case p.Connected:
+			text += "Connected to " + p.Target + ".\n"
+		default:
+			text += "Not connected to " + p.Target + ". Repeat this command once the cause is gone.\n"
 		}
 	}
-	if len(connected) == 0 || !inv.OnTerminal() {
-		return nil
-	}
-	return inv.Print("Connected to "+api.Listed(connected)+".\n", nil)
+	return inv.Print(text, nil)
 }
 
-// isPairing reports whether an argument of admit stands for a secret, which may be cut short. A host's name is shorter.
+// isPairing reports whether an argument of admit stands for a secret, which may be cut short.
 func isPairing(word string) bool {
-	const fewest = 20
-	return word == "-" || slices.ContainsFunc([]string{api.PairsHost, api.PairsNetwork}, func(kind string) bool {
-		secret, ok := strings.CutPrefix(strings.ToLower(word), kind)
-		return ok && len(secret) >= fewest && !strings.ContainsAny(secret, "-.")
-	})
+	return regexp.MustCompile(`(?i)^(-|(host|network)-(any|root|user|[0-9a-f]{4})-\w{8,})$`).MatchString(word)
 }
 
-// admitSecret admits the host that has printed a secret. "-" stands for one on standard input.
-func (inv *invocation) admitSecret(ctx context.Context, secret string) (err error) {
-	if secret == "-" {
-		if secret, err = readText(ctx, secret, maxSecret); err != nil {
+// admitSecret admits the host that has printed a secret. "-" stands for one on standard input, whose sender sees the outcome itself.
+func (inv *invocation) admitSecret(ctx context.Context, secret string) error {
+	q := api.AdmitRequest{Secret: secret, Wait: secret != "-"}
+	if !q.Wait {
+		text, err := readText(ctx, secret, maxSecret)
+		if err != nil {
 			return err
 		}
+		q.Secret = strings.TrimSpace(text)
 	}
-	err = client.Do(ctx, inv.Client(), api.AdmitSecret, api.PasswordRequest{Password: strings.TrimSpace(secret)})
+	err := client.Do(ctx, inv.Client(), api.AdmitSecret, q)
 	if err != nil || !inv.OnTerminal() {
 		return err
 	}
-	return inv.Print("The other host is admitted, and connects within seconds. 'weave hosts' shows it.\n", nil)
+	return inv.Print("The other host is admitted. 'weave hosts' shows it.\n", nil)
 }

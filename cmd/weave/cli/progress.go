@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -48,7 +49,10 @@ func (inv *invocation) callWithProgress(c *cli.Context, call func(context.Contex
 	})
 	text, err := call(ctx)
 	stop()
-	if err != nil && ctx.Err() != nil && c.Context.Err() == nil {
+	switch {
+	case err != nil && c.Context.Err() != nil:
+		return "", errors.New("interrupted")
+	case err != nil && ctx.Err() != nil:
 		return "", context.Cause(ctx)
 	}
 	return text, err

@@ -75,6 +75,9 @@ type Config struct {
 	PasswordFault string `json:",omitempty"`
 	// KeepPasswords also accepts the passwords of the last run, until api.Secrets.FollowPasswords changes them.
 	KeepPasswords bool
+	// Project is the name of the state directory of a user's further daemon on a machine, and otherwise empty. A target without a port pairs
+	// only with a daemon of the same project.
+	Project string `json:",omitempty"`
 	// Invitation is used to fetch the passwords from the host that issued it; see peer.Invitation.
 	Invitation string
 	// ForceJoin uses the invitation even if containers of this host conflict with the network's.

@@ -12,7 +12,8 @@ import (
 )
 
 // Daemons that have the same home are one user's, and pair by themselves. The one that dials writes its secret into a private file there,
-// which the other reads. The file lasts for one attempt, so no backup or image of the home admits anybody.
+// which the other reads. The file lasts for one attempt, so no backup or image of the home admits anybody. After a space it has the
+// config.Config.Project that may use the secret, or anyDaemon.
 
 const homePrefix = ".weave-pairing-"
 
@@ -27,8 +28,8 @@ func ownHome() string {
 
 func isOwn(info fs.FileInfo) bool { return int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid() }
 
-// atHome calls use with a new key that the user's other daemons accept meanwhile. It does nothing if the home cannot be written.
-func atHome(use func(psk [32]byte)) {
+// atHome calls use with a new key that the user's daemons of a project accept meanwhile. It does nothing if the home cannot be written.
+func atHome(project string, use func(psk [32]byte)) {
 	home := ownHome()
 	made, err := peer.NewInvitation(rand.Reader, nil)
 	if home == "" || err != nil {
@@ -36,13 +37,13 @@ func atHome(use func(psk [32]byte)) {
 	}
 	path := filepath.Join(home, homePrefix+rand.Text())
 	defer os.Remove(path)
-	if os.WriteFile(path, []byte(made.Secret), 0o600) == nil {
+	if os.WriteFile(path, []byte(made.Secret+" "+project), 0o600) == nil {
 		use(made.PSK())
 	}
 }
 
-// homeKeys returns the keys of the daemons that are in atHome.
-func homeKeys() (psks [][32]byte) {
+// homeKeys returns the keys of the daemons that are in atHome for a project.
+func homeKeys(project string) (psks [][32]byte) {
 	home := ownHome()
 	entries, _ := os.ReadDir(home) // there may be no home
 	for _, entry := range entries {
@@ -53,9 +54,10 @@ func homeKeys() (psks [][32]byte) {
 		if err != nil || !isOwn(info) || info.Mode() != 0o600 {
 			continue
 		}
-		secret, _ := os.ReadFile(filepath.Join(home, entry.Name())) // the attempt may be over
-		if peer.IsInvitationSecret(string(secret)) {
-			psks = append(psks, peer.Invitation{Secret: string(secret)}.PSK())
+		text, _ := os.ReadFile(filepath.Join(home, entry.Name())) // the attempt may be over
+		secret, meant, _ := strings.Cut(string(text), " ")
+		if peer.IsInvitationSecret(secret) && (meant == project || meant == anyDaemon) {
+			psks = append(psks, peer.Invitation{Secret: secret}.PSK())
 		}
 	}
 	return psks

@@ -21,13 +21,16 @@ func TestHomeKeys(t *testing.T) {
 	}
 	attempts := 0
 	for name, change := range changes {
-		atHome(func(psk [32]byte) {
+		atHome("", func(psk [32]byte) {
 			attempts++
 			files, _ := filepath.Glob(filepath.Join(home, homePrefix+"*"))
-			if len(files) != 1 || !slices.Equal(homeKeys(), [][32]byte{psk}) {
+			if len(files) != 1 || !slices.Equal(homeKeys(""), [][32]byte{psk}) {
 				t.Fatalf("the attempt's key is not the only one; files: %v", files)
 			}
-			if err := change(files[0]); err != nil || len(homeKeys()) > 0 {
+			if len(homeKeys("second")) > 0 {
+				t.Error("another project's daemon accepts the key")
+			}
+			if err := change(files[0]); err != nil || len(homeKeys("")) > 0 {
 				t.Errorf("a file that is %s admits a host (%v)", name, err)
 			}
 		})
@@ -38,5 +41,5 @@ func TestHomeKeys(t *testing.T) {
 	if os.Chown(home, other, other) != nil { // this is not root
 		t.Setenv("HOME", "/")
 	}
-	atHome(func([32]byte) { t.Error("a secret is in another user's home") })
+	atHome("", func([32]byte) { t.Error("a secret is in another user's home") })
 }

@@ -159,7 +159,7 @@ func (s *Secrets) keepInvitations(next []invitation) error {
 
 // invitationKeys returns the keys with which a host may ask for the passwords.
 func (s *Secrets) invitationKeys() [][32]byte {
-	psks := homeKeys()
+	psks := homeKeys(s.host.Cfg.Project)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, i := range s.invitations {
@@ -209,7 +209,7 @@ func parseCredentials(grant []byte) (list []peer.Secret, shared bool, _ error) {
 // Grant returns the credentials for a host that presents a valid invitation, or nil. joins reports whether that host will take this one's
 // state in any case, as with `weave join`.
 func (s *Secrets) Grant(psk, static [32]byte) (credentials []byte, joins bool) {
-	atHome := slices.Contains(homeKeys(), psk)
+	atHome := slices.Contains(homeKeys(s.host.Cfg.Project), psk)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if slices.Contains(s.mesh.View.Load().Expelled, static) {

@@ -69,6 +69,12 @@ func (s *Secrets) connect(ctx context.Context, q api.Targets) (warnings api.Warn
 	if len(good) == 0 && (bad != nil || !q.Replace) {
 		return warnings, bad
 	}
+	for _, target := range good {
+		other := TargetAt(s.mesh.View.Load(), target)
+		if at := s.mesh.Transport.AddressOf(target); at != target && other != target && !q.Replace { // both would be one attempt
+			return nil, api.Invalid(fmt.Sprintf("the target %s leads to %s. Run 'weave forget %[1]s' first, and name each port", other, at))
+		}
+	}
 	if err := s.mesh.Submit(ctx, peer.Rejoin{}); err != nil {
 		return nil, err
 	}

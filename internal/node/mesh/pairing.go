@@ -3,13 +3,10 @@ package mesh
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/wait"
@@ -19,7 +16,7 @@ import (
 // Pairing gives this host and a target a common password. It settles nothing else: who gives way is decided at the Door.
 //
 // The host that dials makes a secret, which the target accepts as an invitation. The secret gets there through the user's home (home.go), or
-// through the user, who runs `weave admit`. It authenticates both ends. The target then sends its credentials. The dialler takes them if its
+// through the user, who runs `weave admit` (admit.go). It authenticates both ends. The target then sends its credentials. The dialler takes them if its
 // own password is provisional, and otherwise answers with its own if the target's is.
 //
 // Hosts that pair at the same time may connect with different passwords. They then send each other theirs, see newpassword.go.
@@ -144,7 +141,11 @@ func (s *Secrets) pairAt(ctx context.Context, found *search, asked bool) bool {
 		try(state.offer.PSK(), false)
 	}
 	if asked || !found.known {
-		atHome(func(psk [32]byte) { try(psk, slices.Contains(s.pairing.merges, found.target)) })
+		project := anyDaemon
+		if isPortless(found.target) {
+			project = s.host.Cfg.Project
+		}
+		atHome(project, func(psk [32]byte) { try(psk, slices.Contains(s.pairing.merges, found.target)) })
 	}
 	if found.member == "" {
 		return false
@@ -214,49 +215,4 @@ func (s *Secrets) adopt(ctx context.Context, list []peer.Secret, shared bool) er
 	}
 	s.guests = nil
 	return s.change(ctx, list, saveLearnt)
-}
-
-// pairings implements api.GetPairings.
-func (s *Secrets) pairings(_ context.Context, q api.Targets) (all []api.Pairing, err error) {
-	s.pairing.round.Lock()
-	defer s.pairing.round.Unlock()
-	kind := api.PairsNetwork
-	if s.yields() {
-		kind = api.PairsHost
-	}
-	v := s.mesh.View.Load()
-	for _, target := range q.Peers {
-		one := api.Pairing{Target: target}
-		switch state := s.pairing.of(target); {
-		case !slices.Contains(v.Targets, target):
-		case len(attemptsAt(v, target, s.port)) == 0:
-			one.Connected = len(v.Neighbours) > 0
-		case state.refused && !state.conflict:
-			if time.Now().After(state.until) {
-				if state.offer, err = peer.NewInvitation(rand.Reader, nil); err != nil {
-					return nil, err
-				}
-			}
-			state.until = time.Now().Add(invitationExpiry)
-			s.pairing.set(target, state)
-			one.Secret = kind + state.offer.Secret
-		}
-		all = append(all, one)
-	}
-	return all, nil
-}
-
-// admit implements api.AdmitSecret.
-func (s *Secrets) admit(_ context.Context, q api.PasswordRequest) error {
-	kind, secret, _ := strings.Cut(strings.ToLower(q.Password), "-")
-	switch {
-	case !peer.IsInvitationSecret(secret):
-		return api.Invalid("this is not a whole secret: 'weave connect', on the other host, prints the command again")
-	case !s.mesh.Sessions.Sealed():
-		return api.Invalid("this host has no password to pair with: 'weave invite' gives it one, and prints the command for the other host")
-	case kind+"-" == api.PairsNetwork && !s.yields():
-		return api.Invalid("the other host " + textConflict)
-	}
-	defer s.mesh.endProbation()
-	return s.addInvitation(invitation{PSK: peer.Invitation{Secret: secret}.PSK(), Until: time.Now().Add(invitationExpiry), Pairs: true})
 }
