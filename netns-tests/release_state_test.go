@@ -74,7 +74,7 @@ func recordOpenRun(t *testing.T, h *lab.Host, release string) {
 	recordState(t, filepath.Join(h.StateDir, "weave.db"), release, "open.db")
 }
 
-// The state that an earlier release set aside for a run without the password comes back with the password.
+// The state that an earlier release set aside for a run without the password comes back at any launch, and so does the password.
 func TestStateSetAsideByEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
@@ -84,11 +84,11 @@ func TestStateSetAsideByEarlierRelease(t *testing.T) {
 func stateSetAsideBy(t *testing.T, release string) {
 	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
 	restoreState(t, release, "open.db", filepath.Join(h.StateDir, "weave.db"))
-	good(t, h.Weave("launch", "--password=first"))
+	good(t, h.Weave("launch"))
 	eventually(t, soon, func() error {
 		return keptBy(h, [2]string{"policy show", clientsPolicy}, [2]string{"client list", "phone\ntablet"}, [2]string{"status networks", "shop"})
 	})
-	keptRecords(t, h, filepath.Join("testdata/release", release, "open.db"), "launch/service")
+	refused(t, h, 1, "accepted already", "password", "add", "first")
 }
 
 // recordMembership records the states of host1 and host2 after a rotation of the password and the removal of host2. host3 stays a member.
