@@ -209,7 +209,7 @@ var rules = map[string]rule{
 		reason: "flows are counts with names, wherever the packets are counted",
 	},
 	"internal/tool/suggest": {pure: true, may: []string{"internal/api", "internal/view/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
-	"internal/directory":    {pure: true, may: []string{"internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
+	"internal/directory":    {pure: true, may: []string{"dns/single", "internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
 	"internal/node/allocator": {
 		may: []string{
 			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue",
@@ -282,7 +282,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/names": {
 		may: []string{
-			"dns", "dns/server", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/keeper", "internal/node/mesh",
+			"dns", "dns/server", "dns/single", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/keeper", "internal/node/mesh",
 			"internal/store", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
 		},
 		reason: "names know their holders only by their owner IDs",
@@ -407,7 +407,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/expose": {
 		may: []string{
-			"dns", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
+			"dns", "dns/single", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
 			"internal/node/hostnet", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/node/subnets",
 			"internal/store", "internal/util/peercred", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
 		},

@@ -31,6 +31,9 @@ func (c Container) Composed() bool {
 	return c.Labels[labelProject] != "" && c.Labels[labelService] != ""
 }
 
+// Project returns the container's project of Compose, or "".
+func (c Container) Project() string { return c.Labels[labelProject] }
+
 // isReplica reports whether `compose up` made the container. Any other inherits the project and the service from an image that Compose built.
 func (c Container) isReplica() bool {
 	oneOff, _ := spelling.Switch(c.Labels[labelOneOff])

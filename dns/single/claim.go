@@ -18,13 +18,15 @@ type Claim struct {
 	Networks []string
 	Single   bool `json:",omitempty"` // the service must run on one host
 	Volume   bool `json:",omitempty"` // it keeps data, and the user has not said whether it is single
+	Yields   bool `json:",omitempty"` // a claim with a Volume is its rival
 
 	// The core sets these.
 	Since   int64 // when the host first claimed the service, in milliseconds since 1970
 	Copy    bool  `json:",omitempty"`
 	Running bool  `json:",omitempty"`
 
-	Aliases []string `json:",omitempty"` // the names that its engine resolves to it, in lower case
+	Aliases []string        `json:",omitempty"` // the names that its engine resolves to it, in lower case
+	Moves   map[string]Move `json:",omitempty"` // by short name; immutable
 
 	// These matter only to the container's host.
 	Engine  string `json:",omitempty"`
@@ -42,6 +44,12 @@ func (c Claim) with(was Claim) Claim {
 	c.Single, c.Volume, c.Running = c.Single || was.Single, c.Volume || was.Volume && c.Started == 0, was.Running // a running container is known in full
 	c.Engine, c.Dir, c.Started = cmp.Or(c.Engine, was.Engine), cmp.Or(c.Dir, was.Dir), cmp.Or(c.Started, was.Started)
 	c.Aliases = union(c.Aliases, was.Aliases)
+	c.Yields = c.Yields || was.Yields
+	for name, m := range was.Moves {
+		if m.At >= c.Moves[name].At {
+			c = c.withMove(name, m)
+		}
+	}
 	return c
 }
 

@@ -15,7 +15,7 @@ import (
 	"weave.example/weave/peer/gossip"
 )
 
-var errFull = errors.New("this host has too many containers with the label weave.single: remove some that are stopped")
+var errFull = errors.New("this host has too many containers of single services: remove some that are stopped")
 
 // Config configures a Core.
 type Config struct {
@@ -36,6 +36,7 @@ type Core struct {
 	peers map[peer.Name]uint64
 	shown *View
 	kept  string // the statement that an ephemeral host has saved for itself
+	full bool // a claim was refused for its size, and none has ended since
 	fx    Effects
 }
 
@@ -86,7 +87,13 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		}
 	case Release:
 		c.fx.Reply = &Reply{}
-		delete(c.own, in.ID)
+		c.release(in.ID)
+		c.full = false
+	case Take:
+		c.fx.Reply = &Reply{c.take(now, in)}
+	case Waive:
+		c.fx.Reply = &Reply{}
+		c.waive(in)
 	case Retract:
 		c.fx.Reply = &Reply{}
 		c.retract(in)
@@ -109,10 +116,12 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	if c.gossip(now, news) || due || c.shown == nil || c.shown.Complete != c.log.Complete() {
 		c.learn()
 		c.yield()
+		c.noteMoves(c.view().Indexed())
 		c.state(now)
 		c.gossip(now, gossip.Input[peer.Name, *statement]{Own: c.log.Adopt(c.all, func(peer.Name) bool { return false })})
 		if v := c.view(); !reflect.DeepEqual(v, c.shown) {
-			c.shown, c.fx.Publish = v, v
+			c.shown = v
+			c.fx.Publish = v.Indexed()
 		}
 	}
 	return c.fx
@@ -168,7 +177,7 @@ func (c *Core) want(now time.Time, in Want) error {
 	}
 	room := maxStatement * 3 / 4 // the rest is for flags that are set later
 	switch {
-	case one.Single || one.Copy:
+	case one.Single || one.Copy || one.Moves != nil:
 	case one.Volume:
 		room /= 2
 	default:
@@ -178,6 +187,7 @@ func (c *Core) want(now time.Time, in Want) error {
 	next := maps.Clone(c.own)
 	next[one.ID] = one
 	if size := len(encode(next)); size > room && size > len(encode(c.own)) {
+		c.full = true
 		return errFull
 	}
 	c.own = next
@@ -252,7 +262,10 @@ func (c *Core) keep(s statement) {
 }
 
 func (c *Core) view() *View {
-	v := &View{Own: maps.Clone(c.own), Complete: c.log.Complete(), others: map[string][]Hosted{}, ephemeral: c.cfg.Ephemeral}
+	v := &View{
+		Own: maps.Clone(c.own), Complete: c.log.Complete(), Peers: c.peers,
+		others: map[string][]Hosted{}, self: c.cfg.Name, nickname: cmp.Or(c.cfg.Nickname, c.cfg.Name.String()), ephemeral: c.cfg.Ephemeral, full: c.full,
+	}
 	for n, s := range c.all {
 		if n == c.cfg.Name {
 			continue

@@ -223,6 +223,7 @@ func TestVolumesLeaveRoom(t *testing.T) {
 	c := Claim{Name: strings.Repeat("x", 8000), Service: "big", Networks: []string{"back"}, Volume: true}
 	for c.ID = "x"; w.step(0, Want{Claim: c}).Reply.Err == nil; c.ID += "x" {
 	}
+	w.reports(0, "are not single")
 	w.starts(0, db("a"), true)
 	w.starts(1, db("b"), false)
 }

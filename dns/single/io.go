@@ -8,7 +8,7 @@ type Input interface{ input() }
 // Tick advances the time. Send it when Deadline is reached; extra ticks are harmless.
 type Tick struct{}
 
-// Want makes the claim of a local container, or adds to it. A claim that is neither Single nor has a Volume is kept only as a copy.
+// Want makes the claim of a local container, or adds to it. A claim that is not Single and has no Volume or Moves is kept only as a copy.
 type Want struct {
 	Claim
 	Starting bool // the container's program has yet to run, so a copy is judged anew
@@ -53,7 +53,7 @@ type Effects struct {
 	Save    map[peer.Name][]byte // for Core.Restore; a nil value deletes
 	Publish *View                // nil = unchanged
 	Send    []peer.SendMessage   // the driver sets the Channel
-	Reply   *Reply               // to Want, Runs, Release and Retract
+	Reply   *Reply               // to a request
 }
 
 // Reply answers a request. Err is set if the claim was not recorded. A copy is no error; the View marks it.

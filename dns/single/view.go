@@ -3,7 +3,6 @@ package single
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"weave.example/weave/internal/util/spelling"
@@ -14,9 +13,14 @@ import (
 type View struct {
 	Own      map[string]Claim // by ID
 	Complete bool             // all reachable peers have listed what they know
+	Peers map[peer.Name]uint64 // as in Reachable
 
 	others    map[string][]Hosted // by service, the oldest first
+	named map[string][]standing // by short name, the strongest first; see Indexed
+	self peer.Name
+	nickname string
 	ephemeral bool                // see Config
+	full bool // see Core
 }
 
 // Hosted is a claim of another host.
@@ -35,34 +39,23 @@ func (v *View) Contested() bool { return len(v.others) > 0 || v.ephemeral }
 // Rival returns the oldest rival of a local claim, or nil.
 func (v *View) Rival(c Claim) *Hosted {
 	for _, o := range v.others[c.Service] {
-		if !o.Copy && (o.Single || c.Single) && o.meets(c) {
+		if !o.Copy && (o.Single || c.Single || o.Volume && c.Yields) && o.meets(c) {
 			return &o
 		}
 	}
 	return nil
 }
 
-// Owner returns the ID of the container of any host, running or not, whose single service has a short name in a network, or "". The name
-// must be in lower case.
-func (v *View) Owner(name, network string) (id string) {
-	owns := func(c Claim) bool {
-		service := c.Service[strings.LastIndexByte(c.Service, '/')+1:]
-		named := strings.EqualFold(service, name) || slices.Contains(c.Aliases, name)
-		return named && c.Single && !c.Copy && slices.ContainsFunc(c.Networks, func(n string) bool { return strings.EqualFold(n, network) })
-	}
-	for _, c := range v.Own {
-		if owns(c) {
-			id = max(id, c.ID)
+// Inherit returns a claim with what this host has of its service: the moves of names, and the right to run beside other hosts. A service with
+// a Volume has that right if its claim does not yield.
+func (v *View) Inherit(c Claim) Claim {
+	for _, o := range v.Own {
+		if o.Service == c.Service && !o.Copy {
+			c.Yields = c.Yields && (o.Yields || !o.Volume)
+			c = c.with(Claim{Moves: o.Moves})
 		}
 	}
-	for _, list := range v.others {
-		for _, o := range list {
-			if owns(o.Claim) {
-				id = max(id, o.ID)
-			}
-		}
-	}
-	return id
+	return c
 }
 
 // Refusal tells the user why a local container is a copy, and what to do.
@@ -73,12 +66,19 @@ func (v *View) Refusal(c Claim) string {
 			"Run it on a host without --ephemeral, or remove the label", c.Name)
 	}
 	if r == nil {
-		return messagef("%s has no names, because another host had %s first (weave.single). No other host has it now: "+
+		return messagef("%s has no names, because another host had %s first. No other host has it now: "+
 			"restart this container if it has the right data, or else remove it", c.Name, c.Service)
 	}
-	text := fmt.Sprintf("%s belongs to %s (weave.single), so %s here is a copy and gets no names. Remove the copy", c.Service, r.Nickname, c.Name)
+	why := "weave.single"
+	if !c.Single && !r.Single {
+		why = "it has a named volume"
+	}
+	text := fmt.Sprintf("%s belongs to %s (%s), so %s here is a copy and gets no names. Remove the copy", c.Service, r.Nickname, why, c.Name)
 	if strings.Contains(c.Service, "/") {
 		text += ", and give Compose's 'up' and 'run' the option --no-deps"
+	}
+	if !c.Single && !r.Single {
+		text += "; or label the service weave.single=false if each host is to have its own data"
 	}
 	if r.Reachable {
 		return messagef("%s. If the data is here, keep its volume, and remove %s on %s instead", text, r.Name, r.Nickname)
@@ -88,6 +88,9 @@ func (v *View) Refusal(c Claim) string {
 
 // Problems describes this host's copies, the running copies of its services, and its services with a volume that run elsewhere too.
 func (v *View) Problems() (texts []string) {
+	if v.full {
+		texts = append(texts, errFull.Error()+". Further services with a named volume are not single")
+	}
 	for _, c := range v.Own {
 		if c.Copy {
 			if c.Running || v.Rival(c) != nil {
@@ -100,7 +103,7 @@ func (v *View) Problems() (texts []string) {
 			switch {
 			case !o.meets(c) || !o.Running || !o.Reachable:
 			case o.Copy:
-				texts = append(texts, messagef("%s belongs to this host (weave.single), but the copy %s runs on %s and may have taken writes. "+
+				texts = append(texts, messagef("%s belongs to this host, but the copy %s runs on %s and may have taken writes. "+
 					"Check its data, and remove it there", c.Service, o.Name, o.Nickname))
 			case c.Running && c.Volume && o.Volume:
 				also = append(also, o.Nickname)

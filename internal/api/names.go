@@ -43,6 +43,7 @@ type NameRequest struct {
 	Addrs    []netip.Addr  `form:"addr"`
 	Name     string        `form:"fqdn"` // "" = the target's own name when adding, any name when removing
 	Services []ServiceSpec `form:"service"`
+	Move     bool          `form:"move"` // take a single name from its holder
 }
 
 // ServiceSpec is a port to publish in SRV records.

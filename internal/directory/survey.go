@@ -21,10 +21,10 @@ func FromSurvey(s api.Survey) *Directory {
 		d.Entries = append(d.Entries, entriesOf(h, s.Domain)...)
 	}
 	for _, c := range s.Clients {
-		e := Entry{Kind: api.EndClient, Name: c.Name, Interfaces: []api.Interface{{Network: api.DefaultNetwork, Addresses: single(c.Addresses...)}}}
+		e := Entry{Kind: api.EndClient, Name: c.Name, Interfaces: []api.Interface{{Network: api.DefaultNetwork, Addresses: sole(c.Addresses...)}}}
 		for _, n := range c.Networks {
 			if n.Name != api.DefaultNetwork {
-				e.Interfaces = append(e.Interfaces, api.Interface{Network: n.Name, Segment: s.SegmentOf(n.Name), Addresses: single(n.Addresses...)})
+				e.Interfaces = append(e.Interfaces, api.Interface{Network: n.Name, Segment: s.SegmentOf(n.Name), Addresses: sole(n.Addresses...)})
 			}
 		}
 		d.Entries = append(d.Entries, e)
@@ -45,7 +45,7 @@ func entriesOf(h api.Host, domain string) []Entry {
 	for _, n := range h.Names {
 		i, known := at[n.Owner]
 		if !known && n.Owner != api.HostOwner {
-			i, list = len(list), append(list, Entry{Kind: api.EndAddress, Name: n.Name, Interfaces: []api.Interface{{Addresses: single(n.Address)}}})
+			i, list = len(list), append(list, Entry{Kind: api.EndAddress, Name: n.Name, Interfaces: []api.Interface{{Addresses: sole(n.Address)}}})
 		}
 		list[i].Names = append(list[i].Names, n.Name, strings.TrimSuffix(n.Name, "."+domain))
 	}
@@ -55,7 +55,7 @@ func entriesOf(h api.Host, domain string) []Entry {
 	return list
 }
 
-func single(addrs ...netip.Addr) (list []netip.Prefix) {
+func sole(addrs ...netip.Addr) (list []netip.Prefix) {
 	for _, a := range addrs {
 		list = append(list, netip.PrefixFrom(a, a.BitLen()))
 	}

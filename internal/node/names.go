@@ -8,6 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"weave.example/weave/dns/single"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/names"
@@ -34,7 +36,8 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 		Forwards:    n.networks.Forwards,
 		Networks:    n.clients.NetworksAt,
 		NetworkName: n.networks.NameOf,
-		Single:      func(name, network string) string { return n.singles.Claims().Owner(name, network) },
+		Claims:      n.singles.Claims,
+		ServiceOf:   n.known.ServiceOf,
 		HealthOf:    n.health.ForNames,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
@@ -57,6 +60,7 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	}
 	p.loop(decide, "serve names", n.names.Run)
 	n.health.OnChange(n.names.Refresh)
+	n.singles.OnChange(n.names.Wake)
 	p.do(announceNames, n.names.Announce)
 	p.operations, p.describe, p.metrics = n.names.Operations(), n.names.Describe, []prometheus.Collector{names.Metrics{Loop: n.names}}
 	p.reset = func(ctx context.Context) error {
@@ -71,7 +75,6 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 func (n *node) openSingles(_ context.Context, p *part) error {
 	n.singles = singles.Open(n.store, n.mesh, n.log.With("part", "names"))
 	p.loop(decide, "keep services single", n.singles.Run)
-	p.describe = n.singles.Describe
 	return nil
 }
 
@@ -89,6 +92,7 @@ func (n *node) openNaming(_ context.Context, p *part) error {
 	if n.names == nil {
 		return nil
 	}
+	p.describe = n.claims.Describe
 	p.do(restoreNames, func(ctx context.Context) {
 		_ = failure.Try(ctx, n.log, func() error { return n.names.Restore(ctx, n.naming.Alive) },
 			"cannot restore all names of the previous run; some do not resolve")
@@ -97,6 +101,16 @@ func (n *node) openNaming(_ context.Context, p *part) error {
 	p.loop(followEngines, "take the names from copies", n.claims.Follow)
 	p.loop(followEngines, "end the claims of removed containers", n.claims.Reap)
 	return nil
+}
+
+// chooser returns the rules by which commands choose among the holders of a name, or nil if names are not served.
+func (n *node) chooser() directory.Chooser {
+	if n.names == nil {
+		return nil
+	}
+	return func(name string, by single.Asker, all []single.Candidate) single.Choice {
+		return n.singles.Claims().Choose(n.names.Short(name), by, all)
+	}
 }
 
 // stateOf returns the state that other hosts learn of a container.

@@ -18,7 +18,7 @@ import (
 func (n *node) openPolicy(_ context.Context, p *part) error {
 	n.policy = policies.Open(policies.Host{
 		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.roster, Table: n.known,
-		Clients: n.policyClients, Hosts: n.hosts, Policed: n.residents.SetPoliced, Remember: len(n.cfg.Discovery) > 0,
+		Clients: n.policyClients, Hosts: n.hosts, Choose: n.chooser(), Policed: n.residents.SetPoliced, Remember: len(n.cfg.Discovery) > 0,
 	}, n.log.With("part", "policy"))
 	n.onChange(n.policy.Touch)
 	n.residents.OnPut(func(id string) { n.policy.Touch(id) })

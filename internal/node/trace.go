@@ -13,6 +13,7 @@ import (
 func (n *node) openTrace(_ context.Context, p *part) error {
 	host := trace.Host{
 		Calls: n.calls, Survey: n.survey.Survey, TestPolicy: n.judge.TestPolicy, Ports: n.ports, Lookup: n.names.Lookup, Bridged: n.bridge != nil,
+		Choose:    n.chooser(),
 		StandIn:   func(a netip.Addr, take func([]byte) bool) (trace.StandIn, error) { return n.tunnels.StandIn(a, take) },
 		KnownEnds: n.knownEnds, Directory: n.known.Directory, Doubles: n.known.Doubles, FindRunning: n.findRunning, Log: n.log.With("part", "trace"),
 	}

@@ -28,7 +28,8 @@ func (inv *invocation) nameVerbs() []*cli.Command {
 	return []*cli.Command{
 		{
 			Name: "dns-add", ArgsUsage: "[<ip> ...] [<target>]", Usage: "register a name", Action: inv.dnsAdd,
-			Flags:       nameFlags("the container's own", "`port` that SRV queries find, such as http/tcp/80"),
+			Flags: append(nameFlags("the container's own", "`port` that SRV queries find, such as http/tcp/80"),
+				&cli.BoolFlag{Name: "move", Usage: "take a single service's name from its holder, even if that host is down"}),
 			Description: "Without <target> the name belongs to addresses outside the network; this needs -h.",
 		},
 		{
@@ -53,7 +54,7 @@ func nameFlags(without, service string) []cli.Flag {
 func (inv *invocation) nameRequest(c *cli.Context) (q api.NameRequest, err error) {
 	args := c.Args().Slice()
 	addrs, rest := splitAddresses(args)
-	q = api.NameRequest{Target: api.Extern, Addrs: addrs, Name: c.String("h")}
+	q = api.NameRequest{Target: api.Extern, Addrs: addrs, Name: c.String("h"), Move: c.Bool("move")}
 	switch {
 	case len(args) == 0, len(rest) == 1 && rest[0] == "":
 		err = misused(c.Command, "<target> is missing")

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weave.example/weave/dns"
+	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/hostnet"
@@ -150,7 +151,8 @@ func (l *Locator) withoutDisplaced(name string, records []dns.Record) []dns.Reco
 	return slices.DeleteFunc(records, func(r dns.Record) bool {
 		home := l.homeOf(r.Addr).Name
 		if _, known := displaced[home]; !known {
-			displaced[home] = l.Names.Displaced(name, func(a netip.Addr) bool { return l.homeOf(a).Name == home }, cmp.Or(home, networks.Default))
+			by := single.Asker{Networks: []string{cmp.Or(home, networks.Default)}}
+			displaced[home] = l.Names.Choose(name, by, func(a netip.Addr) bool { return l.homeOf(a).Name == home }).Hidden
 		}
 		return slices.Contains(displaced[home], r.Addr)
 	})

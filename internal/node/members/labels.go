@@ -4,8 +4,18 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 )
+
+// ServiceOf returns the runtime.Container.Service of a host's endpoint, or "".
+func (t *Table) ServiceOf(host peer.Name, id string) string {
+	e := t.Get(Key{host, id})
+	if len(e.Names) == 0 {
+		return ""
+	}
+	return runtime.Container{Name: e.Names[0], Labels: e.Labels}.Service()
+}
 
 // Labels implements api.ListLabels.
 func (t *Table) Labels() (all []api.ContainerLabels) {

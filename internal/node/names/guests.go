@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weave.example/weave/dns"
+	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/api"
 )
 
@@ -25,58 +26,79 @@ func (l *Loop) isGuest(o dns.Owned) bool {
 	return isGuestOwner(o.OwnerID) && !slices.ContainsFunc(l.Holders(o.Addr), func(r dns.Record) bool { return !isGuestOwner(r.OwnerID) })
 }
 
-// Displaced returns the addresses that a name must not give to an asker who is in some networks and sees their addresses. These are the
-// name's guests, if it belongs to a container of a separate network, fit or not, or to a service with the label weave.single, running or not.
+// A Choice says where a name leads for one asker.
+type Choice struct {
+	single.Choice
+	Hidden []netip.Addr // those of the name's addresses that it must not give
+}
+
+// Choose applies single.View.Choose to the records of a name that an asker sees. Guests also give way to a container of a separate network,
+// fit or not. In the default network, they and the containers of a name that is not single are replicas of each other, as in Weave Net.
 //
-// In the default network, guests and other containers are replicas of each other, as in Weave Net.
-func (l *Loop) Displaced(name string, sees func(netip.Addr) bool, networks ...string) (guests []netip.Addr) {
-	set := l.setOf(name)
-	if set == nil {
-		return nil
+// A single name leads nowhere until the host is Known, because it may have been moved while this host was down.
+func (l *Loop) Choose(name string, by single.Asker, sees func(netip.Addr) bool) (c Choice) {
+	if l == nil {
+		return c
 	}
-	for _, o := range set.Entries {
-		if l.isGuest(o) {
-			guests = append(guests, o.Addr)
-		}
+	var seen []dns.Owned
+	var all []single.Candidate
+	if set := l.setOf(name); set != nil {
+		seen = slices.DeleteFunc(slices.Clone(set.Entries), func(o dns.Owned) bool { return !l.isGuest(o) && !sees(o.Addr) })
 	}
-	separate := func(o dns.Owned) bool { return !l.isGuest(o) && sees(o.Addr) && !l.Shows(0, netip.Addr{}, o.Addr) }
-	single := func(network string) bool { return l.singleOf(set, network) != "" }
-	if guests != nil && (slices.ContainsFunc(set.Entries, separate) || slices.ContainsFunc(networks, single)) {
-		return guests
+	for _, o := range seen {
+		all = append(all, single.Candidate{ID: o.OwnerID, Service: l.serviceOf(o)})
 	}
-	return nil
+	c.Choice = l.claims().Choose(l.Short(name), by, all)
+	separate := slices.ContainsFunc(seen, func(o dns.Owned) bool { return !l.isGuest(o) && !l.Shows(0, netip.Addr{}, o.Addr) })
+	given := map[netip.Addr]bool{} // an address may have several holders
+	for i, o := range seen {
+		admitted := c.Admits(all[i]) && (!separate || !l.isGuest(o)) && (!c.Single() || l.Known())
+		given[o.Addr] = given[o.Addr] || admitted
+	}
+	maps.DeleteFunc(given, func(_ netip.Addr, is bool) bool { return is })
+	c.Hidden = slices.Collect(maps.Keys(given))
+	return c
 }
 
-// Vacant reports whether others have a name, while the service with the label weave.single that owns it in a network is down.
-func (l *Loop) Vacant(name, network string) bool {
-	set := l.setOf(name)
-	if set == nil {
-		return false
-	}
-	id := l.singleOf(set, network)
-	return id != "" && !slices.ContainsFunc(set.Entries, func(o dns.Owned) bool { return o.OwnerID == id })
+// Short returns a name in lower case and without the domain.
+func (l *Loop) Short(name string) string {
+	return strings.TrimSuffix(dns.Canonical(name), "."+string(l.Cfg.Domain))
 }
 
-func (l *Loop) singleOf(set *dns.Set, network string) (id string) {
-	if l.Single == nil {
+var noClaims single.View
+
+func (l *Loop) claims() *single.View {
+	if l.Claims == nil {
+		return &noClaims
+	}
+	return l.Claims()
+}
+
+func (l *Loop) serviceOf(o dns.Owned) string {
+	if l.ServiceOf == nil || isGuestOwner(o.OwnerID) {
 		return ""
 	}
-	return l.Single(strings.TrimSuffix(set.Name(), "."+string(l.Cfg.Domain)), network)
+	return l.ServiceOf(o.Origin, o.OwnerID)
 }
 
 // displacedIn returns server.Config.Displaced for the clients in a segment.
 func (l *Loop) displacedIn(segment uint16) func(netip.Addr, *dns.Set, func(netip.Addr) bool) []netip.Addr {
 	return func(client netip.Addr, set *dns.Set, sees func(netip.Addr) bool) []netip.Addr {
-		if !slices.ContainsFunc(set.Entries, l.isGuest) { // the usual case allocates nothing
-			return nil
+		var by single.Asker
+		for o := range l.index.At(client.Unmap()) {
+			if by.Project = single.ProjectOf(l.serviceOf(o)); by.Project != "" {
+				break
+			}
 		}
-		var networks []string
+		if by.Project == "" && !l.claims().Claimed(l.Short(set.Name())) && !slices.ContainsFunc(set.Entries, l.isGuest) {
+			return nil // without allocating
+		}
 		if l.Networks != nil {
-			networks = slices.Collect(maps.Keys(l.Networks(client.Unmap())))
+			by.Networks = slices.Collect(maps.Keys(l.Networks(client.Unmap())))
 		}
-		if networks == nil && l.NetworkName != nil {
-			networks = []string{l.NetworkName(segment)}
+		if by.Networks == nil && l.NetworkName != nil {
+			by.Networks = []string{l.NetworkName(segment)}
 		}
-		return l.Displaced(set.Name(), sees, networks...)
+		return l.Choose(set.Name(), by, sees).Hidden
 	}
 }

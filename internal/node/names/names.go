@@ -14,6 +14,7 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/dns/server"
+	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/keeper"
@@ -73,8 +74,10 @@ type Host struct {
 	Networks func(client netip.Addr) map[string][]netip.Prefix
 	// NetworkName returns the name of a segment's network. It may be nil.
 	NetworkName func(segment uint16) string
-	// Single is single.View.Owner. It may be nil.
-	Single func(name, network string) (id string)
+	// Claims returns the claims to single services. Nil means that there are none.
+	Claims func() *single.View
+	// ServiceOf returns the single.Claim.Service of a host's owner, or "". It may be nil.
+	ServiceOf func(host peer.Name, ownerID string) string
 	// HealthOf returns the dns.Record.Health for an owner's records. Nil means that all are fit.
 	HealthOf func(ownerID string) string
 	Log      *slog.Logger
@@ -90,7 +93,7 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 	self := host.Mesh.View.Load().Self
 	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand(), Restoring: true})
 	l := &Loop{Host: host, index: core.Index()}
-	l.begin(core.Complete)
+	l.begin(func() bool { return core.Complete() && l.claimsComplete() })
 	l.loadBar()
 	step := func(now time.Time, in dns.Input) effects {
 		fx := core.Step(now, in)

@@ -30,7 +30,7 @@ type start struct {
 	had      []peer.Name // the peers at the end of the previous run
 	hadSome  bool        // the previous run had peers, but did not save which
 	met      bool        // all expected peers are reachable
-	complete func() bool // the reachable peers have listed their names
+	complete func() bool // the reachable peers have listed their names and claims
 	restored bool        // the local names are registered
 }
 
@@ -55,6 +55,15 @@ func (l *Loop) savePeers() {
 		}
 	}
 	l.Store.Keep(store.Save{Key: keyPeers, Value: text})
+}
+
+// claimsComplete reports whether the reachable peers have listed their claims.
+func (l *Loop) claimsComplete() bool {
+	if l.Claims == nil {
+		return true
+	}
+	v := l.Claims()
+	return v.Complete && maps.Equal(v.Peers, l.reported)
 }
 
 // meets reports whether no further peer is expected: those of the previous run and those that others are connected to are reachable, and

@@ -34,6 +34,9 @@ func (g *Registrar) Add(ctx context.Context, p targets.Location, req api.NameReq
 		return nil, err
 	}
 	names := []string{g.Cfg.Names.Domain.Qualify(req.Name)}
+	if err := g.give(ctx, p, names[0], req.Move); err != nil {
+		return nil, err
+	}
 	had := g.Names.Records(p.NameOwner)
 	if req.Name == "" {
 		names = g.defaultNames(p, req.Target)
@@ -55,6 +58,19 @@ func (g *Registrar) Add(ctx context.Context, p targets.Location, req api.NameReq
 		return nil, err
 	}
 	return g.inAll(p, req), g.keepAdded(ctx, p, names, like, req.Addrs)
+}
+
+// give refuses to give a container a single name of another, or moves that name.
+func (g *Registrar) give(ctx context.Context, p targets.Location, name string, move bool) error {
+	c := cmp.Or(p.Container, new(g.Records.Container(p.NameOwner)))
+	_, invalid := dns.ParseDomain(name)
+	switch {
+	case c.Name != "" && invalid == nil && g.Cfg.Names.Domain.Holds(dns.Canonical(name)):
+		return g.Singles.Give(ctx, *c, p.Owner, g.Names.Short(name), move)
+	case move:
+		return api.Invalid("--move takes a container, and with -h a name such as db." + string(g.Cfg.Names.Domain))
+	}
+	return nil
 }
 
 // defaultNames returns the names that Add takes if it is given none: a container's own name, or else the target's host name.
@@ -112,6 +128,9 @@ func (g *Registrar) Remove(ctx context.Context, p targets.Location, req api.Name
 	}
 	addrs := req.Addrs
 	if len(addrs) == 0 {
+		if err := g.Singles.Waive(ctx, owner, g.Names.Short(name)); err != nil {
+			return nil, err
+		}
 		addrs = []netip.Addr{{}} // it matches all
 	}
 	for _, a := range addrs {

@@ -18,10 +18,14 @@ import (
 // Of returns a container's names from Own and from Add. It leaves out the former if containers are not to get names.
 func (g *Registrar) Of(c runtime.Container) []string {
 	r, _ := g.Records.Get(c.ID)
-	if g.Cfg.Engines.WithoutDNS {
-		return r.Added
+	added := r.Added
+	for _, name := range g.Singles.Taken(c) { // they may have been moved to the container that c replaces
+		added = append(added, g.Cfg.Names.Domain.Complete(name))
 	}
-	return append(g.Own(c), r.Added...)
+	if g.Cfg.Engines.WithoutDNS {
+		return added
+	}
+	return append(g.Own(c), added...)
 }
 
 // Own returns a container's DNS names. The first is its host name if that is in the domain, or else the name that the proxy would have

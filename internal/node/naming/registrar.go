@@ -46,7 +46,7 @@ func (g *Registrar) Register(ctx context.Context, owner string, c *runtime.Conta
 		return nil
 	}
 	defer g.Singles.Check()
-	defer g.Singles.UnnameCopy(ctx, owner) // it may become one meanwhile
+	defer g.Singles.Unname(ctx, owner) // it may become a copy meanwhile
 	if g.Singles.IsCopy(owner) {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/datapath"
 	"weave.example/weave/internal/node/members"
@@ -84,6 +85,7 @@ type Host struct {
 	Clients func() []Client             // may be nil; call Wake when the result changes
 	Hosts   func() map[peer.Name]string // returns the nicknames of all hosts, reachable or not
 	Policed func(bool)                  // learns whether there is a policy that is no audit, before a command on it returns
+	Choose  directory.Chooser           // nil if names are not served
 	// Remember saves the endpoints of other peers even without a policy.
 	Remember bool
 }

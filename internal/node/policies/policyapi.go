@@ -279,11 +279,11 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 			q.service = fmt.Sprintf("tcp/%d", port)
 		}
 	}
-	from, err := l.find(q.from)
+	from, err := l.find(q.from, nil)
 	if err != nil {
 		return v, err
 	}
-	to, err := l.find(q.to)
+	to, err := l.find(q.to, from)
 	if err != nil {
 		return v, err
 	}

@@ -36,14 +36,21 @@ func (l *Loop) ends(k members.Key) []end {
 	return out
 }
 
-// find returns the ends that a word stands for: those of one endpoint, or of one address. An address need not be known.
-func (l *Loop) find(word string) (ends []end, err error) {
+// find returns the ends that a word stands for: those of one endpoint, or of one address. An address need not be known. A name means what it
+// means to the holder of from, if there is one.
+func (l *Loop) find(word string, from []end) (ends []end, err error) {
 	d := l.Table.Directory()
 	ref := d.Parse(word)
 	found, by := d.Find(ref)
 	found = slices.DeleteFunc(found, func(e directory.Entry) bool { return len(e.Interfaces) == 0 }) // a host that is not exposed
 	if by == directory.NoMatch && ref.Addr.IsValid() && ref.Host+ref.Network == "" {
 		return []end{{addr: ref.Addr.WithZone("")}}, nil
+	}
+	if i := slices.IndexFunc(d.Entries, func(e directory.Entry) bool { return len(from) > 0 && members.KeyOf(e) == from[0].holder }); i >= 0 {
+		var why string
+		if found, _, why = l.Choose.Meant(d.Entries[i], ref, found); found == nil && why != "" {
+			return nil, api.Invalid(why)
+		}
 	}
 	if _, err := d.One(ref, found); err != nil && by != directory.ByAddress { // each segment may have the address
 		return nil, err

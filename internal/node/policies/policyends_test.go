@@ -71,7 +71,7 @@ func TestFind(t *testing.T) {
 		"web": ": web@one, web@two", "db@two": ": 10.32.0.5, 10.32.0.6", "web@three": `no host "three"`, "10.32.0.2@one": "no container", "one": "no container",
 	} {
 		var got []string
-		ends, err := l.find(word)
+		ends, err := l.find(word, nil)
 		for _, e := range ends {
 			got = append(got, e.addr.String())
 		}

@@ -28,12 +28,14 @@ func TestContainersComeFirst(t *testing.T) {
 	})
 	rs.Names.Visible = func(segment uint16, _, a netip.Addr) bool { return uint16(a.As4()[1]) == segment }
 	rs.Names.HealthOf = func(id string) string { return map[string]string{"10.2.0.2": "unhealthy"}[id] }
-	rs.Names.Single = (&single.View{Own: map[string]single.Claim{
+	rs.Claims = (single.View{Complete: true, Peers: rs.Names.Mesh.View.Load().Incarnations(), Own: map[string]single.Claim{
 		"a": {ID: "10.2.0.1", Service: "p/down", Networks: []string{"front", "shop"}, Aliases: []string{"alias"}, Single: true},
 		"b": {ID: "10.0.0.1", Service: "one", Networks: []string{"weave"}, Single: true},
 		"c": {ID: "c", Service: "foreign", Networks: []string{"other"}, Single: true},
 		"d": {ID: "d", Service: "copy", Networks: []string{"shop"}, Single: true, Copy: true},
-	}}).Owner
+	}}).Indexed
+	rs.Names.Claims = rs.Claims
+	rs.Names.Announce(t.Context())
 	guests := map[string]string{"192.0.2.1": api.Extern, "10.2.0.7": api.HostOwner, "10.1.0.7": names.ClientPrefix + "1", "10.0.0.7": names.ServiceOwner}
 	const unclaimed = "the engine's"
 	for _, c := range []struct{ name, holders, want string }{

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"weave.example/weave/dns"
+	"weave.example/weave/dns/single"
+	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
 	"weave.example/weave/runtime"
 )
@@ -17,7 +19,8 @@ type scope struct {
 	neighbours []Neighbour           // the name's holders, in a network of the engine's own
 	sees       func(netip.Addr) bool // its addresses, in a network of weave
 	external   bool                  // the name has only addresses from `weave dns-add ADDRESS`
-	rank       [3]int                // the lowest is searched first
+	own        bool                  // the asker's project has the name there
+	rank       [4]int                // the lowest is searched first
 }
 
 // Means implements dns.Asker.
@@ -67,19 +70,26 @@ func (rs *Resolver) searchOrder(list []ports.Port) []runtime.Endpoint {
 
 // scopes returns the networks of the ports that have a name, in the order of the search. If there are any, local adds those of the engine.
 //
-// The bridges of the container's Compose project come before the engine's order, so that no container on another host displaces the project's
-// own. Without an order, all of the project's networks come first, and the default network comes last. External addresses count as
-// part of every network, so they come after all others. A single service that is down keeps its network's place, without addresses.
+// The networks in which the container's Compose project has the name come first. Among equals, the project's bridges come before the engine's
+// order, so that no container on another host displaces the project's own. Without an order, all of the project's networks come first, and
+// the default network comes last. External addresses count as part of every network, so they come after all others. A single service that is
+// down keeps its network's place, without addresses.
 func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, local bool) (all []scope) {
+	if len(list) == 0 {
+		return nil
+	}
 	const bridge, separate, common = 0, 1, 2
-	var id string
+	self := c.Records.Container(list[0].OwnerID())
 	add := func(s scope, kind int) {
-		s.rank = [3]int{1, len(order), kind}
+		s.rank = [4]int{1, 1, len(order), kind}
 		i := slices.IndexFunc(order, func(e runtime.Endpoint) bool { return e.Network == s.network })
 		if i >= 0 {
-			s.rank[1] = i
+			s.rank[2] = i
 		}
-		if c.Records.Container(id).OwnsNetwork(s.network) && (kind == bridge || i < 0) || slices.ContainsFunc(s.neighbours, isPrivate) {
+		if self.OwnsNetwork(s.network) && (kind == bridge || i < 0) || slices.ContainsFunc(s.neighbours, isPrivate) {
+			s.rank[1] = 0
+		}
+		if s.own || kind == bridge && s.rank[1] == 0 {
 			s.rank[0] = 0
 		}
 		if s.external {
@@ -88,25 +98,28 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 		all = append(all, s)
 	}
 	full := name + "." + string(c.Cfg.Domain)
-	if !c.Names.Has(full, c.through(list)) {
+	exists := c.Names.Has(full, c.through(list))
+	if !exists && !c.Claims().Claimed(name) {
 		return nil
 	}
-	networks := make([]string, len(list))
+	choices := make([]names.Choice, len(list))
+	var hidden []netip.Addr
 	for i, p := range list {
-		networks[i] = c.Networks.NameOf(p.Segment)
+		by := single.Asker{Project: self.Project(), Networks: []string{c.Networks.NameOf(p.Segment)}}
+		choices[i] = c.Names.Choose(full, by, c.through(list[i:i+1]))
+		hidden = append(hidden, choices[i].Hidden...)
 	}
-	displaced := c.Names.Displaced(full, c.through(list), networks...)
 	for i, p := range list {
 		inNetwork := c.through(list[i : i+1])
-		sees := func(a netip.Addr) bool { return inNetwork(a) && !slices.Contains(displaced, a) }
+		sees := func(a netip.Addr) bool { return inNetwork(a) && !slices.Contains(hidden, a) }
 		isMember := func(a netip.Addr) bool { return sees(a) && len(c.Names.Holders(a)) > 0 }
-		if own := c.Names.Has(full, isMember) || c.Names.Vacant(full, networks[i]); own || c.Names.Has(full, sees) {
-			s := scope{network: c.Networks.Of(p.Segment, p.Endpoint).Name, sees: sees, external: !own}
+		kept := choices[i].Reserved || exists && (choices[i].Single() || choices[i].Own) // a claim lists the aliases of other networks too
+		if held := kept || c.Names.Has(full, isMember); held || c.Names.Has(full, sees) {
+			s := scope{network: c.Networks.Of(p.Segment, p.Endpoint).Name, sees: sees, external: !held, own: choices[i].Own}
 			kind := separate
 			if j := slices.IndexFunc(order, func(e runtime.Endpoint) bool { return e.ID != "" && e.ID == p.Endpoint.ID }); j >= 0 {
 				s.network = order[j].Network
 			}
-			id = p.OwnerID()
 			if p.Segment == 0 {
 				kind = common
 			}
@@ -114,8 +127,11 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 		}
 	}
 	if local && len(all) > 0 {
-		for network, neighbours := range c.neighbours(id, name) {
-			add(scope{network: network, neighbours: neighbours}, bridge)
+		ofProject := func(n Neighbour) bool {
+			return self.Composed() && c.Records.Container(n.ID).Project() == self.Project()
+		}
+		for network, neighbours := range c.neighbours(self.ID, name) {
+			add(scope{network: network, neighbours: neighbours, own: slices.ContainsFunc(neighbours, ofProject)}, bridge)
 		}
 	}
 	slices.SortFunc(all, func(a, b scope) int {
@@ -126,13 +142,13 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 
 func isPrivate(n Neighbour) bool { return n.Private }
 
-// neighbours returns LocalNames.Neighbours by network, without copies.
+// neighbours returns LocalNames.Neighbours by network, without copies and those that have lost the name.
 func (rs *Resolver) neighbours(id, name string) map[string][]Neighbour {
 	all := map[string][]Neighbour{}
 	for _, q := range rs.Engines {
 		list, known := q.Neighbours(id, name)
 		for _, n := range list {
-			if known && !rs.Claims().Own[n.ID].Copy {
+			if claim := rs.Claims().Own[n.ID]; known && !claim.Copy && !claim.Moves[name].Lost {
 				all[n.Network] = append(all[n.Network], n)
 			}
 		}

@@ -96,7 +96,7 @@ func (cs *Claims) claimPod(ctx context.Context, member runtime.Container) error 
 		if err := cs.claimAttached(ctx, pod); err != nil {
 			return err
 		}
-		cs.UnnameCopy(ctx, infra.ID)
+		cs.Unname(ctx, infra.ID)
 	}
 	return cs.Refusal(infra.ID)
 }
@@ -105,6 +105,9 @@ func (cs *Claims) claimPod(ctx context.Context, member runtime.Container) error 
 func (cs *Claims) claimStarting(ctx context.Context, c runtime.Container, segment uint16) error {
 	v := cs.Loop.Claims()
 	w := single.Want{Claim: cs.claimOf(c, cs.Networks.NameOf(segment))}
+	_, labelled := c.Single()
+	w.Yields = c.Composed() && !labelled // its volumes may not be known yet
+	w.Claim = v.Inherit(w.Claim)
 	switch {
 	case c.PID != 0:
 		w.Starting = w.Started == 0 || w.Started != v.Own[c.ID].Started
@@ -121,15 +124,19 @@ func (cs *Claims) claimAttached(ctx context.Context, c runtime.Container, segmen
 	if cs.Loop == nil {
 		return nil
 	}
-	for _, p := range cs.Ports.Of(c.ID) {
+	return cs.claim(ctx, single.Want{Claim: cs.claimOf(c, cs.networksOf(c.ID, segments...)...)})
+}
+
+// networksOf returns the networks of an owner's ports, and of further segments.
+func (cs *Claims) networksOf(owner string, segments ...uint16) (in []string) {
+	for _, p := range cs.Ports.Of(owner) {
 		segments = append(segments, p.Segment)
 	}
 	slices.Sort(segments)
-	var in []string
 	for _, segment := range slices.Compact(segments) {
 		in = append(in, cs.Networks.NameOf(segment))
 	}
-	return cs.claim(ctx, single.Want{Claim: cs.claimOf(c, in...)})
+	return in
 }
 
 // claimOf returns a container's claim in some networks.
@@ -152,14 +159,15 @@ func (cs *Claims) claimOf(c runtime.Container, in ...string) single.Claim {
 			one.Aliases = append(one.Aliases, strings.ToLower(name+"."+e.Network))
 		}
 	}
-	return one
+	one.Yields = one.Volume
+	return cs.Loop.Claims().Inherit(one)
 }
 
 // claim records a claim, if it matters. It fails only if a container that may be a copy would go unnoticed.
 func (cs *Claims) claim(ctx context.Context, w single.Want) error {
 	v := cs.Loop.Claims()
 	had, known := v.Own[w.ID]
-	strict := w.Single || v.Rival(w.Claim) != nil
+	strict := w.Single || w.Moves != nil || v.Rival(w.Claim) != nil
 	if cs.Loop == nil || w.Service == "" || len(w.Networks) == 0 || !known && !strict && !w.Volume {
 		return nil
 	}
@@ -194,7 +202,7 @@ func (cs *Claims) Renamed(ctx context.Context, c runtime.Container) error {
 	one.Service = c.Service()
 	one.Dir = cs.Loop.Claims().Own[c.ID].Dir
 	err := cmp.Or(cs.claim(ctx, single.Want{Claim: one}), cs.claimAttached(ctx, c))
-	cs.UnnameCopy(ctx, c.ID)
+	cs.Unname(ctx, c.ID)
 	return err
 }
 
@@ -207,12 +215,4 @@ func (cs *Claims) Refusal(id string) error {
 		return api.Invalid(v.Refusal(v.Own[id]))
 	}
 	return nil
-}
-
-// UnnameCopy unregisters a container's names if it is a copy.
-func (cs *Claims) UnnameCopy(ctx context.Context, id string) {
-	if why := cs.Refusal(id); why != nil && len(cs.Names.Registered(id)) > 0 {
-		cs.Log.Warn("a container loses its names", "id", id, "why", why)
-		cs.Names.UnregisterAll(ctx, id)
-	}
 }

@@ -25,7 +25,7 @@ func (cs *Claims) Check() {
 	}
 }
 
-// Follow takes the names from containers that turn out to be copies, until ctx ends. It also makes the claims of containers that
+// Follow takes the names from containers that have lost them, until ctx ends. It also makes the claims of containers that
 // have none yet, or that lack the label which their service has on another host.
 func (cs *Claims) Follow(ctx context.Context) error {
 	for {
@@ -46,7 +46,7 @@ func (cs *Claims) Follow(ctx context.Context) error {
 			retry = time.After(claimRetry)
 		}
 		for id := range cs.Loop.Claims().Own {
-			cs.UnnameCopy(ctx, id)
+			cs.Unname(ctx, id)
 		}
 		select {
 		case <-ctx.Done():

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weave.example/weave/dns/single"
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/node/queue"
@@ -27,6 +26,7 @@ type Loop struct {
 	reported map[peer.Name]uint64
 	gone     []peer.Name
 	changed  chan struct{} // has a value after a new view
+	onChange []func()
 }
 
 // Open loads the saved claims.
@@ -58,10 +58,18 @@ func (s *Loop) step(now time.Time, in single.Input) (out coreloop.Effects[single
 		out.Save = append(out.Save, store.Save{Key: singlePrefix + host.String(), Value: value})
 	}
 	if fx.Publish != nil {
-		out.After = append(out.After, func(context.Context) { queue.Wake(s.changed) })
+		out.After = append(out.After, func(context.Context) {
+			queue.Wake(s.changed)
+			for _, f := range s.onChange {
+				f()
+			}
+		})
 	}
 	return out
 }
+
+// OnChange subscribes to new views. f must not block. OnChange must be called before Run.
+func (s *Loop) OnChange(f func()) { s.onChange = append(s.onChange, f) }
 
 // look returns inputs for changes of the mesh's view.
 func (s *Loop) look() (all []single.Input) {
@@ -83,9 +91,4 @@ func (s *Loop) Claims() *single.View {
 		return &single.View{}
 	}
 	return s.View()
-}
-
-// Describe adds copies and split services to the host's problems.
-func (s *Loop) Describe(_ context.Context, d *api.Description) {
-	d.AddProblems(api.ProblemSingle, s.View().Problems()...)
 }

@@ -122,6 +122,12 @@ func (t *Tracer) findName(ctx context.Context, s view, typed string, sources []d
 			answered = append(answered, t.holders(s, a)...)
 		}
 	}
+	if answered == nil && ends != nil {
+		if ends, f.Withheld = t.meant(s, sources, typed, ends); len(ends) == 0 {
+			f.Naming = diagnosis.Unresolved
+			return nil
+		}
+	}
 	if ends == nil && !slices.ContainsFunc(answered, exists) {
 		ends, f.Unasked = t.running(ctx, s, f.Asked)
 	}
@@ -148,6 +154,22 @@ func (t *Tracer) findName(ctx context.Context, s view, typed string, sources []d
 		}
 	}
 	return ends
+}
+
+// meant returns the ends without the containers that the source would not get for a word, and the reason.
+func (t *Tracer) meant(s view, sources []diagnosis.End, word string, ends []diagnosis.End) (_ []diagnosis.End, why string) {
+	from := directory.Entry{Name: sources[0].Name}
+	for _, e := range sources {
+		from.Interfaces = append(from.Interfaces, api.Interface{Network: e.Network, Segment: e.Segment})
+	}
+	for _, e := range s.containers(sources[0].ID) {
+		from.Service = e.Service
+	}
+	ref := s.dir.Parse(word)
+	_, others, why := t.host.Choose.Meant(from, ref, s.dir.Containers(ref))
+	return slices.DeleteFunc(ends, func(e diagnosis.End) bool {
+		return slices.ContainsFunc(others, func(o directory.Entry) bool { return o.ID == e.ID && o.Peer == e.Peer })
+	}), why
 }
 
 // namingOf returns the naming of an end that the name server does not know by the user's word.

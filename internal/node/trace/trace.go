@@ -46,8 +46,9 @@ type Host struct {
 	Doubles    func() []api.Double         // among them
 	Ports      *ports.Ports
 	Lookup     func(name string) []dns.Record
-	Ranges     func() *api.IPAM // nil if addresses are not allocated
-	Bridged    bool             // the default network's frames cross a bridge in the daemon's namespace
+	Choose     directory.Chooser // nil if names are not served
+	Ranges     func() *api.IPAM  // nil if addresses are not allocated
+	Bridged    bool              // the default network's frames cross a bridge in the daemon's namespace
 	Log        *slog.Logger
 
 	Services    func() ([]api.ClusterService, error) // nil outside a Kubernetes cluster

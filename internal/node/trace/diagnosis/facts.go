@@ -15,6 +15,7 @@ type Facts struct {
 	Naming   Naming
 	Lookup   *Lookup      // of Asked in the source; nil if none was called for
 	Strays   []netip.Addr // those of Lookup's addresses that weave does not have for Asked
+	Withheld string       // why the source does not get some containers that have that name
 	Choices  int          // replicas that Asked stands for
 	LeftOut  []string     // further ones that the source does not use, each with the reason
 	From, To End

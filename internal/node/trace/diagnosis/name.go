@@ -61,7 +61,10 @@ func (t *tracing) unknownName() finding {
 		cause: api.CauseUnknownName, text: fmt.Sprintf("no running container is called %q, and the name server does not know it", t.Asked),
 		remedy: "start the container, or compare the name with 'weave status dns' and 'weave ps --all-hosts'",
 	}
-	if t.Cluster {
+	if t.Withheld != "" {
+		f.text = fmt.Sprintf("%s gets no answer for %q", t.From.Name, t.Asked)
+		f.remedy = t.Withheld
+	} else if t.Cluster {
 		f.text = fmt.Sprintf("weave knows no running pod or Service as %q", t.Asked)
 		f.remedy = "compare the name with 'kubectl get pods,services -A', and give it as NAME.NAMESPACE" + t.servicesHint()
 	}

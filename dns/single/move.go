@@ -1,0 +1,99 @@
+package single
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+)
+
+var errEphemeral = errors.New("this host is ephemeral, so no single name can move to it: choose a host without --ephemeral")
+
+// A Move is the user's decision that a project's single name leads to another container. Each claim that had the name notes the move too, so
+// it never gets the name back by itself, whatever becomes of the new holder.
+type Move struct {
+	Project string `json:",omitempty"`
+	At      int64  // in milliseconds since 1970; later than all moves of the name that its host knew
+	Lost    bool   `json:",omitempty"` // the name went to another container
+}
+
+// Take moves a short name in lower case to a local container, and makes its claim if need be.
+type Take struct {
+	Claim Claim
+	Name  string
+}
+
+// Waive ends the move of a name to a local container. Nobody has the name then.
+type Waive struct{ ID, Name string }
+
+func (Take) input()  {}
+func (Waive) input() {}
+
+// withMove returns the claim with another move of a name.
+func (c Claim) withMove(name string, m Move) Claim {
+	moves := map[string]Move{}
+	maps.Copy(moves, c.Moves)
+	moves[name] = m
+	c.Moves = moves
+	return c
+}
+
+// Taken returns the names that were moved to the claim, sorted.
+func (c Claim) Taken() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.Moves)), func(name string) bool { return c.Moves[name].Lost })
+}
+
+func (c *Core) take(now time.Time, in Take) error {
+	if c.cfg.Ephemeral {
+		return errEphemeral
+	}
+	v := c.view().Indexed()
+	m := Move{At: now.UnixMilli()}
+	m.Project = v.Choose(in.Name, Asker{ProjectOf(in.Claim.Service), in.Claim.Networks}, nil).project
+	for _, s := range v.named[in.Name] {
+		m.At = max(m.At, s.At+1)
+	}
+	return c.want(now, Want{Claim: in.Claim.withMove(in.Name, m)})
+}
+
+func (c *Core) waive(in Waive) {
+	if m, moved := c.own[in.ID].Moves[in.Name]; moved {
+		m.Lost = true
+		c.own[in.ID] = c.own[in.ID].withMove(in.Name, m)
+	}
+}
+
+// contenders returns the standings that compete with that of a local claim, the strongest first. They include its own.
+func (v *View) contenders(name string, own standing) []standing {
+	return slices.DeleteFunc(slices.Clone(v.named[name]), func(s standing) bool { return s.Project != own.Project || !s.in(own.Networks) })
+}
+
+// noteMoves marks the names that local claims have lost. v must be Indexed.
+func (c *Core) noteMoves(v *View) {
+	for id, one := range c.own {
+		for name, s := range (Hosted{Claim: one}).standings() {
+			if all := v.contenders(name, s); len(all) > 0 && all[0].At > s.At {
+				c.own[id] = c.own[id].withMove(name, Move{Project: s.Project, At: all[0].At, Lost: true})
+			}
+		}
+	}
+}
+
+// release ends a claim. Only its moves stay, while an earlier holder exists and no other local container has them. That holder may be down
+// and know nothing of them, and the service's next container takes them over.
+func (c *Core) release(id string) {
+	one := c.own[id]
+	delete(c.own, id)
+	taken := one.Taken()
+	if len(taken) == 0 {
+		return
+	}
+	v := c.view().Indexed()
+	for _, name := range taken {
+		m := one.Moves[name]
+		others := v.contenders(name, standing{Hosted: Hosted{Claim: one}, Move: m})
+		if len(others) > 0 && others[0].Move != m {
+			c.own[id] = Claim{ID: id, Name: one.Name, Service: one.Service, Networks: one.Networks, Moves: one.Moves, Engine: one.Engine, Dir: one.Dir}
+		}
+	}
+}
