@@ -30,6 +30,7 @@ func (l *Loop) isGuest(o dns.Owned) bool {
 type Choice struct {
 	single.Choice
 	Hidden []netip.Addr // those of the name's addresses that it must not give
+	Vacant bool         // the name is kept for a holder that has it in no network now
 }
 
 // Choose applies single.View.Choose to the records of a name that an asker sees. Guests also give way to a container of a separate network,
@@ -40,23 +41,26 @@ func (l *Loop) Choose(name string, by single.Asker, sees func(netip.Addr) bool) 
 	if l == nil {
 		return c
 	}
-	var seen []dns.Owned
-	var all []single.Candidate
+	var entries []dns.Owned
 	if set := l.setOf(name); set != nil {
-		seen = slices.DeleteFunc(slices.Clone(set.Entries), func(o dns.Owned) bool { return !l.isGuest(o) && !sees(o.Addr) })
+		entries = set.Entries
 	}
-	for _, o := range seen {
-		all = append(all, single.Candidate{ID: o.OwnerID, Service: l.serviceOf(o)})
+	seen := slices.DeleteFunc(slices.Clone(entries), func(o dns.Owned) bool { return !l.isGuest(o) && !sees(o.Addr) })
+	all := make([]single.Candidate, len(seen))
+	for i, o := range seen {
+		all[i] = l.candidate(o)
 	}
 	c.Choice = l.claims().Choose(l.Short(name), by, all)
+	unsure := c.Single() && !l.Known()
 	separate := slices.ContainsFunc(seen, func(o dns.Owned) bool { return !l.isGuest(o) && !l.Shows(0, netip.Addr{}, o.Addr) })
 	given := map[netip.Addr]bool{} // an address may have several holders
 	for i, o := range seen {
-		admitted := c.Admits(all[i]) && (!separate || !l.isGuest(o)) && (!c.Single() || l.Known())
+		admitted := c.Admits(all[i]) && (!separate || !l.isGuest(o)) && !unsure
 		given[o.Addr] = given[o.Addr] || admitted
 	}
 	maps.DeleteFunc(given, func(_ netip.Addr, is bool) bool { return is })
 	c.Hidden = slices.Collect(maps.Keys(given))
+	c.Vacant = unsure || (c.Single() || c.Own) && !slices.ContainsFunc(entries, func(o dns.Owned) bool { return c.Admits(l.candidate(o)) })
 	return c
 }
 
@@ -74,11 +78,12 @@ func (l *Loop) claims() *single.View {
 	return l.Claims()
 }
 
-func (l *Loop) serviceOf(o dns.Owned) string {
-	if l.ServiceOf == nil || isGuestOwner(o.OwnerID) {
-		return ""
+func (l *Loop) candidate(o dns.Owned) single.Candidate {
+	c := single.Candidate{ID: o.OwnerID}
+	if l.ServiceOf != nil && !isGuestOwner(o.OwnerID) {
+		c.Service = l.ServiceOf(o.Origin, o.OwnerID)
 	}
-	return l.ServiceOf(o.Origin, o.OwnerID)
+	return c
 }
 
 // displacedIn returns server.Config.Displaced for the clients in a segment.
@@ -86,7 +91,7 @@ func (l *Loop) displacedIn(segment uint16) func(netip.Addr, *dns.Set, func(netip
 	return func(client netip.Addr, set *dns.Set, sees func(netip.Addr) bool) []netip.Addr {
 		var by single.Asker
 		for o := range l.index.At(client.Unmap()) {
-			if by.Project = single.ProjectOf(l.serviceOf(o)); by.Project != "" {
+			if by.Project = single.ProjectOf(l.candidate(o).Service); by.Project != "" {
 				break
 			}
 		}

@@ -113,7 +113,7 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 		inNetwork := c.through(list[i : i+1])
 		sees := func(a netip.Addr) bool { return inNetwork(a) && !slices.Contains(hidden, a) }
 		isMember := func(a netip.Addr) bool { return sees(a) && len(c.Names.Holders(a)) > 0 }
-		kept := choices[i].Reserved || exists && (choices[i].Single() || choices[i].Own) // a claim lists the aliases of other networks too
+		kept := choices[i].Vacant && (choices[i].Reserved || exists) // a claim also lists aliases that weave does not serve
 		if held := kept || c.Names.Has(full, isMember); held || c.Names.Has(full, sees) {
 			s := scope{network: c.Networks.Of(p.Segment, p.Endpoint).Name, sees: sees, external: !held, own: choices[i].Own}
 			kind := separate

@@ -1,4 +1,4 @@
-// Package singles keeps a service with the label weave.single on one host.
+// Package singles keeps a single service on one host, and moves its names.
 //
 // Loop drives the core, dns/single. Claims speaks for this host's containers. A container claims its service before it gets an interface, and
 // is refused if it is a copy. A copy that runs all the same has no names, and its engine is not asked for them either. A claim outlives its
