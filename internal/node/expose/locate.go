@@ -110,7 +110,7 @@ func (l *Locator) Locate(word, network string, holders func(directory.Ref) []dns
 	if p.Network, err = l.Host.Network(ref.Network); err != nil {
 		return p, err
 	}
-	records, homes := l.withoutDisplaced(ref.Name, holders(ref)), map[string]networks.Network{}
+	records, homes := l.answers(ref, holders(ref))
 	var all []netip.Addr
 	for _, r := range records {
 		net := l.homeOf(r.Addr)
@@ -121,10 +121,10 @@ func (l *Locator) Locate(word, network string, holders func(directory.Ref) []dns
 		return p, nil
 	}
 	names := slices.Sorted(maps.Keys(homes))
+	_, kept := homes[cmp.Or(p.Name, networks.Default)]
 	switch {
-	case len(all) == 0:
-		ref.Network = ""
-		return p, l.Directory().Missing(ref)
+	case kept || len(all) == 0:
+		return p, l.missing(ref, p.Network)
 	case ref.Network != "":
 		return p, directory.Elsewhere(ref, names)
 	}
@@ -141,21 +141,53 @@ func (l *Locator) Locate(word, network string, holders func(directory.Ref) []dns
 			word, strings.Join(names, " and "), ref.Name, names[0])
 	}
 	p.Network = homes[names[0]]
-	p.Addrs = l.only(p.Network, all)
+	if p.Addrs = l.only(p.Network, all); len(p.Addrs) == 0 {
+		return p, l.missing(ref, p.Network)
+	}
 	return p, nil
 }
 
-// withoutDisplaced drops the records that the containers of their own network would not get for a name.
-func (l *Locator) withoutDisplaced(name string, records []dns.Record) []dns.Record {
-	displaced := map[string][]netip.Addr{} // by network
-	return slices.DeleteFunc(records, func(r dns.Record) bool {
-		home := l.homeOf(r.Addr).Name
-		if _, known := displaced[home]; !known {
-			by := single.Asker{Networks: []string{cmp.Or(home, networks.Default)}}
-			displaced[home] = l.Names.Choose(name, by, func(a netip.Addr) bool { return l.homeOf(a).Name == home }).Hidden
+// missing returns the error for a Ref that leads nowhere in a network.
+func (l *Locator) missing(ref directory.Ref, net networks.Network) error {
+	switch choice := l.choice(ref, net); {
+	case choice.Between != nil:
+		return directory.NotFound(choice.Reason(ref.Name) + "; write " + strings.Join(choice.Between, " or "))
+	case choice.Vacant && choice.Holders != nil:
+		return directory.NotFound(choice.Reason(ref.Name) + ", which is stopped or away")
+	}
+	ref.Network = ""
+	return l.Directory().Missing(ref)
+}
+
+// choice returns the host's choice among the holders of a name in a network.
+func (l *Locator) choice(ref directory.Ref, net networks.Network) names.Choice {
+	by := single.Asker{Networks: []string{networks.Default}}
+	if net.Segment != 0 {
+		by.Networks[0] = net.Name
+	}
+	return l.Names.Choose(ref.Name, by, func(a netip.Addr) bool { return l.homeOf(a).Segment == net.Segment })
+}
+
+// answers drops the records that a container of no project would not get in their network. vacant has the networks that keep the name for a
+// holder that is down, by their names.
+func (l *Locator) answers(ref directory.Ref, records []dns.Record) (_ []dns.Record, vacant map[string]networks.Network) {
+	vacant = map[string]networks.Network{}
+	if ref.Host != "" || ref.Addr.IsValid() {
+		return records, vacant
+	}
+	separate := slices.DeleteFunc(slices.Clone(l.Catalogue.List()), func(n networks.Network) bool { return n.Segment == 0 })
+	for _, net := range append(separate, networks.Network{}) {
+		choice := l.choice(ref, net)
+		records = slices.DeleteFunc(records, func(r dns.Record) bool {
+			holds := func(h single.Hosted) bool { return strings.HasSuffix(r.OwnerID, h.ID) } // the directory has found it
+			hidden := slices.Contains(choice.Hidden, r.Addr) || choice.Vacant && !slices.ContainsFunc(choice.Holders, holds)
+			return hidden && l.homeOf(r.Addr).Segment == net.Segment
+		})
+		if choice.Vacant {
+			vacant[cmp.Or(net.Name, networks.Default)] = net
 		}
-		return slices.Contains(displaced[home], r.Addr)
-	})
+	}
+	return records, vacant
 }
 
 // choose returns the one network to use for a name, or else those between which the user must decide. Of equivalent networks it prefers one
