@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/engines"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
@@ -173,7 +174,8 @@ func (m *Monitor) Of(id string) string { return names.Shown(m.combined(id)) }
 
 // Healthy returns the api.Interface.Healthy of a container.
 func (m *Monitor) Healthy(id string) bool {
-	return m.combined(id) == "" && slices.ContainsFunc(m.household(id), func(id string) bool { return m.conditionOf(id).passed })
+	passed := func(r left.Resident) bool { return m.conditionOf(r.ID).passed }
+	return m.combined(id) == "" && (m.conditionOf(id).passed || slices.ContainsFunc(m.podMates(id), passed))
 }
 
 // State is like ForNames, but tells the two kinds of fit containers apart.

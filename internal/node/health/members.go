@@ -9,10 +9,10 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// spreading lists the states in which one container makes its whole namespace unfit, the worst first. Others may stop at any time.
+// spreading lists the states in which one container makes its whole pod unfit, the worst first. Others may stop at any time.
 var spreading = []runtime.Health{runtime.Unhealthy, runtime.Paused, runtime.Starting}
 
-// combined returns the health of a container or owner together with the other containers of its namespace. A pod in which only the infra
+// combined returns the health of a container or owner together with the other containers of its pod. A pod in which only the infra
 // container runs serves nothing, so it counts as starting.
 func (m *Monitor) combined(id string) string {
 	own := m.conditionOf(id).health()
@@ -22,7 +22,7 @@ func (m *Monitor) combined(id string) string {
 	if m.Residents.Incomplete(id) {
 		return string(runtime.Unhealthy)
 	}
-	others := m.Residents.Beside(id)
+	others := m.podMates(id)
 	if r, _ := m.Residents.Get(id); r.Infra && len(others) == 0 {
 		return string(runtime.Starting)
 	}
@@ -32,6 +32,15 @@ func (m *Monitor) combined(id string) string {
 		}
 	}
 	return own
+}
+
+// podMates returns the other containers in the pod of a container or owner. Those that merely share a namespace have none.
+func (m *Monitor) podMates(id string) []left.Resident {
+	others := m.Residents.Beside(id)
+	if r, _ := m.Residents.Get(id); r.Infra || slices.ContainsFunc(others, func(r left.Resident) bool { return r.Infra }) {
+		return others
+	}
+	return nil
 }
 
 // HasCheck reports whether a container's files show that it has a health check.
