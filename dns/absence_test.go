@@ -123,7 +123,7 @@ func TestNameIsNeverMissing(t *testing.T) {
 	x, done, missed := w.cores[bob].Index(), make(chan struct{}), make(chan bool)
 	go func() {
 		for miss := false; ; {
-			_, named := x.Pointer(netip.MustParseAddr("10.0.0.1"))
+			named := x.Pointer(netip.MustParseAddr("10.0.0.1"), netip.Addr.IsValid) != ""
 			miss = miss || !named || x.Name([]byte("a.weave.local")) == nil
 			select {
 			case <-done:

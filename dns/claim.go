@@ -21,7 +21,7 @@ type Asker interface {
 
 // A Meaning is what a query stands for.
 type Meaning struct {
-	Name    string                // the name to resolve
+	Name    string                // the name to resolve; for a reverse name, the answer
 	Visible func(netip.Addr) bool // the addresses that may be in the answer; nil if the query is for the asker's other server
 	Nearest bool                  // see NearestPrefix, which Name lacks
 }
@@ -32,10 +32,15 @@ type Meaning struct {
 // records of the same name stay public. A barred name is claimed without addresses.
 func (x *Index) Meaning(d Domain, name string, qtype uint16, by Asker) Meaning {
 	if subnet, ok := parseReverseZone(name); ok {
-		if _, named := x.Pointer(subnet.Addr()); named && subnet.IsSingleIP() && qtype == TypePTR && by.Sees(subnet.Addr()) {
-			return Meaning{Name: name, Visible: by.Sees}
+		if subnet.IsSingleIP() && qtype == TypePTR && by.Sees(subnet.Addr()) {
+			if pointer := x.pointerFor(d, subnet.Addr(), by); pointer != "" {
+				return Meaning{Name: pointer, Visible: none}
+			}
 		}
 		return Meaning{}
+	}
+	if match, ok := x.Match(d, []byte(name), by.Sees); ok {
+		name = string(match)
 	}
 	service, host := "", name
 	if parts := strings.SplitN(name, ".", 3); len(parts) == 3 && strings.HasPrefix(name, "_") && strings.HasPrefix(parts[1], "_") {
@@ -72,10 +77,12 @@ func (x *Index) Meaning(d Domain, name string, qtype uint16, by Asker) Meaning {
 		}
 	}
 	if service == "" && by.Barred(name) {
-		return Meaning{Name: name + "." + string(d), Visible: func(netip.Addr) bool { return false }}
+		return Meaning{Name: name + "." + string(d), Visible: none}
 	}
 	return nearest
 }
+
+func none(netip.Addr) bool { return false }
 
 // meant returns Asker.Means with a qualified name, which has allPrefix if the given one has it or withAll adds it.
 func (x *Index) meant(d Domain, name, suffix string, by Asker) (full string, visible func(netip.Addr) bool) {

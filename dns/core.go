@@ -178,8 +178,11 @@ func (c *Core) added(in Add) (list []entry, fault string) {
 		if !c.cfg.Domain.Holds(Canonical(r.Name)) {
 			continue
 		}
-		if err := r.check(); err != nil {
+		if err := cmp.Or(r.check(), c.cfg.Domain.Check(r.Name)); err != nil {
 			return nil, err.Error()
+		}
+		if IsWildcard(r.Name) && len(r.Services) > 0 {
+			return nil, "the wildcard " + r.Name + " cannot have services; give them to another name with -h"
 		}
 		list = append(list, entry{Key: r.key(), Value: &r})
 	}

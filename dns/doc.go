@@ -7,6 +7,7 @@
 //   - Entry: a record with the version of its last change.
 //   - Origin: the peer at which a record was registered. When a peer leaves or restarts, its entries are away: they stay for a
 //     grace, in case it lists them again, and count as unfit meanwhile. The grace lasts while its host answers on the kernel path.
+//   - Wildcard: a record whose name begins with "*.". It answers for the names below the rest that have no record; see Index.Match.
 //   - Index: all records, by name and by address.
 //
 // Each peer's records form a log, which package gossip replicates to all peers. Core validates incoming records and keeps the Index in

@@ -124,29 +124,6 @@ func (x *Index) Name(name []byte) *Set {
 	return s
 }
 
-// Pointer returns the name of an address for a PTR query: one that was added by hand, or else the holder's own, or else an alias that no
-// other holder has. Among equals it returns the first in the order of At.
-func (x *Index) Pointer(a netip.Addr) (name string, ok bool) {
-	var own, alias string
-	for o := range x.At(a) {
-		switch {
-		case o.Role == Added:
-			return o.Name, true
-		case o.Role != Alias:
-			own = cmp.Or(own, o.Name)
-		case own == "" && alias == "" && !x.shared(o):
-			alias = o.Name
-		}
-	}
-	name = cmp.Or(own, alias)
-	return name, name != ""
-}
-
-// shared reports whether another holder has the name of an entry.
-func (x *Index) shared(o Owned) bool {
-	return slices.ContainsFunc(x.under(Canonical(o.Name)), func(other Owned) bool { return other.OwnerID != o.OwnerID })
-}
-
 // At yields the live entries of an address, sorted by name, origin and owner ID.
 func (x *Index) At(a netip.Addr) iter.Seq[Owned] {
 	return func(yield func(Owned) bool) {

@@ -3,6 +3,7 @@ package dns
 import (
 	"bytes"
 	"net/netip"
+	"strings"
 	"testing"
 )
 
@@ -68,26 +69,51 @@ func TestHostNames(t *testing.T) {
 	}
 }
 
-func TestPointerByRole(t *testing.T) {
+// The name of an address leads back to its holder only, for a plain client and for an Asker in the network app.
+func TestPointer(t *testing.T) {
 	change := replica(t)
-	add := func(name, ownerID, addr string, role Role) Input {
+	add := func(name, ownerID, addr string, role Role, hosts ...string) Input {
 		r := rec(name+".weave.local", ownerID, addr)
 		r.Role = role
+		r.Hosts = hosts
 		return Add{Records: []Record{r}}
 	}
 	for i, c := range []struct {
-		in   Input
-		want string
+		in           Input
+		plain, inApp string
 	}{
-		{add("api", "c1", "10.0.0.1", Alias), "api.weave.local"},
-		{add("api", "c2", "10.0.0.2", Alias), ""},
-		{add("web", "c1", "10.0.0.1", Own), "web.weave.local"},
-		{add("www", "c1", "10.0.0.1", Added), "www.weave.local"},
-		{add("www", "c1", "10.0.0.1", Alias), "web.weave.local"},
+		{add("*.apps", "c1", "10.0.0.1", Added), "", ""},
+		{add("api", "c1", "10.0.0.1", Alias), "api.weave.local", "api.weave.local"},
+		{add("api", "c2", "10.0.0.2", Alias), "", ""},
+		{add("Web", "c1", "10.0.0.1", Own, "c1.weave.local"), "Web.weave.local", "Web.app"},
+		{add("web", "c1", "10.0.0.11", Own), "Web.weave.local", "Web.app"},
+		{add("web", "unseen", "10.0.1.1", Own), "Web.weave.local", "Web.app"},
+		{add("www", "c1", "10.0.0.1", Added), "www.weave.local", "www.weave.local"},
+		{add("www", "c2", "10.0.0.2", Added), "Web.weave.local", "Web.app"},
+		{add("all", "extern", "10.0.0.1", Added), "all.weave.local", "all.weave.local"},
+		{add("all", "extern", "10.0.0.2", Added), "Web.weave.local", "Web.app"},
+		{add("web", "c2", "10.0.0.2", Own), "c1.weave.local", "c1.weave.local"},
+		{Remove{OwnerID: "c2"}, "www.weave.local", "www.weave.local"},
 	} {
-		if got, _ := change(c.in).Pointer(netip.MustParseAddr("10.0.0.1")); got != c.want {
-			t.Errorf("step %d: %q, want %q", i, got, c.want)
+		x := change(c.in)
+		by := neighbour{x}
+		if got := x.Pointer(netip.MustParseAddr("10.0.0.1"), by.Sees); got != c.plain {
+			t.Errorf("step %d: %q, want %q", i, got, c.plain)
 		}
+		if got := x.Meaning(local, "1.0.0.10.in-addr.arpa", TypePTR, by).Name; got != c.inApp {
+			t.Errorf("step %d, in app: %q, want %q", i, got, c.inApp)
+		}
+	}
+}
+
+func TestParseReverse(t *testing.T) {
+	for name, want := range map[string]string{"1.0.0.10.in-addr.arpa": "10.0.0.1", "1" + strings.Repeat(".0", 29) + ".d.f.ip6.arpa": "fd00::1"} {
+		if a, ok := ParseReverse(name); !ok || a.String() != want {
+			t.Errorf("%s: %v, want %s", name, a, want)
+		}
+	}
+	if a, ok := ParseReverse("0.0.10.in-addr.arpa"); ok {
+		t.Errorf("a subnet is the address %v", a)
 	}
 }
 

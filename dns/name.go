@@ -51,9 +51,9 @@ func (d Domain) holdsBytes(name []byte) bool {
 	return cut > 1 && name[cut-1] == '.' && string(name[cut:]) == string(d)
 }
 
-// Qualify appends the domain to a single-label name, as resolvers do. It strips a trailing dot.
+// Qualify appends the domain to a single-label name, as resolvers do, and to its wildcard. It strips a trailing dot.
 func (d Domain) Qualify(name string) string {
-	if bare := strings.TrimSuffix(name, "."); !strings.Contains(bare, ".") && bare != "" {
+	if bare := strings.TrimSuffix(name, "."); !strings.Contains(strings.TrimPrefix(bare, WildcardPrefix), ".") && bare != "" {
 		return bare + "." + string(d)
 	}
 	return strings.TrimSuffix(name, ".")
@@ -138,7 +138,7 @@ func (r *Record) names() []string {
 }
 
 func (r Record) check() error {
-	if err := checkName(r.Name); err != nil {
+	if err := checkPattern(r.Name); err != nil {
 		return err
 	}
 	if len(r.OwnerID) == 0 || len(r.OwnerID) > MaxOwnerID || strings.ContainsFunc(r.OwnerID, unprintable) {

@@ -42,7 +42,7 @@ type Answer struct {
 	Verdict Verdict
 	Addrs   []byte     // TypeA and TypeAAAA: 4 or 16 bytes each
 	Fit     *Addresses // with Addrs: as in Set
-	Pointer string     // TypePTR, without the trailing dot
+	Pointer string     // TypePTR, without the trailing dot; Resolve leaves it to its caller
 	Targets []Target
 	Holders *Set // from which Addrs or Targets are taken
 }
@@ -188,14 +188,12 @@ func (x *Index) service(name []byte, qtype uint16) Answer {
 	return Answer{Verdict: Answered, Targets: targets, Holders: s}
 }
 
-// reverse resolves a reverse name. It forwards queries for addresses without a name in the index, and for all other names.
+// reverse resolves a reverse name. It forwards queries for addresses without a name in the index, and for all other names. The name
+// of an address depends on who asks, so it is left to Pointer.
 func (x *Index) reverse(name []byte, qtype uint16) Answer {
 	subnet, ok := parseReverseZone(string(name))
 	if !ok || aboutZones(qtype) || !x.anyIn(subnet) {
 		return Answer{Verdict: Forward}
-	}
-	if host, ok := x.Pointer(subnet.Addr()); ok && subnet.IsSingleIP() && qtype == TypePTR {
-		return Answer{Verdict: Answered, Pointer: host}
 	}
 	return Answer{Verdict: Nothing}
 }

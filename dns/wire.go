@@ -30,6 +30,10 @@ func writeEntry(e entry) []byte {
 		Name: r.Name, Ident: r.OwnerID, Address: r.Addr.AsSlice(), Version: e.Version, Dead: e.Removed,
 		Health: r.Health, Role: uint32(r.Role), Hosts: r.Hosts,
 	}
+	if IsWildcard(r.Name) {
+		w.Name = swapPrefix(r.Name, WildcardPrefix, wirePrefix)
+		w.Role = uint32(Alias) // so that a peer without wildcards prefers every other name in a reverse look-up
+	}
 	for _, s := range r.Services {
 		w.Services = append(w.Services, &WireService{Name: s.Name, Proto: s.Proto, Port: uint32(s.Port)})
 	}
@@ -43,6 +47,7 @@ func (c *Core) readEntry(data []byte) (entry, error) {
 		return entry{}, fmt.Errorf("%w: %w", gossip.ErrMessage, err)
 	}
 	r := &Record{Name: w.Name, OwnerID: w.Ident, Health: w.Health, Role: Role(min(w.Role, 255)), Hosts: w.Hosts}
+	r.Name = swapPrefix(r.Name, wirePrefix, WildcardPrefix)
 	r.Addr, _ = netip.AddrFromSlice(w.Address) // check rejects an invalid address
 	for _, s := range w.Services {
 		// A port above 65535 becomes 0, which check rejects.

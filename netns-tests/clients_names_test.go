@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/internal/testing/area"
 )
 
-// A client finds a name in one of its networks as NAME.NETWORK. All other such names are the upstream server's.
+// A client finds a name in one of its networks as NAME.NETWORK. All other such names are the upstream server's. It finds those networks' wildcards too.
 func TestClientNamesByNetwork(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
@@ -20,6 +20,7 @@ func TestClientNamesByNetwork(t *testing.T) {
 		n.create(t, row[1], row[2])
 		n.start(t, g, row[0], row[1])
 		g.does(t, "dns-add", n.parties[row[0]].ip, "-h", "api.weave.local")
+		g.does(t, "dns-add", n.parties[row[0]].ip, "-h", "*."+row[0]+".weave.local")
 	}
 	c := n.install(t, n.add(t, g, "laptop", words("--network Shop_front --network example.com --network weave")...), n.NewDevice)
 	c.tap(t)
@@ -35,6 +36,8 @@ func TestClientNamesByNetwork(t *testing.T) {
 	} {
 		findsAt(t, c.NS, server, name, mdns.TypeA, want...)
 	}
+	findsAt(t, c.NS, server, "a.shop.weave.local.", mdns.TypeA, n.parties["shop"].ip)
+	findsAt(t, c.NS, server, "a.vault.weave.local.", mdns.TypeA)
 	findsAt(t, c.NS, server, "shop.Shop_front.", mdns.TypeAAAA, n.parties["shop"].ip6)
 }
 

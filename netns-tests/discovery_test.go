@@ -177,7 +177,7 @@ func TestDiscovery(t *testing.T) {
 	})
 }
 
-// The containers of a host with the previous release are shown, and stay during its upgrade.
+// The containers of a host with the previous release are shown, and stay during its upgrade. A wildcard costs that host no name.
 func TestDiscoveryBesideEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
@@ -188,6 +188,10 @@ func TestDiscoveryBesideEarlierRelease(t *testing.T) {
 	good(t, old.Weave("launch", hosts[0].IP))
 	c := container(t, old, "10.32.1.2/12")
 	run(t, old, "dns-add", c.Name, "-h", "web.weave.local")
+	run(t, hosts[0], "dns-add", "192.0.2.7", "-h", "*.apps")
+	run(t, hosts[0], "dns-add", "192.0.2.7", "-h", "proxy")
+	resolves(t, c, "proxy.weave.local.", "192.0.2.7")
+	resolves(t, c, "_weave-wildcard.apps.weave.local.", "192.0.2.7")
 	d := discoveryIn(hosts[0].RunDir)
 	d.comesToHave(t, "10.32.1.2 host2")
 	actions := d.events(t)
@@ -196,13 +200,14 @@ func TestDiscoveryBesideEarlierRelease(t *testing.T) {
 	old.Bin = ""
 	good(t, old.Weave("launch", "--resume"))
 	d.comesToHave(t, "10.32.1.2 host2")
+	resolves(t, c, "a.apps.weave.local.", "192.0.2.7")
 	run(t, hosts[0], "stop")
 	for action := range actions {
 		t.Errorf("the upgrade gives the event %q", action)
 	}
 }
 
-// The socket shows each container of a shared namespace with its own labels and ports, and no copy of a single service. Only the
+// The socket shows each container of a shared namespace with its own labels, ports and health, and no copy of a single service. Only the
 // daemon's owner and the containers that mount the socket can read labels.
 func TestEngineDiscovery(t *testing.T) {
 	area.In(t, area.Engines)
@@ -219,9 +224,9 @@ func TestEngineDiscovery(t *testing.T) {
 	good(t, two.sh("podman run -d --name early --network weave -l weave.single=true --expose 53/udp -e TOKEN=hush nginx"))
 
 	// This container is older than the socket, so Docker creates the directory.
-	good(t, one.sh("docker run -d --name reader --user 65534 --net weave -l key=hush -v /run/weave/discovery:/discovery:ro nginx"))
+	good(t, one.sh("docker run -d --name reader --user 65534 --net weave --network-alias '*.apps' -l key=hush -v /run/weave/discovery:/discovery:ro nginx"))
 	good(t, one.sh("weave stop; weave launch --resume --discovery weave"))
-	good(t, one.sh("docker run -d --name side --net container:reader -l side=1 nginx"))
+	good(t, one.sh("docker run -d --name side --net container:reader -l side=1 --health-cmd false --health-interval 1h nginx"))
 	good(t, one.sh("docker run -d --name early --net none nginx && docker create --name idle --net weave nginx"))
 	good(t, two.sh("podman pod create --name shop --infra-image pause --infra-command 'sleep 1000' --network weave && podman run -d --pod shop --name front -l front=1 nginx"))
 	good(t, two.sh("podman run -d --name copy --network weave -l weave.single=true nginx"))
@@ -229,8 +234,9 @@ func TestEngineDiscovery(t *testing.T) {
 	const ps = `docker -H unix:///run/weave/discovery/docker.sock ps --format '{{.Names}}@{{.Label "weave.peer"}}:{{.Ports}}' `
 	for filter, want := range map[string]string{
 		"-f name=early":                      "early@host2:53/udp, 80/tcp",
-		"-f label=key":                       "reader@host1:80/tcp",
+		"-f label=key -f health=none":        "reader@host1:80/tcp",
 		"-f label=side -f ancestor=nginx":    "side@host1:80/tcp",
+		"-f health=starting":                 "side@host1:80/tcp",
 		"-f label=front -f status=running":   "front@host2:80/tcp",
 		"-f name=copy":                       "copy@host2:80/tcp",
 		"-a -f name=idle -f network=weave":   "",
@@ -238,6 +244,7 @@ func TestEngineDiscovery(t *testing.T) {
 	} {
 		prints(t, "^"+want+"$", one.line, ps+filter)
 	}
+	prints(t, `^10\.`, two.line, "weave dns-lookup a.apps.weave.local")
 	good(t, one.sh("docker exec reader test -w /discovery/docker.sock"))
 	bad(t, one.AsUser("stat", "/run/weave/discovery/docker.sock"), "Permission denied")
 	bad(t, one.sh("docker -H unix:///run/weave/discovery/docker.sock rm -f early"), "read-only")

@@ -38,7 +38,7 @@ func TestPodmanNetworksHealth(t *testing.T) {
 	way{"network", engineHost{engine: "podman"}, podmanNetworks, byNetwork}.tryHealth(t, false)
 }
 
-// tryHealth runs two replicas of api on one host. One has no health check, and was attached while names were off.
+// tryHealth runs two replicas of api and *.apps on one host. One has no health check, and was attached while names were off.
 func (w way) tryHealth(t *testing.T, service bool) {
 	const plain, checked, reverse = "10.9.1.11", "10.9.1.12", "12.1.9.10.in-addr.arpa"
 	h := w.host
@@ -65,13 +65,14 @@ func (w way) tryHealth(t *testing.T, service bool) {
 			succeeds(t, h.weave, "attach", c.cidrs(), c.name)
 		}
 	}
-	start(t, h, wanted{name: "plain", alias: "api", front: plain})
+	start(t, h, wanted{name: "plain", alias: "*.apps", front: plain})
 	prints(t, plain, h.weave, "ps", "plain")
 	relaunch(func() {})
 	prints(t, "(?m)^plain +"+plain+" ", h.weave, "status", "dns")
 	if w.name == "attach" {
-		good(t, h.weave("dns-add", "plain", "-h", "api"))
+		good(t, h.weave("dns-add", "plain", "-h", "*.apps"))
 	}
+	good(t, h.weave("dns-add", "plain", "-h", "api"))
 
 	interval := map[string]string{"docker": "300ms", "podman": "disable"}[h.engine]
 	w.start(t, h, wanted{name: "checked", alias: "api", front: checked, flags: "--hostname box --stop-signal WINCH --stop-timeout 1 " +
@@ -109,12 +110,22 @@ func (w way) tryHealth(t *testing.T, service bool) {
 	if list := good(t, h.weave("status", "dns")); strings.Contains("\n"+list, "\n"+id) {
 		t.Errorf("a default host name is listed:\n%s", list)
 	}
-	prints(t, "name = checked.weave.local", h.in("checked"), "nslookup", "-type=ptr", reverse)
+	own := "checked.weave.local"
+	if w.networks != nil {
+		own = "checked.front"
+	}
+	prints(t, "name = "+own, h.in("checked"), "nslookup", "-type=ptr", reverse)
+	good(t, h.weave("dns-add", "plain", "-h", "checked"))
+	prints(t, "name = (box|"+id+").weave.local", h.in("checked"), "nslookup", "-type=ptr", reverse) // on Docker, its host name is an alias
+	good(t, h.weave("dns-remove", "plain", "-h", "checked"))
 	good(t, h.weave("dns-add", "checked", "-h", "shop"))
+	good(t, h.weave("dns-add", "checked", "-h", "*.apps"))
+	resolves("a.b.apps", plain, checked)
 
 	relaunch(func() { check("1") })
 	shows("unhealthy")
 	resolves("api", plain)
+	resolves("a.apps", plain)
 	prints(t, "name = shop.weave.local", h.in("checked"), "nslookup", "-type=ptr", reverse)
 	if w.name == "proxy" {
 		good(t, h.weave("expose", "10.9.1.1/24"))

@@ -73,7 +73,10 @@ func startFarHost(t *testing.T, m *lab.Machine, sites []*lab.Machine) *farHost {
 			forA(n.member + "." + name):             addr,
 			forA("nearest." + n.member):             addr,
 			forA(n.member + "-host"):                addr,
-			forPTR(addr):                            n.member + ".weave.local.",
+			forPTR(addr):                            n.member + "." + name + ".",
+		}
+		if name == "weave" {
+			far.answers[name][forPTR(addr)] = n.member + ".weave.local."
 		}
 	}
 	named := func(network, name, addr string) {

@@ -293,7 +293,19 @@ func TestHotSwap(t *testing.T) {
 	run(t, h, "dns-remove", c2.Name)
 	resolves(t, c2, "svc.")
 	run(t, h, "dns-add", "10.2.1.9", "-h", "foo.sub.weave.local")
+	run(t, h, "dns-add", c1.Name, "-h", "*.sub.weave.local")
+	if r := h.Weave("dns-add", "192.0.2.7", "-h", "*.sub"); r.RC != 0 || r.Stderr != "" {
+		t.Error(r)
+	}
 	resolves(t, c1, "foo.sub.weave.local.", "10.2.1.9")
+	resolves(t, c2, "a.b.sub.weave.local.", "10.2.1.1", "192.0.2.7")
+	matches(t, h, []string{"dns"}, `^\*\.sub +10\.2\.1\.1 `)
+	run(t, h, "dns-remove", c1.Name, "-h", "*.sub")
+	if out := run(t, h, "dns-lookup", "a.sub.weave.local"); out != "192.0.2.7\n" {
+		t.Errorf("dns-lookup prints %q", out)
+	}
+	run(t, h, "dns-remove", "192.0.2.7", "-h", "*.sub.weave.local")
+	refused(t, h, 1, "add a label", "dns-add", c1.Name, "-h", "*.weave.local")
 	run(t, h, "dns-remove", "10.2.1.9", "-h", "foo.sub.weave.local")
 	resolves(t, c1, "foo.sub.weave.local.")
 	if r := h.Weave("dns-add", "10.2.1.9", "-h", "elsewhere.example.com"); r.RC != 0 || !strings.Contains(r.Stderr, "is not registered") {

@@ -160,7 +160,11 @@ func (w *worker) respond(msg []byte, limit int) (out []byte, forward bool) {
 // resolve is like respond for the parsed query, if resolveOutsideDomain has left it.
 func (w *worker) resolve(limit int) (out []byte, forward bool) {
 	cfg := &w.s.cfg
-	name, nearest := cfg.Index.CutNearest(cfg.Domain, w.q.name, w.sees)
+	name, wild := cfg.Index.Match(cfg.Domain, w.q.name, w.sees)
+	if wild && !w.s.known() { // another host may have the name itself
+		return nil, true
+	}
+	name, nearest := cfg.Index.CutNearest(cfg.Domain, name, w.sees)
 	if nearest && bytes.IndexByte(name, '.') < 0 { // other records of nearest.LABEL stay public
 		return w.answer(w.q.name, false, limit)
 	}
@@ -174,6 +178,9 @@ func (w *worker) answer(name []byte, nearest bool, limit int) (out []byte, forwa
 		limit = w.q.size
 	}
 	all := cfg.Index.Resolve(cfg.Domain, name, w.q.qtype)
+	if pointer := w.pointer(name); pointer != "" {
+		all = dns.Answer{Verdict: dns.Answered, Pointer: pointer}
+	}
 	w.displace(all.Holders)
 	defer w.displace(nil)
 	var a dns.Answer
@@ -203,6 +210,21 @@ func (w *worker) answer(name []byte, nearest bool, limit int) (out []byte, forwa
 		w.out = w.s.rare(&w.q, w.out, a, limit)
 	}
 	return w.out, false
+}
+
+// pointer returns the answer to the parsed query if that is for the name of an address, or else "". name is as in answer.
+func (w *worker) pointer(name []byte) string {
+	if w.q.qtype != dns.TypePTR {
+		return ""
+	}
+	a, ok := dns.ParseReverse(string(w.q.name))
+	switch {
+	case !ok:
+		return ""
+	case !bytes.Equal(name, w.q.name): // dns.Index.Meaning has chosen it
+		return string(name)
+	}
+	return w.s.cfg.Index.Pointer(a, w.sees)
 }
 
 func (s *Server) known() bool { return s.cfg.Known == nil || s.cfg.Known() }

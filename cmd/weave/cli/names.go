@@ -97,7 +97,7 @@ func (inv *invocation) dnsAdd(c *cli.Context) error {
 		return err
 	}
 	// The route ignores a name outside the domain, as Weave Net's did.
-	if name := strings.TrimSuffix(c.String("h"), "."); strings.Contains(name, ".") {
+	if name := strings.TrimSuffix(c.String("h"), "."); strings.Contains(strings.TrimPrefix(name, "*."), ".") {
 		if _, domain, _ := inv.nameServer(c.Context); domain != "" && !strings.HasSuffix(strings.ToLower("."+name+"."), strings.ToLower("."+domain)) {
 			inv.Warn("%s", spelling.Explain(fmt.Sprintf("the name %s is not registered: names of this network end in %s", name, domain), name))
 		}

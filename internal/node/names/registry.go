@@ -58,11 +58,12 @@ func (l *Loop) Of(ownerID string) []string {
 	return l.Spellings(names)
 }
 
-// Spellings returns qualified names as Of does once they are registered.
+// Spellings returns qualified names as Of does once they are registered. It leaves out wildcards, which do not identify their holders.
 func (l *Loop) Spellings(names []string) (out []string) {
 	for i := 0; l != nil && i < len(names); i++ {
-		name := dns.Canonical(names[i])
-		out = append(out, name, strings.TrimSuffix(name, "."+string(l.Cfg.Domain)))
+		if name := dns.Canonical(names[i]); !dns.IsWildcard(name) {
+			out = append(out, name, strings.TrimSuffix(name, "."+string(l.Cfg.Domain)))
+		}
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
@@ -238,7 +239,11 @@ func (l *Loop) Check(names []string) error {
 		return api.Invalid("names are switched off (--no-dns)")
 	}
 	for _, name := range names {
-		if _, err := dns.ParseDomain(l.Cfg.Domain.Qualify(name)); err != nil {
+		full := l.Cfg.Domain.Qualify(name)
+		switch err := l.Cfg.Domain.Check(full); {
+		case err != nil && dns.IsWildcard(full):
+			return api.Invalid(err.Error())
+		case err != nil:
 			return api.Invalid(fmt.Sprintf("invalid name %q: labels may have only letters, digits, hyphens and underscores", name))
 		}
 	}
@@ -273,9 +278,13 @@ func (l *Loop) Qualify(names []string) []string {
 // Len returns the number of live records on the network.
 func (l *Loop) Len() int { return l.index.Len() }
 
-// Lookup returns the records of a name, given in short or full form.
+// Lookup returns the records of a name, given in short or full form. A full name without any gets those of its wildcard.
 func (l *Loop) Lookup(name string) []dns.Record {
-	set := l.setOf(name)
+	if l == nil {
+		return nil
+	}
+	match, _ := l.index.Match(l.Cfg.Domain, []byte(dns.Canonical(name)), func(netip.Addr) bool { return true })
+	set := l.setOf(string(match))
 	if set == nil {
 		return nil
 	}

@@ -53,7 +53,7 @@ func (g *Registrar) ownName(c runtime.Container, r records.Record) string {
 func (g *Registrar) aliasesOf(c runtime.Container, r records.Record) (names []string) {
 	for _, alias := range r.Aliases(c) {
 		name := g.Cfg.Names.Domain.Complete(alias)
-		if _, err := dns.ParseDomain(name); err != nil {
+		if err := g.Cfg.Names.Domain.Check(name); err != nil {
 			g.Log.Info("cannot register a container's alias: it is not a valid DNS name", "container", c.Name, "alias", alias, "err", err)
 			continue
 		}

@@ -80,7 +80,7 @@ func (g *Registrar) noteInvalid(c *runtime.Container, name string, why error) {
 // recordsOf returns a record without an address for each qualified name in the domain. The first has the container's host names.
 func (g *Registrar) recordsOf(owner string, c *runtime.Container, names []string) (records []dns.Record) {
 	for _, name := range names {
-		if _, err := dns.ParseDomain(name); err != nil { // it must not keep the container from starting
+		if err := g.Cfg.Names.Domain.Check(name); err != nil { // it must not keep the container from starting
 			g.Log.Warn("cannot register a container's name: it is not a valid DNS name", "id", owner, "err", err)
 			g.noteInvalid(c, name, err)
 		} else if g.Cfg.Names.Domain.Holds(dns.Canonical(name)) {
