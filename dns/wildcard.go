@@ -29,7 +29,8 @@ func swapPrefix(name, from, to string) string {
 
 // Check returns an error if a qualified name, which may be a wildcard, cannot be registered.
 func (d Domain) Check(name string) error {
-	switch name = Canonical(name); {
+	name = Canonical(name)
+	switch {
 	case name == WildcardPrefix+string(d):
 		return fmt.Errorf("%w: %s would capture short and outside names, because resolvers append %s to them; add a label, as in *.apps.%[3]s",
 			ErrRecord, name, string(d))
