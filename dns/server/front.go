@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,7 +109,8 @@ func (f *Front) early() bool {
 		return false
 	}
 	m := cfg.Index.Meaning(cfg.Domain, name, f.w.q.qtype, f.c)
-	if m.Visible != nil && cfg.Index.Shows(cfg.Domain, m.Name, m.Visible) {
+	wild := strings.Contains(m.Name, dns.WildcardPrefix) // another host may have the name itself
+	if m.Visible != nil && !wild && cfg.Index.Shows(cfg.Domain, m.Name, m.Visible) {
 		return !settled
 	}
 	return dns.MayClaim(name, append(f.c.Suffixes(), string(cfg.Domain)))

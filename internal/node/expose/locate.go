@@ -175,12 +175,15 @@ func (l *Locator) answers(ref directory.Ref, records []dns.Record) (_ []dns.Reco
 	if ref.Host != "" || ref.Addr.IsValid() {
 		return records, vacant
 	}
+	registered := l.Names.Lookup(ref.Name)
 	separate := slices.DeleteFunc(slices.Clone(l.Catalogue.List()), func(n networks.Network) bool { return n.Segment == 0 })
 	for _, net := range append(separate, networks.Network{}) {
 		choice := l.choice(ref, net)
 		records = slices.DeleteFunc(records, func(r dns.Record) bool {
-			holds := func(h single.Hosted) bool { return strings.HasSuffix(r.OwnerID, h.ID) } // the directory has found it
-			hidden := slices.Contains(choice.Hidden, r.Addr) || choice.Vacant && !slices.ContainsFunc(choice.Holders, holds)
+			hidden := slices.Contains(choice.Hidden, r.Addr)
+			if choice.Single() && !slices.ContainsFunc(registered, func(o dns.Record) bool { return o.Addr == r.Addr }) { // found by its engine's name
+				hidden = !slices.ContainsFunc(choice.Holders, func(h single.Hosted) bool { return strings.HasSuffix(r.OwnerID, h.ID) })
+			}
 			return hidden && l.homeOf(r.Addr).Segment == net.Segment
 		})
 		if choice.Vacant {

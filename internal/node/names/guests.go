@@ -86,15 +86,20 @@ func (l *Loop) candidate(o dns.Owned) single.Candidate {
 	return c
 }
 
+// ServiceAt returns the service of the container that has names at an address, or "".
+func (l *Loop) ServiceAt(a netip.Addr) string {
+	for o := range l.index.At(a) {
+		if service := l.candidate(o).Service; service != "" {
+			return service
+		}
+	}
+	return ""
+}
+
 // displacedIn returns server.Config.Displaced for the clients in a segment.
 func (l *Loop) displacedIn(segment uint16) func(netip.Addr, *dns.Set, func(netip.Addr) bool) []netip.Addr {
 	return func(client netip.Addr, set *dns.Set, sees func(netip.Addr) bool) []netip.Addr {
-		var by single.Asker
-		for o := range l.index.At(client.Unmap()) {
-			if by.Project = single.ProjectOf(l.candidate(o).Service); by.Project != "" {
-				break
-			}
-		}
+		by := single.Asker{Project: single.ProjectOf(l.ServiceAt(client.Unmap()))}
 		if by.Project == "" && !l.claims().Claimed(l.Short(set.Name())) && !slices.ContainsFunc(set.Entries, l.isGuest) {
 			return nil // without allocating
 		}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/dns"
 	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
@@ -189,15 +188,10 @@ func (rs *Resolver) labelledAs(c runtime.Container, name string) bool {
 }
 
 // isReplica reports whether an address that shares a name with c belongs to c or to one of its replicas. Compose gives a service its name in
-// every network, where another project may have it too. The names of one service's containers differ only in their number.
+// every network, where another project may have it too.
 func (rs *Resolver) isReplica(a netip.Addr, c runtime.Container, name string) bool {
 	if !strings.HasSuffix(strings.ToLower(c.Service()), "/"+name) || rs.labelledAs(c, name) {
 		return true
 	}
-	stem := func(name string) string {
-		return strings.TrimRight(strings.TrimSuffix(dns.Canonical(name), "."+string(rs.Cfg.Domain)), "0123456789")
-	}
-	return slices.ContainsFunc(rs.Names.Holders(a), func(r dns.Record) bool {
-		return r.OwnerID == c.ID || r.Role == dns.Own && stem(r.Name) == stem(c.Name)
-	})
+	return rs.Names.ServiceAt(a) == c.Service()
 }
